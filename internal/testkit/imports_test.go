@@ -79,6 +79,8 @@ var arrows = map[string][]string{
 	"internal/loopback": {},
 	"internal/testkit":  {"raftlog/journal"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart
+
+	"internal/backup/destination": {"internal/durable"},
 }
 
 // never has the borders that the product's promises rest on, and the reason for each.

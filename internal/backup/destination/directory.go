@@ -1,0 +1,269 @@
+package destination
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/durable"
+)
+
+const (
+	// unfinished is where files lie while they are written. No object's name leads there.
+	unfinished = ".unfinished"
+	// staleAfter is when an unfinished file that nobody writes to counts as left behind.
+	staleAfter = time.Hour
+	// The group has its part, as far as the umask allows: other users may verify and prune.
+	fileMode, dirMode = 0o660, 0o770
+)
+
+// A directory keeps each object in a file.
+type directory struct {
+	path  string
+	stall time.Duration
+	calls chan struct{} // bounds the threads that a hanging share can hold
+	swept atomic.Int64  // when stale files were last looked for, in Unix seconds
+	sync  func(*os.File) error
+}
+
+func openDirectory(dir string) *directory {
+	return &directory{path: filepath.Clean(dir), stall: 5 * time.Minute, calls: make(chan struct{}, 32),
+		sync: (*os.File).Sync}
+}
+
+// aside runs fn on a goroutine of its own, because a call to a file system cannot be interrupted. After an error fn may
+// still be running, so the caller must not look at what it sets.
+func (d *directory) aside(ctx context.Context, fn func(context.Context) error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	ctx, stop := untilStalled(ctx, d.stall)
+	defer stop()
+	done := make(chan error, 1)
+	select {
+	case d.calls <- struct{}{}:
+		go func() {
+			defer func() { <-d.calls }()
+			done <- fn(ctx)
+		}()
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// within runs fn aside, confined to the directory. That is opened anew each time: a share may have been mounted again.
+func (d *directory) within(ctx context.Context, doing, name string, fn func(context.Context, *os.Root) error) error {
+	err := d.aside(ctx, func(ctx context.Context) error {
+		root, err := os.OpenRoot(d.path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("there is no directory %s; if it is on a share, mount that", d.path)
+		} else if err != nil {
+			return err
+		}
+		defer root.Close()
+		return fn(ctx, root)
+	})
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+		err = fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	return fmt.Errorf("%s %s: %w", doing, filepath.Join(d.path, name), err)
+}
+
+func (d *directory) Put(ctx context.Context, name string, data []byte, _ time.Time) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	r, end := lend(data)
+	defer end()
+	return d.within(ctx, "writing", name, func(ctx context.Context, root *os.Root) error {
+		d.sweep(root)
+		temp := path.Join(unfinished, rand.Text())
+		err := d.write(ctx, root, temp, r)
+		if err == nil {
+			err = place(root, temp, name)
+		}
+		if err != nil {
+			root.Remove(temp)
+			return err
+		}
+		// All the way up: whoever made one of these directories may not have synced it yet.
+		for dir := name; dir != "." && err == nil; {
+			dir = path.Dir(dir)
+			err = durable.SyncDir(filepath.Join(d.path, dir))
+		}
+		return err
+	})
+}
+
+func (d *directory) write(ctx context.Context, root *os.Root, name string, r io.Reader) error {
+	if err := makeDirs(root, path.Dir(name)); err != nil {
+		return err
+	}
+	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
+	if err != nil {
+		return err
+	}
+	durable.Adopt(f) // a share may not let root give files away
+	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, watched{ctx, io.NopCloser(r)}, make([]byte, piece)); err == nil {
+		err = d.sync(f)
+	}
+	return errors.Join(err, f.Close(), context.Cause(ctx))
+}
+
+// place gives a finished file its name. It tries again if a Delete takes an empty directory away under it.
+func place(root *os.Root, temp, name string) (err error) {
+	for range 100 {
+		if err = makeDirs(root, path.Dir(name)); err == nil {
+			err = root.Rename(temp, name)
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return err
+}
+
+func makeDirs(root *os.Root, dir string) error {
+	if _, err := root.Stat(dir); dir == "." || !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDirs(root, path.Dir(dir)); err != nil {
+		return err
+	}
+	if err := root.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	f, err := root.Open(dir)
+	if err != nil {
+		return err
+	}
+	durable.Adopt(f) // as in write
+	return f.Close()
+}
+
+// sweep removes, once in a while, the unfinished files of writers that have died. What it cannot remove does no harm.
+func (d *directory) sweep(root *os.Root) {
+	last := d.swept.Load()
+	if time.Since(time.Unix(last, 0)) < staleAfter || !d.swept.CompareAndSwap(last, time.Now().Unix()) {
+		return
+	}
+	if info, err := root.Lstat(unfinished); err != nil || !info.IsDir() { // a link could lead to objects
+		return
+	}
+	entries, _ := fs.ReadDir(root.FS(), unfinished)
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+			root.Remove(path.Join(unfinished, e.Name()))
+		}
+	}
+}
+
+func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, error) {
+	if err := checkName(name); err != nil {
+		return nil, err
+	}
+	var data []byte
+	if err := d.within(ctx, "reading", name, func(ctx context.Context, root *os.Root) error {
+		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for a writer
+		if absent(err) {
+			return ErrNotFound
+		} else if err != nil {
+			return err
+		}
+		defer f.Close()
+		info, err := f.Stat()
+		switch {
+		case err != nil:
+			return err
+		case !info.Mode().IsRegular():
+			return fmt.Errorf("%w: what has that name is not a file", ErrNotFound)
+		case info.Size() > limit:
+			return tooLarge(info.Size(), limit)
+		}
+		data = make([]byte, info.Size())
+		_, err = io.ReadFull(watched{ctx, f}, data)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
+
+func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
+	if err := checkPrefix(prefix); err != nil {
+		return nil, err
+	}
+	var objects []Object
+	if err := d.within(ctx, "listing", prefix, func(ctx context.Context, root *os.Root) error {
+		return fs.WalkDir(root.FS(), path.Clean(prefix), func(name string, e fs.DirEntry, err error) error {
+			progress(ctx)
+			switch {
+			case err != nil, name == ".":
+			case checkName(name) != nil, name == "lost+found":
+				if e.IsDir() {
+					return fs.SkipDir
+				}
+			case e.Type().IsRegular() && strings.HasPrefix(name, prefix):
+				var info fs.FileInfo
+				if info, err = e.Info(); err == nil {
+					objects = append(objects, Object{name, info.Size(), info.ModTime()})
+				}
+			}
+			if err != nil && !absent(err) {
+				return err
+			}
+			return context.Cause(ctx)
+		})
+	}); err != nil {
+		return nil, err
+	}
+	sortByName(objects)
+	return objects, nil
+}
+
+func (d *directory) Delete(ctx context.Context, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	return d.within(ctx, "deleting", name, func(_ context.Context, root *os.Root) error {
+		d.sweep(root)
+		if err := root.Remove(name); absent(err) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if err := durable.SyncDir(filepath.Join(d.path, path.Dir(name))); err != nil && !absent(err) {
+			return err
+		}
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) { // those that are empty now
+			if info, err := root.Lstat(dir); err != nil || !info.IsDir() || root.Remove(dir) != nil {
+				break
+			}
+		}
+		return nil
+	})
+}
+
+func (d *directory) Now(context.Context) (time.Time, error)      { return time.Time{}, nil }
+func (d *directory) Lock(context.Context) (time.Duration, error) { return 0, nil }
+func (d *directory) Close() error                                { return nil }
