@@ -25,6 +25,7 @@ type Client struct {
 	patience  time.Duration // how long calls try while every node refuses connections; 0: until they time out
 	accepted  *acceptedSessions
 	renewing  flight[struct{}] // see fetchRenewal
+	onRestore func(Restore)
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelCauseFunc
@@ -118,17 +119,17 @@ func (c *Client) start(f func()) bool {
 	return true
 }
 
-// connected takes over a new connection and starts it.
-func (c *Client) connected(conn *conn) {
+// connected takes over a new connection and starts it, or ends it and says why.
+func (c *Client) connected(conn *conn) error {
 	hello := &conn.hello
-	before := c.hello.Swap(hello)
-	if before != nil && before.Incarnation != hello.Incarnation && before.Cluster == hello.Cluster {
-		c.log.Warn("the cluster was restored: what was sent before may be missing", "incarnation", hello.Incarnation)
+	if err := c.adopt(hello); err != nil {
+		conn.end(errClosed)
+		return err
 	}
 	c.noteTime(hello.TimeMillis)
 	c.mu.Lock()
-	closed := c.closed
-	if !closed {
+	closed, overtaken := c.closed, hello.Incarnation != c.Incarnation()
+	if !closed && !overtaken {
 		c.conns[conn] = struct{}{}
 		conn.replaced = func() bool { return c.routes.replaced(c.ctx, conn.nodeID) }
 		conn.run(&c.running)
@@ -143,9 +144,13 @@ func (c *Client) connected(conn *conn) {
 		})
 	}
 	c.mu.Unlock()
-	if closed {
+	if closed || overtaken {
 		conn.end(errClosed)
 	}
+	if overtaken {
+		return leftOver(hello)
+	}
+	return nil
 }
 
 // Principal returns the name in the client's certificate. Nodes know the client by it and decide its rights.

@@ -86,7 +86,7 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 	}
 	for _, address := range addresses {
 		var err error
-		if c, err = n.c.transport.openConn(ctx, n.id, address, n.c.opts.Name); err == nil {
+		if c, err = n.open(ctx, address); err == nil {
 			n.works(address)
 			break
 		}
@@ -98,8 +98,6 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 	var err error
 	if c == nil {
 		err = dialError(n.id, n.c.transport.own.leaf(), errors.Join(errs...))
-	} else {
-		n.c.connected(c)
 	}
 	n.mu.Lock()
 	again := n.failed != nil
@@ -117,6 +115,18 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 		n.c.log.Warn("cannot connect", "node", n.id, "error", err)
 	}
 	return c, err
+}
+
+// open connects to the node at one address.
+func (n *node) open(ctx context.Context, address string) (*conn, error) {
+	c, err := n.c.transport.openConn(ctx, n.id, address, n.c.opts.Name)
+	if err != nil {
+		return nil, n.findSuccessor(ctx, address, err)
+	}
+	if err := n.c.connected(c); err != nil {
+		return nil, err
+	}
+	return c, nil
 }
 
 // refuses returns since when every address of the node has refused connections, or the zero time if that is not so. why

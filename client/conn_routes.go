@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -20,7 +21,8 @@ const controlGroup = 0
 type routes struct {
 	c *Client
 
-	asking flight[struct{}]
+	asking  flight[struct{}]
+	context os.FileInfo // the context file as it was last read; only ask uses it
 
 	mu      sync.Mutex
 	known   bool
@@ -158,6 +160,14 @@ func (r *routes) lost(group uint16, node string) {
 	}
 }
 
+// forget forgets all leaders, because terms and versions begin lower in a restored cluster.
+func (r *routes) forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.leaders)
+	r.version = 0
+}
+
 // moved handles a hint from a node that does not lead a group. The hint may be empty.
 func (r *routes) moved(group uint16, from string, to wire.Leader) {
 	r.lost(group, from)
@@ -241,6 +251,7 @@ func (r *routes) ask(ctx context.Context) error {
 		all bool
 		err error
 	}
+	r.readContext()
 	nodes := r.all()
 	answers := make(chan answer, len(nodes))
 	asked, answered := 0, 0
@@ -299,16 +310,19 @@ func (r *routes) askOne(ctx context.Context, n *node) (all bool, err error) {
 	if err := c.roundTrip(ctx, &wire.SlotMap{}, &reply); err != nil {
 		return false, err
 	}
-	return r.learn(&reply), nil
+	return r.learn(&reply, c.hello.Incarnation), nil
 }
 
 // learn stores what a slot map says. It reports whether the leader of every group is known now.
-func (r *routes) learn(m *wire.SlotMapReply) bool {
+func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) bool {
 	for i := range m.Nodes {
 		r.node(m.Nodes[i].Node, m.Nodes[i].Address)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.known && incarnation != r.c.Incarnation() {
+		return false
+	}
 	if !r.known || m.Version >= r.version {
 		r.known, r.version, r.groups = true, m.Version, int(m.Groups)
 		for _, s := range m.Ranges {

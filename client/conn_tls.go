@@ -100,12 +100,21 @@ func (t *transport) verify(cs tls.ConnectionState, node string, anyDate bool) er
 	if len(leaf.URIs) == 1 {
 		uri := leaf.URIs[0]
 		cluster, ok := strings.CutPrefix(uri.Host, "client.")
-		if ok && uri.Scheme == "spiffe" && uri.Path == "/node/"+node && (t.cluster == "" || cluster == t.cluster) {
+		name, isNode := strings.CutPrefix(uri.Path, "/node/")
+		if ok && uri.Scheme == "spiffe" && isNode && (t.cluster == "" || cluster == t.cluster) {
+			if name != node {
+				return &certificateError{node, leaf, otherNodeError{name}}
+			}
 			return nil
 		}
 	}
 	return &certificateError{node, leaf, fmt.Errorf("its certificate names %v", leaf.URIs)}
 }
+
+// otherNodeError means that a certificate is that of another node of the cluster.
+type otherNodeError struct{ node string }
+
+func (e otherNodeError) Error() string { return "its certificate names node " + e.node }
 
 // refusedError means that dialling failed quickly: nothing listens at the address, or no route leads there.
 type refusedError struct{ error }

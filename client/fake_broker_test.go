@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -43,6 +44,8 @@ type fakeCluster struct {
 	signer    *envelope.Identity // signs ttl if it is above 14 days
 	undying   bool               // expired messages are delivered all the same
 	incarn    uint64
+	elections uint64 // so far
+	notOpen   bool   // hellos are refused, as after a restore
 	observed  []observed
 	// sessionWindow is how many sessions the last hello said that its client keeps.
 	sessionWindow int
@@ -85,6 +88,7 @@ type fakeNode struct {
 	listener net.Listener
 	config   *tls.Config
 	down     bool
+	leftFrom uint64 // the incarnation that it names, if it is left over from before a restore
 	conns    map[*fakeConn]struct{}
 }
 
@@ -340,9 +344,14 @@ func (c *fakeConn) read() {
 	f.mu.Lock()
 	f.sessionWindow = hello.SessionWindow()
 	reply := &wire.HelloReply{Version: wire.Version, Capabilities: f.caps,
-		Limits: f.limits, Cluster: f.id, Incarnation: f.incarn,
+		Limits: f.limits, Cluster: f.id, Incarnation: cmp.Or(c.node.leftFrom, f.incarn),
 		Node: c.node.id, Proofs: wire.ProofCertificate, TimeMillis: f.now().UnixMilli(), Principal: c.principal}
+	notOpen := f.notOpen
 	f.mu.Unlock()
+	if notOpen {
+		c.tls.Write(wire.AppendFrame(nil, request, refuseWith(wire.CodeUnavailable)))
+		return
+	}
 	c.answer(request, reply)
 	frames.SetLimit(wire.FrameBytes)
 	if f.sink {

@@ -177,7 +177,7 @@ func (b *fakeBox) publish(principal string, m *wire.KeyRecordPublish) wire.Messa
 	if m.Mailbox.ID != b.id {
 		return refuseWith(wire.CodeMailboxGone)
 	}
-	if m.Version != b.version+1 || m.PreviousHash != b.hash {
+	if m.Version <= b.version || m.Version > uint64(b.f.now().Add(2*day).UnixMilli()) || m.PreviousHash != b.hash {
 		return refuseWith(wire.CodePreconditionFailed)
 	}
 	record, err := envelope.ParseKeyRecord(m.Record)
@@ -404,6 +404,7 @@ func (b *fakeBox) lease(r *fakeReceiver) *wire.Deliver {
 		x.until = time.Now().Add(length)
 		x.item.Attempts++
 		item := x.item
+		item.Seq += wire.SeqBase(b.f.incarn)
 		d.Place(&item, x.keyed)
 		d.Items = append(d.Items, item)
 	}
@@ -469,7 +470,7 @@ func (b *fakeBox) settle(principal string, lease [8]byte, seqs []wire.SeqRange, 
 	for _, r := range seqs {
 		for seq := r.First; seq < r.First+uint64(r.Count); seq++ {
 			code := wire.CodeLeaseLost
-			if seq >= 1 && seq < b.next {
+			if seq := seq - wire.SeqBase(b.f.incarn); seq >= 1 && seq < b.next {
 				x := b.messages[seq-1]
 				if x.lease == lease && x.principal == principal && (x.state == stateLeased || x.state == stateAcked) {
 					code = wire.CodeOK

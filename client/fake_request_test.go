@@ -159,7 +159,7 @@ func (f *fakeCluster) slotMap() *wire.SlotMapReply {
 		m.Nodes = append(m.Nodes, wire.NodeAddress{Node: n.id, Address: n.address})
 	}
 	for g, node := range f.leaders {
-		m.Leaders = append(m.Leaders, wire.GroupLeader{Group: g, Node: node, Term: 1})
+		m.Leaders = append(m.Leaders, wire.GroupLeader{Group: g, Node: node, Term: 1 + f.elections})
 	}
 	return m
 }

@@ -110,6 +110,12 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		ring = &keyring{mailbox: id, name: b.name}
 	}
 	all, more := ring.with(local, known.record)
+	if before := b.kept.Load(); before != nil && before.mailbox == id && b.ringIn.Load() != b.c.Incarnation() {
+		// On a host that cannot write files, this is the last copy of the keys that were made after the backup.
+		var lost bool
+		all, lost = all.with(before, known.record)
+		more = more || lost
+	}
 	return &keptRing{reply.Version, local, all, more}, nil
 }
 
@@ -152,6 +158,7 @@ func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*ke
 // noteRing remembers the keys, and copies them to the key store where that can be written.
 func (b *mailbox) noteRing(known *resolved, kept *keptRing, ring *keyring) {
 	b.kept.Store(ring)
+	b.ringIn.Store(known.incarnation)
 	if kept.local != nil && bytes.Equal(kept.local.marshal(), ring.marshal()) {
 		return
 	}
@@ -186,6 +193,8 @@ func (k *keyring) with(other *keyring, record *envelope.KeyRecord) (all *keyring
 			all.keys, more = slices.Insert(all.keys, i, key), true
 		case all.keys[i].ID() != key.ID() && key.counts(all.keys[i], record):
 			all.keys[i], more = key, true
+		case all.keys[i].ID() == key.ID() && all.keys[i].published == 0:
+			all.keys[i].published = key.published
 		}
 	}
 	return all, more

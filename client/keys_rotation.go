@@ -18,6 +18,8 @@ const (
 	recordLength = envelope.MaxValidity
 	// keepEvery is how often an owner that receives checks whether its keys are due for renewal.
 	keepEvery = time.Hour
+	// keepAgainAfter is how soon it tries again while senders may be waiting for a key record.
+	keepAgainAfter = 10 * time.Second
 	// drainedAfter is how long after a key was replaced senders may still seal to it. Sessions last a day at most.
 	drainedAfter = envelope.MaxSessionLifetime + time.Hour
 	// takeOverAfter is how long a client leaves a key record alone that was made with another keyring. Without that
@@ -35,7 +37,7 @@ const (
 func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
 	b.mu.Lock()
 	known = b.known
-	fresh := known != nil && !known.at.IsZero() && b.keptID == known.ref.ID && time.Since(b.keptAt) < keepEvery
+	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation && time.Now().Before(b.keepAt)
 	b.mu.Unlock()
 	if fresh {
 		return known, nil
@@ -52,6 +54,15 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 	if err != nil {
 		return nil, err
 	}
+	if again, err := b.tookOver(ctx, known); err != nil {
+		return nil, err
+	} else if again {
+		if err := b.succeed(ctx, known, [32]byte{}, nil); err != nil {
+			return nil, err
+		}
+		known = b.current()
+	}
+	pause := keepEvery
 	if b.owns(known) {
 		next, err := b.rotate(ctx, known, envelope.PolicySealed)
 		ring, _ := b.ring(known)
@@ -63,10 +74,13 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
 			b.c.log.Warn("cannot renew the keys of a mailbox", "error", err)
+			if known.version < known.leastVersion(ring) {
+				pause = keepAgainAfter
+			}
 		}
 	}
 	b.mu.Lock()
-	b.keptAt, b.keptID = time.Now(), known.ref.ID
+	b.keepAt, b.keptID, b.keptIn = time.Now().Add(pause), known.ref.ID, known.incarnation
 	b.mu.Unlock()
 	return known, nil
 }
@@ -91,9 +105,16 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	if err != nil {
 		return nil, err
 	}
+	if ring.publishedAfter(known.version) {
+		// Either another keeper has just published a record, or the cluster has lost one.
+		if fresh, err := b.resolving.do(ctx, b.c, b.ask); err != nil || fresh.version != known.version {
+			return fresh, err
+		}
+	}
+	least, last := known.leastVersion(ring), max(known.version, ring.lastPublished())
 	ring = ring.formerly(known.former)
 	now := time.Now()
-	lacks := known.record != nil && !known.reclaims && foreign(known.record, ring, now)
+	lacks := known.record != nil && !known.reclaims && last == known.version && foreign(known.record, ring, now)
 	if lacks && known.keys == wire.KeysLocal {
 		b.c.log.Warn("another host has the private keys of a mailbox, and this one makes none")
 		return known, nil // new ones would take that host's messages away
@@ -102,31 +123,39 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		b.c.log.Warn("keys that this identity published are not on this host: let the cluster keep them, with: " +
 			"sealmq mailbox set NAME keys=cluster")
 	}
-	if !planKeys(known.record, ring, now).due {
+	if plan := planKeys(known.record, ring, now); plan.waits || !plan.due && known.version >= least {
 		b.tidy(ctx, known, ring)
 		return known, nil
 	}
 	// The private keys must be on disk, and read back from there, before anybody can seal to them.
 	var plan keyPlan
 	ring, err = b.changeRing(ctx, known, func(k *keyring) error {
-		if k.publishedAfter(known.version) {
+		if k.publishedAfter(last) {
 			return errOtherKeeper
 		}
 		*k = *k.formerly(known.former)
 		// Note which keys the current record published before the next record replaces it: after that, no record says
 		// so.
 		k.notePublished(known)
-		plan = planKeys(known.record, k, now)
+		if plan = planKeys(known.record, k, now); plan.waits {
+			return errOtherKeeper
+		}
 		return plan.generate(k)
 	})
 	if errors.Is(err, errOtherKeeper) {
-		return b.resolving.do(ctx, b.c, b.ask)
+		if known, err = b.resolving.do(ctx, b.c, b.ask); err == nil {
+			_, err = b.lookRing(ctx, known) // senders may be using the other's keys already
+		}
+		return known, err
 	} else if errors.As(err, new(*Error)) {
 		return nil, err
 	} else if err != nil {
 		return nil, definite(CodeConfig, err, "")
 	}
 	record := nextRecord(b.name, known, plan.epochs, now, policy)
+	if record.Version = max(record.Version, least); record.Version > 1 && known.record == nil {
+		record.Previous = lostRecord
+	}
 	raw, err := record.Sign(b.c.opts.Identity)
 	if err != nil {
 		return nil, definite(CodeInternal, err, "signing the key record")
@@ -145,11 +174,6 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 
 // errOtherKeeper means that another process with the same keyring has published a key record in the meantime.
 var errOtherKeeper = errors.New("another keeper was first")
-
-// publishedAfter reports whether one of the keys was first published in a record later than version.
-func (k *keyring) publishedAfter(version uint64) bool {
-	return slices.ContainsFunc(k.keys, func(key ringKey) bool { return key.published > version })
-}
 
 // notePublished notes which keys are in a record. It assumes that keys with lower numbers were in an earlier record,
 // because a process may have ended before it noted that: keeping a useless key costs less than losing one that messages
@@ -180,8 +204,10 @@ func second(record *envelope.KeyRecord, key ringKey) bool {
 func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
 ) (*resolved, error) {
 	message := &wire.KeyRecordPublish{
-		Mailbox: known.ref, Name: b.name, Version: record.Version, PreviousHash: record.Previous,
-		OwnerKey: record.Owner().Key, Record: raw,
+		Mailbox: known.ref, Name: b.name, Version: record.Version, OwnerKey: record.Owner().Key, Record: raw,
+	}
+	if known.record != nil {
+		message.PreviousHash = record.Previous
 	}
 	var done wire.Done
 	err := b.c.toSlot(ctx, b.slot, message, &done)
@@ -207,6 +233,7 @@ type keyPlan struct {
 	missing []epochSpan // later epochs, whose keys must still be generated
 	highest uint32      // the highest number ever used
 	due     bool        // a new record must be published
+	waits   bool        // the record is of another keyring, and is left alone for now
 }
 
 type epochSpan struct{ from, until time.Time }
@@ -224,7 +251,8 @@ func planKeys(record *envelope.KeyRecord, ring *keyring, now time.Time) keyPlan 
 		}
 	}
 	if record != nil && ring != nil && len(ring.keys) > 0 && foreign(record, ring, now) &&
-		now.Before(record.NotAfter.Add(takeOverAfter-recordLength)) {
+		now.Before(record.NotAfter.Add(takeOverAfter-recordLength)) && !ring.publishedAfter(record.Version) {
+		plan.waits = true
 		return plan
 	}
 	if current < 0 {
@@ -315,6 +343,9 @@ func nextRecord(name string, known *resolved, epochs []envelope.EpochPublic, now
 		r.Previous = known.record.Hash()
 		r.Policy = known.record.Policy
 	}
+	if known.behind {
+		r.Policy = known.newest.Policy
+	}
 	return r
 }
 
@@ -382,11 +413,14 @@ func tidied(k *keyring, known *resolved, drained []uint32, now time.Time) *keyri
 	return k
 }
 
-// drained returns the replaced epochs for which, according to the nodes, no message waits any more.
+// drained returns the replaced epochs for which, according to the nodes, no message waits any more. A cluster
+// speaks only for keys that were published to it: a restored copy may run beside the one whose messages need the
+// others.
 func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keyring, now time.Time) []uint32 {
 	var old []uint32
 	for _, key := range ring.keys {
-		if !key.replaced.IsZero() && now.Sub(key.replaced) > drainedAfter {
+		here := key.published >= firstVersion(known.incarnation) && key.published <= known.version
+		if here && !key.replaced.IsZero() && now.Sub(key.replaced) > drainedAfter {
 			old = append(old, key.Number())
 		}
 	}
@@ -394,7 +428,8 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keyring, n
 		return nil
 	}
 	var info wire.MailboxInfo
-	if err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &info); err != nil || info.ID != known.ref.ID {
+	err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &info)
+	if err != nil || info.ID != known.ref.ID || known.incarnation != b.c.Incarnation() {
 		return nil
 	}
 	counted := uint64(0)

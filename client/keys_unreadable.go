@@ -93,7 +93,7 @@ func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) 
 	attempt := newID()
 	var d *delivery
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		d, _, err = b.pullOnce(ctx, &wire.Pull{
+		d, _, err = b.pullOnce(ctx, known, &wire.Pull{
 			Mailbox: known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: epoch, EpochHigh: epoch,
 			MaxMessages: wire.BatchItems, MaxBytes: 8 << 20,
 		})

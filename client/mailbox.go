@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ type mailbox struct {
 	looking   flight[*keyring]
 
 	kept     atomic.Pointer[keyring] // the private keys, if the cluster keeps them
+	ringIn   atomic.Uint64           // the incarnation that kept is from
 	lookedAt atomic.Int64            // when recentRing last looked for keys, unix nanoseconds
 	session  atomic.Pointer[sendSession]
 	stage    atomic.Int32 // the next session's sessionStage
@@ -44,9 +46,10 @@ type mailbox struct {
 
 	mu     sync.Mutex
 	known  *resolved
-	sender *Sender // shared by all calls of Client.Send
-	keptAt time.Time
-	keptID [16]byte // the mailbox that keptAt is about
+	sender *Sender   // shared by all calls of Client.Send
+	keepAt time.Time // when keep looks at the keys again
+	keptID [16]byte  // the mailbox that keepAt is about
+	keptIn uint64    // the incarnation that keepAt is about
 }
 
 // resolved holds what was known about a mailbox at one time. It must not be changed.
@@ -60,6 +63,11 @@ type resolved struct {
 	at      time.Time
 	version uint64
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
+
+	incarnation uint64        // of the node that said all this
+	newest      *newestRecord // nil if the client has seen no record under this name
+	behind      bool          // a restore has taken record back to before newest
+
 	// reclaims is set while this client makes itself the owner in place of an identity that is lost.
 	reclaims bool
 	// former is that identity's key, and inherits its private keys, if it is not lost and only gives way.
@@ -98,7 +106,7 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	b.mu.Lock()
 	known = b.known
 	b.mu.Unlock()
-	if known != nil && time.Since(known.at) < fresh {
+	if b.holds(known) && time.Since(known.at) < fresh {
 		return known, nil
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
@@ -106,6 +114,20 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 		return err
 	})
 	return known, err
+}
+
+// holds reports whether known, which may be nil, was neither found to be out of date nor overtaken by a restore.
+func (b *mailbox) holds(known *resolved) bool {
+	return known != nil && !known.at.IsZero() && known.incarnation == b.c.Incarnation()
+}
+
+// leader returns the connection for a request that rests on known. Connecting may show that the cluster was restored.
+func (b *mailbox) leader(ctx context.Context, known *resolved) (*conn, error) {
+	conn, err := b.c.routes.leaderOf(ctx, b.c.routes.knownGroup(b.slot))
+	if err == nil && conn.hello.Incarnation != known.incarnation {
+		return nil, unreachable(errRestored, "")
+	}
+	return conn, err
 }
 
 // current returns what is known without asking the cluster, or nil if nothing is known.
@@ -155,17 +177,17 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 	if reply.TimeMillis != 0 {
 		b.c.noteTime(reply.TimeMillis)
 	}
-	return b.learn(&reply)
+	return b.learn(&reply, conn.hello.Incarnation)
 }
 
-// learn checks an answer and stores it.
-func (b *mailbox) learn(reply *wire.ResolveReply) (*resolved, error) {
+// learn checks an answer and stores it. Calls come one at a time, through resolving.
+func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64) (*resolved, error) {
 	next := &resolved{
 		ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
 		owner: reply.Owner, at: time.Now(), version: reply.RecordVersion,
 		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
 		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
-		keys:  reply.Keys(),
+		keys:  reply.Keys(), incarnation: incarnation,
 	}
 	if next.ttl <= 0 || next.ttl > defaultTTL {
 		next.ttl = defaultTTL // nobody takes a node's word for a longer one
@@ -181,7 +203,10 @@ func (b *mailbox) learn(reply *wire.ResolveReply) (*resolved, error) {
 			return nil, err
 		}
 	}
-	if signed := reply.SignedLife(); signed != nil && next.record != nil {
+	if err := b.accept(next); err != nil {
+		return nil, err
+	}
+	if signed := reply.SignedLife(); signed != nil && next.record != nil && next.newest.sameOwner(next.record) {
 		if life, err := envelope.VerifyLife(signed, next.record.Owner().Key, reply.ID); err == nil {
 			next.ttl = life
 		} else {
@@ -190,21 +215,38 @@ func (b *mailbox) learn(reply *wire.ResolveReply) (*resolved, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := next.mayReplace(b.known); err != nil {
-		return nil, err
-	}
-	if b.known != nil && b.known.record != nil && b.known.ref == next.ref && b.c.isSelf(b.known.record.Owner()) &&
-		!b.c.isSelf(next.record.Owner()) {
-		e := definite(CodeKeyChanged, nil, "another identity of this name has taken the mailbox over")
-		e.Hint = "If the identity has got a new key, copy identity.key to this host, and start the program again. " +
-			"Otherwise the certificate may be stolen: block it"
-		return nil, e
-	}
 	b.known = next
 	return next, nil
 }
 
-// verify checks that a key record belongs to this mailbox, is valid now, and is signed by the pinned owner. It accepts
+// accept compares a key record with the pins, and with the records before it.
+func (b *mailbox) accept(next *resolved) error {
+	before := b.current()
+	refused := next.follow(before)
+	if next.record == nil {
+		return refused
+	}
+	if next.behind && !next.newest.sameOwner(next.record) {
+		// The pins do not hear of an identity that was replaced: somebody might accept it again.
+		if b.c.isSelf(next.newest.Owner()) {
+			return nil
+		}
+		return next.newest.awaitsOwner()
+	}
+	if err := cmp.Or(b.checkOwner(next.record.Owner()), refused); err != nil {
+		return err
+	}
+	if before != nil && before.newest != nil && before.newest.MailboxID == next.ref.ID &&
+		b.c.isSelf(before.newest.Owner()) && !b.c.isSelf(next.record.Owner()) {
+		e := definite(CodeKeyChanged, nil, "another identity of this name has taken the mailbox over")
+		e.Hint = "If the identity has got a new key, copy identity.key to this host, and start the program again. " +
+			"Otherwise the certificate may be stolen: block it"
+		return e
+	}
+	return nil
+}
+
+// verify checks that a key record belongs to this mailbox, is valid now, and is signed by whom it names. It accepts
 // an expired record, because that still says who the owner is; no session can be opened with such a record.
 func (b *mailbox) verify(reply *wire.ResolveReply) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
@@ -224,26 +266,7 @@ func (b *mailbox) verify(reply *wire.ResolveReply) (*envelope.KeyRecord, error) 
 	if err != nil {
 		return nil, definite(CodeBadSeal, err, "the mailbox's key record was refused")
 	}
-	return record, b.checkOwner(record.Owner())
-}
-
-// mayReplace refuses a key record that does not follow the one before it.
-func (r *resolved) mayReplace(before *resolved) error {
-	if before == nil || before.record == nil || r.ref.ID != before.ref.ID {
-		return nil
-	}
-	if r.record == nil {
-		return unreachable(envelope.ErrRollback, "the node does not have the mailbox's key record yet")
-	}
-	switch err := r.record.Follows(before.record); {
-	case errors.Is(err, envelope.ErrIdentityMismatch) && r.version > before.version:
-		return nil // the owner has a new identity: the pins, or learn, decide about that
-	case errors.Is(err, envelope.ErrRollback):
-		return unreachable(err, "the node has an older key record of the mailbox than another one had")
-	case err != nil:
-		return definite(CodeBadSeal, err, "the mailbox's key record was refused")
-	}
-	return nil
+	return record, nil
 }
 
 // checkOwner compares the mailbox's owner with the pinned owner, and the owner's key with the pinned key.
@@ -287,6 +310,9 @@ func pinError(err error) error {
 // current one ends.
 func (b *mailbox) sealing(ctx context.Context, unixNano int64) (*sendSession, error) {
 	s := b.session.Load()
+	if s != nil && s.incarnation != b.c.Incarnation() {
+		b.letGo(s) // its key may have been lost with the cluster
+	}
 	usable, renew := s.usable(unixNano)
 	if usable {
 		if renew && b.renewing.CompareAndSwap(false, true) {
@@ -331,12 +357,13 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		}
 	}
 	known := b.current()
-	if !known.opens() || time.Since(known.at) > recordFresh || time.Now().After(known.record.NotAfter) {
+	if !known.opens() || !b.holds(known) || known.behind || time.Since(known.at) > recordFresh ||
+		time.Now().After(known.record.NotAfter) {
 		fresh, err := b.resolving.do(ctx, b.c, b.ask)
 		switch {
 		case err == nil:
 			known = fresh
-		case !known.opens() || known.at.IsZero() || !asError(err).Retryable:
+		case !known.opens() || !b.holds(known) || !asError(err).Retryable:
 			return nil, err
 		}
 	}
@@ -378,11 +405,11 @@ func (r *resolved) opens() bool { return r != nil && r.record != nil && len(r.re
 // lighten forgets the public keys in the record of another owner's mailbox, which take most of its memory. Opening the
 // next session asks the cluster for them again.
 func (b *mailbox) lighten(known *resolved) {
-	if b.owns(known) {
+	if b.owns(known) || known.behind {
 		return
 	}
 	light := *known
-	light.record = known.record.WithoutKeys()
+	light.record = known.newest.KeyRecord
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.known == known {

@@ -67,6 +67,7 @@ type Options struct {
 	Name string
 
 	contextPath string
+	nodesFrom   string // the context file that Nodes are from, if any
 	as          string
 	certificate *ownCertificate
 	roots       func() *x509.CertPool // what CA is, or its file has, now
@@ -152,7 +153,7 @@ func (o Options) merge(file *Context) (Options, error) {
 		return o, fmt.Errorf("%q is not the name of an identity", o.as)
 	}
 	if o.Nodes == nil {
-		o.Nodes = maps.Clone(file.Nodes)
+		o.Nodes, o.nodesFrom = maps.Clone(file.Nodes), o.contextPath
 	}
 	if o.Cluster == "" {
 		o.Cluster = file.Cluster

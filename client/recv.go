@@ -126,7 +126,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		}
 		r.expired = o.expired
 		low, high, _ := r.keys.epochs()
-		d, why, err = b.pullOnce(ctx, &wire.Pull{
+		d, why, err = b.pullOnce(ctx, r.known, &wire.Pull{
 			Mailbox: r.known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: low, EpochHigh: high,
 			LeaseMillis: leaseMillis(o.lease),
 			MaxMessages: uint32(min(max(o.max, 1), wire.BatchItems)),
@@ -233,10 +233,10 @@ func (p *pullCall) leave() (answered bool) {
 }
 
 // pullOnce makes one pull on one connection.
-func (b *mailbox) pullOnce(ctx context.Context, m *wire.Pull) (*delivery, Empty, error) {
+func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) (*delivery, Empty, error) {
 	c := b.c
 	group := c.routes.knownGroup(b.slot)
-	conn, err := c.routes.leaderOf(ctx, group)
+	conn, err := b.leader(ctx, known)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -253,7 +253,7 @@ func (b *mailbox) pullOnce(ctx context.Context, m *wire.Pull) (*delivery, Empty,
 		return nil, 0, ended(context.Cause(ctx), nil, false)
 	}
 	if p.err == nil && p.t == wire.TypeDeliver {
-		d, why, err := takeDelivery(p.payload)
+		d, why, err := takeDelivery(conn, p.payload)
 		if err != nil {
 			return nil, 0, &Error{Code: CodeInternal, Outcome: Definite, Err: err}
 		}

@@ -33,7 +33,7 @@ var deliveries = sync.Pool{New: func() any { return new(delivery) }}
 const maxKeptPayload = 512 << 10
 
 // takeDelivery decodes a copy of a payload. If the payload has no messages, it returns nil, and why there are none.
-func takeDelivery(payload []byte) (*delivery, Empty, error) {
+func takeDelivery(from *conn, payload []byte) (*delivery, Empty, error) {
 	d := deliveries.Get().(*delivery)
 	d.payload = append(d.payload[:0], payload...)
 	if err := d.Decode(d.payload); err != nil {
@@ -45,7 +45,7 @@ func takeDelivery(payload []byte) (*delivery, Empty, error) {
 		return nil, why, nil
 	}
 	left := time.Duration(d.LeaseMillis) * time.Millisecond
-	d.lease = &lease{mailbox: d.Mailbox, id: d.Lease}
+	d.lease = &lease{mailbox: d.Mailbox, id: d.Lease, incarnation: from.hello.Incarnation}
 	d.lease.extended(left)
 	d.left.Store(int32(len(d.Items)))
 	return d, 0, nil
@@ -102,6 +102,10 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	known, err := b.keep(ctx)
 	if err != nil {
 		return nil, b.c.lacks(wire.ActionReceive, err)
+	}
+	if known.behind && !known.newest.sameOwner(known.record) {
+		b.outdated(known.ref)
+		return nil, known.newest.awaitsOwner()
 	}
 	if known.record != nil && known.owner == b.c.Principal() && !b.owns(known) {
 		e := definite(CodeNoKey, nil, "another identity of this name has made the keys of the mailbox")

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/wire"
@@ -44,13 +45,17 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	v := newVerdicts(len(handles))
-	incarnation := c.hello.Load().Incarnation
+	// Another process may have heard of a restore before this one.
+	catchUp := sync.OnceValue(func() error { return c.retry(ctx, c.routes.refresh) })
 	for i, text := range handles {
 		h, err := ParseHandle(text)
+		if err == nil && h.Incarnation > c.Incarnation() {
+			err = catchUp()
+		}
 		switch {
 		case err != nil:
 			v.came(i, err)
-		case h.Incarnation != incarnation:
+		case h.Incarnation != c.Incarnation():
 			v.came(i, definite(CodeLeaseLost, nil, "the cluster was restored since the message was leased"))
 		default:
 			c.settle(settleKey{h.Mailbox, h.Lease, what},

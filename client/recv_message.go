@@ -48,6 +48,8 @@ type lease struct {
 	id      [8]byte
 	length  atomic.Int64 // in nanoseconds, from when it was given or last extended
 	endsAt  atomic.Int64 // unix nanoseconds, on this clock
+
+	incarnation uint64 // of the node that gave it
 }
 
 func (l *lease) ends() time.Time { return time.Unix(0, l.endsAt.Load()) }
@@ -66,7 +68,7 @@ func (l *lease) extended(left time.Duration) {
 func (m *Message) Handle() string {
 	l := m.lease.Load()
 	return wire.EncodeHandle(wire.Handle{
-		Incarnation: m.c.hello.Load().Incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
+		Incarnation: l.incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
 	})
 }
 

@@ -26,8 +26,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	group := s.c.routes.knownGroup(s.box.slot)
-	conn, err := s.c.routes.leaderOf(ctx, group)
+	conn, err := s.box.leader(ctx, r.known)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +80,7 @@ func (a *stream) answer(_ *conn, t wire.Type, payload []byte, err error) {
 	case err != nil:
 		a.end(unreachable(errConnLost, "%v", err))
 	case t == wire.TypeDeliver:
-		d, _, err := takeDelivery(payload)
+		d, _, err := takeDelivery(a.conn, payload)
 		if err != nil {
 			a.end(&Error{Code: CodeInternal, Outcome: Definite, Err: err})
 		} else if d != nil {

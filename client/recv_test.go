@@ -464,7 +464,7 @@ func TestSignedMailbox(t *testing.T) {
 	if err := record.Verify(time.Now(), "signed"); err != nil {
 		t.Fatal(err)
 	}
-	forged := &resolved{ref: known.ref, record: record, ttl: known.ttl}
+	forged := &resolved{ref: known.ref, record: record, ttl: known.ttl, incarnation: known.incarnation}
 	forger, err := openSendSession(alice.opts.Identity, forged, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)

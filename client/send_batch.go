@@ -89,6 +89,16 @@ func (b *batch) room(bytes int, mailbox wire.MailboxRef, limits *wire.Limits) bo
 		b.bytes+bytes <= batchBytes
 }
 
+// sealedFor reports whether all items that are still to be sent were sealed for an incarnation of the cluster.
+func (b *batch) sealedFor(incarnation uint64) bool {
+	for _, p := range b.items {
+		if !p.ended && p.session.incarnation != incarnation {
+			return false
+		}
+	}
+	return true
+}
+
 // takeOff notes that the batch is about to be sent.
 func (b *batch) takeOff() {
 	b.closed, b.flying = true, true

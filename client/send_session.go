@@ -12,13 +12,14 @@ import (
 // sendSession is a session in which messages to a mailbox are sealed. Everything that belongs to it is in one piece of
 // memory, because with many sessions little of each is in the processor's caches.
 type sendSession struct {
-	renewAt int64 // unix nanoseconds: from then on the next session is opened beside it
-	endsAt  int64 // unix nanoseconds: from then on nothing is sealed in it
-	ttl     time.Duration
-	form    envelope.Form
-	flags   wire.HeaderFlags
-	over    atomic.Bool // the mailbox no longer uses it: senders must ask for another
-	short   bool        // no shorter one can be opened
+	renewAt     int64 // unix nanoseconds: from then on the next session is opened beside it
+	endsAt      int64 // unix nanoseconds: from then on nothing is sealed in it
+	ttl         time.Duration
+	incarnation uint64 // of the cluster when it was opened
+	form        envelope.Form
+	flags       wire.HeaderFlags
+	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
+	short       bool        // no shorter one can be opened
 	envelope.SendSession
 	mailbox wire.MailboxRef
 
@@ -40,6 +41,7 @@ const renewBelow = 1 << 16
 func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time, lasts time.Duration,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
+	s.incarnation = to.incarnation
 	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
 		return nil, err
 	}
@@ -121,6 +123,9 @@ func (s *sendSession) leaveOff(now time.Time, d time.Duration) {
 
 // openSendSession opens a session to a mailbox with its verified key record.
 func openSendSession(id *envelope.Identity, known *resolved, now time.Time, lasts time.Duration) (*sendSession, error) {
+	if known.behind && !known.newest.agrees(known.record, now) {
+		return nil, known.newest.awaitsOwner()
+	}
 	if known.record == nil {
 		return nil, noKey(known.owner, "the mailbox has no key yet")
 	}

@@ -284,6 +284,12 @@ func (s *Sender) frame(dst []byte, c *conn, request uint32) ([]byte, waiter, boo
 		s.unlock()
 		return dst, nil, false
 	}
+	if !b.sealedFor(c.hello.Incarnation) {
+		s.why.reseal = true
+		s.haltLocked(c)
+		s.unlockAndSend()
+		return dst, nil, false
+	}
 	b.takeOff()
 	b.tookOff, b.known = now, s.known
 	s.flying++

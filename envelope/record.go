@@ -43,7 +43,7 @@ const (
 type KeyRecord struct {
 	MailboxID [16]byte
 	Name      string   // the full name of the mailbox
-	Version   uint64   // 1 for the first, then 2, 3 and so on
+	Version   uint64   // 1, 2, 3 and so on; it leaps when a cluster was restored
 	Previous  [32]byte // Hash of the previous record, zero for version 1
 	NotAfter  time.Time
 	Policy    Policy

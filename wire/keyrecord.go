@@ -7,7 +7,7 @@ import "github.com/sealmq/sealmq/internal/codec"
 type KeyRecordPublish struct {
 	Mailbox      MailboxRef
 	Name         string
-	Version      uint64   // version of Record; must be one above that of the newest stored record
+	Version      uint64   // version of Record; must be above that of the newest stored record
 	PreviousHash [32]byte // hash of the newest stored record; zero if there is none
 	OwnerKey     [32]byte // identity key that signed Record; a KeyLookup can search by it
 	Record       []byte

@@ -6,6 +6,8 @@ import "github.com/sealmq/sealmq/internal/codec"
 // the current version plus one, and Previous the hash of the current record. If there is no key record yet, the current
 // version is 0 and its hash is all zeros. Publishing the current version again with the same hash is CodeOK. The leader
 // takes Hash and Identity, the owner's identity key, from the record.
+//
+// From level 3 on, versions may be skipped: a restore loses records that senders remember.
 type KeyRecordPublish struct {
 	Principal string
 	Mailbox   [16]byte
@@ -39,6 +41,18 @@ func (c *KeyRecordPublish) decode(r *codec.Reader, n names) {
 	}
 }
 
+const (
+	// skipsVersions is the level from which on a key record may skip versions.
+	skipsVersions = 3
+	// versionAheadMillis is how far above the group's time the version of such a record may be. Without a limit, a
+	// thief of the owner's certificate could use up all versions.
+	versionAheadMillis = 2 * 24 * 60 * minuteMillis
+)
+
+func (m *Mail) maySkip(from, to uint64) bool {
+	return m.level >= skipsVersions && to > from && to <= uint64(m.now+versionAheadMillis)
+}
+
 func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 	mb, _ := m.find(c.Mailbox, o)
 	if mb == nil {
@@ -50,7 +64,7 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 		return
 	case c.Version == row.KeyVersion && c.Hash == row.KeyHash:
 		return // published already
-	case c.Version != row.KeyVersion+1, c.Previous != row.KeyHash:
+	case c.Version != row.KeyVersion+1 && !m.maySkip(row.KeyVersion, c.Version), c.Previous != row.KeyHash:
 		o.Code = CodePrecondition
 		return
 	}

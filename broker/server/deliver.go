@@ -85,7 +85,8 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 		return wire.DeliverItem{}, err
 	}
 	return wire.DeliverItem{
-		Seq: d.Seq, Attempts: d.Attempts, StoredMillis: d.StoredMillis, Header: header, Sealed: sealed,
+		Seq: g.server.numbers.out(d.Seq), Attempts: d.Attempts, StoredMillis: d.StoredMillis,
+		Header: header, Sealed: sealed,
 	}, nil
 }
 

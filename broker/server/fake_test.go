@@ -25,12 +25,13 @@ import (
 // fakeNode is a node without a log, disks and other nodes. Its machines are real, have their stores in memory, and
 // apply commands as soon as they are proposed. Its time stands still until a test moves it.
 type fakeNode struct {
-	millis  atomic.Int64
-	stale   atomic.Bool // the node has not heard from the control group for too long
-	full    atomic.Bool
-	level   uint8 // that the node says it knows
-	control *fakeControl
-	mail    *fakeMail
+	millis   atomic.Int64
+	stale    atomic.Bool // the node has not heard from the control group for too long
+	full     atomic.Bool
+	level    uint8  // that the node says it knows
+	restored uint64 // the incarnation, if it is not 1
+	control  *fakeControl
+	mail     *fakeMail
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
@@ -82,7 +83,7 @@ func (n *fakeNode) server() *Server {
 
 func (n *fakeNode) Ready() bool               { return true }
 func (n *fakeNode) Stopping() bool            { return false }
-func (n *fakeNode) Incarnation() uint64       { return 1 }
+func (n *fakeNode) Incarnation() uint64       { return max(n.restored, 1) }
 func (n *fakeNode) NowMillis() int64          { return n.millis.Load() }
 func (n *fakeNode) OnDisk(live uint64) uint64 { return 2 * live }
 

@@ -17,12 +17,12 @@ func (c *conn) handleDeadList(request uint32, payload []byte) error {
 		return err
 	}
 	reply := &wire.DeadListReply{}
-	now := c.server.node.NowMillis()
+	now, numbers := c.server.node.NowMillis(), c.server.numbers
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
-		found, err := rows.Dead(mb.Number, m.After, int(m.Limit)+1)
+		found, err := rows.Dead(mb.Number, numbers.after(m.After), int(m.Limit)+1)
 		if len(found) > int(m.Limit) {
 			found = found[:m.Limit]
-			reply.Next = found[len(found)-1].Seq
+			reply.Next = numbers.out(found[len(found)-1].Seq)
 		}
 		for i := range found {
 			d := &found[i]
@@ -30,7 +30,7 @@ func (c *conn) handleDeadList(request uint32, payload []byte) error {
 				continue // it is removed within minutes
 			}
 			item := wire.DeadItem{
-				Seq: d.Seq, Reason: wire.DeadReason(d.Reason), Attempts: d.Attempts, Failures: d.Failures,
+				Seq: numbers.out(d.Seq), Reason: wire.DeadReason(d.Reason), Attempts: d.Attempts, Failures: d.Failures,
 				StoredMillis: d.StoredMillis, NotAfterMinutes: d.NotAfterMinutes, Bytes: d.Length,
 			}
 			if d.LastFailed != 0 {
@@ -65,7 +65,7 @@ func (c *conn) handleDeadMove(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	command := machine.Move{
-		Principal: c.principal, Mailbox: mb.ID, To: machine.MoveReady, Ranges: c.decoded.seqRanges(m.Seqs),
+		Principal: c.principal, Mailbox: mb.ID, To: machine.MoveReady, Ranges: c.seqRanges(m.Seqs),
 	}
 	if m.Remove {
 		command.To = machine.MoveRemoved

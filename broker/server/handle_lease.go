@@ -18,7 +18,7 @@ func (c *conn) handleAck(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	command := machine.Ack{
-		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, Ranges: c.decoded.seqRanges(m.Seqs),
+		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, Ranges: c.seqRanges(m.Seqs),
 	}
 	return c.proposeLease(request, g, mb, command.Append, leaseAck)
 }
@@ -34,7 +34,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	command := machine.Nack{
-		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, Ranges: c.decoded.seqRanges(m.Seqs),
+		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, Ranges: c.seqRanges(m.Seqs),
 	}
 	switch m.Code {
 	case wire.NackNoKey:
@@ -77,7 +77,7 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 	}
 	command := machine.Extend{
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
-		Ranges: c.decoded.seqRanges(m.Seqs),
+		Ranges: c.seqRanges(m.Seqs),
 	}
 	return c.proposeLease(request, g, mb, command.Append, leaseExtend)
 }
@@ -90,15 +90,6 @@ func (c *conn) leased(ref wire.MailboxRef) (*mailGroup, *storage.Mailbox, error)
 	}
 	mb, err := c.mailbox(g, ref.ID, wire.ActionAck)
 	return g, mb, err
-}
-
-// seqRanges translates ranges. The result is valid until the next call.
-func (d *decoded) seqRanges(seqs []wire.SeqRange) []machine.SeqRange {
-	d.ranges = d.ranges[:0]
-	for _, s := range seqs {
-		d.ranges = append(d.ranges, machine.SeqRange{First: s.First, Count: s.Count})
-	}
-	return d.ranges
 }
 
 // proposeLease proposes an ack, nack or extend. These take load off the group, and so have room of their own.

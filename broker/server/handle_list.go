@@ -51,7 +51,8 @@ func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 	info := wire.MailboxInfo{
 		Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Owner: mb.Owner, Policy: defaultPolicy,
 		Ready: state.Ready(), Leased: state.Leased, Parked: state.Delayed, Dead: state.Dead, Bytes: state.Bytes,
-		CreatedMillis: mb.CreatedMillis, OldestMillis: oldest, NextSeq: state.Next, RecordVersion: mb.KeyVersion,
+		CreatedMillis: mb.CreatedMillis, OldestMillis: oldest, RecordVersion: mb.KeyVersion,
+		NextSeq: g.server.numbers.out(state.Next),
 	}
 	settings := machine.SettingsOf(mb)
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]

@@ -19,12 +19,12 @@ func (c *conn) handleScheduledList(request uint32, payload []byte) error {
 	reply := &wire.ScheduledListReply{}
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		after := storage.Scheduled{DueMillis: m.After.DueMillis}
-		after.Seq = m.After.Seq
+		after.Seq = c.server.numbers.after(m.After.Seq)
 		found, err := rows.Scheduled(mb.Number, after, int(m.Limit)+1)
 		more := len(found) > int(m.Limit)
 		for _, s := range found[:min(len(found), int(m.Limit))] {
 			reply.Items = append(reply.Items, wire.ScheduledItem{
-				Place:        wire.ScheduledPlace{DueMillis: s.DueMillis, Seq: s.Seq},
+				Place:        wire.ScheduledPlace{DueMillis: s.DueMillis, Seq: c.server.numbers.out(s.Seq)},
 				StoredMillis: s.StoredMillis, NotAfterMinutes: s.NotAfterMinutes, Bytes: s.Length,
 			})
 		}
@@ -89,7 +89,7 @@ func (c *conn) handleScheduledCancel(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	command := machine.Cancel{
-		Principal: c.principal, Mailbox: mb.ID, Ranges: c.decoded.seqRanges(m.Seqs), IDs: m.IDs,
+		Principal: c.principal, Mailbox: mb.ID, Ranges: c.seqRanges(m.Seqs), IDs: m.IDs,
 	}
 	done := &leaseCommandDone{c, g, request, scheduledCancel}
 	if err := c.proposeUse(g, mb, needs, node.NewCommand(command.Append, done)); err != nil {

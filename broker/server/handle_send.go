@@ -290,7 +290,7 @@ func (m *replyMaker) stored(s machine.SendRun, n uint32) {
 		}
 		counter.Add(float64(n))
 		if m.stat {
-			run.Seq = s.Seq
+			run.Seq = m.conn.server.numbers.out(s.Seq)
 		}
 	}
 	m.add(run)

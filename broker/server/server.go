@@ -128,6 +128,7 @@ type Server struct {
 	log      *slog.Logger
 	repeated *throttle.Log // for log lines that clients can cause as often as they like
 	metrics  *Metrics
+	numbers  numbering
 
 	clients     *listener
 	outboxes    *budget
@@ -153,6 +154,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 		outboxes: &budget{limitBytes: o.OutboxBytes}, largeFrames: make(places, o.LargeFrames),
 		listings: make(places, listings), blocks: make(chan struct{}, 1),
 	}
+	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.clients = newListener(s, o.Listener, o.TLS)
 	s.metrics.observe(s)
 	for _, g := range mail {

@@ -106,7 +106,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	if a.waits {
 		refused = a.timeout
 	}
-	c, err := client.Connect(ctx, o, client.GiveUpRefused(refused))
+	c, err := client.Connect(ctx, o, client.GiveUpRefused(refused), client.OnRestore(a.sayRestored))
 	if err != nil {
 		return nil, err
 	}
@@ -115,6 +115,11 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 			c.Principal(), until.UTC().Format(time.DateOnly))
 	}
 	return c, nil
+}
+
+func (a *app) sayRestored(r client.Restore) {
+	a.out.say("the cluster was restored from a backup at %s: what was sent after that backup is lost, and what was "+
+		"acknowledged after it comes again", r.At.Format(time.RFC3339))
 }
 
 // refusedFor is how long a command tries while every node refuses the connection: somebody who forgot to start the

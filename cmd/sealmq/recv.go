@@ -114,7 +114,7 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		if r.follow && ctx.Err() != nil {
 			return nil
 		}
-		if err != nil && failing.IsZero() {
+		if err != nil && (failing.IsZero() || notOpen(err)) {
 			failing = time.Now()
 		}
 		if err != nil && r.follow && away(err) && time.Since(failing) < r.timeout {
@@ -169,6 +169,12 @@ func away(err error) bool {
 		errors.Is(err, context.DeadlineExceeded))
 }
 
+// notOpen reports whether nodes answer but serve nobody yet, as after a restore. That may last for hours.
+func notOpen(err error) bool {
+	var e *client.Error
+	return errors.As(err, &e) && e.Code == client.Code(wire.CodeUnavailable.String())
+}
+
 // left returns how many messages may still be taken.
 func (r *recv) left() int {
 	if r.follow && !r.maxGiven {
@@ -217,7 +223,7 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 	// again.
 	settle, cancel := r.request(context.WithoutCancel(ctx))
 	defer cancel()
-	if err := m.Ack(settle); err != nil && r.follow && away(err) {
+	if err := m.Ack(settle); err != nil && r.follow && (away(err) || m.Seq <= wire.SeqBase(c.Incarnation())) {
 		r.out.say("%s; perhaps not acknowledged, and then you will receive it again", r.about(m))
 		return nil
 	} else if err != nil {

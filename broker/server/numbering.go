@@ -1,0 +1,48 @@
+package server
+
+import (
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// numbering translates between the sequence numbers in rows and those in frames, which are higher by its value.
+//
+// A restore takes the rows back in time, so they use numbers again that clients know as other messages. Rows cannot
+// skip numbers. So every number is shifted on its way out and back on its way in: see [wire.SeqBase].
+type numbering uint64
+
+// noSeq is a number in rows that no message reaches.
+const noSeq = 1 << 63
+
+// out returns a number as clients know it. 0 stands for none on both sides.
+func (n numbering) out(seq uint64) uint64 {
+	if seq == 0 {
+		return 0
+	}
+	return seq + uint64(n)
+}
+
+// after translates the number that a listing goes on after. All messages come after one of an earlier incarnation.
+func (n numbering) after(seq uint64) uint64 { return seq - min(seq, uint64(n)) }
+
+// appendRanges translates a client's ranges. Numbers of an earlier incarnation become numbers of no message, so that
+// each still gets its answer, in its place.
+func (n numbering) appendRanges(dst []machine.SeqRange, seqs []wire.SeqRange) []machine.SeqRange {
+	for _, s := range seqs {
+		if s.First <= uint64(n) {
+			earlier := min(uint64(s.Count), uint64(n)-s.First+1)
+			dst = append(dst, machine.SeqRange{First: noSeq, Count: uint32(earlier)})
+			s.First, s.Count = s.First+earlier, s.Count-uint32(earlier)
+		}
+		if s.Count > 0 {
+			dst = append(dst, machine.SeqRange{First: s.First - uint64(n), Count: s.Count})
+		}
+	}
+	return dst
+}
+
+// seqRanges translates the ranges of a request. The result is valid until the next call.
+func (c *conn) seqRanges(seqs []wire.SeqRange) []machine.SeqRange {
+	c.decoded.ranges = c.server.numbers.appendRanges(c.decoded.ranges[:0], seqs)
+	return c.decoded.ranges
+}

@@ -1,0 +1,79 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A restore loses the key records that were published after the backup, but senders remember them and take no older
+// one. So the owner publishes a record whose version is above all that can have been lost. It need not know them: the
+// version is the time of the restore.
+
+// lostRenewals is more than the key records without a new key that can follow one with a new key. A keyring does not
+// note them.
+const lostRenewals = 100
+
+// lostRecord stands for the hash of the record before, in the first one that a restored cluster gets for a mailbox.
+// Only version 1 may name none.
+var lostRecord = [32]byte{31: 1}
+
+// firstVersion returns the lowest version of key records that are made in an incarnation. It ignores a restore that is
+// said to be in the future: no honest node would take the records that follow such a version.
+func firstVersion(incarnation uint64) uint64 {
+	at := wire.RestoredAt(incarnation)
+	if at.IsZero() || time.Until(at) > skewMost {
+		return 0
+	}
+	return uint64(at.UnixMilli())
+}
+
+// leastVersion returns the version that the mailbox's key record must have, so that every sender takes it.
+func (r *resolved) leastVersion(ring *keyring) uint64 {
+	least := firstVersion(r.incarnation)
+	if ring.publishedAfter(r.version) {
+		least = max(least, ring.lastPublished()+lostRenewals)
+	}
+	if r.behind {
+		least = max(least, r.newest.Version+lostRenewals)
+	}
+	return least
+}
+
+// lastPublished returns the version of the last key record that had a new key of this keyring, which may be nil.
+func (k *keyring) lastPublished() (version uint64) {
+	if k != nil {
+		for _, key := range k.keys {
+			version = max(version, key.published)
+		}
+	}
+	return version
+}
+
+// publishedAfter reports whether one of the keys was first published in a record later than version.
+func (k *keyring) publishedAfter(version uint64) bool { return k.lastPublished() > version }
+
+// tookOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
+// that. It knows from the newest record that it has seen, or from keys that it has inherited.
+func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
+	id, store := b.c.opts.Identity, b.c.opts.KeyStore
+	if id == nil || store == nil || known.record == nil || b.owns(known) || known.owner != b.c.Principal() ||
+		known.record.Owner().Subject != id.Name() || known.version >= firstVersion(known.incarnation) {
+		return false, nil
+	}
+	if known.behind {
+		return b.c.isSelf(known.newest.Owner()), nil
+	}
+	ring, _ := store.look(known.ref.ID) // keys that cannot be read prove nothing
+	if known.keys == wire.KeysCluster {
+		if kept, err := b.fetchRing(ctx, known); err == nil {
+			ring = kept.ring
+		} else if asError(err).Retryable {
+			return false, err
+		}
+	}
+	inherited := func(key ringKey) bool { return key.former == known.record.Owner().Key }
+	return ring != nil && slices.ContainsFunc(ring.keys, inherited), nil
+}

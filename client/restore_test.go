@@ -1,0 +1,199 @@
+package client
+
+import (
+	"context"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// subscribed subscribes to "box". The function returns the next message, which must have a body and come within a
+// minute.
+func subscribed(t *testing.T, c *Client) func(body string) *Message {
+	came, over := make(chan *Message, 100), make(chan struct{})
+	go func() {
+		defer close(over)
+		err := c.Subscribe(t.Context(), "box", func(_ context.Context, m *Message) error { came <- m; return nil })
+		if err != nil {
+			t.Errorf("the subscription ends: %v", err)
+		}
+	}()
+	t.Cleanup(func() { <-over })
+	return func(body string) *Message {
+		t.Helper()
+		select {
+		case m := <-came:
+			if string(m.Body) != body {
+				t.Fatalf("%q comes in place of %q", m.Body, body)
+			}
+			return m
+		case <-time.After(time.Minute):
+			t.Fatalf("%q does not come", body)
+			return nil
+		}
+	}
+}
+
+// Clients go on, whatever nodes the cluster is restored to and however long it stays closed. The program is told once.
+func TestClientsLiveThroughARestore(t *testing.T) {
+	for name, nodes := range map[string][]string{
+		"the same": nil, "one other": {"a"}, "five others": {"a", "b", "c", "d", "e"}, "swapped": {"n2", "n3", "n1"},
+	} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { liveThroughARestore(t, nodes) }) })
+	}
+}
+
+func liveThroughARestore(t *testing.T, nodes []string) {
+	f := newFake(t, 3)
+	f.elections = 50
+	bob, options := f.client(t, "bob"), f.options(t, "alice")
+	var told atomic.Int32
+	onRestore := OnRestore(func(r Restore) {
+		if told.Add(1); r.Incarnation != uint64(r.At.Unix())*1e9+42 {
+			t.Errorf("told of %+v", r)
+		}
+	})
+	alice, err := Connect(t.Context(), options, onRestore)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer alice.Close()
+	mustCreate(t, bob, "box")
+	mustSend(t, alice, "box", "saved")
+	backup := f.backup()
+	next := subscribed(t, bob)
+	mustSend(t, alice, "box", "lost")
+	saved, last := next("saved"), next("lost")
+
+	for _, closedFor := range []time.Duration{40 * time.Second, 0} { // longer than any attempt lasts
+		f.change(func() { f.notOpen = true })
+		f.restore(backup, nodes...)
+		ctx, cancel := context.WithTimeout(t.Context(), closedFor+time.Minute)
+		defer cancel()
+		waiting := alice.Sender("box").Send(ctx, []byte("meanwhile"))
+		if closedFor > 0 {
+			_, err := alice.Send(t.Context(), "box", []byte("impatient"))
+			if e := asErrorOrNil(err); e == nil || !e.Retryable || e.Code != "unavailable" {
+				t.Errorf("a send to the closed cluster: %v", err)
+			}
+			time.Sleep(closedFor - defaultTimeout)
+		}
+		f.change(func() { f.notOpen = false })
+		if _, err := waiting.Wait(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if again := next("saved"); again.ID != saved.ID || again.Seq <= last.Seq {
+			t.Errorf("it comes again as %v, number %d", again.ID, again.Seq)
+		}
+		next("meanwhile")
+		mustSend(t, alice, "box", "after")
+		last = next("after")
+	}
+	restarted, err := Connect(t.Context(), options, onRestore)
+	if err != nil {
+		t.Fatalf("with the nodes of before: %v", err)
+	}
+	mustSend(t, restarted, "box", "restarted")
+	next("restarted")
+	if restarted.Close(); told.Load() != 2 {
+		t.Errorf("told %d times of two restores", told.Load())
+	}
+}
+
+func TestRestoredClusterIsFoundThroughTheContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		mustCreate(t, f.client(t, "bob"), "box")
+		o := f.options(t, "alice")
+		file := &Context{Name: "test", Cluster: o.Cluster, CA: "ca.crt", Identity: "alice", Nodes: o.Nodes}
+		o.contextPath, o.Nodes, o.Pins = filepath.Join(t.TempDir(), "context.toml"), nil, NewPins()
+		if err := file.Save(o.contextPath); err != nil {
+			t.Fatal(err)
+		}
+		alice := connect(t, o)
+		mustSend(t, alice, "box", "before")
+		f.restore(f.backup(), "far")
+		f.change(func() { f.nodes["far"].address = "elsewhere:7420" })
+		file.Nodes = map[string]string{"far": "elsewhere:7420"}
+		if err := file.Save(o.contextPath); err != nil {
+			t.Fatal(err)
+		}
+		mustSend(t, alice, "box", "after")
+	})
+}
+
+// A client that has met the restored cluster leaves the old nodes that still run, and never goes back to them.
+func TestNoWayBackFromARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		f.lead("n1")
+		f.setDown("n2", true)
+		alice, _ := pair(t, f)
+		mustSend(t, alice, "box", "before")
+		restored := uint64(time.Now().Unix()) * 1e9
+		f.change(func() { f.nodes["n1"].leftFrom, f.incarn = f.incarn, restored })
+		f.setDown("n2", false)
+		f.lead("n2")
+		mustSend(t, alice, "box", "after")
+		f.setDown("n2", true)
+		f.lead("n1")
+		if _, err := alice.ShowMailbox(t.Context(), "box"); err == nil || alice.Incarnation() != restored {
+			t.Errorf("an old node is used: incarnation %d, %v", alice.Incarnation(), err)
+		}
+	})
+}
+
+func TestLeasesEndWithARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, bob := pair(t, f)
+		idle, backup := f.restarted(t, bob), f.backup()
+		mustSend(t, alice, "box", "lost")
+		old := receiveBody(t, bob, "lost")
+		handle := old.Handle()
+		f.restore(backup)
+		mustSend(t, alice, "box", "new")
+		m := receiveBody(t, bob, "new")
+		if old.Handle() != handle {
+			t.Error("a handle of before passes for one of the restored cluster")
+		}
+		for _, err := range []error{old.Ack(t.Context()), bob.AckHandles(t.Context(), handle)[0].Err} {
+			if !isCode(err, CodeLeaseLost) {
+				t.Errorf("an ack of before: %v", err)
+			}
+		}
+		if err := idle.AckHandles(t.Context(), m.Handle())[0].Err; err != nil {
+			t.Errorf("a client that has not heard of the restore refuses a new handle: %v", err)
+		}
+	})
+}
+
+// A send that is in the backup, but whose answer was lost with the cluster, is stored once.
+func TestSendIsRepeatedAcrossARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, _ := pair(t, f)
+		f.onRequest(func(r *fakeRequest) fault { return fault{mute: r.t == wire.TypeSend} })
+		p := alice.Sender("box").Send(t.Context(), []byte("once"))
+		synctest.Wait()
+		f.onRequest(nil)
+		f.restore(f.backup())
+		if sent, err := p.Wait(t.Context()); err != nil || !sent.Duplicate {
+			t.Errorf("%+v, %v", sent, err)
+		}
+	})
+}
+
+// receiveBody receives the next message of "box", which must have a body.
+func receiveBody(t *testing.T, c *Client, body string) *Message {
+	t.Helper()
+	ms, err := c.Receive(t.Context(), "box")
+	if err != nil || len(ms) != 1 || string(ms[0].Body) != body {
+		t.Fatalf("in place of %q come %d messages, %v", body, len(ms), err)
+	}
+	return ms[0]
+}
