@@ -81,6 +81,8 @@ var arrows = map[string][]string{
 	"internal/prove":    {}, // tests only: they take a real cluster apart
 
 	"internal/backup/destination": {"internal/durable"},
+
+	"internal/backup/destination/s3test": {}, // only tests import it
 }
 
 // never has the borders that the product's promises rest on, and the reason for each.
@@ -114,8 +116,9 @@ var owners = []struct {
 	{"crypto/mlkem", []string{"envelope"}},
 	{"golang.org/x/crypto/chacha20poly1305", []string{"envelope", "internal/atrest"}},
 	{"crypto/tls", []string{"internal/pki", "client", "broker", "broker/server", "internal/local", "cmd/sealmq",
-		"bench"}},
-	{"crypto/x509", []string{"internal/pki", "client", "broker", "cmd/sealmq"}},
+		"bench", "internal/backup/destination"}},
+	{"crypto/x509", []string{"internal/pki", "client", "broker", "cmd/sealmq", "internal/backup/destination"}},
+	{"github.com/minio/minio-go", []string{"internal/backup/destination"}},
 	{"github.com/spf13/cobra", []string{"cmd/sealmq"}},
 	{"filippo.io/age", []string{"cmd/sealmq"}},
 }

@@ -63,8 +63,15 @@ func Open(address string) (Store, error) {
 	if filepath.IsAbs(address) {
 		return openDirectory(address), nil
 	}
-	// The address is not repeated: one that is wrong may hold a secret.
-	return nil, fmt.Errorf("%w: give a directory by its absolute path, or s3://BUCKET/PREFIX", ErrAddress)
+	a, err := parseAddress(address)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
+	}
+	b, err := openBucket(a)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
+	}
+	return b, nil
 }
 
 // maxName is the longest key that S3 takes.

@@ -41,29 +41,11 @@ func openDirectory(dir string) *directory {
 		sync: (*os.File).Sync}
 }
 
-// aside runs fn on a goroutine of its own, because a call to a file system cannot be interrupted. After an error fn may
-// still be running, so the caller must not look at what it sets.
+// aside waits for fn as long as that makes progress.
 func (d *directory) aside(ctx context.Context, fn func(context.Context) error) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
 	ctx, stop := untilStalled(ctx, d.stall)
 	defer stop()
-	done := make(chan error, 1)
-	select {
-	case d.calls <- struct{}{}:
-		go func() {
-			defer func() { <-d.calls }()
-			done <- fn(ctx)
-		}()
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return aside(ctx, d.calls, func() error { return fn(ctx) })
 }
 
 // within runs fn aside, confined to the directory. That is opened anew each time: a share may have been mounted again.

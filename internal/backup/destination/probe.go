@@ -7,10 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"path"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/sealmq/sealmq/internal/durable"
 )
@@ -68,6 +72,78 @@ func (d *directory) probe(ctx context.Context, name string, data []byte) (Findin
 	return f, nil
 }
 
+func (b *bucket) probe(ctx context.Context, name string, data []byte) (Findings, error) {
+	b.stall, b.patience = probeStall, b.firstPatience
+	var f Findings
+	if err := b.findWay(ctx, &f, name); err != nil {
+		return Findings{}, err
+	}
+	lock, err := b.defaultLock(ctx)
+	if err != nil {
+		return Findings{}, err
+	}
+	written, err := b.put(ctx, name, data, b.now().Add(shortestLock))
+	if err != nil {
+		return Findings{}, err
+	}
+	if err := f.readBack(ctx, b, name, data); err != nil {
+		return Findings{}, err
+	}
+	switch {
+	case lock.unknown != "":
+		f.note("Whether the bucket locks objects is not known: %s. It is treated as one that does not.", lock.unknown)
+	case lock.period == 0:
+		f.note("The bucket has no default object lock: whoever may delete there can destroy the backups.")
+	default:
+		f.note("The bucket locks objects for %d days, in %s mode. A shorter lock, as secrets get, works.",
+			lock.period/day, strings.ToLower(string(lock.mode)))
+	}
+	if !written.Expiration.IsZero() {
+		f.note("A lifecycle rule deletes objects here by age. Remove it: the newest backup needs old objects too.")
+	}
+	if time.Duration(b.ahead.Load()).Abs() > time.Minute {
+		f.note("The clocks differ: %s.", b.clocks())
+	}
+	if b.endpoint.Scheme == "http" {
+		f.note("The endpoint has no TLS. Backups are sealed, but names of objects and session tokens can be overheard.")
+	}
+	f.note("Credentials come from %s.", b.keys.current.Load().source)
+	f.Address = b.address.String()
+	return f, nil
+}
+
+// findWay finds out the bucket's region and style, with requests that change nothing.
+func (b *bucket) findWay(ctx context.Context, f *Findings, name string) error {
+	reach := func() error {
+		return b.retry(ctx, "listing", "", func(ctx context.Context) error { return b.touch(ctx, name) })
+	}
+	err := reach()
+	if err != nil && b.style == "" && net.ParseIP(b.endpoint.Hostname()) == nil && mayBeStyle(err) {
+		b.style = "host"
+		if s3utils.IsVirtualHostSupported(*b.endpoint, b.name) {
+			b.style = "path"
+		}
+		b.patience, b.firstPatience = 0, 0
+		if b.connect(b.client.Load().region) != nil || reach() != nil {
+			return err
+		}
+		b.patience, err = probeStall, nil
+		f.note("The store wants the bucket's name in the %s: style=%[1]s is now part of the address.", b.style)
+	}
+	if found := b.client.Load().region; b.region == "" && found != usualRegion {
+		b.region = found
+		f.note("The region is %s, which is now part of the address.", found)
+	}
+	return err
+}
+
+// mayBeStyle reports whether an error can come of naming the bucket in the wrong place.
+func mayBeStyle(err error) bool {
+	_, noName := errors.AsType[*net.DNSError](err)
+	status := answerOf(err).StatusCode
+	return noName || status >= 300 && status < 500
+}
+
 // readBack reads, lists and deletes an object that was just written.
 func (f *Findings) readBack(ctx context.Context, s Store, name string, data []byte) error {
 	got, err := s.Get(ctx, name, int64(len(data)))
@@ -88,7 +164,7 @@ func (f *Findings) readBack(ctx context.Context, s Store, name string, data []by
 	f.note("Writing, reading and listing work.")
 	switch err := s.Delete(ctx, name); {
 	case errors.Is(err, ErrRefused):
-		f.note("Deleting is refused, so %s stays. Backups work without it; pruning needs that right.", name)
+		f.note("Deleting is refused, by a lock or for want of the right, so %s stays. Backups work without it.", name)
 	case err != nil:
 		return err
 	default:

@@ -30,6 +30,29 @@ func progress(ctx context.Context) {
 	}
 }
 
+// aside runs what cannot be interrupted on a goroutine of its own, which holds one of places. After an error fn may
+// still be running, so the caller must not look at what it sets.
+func aside(ctx context.Context, places chan struct{}, fn func() error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	done := make(chan error, 1)
+	select {
+	case places <- struct{}{}:
+		go func() {
+			defer func() { <-places }()
+			done <- fn()
+		}()
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // piece is the most that is read or written between two reports of progress.
 const piece = 256 << 10
 

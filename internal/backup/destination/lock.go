@@ -1,0 +1,110 @@
+package destination
+
+import (
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const (
+	day = 24 * time.Hour
+	// shortestLock keeps the end of a lock in the future, as stores demand.
+	shortestLock = time.Minute
+)
+
+// An objectLock is what a bucket does to new objects by default.
+type objectLock struct {
+	period  time.Duration
+	mode    minio.RetentionMode
+	unknown string // why the store did not say
+}
+
+// shorten returns the lock to ask for so that it ends at until, or nothing if the default ends by then.
+func (l objectLock) shorten(now, until time.Time) (minio.RetentionMode, time.Time) {
+	if l.period == 0 || until.Sub(now) >= l.period {
+		return "", time.Time{}
+	}
+	if earliest := now.Add(shortestLock); until.Before(earliest) {
+		until = earliest
+	}
+	return l.mode, until.Truncate(time.Second)
+}
+
+func (b *bucket) Lock(ctx context.Context) (time.Duration, error) {
+	lock, err := b.defaultLock(ctx)
+	return lock.period, err
+}
+
+func (b *bucket) defaultLock(ctx context.Context) (lock objectLock, err error) {
+	err = b.retry(ctx, "asking for the object lock of", "", func(ctx context.Context) error {
+		_, mode, count, unit, err := b.client.Load().GetObjectLockConfig(ctx, b.name)
+		switch a := answerOf(err); {
+		case err == nil && count != nil:
+			days := min(*count, 36500)
+			if *unit == minio.Years {
+				days = min(days, 100) * 365
+			}
+			lock = objectLock{period: time.Duration(days) * day, mode: *mode}
+		case a.Code == "ObjectLockConfigurationNotFoundError", a.Code == "NoSuchObjectLockConfiguration":
+		case a.Code == "AccessDenied":
+			lock.unknown = "the right s3:GetBucketObjectLockConfiguration is missing"
+		case lacksCall(err):
+			lock.unknown = "the store lacks the call"
+		default:
+			return err
+		}
+		return nil
+	})
+	return lock, err
+}
+
+// lacksCall reports whether a store has not understood a question about locks. Some answer another question instead.
+func lacksCall(err error) bool {
+	_, other := errors.AsType[xml.UnmarshalError](err)
+	a := answerOf(err)
+	return other || a.unsupported() || a.Code == "InvalidRequest" || a.Code == "InvalidArgument"
+}
+
+// checkLock reads back a lock that was asked for. A store that keeps secrets for longer would undo erasures unseen.
+func (b *bucket) checkLock(ctx context.Context, name, version string, want time.Time) error {
+	var got *time.Time
+	err := b.retry(ctx, "reading the lock of", name, func(ctx context.Context) (err error) {
+		_, got, err = b.client.Load().GetObjectRetention(ctx, b.name, b.prefix+name, version)
+		return err
+	})
+	switch {
+	case errors.Is(err, ErrRefused):
+		return fmt.Errorf("%w; it takes the right s3:GetObjectRetention", err)
+	case err != nil:
+		return err
+	case got == nil:
+		return fmt.Errorf("the store was asked to lock %s and has not", name)
+	case got.Sub(want).Abs() > time.Second:
+		return fmt.Errorf("the store has locked %s until %s, not until %s as it was asked: use a bucket whose "+
+			"default lock is no longer than that",
+			name, got.UTC().Format(time.RFC3339), want.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
+
+// checkNoLongerLock is for a bucket that does not tell its default. The object may tell.
+func (b *bucket) checkNoLongerLock(ctx context.Context, name string, limit time.Time) error {
+	var header http.Header
+	if err := b.retry(ctx, "reading the lock of", name, func(ctx context.Context) error {
+		o, err := b.client.Load().StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+		header = o.Headers
+		return err
+	}); err != nil {
+		return err
+	}
+	if got, _ := time.Parse(time.RFC3339, header.Get("X-Amz-Object-Lock-Retain-Until-Date")); got.After(limit) {
+		return fmt.Errorf("the bucket has locked %s until %s; a shorter lock takes the right "+
+			"s3:GetBucketObjectLockConfiguration", name, got.UTC().Format(time.RFC3339))
+	}
+	return nil
+}

@@ -1,0 +1,136 @@
+package destination
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+const firstPause, longestPause = 100 * time.Millisecond, 15 * time.Second
+
+// retry calls try until it succeeds, fails for good, or has been failing for too long.
+func (b *bucket) retry(ctx context.Context, doing, name string, try func(context.Context) error) error {
+	fail := func(err error) error { return fmt.Errorf("%s s3://%s/%s%s: %w", doing, b.name, b.prefix, name, err) }
+	var since time.Time
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		region := b.client.Load().region
+		err := b.once(ctx, try)
+		if err == nil {
+			b.worked.Store(true)
+			return nil
+		}
+		if ctx.Err() != nil {
+			return fail(context.Cause(ctx))
+		}
+		if since.IsZero() {
+			since = time.Now()
+		}
+		passing, err := b.judge(err, region)
+		if !passing {
+			return fail(err)
+		}
+		if failing := time.Since(since); failing >= b.patience || !b.reached.Load() && failing >= b.firstPatience {
+			return fail(fmt.Errorf("gave up after %v: %w", failing.Round(time.Second), err))
+		}
+		select {
+		case <-time.After(pause/2 + rand.N(pause/2)):
+		case <-ctx.Done():
+			return fail(fmt.Errorf("%w; until then: %v", context.Cause(ctx), err))
+		}
+	}
+}
+
+func (b *bucket) once(ctx context.Context, try func(context.Context) error) error {
+	ctx, stop := untilStalled(ctx, b.stall)
+	defer stop()
+	err := b.keys.refresh(ctx)
+	if err == nil {
+		err = try(ctx)
+	}
+	if ctx.Err() != nil { // also without an error: the library ends a listing early and says nothing
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// An answer is a store's error, fit for a terminal and a log.
+type answer struct{ minio.ErrorResponse }
+
+func answerOf(err error) answer {
+	e, _ := errors.AsType[minio.ErrorResponse](err)
+	return answer{e}
+}
+
+// fromS3 reports whether the code is the store's own. The library makes one up for any web server's 404.
+func (a answer) fromS3() bool  { return a.XMLName.Local != "" }
+func (a answer) Unwrap() error { return a.ErrorResponse }
+
+func (a answer) Error() string {
+	if !a.fromS3() {
+		return fmt.Sprintf("HTTP %d %s", a.StatusCode, http.StatusText(a.StatusCode))
+	}
+	return fmt.Sprintf("HTTP %d %.200q", a.StatusCode, a.Code+": "+a.Message)
+}
+
+// unsupported reports whether the store lacks the call.
+func (a answer) unsupported() bool {
+	return a.StatusCode == http.StatusNotImplemented || a.StatusCode == http.StatusMethodNotAllowed ||
+		a.Code == "NotImplemented"
+}
+
+// judge says whether an error of a request that was signed for region may pass, and what it means.
+func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
+	a := answerOf(err)
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	switch {
+	case errors.Is(err, ErrTooLarge):
+		return false, err
+	case errors.Is(err, errCredentials):
+		return b.worked.Load(), err
+	case untrusted:
+		return false, fmt.Errorf("%w; if the store has an authority of its own, add ca=FILE to the address", err)
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return false, errors.New("the endpoint speaks no TLS; if that is meant, write it with http://")
+	case a.StatusCode == 0:
+		return true, err
+	case a.Region != "" && a.Region != region && a.StatusCode < 500:
+		return b.region == "" && b.connect(a.Region) == nil,
+			fmt.Errorf("the bucket is in the region %.40q, not %q: put that into the address", a.Region, region)
+	}
+	switch a.Code {
+	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch":
+		// Those that have worked are being replaced, perhaps. The store's words are left out: they may quote a token.
+		b.keys.doubted.Store(true)
+		return b.worked.Load(), fmt.Errorf("the credentials from %s are wrong or have expired (%s)",
+			b.keys.current.Load().source, a.Code)
+	case "RequestTimeTooSkewed":
+		return false, fmt.Errorf("%s, which therefore takes no request: set the clock", b.clocks())
+	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch":
+		return true, fmt.Errorf("the store is busy or the link is bad: %w", a)
+	case "InvalidObjectState":
+		return false, fmt.Errorf("the object is archived, and has to be brought back with the store's tools: %w", a)
+	case "NoSuchKey", "NoSuchBucket":
+		if !a.fromS3() {
+			return b.worked.Load(), fmt.Errorf("%s does not answer as an S3 store does: %w", b.endpoint, a)
+		} else if a.Code == "NoSuchKey" {
+			return false, ErrNotFound
+		}
+		return false, fmt.Errorf("%s has no such bucket; make it with the store's tools: %w", b.endpoint, a)
+	}
+	switch status := a.StatusCode; {
+	case status == http.StatusForbidden, a.Code == "ObjectLocked", strings.Contains(a.Message, "WORM protected"):
+		return false, fmt.Errorf("%w: %w", ErrRefused, a)
+	case status == http.StatusInsufficientStorage:
+		return false, fmt.Errorf("the store is full: %w", a)
+	case status >= 500 && !a.unsupported(), status == http.StatusTooManyRequests, status == http.StatusRequestTimeout:
+		return true, fmt.Errorf("the store is busy or down: %w", a)
+	}
+	return false, a
+}
