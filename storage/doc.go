@@ -26,6 +26,8 @@
 //	        g 01                               membership configuration and its index
 //	        g 02                               group: next mailbox number, how far windows were dropped
 //	        g 03                               levels: indexes of the entries that raised the group to them
+//	        g 04                               what restores have changed
+//	        g 05 point[16]                       a backup took the rows
 //	        g 10 name                          mailbox number
 //	        g 11 id[16]                        mailbox number
 //	        g 12 hash(owner)[16] name          mailbox number
@@ -47,6 +49,8 @@
 //	        g 52 day[4] mb[8] id[16]           keyed id of a mailbox that remembers them for longer
 //	        g 60 bucket[4] mb[8]               messages that expire in a bucket of ten minutes
 //	        g 70 id[8]                         grant
+//	        g 73                               backups
+//	        g 74, g 74 number[8]               ledger: its head, its entries
 //	        ffff 00                            format of the store
 //	        ffff 01                            secret multipliers of the hash that partitions keyed ids
 //	        ffff 02 g                          entries whose bodies this node may lack

@@ -11,6 +11,8 @@ const (
 	tableConfig     = 0x01
 	tableGroup      = 0x02
 	tableLevels     = 0x03
+	tableRestored   = 0x04
+	tablePoint      = 0x05
 	tableName       = 0x10
 	tableID         = 0x11
 	tableOwner      = 0x12
@@ -34,6 +36,8 @@ const (
 	tableGrant      = 0x70
 	tableBlock      = 0x71
 	tableRenewal    = 0x72
+	tableBackups    = 0x73
+	tableLedger     = 0x74
 
 	tableSecret = 0x10 // in keys/
 

@@ -126,11 +126,11 @@ func (r Reader) LeasedUnder(number uint64, lease [8]byte, principal string) ([]L
 	return r.leased(number, func(l *PageLease) bool { return l.ID == lease && l.Principal == who })
 }
 
-// Holders returns the receivers that have messages of a mailbox under leases of a principal.
+// Holders returns the receivers that have messages of a mailbox under leases of a principal, or of any if it is "".
 func (r Reader) Holders(number uint64, principal string) (receivers [][16]byte, err error) {
 	who := Hash16(principal)
 	_, err = r.leased(number, func(l *PageLease) bool {
-		if l.Principal == who && !slices.Contains(receivers, l.Receiver) {
+		if (principal == "" || l.Principal == who) && !slices.Contains(receivers, l.Receiver) {
 			receivers = append(receivers, l.Receiver)
 		}
 		return false

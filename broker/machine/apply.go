@@ -37,6 +37,8 @@ type base struct {
 	// onChecksum then gets the rows.
 	alone, sum bool
 	onChecksum func(index uint64, rows storage.Reader, done io.Closer)
+	pointed    *Point // of this entry; onPoint gets the rows, too
+	onPoint    func(id [16]byte, rows storage.Reader, done io.Closer)
 
 	// toWrite says which stores lack something that was applied, and whether they lack a configuration.
 	toWrite struct{ state, keys, config bool }
@@ -72,6 +74,9 @@ func openBase(stores *storage.Stores, group uint16) (*base, error) {
 	b.publish()
 	if err := b.readLevels(); err != nil {
 		return nil, fmt.Errorf("reading the feature level of group %d: %w", group, err)
+	}
+	if b.restored, err = b.reader.Restored(); err != nil {
+		return nil, fmt.Errorf("reading whether group %d was restored: %w", group, err)
 	}
 	return b, nil
 }
@@ -149,13 +154,17 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 
 // writeAlone writes everything up to an entry. If the entry has a [Checksum], it then passes the rows to onChecksum.
 func (b *base) writeAlone(last Applied, rules rules) error {
-	sum := b.sum
-	b.alone, b.sum = false, false
+	sum, pointed := b.sum, b.pointed
+	b.alone, b.sum, b.pointed = false, false, nil
 	b.advanceBoth(last, nil)
 	err := b.writeOut(rules)
 	if err == nil && sum && b.onChecksum != nil {
 		rows, done := b.stores.Snapshot(b.number)
 		b.onChecksum(last.Index, rows, done)
+	}
+	if err == nil && pointed != nil && b.onPoint != nil {
+		rows, done := b.stores.Snapshot(b.number)
+		b.onPoint(pointed.ID, rows, done)
 	}
 	return err
 }
@@ -253,6 +262,14 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		case kind == KindChecksum:
 			if b.decode(new(Checksum), r, o) && toState && toKeys {
 				b.alone, b.sum = true, true
+			}
+		case kind == KindPoint && toState:
+			if c := new(Point); b.decode(c, r, o) {
+				b.point(c, toKeys)
+			}
+		case kind == KindRestored && toState:
+			if b.decode(new(Restored), r, o) {
+				b.setClosed(true)
 			}
 		case kind.writesKeys() && toKeys, !kind.writesKeys() && toState:
 			rules.command(kind, r, o)

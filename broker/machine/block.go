@@ -65,6 +65,9 @@ func (c *Control) block(cmd *Block, o *Outcome) {
 	c.blocks[cmd.Subject] = row
 	c.changed = true
 	c.batch.PutBlock(&row)
+	c.enter(storage.LedgerEntry{
+		Kind: storage.LedgerBlock, Principal: cmd.Principal, Subject: cmd.Subject, BeforeMillis: cmd.BeforeMillis,
+	})
 }
 
 func (c *Control) unblock(cmd *Unblock, o *Outcome) {

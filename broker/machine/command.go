@@ -19,6 +19,7 @@ const (
 	KindSessionPut       Kind = 13
 	KindMailboxSet       Kind = 14
 	KindKeyringPut       Kind = 15
+	KindDiscard          Kind = 18
 	KindSend             Kind = 20
 	KindLease            Kind = 21
 	KindAck              Kind = 22
@@ -31,13 +32,18 @@ const (
 	KindRaise            Kind = 30
 	KindChecksum         Kind = 31
 	KindMove             Kind = 32
+	KindRestored         Kind = 35
 	KindCancel           Kind = 36
 	KindLeaseWorkers     Kind = 37
+	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40
 	KindGrantRemove      Kind = 41
 	KindBlock            Kind = 42
 	KindUnblock          Kind = 43
 	KindCertificatePut   Kind = 44
+	KindBackupsPut       Kind = 45
+	KindErase            Kind = 46
+	KindOpen             Kind = 47
 )
 
 // commandVersion is the version of every command so far.

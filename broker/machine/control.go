@@ -24,6 +24,10 @@ type Control struct {
 	renewed      bool                             // a certificate was put since the last write
 	renewals     atomic.Pointer[Renewals]
 
+	backups storage.Backups
+	ledger  storage.Ledger
+	shown   atomic.Pointer[Backups]
+
 	commands struct {
 		grantAdd    GrantAdd
 		grantRemove GrantRemove
@@ -60,6 +64,13 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		c.certificates[row.Key] = row
 	}
 	c.publishRenewals()
+	if c.backups, err = b.reader.Backups(); err != nil {
+		return nil, err
+	}
+	if c.ledger, err = b.reader.LedgerHead(); err != nil {
+		return nil, err
+	}
+	c.publishBackups()
 	for _, g := range grants {
 		c.rows[g.ID] = g
 	}
@@ -101,6 +112,18 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if cmd := &c.commands.certificate; c.decode(cmd, r, o) {
 			c.certificatePut(cmd, o)
 		}
+	case KindBackupsPut:
+		if cmd := new(BackupsPut); c.decode(cmd, r, o) {
+			c.backupsPut(cmd, o)
+		}
+	case KindErase:
+		if cmd := new(Erase); c.decode(cmd, r, o) {
+			c.erase(cmd)
+		}
+	case KindOpen:
+		if c.decode(new(Open), r, o) {
+			c.setClosed(false)
+		}
 	case KindTick:
 		c.decode(&c.commands.tick, r, o)
 	default:
@@ -117,6 +140,7 @@ func (c *Control) mayHold() bool { return false }
 func (c *Control) write() {}
 
 func (c *Control) written() {
+	c.publishBackups()
 	if c.changed {
 		c.changed = false
 		c.compiled.Store(compile(c.rows, c.blocks, c.inState.Index))

@@ -120,4 +120,5 @@ func (c *Control) grantRemove(cmd *GrantRemove, o *Outcome) {
 	delete(c.rows, cmd.ID)
 	c.changed = true
 	c.batch.DeleteGrant(cmd.ID)
+	c.enter(storage.LedgerEntry{Kind: storage.LedgerGrant, Principal: cmd.Principal, Grant: cmd.ID})
 }

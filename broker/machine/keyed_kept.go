@@ -16,7 +16,7 @@ type keptID struct {
 // kept returns what the mailbox remembers of the message with a keyed id because of its settings.
 func (s *sending) kept(id [16]byte) (k storage.Keyed, ok bool) {
 	rows, at := s.rows, keptID{mailbox: s.rows.mailbox, id: senderID(s.sender, id)}
-	today := storage.SessionDay(rows.now)
+	today := storage.SessionDay(rows.idMillis())
 	for at.day = today; at.day <= today+MaxDedupMillis/dayMillis+1 && !ok && rows.err == nil; at.day++ {
 		if k, ok = rows.keptIDs[at]; !ok {
 			var err error
@@ -29,7 +29,7 @@ func (s *sending) kept(id [16]byte) (k storage.Keyed, ok bool) {
 
 // keep remembers the id of a message for as long as the mailbox is set to, and then to the end of the day.
 func (s *sending) keep(id [16]byte, k storage.Keyed) {
-	day := storage.SessionDay(s.rows.now + s.mailbox.settings.dedupMillis)
+	day := storage.SessionDay(s.rows.idMillis() + s.mailbox.settings.dedupMillis)
 	at := keptID{day, s.rows.mailbox, senderID(s.sender, id)}
 	s.rows.keptIDs[at] = k
 	s.rows.batch.PutKeptID(at.day, at.mailbox, at.id, &k)

@@ -13,7 +13,8 @@ import (
 //	1  all other commands
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock,
-//	   CertificatePut; messages that end unread are counted, and some leave the line; session headers go by need
+//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open;
+//	   messages that end unread are counted, and some leave the line; session headers go by need
 const Level = 3
 
 // countsEnded is the level from which on messages that end unread are counted.
@@ -28,7 +29,7 @@ func (k Kind) level() uint8 {
 	case KindChecksum:
 		return 2
 	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock,
-		KindKeyringPut, KindCertificatePut:
+		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen:
 		return 3
 	}
 	return 1

@@ -211,6 +211,10 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.cancel, r, o) {
 			m.cancel(&c.cancel, o)
 		}
+	case KindDiscard:
+		if c := new(Discard); m.decode(c, r, o) {
+			m.discard(c, o)
+		}
 	case KindExpire:
 		if m.decode(&c.expire, r, o) {
 			m.expire(&c.expire, o)
@@ -238,7 +242,13 @@ func (m *Mail) find(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
 // timeMoved begins a new dedup window if it is time for one. Before that, it writes what is remembered of senders under
 // the window in which they sent. Otherwise the rows would depend on where a run of Apply ends.
 func (m *Mail) timeMoved(from int64) {
-	if today := storage.SessionDay(m.now); today != storage.SessionDay(from) {
+	if m.restored.Closed {
+		m.restored.ClosedMillis += m.now - from
+		m.batch.PutRestored(&m.restored)
+		return
+	}
+	from -= m.restored.ClosedMillis
+	if today := storage.SessionDay(m.idMillis()); today != storage.SessionDay(from) {
 		m.batch.DropKeptIDs(today)
 	}
 	window := m.window()

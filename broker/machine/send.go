@@ -266,6 +266,7 @@ func checkOptions(r *codec.Reader, area []byte) {
 }
 
 func (m *Mail) send(c *Send, o *Outcome) {
+	m.setClosed(false)
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
 		mb.store(rows, o, c, m.hash(c.Principal))
 	}

@@ -12,6 +12,7 @@ type transaction struct {
 	index, term uint64 // of the entry that is being applied
 	offset      uint32 // in that entry, where the fields of the command begin
 	level       uint8  // the feature level of the group at that entry
+	restored    storage.Restored
 
 	wantOutcomes bool // somebody will read them
 
@@ -34,7 +35,10 @@ const dedupWindowMillis = 10 * minuteMillis
 func dedupWindow(now int64) uint32 { return uint32(now / dedupWindowMillis) }
 
 // window returns the current dedup window.
-func (t *transaction) window() uint32 { return dedupWindow(t.now) }
+func (t *transaction) window() uint32 { return dedupWindow(t.idMillis()) }
+
+// idMillis returns the time that remembered ids go by. It stands still while the group is closed: see [Restored].
+func (t *transaction) idMillis() int64 { return t.now - t.restored.ClosedMillis }
 
 // past reports whether a not-after has passed.
 func (t *transaction) past(notAfterMinutes uint32) bool {

@@ -53,6 +53,9 @@ func (c *Control) Grants() *machine.Grants { return c.machine.Grants() }
 // Renewals returns the renewed certificates that the cluster keeps for their holders.
 func (c *Control) Renewals() machine.Renewals { return c.machine.Renewals() }
 
+// Backups returns what the cluster knows of its backups.
+func (c *Control) Backups() *machine.Backups { return c.machine.Backups() }
+
 // Changed returns a channel that has a value when the grants may have changed since the last value was taken from it.
 func (c *Control) Changed() <-chan struct{} { return c.moved }
 

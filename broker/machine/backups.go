@@ -1,0 +1,86 @@
+package machine
+
+import (
+	"encoding/binary"
+	"io"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Backups is what the control group knows of backups. It is never changed, only replaced.
+type Backups struct {
+	storage.Backups
+	Ledger storage.Ledger
+	Closed bool // the cluster was restored, and no operator has opened it yet
+}
+
+// Backups returns what is known of backups after all that was applied.
+func (c *Control) Backups() *Backups { return c.shown.Load() }
+
+func (c *Control) publishBackups() { c.shown.Store(&Backups{c.backups, c.ledger, c.restored.Closed}) }
+
+// BackupsPut replaces the row about backups. Its version must be the current one plus one, so that a leader never
+// writes over what it has not seen. LedgerKey counts only if the ledger has no key yet.
+type BackupsPut struct {
+	LedgerKey [32]byte
+	Row       storage.Backups
+}
+
+// Append appends the command to an entry.
+func (c *BackupsPut) Append(dst []byte) []byte {
+	start := len(dst)
+	return frame(c.Row.Append(append(begin(dst, KindBackupsPut), c.LedgerKey[:]...)), start)
+}
+
+func (c *BackupsPut) decode(r *codec.Reader, _ names) {
+	if c.LedgerKey = r.Array32(); c.Row.Decode(r.Rest()) != nil {
+		r.Fail(errRange)
+	}
+}
+
+func (c *Control) backupsPut(cmd *BackupsPut, o *Outcome) {
+	if cmd.Row.Version != c.backups.Version+1 {
+		o.Code = CodePrecondition
+		return
+	}
+	c.backups = cmd.Row
+	c.batch.PutBackups(&c.backups)
+	if c.ledger.Key == [32]byte{} {
+		c.ledger.Key = cmd.LedgerKey
+		c.batch.PutLedger(&c.ledger)
+	}
+}
+
+// Point fixes the entry that a backup takes a group's rows at. It is a [Checksum], too. A second command with the same
+// ID does nothing.
+type Point struct {
+	ID [16]byte // begins with a time: u64, unix ms
+}
+
+// pointMillis is how long a group remembers a point. After a longer time without a backup, the next one ships all bodies.
+const pointMillis = 40 * dayMillis
+
+// Append appends the command to an entry.
+func (c *Point) Append(dst []byte) []byte {
+	start := len(dst)
+	return frame(append(begin(dst, KindPoint), c.ID[:]...), start)
+}
+
+func (c *Point) decode(r *codec.Reader, _ names) { c.ID = r.Array16() }
+
+// OnPoint is [base.OnChecksum] for entries with a [Point].
+func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }
+
+func (b *base) point(c *Point, inBoth bool) {
+	if has, err := b.reader.HasPoint(c.ID); b.failed(err) || has {
+		return
+	}
+	var before [16]byte
+	binary.BigEndian.PutUint64(before[:], uint64(max(b.now-pointMillis, 0)))
+	b.batch.PutPoint(c.ID, before)
+	b.alone = true
+	if inBoth {
+		b.sum, b.pointed = true, c
+	}
+}

@@ -1,0 +1,43 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Erase notes in the ledger that a mailbox must never come back. It is a command of the control group.
+type Erase struct {
+	Principal string
+	Group     uint16
+	Mailbox   [16]byte
+}
+
+// Append appends the command to an entry.
+func (c *Erase) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = appendPrincipal(begin(dst, KindErase), c.Principal)
+	return frame(append(codec.AppendU16(dst, c.Group), c.Mailbox[:]...), start)
+}
+
+func (c *Erase) decode(r *codec.Reader, n names) {
+	if c.Principal, c.Group, c.Mailbox = n.read(r), r.U16(), r.Array16(); c.Group == controlGroup {
+		r.Fail(errRange)
+	}
+}
+
+func (c *Control) erase(cmd *Erase) {
+	c.enter(storage.LedgerEntry{
+		Kind: storage.LedgerErasure, Principal: cmd.Principal, Group: cmd.Group, Mailbox: cmd.Mailbox,
+	})
+}
+
+// enter adds an entry to the ledger. Blocks and removed grants need none before backups are set up.
+func (c *Control) enter(e storage.LedgerEntry) {
+	if e.Kind != storage.LedgerErasure && c.ledger.Key == [32]byte{} {
+		return
+	}
+	c.ledger.Entries++
+	e.Number, e.TimeMillis = c.ledger.Entries, c.now
+	c.batch.PutLedgerEntry(&e)
+	c.batch.PutLedger(&c.ledger)
+}

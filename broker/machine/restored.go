@@ -1,0 +1,62 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Restored closes a group that came from a backup. While a mail group is closed, time does not count for the ids that
+// it remembers: a sender whose answer was lost with the old cluster could not repeat its message sooner. The first send
+// opens a mail group, and [Open] the control group.
+type Restored struct{}
+
+// Append appends the command to an entry.
+func (c *Restored) Append(dst []byte) []byte { return frame(begin(dst, KindRestored), len(dst)) }
+
+func (c *Restored) decode(*codec.Reader, names) {}
+
+// Open lets clients into a restored cluster.
+type Open struct{ Principal string }
+
+// Append appends the command to an entry.
+func (c *Open) Append(dst []byte) []byte {
+	return frame(appendPrincipal(begin(dst, KindOpen), c.Principal), len(dst))
+}
+
+func (c *Open) decode(r *codec.Reader, n names) { c.Principal = n.read(r) }
+
+func (t *transaction) setClosed(closed bool) {
+	if t.restored.Closed != closed {
+		t.restored.Closed = closed
+		t.batch.PutRestored(&t.restored)
+	}
+}
+
+// Discard removes messages in whatever state they are. A restore does that with those that a backup has no body of.
+type Discard struct {
+	Mailbox [16]byte
+	Ranges  []SeqRange
+}
+
+// Append appends the command to an entry.
+func (c *Discard) Append(dst []byte) []byte {
+	return frame(appendRanges(append(begin(dst, KindDiscard), c.Mailbox[:]...), c.Ranges), len(dst))
+}
+
+func (c *Discard) decode(r *codec.Reader, _ names) {
+	c.Mailbox, c.Ranges = r.Array16(), readRanges(r, c.Ranges)
+}
+
+func (m *Mail) discard(c *Discard, o *Outcome) {
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
+		if piece.State == storage.SpanDone {
+			return CodeNotFound
+		}
+		mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+		return CodeOK
+	})
+}

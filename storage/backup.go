@@ -1,0 +1,73 @@
+package storage
+
+import (
+	"encoding/binary"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// What a backup reads from the stores, and a restore beyond a [Planting].
+
+// BackupRows calls fn with the rows of a group that a backup holds, in the order of their keys. It leaves out Raft's
+// configuration, the row about backups, and kept keyrings, which go with the secrets. Use it on a snapshot.
+func (r Reader) BackupRows(fn func(k, row []byte) error) error {
+	lower := r.key(nil, tableApplied)
+	return r.scan(lower, after(lower[:2]), func(k, row []byte) error {
+		switch k[2] {
+		case tableConfig, tableBackups, tableKeyring:
+			return nil
+		}
+		return fn(k, row)
+	})
+}
+
+// StoreRows returns the page of a seed that comes after the rows of all groups: what those rows depend on.
+func (r Reader) StoreRows() (page []byte, err error) {
+	err = get(r.state, keyedHashKey(), func(row []byte) error {
+		page = codec.AppendBytes(codec.AppendBytes(nil, keyedHashKey()), row)
+		return nil
+	})
+	return page, err
+}
+
+// Applied returns the last entry that the group's rows in state/ show, and the replicated time after it.
+func (r Reader) Applied() (a Applied, timeMillis int64, err error) {
+	return readAppliedTime(r.state, r.group)
+}
+
+// Mailboxes calls fn with every mailbox of the group.
+func (r Reader) Mailboxes(fn func(*Mailbox) error) error {
+	return r.scan(r.key(nil, tableMailbox), r.key(nil, tableMailbox+1), func(k, row []byte) error {
+		m := Mailbox{Number: binary.BigEndian.Uint64(k[3:])}
+		if err := m.decode(row); err != nil {
+			return err
+		}
+		return fn(&m)
+	})
+}
+
+// Relocated returns the messages whose bodies of the entries in [from, to) are in bodies/, in the order of their
+// addresses, and perhaps some before and after. It does not read the bodies.
+func (s *Stores) Relocated(group uint16, from, to uint64) (all []Placed, err error) {
+	iter, err := s.dbs[Bodies].NewIter(&pebble.IterOptions{
+		LowerBound: newKey(nil, group, tableRelocation), UpperBound: newKey(nil, group, tableRelocation).u64(to),
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = closeAfter(iter, err) }()
+	var list relocated
+	for ok := iter.SeekLT(newKey(nil, group, tableRelocation).u64(from)) || iter.First(); ok; ok = iter.Next() {
+		row, err := iter.ValueAndErr()
+		if err == nil {
+			err = list.decode(row)
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, list...)
+	}
+	return all, iter.Error()
+}

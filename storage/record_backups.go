@@ -1,0 +1,186 @@
+package storage
+
+import (
+	"errors"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// Backups is the control group's row about backups: where they go, when, and what became of the last ones. It is in no
+// backup, so a restored cluster never writes to the destination of the one that it came from.
+type Backups struct {
+	Version     uint64 // counts the changes of the row
+	Destination string // "" if backups are not set up
+	Recipients  []string
+	Secret      [32]byte // the signer and the names of objects come from it
+	EveryMillis int64    // 0: no schedule
+	RateBytes   int64    // a second; 0: no limit
+	// FreshMillis keeps new backups from building on what runs before this time wrote.
+	FreshMillis int64
+
+	// A run is wanted while AskedMillis is above StartedMillis. AskedRateBytes is its own limit, if it has one.
+	AskedMillis, AskedRateBytes int64
+	StartedMillis               int64 // of the latest run
+	Run                         BackupRun
+	// EndedMillis is the StartedMillis of the last run that ended. Failure says why it failed, if it did.
+	EndedMillis int64
+	Failure     string
+
+	Newest         Backup
+	Verified       uint64 // the newest backup that an operator has verified
+	VerifiedMillis int64  // the time of that backup
+
+	LedgerShipped uint64 // entries of the ledger that the destination is known to have
+	// OldestSecretsMillis is the start of the oldest run whose secrets may be at the destination, 0 if there is none.
+	OldestSecretsMillis int64
+}
+
+// BackupRun says which node is making a backup. It is zero while none is.
+type BackupRun struct {
+	Point     [16]byte // see [Batch.PutPoint]
+	Node      string
+	RateBytes int64 // 0: that of the schedule
+	Failures  uint8 // of the nodes that tried before
+}
+
+// Backup describes a finished backup.
+type Backup struct {
+	Number              uint64
+	TimeMillis          int64 // it has what was stored before
+	Messages            int64
+	Lost                int64 // messages whose bodies no node could read
+	Bytes, ShippedBytes int64 // of all its objects, and of those that its run wrote
+}
+
+// Append appends the description.
+func (b *Backup) Append(dst []byte) []byte {
+	return appendInts(codec.AppendUvarint(dst, b.Number), b.TimeMillis, b.Messages, b.Lost, b.Bytes, b.ShippedBytes)
+}
+
+// Read reads what Append wrote.
+func (b *Backup) Read(r *codec.Reader) {
+	b.Number = r.Uvarint()
+	readInts(r, &b.TimeMillis, &b.Messages, &b.Lost, &b.Bytes, &b.ShippedBytes)
+}
+
+// Append appends the row. A command carries it in the same form.
+func (b *Backups) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(append(dst, rowVersion), b.Version)
+	dst = append(codec.AppendBytes(dst, []byte(b.Destination)), byte(len(b.Recipients)))
+	for _, recipient := range b.Recipients {
+		dst = codec.AppendBytes(dst, []byte(recipient))
+	}
+	dst = appendInts(append(dst, b.Secret[:]...), b.EveryMillis, b.RateBytes, b.FreshMillis, b.AskedMillis,
+		b.AskedRateBytes, b.StartedMillis, b.EndedMillis)
+	dst = codec.AppendBytes8(append(dst, b.Run.Point[:]...), []byte(b.Run.Node))
+	dst = append(appendInts(dst, b.Run.RateBytes), b.Run.Failures)
+	dst = b.Newest.Append(codec.AppendBytes(dst, []byte(b.Failure)))
+	dst = codec.AppendUvarint(codec.AppendUvarint(dst, b.Verified), b.LedgerShipped)
+	return appendInts(dst, b.VerifiedMillis, b.OldestSecretsMillis)
+}
+
+// Decode reads what Append wrote.
+func (b *Backups) Decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row)))}
+	for n := r.U8(); n > 0 && r.Err() == nil; n-- {
+		b.Recipients = append(b.Recipients, string(r.Bytes(len(row))))
+	}
+	b.Secret = r.Array32()
+	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
+		&b.EndedMillis)
+	b.Run = BackupRun{Point: r.Array16(), Node: string(r.Bytes8()), RateBytes: int64(r.Uvarint()), Failures: r.U8()}
+	b.Failure = string(r.Bytes(len(row)))
+	b.Newest.Read(&r)
+	b.Verified, b.LedgerShipped = r.Uvarint(), r.Uvarint()
+	readInts(&r, &b.VerifiedMillis, &b.OldestSecretsMillis)
+	return damaged("backups", r.Done())
+}
+
+func appendInts(dst []byte, values ...int64) []byte {
+	for _, v := range values {
+		dst = codec.AppendUvarint(dst, uint64(v))
+	}
+	return dst
+}
+
+func readInts(r *codec.Reader, values ...*int64) {
+	for _, v := range values {
+		*v = int64(r.Uvarint())
+	}
+}
+
+// PutBackups writes the row about backups.
+func (b *Batch) PutBackups(row *Backups) {
+	b.v = row.Append(b.v[:0])
+	b.set(b.key(tableBackups))
+}
+
+// Backups returns the row about backups, zero if there is none.
+func (r Reader) Backups() (row Backups, err error) {
+	err = optional(get(r.state, r.key(nil, tableBackups), row.Decode))
+	return row, err
+}
+
+// optional is for rows whose absence means zeros.
+func optional(err error) error {
+	if errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	return err
+}
+
+// PutPoint notes that a backup took the group's rows at this entry, and forgets the points below before. A point begins
+// with a time and ends with random bytes. So a group that has the point of an earlier backup has the same log up to
+// there, whatever was recovered or copied back since.
+func (b *Batch) PutPoint(point, before [16]byte) {
+	b.deleteRange(b.key(tablePoint), newKey(nil, b.group, tablePoint).bytes(before[:]))
+	b.v = append(b.v[:0], rowVersion)
+	b.set(b.key(tablePoint).bytes(point[:]))
+}
+
+// HasPoint reports whether the group has a point.
+func (r Reader) HasPoint(point [16]byte) (bool, error) {
+	err := get(r.state, r.key(nil, tablePoint).bytes(point[:]), func([]byte) error { return nil })
+	return err == nil, optional(err)
+}
+
+// Restored says what restores have changed about a group.
+type Restored struct {
+	// Closed holds from a restore until the group is used again.
+	Closed bool
+	// ClosedMillis is how long the group was lost or closed, over all restores.
+	ClosedMillis int64
+}
+
+func (s *Restored) append(dst []byte) []byte {
+	closed := byte(0)
+	if s.Closed {
+		closed = 1
+	}
+	return appendInts(append(dst, rowVersion, closed), s.ClosedMillis)
+}
+
+func (s *Restored) decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	closed := r.U8()
+	if closed > 1 {
+		r.Fail(errValue)
+	}
+	*s = Restored{Closed: closed == 1, ClosedMillis: int64(r.Uvarint())}
+	return damaged("restored", r.Done())
+}
+
+// PutRestored writes what restores have changed about the group.
+func (b *Batch) PutRestored(s *Restored) {
+	b.v = s.append(b.v[:0])
+	b.set(b.key(tableRestored))
+}
+
+// Restored returns what restores have changed about the group, zero if it was never restored.
+func (r Reader) Restored() (s Restored, err error) {
+	err = optional(get(r.state, r.key(nil, tableRestored), s.decode))
+	return s, err
+}
