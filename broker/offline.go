@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/sealmq/sealmq/broker/node"
+import (
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/atrest"
+)
 
 // GroupEnd says how far the log of a group reaches on a node that is not running.
 type GroupEnd = node.GroupEnd
@@ -18,6 +21,12 @@ func Format(o Options) error {
 // InUse reports whether a process uses a data directory. It changes nothing. The answer may be outdated a moment later:
 // only Open can tell for certain.
 func InUse(dataDir string) bool { return node.InUse(dataDir) }
+
+// ReadRings returns the data keys of a node, for tools that look into its files.
+func ReadRings(o Options) (*atrest.Rings, error) {
+	n := o.node()
+	return node.ReadRings(&n)
+}
 
 // Reseed makes a node that is not running take a seed when it is opened next. The seed replaces all its stores; its
 // journal must be undamaged. If the data directory is missing or empty, Reseed makes a new one and returns the name of

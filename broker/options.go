@@ -42,10 +42,15 @@ type Listen struct {
 type Options struct {
 	Node    string   // this node's id, one of Members
 	DataDir string   // package node says what is in it
-	RootKey string   // path of the root key file, outside DataDir
+	RootKey string   // path of a key file, or passphrase:PATH or exec:PATH; outside DataDir
 	Cluster [16]byte // drawn at random when the cluster is made
 	Members []Member
 	Groups  int // mail groups, fixed when the cluster is made
+
+	// OldRootKey, if set, is tried when RootKey does not open the data directory. NextRootKey returns the root key to
+	// go over to when an operator asks for that: RootKey unless set.
+	OldRootKey  string
+	NextRootKey func() (string, error)
 
 	Client, Peer, Operator Listen
 	// Listeners that are already bound, used instead of Address. Open takes them over.
@@ -106,7 +111,7 @@ func (o Options) Check() error {
 	if err == nil {
 		err = ids.outOfDate()
 	}
-	if _, keyErr := atrest.KeyFileRoot(o.RootKey); keyErr != nil {
+	if _, keyErr := atrest.OpenRoot(o.RootKey); keyErr != nil {
 		err = errors.Join(err, &KeyError{Path: o.RootKey, Err: keyErr})
 	}
 	return err
@@ -168,7 +173,7 @@ func (o *Options) fill() error {
 	if err := o.checkMembers(); err != nil {
 		return err
 	}
-	if within(o.RootKey, o.DataDir) {
+	if _, path := atrest.SplitSource(o.RootKey); within(path, o.DataDir) {
 		return &ConfigError{Option: "root_key",
 			Reason: "lies inside the data directory: whoever copies the data gets the key too"}
 	}
@@ -223,6 +228,7 @@ func (o *Options) node() node.Options {
 		Node: o.Node, DataDir: o.DataDir, RootKey: o.RootKey, Cluster: o.Cluster, Members: o.Members, Groups: o.Groups,
 		RaftTimeout: o.RaftTimeout, JournalSegmentBytes: o.JournalSegmentBytes, JournalBytes: o.JournalBytes,
 		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
+		OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey,
 		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.testing,
 	}
 }

@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -20,4 +22,17 @@ func OnDisk(key func(Kind) (*atrest.Ring, atrest.StoreID)) func(Kind) vfs.FS {
 		ring, store := key(k)
 		return sealedfs.New(vfs.Default, ring, store, sealedfs.Options{})
 	}
+}
+
+// storeDisk is where an open store has its files, and how its tables are read.
+type storeDisk struct {
+	vfs.FS
+	dir    string
+	tables sstable.ReaderOptions
+}
+
+func diskOf(dir string, p *pebble.Options) storeDisk {
+	p = p.Clone()
+	p.EnsureDefaults()
+	return storeDisk{p.FS, dir, p.MakeReaderOptions()}
 }

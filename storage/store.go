@@ -31,6 +31,7 @@ const Format = 6
 // Stores are the open stores of a node.
 type Stores struct {
 	dbs       [kinds]*pebble.DB
+	disks     [kinds]storeDisk
 	shared    shared
 	keyedHash *keyedHash
 
@@ -137,6 +138,7 @@ func Open(o Options) (_ *Stores, err error) {
 	for _, k := range Kinds() {
 		p := o.pebble(k, s.shared)
 		p.ErrorIfNotExists = true
+		s.disks[k] = diskOf(o.path(k), p)
 		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}

@@ -63,6 +63,9 @@ func FuzzGrantRemove(f *testing.F)         { fuzzMessage(f, TypeGrantRemove) }
 func FuzzGrantRemoveReply(f *testing.F)    { fuzzMessage(f, TypeGrantRemoveReply) }
 func FuzzGrantList(f *testing.F)           { fuzzMessage(f, TypeGrantList) }
 func FuzzGrantListReply(f *testing.F)      { fuzzMessage(f, TypeGrantListReply) }
+func FuzzKeyStatus(f *testing.F)           { fuzzMessage(f, TypeKeyStatus) }
+func FuzzKeyStatusReply(f *testing.F)      { fuzzMessage(f, TypeKeyStatusReply) }
+func FuzzKeyRotate(f *testing.F)           { fuzzMessage(f, TypeKeyRotate) }
 func FuzzBlockAdd(f *testing.F)            { fuzzMessage(f, TypeBlockAdd) }
 func FuzzBlockAddReply(f *testing.F)       { fuzzMessage(f, TypeBlockAddReply) }
 func FuzzBlockRemove(f *testing.F)         { fuzzMessage(f, TypeBlockRemove) }

@@ -79,6 +79,10 @@ const (
 	TypeClusterStatus      Type = 98
 	TypeClusterStatusReply Type = 99
 	TypeUpgradeFinish      Type = 100
+
+	TypeKeyStatus      Type = 110
+	TypeKeyStatusReply Type = 111
+	TypeKeyRotate      Type = 112
 )
 
 // Message is one message of the protocol.
@@ -187,6 +191,10 @@ var types = [...]typeInfo{
 	TypeClusterStatus:      message[ClusterStatus]("cluster_status", fromClient),
 	TypeClusterStatusReply: message[ClusterStatusReply]("cluster_status_reply", fromServer),
 	TypeUpgradeFinish:      message[UpgradeFinish]("upgrade_finish", fromClient),
+
+	TypeKeyStatus:      message[KeyStatus]("key_status", fromClient),
+	TypeKeyStatusReply: message[KeyStatusReply]("key_status_reply", fromServer),
+	TypeKeyRotate:      message[KeyRotate]("key_rotate", fromClient),
 }
 
 // Known says whether this version has messages of this type.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -90,6 +91,9 @@ type dataDir struct {
 	lock  *os.File
 	rings *atrest.Rings
 	node  *nodeRecord
+
+	ringsRead []byte // the file that rings came from
+	oldRoot   bool   // Options.OldRootKey opened it
 }
 
 // createDataDir makes the data directory of a replica and locks it. The journal, the stores and NODE are not made yet.
@@ -99,7 +103,7 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, unusable(o.DataDir, err, false)
 	}
-	root, err := atrest.KeyFileRoot(o.RootKey)
+	root, err := atrest.OpenRoot(o.RootKey)
 	if err != nil {
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
@@ -109,11 +113,14 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 		members: o.memberNames(), replica: replica,
 	}}
 	if d.rings, err = atrest.NewRings(root); err != nil {
-		return nil, err
+		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
 	sealed, err := d.rings.Marshal()
 	if err != nil {
 		return nil, err
+	}
+	if _, err := atrest.OpenRings(sealed, root); err != nil { // a key service may let a node wrap and not unwrap
+		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
 	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
@@ -168,6 +175,16 @@ func openDataDir(o *Options) (*dataDir, error) {
 	if err := d.takeLock(0); err != nil {
 		return nil, err
 	}
+	// The process that had the lock until now may have rotated a key since the rings were read.
+	if now, err := os.ReadFile(filepath.Join(d.path, ringsFile)); err == nil && !bytes.Equal(now, d.ringsRead) {
+		d.close()
+		return openDataDir(o)
+	}
+	// Or it was killed before the new ring file's name was durable. Nothing may be sealed under its keys until then.
+	if err := durable.SyncDir(d.path); err != nil {
+		d.close()
+		return nil, unusable(d.path, err, false)
+	}
 	return d, nil
 }
 
@@ -205,22 +222,8 @@ func (d *dataDir) takeLock(flags int) error {
 }
 
 func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
-	root, err := atrest.KeyFileRoot(o.RootKey)
-	if err != nil {
-		return &KeyError{Path: o.RootKey, Err: err}
-	}
-	rings, err := os.ReadFile(filepath.Join(d.path, ringsFile))
-	if err != nil {
-		if errors.Is(err, fs.ErrNotExist) {
-			return &DataError{Path: filepath.Join(d.path, ringsFile), Reason: "is missing", Err: err, Cure: CureReplace}
-		}
-		return unusable(filepath.Join(d.path, ringsFile), err, false)
-	}
-	switch d.rings, err = atrest.OpenRings(rings, root); {
-	case errors.Is(err, atrest.ErrWrongKey):
-		return &KeyError{Path: o.RootKey, Err: fmt.Errorf("does not open %s: %w", d.path, err)}
-	case err != nil:
-		return &DataError{Path: filepath.Join(d.path, ringsFile), Reason: "is damaged", Err: err, Cure: CureReplace}
+	if err := d.openRings(o); err != nil {
+		return err
 	}
 	record, err := d.rings.Ring(atrest.RingMessages).OpenRecord(nodeStore, nodeFile, sealed)
 	if err != nil {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -47,6 +48,8 @@ func (n *Node) observe() {
 		func() float64 { return float64(n.space.disk().free) })
 	m.gauge(nil, "clock_offset_seconds", "What this node's clock is ahead of the median of all nodes', if it is much.",
 		func() float64 { return -n.clock.offset().Seconds() })
+	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
+		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
 	m.gauge(nil, "live_bytes", "Bytes of messages that are not done with.", func() float64 {
 		sum := uint64(0)
 		for _, g := range n.mail {

@@ -13,6 +13,7 @@
 //     keys they know each other
 //   - bodies.go, body_check.go, relocate.go, relocate_copy.go: where bodies are, and the size of the journal
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
+//   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
 //
 // The data directory:
@@ -50,6 +51,7 @@ type Node struct {
 
 	dir     *dataDir
 	peers   *PeerKeys
+	keys    Keys
 	journal *journal.Journal
 	stores  *storage.Stores
 	// journalBytes is how large the journal may be before its oldest segments are given up.

@@ -65,6 +65,7 @@ func Open(o Options) (*Node, error) {
 	}
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
+	n.keys.prepare(n)
 	if err := n.space.prepare(); err != nil {
 		n.dir.close()
 		return nil, unusable(n.dir.path, err, false)
@@ -193,7 +194,7 @@ func (n *Node) keepUp() {
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase,
+		n.erase, n.keys.retireAll,
 	} {
 		n.upkeep.Go(func() { run(ctx) })
 	}
@@ -220,6 +221,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 			n.stopUpkeep()
 		}
 		n.upkeep.Wait()
+		n.keys.close()
 		n.checking.Lock() // never unlocked, so that no other check begins
 		if n.host != nil {
 			err = errors.Join(err, n.host.Close())

@@ -31,10 +31,13 @@ const LeastSegments = 4
 type Options struct {
 	Node    string // this node's id, one of Members
 	DataDir string // the package comment says what is in it
-	RootKey string // path of the root key file
+	RootKey string // see [atrest.OpenRoot]
 	Cluster [16]byte
 	Members []Member
 	Groups  int // mail groups
+
+	OldRootKey  string
+	NextRootKey func() (string, error)
 
 	RaftTimeout         time.Duration
 	JournalSegmentBytes int64

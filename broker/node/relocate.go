@@ -57,6 +57,7 @@ const (
 type relocator struct {
 	node       *Node
 	segmentAge time.Duration
+	outdated   uint64 // segments up to this one have a data key that is to be retired
 	// journalBytes is how much of the journal does not count as old. It is less than usual while the disk is nearly
 	// full.
 	journalBytes int64
@@ -111,6 +112,7 @@ func (s *relocator) look(ctx context.Context) error {
 	if s.node.space.isFull(s.node.o.Node) {
 		s.journalBytes = LeastSegments * s.node.o.JournalSegmentBytes // so that dead segments are dropped soon
 	}
+	s.outdated = s.node.keys.outdated.Load()
 	stats := s.node.journal.Stats()
 	fresh := stats.Bytes - s.keptBytes - s.journalBytes // in old segments that were not weighed yet
 	dead := s.dead()
@@ -122,7 +124,7 @@ func (s *relocator) look(ctx context.Context) error {
 	if aged {
 		s.aged = time.Now()
 	}
-	if fresh < step && !stale && !aged {
+	if fresh < step && !stale && !aged && s.outdated == 0 {
 		return nil
 	}
 	retry := time.Since(s.retried) > retryEvery
@@ -160,11 +162,16 @@ func (s *relocator) dead() int64 {
 // old returns the segments that are not among the newest ones, or are too old.
 func (s *relocator) old(closed []journal.Segment) []journal.Segment {
 	n, newer := len(closed), int64(0)
-	for n > 0 && newer+closed[n-1].Bytes <= s.journalBytes && time.Since(closed[n-1].Made) <= s.segmentAge {
+	for n > 0 && newer+closed[n-1].Bytes <= s.journalBytes && !s.tooOld(&closed[n-1]) {
 		n--
 		newer += closed[n].Bytes
 	}
 	return closed[:n]
+}
+
+// tooOld reports whether a segment has to go however much of it is live.
+func (s *relocator) tooOld(segment *journal.Segment) bool {
+	return s.outdated > 0 && segment.Number <= s.outdated || time.Since(segment.Made) > s.segmentAge
 }
 
 // giveUp drops those segments of which less than half is live, or that are too old, after relocating their live bodies.
@@ -181,7 +188,7 @@ func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
 		switch why := before[segment.Number]; {
 		case why == unneeded:
 			dead = append(dead, segment)
-		case why == unreadable || why == halfLive && time.Since(segment.Made) <= s.segmentAge:
+		case why == unreadable || why == halfLive && !s.tooOld(&segment):
 			keep(&segment, why)
 		default:
 			fresh = append(fresh, segment)
@@ -196,7 +203,7 @@ func (s *relocator) giveUp(ctx context.Context, free []journal.Segment) error {
 		switch {
 		case live[i] == 0:
 			dead = append(dead, segment)
-		case 2*live[i] < segment.Bytes || time.Since(segment.Made) > s.segmentAge:
+		case 2*live[i] < segment.Bytes || s.tooOld(&segment):
 			sparse = append(sparse, weighed{segment, live[i]})
 		default:
 			keep(&segment, halfLive)
@@ -334,7 +341,7 @@ func (s *relocator) flushFor(ctx context.Context, last map[uint16]uint64) error 
 		if err != nil {
 			return err
 		}
-		if durable.Index < last[g.id] && durable.Index < g.rules.Applied().Index {
+		if last[g.id] > 0 && durable.Index <= last[g.id] && durable.Index < g.rules.Applied().Index {
 			return s.node.flushStores(ctx)
 		}
 	}

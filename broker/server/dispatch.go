@@ -118,6 +118,10 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleBlockRemove(request, payload)
 	case wire.TypeBlockList:
 		return c.handleBlockList(request, payload)
+	case wire.TypeKeyStatus:
+		return c.handleKeyStatus(request, payload)
+	case wire.TypeKeyRotate:
+		return c.handleKeyRotate(request, payload)
 	case wire.TypeSlotMap:
 		return c.handleSlotMap(request, payload)
 	case wire.TypeClusterStatus:

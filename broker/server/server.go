@@ -110,6 +110,8 @@ type Options struct {
 	// CheckRenewal parses a certificate, and refuses it unless an authority of the cluster has signed it.
 	CheckRenewal func(der []byte) (*pki.Certificate, error)
 
+	Keys Keys
+
 	BodyBytes   int   // largest body
 	Connections int   // connections of clients
 	OutboxBytes int64 // answers and deliveries that wait to be written, of all connections

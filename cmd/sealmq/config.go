@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -110,7 +109,7 @@ func loadConfig(file string, environment []string, flags map[string]string) (*co
 			continue
 		}
 		s := c.settings[k.name]
-		if s.origin == "default" && k.value == "" && k.kind != kindOptional {
+		if s.origin == "default" && k.value == "" && !k.optional() {
 			wrong = append(wrong, configProblem{file: file, key: k.name, reason: "is missing: " + k.help})
 		} else if err := k.check(s.text); err != nil {
 			wrong = append(wrong, c.problem(k.name, err.Error()))
@@ -200,6 +199,11 @@ func (c *config) notes() (notes []string) {
 	if grace, err := parseDuration(c.text("journal.grace")); err == nil && grace < restartTakes {
 		notes = append(notes, c.problem("journal.grace",
 			"is short: after a reboot, a node may have to copy the whole state from another node").Error())
+	}
+	if old := c.rootKey("old_root_key"); old != "" {
+		if _, err := atrest.OpenRoot(old); err != nil {
+			notes = append(notes, c.problem("old_root_key", "is of no use: "+err.Error()).Error())
+		}
 	}
 	return notes
 }
@@ -360,7 +364,7 @@ func secretPath(text string) (string, error) {
 	}
 	name, ok := strings.CutPrefix(text, "cred:")
 	if !ok || name == "" {
-		return "", errors.New("must be file:PATH or cred:NAME; the configuration never contains the secret itself")
+		return "", errRootKey
 	}
 	if name == "." || name == ".." || strings.ContainsAny(name, `/\`) {
 		return "", fmt.Errorf(
@@ -389,7 +393,7 @@ func plainFileError(err error) string {
 func (c *config) path(name string) string {
 	text := c.settings[name].text
 	if c.settings[name].key.kind == kindSecret {
-		text, _ = secretPath(text)
+		text, _ = rootKeyPath(text)
 	}
 	if filepath.IsAbs(text) {
 		return text
@@ -429,7 +433,7 @@ func (c *config) unsafe() (wrong configErrors) {
 		if err != nil {
 			refuse(name, "%s: %s", c.path(name), plainFileError(err))
 			wrong[len(wrong)-1].locked = name == "root_key"
-		} else if mode := info.Mode().Perm(); mode&0o077 != 0 && runtime.GOOS != "windows" {
+		} else if mode := info.Mode().Perm(); atrest.Exposed(path, info) && !c.isProgram(name) {
 			refuse(name, "%s is readable by others (mode %04o); run: chmod 600 %s", c.path(name), mode, c.path(name))
 		}
 	}
@@ -474,7 +478,8 @@ func (c *config) options() broker.Options {
 		}
 	}
 	o := broker.Options{
-		Node: c.text("node"), DataDir: c.path("data"), RootKey: c.path("root_key"), Members: members, Groups: groups,
+		Node: c.text("node"), DataDir: c.path("data"), Members: members, Groups: groups,
+		RootKey: c.rootKey("root_key"), OldRootKey: c.rootKey("old_root_key"),
 		Client: listen("client"), Peer: listen("peer"), Operator: listen("operator"),
 		RaftTimeout: duration("raft.timeout"), JournalGrace: duration("journal.grace"),
 		JournalSegmentBytes: size("journal.segment"),

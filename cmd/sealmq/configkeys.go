@@ -15,7 +15,7 @@ import (
 // A key is one setting of a node. The table below has all of them. The file, the environment, the flags of `server`,
 // the defaults, `config check` and `config show` all follow from it.
 type key struct {
-	name  string // section.key as in the file; no section for the first three
+	name  string // section.key as in the file; no section for the first four
 	kind  kind
 	value string // default, as it would be written in the file
 	help  string
@@ -26,7 +26,7 @@ type kind int
 const (
 	kindText kind = iota
 	kindPath
-	kindSecret   // file:PATH or cred:NAME, never the secret itself
+	kindSecret   // where a root key comes from, never the secret itself
 	kindAddress  // host:port
 	kindOptional // host:port or empty
 	kindSize     // 32MiB
@@ -42,7 +42,8 @@ const (
 var keys = []key{
 	{"node", kindText, "", "name of this node, one of cluster.members"},
 	{"data", kindPath, "data", "data directory, made by sealmq init"},
-	{"root_key", kindSecret, "", "key that opens the data directory: file:PATH or cred:NAME"},
+	{"root_key", kindSecret, "", "key to the data: file:PATH, cred:NAME, passphrase:file:PATH or exec:PATH"},
+	{"old_root_key", kindSecret, "", "the root key before, until sealmq key rotate --root has run"},
 
 	{"client.listen", kindAddress, "127.0.0.1:7420", "address to listen on for clients"},
 	{"client.advertise", kindOptional, "", "address that clients connect to, if it is another one"},
@@ -114,6 +115,9 @@ func keyNamed(name string) (key, bool) {
 	return keys[i], true
 }
 
+// optional reports whether a key without a default may be left out.
+func (k key) optional() bool { return k.kind == kindOptional || k.name == "old_root_key" }
+
 // variable returns the key's name in the environment.
 func (k key) variable() string {
 	return "SEALMQ_" + strings.ToUpper(strings.NewReplacer(".", "_").Replace(k.name))
@@ -129,7 +133,9 @@ func (k key) check(text string) error {
 	var err error
 	switch k.kind {
 	case kindSecret:
-		_, err = secretPath(text)
+		if text != "" || !k.optional() {
+			_, err = rootKeyPath(text)
+		}
 	case kindAddress:
 		err = checkAddress(text)
 	case kindOptional:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/wire"
@@ -42,23 +43,12 @@ func openNodeFiles(file string) (*nodeFiles, error) {
 		return nil, err
 	}
 	data := c.path("data")
-	root, err := atrest.KeyFileRoot(c.path("root_key"))
-	if err != nil {
-		return nil, &failure{exit: exitLocked, code: "no_key", message: err.Error(), err: err}
-	}
-	sealed, err := os.ReadFile(filepath.Join(data, "RINGS"))
-	if errors.Is(err, fs.ErrNotExist) {
+	rings, err := broker.ReadRings(c.options())
+	if errors.As(err, new(*broker.DataError)) && errors.Is(err, fs.ErrNotExist) {
 		return nil, notThere("check `data` in the configuration", "%s is not the data directory of a node", data)
 	}
 	if err != nil {
 		return nil, err
-	}
-	rings, err := atrest.OpenRings(sealed, root)
-	if errors.Is(err, atrest.ErrWrongKey) {
-		return nil, &failure{exit: exitLocked, code: "no_key", message: err.Error(), err: err}
-	}
-	if err != nil {
-		return nil, &failure{exit: exitIntegrity, code: "data", message: err.Error(), err: err}
 	}
 	return &nodeFiles{data, rings}, nil
 }

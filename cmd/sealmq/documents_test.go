@@ -57,6 +57,11 @@ func TestDocuments(t *testing.T) {
 		grantDoc{"Grant", "17", "billing", []string{"send", "stat"}, "team.>"},
 		grantListDoc{"GrantList", []grantDoc{{"", "17", "billing", []string{"send"}, "team.>"}}, ""},
 		grantListDoc{"GrantList", []grantDoc{}, "hr"},
+		keysDoc{"Keys", []keysNode{
+			{"n1", "ok", "keyfile:0a0b", true, at, 0, 0, 0, ""},
+			{"n2", "rotating", "exec", false, at, 3, 7, 67890, "why"},
+			{Node: "n3", State: "unreachable"},
+		}},
 		blockedDoc{"Blocked", "billing", at},
 		blockListDoc{"BlockList", []blockItem{{"billing", at, "operator/admin", at}}},
 		authorityListDoc{"AuthorityList", []authorityItem{{"client", "signs", at}, {"client", "old", at}}},

@@ -99,8 +99,8 @@ func failedDisk(err error) error {
 }
 
 // keyHint is the advice for a missing or wrong root key.
-const keyHint = "only the root key that `sealmq init` made for this node opens its data: bring that back. " +
-	"Nothing was changed"
+const keyHint = "only this node's own root key opens its data: bring that back. If you are replacing it, name it as " +
+	"old_root_key. Nothing was changed"
 
 // notThere returns an error about a name that does not exist here.
 func notThere(hint, format string, args ...any) error {

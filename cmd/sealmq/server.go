@@ -96,7 +96,7 @@ func (s *server) run(ctx context.Context) error {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go process.LimitMemory(limited, o.MemoryBytes+besideMemoryBytes)
-	o.Logger = s.log
+	o.Logger, o.NextRootKey = s.log, s.nextRootKey
 	o.Fatal = func(err error) { failed <- err }
 	if s.change != nil {
 		if err := s.change(&o); err != nil {
@@ -125,6 +125,7 @@ func (s *server) run(ctx context.Context) error {
 			if errors.Is(why, broker.ErrNeedsSeed) {
 				s.log.Warn("the node is opened again", "why", why)
 				s.shutdown(ctx)
+				s.followRootKey(&o)
 				announced := ready == nil
 				if ready, err = s.open(ctx, o, stop, failed); announced {
 					ready = nil

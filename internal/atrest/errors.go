@@ -10,6 +10,8 @@ var (
 	ErrDamaged = errors.New("sealed data is damaged")
 	// ErrWrongKey means that the ring file is whole but was sealed for another root key.
 	ErrWrongKey = errors.New("wrong root key")
+	// ErrProvider means that the program that stands for a root key has failed. That says nothing about the ring file.
+	ErrProvider = errors.New("the program failed")
 	// ErrVersion means a format, suite or key derivation that this program does not know.
 	ErrVersion = errors.New("unknown sealed format version")
 )

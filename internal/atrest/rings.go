@@ -73,35 +73,6 @@ func (r *Rings) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "Rings(generation %d, roots %v)", r.generation, r.RootIDs())
 }
 
-// Rotate gives a ring a new data key for new files; existing files stay readable. It calls persist with the new ring
-// file, and uses the new key only after persist has returned nil: a crash that lost the key would lose every file
-// sealed under it.
-func (r *Rings) Rotate(kind RingKind, persist func(file []byte) error) error {
-	ring := r.Ring(kind)
-	if ring == nil {
-		return fmt.Errorf("rotating a data key: no %s", kind)
-	}
-	old := *ring.keys.Load()
-	if len(old) == maxKeysPerRing {
-		return fmt.Errorf("rotating a data key: the %s ring has %d keys already", kind, len(old))
-	}
-	next := newRing(kind, append(slices.Clone(old), newDataKey(kind)))
-	staged := *r
-	staged.generation++
-	staged.rings = slices.Clone(r.rings)
-	staged.rings[slices.Index(ringKinds, kind)] = next
-	file, err := staged.Marshal()
-	if err != nil {
-		return err
-	}
-	if err := persist(file); err != nil {
-		return fmt.Errorf("rotating a data key: %w", err)
-	}
-	r.generation = staged.generation
-	ring.keys.Store(next.keys.Load())
-	return nil
-}
-
 // SetRoots draws a new KEK and wraps it for exactly these root keys. The ring file of [Rings.Marshal] then opens with
 // each of them and with no other.
 func (r *Rings) SetRoots(roots ...Root) error {

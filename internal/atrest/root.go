@@ -65,6 +65,23 @@ func KeyFileRoot(path string) (Root, error) {
 }
 
 func readKeyFile(path string) (*secret, error) {
+	b, err := readSecretFile(path, keySize+1)
+	if err != nil {
+		return nil, err
+	}
+	defer clear(b)
+	if len(b) != keySize {
+		return nil, &KeyFileError{Path: path, Reason: fmt.Sprintf("is not exactly %d bytes long", keySize)}
+	}
+	key, err := secretFrom(b)
+	if err != nil {
+		return nil, &KeyFileError{Path: path, Reason: err.Error()}
+	}
+	return key, nil
+}
+
+// readSecretFile reads up to limit bytes of a file that only its owner may access.
+func readSecretFile(path string, limit int) ([]byte, error) {
 	// Stat comes first because opening a pipe would wait for its writer.
 	info, err := os.Stat(path)
 	if err != nil {
@@ -81,24 +98,29 @@ func readKeyFile(path string) (*secret, error) {
 	if info, err = f.Stat(); err != nil {
 		return nil, &KeyFileError{Path: path, Reason: "cannot be read", Err: err}
 	}
-	if durable.Exposed(info) {
+	if Exposed(path, info) {
 		return nil, &KeyFileError{Path: path,
 			Reason: fmt.Sprintf("others than its owner may access it (mode %04o); run chmod 600", info.Mode().Perm())}
 	}
-	var buf [keySize + 1]byte
-	defer clear(buf[:])
-	n, err := io.ReadFull(f, buf[:])
+	buf := make([]byte, limit)
+	n, err := io.ReadFull(f, buf)
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, io.EOF) {
 		return nil, &KeyFileError{Path: path, Reason: "cannot be read", Err: err}
 	}
-	if n != keySize {
-		return nil, &KeyFileError{Path: path, Reason: fmt.Sprintf("is not exactly %d bytes long", keySize)}
+	return buf[:n], nil
+}
+
+// splitWrapped takes apart what a root key has wrapped with the key derivation of that name.
+func splitWrapped(wrapped []byte, derivation string) (parameters, sealed []byte, err error) {
+	r := codec.NewReader(wrapped)
+	name, parameters, sealed := r.Bytes8(), r.Bytes8(), r.Rest()
+	if r.Err() != nil {
+		return nil, nil, damaged("wrapped key is short")
 	}
-	key, err := secretFrom(buf[:keySize])
-	if err != nil {
-		return nil, &KeyFileError{Path: path, Reason: err.Error()}
+	if string(name) != derivation {
+		return nil, nil, fmt.Errorf("%w: key derivation of the wrapped key", ErrVersion)
 	}
-	return key, nil
+	return parameters, sealed, nil
 }
 
 // keyFile wraps under a key derived from the file's 32 bytes:
@@ -129,12 +151,11 @@ func (k *keyFile) Wrap(key, aad []byte) ([]byte, error) {
 }
 
 func (k *keyFile) Unwrap(wrapped, aad []byte) ([]byte, error) {
-	r := codec.NewReader(wrapped)
-	name, salt, sealed := r.Bytes8(), r.Bytes8(), r.Rest()
-	if r.Err() != nil {
-		return nil, damaged("wrapped key is short")
+	salt, sealed, err := splitWrapped(wrapped, kdfName)
+	if err != nil {
+		return nil, err
 	}
-	if string(name) != kdfName || len(salt) != saltSize {
+	if len(salt) != saltSize {
 		return nil, fmt.Errorf("%w: key derivation of the wrapped key", ErrVersion)
 	}
 	info := codec.PAE("sealmq/root-wrap/v1", []byte(k.id), aad)

@@ -77,6 +77,7 @@ type Journal struct {
 	stats   stats
 	failure failure
 	unpin   atomic.Bool // set by Unpin for the writer
+	roll    atomic.Bool // set by Roll for the writer
 	// began and reached are places: see Reach.
 	began   uint64
 	reached atomic.Uint64

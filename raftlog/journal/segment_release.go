@@ -58,10 +58,9 @@ func (j *Journal) Unpin() {
 	j.queue.signal()
 }
 
-// release gives up the files of dropped segments, and writes the entries of idle groups again if Unpin has asked for
-// that.
+// release gives up the files of dropped segments, and begins a new segment if Roll or Unpin has asked for that.
 func (w *writer) release() error {
-	if w.j.unpin.Swap(false) && len(w.restated()) > 0 {
+	if w.j.roll.Swap(false) || w.j.unpin.Swap(false) && len(w.restated()) > 0 {
 		if err := w.roll(0); err != nil && !errors.Is(err, ErrNoSpace) {
 			w.j.fail(err)
 			return err

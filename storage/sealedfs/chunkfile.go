@@ -2,6 +2,7 @@ package sealedfs
 
 import (
 	"io"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -13,8 +14,9 @@ import (
 // table that was not closed, and each time the nonce is a new one.
 type chunkWriteFile struct {
 	writeOnly
-	w   *atrest.ChunkWriter
-	err error // of the first write or sync that failed
+	w      *atrest.ChunkWriter
+	err    error // of the first write or sync that failed
+	forget func()
 }
 
 func (fs *FS) createChunks(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -30,7 +32,9 @@ func (fs *FS) createChunks(name, base string, category vfs.DiskWriteCategory) (v
 		f.Close()
 		return nil, err
 	}
-	return &chunkWriteFile{writeOnly: writeOnly{File: f, path: name}, w: atrest.NewChunkWriter(sealed, f)}, nil
+	table := &chunkWriteFile{writeOnly: writeOnly{File: f, path: name}, w: atrest.NewChunkWriter(sealed, f)}
+	table.forget = fs.handles.add(name, table)
+	return table, nil
 }
 
 func (f *chunkWriteFile) Write(p []byte) (int, error) {
@@ -69,6 +73,7 @@ func (f *chunkWriteFile) SyncTo(int64) (bool, error) {
 func (f *chunkWriteFile) Stat() (vfs.FileInfo, error) { return statSized(f.File, f.w.Size()) }
 
 func (f *chunkWriteFile) Close() error {
+	defer f.forget()
 	if f.err == nil {
 		f.err = f.w.Flush()
 	}
@@ -81,9 +86,12 @@ func (f *chunkWriteFile) Close() error {
 
 // chunkReadFile is a table opened for reading.
 type chunkReadFile struct {
+	mu sync.RWMutex // Reseal replaces the file
 	readOnly
-	r   *atrest.ChunkReader
-	pos int64
+	r      *atrest.ChunkReader
+	pos    int64
+	closed bool
+	forget func()
 }
 
 func (fs *FS) openChunks(name string, f vfs.File, fileSize int64) (vfs.File, error) {
@@ -99,7 +107,9 @@ func (fs *FS) openChunks(name string, f vfs.File, fileSize int64) (vfs.File, err
 	if err != nil {
 		return nil, mark(name, err)
 	}
-	return &chunkReadFile{readOnly: readOnly{File: f, path: name}, r: r}, nil
+	table := &chunkReadFile{readOnly: readOnly{File: f, path: name}, r: r}
+	table.forget = fs.handles.add(name, table)
+	return table, nil
 }
 
 // statChunks returns the size of a table's plaintext, which follows from the table's header and its size on the disk.
@@ -134,6 +144,8 @@ func readHeader(f vfs.File) ([]byte, error) {
 }
 
 func (f *chunkReadFile) Read(p []byte) (int, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
 	n, err := f.r.ReadAt(p, f.pos)
 	f.pos += int64(n)
 	if err == io.EOF && n > 0 {
@@ -143,16 +155,41 @@ func (f *chunkReadFile) Read(p []byte) (int, error) {
 }
 
 func (f *chunkReadFile) ReadAt(p []byte, offset int64) (int, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
 	n, err := f.r.ReadAt(p, offset)
 	return n, mark(f.path, err)
 }
 
-func (f *chunkReadFile) Stat() (vfs.FileInfo, error) { return statSized(f.File, f.r.Size()) }
+func (f *chunkReadFile) Stat() (vfs.FileInfo, error) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	return statSized(f.File, f.r.Size())
+}
 
 func (f *chunkReadFile) Prefetch(offset, length int64) error {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
 	start, n := f.r.FileRange(offset, length)
 	if n == 0 {
 		return nil
 	}
 	return f.File.Prefetch(start, n)
+}
+
+func (f *chunkReadFile) Close() error {
+	defer f.forget()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed = true
+	return f.File.Close()
+}
+
+// exchange swaps files with a handle of the same plaintext that nobody else uses.
+func (f *chunkReadFile) exchange(other *chunkReadFile) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.closed {
+		f.File, other.File, f.r, other.r = other.File, f.File, other.r, f.r
+	}
 }

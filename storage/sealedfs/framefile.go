@@ -3,6 +3,7 @@ package sealedfs
 import (
 	"bytes"
 	"io"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -11,6 +12,8 @@ import (
 
 // frameWriteFile is a new file in frame mode: every Write makes at least one frame, and a mark follows every sync.
 type frameWriteFile struct {
+	mu     sync.Mutex // Reseal replaces the file
+	forget func()
 	writeOnly
 	w   *atrest.FrameWriter
 	to  *reopened // what w writes to
@@ -62,10 +65,13 @@ func (fs *FS) createLog(name, base string, category vfs.DiskWriteCategory) (vfs.
 		return nil, err
 	}
 	log.File, log.to.File, log.path = f, f, name
+	log.forget = fs.handles.add(name, log)
 	return log, nil
 }
 
 func (f *frameWriteFile) Write(p []byte) (int, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.err != nil {
 		return 0, f.err
 	}
@@ -74,9 +80,17 @@ func (f *frameWriteFile) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (f *frameWriteFile) Sync() error { return f.syncWith(f.File.Sync) }
+func (f *frameWriteFile) Sync() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.syncWith(f.File.Sync)
+}
 
-func (f *frameWriteFile) SyncData() error { return f.syncWith(f.File.SyncData) }
+func (f *frameWriteFile) SyncData() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.syncWith(f.File.SyncData)
+}
 
 func (f *frameWriteFile) syncWith(sync func() error) error {
 	if f.err == nil {
@@ -90,6 +104,8 @@ func (f *frameWriteFile) syncWith(sync func() error) error {
 
 // SyncTo starts writing back all that was written.
 func (f *frameWriteFile) SyncTo(int64) (bool, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.err != nil {
 		return false, f.err
 	}
@@ -101,11 +117,18 @@ func (f *frameWriteFile) SyncTo(int64) (bool, error) {
 	return full, err
 }
 
-func (f *frameWriteFile) Stat() (vfs.FileInfo, error) { return statSized(f.File, f.w.Size()) }
+func (f *frameWriteFile) Stat() (vfs.FileInfo, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return statSized(f.File, f.w.Size())
+}
 
 // Close ends the file with a final frame, which tells later readers that nothing is missing. So everything before that
 // frame must be durable first.
 func (f *frameWriteFile) Close() error {
+	defer f.forget()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.err == nil && f.w.Durable() != f.w.FileSize() {
 		f.syncWith(f.File.SyncData)
 	}

@@ -35,6 +35,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -64,6 +65,11 @@ type FS struct {
 	ring  *atrest.Ring
 	store atrest.StoreID
 	opts  Options
+
+	// What follows is for reseal.go. names is shared by all who create, open or remove a file.
+	names    sync.RWMutex
+	handles  handles
+	unsynced error // of the first sync of a directory that failed
 }
 
 var _ vfs.FS = (*FS)(nil)
@@ -78,6 +84,8 @@ func New(inner vfs.FS, ring *atrest.Ring, store atrest.StoreID, opts Options) vf
 
 // Create implements [vfs.FS]. The file returned can only be written.
 func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	fs.names.RLock()
+	defer fs.names.RUnlock()
 	base := fs.inner.PathBase(name)
 	switch kind := kindOf(base); kind {
 	case kindMarker:
@@ -97,12 +105,15 @@ func (fs *FS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, err
 		if err != nil {
 			return nil, err
 		}
+		f.forget = fs.handles.add(name, f)
 		return f, nil
 	}
 }
 
 // Open implements [vfs.FS].
 func (fs *FS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	fs.names.RLock()
+	defer fs.names.RUnlock()
 	f, err := fs.inner.Open(name, opts...)
 	if err != nil {
 		return nil, err
@@ -183,7 +194,11 @@ func (fs *FS) Stat(name string) (vfs.FileInfo, error) {
 }
 
 // Remove implements [vfs.FS].
-func (fs *FS) Remove(name string) error { return fs.inner.Remove(name) }
+func (fs *FS) Remove(name string) error {
+	fs.names.RLock()
+	defer fs.names.RUnlock()
+	return fs.inner.Remove(name)
+}
 
 // RemoveAll implements [vfs.FS].
 func (fs *FS) RemoveAll(name string) error { return fs.inner.RemoveAll(name) }

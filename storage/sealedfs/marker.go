@@ -13,21 +13,8 @@ import (
 // without a sync and then trusts its name. createMarker also syncs the directory first: Pebble 2.1.7 does not make sure
 // that the name of the manifest is durable before a marker points to it (cockroachdb/pebble#5915).
 func (fs *FS) createMarker(name, base string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	record, err := fs.ring.SealRecord(fs.store, base, nil)
-	if err != nil {
-		return nil, err
-	}
 	birth := fs.inner.PathJoin(fs.inner.PathDir(name), birthName(base))
-	f, err := fs.inner.Create(birth, category)
-	if err != nil {
-		return nil, err
-	}
-	if _, err = f.Write(record); err == nil {
-		err = f.Sync()
-	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
+	err := fs.writeMarker(birth, base, category)
 	if err == nil {
 		err = fs.syncDir(fs.inner.PathDir(name))
 	}
@@ -37,10 +24,27 @@ func (fs *FS) createMarker(name, base string, category vfs.DiskWriteCategory) (v
 	if err != nil {
 		return nil, err
 	}
-	if f, err = fs.inner.Open(name); err != nil {
+	f, err := fs.inner.Open(name)
+	if err != nil {
 		return nil, err
 	}
 	return &emptyFile{readOnly{File: f, path: name}}, nil
+}
+
+// writeMarker writes the record of the marker named base to path, and syncs it.
+func (fs *FS) writeMarker(path, base string, category vfs.DiskWriteCategory) error {
+	record, err := fs.ring.SealRecord(fs.store, base, nil)
+	if err != nil {
+		return err
+	}
+	f, err := fs.inner.Create(path, category)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(record); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }
 
 func (fs *FS) syncDir(path string) error {

@@ -1,0 +1,176 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A ring with more than one key is a rotation that is not finished: nothing else has to survive a crash. Old keys are
+// retired when the headers of all files say that none needs them.
+
+const (
+	// retireLook is how often the node looks what is left, and retireRetry how soon it does after a failure.
+	retireLook  = 500 * time.Millisecond
+	retireRetry = 30 * time.Second
+	// resealPart bounds the time for sealing files again: 1/resealPart of it.
+	resealPart = 3
+	// rollFirst doubles with each roll of the journal, up to rollMost, and is the time until the next one.
+	rollFirst = 2 * time.Second
+	rollMost  = 10 * time.Minute
+)
+
+var errNoRoom = errors.New("the disk is nearly full: make room")
+
+// retireAll finishes rotations as long as the node runs.
+func (k *Keys) retireAll(ctx context.Context) {
+	var rolled time.Time
+	for patience := rollFirst; ; {
+		var again <-chan time.Time
+		if k.Status().OldKeys > 0 {
+			// One roll is not always enough: the last entries of a quiet group move to a new segment only if the group
+			// has written nothing to the open one.
+			if rolled.IsZero() || time.Since(rolled) > patience {
+				k.node.journal.Roll()
+				rolled, patience = time.Now(), min(2*patience, rollMost)
+			}
+			wait, obstacle := retireLook, ""
+			if err := k.retire(ctx); err != nil && ctx.Err() == nil {
+				k.node.log.Warn("old data keys are still needed", "err", err)
+				wait, obstacle = retireRetry, err.Error()
+			} else if k.outdated.Load() > 0 {
+				obstacle = k.node.awaited()
+			}
+			k.note(func(s *KeyStatus) { s.Obstacle = obstacle })
+			again = time.After(wait)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-again:
+		case <-k.rotated:
+			rolled, patience = time.Time{}, rollFirst
+		}
+	}
+}
+
+// awaited says for which node the journal may be keeping entries, "" if all are there.
+func (n *Node) awaited() string {
+	for _, m := range n.Members() {
+		if !m.Reachable {
+			return "the journal keeps what " + m.Node + " lacks until it is back, or journal.grace is over"
+		}
+	}
+	return ""
+}
+
+// retire seals again what has an old data key. If it finds nothing, it retires the old keys.
+func (k *Keys) retire(ctx context.Context) error {
+	n := k.node
+	var keep []atrest.KeyID // from before the look: there may be another rotation meanwhile
+	for _, ring := range n.dir.rings.All() {
+		id, _ := ring.Active()
+		keep = append(keep, id)
+	}
+	old, err := n.journal.Outdated()
+	if err != nil {
+		return err
+	}
+	k.outdated.Store(old.Through)
+	files := map[storage.Kind]map[string]int64{}
+	for _, kind := range storage.Kinds() {
+		if files[kind], err = n.stores.Outdated(kind); err != nil {
+			return err
+		}
+		for _, size := range files[kind] {
+			old.Files, old.Bytes = old.Files+1, old.Bytes+size
+		}
+	}
+	k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = old.Files, old.Bytes })
+	if old.Files > 0 {
+		return k.resealStores(ctx, files)
+	}
+	if err := k.resealRecords(); err != nil {
+		return err
+	}
+	k.turn.Lock()
+	defer k.turn.Unlock()
+	for _, id := range keep {
+		if err := n.dir.rings.Retire(id, k.writeRings); err != nil {
+			return err
+		}
+	}
+	n.log.Info("the old data keys are retired")
+	return nil
+}
+
+// resealStores goes on after a file that is damaged, and returns the first error.
+func (k *Keys) resealStores(ctx context.Context, files map[storage.Kind]map[string]int64) (first error) {
+	n, pace := k.node, newPace(resealPart)
+	for kind, sizes := range files {
+		for path, size := range sizes {
+			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.disk().free/2 {
+				return cmp.Or(ctx.Err(), errNoRoom)
+			}
+			err := n.stores.Reseal(ctx, kind, path)
+			if first = cmp.Or(first, err); err == nil {
+				k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })
+			}
+			pace.rest(ctx)
+		}
+	}
+	return first
+}
+
+// resealRecords seals the small files at the top of the data directory again, such as NODE.
+func (k *Keys) resealRecords() error {
+	d := k.node.dir
+	k.node.peers.mu.Lock()
+	defer k.node.peers.mu.Unlock()
+	k.writing.Lock()
+	defer k.writing.Unlock()
+	entries, err := os.ReadDir(d.path)
+	for _, e := range entries {
+		// A dot in the name is what a crash or an operator has left: NODE.bak opens under no key.
+		if err == nil && e.Type().IsRegular() && e.Name() != lockName && !strings.Contains(e.Name(), ".") {
+			err = d.resealRecord(e.Name())
+		}
+	}
+	return err
+}
+
+func (d *dataDir) resealRecord(name string) error {
+	ring, path := d.rings.Ring(atrest.RingMessages), filepath.Join(d.path, name)
+	f, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	front, err := io.ReadAll(io.LimitReader(f, atrest.HeaderSize))
+	if f.Close(); err != nil || !ring.Outdated(front) {
+		return err
+	}
+	header, _ := atrest.ParseHeader(front)
+	file, err := os.ReadFile(path)
+	if err == nil {
+		file, err = ring.OpenRecord(header.Store, name, file)
+	}
+	if err == nil {
+		file, err = ring.SealRecord(header.Store, name, file)
+	}
+	if err != nil {
+		return err
+	}
+	return durable.ReplaceAlone(path, file)
+}

@@ -1,0 +1,164 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+)
+
+// Scrub removes from the files the secrets and keyrings that were deleted before the call, and returns only when it has
+// read the tables and found none. [Stores.Erase] cannot promise that: a compaction keeps what a snapshot sees, and a
+// table stays while anybody reads it. Scrub calls wait whenever it has to wait for such a reader, and gives up with
+// wait's error.
+func (s *Stores) Scrub(ctx context.Context, groups int, wait func() error) error {
+	if err := s.Flush(ctx); err != nil {
+		return err
+	}
+	for k, table := range map[Kind]byte{Keys: tableSecret, State: tableKeyring} {
+		for group := range uint16(groups) {
+			if err := s.scrub(ctx, k, newKey(nil, group+1, table), wait); err != nil {
+				return err
+			}
+		}
+		if err := s.awaitRemoval(k, wait); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scrub compacts the rows with a prefix until their remnants are gone. Rows that are deleted meanwhile do not count, or
+// it might never end.
+func (s *Stores) scrub(ctx context.Context, k Kind, prefix []byte, wait func() error) error {
+	db := s.dbs[k]
+	left, err := s.remnants(ctx, k, prefix, nil)
+	for err == nil && len(left) > 0 {
+		// Pebble rewrites a table of its last level only if something lies above it. All rows here have keys of one
+		// length, so these two delete nothing.
+		for row := range left {
+			err = errors.Join(err, db.Delete([]byte(row[:len(row)-1]), pebble.NoSync),
+				db.Delete([]byte(row+"\x00"), pebble.NoSync))
+		}
+		if err == nil {
+			err = flush(db, s.shared.log) // Compact would hold up writes while it flushes
+		}
+		if err == nil {
+			err = db.Compact(ctx, prefix, after(prefix), false)
+		}
+		if err == nil {
+			left, err = s.remnants(ctx, k, prefix, left)
+		}
+		if err == nil && len(left) > 0 {
+			err = wait()
+		}
+	}
+	return err
+}
+
+// remnants returns the keys of deleted rows with a prefix that have a value in one of the store's present tables. If
+// among is not nil, it looks for those alone.
+func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[string]bool) (map[string]bool, error) {
+	found := map[string]bool{}
+	look := func(row []byte) error {
+		if among != nil && !among[string(row)] {
+			return nil
+		}
+		err := get(s.dbs[k], row, func([]byte) error { return nil })
+		if errors.Is(err, ErrNotFound) {
+			found[string(row)], err = true, nil
+		}
+		return errors.Join(err, ctx.Err())
+	}
+	// A compaction may take a table away before it is read. Then its rows are in tables that were not listed yet.
+	for read := map[string]bool{}; ; {
+		names, err := s.tables(k, pebble.WithKeyRangeFilter(prefix, after(prefix)))
+		if err != nil {
+			return nil, err
+		}
+		all := true
+		for _, name := range names {
+			done, tried := read[name]
+			if done {
+				continue
+			}
+			err := s.eachValue(ctx, k, name, prefix, look)
+			if err != nil && (tried || !errors.Is(err, os.ErrNotExist)) {
+				return nil, err
+			}
+			read[name], all = err == nil, all && err == nil
+		}
+		if all {
+			return found, nil
+		}
+	}
+}
+
+// tables returns the names of the files that a store consists of now.
+func (s *Stores) tables(k Kind, options ...pebble.SSTablesOption) (names []string, err error) {
+	levels, err := s.dbs[k].SSTables(options...)
+	for _, table := range slices.Concat(levels...) {
+		names = append(names, table.BackingSSTNum.String()+".sst")
+	}
+	return names, err
+}
+
+// eachValue calls look with the key of every value with a prefix in a table, whatever has become of it since.
+func (s *Stores) eachValue(ctx context.Context, k Kind, name string, prefix []byte, look func([]byte) error) error {
+	disk := s.disks[k]
+	f, err := disk.Open(disk.PathJoin(disk.dir, name))
+	if err != nil {
+		return err
+	}
+	readable, err := sstable.NewSimpleReadable(f)
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	table, err := sstable.NewReader(ctx, readable, disk.tables)
+	if err != nil {
+		return errors.Join(err, readable.Close())
+	}
+	defer table.Close()
+	rows, err := table.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
+	if err != nil {
+		return err
+	}
+	for kv := rows.SeekGE(prefix, 0); kv != nil && err == nil; kv = rows.Next() {
+		if !bytes.HasPrefix(kv.K.UserKey, prefix) {
+			break
+		}
+		if kv.Kind() == pebble.InternalKeyKindSet || kv.Kind() == pebble.InternalKeyKindSetWithDelete {
+			err = look(kv.K.UserKey)
+		}
+	}
+	return errors.Join(err, rows.Error(), rows.Close())
+}
+
+// awaitRemoval waits until every table in a store's directory has either become a part of the store or been removed.
+func (s *Stores) awaitRemoval(k Kind, wait func() error) error {
+	disk := s.disks[k]
+	left, err := disk.List(disk.dir)
+	for err == nil {
+		var present []string
+		if present, err = s.tables(k); err != nil {
+			break
+		}
+		left = slices.DeleteFunc(left, func(name string) bool {
+			if !strings.HasSuffix(name, ".sst") || slices.Contains(present, name) {
+				return true
+			}
+			_, err := disk.Stat(disk.PathJoin(disk.dir, name))
+			return errors.Is(err, os.ErrNotExist)
+		})
+		if len(left) == 0 {
+			return syncDir(disk, disk.dir)
+		}
+		err = wait()
+	}
+	return err
+}
