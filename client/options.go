@@ -87,8 +87,17 @@ func (o Options) As(name string) Options {
 	return o
 }
 
-// load sets the options that are not set yet, from the context's files and the defaults.
+// load returns the options to connect with.
 func (o Options) load() (Options, error) {
+	o, err := o.fill()
+	if err == nil {
+		err = o.check()
+	}
+	return o, err
+}
+
+// fill sets the options that are not set yet, from the context's files and the defaults.
+func (o Options) fill() (Options, error) {
 	if o.contextPath != "" {
 		file, err := LoadContext(o.contextPath)
 		if err != nil {
@@ -127,7 +136,7 @@ func (o Options) load() (Options, error) {
 	if o.lookEvery == 0 {
 		o.lookEvery = time.Second
 	}
-	return o, o.check()
+	return o, nil
 }
 
 func (o Options) check() error {

@@ -14,6 +14,7 @@ const (
 	labelEpochKeyID = "sealmq/epoch-key-id/v1"
 	labelKeyRecord  = "sealmq/key-record/v1"
 	labelLife       = "sealmq/life/v1"
+	labelExport     = "sealmq/export/v1"
 	labelKeyringKey = "sealmq/kept-keys-key/v1"
 	labelKeyring    = "sealmq/kept-keys/v1" // AAD
 

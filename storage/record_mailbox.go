@@ -24,6 +24,14 @@ type Mailbox struct {
 	Settings []Setting
 	// SignedLife is the owner's word for a life above 14 days, which senders check; nil if there is none.
 	SignedLife []byte
+	Imported   Imported
+}
+
+// Imported says how far a mailbox has taken over the messages of one in another cluster. It is zero if there is none.
+type Imported struct {
+	Source  [16]byte
+	Through uint64 // the source's sequence numbers up to this one are dealt with
+	Last    uint64 // the number that the last of these messages has here
 }
 
 // Setting is the value of one setting of a mailbox. The rules say what the numbers mean.
@@ -33,6 +41,10 @@ type Setting struct {
 }
 
 func (m *Mailbox) append(dst []byte) []byte {
+	if i := m.Imported; i != (Imported{}) {
+		dst = append(append(dst, importedVersion), i.Source[:]...)
+		dst = codec.AppendUvarint(codec.AppendUvarint(dst, i.Through), i.Last)
+	}
 	if len(m.Settings) > 0 {
 		dst = append(dst, settingsVersion)
 	} else {
@@ -59,9 +71,16 @@ func (m *Mailbox) append(dst []byte) []byte {
 
 func (m *Mailbox) decode(row []byte) error {
 	r := codec.NewReader(row)
+	var imported Imported
+	if len(row) > 0 && row[0] == importedVersion {
+		r.U8()
+		if imported = (Imported{r.Array16(), r.Uvarint(), r.Uvarint()}); imported.Source == [16]byte{} {
+			r.Fail(errValue)
+		}
+	}
 	v := versionIn(&r, rowVersion, settingsVersion)
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
-	m.CreatedMillis, m.KeyVersion = int64(r.Uvarint()), r.Uvarint()
+	m.CreatedMillis, m.KeyVersion, m.Imported = int64(r.Uvarint()), r.Uvarint(), imported
 	if m.KeyVersion > 0 {
 		m.KeyHash, m.Identity = r.Array32(), r.Array32()
 	}

@@ -166,6 +166,9 @@ func samples() map[string]record {
 			KeyHash: id32(2), Identity: id32(3),
 		},
 		"mailbox without keys": &Mailbox{ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000},
+		"mailbox that was imported": &Mailbox{
+			ID: id16(1), Name: "team.box", Owner: "ada", Imported: Imported{id16(2), 300, 7},
+		},
 		"mailbox with settings": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
 			Settings: []Setting{{1, 3_600_000}, {4, 1000}, {200, 1<<64 - 1}},

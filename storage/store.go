@@ -376,6 +376,8 @@ const (
 	// mailbox state and a group that count messages that ended.
 	settingsVersion = 2
 	endedVersion    = 3
+	// importedVersion is that of a mailbox that was imported. A row of an older version follows its own fields.
+	importedVersion = 3
 )
 
 var errRowVersion = errors.New("unknown row version")

@@ -57,6 +57,10 @@ func FuzzKeyLookupReply(f *testing.F)      { fuzzMessage(f, TypeKeyLookupReply) 
 func FuzzKeyringGet(f *testing.F)          { fuzzMessage(f, TypeKeyringGet) }
 func FuzzKeyringReply(f *testing.F)        { fuzzMessage(f, TypeKeyringReply) }
 func FuzzKeyringPut(f *testing.F)          { fuzzMessage(f, TypeKeyringPut) }
+func FuzzPeek(f *testing.F)                { fuzzMessage(f, TypePeek) }
+func FuzzPeekReply(f *testing.F)           { fuzzMessage(f, TypePeekReply) }
+func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }
+func FuzzImportReply(f *testing.F)         { fuzzMessage(f, TypeImportReply) }
 func FuzzGrantAdd(f *testing.F)            { fuzzMessage(f, TypeGrantAdd) }
 func FuzzGrantAddReply(f *testing.F)       { fuzzMessage(f, TypeGrantAddReply) }
 func FuzzGrantRemove(f *testing.F)         { fuzzMessage(f, TypeGrantRemove) }

@@ -57,6 +57,11 @@ const (
 	TypeKeyringReply     Type = 70
 	TypeKeyringPut       Type = 71
 
+	TypePeek        Type = 120
+	TypePeekReply   Type = 121
+	TypeImport      Type = 122
+	TypeImportReply Type = 123
+
 	TypeGrantAdd         Type = 80
 	TypeGrantAddReply    Type = 81
 	TypeGrantRemove      Type = 82
@@ -168,6 +173,11 @@ var types = [...]typeInfo{
 	TypeKeyringGet:       message[KeyringGet]("keyring_get", fromClient),
 	TypeKeyringReply:     message[KeyringReply]("keyring_reply", fromServer),
 	TypeKeyringPut:       message[KeyringPut]("keyring_put", fromClient),
+
+	TypePeek:        message[Peek]("peek", fromClient),
+	TypePeekReply:   message[PeekReply]("peek_reply", fromServer),
+	TypeImport:      message[Import]("import", fromClient),
+	TypeImportReply: message[ImportReply]("import_reply", fromServer),
 
 	TypeGrantAdd:         message[GrantAdd]("grant_add", fromClient),
 	TypeGrantAddReply:    message[GrantAddReply]("grant_add_reply", fromServer),

@@ -35,6 +35,7 @@ const (
 	KindRestored         Kind = 35
 	KindCancel           Kind = 36
 	KindLeaseWorkers     Kind = 37
+	KindImport           Kind = 53
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40
 	KindGrantRemove      Kind = 41

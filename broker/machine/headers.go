@@ -89,6 +89,7 @@ func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
 	if use.Last == 0 {
 		use.Last = mb.line.next - 1
 	}
+	use.Last = max(use.Last, mb.row.Imported.Last) // an import may go on long after a session is over
 	inLine := mb.line.head < mb.line.next && mb.line.head <= use.Last && use.First <= use.Last
 	return inLine || mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
 }

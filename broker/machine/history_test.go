@@ -181,6 +181,8 @@ func (h *history) run(t *testing.T, td *datadriven.TestData) string {
 		return h.state(a.box())
 	case "list":
 		return h.list(a)
+	case "peek":
+		return h.peek(a)
 	case "headers":
 		return h.headers(a)
 	case "secret":
@@ -257,6 +259,8 @@ func (h *history) command(a args) command {
 		return &SessionPut{Principal: by, Mailbox: a.box(), Items: a.sessions("ids")}
 	case "send":
 		return a.send(by)
+	case "import":
+		return a.imported(by)
 	case "tick":
 		return &Tick{}
 	case "raise":

@@ -12,7 +12,7 @@ import (
 //
 //	1  all other commands
 //	2  Checksum
-//	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock,
+//	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
 //	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open;
 //	   messages that end unread are counted, and some leave the line; session headers go by need
 const Level = 3
@@ -28,7 +28,7 @@ func (k Kind) level() uint8 {
 	switch k {
 	case KindChecksum:
 		return 2
-	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock,
+	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
 		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen:
 		return 3
 	}

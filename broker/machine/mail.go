@@ -173,6 +173,10 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c := &m.commands
 	switch kind {
+	case KindImport:
+		if c := new(Import); m.decode(c, r, o) {
+			m.importMessages(c, o)
+		}
 	case KindSessionPut:
 		if m.decode(&c.sessionPut, r, o) {
 			m.sessionPut(&c.sessionPut, o)

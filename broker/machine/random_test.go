@@ -786,6 +786,8 @@ func newCommand(k Kind) command {
 		return &GrantAdd{}
 	case KindGrantRemove:
 		return &GrantRemove{}
+	case KindImport:
+		return &Import{}
 	case KindKeyringPut:
 		return &KeyringPut{}
 	case KindBlock:

@@ -72,6 +72,8 @@ func samples() []command {
 		&GrantAdd{"operator/root", id8(1), "svc.*", ActionSend | ActionStat, "team.>"},
 		&GrantRemove{"operator/root", id8(1)},
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
+		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
+			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, id16(4), []byte("\x00body"), 103}}},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},

@@ -96,6 +96,10 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleMailboxList(request, payload)
 	case wire.TypeMailboxSet:
 		return c.handleMailboxSet(request, payload)
+	case wire.TypePeek:
+		return c.handlePeek(request, payload)
+	case wire.TypeImport:
+		return c.handleImport(request, payload)
 	case wire.TypeDeadList:
 		return c.handleDeadList(request, payload)
 	case wire.TypeDeadMove:

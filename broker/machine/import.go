@@ -1,0 +1,184 @@
+package machine
+
+import (
+	"math"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Import stores messages that the owner of a mailbox has brought from another cluster. The mailbox remembers where they
+// come from and how far it has got, so none is ever stored twice. It takes one source, and only if that comes before
+// any other message: otherwise it might be the source itself.
+//
+// Items are answered like those of a [Send], by their own numbers, up to the first that is refused. One whose life is
+// over is CodeExpired and holds up nothing.
+type Import struct {
+	Principal string
+	Mailbox   [16]byte
+	Source    [16]byte
+	After     uint64        // the mailbox must have got this far, so that nothing is left out
+	Sessions  []SessionItem // all that the items need; their not-afters mean nothing
+	Items     []ImportItem
+}
+
+// ImportItem is one message with its state.
+type ImportItem struct {
+	Seq                    uint64 // at the source; ascending
+	Epoch, NotAfterMinutes uint32
+	Attempts, Failures     uint32
+	DueMillis              int64
+	Dead                   storage.DeadReason
+	Digest                 [16]byte
+	Record                 []byte // the body record
+
+	offset uint32 // of Record in the fields of a decoded command
+}
+
+// Append appends the command to an entry.
+func (c *Import) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = appendPrincipal(begin(dst, KindImport), c.Principal)
+	dst = append(append(dst, c.Mailbox[:]...), c.Source[:]...)
+	dst = appendSessions(codec.AppendUvarint(dst, c.After), c.Sessions)
+	dst = codec.AppendUvarint(dst, uint64(len(c.Items)))
+	for i := range c.Items {
+		it := &c.Items[i]
+		dst = codec.AppendUvarint(dst, it.Seq)
+		for _, v := range [...]uint32{it.Epoch, it.NotAfterMinutes, it.Attempts, it.Failures} {
+			dst = codec.AppendU32(dst, v)
+		}
+		dst = append(codec.AppendUvarint(dst, uint64(it.DueMillis)), byte(it.Dead))
+		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
+	}
+	return frame(dst, start)
+}
+
+const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
+
+func (c *Import) decode(r *codec.Reader, n names) {
+	whole := r.Len()
+	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
+	c.Sessions, c.Items = readSessions(r, c.Sessions), c.Items[:0]
+	last := c.After
+	for range r.Count(MaxSendItems, leastImportItem) {
+		it := ImportItem{
+			Seq: r.Uvarint(), Epoch: r.U32(), NotAfterMinutes: r.U32(), Attempts: r.U32(), Failures: r.U32(),
+			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()), Digest: r.Array16(),
+		}
+		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
+			r.Fail(errRange)
+		}
+		if it.Record = r.Bytes(r.Len()); len(it.Record) == 0 || it.Record[0] != SchemeSealed {
+			r.Fail(errUnsupported)
+			return
+		}
+		last, it.offset = it.Seq, uint32(whole-r.Len()-len(it.Record))
+		c.Items = append(c.Items, it)
+	}
+	if c.Source == [16]byte{} {
+		r.Fail(errRange)
+	}
+}
+
+func (m *Mail) importMessages(c *Import, o *Outcome) {
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	row := *mb.row
+	switch had := row.Imported; {
+	case row.Owner != c.Principal:
+		o.Code = CodeNotOwner
+	case had.Source != c.Source && (had != storage.Imported{} || mb.line.next > 1):
+		o.Code = CodeExists
+	case had.Through < c.After:
+		o.Code = CodePrecondition
+	default:
+		if row.Imported = mb.bringIn(rows, o, c); row.Imported != had {
+			m.batch.PutMailbox(&row)
+			mb.describe(&row)
+			m.forget = append(m.forget, row.ID)
+		}
+	}
+}
+
+// bringIn stores the new messages of an import, and returns how far the mailbox has got.
+func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
+	s, got, first := sending{mailbox: mb, rows: rows}, mb.row.Imported, mb.line.next
+	got.Source = c.Source
+	for i := range c.Items {
+		it := &c.Items[i]
+		if it.Seq <= got.Through {
+			o.sent(CodeOK, it.Seq, true)
+			continue
+		}
+		code := s.bringIn(it)
+		if o.sent(code, it.Seq, false); rows.err != nil || code != CodeOK && code != CodeExpired {
+			break
+		}
+		got.Through = it.Seq
+	}
+	if rows.err != nil {
+		return got
+	}
+	if mb.line.next > first {
+		got.Last = mb.line.next - 1
+		for _, item := range c.Sessions {
+			mb.sessions.bringIn(rows, item, first)
+		}
+	}
+	mb.line.appended(rows)
+	mb.line.advance(rows)
+	o.Ready, o.Deadline = mb.ready(), s.due
+	o.Wake = o.Ready > 0 && mb.line.next > first
+	return got
+}
+
+// bringIn stores one message, within the same limits as one that is sent.
+func (s *sending) bringIn(it *ImportItem) Code {
+	mb, rows := s.mailbox, s.rows
+	latest := uint32((rows.now + mb.settings.mostMillis + clockSlackMillis) / minuteMillis)
+	notAfter := s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, latest)})
+	switch {
+	case rows.past(notAfter):
+		return CodeExpired
+	case notAfter < it.NotAfterMinutes && it.DueMillis >= int64(notAfter)*minuteMillis:
+		return CodeEndsBeforeDue
+	case !mb.epochs.canAdd(it.Epoch):
+		return CodeEpochLimit
+	}
+	if code := s.allowed(uint64(len(it.Record))); code != CodeOK {
+		return code
+	}
+	mb.epochs.add(it.Epoch, mb.line.next)
+	seq := mb.append(rows, storage.Address{
+		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
+		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
+	})
+	to := storage.Span{State: storage.SpanReturned, Attempts: it.Attempts, Failures: it.Failures}
+	switch {
+	case it.Dead != 0:
+		to.State, to.Reason = storage.SpanDead, it.Dead
+	case it.DueMillis > rows.now:
+		to.State, to.Due = storage.SpanDelayed, it.DueMillis
+		if s.due == 0 || to.Due < s.due {
+			s.due = to.Due
+		}
+	case it.Attempts == 0:
+		return CodeOK
+	}
+	p := mb.line.states(rows, pageOf(seq))
+	mb.moveTo(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
+	return CodeOK
+}
+
+// bringIn keeps the header of a session that may be long over. It belongs to no principal, so nobody can send under it.
+func (s *sessions) bringIn(rows mailboxRows, item SessionItem, first uint64) {
+	if have, ok := s.get(rows, item.ID); ok && have.day == always {
+		return
+	}
+	item.NotAfterMinutes = uint32(rows.now / minuteMillis)
+	rows.keepHeader([16]byte{}, &item, first)
+	s.remember(item.ID, session{day: always, notAfterMinutes: item.NotAfterMinutes})
+}

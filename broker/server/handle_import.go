@@ -1,0 +1,126 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// importLevel is the feature level that a group must have before messages can be imported.
+const importLevel = 3
+
+// handleImport stores messages from another cluster. Their numbers are that cluster's, and are not shifted.
+func (c *conn) handleImport(request uint32, payload []byte) error {
+	var m wire.Import
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	g, err := c.leading(m.Mailbox.Slot)
+	if err == nil {
+		err = c.proposeImport(g, request, &m)
+	}
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	return nil
+}
+
+func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error {
+	if err := needsLevel(g, importLevel); err != nil {
+		return err
+	}
+	mb, err := c.mailbox(g, m.Mailbox.ID, wire.ActionSend)
+	if err != nil {
+		return err
+	}
+	if mb.Owner != c.principal {
+		return refusal(wire.CodePermissionDenied, "only the owner of a mailbox imports into it")
+	}
+	if err := c.server.mayStore(); err != nil {
+		return err
+	}
+	command := machine.Import{Principal: c.principal, Mailbox: mb.ID, Source: m.Source, After: m.After}
+	var sessions [][16]byte
+	for _, init := range m.Inits {
+		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init})
+		if err != nil {
+			return err
+		}
+		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
+	}
+	done := &importDone{plainDone: plainDone{c, g, request}, through: mb.Imported.Through}
+	for i := range m.Items {
+		item, err := c.importItem(&m.Items[i], sessions)
+		if err != nil {
+			return err
+		}
+		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
+	}
+	stored, err := g.Headers(mb, sessions)
+	if err != nil {
+		return err
+	}
+	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(sessions)-len(stored)); err != nil {
+		return err
+	}
+	return c.proposeUse(g, mb, wire.ActionSend, node.NewCommand(command.Append, done))
+}
+
+// importItem refuses what no sender could have stored here.
+func (c *conn) importItem(it *wire.StoredItem, sessions [][16]byte) (none machine.ImportItem, err error) {
+	header, sealed, err := wire.CutClearHeader(it.Body)
+	switch {
+	case err != nil, len(sealed) < wire.SealedMinBytes:
+		return none, refusal(wire.CodeBadRequest, "message %d is not a sealed message", it.Seq)
+	case header.Needs()&^wire.CapDelay != 0, header.Type != wire.BodySealed:
+		return none, refusal(wire.CodeUnsupported, "message %d needs what this node does not have", it.Seq)
+	case len(sealed) > c.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes:
+		return none, refusal(wire.CodeTooLarge, "message %d is above this cluster's limits.body", it.Seq)
+	case !slices.Contains(sessions, header.Session):
+		return none, refusal(wire.CodeBadRequest, "message %d has no session header for this mailbox", it.Seq)
+	}
+	record := slices.Concat([]byte{machine.SchemeSealed}, it.Body)
+	return machine.ImportItem{
+		Seq: it.Seq, Epoch: header.Epoch, NotAfterMinutes: it.NotAfterMinutes, Attempts: it.Attempts,
+		Failures: it.Failures, DueMillis: it.DueMillis, Dead: storage.DeadReason(it.Dead),
+		Digest: machine.StoredDigest(record), Record: record,
+	}, nil
+}
+
+// importDone answers an import.
+type importDone struct {
+	plainDone
+	through uint64 // before the command
+	seqs    []uint64
+}
+
+func (d *importDone) Done(o *machine.Outcome, err error) {
+	if err != nil || o.Code != machine.CodeOK {
+		d.plainDone.Done(o, err)
+		return
+	}
+	reply := &wire.ImportReply{Through: d.through}
+	for _, run := range o.Sends {
+		switch {
+		case run.Duplicate:
+		case run.Code == machine.CodeOK:
+			reply.Stored += run.Count
+		case run.Code == machine.CodeExpired:
+			reply.Expired += run.Count
+		default:
+			reply.Code = wireCode(run.Code)
+			continue
+		}
+		reply.Through, d.seqs = max(reply.Through, d.seqs[run.Count-1]), d.seqs[run.Count:]
+	}
+	if o.Deadline != 0 {
+		d.group.deadlines.push(o.Mailbox, o.Deadline)
+	}
+	d.conn.answer(d.request, reply)
+	if o.Wake {
+		d.group.waits.wake(o.Mailbox, o.Ready)
+	}
+}

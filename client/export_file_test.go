@@ -1,0 +1,140 @@
+package client
+
+import (
+	"bytes"
+	"encoding/hex"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// storedExport is testdata/export.zst, which every later version must open, with its owner.
+type storedExport struct {
+	file   []byte
+	as     Options
+	blocks [][]byte // kind and payload of each
+}
+
+func surely[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func loadExport(t testing.TB) *storedExport {
+	s := &storedExport{file: surely(os.ReadFile("testdata/export.zst"))}
+	key := surely(hex.DecodeString(strings.TrimSpace(string(surely(os.ReadFile("testdata/export_owner.hex"))))))
+	s.as = Options{Identity: surely(envelope.ParseIdentity(key)), KeyStore: surely(OpenKeyStore(t.TempDir() + "/k"))}
+	for r := surely(newBlockReader(bytes.NewReader(s.file))); ; {
+		kind, payload, err := r.block()
+		if s.blocks = append(s.blocks, append([]byte{kind}, surely(payload, err)...)); kind == blockEnd {
+			return s
+		}
+	}
+}
+
+// unpack returns the bodies, with the code of the error for those that do not open.
+func (s *storedExport) unpack(t *testing.T, file []byte) (got string, err error) {
+	err = Unpack(t.Context(), s.as, bytes.NewReader(file), TransferOptions{}, func(m *Unpacked) error {
+		if got += string(m.Body); m.Err != nil {
+			got += string(asError(m.Err).Code)
+		}
+		got += ";"
+		return nil
+	})
+	return got, err
+}
+
+func signedExport(by *envelope.Identity, blocks ...[]byte) []byte {
+	var file bytes.Buffer
+	w := newBlockWriter(&file, by)
+	for _, b := range blocks {
+		w.block(b[0], b[1:])
+	}
+	w.z.Close()
+	return file.Bytes()
+}
+
+func TestStoredExportOpens(t *testing.T) {
+	s := loadExport(t)
+	if got, err := s.unpack(t, s.file); got != "one;two;" || err != nil {
+		t.Fatalf("%q, %v", got, err)
+	}
+}
+
+func TestChangedExportsAreRefused(t *testing.T) {
+	s := loadExport(t)
+	refused := func(what string, at int, file []byte) {
+		if got, err := s.unpack(t, file); got != "" || !isCode(err, CodeBadSeal) {
+			t.Fatalf("%s %d: %q, %v", what, at, got, err)
+		}
+	}
+	plain := surely(surely(zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))).DecodeAll(s.file, nil))
+	z := surely(zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1)))
+	for at := 0; at < len(plain); at += 1 + min(at, len(plain)-at)/12 {
+		changed := bytes.Clone(plain)
+		changed[at] ^= 0x40
+		refused("changed at", at, z.EncodeAll(changed, nil))
+		refused("cut at", at, s.file[:at*len(s.file)/len(plain)])
+	}
+	for n := range s.blocks {
+		refused("cut after block", n, signedExport(s.as.Identity, s.blocks[:n]...))
+	}
+	end := len(plain) - 5 - 64
+	refused("without block", 2, z.EncodeAll(slices.Concat(plain[:end-4-len(s.blocks[2])-64], plain[end:]), nil))
+	refused("twice", 0, slices.Concat(s.file, s.file))
+	refused("a byte more", 0, slices.Concat(s.file, []byte{0}))
+	refused("signed anew", 0, signedExport(surely(envelope.NewIdentity(s.as.Identity.Name())), s.blocks...))
+}
+
+// The signature of an export vouches for no message in it.
+func TestExporterCannotForge(t *testing.T) {
+	s := loadExport(t)
+	var page wire.PeekReply
+	surely(0, page.Decode(s.blocks[2][1:]))
+	page.Items[0].Body[60] ^= 1
+	if got, err := s.unpack(t, signedExport(s.as.Identity, s.blocks...)); got != "bad_seal;two;" || err != nil {
+		t.Fatalf("%q, %v", got, err)
+	}
+	s.as.Pins = NewPins()
+	surely(s.as.Pins.Check("you", s.as.Identity.PublicKey()))
+	if got, err := s.unpack(t, s.file); got != "key_changed;key_changed;" || err != nil {
+		t.Fatalf("with another key pinned: %q, %v", got, err)
+	}
+}
+
+func TestImportReplacesNoKey(t *testing.T) {
+	now := time.Now()
+	key := func(n uint32) ringKey {
+		return ringKey{EpochKey: surely(envelope.GenerateEpochKey(n, now, now.Add(epochLength))), published: 1,
+			replaced: now.Add(-2 * drainedAfter)}
+	}
+	own := key(2)
+	here := &keyring{keys: []ringKey{own}}
+	clashes := here.adopt(&keyring{keys: []ringKey{key(1), key(2), key(3)}}, now)
+	if !slices.Equal(clashes, []uint32{2}) || len(here.keys) != 3 || here.keys[1] != own {
+		t.Fatalf("clashes %v, %d keys", clashes, len(here.keys))
+	}
+	if now.Sub(here.keys[0].replaced) > drainedAfter {
+		t.Error("a receiver would destroy an old key before its messages have come")
+	}
+}
+
+// FuzzExport signs what it is given, or nothing would get past the first block.
+func FuzzExport(f *testing.F) {
+	s := loadExport(f)
+	f.Add(s.file, s.blocks[1][1:], s.blocks[2][1:])
+	f.Fuzz(func(t *testing.T, file, mailbox, page []byte) {
+		s.unpack(t, file)
+		s.unpack(t, signedExport(s.as.Identity, s.blocks[0], append([]byte{blockMailbox}, mailbox...),
+			append([]byte{blockMessages}, page...), s.blocks[3]))
+	})
+}

@@ -1,0 +1,214 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Import brings the mailboxes of an export into this cluster, with their settings, keys and messages. The client must
+// have the identity that owns them, and its principal a grant of manage for their names. Nothing is changed unless the
+// whole export is intact.
+//
+// Import can be repeated at any time, also with a later export from the same cluster: it stores only the messages that
+// it has not dealt with before. With an error it returns what was done until then.
+func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
+	check := func(m *exportedMailbox) error {
+		_, err := c.ownKeys(m)
+		if err != nil {
+			o.report(Transfer{Mailbox: m.info.Name}) // errors name no mailbox
+		}
+		return err
+	}
+	err = readExport(ctx, export, &c.opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
+		all = append(all, Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0})
+		in := &importer{c: c, o: &o, exportedMailbox: m, counts: &all[len(all)-1]}
+		o.report(*in.counts)
+		return func(page *wire.PeekReply) error { return in.store(ctx, page) }, in.prepare(ctx)
+	})
+	return all, err
+}
+
+// ownKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
+func (c *Client) ownKeys(m *exportedMailbox) (*keyring, error) {
+	if m.record == nil && m.info.Owner != c.Principal() || m.record != nil && !c.isSelf(m.record.Owner()) {
+		e := definite(CodePermissionDenied, nil, "a mailbox of the export belongs to another identity")
+		e.Hint = "Import it with the identity.key that " + m.info.Owner + " has in the old cluster, or name only " +
+			"your own mailboxes"
+		return nil, e
+	}
+	return m.ring(&c.opts)
+}
+
+// An importer brings in one mailbox. Each of its steps can be repeated.
+type importer struct {
+	*exportedMailbox
+	c       *Client
+	o       *TransferOptions
+	counts  *Transfer
+	through uint64   // the source's numbers up to this one are dealt with
+	clashes []uint32 // epochs for which the mailbox has another key here
+}
+
+func (in *importer) ask(ctx context.Context, m, reply wire.Message) error {
+	return in.c.toSlot(ctx, in.ref().Slot, m, reply)
+}
+
+// prepare makes the mailbox ready for messages. It keeps its id and name, to which they are sealed.
+func (in *importer) prepare(ctx context.Context) error {
+	ctx, stop := in.o.request(ctx)
+	defer stop()
+	ring, err := in.c.ownKeys(in.exportedMailbox)
+	if err != nil {
+		return err
+	}
+	if err = in.claim(ctx); isCode(err, CodeMailboxGone) {
+		if err = in.create(ctx); err == nil {
+			err = in.claim(ctx)
+		}
+	}
+	if isCode(err, CodeExists) {
+		return inTheWay("a mailbox of this name is here already, and was not imported from the same source")
+	} else if err != nil {
+		return notYet(err)
+	}
+	if err := in.bringSettings(ctx); err != nil || in.record == nil {
+		return err
+	}
+	return in.bringKeys(ctx, ring)
+}
+
+func inTheWay(why string) error {
+	e := definite(CodeExists, nil, "%s", why)
+	e.Hint = "Check that the context names the new cluster. If it does, receive what waits in the mailbox there, " +
+		"delete it, and import again"
+	return e
+}
+
+// claim ties the mailbox to its source, and finds out where to go on.
+func (in *importer) claim(ctx context.Context) error {
+	var reply wire.ImportReply
+	err := in.ask(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
+	in.through = reply.Through
+	return err
+}
+
+func (in *importer) create(ctx context.Context) error {
+	var reply wire.MailboxCreateReply
+	err := in.ask(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
+	if err == nil && len(reply.Items) == 1 && reply.Items[0].Code != wire.CodeOK {
+		return in.c.notMade(reply.Items[0].Code)
+	}
+	return err
+}
+
+// bringSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause
+// stays behind, because the old mailbox is paused for the move.
+func (in *importer) bringSettings(ctx context.Context) error {
+	here, err := in.c.ShowMailbox(ctx, in.info.Name)
+	if err != nil || here.RecordVersion != 0 {
+		return err
+	}
+	m := &wire.MailboxSet{Name: in.info.Name, ID: in.info.ID}
+	m.Settings = slices.DeleteFunc(ordered(in.info.Settings()), func(s Setting) bool {
+		return s.Setting == wire.SettingPause || s.Value == valueOf(here.Settings, s.Setting)
+	})
+	if len(m.Settings) == 0 {
+		return nil
+	}
+	if m.Settings[0].Setting == wire.SettingLife && len(in.signedLife) > 0 {
+		m.SetSignedLife(in.signedLife)
+	}
+	return in.ask(ctx, m, &wire.Done{})
+}
+
+// bringKeys stores the private keys, and then publishes the key record as it was.
+func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
+	// Not the client's own mailbox, which may remember key records from before this one was deleted.
+	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
+	known, err := box.resolve(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if known.ref != in.ref() || !box.owns(known) || known.record != nil && known.record.Policy != in.record.Policy {
+		return inTheWay("the mailbox has got another owner or policy here")
+	}
+	if _, err = box.changeRing(ctx, known, func(k *keyring) error {
+		in.clashes = k.adopt(ring, time.Now())
+		return nil
+	}); err != nil {
+		return asError(err)
+	}
+	if known.record == nil {
+		if _, err := box.publish(ctx, known, in.record, in.rawRecord); err != nil {
+			return err
+		}
+	}
+	if used, err := in.c.mailbox(box.name); err == nil {
+		used.outdated(known.ref)
+	}
+	return nil
+}
+
+// adopt adds the keys of other, and returns the epochs for which k has different ones. Old keys count as just replaced:
+// else a receiver would destroy them because nothing waits for them yet.
+func (k *keyring) adopt(other *keyring, now time.Time) (clashes []uint32) {
+	k.noteLife(other.life, now)
+	for _, key := range other.keys {
+		i, taken := slices.BinarySearchFunc(k.keys, key.Number(), func(have ringKey, number uint32) int {
+			return cmp.Compare(have.Number(), number)
+		})
+		if !taken {
+			k.keys = slices.Insert(k.keys, i, key)
+		}
+		if k.keys[i].ID() != key.ID() {
+			clashes = append(clashes, key.Number())
+		} else if !k.keys[i].replaced.IsZero() {
+			k.keys[i].replaced = now.UTC().Truncate(time.Millisecond)
+		}
+	}
+	return clashes
+}
+
+func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
+	defer func() { in.o.report(*in.counts) }()
+	items := in.rest(page.Items)
+	if in.counts.Present += uint64(len(page.Items) - len(items)); len(items) == 0 {
+		return nil
+	}
+	for i := range items {
+		if header, _, _ := wire.CutClearHeader(items[i].Body); slices.Contains(in.clashes, header.Epoch) {
+			return inTheWay("the mailbox has got other keys here than those that the next messages are sealed to")
+		}
+	}
+	ctx, stop := in.o.request(ctx)
+	defer stop()
+	var reply wire.ImportReply
+	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: in.through, Inits: page.Inits, Items: items}
+	if err := in.ask(ctx, m, &reply); err != nil {
+		return err
+	}
+	in.through = reply.Through
+	left := len(in.rest(items))
+	in.counts.Messages += uint64(reply.Stored)
+	in.counts.Expired += uint64(reply.Expired)
+	in.counts.Present += uint64(max(0, len(items)-left-int(reply.Stored+reply.Expired)))
+	if left == 0 {
+		return nil
+	}
+	e := fromCode(cmp.Or(reply.Code, wire.CodeInternal), 0, "the mailbox does not take the next message")
+	e.Hint = "See to its limits, life or pause with sealmq mailbox set, or receive from it. Then import again"
+	return e
+}
+
+// rest returns the items that are not dealt with.
+func (in *importer) rest(items []wire.StoredItem) []wire.StoredItem {
+	for len(items) > 0 && items[0].Seq <= in.through {
+		items = items[1:]
+	}
+	return items
+}

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Unpacked is a message of an export. Fields mean what they do in a [Message].
+type Unpacked struct {
+	Mailbox  string
+	Seq      uint64
+	ID       MessageID
+	StoredAt time.Time
+	Due      time.Time // zero unless it was delayed
+	Dead     bool
+
+	// Err says why the message does not open. Then the fields below are empty.
+	Err error
+
+	Sender       string
+	SenderKey    [32]byte
+	Trust        string
+	SentAt       time.Time
+	Body         []byte
+	ContentType  string
+	ReplyTo      string
+	Correlation  []byte
+	TraceContext []byte
+}
+
+// Unpack opens the messages of an export as the identity of opts, however old they are, and calls fn with each. It
+// needs no cluster. Seals, signatures and pins are checked as for a receiver, and fn is not called unless the whole
+// export is intact. An error of fn ends it.
+func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferOptions, fn func(*Unpacked) error,
+) error {
+	opts, err := opts.fill()
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e
+	} else if err != nil {
+		return definite(CodeConfig, err, "")
+	}
+	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
+	check := func(m *exportedMailbox) error {
+		_, err := m.ring(&opts)
+		return err
+	}
+	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
+		keys, err := m.ring(&opts)
+		r := &reader{
+			box: &mailbox{c: c, name: m.info.Name}, known: &resolved{ref: m.ref(), record: m.record}, keys: keys,
+			expired: true,
+		}
+		return func(page *wire.PeekReply) error {
+			for _, init := range page.Inits {
+				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init)
+			}
+			for _, it := range page.Items {
+				u := &Unpacked{
+					Mailbox: m.info.Name, Seq: it.Seq, StoredAt: timeOf(it.StoredMillis), Due: timeOf(it.DueMillis),
+					Dead: it.Dead != 0,
+				}
+				u.Err = r.unpack(u, it.Body)
+				if err := fn(u); err != nil {
+					return err
+				}
+			}
+			return nil
+		}, err
+	})
+}
+
+// unpack opens a body that checkPage has passed.
+func (r *reader) unpack(u *Unpacked, body []byte) error {
+	var item wire.DeliverItem
+	item.Header, item.Sealed, _ = wire.CutClearHeader(body)
+	u.ID = MessageID(item.Header.ID)
+	known := r.box.c.accepted.get(sessionKey{r.known.ref.ID, item.Header.Session})
+	if known == nil || r.known.record == nil {
+		return badSeal(errors.New("its session header or key record is missing"))
+	}
+	session, err := known.open(r.known.ref.ID, r.box.name, r.known.record.Owner().Key, r.keys)
+	switch {
+	case errors.Is(err, envelope.ErrNoKey):
+		return missingKeys(r.known)
+	case errors.Is(err, envelope.ErrUnsupported):
+		return tooNew(err)
+	case err != nil:
+		return badSeal(err)
+	}
+	var m Message
+	if no := r.unseal(&m, session, &item); no != nil {
+		return no.err
+	}
+	isNew, err := r.box.c.pin(session.Sender())
+	if err != nil {
+		return err
+	}
+	if u.Trust = TrustPinned; isNew {
+		u.Trust = TrustNew
+	}
+	u.Sender, u.SenderKey, u.SentAt, u.Body = session.Sender().Subject, session.Sender().Key, m.SentAt, m.Body
+	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext
+	return nil
+}
