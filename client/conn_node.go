@@ -8,10 +8,16 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sealmq/sealmq/wire"
 )
 
 // redialAfter is how long after a failed attempt the node is not dialled again. Callers get the last error instead.
 const redialAfter = 50 * time.Millisecond
+
+// redialMost is what that time grows to while a node turns the client away after the handshake, which is costly for
+// both. A restored cluster may do so for hours, to all its clients.
+const redialMost = 5 * time.Second
 
 // maxAddresses limits how many addresses the client remembers for a node, including those that other nodes hinted at.
 const maxAddresses = 4
@@ -23,12 +29,13 @@ type node struct {
 
 	dialling flight[*conn]
 
-	mu        sync.Mutex
-	addresses []string // the one that worked last comes first
-	conn      *conn
-	failed    error
-	failedAt  time.Time
-	refusedAt time.Time // since when every address has refused connections; zero if one did not refuse the last attempt
+	mu           sync.Mutex
+	addresses    []string // the one that worked last comes first
+	conn         *conn
+	failed       error
+	failedAt     time.Time
+	turnedAwayAt time.Time // since when the node turns the client away; zero if it did not the last time
+	refusedAt    time.Time // since when every address has refused connections; zero if one did not the last time
 }
 
 // suggest adds an address. It is trusted only once the server there has shown a certificate that names the node.
@@ -62,7 +69,11 @@ func (n *node) connect(ctx context.Context) (*conn, error) {
 	}
 	n.mu.Lock()
 	failed := n.failed
-	recent := time.Since(n.failedAt) < redialAfter && !n.c.transport.own.renewedSince(n.failedAt)
+	pause := redialAfter
+	if !n.turnedAwayAt.IsZero() {
+		pause = min(max(n.failedAt.Sub(n.turnedAwayAt)/2, redialAfter), redialMost)
+	}
+	recent := time.Since(n.failedAt) < pause && !n.c.transport.own.renewedSince(n.failedAt)
 	n.mu.Unlock()
 	if failed != nil && recent {
 		return nil, failed
@@ -102,6 +113,11 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 	n.mu.Lock()
 	again := n.failed != nil
 	n.conn, n.failed, n.failedAt = c, err, time.Now()
+	if !isCode(err, Code(wire.CodeUnavailable.String())) && !errors.Is(err, errRestored) {
+		n.turnedAwayAt = time.Time{}
+	} else if n.turnedAwayAt.IsZero() {
+		n.turnedAwayAt = n.failedAt
+	}
 	if refused == 0 || refused < len(addresses) {
 		n.refusedAt = time.Time{}
 	} else if n.refusedAt.IsZero() {

@@ -70,7 +70,7 @@ func (c *Client) adopt(hello *wire.HelloReply) error {
 }
 
 func leftOver(hello *wire.HelloReply) *Error {
-	e := unreachable(nil, "node %s is from before the cluster was restored", hello.Node)
+	e := unreachable(errRestored, "node %s is left over", hello.Node)
 	e.Hint = "Stop the old nodes. If they are the right ones, start this program again"
 	return e
 }

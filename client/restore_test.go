@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net"
 	"path/filepath"
 	"sync/atomic"
 	"testing"
@@ -104,6 +105,31 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 	}
 }
 
+// Clients that wait for a restored cluster to be opened do not flood it with handshakes.
+func TestClosedClusterIsAskedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		var dials atomic.Int32
+		o := f.options(t, "bob")
+		o.dial = func(ctx context.Context, address string) (net.Conn, error) {
+			dials.Add(1)
+			return f.dial(ctx, address)
+		}
+		bob := connect(t, o)
+		mustCreate(t, bob, "box")
+		next := subscribed(t, bob)
+		f.change(func() { f.notOpen = true })
+		f.restore(f.backup())
+		time.Sleep(12 * time.Minute)
+		if n := dials.Load(); n > 170 {
+			t.Errorf("%d handshakes in 12 minutes", n)
+		}
+		f.change(func() { f.notOpen = false })
+		mustSend(t, bob, "box", "open")
+		next("open")
+	})
+}
+
 func TestRestoredClusterIsFoundThroughTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
@@ -130,15 +156,19 @@ func TestRestoredClusterIsFoundThroughTheContext(t *testing.T) {
 func TestNoWayBackFromARestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 2)
+		f.elections = 50
 		f.lead("n1")
 		f.setDown("n2", true)
 		alice, _ := pair(t, f)
 		mustSend(t, alice, "box", "before")
 		restored := uint64(time.Now().Unix()) * 1e9
-		f.change(func() { f.nodes["n1"].leftFrom, f.incarn = f.incarn, restored })
+		f.change(func() { f.nodes["n1"].leftFrom, f.incarn, f.elections = f.incarn, restored, 0 })
 		f.setDown("n2", false)
 		f.lead("n2")
 		mustSend(t, alice, "box", "after")
+		if n := alice.routes.leader(controlGroup); n == nil || n.id != "n2" {
+			t.Error("a leader with a lower term is not believed")
+		}
 		f.setDown("n2", true)
 		f.lead("n1")
 		if _, err := alice.ShowMailbox(t.Context(), "box"); err == nil || alice.Incarnation() != restored {
