@@ -125,7 +125,7 @@ func (b *Broker) newServer() *server.Server {
 		CertificateEnds: b.identities.endsSoon, CheckRenewal: b.identities.checkRenewal,
 		Keys:      b.node.Keys(),
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
-		Logger: o.Logger, Metrics: b.metrics.server,
+		Logger: o.Logger, Metrics: b.metrics.server, Backups: b.node.Backups(),
 	}, b.node, b.node.Control(), mail)
 }
 

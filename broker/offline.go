@@ -1,6 +1,10 @@
 package broker
 
 import (
+	"cmp"
+	"context"
+	"log/slog"
+
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/atrest"
 )
@@ -54,4 +58,14 @@ func Recover(o Options) ([]GroupEnd, error) {
 		return nil, err
 	}
 	return node.Recover(o.node())
+}
+
+// Restore makes a node's data directory from a backup: see [node.Restore].
+func Restore(ctx context.Context, o Options, from node.Restoration) (*node.Restored, error) {
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
+	if err := o.fill(); err != nil {
+		return nil, err
+	}
+	n := o.node()
+	return node.Restore(ctx, &n, from)
 }

@@ -46,6 +46,8 @@ type Options struct {
 	Cluster [16]byte // drawn at random when the cluster is made
 	Members []Member
 	Groups  int // mail groups, fixed when the cluster is made
+	// Incarnation is 1 unless set. A restore gives the cluster another one.
+	Incarnation uint64
 
 	// OldRootKey, if set, is tried when RootKey does not open the data directory. NextRootKey returns the root key to
 	// go over to when an operator asks for that: RootKey unless set.
@@ -228,8 +230,8 @@ func (o *Options) node() node.Options {
 		Node: o.Node, DataDir: o.DataDir, RootKey: o.RootKey, Cluster: o.Cluster, Members: o.Members, Groups: o.Groups,
 		RaftTimeout: o.RaftTimeout, JournalSegmentBytes: o.JournalSegmentBytes, JournalBytes: o.JournalBytes,
 		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
+		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.testing, Incarnation: o.Incarnation,
 		OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey,
-		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.testing,
 	}
 }
 

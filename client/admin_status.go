@@ -18,6 +18,7 @@ type Status struct {
 	CanLose int    // how many more nodes may fail
 	Nodes   []NodeStatus
 	Groups  []GroupStatus
+	Backups *Backups // nil if no node says
 }
 
 // NodeStatus is the state of a node.
@@ -52,6 +53,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	nodes := c.routes.all()
 	replies := make([]*wire.ClusterStatusReply, len(nodes))
 	errs := make([]error, len(nodes))
+	backups := make([]*Backups, len(nodes))
 	var asked sync.WaitGroup
 	for i, n := range nodes {
 		asked.Go(func() {
@@ -63,11 +65,17 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 				err = conn.roundTrip(ctx, &wire.ClusterStatus{}, &reply)
 			}
 			if errs[i] = err; err == nil {
-				replies[i] = &reply
+				replies[i], backups[i] = &reply, conn.backups(ctx, &reply)
 			}
 		})
 	}
 	asked.Wait()
+	var newest *Backups
+	for i, b := range backups {
+		if b != nil && (newest == nil || leads(replies[i])) {
+			newest = b
+		}
+	}
 	answers := slices.DeleteFunc(replies, func(r *wire.ClusterStatusReply) bool { return r == nil })
 	if len(answers) == 0 {
 		for _, err := range errs {
@@ -77,7 +85,19 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 		}
 		return nil, errs[0]
 	}
-	return mergeStatus(answers), nil
+	s := mergeStatus(answers)
+	s.Backups = newest
+	return s, nil
+}
+
+// backups asks a node how backups stand, if its status says that it knows of such a thing.
+func (c *conn) backups(ctx context.Context, status *wire.ClusterStatusReply) *Backups {
+	var reply wire.BackupStatusReply
+	if len(status.Groups) == 0 || status.Groups[0].Level() <= levelUnsaid ||
+		c.roundTrip(ctx, &wire.BackupStatus{}, &reply) != nil {
+		return nil
+	}
+	return backupsOf(&reply)
 }
 
 // levelUnsaid is the feature level of nodes that are older than telling it.

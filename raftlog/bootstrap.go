@@ -72,8 +72,13 @@ func (h *Host) bootstrap(log Log, durable Applied, store *logStore, stable *stab
 		return err
 	}
 	return store.StoreLog(&raft.Log{
-		Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(h.o.Members)),
+		Index: 1, Term: 1, Type: raft.LogConfiguration, Data: Configuration(h.o.Members),
 	})
+}
+
+// Configuration returns the configuration of a group with these members, in the form of [Applied].
+func Configuration(members []Member) []byte {
+	return raft.EncodeConfiguration(configurationOf(members))
 }
 
 // configurationOf makes the same configuration on every node, whatever order each node lists its members in.

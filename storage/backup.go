@@ -2,6 +2,7 @@ package storage
 
 import (
 	"encoding/binary"
+	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -70,4 +71,17 @@ func (s *Stores) Relocated(group uint16, from, to uint64) (all []Placed, err err
 		all = append(all, list...)
 	}
 	return all, iter.Error()
+}
+
+// IsLive reports whether a message is not done with.
+func (r Reader) IsLive(number, seq uint64) (bool, error) { return newLiveness(r).of(number, seq) }
+
+// PlantRows writes rows that come from a backup and from no entry, before the group's machine is opened.
+func (s *Stores) PlantRows(group uint16, put func(*Batch)) error {
+	b := s.NewBatch(group)
+	defer b.Close()
+	if put(b); b.err != nil {
+		return b.err
+	}
+	return errors.Join(b.keys.Commit(pebble.NoSync), b.state.Commit(pebble.NoSync))
 }

@@ -231,9 +231,14 @@ func samples() map[string]record {
 			Subject: "svc.*", Resource: "team.>", Grantor: "operator/root", Actions: 5,
 			CreatedMillis: 1_800_000_000_000,
 		},
-		"keyring":     &Keyring{300, []byte("sealed keys")},
-		"block":       &Block{"svc.a", 1_800_000_001_000, "operator/root", 1_800_000_000_300},
-		"certificate": &Certificate{UntilMillis: 1_800_000_001_000, DER: []byte("certificate")},
+		"restored":       &Restored{true, 300},
+		"ledger":         &Ledger{300, [32]byte{1, 2}},
+		"ledger erasure": &LedgerEntry{Number: 1, Kind: LedgerErasure, TimeMillis: 2, Group: 3, Mailbox: [16]byte{4}},
+		"ledger grant":   &LedgerEntry{Number: 1, Kind: LedgerGrant, Principal: "ada", Grant: [8]byte{4}},
+		"ledger block":   &LedgerEntry{Number: 1, Kind: LedgerBlock, Subject: "eve", BeforeMillis: 300},
+		"keyring":        &Keyring{300, []byte("sealed keys")},
+		"block":          &Block{"svc.a", 1_800_000_001_000, "operator/root", 1_800_000_000_300},
+		"certificate":    &Certificate{UntilMillis: 1_800_000_001_000, DER: []byte("certificate")},
 	}
 }
 
@@ -374,3 +379,6 @@ func TestPageNormalize(t *testing.T) {
 		t.Errorf("is %+v, want %+v", p, want)
 	}
 }
+
+func (e *LedgerEntry) append(dst []byte) []byte { return e.Append(dst) }
+func (e *LedgerEntry) decode(row []byte) error  { return e.Decode(row) }

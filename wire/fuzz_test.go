@@ -84,6 +84,14 @@ func FuzzSlotMapReply(f *testing.F)        { fuzzMessage(f, TypeSlotMapReply) }
 func FuzzClusterStatus(f *testing.F)       { fuzzMessage(f, TypeClusterStatus) }
 func FuzzClusterStatusReply(f *testing.F)  { fuzzMessage(f, TypeClusterStatusReply) }
 func FuzzUpgradeFinish(f *testing.F)       { fuzzMessage(f, TypeUpgradeFinish) }
+func FuzzBackupInit(f *testing.F)          { fuzzMessage(f, TypeBackupInit) }
+func FuzzBackupSchedule(f *testing.F)      { fuzzMessage(f, TypeBackupSchedule) }
+func FuzzBackupCreate(f *testing.F)        { fuzzMessage(f, TypeBackupCreate) }
+func FuzzBackupCancel(f *testing.F)        { fuzzMessage(f, TypeBackupCancel) }
+func FuzzBackupVerified(f *testing.F)      { fuzzMessage(f, TypeBackupVerified) }
+func FuzzBackupOpen(f *testing.F)          { fuzzMessage(f, TypeBackupOpen) }
+func FuzzBackupStatus(f *testing.F)        { fuzzMessage(f, TypeBackupStatus) }
+func FuzzBackupStatusReply(f *testing.F)   { fuzzMessage(f, TypeBackupStatusReply) }
 
 // fuzzMessage fuzzes the decoder of one type, beginning with the vectors and with random messages of the type.
 func fuzzMessage(f *testing.F, typ Type) {

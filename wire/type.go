@@ -84,6 +84,14 @@ const (
 	TypeClusterStatus      Type = 98
 	TypeClusterStatusReply Type = 99
 	TypeUpgradeFinish      Type = 100
+	TypeBackupInit         Type = 101
+	TypeBackupSchedule     Type = 102
+	TypeBackupCreate       Type = 103
+	TypeBackupCancel       Type = 104
+	TypeBackupVerified     Type = 105
+	TypeBackupOpen         Type = 106
+	TypeBackupStatus       Type = 107
+	TypeBackupStatusReply  Type = 108
 
 	TypeKeyStatus      Type = 110
 	TypeKeyStatusReply Type = 111
@@ -201,6 +209,14 @@ var types = [...]typeInfo{
 	TypeClusterStatus:      message[ClusterStatus]("cluster_status", fromClient),
 	TypeClusterStatusReply: message[ClusterStatusReply]("cluster_status_reply", fromServer),
 	TypeUpgradeFinish:      message[UpgradeFinish]("upgrade_finish", fromClient),
+	TypeBackupInit:         message[BackupInit]("backup_init", fromClient),
+	TypeBackupSchedule:     message[BackupSchedule]("backup_schedule", fromClient),
+	TypeBackupCreate:       message[BackupCreate]("backup_create", fromClient),
+	TypeBackupCancel:       message[BackupCancel]("backup_cancel", fromClient),
+	TypeBackupVerified:     message[BackupVerified]("backup_verified", fromClient),
+	TypeBackupOpen:         message[BackupOpen]("backup_open", fromClient),
+	TypeBackupStatus:       message[BackupStatus]("backup_status", fromClient),
+	TypeBackupStatusReply:  message[BackupStatusReply]("backup_status_reply", fromServer),
 
 	TypeKeyStatus:      message[KeyStatus]("key_status", fromClient),
 	TypeKeyStatusReply: message[KeyStatusReply]("key_status_reply", fromServer),

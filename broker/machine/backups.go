@@ -58,7 +58,8 @@ type Point struct {
 	ID [16]byte // begins with a time: u64, unix ms
 }
 
-// pointMillis is how long a group remembers a point. After a longer time without a backup, the next one ships all bodies.
+// pointMillis is how long a group remembers a point. After a longer time without a backup, the next one ships all
+// bodies.
 const pointMillis = 40 * dayMillis
 
 // Append appends the command to an entry.

@@ -742,6 +742,18 @@ func newCommand(k Kind) command {
 	switch k {
 	case KindKeyPut:
 		return &KeyPut{}
+	case KindDiscard:
+		return &Discard{}
+	case KindRestored:
+		return &Restored{}
+	case KindPoint:
+		return &Point{}
+	case KindBackupsPut:
+		return &BackupsPut{}
+	case KindErase:
+		return &Erase{}
+	case KindOpen:
+		return &Open{}
 	case KindKeyDelete:
 		return &KeyDelete{}
 	case KindMailboxCreate:

@@ -29,6 +29,8 @@ const (
 	checksumPatience = 10 * time.Minute
 	// checksumPart bounds the time for reading rows: at most 1/checksumPart of it.
 	checksumPart = 5
+	// checksumsKept is how many digests of a group may wait, and are remembered. Backups ask for some, too.
+	checksumsKept = 4
 )
 
 // checksums works out this node's digests and compares them with those of the other nodes.
@@ -37,8 +39,8 @@ type checksums struct {
 	asked chan rowsAt
 
 	mu     sync.Mutex
-	latest map[uint16]checksum
-	seen   map[uint16]time.Time // when a digest was last asked for
+	latest map[uint16][]checksum // at most checksumsKept
+	seen   map[uint16]time.Time  // when a digest was last asked for
 }
 
 // rowsAt are the rows of a group as they were after an entry.
@@ -55,8 +57,8 @@ type checksum struct {
 }
 
 func (c *checksums) prepare(n *Node) {
-	c.node, c.asked = n, make(chan rowsAt, n.o.Groups+1)
-	c.latest, c.seen = map[uint16]checksum{}, map[uint16]time.Time{}
+	c.node, c.asked = n, make(chan rowsAt, checksumsKept*(n.o.Groups+1))
+	c.latest, c.seen = map[uint16][]checksum{}, map[uint16]time.Time{}
 }
 
 // note takes in the rows of a group after an entry that asks for a digest. It is called while the entry is applied, and
@@ -118,7 +120,8 @@ func (c *checksums) run(ctx context.Context) {
 			}
 			own := checksum{at.index, digest}
 			c.mu.Lock()
-			c.latest[at.group] = own
+			all := append(c.latest[at.group], own)
+			c.latest[at.group] = all[max(len(all)-checksumsKept, 0):]
 			c.mu.Unlock()
 			c.node.upkeep.Go(func() { c.compare(ctx, at.group, own) })
 		}
@@ -141,30 +144,59 @@ func (c *checksums) close() {
 // answer returns this node's digest to another node that asks for it.
 func (c *checksums) answer(q *seedQuestion) ([]byte, error) {
 	c.mu.Lock()
-	own, ok := c.latest[q.group]
-	c.mu.Unlock()
-	if !ok || own.index != q.index {
-		return nil, raftlog.ErrNotFound
+	defer c.mu.Unlock()
+	for _, own := range c.latest[q.group] {
+		if own.index == q.index {
+			return append([]byte{seedVersion}, own.digest[:]...), nil
+		}
 	}
-	return append([]byte{seedVersion}, own.digest[:]...), nil
+	return nil, raftlog.ErrNotFound
+}
+
+// ask asks the nodes that are not in said for their digests, and adds those that have one.
+func (c *checksums) ask(ctx context.Context, group uint16, index uint64, said map[string][32]byte) {
+	for _, m := range c.node.o.Members {
+		if _, ok := said[m.Node]; ok {
+			continue
+		}
+		a, err := c.node.askNode(ctx, m.Node, &seedQuestion{what: seedDigest, group: group, index: index})
+		if err == nil && len(a) == 1+32 && a[0] == seedVersion {
+			said[m.Node] = [32]byte(a[1:])
+		}
+	}
+}
+
+// witness returns another node that had the same rows as this one after an entry. Nodes that have restarted since will
+// never say, so it waits for them only a few times as long as for this node's own digest.
+func (c *checksums) witness(ctx context.Context, group uint16, index uint64, since time.Time) (string, error) {
+	n, said := c.node, map[string][32]byte{}
+	for until := time.Now().Add(checksumPatience); len(said) < len(n.o.Members) && time.Now().Before(until); {
+		_, had := said[n.o.Node]
+		c.ask(ctx, group, index, said)
+		own, has := said[n.o.Node]
+		for node, digest := range said {
+			if has && node != n.o.Node && digest == own {
+				return node, nil
+			}
+		}
+		if has && !had {
+			until = time.Now().Add(runnerSilence*n.o.RaftTimeout + 3*time.Since(since))
+		}
+		if err := pause(ctx, backupLook); err != nil {
+			return "", err
+		}
+	}
+	return "", errors.New("no other node says that it has the same")
 }
 
 // compare asks the other nodes for their digests until it is clear which node differs, or until checksumPatience is
 // over.
 func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 	n := c.node
-	question := (&seedQuestion{what: seedDigest, group: group, index: own.index}).append(nil)
 	said := map[string][32]byte{n.o.Node: own.digest}
 	found := differsUnknown
 	for until := time.Now().Add(checksumPatience); time.Now().Before(until); pause(ctx, time.Second) {
-		for _, m := range n.o.Members {
-			if _, ok := said[m.Node]; ok {
-				continue
-			}
-			if a, err := n.host.AskSeed(ctx, m.Node, question); err == nil && len(a) == 1+32 && a[0] == seedVersion {
-				said[m.Node] = [32]byte(a[1:])
-			}
-		}
+		c.ask(ctx, group, own.index, said)
 		found = whoDiffers(own.digest, said, len(n.o.Members))
 		if found == differsHere || len(said) == len(n.o.Members) {
 			break

@@ -108,7 +108,7 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
 	d = &dataDir{path: o.DataDir, node: &nodeRecord{
-		cluster: o.Cluster, node: o.Node, incarnation: 1, groups: uint16(o.Groups),
+		cluster: o.Cluster, node: o.Node, incarnation: max(o.Incarnation, 1), groups: uint16(o.Groups),
 		journal: newStoreID(1), state: newStoreID(2), bodies: newStoreID(3), keys: newStoreID(4),
 		members: o.memberNames(), replica: replica,
 	}}
@@ -195,6 +195,8 @@ func noNode(dir string) error {
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return unusable(dir, err, false)
+	case Restoring(dir):
+		return &DataError{Path: dir, Reason: "is not restored yet; run the same sealmq backup restore again"}
 	case len(entries) > 0:
 		return &DataError{Path: filepath.Join(dir, nodeFile), Cure: CureReplace,
 			Reason: "is missing, and without it the rest cannot be read"}
@@ -238,6 +240,8 @@ func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
 	switch {
 	case d.node.cluster != o.Cluster:
 		return foreign("belongs to cluster %[1]v", fmt.Sprintf("%x", d.node.cluster), fmt.Sprintf("%x", o.Cluster))
+	case d.node.incarnation != max(o.Incarnation, 1):
+		return foreign("belongs to incarnation %[1]d of the cluster", d.node.incarnation, max(o.Incarnation, 1))
 	case d.node.node != o.Node:
 		return foreign("belongs to node %[1]q", d.node.node, o.Node)
 	case int(d.node.groups) != o.Groups:

@@ -17,6 +17,7 @@ type rules interface {
 	TimeMillis() int64
 	Level() uint8
 	OnChecksum(func(index uint64, rows storage.Reader, done io.Closer))
+	OnPoint(func(point [16]byte, rows storage.Reader, done io.Closer))
 }
 
 // Group joins a Raft group to its machine and its proposer.

@@ -15,10 +15,12 @@
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
 //   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
+//   - backup_*.go: making backups; restore*.go, incarnation.go: a node that is made from one
 //
 // The data directory:
 //
 //	NODE      sealed: whose directory this is; written last when the directory is made
+//	RESTORING what will be NODE, while a restore makes the directory
 //	LOCK      held by the process that uses the directory
 //	RINGS     the data keys, sealed with the root key, which is kept elsewhere
 //	PEERS     sealed: the keys that the other nodes have shown
@@ -60,6 +62,7 @@ type Node struct {
 	keyedFull    atomic.Bool // no more keyed ids can be remembered
 	seeds        seedGiver
 	checksums    checksums
+	backups      Backups
 
 	host    *raftlog.Host
 	control *Control
@@ -117,8 +120,7 @@ func (n *Node) Ready() bool {
 	return n.control.Fresh() && n.clock.compared.Load() && !n.stopping.Load()
 }
 
-// Incarnation returns a number that clients compare to notice that a cluster was restored from a backup. It is 1 in
-// every data directory: nothing changes it.
+// Incarnation returns a number that clients compare to notice that a cluster was restored from a backup.
 func (n *Node) Incarnation() uint64 { return n.dir.node.incarnation }
 
 // Stop notes that the node is about to close. From then on it is not ready, and work that takes long ends early, but it

@@ -21,6 +21,9 @@ import (
 // refuses a directory that is not empty. If it fails, it removes what it has made. A replica that is not the node's
 // first will take a seed when it is opened.
 func Format(o *Options, replica string) (err error) {
+	if o.Incarnation > 1 && replica == o.Node {
+		return &ConfigError{"cluster.incarnation", "is that of a restored cluster, in which no node may begin empty"}
+	}
 	d, err := createDataDir(o, replica)
 	if err != nil {
 		return err
@@ -65,6 +68,7 @@ func Open(o Options) (*Node, error) {
 	}
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
+	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
 	n.keys.prepare(n)
 	if err := n.space.prepare(); err != nil {
 		n.dir.close()
@@ -89,6 +93,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	n.keepUp()
 	n.observe()
+	n.backups.observe()
 	return nil
 }
 
@@ -144,7 +149,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		preferred[id] = n.o.preferredLeader(id)
 	}
 	return raftlog.NewHost(raftlog.Options{
-		Cluster: n.o.Cluster, Node: n.o.Node, Replica: n.dir.node.replica, Members: n.o.logMembers(),
+		Cluster: n.dir.node.peerCluster(), Node: n.o.Node, Replica: n.dir.node.replica, Members: n.o.logMembers(),
 		Preferred: preferred,
 		Log:       func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener:  peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
@@ -184,6 +189,9 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 	rules.OnChecksum(func(index uint64, rows storage.Reader, done io.Closer) {
 		n.checksums.note(id, index, rows, done)
 	})
+	rules.OnPoint(func(point [16]byte, rows storage.Reader, done io.Closer) {
+		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
+	})
 	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id)}
 }
 
@@ -193,6 +201,7 @@ func (n *Node) keepUp() {
 	n.stopUpkeep = cancel
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
+		n.backups.lead, n.backups.keepLedger, n.backups.runner.run,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll,
 	} {
@@ -233,6 +242,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		}
 		n.seeds.close()
 		n.checksums.close()
+		n.backups.runner.close()
 		if n.stores != nil {
 			if flush {
 				// What is not flushed in time is still in the journal.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -35,6 +36,8 @@ type Options struct {
 	Cluster [16]byte
 	Members []Member
 	Groups  int // mail groups
+
+	Incarnation uint64 // 1 unless set
 
 	OldRootKey  string
 	NextRootKey func() (string, error)
@@ -81,6 +84,8 @@ type Testing struct {
 	LosesPage func(question []byte) bool
 	// DiskBytes returns the size and the free space of the disk that a directory is on.
 	DiskBytes func(dir string) (total, free int64, err error)
+	// Destination, if set, goes between backups and their destination.
+	Destination func(destination.Store) destination.Store
 	// Opened, if set, is filled in when the node has opened its journal and stores.
 	Opened *Opened
 }

@@ -54,6 +54,10 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.begin(node, q.id)
 	case seedDigest:
 		return d.node.checksums.answer(&q)
+	case seedBackup:
+		return d.node.backups.runner.answer(q.id)
+	case seedComplete:
+		return d.node.answerComplete()
 	}
 	d.mu.Lock()
 	g := d.gifts[node]

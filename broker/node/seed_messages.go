@@ -27,6 +27,10 @@ const (
 	seedEnd   = 3 // nothing more: the seed can end
 	// seedDigest does not belong to a seed. It asks for the digest of a group's rows as they were after an entry.
 	seedDigest = 4
+	// Nor do these. seedBackup asks how far the run with a point is. seedComplete is answered only by a node that has a
+	// vote in all groups, and all bodies.
+	seedBackup   = 5
+	seedComplete = 6
 )
 
 type seedQuestion struct {
@@ -63,7 +67,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedDigest {
+	if !known || q.what < seedBegin || q.what > seedComplete {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -206,7 +207,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 		return fail(wire.CodeWrongCluster, "this node belongs to another cluster")
 	}
 	if refused == nil {
-		refused = c.blocked()
+		refused = cmp.Or(c.closedOut(), c.blocked())
 	}
 	var no *requestError
 	if errors.As(refused, &no) {

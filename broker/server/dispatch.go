@@ -132,6 +132,9 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleClusterStatus(request, payload)
 	case wire.TypeUpgradeFinish:
 		return c.handleUpgradeFinish(request, payload)
+	case wire.TypeBackupInit, wire.TypeBackupSchedule, wire.TypeBackupCreate, wire.TypeBackupCancel,
+		wire.TypeBackupVerified, wire.TypeBackupOpen, wire.TypeBackupStatus:
+		return c.handleBackup(t, request, payload)
 	case wire.TypePing:
 		return c.handlePing(request, payload)
 	}

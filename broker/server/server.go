@@ -110,7 +110,8 @@ type Options struct {
 	// CheckRenewal parses a certificate, and refuses it unless an authority of the cluster has signed it.
 	CheckRenewal func(der []byte) (*pki.Certificate, error)
 
-	Keys Keys
+	Backups Backups
+	Keys    Keys
 
 	BodyBytes   int   // largest body
 	Connections int   // connections of clients

@@ -36,15 +36,20 @@ type inhabited struct {
 // called where.
 func provision(o local.Options, where string) (*local.Cluster, error) {
 	c, err := local.Provision(o)
+	return c, flagError(err, where)
+}
+
+// flagError names the flag of an option that package local has refused.
+func flagError(err error, where string) error {
 	var option *local.OptionError
 	if errors.As(err, &option) {
 		flag := option.Option
 		if flag == "dir" {
 			flag = where
 		}
-		return nil, usage("--%s %v: %s", flag, option.Value, option.Reason)
+		return usage("--%s %v: %s", flag, option.Value, option.Reason)
 	}
-	return c, err
+	return err
 }
 
 // inhabit starts a cluster, creates the services that are missing, and gives them their rights and mailboxes. It writes

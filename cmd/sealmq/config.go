@@ -411,6 +411,9 @@ func (c *config) unsafe() (wrong configErrors) {
 	if id, err := hex.DecodeString(c.text("cluster.id")); err != nil || len(id) != 16 {
 		refuse("cluster.id", "must be 32 hexadecimal digits")
 	}
+	if n, err := strconv.ParseUint(c.text("cluster.incarnation"), 10, 63); err != nil || n == 0 {
+		refuse("cluster.incarnation", "must be the number that the other nodes have")
+	}
 	members, _ := parseMembers(c.text("cluster.members"))
 	if !slices.ContainsFunc(members, func(m broker.Member) bool { return m.Node == c.text("node") }) {
 		refuse("node", "%q is not one of cluster.members", c.text("node"))
@@ -494,5 +497,6 @@ func (c *config) options() broker.Options {
 	o.Client.TLS.OperatorCA = c.path("operator.ca")
 	id, _ := hex.DecodeString(c.text("cluster.id"))
 	copy(o.Cluster[:], id)
+	o.Incarnation, _ = strconv.ParseUint(c.text("cluster.incarnation"), 10, 63)
 	return o
 }

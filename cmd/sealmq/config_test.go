@@ -40,7 +40,8 @@ func TestConfigSaysWhatWasProvisioned(t *testing.T) {
 			t.Errorf("%s says\n%+v, not\n%+v", n.ConfigFile(), got, want)
 		}
 		for _, k := range keys {
-			if s := c.settings[k.name]; s.origin != "file" && k.name != "old_root_key" {
+			if s := c.settings[k.name]; s.origin != "file" && k.name != "old_root_key" &&
+				k.name != "cluster.incarnation" {
 				t.Errorf("%s does not stand in the file", k.name)
 			}
 		}

@@ -63,6 +63,7 @@ var keys = []key{
 	{"operator.ca", kindPath, "tls/operator-ca.crt", "authority that signs the certificates of operators"},
 
 	{"cluster.id", kindText, "", "id of the cluster, 32 hexadecimal digits; set by sealmq init"},
+	{"cluster.incarnation", kindText, "1", "tells a restored cluster from the lost one; set by sealmq backup restore"},
 	{"cluster.members", kindMembers, "", "all nodes: name, peer address and client address of each"},
 	{"cluster.groups", kindCount, "4", "number of mail groups; set by sealmq init, cannot be changed"},
 

@@ -365,12 +365,13 @@ func (d certificateListDoc) render(p *page) {
 }
 
 type statusDoc struct {
-	Kind    string        `json:"kind"`
-	Cluster string        `json:"cluster"`
-	Health  string        `json:"health"` // ok, degraded or no_quorum
-	CanLose int           `json:"can_lose"`
-	Nodes   []statusNode  `json:"nodes"`
-	Groups  []statusGroup `json:"groups"`
+	Kind    string           `json:"kind"`
+	Cluster string           `json:"cluster"`
+	Health  string           `json:"health"` // ok, degraded or no_quorum
+	CanLose int              `json:"can_lose"`
+	Nodes   []statusNode     `json:"nodes"`
+	Groups  []statusGroup    `json:"groups"`
+	Backups *backupStatusDoc `json:"backups,omitempty"`
 }
 
 type statusNode struct {
@@ -435,6 +436,9 @@ func (d statusDoc) render(p *page) {
 			strconv.FormatUint(g.Commit, 10), strings.Join(applied, " ")})
 	}
 	p.table([]string{"GROUP", "LEADER", "TERM", "COMMIT", "APPLIED"}, rows)
+	if d.Backups != nil {
+		p.table(nil, d.Backups.essentials())
+	}
 }
 
 type configDoc struct {

@@ -33,49 +33,67 @@ cannot be added or removed later. Mailboxes are spread over mail groups, and eac
 group is led by one node, so that several groups share the work among the nodes.`
 
 func newInit(a *app) *cobra.Command {
-	var o local.Options
-	var members []string
+	var o treeFlags
 	c := &cobra.Command{
 		Use: "init --out DIR", Short: "Create the files of a new cluster",
 		Long: initHelp, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if o.Dir == "" {
-				return usage("missing --out DIR: where to create the cluster")
-			}
-			if len(members) > 0 && (cmd.Flags().Changed("nodes") || cmd.Flags().Changed("port")) {
-				return usage("--member cannot be combined with --nodes or --port")
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.check(cmd); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("groups") && o.Groups < 1 { // package local takes 0 for the default
 				return fewGroups(o.Groups)
 			}
-			if o.Members, err = parseMemberFlags(members); err != nil {
-				return err
-			}
-			o.Version = buildVersion().Version
-			cluster, err := provision(o, "out")
+			cluster, err := provision(o.Options, "out")
 			if err != nil {
 				return err
 			}
-			if err := makeLocalIdentity(cluster.Dir, admin.name, admin.role); err != nil {
+			if err := addAdmin(cluster); err != nil {
 				return err
 			}
-			context := local.ContextFile(cluster.Dir)
-			if err := saveContext(context, filepath.Base(cluster.Dir), admin.name, cluster); err != nil {
-				return err
-			}
-			return a.out.document(describeInit(cluster, context))
+			return a.out.document(describeInit(cluster, local.ContextFile(cluster.Dir)))
 		},
 	}
-	c.Flags().StringVar(&o.Dir, "out", "", "`DIR` to create")
-	c.Flags().IntVar(&o.Nodes, "nodes", 3, "number of nodes, all on this machine")
-	c.Flags().IntVar(&o.Port, "port", local.BasePort,
-		"client port of the first node, +10 for each further one; 0 picks free ports")
-	c.Flags().StringArrayVar(&members, "member", nil,
-		"`NAME=HOST:PORT` of a node on its own host; repeat it for each node")
+	o.add(c)
 	c.Flags().IntVar(&o.Groups, "groups", 0, fmt.Sprintf(
 		"number of mail groups, 1 to %d, which is final (else %d with --nodes, %d with --member)",
 		broker.MaxGroups, local.GroupsHere, local.GroupsAcross))
 	return c
+}
+
+// treeFlags say where the files of a cluster are made, and for which nodes.
+type treeFlags struct {
+	local.Options
+	members []string
+}
+
+func (o *treeFlags) add(c *cobra.Command) {
+	c.Flags().StringVar(&o.Dir, "out", "", "`DIR` to create")
+	c.Flags().IntVar(&o.Nodes, "nodes", 3, "number of nodes, all on this machine")
+	c.Flags().IntVar(&o.Port, "port", local.BasePort,
+		"client port of the first node, +10 for each further one; 0 picks free ports")
+	c.Flags().StringArrayVar(&o.members, "member", nil,
+		"`NAME=HOST:PORT` of a node on its own host; repeat it for each node")
+}
+
+func (o *treeFlags) check(cmd *cobra.Command) (err error) {
+	if o.Dir == "" {
+		return usage("missing --out DIR: where to create the cluster")
+	}
+	if len(o.members) > 0 && (cmd.Flags().Changed("nodes") || cmd.Flags().Changed("port")) {
+		return usage("--member cannot be combined with --nodes or --port")
+	}
+	o.Version = buildVersion().Version
+	o.Members, err = parseMemberFlags(o.members)
+	return err
+}
+
+// addAdmin adds the first operator to the files of a cluster, and a context that acts as that.
+func addAdmin(c *local.Cluster) error {
+	if err := makeLocalIdentity(c.Dir, admin.name, admin.role); err != nil {
+		return err
+	}
+	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), admin.name, c)
 }
 
 // fewGroups refuses a number of groups below one.

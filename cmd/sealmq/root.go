@@ -67,7 +67,7 @@ func newRoot(a *app) *cobra.Command {
 		&cobra.Group{ID: "run", Title: "Run a cluster:"},
 		&cobra.Group{ID: "access", Title: "Identities and rights:"},
 		&cobra.Group{ID: "use", Title: "Mailboxes and messages:"},
-		&cobra.Group{ID: "repair", Title: "Repair a node or a cluster:"},
+		&cobra.Group{ID: "repair", Title: "Back up and repair:"},
 		&cobra.Group{ID: "measure", Title: "Demonstrate and measure:"},
 		&cobra.Group{ID: "other", Title: "Other:"},
 	)
@@ -82,7 +82,7 @@ func newRoot(a *app) *cobra.Command {
 		newAuthority(a), newTrust(a), newKey(a))
 	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newAck(a), newNack(a), newExtend(a),
 		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a))
-	addCommands(root, "repair", newReseed(a), newRecover(a), newDebug(a))
+	addCommands(root, "repair", newBackup(a), newReseed(a), newRecover(a), newDebug(a))
 	addCommands(root, "measure", newDemo(a), newBench(a))
 	addCommands(root, "other", newVersion(a))
 	root.AddCommand(topics()...)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -49,6 +50,9 @@ func statusOf(s *client.Status) statusDoc {
 	d := statusDoc{
 		Kind: "Status", Cluster: s.Cluster, Health: s.Health, CanLose: s.CanLose,
 		Nodes: []statusNode{}, Groups: []statusGroup{},
+	}
+	if s.Backups != nil {
+		d.Backups = backupStatusOf(s.Backups, time.Now())
 	}
 	for _, n := range s.Nodes {
 		d.Nodes = append(d.Nodes, statusNode{

@@ -41,6 +41,9 @@ func configText(o broker.Options, dir string) string {
 	listen("operator", o.Operator)
 	section("cluster")
 	text("id", hex.EncodeToString(o.Cluster[:]))
+	if o.Incarnation > 1 {
+		text("incarnation", strconv.FormatUint(o.Incarnation, 10))
+	}
 	fmt.Fprintf(&b, "groups = %d\n", o.Groups)
 	b.WriteString("members = [\n")
 	for _, m := range o.Members {

@@ -7,7 +7,8 @@
 //
 // Laws:
 //
-//   - A directory holds a whole tree or nothing: it is made under another name and renamed.
+//   - A directory holds a whole tree or nothing: it is made under another name and renamed. For restores, see
+//     restore.go.
 //   - data/ has nothing that is secret, and nothing that belongs to clients.
 //   - Nodes that this package starts listen on loopback addresses only.
 //   - A node never outlives its Cluster. On systems that allow it, no node outlives this process either.

@@ -29,6 +29,8 @@ type Options struct {
 	// Unformatted leaves it to the nodes to make their data directories when they start.
 	Unformatted bool
 	Version     string
+
+	incarnation uint64 // of a restored cluster
 }
 
 // ErrExists means that the directory for a tree exists and is not empty.
@@ -36,7 +38,7 @@ var ErrExists = errors.New("exists already and is not empty")
 
 // OptionError says with which option a tree cannot be made, and why.
 type OptionError struct {
-	Option string // dir, nodes, port or groups
+	Option string // dir, nodes, port, groups or ca
 	Value  any
 	Reason string
 }
@@ -64,16 +66,8 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err := checkEmpty(o.Dir); err != nil {
 		return nil, err
 	}
-	if o.Members == nil {
-		if o.Members, err = membersHere(o.Nodes, o.Port); err != nil {
-			return nil, err
-		}
-		o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutHere)
-		o.Groups = defaultTo(o.Groups, GroupsHere)
-	}
-	o.RaftTimeout = defaultTo(o.RaftTimeout, TimeoutAcross)
-	if o.Groups = defaultTo(o.Groups, GroupsAcross); o.Groups < 1 || o.Groups > broker.MaxGroups {
-		return nil, &OptionError{"groups", o.Groups, fmt.Sprintf("a cluster has 1 to %d", broker.MaxGroups)}
+	if err := o.fill(); err != nil {
+		return nil, err
 	}
 	parent := filepath.Dir(filepath.Clean(o.Dir))
 	if err := os.MkdirAll(parent, 0o777); err != nil {
@@ -99,11 +93,31 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err := os.Rename(making, o.Dir); err != nil {
 		return nil, err
 	}
-	c = &Cluster{Dir: o.Dir}
+	return o.cluster(cluster), nil
+}
+
+// fill sets defaults.
+func (o *Options) fill() (err error) {
+	if o.Members == nil {
+		if o.Members, err = membersHere(o.Nodes, o.Port); err != nil {
+			return err
+		}
+		o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutHere)
+		o.Groups = defaultTo(o.Groups, GroupsHere)
+	}
+	o.RaftTimeout = defaultTo(o.RaftTimeout, TimeoutAcross)
+	if o.Groups = defaultTo(o.Groups, GroupsAcross); o.Groups < 1 || o.Groups > broker.MaxGroups {
+		return &OptionError{"groups", o.Groups, fmt.Sprintf("a cluster has 1 to %d", broker.MaxGroups)}
+	}
+	return nil
+}
+
+func (o Options) cluster(cluster [16]byte) *Cluster {
+	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
 		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, o.Dir, m, cluster)))
 	}
-	return c, nil
+	return c
 }
 
 func defaultTo[T comparable](value, otherwise T) T {
@@ -196,10 +210,10 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 	n := broker.Options{
 		Node: m.Node, DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
 		Cluster: cluster, Members: o.Members, Groups: o.Groups, RaftTimeout: o.RaftTimeout, Version: o.Version,
-		JournalBytes: o.JournalBytes,
-		Client:       broker.Listen{Address: listenAddress(m.Client), TLS: files("client")},
-		Peer:         broker.Listen{Address: listenAddress(m.Peer), TLS: files("peer")},
-		Operator:     broker.Listen{TLS: files("operator")},
+		JournalBytes: o.JournalBytes, Incarnation: max(o.incarnation, 1),
+		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: files("client")},
+		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: files("peer")},
+		Operator: broker.Listen{TLS: files("operator")},
 	}
 	n.Client.TLS.OperatorCA = n.Operator.TLS.CA
 	return n

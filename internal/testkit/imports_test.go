@@ -56,7 +56,7 @@ var arrows = map[string][]string{
 	"internal/local":   {"broker", "internal/pki"},
 	"broker":           {"broker/server", "broker/node", "internal/loopback"},
 	"broker/server":    {"broker/node", "wire", "internal/pki"},
-	"broker/node":      {"broker/machine", "raftlog", "internal/atrest", "internal/throttle", "internal/filelock"},
+	"broker/node":      {"broker/machine", "raftlog", "internal/backup", "internal/throttle", "internal/filelock"},
 	"broker/machine":   {"storage", "internal/codec"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -80,6 +80,7 @@ var arrows = map[string][]string{
 	"internal/testkit":  {"raftlog/journal"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart
 
+	"internal/backup":             {"internal/backup/destination", "internal/atrest"},
 	"internal/backup/destination": {"internal/durable"},
 
 	"internal/backup/destination/s3test": {}, // only tests import it
@@ -120,7 +121,7 @@ var owners = []struct {
 	{"crypto/x509", []string{"internal/pki", "client", "broker", "cmd/sealmq", "internal/backup/destination"}},
 	{"github.com/minio/minio-go", []string{"internal/backup/destination"}},
 	{"github.com/spf13/cobra", []string{"cmd/sealmq"}},
-	{"filippo.io/age", []string{"cmd/sealmq"}},
+	{"filippo.io/age", []string{"internal/backup"}},
 }
 
 // impure lists what the machine must not import: otherwise its effects would depend on more than the log.

@@ -1,0 +1,254 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A restore makes the data directory of one node, from which the others take a seed. It plants the rows as they were,
+// and has the machines apply what must be different. The log begins after that, with this node as its only member.
+//
+// Until the end, what will be NODE has another name, so that nothing starts from the directory. A restore that is run
+// again keeps the bodies, and makes everything else anew.
+
+const restoringFile = "RESTORING"
+
+// Restoration says what is restored.
+type Restoration struct {
+	Backup *backup.Opened
+	Ledger [][]byte // the entries at the destination
+	// Dry leaves the bodies out. The directory is then of no use.
+	Dry bool
+}
+
+// Restored is what a restore brings back, and what it does not.
+type Restored struct {
+	Mailboxes []RestoredMailbox
+	Erased    int      // mailboxes that the ledger keeps from coming back
+	Deleted   []string // mailboxes whose secrets the backup lacks, because they were deleted before those were read
+	Released  int64    // messages whose leases have ended
+	Expired   int64    // messages whose life is over, which go when the cluster starts
+	Done      int64    // messages that were done with while the backup was written, or that it has lost
+
+	Grants, Removed []storage.Grant // those that hold, and those that the ledger has removed
+	Blocks          []storage.Block
+}
+
+// RestoredMailbox is a mailbox that comes back.
+type RestoredMailbox struct {
+	Name, Owner          string
+	Ready, Delayed, Dead uint64
+}
+
+// CheckRestore refuses a backup whose rows this program does not know, or for which the disk of dir has no room.
+func CheckRestore(b *backup.Opened, dir string, bytes int64) error {
+	if s := &b.Summary; s.Format != storage.Format || s.Level > machine.Level {
+		return fmt.Errorf("%w: its rows have format %d and feature level %d", backup.ErrVersion, s.Format, s.Level)
+	}
+	total, free, err := storage.DiskBytes(dir)
+	for errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+		dir = filepath.Dir(dir)
+		total, free, err = storage.DiskBytes(dir)
+	}
+	if need := bytes + bytes/8 + (disk{total, free}).lowBytes(); err == nil && free < need {
+		err = fmt.Errorf("%w: %s has %d MiB free, and %d MiB are needed", ErrNoRoom, dir, free>>20, need>>20)
+	}
+	return err
+}
+
+// ErrNoRoom means that a disk is too small for a restore.
+var ErrNoRoom = errors.New("the disk is too small")
+
+// Formatted reports whether a data directory is complete.
+func Formatted(dataDir string) bool {
+	_, err := os.Lstat(filepath.Join(dataDir, nodeFile))
+	return err == nil
+}
+
+// Restore makes a node's data directory from a backup. The directory must be empty, or be what an interrupted restore
+// of the same backup has left.
+func Restore(ctx context.Context, o *Options, from Restoration) (*Restored, error) {
+	d, err := restoringDir(o)
+	if err != nil {
+		return nil, err
+	}
+	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now()}
+	ended := make(chan error, 1)
+	end := func(err error) {
+		select {
+		case ended <- err:
+		default:
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // when a disk is full, Pebble tells Fatal and does not return
+		err := r.run(ctx, end)
+		d.close()
+		end(err)
+	}()
+	if err := <-ended; err != nil {
+		return nil, err
+	}
+	return &r.result, nil
+}
+
+// restoringDir makes the directory for a restore, or opens the one that it has made before.
+func restoringDir(o *Options) (*dataDir, error) {
+	path := filepath.Join(o.DataDir, restoringFile)
+	if sealed, err := os.ReadFile(path); err == nil {
+		d := &dataDir{path: o.DataDir}
+		if err := d.unseal(o, path, sealed); err != nil {
+			return nil, err
+		}
+		return d, d.takeLock(0)
+	}
+	d, err := createDataDir(o, o.Node)
+	if err != nil {
+		return nil, err
+	}
+	record, err := d.rings.Ring(atrest.RingMessages).SealRecord(nodeStore, nodeFile, d.node.marshal())
+	if err == nil {
+		err = durable.Replace(path, record)
+	}
+	if err != nil {
+		d.discard()
+	}
+	return d, err
+}
+
+// Restoring reports whether a data directory is what an interrupted restore has left.
+func Restoring(dataDir string) bool {
+	_, err := os.Lstat(filepath.Join(dataDir, restoringFile))
+	return err == nil
+}
+
+// restoring is the state of a restore.
+type restoring struct {
+	Restoration
+	o      *Options
+	dir    *dataDir
+	now    time.Time
+	stores *storage.Stores
+	result Restored
+}
+
+func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
+	stores := r.dir.storeOptions(r.o, fatal)
+	if err := r.plant(ctx, stores); err != nil {
+		return err
+	}
+	if r.stores, err = storage.Open(stores); err != nil {
+		return err
+	}
+	ends, err := r.fill(ctx)
+	if err := cmp.Or(err, r.stores.Flush(context.WithoutCancel(ctx)), r.stores.Close()); err != nil || r.Dry {
+		return err
+	}
+	if err := r.beginLogs(ends, fatal); err != nil {
+		return fmt.Errorf("making the journal: %w", err)
+	}
+	return durable.Rename(filepath.Join(r.dir.path, restoringFile), filepath.Join(r.dir.path, nodeFile))
+}
+
+// plant makes state/ with the rows of the backup, and an empty keys/.
+func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
+	_, noBodies := os.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
+	beside := stores
+	beside.Dir = r.dir.seedPath()
+	planting, err := storage.Plant(beside, r.o.Groups+1, errors.Is(noBodies, fs.ErrNotExist))
+	if err != nil {
+		return err
+	}
+	defer planting.Close()
+	add := func(page []byte) error { return planting.Add(storage.State, page) }
+	for group := range uint16(r.o.Groups + 1) {
+		if err := r.Backup.ReadRows(ctx, group, add); err != nil {
+			return err
+		}
+	}
+	if err := cmp.Or(add(r.Backup.Summary.StoreRows), planting.Finish(nil)); err != nil {
+		return err
+	}
+	if err := storage.Transplant(stores, beside.Dir); err != nil {
+		return err
+	}
+	return r.dir.endSeed()
+}
+
+// fill checks the planted rows, and adds and changes all else. It returns where each group's log has to begin.
+func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error) {
+	for group, want := range r.Backup.Summary.Digests {
+		if digest, err := backup.Digest(r.stores.Reader(uint16(group)).BackupRows); err != nil {
+			return nil, err
+		} else if digest != want {
+			return nil, fmt.Errorf("the rows of group %d are %w: their digest differs", group, backup.ErrDamaged)
+		}
+	}
+	end, erased, err := r.restoreControl()
+	if err != nil {
+		return nil, err
+	}
+	ends = append(ends, end)
+	if err := r.plantSecrets(ctx, erased); err != nil {
+		return nil, err
+	}
+	for group := range uint16(r.o.Groups) {
+		if end, err = r.restoreMail(ctx, group+1, erased); err != nil {
+			return nil, err
+		}
+		ends = append(ends, end)
+	}
+	return ends, nil
+}
+
+// plantSecrets writes the secrets of the mailboxes that have rows and were not erased.
+func (r *restoring) plantSecrets(ctx context.Context, erased map[[16]byte]bool) error {
+	return r.Backup.ReadSecrets(ctx, func(s backup.Secret) error {
+		mb, err := r.stores.Reader(s.Group).MailboxByID(s.Mailbox)
+		if errors.Is(err, storage.ErrNotFound) || erased[s.Mailbox] {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		return r.stores.PlantRows(s.Group, func(b *storage.Batch) {
+			b.PutSecret(s.Mailbox, s.Generation, s.Key)
+			if s.KeyringVersion > 0 && machine.SettingsOf(&mb)[machine.SettingKeys] == machine.KeysCluster {
+				b.PutKeyring(mb.Number, &storage.Keyring{Version: s.KeyringVersion, Sealed: s.Keyring})
+			}
+		})
+	})
+}
+
+func (r *restoring) beginLogs(ends []storage.Applied, fatal func(error)) error {
+	o := r.dir.journalOptions(r.o, fatal)
+	if err := os.RemoveAll(o.Dir); err != nil {
+		return err
+	}
+	if err := journal.Create(o); err != nil {
+		return err
+	}
+	logs, err := journal.Open(o)
+	if err != nil {
+		return err
+	}
+	for group, end := range ends {
+		log := logs.Group(uint16(group))
+		err = cmp.Or(err, log.SetTerm(end.Term), raftlog.GoOnBehind(log, end.Index, end.Term))
+	}
+	return errors.Join(err, logs.Close())
+}

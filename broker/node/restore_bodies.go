@@ -1,0 +1,119 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// restoreMessages is how many messages a restore looks up at once. Each time costs a look at every mailbox.
+const restoreMessages = 256 << 10
+
+// restoreBodies goes through the live messages of a group and the bodies in the backup, which are in the same order. It
+// relocates the bodies that have a message, and discards the messages that have no body.
+func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending) error {
+	rows, closer := r.stores.Snapshot(group)
+	defer closer.Close()
+	if r.Dry {
+		return rows.EachLive(0, math.MaxUint64, r.count)
+	}
+	w := bodyWalk{restoring: r, group: group, rows: rows, amending: a}
+	last, err := r.stores.Relocated(group, math.MaxUint64, math.MaxUint64)
+	if err != nil {
+		return err
+	}
+	from := uint64(0) // an earlier try has come this far
+	if len(last) > 0 {
+		from = last[len(last)-1].Index
+	}
+	relocation := r.stores.NewRelocation(group)
+	defer relocation.Close()
+	err = r.Backup.ReadBodies(ctx, group, from, func(b backup.Body) error {
+		m, err := w.upTo(storage.Address{Index: b.Index, Offset: b.Offset})
+		if m == nil {
+			return err
+		}
+		if checkBody(b.Record, &m.Address) != nil {
+			return fmt.Errorf("a body of group %d is %w: it is not the one that its row names", group,
+				backup.ErrDamaged)
+		}
+		if relocation.Put(m, b.Record); relocation.Bytes() >= relocateBytes {
+			return relocation.Commit()
+		}
+		return nil
+	})
+	if err == nil {
+		_, err = w.upTo(storage.Address{Index: math.MaxUint64})
+	}
+	return cmp.Or(err, relocation.Commit())
+}
+
+// count counts a message that comes back.
+func (r *restoring) count(m *storage.Placed) {
+	if int64(m.NotAfterMinutes)*60 <= r.now.Unix() {
+		r.result.Expired++
+	}
+}
+
+// bodyWalk goes through the live messages of a group in the order of their bodies.
+type bodyWalk struct {
+	*restoring
+	group    uint16
+	rows     storage.Reader
+	amending *amending
+
+	live, have []storage.Placed // the next messages, and those of them whose bodies an earlier try has relocated
+	next       uint64           // the entry after those of live
+}
+
+func compareAddresses(a, b *storage.Address) int {
+	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
+}
+
+// upTo returns the message that needs the body at an address, nil if none does. It discards the messages before that
+// have no body.
+func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) {
+	for {
+		for len(w.live) == 0 {
+			from := w.next
+			if from == math.MaxUint64 {
+				return nil, nil
+			}
+			if w.live, w.next, err = w.rows.Live(from, math.MaxUint64, restoreMessages); err != nil {
+				return nil, err
+			}
+			if w.have, err = w.stores.Relocated(w.group, from, w.next); err != nil {
+				return nil, err
+			}
+		}
+		m := &w.live[0]
+		order := compareAddresses(&m.Address, &address)
+		if order > 0 {
+			return nil, nil
+		}
+		w.live = w.live[1:]
+		for len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) < 0 {
+			w.have = w.have[1:]
+		}
+		switch {
+		case len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
+			w.count(m)
+		case order == 0:
+			w.count(m)
+			return m, nil
+		default:
+			mb, err := w.rows.Mailbox(m.Mailbox)
+			if err != nil {
+				return nil, err
+			}
+			w.result.Done++
+			discard := machine.Discard{Mailbox: mb.ID, Ranges: []machine.SeqRange{{First: m.Seq, Count: 1}}}
+			w.amending.add(discard.Append)
+		}
+	}
+}

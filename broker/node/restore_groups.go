@@ -1,0 +1,198 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// amending applies entries to a restored group that are in no log: other nodes get their effect with the rows.
+type amending struct {
+	rules rules
+	rows  storage.Reader
+	at    storage.Applied
+	entry []byte
+	err   error
+}
+
+func (r *restoring) amend(group uint16, rules rules) *amending {
+	a := &amending{rules: rules, rows: r.stores.Reader(group)}
+	a.at, _, a.err = a.rows.Applied()
+	a.at.Term++
+	a.add((&machine.Restored{}).Append)
+	return a
+}
+
+// add applies a command, perhaps later. Replicated time stays that of the backup.
+func (a *amending) add(command func([]byte) []byte) {
+	if len(a.entry) == 0 {
+		a.entry = machine.AppendEntryHeader(nil, 0, 0)
+	}
+	if a.entry = command(a.entry); len(a.entry) > entryClosesAt {
+		a.apply()
+	}
+}
+
+func (a *amending) apply() error {
+	if a.err == nil {
+		a.at.Index++
+		_, a.err = a.rules.Apply([]machine.Entry{{Index: a.at.Index, Term: a.at.Term, Data: a.entry}}, nil, false)
+	}
+	a.entry = nil
+	return a.err
+}
+
+// finish writes everything, with a configuration of this node alone. The others are admitted when they have a seed.
+func (a *amending) finish(o *Options) (storage.Applied, error) {
+	if a.apply() != nil {
+		return a.at, a.err
+	}
+	a.at.Index++
+	alone := slices.DeleteFunc(o.logMembers(), func(m raftlog.Member) bool { return m.Node != o.Node })
+	a.at.ConfigIndex, a.at.Config = a.at.Index, raftlog.Configuration(alone)
+	_, err := a.rules.Apply(nil, &a.at, false)
+	return a.at, err
+}
+
+// restoreControl applies what the ledger has beyond the backup. It returns the mailboxes that were ever erased.
+func (r *restoring) restoreControl() (end storage.Applied, erased map[[16]byte]bool, err error) {
+	control, err := machine.OpenControl(r.stores)
+	if err != nil {
+		return end, nil, err
+	}
+	a := r.amend(controlGroup, control)
+	later, err := r.laterEntries(a.rows)
+	if err != nil {
+		return end, nil, err
+	}
+	before, err := a.rows.Grants()
+	if err != nil {
+		return end, nil, err
+	}
+	for _, e := range later {
+		a.apply()
+		a.entry = machine.AppendEntryHeader(nil, min(e.TimeMillis, r.now.UnixMilli()), 0)
+		switch e.Kind {
+		case storage.LedgerErasure:
+			a.add((&machine.Erase{Principal: e.Principal, Group: e.Group, Mailbox: e.Mailbox}).Append)
+		case storage.LedgerGrant:
+			a.add((&machine.GrantRemove{Principal: e.Principal, ID: e.Grant}).Append)
+		case storage.LedgerBlock:
+			a.add((&machine.Block{Principal: e.Principal, Subject: e.Subject, BeforeMillis: e.BeforeMillis}).Append)
+		}
+	}
+	if end, err = a.finish(r.o); err != nil {
+		return end, nil, err
+	}
+	erased, removed := map[[16]byte]bool{}, map[[8]byte]bool{}
+	err = a.rows.Ledger(1, func(e *storage.LedgerEntry) error {
+		switch e.Kind {
+		case storage.LedgerErasure:
+			erased[e.Mailbox] = true
+		case storage.LedgerGrant:
+			removed[e.Grant] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return end, nil, err
+	}
+	for _, g := range before {
+		if removed[g.ID] {
+			r.result.Removed = append(r.result.Removed, g)
+		} else {
+			r.result.Grants = append(r.result.Grants, g)
+		}
+	}
+	r.result.Blocks, err = a.rows.Blocks()
+	return end, erased, err
+}
+
+// laterEntries returns the entries at the destination that the rows do not have, each once, the oldest first. Numbers
+// do not tell: they come again after a restore.
+func (r *restoring) laterEntries(rows storage.Reader) (later []storage.LedgerEntry, err error) {
+	known := map[storage.LedgerEntry]int64{} // the latest time of each deed
+	note := func(e storage.LedgerEntry) (fresh bool) {
+		at := e.TimeMillis
+		e.Number, e.TimeMillis = 0, 0
+		last, seen := known[e]
+		known[e] = max(last, at)
+		return !seen || e.Kind == storage.LedgerBlock && at > last
+	}
+	err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
+		note(*e)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range r.Ledger {
+		var e storage.LedgerEntry
+		if err := e.Decode(row); err != nil {
+			return nil, fmt.Errorf("the ledger has an entry that only a newer version of SealMQ knows: %w", err)
+		}
+		if note(e) {
+			later = append(later, e)
+		}
+	}
+	slices.SortStableFunc(later, func(a, b storage.LedgerEntry) int { return cmp.Compare(a.TimeMillis, b.TimeMillis) })
+	return later, nil
+}
+
+// restoreMail removes the mailboxes of a group that have no secret, ends its leases without a failure, and gives its
+// messages their bodies.
+func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[[16]byte]bool) (storage.Applied, error) {
+	mail, err := machine.OpenMail(r.stores, group, r.o.Memory.Mailboxes)
+	if err != nil {
+		return storage.Applied{}, err
+	}
+	a := r.amend(group, mail)
+	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error { return r.restoreMailbox(a, mb, erased[mb.ID]) })
+	if err := cmp.Or(err, a.apply(), mail.WriteOut()); err != nil {
+		return a.at, err
+	}
+	if err := r.restoreBodies(ctx, group, a); err != nil {
+		return a.at, err
+	}
+	if _, err := a.finish(r.o); err != nil {
+		return a.at, err
+	}
+	return a.at, a.rows.Mailboxes(func(mb *storage.Mailbox) error {
+		s, err := a.rows.MailboxState(mb.Number)
+		back := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
+		for _, e := range s.Epochs {
+			back.Ready += e.Ready
+		}
+		r.result.Mailboxes = append(r.result.Mailboxes, back)
+		return err
+	})
+}
+
+func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
+	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
+		if a.add((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {
+			r.result.Erased++
+		} else {
+			r.result.Deleted = append(r.result.Deleted, mb.Name)
+		}
+		return nil
+	} else if err != nil {
+		return err
+	}
+	state, err := a.rows.MailboxState(mb.Number)
+	if err != nil || state.Leased == 0 {
+		return err
+	}
+	r.result.Released += int64(state.Leased)
+	receivers, err := a.rows.Holders(mb.Number, "")
+	for _, id := range receivers {
+		a.add((&machine.Release{Mailbox: mb.ID, Receiver: id}).Append)
+	}
+	return err
+}

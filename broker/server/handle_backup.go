@@ -1,0 +1,174 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Backups is a node's part in the cluster's backups: see [node.Backups].
+type Backups interface {
+	Closed() bool
+	Status() node.BackupStatus
+	Copies(ctx context.Context) int
+	Init(ctx context.Context, destination string, recipients []string) (notes []string, err error)
+	Schedule(ctx context.Context, everyMillis, rateBytes int64) error
+	Ask(ctx context.Context, full bool, rateBytes int64) error
+	Cancel(ctx context.Context) error
+	Verified(ctx context.Context, number uint64, timeMillis int64) error
+	Open(ctx context.Context, principal string) error
+}
+
+const (
+	backupLevel = 3
+	// backupTimeout bounds a request, so that its client still hears why a destination does not work.
+	backupTimeout = 20 * time.Second
+
+	leastEveryMillis = 1000
+	mostEveryMillis  = 30 * 24 * 3600 * 1000
+	leastRateBytes   = 10_000
+)
+
+func (c *conn) isOperator() bool { return strings.HasPrefix(c.principal, machine.OperatorPrefix) }
+
+// closedOut refuses a client of a restored cluster that is not open yet. The restore may have brought rights back that
+// were taken away, so only an operator whose certificate was issued after it may look.
+func (c *conn) closedOut() error {
+	s := c.server
+	restored := node.RestoredAt(s.node.Incarnation())
+	if restored.IsZero() || !s.o.Backups.Closed() || c.isOperator() && c.issuedMillis >= restored.UnixMilli() {
+		return nil
+	}
+	return refusal(wire.CodeUnavailable, "the cluster was restored from a backup, and serves nobody until the "+
+		"operator that the restore made has run: sealmq backup open")
+}
+
+// handleBackup answers every request about backups with how they stand afterwards.
+func (c *conn) handleBackup(t wire.Type, request uint32, payload []byte) error {
+	m := wire.New(t)
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	err := c.mayAll(wire.ActionStat, ">")
+	if t != wire.TypeBackupStatus {
+		err = c.mayChangeBackups()
+	}
+	if err != nil {
+		return c.failControl(request, err)
+	}
+	go func() { // it waits for the destination, the log or other nodes
+		ctx, cancel := context.WithTimeout(context.Background(), backupTimeout)
+		defer cancel()
+		notes, err := c.changeBackups(ctx, m)
+		if refused, ok := errors.AsType[node.BackupRefusal](err); ok {
+			err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
+		}
+		if err != nil {
+			c.failControl(request, err)
+			return
+		}
+		c.answer(request, c.backupStatus(ctx, notes))
+	}()
+	return nil
+}
+
+// mayChangeBackups is for operators alone. No grant gives it: whoever names destination and recipients has nodes write
+// there, and gets all that they know.
+func (c *conn) mayChangeBackups() error {
+	if err := c.server.control.MustLead(); err != nil {
+		return err
+	}
+	if !c.isOperator() {
+		return refusal(wire.CodePermissionDenied, "only operators look after backups")
+	}
+	for _, g := range c.server.groups() {
+		if err := needsLevel(g, backupLevel); err != nil {
+			return err
+		}
+	}
+	return c.mayAll(wire.ActionAdmin, ">")
+}
+
+func (c *conn) changeBackups(ctx context.Context, m wire.Message) (notes []string, err error) {
+	backups := c.server.o.Backups
+	switch m := m.(type) {
+	case *wire.BackupInit:
+		return backups.Init(ctx, m.Destination, m.Recipients)
+	case *wire.BackupSchedule:
+		if m.EveryMillis != 0 && (m.EveryMillis < leastEveryMillis || m.EveryMillis > mostEveryMillis) {
+			return nil, refusal(wire.CodeBadRequest, "backups can be from one second to 30 days apart")
+		}
+		if err = checkRate(m.RateBytes); err == nil {
+			err = backups.Schedule(ctx, m.EveryMillis, m.RateBytes)
+		}
+	case *wire.BackupCreate:
+		if err = checkRate(m.RateBytes); err == nil {
+			err = backups.Ask(ctx, m.Full, m.RateBytes)
+		}
+	case *wire.BackupCancel:
+		err = backups.Cancel(ctx)
+	case *wire.BackupVerified:
+		err = backups.Verified(ctx, m.Number, m.TimeMillis)
+	case *wire.BackupOpen:
+		if err = backups.Open(ctx, c.principal); err == nil {
+			c.propagation().wait(addWait, false)
+		}
+	}
+	return nil, err
+}
+
+func checkRate(bytes int64) error {
+	if bytes != 0 && bytes < leastRateBytes {
+		return refusal(wire.CodeBadRequest, "the rate must be at least 10 kB a second")
+	}
+	return nil
+}
+
+func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupStatusReply {
+	s := c.server.o.Backups.Status()
+	reply := &wire.BackupStatusReply{
+		Signer: s.Signer, EveryMillis: s.EveryMillis, RateBytes: s.RateBytes, NextMillis: s.NextMillis,
+		AskedMillis: s.AskedMillis, StartedMillis: s.StartedMillis, EndedMillis: s.EndedMillis,
+		Node: s.Run.Node, DoneBytes: s.DoneBytes, TotalBytes: s.TotalBytes,
+		Number: s.Newest.Number, TimeMillis: s.Newest.TimeMillis, Messages: s.Newest.Messages, Lost: s.Newest.Lost,
+		SizeBytes: s.Newest.Bytes, ShippedBytes: s.Newest.ShippedBytes,
+		Verified: s.Verified, VerifiedMillis: s.VerifiedMillis,
+		LedgerEntries: s.Ledger.Entries, LedgerShipped: s.LedgerShipped,
+		Closed: s.Closed, Members: uint64(len(c.server.o.Members)),
+	}
+	if c.isOperator() {
+		reply.Destination, reply.Failure = plainText(s.Destination), plainText(s.Failure)
+	} else if s.Failure != "" {
+		reply.Failure = "operators can see why"
+	}
+	for _, recipient := range s.Recipients {
+		reply.Fingerprints = append(reply.Fingerprints, backup.FingerprintOf(recipient).String())
+	}
+	for _, note := range notes {
+		reply.Notes = append(reply.Notes, plainText(note))
+	}
+	if at := node.RestoredAt(c.server.node.Incarnation()); !at.IsZero() {
+		reply.RestoredMillis = at.UnixMilli()
+	}
+	if s.Closed {
+		reply.Copies = uint64(c.server.o.Backups.Copies(ctx))
+	}
+	return reply
+}
+
+// plainText makes what a destination has said fit for a text of the protocol.
+func plainText(s string) string {
+	return clip(strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, s))
+}

@@ -1,0 +1,260 @@
+package main
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// This file has the commands about backups that ask the cluster. Those that read a destination are in backupread.go and
+// backuprestore.go.
+
+const backupHelp = `Nodes write backups to a directory or an S3 bucket, sealed for the keys of two or more
+operators. The cluster has none of these keys. Each backup ships what is new.
+
+  sealmq backup key new ann.key
+  sealmq backup key new bob.key
+  sealmq backup init --to s3://vault/mq --recipient ann.key.pub --recipient bob.key.pub
+  sealmq backup schedule --every 5m
+  sealmq backup drill --key ann.key
+
+ls, show, verify, drill, restore and prune read the destination themselves. They ask
+the cluster where that is, unless they are given --from and --signer.`
+
+func newBackup(a *app) *cobra.Command {
+	c := group("backup", "Make, verify and restore off-site backups",
+		group("key", "Make an operator's key for backups", newBackupKeyNew(a)),
+		newBackupInit(a), newBackupCreate(a), newBackupSchedule(a),
+		a.backupRequest("cancel", "End the backup that is being made", (*client.Client).CancelBackup),
+		a.backupRequest("status", "Show how backups stand", (*client.Client).Backups),
+		newBackupList(a), newBackupShow(a), newBackupVerify(a), newBackupDrill(a), newBackupRestore(a),
+		newBackupOpen(a), newBackupPrune(a))
+	c.Long = backupHelp
+	return c
+}
+
+// backupRequest returns a command that makes one request, and prints how backups stand after it.
+func (a *app) backupRequest(
+	use, short string, ask func(*client.Client, context.Context) (*client.Backups, error),
+) *cobra.Command {
+	return &cobra.Command{
+		Use: use, Short: short, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				b, err := ask(c, ctx)
+				if err != nil {
+					return operatorsOnly(err)
+				}
+				return a.out.document(backupStatusOf(b, time.Now()))
+			})
+		},
+	}
+}
+
+func operatorsOnly(err error) error {
+	return hintOn(client.CodePermissionDenied, err, "act as an operator: sealmq --as admin ...")
+}
+
+const backupInitHelp = `Says where backups go and who can open them. A node tries the destination out with one
+small object, and the command prints what it found. Run it again to change either.
+
+DESTINATION is a directory that all nodes see, or s3://BUCKET/PREFIX, for other stores
+than Amazon's with ?endpoint=https://HOST. Nodes take credentials from their own
+environment or ~/.aws/credentials.
+
+A RECIPIENT is a public key of age, or a file with such keys. After a change of
+recipients the next backup ships everything again.`
+
+func newBackupInit(a *app) *cobra.Command {
+	var to string
+	var recipients []string
+	c := a.backupRequest("init --to DESTINATION --recipient A --recipient B", "Set backups up",
+		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
+			return c.InitBackups(ctx, to, recipients)
+		})
+	c.Long = backupInitHelp
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		if to == "" {
+			return usage("missing --to DESTINATION: a directory, or s3://BUCKET/PREFIX")
+		}
+		if to, err = destinationAddress(to); err == nil {
+			recipients, err = readRecipients(recipients)
+		}
+		return err
+	}
+	c.PostRun = func(*cobra.Command, []string) {
+		a.out.say("\nA restore needs these, and no backup has them. Keep them off the site:\n" +
+			"  the destination and the signer above, an operator's key,\n" +
+			"  the directory ca/ with the authorities, and each service's identity\n" +
+			"next:  sealmq backup schedule --every 5m")
+	}
+	c.Flags().StringVar(&to, "to", "", "`DESTINATION` of the backups")
+	c.Flags().StringArrayVar(&recipients, "recipient", nil, "`RECIPIENT` that can open them; give two or more")
+	return c
+}
+
+// destinationAddress makes a directory absolute.
+func destinationAddress(text string) (string, error) {
+	if strings.Contains(text, ":/") {
+		return text, nil
+	}
+	return filepath.Abs(text)
+}
+
+const backupCreateHelp = `Has the cluster make a backup with all that was stored until now, and waits for it. A
+node that leads as little as possible writes it beside the traffic. If that node fails,
+another goes on from what it has written. Ctrl-C ends only the waiting.`
+
+func newBackupCreate(a *app) *cobra.Command {
+	var o client.BackupOptions
+	var rate string
+	c := &cobra.Command{
+		Use: "create", Short: "Make a backup now", Long: backupCreateHelp, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if o.Rate, err = parseRate(rate); err != nil {
+				return err
+			}
+			ctx, stop := untilSignal(cmd.Context())
+			defer stop()
+			c, err := a.connect(ctx)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			began, shown := time.Now(), time.Time{}
+			o.Progress = func(run client.BackupRun) {
+				if time.Since(shown) >= progressEvery {
+					shown = time.Now()
+					a.out.step("%s: %s", run.Node, progressText(run.Done, run.Total, time.Since(run.Started)))
+				}
+			}
+			b, err := c.CreateBackup(ctx, o)
+			if ctx.Err() != nil {
+				return advise(context.Canceled,
+					"the cluster goes on: see sealmq backup status, or sealmq backup cancel")
+			} else if err != nil {
+				return operatorsOnly(hintOn("unavailable", err, "mend that and try again: what was written is used"))
+			}
+			made := backupMadeDoc{"BackupMade", *backupOf(b.Newest, began), headOf(b).String(),
+				millis(time.Since(began))}
+			if err := a.out.document(made); err != nil || made.Lost == 0 {
+				return err
+			}
+			return &failure{
+				exit: exitPartial, code: "lost", message: "the backup lacks messages that no node could read",
+				hint: "start the nodes that are down, and make another backup",
+			}
+		},
+	}
+	c.Flags().BoolVar(&o.Full, "full", false, "ship everything again, as after verify has found damage")
+	c.Flags().StringVar(&rate, "rate", "", "write at most `SIZE` a second, such as 20MiB (else as the schedule says)")
+	return c
+}
+
+func parseRate(text string) (int64, error) {
+	if text == "" || text == "off" {
+		return 0, nil
+	}
+	rate, err := parseSize(strings.TrimSuffix(text, "/s"))
+	if err != nil {
+		return 0, usage("--rate: %v", err)
+	}
+	return rate, nil
+}
+
+func newBackupSchedule(a *app) *cobra.Command {
+	var every, rate string
+	var s client.BackupSchedule
+	c := a.backupRequest("schedule", "Make backups regularly",
+		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
+			b, err := c.Backups(ctx)
+			if err != nil || every == "" && rate == "" {
+				return b, err
+			}
+			if every == "" {
+				s.Every = b.Schedule.Every
+			}
+			if rate == "" {
+				s.Rate = b.Schedule.Rate
+			}
+			return c.ScheduleBackups(ctx, s)
+		})
+	c.Long = `Sets how often the cluster makes a backup, which is about how much the loss of the site
+would cost. The schedule goes on whichever nodes lead. What is not given stays as it is.`
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		if every != "" && every != "off" {
+			if s.Every, err = parseDays(every); err != nil || s.Every <= 0 {
+				return usage("--every %s: give a time such as 5m, 1h or 1d, or off", every)
+			}
+		}
+		s.Rate, err = parseRate(rate)
+		return err
+	}
+	c.Flags().StringVar(&every, "every", "", "`TIME` from one backup to the next, such as 5m, or off")
+	c.Flags().StringVar(&rate, "rate", "", "write at most `SIZE` a second, such as 20MiB, or off")
+	return c
+}
+
+const backupOpenHelp = `A restored cluster serves nobody but the operator that the restore made. This command
+lists its grants and blocks. Check them: what was taken away in the last moments of the
+old cluster may be back. Mend that with "sealmq grant rm" and "sealmq block".
+
+With --yes it waits until a majority of the nodes has all that was restored, for as
+long as --timeout says, and lets clients in.`
+
+func newBackupOpen(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "open", Short: "Let clients into a restored cluster", Long: backupOpenHelp, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				rights, err := listRights(ctx, c)
+				if err != nil {
+					return operatorsOnly(err)
+				}
+				b, err := c.Backups(ctx)
+				if err == nil && a.yes {
+					b, err = a.openRestored(ctx, c, b)
+				}
+				if err != nil {
+					return err
+				}
+				return a.out.document(backupOpenDoc{"BackupOpen", !b.Closed, rights, b.Signer != ""})
+			})
+		},
+	}
+}
+
+func listRights(ctx context.Context, c *client.Client) (rightsDoc, error) {
+	d := rightsDoc{[]grantDoc{}, []blockItem{}}
+	grants, err := c.ListGrants(ctx, "")
+	if err != nil {
+		return d, err
+	}
+	for _, g := range grants {
+		d.Grants = append(d.Grants, grantOf("", g))
+	}
+	blocks, err := c.ListBlocks(ctx)
+	for _, b := range blocks {
+		d.Blocks = append(d.Blocks, blockItem{b.Principal, stamp(b.Before), b.By, stamp(b.At)})
+	}
+	return d, err
+}
+
+func (a *app) openRestored(ctx context.Context, c *client.Client, b *client.Backups) (_ *client.Backups, err error) {
+	until, _ := ctx.Deadline()
+	for b.Closed && b.Copies <= b.Members/2 && time.Until(until) > 2*progressEvery {
+		a.out.step("%d of %d nodes have all that was restored", b.Copies, b.Members)
+		time.Sleep(progressEvery)
+		if b, err = c.Backups(ctx); err != nil {
+			return nil, err
+		}
+	}
+	b, err = c.OpenRestored(ctx)
+	return b, hintOn(client.CodePreconditionFailed, err,
+		"start the other nodes, which copy it from the first, and try again; --timeout 1h waits for longer")
+}

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/durable"
+)
+
+const backupKeyHelp = `Makes a post-quantum key of age in FILE, and its public half in FILE.pub, which is for
+"sealmq backup init --recipient". Keep FILE off the nodes and off the site. Keys that
+age-keygen has made work as well.`
+
+func newBackupKeyNew(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "new FILE", Short: "Make a key that opens backups", Long: backupKeyHelp, Args: cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			file, recipient, err := backup.NewKey()
+			if err != nil {
+				return err
+			}
+			d := backupKeyDoc{"BackupKey", args[0], args[0] + ".pub", backup.FingerprintOf(recipient).String()}
+			if err = durable.Create(d.Key, file, 0o600); err == nil {
+				if err = durable.Create(d.Recipient, []byte(recipient+"\n"), 0o644); err != nil {
+					os.Remove(d.Key)
+				}
+			}
+			if errors.Is(err, fs.ErrExist) {
+				return &failure{exit: exitConflict, code: "exists", message: d.Key + " or its .pub exists already",
+					hint: "choose another name: backups may need the key that is there"}
+			} else if err != nil {
+				return usage("%s: %s", d.Key, plainFileError(err))
+			}
+			return a.out.document(d)
+		},
+	}
+}
+
+// keyFileBytes bounds a file of keys.
+const keyFileBytes = 1 << 20
+
+// keyLines returns the lines of a file of keys, without comments. PowerShell saves such files as UTF-16.
+func keyLines(r io.Reader) (lines []string, err error) {
+	text, err := io.ReadAll(transform.NewReader(io.LimitReader(r, keyFileBytes), unicode.BOMOverride(transform.Nop)))
+	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			lines = append(lines, line)
+		}
+	}
+	if err == nil && len(lines) == 0 {
+		err = errors.New("has no key in it")
+	}
+	return lines, err
+}
+
+func keyFileLines(flag, path string) ([]string, error) {
+	if strings.Contains(strings.ToUpper(path), "AGE-SECRET-KEY-") {
+		return nil, usage("%s: a private key must not stand on a command line, where others can see it", flag)
+	}
+	f, err := os.Open(path)
+	var lines []string
+	if err == nil {
+		defer f.Close()
+		lines, err = keyLines(f)
+	}
+	if err != nil {
+		return nil, usage("%s %s: %s", flag, path, plainFileError(err))
+	}
+	return lines, nil
+}
+
+// readRecipients reads the values of --recipient, and checks them here: a private key must not reach the cluster.
+func readRecipients(values []string) (recipients []string, err error) {
+	for _, value := range values {
+		lines := []string{value}
+		if _, missing := os.Stat(value); missing == nil || !strings.HasPrefix(value, "age1") {
+			if lines, err = keyFileLines("--recipient", value); err != nil {
+				return nil, err
+			}
+		}
+		recipients = append(recipients, lines...)
+	}
+	if err := backup.CheckRecipients(recipients); err != nil {
+		return nil, withHint(usage("--recipient: %v", err),
+			"each operator makes a key with: sealmq backup key new FILE, and hands over FILE.pub")
+	}
+	return recipients, nil
+}
+
+// readBackupKeys reads the files of --key.
+func (a *app) readBackupKeys(paths []string) (keys []*backup.Key, err error) {
+	if len(paths) == 0 {
+		return nil, usage("missing --key FILE: the key of one of the backup's recipients")
+	}
+	for _, path := range paths {
+		var lines []string
+		if path != "-" {
+			lines, err = keyFileLines("--key", path)
+		} else if lines, err = keyLines(a.stdin); err != nil {
+			err = usage("--key -: stdin: %v", err)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, line := range lines {
+			key, err := backup.ParseKey(line)
+			if err != nil {
+				return nil, withHint(usage("--key %s: %v", path, err),
+					"give the file without .pub. For a key under a passphrase: age -d FILE | sealmq ... --key -")
+			}
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
+}

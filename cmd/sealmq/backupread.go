@@ -1,0 +1,343 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/local"
+)
+
+// offsite is the destination that a command reads, with what it is checked against.
+type offsite struct {
+	from, signer, head string // flags
+
+	asked  bool // the cluster has named the signer
+	expect backup.Head
+	number uint64 // of the backup that the argument names; 0 for the newest
+	store  destination.Store
+	series *backup.Series
+}
+
+// readsBackups makes c a command that reads a destination. With needsHead it has to know how far that should be.
+func (a *app) readsBackups(c *cobra.Command, needsHead bool, run func(context.Context, *offsite) error) *cobra.Command {
+	o := new(offsite)
+	c.Flags().StringVar(&o.from, "from", "", "`DESTINATION` that has the backups (else the cluster's)")
+	c.Flags().StringVar(&o.signer, "signer", "", "`KEY` that must have signed them, as \"backup status\" shows it")
+	if needsHead {
+		c.Flags().StringVar(&o.head, "expect", "", "`HEAD` that the destination must have reached, such as 17.4")
+	}
+	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if len(args) > 0 {
+			if o.number, err = strconv.ParseUint(args[0], 10, 64); err != nil || o.number == 0 {
+				return usage("%q is not the number of a backup: sealmq backup ls lists them", args[0])
+			}
+		}
+		ctx, stop := untilSignal(cmd.Context())
+		defer stop()
+		switch {
+		case o.signer == "":
+			err = o.askCluster(ctx, a)
+		case o.from == "":
+			err = usage("missing --from DESTINATION")
+		case needsHead && o.head == "":
+			err = withHint(usage("missing --expect HEAD: without it, a destination that was set back would pass"),
+				"give the last head that sealmq backup status or verify showed, or 0 if nobody knows any")
+		}
+		if err == nil {
+			err = o.with(ctx, run)
+		}
+		if err != nil && ctx.Err() != nil {
+			return context.Canceled
+		}
+		return backupFailure(err)
+	}
+	return c
+}
+
+func (o *offsite) askCluster(ctx context.Context, a *app) error {
+	var b *client.Backups
+	err := a.with(ctx, func(ctx context.Context, c *client.Client) (err error) {
+		b, err = c.Backups(ctx)
+		return err
+	})
+	const hint = "without the cluster, name the backups with --from DESTINATION --signer KEY"
+	switch {
+	case err != nil:
+		return advise(err, "act as an operator; "+hint)
+	case b.Signer == "":
+		return notThere("begin with sealmq backup init; "+hint, "this cluster has no backups")
+	case cmp.Or(o.from, b.Destination) == "":
+		return usage("missing --from DESTINATION: the cluster tells only operators")
+	}
+	o.asked, o.signer = true, b.Signer
+	o.from, o.head = cmp.Or(o.from, b.Destination), cmp.Or(o.head, headOf(b).String())
+	return nil
+}
+
+func headOf(b *client.Backups) backup.Head {
+	if b.Newest.Time.IsZero() {
+		return backup.Head{Ledger: b.LedgerShipped}
+	}
+	return backup.Head{Backup: b.Newest.Number, Ledger: b.LedgerShipped}
+}
+
+func (o *offsite) with(ctx context.Context, run func(context.Context, *offsite) error) error {
+	signer, err := backup.ParseSigner(o.signer)
+	if err != nil {
+		return usage("--signer: %v", err)
+	}
+	if o.expect, err = backup.ParseHead(cmp.Or(o.head, "0")); err != nil {
+		return usage("--expect %s: %v", o.head, err)
+	}
+	if o.from, err = destinationAddress(o.from); err != nil {
+		return err
+	}
+	if o.store, err = destination.Open(o.from); errors.Is(err, destination.ErrAddress) {
+		return usage("--from: %v", err)
+	} else if err != nil {
+		return &backup.Fault{Name: "the destination", State: backup.ErrUnread, Cause: err}
+	}
+	defer o.store.Close()
+	if o.series, err = backup.Find(ctx, o.store, signer); err != nil {
+		return err
+	}
+	return run(ctx, o)
+}
+
+const damageHint = "if the cluster runs, make a whole backup with: sealmq backup create --full\n" +
+	"if not, try an older one: sealmq backup ls lists their numbers"
+
+// backupFailures are the exit codes and the advice for what can be wrong with backups. The first that fits counts.
+var backupFailures = []failure{
+	{err: backup.ErrLedger, exit: exitIntegrity, code: "ledger", hint: "erased mailboxes, blocked services or " +
+		"removed grants might come back. To restore all the same, add --despite-ledger"},
+	{err: backup.ErrDamaged, exit: exitIntegrity, code: "damaged", hint: damageHint},
+	{err: backup.ErrMissing, exit: exitIntegrity, code: "missing", hint: damageHint},
+	{err: backup.ErrForeign, exit: exitIntegrity, code: "foreign",
+		hint: "check --from and --signer. A cluster has another signer after each restore"},
+	{err: backup.ErrOlder, exit: exitIntegrity, code: "older",
+		hint: "backups were removed, or this is an old copy of the destination. To accept that, lower --expect"},
+	{err: backup.ErrVersion, exit: exitIntegrity, code: "version", hint: "use the version that the cluster ran"},
+	{err: backup.ErrUnread, exit: exitUnreachable, code: "unread", again: true,
+		hint: "this says nothing about the backup: check the address and the credentials, and try again"},
+	{err: backup.ErrNoBackup, exit: exitNotFound, code: "not_found", hint: "sealmq backup ls lists the backups"},
+	{err: backup.ErrRecipient, exit: exitLocked, code: "no_key",
+		hint: "give the key of one of these recipients; --key may be repeated"},
+	{err: local.ErrRunning, exit: exitConflict, code: "running",
+		hint: "stop what is left of the old cluster, or choose other addresses. Nothing was written"},
+	{err: node.ErrNoRoom, exit: exitUsage, code: "no_room", hint: "choose a larger disk. Nothing was written"},
+}
+
+func backupFailure(err error) error {
+	for _, f := range backupFailures {
+		if errors.Is(err, f.err) {
+			f.message, f.err = err.Error(), err
+			return &f
+		}
+	}
+	return err
+}
+
+// progressEvery is how often a long command shows how far it is.
+const progressEvery = 500 * time.Millisecond
+
+// showProgress shows how far work is until stop is called.
+func (a *app) showProgress(what string, p *backup.Progress) (stop func()) {
+	done, began := make(chan struct{}), time.Now()
+	var work sync.WaitGroup
+	work.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(progressEvery):
+				a.out.step("%s: %s", what, progressText(p.Done.Load(), p.Total.Load(), time.Since(began)))
+			}
+		}
+	})
+	return func() {
+		close(done)
+		work.Wait()
+	}
+}
+
+func progressText(done, total int64, took time.Duration) string {
+	rate := float64(done) / max(took.Seconds(), 0.001)
+	if done == 0 || total < done {
+		return fmt.Sprintf("%s, %s/s", humanBytes(done), humanBytes(int64(rate)))
+	}
+	return fmt.Sprintf("%s of %s, %s/s, %s left", humanBytes(done), humanBytes(total), humanBytes(int64(rate)),
+		spanText(int64(float64(total-done)/rate)))
+}
+
+func newBackupList(a *app) *cobra.Command {
+	c := &cobra.Command{Use: "ls", Short: "List the backups at the destination", Args: cobra.NoArgs}
+	return a.readsBackups(c, false, func(ctx context.Context, o *offsite) error {
+		d := backupListDoc{Kind: "BackupList", Items: []backupDoc{}}
+		var damaged []error
+		err := o.series.Each(ctx, func(l *backup.List, err error) error {
+			if err == nil {
+				d.Items = append(d.Items, o.describe("", l))
+			} else if errors.Is(err, backup.ErrDamaged) {
+				damaged, err = append(damaged, err), nil
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		return cmp.Or(a.out.document(d), errors.Join(damaged...))
+	})
+}
+
+func (o *offsite) describe(kind string, l *backup.List) backupDoc {
+	d := backupDoc{
+		Kind: kind, Number: l.Number, Time: stamp(l.Time()), Cluster: fmt.Sprintf("%x", o.series.Cluster),
+		Objects: len(l.Objects), Ledger: l.Ledger, Lost: l.Lost(), Secrets: o.series.HasSecrets(l),
+	}
+	d.Bytes, d.Shipped = l.Bytes()
+	for _, r := range l.Recipients {
+		d.Recipients = append(d.Recipients, r.String())
+	}
+	return d
+}
+
+func newBackupShow(a *app) *cobra.Command {
+	c := &cobra.Command{
+		Use: "show [NUMBER]", Short: "Show a backup, else the newest", Args: cobra.MaximumNArgs(1),
+		Long: `Shows what can be known of a backup without a key. "sealmq backup restore --dry-run"
+shows what is in it.`,
+	}
+	return a.readsBackups(c, false, func(ctx context.Context, o *offsite) error {
+		l, err := o.series.Backup(ctx, o.number, backup.Head{})
+		if err != nil {
+			return err
+		}
+		return a.out.document(o.describe("Backup", l))
+	})
+}
+
+const backupVerifyHelp = `Reads the ledger and every object of a backup, else of the newest, and checks them
+against the signer's signatures. It needs no key, and writes nothing to the destination.
+The exit code is 7 if something is damaged or missing, and 5 if it could not be read now.
+
+Without --signer it asks the cluster for signer and head, and tells it the result.`
+
+func newBackupVerify(a *app) *cobra.Command {
+	var all bool
+	c := &cobra.Command{
+		Use: "verify [NUMBER]", Short: "Prove that a backup is whole", Long: backupVerifyHelp,
+		Args: cobra.MaximumNArgs(1),
+	}
+	c.Flags().BoolVar(&all, "all", false, "verify all other backups, too")
+	return a.readsBackups(c, true, func(ctx context.Context, o *offsite) error {
+		l, err := o.series.Backup(ctx, o.number, o.expect)
+		if err != nil {
+			return err
+		}
+		var progress backup.Progress
+		stop := a.showProgress("verifying", &progress)
+		v, err := o.series.Verify(ctx, l, o.expect, all, &progress)
+		if stop(); err != nil {
+			return err
+		}
+		d := backupVerifiedDoc{
+			Kind: "BackupVerified", OK: len(v.Faults) == 0, Number: l.Number, Time: stamp(l.Time()),
+			Head:    v.Head.String(),
+			Objects: v.Objects, Bytes: v.Bytes, Faults: []backupFault{}, Extra: append([]string{}, v.Extra...),
+		}
+		var worst *backup.Fault
+		for _, f := range v.Faults {
+			d.Faults = append(d.Faults, backupFault{f.Name, explain(backupFailure(f)).code})
+			if worst == nil || worst.State == backup.ErrUnread {
+				worst = f
+			}
+		}
+		if err := a.out.document(d); err != nil {
+			return err
+		}
+		if worst != nil {
+			return worst
+		}
+		o.noteVerified(ctx, a, l)
+		return nil
+	})
+}
+
+// noteVerified tells the cluster that has named the signer.
+func (o *offsite) noteVerified(ctx context.Context, a *app, l *backup.List) {
+	if !o.asked {
+		return
+	}
+	err := a.with(ctx, func(ctx context.Context, c *client.Client) error {
+		_, err := c.NoteVerified(ctx, client.Backup{Number: l.Number, Time: l.Time()})
+		return err
+	})
+	if err != nil {
+		a.out.say("the cluster does not know that this backup is verified: %v", err)
+	}
+}
+
+const backupPruneHelp = `Deletes the backups that are older than --keep, but never the two newest, then all that
+no backup needs any more, then secrets that are older than 6 days. Run it every day,
+with credentials that may delete: those of the nodes need not. It can run beside a
+backup. Files under an object lock stay, and are counted.`
+
+func newBackupPrune(a *app) *cobra.Command {
+	var keepText string
+	var dry bool
+	c := &cobra.Command{Use: "prune", Short: "Delete old backups", Long: backupPruneHelp, Args: cobra.NoArgs}
+	c.Flags().StringVar(&keepText, "keep", "15d", "keep the backups of this `TIME`")
+	c.Flags().BoolVar(&dry, "dry-run", false, "only say what would be deleted")
+	return a.readsBackups(c, false, func(ctx context.Context, o *offsite) error {
+		keep, err := parseDays(keepText)
+		if err != nil || keep <= 0 {
+			return usage("--keep %s: give a time such as 15d or 48h", keepText)
+		}
+		if !dry && !a.yes {
+			return usage("deleted backups cannot be brought back: add --yes to confirm, or --dry-run to look first")
+		}
+		if _, err := o.checkClock(ctx, time.Time{}); err != nil {
+			return err
+		}
+		p, err := o.series.Prune(ctx, keep, time.Now(), dry)
+		if err != nil {
+			return err
+		}
+		return a.out.document(backupPrunedDoc{"BackupPruned", dry, p.Kept, p.Backups, p.Files, p.Bytes, p.Refused})
+	})
+}
+
+// clockSlack is how far this machine's clock may be from that of the destination, or behind a backup.
+const clockSlack = 5 * time.Minute
+
+// checkClock refuses a clock that is off, and reports whether the destination has one to compare it with.
+func (o *offsite) checkClock(ctx context.Context, made time.Time) (compared bool, err error) {
+	there, err := o.store.Now(ctx)
+	wrong := func(other string, at time.Time) error {
+		return &failure{
+			exit: exitConflict, code: "clock_skew", hint: "set the clock, and try again. Nothing was changed",
+			message: fmt.Sprintf("this machine's clock says %s, and %s %s", stamp(time.Now()), other, stamp(at)),
+		}
+	}
+	switch {
+	case err != nil:
+		return false, &backup.Fault{Name: "the destination's clock", State: backup.ErrUnread, Cause: err}
+	case !there.IsZero() && time.Since(there).Abs() > clockSlack:
+		return true, wrong("the destination's says", there)
+	case time.Until(made) > clockSlack:
+		return false, wrong("the backup was made later, at", made)
+	}
+	return !there.IsZero(), nil
+}

@@ -1,0 +1,212 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// restorer has the flags that drill and restore share.
+type restorer struct {
+	*app
+	keys          []string
+	ca, scratch   string
+	despiteLedger bool
+	began         time.Time
+}
+
+func newRestorer(a *app, c *cobra.Command) *restorer {
+	r := &restorer{app: a}
+	c.Flags().StringArrayVar(&r.keys, "key", nil, "`FILE` with an operator's key for backups, or - for stdin")
+	c.Flags().StringVar(&r.ca, "ca", "", "`DIR` with the cluster's authorities and their keys")
+	c.Flags().StringVar(&r.scratch, "scratch", "", "`DIR` for what is deleted again (else the system's temporary one)")
+	c.Flags().BoolVar(&r.despiteLedger, "despite-ledger", false,
+		"go on if entries of the ledger are missing or damaged")
+	return r
+}
+
+func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration, err error) {
+	r.began = time.Now()
+	keys, err := r.readBackupKeys(r.keys)
+	if err != nil {
+		return from, err
+	}
+	l, err := o.series.Backup(ctx, o.number, o.expect)
+	if err != nil {
+		return from, err
+	}
+	if from.Backup, err = o.series.Open(ctx, l, keys); err != nil {
+		return from, err
+	}
+	if from.Ledger, err = from.Backup.Ledger(ctx, o.expect); errors.Is(err, backup.ErrLedger) && r.despiteLedger {
+		r.out.line("warning: " + err.Error())
+		err = nil
+	}
+	return from, err
+}
+
+// rehearse restores into scratch space, and prints the result as a document of that kind.
+func (r *restorer) rehearse(ctx context.Context, from node.Restoration, kind string) error {
+	if r.ca != "" {
+		if err := local.CheckAuthorities(r.ca, from.Backup.Series.Cluster); err != nil {
+			return flagError(err, "")
+		}
+	}
+	stop := r.showProgress("reading", &from.Backup.Progress)
+	restored, err := local.Rehearse(ctx, cmp.Or(r.scratch, os.TempDir()), from)
+	if stop(); err != nil {
+		return flagError(err, "scratch")
+	}
+	return r.out.document(r.describe(kind, from, restored))
+}
+
+func (r *restorer) describe(kind string, from node.Restoration, got *node.Restored) restoredDoc {
+	l := from.Backup.List
+	d := restoredDoc{
+		Kind: kind, DryRun: from.Dry, Number: l.Number, Time: stamp(l.Time()), AgeS: secondsSince(l.Time(), r.began),
+		TookMS: millis(time.Since(r.began)), Node: from.Backup.Summary.Node, Witness: from.Backup.Summary.Witness,
+		SecretsOf: from.Backup.Secrets.Number, Released: got.Released, Expired: got.Expired, LeftOut: got.Done,
+		Lost: l.Lost(), Erased: got.Erased, Deleted: append([]string{}, got.Deleted...), Mailboxes: []restoredMailbox{},
+		rightsDoc: rightsDoc{storedGrants(got.Grants), []blockItem{}}, Removed: storedGrants(got.Removed),
+	}
+	for _, m := range got.Mailboxes {
+		d.Mailboxes = append(d.Mailboxes, restoredMailbox(m))
+		d.Messages += int64(m.Ready + m.Delayed + m.Dead)
+	}
+	slices.SortFunc(d.Mailboxes, func(a, b restoredMailbox) int { return strings.Compare(a.Name, b.Name) })
+	for _, b := range got.Blocks {
+		d.Blocks = append(d.Blocks, blockItem{
+			b.Subject, stamp(time.UnixMilli(b.BeforeMillis)), b.Blocker, stamp(time.UnixMilli(b.CreatedMillis)),
+		})
+	}
+	return d
+}
+
+func storedGrants(grants []storage.Grant) []grantDoc {
+	docs := []grantDoc{}
+	for _, g := range grants {
+		docs = append(docs, grantOf("", client.Grant{
+			ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions).Names(), Resource: g.Resource,
+		}))
+	}
+	return docs
+}
+
+const backupDrillHelp = `Restores a backup, else the newest, into scratch space and deletes it again: every object
+is opened with one operator's key, and rows and bodies are compared with their digests.
+It prints the recovery point and the time that it took. It opens no port and writes
+nothing to the destination, so it can run on a machine that never saw the cluster.`
+
+func newBackupDrill(a *app) *cobra.Command {
+	c := &cobra.Command{
+		Use: "drill [NUMBER] --key FILE", Short: "Prove that a backup can be restored", Long: backupDrillHelp,
+		Args: cobra.MaximumNArgs(1),
+	}
+	r := newRestorer(a, c)
+	return a.readsBackups(c, true, func(ctx context.Context, o *offsite) error {
+		from, err := r.open(ctx, o)
+		if err == nil {
+			err = r.rehearse(ctx, from, "BackupDrill")
+		}
+		if err != nil {
+			return err
+		}
+		if r.ca == "" {
+			a.out.say("a restore also needs the cluster's authorities: check your copy of them with --ca DIR")
+		}
+		if !r.despiteLedger {
+			o.noteVerified(ctx, a, from.Backup.List)
+		}
+		return nil
+	})
+}
+
+const backupRestoreHelp = `Makes all files of a cluster in DIR from a backup, else the newest, as "sealmq init" does
+for a new one. The nodes may have any number, names and addresses. The first one gets the
+data, and the others copy it from there when they start. Then run "sealmq backup open".
+
+Messages that were acknowledged after the backup come again, and those that were sent
+after it are lost. Erasures, blocks and removed grants hold. --dry-run lists all this.
+
+Nothing is written before the whole backup is verified. After an interruption, run the
+same command again: it goes on where it was.`
+
+// doubtedAge is the age of a backup from which on a restore asks whether the clock is right, if it has no other to
+// compare it with.
+const doubtedAge = 24 * time.Hour
+
+func newBackupRestore(a *app) *cobra.Command {
+	c := &cobra.Command{
+		Use: "restore [NUMBER] --key FILE --ca DIR --out DIR", Short: "Make a cluster from a backup",
+		Long: backupRestoreHelp, Args: cobra.MaximumNArgs(1),
+	}
+	r := newRestorer(a, c)
+	var tree treeFlags
+	var dry, newCA, onePass bool
+	tree.add(c)
+	c.Flags().BoolVar(&dry, "dry-run", false, "only list what would come back")
+	c.Flags().BoolVar(&newCA, "new-ca", false,
+		"the authorities are lost: make new ones; services need new certificates")
+	c.Flags().BoolVar(&onePass, "one-pass", false, "verify objects only as they are restored, which reads them once")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if dry {
+			return nil
+		}
+		if (r.ca != "") == newCA {
+			return usage("give either --ca DIR, the directory ca/ of the old cluster, or --new-ca if that is lost")
+		}
+		return tree.check(c)
+	}
+	return a.readsBackups(c, true, func(ctx context.Context, o *offsite) error {
+		if !dry {
+			o.number = cmp.Or(o.number, local.Interrupted(tree.Dir))
+		}
+		from, err := r.open(ctx, o)
+		if err != nil {
+			return err
+		}
+		if from.Dry = dry; dry {
+			return r.rehearse(ctx, from, "BackupRestore")
+		}
+		made := from.Backup.List.Time()
+		if compared, err := o.checkClock(ctx, made); err != nil {
+			return err
+		} else if !compared && time.Since(made) > doubtedAge && !a.yes {
+			return withHint(usage("by this machine's clock the backup is %s old, and messages whose life is over by "+
+				"then are removed", spanText(secondsSince(made, time.Now()))), "if the clock is right, add --yes")
+		}
+		return r.restore(ctx, local.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}, onePass)
+	})
+}
+
+func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass bool) error {
+	b := o.From.Backup
+	o.Inhabit = addAdmin
+	if !onePass {
+		o.Check = func() error { return b.Check(ctx) }
+	}
+	stop := r.showProgress("verifying and restoring", &b.Progress)
+	cluster, restored, err := local.Restore(ctx, o)
+	if stop(); err != nil {
+		if local.Interrupted(o.Dir) > 0 && !errors.Is(err, local.ErrExists) {
+			r.out.say("%s is not whole yet: the same command goes on where this one was", o.Dir)
+		}
+		return flagError(err, "out")
+	}
+	d, tree := r.describe("BackupRestore", o.From, restored), describeInit(cluster, local.ContextFile(cluster.Dir))
+	d.Cluster = &tree
+	return r.out.document(d)
+}

@@ -1,0 +1,135 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// The ledger has what a restore must not undo. Its entries go to the destination at once, between backups, and are
+// never pruned. They are sealed under a key that every backup holds, so they outlast changes of recipients, and a
+// restore can trust those that the cluster wrote under other signers.
+
+const maxEntryBytes = 4 << 10
+
+// Ledger is a cluster's ledger.
+type Ledger struct {
+	Key     [32]byte
+	Entries [][]byte // the first has the number 1
+}
+
+func ledgerKey(key [32]byte, cluster [16]byte) (*atrest.SubKey, error) {
+	return atrest.NewSubKey(key, cluster, "ledger")
+}
+
+// ShipLedger writes the entries that a destination lacks.
+func ShipLedger(ctx context.Context, store destination.Store, cluster [16]byte, secret [32]byte, l Ledger) error {
+	s := newSeries(store, cluster, SignerOf(secret))
+	if err := s.look(ctx); err != nil {
+		return err
+	}
+	return s.shipLedger(ctx, secret, l)
+}
+
+func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) error {
+	key, err := ledgerKey(l.Key, s.Cluster)
+	if err != nil {
+		return err
+	}
+	signer, id := atrest.NewSigner(secret), atrest.NewKeyedHash(secret, "ledger")
+	for i, entry := range l.Entries {
+		// After "sealmq recover" a number may come again for another entry. Both then stay, and both count.
+		id.Reset()
+		id.Write(entry)
+		name := numberedName(ledgerDir, uint64(i+1), ID(id.Sum(nil)))
+		if _, there := s.sizes[name]; there {
+			continue
+		}
+		file := signer.Sign(s.prefix+name, key.Seal([]byte{formatVersion}, pad(entry), nil))
+		if err := s.store.Put(ctx, s.prefix+name, file, time.Time{}); err != nil {
+			return err
+		}
+		if _, err := s.readSigned(ctx, name, maxEntryBytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// paddedBytes is the size of every entry in its seal, so that sizes tell neither kinds nor names.
+const paddedBytes = 640
+
+func pad(entry []byte) []byte {
+	padded := codec.AppendBytes(nil, entry)
+	return append(padded, make([]byte, max(paddedBytes-len(padded), 0))...)
+}
+
+// readLedger returns the sealed entries and the highest of their numbers. faults has what is wrong with those above
+// the number known, of which there have to be at least so many.
+func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed [][]byte, last uint64, faults []error) {
+	next := known + 1
+	reach := func(number uint64) {
+		if next < number {
+			name := fmt.Sprintf("%s%s (entries %d to %d)", s.prefix, ledgerDir, next, number-1)
+			faults = append(faults, &Fault{name, ErrMissing, nil})
+		}
+		next = max(next, number+1)
+	}
+	for _, name := range s.numbered(ledgerDir) {
+		number := numberOf(ledgerDir, name)
+		reach(number)
+		switch content, err := s.readSigned(ctx, name, maxEntryBytes); {
+		case err == nil && (len(content) == 0 || content[0] != formatVersion):
+			return nil, 0, []error{ErrVersion}
+		case err == nil:
+			sealed, last = append(sealed, content[1:]), number
+		case !spoilt(err):
+			return nil, 0, []error{err}
+		case number > known:
+			faults = append(faults, err)
+		}
+	}
+	reach(least + 1)
+	return sealed, last, faults
+}
+
+// Ledger returns the entries at the destination, also those that the cluster wrote before and after restores. If some
+// may be lacking that the backup's own rows do not have, it returns the others with [ErrLedger].
+func (b *Opened) Ledger(ctx context.Context, expect Head) (entries [][]byte, err error) {
+	key, err := ledgerKey(b.Summary.LedgerKey, b.Series.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	var all []error
+	for _, s := range append([]*Series{b.Series}, b.Series.others...) {
+		newest, err := s.newest(ctx)
+		if err != nil {
+			return nil, err
+		}
+		least := newest.Ledger
+		if s == b.Series {
+			least = max(least, expect.Ledger)
+		}
+		sealed, _, faults := s.readLedger(ctx, b.List.Ledger, least)
+		if len(faults) > 0 && !spoilt(faults[0]) {
+			return nil, faults[0]
+		}
+		all = append(all, faults...)
+		for _, one := range sealed {
+			// Anybody can make up a signer. What does not open is not this cluster's.
+			if padded, err := key.Open(nil, one, nil); err == nil {
+				r := codec.NewReader(padded)
+				entries = append(entries, r.Bytes(len(padded)))
+			}
+		}
+	}
+	if len(all) > 0 {
+		return entries, fmt.Errorf("%w: %w", ErrLedger, errors.Join(all...))
+	}
+	return entries, nil
+}

@@ -1,0 +1,117 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+)
+
+// Names below CLUSTER/SIGNER/:
+//
+//	init-ID             written when backups are set up; also what tries the destination out, if that stays
+//	list/NUMBER-RUN     a backup
+//	run/RUN/KIND-ID     an object
+//	run/RUN/part-N      what an unfinished run has written since its last part
+//	secrets/RUN/ID      secrets, apart from the rest because they go sooner
+//	ledger/NUMBER-ID    an entry of the ledger
+const (
+	initPrefix = "init-"
+	listDir    = "list/"
+	runDir     = "run/"
+	secretsDir = "secrets/"
+	ledgerDir  = "ledger/"
+)
+
+// ID identifies a run, a point or an object. Those of runs and points begin with a time.
+type ID [16]byte
+
+// NewID draws an id that begins with a time.
+func NewID(at time.Time) (id ID) {
+	binary.BigEndian.PutUint64(id[:], uint64(at.UnixMilli()))
+	rand.Read(id[8:])
+	return id
+}
+
+// Time returns the time that the id was drawn with.
+func (id ID) Time() time.Time { return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:]))) }
+
+func (id ID) String() string { return hex.EncodeToString(id[:]) }
+
+func (id ID) compare(other ID) int { return bytes.Compare(id[:], other[:]) }
+
+// Signer is the public key that a cluster signs its backups with. A restored cluster has another.
+type Signer [32]byte
+
+// SignerOf returns the signer of a cluster's secret.
+func SignerOf(secret [32]byte) Signer { return atrest.NewSigner(secret).Public() }
+
+// ParseSigner reads what String returns.
+func ParseSigner(text string) (s Signer, err error) {
+	if !fromHex(s[:], strings.ToLower(strings.TrimSpace(text))) {
+		err = errors.New("a signer has 64 hexadecimal digits")
+	}
+	return s, err
+}
+
+func (s Signer) String() string { return hex.EncodeToString(s[:]) }
+
+// fromHex fills dst, and reports whether text is exactly its lower-case hexadecimal form.
+func fromHex(dst []byte, text string) bool {
+	b, _ := hex.DecodeString(text)
+	copy(dst, b)
+	return hex.EncodeToString(dst) == text
+}
+
+func prefixOf(cluster [16]byte, s Signer) string { return fmt.Sprintf("%x/%s/", cluster, s) }
+
+func numberedName(dir string, number uint64, id ID) string {
+	return fmt.Sprintf("%s%010d-%s", dir, number, id)
+}
+
+// numberOf returns the number in the name of a list or of an entry of the ledger, 0 for any other name.
+func numberOf(dir, name string) uint64 {
+	digits, rest, _ := strings.Cut(strings.TrimPrefix(name, dir), "-")
+	number, _ := strconv.ParseUint(digits, 10, 64)
+	var id ID
+	if !fromHex(id[:], rest) || numberedName(dir, number, id) != name {
+		return 0
+	}
+	return number
+}
+
+// runOf returns the run in the name of an object or a part.
+func runOf(name string) (run ID, ok bool) {
+	parts := strings.Split(name, "/")
+	ok = len(parts) == 3 && (parts[0]+"/" == runDir || parts[0]+"/" == secretsDir) && fromHex(run[:], parts[1])
+	return run, ok
+}
+
+func partName(run ID, n int) string { return fmt.Sprintf("%s%s/part-%d", runDir, run, n) }
+
+func isPart(name string) bool { return strings.Contains(name, "/part-") }
+
+// Head is how far a destination is: the number of its newest backup, and that of the entries of its ledger. Both are
+// signed, so whoever remembers a head notices a destination that was set back.
+type Head struct{ Backup, Ledger uint64 }
+
+// ParseHead reads BACKUP.LEDGER, or BACKUP alone.
+func ParseHead(text string) (h Head, err error) {
+	backup, ledger, both := strings.Cut(strings.TrimSpace(text), ".")
+	if h.Backup, err = strconv.ParseUint(backup, 10, 64); err == nil && both {
+		h.Ledger, err = strconv.ParseUint(ledger, 10, 64)
+	}
+	if err != nil {
+		return h, errors.New("a head looks like 17.4: backup 17, and 4 entries in the ledger")
+	}
+	return h, nil
+}
+
+func (h Head) String() string { return fmt.Sprintf("%d.%d", h.Backup, h.Ledger) }

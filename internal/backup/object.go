@@ -1,0 +1,104 @@
+package backup
+
+import (
+	"fmt"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// Kind says what an object holds.
+type Kind uint8
+
+const (
+	KindRing    Kind = 1 // the keys of a run, wrapped for each recipient
+	KindRows    Kind = 2
+	KindBodies  Kind = 3
+	KindSecrets Kind = 4
+	KindSummary Kind = 5
+)
+
+const (
+	// objectBytes is the size at which an object is closed. Objects are small enough to be sealed in one piece and
+	// written with one request, so an interrupted run leaves no half uploads.
+	objectBytes    = 4 << 20
+	maxObjectBytes = 64 << 20
+)
+
+// Object is what a list says of an object.
+type Object struct {
+	Kind    Kind
+	Run, ID ID
+	Size    int64
+	Hash    [32]byte // SHA-256
+	Group   uint16   // of rows and bodies
+
+	// An object of bodies has all that were live of the entries in [From, To), but for Lost, which no node could read.
+	From, To, Lost uint64
+}
+
+func (o *Object) name() string {
+	if o.Kind == KindSecrets {
+		return fmt.Sprintf("%s%s/%s", secretsDir, o.Run, o.ID)
+	}
+	kinds := [...]string{KindRing: "ring", KindRows: "rows", KindBodies: "bodies", KindSummary: "summary"}
+	return fmt.Sprintf("%s%s/%s-%s", runDir, o.Run, kinds[o.Kind], o.ID)
+}
+
+// objectStore is the store id in the header of every object. Its name binds an object to its run.
+var objectStore = atrest.StoreID{6}
+
+var objectAAD = codec.PAE("sealmq/backup-object/v1")
+
+// seal seals an object in place. Its content begins after room for the header.
+func (o *Object) seal(rings *atrest.Rings, buffer []byte) ([]byte, error) {
+	f, header, err := rings.Ring(atrest.RingMessages).NewFile(atrest.ModeRecord, objectStore, 0, o.name())
+	if err != nil {
+		return nil, err
+	}
+	return f.Seal(append(buffer[:0], header...), buffer[atrest.HeaderSize:], objectAAD), nil
+}
+
+// open opens an object in place.
+func (o *Object) open(rings *atrest.Rings, file []byte) ([]byte, error) {
+	f, err := rings.Ring(atrest.RingMessages).OpenFile(atrest.ModeRecord, objectStore, file, o.name())
+	if err != nil {
+		return nil, err
+	}
+	sealed := file[atrest.HeaderSize:]
+	return f.Open(sealed[:0], sealed, objectAAD)
+}
+
+// Body is a body record with its place in the log of its group.
+type Body struct {
+	Index  uint64
+	Offset uint32
+	Record []byte
+}
+
+func (b *Body) append(dst []byte) []byte {
+	return codec.AppendBytes(codec.AppendUvarint(codec.AppendUvarint(dst, b.Index), uint64(b.Offset)), b.Record)
+}
+
+func readBody(r *codec.Reader) Body {
+	return Body{Index: r.Uvarint(), Offset: uint32(r.Length(1<<31 - 1)), Record: r.Bytes(r.Len())}
+}
+
+// Secret is what has to be destroyed to erase a mailbox.
+type Secret struct {
+	Group          uint16
+	Mailbox        [16]byte
+	Generation     uint32
+	Key            [32]byte
+	KeyringVersion uint64 // 0 if the mailbox keeps no keyring for its owner
+	Keyring        []byte
+}
+
+func (s *Secret) append(dst []byte) []byte {
+	dst = codec.AppendU32(append(codec.AppendU16(dst, s.Group), s.Mailbox[:]...), s.Generation)
+	return codec.AppendBytes(codec.AppendUvarint(append(dst, s.Key[:]...), s.KeyringVersion), s.Keyring)
+}
+
+func readSecret(r *codec.Reader) Secret {
+	return Secret{r.U16(), r.Array16(), r.U32(), r.Array32(), r.Uvarint(), r.Bytes(r.Len())}
+}

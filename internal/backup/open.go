@@ -1,0 +1,160 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// Opened is a backup that an operator's key has opened.
+type Opened struct {
+	Series  *Series
+	List    *List
+	Summary Summary
+	// Secrets is the backup that the secrets come from: a later one if those of List have ended.
+	Secrets *List
+	// Progress counts the objects that are read.
+	Progress Progress
+
+	objects []Object
+	rings   map[ID]*atrest.Rings // by run
+}
+
+// Open opens a backup with any of keys that fits. It makes sure that the destination lists all objects, and reads only
+// rings and summary.
+func (s *Series) Open(ctx context.Context, l *List, keys []*Key) (b *Opened, err error) {
+	b = &Opened{Series: s, List: l, rings: map[ID]*atrest.Rings{}}
+	if b.objects, b.Secrets, err = s.needs(ctx, l); err != nil {
+		return nil, err
+	}
+	key, err := keyFor(l, keys)
+	if err != nil {
+		return nil, err
+	}
+	secretsKey, err := keyFor(b.Secrets, keys)
+	if err != nil {
+		return nil, fmt.Errorf("its secrets have ended, and come from a later backup: %w", err)
+	}
+	for i := range b.objects {
+		o := &b.objects[i]
+		switch err = s.present(o); {
+		case err != nil:
+		case o.Kind != KindRing:
+			b.Progress.Total.Add(o.Size)
+		case o.Run == b.Secrets.Run:
+			err = b.openRing(ctx, o, secretsKey)
+		default:
+			err = b.openRing(ctx, o, key)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b, b.each(ctx, l.of(KindSummary, 0), func(r *codec.Reader) (err error) {
+		b.Summary, err = parseSummary(r.Rest())
+		return err
+	})
+}
+
+func keyFor(l *List, keys []*Key) (*Key, error) {
+	for _, k := range keys {
+		if slices.Contains(l.Recipients, k.Fingerprint()) {
+			return k, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: backup %d is sealed for %v, not for %v", ErrRecipient, l.Number, l.Recipients, keys)
+}
+
+func (b *Opened) openRing(ctx context.Context, o *Object, key *Key) error {
+	file, err := b.Series.readObject(ctx, o)
+	if err != nil {
+		return err
+	}
+	b.rings[o.Run], err = atrest.OpenRings(file, key)
+	return b.damaged(o, err)
+}
+
+func (b *Opened) damaged(o *Object, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &Fault{b.Series.prefix + o.name(), ErrDamaged, err}
+}
+
+// Check reads all objects, and returns the first fault.
+func (b *Opened) Check(ctx context.Context) error {
+	if faults := b.Series.check(ctx, b.objects, &b.Progress); len(faults) > 0 {
+		return faults[0]
+	}
+	return nil
+}
+
+func (b *Opened) content(ctx context.Context, o *Object) ([]byte, error) {
+	if b.rings[o.Run] == nil {
+		return nil, b.damaged(o, errors.New("the list names no ring for it"))
+	}
+	file, err := b.Series.readObject(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	content, err := o.open(b.rings[o.Run], file)
+	return content, b.damaged(o, err)
+}
+
+// each calls read until it has used up the contents of objects, one after the other. It fetches ahead.
+func (b *Opened) each(ctx context.Context, objects []Object, read func(*codec.Reader) error) error {
+	type fetched struct {
+		content []byte
+		err     error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer cancel()
+	var ahead []chan fetched
+	for i := range objects {
+		for len(ahead) < min(i+inFlight, len(objects)) {
+			o, done := &objects[len(ahead)], make(chan fetched, 1)
+			ahead = append(ahead, done)
+			work.Go(func() {
+				content, err := b.content(ctx, o)
+				done <- fetched{content, err}
+			})
+		}
+		f := <-ahead[i]
+		for r := codec.NewReader(f.content); f.err == nil && r.Len() > 0; {
+			if f.err = read(&r); r.Err() != nil {
+				f.err = b.damaged(&objects[i], r.Err())
+			}
+		}
+		if f.err != nil {
+			return f.err
+		}
+		b.Progress.Done.Add(objects[i].Size)
+	}
+	return nil
+}
+
+// ReadRows calls fn with the rows of a group, many at a time: each is a key and a row, both after their length.
+func (b *Opened) ReadRows(ctx context.Context, group uint16, fn func(page []byte) error) error {
+	return b.each(ctx, b.List.of(KindRows, group), func(r *codec.Reader) error { return fn(r.Rest()) })
+}
+
+// ReadBodies calls fn with the bodies of a group in their order. It may leave out those of entries before from.
+func (b *Opened) ReadBodies(ctx context.Context, group uint16, from uint64, fn func(Body) error) error {
+	objects := b.List.of(KindBodies, group)
+	for ; len(objects) > 0 && objects[0].To <= from; objects = objects[1:] {
+		b.Progress.Total.Add(-objects[0].Size)
+	}
+	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(readBody(r)) })
+}
+
+// ReadSecrets calls fn with the secret of every mailbox.
+func (b *Opened) ReadSecrets(ctx context.Context, fn func(Secret) error) error {
+	return b.each(ctx, b.Secrets.of(KindSecrets, 0), func(r *codec.Reader) error { return fn(readSecret(r)) })
+}

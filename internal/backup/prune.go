@@ -1,0 +1,102 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// SecretsLife is how long a run's secrets stay, unless they are the newest. With a backup or a prune each day, an
+// erased mailbox is then unreadable in all backups within 7 days.
+const SecretsLife = 6 * 24 * time.Hour
+
+func secretsEnded(run ID, now time.Time) bool { return now.Sub(run.Time()) > SecretsLife }
+
+// endedSecrets returns the names of secrets that have to go. Those of the newest backup stay whatever their age, and if
+// they cannot be read, all stay: without secrets no backup is of any use.
+func (s *Series) endedSecrets(ctx context.Context, newest *List, now time.Time) ([]string, error) {
+	if faults := s.check(ctx, newest.of(KindSecrets, 0), new(Progress)); len(faults) > 0 {
+		return nil, faults[0]
+	}
+	return slices.DeleteFunc(s.names(secretsDir), func(name string) bool {
+		run, ok := runOf(name)
+		return !ok || run.compare(newest.Run) >= 0 || !secretsEnded(run, now)
+	}), nil
+}
+
+// Pruned is what Prune has deleted, or would.
+type Pruned struct {
+	Kept, Backups int
+	Files         int // lists included
+	Bytes         int64
+	Refused       int // files that stay for an object lock, or for lack of a right
+}
+
+// Prune deletes the backups that are older than keep, but never the two newest. Then it deletes the objects that no
+// backup needs any more, and secrets that have ended. It may be interrupted, and may run beside a backup: a list goes
+// before its objects, and a run builds only on the newest backup and on the runs after it.
+func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, dry bool) (p Pruned, err error) {
+	newest, err := s.Backup(ctx, 0, Head{})
+	if err != nil {
+		return p, err
+	}
+	for i := range newest.Objects {
+		if err := s.present(&newest.Objects[i]); err != nil {
+			return p, err
+		}
+	}
+	unneeded, err := s.endedSecrets(ctx, newest, now)
+	if err != nil {
+		return p, err
+	}
+	remove := func(name string) (err error) {
+		if !dry {
+			err = s.store.Delete(ctx, s.prefix+name)
+		}
+		if errors.Is(err, destination.ErrRefused) {
+			p.Refused++
+		} else if err == nil {
+			p.Files, p.Bytes = p.Files+1, p.Bytes+s.sizes[name]
+		}
+		return err
+	}
+	needed, recent := map[string]bool{}, newest.Run
+	err = s.Each(ctx, func(l *List, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case l.Number+1 >= newest.Number:
+			recent = slices.MinFunc([]ID{recent, l.Run}, ID.compare)
+		case now.Sub(l.Time()) > keep:
+			if err := remove(l.name()); !errors.Is(err, destination.ErrRefused) {
+				p.Backups++
+				return err
+			}
+		}
+		p.Kept++
+		for i := range l.Objects {
+			needed[l.Objects[i].name()] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return p, err
+	}
+	for _, name := range s.names("") {
+		run, ok := runOf(name)
+		ended := strings.HasPrefix(name, secretsDir) && secretsEnded(run, now) // is among them already
+		if ok && !ended && !needed[name] && run.compare(recent) < 0 {
+			unneeded = append(unneeded, name)
+		}
+	}
+	for _, name := range unneeded {
+		if err := remove(name); err != nil && !errors.Is(err, destination.ErrRefused) {
+			return p, err
+		}
+	}
+	return p, nil
+}

@@ -1,0 +1,134 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+)
+
+// A backup is sealed for at least two recipients, so that it outlives the loss of one key.
+const (
+	LeastRecipients = 2
+	MaxRecipients   = 16
+)
+
+// Fingerprint stands for a recipient, whose own form may have two thousand letters.
+type Fingerprint [16]byte
+
+// FingerprintOf returns the fingerprint of an age recipient.
+func FingerprintOf(recipient string) Fingerprint {
+	sum := sha256.Sum256([]byte(recipient))
+	return Fingerprint(sum[:16])
+}
+
+func (f Fingerprint) String() string { return hex.EncodeToString(f[:]) }
+
+// Key is an operator's key, an age identity. A node has only its public half, the recipient, and can only wrap.
+type Key struct {
+	text      string // the recipient
+	recipient age.Recipient
+	identity  age.Identity
+}
+
+// NewKey makes a post-quantum key. It returns its file, in the form of age-keygen, and its recipient.
+func NewKey() (file []byte, recipient string, err error) {
+	id, err := age.GenerateHybridIdentity()
+	if err != nil {
+		return nil, "", err
+	}
+	recipient = id.Recipient().String()
+	return fmt.Appendf(nil, "# public key: %s\n%s\n", recipient, id), recipient, nil
+}
+
+// ParseKey reads one line of a key file. Its error never repeats the line.
+func ParseKey(line string) (*Key, error) {
+	if id, err := age.ParseHybridIdentity(line); err == nil {
+		return &Key{id.Recipient().String(), id.Recipient(), id}, nil
+	}
+	if id, err := age.ParseX25519Identity(line); err == nil {
+		return &Key{id.Recipient().String(), id.Recipient(), id}, nil
+	}
+	return nil, errors.New("not a private key of age, which begins with AGE-SECRET-KEY-")
+}
+
+// CheckRecipients refuses recipients that backups cannot be sealed for. Its error never repeats one: it might be a
+// private key.
+func CheckRecipients(recipients []string) error {
+	_, _, err := parseRecipients(recipients)
+	return err
+}
+
+func parseRecipients(texts []string) (roots []atrest.Root, prints []Fingerprint, err error) {
+	hybrid := 0
+	for i, text := range texts {
+		k := &Key{text: text}
+		if strings.HasPrefix(text, "age1pq1") {
+			hybrid++
+			k.recipient, err = age.ParseHybridRecipient(text)
+		} else {
+			k.recipient, err = age.ParseX25519Recipient(text)
+		}
+		switch {
+		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
+			return nil, nil, fmt.Errorf("recipient %d is a private key: the cluster must get the public one only", i+1)
+		case err != nil:
+			return nil, nil, fmt.Errorf("recipient %d is not a public key of age, which begins with age1", i+1)
+		case slices.Contains(prints, FingerprintOf(text)):
+			return nil, nil, fmt.Errorf("recipient %d is given twice", i+1)
+		}
+		roots, prints = append(roots, k), append(prints, FingerprintOf(text))
+	}
+	switch {
+	case len(texts) < LeastRecipients || len(texts) > MaxRecipients:
+		return nil, nil, fmt.Errorf("backups need %d to %d recipients, so that one lost key does not lose them all",
+			LeastRecipients, MaxRecipients)
+	case hybrid != 0 && hybrid != len(texts):
+		return nil, nil, errors.New("all recipients must be post-quantum (age1pq1), or none: the weakest one counts")
+	}
+	slices.SortFunc(prints, func(a, b Fingerprint) int { return bytes.Compare(a[:], b[:]) })
+	return roots, prints, nil
+}
+
+// Fingerprint returns the fingerprint of the key's recipient.
+func (k *Key) Fingerprint() Fingerprint { return FingerprintOf(k.text) }
+
+// ID implements [atrest.Root].
+func (k *Key) ID() string { return "age:" + k.Fingerprint().String() }
+
+// Format prints the key's fingerprint, never the key.
+func (k *Key) Format(f fmt.State, _ rune) { io.WriteString(f, k.Fingerprint().String()) }
+
+// Wrap implements [atrest.Root]. age has no additional data, so aad goes in front of the key.
+func (k *Key) Wrap(key, aad []byte) ([]byte, error) {
+	var wrapped bytes.Buffer
+	w, err := age.Encrypt(&wrapped, k.recipient)
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(slices.Concat(aad, key))
+	err = errors.Join(err, w.Close())
+	return wrapped.Bytes(), err
+}
+
+// Unwrap implements [atrest.Root].
+func (k *Key) Unwrap(wrapped, aad []byte) ([]byte, error) {
+	r, err := age.Decrypt(bytes.NewReader(wrapped), k.identity)
+	if err != nil {
+		return nil, err
+	}
+	both, err := io.ReadAll(r)
+	key, ok := bytes.CutPrefix(both, aad)
+	if err != nil || !ok {
+		return nil, atrest.ErrDamaged
+	}
+	return key, nil
+}

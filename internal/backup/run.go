@@ -1,0 +1,309 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// A run writes a part after so many bytes or so much time. That bounds what is written again after an interruption.
+const (
+	partBytes = 64 << 20
+	partEvery = 10 * time.Second
+)
+
+// Options say which backup a run makes.
+type Options struct {
+	Cluster    [16]byte
+	Secret     [32]byte
+	Recipients []string
+	Point      ID
+	After      uint64    // the backup gets a higher number, whatever the destination has
+	Fresh      time.Time // nothing that earlier runs wrote is used
+	Ledger     Ledger    // as it was at the point
+	// Pace is called before an object is written, and may wait.
+	Pace func(ctx context.Context, bytes int) error
+}
+
+// Run makes one backup. One goroutine gives it rows, bodies and secrets, and it seals and writes them meanwhile.
+type Run struct {
+	o      Options
+	series *Series
+	signer atrest.Signer
+	rings  *atrest.Rings
+	list   List
+
+	// What can be built on: the newest backup and the parts of runs after it, the newest first. They have only objects
+	// that may be used again.
+	earlier      []*List
+	earlierRows  map[ID]Object
+	earlierRings map[ID]Object // by run
+
+	ctx     context.Context // ends with the first write that fails
+	cancel  func()
+	writes  *errgroup.Group
+	buffers chan []byte
+	objects []*Object // in the order of the list; a write sets size and hash
+
+	mu     sync.Mutex
+	ring   Object
+	part   List // written, and in no part yet
+	parts  int
+	parted time.Time
+}
+
+// Begin begins a run, which has to be closed.
+func Begin(ctx context.Context, store destination.Store, o Options) (*Run, error) {
+	roots, recipients, err := parseRecipients(o.Recipients)
+	if err != nil {
+		return nil, err
+	}
+	r := &Run{
+		o: o, series: newSeries(store, o.Cluster, SignerOf(o.Secret)), signer: atrest.NewSigner(o.Secret),
+		list: List{
+			Run: NewID(o.Point.Time()), Point: o.Point, Ledger: uint64(len(o.Ledger.Entries)), Recipients: recipients,
+		},
+		earlierRows: map[ID]Object{}, earlierRings: map[ID]Object{}, buffers: make(chan []byte, inFlight+1),
+		parted: time.Now(),
+	}
+	r.part = r.list
+	if err := r.readEarlier(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.series.shipLedger(ctx, o.Secret, o.Ledger); err != nil {
+		return nil, err
+	}
+	if err := r.writeRing(ctx, roots); err != nil {
+		return nil, err
+	}
+	ctx, r.cancel = context.WithCancel(ctx)
+	r.writes, r.ctx = errgroup.WithContext(ctx)
+	r.writes.SetLimit(inFlight)
+	return r, nil
+}
+
+// Close ends what the run is still writing.
+func (r *Run) Close() {
+	r.cancel()
+	r.writes.Wait()
+}
+
+// readEarlier finds out what the run can build on.
+func (r *Run) readEarlier(ctx context.Context) error {
+	if err := r.series.look(ctx); err != nil {
+		return err
+	}
+	// An object whose lock is half over is written again. Otherwise rows that never change would lose their lock.
+	lock, err := r.series.store.Lock(ctx)
+	if err != nil {
+		return err
+	}
+	if half := r.list.Time().Add(-lock / 2); lock > 0 && half.After(r.o.Fresh) {
+		r.o.Fresh = half
+	}
+	newest, err := r.series.newest(ctx)
+	if err != nil {
+		return err
+	}
+	r.list.Number = max(newest.Number, r.o.After) + 1
+	for _, name := range slices.Backward(r.series.names(runDir)) {
+		if run, ok := runOf(name); !ok || !isPart(name) || run.compare(newest.Run) <= 0 {
+			continue
+		}
+		if part, err := r.series.readList(ctx, name); err == nil {
+			r.buildOn(part)
+		} else if !spoilt(err) {
+			return err
+		}
+	}
+	r.buildOn(newest)
+	return nil
+}
+
+// buildOn takes in the objects of a list that are still there, and that exactly the present recipients can open.
+func (r *Run) buildOn(l *List) {
+	if !slices.Equal(l.Recipients, r.list.Recipients) {
+		return
+	}
+	for _, o := range l.of(KindRing, 0) {
+		if r.series.present(&o) == nil && !o.Run.Time().Before(r.o.Fresh) {
+			r.earlierRings[o.Run] = o
+		}
+	}
+	l.Objects = slices.DeleteFunc(l.Objects, func(o Object) bool {
+		_, opens := r.earlierRings[o.Run]
+		return !opens || o.Lost > 0 || r.series.present(&o) != nil
+	})
+	for _, o := range l.Objects {
+		if o.Kind == KindRows {
+			r.earlierRows[o.ID] = o
+		}
+	}
+	r.earlier = append(r.earlier, l)
+}
+
+// Stretches returns the objects with bodies of a group that the run can keep, in the order of their entries and without
+// overlaps. inLog says whether the group's log has a point. If not, its entries may be others than they were then.
+func (r *Run) Stretches(group uint16, inLog func(point [16]byte) (bool, error)) (all []Object, err error) {
+	for _, l := range r.earlier {
+		if same, err := inLog(l.Point); err != nil {
+			return nil, err
+		} else if !same {
+			continue
+		}
+		for _, o := range l.of(KindBodies, group) {
+			i, _ := slices.BinarySearchFunc(all, o, func(a, b Object) int { return cmp.Compare(a.From, b.From) })
+			if (i == 0 || all[i-1].To <= o.From) && (i == len(all) || o.To <= all[i].From) {
+				all = slices.Insert(all, i, o)
+			}
+		}
+	}
+	return all, nil
+}
+
+// Keep makes an object of an earlier run part of this backup. Bodies must be kept and written in their order.
+func (r *Run) Keep(o Object) {
+	if ring, first := r.earlierRings[o.Run]; first {
+		delete(r.earlierRings, o.Run)
+		r.objects = append(r.objects, &ring)
+	}
+	r.objects = append(r.objects, &o)
+}
+
+func (r *Run) writeRing(ctx context.Context, roots []atrest.Root) (err error) {
+	if r.rings, err = atrest.NewRings(roots[0]); err != nil {
+		return err
+	}
+	if err := r.rings.SetRoots(roots...); err != nil {
+		return err
+	}
+	file, err := r.rings.Marshal()
+	if err != nil {
+		return err
+	}
+	r.ring = Object{Kind: KindRing, Run: r.list.Run, ID: r.list.Run}
+	r.objects = append(r.objects, &r.ring)
+	return r.put(ctx, &r.ring, file)
+}
+
+func (r *Run) put(ctx context.Context, o *Object, file []byte) error {
+	var lockUntil time.Time
+	if o.Kind == KindSecrets {
+		lockUntil = o.Run.Time().Add(SecretsLife)
+	}
+	o.Size, o.Hash = int64(len(file)), sha256.Sum256(file)
+	if o.Size > maxObjectBytes {
+		return fmt.Errorf("an object of %d bytes is too large", o.Size)
+	}
+	return r.series.store.Put(ctx, r.series.prefix+o.name(), file, lockUntil)
+}
+
+func (r *Run) putList(ctx context.Context, name string, l *List) error {
+	name = r.series.prefix + name
+	return r.series.store.Put(ctx, name, r.signer.Sign(name, l.append(nil)), time.Time{})
+}
+
+// buffer returns memory to append the content of an object to.
+func (r *Run) buffer() []byte {
+	select {
+	case b := <-r.buffers:
+		return b[:atrest.HeaderSize]
+	default:
+		return make([]byte, atrest.HeaderSize)
+	}
+}
+
+func (r *Run) release(buffer []byte) {
+	select {
+	case r.buffers <- buffer:
+	default:
+	}
+}
+
+// write seals and writes an object in the background. It takes over the buffer.
+func (r *Run) write(o Object, buffer []byte) error {
+	if err := r.o.Pace(r.ctx, len(buffer)); err != nil {
+		return err
+	}
+	if o.Run = r.list.Run; o.Kind != KindRows {
+		o.ID = NewID(r.list.Time())
+	}
+	r.objects = append(r.objects, &o)
+	r.writes.Go(func() error {
+		file, err := o.seal(r.rings, buffer)
+		if err == nil {
+			err = r.put(r.ctx, &o, file)
+		}
+		if err != nil {
+			return err
+		}
+		r.release(file)
+		if name, part := r.written(o); part != nil {
+			return r.putList(r.ctx, name, part)
+		}
+		return nil
+	})
+	return context.Cause(r.ctx)
+}
+
+// written notes that an object is at the destination, and returns a part if it is time for one.
+func (r *Run) written(o Object) (name string, _ *List) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.part.Objects = append(r.part.Objects, o)
+	if bytes, _ := r.part.Bytes(); bytes < partBytes && time.Since(r.parted) < partEvery {
+		return "", nil
+	}
+	part := r.part
+	part.Objects = append(part.Objects, r.ring)
+	r.part.Objects, r.parts, r.parted = nil, r.parts+1, time.Now()
+	return partName(part.Run, r.parts), &part
+}
+
+// Finish writes the summary and, if the destination has all objects, the list. It reads the list back.
+func (r *Run) Finish(ctx context.Context, s *Summary) (*List, error) {
+	s.LedgerKey = r.o.Ledger.Key
+	if err := cmp.Or(r.write(Object{Kind: KindSummary}, s.append(r.buffer())), r.writes.Wait()); err != nil {
+		return nil, err
+	}
+	if err := r.series.look(ctx); err != nil {
+		return nil, err
+	}
+	for _, o := range r.objects {
+		if err := r.series.present(o); err != nil {
+			return nil, fmt.Errorf("the destination has not kept what it took: %w", err)
+		}
+		r.list.Objects = append(r.list.Objects, *o)
+	}
+	if err := r.putList(ctx, r.list.name(), &r.list); err != nil {
+		return nil, err
+	}
+	return r.series.readList(ctx, r.list.name())
+}
+
+// EndSecrets deletes the secrets whose life is over, after Finish. It returns the start of the oldest run whose secrets
+// are left, also with an error: nodes need not have the right to delete.
+func (r *Run) EndSecrets(ctx context.Context) (oldest time.Time, err error) {
+	ended, err := r.series.endedSecrets(ctx, &r.list, r.list.Time())
+	for _, name := range ended {
+		if err = r.series.store.Delete(ctx, r.series.prefix+name); err != nil {
+			break
+		}
+		delete(r.series.sizes, name)
+	}
+	for _, name := range r.series.names(secretsDir) {
+		if run, ok := runOf(name); ok {
+			return run.Time(), err
+		}
+	}
+	return r.list.Time(), err
+}

@@ -1,0 +1,259 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// Series is what one signer has written to a destination, as far as that was there when it was looked at.
+type Series struct {
+	Cluster [16]byte
+	Signer  Signer
+
+	store  destination.Store
+	prefix string
+	sizes  map[string]int64 // by name below the prefix
+	others []*Series        // of the same cluster, before and after restores
+}
+
+func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series {
+	return &Series{
+		Cluster: cluster, Signer: signer, store: store, prefix: prefixOf(cluster, signer), sizes: map[string]int64{},
+	}
+}
+
+// Init tries a destination out, and leaves a file there. A node that does not see that file is not looking at the
+// destination, as when a share is not mounted on its host.
+func Init(ctx context.Context, address string, cluster [16]byte, signer Signer) (destination.Findings, error) {
+	name := func() string { return prefixOf(cluster, signer) + initPrefix + NewID(time.Now()).String() }
+	found, err := destination.Probe(ctx, address, name())
+	if err != nil {
+		return found, err
+	}
+	store, err := destination.Open(found.Address)
+	if err != nil {
+		return found, err
+	}
+	defer store.Close()
+	return found, store.Put(ctx, name(), []byte{formatVersion}, time.Time{})
+}
+
+// Find returns the series of a signer.
+func Find(ctx context.Context, store destination.Store, signer Signer) (*Series, error) {
+	objects, err := store.List(ctx, "")
+	if err != nil {
+		return nil, &Fault{"the destination", ErrUnread, err}
+	}
+	var all []*Series
+	for _, o := range objects {
+		if len(all) == 0 || !strings.HasPrefix(o.Name, all[len(all)-1].prefix) {
+			var s Series
+			parts := strings.SplitN(o.Name, "/", 3)
+			if len(parts) < 3 || !fromHex(s.Cluster[:], parts[0]) || !fromHex(s.Signer[:], parts[1]) {
+				continue
+			}
+			all = append(all, newSeries(store, s.Cluster, s.Signer))
+		}
+		all[len(all)-1].note(o)
+	}
+	i := slices.IndexFunc(all, func(s *Series) bool { return s.Signer == signer })
+	if i < 0 {
+		return nil, ErrForeign
+	}
+	found := all[i]
+	found.others = slices.DeleteFunc(all, func(s *Series) bool { return s == found || s.Cluster != found.Cluster })
+	return found, nil
+}
+
+func (s *Series) note(o destination.Object) { s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size }
+
+// look lists the series anew, for a node that is going to write to it.
+func (s *Series) look(ctx context.Context) error {
+	objects, err := s.store.List(ctx, s.prefix)
+	if err != nil {
+		return err
+	}
+	clear(s.sizes)
+	for _, o := range objects {
+		s.note(o)
+	}
+	if len(s.names(initPrefix)) == 0 {
+		return errors.New(`the destination lacks what "sealmq backup init" wrote. A directory must be the same one ` +
+			"on all nodes; if it was emptied, run that command again")
+	}
+	return nil
+}
+
+// names returns the names that begin with a prefix, in order.
+func (s *Series) names(prefix string) (names []string) {
+	for name := range s.sizes {
+		if strings.HasPrefix(name, prefix) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// numbered returns the names of lists or of entries of the ledger, the oldest first.
+func (s *Series) numbered(dir string) []string {
+	return slices.DeleteFunc(s.names(dir), func(name string) bool { return numberOf(dir, name) == 0 })
+}
+
+// present returns a fault if the destination does not list an object with its size.
+func (s *Series) present(o *Object) error {
+	switch size, there := s.sizes[o.name()]; {
+	case !there:
+		return &Fault{s.prefix + o.name(), ErrMissing, nil}
+	case size != o.Size:
+		return &Fault{s.prefix + o.name(), ErrDamaged, fmt.Errorf("it has %d bytes, not %d", size, o.Size)}
+	}
+	return nil
+}
+
+// read returns what check makes of a file. The file counts as damaged only if it fails twice: once may be the network.
+func (s *Series) read(ctx context.Context, name string, limit int64, check func([]byte) ([]byte, error)) (
+	content []byte, err error) {
+	name = s.prefix + name
+	for range 2 {
+		content, err = s.store.Get(ctx, name, limit)
+		switch {
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case errors.Is(err, destination.ErrNotFound):
+			return nil, &Fault{name, ErrMissing, nil}
+		case errors.Is(err, destination.ErrTooLarge):
+			err = errors.New("it is larger than what was written")
+		case err != nil:
+			return nil, &Fault{name, ErrUnread, err}
+		default:
+			if content, err = check(content); err == nil {
+				return content, nil
+			}
+		}
+	}
+	return nil, &Fault{name, ErrDamaged, err}
+}
+
+func (s *Series) readObject(ctx context.Context, o *Object) ([]byte, error) {
+	return s.read(ctx, o.name(), o.Size, func(file []byte) ([]byte, error) {
+		if sha256.Sum256(file) != o.Hash {
+			return nil, errors.New("its hash is not the signed one")
+		}
+		return file, nil
+	})
+}
+
+func (s *Series) readSigned(ctx context.Context, name string, limit int64) ([]byte, error) {
+	return s.read(ctx, name, limit, func(file []byte) ([]byte, error) {
+		content, err := atrest.OpenSigned(s.Signer, s.prefix+name, file)
+		if err != nil {
+			return nil, errors.New("the signer has not signed it")
+		}
+		return content, nil
+	})
+}
+
+func (s *Series) readList(ctx context.Context, name string) (*List, error) {
+	content, err := s.readSigned(ctx, name, maxListBytes)
+	if err != nil {
+		return nil, err
+	}
+	l, err := parseList(content)
+	if err != nil && !errors.Is(err, ErrVersion) {
+		return nil, &Fault{s.prefix + name, ErrDamaged, err}
+	}
+	return l, err
+}
+
+// spoilt reports whether an error says that a file is of no use, and never will be.
+func spoilt(err error) bool { return errors.Is(err, ErrDamaged) || errors.Is(err, ErrMissing) }
+
+// newest returns the newest list that is not spoilt, an empty one if there is none.
+func (s *Series) newest(ctx context.Context) (*List, error) {
+	for _, name := range slices.Backward(s.numbered(listDir)) {
+		if l, err := s.readList(ctx, name); !spoilt(err) {
+			return l, err
+		}
+	}
+	return &List{}, nil
+}
+
+// Backup returns the backup with a number, the newest if that is 0. It fails with [ErrOlder] unless the destination has
+// the backup that is expected, or a newer one.
+func (s *Series) Backup(ctx context.Context, number uint64, expect Head) (l *List, err error) {
+	for _, name := range slices.Backward(s.numbered(listDir)) {
+		if number == 0 || numberOf(listDir, name) == number {
+			if l, err = s.readList(ctx, name); err != nil || l.Number >= expect.Backup {
+				return l, err
+			}
+			break
+		}
+	}
+	switch newest, err := s.newest(ctx); {
+	case err != nil:
+		return nil, err
+	case newest.Number < expect.Backup:
+		return nil, fmt.Errorf("%w: its newest backup is %d, not %d", ErrOlder, newest.Number, expect.Backup)
+	case l == nil:
+		return nil, ErrNoBackup
+	}
+	return l, nil
+}
+
+// Each calls fn with every backup, the oldest first, or with the reason why its list cannot be read.
+func (s *Series) Each(ctx context.Context, fn func(*List, error) error) error {
+	for _, name := range s.numbered(listDir) {
+		if err := fn(s.readList(ctx, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// HasSecrets reports whether a backup still has its own secrets.
+func (s *Series) HasSecrets(l *List) bool {
+	return !slices.ContainsFunc(l.of(KindSecrets, 0), func(o Object) bool {
+		return errors.Is(s.present(&o), ErrMissing)
+	})
+}
+
+// secretsFor returns the backup whose secrets go with l: l itself or, once its own have ended, the next that has them.
+func (s *Series) secretsFor(ctx context.Context, l *List) (*List, error) {
+	if s.HasSecrets(l) || !secretsEnded(l.Run, time.Now()) {
+		return l, nil
+	}
+	for _, name := range s.numbered(listDir) {
+		_, run, _ := strings.Cut(name, "-")
+		if name <= l.name() || len(s.names(secretsDir+run)) == 0 {
+			continue
+		}
+		if later, err := s.readList(ctx, name); err == nil && s.HasSecrets(later) || err != nil && !spoilt(err) {
+			return later, err
+		}
+	}
+	return l, nil
+}
+
+// needs returns the objects that a restore of l reads, and the backup that its secrets come from.
+func (s *Series) needs(ctx context.Context, l *List) ([]Object, *List, error) {
+	from, err := s.secretsFor(ctx, l)
+	if err != nil || from == l {
+		return l.Objects, l, err
+	}
+	objects := slices.DeleteFunc(slices.Clone(l.Objects), func(o Object) bool { return o.Kind == KindSecrets })
+	for _, o := range from.Objects {
+		if o.Kind == KindSecrets || o.Kind == KindRing && o.Run == from.Run {
+			objects = append(objects, o)
+		}
+	}
+	return objects, from, nil
+}

@@ -1,0 +1,259 @@
+package local
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// A restore takes too long to begin anew after every interruption. So it makes its tree in place, beside a file with
+// its plan. The first node's data comes last, and nothing in the tree can start a cluster without that.
+
+const planFile = "RESTORING"
+
+// plan is what must stay the same when a restore is run again.
+type plan struct {
+	Backup      uint64
+	Run         string
+	Incarnation uint64
+	Members     []broker.Member
+}
+
+// ErrRunning means that something listens at an address of a cluster that is to be restored.
+var ErrRunning = errors.New("something is running there")
+
+// RestoreOptions say which tree Restore makes. Cluster id and groups are those of the backup.
+type RestoreOptions struct {
+	Options
+	From node.Restoration
+	// CA is the directory of the cluster's authorities, which are copied. If it is empty, new ones are made.
+	CA string
+	// Check, if set, is the last thing before the first write.
+	Check func() error
+	// Inhabit, if set, adds identities and a context to the tree. It may be called again after an interruption.
+	Inhabit func(*Cluster) error
+}
+
+// Interrupted returns the number of the backup that was being restored in a directory, 0 if none was.
+func Interrupted(dir string) uint64 {
+	var p plan
+	text, _ := os.ReadFile(filepath.Join(dir, planFile))
+	json.Unmarshal(text, &p) // a plan that is not whole was never acted on
+	return p.Backup
+}
+
+// Restore makes a cluster's tree from a backup, or goes on with that. The first node gets the data, and the others take
+// it from there when they start. Whatever Restore refuses, it refuses before it writes.
+func Restore(ctx context.Context, o RestoreOptions) (*Cluster, *node.Restored, error) {
+	anyPorts := o.Members == nil && o.Port == 0
+	o.Groups = len(o.From.Backup.Summary.Digests) - 1
+	if err := o.fill(); err != nil {
+		return nil, nil, err
+	}
+	if err := o.refuse(ctx); err != nil {
+		return nil, nil, err
+	}
+	file, err := o.takePlan(anyPorts)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer file.Close()
+	c := o.cluster(o.From.Backup.Series.Cluster)
+	first := c.Nodes[0].Options
+	var restored *node.Restored
+	if node.Formatted(first.DataDir) { // only the plan was left. The node may have run since, so nothing is touched.
+		o.From.Dry = true
+		restored, err = Rehearse(ctx, o.Dir, o.From)
+	} else if err = o.makeFiles(c); err == nil {
+		restored, err = broker.Restore(ctx, first, o.From)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return c, restored, cmp.Or(file.Close(), os.Remove(file.Name()), durable.SyncDir(o.Dir))
+}
+
+func (o *RestoreOptions) refuse(ctx context.Context) error {
+	bytes, _ := o.From.Backup.List.Bytes()
+	_, noPlan := os.Stat(filepath.Join(o.Dir, planFile))
+	if noPlan == nil {
+		bytes, o.Check = 0, nil
+	} else if err := checkEmpty(o.Dir); err != nil {
+		return err
+	}
+	if o.CA != "" {
+		if err := CheckAuthorities(o.CA, o.From.Backup.Series.Cluster); err != nil {
+			return err
+		}
+	}
+	dialer := net.Dialer{Timeout: time.Second}
+	for _, m := range o.Members {
+		if conn, err := dialer.DialContext(ctx, "tcp", m.Client); err == nil {
+			conn.Close()
+			return fmt.Errorf("%s, the address of %s: %w", m.Client, m.Node, ErrRunning)
+		}
+	}
+	if err := node.CheckRestore(o.From.Backup, o.Dir, bytes); err != nil || o.Check == nil {
+		return err
+	}
+	return o.Check()
+}
+
+// takePlan locks the plan, writes it if there is none, and makes the options follow it.
+func (o *RestoreOptions) takePlan(anyPorts bool) (_ *os.File, err error) {
+	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+		return nil, cannotMake(o.Dir, err)
+	}
+	file, err := os.OpenFile(filepath.Join(o.Dir, planFile), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, cannotMake(o.Dir, err)
+	}
+	defer func() {
+		if err != nil {
+			file.Close()
+		}
+	}()
+	if err := filelock.TryLock(file); err != nil {
+		return nil, fmt.Errorf("%s %w: another restore is at work in it", o.Dir, ErrExists)
+	}
+	text, err := io.ReadAll(file)
+	if err != nil {
+		return nil, err
+	}
+	b := o.From.Backup
+	var p plan
+	if json.Unmarshal(text, &p) != nil {
+		// Incarnations rise, and none is later than the certificates that its restore issues.
+		time.Sleep(time.Until(node.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
+		p = plan{b.List.Number, b.List.Run.String(), node.NewIncarnation(time.Now()), o.Members}
+		text, _ = json.Marshal(p)
+		_, err := file.WriteAt(text, 0)
+		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
+			return nil, err
+		}
+	}
+	sameNodes := slices.Equal(p.Members, o.Members) || anyPorts && len(p.Members) == len(o.Members)
+	if p.Run != b.List.Run.String() || !sameNodes {
+		return nil, fmt.Errorf("%s %w: a restore of another backup, or to other nodes, was begun in it", o.Dir,
+			ErrExists)
+	}
+	o.incarnation, o.Members = p.Incarnation, p.Members
+	return file, nil
+}
+
+// makeFiles makes all of the tree but the first node's data, unless an earlier try has come as far as that.
+func (o *RestoreOptions) makeFiles(c *Cluster) error {
+	first := c.Nodes[0].Options
+	if node.Restoring(first.DataDir) {
+		return nil
+	}
+	for _, dir := range []string{CADir(o.Dir), NodeDir(o.Dir, ""), IdentityDir(o.Dir, "")} {
+		if err := os.RemoveAll(dir); err != nil {
+			return err
+		}
+	}
+	all, err := o.authorities(first.Cluster)
+	if err != nil {
+		return err
+	}
+	for i, n := range c.Nodes {
+		err := makeNode(n.Options, o.Dir, o.Members[i], all)
+		if err == nil && i > 0 {
+			_, err = broker.Reseed(n.Options)
+		}
+		if err != nil {
+			return fmt.Errorf("node %s: %w", n.Name, err)
+		}
+	}
+	if o.Inhabit == nil {
+		return nil
+	}
+	return o.Inhabit(c)
+}
+
+// authorities copies the authorities into the tree, without the certificates of the lost nodes, or makes new ones.
+func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
+	if o.CA == "" {
+		return newAuthorities(CADir(o.Dir), cluster)
+	}
+	err := fs.WalkDir(os.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
+		from, to := filepath.Join(o.CA, name), filepath.Join(CADir(o.Dir), name)
+		if err != nil || entry.IsDir() {
+			return cmp.Or(err, os.MkdirAll(to, 0o700))
+		}
+		if c, err := ReadCertificate(from); err == nil && c.Name.Role == pki.Node {
+			return nil
+		}
+		content, err := os.ReadFile(from)
+		if err != nil {
+			return err
+		}
+		return durable.Create(to, content, 0o600)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return loadAuthorities(CADir(o.Dir), cluster)
+}
+
+// CheckAuthorities returns an error unless a directory has the authorities of a cluster, with their keys.
+func CheckAuthorities(dir string, cluster [16]byte) error {
+	_, err := loadAuthorities(dir, cluster)
+	return err
+}
+
+func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {
+	all := authorities{}
+	for _, kind := range authorityKinds {
+		a, err := pki.LoadAuthority(dir, kind)
+		if err != nil {
+			return nil, &OptionError{"ca", dir, err.Error()}
+		}
+		if all[kind] = a; a.Cluster() != cluster {
+			return nil, &OptionError{"ca", dir,
+				fmt.Sprintf("belongs to cluster %x, and the backup to %x", a.Cluster(), cluster)}
+		}
+	}
+	return all, nil
+}
+
+// Rehearse restores a backup into a new directory below scratch, and deletes that again. It opens no listener.
+func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node.Restored, error) {
+	bytes, _ := from.Backup.List.Bytes()
+	if from.Dry {
+		bytes = 0
+	}
+	if err := node.CheckRestore(from.Backup, scratch, bytes); err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(scratch, "sealmq-drill-*")
+	if err != nil {
+		return nil, cannotMake(scratch, err)
+	}
+	defer os.RemoveAll(dir)
+	o := broker.Options{
+		Node: "drill", DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
+		Cluster: from.Backup.Series.Cluster, Groups: len(from.Backup.Summary.Digests) - 1,
+		Members: []broker.Member{{Node: "drill", Peer: loopback(1), Client: loopback(2)}},
+	}
+	if err := atrest.NewKeyFile(o.RootKey); err != nil {
+		return nil, err
+	}
+	return broker.Restore(ctx, o, from)
+}
