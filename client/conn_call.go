@@ -101,7 +101,7 @@ func (c *conn) roundTrip(ctx context.Context, m, reply wire.Message) error {
 // such a request: if its answer is lost, the lease that it took ends by itself.
 func asks(m wire.Message) bool {
 	switch m.Type() {
-	case wire.TypeBackupStatus, wire.TypeKeyStatus, wire.TypePeek,
+	case wire.TypeBackupStatus, wire.TypeKeyStatus, wire.TypePeek, wire.TypeErasureGet,
 		wire.TypeSlotMap, wire.TypeClusterStatus, wire.TypeResolve, wire.TypeMailboxShow, wire.TypeMailboxList,
 		wire.TypeKeyLookup, wire.TypeGrantList, wire.TypeDeadList, wire.TypeSessionGet, wire.TypePull:
 		return true

@@ -38,6 +38,7 @@ const (
 	tableRenewal    = 0x72
 	tableBackups    = 0x73
 	tableLedger     = 0x74
+	tableErasedName = 0x75
 
 	tableSecret = 0x10 // in keys/
 

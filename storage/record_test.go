@@ -239,6 +239,7 @@ func samples() map[string]record {
 		"keyring":        &Keyring{300, []byte("sealed keys")},
 		"block":          &Block{"svc.a", 1_800_000_001_000, "operator/root", 1_800_000_000_300},
 		"certificate":    &Certificate{UntilMillis: 1_800_000_001_000, DER: []byte("certificate")},
+		"erased name":    &ErasedName{7},
 	}
 }
 

@@ -70,6 +70,9 @@ func FuzzGrantListReply(f *testing.F)      { fuzzMessage(f, TypeGrantListReply) 
 func FuzzKeyStatus(f *testing.F)           { fuzzMessage(f, TypeKeyStatus) }
 func FuzzKeyStatusReply(f *testing.F)      { fuzzMessage(f, TypeKeyStatusReply) }
 func FuzzKeyRotate(f *testing.F)           { fuzzMessage(f, TypeKeyRotate) }
+func FuzzMailboxErase(f *testing.F)        { fuzzMessage(f, TypeMailboxErase) }
+func FuzzErasureGet(f *testing.F)          { fuzzMessage(f, TypeErasureGet) }
+func FuzzErasureStatement(f *testing.F)    { fuzzMessage(f, TypeErasureStatement) }
 func FuzzBlockAdd(f *testing.F)            { fuzzMessage(f, TypeBlockAdd) }
 func FuzzBlockAddReply(f *testing.F)       { fuzzMessage(f, TypeBlockAddReply) }
 func FuzzBlockRemove(f *testing.F)         { fuzzMessage(f, TypeBlockRemove) }

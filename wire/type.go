@@ -93,9 +93,12 @@ const (
 	TypeBackupStatus       Type = 107
 	TypeBackupStatusReply  Type = 108
 
-	TypeKeyStatus      Type = 110
-	TypeKeyStatusReply Type = 111
-	TypeKeyRotate      Type = 112
+	TypeKeyStatus        Type = 110
+	TypeKeyStatusReply   Type = 111
+	TypeKeyRotate        Type = 112
+	TypeMailboxErase     Type = 113
+	TypeErasureGet       Type = 114
+	TypeErasureStatement Type = 115
 )
 
 // Message is one message of the protocol.
@@ -218,9 +221,12 @@ var types = [...]typeInfo{
 	TypeBackupStatus:       message[BackupStatus]("backup_status", fromClient),
 	TypeBackupStatusReply:  message[BackupStatusReply]("backup_status_reply", fromServer),
 
-	TypeKeyStatus:      message[KeyStatus]("key_status", fromClient),
-	TypeKeyStatusReply: message[KeyStatusReply]("key_status_reply", fromServer),
-	TypeKeyRotate:      message[KeyRotate]("key_rotate", fromClient),
+	TypeKeyStatus:        message[KeyStatus]("key_status", fromClient),
+	TypeKeyStatusReply:   message[KeyStatusReply]("key_status_reply", fromServer),
+	TypeKeyRotate:        message[KeyRotate]("key_rotate", fromClient),
+	TypeMailboxErase:     message[MailboxErase]("mailbox_erase", fromClient),
+	TypeErasureGet:       message[ErasureGet]("erasure_get", fromClient),
+	TypeErasureStatement: message[ErasureStatement]("erasure_statement", fromServer),
 }
 
 // Known says whether this version has messages of this type.

@@ -45,6 +45,7 @@ const (
 	KindBackupsPut       Kind = 45
 	KindErase            Kind = 46
 	KindOpen             Kind = 47
+	KindEraseNamed       Kind = 50
 )
 
 // commandVersion is the version of every command so far.

@@ -120,6 +120,10 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if cmd := new(Erase); c.decode(cmd, r, o) {
 			c.erase(cmd)
 		}
+	case KindEraseNamed:
+		if cmd := new(EraseNamed); c.decode(cmd, r, o) {
+			c.eraseNamed(cmd)
+		}
 	case KindOpen:
 		if c.decode(new(Open), r, o) {
 			c.setClosed(false)

@@ -13,7 +13,7 @@ import (
 //	1  all other commands
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
-//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open;
+//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed;
 //	   messages that end unread are counted, and some leave the line; session headers go by need
 const Level = 3
 
@@ -29,7 +29,8 @@ func (k Kind) level() uint8 {
 	case KindChecksum:
 		return 2
 	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
-		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen:
+		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen,
+		KindEraseNamed:
 		return 3
 	}
 	return 1

@@ -806,6 +806,8 @@ func newCommand(k Kind) command {
 		return &Block{}
 	case KindUnblock:
 		return &Unblock{}
+	case KindEraseNamed:
+		return &EraseNamed{}
 	case KindCertificatePut:
 		return &CertificatePut{}
 	}

@@ -88,6 +88,7 @@ func samples() []command {
 			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, id16(4), []byte("\x00body"), 103}}},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
+		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}},
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},
 	}
 }

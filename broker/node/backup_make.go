@@ -313,7 +313,10 @@ func (g *Mail) isLive(m *storage.Placed) (bool, error) {
 }
 
 // writeSecrets writes the secrets last, so that the backup has none of a mailbox that was erased while it was made.
-func (m *making) writeSecrets(context.Context) error {
+func (m *making) writeSecrets(ctx context.Context) error {
+	if err := m.node.erasures.awaitDeletions(ctx); err != nil {
+		return err
+	}
 	defer m.hold()()
 	return m.run.WriteSecrets(func(add func(backup.Secret) error) error {
 		for _, g := range m.node.mail {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,7 @@ type Group struct {
 	log      *raftlog.Group
 	proposer *proposer
 	ahead    ahead
+	cutting  sync.Mutex
 	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
 	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
 	ready    chan struct{} // closed when log and proposer are set, because events may come before
@@ -62,6 +64,13 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 
 // controlIndex returns how far this node has applied the control group, and so which grants it decides by.
 func (n *Node) controlIndex() uint64 { return n.control.machine.Applied().Index }
+
+// cut removes the entries below first from the log. The relocator and erasures both do that.
+func (g *Group) cut(first uint64) error {
+	g.cutting.Lock()
+	defer g.cutting.Unlock()
+	return g.log.Cut(first)
+}
 
 // ID returns the group's number: 0 holds grants, the others mailboxes.
 func (g *Group) ID() uint16 { return g.id }

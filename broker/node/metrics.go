@@ -50,6 +50,10 @@ func (n *Node) observe() {
 		func() float64 { return -n.clock.offset().Seconds() })
 	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
+	m.gauge(nil, "erasures_pending", "Erased mailboxes whose keys are not off this node's disk yet.", func() float64 {
+		pending, _ := n.erasures.pending()
+		return float64(len(pending))
+	})
 	m.gauge(nil, "live_bytes", "Bytes of messages that are not done with.", func() float64 {
 		sum := uint64(0)
 		for _, g := range n.mail {

@@ -14,6 +14,7 @@
 //   - bodies.go, body_check.go, relocate.go, relocate_copy.go: where bodies are, and the size of the journal
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
 //   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
+//   - erasures.go, erasures_disk.go: erased mailboxes, and how they leave the disk
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
 //   - backup_*.go: making backups; restore*.go, incarnation.go: a node that is made from one
 //
@@ -24,6 +25,7 @@
 //	LOCK      held by the process that uses the directory
 //	RINGS     the data keys, sealed with the root key, which is kept elsewhere
 //	PEERS     sealed: the keys that the other nodes have shown
+//	ERASED    sealed: up to which entry of the ledger erased mailboxes are off this disk
 //	reserve   disk space that is set free when the disk is full
 //	seed/     while the node takes a seed; seed.done/ while what is left of that is removed
 //	journal/  the log
@@ -51,11 +53,12 @@ type Node struct {
 	clock    *clock
 	metrics  *metrics
 
-	dir     *dataDir
-	peers   *PeerKeys
-	keys    Keys
-	journal *journal.Journal
-	stores  *storage.Stores
+	dir      *dataDir
+	peers    *PeerKeys
+	keys     Keys
+	erasures Erasures
+	journal  *journal.Journal
+	stores   *storage.Stores
 	// journalBytes is how large the journal may be before its oldest segments are given up.
 	journalBytes int64
 	space        diskSpace

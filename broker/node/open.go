@@ -70,7 +70,7 @@ func Open(o Options) (*Node, error) {
 	n.checksums.prepare(n)
 	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
 	n.keys.prepare(n)
-	if err := n.space.prepare(); err != nil {
+	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
 		n.dir.close()
 		return nil, unusable(n.dir.path, err, false)
 	}
@@ -203,7 +203,7 @@ func (n *Node) keepUp() {
 	for _, run := range []func(context.Context){
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll,
+		n.erase, n.keys.retireAll, n.erasures.run,
 	} {
 		n.upkeep.Go(func() { run(ctx) })
 	}

@@ -298,7 +298,7 @@ func (s *relocator) cut(ctx context.Context, old []journal.Segment) error {
 				lacking = node
 				mu.Unlock()
 			}
-			if err := g.log.Cut(min(needed, last[g.id]+1)); err != nil {
+			if err := g.cut(min(needed, last[g.id]+1)); err != nil {
 				s.node.repeated.Error("a log was not cut", "group", g.id, "err", err)
 			}
 		})

@@ -122,6 +122,10 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleBlockRemove(request, payload)
 	case wire.TypeBlockList:
 		return c.handleBlockList(request, payload)
+	case wire.TypeMailboxErase:
+		return c.handleMailboxErase(request, payload)
+	case wire.TypeErasureGet:
+		return c.handleErasureGet(request, payload)
 	case wire.TypeKeyStatus:
 		return c.handleKeyStatus(request, payload)
 	case wire.TypeKeyRotate:

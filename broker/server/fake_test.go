@@ -77,7 +77,7 @@ func (n *fakeNode) server() *Server {
 	return New(Options{
 		Node: "n1", Members: []node.Member{{Node: "n1", Client: "n1:1"}}, BodyBytes: wire.BodyBytes, Connections: 10,
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
-		Metrics: NewMetrics(prometheus.NewRegistry()),
+		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{},
 	}, n, n.control, []Mail{n.mail})
 }
 
@@ -333,3 +333,7 @@ func answer[M wire.Message](c *client, m wire.Message) M {
 	}
 	return is
 }
+
+type noErasures struct{ Erasures }
+
+func (noErasures) All() ([]node.Erasure, error) { return nil, nil }

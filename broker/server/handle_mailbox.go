@@ -80,6 +80,9 @@ func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew) (wire.Code, erro
 	} else if err != nil {
 		return wire.CodePermissionDenied, nil
 	}
+	if erased, err := c.server.erased(g.ID(), item.ID); erased || err != nil {
+		return wire.CodeMailboxGone, err // the ledger would delete it again
+	}
 	mb, err := g.Rows().MailboxByName(item.Name)
 	switch {
 	case errors.Is(err, storage.ErrNotFound):

@@ -110,8 +110,11 @@ type Options struct {
 	// CheckRenewal parses a certificate, and refuses it unless an authority of the cluster has signed it.
 	CheckRenewal func(der []byte) (*pki.Certificate, error)
 
-	Backups Backups
-	Keys    Keys
+	Backups  Backups
+	Keys     Keys
+	Erasures Erasures
+	// Sign signs a statement with the key of the certificate that clients see.
+	Sign func(message []byte) (signature, certificate []byte, err error)
 
 	BodyBytes   int   // largest body
 	Connections int   // connections of clients
@@ -176,6 +179,7 @@ func (s *Server) Serve() {
 	for _, g := range s.mail {
 		s.unfollow = append(s.unfollow, g.Follow(g.follow))
 		s.upkeep.Go(func() { g.expire(ctx) })
+		s.upkeep.Go(func() { g.deleteErased(ctx) })
 	}
 	s.clients.done.Add(1)
 	go s.clients.serve()

@@ -66,6 +66,13 @@ func TestDocuments(t *testing.T) {
 			{"n2", "rotating", "exec", false, at, 3, 7, 67890, "why"},
 			{Node: "n3", State: "unreachable"},
 		}},
+		erasureDocOf(&client.Erasure{
+			Cluster: "0a0b", Restored: true, Name: "m", Asked: time.Time(at), Backups: true,
+			SecretsUntil: time.Time(at),
+			Nodes: []client.NodeErasure{
+				{Node: "n1", Signed: time.Time(at), Erased: true}, {Node: "n2", Doing: "working"}, {Node: "n3"},
+			},
+		}),
 		blockedDoc{"Blocked", "billing", at},
 		blockListDoc{"BlockList", []blockItem{{"billing", at, "operator/admin", at}}},
 		authorityListDoc{"AuthorityList", []authorityItem{{"client", "signs", at}, {"client", "old", at}}},

@@ -14,7 +14,7 @@ import (
 func newMailbox(a *app) *cobra.Command {
 	c := group("mailbox", "Create, show, change and delete mailboxes",
 		newMailboxCreate(a), newMailboxSet(a), newMailboxList(a), newMailboxShow(a), newMailboxRemove(a),
-		newMailboxDiscard(a), newMailboxReclaim(a))
+		newMailboxErase(a), newMailboxDiscard(a), newMailboxReclaim(a))
 	c.Long = mailboxHelp
 	return c
 }

@@ -81,7 +81,7 @@ func newRoot(a *app) *cobra.Command {
 	addCommands(root, "access", newID(a), newGrant(a), newBlock(a), newUnblock(a), newRenew(a),
 		newAuthority(a), newTrust(a), newKey(a))
 	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newAck(a), newNack(a), newExtend(a),
-		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a))
+		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
 	addCommands(root, "repair", newBackup(a), newReseed(a), newRecover(a), newDebug(a))
 	addCommands(root, "measure", newDemo(a), newBench(a))
 	addCommands(root, "other", newVersion(a))

@@ -1,0 +1,127 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Erasure is an entry of the ledger that erases a mailbox.
+type Erasure struct {
+	Number     uint64
+	TimeMillis int64
+	Group      uint16
+	Mailbox    [16]byte
+	Name       storage.ErasedName
+}
+
+// Erasures are the erasures of the cluster, and how far this node has taken them off its disk. Any goroutine may use
+// them.
+type Erasures struct {
+	node    *Node
+	known   atomic.Pointer[erasureList]
+	through atomic.Uint64 // the erasures up to this entry of the ledger are off the disk
+	doing   atomic.Pointer[string]
+}
+
+// erasureList has the erasures among the first entries of the ledger. It is never changed, only replaced.
+type erasureList struct {
+	entries uint64
+	all     []Erasure
+}
+
+// Erasures returns the erasures of the cluster.
+func (n *Node) Erasures() *Erasures { return &n.erasures }
+
+// All returns the erasures that this node has applied, oldest first. The caller must not change them.
+func (e *Erasures) All() ([]Erasure, error) {
+	control, known := e.node.control, e.known.Load()
+	if known.entries >= control.Backups().Ledger.Entries {
+		return known.all, nil
+	}
+	next := erasureList{known.entries, known.all[:len(known.all):len(known.all)]}
+	err := control.rows.Ledger(known.entries+1, func(entry *storage.LedgerEntry) error {
+		next.entries = entry.Number
+		if entry.Kind != storage.LedgerErasure || int(entry.Group) > e.node.o.Groups {
+			return nil
+		}
+		name, err := control.rows.ErasedName(entry.Mailbox)
+		next.all = append(next.all, Erasure{entry.Number, entry.TimeMillis, entry.Group, entry.Mailbox, name})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	e.known.CompareAndSwap(known, &next)
+	return next.all, nil
+}
+
+// pending returns the erasures that are not off this node's disk yet.
+func (e *Erasures) pending() ([]Erasure, error) {
+	all, err := e.All()
+	n := len(all)
+	for n > 0 && all[n-1].Number > e.through.Load() {
+		n--
+	}
+	return all[n:], err
+}
+
+// CatchUp waits a little for this node to apply all that a group has committed, and reports whether it has.
+func (e *Erasures) CatchUp(ctx context.Context, group uint16) bool {
+	ctx, cancel := context.WithTimeout(ctx, e.node.o.RaftTimeout)
+	defer cancel()
+	g := e.node.groups()[group]
+	index, err := g.log.ReadIndex(ctx)
+	for err == nil && g.log.Status().Applied < index {
+		err = pause(ctx, firstLooks)
+	}
+	return err == nil
+}
+
+// Deleted reports whether this node's rows have neither the mailbox nor its secret.
+func (e *Erasures) Deleted(of Erasure) (bool, error) {
+	g := e.node.mail[of.Group-1]
+	_, err := g.Lookup(of.Mailbox)
+	if errors.Is(err, storage.ErrNotFound) {
+		_, err = g.rows.Secret(of.Mailbox, FirstGeneration)
+	}
+	if errors.Is(err, storage.ErrNotFound) {
+		return true, nil
+	}
+	return false, err
+}
+
+// ErasureStatus says what is left of an erasure, as far as this node knows.
+type ErasureStatus struct {
+	Erased bool   // this node's disk no longer has the mailbox's secret or keyring
+	Doing  string // until then: what the node is doing about it
+
+	Backups bool // the cluster has a destination
+	Shipped bool // which has the entry of the ledger
+	// SecretsUntilMillis is when the last secrets that may have the mailbox's are due to leave the destination, 0 if
+	// there are none.
+	SecretsUntilMillis int64
+}
+
+// erasedFromBackups is when backups have lost what was erased, with a backup or a prune each day.
+const erasedFromBackups = 7 * 24 * time.Hour
+
+// Status returns what is left of an erasure.
+func (e *Erasures) Status(of Erasure) ErasureStatus {
+	s := backupsOf(of, &e.node.control.Backups().Backups)
+	if s.Erased = of.Number <= e.through.Load(); !s.Erased {
+		s.Doing = *e.doing.Load()
+	}
+	return s
+}
+
+func backupsOf(of Erasure, b *storage.Backups) ErasureStatus {
+	s := ErasureStatus{Backups: b.Destination != "", Shipped: b.LedgerShipped >= of.Number}
+	if b.OldestSecretsMillis != 0 && b.OldestSecretsMillis <= of.TimeMillis {
+		s.SecretsUntilMillis = of.TimeMillis + erasedFromBackups.Milliseconds()
+	}
+	return s
+}

@@ -1,0 +1,197 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/durable"
+)
+
+// A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:
+//
+//  1. It waits until it has applied their deletion, and cuts the log behind that.
+//  2. It scrubs its stores.
+//  3. It rotates the data keys, and waits until the old ones are retired. Older segments go with them.
+//  4. It writes ERASED.
+//
+// Rotating any earlier would copy secrets under the new keys: in tables, and in the entries of a quiet group, which the
+// journal writes again into each new segment. After a crash, a round begins anew.
+
+const (
+	erasedFile    = "ERASED"
+	erasedVersion = 1
+	// erasureLook is how often a node looks at what a round waits for.
+	erasureLook = 500 * time.Millisecond
+	// scrubMost bounds the pause between two attempts to scrub, which doubles: each one costs a compaction.
+	scrubMost = 30 * time.Second
+)
+
+// erasedStore is the store id that ERASED is sealed under.
+var erasedStore = atrest.StoreID{5, 1}
+
+// prepare reads ERASED. Without a good one the node only does its work again, and so it does after a seed, whose donor
+// may have been behind.
+func (e *Erasures) prepare(n *Node) error {
+	e.node = n
+	e.known.Store(&erasureList{})
+	e.say("about to begin")
+	path := filepath.Join(n.dir.path, erasedFile)
+	record, err := os.ReadFile(path)
+	if err != nil {
+		return nil
+	}
+	record, err = n.dir.rings.Ring(atrest.RingMessages).OpenRecord(erasedStore, erasedFile, record)
+	if err != nil || n.Seeding() {
+		return durable.RemoveAlone(path)
+	}
+	r := codec.NewReader(record)
+	if version, through := r.U8(), r.U64(); version == erasedVersion && r.Done() == nil {
+		e.through.Store(through)
+	}
+	return nil
+}
+
+func (e *Erasures) say(doing string) { e.doing.Store(&doing) }
+
+// run does rounds as long as the node runs.
+func (e *Erasures) run(ctx context.Context) {
+	for pause(ctx, erasureLook) == nil {
+		pending, err := e.pending()
+		if len(pending) > 0 {
+			err = e.round(ctx, pending)
+			e.say("about to begin")
+		}
+		if err != nil && ctx.Err() == nil {
+			e.node.log.Warn("erased mailboxes are still on the disk", "err", err)
+			e.say(err.Error())
+			pause(ctx, retireRetry)
+		}
+	}
+}
+
+func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
+	n := e.node
+	for _, g := range n.mail {
+		own := ofGroup(pending, g.id)
+		if len(own) == 0 {
+			continue
+		}
+		e.say("catching up with the deletion")
+		if err := e.awaitDeletion(ctx, g, own); err != nil {
+			return err
+		}
+		if err := e.cutBehind(ctx, g, own); err != nil {
+			return err
+		}
+	}
+	e.say("scrubbing its stores, which waits for a backup or a seed that reads them")
+	patience := firstLooks
+	err := n.stores.Scrub(ctx, len(n.mail), func() error {
+		patience = min(2*patience, scrubMost)
+		return pause(ctx, patience)
+	})
+	if err == nil {
+		err = n.keys.Rotate()
+	}
+	for s := n.keys.Status(); err == nil && s.OldKeys > 0; s = n.keys.Status() {
+		e.say(cmp.Or(s.Obstacle, "sealing its files under new data keys"))
+		err = pause(ctx, erasureLook)
+	}
+	if err != nil {
+		return err
+	}
+	return e.finish(pending[len(pending)-1].Number)
+}
+
+func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
+	for err == nil && !e.CatchUp(ctx, g.id) {
+		err = pause(ctx, erasureLook)
+	}
+	return err
+}
+
+// awaitDeletions waits until no erased mailbox is in this node's rows. A backup does that before it reads secrets:
+// certificates count on one that began after an erasure not to have its secret.
+func (e *Erasures) awaitDeletions(ctx context.Context) error {
+	pending, err := e.pending()
+	for _, g := range e.node.mail {
+		if own := ofGroup(pending, g.id); err == nil && len(own) > 0 {
+			err = e.awaitDeletion(ctx, g, own)
+		}
+	}
+	return err
+}
+
+func ofGroup(all []Erasure, group uint16) []Erasure {
+	return slices.DeleteFunc(slices.Clone(all), func(of Erasure) bool { return of.Group != group })
+}
+
+func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) error {
+	// A node that is behind may lack a mailbox only because it has not heard of it yet.
+	if err := e.awaitCommitted(ctx, g); err != nil {
+		return err
+	}
+	for len(own) > 0 {
+		deleted, err := e.Deleted(own[0])
+		if deleted {
+			g.ForgetKey(own[0].Mailbox)
+			own = own[1:]
+		} else if err = cmp.Or(err, pause(ctx, erasureLook)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutBehind cuts a group's log behind the entries of mailboxes that are deleted.
+func (e *Erasures) cutBehind(ctx context.Context, g *Mail, own []Erasure) error {
+	n, log := e.node, e.node.journal.Group(g.id)
+	if err := e.awaitCommitted(ctx, g); err != nil { // rows show a deletion a moment before the index does
+		return err
+	}
+	// A log keeps the last entry that was applied. If that is about one of them, the next tick has to take its place.
+	first := g.rules.Applied().Index
+	last, err := log.Entry(first)
+	named := func(of Erasure) bool { return bytes.Contains(last.Data, of.Mailbox[:]) }
+	if err != nil || slices.ContainsFunc(own, named) {
+		first++
+	}
+	for s := newRelocator(n); ; {
+		if base, _ := log.Base(); base >= first {
+			return nil
+		}
+		if err := s.flushFor(ctx, map[uint16]uint64{g.id: first}); err != nil {
+			return err
+		}
+		if needed, _ := g.log.Needed(ctx, s.waitFor(nil)); needed >= first {
+			return g.cut(first)
+		}
+		e.say(cmp.Or(n.awaited(), "waiting for all nodes to apply the deletion"))
+		if err := pause(ctx, erasureLook); err != nil {
+			return err
+		}
+	}
+}
+
+func (e *Erasures) finish(through uint64) error {
+	n := e.node
+	n.keys.writing.Lock()
+	defer n.keys.writing.Unlock()
+	record := codec.AppendU64([]byte{erasedVersion}, through)
+	sealed, err := n.dir.rings.Ring(atrest.RingMessages).SealRecord(erasedStore, erasedFile, record)
+	if err == nil {
+		err = durable.ReplaceAlone(filepath.Join(n.dir.path, erasedFile), sealed)
+	}
+	if err == nil {
+		e.through.Store(through)
+		n.log.Info("erased mailboxes are off the disk", "ledger", through)
+	}
+	return err
+}

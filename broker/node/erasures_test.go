@@ -1,0 +1,24 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+func TestWhatBackupsHaveOfAnErasure(t *testing.T) {
+	const until = 100 + 7*24*3_600_000
+	for i, c := range []struct {
+		row  storage.Backups
+		want ErasureStatus
+	}{
+		{storage.Backups{}, ErasureStatus{}},
+		{storage.Backups{Destination: "d", LedgerShipped: 4}, ErasureStatus{Backups: true}},
+		{storage.Backups{LedgerShipped: 5, OldestSecretsMillis: 101}, ErasureStatus{Shipped: true}},
+		{storage.Backups{OldestSecretsMillis: 100}, ErasureStatus{SecretsUntilMillis: until}},
+	} {
+		if got := backupsOf(Erasure{Number: 5, TimeMillis: 100}, &c.row); got != c.want {
+			t.Errorf("%d: %+v", i, got)
+		}
+	}
+}

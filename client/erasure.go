@@ -1,0 +1,131 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/x509"
+	"encoding/hex"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Erasure is what nodes have signed about an erased mailbox.
+type Erasure struct {
+	Cluster  string // its id in hexadecimal digits
+	Restored bool   // the cluster came from a backup: its nodes cannot speak for the disks and backups of before
+	Name     string // empty if the nodes know only the id, as after a restore
+	ID       [16]byte
+	Asked    time.Time
+	Nodes    []NodeErasure // all of the cluster
+
+	Backups bool // the cluster has a destination for backups
+	Shipped bool // whose ledger has the erasure, so that no restore brings the mailbox back
+	// SecretsUntil is when the last copy of the mailbox's keys is due to leave the destination, zero if none is there.
+	SecretsUntil time.Time
+
+	// Certificate has the signed statements, as text for [VerifyErasure].
+	Certificate []byte
+}
+
+// NodeErasure is one node's part of an [Erasure].
+type NodeErasure struct {
+	Node   string
+	Signed time.Time // zero if it has made no statement
+	Erased bool      // the mailbox's keys are off its disk
+	Doing  string    // until then: what it is doing about that
+}
+
+// Outstanding says, for people, what is left to do. The erasure is complete if nothing is.
+func (e *Erasure) Outstanding() (left []string) {
+	for _, n := range e.Nodes {
+		if !n.Erased {
+			left = append(left, fmt.Sprintf("node %s: %s", n.Node, cmp.Or(n.Doing, "has made no statement")))
+		}
+	}
+	if e.Backups && !e.Shipped {
+		left = append(left, "ledger: not at the destination yet, so a restore would bring the mailbox back")
+	}
+	if !e.SecretsUntil.IsZero() {
+		left = append(left, fmt.Sprintf("backups: have its keys until %s, or longer if no backup succeeds by then",
+			e.SecretsUntil.UTC().Format(time.DateOnly)))
+	}
+	return left
+}
+
+const statementBlock = "SEALMQ ERASURE STATEMENT V1"
+
+// VerifyErasure checks an [Erasure.Certificate] against the cluster's client authority, and returns what it says. It
+// needs no cluster, and works after the nodes' certificates have ended. The error has [CodeBadSeal].
+func VerifyErasure(certificate []byte, authorities *x509.CertPool) (*Erasure, error) {
+	var text []byte // without what mail and editors add
+	for line := range bytes.FieldsFuncSeq(certificate, func(r rune) bool { return r == '\r' || r == '\n' }) {
+		text = append(append(text, bytes.Trim(line, "\ufeff \t")...), '\n')
+	}
+	var statements []*wire.ErasureStatement
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		s := new(wire.ErasureStatement)
+		if block.Type != statementBlock {
+			return nil, definite(CodeBadSeal, nil, "it has a %q, and this version knows %q", block.Type, statementBlock)
+		}
+		if err := s.Decode(block.Bytes); err != nil {
+			return nil, definite(CodeBadSeal, err, "statement %d is damaged", len(statements)+1)
+		}
+		statements = append(statements, s)
+	}
+	// Package pem passes over blocks that it cannot read.
+	if n := len(statements); n == 0 || bytes.Count(text, []byte(statementBlock)) != 2*n {
+		return nil, definite(CodeBadSeal, nil, "it is damaged, or not a certificate of erasure in UTF-8")
+	}
+	return erasureOf(statements, authorities)
+}
+
+// erasureOf checks and merges statements. Where they differ about backups, the least favourable one counts.
+func erasureOf(statements []*wire.ErasureStatement, authorities *x509.CertPool) (*Erasure, error) {
+	slices.SortFunc(statements, func(a, b *wire.ErasureStatement) int { return cmp.Compare(a.Node, b.Node) })
+	first, until := statements[0], int64(0)
+	e := &Erasure{
+		Cluster: hex.EncodeToString(first.Cluster[:]), Restored: first.Incarnation != 1, Name: first.Name, ID: first.ID,
+		Asked: timeOf(first.AskedMillis), Shipped: true,
+	}
+	for _, node := range first.Members {
+		e.Nodes = append(e.Nodes, NodeErasure{Node: node})
+	}
+	for n, s := range statements {
+		if err := checkStatement(s, authorities); err != nil {
+			return nil, definite(CodeBadSeal, err, "the statement of node %s is not genuine", s.Node)
+		}
+		i := slices.Index(first.Members, s.Node)
+		if i < 0 || n > 0 && s.Node == statements[n-1].Node || s.ID != first.ID || s.Name != first.Name ||
+			s.Cluster != first.Cluster || s.Incarnation != first.Incarnation ||
+			!slices.Equal(s.Members, first.Members) {
+			return nil, definite(CodeBadSeal, nil, "the statement of node %s does not belong to the others", s.Node)
+		}
+		e.Nodes[i] = NodeErasure{s.Node, timeOf(s.TimeMillis), s.Erased, s.Doing}
+		e.Backups, e.Shipped, until = e.Backups || s.Backups, e.Shipped && s.Shipped, max(until, s.SecretsUntilMillis)
+		block := pem.Block{Type: statementBlock, Bytes: s.Append(nil)}
+		e.Certificate = append(e.Certificate, pem.EncodeToMemory(&block)...)
+	}
+	e.SecretsUntil = timeOf(until)
+	return e, nil
+}
+
+// checkStatement checks that the node which a statement names has signed it, with a certificate that was valid then.
+func checkStatement(s *wire.ErasureStatement, authorities *x509.CertPool) error {
+	leaf, err := x509.ParseCertificate(s.Certificate)
+	if err != nil {
+		return err
+	}
+	if _, err := leaf.Verify(x509.VerifyOptions{
+		Roots: cmp.Or(authorities, x509.NewCertPool()), CurrentTime: time.UnixMilli(s.TimeMillis),
+	}); err != nil {
+		return err
+	}
+	if len(leaf.URIs) != 1 || leaf.URIs[0].String() != fmt.Sprintf("spiffe://client.%x/node/%s", s.Cluster, s.Node) {
+		return fmt.Errorf("its certificate names %v", leaf.URIs)
+	}
+	return leaf.CheckSignature(x509.ECDSAWithSHA256, s.Signed(), s.Signature)
+}

@@ -1,0 +1,36 @@
+package storage
+
+import (
+	"crypto/sha256"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// ErasedName is what stays of the name of an erased mailbox.
+type ErasedName [32]byte
+
+// ErasedNameOf hashes the name of a mailbox.
+func ErasedNameOf(mailbox [16]byte, name string) ErasedName {
+	return sha256.Sum256(codec.PAE("sealmq/erased-name/v1", mailbox[:], []byte(name)))
+}
+
+func (n *ErasedName) append(dst []byte) []byte { return append(append(dst, rowVersion), n[:]...) }
+
+func (n *ErasedName) decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	*n = r.Array32()
+	return damaged("erased name", r.Done())
+}
+
+// PutErasedName writes what stays of a mailbox's name.
+func (b *Batch) PutErasedName(mailbox [16]byte, name ErasedName) {
+	b.v = name.append(b.v[:0])
+	b.set(b.key(tableErasedName).bytes(mailbox[:]))
+}
+
+// ErasedName returns what stays of a mailbox's name. It is zero if a restore has applied the erasure.
+func (r Reader) ErasedName(mailbox [16]byte) (name ErasedName, err error) {
+	err = optional(get(r.state, r.key(nil, tableErasedName).bytes(mailbox[:]), name.decode))
+	return name, err
+}

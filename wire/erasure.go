@@ -1,0 +1,108 @@
+package wire
+
+import "github.com/sealmq/sealmq/internal/codec"
+
+// MailboxErase enters a mailbox into the ledger, after which the cluster deletes it and erases its keys.
+type MailboxErase struct {
+	Name    string
+	ID      [16]byte
+	Options Options
+}
+
+// Type returns TypeMailboxErase.
+func (m *MailboxErase) Type() Type { return TypeMailboxErase }
+
+// Append appends the payload.
+func (m *MailboxErase) Append(dst []byte) []byte {
+	return appendOptions(append(appendString(dst, m.Name), m.ID[:]...), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *MailboxErase) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Name, m.ID, m.Options = readName(&r), r.Array16(), readOptions(&r, m.Options)
+	return finish(&r, TypeMailboxErase)
+}
+
+// ErasureGet asks a node for its statement about an erased mailbox.
+type ErasureGet struct {
+	Name    string
+	ID      [16]byte // zero: the mailbox of that name that was erased last
+	Options Options
+}
+
+// Type returns TypeErasureGet.
+func (m *ErasureGet) Type() Type { return TypeErasureGet }
+
+// Append appends the payload.
+func (m *ErasureGet) Append(dst []byte) []byte { return (*MailboxErase)(m).Append(dst) }
+
+// Decode decodes a payload.
+func (m *ErasureGet) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Name, m.ID, m.Options = readName(&r), r.Array16(), readOptions(&r, m.Options)
+	return finish(&r, TypeErasureGet)
+}
+
+// ErasureStatement is what one node signs about an erased mailbox. It answers an [ErasureGet].
+type ErasureStatement struct {
+	Cluster     [16]byte
+	Incarnation uint64
+	Members     []string // all nodes of the cluster
+	ID          [16]byte // of the mailbox
+	Name        string   // empty if the node cannot confirm it
+	AskedMillis int64    // when the erasure entered the ledger
+
+	Node       string
+	TimeMillis int64  // when it signed
+	Erased     bool   // its disk has neither the mailbox's secret nor its keyring, nor a data key that sealed them
+	Doing      string // until then: what it is doing about that
+
+	Backups bool // the cluster has a destination
+	Shipped bool // which has the erasure in its ledger
+	// SecretsUntilMillis is when the last copy of the secret is due to leave the destination, 0 if none is there.
+	SecretsUntilMillis int64
+
+	Certificate []byte // that the node shows to clients, in DER
+	Signature   []byte // ECDSA with SHA-256 of [ErasureStatement.Signed], in DER
+	Options     Options
+}
+
+const (
+	signerBytes    = 16 << 10
+	signatureBytes = 256
+)
+
+// Type returns TypeErasureStatement.
+func (m *ErasureStatement) Type() Type { return TypeErasureStatement }
+
+// Signed returns the bytes that the signature is of.
+func (m *ErasureStatement) Signed() []byte {
+	return codec.PAE("sealmq/erasure/v1", m.appendSigned(nil))
+}
+
+func (m *ErasureStatement) appendSigned(dst []byte) []byte {
+	dst = appendNodes(codec.AppendU64(append(dst, m.Cluster[:]...), m.Incarnation), m.Members)
+	dst = codec.AppendU64(appendString(append(dst, m.ID[:]...), m.Name), uint64(m.AskedMillis))
+	dst = codec.AppendU64(appendString(dst, m.Node), uint64(m.TimeMillis))
+	dst = appendString(appendSwitch(dst, m.Erased), m.Doing)
+	return codec.AppendU64(appendSwitch(appendSwitch(dst, m.Backups), m.Shipped), uint64(m.SecretsUntilMillis))
+}
+
+// Append appends the payload.
+func (m *ErasureStatement) Append(dst []byte) []byte {
+	dst = codec.AppendBytes(codec.AppendBytes(m.appendSigned(dst), m.Certificate), m.Signature)
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *ErasureStatement) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Cluster, m.Incarnation, m.Members = r.Array16(), r.U64(), readNodes(&r, m.Members)
+	m.ID, m.Name, m.AskedMillis = r.Array16(), readToken(&r, "name"), int64(r.U64())
+	m.Node, m.TimeMillis, m.Erased, m.Doing = readNode(&r), int64(r.U64()), readSwitch(&r), readText(&r, "doing")
+	m.Backups, m.Shipped, m.SecretsUntilMillis = readSwitch(&r), readSwitch(&r), int64(r.U64())
+	m.Certificate, m.Signature = r.Bytes(signerBytes), r.Bytes(signatureBytes)
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeErasureStatement)
+}
