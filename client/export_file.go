@@ -181,6 +181,6 @@ func (o *TransferOptions) checkSigner(signer [32]byte, self *envelope.Identity) 
 	}
 	e := definite(CodeBadSeal, nil, "the export is signed by the identity %s, not by %s", got, want)
 	e.Hint = "For a move, bring identity.key from the old cluster. If somebody else has exported it, ask them for " +
-		"their fingerprint (sealmq id show), and name that as the signer"
+		"their fingerprint (sealmq id show), and give that with --signer"
 	return e
 }

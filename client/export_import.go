@@ -100,10 +100,15 @@ func (in *importer) claim(ctx context.Context) error {
 func (in *importer) create(ctx context.Context) error {
 	var reply wire.MailboxCreateReply
 	err := in.ask(ctx, &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: in.info.Name, ID: in.info.ID}}}, &reply)
-	if err == nil && len(reply.Items) == 1 && reply.Items[0].Code != wire.CodeOK {
-		return in.c.notMade(reply.Items[0].Code)
+	switch {
+	case err != nil, len(reply.Items) != 1, reply.Items[0].Code == wire.CodeOK:
+		return err
+	case reply.Items[0].Code == wire.CodeMailboxGone:
+		e := definite(CodeMailboxGone, nil, "the mailbox was erased in this cluster, and cannot come back")
+		e.Hint = "Name the other mailboxes of the export, if it has any"
+		return e
 	}
-	return err
+	return in.c.notMade(reply.Items[0].Code)
 }
 
 // bringSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause
