@@ -19,7 +19,7 @@ operators. The cluster has none of these keys. Each backup ships what is new.
 
   sealmq backup key new ann.key
   sealmq backup key new bob.key
-  sealmq backup init --to s3://vault/mq --recipient ann.key.pub --recipient bob.key.pub
+  sealmq backup init --to /mnt/vault/mq --recipient ann.key.pub --recipient bob.key.pub
   sealmq backup schedule --every 5m
   sealmq backup drill --key ann.key
 
@@ -63,8 +63,8 @@ func operatorsOnly(err error) error {
 const backupInitHelp = `Says where backups go and who can open them. A node tries the destination out with one
 small object, and the command prints what it found. Run it again to change either.
 
-DESTINATION is a directory that all nodes see, or s3://BUCKET/PREFIX, for other stores
-than Amazon's with ?endpoint=https://HOST. Nodes take credentials from their own
+DESTINATION is a directory that all nodes see, or s3://BUCKET/PREFIX?endpoint=HOST.
+Amazon's HOST is s3.REGION.amazonaws.com. Nodes take credentials from their own
 environment or ~/.aws/credentials.
 
 A RECIPIENT is a public key of age, or a file with such keys. After a change of

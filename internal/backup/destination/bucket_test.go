@@ -293,7 +293,7 @@ func TestOwnAuthorityAndRegion(t *testing.T) {
 	address, ca := "s3://backups?endpoint="+server.URL, filepath.Join(t.TempDir(), "ca.pem")
 	says(t, failure(Probe(t.Context(), address, "a")), "ca=FILE")
 	block := &pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}
-	check(t, os.WriteFile(ca, pem.EncodeToMemory(block), 0o600))
+	check(t, os.WriteFile(ca, append([]byte("\ufeff"), pem.EncodeToMemory(block)...), 0o600))
 	if found := notes(t, address+"&ca="+ca); found != address+"&region=auto&ca="+ca {
 		t.Errorf("found %s", found)
 	}
