@@ -47,6 +47,7 @@ bench: build ## every workload on a real three-node cluster, in under three minu
 	bin/sealmq bench drain --runs 1 --backlog 512MiB --journal 256MiB
 	bin/sealmq bench mailboxes --runs 1 --mailboxes 10000
 	bin/sealmq bench recover --runs 1 --duration 5s
+	bin/sealmq bench backup --runs 1 --duration 2s --warmup 1s --backlog 128MiB
 	bin/sealmq bench layers --runs 3 --duration 1s --warmup 1s
 
 bench-peers: build ## the same load on SealMQ and other brokers by turns, for 25 minutes; PEERS= for other flags

@@ -13,6 +13,8 @@ import (
 type Nodes struct {
 	Cluster   *local.Cluster
 	Placement Placement // the processor of each node and of the client; nil if they run anywhere
+	// AddOperator gives a restored cluster an operator, and a context that acts as that.
+	AddOperator func(*local.Cluster) error
 
 	operator client.Options
 	spent    Usage // by processes that were killed

@@ -93,6 +93,8 @@ type Run struct {
 	Mailboxes             int64   `json:"mailboxes,omitempty"`
 	MemoryBytesPerMailbox float64 `json:"memory_bytes_per_mailbox,omitempty"` // of the largest node
 	DiskBytesPerMailbox   float64 `json:"disk_bytes_per_mailbox,omitempty"`   // of a node, with its journal
+
+	Backup *BackupRun `json:"backup,omitempty"`
 }
 
 // Latency is how long messages took, as their workload counts it: see [Workload.Long].

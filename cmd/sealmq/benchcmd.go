@@ -172,6 +172,20 @@ func (d benchDoc) table(what string) (header []string, rows [][]string) {
 			column{"DISK B EACH", func(r *bench.Run) string { return fmt.Sprintf("%.0f", r.DiskBytesPerMailbox) }},
 			column{"RESTART MS", func(r *bench.Run) string { return ms(r.RestartS) }},
 			column{"RSS", func(r *bench.Run) string { return humanBytes(r.RSSBytes) }})
+	case "backup":
+		s := func(seconds float64) string { return fmt.Sprintf("%.1f", seconds) }
+		columns = []column{
+			{"COPY S", func(r *bench.Run) string { return s(r.Backup.CopyS) }},
+			{"BACKUP S", func(r *bench.Run) string { return s(r.Backup.FirstS) }},
+			{"SHIPPED", func(r *bench.Run) string { return humanBytes(r.Backup.FirstBytes) }},
+			{"P99 MS BESIDE", func(r *bench.Run) string { return us(r.LatencyUS.P99) }},
+			{"WITHOUT", func(r *bench.Run) string { return us(r.Backup.QuietP99US) }},
+			{"NEXT S", func(r *bench.Run) string { return s(r.Backup.IncrementS) }},
+			{"SHIPPED", func(r *bench.Run) string { return humanBytes(r.Backup.IncrementBytes) }},
+			{"FOR NEW", func(r *bench.Run) string { return humanBytes(r.Backup.NewBytes) }},
+			{"RESTORE ONE S", func(r *bench.Run) string { return s(r.Backup.RestoreOneS) }},
+			{"ALL S", func(r *bench.Run) string { return s(r.Backup.RestoreAllS) }},
+		}
 	case "recover":
 		columns = append(columns[:6],
 			column{"FAILOVER MS", func(r *bench.Run) string { return ms(r.FailoverS) }},

@@ -174,7 +174,7 @@ func (b *benchRun) measureOwn(
 		b.o.Measuring = bench.Profile(b.profiles, all)
 	}
 	b.o.Nodes = bench.NewNodes(home.Cluster, target.Connect.As(admin.name))
-	b.o.Usage = b.o.Nodes.Usage
+	b.o.Usage, b.o.Nodes.AddOperator = b.o.Nodes.Usage, addAdmin
 	if _, err := b.o.Usage(); errors.Is(err, errors.ErrUnsupported) {
 		b.o.Usage = nil
 	}
