@@ -100,6 +100,20 @@ func provision(dir string, nodes, groups int, change func(*broker.Options)) (*cl
 	if err != nil {
 		return nil, err
 	}
+	c, err := adopt(tree, change)
+	if err != nil {
+		return nil, err
+	}
+	for _, o := range c.nodes {
+		if err := errors.Join(os.RemoveAll(o.DataDir), broker.Format(o)); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+// adopt returns the cluster of a tree.
+func adopt(tree *local.Cluster, change func(*broker.Options)) (*cluster, error) {
 	c := &cluster{
 		dir: tree.Dir, roots: x509.NewCertPool(), nodes: map[string]broker.Options{},
 		running: map[string]*broker.Broker{}, certs: map[string]tls.Certificate{},
@@ -121,9 +135,6 @@ func provision(dir string, nodes, groups int, change func(*broker.Options)) (*cl
 		broker.Testing(&o)
 		if change != nil {
 			change(&o)
-		}
-		if err := errors.Join(os.RemoveAll(o.DataDir), broker.Format(o)); err != nil {
-			return nil, err
 		}
 		c.nodes[n.Name] = o
 		c.names = append(c.names, n.Name)

@@ -39,6 +39,9 @@ func (b *Broker) Mail(group uint16) *node.Mail { return b.node.Mail()[group-1] }
 // GiveAway gives the leaderships of this node to other nodes.
 func (b *Broker) GiveAway() { b.node.HandOver(context.Background()) }
 
+// OpenRestored does what an operator's request would.
+func (b *Broker) OpenRestored(ctx context.Context) error { return b.node.Backups().Open(ctx, "test") }
+
 // HasVotes reports whether this node has a vote in all groups.
 func (b *Broker) HasVotes() bool {
 	return b.node.Control().HasVote() &&

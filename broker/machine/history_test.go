@@ -371,6 +371,12 @@ func (a args) leaseCommand() command {
 		}
 	case "release":
 		return &Release{Principal: a.by(""), Mailbox: a.box(), Receiver: a.id("receiver")}
+	case "restored":
+		return &Restored{}
+	case "point":
+		return &Point{a.id("id")}
+	case "discard":
+		return &Discard{Mailbox: a.box(), Ranges: a.ranges("seqs")}
 	case "move":
 		to := map[string]MoveTo{"ready": MoveReady, "removed": MoveRemoved}[a.str("to", "")]
 		return &Move{Principal: by, Mailbox: a.box(), To: to, Ranges: a.ranges("seqs")}

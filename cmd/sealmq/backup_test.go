@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+type clockStore struct {
+	destination.Store
+	now time.Time
+}
+
+func (s clockStore) Now(context.Context) (time.Time, error) { return s.now, nil }
+
+func TestRestoreRefusesAClockThatIsOff(t *testing.T) {
+	now, none := time.Now(), time.Time{}
+	for _, c := range []struct {
+		there, made time.Time
+		refused     bool
+	}{
+		{now, now.Add(-day), false}, {none, now, false},
+		{now.Add(20 * time.Minute), now, true}, {now.Add(-365 * day), none, true}, {none, now.Add(time.Hour), true},
+	} {
+		o := offsite{store: clockStore{now: c.there}}
+		if compared, err := o.checkClock(t.Context(), c.made); (err != nil) != c.refused ||
+			compared == c.there.IsZero() {
+			t.Errorf("%+v: %v, %v", c, compared, err)
+		}
+	}
+}
+
+func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
+	for _, text := range []string{"a\nb", "# mine\r\n a \r\n\r\nb\r\n", "\ufeffa\rb", "\xff\xfea\x00\n\x00b\x00"} {
+		if lines, err := keyLines(strings.NewReader(text)); err != nil || !slices.Equal(lines, []string{"a", "b"}) {
+			t.Errorf("%q: %q, %v", text, lines, err)
+		}
+	}
+}
