@@ -21,11 +21,11 @@ import (
 // Between the rows and the bodies of a backup, messages are acknowledged, others are relocated, and a mailbox goes.
 func TestBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
 	testkit.NotUnderRace(t)
-	s := newSite(t, 1, 1, withSmallJournal)
+	s := newSite(t, 1, 1)
 	s.create("stays", "goes")
 	for n := 0; n < 40; n += 2 {
 		s.send("stays", n, n+2, 1000)
-		s.send("goes", 0, 20, 8000)
+		s.send("goes", 0, 2, 1000)
 	}
 	id := try(s.owner.ShowMailbox(t.Context(), "goes")).in(t).ID
 	_, goOn := s.stalled()
@@ -33,10 +33,9 @@ func TestBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
 	s.consume("stays", 10)
 	check(t, s.owner.DeleteMailbox(t.Context(), "goes"))
 	first := s.segments(t, "n1")[0]
-	eventually(t, "a segment to go", func() bool {
-		s.send("stays", 100, 102, 8000)
-		return !slices.Contains(s.segments(t, "n1"), first)
-	})
+	s.send("stays", 100, 102, 1000)
+	try(s.admin.RotateDataKeys(t.Context())).in(t) // relocates all bodies
+	eventually(t, "a segment to go", func() bool { return !slices.Contains(s.segments(t, "n1"), first) })
 	check(t, goOn())
 	if s.newest().Backup.List.Time().After(taken) {
 		t.Error("the backup claims a later time than that of its rows")

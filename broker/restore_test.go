@@ -27,7 +27,7 @@ func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 		check(t, leased[i].Ack(ctx))
 	}
 	check(t, leased[1].Nack(ctx, client.Reject(1)))
-	check(t, leased[3].Nack(ctx, client.Release()))
+	check(t, leased[3].Nack(ctx, client.Release())) // is no attempt
 	s.send("box", 100, 105, 0, client.After(time.Hour))
 	s.send("box", 105, 106, 0, client.Key("once"))
 	due := func(s *site) (all []int64) {
@@ -51,7 +51,7 @@ func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 		t.Fatalf("%+v, %+v", box, result)
 	}
 	for i, m := range next.lease("box", 49) {
-		if was := leased[2*i+3]; m.ID != was.ID || string(m.Body) != string(was.Body) || m.Attempt != 2 {
+		if was := leased[2*i+3]; m.ID != was.ID || string(m.Body) != string(was.Body) || m.Attempt != 1+min(i, 1) {
 			t.Fatalf("%q came for %q, attempt %d", m.Body, was.Body, m.Attempt)
 		}
 	}
@@ -69,7 +69,7 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	s.backUp()
 	_, _, err = s.admin.Block(ctx, "eve")
 	check(t, errors.Join(err, try(s.admin.RemoveGrant(ctx, grant.ID)).err, s.owner.DeleteMailbox(ctx, "deleted"),
-		try(s.owner.EraseMailbox(ctx, "erased")).err))
+		try(s.admin.EraseMailbox(ctx, "erased")).err))
 	eventually(t, "the ledger", func() bool { return try(s.admin.Backups(ctx)).in(t).LedgerShipped == 4 })
 
 	next, result := s.lose()

@@ -3,6 +3,7 @@ package broker_test
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -103,6 +104,7 @@ func (s *site) connect(name string, role local.Role) *client.Client {
 	if os.Mkdir(dir, 0o700) == nil {
 		check(t, client.WriteIdentity(filepath.Join(dir, "identity.key"), try(envelope.NewIdentity(name)).in(t)))
 	}
+	check(t, errors.Join(os.RemoveAll(dir+"/client.key"), os.RemoveAll(dir+"/client.crt")))
 	check(t, local.Issue(local.CADir(s.dir), dir, name, role, 0))
 	file := client.Context{
 		Name: "site", Cluster: hex.EncodeToString(s.id[:]), CA: filepath.Join(local.CADir(s.dir), "client.crt"),
