@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -114,7 +115,15 @@ func TestEraseMailbox(t *testing.T) {
 	c.kill()
 
 	c.nodes = sound
-	must(c.start(c.names...))
+	must(c.start("n1", "n2"))
+	admin = c.dial(t, "n1", "operator/admin")
+	eventually(t, "n1 to wait for n3", func() bool {
+		return strings.Contains(retry[*wire.ErasureStatement](t, admin, get).Doing, "n3")
+	})
+	if len(c.dataKeys(t, "n1")) != len(old["n1"]) {
+		t.Error("n1 has new data keys while its log has the secret, which the journal may write again under them")
+	}
+	must(c.start("n3"))
 	var statements []*wire.ErasureStatement
 	for _, n := range c.names {
 		conn := c.dial(t, n, "operator/admin")

@@ -135,7 +135,8 @@ func newErasureShow(a *app) *cobra.Command {
 			if err := e.checkOut(); err != nil {
 				return err
 			}
-			return e.show(cmd.Context(), args[0])
+			return hintOn(client.CodeNotFound, e.show(cmd.Context(), args[0]),
+				"a restored cluster may know it only by its id: add --id from an earlier certificate")
 		},
 	}
 	c.Flags().StringVar(&id, "id", "", "the mailbox with this `ID`, and not the last one of that name")
