@@ -1,10 +1,8 @@
 package storage
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
-	"slices"
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -21,30 +19,9 @@ func (r Reader) EachLive(from, to uint64, fn func(m *Placed)) error {
 // Live returns the messages that [Reader.EachLive] would, in the order of their bodies' addresses, but only about the
 // first limit of them. All messages that it leaves out have their bodies in the entries from upTo on.
 func (r Reader) Live(from, to uint64, limit int) (live []Placed, upTo uint64, err error) {
-	search := &liveSearch{from: from, to: to}
-	search.found = func(m *Placed) {
-		if live = append(live, *m); len(live) > 2*limit {
-			live, search.to = firstOf(live, limit, search.to)
-		}
-	}
-	if err := r.eachLive(search); err != nil {
-		return nil, 0, err
-	}
-	live, upTo = firstOf(live, limit, search.to)
-	return live, upTo, nil
-}
-
-// firstOf sorts messages by the addresses of their bodies and keeps about the first limit of them. It keeps or drops
-// all messages of an entry together, and keeps at least one entry. Those that it drops are in the entries from upTo on.
-func firstOf(live []Placed, limit int, to uint64) (first []Placed, upTo uint64) {
-	slices.SortFunc(live, func(a, b Placed) int {
-		return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
-	})
-	if len(live) <= limit {
-		return live, to
-	}
-	upTo = max(live[limit].Index, live[0].Index+1)
-	return live[:sort.Search(len(live), func(i int) bool { return live[i].Index >= upTo })], upTo
+	w := LiveWalk{From: from, To: to, Limit: limit}
+	live, err = w.Next(r)
+	return live, w.From, err
 }
 
 // liveSearch says which messages to look for. to may become lower during the search.

@@ -249,9 +249,10 @@ func (m *making) writeBodies(ctx context.Context) error {
 // eachBody calls fn with the bodies of the entries in [from, to) that are live now, wherever they are. A body that no
 // node can read comes without its record.
 func (g *Mail) eachBody(ctx context.Context, from, to uint64, fn func(backup.Body) error) error {
-	for from < to {
-		live, next, err := g.live(from, to)
-		for from = next; len(live) > 0 && err == nil; {
+	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
+	for walk.From < to {
+		live, err := g.nextLive(&walk)
+		for len(live) > 0 && err == nil {
 			n := together(live)
 			err, live = cmp.Or(g.eachBodyOf(live[:n], fn), context.Cause(ctx)), live[n:]
 		}

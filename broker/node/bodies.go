@@ -263,6 +263,11 @@ func (g *Mail) fetchStretch(stretch []storage.Placed, to *storage.Relocation) er
 func (g *Mail) absent(stretch []storage.Placed) (absent []storage.Placed) {
 	first, size := extent(stretch)
 	part, damaged := g.log.DurableBody(first.Index, first.Term, int(first.Offset), size)
+	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a seed
+		if some, err := g.node.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
+			return stretch
+		}
+	}
 	for i := range stretch {
 		a := &stretch[i].Address
 		record := bodyIn(part, first, a)

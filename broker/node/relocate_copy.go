@@ -66,12 +66,19 @@ func (g *Mail) relocate(ctx context.Context, runs []segmentRun, unread map[uint6
 }
 
 func (g *Mail) live(from, to uint64) (live []storage.Placed, upTo uint64, err error) {
+	walk := storage.LiveWalk{From: from, To: to, Limit: relocateMessages}
+	live, err = g.nextLive(&walk)
+	return live, walk.From, err
+}
+
+// nextLive takes a step of a walk through the rows as they are now.
+func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 	reader, closer, err := g.Messages()
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 	defer closer.Close()
-	return reader.Live(from, to, relocateMessages)
+	return walk.Next(reader)
 }
 
 // copyBodies relocates the bodies of messages, which must be in the order of their bodies. It returns the entries with

@@ -23,6 +23,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending
 		return rows.EachLive(0, math.MaxUint64, r.count)
 	}
 	w := bodyWalk{restoring: r, group: group, rows: rows, amending: a}
+	w.walk = storage.LiveWalk{To: math.MaxUint64, Limit: restoreMessages}
 	last, err := r.stores.Relocated(group, math.MaxUint64, math.MaxUint64)
 	if err != nil {
 		return err
@@ -68,7 +69,7 @@ type bodyWalk struct {
 	amending *amending
 
 	live, have []storage.Placed // the next messages, and those of them whose bodies an earlier try has relocated
-	next       uint64           // the entry after those of live
+	walk       storage.LiveWalk
 }
 
 func compareAddresses(a, b *storage.Address) int {
@@ -80,14 +81,14 @@ func compareAddresses(a, b *storage.Address) int {
 func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) {
 	for {
 		for len(w.live) == 0 {
-			from := w.next
+			from := w.walk.From
 			if from == math.MaxUint64 {
 				return nil, nil
 			}
-			if w.live, w.next, err = w.rows.Live(from, math.MaxUint64, restoreMessages); err != nil {
+			if w.live, err = w.walk.Next(w.rows); err != nil {
 				return nil, err
 			}
-			if w.have, err = w.stores.Relocated(w.group, from, w.next); err != nil {
+			if w.have, err = w.stores.Relocated(w.group, from, w.walk.From); err != nil {
 				return nil, err
 			}
 		}

@@ -1,0 +1,80 @@
+package storage
+
+import (
+	"maps"
+	"slices"
+)
+
+// LiveWalk goes through the live messages of the entries in [From, To) in the order of their bodies' addresses, about
+// Limit at a time. Each step looks at every mailbox.
+type LiveWalk struct {
+	From, To uint64
+	Limit    int
+
+	span          uint64 // how many entries the next step looks at; 0 for all
+	found, sorted []Placed
+	order         []uint64
+}
+
+// Next returns the next messages, perhaps none, and moves From behind their entries. They are valid until the next
+// call. Use it on a snapshot, which may be another each time.
+func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
+	search := &liveSearch{from: w.From, to: w.To}
+	if w.span > 0 {
+		search.to = w.From + min(w.span, w.To-w.From)
+	}
+	w.found = w.found[:0]
+	most := 2 * w.Limit
+	search.found = func(m *Placed) {
+		if w.found = append(w.found, *m); len(w.found) > most {
+			w.cut(search)
+			most = max(most, 2*len(w.found))
+		}
+	}
+	if err := r.eachLive(search); err != nil {
+		return nil, err
+	}
+	w.sort(w.cut(search))
+	// The next entries are likely to have as many. Without this guess, most of what a step finds would be cut again.
+	if w.span = 0; len(w.sorted) > w.Limit/2 {
+		w.span = search.to - w.sorted[0].Index
+	}
+	w.From = search.to
+	return w.sorted, nil
+}
+
+// cut keeps the first entries whose messages fit the limit, but at least one, and ends the search behind them. For
+// each, it returns how many messages come before.
+func (w *LiveWalk) cut(search *liveSearch) map[uint64]int {
+	counts, before := map[uint64]int{}, 0
+	for i := range w.found {
+		counts[w.found[i].Index]++
+	}
+	for _, index := range slices.Sorted(maps.Keys(counts)) {
+		if before > 0 && before+counts[index] > w.Limit {
+			search.to = index
+			w.found = slices.DeleteFunc(w.found, func(m Placed) bool { return m.Index >= index })
+			break
+		}
+		counts[index], before = before, before+counts[index]
+	}
+	return counts
+}
+
+// sort orders the messages by entry, and those of an entry by offset. It moves each only once: they are large.
+func (w *LiveWalk) sort(places map[uint64]int) {
+	w.order = slices.Grow(w.order[:0], len(w.found))[:len(w.found)]
+	for i := range w.found {
+		m := &w.found[i]
+		w.order[places[m.Index]] = uint64(m.Offset)<<32 | uint64(i)
+		places[m.Index]++
+	}
+	w.sorted = slices.Grow(w.sorted[:0], len(w.found))
+	for first := 0; first < len(w.order); first = len(w.sorted) {
+		entry := w.order[first:places[w.found[uint32(w.order[first])].Index]]
+		slices.Sort(entry)
+		for _, at := range entry {
+			w.sorted = append(w.sorted, w.found[uint32(at)])
+		}
+	}
+}
