@@ -77,7 +77,7 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	if len(blocks) != 1 || blocks[0].Principal != "eve" || len(try(next.admin.ListGrants(ctx, "eve")).in(t)) > 0 {
 		t.Errorf("blocks %v, or a grant is back", blocks)
 	}
-	if result.Erased != 1 || len(result.Removed) != 1 || len(result.Mailboxes) != 1 ||
+	if len(result.Erased) != 1 || len(result.Removed) != 1 || len(result.Mailboxes) != 1 ||
 		result.Mailboxes[0].Name != "deleted" || next.node("n1").HasKey(erased.Group, erased.ID) {
 		t.Errorf("%+v", result)
 	}
@@ -188,4 +188,33 @@ func TestRestoreGoesOnWhereItWas(t *testing.T) {
 	next, _ := s.restore(o)
 	next.open("n1")
 	next.has("box", 0, 30)
+}
+
+// Clients choose the ids of mailboxes. One may come again in another group, or later in the same one.
+func TestRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
+	testkit.NotUnderRace(t)
+	s, ctx := newSite(t, 1, 2), t.Context()
+	createAs := func(name string, id [16]byte) {
+		create := &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: name, ID: id}}}
+		if code := retry[*wire.MailboxCreateReply](t, s.leading(t, siteOwner, name),
+			create).Items[0].Code; code != wire.CodeOK {
+			t.Fatal(code)
+		}
+	}
+	twin, shared, again := "twin", random16(), random16()
+	for s.groupOf(twin) == s.groupOf("victim") {
+		twin += "s"
+	}
+	createAs("victim", shared)
+	createAs(twin, shared)
+	createAs("again", again)
+	try(s.admin.EraseMailbox(ctx, twin)).in(t)
+	_, goOn := s.stalled()
+	check(t, s.owner.DeleteMailbox(ctx, "again"))
+	createAs("again", again) // with another secret
+	check(t, goOn())
+	if r := try(local.Rehearse(ctx, t.TempDir(), s.newest())).in(t); len(r.Mailboxes) != 1 ||
+		r.Mailboxes[0].Name != "victim" {
+		t.Errorf("%+v", r)
+	}
 }

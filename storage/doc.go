@@ -51,7 +51,7 @@
 //	        g 70 id[8]                         grant
 //	        g 73                               backups
 //	        g 74, g 74 number[8]               ledger: its head, its entries
-//	        g 75 id[16]                        hash of the name of an erased mailbox
+//	        g 75 group[2] id[16]               hash of the name of an erased mailbox
 //	        ffff 00                            format of the store
 //	        ffff 01                            secret multipliers of the hash that partitions keyed ids
 //	        ffff 02 g                          entries whose bodies this node may lack

@@ -24,13 +24,13 @@ func (n *ErasedName) decode(row []byte) error {
 }
 
 // PutErasedName writes what stays of a mailbox's name.
-func (b *Batch) PutErasedName(mailbox [16]byte, name ErasedName) {
+func (b *Batch) PutErasedName(group uint16, mailbox [16]byte, name ErasedName) {
 	b.v = name.append(b.v[:0])
-	b.set(b.key(tableErasedName).bytes(mailbox[:]))
+	b.set(b.key(tableErasedName).u16(group).bytes(mailbox[:]))
 }
 
 // ErasedName returns what stays of a mailbox's name. It is zero if a restore has applied the erasure.
-func (r Reader) ErasedName(mailbox [16]byte) (name ErasedName, err error) {
-	err = optional(get(r.state, r.key(nil, tableErasedName).bytes(mailbox[:]), name.decode))
+func (r Reader) ErasedName(group uint16, mailbox [16]byte) (name ErasedName, err error) {
+	err = optional(get(r.state, r.key(nil, tableErasedName).u16(group).bytes(mailbox[:]), name.decode))
 	return name, err
 }

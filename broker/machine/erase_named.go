@@ -23,5 +23,5 @@ func (c *EraseNamed) decode(r *codec.Reader, n names) {
 
 func (c *Control) eraseNamed(cmd *EraseNamed) {
 	c.erase(&cmd.Erase)
-	c.batch.PutErasedName(cmd.Mailbox, cmd.NameHash)
+	c.batch.PutErasedName(cmd.Group, cmd.Mailbox, cmd.NameHash)
 }

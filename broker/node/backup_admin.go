@@ -62,13 +62,13 @@ func (b *Backups) Init(ctx context.Context, address string, recipients []string)
 		if row.Destination == "" {
 			row.Secret = newSecret()
 		}
-		found, err := backup.Init(ctx, address, b.node.o.Cluster, backup.SignerOf(row.Secret))
+		found, newest, err := backup.Init(ctx, address, b.node.o.Cluster, backup.SignerOf(row.Secret))
 		if err != nil {
 			return BackupRefusal(fmt.Sprintf("node %s cannot use the destination: %v", b.node.o.Node, err))
 		}
-		if notes = found.Notes; row.Destination != found.Address && row.Destination != "" {
-			notes = append(notes, "The former destination hears of no erasure any more, and keeps its secrets: "+
-				"empty it once this one has a verified backup.")
+		if notes = found.Notes; newest < row.Newest.Number { // addresses do not tell: one place has many
+			notes = append(notes, "The newest backup is not here. If it lies in another place, that hears of no "+
+				"erasure any more and keeps its secrets: empty it once there is a verified backup here.")
 			row.Newest, row.Verified, row.VerifiedMillis = storage.Backup{Number: row.Newest.Number}, 0, 0
 		}
 		row.Destination, row.Recipients, row.LedgerShipped = found.Address, recipients, 0

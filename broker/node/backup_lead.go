@@ -248,7 +248,7 @@ func (b *Backups) keepLedger(ctx context.Context) {
 }
 
 func (b *Backups) shipLedger(ctx context.Context, seen *storage.Backups) error {
-	ledger, err := readLedger(b.node.control.rows)
+	ledger, err := readLedger(b.node.control.rows, seen.LedgerShipped)
 	if err != nil {
 		return err
 	}
@@ -270,9 +270,9 @@ func (b *Backups) shipLedger(ctx context.Context, seen *storage.Backups) error {
 	return nil
 }
 
-func readLedger(rows storage.Reader) (backup.Ledger, error) {
+func readLedger(rows storage.Reader, shipped uint64) (backup.Ledger, error) {
 	head, err := rows.LedgerHead()
-	l := backup.Ledger{Key: head.Key}
+	l := backup.Ledger{Key: head.Key, Shipped: shipped}
 	if err == nil {
 		err = rows.Ledger(1, func(e *storage.LedgerEntry) error {
 			l.Entries = append(l.Entries, e.Append(nil))

@@ -51,7 +51,7 @@ func (m *making) make(ctx context.Context) (end runReport, err error) {
 	}
 	defer store.Close()
 	err = m.atPoint(ctx, func(groups []storage.Reader) error {
-		ledger, err := readLedger(groups[controlGroup])
+		ledger, err := readLedger(groups[controlGroup], m.row.LedgerShipped)
 		if err != nil {
 			return err
 		}
@@ -254,7 +254,7 @@ func (g *Mail) eachBody(ctx context.Context, from, to uint64, fn func(backup.Bod
 		live, err := g.nextLive(&walk)
 		for len(live) > 0 && err == nil {
 			n := together(live)
-			err, live = cmp.Or(g.eachBodyOf(live[:n], fn), context.Cause(ctx)), live[n:]
+			err, live = cmp.Or(g.eachBodyOf(ctx, live[:n], fn), context.Cause(ctx)), live[n:]
 		}
 		if err != nil {
 			return err
@@ -265,7 +265,7 @@ func (g *Mail) eachBody(ctx context.Context, from, to uint64, fn func(backup.Bod
 
 // eachBodyOf is eachBody for messages that are together. It looks into the log first: a body moves from there to
 // bodies/, never back.
-func (g *Mail) eachBodyOf(live []storage.Placed, fn func(backup.Body) error) error {
+func (g *Mail) eachBodyOf(ctx context.Context, live []storage.Placed, fn func(backup.Body) error) error {
 	first, size := extent(live)
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 	if err != nil {
@@ -275,8 +275,8 @@ func (g *Mail) eachBodyOf(live []storage.Placed, fn func(backup.Body) error) err
 		m := &live[i]
 		record, wanted := bodyIn(part, first, &m.Address), true
 		if checkBody(record, &m.Address) != nil {
-			if record, wanted, err = g.searchBody(m); err != nil {
-				return err
+			if record, wanted, err = g.searchBody(m); err != nil || ctx.Err() != nil {
+				return cmp.Or(err, context.Cause(ctx))
 			}
 		}
 		if wanted {
@@ -333,7 +333,7 @@ func (m *making) writeSecrets(ctx context.Context) error {
 					return err
 				}
 				return add(backup.Secret{
-					Group: g.id, Mailbox: mb.ID, Generation: FirstGeneration, Key: key,
+					Group: g.id, Mailbox: mb.ID, Number: mb.Number, Generation: FirstGeneration, Key: key,
 					KeyringVersion: keyring.Version, Keyring: keyring.Sealed,
 				})
 			})

@@ -48,7 +48,7 @@ func (e *Erasures) All() ([]Erasure, error) {
 		if entry.Kind != storage.LedgerErasure || int(entry.Group) > e.node.o.Groups {
 			return nil
 		}
-		name, err := control.rows.ErasedName(entry.Mailbox)
+		name, err := control.rows.ErasedName(entry.Group, entry.Mailbox)
 		next.all = append(next.all, Erasure{entry.Number, entry.TimeMillis, entry.Group, entry.Mailbox, name})
 		return err
 	})

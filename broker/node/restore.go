@@ -38,7 +38,7 @@ type Restoration struct {
 // Restored is what a restore brings back, and what it does not.
 type Restored struct {
 	Mailboxes []RestoredMailbox
-	Erased    int      // mailboxes that the ledger keeps from coming back
+	Erased    []string // mailboxes that the ledger keeps from coming back
 	Deleted   []string // mailboxes whose secrets the backup lacks, because they were deleted before those were read
 	Released  int64    // messages whose leases have ended
 	Expired   int64    // messages whose life is over, which go when the cluster starts
@@ -137,6 +137,12 @@ func Restoring(dataDir string) bool {
 	return err == nil
 }
 
+// mailboxOf identifies a mailbox. Clients choose ids, so two groups may have the same one.
+type mailboxOf struct {
+	group uint16
+	id    [16]byte
+}
+
 // restoring is the state of a restore.
 type restoring struct {
 	Restoration
@@ -217,10 +223,11 @@ func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error
 }
 
 // plantSecrets writes the secrets of the mailboxes that have rows and were not erased.
-func (r *restoring) plantSecrets(ctx context.Context, erased map[[16]byte]bool) error {
+func (r *restoring) plantSecrets(ctx context.Context, erased map[mailboxOf]bool) error {
 	return r.Backup.ReadSecrets(ctx, func(s backup.Secret) error {
 		mb, err := r.stores.Reader(s.Group).MailboxByID(s.Mailbox)
-		if errors.Is(err, storage.ErrNotFound) || erased[s.Mailbox] {
+		if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != s.Number ||
+			erased[mailboxOf{s.Group, s.Mailbox}] {
 			return nil
 		} else if err != nil {
 			return err

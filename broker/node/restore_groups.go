@@ -61,7 +61,7 @@ func (a *amending) finish(o *Options) (storage.Applied, error) {
 }
 
 // restoreControl applies what the ledger has beyond the backup. It returns the mailboxes that were ever erased.
-func (r *restoring) restoreControl() (end storage.Applied, erased map[[16]byte]bool, err error) {
+func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]bool, err error) {
 	control, err := machine.OpenControl(r.stores)
 	if err != nil {
 		return end, nil, err
@@ -90,11 +90,11 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[[16]byte]b
 	if end, err = a.finish(r.o); err != nil {
 		return end, nil, err
 	}
-	erased, removed := map[[16]byte]bool{}, map[[8]byte]bool{}
+	erased, removed := map[mailboxOf]bool{}, map[[8]byte]bool{}
 	err = a.rows.Ledger(1, func(e *storage.LedgerEntry) error {
 		switch e.Kind {
 		case storage.LedgerErasure:
-			erased[e.Mailbox] = true
+			erased[mailboxOf{e.Group, e.Mailbox}] = true
 		case storage.LedgerGrant:
 			removed[e.Grant] = true
 		}
@@ -147,13 +147,15 @@ func (r *restoring) laterEntries(rows storage.Reader) (later []storage.LedgerEnt
 
 // restoreMail removes the mailboxes of a group that have no secret, ends its leases without a failure, and gives its
 // messages their bodies.
-func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[[16]byte]bool) (storage.Applied, error) {
+func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxOf]bool) (storage.Applied, error) {
 	mail, err := machine.OpenMail(r.stores, group, r.o.Memory.Mailboxes)
 	if err != nil {
 		return storage.Applied{}, err
 	}
 	a := r.amend(group, mail)
-	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error { return r.restoreMailbox(a, mb, erased[mb.ID]) })
+	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error {
+		return r.restoreMailbox(a, mb, erased[mailboxOf{group, mb.ID}])
+	})
 	if err := cmp.Or(err, a.apply(), mail.WriteOut()); err != nil {
 		return a.at, err
 	}
@@ -177,7 +179,7 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[[1
 func (r *restoring) restoreMailbox(a *amending, mb *storage.Mailbox, erased bool) error {
 	if _, err := a.rows.Secret(mb.ID, FirstGeneration); errors.Is(err, storage.ErrNotFound) {
 		if a.add((&machine.MailboxDelete{Mailbox: mb.ID}).Append); erased {
-			r.result.Erased++
+			r.result.Erased = append(r.result.Erased, mb.Name)
 		} else {
 			r.result.Deleted = append(r.result.Deleted, mb.Name)
 		}

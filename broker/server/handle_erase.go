@@ -160,6 +160,9 @@ func (c *conn) handleErasureGet(request uint32, payload []byte) error {
 func (s *Server) findErasure(name string, id [16]byte) (node.Erasure, error) {
 	all, err := s.o.Erasures.All()
 	for _, e := range slices.Backward(all) {
+		if e.Group != slotGroup(wire.SlotOf(name), len(s.mail)) {
+			continue
+		}
 		if e.Mailbox == id && e.Name == (storage.ErasedName{}) ||
 			(e.Mailbox == id || id == [16]byte{}) && e.Name == storage.ErasedNameOf(e.Mailbox, name) {
 			return e, nil

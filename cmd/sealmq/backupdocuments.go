@@ -276,7 +276,7 @@ func (d backupPrunedDoc) render(p *page) {
 	if d.DryRun {
 		verb = "would delete"
 	}
-	p.line("%s %d backups: %d files, %s; %d backups stay", verb, d.Backups, d.Files, humanBytes(d.Bytes), d.Kept)
+	p.line("%s %d backup(s): %d files, %s; %d backup(s) stay", verb, d.Backups, d.Files, humanBytes(d.Bytes), d.Kept)
 	if d.Refused > 0 {
 		p.line("%d files stay: they are locked, or these credentials may not delete", d.Refused)
 	}
@@ -329,7 +329,7 @@ type restoredDoc struct {
 	Released  int64             `json:"released"`
 	LeftOut   int64             `json:"left_out"`
 	Lost      int64             `json:"lost"`
-	Erased    int               `json:"erased"`
+	Erased    []string          `json:"erased"`
 	Deleted   []string          `json:"deleted"`
 	Mailboxes []restoredMailbox `json:"mailboxes"`
 	rightsDoc
@@ -356,14 +356,15 @@ func (d restoredDoc) render(p *page) {
 	add(d.Witness == "", "backup", "%d, made by %s, which had no other node to compare with", d.Number, d.Node)
 	add(true, "recovery point", "%s, %s ago", d.Time, spanText(d.AgeS))
 	add(!d.DryRun, "recovery time", "%.1f s; all digests agree", d.TookMS/1000)
-	add(true, "messages", "%s of %s can still be delivered, in %d mailboxes", humanCount(d.Messages-d.Expired),
+	add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", humanCount(d.Messages-d.Expired),
 		humanCount(d.Messages), len(d.Mailboxes))
 	add(d.Released > 0, "leases", "of %s messages end without a failure", humanCount(d.Released))
 	add(d.LeftOut > d.Lost, "left out", "%s messages that were done with during the backup",
 		humanCount(d.LeftOut-d.Lost))
 	add(d.Lost > 0, "lost", "%s messages that no node could read", humanCount(d.Lost))
-	add(d.SecretsOf != d.Number, "secrets", "of backup %d, because its own have ended", d.SecretsOf)
-	add(d.Erased > 0, "stay erased", "%d mailboxes", d.Erased)
+	add(d.SecretsOf != d.Number, "secrets", "of backup %d: messages whose keys were destroyed by then do not open",
+		d.SecretsOf)
+	add(len(d.Erased) > 0, "stay erased", "%s", strings.Join(d.Erased, " "))
 	add(len(d.Deleted) > 0, "stay deleted", "%s", strings.Join(d.Deleted, " "))
 	for _, g := range d.Removed {
 		add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)

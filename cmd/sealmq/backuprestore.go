@@ -22,7 +22,7 @@ import (
 // restorer has the flags that drill and restore share.
 type restorer struct {
 	*app
-	keys          []string
+	keys, ignored []string
 	ca, scratch   string
 	despiteLedger bool
 	began         time.Time
@@ -35,6 +35,7 @@ func newRestorer(a *app, c *cobra.Command) *restorer {
 	c.Flags().StringVar(&r.scratch, "scratch", "", "`DIR` for what is deleted again (else the system's temporary one)")
 	c.Flags().BoolVar(&r.despiteLedger, "despite-ledger", false,
 		"go on if entries of the ledger are missing or damaged")
+	c.Flags().StringArrayVar(&r.ignored, "ignore-signer", nil, "leave out the ledger of the other signer `KEY`")
 	return r
 }
 
@@ -50,6 +51,15 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 	}
 	if from.Backup, err = o.series.Open(ctx, l, keys); err != nil {
 		return from, err
+	}
+	ignored := make([]backup.Signer, len(r.ignored))
+	for i, text := range r.ignored {
+		if ignored[i], err = backup.ParseSigner(text); err != nil {
+			return from, usage("--ignore-signer: %v", err)
+		}
+	}
+	for _, other := range o.series.Others(ignored) {
+		r.out.say("the ledger of another incarnation counts, too. If that was a rehearsal: --ignore-signer %s", other)
 	}
 	if from.Ledger, err = from.Backup.Ledger(ctx, o.expect); errors.Is(err, backup.ErrLedger) && r.despiteLedger {
 		r.out.line("warning: " + err.Error())
@@ -79,7 +89,8 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		Kind: kind, DryRun: from.Dry, Number: l.Number, Time: stamp(l.Time()), AgeS: secondsSince(l.Time(), r.began),
 		TookMS: millis(time.Since(r.began)), Node: from.Backup.Summary.Node, Witness: from.Backup.Summary.Witness,
 		SecretsOf: from.Backup.Secrets.Number, Released: got.Released, Expired: got.Expired, LeftOut: got.Done,
-		Lost: l.Lost(), Erased: got.Erased, Deleted: append([]string{}, got.Deleted...), Mailboxes: []restoredMailbox{},
+		Lost: l.Lost(), Erased: append([]string{}, got.Erased...), Deleted: append([]string{}, got.Deleted...),
+		Mailboxes: []restoredMailbox{},
 		rightsDoc: rightsDoc{storedGrants(got.Grants), []blockItem{}}, Removed: storedGrants(got.Removed),
 	}
 	for _, m := range got.Mailboxes {

@@ -259,6 +259,7 @@ func (d erasureDoc) render(p *page) {
 	for _, left := range d.Outstanding {
 		rows = append(rows, []string{"outstanding", left})
 	}
+	rows = append(rows, []string{"not covered", "copies, exports, and destinations that backups went to formerly"})
 	if d.Restored {
 		rows = append(rows, []string{"not covered", "disks and backups of the cluster that this one was restored from"})
 	}

@@ -178,7 +178,7 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 			t.Skip(err)
 		}
 	}
-	script, err := os.ReadFile("../../examples/vault-transit.sh")
+	script, err := os.ReadFile("../../docs/vault-transit.sh")
 	if err != nil {
 		t.Fatal(err)
 	}

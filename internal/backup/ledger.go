@@ -21,6 +21,7 @@ const maxEntryBytes = 4 << 10
 type Ledger struct {
 	Key     [32]byte
 	Entries [][]byte // the first has the number 1
+	Shipped uint64   // so many were read back from the destination
 }
 
 func ledgerKey(key [32]byte, cluster [16]byte) (*atrest.SubKey, error) {
@@ -47,8 +48,12 @@ func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) erro
 		id.Reset()
 		id.Write(entry)
 		name := numberedName(ledgerDir, uint64(i+1), ID(id.Sum(nil)))
-		if _, there := s.sizes[name]; there {
+		if _, there := s.sizes[name]; there && uint64(i) < l.Shipped {
 			continue
+		} else if there {
+			if _, err := s.readSigned(ctx, name, maxEntryBytes); err == nil {
+				continue
+			}
 		}
 		file := signer.Sign(s.prefix+name, key.Seal([]byte{formatVersion}, pad(entry), nil))
 		if err := s.store.Put(ctx, s.prefix+name, file, time.Time{}); err != nil {

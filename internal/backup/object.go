@@ -88,6 +88,7 @@ func readBody(r *codec.Reader) Body {
 type Secret struct {
 	Group          uint16
 	Mailbox        [16]byte
+	Number         uint64 // of the mailbox: one that is made again under its id has another secret
 	Generation     uint32
 	Key            [32]byte
 	KeyringVersion uint64 // 0 if the mailbox keeps no keyring for its owner
@@ -95,10 +96,11 @@ type Secret struct {
 }
 
 func (s *Secret) append(dst []byte) []byte {
-	dst = codec.AppendU32(append(codec.AppendU16(dst, s.Group), s.Mailbox[:]...), s.Generation)
+	dst = append(codec.AppendU16(dst, s.Group), s.Mailbox[:]...)
+	dst = codec.AppendU32(codec.AppendUvarint(dst, s.Number), s.Generation)
 	return codec.AppendBytes(codec.AppendUvarint(append(dst, s.Key[:]...), s.KeyringVersion), s.Keyring)
 }
 
 func readSecret(r *codec.Reader) Secret {
-	return Secret{r.U16(), r.Array16(), r.U32(), r.Array32(), r.Uvarint(), r.Bytes(r.Len())}
+	return Secret{r.U16(), r.Array16(), r.Uvarint(), r.U32(), r.Array32(), r.Uvarint(), r.Bytes(r.Len())}
 }

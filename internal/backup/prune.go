@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -49,7 +48,7 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 			return p, err
 		}
 	}
-	unneeded, err := s.endedSecrets(ctx, newest, now)
+	ended, err := s.endedSecrets(ctx, newest, now)
 	if err != nil {
 		return p, err
 	}
@@ -63,6 +62,17 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 			p.Files, p.Bytes = p.Files+1, p.Bytes+s.sizes[name]
 		}
 		return err
+	}
+	removeAll := func(names []string) error {
+		for _, name := range names {
+			if err := remove(name); err != nil && !errors.Is(err, destination.ErrRefused) {
+				return err
+			}
+		}
+		return nil
+	}
+	if err := removeAll(ended); err != nil { // first, because erasures wait for it
+		return p, err
 	}
 	needed, recent := map[string]bool{}, newest.Run
 	err = s.Each(ctx, func(l *List, err error) error {
@@ -86,17 +96,10 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 	if err != nil {
 		return p, err
 	}
-	for _, name := range s.names("") {
+	err = removeAll(slices.DeleteFunc(s.names(""), func(name string) bool {
 		run, ok := runOf(name)
-		ended := strings.HasPrefix(name, secretsDir) && secretsEnded(run, now) // is among them already
-		if ok && !ended && !needed[name] && run.compare(recent) < 0 {
-			unneeded = append(unneeded, name)
-		}
-	}
-	for _, name := range unneeded {
-		if err := remove(name); err != nil && !errors.Is(err, destination.ErrRefused) {
-			return p, err
-		}
-	}
-	return p, nil
+		_, dealtWith := slices.BinarySearch(ended, name)
+		return !ok || dealtWith || needed[name] || run.compare(recent) >= 0
+	}))
+	return p, err
 }

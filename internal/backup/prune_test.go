@@ -112,3 +112,11 @@ func TestRunEndsOldSecrets(t *testing.T) {
 	}
 	s.allWhole()
 }
+
+func TestSecretsEndBesideADamagedList(t *testing.T) {
+	s := daily(t, 9)
+	s.files[s.with(listDir)[0]][9]++
+	if _, err := s.find().Prune(t.Context(), day, time.Now(), false); !spoilt(err) || len(s.with(secretsDir)) != 6 {
+		t.Errorf("%d secrets are left: %v", len(s.with(secretsDir)), err)
+	}
+}

@@ -31,19 +31,27 @@ func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series
 }
 
 // Init tries a destination out, and leaves a file there. A node that does not see that file is not looking at the
-// destination, as when a share is not mounted on its host.
-func Init(ctx context.Context, address string, cluster [16]byte, signer Signer) (destination.Findings, error) {
+// destination, as when a share is not mounted on its host. newest is the number of the newest backup that is there.
+func Init(ctx context.Context, address string, cluster [16]byte, signer Signer) (
+	found destination.Findings, newest uint64, err error) {
 	name := func() string { return prefixOf(cluster, signer) + initPrefix + NewID(time.Now()).String() }
-	found, err := destination.Probe(ctx, address, name())
+	found, err = destination.Probe(ctx, address, name())
 	if err != nil {
-		return found, err
+		return found, 0, err
 	}
 	store, err := destination.Open(found.Address)
 	if err != nil {
-		return found, err
+		return found, 0, err
 	}
 	defer store.Close()
-	return found, store.Put(ctx, name(), []byte{formatVersion}, time.Time{})
+	s := newSeries(store, cluster, signer)
+	if err = store.Put(ctx, name(), []byte{formatVersion}, time.Time{}); err == nil {
+		err = s.look(ctx)
+	}
+	for _, list := range s.numbered(listDir) {
+		newest = numberOf(listDir, list)
+	}
+	return found, newest, err
 }
 
 // Find returns the series of a signer.
@@ -71,6 +79,16 @@ func Find(ctx context.Context, store destination.Store, signer Signer) (*Series,
 	found := all[i]
 	found.others = slices.DeleteFunc(all, func(s *Series) bool { return s == found || s.Cluster != found.Cluster })
 	return found, nil
+}
+
+// Others returns the other signers that the cluster has at the destination, less those that are to be ignored from now
+// on.
+func (s *Series) Others(ignore []Signer) (others []Signer) {
+	s.others = slices.DeleteFunc(s.others, func(other *Series) bool { return slices.Contains(ignore, other.Signer) })
+	for _, other := range s.others {
+		others = append(others, other.Signer)
+	}
+	return others
 }
 
 func (s *Series) note(o destination.Object) { s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size }

@@ -132,3 +132,19 @@ func FuzzList(f *testing.F) {
 		}
 	})
 }
+
+func TestCutEntryOfTheLedgerIsWrittenAgain(t *testing.T) {
+	s := newSite(t)
+	s.backUp()
+	s.enter("one")
+	cut := s.with(ledgerDir)[0]
+	s.files[cut] = s.files[cut][:10]
+	s.fault = func(verb, name string) error {
+		if verb == "put" && name == cut {
+			delete(s.files, cut)
+		}
+		return nil
+	}
+	s.enter("two")
+	s.whole()
+}
