@@ -4,7 +4,7 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # What is built for other systems is thrown away: a third less time without optimizing and debug information.
 QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
-PROOF = -clones 2000 -cuts 100 -faults 40 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -ended 10000000 -skips 0
+PROOF = -clones 2000 -cuts 100 -faults 40 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
 # Tests that begin with testkit.NotUnderRace.
 UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
 # Packages whose tests take -long.

@@ -65,14 +65,16 @@ func buildWithClock(t *testing.T, source string) (binary string) {
 		files[path] = before + shifted + after + more
 	}
 	const now = "\tsec, nsec, mono := runtimeNow()\n"
-	change("time/time.go", now, now+"\tsec, mono = sec+shift/1e9, mono+shift\n", `
-var shift int64
+	change("time/time.go", now, now+"\tsec, mono = sec+shift/1e9, mono+shift-lowest\n", `
+// The monotonic clock does not follow into the past: below zero, the runtime ends the program.
+var shift, lowest int64
 
 func setRuntimeShift(int64)
 
 func SetShift(seconds int64) {
 	shift = seconds * 1e9
-	setRuntimeShift(shift)
+	lowest = min(lowest, shift)
+	setRuntimeShift(shift - lowest)
 }
 `)
 	change("runtime/time_nofake.go", "\treturn nanotime1()\n", "\treturn nanotime1() + shift\n", `

@@ -64,7 +64,7 @@ const longer = 20
 // TestMain ends a run with one line that sums it up.
 func TestMain(m *testing.M) {
 	if flag.Parse(); testkit.Long(nil) {
-		for _, size := range []*int{cuts, faults, cells, seeds, operations, schedules, relocating} {
+		for _, size := range []*int{cuts, faults, cells, seeds, operations, schedules, relocating, restores} {
 			*size *= longer
 		}
 	}
