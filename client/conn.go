@@ -129,7 +129,11 @@ func (c *conn) sayHello(cluster, software string) error {
 		if err := f.Decode(payload); err != nil {
 			return err
 		}
-		return fromFailure(&f)
+		e := fromFailure(&f)
+		if f.Code == wire.CodeUnavailable && f.Detail != "" {
+			e.Hint = "" // it is not for lack of nodes, and the node says what it waits for
+		}
+		return e
 	case t != wire.TypeHelloReply:
 		return fmt.Errorf("the node answered a hello with %v", t)
 	}

@@ -349,7 +349,7 @@ func (c *fakeConn) read() {
 	notOpen := f.notOpen
 	f.mu.Unlock()
 	if notOpen {
-		c.tls.Write(wire.AppendFrame(nil, request, refuseWith(wire.CodeUnavailable)))
+		c.tls.Write(wire.AppendFrame(nil, request, &wire.Failure{Code: wire.CodeUnavailable, Detail: "not open"}))
 		return
 	}
 	c.answer(request, reply)

@@ -78,7 +78,7 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 		waiting := alice.Sender("box").Send(ctx, []byte("meanwhile"))
 		if closedFor > 0 {
 			_, err := alice.Send(t.Context(), "box", []byte("impatient"))
-			if e := asErrorOrNil(err); e == nil || !e.Retryable || e.Code != "unavailable" {
+			if e := asErrorOrNil(err); e == nil || !e.Retryable || e.Code != "unavailable" || e.Hint != "" {
 				t.Errorf("a send to the closed cluster: %v", err)
 			}
 			time.Sleep(closedFor - defaultTimeout)

@@ -205,7 +205,7 @@ func (v vault) restoreDespiteKills(lost *cluster, nodes string) *cluster {
 	lost.command(line)
 	takes := time.Since(began)
 	must(t, os.RemoveAll(out))
-	for kills := 0; ; kills++ {
+	for kills := 0; ; {
 		within := 5 * patience
 		if kills < restoreKills { // early at first: a restore that goes on has less to do
 			within = time.Duration(float64(takes) * (float64(kills) + rand.Float64()) / restoreKills)
@@ -218,7 +218,15 @@ func (v vault) restoreDespiteKills(lost *cluster, nodes string) *cluster {
 		if err != nil && !killed {
 			t.Fatalf("a restore after %d kills: %v %s", kills, err, said)
 		}
-		if _, err := os.Stat(local.ContextFile(out)); err == nil && local.Interrupted(out) == 0 {
+		switch _, missing := os.Stat(local.ContextFile(out)); {
+		case missing != nil || local.Interrupted(out) > 0:
+			if kills++; !killed {
+				t.Fatalf("a restore succeeds, and is not whole: %s", said)
+			}
+		case kills < restoreKills/2: // the machine is less busy than it was
+			kills, takes = 0, takes/2
+			must(t, os.RemoveAll(out))
+		default:
 			shown("kills of restores", kills)
 			return openCluster(t, lost.Binary, out)
 		}
