@@ -104,7 +104,7 @@ func (d *directory) write(ctx context.Context, root *os.Root, name string, r io.
 		return err
 	}
 	durable.Adopt(f) // a share may not let root give files away
-	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, watched{ctx, io.NopCloser(r)}, make([]byte, piece)); err == nil {
+	if _, err = io.CopyBuffer(newUncached(f), watched{ctx, io.NopCloser(r)}, make([]byte, piece)); err == nil {
 		err = d.sync(f)
 	}
 	return errors.Join(err, f.Close(), context.Cause(ctx))
@@ -181,7 +181,7 @@ func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, 
 			return tooLarge(info.Size(), limit)
 		}
 		data = make([]byte, info.Size())
-		_, err = io.ReadFull(watched{ctx, f}, data)
+		_, err = io.ReadFull(watched{ctx, newUncached(f)}, data)
 		return err
 	}); err != nil {
 		return nil, err
