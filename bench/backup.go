@@ -134,10 +134,10 @@ func (b *backups) beside(ctx context.Context, what string, work func() error) (_
 
 func (b *backups) once(ctx context.Context) (Run, error) {
 	var r BackupRun
-	quiet, err := b.beside(ctx, "sending without a backup", func() error { return sleep(ctx, b.o.Duration) })
-	if err == nil {
-		r.CopyS, err = b.copy(ctx)
+	if err := os.RemoveAll(b.dir); err != nil {
+		return Run{}, err
 	}
+	quiet, err := b.beside(ctx, "sending without a backup", func() error { return sleep(ctx, b.o.Duration) })
 	if err != nil {
 		return Run{}, err
 	}
@@ -167,14 +167,17 @@ func (b *backups) once(ctx context.Context) (Run, error) {
 	r.IncrementS, r.IncrementBytes = time.Since(began).Seconds(), next.Newest.Shipped
 	r.NewBytes = (next.Newest.Messages - first.Newest.Messages) * int64(b.o.Size)
 	r.FirstBytes, r.QuietP99US, run.Backup = first.Newest.Shipped, quiet.LatencyUS.P99, &r
-	b.signer, err = backup.ParseSigner(next.Signer)
+	if b.signer, err = backup.ParseSigner(next.Signer); err == nil {
+		// Last, because a virtual machine stands still again and again while it gives back the memory that this takes.
+		r.CopyS, err = b.copy(ctx)
+	}
 	return run, err
 }
 
 // copy measures what "cp -r" and "sync" would take for a node's data directory, with no load beside it.
 func (b *backups) copy(ctx context.Context) (seconds float64, err error) {
 	b.o.Progress("copying a data directory")
-	if err := cmp.Or(os.RemoveAll(b.dir), os.Mkdir(b.dir, 0o700), b.o.Nodes.forgetPages()); err != nil {
+	if err := b.o.Nodes.forgetPages(); err != nil {
 		return 0, err
 	}
 	began := time.Now()

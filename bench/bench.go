@@ -129,10 +129,10 @@ meanwhile, from the time it was due.`,
 			Name: "backup", Short: "Back up and restore a backlog", Run: Backup, Own: true, Fills: true, Receives: true,
 			Rate: latencyRate, Backlog: "1GiB",
 			Long: `Fills the mailboxes with --backlog of messages. Every run sends at a fixed rate for
---duration, copies a node's data directory, makes a first backup beside the same sends,
-and a second one. In the end the cluster is lost, and is restored into one node and into
+--duration, makes a first backup beside the same sends and a second one, and copies a
+data directory. In the end the cluster is lost, and is restored into one node and into
 all, until a receiver has a message. Files are never in the system's memory beforehand.
-With three nodes it needs five times the backlog on the disk.`,
+With three nodes it needs six times the backlog on the disk.`,
 		},
 	}
 }
