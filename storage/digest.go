@@ -39,16 +39,19 @@ func (r Reader) Digest() (digest [32]byte, err error) {
 	return r.DigestSlowly(func() error { return nil })
 }
 
-// digestPause is how many rows DigestSlowly reads between two pauses.
-const digestPause = 1000
+// DigestSlowly pauses after so many rows or bytes.
+const (
+	digestRows  = 1000
+	digestBytes = 512 << 10
+)
 
-// DigestSlowly is [Reader.Digest] for use beside other work: it calls pause after every 1,000 rows. If pause returns an
-// error, DigestSlowly stops and returns it.
+// DigestSlowly is [Reader.Digest] for use beside other work: it calls pause about every millisecond. If pause returns
+// an error, DigestSlowly stops and returns it.
 func (r Reader) DigestSlowly(pause func() error) (digest [32]byte, err error) {
 	h := sha256.New()
 	var keyed sum256
 	var frame []byte
-	rows := 0
+	rows, bytes := 0, 0
 	add := func(k, row []byte) error {
 		frame = codec.AppendBytes(frame[:0], k)
 		frame = codec.AppendBytes(frame, row)
@@ -57,7 +60,8 @@ func (r Reader) DigestSlowly(pause func() error) (digest [32]byte, err error) {
 		} else {
 			h.Write(frame)
 		}
-		if rows++; rows%digestPause == 0 {
+		if rows, bytes = rows+1, bytes+len(row); rows == digestRows || bytes >= digestBytes {
+			rows, bytes = 0, 0
 			return pause()
 		}
 		return nil

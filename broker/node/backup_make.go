@@ -10,12 +10,16 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/process"
 	"github.com/sealmq/sealmq/storage"
 )
 
 // A backup has the rows of each group at its point. Bodies and secrets are read later, as they are by then, so that
 // nothing but the rows has to be held: what was acknowledged or erased meanwhile is left out, and a restore removes
 // its rows.
+
+// yieldMessages is how many messages are weighed before the traffic gets the processor.
+const yieldMessages = 4096
 
 // making is a run on this node.
 type making struct {
@@ -197,7 +201,9 @@ func (m *making) weigh(group uint16, rows storage.Reader, end uint64) (live []st
 			at = &all[sort.Search(len(all), func(i int) bool { return all[i].to > p.Index })]
 		}
 		at.liveBytes += int64(p.Length)
-		m.messages++
+		if m.messages++; m.messages%yieldMessages == 0 {
+			process.Yield()
+		}
 	})
 	for _, s := range all {
 		if s.kept != nil && 2*s.liveBytes < s.kept.Size {

@@ -53,6 +53,7 @@ type Run struct {
 	writes  *errgroup.Group
 	buffers chan []byte
 	objects []*Object // in the order of the list; a write sets size and hash
+	busy    int       // see worked
 
 	mu     sync.Mutex
 	ring   Object
@@ -200,7 +201,9 @@ func (r *Run) put(ctx context.Context, o *Object, file []byte) error {
 	if o.Kind == KindSecrets {
 		lockUntil = o.Run.Time().Add(SecretsLife)
 	}
-	o.Size, o.Hash = int64(len(file)), sha256.Sum256(file)
+	sum := sha256.New()
+	hashBeside(sum, file)
+	o.Size, o.Hash = int64(len(file)), [32]byte(sum.Sum(nil))
 	if o.Size > maxObjectBytes {
 		return fmt.Errorf("an object of %d bytes is too large", o.Size)
 	}

@@ -39,9 +39,9 @@ func (r *Run) WriteRows(group uint16, rows Rows) ([32]byte, error) {
 	buffer := r.buffer()
 	end := func() error {
 		content := buffer[atrest.HeaderSize:]
-		digest.Write(content)
+		hashBeside(digest, content)
 		id.Reset()
-		id.Write(content)
+		hashBeside(id, content)
 		o := Object{Kind: KindRows, Group: group, ID: ID(id.Sum(nil))}
 		if same, ok := r.earlierRows[o.ID]; ok {
 			r.Keep(same)
@@ -55,6 +55,7 @@ func (r *Run) WriteRows(group uint16, rows Rows) ([32]byte, error) {
 	var sum [sha256.Size]byte
 	err := rows(func(key, row []byte) error {
 		buffer = appendRow(buffer, key, row)
+		r.worked(len(key) + len(row))
 		border.Reset()
 		border.Write(key)
 		if lot := binary.BigEndian.Uint32(border.Sum(sum[:0])) % rowsBytes; int(lot) < len(key)+len(row) ||
@@ -89,6 +90,7 @@ func (r *Run) WriteBodies(group uint16, each func(add func(Body) error) error) e
 			o.Lost++
 		} else {
 			buffer = b.append(buffer)
+			r.worked(len(b.Record))
 		}
 		return nil
 	})

@@ -3,6 +3,7 @@ package process
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -75,4 +76,11 @@ func eachThread(pid int, do func(thread int) error) error {
 			return nil
 		}
 	}
+}
+
+// Yield lets whatever waits for this processor run first, in this process and in others. Long work calls it several
+// times a millisecond, or every step of a message would wait for the end of a time slice.
+func Yield() {
+	runtime.Gosched()
+	unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0)
 }

@@ -2,7 +2,10 @@
 
 package process
 
-import "errors"
+import (
+	"errors"
+	"runtime"
+)
 
 // ScheduleAsBatch does nothing: only Linux has such a policy.
 func ScheduleAsBatch() error { return nil }
@@ -12,3 +15,6 @@ func Processors() ([]int, error) { return nil, errors.ErrUnsupported }
 
 // StayOn fails like [Processors].
 func StayOn(pid int, processors ...int) error { return errors.ErrUnsupported }
+
+// Yield lets the goroutines that wait run first.
+func Yield() { runtime.Gosched() }

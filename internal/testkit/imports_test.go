@@ -80,7 +80,7 @@ var arrows = map[string][]string{
 	"internal/testkit":  {"raftlog/journal"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart
 
-	"internal/backup":             {"internal/backup/destination", "internal/atrest"},
+	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
 	"internal/backup/destination": {"internal/durable"},
 
 	"internal/backup/destination/s3test": {}, // only tests import it
