@@ -120,6 +120,7 @@ type missing struct {
 	fetched         int       // number of bodies, since the node started
 	lost            uint64    // the first entry with a body that no node gave, 0 if there is none
 	notUntil        time.Time // when lost bodies are tried again
+	walk            storage.LiveWalk
 }
 
 // suspects are entries with bodies that a check has found missing or damaged. restore goes through them.
@@ -158,7 +159,9 @@ func (g *Mail) restore(ctx context.Context) error {
 	relocation := g.node.stores.NewRelocation(g.id)
 	defer relocation.Close()
 	for start := time.Now(); m.From < m.To && time.Since(start) < relocateLook; {
-		live, next, err := g.live(m.From, m.To)
+		m.walk.From, m.walk.To, m.walk.Limit = m.From, m.To, relocateMessages*3/4
+		live, err := g.nextLive(&m.walk)
+		next := m.walk.From
 		if err == nil {
 			next, err = g.fetchMissing(ctx, live, next, relocation)
 		}
@@ -173,6 +176,7 @@ func (g *Mail) restore(ctx context.Context) error {
 		}
 	}
 	if m.From >= m.To {
+		m.walk = storage.LiveWalk{}
 		g.lacksBelow.Store(0)
 		g.node.log.Info("no body is missing any more", "group", g.id, "fetched", m.fetched)
 	}
