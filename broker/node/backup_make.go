@@ -276,6 +276,8 @@ func (g *Mail) eachBodyOf(ctx context.Context, live []storage.Placed, fn func(ba
 	part, err := g.log.Body(first.Index, first.Term, int(first.Offset), size)
 	if err != nil {
 		part, _ = g.node.stores.RelocatedPart(g.id, first.Index, first.Term, int(first.Offset), size)
+	} else {
+		g.node.journal.Group(g.id).Uncache(first.Index)
 	}
 	for i := range live {
 		m := &live[i]

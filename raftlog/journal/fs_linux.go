@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // reserve allocates the space without writing to it, or writes zeros if the file system cannot do that.
@@ -30,6 +32,9 @@ func syncData(f *os.File) error {
 		}
 	}
 }
+
+// uncache drops the first bytes of the file from the page cache.
+func (f *osFile) uncache(bytes int64) { unix.Fadvise(int(f.Fd()), 0, bytes, unix.FADV_DONTNEED) }
 
 // busy returns false: a file can be renamed and removed while it is read.
 func busy(error) bool { return false }

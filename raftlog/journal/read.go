@@ -180,6 +180,17 @@ func (g *Group) ReadAt(index, term uint64, off, n int) (data []byte, err error) 
 	return data, err
 }
 
+// Uncache tells the system that what lies before an entry in its segment will not be read again soon. A reader that
+// goes through the whole journal once calls it, or it would push everything else out of the system's memory.
+func (g *Group) Uncache(index uint64) {
+	g.visit(index, func(h *handle, at slot) error { // it is only advice, so errors do not matter
+		if f, ok := h.file.(interface{ uncache(bytes int64) }); ok {
+			f.uncache(int64(at.place))
+		}
+		return nil
+	})
+}
+
 // readBuffer holds the memory that a read needs besides its result.
 type readBuffer struct{ disk, plain, aad []byte }
 
