@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,6 +81,16 @@ func parseNodeRecord(b []byte) (*nodeRecord, error) {
 		r.Fail(errors.New("members out of order"))
 	}
 	return n, r.Done()
+}
+
+// peerCluster returns the id under which nodes speak to each other. It differs between incarnations, or nodes from
+// before a restore could outvote the restored ones.
+func (n *nodeRecord) peerCluster() [16]byte {
+	if n.incarnation == 1 {
+		return n.cluster
+	}
+	sum := sha256.Sum256(codec.PAE("sealmq/incarnation/v1", n.cluster[:], codec.AppendU64(nil, n.incarnation)))
+	return [16]byte(sum[:16])
 }
 
 // nodeStore is the store id under which NODE itself is sealed: it is read before any other id is known.

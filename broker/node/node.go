@@ -16,7 +16,7 @@
 //   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
 //   - erasures.go, erasures_disk.go: erased mailboxes, and how they leave the disk
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
-//   - backup_*.go: making backups; restore*.go, incarnation.go: a node that is made from one
+//   - backup_*.go: making backups; restore*.go: a node that is made from one
 //
 // The data directory:
 //

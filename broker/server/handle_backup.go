@@ -42,7 +42,7 @@ func (c *conn) isOperator() bool { return strings.HasPrefix(c.principal, machine
 // were taken away, so only an operator whose certificate was issued after it may look.
 func (c *conn) closedOut() error {
 	s := c.server
-	restored := node.RestoredAt(s.node.Incarnation())
+	restored := wire.RestoredAt(s.node.Incarnation())
 	if restored.IsZero() || !s.o.Backups.Closed() || c.isOperator() && c.issuedMillis >= restored.UnixMilli() {
 		return nil
 	}
@@ -154,7 +154,7 @@ func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupSta
 	for _, note := range notes {
 		reply.Notes = append(reply.Notes, plainText(note))
 	}
-	if at := node.RestoredAt(c.server.node.Incarnation()); !at.IsZero() {
+	if at := wire.RestoredAt(c.server.node.Incarnation()); !at.IsZero() {
 		reply.RestoredMillis = at.UnixMilli()
 	}
 	if s.Closed {

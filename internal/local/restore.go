@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // A restore takes too long to begin anew after every interruption. So it makes its tree in place, beside a file with
@@ -140,8 +142,8 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ *os.File, err error) {
 	var p plan
 	if json.Unmarshal(text, &p) != nil {
 		// Incarnations rise, and none is later than the certificates that its restore issues.
-		time.Sleep(time.Until(node.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
-		p = plan{b.List.Number, b.List.Run.String(), node.NewIncarnation(time.Now()), o.Members}
+		time.Sleep(time.Until(wire.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
+		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members}
 		text, _ = json.Marshal(p)
 		_, err := file.WriteAt(text, 0)
 		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
@@ -156,6 +158,9 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ *os.File, err error) {
 	o.incarnation, o.Members = p.Incarnation, p.Members
 	return file, nil
 }
+
+// newIncarnation returns the incarnation of a cluster that is restored now: see [wire.RestoredAt].
+func newIncarnation() uint64 { return uint64(time.Now().Unix())*1e9 + rand.Uint64N(1e9) }
 
 // makeFiles makes all of the tree but the first node's data, unless an earlier try has come as far as that.
 func (o *RestoreOptions) makeFiles(c *Cluster) error {
