@@ -160,6 +160,7 @@ func TestDestinationThatStallsOrFails(t *testing.T) {
 }
 
 func TestBackupKeepsToItsRate(t *testing.T) {
+	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
 	s.create("box")
 	s.send("box", 0, 30, 10_000)
@@ -173,6 +174,7 @@ func TestBackupKeepsToItsRate(t *testing.T) {
 }
 
 func TestDestinationLearnsNothing(t *testing.T) {
+	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	box := try(s.owner.CreateMailbox(ctx, "canary.mailbox")).in(t)
 	try(s.owner.Send(ctx, box.Name, []byte("canary in a body"))).in(t)

@@ -1,13 +1,16 @@
 package machine
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
 
 // KeyRecordPublish replaces a mailbox's key record with the next version. Only the owner may do that. Version must be
 // the current version plus one, and Previous the hash of the current record. If there is no key record yet, the current
 // version is 0 and its hash is all zeros. Publishing the current version again with the same hash is CodeOK. The leader
 // takes Hash and Identity, the owner's identity key, from the record.
 //
-// From level 3 on, versions may be skipped: a restore loses records that senders remember.
+// In a restored group, versions may be skipped: a restore loses records that senders remember.
 type KeyRecordPublish struct {
 	Principal string
 	Mailbox   [16]byte
@@ -41,16 +44,12 @@ func (c *KeyRecordPublish) decode(r *codec.Reader, n names) {
 	}
 }
 
-const (
-	// skipsVersions is the level from which on a key record may skip versions.
-	skipsVersions = 3
-	// versionAheadMillis is how far above the group's time the version of such a record may be. Without a limit, a
-	// thief of the owner's certificate could use up all versions.
-	versionAheadMillis = 2 * 24 * 60 * minuteMillis
-)
+// versionAheadMillis is how far above the group's time the version of a record may be that skips some. Without a limit,
+// a thief of the owner's certificate could use up all versions.
+const versionAheadMillis = 2 * dayMillis
 
 func (m *Mail) maySkip(from, to uint64) bool {
-	return m.level >= skipsVersions && to > from && to <= uint64(m.now+versionAheadMillis)
+	return m.restored != (storage.Restored{}) && to > from && to <= uint64(m.now+versionAheadMillis)
 }
 
 func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {

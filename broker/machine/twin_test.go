@@ -291,7 +291,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []RecordAddress, o *Out
 		delete(t.names, b.name)
 		delete(t.boxes, c.Mailbox)
 	case *KeyRecordPublish:
-		o.Code = b.publish(c, t.now)
+		o.Code = b.publish(c)
 	case *SessionPut:
 		for i := range c.Items {
 			o.Codes = addCode(o.Codes, t.putSession(b, c.Principal, &c.Items[i]))
@@ -554,14 +554,13 @@ func (t *twin) create(owner string, item MailboxCreateItem) Code {
 	return CodeOK
 }
 
-func (b *twinBox) publish(c *KeyRecordPublish, now int64) Code {
-	skips := b.level >= 3 && c.Version > b.version && c.Version <= uint64(now)+48*3_600_000
+func (b *twinBox) publish(c *KeyRecordPublish) Code {
 	switch {
 	case b.owner != c.Principal:
 		return CodeNotOwner
 	case c.Version == b.version && c.Hash == b.hash:
 		return CodeOK
-	case c.Version != b.version+1 && !skips || c.Previous != b.hash:
+	case c.Version != b.version+1 || c.Previous != b.hash:
 		return CodePrecondition
 	}
 	b.version, b.hash = c.Version, c.Hash

@@ -77,7 +77,7 @@ func (n *fakeNode) server() *Server {
 	return New(Options{
 		Node: "n1", Members: []node.Member{{Node: "n1", Client: "n1:1"}}, BodyBytes: wire.BodyBytes, Connections: 10,
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
-		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{},
+		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 	}, n, n.control, []Mail{n.mail})
 }
 
@@ -337,3 +337,8 @@ func answer[M wire.Message](c *client, m wire.Message) M {
 type noErasures struct{ Erasures }
 
 func (noErasures) All() ([]node.Erasure, error) { return nil, nil }
+
+// opened is a cluster that clients may use.
+type opened struct{ Backups }
+
+func (opened) Closed() bool { return false }

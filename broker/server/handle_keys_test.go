@@ -25,8 +25,9 @@ func TestKeyRecordsSkipVersions(t *testing.T) {
 			t.Errorf("%s: %v", why, f.Code)
 		}
 	}
-	refused("while nodes may go back to an older program", now)
 	n.mail.apply(t, &machine.Raise{Level: 3})
+	refused("without a restore", now)
+	n.mail.apply(t, &machine.Restored{})
 	answer[*wire.Done](c, &m)
 	refused("without the hash of the one before", now+5)
 	m.PreviousHash = sha256.Sum256(m.Record)
