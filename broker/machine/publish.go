@@ -10,7 +10,7 @@ import (
 // version is 0 and its hash is all zeros. Publishing the current version again with the same hash is CodeOK. The leader
 // takes Hash and Identity, the owner's identity key, from the record.
 //
-// In a restored group, versions may be skipped: a restore loses records that senders remember.
+// Versions may be skipped in a restored group and in an imported mailbox: both lack records that senders remember.
 type KeyRecordPublish struct {
 	Principal string
 	Mailbox   [16]byte
@@ -48,8 +48,9 @@ func (c *KeyRecordPublish) decode(r *codec.Reader, n names) {
 // a thief of the owner's certificate could use up all versions.
 const versionAheadMillis = 2 * dayMillis
 
-func (m *Mail) maySkip(from, to uint64) bool {
-	return m.restored != (storage.Restored{}) && to > from && to <= uint64(m.now+versionAheadMillis)
+func (m *Mail) maySkip(row *storage.Mailbox, to uint64) bool {
+	lacks := m.restored != storage.Restored{} || row.Imported != storage.Imported{}
+	return lacks && to > row.KeyVersion && to <= uint64(m.now+versionAheadMillis)
 }
 
 func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
@@ -63,7 +64,7 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 		return
 	case c.Version == row.KeyVersion && c.Hash == row.KeyHash:
 		return // published already
-	case c.Version != row.KeyVersion+1 && !m.maySkip(row.KeyVersion, c.Version), c.Previous != row.KeyHash:
+	case c.Version != row.KeyVersion+1 && !m.maySkip(row, c.Version), c.Previous != row.KeyHash:
 		o.Code = CodePrecondition
 		return
 	}
