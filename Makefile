@@ -34,11 +34,14 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
-	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Released' ./internal/testkit
+	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Claims|Released' ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 	@for os in darwin windows; do for arch in amd64 arm64; do \
 	  echo "build for $$os/$$arch"; GOOS=$$os GOARCH=$$arch CGO_ENABLED=0 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq || exit 1; \
 	done; done
+
+claims: ## the tests of everything that docs/THREATS.md says an adversary cannot do
+	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
 
 bench: build ## every workload on a real three-node cluster, in under three minutes
 	bin/sealmq bench send --runs 1 --duration 5s
@@ -66,5 +69,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build demo test test-raced test-unraced check bench bench-peers prove soak fuzz
+.PHONY: help build demo test test-raced test-unraced check claims bench bench-peers prove soak fuzz
 .DEFAULT_GOAL := help

@@ -10,28 +10,39 @@ import (
 	"testing"
 )
 
-// Every test that docs/DURABILITY.md names must exist. If no package is named, there must be only one test of that
-// name.
-func TestPromisesHaveTests(t *testing.T) {
-	packages := map[string][]string{} // by the name of the test
+// testDirs returns the directories that have a test, by its name. A test that begins by skipping itself is none.
+func testDirs(t *testing.T) map[string][]string {
+	dirs, test := map[string][]string{}, regexp.MustCompile(`(?m)^func (Test\w+)\(.*(\n\tt\.Skip)?`)
 	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}
 		b, err := os.ReadFile(path)
-		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllSubmatch(b, -1) {
-			packages[string(m[1])] = append(packages[string(m[1])], filepath.Base(filepath.Dir(path)))
+		for _, m := range test.FindAllStringSubmatch(string(b), -1) {
+			if m[2] == "" {
+				dirs[m[1]] = append(dirs[m[1]], filepath.ToSlash(filepath.Dir(path)))
+			}
 		}
 		return err
 	})
-	page, pageErr := os.ReadFile("../../docs/DURABILITY.md")
-	if err != nil || pageErr != nil {
-		t.Fatal(err, pageErr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dirs
+}
+
+// Every test that docs/DURABILITY.md names must exist. If no package is named, there must be only one test of that
+// name.
+func TestPromisesHaveTests(t *testing.T) {
+	dirs := testDirs(t)
+	page, err := os.ReadFile("../../docs/DURABILITY.md")
+	if err != nil {
+		t.Fatal(err)
 	}
 	named := regexp.MustCompile("`(?:(\\w+)\\.)?(Test\\w+)`").FindAllStringSubmatch(string(page), -1)
 	for _, m := range named {
-		in := packages[m[2]]
-		if m[1] == "" && len(in) != 1 || m[1] != "" && !slices.Contains(in, m[1]) {
+		in, isNamed := dirs[m[2]], func(dir string) bool { return filepath.Base(dir) == m[1] }
+		if m[1] == "" && len(in) != 1 || m[1] != "" && !slices.ContainsFunc(in, isNamed) {
 			t.Errorf("%s is in packages %q", m[0], in)
 		}
 	}

@@ -1,0 +1,133 @@
+package testkit
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+var runClaims = flag.Bool("claims", false, "run the tests that docs/THREATS.md names for what nobody can do")
+
+// A claim is a sentence about what an adversary cannot do.
+type claim struct {
+	adversary, sentence string
+	tests               []string // package.Test, or package.Test/subtest
+}
+
+var (
+	testName  = regexp.MustCompile("`(\\w+\\.Test[\\w/-]+)`")
+	testNames = regexp.MustCompile(` ?\((` + testName.String() + `,? ?)+\)`)
+)
+
+// claimsOf returns, of each paragraph, the first sentence that begins with "Cannot" and all after it.
+func claimsOf(page string) (all []claim) {
+	var adversary string
+	for paragraph := range strings.SplitSeq(strings.ReplaceAll(page, "**", ""), "\n\n") {
+		if heading, is := strings.CutPrefix(paragraph, "## "); is {
+			adversary = heading
+		}
+		cannot := false
+		for sentence := range strings.SplitAfterSeq(strings.Join(strings.Fields(paragraph), " "), ". ") {
+			if cannot = cannot || strings.HasPrefix(sentence, "Cannot"); !cannot {
+				continue
+			}
+			c := claim{adversary: adversary, sentence: strings.TrimSpace(testNames.ReplaceAllString(sentence, ""))}
+			for _, m := range testName.FindAllStringSubmatch(sentence, -1) {
+				c.tests = append(c.tests, m[1])
+			}
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+func TestClaimsAreFound(t *testing.T) {
+	got := claimsOf("## Eve\n\n**Cannot** read\n(`a.TestB`, `c.TestD/e`). Nor write.\n\n**Can** see. Cannot fly.\n")
+	const want = "[{Eve Cannot read. [a.TestB c.TestD/e]} {Eve Nor write. []} {Eve Cannot fly. []}]"
+	if fmt.Sprint(got) != want {
+		t.Error(got)
+	}
+}
+
+// Every claim of docs/THREATS.md names a test, and every test that the page names exists. With -claims they are run.
+func TestClaims(t *testing.T) {
+	page, err := os.ReadFile("../../docs/THREATS.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests, dirs := testDirs(t), map[string]string{}
+	for _, m := range testName.FindAllStringSubmatch(string(page), -1) {
+		pkg, name, _ := strings.Cut(m[1], ".")
+		name, _, _ = strings.Cut(name, "/")
+		if i := slices.IndexFunc(tests[name], func(dir string) bool { return path.Base(dir) == pkg }); i >= 0 {
+			dirs[m[1]] = tests[name][i]
+		} else {
+			t.Errorf("%s does not exist, or is always skipped", m[1])
+		}
+	}
+	claims := claimsOf(string(page))
+	for _, c := range claims {
+		if len(c.tests) == 0 {
+			t.Errorf("this sentence needs its test, as in (`client.TestKeys`): %s", c.sentence)
+		}
+	}
+	if len(claims) == 0 {
+		t.Error("the page claims nothing")
+	}
+	if *runClaims && !t.Failed() {
+		report(t, claims, passing(t, claims, dirs))
+	}
+}
+
+// passing runs the tests of claims, and returns those that pass. One that is skipped does not.
+func passing(t *testing.T, claims []claim, dirs map[string]string) map[string]bool {
+	patterns, passed := map[string][]string{}, map[string]bool{}
+	for _, c := range claims {
+		for _, test := range c.tests {
+			_, name, _ := strings.Cut(test, ".")
+			patterns[dirs[test]] = append(patterns[dirs[test]], "^"+strings.ReplaceAll(name, "/", "$/^")+"$")
+		}
+	}
+	for _, dir := range slices.Sorted(maps.Keys(patterns)) {
+		run := strings.Join(patterns[dir], "|")
+		out, err := exec.Command("go", "test", "-json", "-vet=off", "-count=1", "-run", run, dir).Output()
+		var said strings.Builder
+		for line := range bytes.Lines(out) {
+			var event struct{ Action, Test, Output string }
+			if json.Unmarshal(line, &event) == nil && event.Action == "pass" {
+				passed[path.Base(dir)+"."+event.Test] = true
+			}
+			said.WriteString(event.Output)
+		}
+		if err != nil {
+			t.Errorf("%s: %v\n%s", dir, err, &said)
+		}
+	}
+	return passed
+}
+
+func report(t *testing.T, claims []claim, passed map[string]bool) {
+	for i, c := range claims {
+		if i == 0 || c.adversary != claims[i-1].adversary {
+			fmt.Printf("\n%s\n", c.adversary)
+		}
+		fmt.Printf("  %s\n", c.sentence)
+		for _, test := range c.tests {
+			if passed[test] {
+				fmt.Printf("      ok    %s\n", test)
+			} else {
+				fmt.Printf("      FAIL  %s\n", test)
+				t.Fail()
+			}
+		}
+	}
+}
