@@ -6,6 +6,7 @@
 // rules that all nodes apply alike are in package machine.
 //
 //   - broker.go: a node from its start to its end; offline.go: what can be done to a node that is not running
+//   - bind.go, rehearse.go: its addresses, and whether it would start
 //   - options.go, memory.go, errors.go: the configuration of a node, and the errors that end it
 //   - identity.go, certificates.go, peer_admission.go, peerconn.go: certificates, what becomes of them over the years,
 //     and the connections between nodes
@@ -14,19 +15,16 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
-	"github.com/sealmq/sealmq/internal/loopback"
 )
 
 // Broker is a running node.
@@ -144,18 +142,14 @@ func given(o *Options) map[string]net.Listener {
 
 // listen binds the listeners that the caller did not pass.
 func (b *Broker) listen() error {
-	listener := net.ListenConfig{Control: loopback.Unpaced}
 	for section, l := range map[string]Listen{"client": b.o.Client, "peer": b.o.Peer, "operator": b.o.Operator} {
 		if section == "operator" && b.identities.operator == nil {
 			continue
 		}
 		if b.unused[section] == nil {
-			bound, err := listener.Listen(context.Background(), "tcp", l.Address)
-			if errors.Is(err, syscall.EADDRINUSE) {
-				return &ConfigError{Option: section + ".listen", Reason: l.Address + " is taken by another program"}
-			}
+			bound, err := bind(section, l.Address)
 			if err != nil {
-				return &ConfigError{Option: section + ".listen", Reason: err.Error()}
+				return err
 			}
 			b.unused[section] = bound
 		}

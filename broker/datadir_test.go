@@ -53,6 +53,9 @@ func fingerprint(t *testing.T, dir string) string {
 func (c *cluster) refusesToStart(t *testing.T, o broker.Options, as any, mention string) {
 	t.Helper()
 	before := fingerprint(t, c.dir)
+	if _, err := broker.Rehearse(o); !errors.As(err, as) || !strings.Contains(err.Error(), mention) {
+		t.Errorf("a rehearsal says %v", err)
+	}
 	b, err := broker.Open(t.Context(), o)
 	if err == nil {
 		b.Close()
@@ -136,6 +139,10 @@ func TestOpenRefusesOptions(t *testing.T) {
 			x.change(&o)
 			c.refusesToStart(t, o, x.as, x.mention)
 		})
+	}
+	before := fingerprint(t, c.dir)
+	if r, err := broker.Rehearse(withPorts(right)); err != nil || r.Running || fingerprint(t, c.dir) != before {
+		t.Errorf("a rehearsal with the right options fails, or changes something: %+v, %v", r, err)
 	}
 	// With the right options the node starts, but only once.
 	if err := c.start("n1"); err != nil {

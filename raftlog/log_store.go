@@ -3,6 +3,8 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -82,8 +84,9 @@ func (s *stopwatch) pending() time.Duration {
 // IsMonotonic returns false: then Raft leaves gaps where it needs them, and never drops a whole log.
 func (s *logStore) IsMonotonic() bool { return false }
 
-// FirstIndex returns the first entry's index.
-func (s *logStore) FirstIndex() (uint64, error) { return s.log.FirstIndex(), nil }
+// FirstIndex returns 0. Raft asks only to cut the log, which it may not, and to read a leader's oldest entry for a
+// gauge: damage in an entry that nobody needs would then end the node.
+func (s *logStore) FirstIndex() (uint64, error) { return 0, nil }
 
 // LastIndex returns the last entry's index.
 func (s *logStore) LastIndex() (uint64, error) { return s.log.LastIndex(), nil }
@@ -97,7 +100,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 			return raft.ErrLogNotFound
 		}
 		if err != nil {
-			return s.host.fatal(fmt.Errorf("read entry %d of group %d: %w", index, s.group, err))
+			return withoutPanic(s.host.fatal(fmt.Errorf("read entry %d of group %d: %w", index, s.group, err)))
 		}
 		*l = raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Kind), Data: e.Data}
 		// An idle leader needs the last entry for every AppendEntries.
@@ -109,6 +112,23 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 		s.unapplied.add(l)
 	}
 	return nil
+}
+
+// withoutPanic returns a fatal error for a store to give to Raft. Where Raft would answer it with a panic, which is
+// faster than the orderly end that Options.Fatal has begun, it ends the goroutine instead. Raft's other goroutines have
+// to get the error, or they leave helpers behind that keep the group from stopping.
+func withoutPanic(err error) error {
+	var callers [8]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(2, callers[:])])
+	for more := true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+		switch strings.TrimPrefix(f.Function, "github.com/hashicorp/raft.") {
+		case "NewRaft", "(*Raft).processLogs", "(*Raft).setCurrentTerm":
+			runtime.Goexit()
+		}
+	}
+	return err
 }
 
 // StoreLog stores one entry.

@@ -54,7 +54,7 @@ func TestLogStore(t *testing.T) {
 		t.Errorf("%d bytes queued", queued)
 	}
 	must(t, s.StoreLogs(commands(3, 2, "C")))
-	first, _ := s.FirstIndex()
+	first := log.FirstIndex()
 	last, _ := s.LastIndex()
 	if first != 1 || last != 3 {
 		t.Errorf("from %d to %d", first, last)

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -74,7 +75,7 @@ func (g *Group) admit(from string) (admitted, error) {
 			if !g.caughtUp(s) {
 				return false, nil
 			}
-			err := g.raft.AddVoter(s.ID, s.Address, 0, wait).Error()
+			err := g.awaitChange(g.raft.AddVoter(s.ID, s.Address, 0, wait))
 			return err == nil, err
 		case numberOf(s.ID) >= numberOf(from):
 			g.host.repeated.Warn("a replica is older than the member that it wants to replace",
@@ -82,7 +83,7 @@ func (g *Group) admit(from string) (admitted, error) {
 			return false, ErrReplaced
 		default:
 			g.host.log.Info("a replica is replaced", "group", g.id, "old", s.ID, "new", from)
-			if err := g.raft.RemoveServer(s.ID, 0, wait).Error(); err != nil {
+			if err := g.awaitChange(g.raft.RemoveServer(s.ID, 0, wait)); err != nil {
 				return false, err
 			}
 		}
@@ -91,7 +92,33 @@ func (g *Group) admit(from string) (admitted, error) {
 	if p == nil {
 		return false, errNotMember
 	}
-	return false, g.raft.AddNonvoter(raft.ServerID(from), raft.ServerAddress(p.addressNow()), 0, wait).Error()
+	return false, g.awaitChange(g.raft.AddNonvoter(raft.ServerID(from), raft.ServerAddress(p.addressNow()), 0, wait))
+}
+
+// awaitChange waits for a change of the configuration, or until the group has stopped.
+func (g *Group) awaitChange(f raft.Future) error {
+	endWith(f, g.pipeline.stopped)
+	return f.Error()
+}
+
+// Disowned reports whether the node at the other end of a new connection says that a node is no member of its cluster.
+// Any other answer, or none, is false. The caller sets the connection's deadline, and closes it.
+func Disowned(n net.Conn, cluster [16]byte, node, by string) bool {
+	c := newConn(n)
+	payload := appendHello(nil, hello{
+		minVersion: protocolVersion, maxVersion: protocolVersion, channel: channelBulk,
+		cluster: cluster, from: node, to: by,
+	})
+	if _, err := n.Write(append(appendHead(nil, head{typ: frameHello, size: len(payload)}), payload...)); err != nil {
+		return false
+	}
+	var buf [smallFrameBytes]byte
+	h, b, err := c.readSmall(&buf)
+	if err != nil || h.typ != frameWelcome {
+		return false
+	}
+	w, err := parseWelcome(b)
+	return err == nil && w.refusal == refusedNotMember
 }
 
 // replaced reports whether a later replica of the same node is a member.

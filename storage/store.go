@@ -166,7 +166,12 @@ func (s *Stores) readKeyedHash() error {
 
 // Inspect checks that all three stores can be opened, and returns how far they have applied the groups 0 to groups-1:
 // the lower of state/ and keys/ for each. It changes nothing on the disk, whatever it finds.
-func Inspect(o Options, groups int) (applied []Applied, err error) {
+func Inspect(o Options, groups int) ([]Applied, error) {
+	return InspectRows(o, groups, func(Reader) error { return nil })
+}
+
+// InspectRows is [Inspect], and also lets check read the rows of each group.
+func InspectRows(o Options, groups int, check func(Reader) error) (applied []Applied, err error) {
 	o.Fatal = func(error) {} // failures are returned
 	s := &Stores{shared: newShared(o)}
 	defer func() { err = errors.Join(err, s.Close()) }()
@@ -188,6 +193,9 @@ func Inspect(o Options, groups int) (applied []Applied, err error) {
 	}
 	for group := range groups {
 		a, err := s.DurableApplied(uint16(group))
+		if err == nil {
+			err = check(s.Reader(uint16(group)))
+		}
 		if err != nil {
 			return nil, err
 		}

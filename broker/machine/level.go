@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // Level is the highest feature level that this program knows. A command that an earlier program does not know belongs
@@ -91,4 +92,11 @@ func (b *base) readLevels() (err error) {
 	}
 	b.newest.Store(uint32(1 + len(b.raised)))
 	return err
+}
+
+// CheckLevel returns [ErrLevel] if the rows of a group are of a level that this program does not know.
+func CheckLevel(rows storage.Reader) error {
+	var b base
+	b.reader = rows
+	return b.readLevels()
 }

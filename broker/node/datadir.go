@@ -134,7 +134,8 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
 	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the data directory: %w", err)
+		return nil, &SystemError{Path: o.DataDir, Err: err,
+			Advice: "make this directory, empty, and give it to the user that the node runs as"}
 	}
 	if err := durable.SyncDir(filepath.Dir(filepath.Clean(o.DataDir))); err != nil {
 		return nil, fmt.Errorf("syncing the directory above the data directory: %w", err)
@@ -168,9 +169,8 @@ func (d *dataDir) discard() {
 	}
 }
 
-// openDataDir checks that a directory is this node's, and locks it. It changes nothing, except that it makes a lock
-// file that was deleted again.
-func openDataDir(o *Options) (*dataDir, error) {
+// readDataDir checks that a directory is this node's. It does not lock it.
+func readDataDir(o *Options) (*dataDir, error) {
 	path := filepath.Join(o.DataDir, nodeFile)
 	sealed, err := os.ReadFile(path)
 	switch {
@@ -180,7 +180,14 @@ func openDataDir(o *Options) (*dataDir, error) {
 		return nil, unusable(path, err, false)
 	}
 	d := &dataDir{path: o.DataDir}
-	if err := d.unseal(o, path, sealed); err != nil {
+	return d, d.unseal(o, path, sealed)
+}
+
+// openDataDir checks that a directory is this node's, and locks it. It changes nothing, except that it makes a lock
+// file that was deleted again.
+func openDataDir(o *Options) (*dataDir, error) {
+	d, err := readDataDir(o)
+	if err != nil {
 		return nil, err
 	}
 	if err := d.takeLock(0); err != nil {

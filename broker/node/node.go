@@ -5,7 +5,8 @@
 // It knows the other nodes, and that a body has an address. It must not know connections of clients, requests or
 // rights: those belong to package server, which uses this one.
 //
-//   - open.go, datadir.go: a node from its start to its end; options.go, errors.go
+//   - open.go, datadir.go: a node from its start to its end; options.go, errors.go, log_level.go
+//   - rehearse.go: whether a node would start
 //   - group.go, proposer.go, replica.go: a Raft group, what goes into its log and what comes out
 //   - control.go, freshness.go: the control group, and whether this node may still decide by the grants that it has
 //   - mail.go, session_headers.go, keyed_ids.go: a mail group

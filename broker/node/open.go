@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"time"
@@ -117,7 +118,7 @@ func (n *Node) openLog() (err error) {
 // openJournal opens the journal, and refuses one that cannot belong to the stores. It looks at all three stores before
 // it opens the journal, because that writes the journal's tail again. So whatever is refused has not been changed.
 func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, error) {
-	applied, err := storage.Inspect(d.storeOptions(o, fatal), o.Groups+1)
+	applied, err := storage.InspectRows(d.storeOptions(o, fatal), o.Groups+1, machine.CheckLevel)
 	if err != nil {
 		return nil, badStores(d.path, err, false)
 	}
@@ -154,7 +155,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Log:       func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener:  peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
-		Logger: n.log, Fatal: n.fatal,
+		Logger: slog.New(warnsOnly{n.log.Handler()}), Fatal: n.fatal,
 	})
 }
 

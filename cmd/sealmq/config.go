@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -79,7 +80,40 @@ func (e configErrors) sort() {
 // were given (by key name). It changes nothing. It checks that the files that the configuration names exist, but does
 // not open them.
 func loadConfig(file string, environment []string, flags map[string]string) (*config, error) {
-	data, err := os.ReadFile(file)
+	c, err := readConfig(file, environment, flags)
+	if err != nil {
+		return nil, err
+	}
+	return c.safe()
+}
+
+// safe returns c unless its settings do not fit together, or name files that are missing or not protected.
+func (c *config) safe() (*config, error) {
+	if wrong := c.unsafe(); len(wrong) > 0 {
+		wrong.sort()
+		return nil, wrong
+	}
+	return c, nil
+}
+
+// readSmallFile reads a file that people write or pass around, and does not read on for ever in anything else.
+func readSmallFile(path string) ([]byte, error) {
+	const limit = 1 << 20
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, limit+1))
+	if len(b) > limit {
+		return nil, usage("the file is larger than 1 MiB: is it the right one?")
+	}
+	return b, err
+}
+
+// readConfig reads the settings, and checks each by itself.
+func readConfig(file string, environment []string, flags map[string]string) (*config, error) {
+	data, err := readSmallFile(file)
 	if err != nil {
 		return nil, configErrors{{file: file, reason: plainFileError(err)}}
 	}
@@ -115,9 +149,6 @@ func loadConfig(file string, environment []string, flags map[string]string) (*co
 			wrong = append(wrong, c.problem(k.name, err.Error()))
 		}
 	}
-	if len(wrong) == 0 {
-		wrong = append(wrong, c.unsafe()...)
-	}
 	if len(wrong) > 0 {
 		wrong.sort()
 		return nil, wrong
@@ -136,6 +167,10 @@ func (c *config) place(err error) error {
 		var option *broker.ConfigError
 		var rootKey *broker.KeyError
 		switch {
+		case errors.As(err, new(*broker.ListenError)) && errors.As(err, &option):
+			return cannotListen(c.problem(option.Option, option.Reason))
+		case errors.Is(err, atrest.ErrProvider) && errors.As(err, &rootKey):
+			return keyServiceFailed(c.problem("root_key", keyReason(rootKey)))
 		case errors.As(err, &option):
 			wrong = append(wrong, c.problem(option.Option, option.Reason))
 		case errors.As(err, &rootKey):
@@ -205,7 +240,7 @@ func (c *config) notes() (notes []string) {
 			notes = append(notes, c.problem("old_root_key", "is of no use: "+err.Error()).Error())
 		}
 	}
-	return notes
+	return append(notes, c.mixedOwners()...)
 }
 
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each

@@ -34,11 +34,11 @@ type nodeFiles struct {
 }
 
 // openNodeFiles reads the key ring of the node that a configuration describes.
-func openNodeFiles(file string) (*nodeFiles, error) {
+func (a *app) openNodeFiles(file string) (*nodeFiles, error) {
 	if file == "" {
 		return nil, errNoConfig
 	}
-	c, err := loadConfig(file, os.Environ(), nil)
+	c, err := a.loadNode(file, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +83,7 @@ func newDebugJournal(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "journal --config FILE", Short: "List the records of a node's journal", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			n, err := openNodeFiles(file)
+			n, err := a.openNodeFiles(file)
 			if err != nil {
 				return err
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
@@ -43,9 +45,12 @@ func newDebugPebble(a *app) *cobra.Command {
 			if !slices.ContainsFunc(readingTools, func(t string) bool { return strings.HasPrefix(line, t+" ") }) {
 				return usage("only tools that read are allowed: %s", strings.Join(readingTools, ", "))
 			}
-			n, err := openNodeFiles(file)
+			n, err := a.openNodeFiles(file)
 			if err != nil {
 				return err
+			}
+			if broker.InUse(n.data) {
+				return fmt.Errorf("%s: %w", n.data, broker.ErrInUse)
 			}
 			dir := filepath.Join(n.data, store)
 			id, err := storeOf(dir)

@@ -38,7 +38,7 @@ type exitCode struct {
 
 var exitCodes = []exitCode{
 	{exitDone, "success, also if there was nothing to do", ""},
-	{exitFailure, "unexpected failure; for a node: its disk failed", "no"},
+	{exitFailure, "unexpected failure; for a node: its disk failed, or its port is taken", "no"},
 	{exitUsage, "wrong arguments or configuration; nothing was done", "no"},
 	{exitNotFound, "the mailbox, identity, grant or file does not exist", "no"},
 	{exitDenied, "not authenticated, or a right is missing; the message says which", "no"},
@@ -98,6 +98,23 @@ func failedDisk(err error) error {
 	}
 }
 
+// cannotListen returns the error of a node that does not get its port. That may pass, so a unit starts it again.
+func cannotListen(p configProblem) error {
+	return &failure{
+		exit: exitFailure, code: "listen", message: p.Error(), again: true,
+		hint: "see who listens there with: ss -ltnp. Stop that program, or choose another port. Nothing was changed",
+	}
+}
+
+// keyServiceFailed returns the error of a node whose key service does not answer. After a power cut it may only be
+// slower than the node, so a unit starts the node again.
+func keyServiceFailed(p configProblem) error {
+	return &failure{
+		exit: exitUnreachable, code: "key_service", message: p.Error(), again: true,
+		hint: "try again when the key service answers. Nothing was changed",
+	}
+}
+
 // keyHint is the advice for a missing or wrong root key.
 const keyHint = "only this node's own root key opens its data: bring that back. If you are replacing it, name it as " +
 	"old_root_key. Nothing was changed"
@@ -149,6 +166,7 @@ func explain(err error) problem {
 		option  *broker.ConfigError
 		data    *broker.DataError
 		rootKey *broker.KeyError
+		system  *broker.SystemError
 		port    *local.PortError
 		remote  *client.Error
 		changed *client.KeyChangedError
@@ -172,6 +190,8 @@ func explain(err error) problem {
 		p.exit, p.code, p.hint = exitIntegrity, "data", cures[data.Cure]
 	case errors.As(err, &rootKey):
 		p.exit, p.code, p.hint = exitLocked, "no_key", keyHint
+	case errors.As(err, &system):
+		p.hint = system.Advice
 	case errors.As(err, &port):
 		p.exit, p.code, p.hint = exitUsage, "port_taken",
 			"choose another port with --port, or let --port 0 find free ones"

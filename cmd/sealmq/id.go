@@ -253,7 +253,7 @@ rights of the name that it asks for: name the one that you expect with --name.`,
 			var request []byte
 			var err error
 			if len(args) == 1 {
-				request, err = os.ReadFile(args[0])
+				request, err = readSmallFile(args[0])
 			} else {
 				request, err = io.ReadAll(io.LimitReader(i.stdin, 1<<20))
 			}

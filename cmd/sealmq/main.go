@@ -16,9 +16,12 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/internal/process"
 )
 
 func main() {
+	process.CrashWithSignal() // exit code 2 would say that nothing was done, and keep a node from being started again
 	// Without a handler for SIGPIPE, writing to a closed stdout would end the program. With one, the write returns an
 	// error, and `recv` can give its message back.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)

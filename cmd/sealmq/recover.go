@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,7 @@ func newRecover(a *app) *cobra.Command {
 			if file == "" {
 				return errNoConfig
 			}
-			c, err := loadConfig(file, os.Environ(), nil)
+			c, err := a.loadNode(file, nil)
 			if err != nil {
 				return err
 			}

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"os"
-
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/broker"
@@ -18,22 +16,26 @@ A lost disk, or a damaged journal, key ring or NODE file: move what is left of t
 directory aside, run this, and start the node. It gets a new data directory. Never
 start it with the old one again: it could vote twice.
 
-A node that was away for too long copies the state by itself.`
+A node that was away for too long copies the state by itself. Nodes cannot be added
+to a cluster this way. Run as root, the command acts as the owner of the node's files.`
 
 func newReseed(a *app) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use: "reseed --config FILE", Short: "Let a node copy the state from the other nodes", Long: reseedHelp,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if file == "" {
 				return errNoConfig
 			}
-			c, err := loadConfig(file, os.Environ(), nil)
+			c, err := a.loadNode(file, nil)
 			if err != nil {
 				return err
 			}
 			o := c.options()
+			if err := broker.CheckMember(cmd.Context(), o); err != nil {
+				return c.place(err)
+			}
 			replica, err := broker.Reseed(o)
 			if err != nil {
 				return c.place(err)

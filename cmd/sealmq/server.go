@@ -23,11 +23,11 @@ the requests in flight, and exits with 0 within ten seconds. A second signal sto
 at once. SIGHUP makes it read its certificates and log.level again. If there is
 anything wrong with them, the log says so and nothing changes.
 
+If this host does not have an address to listen on yet, the node waits for it. Started
+as root, it runs as the owner of its data.
+
 Each setting of the configuration file can also be given as a flag or as a variable:
 see "sealmq help configuration".`
-
-// stopWithin is how long a node may take to stop in order.
-const stopWithin = 9 * time.Second
 
 func newServer(a *app) *cobra.Command {
 	var file string
@@ -46,7 +46,7 @@ func newServer(a *app) *cobra.Command {
 				given[k.name] = f.Value.String()
 			}
 		}
-		s := &server{app: a, load: func() (*config, error) { return loadConfig(file, os.Environ(), given) }}
+		s := &server{app: a, load: func() (*config, error) { return a.loadNode(file, given) }}
 		return s.run(cmd.Context())
 	}
 	return c
@@ -67,13 +67,14 @@ type server struct {
 // process takes at most 128 MiB beside it. The difference is for the program itself.
 const besideMemoryBytes = 96 << 20
 
-func (s *server) run(ctx context.Context) error {
+func (s *server) run(ctx context.Context) (err error) {
 	stop := make(chan os.Signal, 2)
 	signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT)
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(stop)
 	defer signal.Stop(hangup)
+	defer exitIfStuck()()
 
 	c, err := s.load()
 	if err != nil {
@@ -81,6 +82,7 @@ func (s *server) run(ctx context.Context) error {
 	}
 	s.level.Set(logLevel(c.text("log.level")))
 	s.log = newLogger(s.out.stderr, c.text("log.format"), &s.level)
+	defer func() { s.logEnd(err) }()
 	for _, note := range c.notes() {
 		s.log.Warn(note)
 	}
@@ -115,7 +117,7 @@ func (s *server) run(ctx context.Context) error {
 		}
 		select {
 		case <-hangup:
-			s.reload()
+			s.reload(c)
 		case <-ready:
 			ready = nil
 			if err := s.out.document(readyDoc{Kind: "Ready", Node: o.Node, Client: o.Client.Address}); err != nil {
@@ -124,7 +126,9 @@ func (s *server) run(ctx context.Context) error {
 		case why := <-failed:
 			if errors.Is(why, broker.ErrNeedsSeed) {
 				s.log.Warn("the node is opened again", "why", why)
-				s.shutdown(ctx)
+				if err := s.shutdown(ctx); err != nil {
+					return err
+				}
 				s.followRootKey(&o)
 				announced := ready == nil
 				if ready, err = s.open(ctx, o, stop, failed); announced {
@@ -134,9 +138,9 @@ func (s *server) run(ctx context.Context) error {
 			}
 			return ended(why)
 		case <-stop:
-			return s.stop(ctx, stop)
+			return s.stop(ctx, stop, failed)
 		case <-ctx.Done():
-			return s.stop(context.WithoutCancel(ctx), stop)
+			return s.stop(context.WithoutCancel(ctx), stop, failed)
 		}
 	}
 }
@@ -144,10 +148,40 @@ func (s *server) run(ctx context.Context) error {
 // ended returns the error of a node that has ended by itself. After damage, or a failed write or fsync, nothing can be
 // trusted, so the node is not shut down in order.
 func ended(why error) error {
-	if errors.As(why, new(*broker.DataError)) {
+	if errors.As(why, new(*broker.DataError)) || errors.As(why, new(*broker.SystemError)) {
 		return why
 	}
 	return failedDisk(why)
+}
+
+// logEnd writes why a node has ended into the log, where alerts look for it.
+func (s *server) logEnd(err error) {
+	if err != nil && !errors.Is(err, errAtOnce) {
+		p := explain(err)
+		s.log.Error("the node has ended", "error", p.message, "do", p.hint, "exit", p.exit)
+	}
+}
+
+// awaitAddresses opens the node as soon as this host has the addresses that it listens on.
+func (s *server) awaitAddresses(ctx context.Context, o broker.Options) (*broker.Broker, error) {
+	const pause, triesPerLine = 500 * time.Millisecond, 120
+	level := slog.LevelWarn
+	for try := 0; ; try++ {
+		b, err := broker.Open(ctx, o)
+		if e, ok := errors.AsType[*broker.ListenError](err); !ok || !e.Late {
+			return b, err
+		}
+		if try%triesPerLine == 0 {
+			s.log.Log(ctx, level, "the node waits for its address", "error", err,
+				"do", "bring the network up, or correct the setting and restart the node")
+			level = slog.LevelError // no host takes that long to boot
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // open opens the node and returns a channel that is closed when the node first takes requests. Opening may take long,
@@ -164,7 +198,7 @@ func (s *server) open(
 	defer cancel()
 	opened := make(chan error, 1)
 	go func() {
-		b, err := broker.Open(opening, o)
+		b, err := s.awaitAddresses(opening, o)
 		s.broker = b
 		opened <- err
 	}()
@@ -203,37 +237,8 @@ func announceReady(ctx context.Context, b *broker.Broker) chan struct{} {
 	return ready
 }
 
-// shutdown stops the node in order, but not the process.
-func (s *server) shutdown(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWithin)
-	defer cancel()
-	if err := s.broker.Shutdown(ctx); err != nil {
-		s.log.Warn("stopped before everything was handed over", "error", err)
-	}
-}
-
-func (s *server) stop(ctx context.Context, again <-chan os.Signal) error {
-	ctx, cancel := context.WithTimeout(ctx, stopWithin)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- s.broker.Shutdown(ctx) }()
-	select {
-	case err := <-done:
-		if err != nil {
-			s.log.Warn("stopped before everything was handed over", "error", err)
-		}
-		return nil
-	case <-again:
-		s.log.Warn("second signal: ended at once")
-		return errAtOnce
-	case <-ctx.Done():
-		s.log.Warn("stopped before everything was handed over", "error", ctx.Err())
-		return nil
-	}
-}
-
 // reload reads the certificates and the log level again. Both may change while the node runs.
-func (s *server) reload() {
+func (s *server) reload(running *config) {
 	c, err := s.load()
 	if err == nil {
 		err = c.place(s.broker.Reload())
@@ -244,6 +249,16 @@ func (s *server) reload() {
 	}
 	s.level.Set(logLevel(c.text("log.level")))
 	s.log.Info("reloaded certificates and log level", "level", s.level.Level())
+	var waiting []string
+	for _, k := range keys {
+		// A rotation takes the root keys from the file.
+		if k.name != "log.level" && k.kind != kindSecret && c.text(k.name) != running.text(k.name) {
+			waiting = append(waiting, k.name)
+		}
+	}
+	if waiting != nil {
+		s.log.Warn("changed settings take effect when the node is restarted", "settings", waiting)
+	}
 }
 
 type readyDoc struct {

@@ -3,6 +3,7 @@ package process
 import (
 	"context"
 	"math"
+	"os"
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
@@ -15,7 +16,7 @@ import (
 // The memory in use may exceed the limit even without garbage. Then the limit rises to leave room for garbage, because
 // otherwise Go would do little but collect.
 func LimitMemory(ctx context.Context, bytes int64) {
-	if debug.SetMemoryLimit(-1) != math.MaxInt64 {
+	if os.Getenv("GOMEMLIMIT") == "off" || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return
 	}
 	defer debug.SetMemoryLimit(math.MaxInt64)

@@ -60,3 +60,14 @@ func TestLimitMemoryLeavesAnothersLimit(t *testing.T) {
 		t.Errorf("the limit became %d", got)
 	}
 }
+
+func TestLimitMemoryLeavesOff(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "off")
+	synctest.Test(t, func(t *testing.T) {
+		go LimitMemory(t.Context(), 1<<30)
+		synctest.Wait()
+		if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
+			t.Errorf("the limit became %d", got)
+		}
+	})
+}

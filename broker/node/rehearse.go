@@ -1,0 +1,96 @@
+package node
+
+import (
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/raftlog/journal"
+)
+
+// Rehearse does with the data directory what [Open] and [Node.Start] do, up to their first write, and returns the error
+// that they would. It cannot open the journal and the stores of a node that runs: then it returns [ErrInUse] if all
+// else is right.
+func Rehearse(o Options) error {
+	d, err := readDataDir(&o)
+	if err != nil {
+		return err
+	}
+	if _, err := openPeerKeys(d); err != nil {
+		return err
+	}
+	if err := d.checkAccess(); err != nil {
+		return unusable(d.path, err, false)
+	}
+	if err := d.takeLock(0); err != nil {
+		return err
+	}
+	defer d.close()
+	o.JournalFS = func(disk journal.FS) journal.FS { return untouched{disk} }
+	var j *journal.Journal
+	if d.seedHas("") { // the stores are about to be replaced
+		if j, err = journal.Open(d.journalOptions(&o, nil)); err != nil {
+			err = unusable(filepath.Join(d.path, journalDir), err, false)
+		}
+	} else {
+		j, err = openJournal(d, &o, nil)
+	}
+	if err == nil {
+		err = j.Close()
+	}
+	if errors.Is(err, errFirstWrite) {
+		return nil
+	}
+	return err
+}
+
+// checkAccess finds a file that this user may not read and write.
+func (d *dataDir) checkAccess() error {
+	return fs.WalkDir(os.DirFS(d.path), ".", func(name string, e fs.DirEntry, err error) error {
+		if name == "lost+found" && e.IsDir() {
+			return fs.SkipDir
+		}
+		if err == nil {
+			err = process.MayChange(filepath.Join(d.path, name))
+		}
+		if errors.Is(err, fs.ErrNotExist) { // a node that runs has removed it
+			return nil
+		}
+		return err
+	})
+}
+
+// errFirstWrite stops a journal that is only tried. A journal has checked everything before it writes.
+var errFirstWrite = errors.New("the journal would write now")
+
+// untouched is a disk on which nothing can be changed.
+type untouched struct{ journal.FS }
+
+func (untouched) Create(string, int64) (journal.File, error) { return nil, errFirstWrite }
+func (untouched) Rename(string, string) error                { return errFirstWrite }
+func (untouched) Remove(string) error                        { return errFirstWrite }
+func (untouched) MkdirAll(string) error                      { return errFirstWrite }
+
+func (u untouched) OpenWrite(name string) (journal.File, error) {
+	f, err := u.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return untouchedFile{f}, nil
+}
+
+type untouchedFile struct{ journal.File }
+
+func (untouchedFile) WriteAt([]byte, int64) (int, error) { return 0, errFirstWrite }
+func (untouchedFile) Truncate(int64) error               { return errFirstWrite }
+func (untouchedFile) SyncData() error                    { return errFirstWrite }
+
+// Disowned reports whether another node says, on a new connection to it, that this one is no member of its cluster.
+func Disowned(o Options, by string, c net.Conn) bool {
+	n := nodeRecord{cluster: o.Cluster, incarnation: max(o.Incarnation, 1)}
+	return raftlog.Disowned(c, n.peerCluster(), o.Node, by)
+}

@@ -1,0 +1,307 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/sealmq/sealmq/internal/process"
+)
+
+const unitFile = "../../docs/deploy/sealmq.service"
+
+// With this variable, the program that the tests run panics when its stdin ends.
+const panicVariable = "TEST_PANIC"
+
+func init() {
+	if os.Getenv(panicVariable) != "" {
+		go func() {
+			io.Copy(io.Discard, os.Stdin)
+			panic("on purpose")
+		}()
+	}
+}
+
+// unitHost is a host with the files of a cluster, on which a test plays systemd for the node n1.
+type unitHost struct {
+	*testing.T
+	dir, config string
+	server      *exec.Cmd
+	stdin       io.Closer
+	lines       *bufio.Scanner // of the server
+}
+
+func (h *unitHost) ok(err error) {
+	h.Helper()
+	if err != nil {
+		h.Fatal(err)
+	}
+}
+
+func newUnitHost(t *testing.T, nodes string) *unitHost {
+	t.Parallel()
+	h := &unitHost{T: t, dir: filepath.Join(t.TempDir(), "c")}
+	h.config = h.file("config.toml")
+	h.exits(0, "", "init", "--out", h.dir, "--nodes", nodes, "--port", "0")
+	return h
+}
+
+func (h *unitHost) file(name string) string { return filepath.Join(h.dir, "nodes", "n1", name) }
+
+func (h *unitHost) edit(old, new string) {
+	b, err := os.ReadFile(h.config)
+	h.ok(err)
+	h.ok(os.WriteFile(h.config, bytes.Replace(b, []byte(old), []byte(new), 1), 0o600))
+}
+
+func (h *unitHost) exits(code int, says string, args ...string) {
+	h.Helper()
+	c := exec.Command("sealmq", args...)
+	if out, _ := c.CombinedOutput(); c.ProcessState.ExitCode() != code || !bytes.Contains(out, []byte(says)) {
+		h.Fatalf("%v: %v, not %d with %q:\n%s", args, c.ProcessState, code, says, out)
+	}
+}
+
+func (h *unitHost) start(environment ...string) {
+	c := exec.CommandContext(h.Context(), "sealmq", "server", "--config", h.config)
+	c.Env = append(append(os.Environ(), "GOTRACEBACK="), environment...)
+	out, err := c.StdoutPipe()
+	h.ok(err)
+	h.stdin, err = c.StdinPipe()
+	h.ok(err)
+	c.Stderr, c.Dir = c.Stdout, h.dir
+	h.ok(c.Start())
+	h.server, h.lines = c, bufio.NewScanner(out)
+	h.Cleanup(func() { c.Wait() })
+}
+
+// says waits for a line of the server.
+func (h *unitHost) says(text string) {
+	h.Helper()
+	for h.lines.Scan() {
+		if h.Log(h.lines.Text()); strings.Contains(h.lines.Text(), text) {
+			return
+		}
+	}
+	h.Fatalf("the server has ended without saying %q", text)
+}
+
+// ends waits for the end of the server, whose code is -1 after a signal, and checks what the unit makes of it.
+func (h *unitHost) ends(code int, restarted bool) {
+	h.Helper()
+	for h.lines.Scan() {
+		h.Log(h.lines.Text())
+	}
+	h.server.Wait()
+	unit, err := os.ReadFile(unitFile)
+	h.ok(err)
+	final := strings.Fields(string(regexp.MustCompile(`\nRestartPreventExitStatus=(.*)`).FindSubmatch(unit)[1]))
+	got := h.server.ProcessState.ExitCode()
+	again := got != 0 && !slices.Contains(final, strconv.Itoa(got)) &&
+		bytes.Contains(unit, []byte("\nRestart=on-failure\n")) &&
+		bytes.Contains(unit, []byte("\nStartLimitIntervalSec=0\n"))
+	if got != code || again != restarted {
+		h.Fatalf("%v, restarted: %v; want %d, %v", h.server.ProcessState, again, code, restarted)
+	}
+}
+
+// refuses checks that config check and the server refuse alike.
+func (h *unitHost) refuses(code int, restarted bool, says string) {
+	h.Helper()
+	h.exits(code, says, "config", "check", h.config)
+	h.start()
+	h.says(says)
+	h.ends(code, restarted)
+}
+
+func (h *unitHost) stop() {
+	h.Helper()
+	h.ok(h.server.Process.Signal(syscall.SIGTERM))
+	h.ends(0, false)
+}
+
+func (h *unitHost) comesUp(environment ...string) {
+	h.Helper()
+	h.start(environment...)
+	h.says("ready n1")
+}
+
+func TestUnitFile(t *testing.T) {
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		t.Skip(err)
+	}
+	h := &unitHost{T: t, dir: t.TempDir()}
+	unit, err := os.ReadFile(unitFile)
+	h.ok(err)
+	program, err := exec.LookPath("sealmq")
+	h.ok(err)
+	path := filepath.Join(h.dir, "sealmq.service")
+	h.ok(os.WriteFile(path, bytes.ReplaceAll(unit, []byte("/usr/bin/sealmq"), []byte(program)), 0o644))
+	out, err := exec.Command("systemd-analyze", "verify", "--man=no", path).CombinedOutput()
+	if err != nil || bytes.Contains(out, []byte("sealmq.service")) {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
+	out, err = exec.Command("systemd-analyze", "security", "--offline=true", "--threshold=10", path).CombinedOutput()
+	if err != nil {
+		t.Errorf("the exposure is above 1.0: %v\n%s", err, out)
+	}
+}
+
+func TestUnitAfterRefusals(t *testing.T) {
+	h := newUnitHost(t, "1")
+	const member = `members = [{ node = "n2", peer = "127.0.0.1:1", client = "127.0.0.1:2" },`
+	h.edit("members = [", member)
+	h.refuses(exitUsage, false, "was made for a cluster of [n1]")
+	h.edit(member, "members = [")
+
+	h.exits(0, "", "key", "new", h.file("other.key"))
+	h.edit("root.key", "other.key")
+	h.refuses(exitLocked, false, "does not open")
+	h.edit("other.key", "root.key")
+
+	for name, says := range map[string]string{
+		"data": "holds no node", "data/state": "damaged stores", "data/journal": "cannot be used",
+	} {
+		h.ok(os.Rename(h.file(name), h.file("aside")))
+		h.refuses(exitIntegrity, false, says)
+		h.ok(os.Rename(h.file("aside"), h.file(name)))
+	}
+
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	h.ok(err)
+	defer taken.Close()
+	listen := "listen = " + strconv.Quote(taken.Addr().String())
+	h.edit(`listen = ""`, listen)
+	h.refuses(exitFailure, true, "is taken by another program")
+	h.edit(listen, `listen = ""`)
+
+	h.comesUp()
+	second := *h
+	second.start()
+	second.ends(exitConflict, true)
+	h.exits(exitConflict, "is using it", "debug", "pebble", "--config", h.config, "db", "check", "STORE")
+	h.exits(0, "because the node runs", "config", "check", h.config)
+	h.edit("connections = 1000", "connections = 2000")
+	h.ok(h.server.Process.Signal(syscall.SIGHUP))
+	h.says(`restarted","settings":["limits.connections"]`)
+	h.edit("members = [", member)
+	h.exits(exitUsage, "was made for a cluster of [n1]", "config", "check", h.config)
+	h.stop()
+}
+
+func TestUnitAfterAccidents(t *testing.T) {
+	h := newUnitHost(t, "1")
+	h.comesUp(panicVariable + "=1")
+	var core unix.Rlimit
+	if h.ok(unix.Prlimit(h.server.Process.Pid, unix.RLIMIT_CORE, nil, &core)); core.Max != 0 {
+		t.Error("a crash may leave keys in a core file")
+	}
+	h.stdin.Close()
+	h.says("panic: on purpose")
+	h.ends(-1, true)
+
+	h.comesUp()
+	h.ok(unix.Prlimit(h.server.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil)) // every write fails
+	grant := exec.Command("sealmq", "--context", filepath.Join(h.dir, "context.toml"), "grant", "add", "a", "send", "b")
+	h.ok(grant.Start())
+	h.says(`"level":"ERROR","msg":"the node has ended","error":"a write or fsync failed`)
+	h.ends(exitFailure, true)
+	grant.Process.Kill()
+	grant.Wait()
+
+	// systemd's access list for the unit's user shows as the group's right to read.
+	h.ok(os.Chmod(h.file("root.key"), 0o440))
+	h.comesUp("CREDENTIALS_DIRECTORY="+h.file(""), "SEALMQ_ROOT_KEY=cred:root.key")
+	h.stop()
+}
+
+// The node hangs in a read that never returns.
+func TestUnitStopsANodeThatHangs(t *testing.T) {
+	h := newUnitHost(t, "1")
+	h.ok(syscall.Mkfifo(h.file("data/PEERS"), 0o600))
+	h.start()
+	silent, err := os.OpenFile(h.file("data/PEERS"), os.O_WRONLY, 0)
+	h.ok(err)
+	defer silent.Close()
+	h.stop()
+}
+
+func TestUnitWithALateAddress(t *testing.T) {
+	h := newUnitHost(t, "1")
+	runtime.LockOSThread() // for good: this thread, and what it starts, has a network of its own
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		t.Skip(err)
+	}
+	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
+	h.ok(err)
+	defer unix.Close(socket)
+	lo, _ := unix.NewIfreq("lo")
+	lo.SetUint16(unix.IFF_UP)
+	h.ok(unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, lo))
+
+	h.edit(`listen = "127.0.0.1`, `listen = "10.0.0.1`)
+	h.exits(0, "the node would wait for it", "config", "check", h.config)
+	h.start()
+	h.says("waits for its address")
+	h.stop()
+	h.start()
+	h.says("waits for its address")
+	late, _ := unix.NewIfreq("lo:1")
+	h.ok(late.SetInet4Addr([]byte{10, 0, 0, 1}))
+	h.ok(unix.IoctlIfreq(socket, unix.SIOCSIFADDR, late))
+	h.says("ready n1")
+	h.stop()
+}
+
+func TestRootLeavesFilesThatTheNodeCanOpen(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	const user = 54321
+	h := newUnitHost(t, "2")
+	h.ok(os.Chmod(filepath.Join(h.dir, "..", ".."), 0o755))
+	h.ok(filepath.Walk(filepath.Dir(h.dir), func(path string, _ fs.FileInfo, _ error) error {
+		return os.Chown(path, user, user)
+	}))
+	owned := func() {
+		t.Helper()
+		h.ok(filepath.Walk(h.dir, func(path string, info fs.FileInfo, err error) error {
+			h.ok(err)
+			if uid, _ := process.Owner(info); uid != user {
+				t.Errorf("%s belongs to %d", path, uid)
+			}
+			return nil
+		}))
+		h.exits(0, "acting as the user", "config", "check", h.config)
+	}
+	h.start()
+	h.says("node has started")
+	h.stop()
+	owned()
+	h.exits(0, "", "recover", "--config", h.config, "--yes")
+	owned()
+	h.exits(0, "", "reseed", "--config", h.config)
+	owned()
+	h.ok(os.RemoveAll(h.file("data")))
+	h.exits(0, "", "reseed", "--config", h.config)
+	owned()
+
+	h.ok(os.Chmod(h.file("data/NODE"), 0))
+	h.refuses(exitFailure, true, "chown -R")
+	h.ok(os.Chown(h.file("data/NODE"), 0, 0))
+	h.exits(0, "only root can run this node", "config", "check", h.config)
+}

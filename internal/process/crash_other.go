@@ -1,0 +1,6 @@
+//go:build !unix
+
+package process
+
+// CrashWithSignal does nothing: this system has no signals.
+func CrashWithSignal() {}
