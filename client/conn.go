@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/wire"
@@ -63,7 +62,7 @@ type conn struct {
 	draining bool
 	err      error
 
-	lastRead atomic.Int64 // unix nanoseconds
+	lastRead readClock
 
 	// The writer uses gathering, when it last began to gather frames, and send, a scratch message. The reader uses
 	// reply, its own scratch message.
@@ -84,6 +83,7 @@ func (t *transport) openConn(ctx context.Context, node, address, software string
 	c := &conn{
 		nodeID: node, tls: tc, lookEvery: t.lookEvery, wake: make(chan struct{}, 1), dead: make(chan struct{}),
 	}
+	c.lastRead.born = time.Now()
 	c.frames = wire.NewFrameReader(alive{tc, &c.lastRead})
 	err = c.sayHello(t.cluster, software)
 	if !stop() && err == nil {
@@ -99,13 +99,13 @@ func (t *transport) openConn(ctx context.Context, node, address, software string
 // alive is a reader that notes when it last read something.
 type alive struct {
 	from io.Reader
-	at   *atomic.Int64
+	at   *readClock
 }
 
 func (a alive) Read(b []byte) (int, error) {
 	n, err := a.from.Read(b)
 	if n > 0 {
-		a.at.Store(time.Now().UnixNano())
+		a.at.note()
 	}
 	return n, err
 }

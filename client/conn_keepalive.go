@@ -2,6 +2,7 @@ package client
 
 import (
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/wire"
@@ -20,6 +21,17 @@ const (
 	suspectAfter = time.Second
 )
 
+// readClock says when a connection has last read something. It goes by the monotonic clock, so setting the system's
+// time changes nothing.
+type readClock struct {
+	born  time.Time
+	since atomic.Int64
+}
+
+func (r *readClock) note() { r.since.Store(int64(time.Since(r.born))) }
+
+func (r *readClock) last() time.Time { return r.born.Add(time.Duration(r.since.Load())) }
+
 // keep pings a silent node, and ends the connection if the node stays silent. If other nodes have taken over the groups
 // that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its clients would
 // hang with it.
@@ -33,7 +45,7 @@ func (c *conn) keep() {
 			return
 		case <-tick.C:
 		}
-		last, now := time.Unix(0, c.lastRead.Load()), time.Now()
+		last, now := c.lastRead.last(), time.Now()
 		silent := now.Sub(last)
 		switch open := now.Sub(asked); {
 		case asked.IsZero() || !last.Before(asked):
@@ -43,7 +55,7 @@ func (c *conn) keep() {
 			}
 		case open >= answerTimeout-askAfter:
 			c.end(fmt.Errorf("the node was silent for %v", silent.Round(time.Second)))
-		case open >= suspectAfter && c.replaced() && c.lastRead.Load() == last.UnixNano():
+		case open >= suspectAfter && c.replaced() && c.lastRead.last().Equal(last):
 			c.end(fmt.Errorf("the node was silent for %v, and others lead in its place", silent.Round(time.Second)))
 		}
 	}

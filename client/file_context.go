@@ -3,6 +3,7 @@ package client
 import (
 	"encoding/hex"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"os"
@@ -28,7 +29,12 @@ type Context struct {
 
 // LoadContext reads a context file.
 func LoadContext(path string) (*Context, error) {
-	b, err := os.ReadFile(path)
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("context: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, tomlBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("context: %w", err)
 	}
@@ -85,6 +91,9 @@ func (c *Context) check() error {
 	}
 	if c.CA == "" || c.Identity == "" {
 		return fmt.Errorf("ca and identity must be paths")
+	}
+	if strings.ContainsAny(c.CA+c.Identity, "\t\n\r") {
+		return fmt.Errorf(`ca or identity has \t, \n or \r in it: in a path, write / or \\ for \`)
 	}
 	return checkNodes(c.Nodes)
 }

@@ -53,9 +53,9 @@ func TestContextGolden(t *testing.T) {
 
 func TestContextIsStrict(t *testing.T) {
 	for _, tt := range []struct{ old, new, want string }{
-		{"version = 1", "version = 2", "c.toml:1: version 2 is not known"},
+		{"version = 1", "version = 2", "c.toml: version 2 is not known"},
 		{"version = 1", "version = \"1\"", "c.toml:2: version must be a number"},
-		{"version = 1", "", "version is missing"},
+		{"version = 1", "", "c.toml: version is missing"},
 		{"version = 1", "version = 01", "c.toml:2: expected a string"},
 		{"version = 1", "version = -1", "c.toml:2: expected a string"},
 		{"version = 1", "version = 1 2", "c.toml:2: unexpected text after the value"},
@@ -68,7 +68,14 @@ func TestContextIsStrict(t *testing.T) {
 		{"name = \"dev\"", "name = \"dev\"\nname = \"x\"", "c.toml:4: key name appears twice"},
 		{"name = \"dev\"", "name = \"dev\"\ncolour = \"x\"", "c.toml:4: unknown key colour"},
 		{"name = \"dev\"", "name = \"\x01\"", "c.toml:3: control character"},
-		{"name = \"dev\"", "name = \"\xff\"", "c.toml:3: control character or not UTF-8"},
+		{"name = \"dev\"", "name = \"\xff\"", "c.toml:3: not UTF-8"},
+		{"#", "\xff\xfe#\x00", "c.toml: the file is probably in UTF-16"},
+		{`"dev"`, "'dev", "c.toml:3: the string has no closing quote"},
+		{`"dev"`, "“dev”", "found U+201C"},
+		{"name =", "name\u00a0=", "found U+00A0"},
+		{"name =", "```", "found '`'"},
+		{"id/you", `C:\Users\me`, `write / or \\`},
+		{"id/you", `id\tom`, `write / or \\`},
 		{"name =", "=", "c.toml:3: expected a key"},
 		{"00112233", "0011223", "cluster must be an id"},
 		{"aabb", "AABB", "cluster must be an id"},
@@ -85,6 +92,13 @@ func TestContextIsStrict(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%q for %q: %v, want %q", tt.new, tt.old, err, tt.want)
 		}
+	}
+}
+
+func TestContextAsWindowsSavesIt(t *testing.T) {
+	text := "\ufeff" + strings.NewReplacer("\n", "\r\n", `"id/you"`, `'C:\Users\tom'`).Replace(goodContext)
+	if c, err := parseContext("c.toml", []byte(text)); err != nil || c.Identity != `C:\Users\tom` {
+		t.Errorf("%+v, %v", c, err)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 //
 //	# comment
 //	key = "basic string"        escapes: \" \\ \t \n \r \uXXXX
+//	key = 'literal string'      no escapes
 //	key = 123                   decimal, not negative
 //	[table]   [table.key]   [table."any key"]
 //
@@ -37,31 +38,42 @@ type tomlValue struct {
 	line   int
 }
 
-// tomlError is an error in a line of a file.
+// tomlError is an error in a line of a file, or in the file as a whole if line is 0.
 type tomlError struct {
 	file   string
 	line   int
 	reason string
 }
 
-func (e *tomlError) Error() string { return fmt.Sprintf("%s:%d: %s", e.file, e.line, e.reason) }
+func (e *tomlError) Error() string {
+	if e.line == 0 {
+		return e.file + ": " + e.reason
+	}
+	return fmt.Sprintf("%s:%d: %s", e.file, e.line, e.reason)
+}
 
 // parseTOML returns the tables of a file, beginning with the root.
 func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 	if len(b) > tomlBytes {
-		return nil, &tomlError{file, 1, fmt.Sprintf("the file is larger than %d bytes", tomlBytes)}
+		return nil, &tomlError{file, 0, fmt.Sprintf("the file is larger than %d bytes", tomlBytes)}
 	}
-	tables := []*tomlTable{{file: file, line: 1, keys: map[string]tomlValue{}}}
+	if slices.Contains(b[:min(len(b), 4)], 0) {
+		return nil, &tomlError{file, 0, "the file is probably in UTF-16: save it as UTF-8"}
+	}
+	tables := []*tomlTable{{file: file, keys: map[string]tomlValue{}}}
 	seen := map[string]bool{}
 	number := 0
-	for line := range strings.Lines(string(b)) {
+	for line := range strings.Lines(strings.TrimPrefix(string(b), "\ufeff")) {
 		number++
 		fail := func(format string, args ...any) ([]*tomlTable, error) {
 			return nil, &tomlError{file, number, fmt.Sprintf(format, args...)}
 		}
 		line = strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r")
-		if !printable(line) {
-			return fail("control character or not UTF-8")
+		if at := strings.IndexFunc(line, isControl); at >= 0 {
+			return fail("control character %q: save the file as plain text, with lines that end in LF or CRLF", line[at])
+		}
+		if !utf8.ValidString(line) {
+			return fail("not UTF-8: save the file as UTF-8")
 		}
 		s := tomlScanner{rest: line}
 		s.space()
@@ -72,7 +84,7 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 		case s.take('['):
 			path, err := s.header()
 			if err != nil {
-				return fail("%v", err)
+				return fail("%v%s", err, s.found())
 			}
 			id := fmt.Sprintf("%q", path)
 			if seen[id] {
@@ -83,7 +95,7 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 		default:
 			key, value, err := s.assignment()
 			if err != nil {
-				return fail("%v", err)
+				return fail("%v%s", err, s.found())
 			}
 			if _, twice := current.keys[key]; twice {
 				return fail("key %s appears twice", key)
@@ -95,12 +107,7 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 	return tables, nil
 }
 
-func printable(line string) bool {
-	if !utf8.ValidString(line) {
-		return false
-	}
-	return !strings.ContainsFunc(line, func(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f })
-}
+func isControl(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }
 
 // text removes a string from the table and returns it.
 func (t *tomlTable) text(key string) (string, error) {
@@ -194,7 +201,7 @@ func (s *tomlScanner) assignment() (key string, v tomlValue, err error) {
 		return "", v, fmt.Errorf("expected = after %s", key)
 	}
 	s.space()
-	if s.rest != "" && s.rest[0] == '"' {
+	if s.atQuote() {
 		v.isText = true
 		v.text, err = s.quoted()
 	} else {
@@ -208,7 +215,7 @@ func (s *tomlScanner) assignment() (key string, v tomlValue, err error) {
 
 // key reads a bare or quoted key.
 func (s *tomlScanner) key() (string, error) {
-	if s.rest != "" && s.rest[0] == '"' {
+	if s.atQuote() {
 		return s.quoted()
 	}
 	n := 0
@@ -241,8 +248,29 @@ func (s *tomlScanner) digits() (uint64, error) {
 	return v, nil
 }
 
-// quoted reads a basic string, including the opening quote.
+// found names the character at which the scanner has stopped, which may be invisible or look like another.
+func (s *tomlScanner) found() string {
+	switch r, size := utf8.DecodeRuneInString(s.rest); size {
+	case 0:
+		return ""
+	case 1:
+		return fmt.Sprintf("; found %q", r)
+	default:
+		return fmt.Sprintf("; found %#U: type the line again with plain spaces and quotes", r)
+	}
+}
+
+func (s *tomlScanner) atQuote() bool { return s.rest != "" && (s.rest[0] == '"' || s.rest[0] == '\'') }
+
+// quoted reads a basic or literal string, including the opening quote.
 func (s *tomlScanner) quoted() (string, error) {
+	if s.take('\'') {
+		text, rest, closed := strings.Cut(s.rest, "'")
+		if s.rest = rest; !closed {
+			return "", fmt.Errorf("the string has no closing quote")
+		}
+		return text, nil
+	}
 	s.rest = s.rest[1:]
 	var b strings.Builder
 	for s.rest != "" {
@@ -288,7 +316,8 @@ func (s *tomlScanner) escape() (rune, error) {
 			}
 		}
 	}
-	return 0, fmt.Errorf("unknown escape in a string")
+	s.rest = "" // what follows is not at fault
+	return 0, fmt.Errorf(`unknown escape in a string: in a path, write / or \\ for \`)
 }
 
 // quoteTOML returns s as a basic string that parseTOML reads back.

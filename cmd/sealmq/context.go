@@ -38,7 +38,7 @@ func (a *app) contextFile() (string, error) {
 // homeContext returns the path of the context that is used when none is named.
 func homeContext() (string, error) {
 	dir := os.Getenv("XDG_CONFIG_HOME")
-	if dir == "" {
+	if !filepath.IsAbs(dir) { // the XDG specification has relative paths ignored
 		home, err := os.UserHomeDir()
 		if err != nil {
 			return "", &failure{exit: exitUsage, code: "no_context", message: "no context: " + err.Error(),

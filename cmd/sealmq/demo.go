@@ -63,10 +63,10 @@ type demoDoc struct {
 	WrongHash     int     `json:"wrong_hash"`
 	PlaintextHits int     `json:"plaintext_hits"`
 	BytesScanned  int64   `json:"bytes_scanned"`
+	LeftOut       int     `json:"left_out,omitempty"` // files and directories
 
-	killed   string
-	tooLarge int
-	took     time.Duration
+	killed string
+	took   time.Duration
 }
 
 func (d demoDoc) render(p *page) {
@@ -75,8 +75,8 @@ func (d demoDoc) render(p *page) {
 		killed = fmt.Sprintf("%s, the leader, with messages in flight; started again later", d.killed)
 	}
 	files := fmt.Sprintf("%s, and 4 generated bodies of 0, 1, limit-1 and limit bytes", humanCount(int64(d.Files)))
-	if d.tooLarge > 0 {
-		files += fmt.Sprintf("; %d left out, which are larger than a message may be", d.tooLarge)
+	if d.LeftOut > 0 {
+		files += fmt.Sprintf("; %d left out", d.LeftOut)
 	}
 	verdict := "OK: every message arrived once, unchanged and in order; nothing readable on disk"
 	if !d.OK {
@@ -104,9 +104,12 @@ func (d *demo) run(ctx context.Context, dir string) (err error) {
 	defer stop()
 	began := time.Now()
 	d.doc.Kind = "Demo"
-	if d.parcels, d.doc.tooLarge, err = parcels(dir); err != nil {
+	var left []string
+	if d.parcels, left, err = parcels(dir); err != nil {
 		return fmt.Errorf("reading %s: %w", dir, err)
 	}
+	d.doc.LeftOut = len(left)
+	d.sayLeftOut(left)
 	tree, err := os.MkdirTemp("", "sealmq-demo-*")
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 )
 
 // bodyLimit is the largest body that a mailbox takes, and so the largest file that the demo sends.
@@ -18,38 +19,62 @@ type parcel struct {
 }
 
 // parcels returns everything that the demo sends: the regular files below dir up to the limit, and generated bodies of
-// the sizes at which programs tend to break. It does not follow links.
-func parcels(dir string) (all []parcel, tooLarge int, err error) {
+// the sizes at which programs tend to break. It follows no link but dir itself. left names what it leaves
+// out, each with the reason.
+func parcels(dir string) (all []parcel, left []string, err error) {
 	for _, size := range []int{0, 1, bodyLimit - 1, bodyLimit} {
 		body := make([]byte, size)
 		rand.Read(body)
 		all = append(all, parcel{name: "generated", load: func() ([]byte, error) { return body, nil }})
 	}
+	if dir, err = filepath.EvalSymlinks(dir); err != nil {
+		return nil, nil, err
+	}
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			if path == dir || !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-			return nil
+		if err == nil && !d.IsDir() {
+			err = sendable(path, d)
 		}
-		if !d.Type().IsRegular() {
-			return nil
-		}
-		info, err := d.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
+		switch {
+		case err != nil && path == dir:
 			return err
+		case errors.Is(err, fs.ErrNotExist):
+		case err != nil:
+			left = append(left, strconv.Quote(path)+": "+plainFileError(err))
+		case !d.IsDir():
+			all = append(all, parcel{name: path, load: func() ([]byte, error) { return os.ReadFile(path) }})
 		}
-		if info.Size() > bodyLimit {
-			tooLarge++
-			return nil
-		}
-		all = append(all, parcel{name: path, load: func() ([]byte, error) { return os.ReadFile(path) }})
 		return nil
 	})
-	return all, tooLarge, err
+	return all, left, err
+}
+
+// sendable returns why a file cannot be sent, or nil.
+func sendable(path string, d fs.DirEntry) error {
+	switch info, err := d.Info(); {
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return errors.New("a link, socket, pipe or device")
+	case info.Size() > bodyLimit:
+		return errors.New("larger than a message may be")
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// sayLeftOut names the first files that the demo leaves out, or all with --verbose.
+func (d *demo) sayLeftOut(left []string) {
+	const first = 5
+	for i, line := range left {
+		if i == first && !d.out.verbose {
+			d.out.say("left out: %d more, which --verbose names", len(left)-first)
+			return
+		}
+		d.out.say("left out: %s", line)
+	}
 }
 
 const (

@@ -104,11 +104,18 @@ func TestParcels(t *testing.T) {
 		}
 	}
 	if err := os.Symlink(filepath.Join(dir, "small"), filepath.Join(dir, "link")); err != nil {
-		t.Log(err)
+		t.Skip(err)
 	}
-	all, tooLarge, err := parcels(dir)
-	if err != nil || tooLarge != 1 || len(all) != 4+3 {
-		t.Fatalf("%d parcels, %d too large, %v", len(all), tooLarge, err)
+	all, left, err := parcels(dir)
+	if err != nil || len(left) != 2 || len(all) != 4+3 {
+		t.Fatalf("%d parcels, left out %q, %v", len(all), left, err)
+	}
+	circle := filepath.Join(dir, "circle")
+	if err := os.Symlink(circle, circle); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := parcels(circle); err == nil {
+		t.Error("a link to itself has parcels")
 	}
 	if _, _, err := parcels(filepath.Join(dir, "nowhere")); err == nil {
 		t.Error("a directory that is not there has parcels")

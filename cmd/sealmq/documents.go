@@ -59,6 +59,8 @@ type messageDoc struct {
 	SentAt  stamp  `json:"sent_at"`
 	Body    []byte `json:"body"`           // null if it was written to a file
 	File    string `json:"file,omitempty"` // the file that --out wrote
+
+	ContentType string `json:"content_type,omitempty"`
 }
 
 func (d messageDoc) render(p *page) { p.b.Write(d.Body) }

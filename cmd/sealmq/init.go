@@ -51,6 +51,10 @@ func newInit(a *app) *cobra.Command {
 			if err := addAdmin(cluster); err != nil {
 				return err
 			}
+			if n := len(cluster.Nodes); n%2 == 0 {
+				a.out.say("note: %d nodes survive the loss of %d, no more than %d would, and none can be added later: "+
+					"use three or five", n, n/2-1, n-1)
+			}
 			return a.out.document(describeInit(cluster, local.ContextFile(cluster.Dir)))
 		},
 	}

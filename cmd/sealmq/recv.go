@@ -19,7 +19,7 @@ import (
 
 const recvHelp = `Receives the oldest message of a mailbox that you own, or several with --max or
 --follow. The body goes to standard output as it is, and a line about the message to
-standard error.
+standard error. On a terminal, control characters and binary bytes are shown as escapes.
 
 A message is acknowledged, and so deleted, when it was written completely. If that
 fails, it stays in the mailbox.
@@ -43,13 +43,17 @@ func newRecv(a *app) *cobra.Command {
 	f.DurationVar(&r.lease, "lease", 0,
 		"how long other receivers do not get the message, 1s to 12h (if not set, as the mailbox is set)")
 	f.BoolVar(&r.ack, "ack", true, "acknowledge each message; --ack=false prints a handle for sealmq ack instead")
-	f.StringVar(&r.outDir, "out", "", "write each body to its own file in `DIR`, named SEQ-ID")
+	f.StringVar(&r.outDir, "out", "", "write each body to its own file in `DIR`, named SEQ-ID; ls -v has them in order")
 	f.BoolVar(&r.follow, "follow", false, "keep receiving until interrupted, or until --max")
 	f.BoolVar(&r.expired, "expired", false,
 		"also open messages whose own life is over: those that were dead for long and were requeued")
 	f.BoolVar(&r.exitEmpty, "exit-empty", false, "exit with 10 if there was no message")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		r.maxGiven = cmd.Flags().Changed("max")
+		if cmd.Flags().Changed("lease") && r.lease == 0 {
+			return withHint(usage("--lease 0s: must be from %v to %v", client.LeaseLeast, client.LeaseMost),
+				"to leave the message in the mailbox, use --ack=false")
+		}
 		return r.run(cmd.Context(), args[0])
 	}
 	return c
@@ -212,6 +216,7 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 		}
 		doc.Body, doc.File = nil, path
 	}
+	doc.Body = r.out.harmless(doc.Body)
 	if err := r.out.document(doc); err != nil {
 		return err
 	}
@@ -238,6 +243,9 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 func (r *recv) about(m *client.Message) string {
 	size := humanBytes(int64(len(m.Body)))
 	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, m.Trust, size, m.Attempt)
+	if m.ContentType != "" {
+		text += fmt.Sprintf(", type %q", m.ContentType)
+	}
 	if r.out.stdoutTerminal && !r.out.json && r.outDir == "" && len(m.Body) > 0 && m.Body[len(m.Body)-1] != '\n' {
 		return "\n" + text
 	}
@@ -251,7 +259,7 @@ func messageOf(mailbox string, m *client.Message) messageDoc {
 	}
 	return messageDoc{
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
-		Trust: m.Trust, Attempt: m.Attempt, SentAt: stamp(m.SentAt), Body: body,
+		Trust: m.Trust, Attempt: m.Attempt, SentAt: stamp(m.SentAt), Body: body, ContentType: m.ContentType,
 	}
 }
 

@@ -90,7 +90,24 @@ func newRoot(a *app) *cobra.Command {
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		completion.Short = "Print a script that completes commands in your shell"
 	}
+	root.AddCommand(newMan())
+	addVersionFlag(a, root)
+	refuseUnknownHelp(root)
+	a.completeNames(root)
 	return root
+}
+
+// refuseUnknownHelp makes help on a command that does not exist an error, as the command itself is.
+func refuseUnknownHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		found, rest, err := root.Find(args)
+		if err != nil || !found.HasSubCommands() {
+			return err
+		}
+		return onlyCommands(found, rest)
+	}
 }
 
 func addCommands(root *cobra.Command, group string, commands ...*cobra.Command) {

@@ -159,6 +159,9 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 			BodyBytes: len(body), SealedBytes: sent.SealedBytes, StoredMS: millis(time.Since(began)),
 			DueAt: stamp(sent.Due),
 		}
+		if !s.reply && s.out.quiet && !s.out.json {
+			return nil
+		}
 		if !s.reply {
 			return s.out.document(doc)
 		}
@@ -271,7 +274,7 @@ func (s *send) printAnswer(sent sentDoc, own string, m *client.Message, took tim
 	case s.out.json:
 		return s.out.document(messageOf(own, m))
 	case s.out.quiet:
-		return s.out.body(m.Body)
+		return s.out.body(s.out.harmless(m.Body))
 	}
 	return s.out.document(answeredDoc{sent, messageOf(own, m), took})
 }

@@ -18,6 +18,17 @@ func newVersion(a *app) *cobra.Command {
 	}
 }
 
+// addVersionFlag makes "sealmq --version" the same as "sealmq version".
+func addVersionFlag(a *app, root *cobra.Command) {
+	asked, otherwise := root.Flags().Bool("version", false, "print the version of this program"), root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *asked {
+			return a.out.document(buildVersion())
+		}
+		return otherwise(cmd, args)
+	}
+}
+
 // buildVersion returns the version of this program: a tag if it was installed by one, else the commit.
 func buildVersion() versionDoc {
 	info, ok := debug.ReadBuildInfo()

@@ -185,6 +185,10 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 }
 
 func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {
+	// A tree has private keys, and is often made in a checkout.
+	if err := os.WriteFile(filepath.Join(tree, ".gitignore"), []byte("*\n"), 0o600); err != nil {
+		return err
+	}
 	dir := NodeDir(tree, m.Node)
 	if err := os.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
 		return err
