@@ -25,6 +25,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/share"
 )
 
 // Broker is a running node.
@@ -123,6 +124,7 @@ func (b *Broker) newServer() *server.Server {
 		CertificateEnds: b.identities.endsSoon, CheckRenewal: b.identities.checkRenewal,
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
+		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
 		Logger: o.Logger, Metrics: b.metrics.server, Backups: b.node.Backups(),
 	}, b.node, b.node.Control(), mail)
 }

@@ -1,19 +1,21 @@
 package broker_test
 
 import (
-	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/broker"
-	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // While a disk is nearly full, a node stores nothing new for clients, so no keys, sessions or mailboxes either.
 func TestFullDiskTakesNothingIn(t *testing.T) {
-	t.Skip("finding security 8")
+	t.Parallel()
 	var full atomic.Bool
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		broker.Testing(o).DiskBytes = func(string) (total, free int64, err error) {
@@ -23,7 +25,7 @@ func TestFullDiskTakesNothingIn(t *testing.T) {
 			return 64 << 30, 32 << 30, nil
 		}
 	})
-	c.grant(t, "filler", wire.ActionManage, "filler.>")
+	c.grant(t, "filler", wire.ActionAdmin, "filler.>")
 	box := c.mailbox(t, "filler", "filler.box")
 	conn, s := c.dial(t, "n1", "filler"), newSender(box)
 	full.Store(true)
@@ -34,6 +36,8 @@ func TestFullDiskTakesNothingIn(t *testing.T) {
 	for _, m := range []wire.Message{
 		&wire.SessionPut{Mailbox: box, Inits: [][]byte{sessionHeader()}},
 		&wire.KeyRecordPublish{Mailbox: box, Name: "filler.box", Version: 1, Record: sealed(100)},
+		&wire.KeyringPut{Mailbox: box, Version: 1, Keyring: sealed(100)},
+		&wire.GrantAdd{Subject: "other", Actions: wire.ActionSend, Resource: "filler.box"},
 		&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: "filler.other", ID: random16()}}},
 	} {
 		reply := conn.call(m)
@@ -43,76 +47,90 @@ func TestFullDiskTakesNothingIn(t *testing.T) {
 	}
 }
 
-// The session headers of a sender count against it for as long as they are stored, not only while their sessions last.
-func TestSessionHeadersFillNoDisk(t *testing.T) {
-	t.Skip("finding security 8")
-	c := startCluster(t, 1, 1, nil)
-	box := c.owned(t, "chatter", "chatter.box")
-	var stored [2]int
-	for minute := range stored {
-		now := time.Now().Add(time.Duration(2*minute) * time.Minute)
-		if minute > 0 { // a node goes by the clock that it finds when it starts
-			if err := c.stop(); err != nil {
-				t.Fatal(err)
-			}
-			o := c.nodes["n1"]
-			broker.Testing(&o).Wall = func() time.Time { return time.Now().Add(time.Duration(2*minute) * time.Minute) }
-			c.nodes["n1"] = o
-			if err := c.start("n1"); err != nil {
-				t.Fatal(err)
-			}
-		}
-		conn := c.leading(t, "chatter", "chatter.box")
-		var requests []uint32
-		for range machine.MaxSessionMinutes/wire.BatchSessions + 1 {
-			m := &wire.SessionPut{Mailbox: box}
-			for range wire.BatchSessions {
-				init := sessionHeader()
-				binary.BigEndian.PutUint32(init[4:], uint32(now.Unix()/60)+1)
-				m.Inits = append(m.Inits, init)
-			}
-			requests = append(requests, conn.request(m))
-		}
-		for _, request := range requests {
-			for _, code := range expect[*wire.SessionPutReply](t, conn.answer(request)).Codes {
-				if code == wire.CodeOK {
-					stored[minute]++
+// One client cannot take every connection of a node: other clients still get in, and operators even when these do not.
+func TestOneClientLeavesPlacesToOthers(t *testing.T) {
+	t.Parallel()
+	for percent, want := range map[int][]int{25: {1, 1, 1, 1, 0, 5}, 0: {4, 1, 1, 1, 0, 5}} {
+		c := startCluster(t, 1, 1, func(o *broker.Options) { o.Connections, o.SharePercent = 4, percent })
+		hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.id}
+		for i, principal := range []string{"crowd", "b", "c", "d", "e", "operator/admin"} {
+			got := 0
+			for ; got < 5; got++ {
+				reply := newTestConn(t, c.handshake(t, "n1", c.certificate(t, principal))).call(hello)
+				if reply.Type() != wire.TypeHelloReply {
+					refused(t, reply, wire.CodeOverloaded)
+					break
 				}
 			}
+			if got != want[i] {
+				t.Errorf("with a share of %d, %s gets %d connections, want %d", percent, principal, got, want[i])
+			}
 		}
-	}
-	if stored[0] == 0 || stored[1] >= stored[0] {
-		t.Errorf("%d headers are stored, and %d more a moment later", stored[0], stored[1])
 	}
 }
 
-// One client cannot take every connection of a node: other clients and operators still get in.
-func TestOneClientLeavesPlacesToOthers(t *testing.T) {
-	t.Skip("finding security 11, finding scale 3")
-	const places = 5
-	c := startCluster(t, 1, 1, func(o *broker.Options) { o.Connections = places })
-	hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.id}
-	for range places {
-		newTestConn(t, c.handshake(t, "n1", c.certificate(t, "crowd"))).tryCall(hello) // some may be refused
+// One principal has a share of the mailboxes and keyed ids of all groups, before and after a restart.
+func TestSharesOfMailboxesAndIDs(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, 2, func(o *broker.Options) {
+		o.Mailboxes, o.SharePercent = 40, 25
+		broker.KeyedBytes(o, 8*400)
+	})
+	c.grant(t, "*", wire.ActionManage|wire.ActionSend, ">")
+	box := c.mailbox(t, "modest", "modest.box")
+	create := func(principal, name string) wire.Code {
+		m := &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: name, ID: storage.Hash16(name)}}}
+		return retry[*wire.MailboxCreateReply](t, c.leading(t, principal, name), m).Items[0].Code
 	}
-	for _, principal := range []string{"billing", "operator/admin"} {
-		reply := newTestConn(t, c.handshake(t, "n1", c.certificate(t, principal))).call(hello)
-		if _, ok := reply.(*wire.HelloReply); !ok {
-			t.Errorf("%s is answered by %+v", principal, reply)
+	for i := range 10 {
+		if code := create("greedy", fmt.Sprint("box", i)); code != wire.CodeOK {
+			t.Fatalf("mailbox %d: %v", i, code)
 		}
+	}
+	conn, s := c.dial(t, "n1", "greedy"), newSender(box)
+	m := s.batch(slices.Repeat([][]byte{sealed(50)}, 100)...)
+	for i := range m.Items {
+		m.Items[i].Keyed, m.Items[i].Header.ID = true, random16()
+	}
+	results(t, conn.call(m), wire.CodeOK)
+	check := func(name string) {
+		t.Helper()
+		got := [...]wire.Code{create("greedy", "more"), create("greedy", "box0"), create("modest", name)}
+		if got != [...]wire.Code{wire.CodeFull, wire.CodeOK, wire.CodeOK} {
+			t.Errorf("one more, the same again, one of another principal: %v", got)
+		}
+		conn = c.leading(t, "greedy", "modest.box")
+		late := s.keyed(random16(), random16(), sealed(50))
+		late.Sessions[0], late.Items[0].Header.Session = wire.SessionRef{}, [16]byte{} // so it is never stored
+		eventually(t, "a refusal", func() bool {
+			return retry[*wire.SendReply](t, conn, late).Runs[0].Code == wire.CodeOverloaded
+		})
+		other := newSender(box).keyed(random16(), random16(), sealed(50))
+		results(t, c.dial(t, "n1", "modest").call(other), wire.CodeOK)
+	}
+	check("before")
+	if err := errors.Join(c.stop(), c.start("n1")); err != nil {
+		t.Fatal(err)
+	}
+	check("after")
+	retry[*wire.Done](t, conn, &wire.MailboxDelete{Name: "box0", ID: storage.Hash16("box0")})
+	if code := create("greedy", "more"); code != wire.CodeOK {
+		t.Errorf("after one was deleted: %v", code)
 	}
 }
 
 // The subscriptions of one client are bounded for all of its connections together.
 func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
-	t.Skip("finding security 18")
+	testkit.NotUnderRace(t)
+	t.Parallel()
 	const most = 16 << 10 // allowed for one connection
-	c := startCluster(t, 1, 1, nil)
+	c := startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes, o.SharePercent = 128<<20, 25 })
 	m := subscribe(c.owned(t, "waiter", "waiter.box"))
 	m.CreditMessages, m.CreditBytes = 0, 0
 	refusals := 0
+	var conn *testConn
 	for _, n := range []int{most - 100, 1000} {
-		conn := c.dial(t, "n1", "waiter")
+		conn = c.dial(t, "n1", "waiter")
 		var frames []byte
 		for range n {
 			conn.last++
@@ -126,7 +144,15 @@ func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
 			}
 		}
 	}
-	if refusals == 0 {
-		t.Error("with a second connection one client has more subscriptions than it may have on one")
+	if refusals != 900 {
+		t.Errorf("%d subscriptions are refused, want 900", refusals)
 	}
+	other := pull(c.owned(t, "other", "other.box"))
+	other.WaitMillis = 0
+	expect[*wire.Deliver](t, c.dial(t, "n1", "other").call(other))
+	conn.close()
+	conn, other.Mailbox = c.dial(t, "n1", "waiter"), m.Mailbox
+	eventually(t, "room after a connection has ended", func() bool {
+		return conn.call(other).Type() == wire.TypeDeliver
+	})
 }

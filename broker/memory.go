@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -13,7 +14,7 @@ func (o *Options) nodeMemory() node.Memory {
 	eighth := o.MemoryBytes / 8 // the log gets two eighths: with one or three, a node is slower
 	return node.Memory{
 		Entries: 2 * eighth, Rows: eighth, Mailboxes: eighth / int64(o.Groups), Proposals: eighth / int64(o.Groups+1),
-		KeyedIDs: o.keyedIDs,
+		KeyedIDs: o.keyedIDs, KeyedShare: share.Percent(o.SharePercent),
 	}
 }
 
@@ -21,3 +22,7 @@ func (o *Options) outboxBytes() int64 { return o.MemoryBytes / 8 }
 
 // largeFrames is how many connections may read a large frame at the same time.
 func (o *Options) largeFrames() int { return int(o.MemoryBytes/8) / wire.FrameBytes }
+
+// subscriptions is how many subscriptions and waiting pulls a node takes. Each needs about 1 KiB on top of MemoryBytes.
+// A quarter of them is never less than one connection may have.
+func (o *Options) subscriptions() int { return int(max(o.MemoryBytes/(2<<10), 64<<10)) }

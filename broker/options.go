@@ -66,6 +66,10 @@ type Options struct {
 	BodyBytes           int           // largest body; 1 MiB unless set
 	Connections         int           // connections of clients; 1,000 unless set
 	MemoryBytes         int64         // for caches and for what is in flight; 256 MiB unless set
+	Mailboxes           int           // of the cluster; 4,000,000 unless set
+	// SharePercent is how much of each limit one principal may have. Unless set, that is a quarter, and more for as
+	// long as there is room.
+	SharePercent int
 
 	LogNames bool         // whether log lines may carry mailbox and principal names
 	Logger   *slog.Logger // slog.Default unless set
@@ -90,6 +94,7 @@ type Options struct {
 const (
 	defaultRaftTimeout  = 2 * time.Second
 	defaultConnections  = 1000
+	defaultMailboxes    = 4_000_000
 	defaultMemoryBytes  = 256 << 20
 	defaultSegmentBytes = 32 << 20
 	defaultPercent      = 10
@@ -123,6 +128,7 @@ func (o Options) Check() error {
 func (o *Options) fill() error {
 	o.RaftTimeout = cmp.Or(o.RaftTimeout, defaultRaftTimeout)
 	o.Connections = cmp.Or(o.Connections, defaultConnections)
+	o.Mailboxes = cmp.Or(o.Mailboxes, defaultMailboxes)
 	o.MemoryBytes = cmp.Or(o.MemoryBytes, defaultMemoryBytes)
 	o.keyedIDs = cmp.Or(o.keyedIDs, o.MemoryBytes)
 	o.BodyBytes = cmp.Or(o.BodyBytes, wire.BodyBytes)
@@ -156,6 +162,10 @@ func (o *Options) fill() error {
 			wire.BodyBytes)}
 	case o.Connections < 1:
 		return &ConfigError{Option: "limits.connections", Reason: "must be at least 1"}
+	case o.Mailboxes < 1:
+		return &ConfigError{Option: "limits.mailboxes", Reason: "must be at least 1"}
+	case o.SharePercent < 0 || o.SharePercent > 100:
+		return &ConfigError{Option: "limits.share", Reason: "must be auto, or from 1% to 100%"}
 	case o.MemoryBytes < leastMemoryBytes:
 		return &ConfigError{Option: "limits.memory", Reason: "must be at least 32MiB"}
 	case o.RaftTimeout < leastRaftTimeout:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"slices"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -15,7 +14,15 @@ type Grant struct {
 	Subject  string // a principal or a pattern
 	Actions  []string
 	Resource string // a mailbox name; * stands for any one token, > at the end for one or more
+	Limits   GrantLimits
 }
+
+// GrantLimits bound what each principal that a grant names may send to the mailboxes that it names, whatever else
+// allows that. Each node counts by itself. Senders beyond a limit wait.
+type GrantLimits = wire.GrantLimits
+
+// Rate is how much may go in a period of up to a day, at once or spread over it. The zero Rate is no limit.
+type Rate = wire.Rate
 
 // GrantID identifies a grant.
 type GrantID [8]byte
@@ -35,6 +42,22 @@ func ParseGrantID(s string) (id GrantID, err error) {
 // AddGrant adds a grant. actions are names separated by commas, such as "send,stat". If an identical grant exists,
 // AddGrant returns that one, so the call may be repeated. late lists nodes that do not apply the grant yet.
 func (c *Client) AddGrant(ctx context.Context, subject, actions, resource string) (g Grant, late []string, err error) {
+	return c.addGrant(ctx, subject, actions, resource, nil)
+}
+
+// AddLimitedGrant is [Client.AddGrant] for a grant of send with limits. If the grant exists, it gets these limits in
+// place of those that it has.
+func (c *Client) AddLimitedGrant(ctx context.Context, subject, actions, resource string, limits GrantLimits,
+) (g Grant, late []string, err error) {
+	if !limits.Messages.Valid() || !limits.Bytes.Valid() {
+		return Grant{}, nil, definite(CodeBadRequest, nil, "a rate needs a count, and a period of a day at most")
+	}
+	g, late, err = c.addGrant(ctx, subject, actions, resource, &limits)
+	return g, late, notYet(err)
+}
+
+func (c *Client) addGrant(ctx context.Context, subject, actions, resource string, limits *GrantLimits,
+) (Grant, []string, error) {
 	set, err := wire.ParseActions(actions)
 	switch {
 	case err != nil:
@@ -51,34 +74,15 @@ func (c *Client) AddGrant(ctx context.Context, subject, actions, resource string
 	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
-	g = Grant{Subject: subject, Actions: set.Names(), Resource: resource}
-	err = c.retry(ctx, func(ctx context.Context) error {
-		// Look for an identical grant first. If one is added in the meantime, or if an earlier attempt added it and its
-		// answer was lost, the cluster returns the id of that grant and does not make a second one.
-		there, err := c.ListGrants(ctx, subject)
-		if err != nil {
-			return err
-		}
-		for _, old := range there {
-			if old.Resource == resource && slices.Equal(old.Actions, g.Actions) {
-				g = old
-				return nil
-			}
-		}
-		conn, err := c.routes.leaderOf(ctx, controlGroup)
-		if err != nil {
-			return err
-		}
-		var reply wire.GrantAddReply
-		m := &wire.GrantAdd{Subject: subject, Actions: set, Resource: resource}
-		if err := conn.roundTrip(ctx, m, &reply); err != nil {
-			c.noteRoute(controlGroup, conn, err)
-			return err
-		}
-		g.ID, late = reply.ID, reply.Late
-		return nil
-	})
-	return g, late, err
+	m := &wire.GrantAdd{Subject: subject, Actions: set, Resource: resource}
+	if limits != nil {
+		m.SetLimits(*limits)
+	}
+	var reply wire.GrantAddReply
+	if err := c.toGroup(ctx, controlGroup, m, &reply); err != nil {
+		return Grant{}, nil, err
+	}
+	return Grant{reply.ID, subject, set.Names(), resource, reply.Limits()}, reply.Late, nil
 }
 
 // RemoveGrant removes a grant. Once it returns, no node honours the grant. late lists nodes that do not know of the
@@ -107,7 +111,7 @@ func (c *Client) ListGrants(ctx context.Context, subject string) ([]Grant, error
 		}
 		for i := range reply.Items {
 			g := &reply.Items[i]
-			all = append(all, Grant{g.ID, g.Subject, g.Actions.Names(), g.Resource})
+			all = append(all, Grant{g.ID, g.Subject, g.Actions.Names(), g.Resource, g.Limits()})
 		}
 		if m.After = reply.Next; m.After == [8]byte{} {
 			return all, nil

@@ -183,9 +183,8 @@ type Result struct {
 }
 
 // CreateMailboxes creates many mailboxes without keys; see [NoKeys]. It returns a result for each, in the same order.
+// Nodes take their time for that while messages flow, so without a deadline it goes on for as long as they answer.
 func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result, error) {
-	ctx, stop := withDeadline(ctx)
-	defer stop()
 	return c.createIn(ctx, names)
 }
 
@@ -194,6 +193,8 @@ const createParallel = 2
 
 // createIn creates mailboxes, with a few requests at a time for each group.
 func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error) {
+	ctx, answered, stop := whileAnswered(ctx)
+	defer stop()
 	results := make([]Result, len(names))
 	byGroup := map[uint16][]int{}
 	for i, name := range names {
@@ -217,6 +218,7 @@ func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error)
 				places <- struct{}{}
 				chunks.Go(func() {
 					c.createChunk(ctx, group, chunk, results)
+					answered()
 					<-places
 				})
 			}
@@ -257,6 +259,11 @@ func (c *Client) createChunk(ctx context.Context, group uint16, items []int, res
 func (c *Client) notMade(code wire.Code) error {
 	if code == wire.CodeExists {
 		return fromCode(code, 0, "a mailbox of this name is there already")
+	}
+	if code == wire.CodeFull {
+		e := fromCode(code, 0, "this principal has its share of mailboxes, or the cluster has as many as it may")
+		e.Hint = "Delete some, or have an operator raise limits.mailboxes or limits.share on every node"
+		return e
 	}
 	return c.lacks(wire.ActionManage, fromCode(code, 0, ""))
 }

@@ -9,6 +9,8 @@ import (
 const (
 	backoffFirst = 10 * time.Millisecond
 	backoffMost  = 500 * time.Millisecond
+	// waitMost bounds a wait that a node asks for: the limit behind it may be lifted meanwhile.
+	waitMost = time.Minute
 	// defaultTimeout ends calls whose context has no deadline.
 	defaultTimeout = 30 * time.Second
 )
@@ -17,14 +19,14 @@ const (
 // node do not all turn to the next one at once.
 type backoff struct{ attempts int }
 
-// next returns how long to wait before the next attempt. It is never less than atLeast, the time that a node asked for.
+// next returns how long to wait before the next attempt. atLeast is the time that a node asked for.
 func (b *backoff) next(atLeast time.Duration) time.Duration {
 	wait := backoffMost
 	if b.attempts < 6 {
 		wait = backoffFirst << b.attempts
 	}
 	b.attempts++
-	return max(wait/2+rand.N(wait/2+1), atLeast)
+	return max(wait/2+rand.N(wait/2+1), min(atLeast, waitMost))
 }
 
 // sleep waits for d. It returns false if ctx ends first.
@@ -45,4 +47,14 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, defaultTimeout)
+}
+
+// whileAnswered is withDeadline for a call of many requests: the default time begins anew whenever answered is called.
+func whileAnswered(ctx context.Context) (_ context.Context, answered, stop func()) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	late := time.AfterFunc(defaultTimeout, func() { cancel(context.DeadlineExceeded) })
+	return ctx, func() { late.Reset(defaultTimeout) }, func() { late.Stop(); cancel(nil) }
 }

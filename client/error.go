@@ -148,7 +148,7 @@ var hints = map[wire.Code]string{
 
 // fromCode turns a code of the protocol into an error.
 func fromCode(code wire.Code, retryAfterMillis uint32, detail string) *Error {
-	return &Error{
+	e := &Error{
 		Code:       Code(code.String()),
 		Outcome:    code.Outcome(),
 		Retryable:  code.Retryable(),
@@ -156,6 +156,10 @@ func fromCode(code wire.Code, retryAfterMillis uint32, detail string) *Error {
 		Detail:     detail,
 		Hint:       hints[code],
 	}
+	if code == wire.CodeRateLimited {
+		e.Hint = fmt.Sprintf("Come back in %v. sealmq grant ls shows the limits of grants", e.RetryAfter)
+	}
+	return e
 }
 
 // fromFailure turns a failure into an error.

@@ -182,6 +182,11 @@ func (f *fakeCluster) status(self string) *wire.ClusterStatusReply {
 func (f *fakeCluster) grant(m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.GrantAdd:
+		for _, g := range f.grants {
+			if g.Subject == m.Subject && g.Actions == m.Actions && g.Resource == m.Resource {
+				return &wire.GrantAddReply{ID: g.ID}
+			}
+		}
 		g := wire.Grant{Subject: m.Subject, Actions: m.Actions, Resource: m.Resource}
 		rand.Read(g.ID[:])
 		f.grants = append(f.grants, g)

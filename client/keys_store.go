@@ -28,6 +28,7 @@ type KeyStore struct {
 	dir    string
 	unmade error // why there is no directory, which this process may not make
 	owner  atomic.Pointer[envelope.Identity]
+	lock   storeLock
 
 	mu    sync.Mutex
 	rings map[[16]byte]*storedRing
@@ -99,7 +100,7 @@ func (s *KeyStore) change(mailbox [16]byte, name string, edit func(*keyring) err
 		return nil, fmt.Errorf("key store: new keys have no place: %w", s.unmade)
 	}
 	var stored *keyring
-	err := withLock(filepath.Join(s.dir, "LOCK"), func() error {
+	err := s.lock.with(filepath.Join(s.dir, "LOCK"), mailbox, func() error {
 		ring, _, err := s.read(mailbox)
 		if err != nil {
 			return err

@@ -96,7 +96,7 @@ func (s *Sender) nextAttempt() (why trouble, wait time.Duration, ok bool) {
 	case why.err == nil: // the first connection
 	case why.hinted && s.attempts.attempts == 0:
 		s.attempts.attempts++
-		wait = why.waiting
+		wait = min(why.waiting, waitMost)
 	default:
 		wait = s.attempts.next(why.waiting)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
@@ -26,7 +27,7 @@ const (
 
 // accept takes connections until the listener is closed.
 func (h *Host) accept() {
-	greeting := make(chan struct{}, greetingConns)
+	greeting := share.NewLobby(greetingConns)
 	for {
 		n, err := h.o.Listener.Accept()
 		if err != nil {
@@ -41,25 +42,23 @@ func (h *Host) accept() {
 			}
 			continue
 		}
-		select {
-		case greeting <- struct{}{}:
+		if greeting.Enter(n) {
 			h.work.Go(func() { h.welcome(n, greeting) })
-		default:
-			n.Close()
+		} else {
 			h.repeated.Warn("peer connection refused", "error", "too many unfinished handshakes")
 		}
 	}
 }
 
-// welcome answers the hello of a new connection and serves it. It gives its token of greeting back after the hello.
-func (h *Host) welcome(n net.Conn, greeting <-chan struct{}) {
+// welcome answers the hello of a new connection and serves it. It leaves the lobby after the hello.
+func (h *Host) welcome(n net.Conn, greeting *share.Lobby) {
 	c := newConn(n)
 	unhook := h.closeWith(c)
 	defer unhook()
 	late := time.AfterFunc(handshakeTimeout, func() { c.close(errTimeout) })
 	p, ch, err := h.greeted(c)
 	late.Stop()
-	<-greeting
+	greeting.Leave(n)
 	if err != nil {
 		c.close(err)
 		h.repeated.Warn("peer connection refused", "error", err)

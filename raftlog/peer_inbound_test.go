@@ -9,7 +9,6 @@ import (
 // Silent connections do not keep other nodes out, however many there are. The oldest one is closed once it has taken
 // longer than an honest handshake does.
 func TestSilentConnectionsMakeRoom(t *testing.T) {
-	t.Skip("finding security 10")
 	inBubble(t, func(t *testing.T) {
 		c := newTestNet(t, 0)
 		c.start("n1")

@@ -185,6 +185,11 @@ func (b *Batch) PutState(number uint64, s *MailboxState) {
 	b.set(b.key(tableState).u64(number))
 }
 
+// DeleteKeyRecord deletes a version of a mailbox's key record.
+func (b *Batch) DeleteKeyRecord(number, recordVersion uint64) {
+	b.delete(b.key(tableRecord).u64(number).u64(recordVersion))
+}
+
 // PutKeyRecord writes a version of a mailbox's key record.
 func (b *Batch) PutKeyRecord(number, recordVersion uint64, record []byte) {
 	b.v = append(append(b.v[:0], rowVersion), record...)

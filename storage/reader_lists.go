@@ -2,55 +2,42 @@ package storage
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
 // List returns up to limit mailboxes whose names begin with prefix and come after afterName, in the order of names.
 func (r Reader) List(prefix, afterName string, limit int) ([]Mailbox, error) {
-	return r.listNames(r.key(nil, tableName), prefix, afterName, limit)
+	return r.listNames(AllNames(), prefix, afterName, limit)
 }
 
 // ByOwner returns up to limit mailboxes of an owner whose names come after afterName, in the order of names.
 func (r Reader) ByOwner(principal, afterName string, limit int) ([]Mailbox, error) {
-	owner := Hash16(principal)
-	return r.listNames(r.key(nil, tableOwner).bytes(owner[:]), "", afterName, limit)
+	return r.listNames(OwnedBy(principal), "", afterName, limit)
 }
 
 // ByIdentity returns up to limit mailboxes whose key record names an identity key and whose names come after afterName,
 // in the order of names.
 func (r Reader) ByIdentity(identity [32]byte, afterName string, limit int) ([]Mailbox, error) {
-	return r.listNames(r.key(nil, tableIdentity).bytes(identity[:]), "", afterName, limit)
+	return r.listNames(SignedBy(identity), "", afterName, limit)
 }
 
-func (r Reader) listNames(table key, prefix, afterName string, limit int) ([]Mailbox, error) {
-	if limit <= 0 {
-		return nil, nil
+func (r Reader) listNames(in Index, prefix, afterName string, limit int) (out []Mailbox, err error) {
+	names, err := r.Names(in)
+	if err != nil {
+		return nil, err
 	}
-	lower := table.str(prefix)
-	upper := after(lower)
-	if afterName >= prefix && afterName != "" {
-		lower = append(newKeyCopy(table).str(afterName), 0)
+	defer func() { err = closeAfter(names, err) }()
+	name := names.Seek(max(prefix, afterName+"\x00"))
+	for ; name != "" && strings.HasPrefix(name, prefix) && len(out) < limit; name = names.Next() {
+		if m, err := names.Mailbox(); err == nil {
+			out = append(out, m)
+		} else if !errors.Is(err, ErrNotFound) {
+			return nil, err
+		}
 	}
-	var out []Mailbox
-	err := r.scan(lower, upper, func(_, row []byte) error {
-		number, err := decodeNumber(row)
-		if err != nil {
-			return err
-		}
-		m, err := r.Mailbox(number)
-		if errors.Is(err, ErrNotFound) {
-			return nil // deleted since the scan began
-		}
-		if err != nil {
-			return err
-		}
-		if out = append(out, m); len(out) == limit {
-			return ErrStop
-		}
-		return nil
-	})
-	return out, err
+	return out, nil
 }
 
 func newKeyCopy(k key) key { return append(key(nil), k...) }

@@ -8,10 +8,46 @@ type Grant struct {
 	Subject, Resource, Grantor string
 	Actions                    uint32
 	CreatedMillis              int64
+	Limits                     GrantLimits
 }
 
+// GrantLimits bound what is sent under a grant.
+type GrantLimits struct{ Messages, Bytes Rate }
+
+// Rate is so much in so many seconds. The zero Rate is no limit.
+type Rate struct {
+	Count      uint64
+	PerSeconds uint32
+}
+
+// Append appends the limits, as rows and commands have them.
+func (l *GrantLimits) Append(dst []byte) []byte {
+	for _, rate := range []Rate{l.Messages, l.Bytes} {
+		dst = codec.AppendU32(codec.AppendU64(dst, rate.Count), rate.PerSeconds)
+	}
+	return dst
+}
+
+// Read reads what Append wrote.
+func (l *GrantLimits) Read(r *codec.Reader) {
+	for _, rate := range []*Rate{&l.Messages, &l.Bytes} {
+		if *rate = (Rate{r.U64(), r.U32()}); (rate.Count == 0) != (rate.PerSeconds == 0) {
+			r.Fail(errValue)
+		}
+	}
+}
+
+// limitedVersion is the version of the row of a grant that has limits.
+const limitedVersion = 2
+
 func (g *Grant) append(dst []byte) []byte {
-	dst = append(dst, rowVersion)
+	if g.Limits != (GrantLimits{}) {
+		return g.Limits.Append(g.appendFields(append(dst, limitedVersion)))
+	}
+	return g.appendFields(append(dst, rowVersion))
+}
+
+func (g *Grant) appendFields(dst []byte) []byte {
 	dst = codec.AppendBytes8(dst, []byte(g.Subject))
 	dst = codec.AppendU32(dst, g.Actions)
 	dst = codec.AppendBytes8(dst, []byte(g.Resource))
@@ -21,8 +57,13 @@ func (g *Grant) append(dst []byte) []byte {
 
 func (g *Grant) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	v := versionIn(&r, rowVersion, limitedVersion)
 	*g = Grant{ID: g.ID, Subject: string(r.Bytes8()), Actions: r.U32(), Resource: string(r.Bytes8()),
 		Grantor: string(r.Bytes8()), CreatedMillis: int64(r.Uvarint())}
+	if v == limitedVersion {
+		if g.Limits.Read(&r); g.Limits == (GrantLimits{}) {
+			r.Fail(errValue)
+		}
+	}
 	return damaged("grant", r.Done())
 }

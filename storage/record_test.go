@@ -224,9 +224,10 @@ func samples() map[string]record {
 				{KeyedID{0, 0, 1, id16(4), id16(5)}, Keyed{2, id16(6)}},
 			},
 		}},
-		"kept id":       &Keyed{1 << 40, id16(3)},
-		"session":       &Session{id16(1), 30_000_000, []byte("sealed header")},
-		"live sessions": &LiveSessions{[]uint32{30_000_000, 30_000_060}},
+		"kept id":           &Keyed{1 << 40, id16(3)},
+		"session":           &Session{id16(1), 30_000_000, []byte("sealed header")},
+		"live sessions":     &LiveSessions{[]uint32{30_000_000, 30_000_060}},
+		"grant with limits": &Grant{Subject: "a", Resource: "b", Actions: 1, Limits: GrantLimits{Bytes: Rate{9, 60}}},
 		"grant": &Grant{
 			Subject: "svc.*", Resource: "team.>", Grantor: "operator/root", Actions: 5,
 			CreatedMillis: 1_800_000_000_000,

@@ -29,7 +29,7 @@ func (m *GrantAdd) Decode(payload []byte) error {
 		r.Fail(&FieldError{"actions", ErrRange})
 	}
 	m.Resource = readString(&r, "resource", NameBytes, CheckPattern)
-	m.Options = readOptions(&r, m.Options)
+	m.Options = readOptions(&r, m.Options, optionGrantLimits)
 	return finish(&r, TypeGrantAdd)
 }
 

@@ -1,6 +1,10 @@
 package wire
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
 
 // OptionCritical is the bit of a tag that makes an option critical: a reader that does not know the option must refuse
 // the whole message.
@@ -55,9 +59,8 @@ func appendOptions(dst []byte, options Options) []byte {
 	return dst
 }
 
-// readOptions reads an options area into reuse. Version 1 defines no critical options outside the clear header, so
-// readOptions refuses every critical option.
-func readOptions(r *codec.Reader, reuse Options) Options {
+// readOptions reads an options area into reuse. It refuses every critical option whose number is not among known.
+func readOptions(r *codec.Reader, reuse Options, known ...uint8) Options {
 	reuse = reuse[:0]
 	n := int(r.U8())
 	if n > OptionCount {
@@ -75,7 +78,7 @@ func readOptions(r *codec.Reader, reuse Options) Options {
 			r.Fail(&FieldError{"options", ErrForm})
 			return reuse
 		}
-		if o.Critical() {
+		if o.Critical() && !slices.Contains(known, o.Number()) {
 			r.Fail(&OptionError{o.Number()})
 			return reuse
 		}

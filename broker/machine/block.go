@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"maps"
+
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -62,6 +64,7 @@ func (c *Control) block(cmd *Block, o *Outcome) {
 	row = storage.Block{
 		Subject: cmd.Subject, BeforeMillis: cmd.BeforeMillis, Blocker: cmd.Principal, CreatedMillis: c.now,
 	}
+	c.blocks = maps.Clone(c.blocks)
 	c.blocks[cmd.Subject] = row
 	c.changed = true
 	c.batch.PutBlock(&row)
@@ -75,6 +78,7 @@ func (c *Control) unblock(cmd *Unblock, o *Outcome) {
 		o.Code = CodeNotFound
 		return
 	}
+	c.blocks = maps.Clone(c.blocks)
 	delete(c.blocks, cmd.Subject)
 	c.changed = true
 	c.batch.DeleteBlock(cmd.Subject)

@@ -38,6 +38,7 @@ const (
 	KindImport           Kind = 53
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40
+	KindGrantLimited     Kind = 64
 	KindGrantRemove      Kind = 41
 	KindBlock            Kind = 42
 	KindUnblock          Kind = 43

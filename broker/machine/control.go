@@ -15,8 +15,8 @@ const controlGroup = 0
 // first Apply.
 type Control struct {
 	*base
-	rows     map[[8]byte]storage.Grant
-	blocks   map[string]storage.Block // by subject
+	grants   grantIndex
+	blocks   map[string]storage.Block // by subject; shared with compiled, so a change makes a copy
 	changed  bool                     // since the last write
 	compiled atomic.Pointer[Grants]
 
@@ -53,7 +53,7 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		return nil, err
 	}
 	c := &Control{
-		base: b, rows: make(map[[8]byte]storage.Grant, len(grants)), blocks: map[string]storage.Block{},
+		base: b, grants: newGrantIndex(grants), blocks: map[string]storage.Block{},
 		certificates: map[[16]byte]storage.Certificate{},
 	}
 	certificates, err := b.reader.Certificates()
@@ -71,13 +71,10 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		return nil, err
 	}
 	c.publishBackups()
-	for _, g := range grants {
-		c.rows[g.ID] = g
-	}
 	for _, row := range blocks {
 		c.blocks[row.Subject] = row
 	}
-	c.compiled.Store(compile(c.rows, c.blocks, b.inState.Index))
+	c.compiled.Store(&Grants{b.inState.Index, c.grants, c.blocks})
 	return c, nil
 }
 
@@ -95,6 +92,10 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	case KindGrantAdd:
 		if cmd := &c.commands.grantAdd; c.decode(cmd, r, o) {
 			c.grantAdd(cmd, o)
+		}
+	case KindGrantLimited:
+		if cmd := new(GrantLimited); c.decode(cmd, r, o) {
+			c.grantLimited(cmd, o)
 		}
 	case KindGrantRemove:
 		if cmd := &c.commands.grantRemove; c.decode(cmd, r, o) {
@@ -147,7 +148,7 @@ func (c *Control) written() {
 	c.publishBackups()
 	if c.changed {
 		c.changed = false
-		c.compiled.Store(compile(c.rows, c.blocks, c.inState.Index))
+		c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks})
 	}
 	if c.renewed {
 		c.renewed = false

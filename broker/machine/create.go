@@ -74,6 +74,7 @@ func (m *Mail) createOne(owner string, item *MailboxCreateItem) Code {
 	m.group.NextMailbox++
 	m.groupDirty = true
 	m.batch.AddMailbox(row)
+	m.owners.add(m.hash(owner), 1)
 	m.byName[item.Name] = true
 	delete(m.deleted, item.ID)
 	state := storage.NewMailboxState()

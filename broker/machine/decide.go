@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"iter"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/sealmq/sealmq/storage"
@@ -46,22 +45,14 @@ type Decision struct {
 // Grants holds all grants and blocks of the cluster, prepared for Decide. It is never changed, only replaced.
 type Grants struct {
 	version uint64
-	exact   map[string][]rule // by subject
-	pattern []rule
-	blocks  map[string]storage.Block // by subject
+	grantIndex
+	blocks map[string]storage.Block // by subject
 }
 
 // Caller is who asks for something: what its certificate says.
 type Caller struct {
 	Principal    string
 	IssuedMillis int64 // when the certificate was issued, to the second
-}
-
-type rule struct {
-	id       [8]byte
-	subject  string
-	actions  Actions
-	resource string
 }
 
 // Version returns a number that grows whenever a grant or block is added or removed.
@@ -74,27 +65,6 @@ func (g *Grants) Blocks() iter.Seq[storage.Block] { return maps.Values(g.blocks)
 func (g *Grants) BlockOf(who Caller) (b storage.Block, blocked bool) {
 	b, ok := g.blocks[who.Principal]
 	return b, ok && who.IssuedMillis < b.BeforeMillis
-}
-
-func compile(rows map[[8]byte]storage.Grant, blocks map[string]storage.Block, version uint64) *Grants {
-	g := &Grants{version: version, exact: map[string][]rule{}, blocks: maps.Clone(blocks)}
-	for _, row := range rows {
-		r := rule{row.ID, row.Subject, Actions(row.Actions), row.Resource}
-		if r.actions&ActionAdmin != 0 {
-			r.actions |= adminImplies
-		}
-		if isPattern(row.Subject) {
-			g.pattern = append(g.pattern, r)
-		} else {
-			g.exact[row.Subject] = append(g.exact[row.Subject], r)
-		}
-	}
-	byID := func(a, b rule) int { return bytes.Compare(a.id[:], b.id[:]) }
-	slices.SortFunc(g.pattern, byID)
-	for _, rules := range g.exact {
-		slices.SortFunc(rules, byID)
-	}
-	return g
 }
 
 // Decide says whether a caller may do all of the actions on a resource. Rights are decided nowhere else, and there are
@@ -123,8 +93,9 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 	if principal == owner {
 		missing &^= ownerActions
 	}
-	missing = d.use(g.exact[principal], missing, func(rule) bool { return true }, resource)
-	missing = d.use(g.pattern, missing, func(r rule) bool { return Matches(r.subject, principal) }, resource)
+	missing = d.use(g.bySubject.of(principal), missing, func(*rule) bool { return true }, resource)
+	missing = d.use(g.bySubject.of(anySubject), missing,
+		func(r *rule) bool { return Matches(r.Subject, principal) }, resource)
 	if missing != 0 {
 		return Decision{Version: g.version}
 	}
@@ -134,17 +105,17 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 
 // use returns those of the missing actions that the rules do not allow. It notes in d.Grant the lowest id of the rules
 // that it needed.
-func (d *Decision) use(rules []rule, missing Actions, subject func(rule) bool, resource string) Actions {
+func (d *Decision) use(rules []*rule, missing Actions, subject func(*rule) bool, resource string) Actions {
 	for _, r := range rules {
 		if missing == 0 {
 			break
 		}
-		if r.actions&missing == 0 || !subject(r) || !Matches(r.resource, resource) {
+		if r.actions&missing == 0 || !subject(r) || !Matches(r.Resource, resource) {
 			continue
 		}
 		missing &^= r.actions
-		if d.Grant == ([8]byte{}) || bytes.Compare(r.id[:], d.Grant[:]) < 0 {
-			d.Grant = r.id
+		if d.Grant == ([8]byte{}) || bytes.Compare(r.ID[:], d.Grant[:]) < 0 {
+			d.Grant = r.ID
 		}
 	}
 	return missing

@@ -2,7 +2,9 @@ package machine
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -77,6 +79,10 @@ func FuzzMatches(f *testing.F) {
 
 func grantRow(id byte, subject string, actions Actions, resource string) storage.Grant {
 	return storage.Grant{ID: [8]byte{id}, Subject: subject, Actions: uint32(actions), Resource: resource}
+}
+
+func compile(rows map[[8]byte]storage.Grant, blocks map[string]storage.Block, version uint64) *Grants {
+	return &Grants{version, newGrantIndex(slices.Collect(maps.Values(rows))), blocks}
 }
 
 func byID(rows ...storage.Grant) map[[8]byte]storage.Grant {

@@ -27,6 +27,7 @@ func (m *Mail) mailboxDelete(c *MailboxDelete, o *Outcome) {
 		return
 	}
 	mb.delete(rows)
+	m.owners.add(m.hash(mb.row.Owner), -1)
 	m.cache.remove(mb)
 	mb.deleted = true
 	m.byName[mb.row.Name] = false

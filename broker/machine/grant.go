@@ -1,8 +1,6 @@
 package machine
 
 import (
-	"bytes"
-
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -38,14 +36,15 @@ type GrantAdd struct {
 
 // Append appends the command to an entry.
 func (c *GrantAdd) Append(dst []byte) []byte {
-	start := len(dst)
-	dst = begin(dst, KindGrantAdd)
+	return frame(c.appendFields(begin(dst, KindGrantAdd)), len(dst))
+}
+
+func (c *GrantAdd) appendFields(dst []byte) []byte {
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.ID[:]...)
 	dst = codec.AppendBytes8(dst, []byte(c.Subject))
 	dst = codec.AppendU32(dst, uint32(c.Actions))
-	dst = codec.AppendBytes8(dst, []byte(c.Resource))
-	return frame(dst, start)
+	return codec.AppendBytes8(dst, []byte(c.Resource))
 }
 
 func (c *GrantAdd) decode(r *codec.Reader, n names) {
@@ -81,43 +80,35 @@ func (c *Control) grantAdd(cmd *GrantAdd, o *Outcome) {
 		ID: cmd.ID, Subject: cmd.Subject, Resource: cmd.Resource, Grantor: cmd.Principal,
 		Actions: uint32(cmd.Actions), CreatedMillis: c.now,
 	}
-	if same, ok := c.same(&row); ok {
-		o.Grant = same
+	if same := c.grants.Same(cmd); same != nil {
+		o.Grant = same.ID
 		return
 	}
-	if _, ok := c.rows[cmd.ID]; ok {
+	if c.grants.ByID(cmd.ID) != nil {
 		o.Code = CodeExists
 		return
 	}
 	o.Grant = cmd.ID
-	if len(c.rows) >= MaxGrants {
+	if c.grants.count >= MaxGrants {
 		o.Code = CodeFull
 		return
 	}
-	c.rows[cmd.ID] = row
+	c.putGrant(row)
+}
+
+func (c *Control) putGrant(row storage.Grant) {
+	c.grants.add(row)
 	c.changed = true
 	c.batch.PutGrant(&row)
 }
 
-// same returns the id of a grant with the subject, actions and resource of row: the lowest id if there are several.
-func (c *Control) same(row *storage.Grant) (id [8]byte, found bool) {
-	for _, have := range c.rows {
-		if have.Subject != row.Subject || have.Actions != row.Actions || have.Resource != row.Resource {
-			continue
-		}
-		if !found || bytes.Compare(have.ID[:], id[:]) < 0 {
-			id, found = have.ID, true
-		}
-	}
-	return id, found
-}
-
 func (c *Control) grantRemove(cmd *GrantRemove, o *Outcome) {
-	if _, ok := c.rows[cmd.ID]; !ok {
+	row := c.grants.ByID(cmd.ID)
+	if row == nil {
 		o.Code = CodeNotFound
 		return
 	}
-	delete(c.rows, cmd.ID)
+	c.grants.remove(*row)
 	c.changed = true
 	c.batch.DeleteGrant(cmd.ID)
 	c.enter(storage.LedgerEntry{Kind: storage.LedgerGrant, Principal: cmd.Principal, Grant: cmd.ID})

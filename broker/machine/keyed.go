@@ -58,6 +58,7 @@ func (k *keyedIDs) read(r storage.Reader, window uint32) error {
 		err := r.KeyedIDs(f.window, func(id *storage.KeyedRow) error {
 			f.section = id.Section
 			f.add(hashKeyed(&id.KeyedID))
+			f.senders.add(id.Sender)
 			return nil
 		})
 		if err != nil {
@@ -114,6 +115,7 @@ func (r mailboxRows) addKeyed(sender, id [16]byte, k storage.Keyed) {
 	at := storage.KeyedID{Window: f.window, Section: f.section, Mailbox: r.mailbox, Sender: sender, ID: id}
 	r.ids.recent.add(storage.KeyedRow{KeyedID: at, Keyed: k})
 	f.add(hashKeyed(&at))
+	f.senders.add(sender)
 }
 
 // Remembers reports whether a message with a keyed id would be recognized as one that was stored before. It waits while

@@ -16,8 +16,9 @@ import (
 // for each id. With n ids, one new id in 2^32/n is looked up in the store in vain, which costs as much as a few
 // messages.
 type filter struct {
-	window uint32
-	ids    int
+	window  uint32
+	ids     int
+	senders senderCounts
 	// section is where new ids are put, and inSection is how many it has.
 	section   uint8
 	inSection int

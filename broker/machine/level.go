@@ -14,8 +14,8 @@ import (
 //	1  all other commands
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
-//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed;
-//	   messages that end unread are counted, and some leave the line; session headers go by need
+//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited;
+//	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go
 const Level = 3
 
 // countsEnded is the level from which on messages that end unread are counted.
@@ -31,7 +31,7 @@ func (k Kind) level() uint8 {
 		return 2
 	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
 		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen,
-		KindEraseNamed:
+		KindEraseNamed, KindGrantLimited:
 		return 3
 	}
 	return 1

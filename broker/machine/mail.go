@@ -19,6 +19,7 @@ type Mail struct {
 	cache  cache
 	packed packed
 	lookup lookup
+	owners owners
 
 	// turn is held by Apply, WriteOut and Remembers, so that only one goroutine at a time uses what is in memory.
 	turn sync.Mutex
@@ -91,6 +92,9 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 	}
 	if err == nil {
 		err = m.ids.read(m.reader, m.window())
+	}
+	if err == nil {
+		err = m.readOwners()
 	}
 	m.tell()
 	return m, err

@@ -72,6 +72,7 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 	row := *old
 	row.KeyVersion, row.KeyHash, row.Identity = c.Version, c.Hash, c.Identity
 	m.batch.PutKeyRecord(row.Number, c.Version, c.Record)
+	m.dropOldRecords(old, c.Version)
 	if old.KeyVersion == 0 || old.Identity != row.Identity {
 		if old.KeyVersion > 0 {
 			m.batch.DeleteIdentity(old)
@@ -81,4 +82,22 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 	m.batch.PutMailbox(&row)
 	mb.describe(&row)
 	m.forget = append(m.forget, row.ID)
+}
+
+// A mailbox keeps its last keptRecords key records, from the level dropsRecords on. Clients only get the newest.
+const (
+	keptRecords  = 8
+	dropsRecords = 3
+)
+
+// dropOldRecords deletes the records that a new version leaves too far behind: one, unless it skips versions.
+func (m *Mail) dropOldRecords(old *storage.Mailbox, version uint64) {
+	if m.level < dropsRecords {
+		return
+	}
+	for back := range min(old.KeyVersion, keptRecords) {
+		if v := old.KeyVersion - back; version-v >= keptRecords {
+			m.batch.DeleteKeyRecord(old.Number, v)
+		}
+	}
 }

@@ -796,6 +796,8 @@ func newCommand(k Kind) command {
 		return &Checksum{}
 	case KindGrantAdd:
 		return &GrantAdd{}
+	case KindGrantLimited:
+		return &GrantLimited{}
 	case KindGrantRemove:
 		return &GrantRemove{}
 	case KindImport:

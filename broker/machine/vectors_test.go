@@ -82,6 +82,8 @@ func samples() []command {
 		}},
 		&Move{"ada", id16(1), MoveRemoved, []SeqRange{{7, 2}}},
 		&GrantAdd{"operator/root", id8(1), "svc.*", ActionSend | ActionStat, "team.>"},
+		&GrantLimited{GrantAdd{"operator/root", id8(1), "svc.*", ActionSend, "team.>"},
+			storage.GrantLimits{Messages: storage.Rate{Count: 100, PerSeconds: 60}}},
 		&GrantRemove{"operator/root", id8(1)},
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},

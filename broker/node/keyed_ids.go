@@ -1,22 +1,40 @@
 package node
 
-import "github.com/sealmq/sealmq/storage"
+import (
+	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/storage"
+)
 
 // keyedIDBytes is how much of a node's memory a keyed id takes at most, for as long as the node remembers it.
 const keyedIDBytes = 8
 
-// boundKeyed finds out whether this node remembers as many keyed ids as it may. If it does, messages with new keyed ids
-// are refused until some ids are forgotten. A message that is sent again still gets its first answer.
+// keyedTally counts the keyed ids that a node remembers, by the hash of their sender.
+type keyedTally = share.Tally[[16]byte]
+
+// boundKeyed finds out of which senders this node remembers as many keyed ids as it may. Their messages with new keyed
+// ids are refused until some ids are forgotten. A message that is sent again still gets its first answer.
 func (n *Node) boundKeyed() {
-	ids := int64(0)
+	ids, most := 0, int(n.o.Memory.KeyedIDs/keyedIDBytes)
 	for _, g := range n.mail {
-		ids += g.machine.KeyedIDs()
+		ids += int(g.machine.KeyedIDs())
 	}
-	full := ids*keyedIDBytes > n.o.Memory.KeyedIDs
+	var full *keyedTally
+	if ids >= n.o.Memory.KeyedShare.Of(most) {
+		tally := share.NewTally[[16]byte](most, n.o.Memory.KeyedShare)
+		for _, g := range n.mail {
+			for sender, has := range g.machine.KeyedSenders() {
+				tally.Add(sender, has)
+			}
+		}
+		if tally.Refuses() {
+			full = tally
+		}
+	}
 	switch before := n.keyedFull.Swap(full); {
-	case full && !before:
-		n.log.Warn("messages with keyed ids are refused: as many are remembered as limits.memory allows", "ids", ids)
-	case before && !full:
+	case full != nil && before == nil:
+		n.log.Warn("messages with keyed ids are refused: of some senders as many are remembered as limits.memory and "+
+			"limits.share allow", "ids", ids)
+	case before != nil && full == nil:
 		n.log.Info("messages with keyed ids are taken again", "ids", ids)
 	}
 }
@@ -24,5 +42,6 @@ func (n *Node) boundKeyed() {
 // MayRemember reports whether a message with a keyed id can be taken: there is room for the id, or it is remembered
 // already.
 func (g *Mail) MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool {
-	return !g.node.keyedFull.Load() || g.machine.Remembers(mb.Number, principal, id)
+	full := g.node.keyedFull.Load()
+	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.machine.Remembers(mb.Number, principal, id)
 }

@@ -80,6 +80,12 @@ func (g *Mail) Follow(f func(leading bool)) (stop func()) {
 // Lookup returns a mailbox by its id, or [storage.ErrNotFound]. The caller must not change the mailbox.
 func (g *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) { return g.machine.Lookup(id) }
 
+// Mailboxes returns how many mailboxes the group has.
+func (g *Mail) Mailboxes() int { return g.machine.Mailboxes() }
+
+// Owners returns how many mailboxes each owner has, by the hash of its name.
+func (g *Mail) Owners() map[[16]byte]int { return g.machine.Owners() }
+
 // LookupVersion grows whenever Lookup may return something else for an id.
 func (g *Mail) LookupVersion() uint64 { return g.machine.LookupVersion() }
 

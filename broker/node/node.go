@@ -63,7 +63,7 @@ type Node struct {
 	// journalBytes is how large the journal may be before its oldest segments are given up.
 	journalBytes int64
 	space        diskSpace
-	keyedFull    atomic.Bool // no more keyed ids can be remembered
+	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	seeds        seedGiver
 	checksums    checksums
 	backups      Backups

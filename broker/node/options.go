@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -71,6 +72,8 @@ type Memory struct {
 	Mailboxes int64 // for each group
 	Proposals int64 // for each group: commands that are proposed and not applied
 	KeyedIDs  int64 // remembered keyed ids
+
+	KeyedShare share.Percent // of KeyedIDs, for one sender
 }
 
 // Testing is for tests only: no configuration sets any of it. A zero field changes nothing.

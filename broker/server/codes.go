@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -46,16 +47,27 @@ func wireCode(c machine.Code) wire.Code {
 type requestError struct {
 	code   wire.Code
 	detail string
+	wait   time.Duration // until the request can succeed, if that is known
 }
 
 func (e *requestError) Error() string { return e.code.String() + ": " + e.detail }
 
 func refusal(code wire.Code, format string, args ...any) error {
-	return &requestError{code, fmt.Sprintf(format, args...)}
+	return &requestError{code: code, detail: fmt.Sprintf(format, args...)}
+}
+
+// rateLimited refuses a request, and says when to come back.
+func rateLimited(wait time.Duration, detail string) error {
+	return &requestError{code: wire.CodeRateLimited, detail: detail, wait: wait}
+}
+
+// waitMillis returns what a client is told of a wait: never less, and never so little that it asks for each message.
+func waitMillis(wait time.Duration) uint32 {
+	return uint32(max(wait.Milliseconds()+1, retryAfterMillis))
 }
 
 // codeError returns the error for a command that the machine has refused as a whole.
-func codeError(c machine.Code) error { return &requestError{wireCode(c), c.String()} }
+func codeError(c machine.Code) error { return &requestError{code: wireCode(c), detail: c.String()} }
 
 // retryAfterMillis is how long clients are told to wait before they try again, where that helps.
 const retryAfterMillis = 100
@@ -88,7 +100,7 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 	case errors.As(err, &r):
 		f := &wire.Failure{Code: r.code, Detail: clip(r.detail)}
 		if waitHelps(r.code) {
-			f.RetryAfterMillis = retryAfterMillis
+			f.RetryAfterMillis = waitMillis(r.wait)
 		}
 		return f
 	case errors.Is(err, node.ErrNotYet):

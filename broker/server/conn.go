@@ -35,6 +35,10 @@ type conn struct {
 	deliveries deliveryQueue
 	gone       chan struct{} // closed when the connection is cut
 	cutting    sync.Once
+	account    *account // nil unless the connection was admitted
+	jobs       jobs
+
+	limited map[senderKey]firstRefused // used by the reading goroutine only
 
 	principal    string
 	issuedMillis int64         // when the client's certificate was issued
@@ -54,13 +58,14 @@ type conn struct {
 	open      map[uint32]int // bytes of the requests without an answer, by request id
 	openBytes int
 	receivers map[uint32]*receiver  // by the request id of their subscribe or pull
+	attending map[[2][16]byte]int   // subscriptions, by mailbox and receiver id
 	noKey     map[[16]byte][]uint32 // by mailbox: the key epochs for which this client said it has no key
 }
 
 func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 	return &conn{
 		server: s, tls: tls.Server(raw, config), out: newOutbox(s.outboxes), gone: make(chan struct{}),
-		open: map[uint32]int{}, receivers: map[uint32]*receiver{},
+		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, attending: map[[2][16]byte]int{},
 	}
 }
 
@@ -106,12 +111,13 @@ func (c *conn) run(refused error) {
 		c.tls.Close()
 	}
 	c.cut()
+	c.jobs.all.Wait()
 }
 
 // read reads and dispatches frames until the connection ends. The client has to be told about the error that read
 // returns.
 func (c *conn) read(refused error) error {
-	from := &source{from: c.tls, deadline: c.frameDeadline, large: c.server.largeFrames, gone: c.gone}
+	from := &source{from: c.tls, deadline: c.frameDeadline, gone: c.gone}
 	defer from.leave()
 	frames := wire.NewFrameReader(from)
 	phase := wire.PhaseNew
@@ -134,6 +140,7 @@ func (c *conn) read(refused error) error {
 				return err
 			}
 			phase = wire.PhaseOpen
+			from.large = c.account.largeFrames
 			frames.SetLimit(wire.FrameBytes)
 			c.greet()
 			continue

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -19,6 +20,8 @@ type decoded struct {
 	command machine.Send
 	headers []byte // the clear headers of a send, one after another
 	ranges  []machine.SeqRange
+
+	limiting []*storage.Grant
 }
 
 // dispatch hands a request to its handler, which answers it at once or when its command has been applied. An error ends
@@ -63,8 +66,10 @@ func notAnswered(err error) error {
 func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 	switch t {
 	case wire.TypeSend:
+		c.server.traffic.note()
 		return c.handleSend(request, payload)
 	case wire.TypeAck:
+		c.server.traffic.note()
 		return c.handleAck(request, payload)
 	case wire.TypeNack:
 		return c.handleNack(request, payload)

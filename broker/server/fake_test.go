@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -30,6 +31,7 @@ type fakeNode struct {
 	full     atomic.Bool
 	level    uint8  // that the node says it knows
 	restored uint64 // the incarnation, if it is not 1
+	share    share.Percent
 	control  *fakeControl
 	mail     *fakeMail
 }
@@ -76,6 +78,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) server() *Server {
 	return New(Options{
 		Node: "n1", Members: []node.Member{{Node: "n1", Client: "n1:1"}}, BodyBytes: wire.BodyBytes, Connections: 10,
+		Subscriptions: 1000, Mailboxes: 10_000, Share: n.share,
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 	}, n, n.control, []Mail{n.mail})
@@ -204,6 +207,9 @@ func (g *fakeMail) LookupVersion() uint64                               { return
 func (g *fakeMail) WriteOut() error                                     { return g.rules.WriteOut() }
 func (g *fakeMail) MayRemember(*storage.Mailbox, string, [16]byte) bool { return true }
 func (g *fakeMail) ForgetKey([16]byte)                                  {}
+
+func (g *fakeMail) Mailboxes() int           { return g.rules.Mailboxes() }
+func (g *fakeMail) Owners() map[[16]byte]int { return g.rules.Owners() }
 
 func (g *fakeMail) Follow(f func(leading bool)) (stop func()) {
 	f(g.MustLead() == nil)

@@ -21,7 +21,7 @@ type reading struct {
 	took   int
 }
 
-func newReading(large places) *reading {
+func newReading(large turn) *reading {
 	ours, theirs := net.Pipe()
 	gone := make(chan struct{})
 	s := &source{from: ours, deadline: func(at time.Time) { ours.SetReadDeadline(at) }, large: large, gone: gone}
@@ -46,7 +46,7 @@ func bytesOf(n int) []byte {
 
 func TestFrameMustEndInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newReading(make(places, 1))
+		r := newReading(newPlaces(1).share(100))
 		go func() {
 			time.Sleep(time.Hour) // between frames there is no limit
 			r.peer.Write(bytesOf(10))
@@ -75,7 +75,7 @@ func TestFrameMustEndInTime(t *testing.T) {
 
 func TestLargeFramesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		large := make(places, 1)
+		large := newPlaces(1).share(100)
 		first, second, third := newReading(large), newReading(large), newReading(large)
 		send := func(r *reading, b []byte) { go r.peer.Write(b) }
 		whole := bytesOf(200_000)
@@ -126,7 +126,7 @@ func TestLargeFramesTakeTurns(t *testing.T) {
 			t.Errorf("cut: %v", err)
 		}
 		second.source.leave()
-		if len(large) != 0 {
+		if len(large.all.taken)+len(large.own.taken) != 0 {
 			t.Error("a place is still taken")
 		}
 		for _, r := range []*reading{first, second, third} {

@@ -65,7 +65,11 @@ func (c *conn) propagation() propagation {
 // answerAdded answers that a grant was added or existed already, and names the nodes that do not honour it yet.
 func (c *conn) answerAdded(request uint32, o *machine.Outcome) {
 	late, _ := c.propagation().wait(addWait, false)
-	c.answer(request, &wire.GrantAddReply{ID: o.Grant, Late: late})
+	reply := &wire.GrantAddReply{ID: o.Grant, Late: late}
+	if g := c.server.control.Grants().ByID(o.Grant); g != nil {
+		reply.SetLimits(wireLimits(g.Limits))
+	}
+	c.answer(request, reply)
 }
 
 // answerRemoved waits until no node decides by a removed grant any more, and then answers that it is removed.

@@ -16,6 +16,7 @@ func (c *conn) handleDeadList(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
+	defer c.listingPace().rest()
 	reply := &wire.DeadListReply{}
 	now, numbers := c.server.node.NowMillis(), c.server.numbers
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"slices"
@@ -10,7 +10,6 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -41,9 +40,32 @@ func (c *conn) handleGrantAdd(request uint32, payload []byte) error {
 		Principal: c.principal, Subject: m.Subject, Actions: machine.Actions(m.Actions), Resource: m.Resource,
 	}
 	rand.Read(command.ID[:])
-	return c.proposeControl(request, m.Resource, command.Append, func(o *machine.Outcome) {
-		c.answerAdded(request, o)
-	})
+	build, err := c.withLimits(&command, &m)
+	if err != nil {
+		return c.failControl(request, err)
+	}
+	release, err := c.reserveGrant(&command)
+	if err != nil {
+		return c.failControl(request, err)
+	}
+	done := &controlDone{c, request, func(o *machine.Outcome) { c.answerAdded(request, o) }}
+	c.proposeAsAdmin(m.Resource, node.NewCommand(build, releasing{done, release}))
+	return nil
+}
+
+// withLimits returns what appends the command, with the limits that the request may have.
+func (c *conn) withLimits(add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte) []byte, error) {
+	limits, set, err := m.Limits()
+	switch {
+	case err != nil:
+		return nil, decodeError(err)
+	case !set:
+		return add.Append, nil
+	case m.Actions&wire.ActionSend == 0:
+		return nil, refusal(wire.CodeBadRequest, "only a grant of send can have limits")
+	}
+	command := machine.GrantLimited{GrantAdd: *add, Limits: storedLimits(limits)}
+	return command.Append, needsLevel(c.server.control, limitsLevel)
 }
 
 // checkSubject refuses a subject that no service can match. A grant to it would look as if it allowed something.
@@ -70,14 +92,10 @@ func (c *conn) handleGrantRemove(request uint32, payload []byte) error {
 	if err := c.server.control.MustLead(); err != nil {
 		return c.failControl(request, err)
 	}
-	all, err := c.server.control.Rows().Grants()
-	if err != nil {
-		return c.failControl(request, err)
-	}
 	// A client that may not remove the grant gets the same answer whether there is one or not.
-	i := slices.IndexFunc(all, func(g storage.Grant) bool { return g.ID == m.ID })
-	if i < 0 || c.mayAll(wire.ActionAdmin, all[i].Resource) != nil {
-		if !c.grantsSomething(all) {
+	grant := c.server.control.Grants().ByID(m.ID)
+	if grant == nil || c.mayAll(wire.ActionAdmin, grant.Resource) != nil {
+		if !c.grantsSomething() {
 			return c.failControl(request, c.adminNeeded())
 		}
 		// The grant may have been removed a moment ago by the same request, whose answer was lost. So this answer, too,
@@ -86,7 +104,7 @@ func (c *conn) handleGrantRemove(request uint32, payload []byte) error {
 		return nil
 	}
 	command := machine.GrantRemove{Principal: c.principal, ID: m.ID}
-	return c.proposeControl(request, all[i].Resource, command.Append, func(o *machine.Outcome) {
+	return c.proposeControl(request, grant.Resource, command.Append, func(o *machine.Outcome) {
 		if o.Code == machine.CodeNotFound {
 			c.answerGone(request)
 			return
@@ -104,25 +122,27 @@ func (c *conn) adminNeeded() error {
 	return c.denied(wire.ActionAdmin)
 }
 
-// grantsSomething reports whether the principal has admin on everything, or on the resource of any grant that gives
-// admin.
-func (c *conn) grantsSomething(all []storage.Grant) bool {
-	return c.mayAll(wire.ActionAdmin, ">") == nil || slices.ContainsFunc(all, func(g storage.Grant) bool {
-		return machine.Actions(g.Actions)&machine.ActionAdmin != 0 && c.mayAll(wire.ActionAdmin, g.Resource) == nil
-	})
+// grantsSomething reports whether the principal has admin on anything.
+func (c *conn) grantsSomething() bool {
+	return slices.ContainsFunc(c.server.control.Grants().Reach(c.principal, machine.ActionAdmin),
+		func(resource string) bool { return c.mayAll(wire.ActionAdmin, resource) == nil })
 }
 
 // proposeControl proposes a command of the control group for a client that has admin on a resource. answer is called
 // when the command was applied here, also if it found nothing to remove.
 func (c *conn) proposeControl(request uint32, resource string, build func([]byte) []byte,
 	answer func(*machine.Outcome)) error {
-	command := node.NewCommand(build, &controlDone{c, request, answer})
+	c.proposeAsAdmin(resource, node.NewCommand(build, &controlDone{c, request, answer}))
+	return nil
+}
+
+// proposeAsAdmin proposes a command that needs admin on a resource, or tells it why that is not possible.
+func (c *conn) proposeAsAdmin(resource string, command node.Command) {
 	err := c.underRight(func() error { return c.mayAll(wire.ActionAdmin, resource) },
 		func(stands func() bool) error { return c.server.control.Propose(stands, command) })
 	if err != nil {
-		return c.failControl(request, err)
+		command.Done(nil, err)
 	}
-	return nil
 }
 
 // controlDone answers a command of the control group.
@@ -149,32 +169,32 @@ func (c *conn) handleGrantList(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	if !c.server.control.Fresh() {
-		return c.failControl(request, errStale)
+	return c.listing(request, func(step func() error) (wire.Message, error) { return c.listGrants(&m, step) })
+}
+
+func (c *conn) listGrants(m *wire.GrantList, step func() error) (wire.Message, error) {
+	grants, reply := c.server.control.Grants(), &wire.GrantListReply{}
+	if len(grants.Reach(c.principal, machine.ActionAdmin)) == 0 {
+		m.Subject = cmp.Or(m.Subject, c.principal) // it sees no others
 	}
-	all, err := c.server.control.Rows().Grants()
-	if err != nil {
-		return c.failControl(request, err)
-	}
-	slices.SortFunc(all, func(a, b storage.Grant) int { return bytes.Compare(a.ID[:], b.ID[:]) })
-	reply := &wire.GrantListReply{}
-	for _, g := range all {
-		may := c.mayAll(wire.ActionAdmin, g.Resource)
-		if errors.Is(may, errStale) {
-			return c.failControl(request, may) // without this grant the list might be incomplete
+	for g := range grants.List(m.Subject, m.After) {
+		if err := step(); err != nil {
+			return nil, err
 		}
-		mine := g.Subject == c.principal || may == nil
-		if bytes.Compare(g.ID[:], m.After[:]) <= 0 || m.Subject != "" && m.Subject != g.Subject || !mine {
-			continue
+		if g.Subject != c.principal {
+			if err := c.mayAll(wire.ActionAdmin, g.Resource); errors.Is(err, errStale) {
+				return nil, err // without this grant the list might be incomplete
+			} else if err != nil {
+				continue
+			}
 		}
 		if len(reply.Items) == int(m.Limit) {
 			reply.Next = reply.Items[len(reply.Items)-1].ID
 			break
 		}
-		reply.Items = append(reply.Items, wire.Grant{
-			ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions), Resource: g.Resource,
-		})
+		item := wire.Grant{ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions), Resource: g.Resource}
+		item.SetLimits(wireLimits(g.Limits))
+		reply.Items = append(reply.Items, item)
 	}
-	c.answer(request, reply)
-	return nil
+	return reply, nil
 }

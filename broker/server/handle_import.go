@@ -52,7 +52,9 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
 	}
 	done := &importDone{plainDone: plainDone{c, g, request}, through: mb.Imported.Through}
+	bytes := 0
 	for i := range m.Items {
+		bytes += len(m.Items[i].Body)
 		item, err := c.importItem(&m.Items[i], sessions)
 		if err != nil {
 			return err
@@ -64,6 +66,9 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 		return err
 	}
 	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(sessions)-len(stored)); err != nil {
+		return err
+	}
+	if err := c.maySpend(mb, m.Inits, len(m.Items), bytes); err != nil {
 		return err
 	}
 	return c.proposeUse(g, mb, wire.ActionSend, node.NewCommand(command.Append, done))

@@ -46,7 +46,11 @@ func (c *conn) handleResolve(request uint32, payload []byte) error {
 		}
 	}
 	if mb.KeyVersion != 0 {
-		if reply.Record, err = g.Rows().KeyRecord(mb.Number, mb.KeyVersion); err != nil {
+		reply.Record, err = g.Rows().KeyRecord(mb.Number, mb.KeyVersion)
+		if errors.Is(err, storage.ErrNotFound) {
+			err = refusal(wire.CodeUnavailable, "the mailbox has changed while it was read")
+		}
+		if err != nil {
 			return c.failErr(request, g, err)
 		}
 	}
@@ -68,6 +72,9 @@ func (c *conn) handleKeyRecordPublish(request uint32, payload []byte) error {
 	mb, err := c.mailbox(g, m.Mailbox.ID, wire.ActionKeys)
 	if err == nil && mb.Name != m.Name {
 		err = refusal(wire.CodeMailboxGone, "the mailbox of this id has another name")
+	}
+	if err == nil {
+		err = c.mayRenew(mb, len(m.Record))
 	}
 	if err != nil {
 		return c.failErr(request, g, err)
@@ -109,7 +116,7 @@ func (c *conn) handleKeyringPut(request uint32, payload []byte) error {
 	}
 	g, mb, err := c.ownMailbox(&m.Mailbox)
 	if err == nil {
-		err = c.server.mayStore()
+		err = c.mayRenew(mb, len(m.Keyring))
 	}
 	if err == nil {
 		command := machine.KeyringPut{
@@ -152,6 +159,9 @@ func (c *conn) handleSessionPut(request uint32, payload []byte) error {
 	}
 	if err == nil {
 		err = c.server.sessions.mayBegin(g, c.principal, mb.ID, len(m.Inits))
+	}
+	if err == nil {
+		err = c.maySpend(mb, m.Inits, 0, 0)
 	}
 	if err != nil {
 		return c.failErr(request, g, err)

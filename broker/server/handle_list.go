@@ -1,9 +1,7 @@
 package server
 
 import (
-	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -80,20 +78,26 @@ func (c *conn) handleMailboxList(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	found, more, err := c.page(m.Group, int(m.Limit), func(g *mailGroup, n int) ([]storage.Mailbox, error) {
-		return g.visible(c, m.After, n, wire.ActionStat, func(after string, n int) ([]storage.Mailbox, error) {
-			return g.Rows().List(m.Prefix, after, n)
-		})
+	return c.listing(request, func(step func() error) (wire.Message, error) { return c.listMailboxes(&m, step) })
+}
+
+func (c *conn) listMailboxes(m *wire.MailboxList, step func() error) (wire.Message, error) {
+	found, more, err := c.page(query{
+		group: m.Group, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
+		use: wire.ActionStat, step: step,
 	})
 	if err != nil {
-		return c.failErr(request, nil, err)
+		return nil, err
 	}
 	reply := &wire.MailboxListReply{}
 	size := 0
 	for i := range found {
+		if err := step(); err != nil {
+			return nil, err
+		}
 		info, err := found[i].group.info(&found[i].Mailbox)
 		if err != nil {
-			return c.failErr(request, nil, err)
+			return nil, err
 		}
 		size += 300 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
 		if size > pageRoom {
@@ -105,8 +109,7 @@ func (c *conn) handleMailboxList(request uint32, payload []byte) error {
 	if more {
 		reply.Next = found[len(found)-1].Name
 	}
-	c.answer(request, reply)
-	return nil
+	return reply, nil
 }
 
 // handleKeyLookup finds key records by their owner or signer, among the mailboxes that the principal may see.
@@ -115,20 +118,26 @@ func (c *conn) handleKeyLookup(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
-	found, more, err := c.page(m.Group, int(m.Limit), func(g *mailGroup, n int) ([]storage.Mailbox, error) {
-		return g.visible(c, m.After, n, wire.ActionSend, func(after string, n int) ([]storage.Mailbox, error) {
-			if m.By == wire.LookupPrincipal {
-				return g.Rows().ByOwner(m.Principal, after, n)
-			}
-			return g.Rows().ByIdentity(m.IdentityKey, after, n)
-		})
+	return c.listing(request, func(step func() error) (wire.Message, error) { return c.lookUpKeys(&m, step) })
+}
+
+func (c *conn) lookUpKeys(m *wire.KeyLookup, step func() error) (wire.Message, error) {
+	in := storage.SignedBy(m.IdentityKey)
+	if m.By == wire.LookupPrincipal {
+		in = storage.OwnedBy(m.Principal)
+	}
+	found, more, err := c.page(query{
+		group: m.Group, in: in, after: m.After, limit: int(m.Limit), use: wire.ActionSend, step: step,
 	})
 	if err != nil {
-		return c.failErr(request, nil, err)
+		return nil, err
 	}
 	reply := &wire.KeyLookupReply{}
 	size := 0
 	for i := range found {
+		if err := step(); err != nil {
+			return nil, err
+		}
 		mb := &found[i].Mailbox
 		item := wire.KeyRecordItem{Name: mb.Name, ID: mb.ID, RecordVersion: mb.KeyVersion}
 		if mb.KeyVersion != 0 {
@@ -137,7 +146,7 @@ func (c *conn) handleKeyLookup(request uint32, payload []byte) error {
 				continue // deleted while we read
 			}
 			if err != nil {
-				return c.failErr(request, nil, err)
+				return nil, err
 			}
 		}
 		if size += 100 + len(item.Name) + len(item.Record); size > pageRoom {
@@ -149,77 +158,5 @@ func (c *conn) handleKeyLookup(request uint32, payload []byte) error {
 	if more {
 		reply.Next = found[len(found)-1].Name
 	}
-	c.answer(request, reply)
-	return nil
-}
-
-// visible returns the first n mailboxes of a listing that come behind a name and that the principal may see. Those are
-// the ones that it may stat, or use in the way that the listing is for.
-func (g *mailGroup) visible(c *conn, after string, n int, use wire.Actions,
-	list func(after string, n int) ([]storage.Mailbox, error)) (out []storage.Mailbox, err error) {
-	for len(out) < n {
-		page, err := list(after, n)
-		if err != nil {
-			return nil, err
-		}
-		for _, mb := range page {
-			may := c.may(wire.ActionStat, mb.Name, mb.Owner)
-			if may != nil {
-				may = c.may(use, mb.Name, mb.Owner)
-			}
-			switch {
-			case may == nil:
-				out = append(out, mb)
-			case errors.Is(may, errStale):
-				return nil, may // this node cannot tell whether it is denied
-			}
-		}
-		if len(page) < n {
-			break
-		}
-		after = page[len(page)-1].Name
-	}
-	return out[:min(len(out), n)], nil
-}
-
-// located is a mailbox with its group.
-type located struct {
-	storage.Mailbox
-	group *mailGroup
-}
-
-// listings bounds how many listings are read at the same time: one may have to look at every mailbox of the node to
-// find those that the principal may see.
-const listings = 2
-
-// page reads a page of mailboxes, ordered by name: those of the group only, or of all groups if that is 0. more reports
-// whether others follow.
-func (c *conn) page(only uint16, limit int, read func(*mailGroup, int) ([]storage.Mailbox, error)) (
-	page []located, more bool, err error) {
-	if !c.server.control.Fresh() {
-		return nil, false, errStale
-	}
-	select {
-	case c.server.listings <- struct{}{}:
-		defer c.server.listings.leave()
-	case <-c.gone:
-		return nil, false, errStopping
-	}
-	for _, g := range c.server.mail {
-		if only != 0 && only != g.ID() {
-			continue
-		}
-		found, err := read(g, limit+1)
-		if err != nil {
-			return nil, false, err
-		}
-		for _, mb := range found {
-			page = append(page, located{mb, g})
-		}
-	}
-	slices.SortFunc(page, func(a, b located) int { return cmp.Compare(a.Name, b.Name) })
-	if len(page) > limit {
-		return page[:limit], true, nil
-	}
-	return page, false, nil
+	return reply, nil
 }

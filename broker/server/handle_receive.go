@@ -72,12 +72,18 @@ func (c *conn) receivable(ref wire.MailboxRef) (*mailGroup, *storage.Mailbox, er
 func (c *conn) attends(mailbox, receiver [16]byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, r := range c.receivers {
-		if r.mailbox.ID == mailbox && r.id == receiver && !r.pull {
-			return true
-		}
+	return c.attending[[2][16]byte{mailbox, receiver}] > 0
+}
+
+// attend counts a receiver n times for attends. The caller holds the lock.
+func (c *conn) attend(r *receiver, n int) {
+	if r.pull {
+		return
 	}
-	return false
+	key := [2][16]byte{r.mailbox.ID, r.id}
+	if c.attending[key] += n; c.attending[key] == 0 {
+		delete(c.attending, key)
+	}
 }
 
 func (c *conn) handleCredit(request uint32, payload []byte) error {
@@ -122,13 +128,18 @@ func (c *conn) addReceiver(r *receiver, inherits bool) (err error) {
 
 // line adds a receiver to those of its connection and to those that wait for its mailbox.
 func (c *conn) line(r *receiver) error {
+	if err := c.server.shares.subscribe(c.account); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	full := len(c.receivers) >= subscriptionsPerConn
 	if !full {
 		c.receivers[r.request] = r
+		c.attend(r, 1)
 	}
 	c.mu.Unlock()
 	if full {
+		c.server.shares.unsubscribe(c.account)
 		return refusal(wire.CodeOverloaded, "too many subscriptions on this connection")
 	}
 	if r.group.waits.join(r.mailbox.ID, r) {
@@ -149,9 +160,14 @@ func (c *conn) receiver(request uint32) *receiver {
 
 func (c *conn) forgetReceiver(r *receiver) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.receivers[r.request] == r {
+	known := c.receivers[r.request] == r
+	if known {
 		delete(c.receivers, r.request)
+		c.attend(r, -1)
+	}
+	c.mu.Unlock()
+	if known {
+		c.server.shares.unsubscribe(c.account)
 	}
 }
 

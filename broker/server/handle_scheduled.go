@@ -1,6 +1,8 @@
 package server
 
 import (
+	"time"
+
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
@@ -16,6 +18,7 @@ func (c *conn) handleScheduledList(request uint32, payload []byte) error {
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
+	defer c.listingPace().rest()
 	reply := &wire.ScheduledListReply{}
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		after := storage.Scheduled{DueMillis: m.After.DueMillis}
@@ -50,12 +53,10 @@ func (c *conn) list(name string, fn func(rows storage.Reader, mb *storage.Mailbo
 	if err != nil {
 		return g, err
 	}
-	select { // it may read much of the mailbox
-	case c.server.listings <- struct{}{}:
-		defer c.server.listings.leave()
-	case <-c.gone:
+	if !c.account.messageLists.enter(c.gone, time.Time{}) { // it may read much of the mailbox
 		return g, errStopping
 	}
+	defer c.account.messageLists.leave()
 	snapshot, closer, err := g.Messages()
 	if err != nil {
 		return g, err

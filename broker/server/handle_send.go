@@ -82,6 +82,10 @@ func readyAtOnce(command *machine.Send) (n uint64) {
 // them in done.
 func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb *storage.Mailbox,
 	done *sendDone) error {
+	allowed, wait, err := c.withinLimits(m, mb)
+	if err != nil {
+		return err
+	}
 	*command = machine.Send{
 		Principal: c.principal, Mailbox: mb.ID, Producer: m.Producer, Lowest: m.LowestUnanswered,
 		NewSessions: command.NewSessions[:0], Sessions: command.Sessions[:0], Items: command.Items[:0],
@@ -103,7 +107,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 		life = millis(machine.SettingsOf(mb)[machine.SettingLife])
 	}
 	headers := c.decoded.headers[:0]
-	for i := range m.Items {
+	for i := range allowed {
 		item := &m.Items[i]
 		due, code := g.dueMillis(item)
 		if code == wire.CodeOK {
@@ -130,6 +134,10 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 			out.Counter = item.Header.Counter()
 		}
 		command.Items = append(command.Items, out)
+	}
+	for i := allowed; i < len(m.Items); i++ {
+		done.refuse(i, wire.CodeRateLimited, nowMinutes)
+		done.answer.RetryAfterMillis = waitMillis(wait)
 	}
 	c.decoded.headers = headers[:0]
 	return nil

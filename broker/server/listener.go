@@ -1,7 +1,6 @@
 package server
 
 import (
-	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -17,10 +17,8 @@ const (
 	// acceptPause is how long the listener waits after a failed accept before it tries again. Accepts fail when file
 	// descriptors run out, for example, and then the existing connections need the processor more.
 	acceptPause = 50 * time.Millisecond
-	// strangers is how many connections may be waiting to prove who they are. When there are that many, a new one may
-	// replace the oldest after patienceTime, which is longer than an honest handshake takes.
-	strangers    = 1024
-	patienceTime = 500 * time.Millisecond
+	// strangers is how many connections may be waiting to prove who they are.
+	strangers = 1024
 )
 
 // listener accepts clients, bounds how many there are, and gives each wire.PreAuthMillis to prove who it is.
@@ -28,22 +26,20 @@ type listener struct {
 	server *Server
 	inner  net.Listener
 	config *tls.Config
+	lobby  *share.Lobby // bounds the strangers
 
 	mu        sync.Mutex
-	strangers list.List // of stranger: connections not admitted yet, or refused; the oldest first
+	strangers map[*conn]struct{} // not admitted yet, or refused
 	conns     map[*conn]struct{}
 	closed    bool
 	done      sync.WaitGroup
 }
 
-// stranger is a connection that has not been admitted.
-type stranger struct {
-	conn  *conn
-	since time.Time
-}
-
 func newListener(s *Server, inner net.Listener, config *tls.Config) *listener {
-	return &listener{server: s, inner: inner, config: config, conns: map[*conn]struct{}{}}
+	return &listener{
+		server: s, inner: inner, config: config, lobby: share.NewLobby(strangers),
+		strangers: map[*conn]struct{}{}, conns: map[*conn]struct{}{},
+	}
 }
 
 func (l *listener) serve() {
@@ -59,56 +55,39 @@ func (l *listener) serve() {
 			continue
 		}
 		c := newConn(l.server, raw, l.config)
-		place, err := l.enter(c)
-		if err != nil {
+		if err := l.enter(c); err != nil {
 			l.server.metrics.refused.Inc()
 			l.server.refused(raw.RemoteAddr(), err)
 			raw.Close()
 			continue
 		}
-		go l.handle(c, place)
+		go l.handle(c)
 	}
 }
 
 var (
 	errCrowded  = refusal(wire.CodeOverloaded, "too many connections are being made")
-	errOccupied = refusal(wire.CodeOverloaded, "the node has as many connections as it may")
 	errStopping = refusal(wire.CodeShuttingDown, "the node is stopping")
 )
 
-// enter gives a new connection a place among the strangers. If there is none, the oldest stranger has to go, provided
-// that it has had its time.
-func (l *listener) enter(c *conn) (*list.Element, error) {
-	now := time.Now()
+// enter gives a new connection a place among the strangers, for which another one may have to go.
+func (l *listener) enter(c *conn) error {
+	if !l.lobby.Enter(c.tls.NetConn()) {
+		return errCrowded
+	}
 	l.mu.Lock()
-	var slow *conn
-	var err error
-	if l.strangers.Len() >= strangers {
-		if oldest := l.strangers.Front().Value.(stranger); now.Sub(oldest.since) > patienceTime {
-			l.strangers.Remove(l.strangers.Front())
-			slow = oldest.conn
-		} else {
-			err = errCrowded
-		}
-	}
+	defer l.mu.Unlock()
 	if l.closed {
-		err = errStopping
+		return errStopping
 	}
-	var place *list.Element
-	if err == nil {
-		place = l.strangers.PushBack(stranger{c, now})
-		l.done.Add(1)
-	}
-	l.mu.Unlock()
-	if slow != nil {
-		slow.cut()
-	}
-	return place, err
+	l.strangers[c] = struct{}{}
+	l.done.Add(1)
+	return nil
 }
 
-func (l *listener) handle(c *conn, place *list.Element) {
+func (l *listener) handle(c *conn) {
 	defer l.done.Done()
-	defer l.remove(c, place)
+	defer l.remove(c)
 	if err := c.shake(); err != nil {
 		answerHTTP(err)
 		c.linger()
@@ -119,7 +98,18 @@ func (l *listener) handle(c *conn, place *list.Element) {
 		c.serveRenewals()
 		return
 	}
-	c.run(l.admit(c, place))
+	// A certificate that is blocked must not use up the share of the one that replaces it.
+	if err := c.blocked(); err != nil {
+		c.run(err)
+		return
+	}
+	account, disconnect, err := l.server.shares.connect(c.principal)
+	if err == nil {
+		defer disconnect()
+		c.account = account
+		err = l.admit(c)
+	}
+	c.run(err)
 }
 
 // answerHTTP tells a browser, or another client that speaks plain HTTP, what this port is for. Anything else that is
@@ -131,31 +121,30 @@ func answerHTTP(err error) {
 	}
 	switch string(e.RecordHeader[:]) {
 	case "GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "DELET", "PATCH", "CONNE", "TRACE":
-		e.Conn.SetWriteDeadline(time.Now().Add(patienceTime))
+		e.Conn.SetWriteDeadline(time.Now().Add(share.Patience))
 		io.WriteString(e.Conn, "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"+
 			"This port speaks the protocol of SealMQ over TLS 1.3, not HTTP.\n")
 	}
 }
 
-// admit turns a stranger into a client. A connection that it refuses stays among the strangers until it ends.
-func (l *listener) admit(c *conn, place *list.Element) error {
+// admit turns a stranger into a client. A connection that is refused stays among the strangers until it ends.
+func (l *listener) admit(c *conn) error {
+	l.lobby.Leave(c.tls.NetConn())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	switch {
-	case l.closed:
+	if l.closed {
 		return errStopping
-	case len(l.conns) >= l.server.o.Connections:
-		return errOccupied
 	}
-	l.strangers.Remove(place)
+	delete(l.strangers, c)
 	l.conns[c] = struct{}{}
 	return nil
 }
 
-func (l *listener) remove(c *conn, place *list.Element) {
+func (l *listener) remove(c *conn) {
+	l.lobby.Leave(c.tls.NetConn())
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.strangers.Remove(place)
+	delete(l.strangers, c)
 	delete(l.conns, c)
 }
 
@@ -177,8 +166,8 @@ func (l *listener) all() (clients, others []*conn) {
 	for c := range l.conns {
 		clients = append(clients, c)
 	}
-	for e := l.strangers.Front(); e != nil; e = e.Next() {
-		others = append(others, e.Value.(stranger).conn)
+	for c := range l.strangers {
+		others = append(others, c)
 	}
 	return clients, others
 }

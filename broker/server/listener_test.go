@@ -7,21 +7,22 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/share"
 )
 
 // TestStrangersMakeRoom checks that a new connection replaces the oldest stranger if that has had its time, and is
 // refused otherwise.
 func TestStrangersMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &Server{o: Options{Connections: 1}, outboxes: &budget{}}
+		s := &Server{outboxes: &budget{}}
 		l := newListener(s, nil, nil)
 		var conns []*conn
 		come := func() error {
 			ours, _ := net.Pipe()
 			c := newConn(s, ours, &tls.Config{})
 			conns = append(conns, c)
-			_, err := l.enter(c)
-			return err
+			return l.enter(c)
 		}
 		for i := range strangers {
 			if err := come(); err != nil {
@@ -31,31 +32,22 @@ func TestStrangersMakeRoom(t *testing.T) {
 		if err := come(); !errors.Is(err, errCrowded) {
 			t.Errorf("one too many: %v", err)
 		}
-		time.Sleep(patienceTime + 1)
+		time.Sleep(share.Patience + 1)
 		if err := come(); err != nil {
 			t.Errorf("later: %v", err)
 		}
-		select {
-		case <-conns[0].gone:
-		default:
-			t.Error("the first was not cut")
+		closed := func(c *conn) bool { return c.tls.SetDeadline(time.Time{}) != nil }
+		if !closed(conns[0]) || closed(conns[1]) {
+			t.Error("not just the first was closed")
 		}
-		select {
-		case <-conns[1].gone:
-			t.Error("the second was cut as well")
-		default:
+		if err := l.admit(conns[2]); err != nil || l.count() != 1 || come() != nil || closed(conns[1]) {
+			t.Errorf("admitted: %v; %d clients, and its place must be free", err, l.count())
 		}
-		place := l.strangers.Front().Next()
-		if err := l.admit(conns[2], place); err != nil || l.count() != 1 || l.strangers.Len() != strangers-1 {
-			t.Errorf("admitted: %v; %d clients, %d strangers", err, l.count(), l.strangers.Len())
+		for _, c := range conns {
+			l.remove(c)
 		}
-		if err := l.admit(conns[3], l.strangers.Back()); !errors.Is(err, errOccupied) {
-			t.Errorf("above the number of clients: %v", err)
-		}
-		l.remove(conns[2], place)
-		l.remove(conns[0], place) // removing it again does nothing
-		if l.count() != 0 || l.strangers.Len() != strangers-1 {
-			t.Errorf("%d clients, %d strangers", l.count(), l.strangers.Len())
+		if l.count() != 0 || len(l.strangers) != 0 {
+			t.Errorf("%d clients, %d strangers", l.count(), len(l.strangers))
 		}
 	})
 }

@@ -11,8 +11,3 @@ type budget struct {
 
 func (b *budget) add(bytes int) { b.used.Add(int64(bytes)) }
 func (b *budget) usedUp() bool  { return b.used.Load() > b.limitBytes }
-
-// places bounds how many goroutines do something at the same time: each sends to it before, and calls leave afterwards.
-type places chan struct{}
-
-func (p places) leave() { <-p }

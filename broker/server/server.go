@@ -8,6 +8,8 @@
 //
 //   - server.go, mail.go: a server from its start to its end, and what it keeps for each mail group
 //   - listener.go, conn.go, conn_end.go, frame_source.go, outbox.go, memory.go: connections, and what each may cost
+//   - shares.go, places.go, room.go, send_limits.go, session_rate.go, bucket.go: what one principal may use up
+//   - jobs.go, visible.go: requests that take long, and how listings find what a principal may see
 //   - dispatch.go, handle_*.go: a file for each family of requests; codes.go: what clients are told about errors
 //   - rights.go, grant_propagation.go, block.go: what a client may do, which nodes know of a change of grants, and what
 //     a block ends
@@ -40,6 +42,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -86,6 +89,8 @@ type Mail interface {
 	Follow(func(leading bool)) (stop func())
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
 	LookupVersion() uint64
+	Mailboxes() int
+	Owners() map[[16]byte]int
 	MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool
 	WriteOut() error
 	Messages() (storage.Reader, io.Closer, error)
@@ -121,6 +126,10 @@ type Options struct {
 	OutboxBytes int64 // answers and deliveries that wait to be written, of all connections
 	LargeFrames int   // connections that may read a large frame at the same time
 
+	Subscriptions int           // and waiting pulls
+	Mailboxes     int           // of all groups
+	Share         share.Percent // of one principal
+
 	Logger  *slog.Logger
 	Metrics *Metrics
 }
@@ -136,12 +145,13 @@ type Server struct {
 	metrics  *Metrics
 	numbers  numbering
 
-	clients     *listener
-	outboxes    *budget
-	largeFrames places
-	listings    places
-	sessions    sessionRates
-	blocks      chan struct{} // has room for one signal, that a principal may have been blocked
+	clients  *listener
+	outboxes *budget
+	shares   *shares
+	traffic  traffic
+	creating newMailboxes
+	sessions sessionRates
+	blocks   chan struct{} // has room for one signal, that a principal may have been blocked
 
 	stopUpkeep func()
 	unfollow   []func()
@@ -157,8 +167,8 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s := &Server{
 		o: o, node: n, control: control, log: o.Logger, metrics: o.Metrics,
 		repeated: throttle.New(o.Logger, repeatedEvery),
-		outboxes: &budget{limitBytes: o.OutboxBytes}, largeFrames: make(places, o.LargeFrames),
-		listings: make(places, listings), blocks: make(chan struct{}, 1),
+		outboxes: &budget{limitBytes: o.OutboxBytes}, shares: newShares(&o),
+		creating: newMailboxes{of: map[[16]byte]int{}}, blocks: make(chan struct{}, 1),
 	}
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.clients = newListener(s, o.Listener, o.TLS)
@@ -227,7 +237,8 @@ func (s *Server) watchGrants(ctx context.Context) {
 // certificatesLook is how often connections are checked for expired certificates.
 const certificatesLook = time.Minute
 
-// watchCertificates ends the connections of clients whose certificates expire while they are connected.
+// watchCertificates ends the connections of clients whose certificates expire while they are connected. It also
+// forgets principals that have left.
 func (s *Server) watchCertificates(ctx context.Context) {
 	look := time.NewTicker(certificatesLook)
 	defer look.Stop()
@@ -237,16 +248,9 @@ func (s *Server) watchCertificates(ctx context.Context) {
 			return
 		case <-look.C:
 			s.clients.outdated(time.UnixMilli(s.node.NowMillis()))
+			s.shares.tidy(time.Now())
 		}
 	}
-}
-
-// mayStore returns an error while the disk of any node is nearly full: every node has to store what is sent.
-func (s *Server) mayStore() error {
-	if member := s.node.FullMember(); member != "" {
-		return refusal(wire.CodeFull, "the disk of node %s is nearly full", member)
-	}
-	return nil
 }
 
 // address returns the address at which clients dial a node, "" if it is not a member.

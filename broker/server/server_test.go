@@ -2,7 +2,6 @@ package server
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -121,19 +120,9 @@ func TestListingEndsWhenRightsGoStale(t *testing.T) {
 	n := newFakeNode(t)
 	s := n.server()
 	g, c := s.mail[0], &conn{server: s, principal: "owner"}
-	pages := 0
-	list := func(after string, count int) (page []storage.Mailbox, err error) {
-		if pages++; pages == 2 {
-			n.stale.Store(true)
-		}
-		for i := range count {
-			if pages < 3 {
-				page = append(page, storage.Mailbox{Name: fmt.Sprint("box", i), Owner: []string{"owner", "other"}[i%2]})
-			}
-		}
-		return page, nil
-	}
-	if got, err := g.visible(c, "", 3, wire.ActionSend, list); !errors.Is(err, errStale) {
+	n.mail.apply(t, boxesOf("owner", "a", "b"))
+	goStale := func() error { n.stale.Store(true); return nil }
+	if got, _, err := c.page(query{in: storage.AllNames(), limit: 3, step: goStale}); !errors.Is(err, errStale) {
 		t.Errorf("listed %d mailboxes, %v", len(got), err)
 	}
 
@@ -141,11 +130,11 @@ func TestListingEndsWhenRightsGoStale(t *testing.T) {
 		t.Errorf("a mailbox that is not there: %v", err)
 	}
 	item := &wire.MailboxNew{Name: "new.box", ID: [16]byte{1}}
-	if code, err := c.checkCreate(g, item); !errors.Is(err, errStale) {
+	if code, _, err := c.checkCreate(g, item); !errors.Is(err, errStale) {
 		t.Errorf("create: %v, %v", code, err)
 	}
 	n.stale.Store(false)
-	if code, err := c.checkCreate(g, item); err != nil || code != wire.CodePermissionDenied {
+	if code, _, err := c.checkCreate(g, item); err != nil || code != wire.CodePermissionDenied {
 		t.Errorf("create when fresh: %v, %v", code, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // A mailbox takes any number of sessions. But each costs its receivers a key agreement, which takes longer than opening
@@ -48,8 +47,9 @@ func (r *sessionRates) mayBegin(g Group, principal string, mailbox [16]byte, ses
 		limit = rate.NewLimiter(sessionsPerSec, sessionBurst)
 		r.of[key] = limit
 	}
-	if !limit.AllowN(time.Now(), sessions) {
-		return refusal(wire.CodeRateLimited, "this principal begins too many sessions in the mailbox")
+	if now := time.Now(); !limit.AllowN(now, sessions) {
+		wait := time.Duration((float64(sessions) - limit.TokensAt(now)) / sessionsPerSec * float64(time.Second))
+		return rateLimited(wait, "this principal begins too many sessions in the mailbox")
 	}
 	return nil
 }

@@ -111,6 +111,7 @@ func storedGrants(grants []storage.Grant) []grantDoc {
 	for _, g := range grants {
 		docs = append(docs, grantOf("", client.Grant{
 			ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions).Names(), Resource: g.Resource,
+			Limits: client.GrantLimits{Messages: client.Rate(g.Limits.Messages), Bytes: client.Rate(g.Limits.Bytes)},
 		}))
 	}
 	return docs

@@ -529,6 +529,8 @@ func (c *config) options() broker.Options {
 	} else {
 		o.JournalBytes = size("journal.max")
 	}
+	o.Mailboxes, _ = parseCount(c.text("limits.mailboxes"))
+	o.SharePercent, _ = parsePercent(c.text("limits.share"))
 	o.Client.TLS.OperatorCA = c.path("operator.ca")
 	id, _ := hex.DecodeString(c.text("cluster.id"))
 	copy(o.Cluster[:], id)

@@ -35,13 +35,14 @@ func TestConfigSaysWhatWasProvisioned(t *testing.T) {
 		// The file also has defaults, and only the program knows its version.
 		want.JournalSegmentBytes, want.JournalPercent, want.JournalGrace = 32<<20, 10, 10*time.Minute
 		want.BodyBytes, want.Connections, want.MemoryBytes = 1<<20, 1000, 256<<20
+		want.Mailboxes = 4_000_000
 		want.Version, got.Version = "", ""
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s says\n%+v, not\n%+v", n.ConfigFile(), got, want)
 		}
 		for _, k := range keys {
 			if s := c.settings[k.name]; s.origin != "file" && k.name != "old_root_key" &&
-				k.name != "cluster.incarnation" {
+				k.name != "cluster.incarnation" && k.name != "limits.share" && k.name != "limits.mailboxes" {
 				t.Errorf("%s does not stand in the file", k.name)
 			}
 		}

@@ -34,6 +34,7 @@ const (
 	kindCount    // an integer in the file
 	kindSwitch   // a boolean in the file
 	kindShare    // 10% or a size
+	kindPercent  // 25% or auto
 	kindMembers  // an array of tables in the file; n1=PEER/CLIENT,... elsewhere
 	kindLevel
 	kindFormat
@@ -76,6 +77,8 @@ var keys = []key{
 	{"limits.body", kindSize, "1MiB", "largest message body"},
 	{"limits.connections", kindCount, "1000", "most clients at once"},
 	{"limits.memory", kindSize, "256MiB", "memory for caches and messages in flight"},
+	{"limits.mailboxes", kindCount, "4000000", "most mailboxes of the cluster"},
+	{"limits.share", kindPercent, "auto", "one service's part of the limits; auto: 25% and what is free"},
 
 	{"log.level", kindLevel, "info", "least severe messages to log: debug, info, warn or error"},
 	{"log.format", kindFormat, "auto", "text, json, or auto: text on a terminal, else json"},
@@ -157,6 +160,8 @@ func (k key) check(text string) error {
 		_, err = parseSwitch(text)
 	case kindShare:
 		err = checkShare(text)
+	case kindPercent:
+		_, err = parsePercent(text)
 	case kindMembers:
 		_, err = parseMembers(text)
 	case kindLevel:
@@ -260,6 +265,19 @@ func parseSwitch(text string) (bool, error) {
 		return false, nil
 	}
 	return false, fmt.Errorf("%q is neither true nor false", text)
+}
+
+// parsePercent returns 0 for auto.
+func parsePercent(text string) (int, error) {
+	if text == "auto" {
+		return 0, nil
+	}
+	digits, percent := strings.CutSuffix(text, "%")
+	n, err := parseCount(digits)
+	if !percent || err != nil || n > 100 {
+		return 0, fmt.Errorf("%q is neither auto nor a percentage from 1%% to 100%%", text)
+	}
+	return n, nil
 }
 
 func checkShare(text string) error {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -265,6 +266,8 @@ type grantDoc struct {
 	Subject  string   `json:"subject"`
 	Actions  []string `json:"actions"`
 	Resource string   `json:"resource"`
+	Rate     rateDoc  `json:"rate,omitzero"`
+	Bytes    rateDoc  `json:"bytes,omitzero"`
 }
 
 func (d grantDoc) render(p *page) { grantTable(p, []grantDoc{d}) }
@@ -283,11 +286,16 @@ func (d grantListDoc) render(p *page) {
 }
 
 func grantTable(p *page, items []grantDoc) {
+	head := []string{"ID", "SUBJECT", "ACTIONS", "RESOURCE"}
+	if slices.ContainsFunc(items, func(d grantDoc) bool { return d.Rate.Count > 0 || d.Bytes.Count > 0 }) {
+		head = append(head, "RATE", "BYTES")
+	}
 	rows := make([][]string, len(items))
 	for i, d := range items {
-		rows[i] = []string{d.ID, d.Subject, strings.Join(d.Actions, ","), d.Resource}
+		rows[i] = []string{d.ID, d.Subject, strings.Join(d.Actions, ","), d.Resource,
+			d.Rate.text(""), d.Bytes.text("B", "KiB", "MiB", "GiB", "TiB")}[:len(head)]
 	}
-	p.table([]string{"ID", "SUBJECT", "ACTIONS", "RESOURCE"}, rows)
+	p.table(head, rows)
 }
 
 type blockedDoc struct {

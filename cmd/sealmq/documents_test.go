@@ -58,8 +58,11 @@ func TestDocuments(t *testing.T) {
 		identityListDoc{"IdentityList", []identityDoc{{"", "you", "0a0b", "fp", false, "", nil}}},
 		pinDoc{"Pin", "you", "0a0b", "fp", at, "0c0d", "fq"},
 		pinListDoc{"PinList", []pinDoc{{"", "you", "0a0b", "fp", at, "", ""}}},
-		grantDoc{"Grant", "17", "billing", []string{"send", "stat"}, "team.>"},
-		grantListDoc{"GrantList", []grantDoc{{"", "17", "billing", []string{"send"}, "team.>"}}, ""},
+		grantDoc{"Grant", "17", "billing", []string{"send", "stat"}, "team.>", rateDoc{}, rateDoc{}},
+		grantDoc{"Grant", "17", "billing", []string{"send"}, "team.>", rateDoc{100, 1}, rateDoc{1 << 30, 86400}},
+		grantListDoc{"GrantList", []grantDoc{
+			{"", "17", "billing", []string{"send"}, "team.>", rateDoc{}, rateDoc{}},
+		}, ""},
 		grantListDoc{"GrantList", []grantDoc{}, "hr"},
 		keysDoc{"Keys", []keysNode{
 			{"n1", "ok", "keyfile:0a0b", true, at, 0, 0, 0, ""},
@@ -105,7 +108,7 @@ func TestDocuments(t *testing.T) {
 		restoredDoc{"BackupRestore", true, 17, at, 600, 1500, "n2", "n3", 20, 9, 2, 3, 2, 1, []string{"gone"},
 			[]string{"old"},
 			[]restoredMailbox{{"m", "hr", 6, 2, 1}}, rightsDoc{[]grantDoc{}, []blockItem{}},
-			[]grantDoc{{"", "17", "billing", []string{"send"}, "m"}}, nil},
+			[]grantDoc{{"", "17", "billing", []string{"send"}, "m", rateDoc{}, rateDoc{}}}, nil},
 		upgradeDoc{"Upgrade", "ready", 2, 3, []upgradeNode{{"n1", "ok", "v0.2.0", 3}}},
 		upgradeDoc{"Upgrade", "waiting", 2, 3, []upgradeNode{
 			{"n1", "ok", "v0.2.0", 3}, {"n2", "ok", "v0.1.0", 2}, {"n3", "unreachable", "", 0},

@@ -40,15 +40,28 @@ func newGrant(a *app) *cobra.Command {
 }
 
 func newGrantAdd(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "add SUBJECT ACTION[,ACTION] RESOURCE", Short: "Make a grant", Args: cobra.ExactArgs(3), Long: grantHelp,
-		Example: `  sealmq --as admin grant add billing send 'team.orders.>'`,
+	var rate, bytes string
+	c := &cobra.Command{
+		Use: "add SUBJECT ACTION[,ACTION] RESOURCE", Short: "Make a grant", Args: cobra.ExactArgs(3),
+		Long: grantHelp + "\n\n" + grantLimitsHelp,
+		Example: `  sealmq --as admin grant add billing send 'team.orders.>'
+  sealmq --as admin grant add shop send billing --rate 100/s --bytes 1GiB/d`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := wire.ParseActions(args[1]); err != nil {
 				return usage("%v", err)
 			}
+			limits, err := parseLimits(rate, bytes)
+			if err != nil {
+				return err
+			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				g, late, err := c.AddGrant(ctx, args[0], args[1], args[2])
+				var g client.Grant
+				var late []string
+				if cmd.Flags().Changed("rate") || cmd.Flags().Changed("bytes") {
+					g, late, err = c.AddLimitedGrant(ctx, args[0], args[1], args[2], limits)
+				} else {
+					g, late, err = c.AddGrant(ctx, args[0], args[1], args[2])
+				}
 				if err != nil {
 					return hintOn(client.CodePermissionDenied, err,
 						"an operator may do this: sealmq --as admin grant add ...")
@@ -60,6 +73,9 @@ func newGrantAdd(a *app) *cobra.Command {
 			})
 		},
 	}
+	c.Flags().StringVar(&rate, "rate", "none", "most messages in a period: `N/s`, /m, /h or /d")
+	c.Flags().StringVar(&bytes, "bytes", "none", "most sealed bytes in a period: `SIZE/s`, /m, /h or /d")
+	return c
 }
 
 func newGrantList(a *app) *cobra.Command {
@@ -120,7 +136,10 @@ func newGrantRemove(a *app) *cobra.Command {
 }
 
 func grantOf(kind string, g client.Grant) grantDoc {
-	return grantDoc{Kind: kind, ID: g.ID.String(), Subject: g.Subject, Actions: g.Actions, Resource: g.Resource}
+	return grantDoc{
+		Kind: kind, ID: g.ID.String(), Subject: g.Subject, Actions: g.Actions, Resource: g.Resource,
+		Rate: rateDoc(g.Limits.Messages), Bytes: rateDoc(g.Limits.Bytes),
+	}
 }
 
 // operatorPrefix begins the principals of operators.

@@ -44,6 +44,7 @@ func newInit(a *app) *cobra.Command {
 			if cmd.Flags().Changed("groups") && o.Groups < 1 { // package local takes 0 for the default
 				return fewGroups(o.Groups)
 			}
+			o.Shared = true
 			cluster, err := provision(o.Options, "out")
 			if err != nil {
 				return err

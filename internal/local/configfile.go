@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"path/filepath"
@@ -62,8 +63,12 @@ func configText(o broker.Options, dir string) string {
 	text("timeout", o.RaftTimeout.String())
 	section("limits")
 	text("body", "1MiB")
-	b.WriteString("connections = 1000\n")
+	fmt.Fprintf(&b, "connections = %d\n", cmp.Or(o.Connections, 1000))
 	text("memory", "256MiB")
+	if o.SharePercent != 0 {
+		b.WriteString("mailboxes = 4000000\n")
+		text("share", strconv.Itoa(o.SharePercent)+"%")
+	}
 	section("log")
 	text("level", "info")
 	text("format", "auto")

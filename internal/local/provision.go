@@ -26,6 +26,8 @@ type Options struct {
 	RaftTimeout time.Duration   // 500 ms with Nodes, 2 s with Members unless set
 	// JournalBytes bounds each node's journal: a tenth of the disk if 0.
 	JournalBytes int64
+	// Shared makes nodes for many services: each gets a quarter and no more, of four times the usual connections.
+	Shared bool
 	// Unformatted leaves it to the nodes to make their data directories when they start.
 	Unformatted bool
 	Version     string
@@ -218,6 +220,9 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: files("client")},
 		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: files("peer")},
 		Operator: broker.Listen{TLS: files("operator")},
+	}
+	if o.Shared {
+		n.SharePercent, n.Connections = 25, 4000
 	}
 	n.Client.TLS.OperatorCA = n.Operator.TLS.CA
 	return n

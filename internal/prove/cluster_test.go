@@ -125,8 +125,8 @@ func (c *cluster) cutPower(names []string) {
 	c.start()
 }
 
-// people makes an operator, a service, and the context with which they connect.
-func (c *cluster) people() {
+// people makes an operator, a service, more services without rights, and the context with which they connect.
+func (c *cluster) people(more ...string) {
 	c.t.Helper()
 	o := c.Nodes[0].Options
 	file := &client.Context{
@@ -137,7 +137,11 @@ func (c *cluster) people() {
 		file.Nodes[m.Node] = m.Client
 	}
 	must(c.t, file.Save(c.context))
-	for name, role := range map[string]local.Role{"admin": local.Operator, "prove": local.Service} {
+	roles := map[string]local.Role{"admin": local.Operator, "prove": local.Service}
+	for _, name := range more {
+		roles[name] = local.Service
+	}
+	for name, role := range roles {
 		dir := local.IdentityDir(c.Dir, name)
 		must(c.t, os.MkdirAll(dir, 0o700))
 		id, err := envelope.NewIdentity(name)

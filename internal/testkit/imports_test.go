@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"broker/server":    {"broker/node", "wire", "internal/pki"},
 	"broker/node":      {"broker/machine", "raftlog", "internal/backup", "internal/throttle", "internal/filelock"},
 	"broker/machine":   {"storage", "internal/codec"},
-	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle"},
+	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
 	"storage":          {"storage/sealedfs", "internal/codec"},
 	"storage/sealedfs": {"internal/atrest"},
@@ -76,6 +76,7 @@ var arrows = map[string][]string{
 	"internal/filelock": {},
 	"internal/process":  {},
 	"internal/throttle": {},
+	"internal/share":    {},
 	"internal/loopback": {},
 	"internal/testkit":  {"raftlog/journal"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart

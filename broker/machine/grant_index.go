@@ -1,0 +1,200 @@
+package machine
+
+import (
+	"bytes"
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// rule is a grant, prepared for Decide. It never changes.
+type rule struct {
+	storage.Grant
+	actions Actions // with those that they imply
+	key     string  // the subject, or anySubject
+}
+
+// anySubject is the key of all rules whose subject is a pattern.
+const anySubject = ""
+
+func keyOf(subject string) string {
+	if isPattern(subject) {
+		return anySubject
+	}
+	return subject
+}
+
+func newRule(row storage.Grant) *rule {
+	r := &rule{row, Actions(row.Actions), keyOf(row.Subject)}
+	if r.actions&ActionAdmin != 0 {
+		r.actions |= adminImplies
+	}
+	return r
+}
+
+func compareIDs(a, b *rule) int  { return bytes.Compare(a.ID[:], b.ID[:]) }
+func compareKeys(a, b *rule) int { return cmp.Or(strings.Compare(a.key, b.key), compareIDs(a, b)) }
+
+// shelves holds rules in many short sorted lists. A change copies one list and shares the others with the grants
+// before, which readers may still be using.
+type shelves [256][]*rule
+
+func shelfOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
+
+// of returns the rules with a key, in the order of ids.
+func (s *shelves) of(key string) []*rule {
+	rules := s[shelfOf(key)]
+	rules = rules[sort.Search(len(rules), func(i int) bool { return rules[i].key >= key }):]
+	return rules[:sort.Search(len(rules), func(i int) bool { return rules[i].key > key })]
+}
+
+// holding calls yield with the rules whose subject matches a principal, until it returns false.
+func (s *shelves) holding(principal string, yield func(*rule) bool) {
+	for _, key := range [...]string{principal, anySubject} {
+		for _, r := range s.of(key) {
+			if (key != anySubject || Matches(r.Subject, principal)) && !yield(r) {
+				return
+			}
+		}
+	}
+}
+
+// grantIndex finds grants. A copy of it does not see later changes.
+type grantIndex struct {
+	byID      shelves // by the first byte
+	bySubject shelves
+	limited   shelves // bySubject for the grants that have limits
+
+	count, countLimited int
+	given               map[string]int // how many each service has made
+}
+
+func newGrantIndex(rows []storage.Grant) grantIndex {
+	x := grantIndex{given: map[string]int{}}
+	for _, row := range rows {
+		r := newRule(row)
+		x.file(r, 1, func(shelf *[]*rule, _ func(a, b *rule) int) { *shelf = append(*shelf, r) })
+	}
+	for i := range x.byID {
+		slices.SortFunc(x.byID[i], compareIDs)
+		slices.SortFunc(x.bySubject[i], compareKeys)
+		slices.SortFunc(x.limited[i], compareKeys)
+	}
+	return x
+}
+
+// file counts a rule n times, and calls change with each list that it belongs in.
+func (x *grantIndex) file(r *rule, n int, change func(shelf *[]*rule, order func(a, b *rule) int)) {
+	x.count += n
+	change(&x.byID[r.ID[0]], compareIDs)
+	change(&x.bySubject[shelfOf(r.key)], compareKeys)
+	if r.Limits != (storage.GrantLimits{}) {
+		x.countLimited += n
+		change(&x.limited[shelfOf(r.key)], compareKeys)
+	}
+	if !strings.HasPrefix(r.Grantor, OperatorPrefix) {
+		if x.given[r.Grantor] += n; x.given[r.Grantor] == 0 {
+			delete(x.given, r.Grantor)
+		}
+	}
+}
+
+// add adds a grant whose id is not in the index.
+func (x *grantIndex) add(row storage.Grant) {
+	r := newRule(row)
+	x.given = maps.Clone(x.given)
+	x.file(r, 1, func(shelf *[]*rule, order func(a, b *rule) int) {
+		i, _ := slices.BinarySearchFunc(*shelf, r, order)
+		*shelf = slices.Concat((*shelf)[:i], []*rule{r}, (*shelf)[i:])
+	})
+}
+
+// remove removes a grant that is in the index.
+func (x *grantIndex) remove(row storage.Grant) {
+	r := newRule(row)
+	x.given = maps.Clone(x.given)
+	x.file(r, -1, func(shelf *[]*rule, order func(a, b *rule) int) {
+		i, _ := slices.BinarySearchFunc(*shelf, r, order)
+		*shelf = slices.Concat((*shelf)[:i], (*shelf)[i+1:])
+	})
+}
+
+// ByID returns a grant, or nil. Like all grants that the index returns, it must not be changed.
+func (x *grantIndex) ByID(id [8]byte) *storage.Grant {
+	rules := x.byID[id[0]]
+	if i := behind(rules, id); i > 0 && rules[i-1].ID == id {
+		return &rules[i-1].Grant
+	}
+	return nil
+}
+
+// behind returns where the ids above one begin.
+func behind(rules []*rule, id [8]byte) int {
+	return sort.Search(len(rules), func(i int) bool { return bytes.Compare(rules[i].ID[:], id[:]) > 0 })
+}
+
+// Same returns the grant that says the same as a command, or nil. Of several, it is that with the lowest id.
+func (x *grantIndex) Same(c *GrantAdd) *storage.Grant {
+	for _, r := range x.bySubject.of(keyOf(c.Subject)) {
+		if r.Resource == c.Resource && r.Subject == c.Subject && Actions(r.Actions) == c.Actions {
+			return &r.Grant
+		}
+	}
+	return nil
+}
+
+// List returns the grants with ids above after, in their order: those with exactly this subject, or all if it is "".
+func (x *grantIndex) List(subject string, after [8]byte) iter.Seq[*storage.Grant] {
+	lists := x.byID[after[0]:]
+	if subject != "" {
+		lists = [][]*rule{x.bySubject.of(keyOf(subject))}
+	}
+	return func(yield func(*storage.Grant) bool) {
+		for _, rules := range lists {
+			for _, r := range rules[behind(rules, after):] {
+				if (subject == "" || r.Subject == subject) && !yield(&r.Grant) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// GivenBy returns how many grants a service has made. It is 0 for operators.
+func (x *grantIndex) GivenBy(principal string) int { return x.given[principal] }
+
+// Reach returns patterns outside of which a principal may do none of the actions, but with what it owns. It says where
+// to look; what is allowed there, only [Decide] says.
+func (x *grantIndex) Reach(principal string, actions Actions) (resources []string) {
+	if strings.HasPrefix(principal, OperatorPrefix) {
+		return []string{">"}
+	}
+	x.bySubject.holding(principal, func(r *rule) bool {
+		if r.actions&actions != 0 {
+			resources = append(resources, r.Resource)
+		}
+		return true
+	})
+	return resources
+}
+
+// AppendLimiting appends the grants that limit what a principal sends to a mailbox.
+func (x *grantIndex) AppendLimiting(dst []*storage.Grant, principal, mailbox string) []*storage.Grant {
+	if x.countLimited == 0 {
+		return dst
+	}
+	x.limited.holding(principal, func(r *rule) bool {
+		if Matches(r.Resource, mailbox) {
+			dst = append(dst, &r.Grant)
+		}
+		return true
+	})
+	return dst
+}

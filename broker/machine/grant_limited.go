@@ -1,0 +1,36 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// GrantLimited is a [GrantAdd] that also sets the grant's limits, whether it is new or not. The machine only keeps
+// them: leaders count what is sent.
+type GrantLimited struct {
+	GrantAdd
+	Limits storage.GrantLimits
+}
+
+// Append appends the command to an entry.
+func (c *GrantLimited) Append(dst []byte) []byte {
+	return frame(c.Limits.Append(c.appendFields(begin(dst, KindGrantLimited))), len(dst))
+}
+
+func (c *GrantLimited) decode(r *codec.Reader, n names) {
+	c.GrantAdd.decode(r, n)
+	if c.Limits.Read(r); c.Actions&ActionSend == 0 {
+		r.Fail(errRange)
+	}
+}
+
+func (c *Control) grantLimited(cmd *GrantLimited, o *Outcome) {
+	if c.grantAdd(&cmd.GrantAdd, o); o.Code != CodeOK {
+		return
+	}
+	if row := *c.grants.ByID(o.Grant); row.Limits != cmd.Limits {
+		c.grants.remove(row)
+		row.Limits = cmd.Limits
+		c.putGrant(row)
+	}
+}

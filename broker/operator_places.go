@@ -1,0 +1,32 @@
+package broker
+
+import (
+	"net"
+	"net/http"
+
+	"github.com/sealmq/sealmq/internal/share"
+)
+
+// operatorPlaces bounds the connections of the operator listener that have made a request, and also those that have
+// not. The two do not compete, so a stranger cannot end an operator's connection.
+const operatorPlaces = 128
+
+// boundConnections returns the ConnState of the operator listener.
+func boundConnections() func(net.Conn, http.ConnState) {
+	strangers, known := share.NewLobby(operatorPlaces), share.NewLobby(operatorPlaces)
+	return func(c net.Conn, state http.ConnState) {
+		if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
+			c = secure.NetConn() // closing TLS writes, which may block
+		}
+		switch state {
+		case http.StateNew:
+			strangers.Enter(c)
+		case http.StateActive:
+			strangers.Leave(c)
+			known.Enter(c)
+		case http.StateClosed, http.StateHijacked:
+			strangers.Leave(c)
+			known.Leave(c)
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package share
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Patience is longer than an honest handshake takes.
+const Patience = 500 * time.Millisecond
+
+// Lobby bounds connections of which only the address is known. When it is full, the oldest connection of the host that
+// has the most makes room: at once for a host that has fewer, otherwise when it has been there for [Patience]. So
+// silent connections keep nobody out, and a flood from one host does not touch the others. It is safe for concurrent
+// use.
+type Lobby struct {
+	places int
+
+	mu    sync.Mutex
+	hosts map[netip.Addr][]guest // the oldest first
+	count int
+}
+
+type guest struct {
+	conn  net.Conn
+	since time.Time
+}
+
+// NewLobby returns a lobby for so many connections.
+func NewLobby(places int) *Lobby { return &Lobby{places: places, hosts: map[netip.Addr][]guest{}} }
+
+// Enter gives a connection a place, unless it has one, and closes the one that has to make room. If there is no place,
+// it closes c and returns false. Closing must not block.
+func (l *Lobby) Enter(c net.Conn) bool {
+	out := l.enter(hostOf(c), guest{c, time.Now()})
+	if out != nil {
+		out.Close()
+	}
+	return out != c
+}
+
+func (l *Lobby) enter(host netip.Addr, g guest) (out net.Conn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.find(host, g.conn) >= 0 {
+		return nil
+	}
+	if l.count >= l.places {
+		busiest, its := l.busiest()
+		if len(its) <= len(l.hosts[host])+1 && g.since.Sub(its[0].since) <= Patience {
+			return g.conn
+		}
+		out = its[0].conn
+		l.remove(busiest, 0)
+	}
+	l.hosts[host] = append(l.hosts[host], g)
+	l.count++
+	return out
+}
+
+// busiest returns the host with the most connections; of several, that with the oldest one.
+func (l *Lobby) busiest() (host netip.Addr, its []guest) {
+	for h, guests := range l.hosts {
+		if len(guests) > len(its) || len(guests) == len(its) && guests[0].since.Before(its[0].since) {
+			host, its = h, guests
+		}
+	}
+	return host, its
+}
+
+// Leave frees the place of a connection, if it has one.
+func (l *Lobby) Leave(c net.Conn) {
+	host := hostOf(c)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := l.find(host, c); i >= 0 {
+		l.remove(host, i)
+	}
+}
+
+func (l *Lobby) find(host netip.Addr, c net.Conn) int {
+	return slices.IndexFunc(l.hosts[host], func(g guest) bool { return g.conn == c })
+}
+
+func (l *Lobby) remove(host netip.Addr, i int) {
+	l.count--
+	if l.hosts[host] = slices.Delete(l.hosts[host], i, i+1); len(l.hosts[host]) == 0 {
+		delete(l.hosts, host)
+	}
+}
+
+// hostOf returns where a connection comes from. With IPv6 that is its network, in which a host can take any address.
+func hostOf(c net.Conn) netip.Addr {
+	remote, _ := c.RemoteAddr().(*net.TCPAddr)
+	host := remote.AddrPort().Addr().Unmap()
+	if host.Is6() {
+		return netip.PrefixFrom(host, 64).Masked().Addr()
+	}
+	return host
+}
