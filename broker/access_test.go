@@ -106,7 +106,6 @@ func TestMailboxKeepsItsIdentityKey(t *testing.T) {
 
 // A receiver that may not ack a message cannot make it dead by letting its lease end.
 func TestReceivingAloneKillsNoMessage(t *testing.T) {
-	t.Skip("finding security 9")
 	c := common.get(t)
 	box := c.owned(t, "patient", "patient.box")
 	c.grant(t, "idler", wire.ActionReceive, "patient.box")
@@ -135,7 +134,6 @@ func TestReceivingAloneKillsNoMessage(t *testing.T) {
 
 // An administrator of some patterns cannot grant itself a wider one: "*" stands for one token of a name, not for ">".
 func TestAdministratorsCannotWidenTheirBounds(t *testing.T) {
-	t.Skip("finding security 12")
 	c := common.get(t)
 	c.grant(t, "crewlead", wire.ActionAdmin, "crew.*")
 	c.grant(t, "crewlead", wire.ActionAdmin, "crew.*.*")

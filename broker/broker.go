@@ -10,7 +10,7 @@
 //   - options.go, memory.go, errors.go: the configuration of a node, and the errors that end it
 //   - identity.go, certificates.go, peer_admission.go, peerconn.go: certificates, what becomes of them over the years,
 //     and the connections between nodes
-//   - operator.go, metrics.go: what operators see
+//   - operator.go, operator_admission.go, metrics.go: what operators see
 package broker
 
 import (
@@ -125,7 +125,7 @@ func (b *Broker) newServer() *server.Server {
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
-		Logger: o.Logger, Metrics: b.metrics.server, Backups: b.node.Backups(),
+		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
 	}, b.node, b.node.Control(), mail)
 }
 

@@ -207,7 +207,7 @@ func TestOperatorListener(t *testing.T) {
 			t.Errorf("%s: %d %s", path, status, body)
 		}
 	}
-	if status, _ := get("metricowner", "/metrics"); status != 0 {
+	if status, _ := get("metricowner", "/metrics"); status != http.StatusForbidden {
 		t.Errorf("a service gets in: %d", status)
 	}
 	_, metrics := get("operator/admin", "/metrics")

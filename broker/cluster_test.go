@@ -302,12 +302,18 @@ func (c *cluster) issue(principal string, lifetime time.Duration) (tls.Certifica
 	if operator, ok := strings.CutPrefix(principal, "operator/"); ok {
 		kind, name = pki.Operator, operator
 	}
+	name, monitor := strings.CutPrefix(name, "monitor/")
+	if monitor {
+		kind = pki.Operator
+	}
 	a, err := pki.LoadAuthority(local.CADir(c.dir), kind)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	var leaf pki.Leaf
-	if kind == pki.Operator {
+	if monitor {
+		leaf, err = a.IssueMonitor(name, lifetime)
+	} else if kind == pki.Operator {
 		leaf, err = a.IssueOperator(name, lifetime)
 	} else {
 		leaf, err = a.IssueService(name, lifetime)

@@ -186,10 +186,10 @@ func admitClient(o *Options) func(pki.Name) error {
 	}
 }
 
-// admitOperator admits operators of this cluster.
+// admitOperator admits operators and monitors of this cluster.
 func admitOperator(o *Options) func(pki.Name) error {
 	return func(n pki.Name) error {
-		if n.Cluster != o.Cluster || n.Kind != pki.Operator || n.Role != pki.Human {
+		if n.Cluster != o.Cluster || n.Kind != pki.Operator || n.Role != pki.Human && n.Role != pki.Monitor {
 			return &strangerError{n, "operator", o.LogNames}
 		}
 		return nil

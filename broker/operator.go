@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
@@ -42,25 +41,14 @@ func (b *Broker) operatorHandler() http.Handler {
 	})
 	mux.HandleFunc("GET /bodies", b.serveBodyCheck)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{}))
-	return b.unlessBlocked(http.MaxBytesHandler(mux, 0))
-}
-
-// unlessBlocked refuses operators that are blocked.
-func (b *Broker) unlessBlocked(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.TLS != nil && server.Blocked(b.node.Control().Grants(), *r.TLS) {
-			http.Error(w, "this operator is blocked", http.StatusForbidden)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
+	return b.byRole(http.MaxBytesHandler(mux, 0))
 }
 
 func (b *Broker) operatorServer() *http.Server {
 	return &http.Server{
 		Handler: b.operatorHandler(), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
 		WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		TLSConfig:    b.identities.operator.Server(admitOperator(&b.o)),
+		TLSConfig:    b.identities.operator.ServerOrAnonymous(admitOperator(&b.o), fromThisHost),
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}, // HTTP/1.1 only
 		ConnState:    boundConnections(),
 		ErrorLog:     log.New(operatorLines{throttle.New(b.log, repeatedEvery)}, "", 0),

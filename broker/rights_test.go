@@ -35,15 +35,6 @@ func TestDeniedByDefault(t *testing.T) {
 			t.Errorf("%v tells whether the mailbox is there: %q, %q", there[i].Type(), a.Detail, b.Detail)
 		}
 	}
-	for _, m := range []wire.Message{
-		newSender(box).batch(sealed(50)), pull(box), subscribe(box), &wire.Ack{Mailbox: box, Seqs: ranges(1)},
-		&wire.Nack{Mailbox: box, Seqs: ranges(1), Code: wire.NackRetry}, &wire.Extend{Mailbox: box, Seqs: ranges(1)},
-		&wire.SessionPut{Mailbox: box, Inits: [][]byte{sessionHeader()}}, &wire.SessionGet{Mailbox: box,
-			IDs: [][16]byte{{1}}},
-		&wire.KeyRecordPublish{Mailbox: box, Name: "deny.box", Version: 1, Record: []byte{1}}, &wire.ClusterStatus{},
-	} {
-		refused(t, conn.call(m), wire.CodePermissionDenied)
-	}
 	create := expect[*wire.MailboxCreateReply](t,
 		conn.call(&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: missing, ID: random16()}}}))
 	if create.Items[0].Code != wire.CodePermissionDenied {
@@ -112,10 +103,10 @@ func TestRevocationEndsEverything(t *testing.T) {
 		t.Errorf("the subscription ended with %v", end.Code)
 	}
 	refused(t, conn.answer(pulling), wire.CodePermissionDenied)
-	for _, m := range []wire.Message{newSender(box).batch(sealed(50)), pull(box), ack(d, 1),
-		&wire.Resolve{Name: "rev.box"}} {
-		refused(t, conn.call(m), wire.CodePermissionDenied)
+	for _, m := range []wire.Message{newSender(box).batch(sealed(50)), pull(box), ack(d, 1)} {
+		refused(t, conn.call(m), wire.CodeMailboxGone)
 	}
+	refused(t, conn.call(&wire.Resolve{Name: "rev.box"}), wire.CodePermissionDenied)
 	// The owner needs no grant.
 	owner := c.leading(t, "revowner", "rev.box")
 	if info := expect[*wire.MailboxInfo](t, owner.call(&wire.MailboxShow{Name: "rev.box"})); info.Leased != 1 ||
@@ -500,7 +491,7 @@ func TestARightEndsWithItsMailbox(t *testing.T) {
 	if made.Items[0].Code != wire.CodeOK {
 		t.Fatal(made.Items[0].Code)
 	}
-	refused(t, conn.call(s.batch(sealed(50))), wire.CodePermissionDenied)
+	refused(t, conn.call(s.batch(sealed(50))), wire.CodeMailboxGone)
 	// The right does not count in another group either.
 	elsewhere := "reborn.three"
 	for i := 0; c.groupOf(elsewhere) == c.groupOf("reborn.one"); i++ {

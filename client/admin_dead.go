@@ -35,7 +35,7 @@ func (c *Client) DeadMessages(ctx context.Context, mailbox string, after uint64,
 	m := &wire.DeadList{Name: mailbox, After: after, Limit: uint32(min(max(limit, 1), wire.PageItems))}
 	var reply wire.DeadListReply
 	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, 0, notYet(c.lacks(wire.ActionStat, err))
+		return nil, 0, notYet(c.lacksOn(mailbox, wire.ActionStat, err))
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -84,7 +84,7 @@ func (c *Client) eachSeq(
 	defer stop()
 	var known wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: box.name}, &known); err != nil {
-		return 0, c.lacks(wire.ActionManage, err)
+		return 0, c.lacksOn(box.name, wire.ActionManage, err)
 	}
 	seqs = slices.Clone(seqs)
 	slices.Sort(seqs)
@@ -97,7 +97,7 @@ func (c *Client) eachSeq(
 		var reply wire.LeaseReply
 		m := request(wire.MailboxRef{Slot: box.slot, ID: known.ID}, ranges)
 		if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-			return n, notYet(c.lacks(wire.ActionManage, err))
+			return n, notYet(c.lacksOn(box.name, wire.ActionManage, err))
 		}
 		n += accepted(&reply)
 	}

@@ -20,7 +20,7 @@ func (c *Client) EraseMailbox(ctx context.Context, name string) (id [16]byte, er
 	defer stop()
 	var known wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
-		return id, c.lacks(wire.ActionStat, err)
+		return id, c.lacksOn(name, wire.ActionStat, err)
 	}
 	err = c.toGroup(ctx, controlGroup, &wire.MailboxErase{Name: name, ID: known.ID}, &wire.Done{})
 	if err != nil {

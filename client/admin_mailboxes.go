@@ -145,7 +145,7 @@ const operatorPrefix = "operator/"
 // withoutKeys returns the error of a mailbox that was created without its keys. If it can never get any, it is deleted.
 func (c *Client) withoutKeys(ctx context.Context, box *mailbox, id [16]byte, err error) error {
 	if isCode(err, CodePermissionDenied) {
-		return c.incomplete(ctx, box, id, c.lacks(wire.ActionKeys, err))
+		return c.incomplete(ctx, box, id, c.lacksOn(box.name, wire.ActionKeys, err))
 	}
 	e := *asError(err)
 	e.Detail = strings.TrimSuffix("the mailbox was created, but without keys: "+e.Detail, ": ")
@@ -246,9 +246,9 @@ func (c *Client) createChunk(ctx context.Context, group uint16, items []int, res
 	for n, i := range items {
 		switch {
 		case err != nil:
-			results[i].Err = c.lacks(wire.ActionManage, err)
+			results[i].Err = c.lacksOn(results[i].Name, wire.ActionManage, err)
 		case reply.Items[n].Code != wire.CodeOK:
-			results[i].Err = c.notMade(reply.Items[n].Code)
+			results[i].Err = c.notMade(results[i].Name, reply.Items[n].Code)
 		default:
 			results[i].ID, results[i].Group = m.Items[n].ID, group
 		}
@@ -256,7 +256,7 @@ func (c *Client) createChunk(ctx context.Context, group uint16, items []int, res
 }
 
 // notMade returns the error for a mailbox that was not created.
-func (c *Client) notMade(code wire.Code) error {
+func (c *Client) notMade(name string, code wire.Code) error {
 	if code == wire.CodeExists {
 		return fromCode(code, 0, "a mailbox of this name is there already")
 	}
@@ -265,7 +265,7 @@ func (c *Client) notMade(code wire.Code) error {
 		e.Hint = "Delete some, or have an operator raise limits.mailboxes or limits.share on every node"
 		return e
 	}
-	return c.lacks(wire.ActionManage, fromCode(code, 0, ""))
+	return c.lacksOn(name, wire.ActionManage, fromCode(code, 0, ""))
 }
 
 // ShowMailbox returns what the cluster says about a mailbox.
@@ -355,7 +355,7 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	// it here.
 	var known wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
-		return c.lacks(wire.ActionManage, err)
+		return c.lacksOn(name, wire.ActionManage, err)
 	}
 	err = c.toSlot(ctx, box.slot, &wire.MailboxDelete{Name: name, ID: known.ID}, &wire.Done{})
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})

@@ -35,7 +35,7 @@ func (c *Client) ScheduledMessages(ctx context.Context, mailbox string, after Sc
 	}
 	var reply wire.ScheduledListReply
 	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, false, notYet(c.lacks(wire.ActionStat, err))
+		return nil, false, notYet(c.lacksOn(mailbox, wire.ActionStat, err))
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -71,7 +71,7 @@ func (c *Client) CancelSent(ctx context.Context, mailbox string, ids ...MessageI
 	defer stop()
 	var known wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &known); err != nil {
-		return 0, c.lacks(wire.ActionSend, err)
+		return 0, c.lacksOn(mailbox, wire.ActionSend, err)
 	}
 	for chunk := range slices.Chunk(ids, wire.BatchItems) {
 		m := &wire.ScheduledCancel{Mailbox: wire.MailboxRef{Slot: box.slot, ID: known.ID}}
@@ -80,7 +80,7 @@ func (c *Client) CancelSent(ctx context.Context, mailbox string, ids ...MessageI
 		}
 		var reply wire.LeaseReply
 		if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-			return n, notYet(c.lacks(wire.ActionSend, err))
+			return n, notYet(c.lacksOn(mailbox, wire.ActionSend, err))
 		}
 		n += accepted(&reply)
 	}

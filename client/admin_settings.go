@@ -95,7 +95,7 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	defer stop()
 	var known wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
-		return Mailbox{}, c.lacks(wire.ActionManage, err)
+		return Mailbox{}, c.lacksOn(name, wire.ActionManage, err)
 	}
 	if err := c.setMailbox(ctx, box, known.ID, settings); err != nil {
 		return Mailbox{}, err
@@ -130,7 +130,7 @@ func (c *Client) setMailbox(ctx context.Context, box *mailbox, id [16]byte, sett
 	if err := c.signLife(ctx, box, m); err != nil {
 		return err
 	}
-	return notYet(c.lacks(wire.ActionManage, c.toSlot(ctx, box.slot, m, &wire.Done{})))
+	return notYet(c.lacksOn(box.name, wire.ActionManage, c.toSlot(ctx, box.slot, m, &wire.Done{})))
 }
 
 // signLife adds the owner's signature to a life above 14 days, without which senders do not believe it.
@@ -142,7 +142,7 @@ func (c *Client) signLife(ctx context.Context, box *mailbox, m *wire.MailboxSet)
 	}
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
-		return c.lacks(wire.ActionManage, err)
+		return c.lacksOn(box.name, wire.ActionManage, err)
 	}
 	if !box.owns(known) {
 		e := definite(CodePermissionDenied, nil, "a life above 14 days needs the signature of the mailbox's owner, %q",

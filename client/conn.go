@@ -131,7 +131,7 @@ func (c *conn) sayHello(cluster, software string) error {
 		}
 		e := fromFailure(&f)
 		if f.Code == wire.CodeUnavailable && f.Detail != "" {
-			e.Hint = "" // it is not for lack of nodes, and the node says what it waits for
+			e.Hint = f.Hint() // it is not for lack of nodes, and the node says what it waits for
 		}
 		return e
 	case t != wire.TypeHelloReply:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -192,6 +193,9 @@ func dialError(node string, own *x509.Certificate, err error) *Error {
 		}
 		e := definite(CodeUnauthenticated, err, "node %s refused the client's certificate", node)
 		e.Hint = "Check that it is from the cluster's client authority, and the clocks of this host and the node"
+		if own != nil && len(own.URIs) == 1 && strings.HasPrefix(own.URIs[0].Path, "/monitor/") {
+			e.Hint = "A monitor only reads metrics, on the operator listener: act as a service or an operator"
+		}
 		return e
 	}
 	return unreachable(err, "no connection to node %s", node)

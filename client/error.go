@@ -163,17 +163,30 @@ func fromCode(code wire.Code, retryAfterMillis uint32, detail string) *Error {
 }
 
 // fromFailure turns a failure into an error.
-func fromFailure(f *wire.Failure) *Error { return fromCode(f.Code, f.RetryAfterMillis, f.Detail) }
+func fromFailure(f *wire.Failure) *Error {
+	e := fromCode(f.Code, f.RetryAfterMillis, f.Detail)
+	if hint := f.Hint(); hint != "" {
+		e.Hint = hint
+	}
+	return e
+}
 
-// lacks makes a refusal name the right that the call itself needs. The call may send requests that any of several
-// rights allows, and for these a node names only the first right.
-func (c *Client) lacks(action wire.Actions, err error) error {
+// lacks makes a refusal name the right that the call itself needs on the whole cluster.
+func (c *Client) lacks(action wire.Actions, err error) error { return c.lacksOn(">", action, err) }
+
+// lacksOn makes a refusal name the right that the call itself needs on a mailbox. The call may send requests that any
+// of several rights allows, and for these a node names only the first right.
+func (c *Client) lacksOn(mailbox string, action wire.Actions, err error) error {
 	if !isCode(err, CodePermissionDenied) {
 		return err
 	}
 	e := *asError(err)
+	if e.failure != nil && e.failure.Hint() != "" { // no grant would help
+		return err
+	}
 	e.Detail = fmt.Sprintf("%s has no grant for %s", c.Principal(), action)
-	e.Hint = fmt.Sprintf("Ask an operator to run: sealmq grant add %s %s RESOURCE", shellWord(c.Principal()), action)
+	e.Hint = fmt.Sprintf("Ask an operator to run: sealmq grant add %s %s %s", shellWord(c.Principal()), action,
+		shellWord(mailbox))
 	return &e
 }
 

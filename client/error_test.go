@@ -171,7 +171,7 @@ func TestRefusalNamesTheRight(t *testing.T) {
 		err := call()
 		if e := asErrorOrNil(err); e == nil || e.Code != CodePermissionDenied ||
 			e.Detail != "alice has no grant for "+action ||
-			!strings.Contains(e.Hint, "sealmq grant add alice "+action+" RESOURCE") {
+			!strings.Contains(e.Hint, "sealmq grant add alice "+action+" box") {
 			t.Errorf("%s: %v", action, err)
 		}
 	}

@@ -68,7 +68,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 		if len(o.Mailboxes) == 0 && (isCode(err, CodePermissionDenied) || isCode(err, CodeNotFound)) {
 			continue
 		} else if err != nil {
-			return nil, c.lacks(wire.ActionPeek|wire.ActionStat, err)
+			return nil, c.lacksOn(name, wire.ActionPeek|wire.ActionStat, err)
 		}
 		t, err := c.exportMailbox(ctx, &o, out, m)
 		if err != nil {

@@ -108,7 +108,7 @@ func (in *importer) create(ctx context.Context) error {
 		e.Hint = "Name the other mailboxes of the export, if it has any"
 		return e
 	}
-	return in.c.notMade(reply.Items[0].Code)
+	return in.c.notMade(in.info.Name, reply.Items[0].Code)
 }
 
 // bringSettings leaves a mailbox alone once it has a key record: its owner may have set it otherwise since. A pause

@@ -324,7 +324,7 @@ func (b *mailbox) sealing(ctx context.Context, unixNano int64) (*sendSession, er
 		s, err = b.opening.do(ctx, b.c, b.open)
 		return err
 	})
-	return s, b.c.lacks(wire.ActionSend, err)
+	return s, b.c.lacksOn(b.name, wire.ActionSend, err)
 }
 
 // renew opens the next session while the old one is still in use. If that fails, a later message starts another

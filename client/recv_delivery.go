@@ -101,7 +101,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	}
 	known, err := b.keep(ctx)
 	if err != nil {
-		return nil, b.c.lacks(wire.ActionReceive, err)
+		return nil, b.c.lacksOn(b.name, wire.ActionReceive, err)
 	}
 	if known.behind && !known.newest.sameOwner(known.record) {
 		b.outdated(known.ref)

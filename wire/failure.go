@@ -59,6 +59,21 @@ func (m *Failure) Decode(payload []byte) error {
 	return finish(&r, TypeFailure)
 }
 
+// failureHint is the option of a Failure that has advice: text.
+const failureHint = 1
+
+// SetHint gives advice for people that replaces the usual one for the code.
+func (m *Failure) SetHint(hint string) { m.Options = m.Options.Set(failureHint, []byte(hint)) }
+
+// Hint returns the node's advice, or "" if it has none that is safe to show.
+func (m *Failure) Hint() string {
+	hint, _ := m.Options.Get(failureHint)
+	if checkText(string(hint)) != nil {
+		return ""
+	}
+	return string(hint)
+}
+
 // Ping asks for a [Pong]. Either side may send one.
 type Ping struct {
 	Options Options

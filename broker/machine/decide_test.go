@@ -160,7 +160,11 @@ func TestDecide(t *testing.T) {
 		{OperatorPrefix + "eve", "", ActionSend, "x", false, ByDefault, 0},
 	}
 	for _, tt := range tests {
-		got := Decide(g, Caller{Principal: tt.principal}, tt.owner, tt.actions, tt.resource)
+		var got Decision
+		decide := func() { got = Decide(g, Caller{Principal: tt.principal}, tt.owner, tt.actions, tt.resource) }
+		if testing.AllocsPerRun(20, decide) > 0 {
+			t.Errorf("deciding for %q allocates", tt.principal)
+		}
 		want := Decision{tt.allowed, tt.by, [8]byte{tt.grant}, 42}
 		if got != want {
 			t.Errorf("Decide(%q, %q, %b, %q) = %+v, want %+v", tt.principal, tt.owner, tt.actions, tt.resource, got,

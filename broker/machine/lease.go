@@ -1,9 +1,6 @@
 package machine
 
-import (
-	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/storage"
-)
+import "github.com/sealmq/sealmq/internal/codec"
 
 // Lease leases up to MaxMessages of the next messages of a mailbox to a receiver. If the same attempt (its id must not
 // be zero) is repeated while its lease lasts, the answer is that lease, with those of its messages that it still holds.
@@ -17,7 +14,8 @@ type Lease struct {
 	EpochLow, EpochHigh uint32 // the key epochs whose keys the receiver has, both included
 	LeaseMillis         uint32 // 0 is the default
 	// Workers is how many messages the receiver handles at once. If the lease runs out, only as many have failed, and
-	// the others merely waited. 0 means that it has not said so. Only a [KindLeaseWorkers] has it.
+	// the others merely waited. 0 means that it has not said so, and storage.NoneAtWork that none can fail. Only a
+	// [KindLeaseWorkers] has it.
 	Workers uint16
 
 	withWorkers bool // decode reads a KindLeaseWorkers
@@ -52,7 +50,7 @@ func (c *Lease) decode(r *codec.Reader, n names) {
 	c.MaxMessages, c.MaxBytes = uint32(r.Length(1<<32-1)), r.Uvarint()
 	c.EpochLow, c.EpochHigh, c.LeaseMillis = r.U32(), r.U32(), r.U32()
 	if c.Workers = 0; c.withWorkers {
-		if c.Workers = r.U16(); c.Workers == 0 || c.Workers == storage.NoneAtWork {
+		if c.Workers = r.U16(); c.Workers == 0 {
 			r.Fail(errRange)
 		}
 	}

@@ -24,7 +24,8 @@ func CheckPattern(p string) error {
 	return nil
 }
 
-// Matches reports whether a name matches a pattern.
+// Matches reports whether a name matches a pattern. The name may be a pattern itself: then all that it matches must
+// match, so "*" does not stand for ">".
 func Matches(pattern, name string) bool {
 	for {
 		want, patternRest, patternMore := strings.Cut(pattern, ".")
@@ -32,7 +33,7 @@ func Matches(pattern, name string) bool {
 		if want == ">" && !patternMore {
 			return have != "" || nameMore
 		}
-		if want != "*" && want != have || want == "*" && have == "" || patternMore != nameMore {
+		if want != "*" && want != have || want == "*" && (have == "" || have == ">") || patternMore != nameMore {
 			return false
 		}
 		if !patternMore {

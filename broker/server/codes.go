@@ -66,8 +66,29 @@ func waitMillis(wait time.Duration) uint32 {
 	return uint32(max(wait.Milliseconds()+1, retryAfterMillis))
 }
 
+// hinted is a refusal for which the usual advice for its code would be wrong.
+type hinted struct {
+	error
+	hint string
+}
+
+func (h *hinted) Unwrap() error { return h.error }
+
+// hintAt adds the advice of an error to its failure, if it has any.
+func hintAt(f *wire.Failure, err error) *wire.Failure {
+	if h, ok := errors.AsType[*hinted](err); ok {
+		f.SetHint(h.hint)
+	}
+	return f
+}
+
 // codeError returns the error for a command that the machine has refused as a whole.
-func codeError(c machine.Code) error { return &requestError{code: wireCode(c), detail: c.String()} }
+func codeError(c machine.Code) error {
+	if c == machine.CodeNotOwner {
+		return notOwner("only the owner of the mailbox may do this")
+	}
+	return refusal(wireCode(c), "%s", c)
+}
 
 // retryAfterMillis is how long clients are told to wait before they try again, where that helps.
 const retryAfterMillis = 100
@@ -102,7 +123,7 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 		if waitHelps(r.code) {
 			f.RetryAfterMillis = waitMillis(r.wait)
 		}
-		return f
+		return hintAt(f, err)
 	case errors.Is(err, node.ErrNotYet):
 		return s.failure(g, refusal(wire.CodeUnavailable, "%s", err))
 	case errors.Is(err, node.ErrNotLeader):

@@ -204,7 +204,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 		if code == wire.CodeUnsupportedVersion {
 			f.MinVersion, f.MaxVersion = wire.Version, wire.Version
 		}
-		c.send(request, f)
+		c.send(request, hintAt(f, refused))
 		return errHelloRefused
 	}
 	if _, ok := h.Common(); !ok {
@@ -218,6 +218,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 	}
 	var no *requestError
 	if errors.As(refused, &no) {
+		c.noteDenied(refused)
 		return fail(no.code, no.detail)
 	}
 	reply := &wire.HelloReply{
@@ -330,8 +331,14 @@ func (c *conn) failErr(request uint32, g *mailGroup, err error) error {
 	if g != nil {
 		of = g
 	}
-	c.failWith(request, c.server.failure(of, err))
+	c.failIn(request, of, err)
 	return nil
+}
+
+// failIn answers a request to a group with what the client is told about err.
+func (c *conn) failIn(request uint32, g Group, err error) {
+	c.noteDenied(err)
+	c.failWith(request, c.server.failure(g, err))
 }
 
 func (c *conn) failWith(request uint32, f *wire.Failure) {

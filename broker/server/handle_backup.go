@@ -46,8 +46,10 @@ func (c *conn) closedOut() error {
 	if restored.IsZero() || !s.o.Backups.Closed() || c.isOperator() && c.issuedMillis >= restored.UnixMilli() {
 		return nil
 	}
-	return refusal(wire.CodeUnavailable, "the cluster was restored from a backup, and serves nobody until the "+
-		"operator that the restore made has run: sealmq backup open")
+	return &hinted{
+		refusal(wire.CodeUnavailable, "the cluster was restored from a backup and is closed until: sealmq backup open"),
+		"Only the operator that the restore has made can open it. Try again after that",
+	}
 }
 
 // handleBackup answers every request about backups with how they stand afterwards.
@@ -86,7 +88,7 @@ func (c *conn) mayChangeBackups() error {
 		return err
 	}
 	if !c.isOperator() {
-		return refusal(wire.CodePermissionDenied, "only operators look after backups")
+		return notOperator("only operators look after backups")
 	}
 	for _, g := range c.server.groups() {
 		if err := needsLevel(g, backupLevel); err != nil {

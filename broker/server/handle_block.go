@@ -62,7 +62,11 @@ func (c *conn) mayBlock() error {
 
 // checkBlocked refuses what cannot be the principal of a certificate: to block it would look as if it ended something.
 func checkBlocked(subject string) error {
-	if pki.CheckID(strings.TrimPrefix(subject, machine.OperatorPrefix)) != nil {
+	id, operator := strings.CutPrefix(subject, machine.OperatorPrefix)
+	if !operator {
+		id = strings.TrimPrefix(id, monitorPrefix)
+	}
+	if pki.CheckID(id) != nil {
 		return refusal(wire.CodeBadRequest, "neither a service nor an operator can have the name %q", subject)
 	}
 	return nil

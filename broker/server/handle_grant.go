@@ -16,7 +16,7 @@ import (
 // failControl answers a request to the control group with an error. It always returns nil, so that a handler can return
 // its result.
 func (c *conn) failControl(request uint32, err error) error {
-	c.failWith(request, c.server.failure(c.server.control, err))
+	c.failIn(request, c.server.control, err)
 	return nil
 }
 
@@ -70,13 +70,16 @@ func (c *conn) withLimits(add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte)
 
 // checkSubject refuses a subject that no service can match. A grant to it would look as if it allowed something.
 func checkSubject(subject string) error {
+	if strings.HasPrefix(subject, machine.OperatorPrefix) || strings.HasPrefix(subject, monitorPrefix) {
+		return refusal(wire.CodeBadRequest, "grants are for services: none changes what %s may do", subject)
+	}
 	tokens := strings.Split(subject, ".")
 	for i, token := range tokens {
 		if token == "*" || token == ">" {
 			tokens[i] = "a" // a token that the wildcard matches
 		}
 	}
-	if err := pki.CheckID(strings.Join(tokens, ".")); err != nil {
+	if pki.CheckID(strings.Join(tokens, ".")) != nil || machine.CheckPattern(subject) != nil {
 		return refusal(wire.CodeBadRequest, "no service can have the name %q: tokens are of a-z, 0-9, '-' and '_'",
 			subject)
 	}
@@ -119,7 +122,7 @@ func (c *conn) adminNeeded() error {
 	if err := c.mayAll(wire.ActionAdmin, ">"); err != nil {
 		return err
 	}
-	return c.denied(wire.ActionAdmin)
+	return c.denied(wire.ActionAdmin, ">")
 }
 
 // grantsSomething reports whether the principal has admin on anything.

@@ -37,7 +37,7 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 		return err
 	}
 	if mb.Owner != c.principal {
-		return refusal(wire.CodePermissionDenied, "only the owner of a mailbox imports into it")
+		return notOwner("only the owner of a mailbox imports into it")
 	}
 	if err := c.server.mayStore(); err != nil {
 		return err

@@ -139,7 +139,7 @@ func (c *conn) ownMailbox(ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox, e
 	}
 	mb, err := c.mailbox(g, ref.ID, wire.ActionKeys)
 	if err == nil && mb.Owner != c.principal {
-		err = refusal(wire.CodePermissionDenied, "only the owner has keys of a mailbox")
+		err = notOwner("only the owner has keys of a mailbox")
 	}
 	return g, mb, err
 }

@@ -63,7 +63,7 @@ func (c *conn) maySetKeys(mb *storage.Mailbox, settings []wire.SettingValue) err
 	switch {
 	case i < 0:
 	case mb.Owner != c.principal:
-		return refusal(wire.CodePermissionDenied, "only the owner of the mailbox decides where its keys are")
+		return notOwner("only the owner of the mailbox decides where its keys are")
 	case mb.KeyVersion > 0 && settings[i].Value != wire.KeysCluster &&
 		machine.SettingsOf(mb)[machine.SettingKeys] == machine.KeysCluster:
 		return refusal(wire.CodePreconditionFailed, "the private keys are in the cluster already: for keys that never "+

@@ -33,7 +33,7 @@ func (c *conn) handleUpgradeFinish(request uint32, payload []byte) error {
 		err = c.underRight(decide, func(stands func() bool) error { return g.Propose(stands, raise) })
 	}
 	if err != nil {
-		c.failWith(request, s.failure(g, err))
+		c.failIn(request, g, err)
 	}
 	return nil
 }

@@ -104,6 +104,9 @@ func (r *receiver) offer(round uint64) uint64 {
 		r.rest(false)
 		return 0
 	}
+	if r.group.Level() >= workersLevel && !r.conn.mayAck(r.row) {
+		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
+	}
 	var ok bool
 	if r.leasing, ok = r.group.takeovers.beginLease(r); !ok {
 		r.fail(errTakenOver)

@@ -28,6 +28,7 @@ func (c *conn) serveRenewals() {
 		}
 		answer, err := c.renewal(t, payload)
 		if err != nil {
+			c.noteDenied(err)
 			failure := c.server.failure(c.server.control, err)
 			c.server.metrics.failures(failure.Code).Inc()
 			answer = failure
@@ -92,7 +93,7 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 	}
 	if !strings.HasPrefix(c.principal, machine.OperatorPrefix) ||
 		c.server.node.NowMillis() > c.expires.UnixMilli() {
-		return refusal(wire.CodePermissionDenied, "only an operator may bring certificates, with a good one")
+		return notOperator("only an operator may bring certificates, with a good one")
 	}
 	if err := needsLevel(control, renewalLevel); err != nil {
 		return err

@@ -1,9 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
-	"strings"
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -24,11 +24,17 @@ func principalOf(s tls.ConnectionState) (string, error) {
 
 // principalNamed returns the principal with a name.
 func principalNamed(name pki.Name) string {
-	if name.Role == pki.Human {
+	switch name.Role {
+	case pki.Human:
 		return machine.OperatorPrefix + name.ID
+	case pki.Monitor:
+		return monitorPrefix + name.ID
 	}
 	return name.ID
 }
+
+// monitorPrefix begins the principals that only read metrics. They never reach this server, but can be blocked.
+const monitorPrefix = "monitor/"
 
 // rightsCache remembers what a connection may do with which mailbox, until the grants change.
 type rightsCache struct {
@@ -51,17 +57,16 @@ const rightsCached = 8 << 10
 // errStale refuses a request because this node may not know that a grant was removed.
 var errStale = refusal(wire.CodeUnavailable, "this node has not heard from the control group for too long")
 
-// errNoMailbox does not tell whether the mailbox was deleted or never existed.
-var errNoMailbox = refusal(wire.CodeMailboxGone, "no mailbox of this group has this id")
+// errNoMailbox does not tell whether the mailbox was deleted, never existed, or is none of the principal's business.
+var errNoMailbox = refusal(wire.CodeMailboxGone, "no mailbox that you have a right to has this id")
 
-// mailbox returns the mailbox of an id if the connection's principal may do all of actions with it. Ids are drawn at
-// random, so a client that knows one knows that the mailbox has existed. A refusal need not hide that.
+// mailbox returns the mailbox of an id if the connection's principal may do all of actions with it.
 func (c *conn) mailbox(g *mailGroup, id [16]byte, actions wire.Actions) (*storage.Mailbox, error) {
 	u, err := c.use(g, id)
 	if err != nil {
 		return nil, err
 	}
-	return u.mailbox, u.may(actions)
+	return u.mailbox, u.mayBy(c.server.basis(), actions)
 }
 
 // use is the mailbox of a request, with what the connection remembers of its rights to it, so that a request looks them
@@ -84,7 +89,7 @@ func (c *conn) use(g *mailGroup, id [16]byte) (use, error) {
 	mb, err := g.Lookup(id)
 	switch {
 	case errors.Is(err, storage.ErrNotFound):
-		return u, errNoMailbox
+		return u, c.missing()
 	case err != nil:
 		return u, err
 	}
@@ -98,18 +103,43 @@ func (c *conn) use(g *mailGroup, id [16]byte) (use, error) {
 	return u, nil
 }
 
-// may returns an error unless the connection's principal may do all of actions with the mailbox.
-func (u *use) may(actions wire.Actions) error { return u.mayBy(u.conn.server.basis(), actions) }
+// missing refuses an id that no mailbox has, just as [use.mayBy] refuses that of a stranger's mailbox.
+func (c *conn) missing() error {
+	if !c.server.control.Fresh() {
+		return errStale
+	}
+	return cmp.Or(c.blocked(), errNoMailbox)
+}
 
-// mayBy is may for a request that has looked at the basis already.
+// may returns an error unless the connection's principal may still do all of actions with the mailbox.
+func (u *use) may(actions wire.Actions) error {
+	switch {
+	case !u.conn.server.control.Fresh():
+		return errStale
+	case !u.allowed(machine.Actions(actions)):
+		return u.conn.denied(actions, u.mailbox.Name)
+	}
+	return nil
+}
+
+// mayBy is the first decision about a request that names a mailbox by its id. Whoever once had a key record has the id,
+// so a principal without any right to the mailbox does not learn whether it is still there.
 func (u *use) mayBy(on basis, actions wire.Actions) error {
 	switch {
 	case !on.fresh:
 		return errStale
-	case !u.allowed(machine.Actions(actions)):
-		return u.conn.denied(actions)
+	case u.allowed(machine.Actions(actions)):
+		return nil
 	}
-	return nil
+	for other := machine.ActionSend; other&machine.AllActions != 0; other <<= 1 {
+		if u.allowed(other) {
+			return u.conn.denied(actions, u.mailbox.Name)
+		}
+	}
+	if err := u.conn.blocked(); err != nil {
+		return err
+	}
+	return &denial{errNoMailbox, actions, u.mailbox.Name}
 }
 
 // allowed reports whether the connection's principal may do all of actions with the mailbox.
@@ -146,15 +176,26 @@ func (r *rightsCache) remember(u *use) {
 	}
 }
 
-// mayUse is [use.may] for a mailbox that was looked up before.
-func (c *conn) mayUse(mb *storage.Mailbox, actions wire.Actions) error {
+// useOf is [conn.use] for a mailbox that was looked up before.
+func (c *conn) useOf(mb *storage.Mailbox) use {
 	c.rights.mu.Lock()
 	u := use{c, c.rights.by[mb.ID], c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != mb {
 		u.right = right{mailbox: mb} // its group is unknown here; the next request for the mailbox looks it up
 	}
+	return u
+}
+
+// mayUse is [use.may] for a mailbox that was looked up before.
+func (c *conn) mayUse(mb *storage.Mailbox, actions wire.Actions) error {
+	u := c.useOf(mb)
 	return u.may(actions)
+}
+
+func (c *conn) mayAck(mb *storage.Mailbox) bool {
+	u := c.useOf(mb)
+	return u.allowed(machine.ActionAck)
 }
 
 // mayReceive returns an error unless the connection's principal may receive from the mailbox. It must be asked before
@@ -206,26 +247,10 @@ func (c *conn) may(actions wire.Actions, name, owner string) error {
 	case !c.server.control.Fresh():
 		return errStale
 	case !d.Allowed:
-		return c.denied(actions)
+		return c.denied(actions, name)
 	}
 	return nil
 }
 
 // mayAll is may for every name that a pattern matches.
-func (c *conn) mayAll(actions wire.Actions, pattern string) error {
-	err := c.may(actions, pattern, "")
-	if parent, ok := strings.CutSuffix(pattern, ">"); ok && err == nil {
-		// To a grant for "*", the ">" of the pattern looks like a single token. But ">" also stands for two tokens,
-		// which "*" does not match.
-		err = c.may(actions, parent+">.>", "")
-	}
-	return err
-}
-
-// denied returns the refusal, which names the principal and the actions, but not the mailbox.
-func (c *conn) denied(actions wire.Actions) error {
-	if err := c.blocked(); err != nil {
-		return err
-	}
-	return refusal(wire.CodePermissionDenied, "%s has no grant for %s", c.principal, actions)
-}
+func (c *conn) mayAll(actions wire.Actions, pattern string) error { return c.may(actions, pattern, "") }

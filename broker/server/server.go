@@ -11,8 +11,8 @@
 //   - shares.go, places.go, room.go, send_limits.go, session_rate.go, bucket.go: what one principal may use up
 //   - jobs.go, visible.go: requests that take long, and how listings find what a principal may see
 //   - dispatch.go, handle_*.go: a file for each family of requests; codes.go: what clients are told about errors
-//   - rights.go, grant_propagation.go, block.go: what a client may do, which nodes know of a change of grants, and what
-//     a block ends
+//   - rights.go, denial.go, grant_propagation.go, block.go: what a client may do, which nodes know of a change of
+//     grants, and what a block ends
 //   - renewal.go: connections on which renewed certificates are brought and fetched
 //   - waitlist.go, receiver.go, takeover.go, key_epochs.go: waiting pulls and subscriptions, and which of them gets a
 //     message
@@ -130,8 +130,9 @@ type Options struct {
 	Mailboxes     int           // of all groups
 	Share         share.Percent // of one principal
 
-	Logger  *slog.Logger
-	Metrics *Metrics
+	Logger   *slog.Logger
+	LogNames bool // log lines may name services and mailboxes
+	Metrics  *Metrics
 }
 
 // Server serves clients.

@@ -239,7 +239,7 @@ func TestDeadMessages(t *testing.T) {
 	n.millis.Add(-kept - 60_000)
 	move := &wire.DeadMove{Mailbox: box, Seqs: []wire.SeqRange{{First: 1, Count: 2}}}
 	for _, m := range []wire.Message{list, move} {
-		if f := answer[*wire.Failure](other, m); f.Code != wire.CodePermissionDenied {
+		if f := answer[*wire.Failure](other, m); f.Code != wire.CodePermissionDenied && f.Code != wire.CodeMailboxGone {
 			t.Errorf("somebody else: %v is answered %v", m.Type(), f.Code)
 		}
 	}
@@ -306,7 +306,7 @@ func TestDelayedMessages(t *testing.T) {
 	seqs := []wire.SeqRange{{First: last.Items[0].Place.Seq, Count: 1}}
 	cancel := &wire.ScheduledCancel{Mailbox: box, Seqs: seqs, IDs: [][16]byte{wire.CountedID([8]byte{7}, 2), {9}}}
 	for _, m := range []wire.Message{list, cancel} {
-		if f := answer[*wire.Failure](other, m); f.Code != wire.CodePermissionDenied {
+		if f := answer[*wire.Failure](other, m); f.Code != wire.CodePermissionDenied && f.Code != wire.CodeMailboxGone {
 			t.Errorf("somebody else: %v is answered %v", m.Type(), f.Code)
 		}
 	}

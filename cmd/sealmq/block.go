@@ -15,10 +15,10 @@ its connections end, what it has leased goes back, and its certificates from bef
 this moment are refused. Do this when a certificate or its key was stolen, or when a
 service must stop. What it owns stays.
 
-NAME is a service, or operator/NAME. Its rightful owner goes on as before with a new
-certificate: see "sealmq renew --new-keys NAME". To end a stolen certificate of your
-own as an operator, renew it first, and then block your own name: that ends all older
-ones.
+NAME is a service, operator/NAME or monitor/NAME. Its rightful owner goes on as before
+with a new certificate: see "sealmq renew --new-keys NAME". To end a stolen certificate
+of your own as an operator, renew it first, and then block your own name: that ends all
+older ones.
 
 "sealmq unblock NAME" gives the access back, with the old certificates.`
 

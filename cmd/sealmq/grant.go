@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -18,9 +21,9 @@ const grantHelp = `A service may do only what a grant allows. A grant says
   where    RESOURCE: a mailbox or a pattern
 
   send     send messages
-  receive  receive messages
+  receive  receive messages; without ack they always come back, and never fail
   ack      acknowledge and return messages
-  peek     not used yet
+  peek     read messages without receiving them, as an export does; with stat
   stat     list mailboxes and count their messages; on >, also see the cluster's status
   manage   create and delete mailboxes
   keys     publish the keys that messages are sealed to
@@ -54,6 +57,7 @@ func newGrantAdd(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.warnNoService(args[0])
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				var g client.Grant
 				var late []string
@@ -76,6 +80,20 @@ func newGrantAdd(a *app) *cobra.Command {
 	c.Flags().StringVar(&rate, "rate", "none", "most messages in a period: `N/s`, /m, /h or /d")
 	c.Flags().StringVar(&bytes, "bytes", "none", "most sealed bytes in a period: `SIZE/s`, /m, /h or /d")
 	return c
+}
+
+// warnNoService says so if the identity of a name on this machine is one that grants do nothing for. A service
+// elsewhere may have the same name, so this is no error.
+func (a *app) warnNoService(name string) {
+	ctx, err := a.loadContext()
+	if err != nil || pki.CheckID(name) != nil {
+		return
+	}
+	c, err := local.ReadCertificate(filepath.Join(ctx.IdentityDir(name), "client.crt"))
+	if err == nil && c.Name.Role != pki.Service {
+		a.out.say("this grant is for a service called %s, and does nothing for %s. Make a service with: "+
+			"sealmq id new NAME", name, holder(c.Name))
+	}
 }
 
 func newGrantList(a *app) *cobra.Command {
@@ -152,7 +170,7 @@ func needs(action wire.Actions, mailbox string, c *client.Client, err error) err
 	case !operator:
 		return hintOn(client.CodePermissionDenied, err, "an operator can allow it: sealmq grant add %s %s %s",
 			name, action, mailbox)
-	case action&(wire.ActionSend|wire.ActionReceive) != 0: // which no grant can change
+	case action&(wire.ActionSend|wire.ActionReceive|wire.ActionAck|wire.ActionPeek) != 0: // which no grant can change
 		return hintOn(client.CodePermissionDenied, err,
 			"operators neither send nor receive: act as a service with --as NAME. sealmq id ls lists the identities")
 	}

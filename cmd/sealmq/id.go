@@ -64,12 +64,13 @@ mailboxes that belong to NAME. Nobody can open any more what waits in them: see
 If the old one may be in other hands, block NAME first: "sealmq block".`
 
 func (i *idCommand) create() *cobra.Command {
-	var operator, replace bool
+	var operator, monitor, replace bool
 	var life lifetime
 	c := &cobra.Command{Use: "new NAME", Short: "Create an identity", Long: idNewHelp, Args: cobra.ExactArgs(1)}
 	c.Flags().StringVar(&i.ca, "ca", "", "`DIR` with the authorities of the cluster")
 	c.Flags().BoolVar(&operator, "operator", false,
 		"create an operator: it may make grants and manage mailboxes, but not send or receive")
+	c.Flags().BoolVar(&monitor, "monitor", false, "create a monitor: it may read the nodes' metrics, and nothing else")
 	c.Flags().BoolVar(&replace, "replace", false, "take over the mailboxes of a lost identity of this name")
 	c.Flags().Var(&life, "lifetime", lifetimeUsage)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -79,15 +80,20 @@ func (i *idCommand) create() *cobra.Command {
 			return err
 		}
 		ca := i.authorityDir(ctx)
-		if replace && (ctx == nil || ca == "" || operator) {
+		if replace && (ctx == nil || ca == "" || operator || monitor) {
 			return usage("--replace is for services, and needs a context and the authorities of the cluster")
 		}
 		role := local.Service
-		if operator {
+		switch {
+		case operator && monitor:
+			return usage("--operator and --monitor cannot be combined")
+		case operator:
 			role = local.Operator
-			if ca == "" {
-				return usage("--operator needs the authorities of the cluster: add --ca DIR")
-			}
+		case monitor:
+			role = local.Monitor
+		}
+		if role != local.Service && ca == "" {
+			return usage("--%s needs the authorities of the cluster: add --ca DIR", role)
 		}
 		dir := filepath.Join(parent, name)
 		var before local.Copies
@@ -164,7 +170,7 @@ func noAuthority(ca string, role local.Role, err error) error {
 		return err
 	}
 	kind := pki.Client
-	if role == local.Operator {
+	if role != local.Service {
 		kind = pki.Operator
 	}
 	return notThere("name the directory that `sealmq init` made for the authorities: --ca DIR", "no %s authority in %s",

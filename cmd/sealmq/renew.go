@@ -128,7 +128,7 @@ func (r *renewCommand) renew(ctx context.Context, cluster *handOver, c *local.Ce
 			return item, err
 		}
 	}
-	if cluster != nil && c.Name.Role != pki.Human {
+	if cluster != nil && c.Name.Role != pki.Human && c.Name.Role != pki.Monitor {
 		ctx, cancel := r.request(ctx)
 		defer cancel()
 		err = cluster.put(ctx, &next.Certificate, c.Issued)
@@ -202,7 +202,7 @@ func (r *renewCommand) choose(args []string, results *tally) ([]local.Certificat
 		}
 		found := false
 		for _, c := range all {
-			if holder(c.Name) == arg || c.Name.ID == arg && c.Name.Role != pki.Human {
+			if holder(c.Name) == arg || c.Name.ID == arg && c.Name.Role == pki.Node {
 				choose(c)
 				found = true
 			}
@@ -220,8 +220,8 @@ func holder(n pki.Name) string {
 	switch n.Role {
 	case pki.Human:
 		return operatorPrefix + n.ID
-	case pki.Node:
-		return "node/" + n.ID
+	case pki.Node, pki.Monitor:
+		return string(n.Role) + "/" + n.ID
 	}
 	return n.ID
 }

@@ -84,13 +84,14 @@ type Role = pki.Role
 const (
 	Service  = pki.Service
 	Operator = pki.Human
+	Monitor  = pki.Monitor
 )
 
 // Issue writes the certificate and key by which the identity in dir proves itself to nodes: client.crt and client.key.
 // ca is the directory of the authorities. The certificate lasts for a year if lifetime is 0.
 func Issue(ca, dir, name string, role Role, lifetime time.Duration) error {
 	kind := pki.Client
-	if role == Operator {
+	if role != Service {
 		kind = pki.Operator
 	}
 	a, err := pki.LoadAuthority(ca, kind)
@@ -98,8 +99,11 @@ func Issue(ca, dir, name string, role Role, lifetime time.Duration) error {
 		return err
 	}
 	issue := a.IssueService
-	if role == Operator {
+	switch role {
+	case Operator:
 		issue = a.IssueOperator
+	case Monitor:
+		issue = a.IssueMonitor
 	}
 	leaf, err := issue(name, lifetime)
 	if err != nil {

@@ -167,6 +167,11 @@ func (a *Authority) IssueService(name string, lifetime time.Duration) (Leaf, err
 	return a.issue(Service, name, nil, lifetime)
 }
 
+// IssueMonitor signs the certificate of a program that reads metrics, with a new key.
+func (a *Authority) IssueMonitor(name string, lifetime time.Duration) (Leaf, error) {
+	return a.issue(Monitor, name, nil, lifetime)
+}
+
 // IssueOperator signs an operator's certificate, with a new key.
 func (a *Authority) IssueOperator(name string, lifetime time.Duration) (Leaf, error) {
 	return a.issue(Human, name, nil, lifetime)

@@ -14,10 +14,10 @@
 //
 // The name in a certificate:
 //
-//	spiffe://<peer|client|operator>.<cluster, 32 hex digits>/<node|svc|operator>/<id>
+//	spiffe://<peer|client|operator>.<cluster, 32 hex digits>/<node|svc|operator|monitor>/<id>
 //
 // The peer authority signs nodes; the client authority signs services, and nodes as the servers that services dial; the
-// operator authority signs operators, and nodes as the servers of the operator listener.
+// operator authority signs operators and monitors, and nodes as the servers of the operator listener.
 package pki
 
 import (
@@ -47,12 +47,13 @@ const (
 	Node    Role = "node"
 	Service Role = "svc"
 	Human   Role = "operator"
+	Monitor Role = "monitor"
 )
 
 var roles = map[Kind][]Role{
 	Peer:     {Node},
 	Client:   {Node, Service},
-	Operator: {Node, Human},
+	Operator: {Node, Human, Monitor},
 }
 
 // ErrName means that a certificate does not carry exactly one well-formed name.

@@ -1,0 +1,41 @@
+package broker
+
+import (
+	"net"
+	"net/http"
+
+	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// fromThisHost reports whether a connection has come through the loopback interface.
+func fromThisHost(c net.Conn) bool {
+	local, _ := c.LocalAddr().(*net.TCPAddr)
+	remote, _ := c.RemoteAddr().(*net.TCPAddr)
+	return local != nil && remote != nil && (remote.IP.IsLoopback() || remote.IP.Equal(local.IP))
+}
+
+// byRole serves the probes to whoever passed the handshake, metrics to monitors, and everything to operators.
+func (b *Broker) byRole(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		probe, metrics := r.URL.Path == "/livez" || r.URL.Path == "/readyz", r.URL.Path == "/metrics"
+		name, err := pki.PeerName(*r.TLS)
+		anonymous := err != nil
+		knowsBlocks := b.serving.Load() // a node that takes a seed has no rows yet
+		switch {
+		case anonymous && !probe:
+			http.Error(w, "only /livez and /readyz work without a certificate; make one for metrics with: "+
+				"sealmq id new NAME --monitor", http.StatusForbidden)
+		case !anonymous && knowsBlocks && server.Blocked(b.node.Control().Grants(), *r.TLS):
+			http.Error(w, "this "+string(name.Role)+" is blocked", http.StatusForbidden)
+		case probe, metrics:
+			next.ServeHTTP(w, r)
+		case name.Role != pki.Human:
+			http.Error(w, "monitors read /metrics, /livez and /readyz only", http.StatusForbidden)
+		case !knowsBlocks:
+			http.Error(w, "the node is starting", http.StatusServiceUnavailable)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
