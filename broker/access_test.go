@@ -92,9 +92,9 @@ func TestBlocksThatAreRefused(t *testing.T) {
 // The certificate of a mailbox's owner is not enough to replace the owner's identity key: senders that have not met the
 // owner would seal to the new one.
 func TestMailboxKeepsItsIdentityKey(t *testing.T) {
-	t.Skip("finding security 4")
 	c := common.get(t)
 	box := c.owned(t, "keykeeper", "keykeeper.box")
+	eventually(t, "level 3", func() bool { return c.node("n1").Mail(c.groupOf("keykeeper.box")).Level() >= 3 })
 	conn := c.leading(t, "keykeeper", "keykeeper.box")
 	m := &wire.KeyRecordPublish{Mailbox: box, Name: "keykeeper.box", Version: 1, Record: sealed(100)}
 	expect[*wire.Done](t, conn.call(m))

@@ -49,6 +49,12 @@ func loadIdentities(o *Options) (*identities, error) {
 	if err := errors.Join(errs[:]...); err != nil {
 		return nil, err
 	}
+	if o.ClassicalClients {
+		ids.client.AllowClassical()
+	}
+	if ids.operator != nil && !o.HybridOperators {
+		ids.operator.AllowClassical()
+	}
 	return &ids, nil
 }
 

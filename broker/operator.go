@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
@@ -59,7 +60,7 @@ func (b *Broker) operatorServer() *http.Server {
 type operatorLines struct{ to *throttle.Log }
 
 func (l operatorLines) Write(line []byte) (int, error) {
-	l.to.Warn("operator listener", "said", string(bytes.TrimSpace(line)))
+	l.to.Warn("operator listener", "said", pki.Nameless(string(bytes.TrimSpace(line))))
 	return len(line), nil
 }
 

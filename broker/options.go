@@ -71,6 +71,10 @@ type Options struct {
 	// long as there is room.
 	SharePercent int
 
+	// ClassicalClients admits clients whose TLS has no key exchange with ML-KEM. HybridOperators demands one on the
+	// operator listener too, which many scrapers and versions of curl cannot do.
+	ClassicalClients, HybridOperators bool
+
 	LogNames bool         // whether log lines may carry mailbox and principal names
 	Logger   *slog.Logger // slog.Default unless set
 	Version  string       // of the program, shown in the log and in the status of the cluster

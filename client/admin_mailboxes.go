@@ -359,7 +359,8 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	}
 	err = c.toSlot(ctx, box.slot, &wire.MailboxDelete{Name: name, ID: known.ID}, &wire.Done{})
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})
-	if wasDone(err, CodeNotFound) || wasDone(err, CodeMailboxGone) {
+	if err == nil || wasDone(err, CodeNotFound) || wasDone(err, CodeMailboxGone) {
+		box.repin(false)
 		return nil
 	}
 	return err
@@ -381,7 +382,13 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 	defer stop()
 	var names []string
 	by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: c.opts.Identity.PublicKey()}
-	err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) { names = append(names, item.Name) })
+	err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
+		// The key that nodes search by is only what the publisher has named.
+		r, err := envelope.ParseKeyRecord(item.Record)
+		if err == nil && c.isSelf(r.Owner()) && r.Verify(r.NotAfter, item.Name) == nil {
+			names = append(names, item.Name)
+		}
+	})
 	slices.SortFunc(names, cmp.Compare[string])
 	return names, err
 }

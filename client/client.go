@@ -26,6 +26,8 @@ type Client struct {
 	accepted  *acceptedSessions
 	renewing  flight[struct{}] // see fetchRenewal
 	onRestore func(Restore)
+	onNewKey  func(name, fingerprint string)
+	askers    askers
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelCauseFunc
@@ -73,7 +75,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	for _, option := range more {
 		option(c)
 	}
-	c.opts.Pins.logTo(c.log)
+	c.opts.Pins.log.Store(c.log)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.routes = newRoutes(c, opts.Nodes)
 	if err := c.retry(ctx, c.routes.refresh); err != nil {

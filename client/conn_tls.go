@@ -61,6 +61,7 @@ func (t *transport) connect(ctx context.Context, node, address string) (*tlsConn
 func (t *transport) config(node string) *tls.Config {
 	return &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
+		CurvePreferences:            []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768},
 		NextProtos:                  []string{wire.ALPN},
 		DynamicRecordSizingDisabled: true,
 		InsecureSkipVerify:          true, // replaced by VerifyConnection

@@ -58,7 +58,10 @@ func TestNodesCannotKeepAKey(t *testing.T) {
 // A sender that restarts does not accept an older key record than it used before: the older keys may have been stolen
 // since.
 func TestOlderRecordIsRefusedAfterARestart(t *testing.T) {
-	t.Skip("finding security 15")
+	synctest.Test(t, olderRecordAfterARestart)
+}
+
+func olderRecordAfterARestart(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	box, _ := bob.mailbox("box")

@@ -30,8 +30,8 @@
 //   - Calls of a client fail with an [*Error]. Its Outcome says whether the request certainly had no effect, or may
 //     have had one. The client repeats requests that are safe to repeat until the context ends, or for 30 s if the
 //     context has no deadline.
-//   - The client pins the first key that it sees under a name; see [Pins]. It does not show messages from another key
-//     under that name until somebody accepts the key.
+//   - The client pins the first key that it meets under a name; see [Pins]. It does not show messages from another key
+//     under that name until the pinned key has signed it, or somebody accepts it.
 //
 // # What not to do
 //
@@ -58,7 +58,7 @@ package client
 //   - A message is resent under the same id until its time is up or the cluster may have forgotten the id. Until then
 //     the cluster stores an id only once.
 //   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by the pinned owner. No
-//     message is shown unless its sender has the pinned key. Nothing can switch these checks off.
+//     message is shown against the pin of its sender's name. Nothing can switch these checks off.
 //   - A private key is written to disk and read back before its public half is published.
 //   - Memory is bounded by a sender's buffer, a subscription's credit, and the limits that nodes announce.
 //   - No message has a goroutine or a timer of its own. A connection asks senders for the next batch when its previous

@@ -43,7 +43,7 @@ const (
 	// message could not be sent again safely; see [Sender.Send].
 	CodeTimeout Code = "timeout"
 	// CodeKeyChanged means that an identity has another key than the one pinned under its name ([KeyChangedError]), or
-	// that a mailbox has another owner than before ([OwnerChangedError]).
+	// that a mailbox has another owner than before ([OwnerChangedError]), or that a name is refused ([NameError]).
 	CodeKeyChanged Code = "key_changed"
 	// CodeBadSeal means that the seal of a message, or the signature of a mailbox's keys, does not verify.
 	CodeBadSeal Code = "bad_seal"

@@ -355,9 +355,7 @@ func TestRefusedIsGivenBackFirst(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "1")
-	if _, err := bob.Receive(t.Context(), "box"); err != nil {
-		t.Fatal(err)
-	}
+	wantTrust(t, bob, TrustNew)
 	again := f.client(t, "alice")
 	mustSend(t, again, "box", "2")
 	f.onRequest(func(r *fakeRequest) fault {

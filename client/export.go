@@ -114,6 +114,10 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if err := c.toSlot(ctx, box.slot, &wire.Peek{Mailbox: m.ref()}, &wire.PeekReply{}); err != nil { // tries the right
 		return nil, notYet(err)
 	}
+	before, err := box.newest()
+	if err != nil {
+		return nil, err
+	}
 	var reply wire.ResolveReply
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &reply); err != nil {
 		return nil, err
@@ -121,8 +125,11 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if m.rawRecord, m.signedLife = reply.Record, reply.SignedLife(); reply.RecordVersion == 0 {
 		return m, nil
 	}
-	if _, err := box.verify(&reply); err != nil {
+	// The export vouches for this very record, so it is checked apart from what the client is resolving meanwhile.
+	if shown, err := (&mailbox{c: c, name: name, slot: box.slot}).learn(&reply, c.Incarnation(), before); err != nil {
 		return nil, err
+	} else if c.isNamesake(shown.signer) {
+		return nil, shown.signer.namesake()
 	}
 	// Keys that are to stay with their owner are kept even from a thief of the identity.
 	if reply.Owner != c.Principal() || reply.Keys() == wire.KeysLocal {

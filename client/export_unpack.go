@@ -45,6 +45,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		return definite(CodeConfig, err, "")
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
+	defer opts.Pins.Sync()
 	check := func(m *exportedMailbox) error {
 		_, err := m.ring(&opts)
 		return err
@@ -57,7 +58,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		}
 		return func(page *wire.PeekReply) error {
 			for _, init := range page.Inits {
-				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init)
+				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, wire.Origin{})
 			}
 			for _, it := range page.Items {
 				u := &Unpacked{
@@ -92,18 +93,15 @@ func (r *reader) unpack(u *Unpacked, body []byte) error {
 	case err != nil:
 		return badSeal(err)
 	}
-	var m Message
-	if no := r.unseal(&m, session, &item); no != nil {
+	m, now := Message{StoredAt: u.StoredAt, c: r.box.c}, time.Now()
+	if no := r.unseal(&m, session, &item, now); no != nil {
 		return no.err
 	}
-	isNew, err := r.box.c.pin(session.Sender())
-	if err != nil {
+	if err := r.name(&m, known, now); err != nil {
 		return err
 	}
-	if u.Trust = TrustPinned; isNew {
-		u.Trust = TrustNew
-	}
-	u.Sender, u.SenderKey, u.SentAt, u.Body = session.Sender().Subject, session.Sender().Key, m.SentAt, m.Body
+	m.acknowledged()
+	u.Sender, u.SenderKey, u.Trust, u.SentAt, u.Body = m.Sender, m.SenderKey, m.Trust, m.SentAt, m.Body
 	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext
 	return nil
 }

@@ -35,6 +35,7 @@ type fakeCluster struct {
 	nodes     map[string]*fakeNode
 	leaders   map[uint16]string
 	boxes     map[string]*fakeBox
+	origins   map[[16]byte]wire.Origin // by session
 	grants    []wire.Grant
 	limits    wire.Limits
 	skew      time.Duration
@@ -118,6 +119,7 @@ func makeFake(nodes int, tcp bool) *fakeCluster {
 	f := &fakeCluster{
 		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour, caps: wire.CapLife, keepsKeys: true,
 		nodes: map[string]*fakeNode{}, leaders: map[uint16]string{}, boxes: map[string]*fakeBox{},
+		origins: map[[16]byte]wire.Origin{},
 		limits: wire.Limits{
 			BodyBytes: wire.BodyBytes, FrameBytes: wire.FrameBytes, BatchItems: 64, InFlightRequests: 512,
 			InFlightBytes: 16 << 20, Subscriptions: 64, WaitMillis: wire.WaitMillis, NotAfterMaxMillis: 14 * 86_400_000,

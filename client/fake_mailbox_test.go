@@ -20,6 +20,7 @@ type fakeBox struct {
 	owner       string
 	version     uint64
 	record      []byte
+	lineage     []byte
 	hash        [32]byte
 	keys        uint8 // where the owner's private keys are
 	ring        []byte
@@ -162,6 +163,7 @@ func (b *fakeBox) resolve() wire.Message {
 		TimeMillis: b.f.now().UnixMilli(),
 	}
 	m.SetKeys(b.keys)
+	m.SetLineage(b.lineage)
 	if signer := b.f.signer; signer != nil {
 		if signed, err := signer.SignLife(b.id, b.f.ttl); err == nil {
 			m.SetSignedLife(signed)
@@ -184,7 +186,7 @@ func (b *fakeBox) publish(principal string, m *wire.KeyRecordPublish) wire.Messa
 	if err != nil {
 		return refuseWith(wire.CodeBadRequest)
 	}
-	b.version, b.record, b.hash = m.Version, m.Record, record.Hash()
+	b.version, b.record, b.hash, b.lineage = m.Version, m.Record, record.Hash(), m.Lineage()
 	return &wire.Done{}
 }
 
@@ -200,6 +202,7 @@ func (b *fakeBox) send(principal string, m *wire.Send) wire.Message {
 				crowded[s.ID] = true
 			} else {
 				b.sessions[s.ID] = s.Init
+				b.f.origins[s.ID] = wire.Origin{Principal: principal, Lineage: m.Lineage()}
 			}
 		}
 	}
@@ -286,6 +289,7 @@ func (b *fakeBox) getSessions(m *wire.SessionGet) wire.Message {
 	reply := &wire.SessionGetReply{}
 	for _, id := range m.IDs {
 		reply.Items = append(reply.Items, wire.SessionRef{ID: id, Init: b.sessions[id]})
+		reply.Options = b.f.origins[id].Options()
 	}
 	return reply
 }
@@ -415,6 +419,7 @@ func (b *fakeBox) lease(r *fakeReceiver) *wire.Deliver {
 	for i := range d.Sessions {
 		if s := &d.Sessions[i]; !r.conn.told[s.ID] {
 			s.Init = b.sessions[s.ID]
+			d.SetOrigin(i, b.f.origins[s.ID])
 			r.conn.told[s.ID] = true
 		}
 	}

@@ -199,6 +199,7 @@ func TestConnectFromContext(t *testing.T) {
 	if err != nil || len(ms) != 1 || ms[0].Sender != "you" {
 		t.Fatalf("%d messages, %v", len(ms), err)
 	}
+	ms[0].Ack(t.Context())
 	pins, err := OpenPins(filepath.Join(dir, "id", "echo", "pins.toml"))
 	if err != nil {
 		t.Fatal(err)

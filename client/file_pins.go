@@ -73,6 +73,7 @@ func parsePins(file string, b []byte) (pinned, error) {
 			all.pins[t.path[1]], err = parsePin(t)
 		case len(t.path) == 2 && t.path[0] == "mailbox":
 			all.owners[t.path[1]], err = parseOwner(t)
+			all.countHome(t.path[1], all.owners[t.path[1]].name, 1)
 		default:
 			err = t.fail(t.line, "unknown table %s", strings.Join(t.path, "."))
 		}

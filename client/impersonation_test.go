@@ -39,6 +39,7 @@ func (f *fakeCluster) usurp(t *testing.T, owner *Client, name string, by *envelo
 	}
 	r := nextRecord(name, box.current(), []envelope.EpochPublic{key.Public()}, now, envelope.PolicySealed)
 	f.show(t, r, by)
+	f.change(func() { f.boxes[name].owner = by.Name() })
 }
 
 // show makes the nodes serve a key record.
@@ -56,7 +57,6 @@ func (f *fakeCluster) show(t *testing.T, r *envelope.KeyRecord, by *envelope.Ide
 
 // A service that restarts seals what it sends to its own mailbox to its own key, not to one that a node made up.
 func TestOwnMailboxIsNotTakenOver(t *testing.T) {
-	t.Skip("finding security 1")
 	for _, name := range []string{"mallory", "bob"} {
 		f := newFake(t, 1)
 		_, bob := pair(t, f)
@@ -70,7 +70,6 @@ func TestOwnMailboxIsNotTakenOver(t *testing.T) {
 
 // An answer is sealed to the identity that asked, even if the mailbox for answers is new to the sender.
 func TestAnswersAreSealedToWhoeverAsked(t *testing.T) {
-	t.Skip("finding security 6")
 	f := newFake(t, 1)
 	alice, bob := f.client(t, "alice"), f.client(t, "bob")
 	mustCreate(t, alice, "questions")
@@ -91,11 +90,15 @@ func TestAnswersAreSealedToWhoeverAsked(t *testing.T) {
 // A service cannot send under the name of another one, or of the receiver, even if the receiver has not met that name.
 // Nor does it shut out the service that the name belongs to.
 func TestSenderCannotTakeAnothersName(t *testing.T) {
-	t.Skip("finding security 5, finding library 6")
 	for _, name := range []string{"payments", "bob"} {
 		f := newFake(t, 1)
 		_, bob := pair(t, f)
 		shop := connect(t, f.optionsFor("shop", newIdentity(t, name), nil))
+		// An honest client would not even seal to a namesake.
+		box, _ := shop.mailbox("box")
+		known, _ := box.resolve(t.Context(), 0)
+		session, _ := openSendSession(shop.opts.Identity, known, time.Now(), time.Hour)
+		box.use(session)
 		mustSend(t, shop, "box", "from the shop")
 		ms, _ := bob.Receive(t.Context(), "box")
 		for _, m := range ms {
@@ -116,7 +119,6 @@ func TestSenderCannotTakeAnothersName(t *testing.T) {
 
 // A sender is pinned by its first message that opens, not by one that does not.
 func TestMessageThatDoesNotOpenPinsNobody(t *testing.T) {
-	t.Skip("finding security 5")
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "spoiled")

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,6 +27,35 @@ func ReadIdentity(path string) (*envelope.Identity, error) { return readIdentity
 
 // readIdentity is ReadIdentity, but asks ask for the passphrase if that is not nil.
 func readIdentity(path string, ask func() ([]byte, error)) (*envelope.Identity, error) {
+	id, err := readIdentityKey(path, ask)
+	if err != nil {
+		return nil, err
+	}
+	path = filepath.Join(filepath.Dir(path), formerFile)
+	b, _, err := readSecret(path, identityBytes)
+	if errors.Is(err, os.ErrNotExist) {
+		return id, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("identity: %w", err)
+	}
+	if err := id.UnmarshalFormer(b); err != nil && !errors.Is(err, envelope.ErrIdentityMismatch) {
+		e := definite(CodeBadSeal, err, "%s", path)
+		e.Hint = "Copy it from another host, or delete it: then whoever knows only the old key has to accept this one"
+		return nil, e
+	}
+	return id, nil
+}
+
+// WriteFormer stores what an identity knows of its former keys in its directory, where [ReadIdentity] finds it.
+func WriteFormer(dir string, id *envelope.Identity) error {
+	b, err := id.MarshalFormer()
+	if err != nil {
+		return err
+	}
+	return durable.Replace(filepath.Join(dir, formerFile), b)
+}
+
+func readIdentityKey(path string, ask func() ([]byte, error)) (*envelope.Identity, error) {
 	b, _, err := readSecret(path, identityBytes)
 	if err != nil {
 		return nil, fmt.Errorf("identity: %w", err)

@@ -10,9 +10,18 @@ import (
 // newestRecord is what a client remembers of the newest key record that it has accepted for a mailbox. It never goes
 // back, whatever nodes say: older keys may have been stolen since.
 type newestRecord struct {
-	*envelope.KeyRecord // without keys
-	keys                []keyUse
-	incarnation         uint64 // of the last node that had it
+	cluster  string // as the options name it: a node could name another
+	owner    string
+	key      [32]byte // the owner's
+	mailbox  [16]byte
+	hash     [32]byte
+	version  uint64
+	notAfter time.Time
+	policy   envelope.Policy
+	keys     []keyUse
+
+	incarnation uint64 // of the last node that had it
+	recalled    bool   // it is from the pins, and no node has shown it to this client
 }
 
 // keyUse says from when on messages are sealed to a key.
@@ -21,8 +30,11 @@ type keyUse struct {
 	from time.Time
 }
 
-func newestOf(r *resolved) *newestRecord {
-	n := &newestRecord{KeyRecord: r.record.WithoutKeys(), incarnation: r.incarnation}
+func newestOf(r *resolved, cluster string) *newestRecord {
+	n := &newestRecord{
+		cluster: cluster, owner: r.signer.name, key: r.signer.key, mailbox: r.ref.ID, hash: r.record.Hash(),
+		version: r.version, notAfter: r.record.NotAfter, policy: r.record.Policy, incarnation: r.incarnation,
+	}
 	for _, e := range r.record.Epochs {
 		n.keys = append(n.keys, keyUse{e.ID(), e.NotBefore})
 	}
@@ -30,15 +42,12 @@ func newestOf(r *resolved) *newestRecord {
 }
 
 // follow compares the key record with the newest one that was known before, and sets newest and behind. An older record
-// is an error, unless the cluster was restored since it had the newer one.
-func (r *resolved) follow(before *resolved) error {
-	if before != nil {
-		r.newest = before.newest
-	}
-	if r.newest != nil && r.newest.MailboxID == r.ref.ID {
-		switch err := r.newest.admits(r.record); {
+// is an error, unless the cluster may have been restored, or the mailbox imported, since it had the newer one.
+func (r *resolved) follow(before *newestRecord, cluster string) error {
+	if r.newest = before; before != nil && (before.mailbox == r.ref.ID || before.sameOwner(r.record)) {
+		switch err := before.admits(r.record); {
 		case err == nil:
-		case r.incarnation > r.newest.incarnation:
+		case r.incarnation > before.incarnation, before.recalled, before.mailbox != r.ref.ID:
 			r.behind = true
 			return nil
 		case r.record == nil:
@@ -50,7 +59,7 @@ func (r *resolved) follow(before *resolved) error {
 		}
 	}
 	if r.record != nil {
-		r.newest = newestOf(r)
+		r.newest = newestOf(r, cluster)
 	}
 	return nil
 }
@@ -60,26 +69,36 @@ func (n *newestRecord) admits(next *envelope.KeyRecord) error {
 	if next == nil {
 		return envelope.ErrRollback
 	}
-	err := next.Follows(n.KeyRecord)
+	earlier := next.NotAfter.Before(n.notAfter.Add(-envelope.ClockSkew))
+	var follows bool
 	switch {
-	case errors.Is(err, envelope.ErrIdentityMismatch) && next.Version > n.Version:
-		return nil // the owner has a new identity: the pins, or learn, decide about that
-	case err == nil && next.Version > n.Version+1 && next.NotAfter.Before(n.NotAfter.Add(-envelope.ClockSkew)):
-		// By claiming a restore, a node can have the owner sign a high version, and keep it for later.
+	case !n.sameOwner(next) && next.Version <= n.version:
+		return envelope.ErrIdentityMismatch
+	case !n.sameOwner(next):
+		follows = true // the owner has a new identity: the pins decide about that
+	case next.NotAfter.After(n.notAfter.Add(envelope.ClockSkew)):
+		follows = true // the owner has signed it later, for a cluster that has lost some versions
+	case next.MailboxID != n.mailbox, next.Version > n.version+1:
+		// A node may have kept it: of a mailbox that was deleted, or from a restore that it claimed to the owner.
+		follows = !earlier
+	default:
+		follows = next.Hash() == n.hash || next.Version == n.version+1 && next.Previous == n.hash
+	}
+	if !follows {
 		return envelope.ErrRollback
 	}
-	return err
+	return nil
 }
 
 // sameOwner reports whether a record, which may be nil, is signed by the same identity.
 func (n *newestRecord) sameOwner(r *envelope.KeyRecord) bool {
-	return r != nil && r.Owner().Key == n.Owner().Key && r.Owner().Subject == n.Owner().Subject
+	return r != nil && r.Owner().Key == n.key && r.Owner().Subject == n.owner
 }
 
 // agrees reports whether an older record has messages sealed just as this one does at the moment. That is the usual
 // case, because a key is published a week before it is used.
 func (n *newestRecord) agrees(older *envelope.KeyRecord, now time.Time) bool {
-	if !n.sameOwner(older) || older.Policy != n.Policy {
+	if !n.sameOwner(older) || older.Policy != n.policy {
 		return false
 	}
 	current := n.keys[0]
@@ -95,7 +114,7 @@ func (n *newestRecord) agrees(older *envelope.KeyRecord, now time.Time) bool {
 // awaitsOwner is the error while a restored cluster has keys that the client knows to be replaced. The newer ones are
 // of no use either: their private halves may have been lost with the cluster.
 func (n *newestRecord) awaitsOwner() *Error {
-	e := noKey(n.Owner().Subject, "the cluster was restored, and has older keys of the mailbox than it had before")
+	e := noKey(n.owner, "the nodes show older keys of the mailbox than before: the cluster was restored, or one lies")
 	e.Retryable = true
 	return e
 }

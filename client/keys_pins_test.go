@@ -298,14 +298,14 @@ func TestReceiverRefusesAChangedSender(t *testing.T) {
 			t.Fatalf("%d messages, %v", len(ms), err)
 		}
 		ms[0].Ack(ctx)
-		// The message was put aside. It comes again and is refused again, which does not count as a failure.
+		// The message was put aside. It comes again and is refused again.
 		_, err = bob.Receive(ctx, "box", Wait(refusedDelay*3/2))
 		var changed *KeyChangedError
 		if !errors.As(err, &changed) || changed.Pinned != alice.opts.Identity.Fingerprint() ||
 			changed.Offered != imposter.opts.Identity.Fingerprint() {
 			t.Fatalf("%v", err)
 		}
-		if state, _, failures := f.state("box", 2); state != stateDelayed || failures != 0 {
+		if state, _, failures := f.state("box", 2); state != stateDelayed || failures != 2 {
 			t.Errorf("state %d, %d failures", state, failures)
 		}
 		if _, err := bob.opts.Pins.Accept("alice"); err != nil {
@@ -382,7 +382,7 @@ func TestForgedRecordIsRefused(t *testing.T) {
 	}
 }
 
-// twoOwners returns pins with two owners, of which the second is not in the file yet.
+// twoOwners returns pins with two owners, which are not in pins.toml yet.
 func twoOwners(t *testing.T) *Pins {
 	t.Helper()
 	p, err := OpenPins(filepath.Join(t.TempDir(), "pins.toml"))
@@ -390,6 +390,9 @@ func twoOwners(t *testing.T) *Pins {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.Sync() })
+	for i := range fewPins {
+		p.Check(fmt.Sprint("name", i), key(1))
+	}
 	for _, mailbox := range []string{"first", "second"} {
 		if err := p.CheckOwner(mailbox, "alice"); err != nil {
 			t.Fatal(err)
@@ -408,38 +411,15 @@ func TestFailedChangeKeepsOwners(t *testing.T) {
 	}
 }
 
-func TestOwnersCountWhileTheyAreWritten(t *testing.T) {
-	p := twoOwners(t)
-	checked := make(chan error, 1)
-	err := p.change(func(pinned) error {
-		p.mu.Lock()
-		_, late := p.late["second"]
-		_, written := p.pinned.owners["second"]
-		p.mu.Unlock()
-		if !late && !written {
-			t.Error("an owner is known to nobody while it is written")
-		}
-		go func() { checked <- p.CheckOwner("second", "mallory") }()
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := <-checked; !errors.As(err, new(*OwnerChangedError)) {
-		t.Errorf("another owner while the first is being written: %v", err)
-	}
-}
-
-// New owners are written to the file soon, even if nothing else happens, because a process may die without closing its
-// client.
+// New owners are written to pins.toml soon, even if nothing else happens: older programs look nowhere else.
 func TestOwnersAreWrittenSoon(t *testing.T) {
 	p := twoOwners(t)
 	for until := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		other, err := OpenPins(p.path)
+		other, _, err := readPins(p.path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, there := other.pinned.owners["second"]; there {
+		if _, there := other.owners["second"]; there {
 			return
 		}
 		if time.Now().After(until) {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -13,7 +14,7 @@ import (
 // it has taken back.
 //
 // What waits in them can be opened by nobody any more: see [Client.DiscardUnreadable]. Senders refuse the new identity
-// until they accept it.
+// until they accept it. Its certificate must name its key, as that of "sealmq id new --replace" does.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
 	if c.opts.Identity == nil || c.opts.KeyStore == nil {
 		return nil, definite(CodeConfig, nil, "taking mailboxes back needs an identity and a key store")
@@ -59,6 +60,12 @@ func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
 // succeed makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
 // not lost, it leaves its private keys, and what waits can still be opened.
 func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte, keys *keyring) error {
+	if !known.mayReplace && b.c.self().lineage.Since(known.signer.key) == nil {
+		e := definite(CodePermissionDenied, nil, "the mailbox's identity key has not signed this one as its successor")
+		e.Hint = "Bring identity.key and identity.former from the host that has the newest ones. If they are lost, " +
+			"make the identity anew where the authorities are: sealmq id new NAME --replace"
+		return e
+	}
 	before := *known
 	before.reclaims, before.former, before.inherits = true, former, keys
 	next, err := b.rotate(ctx, &before, envelope.PolicySealed)
@@ -71,6 +78,8 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 // HandOver gives the mailboxes of this client to the next identity of the same name, as which next is connected. What
 // waits in them can still be opened, by the next identity alone. It returns the mailboxes that it has handed over.
 // After an error, call it again: it goes on with the others.
+//
+// The next identity becomes the successor of this one, and others move their pins to it. Keep that with [WriteFormer].
 //
 // The cluster must keep the keys of all these mailboxes: see [KeysSetting]. Otherwise nothing changes.
 func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, err error) {
@@ -113,6 +122,11 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 			return nil, e
 		}
 	}
+	if next.self().lineage.Since(c.opts.Identity.PublicKey()) == nil {
+		if err := next.opts.Identity.Succeed(c.opts.Identity, time.Now()); err != nil {
+			return nil, definite(CodeBadRequest, err, "")
+		}
+	}
 	for _, name := range own {
 		if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
 			return names, err
@@ -142,6 +156,9 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	}
 	if known, err = to.resolving.do(ctx, next, to.ask); err != nil {
 		return err
+	}
+	if known.record == nil {
+		return nil // the mailbox was made anew meanwhile
 	}
 	return to.succeed(ctx, known, c.opts.Identity.PublicKey(), ring)
 }

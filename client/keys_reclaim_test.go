@@ -128,12 +128,6 @@ func TestHandOver(t *testing.T) {
 				t.Errorf("%s: a host with the old key makes another one: %v", name, err)
 			}
 			time.Sleep(2 * time.Hour)
-			if _, err := alice.Send(t.Context(), "box", nil); !isCode(err, CodeKeyChanged) {
-				t.Errorf("%s: before the new key is accepted: %v", name, err)
-			}
-			if _, err := alice.opts.Pins.Accept("bob"); err != nil {
-				t.Fatal(err)
-			}
 			mustSend(t, alice, "box", "after the "+name)
 			if _, err := bob.Receive(t.Context(), "box"); err == nil {
 				t.Errorf("%s: the old key still receives", name)

@@ -37,7 +37,7 @@ func (r *resolved) leastVersion(ring *keyring) uint64 {
 		least = max(least, ring.lastPublished()+lostRenewals)
 	}
 	if r.behind {
-		least = max(least, r.newest.Version+lostRenewals)
+		least = max(least, r.newest.version+lostRenewals)
 	}
 	return least
 }
@@ -64,7 +64,7 @@ func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 		return false, nil
 	}
 	if known.behind {
-		return b.c.isSelf(known.newest.Owner()), nil
+		return b.c.is(known.newest.owner, known.newest.key), nil
 	}
 	ring, _ := store.look(known.ref.ID) // keys that cannot be read prove nothing
 	if known.keys == wire.KeysCluster {

@@ -73,7 +73,7 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 			return nil, err
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
-			b.c.log.Warn("cannot renew the keys of a mailbox", "error", err)
+			b.c.log.Warn("cannot renew the keys of a mailbox", "error", nameless(err))
 			if known.version < known.leastVersion(ring) {
 				pause = keepAgainAfter
 			}
@@ -156,12 +156,13 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	if record.Version = max(record.Version, least); record.Version > 1 && known.record == nil {
 		record.Previous = lostRecord
 	}
-	raw, err := record.Sign(b.c.opts.Identity)
-	if err != nil {
-		return nil, definite(CodeInternal, err, "signing the key record")
+	next, err := b.signAndPublish(ctx, known, record)
+	if isCode(err, CodePreconditionFailed) && record.Version > known.version+1 && (plan.due || known.behind) {
+		// Versions were lost, or signed for a node that claimed a restore, and this cluster lets none be skipped.
+		record = nextRecord(b.name, known, plan.epochs, now, policy)
+		next, err = b.signAndPublish(ctx, known, record)
 	}
-	known, err = b.publish(ctx, known, record, raw)
-	if err != nil {
+	if known = next; err != nil {
 		return nil, err
 	}
 	if known.record != nil && known.version == record.Version {
@@ -199,6 +200,14 @@ func second(record *envelope.KeyRecord, key ringKey) bool {
 	return missing == nil && e.ID() != key.ID()
 }
 
+func (b *mailbox) signAndPublish(ctx context.Context, known *resolved, record *envelope.KeyRecord) (*resolved, error) {
+	raw, err := record.Sign(b.c.opts.Identity)
+	if err != nil {
+		return nil, definite(CodeInternal, err, "signing the key record")
+	}
+	return b.publish(ctx, known, record, raw)
+}
+
 // publish stores a record if the one before it is still the newest. If another process published a record first,
 // publish returns that one.
 func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope.KeyRecord, raw []byte,
@@ -208,7 +217,10 @@ func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope
 	}
 	if known.record != nil {
 		message.PreviousHash = record.Previous
+	} else {
+		b.repin(true)
 	}
+	message.SetLineage(b.c.opts.Identity.Lineage())
 	var done wire.Done
 	err := b.c.toSlot(ctx, b.slot, message, &done)
 	if err != nil && !isCode(err, CodePreconditionFailed) {
@@ -343,8 +355,8 @@ func nextRecord(name string, known *resolved, epochs []envelope.EpochPublic, now
 		r.Previous = known.record.Hash()
 		r.Policy = known.record.Policy
 	}
-	if known.behind {
-		r.Policy = known.newest.Policy
+	if known.behind && known.newest.mailbox == known.ref.ID {
+		r.Policy = known.newest.policy
 	}
 	return r
 }

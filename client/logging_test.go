@@ -9,7 +9,6 @@ import (
 
 // The client's log names no sender and no mailbox, even where it says why a message was not shown.
 func TestLogNamesNobody(t *testing.T) {
-	t.Skip("finding security 21")
 	f := newFake(t, 1)
 	alice := f.client(t, "alice")
 	var log bytes.Buffer

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +41,8 @@ type mailbox struct {
 	session  atomic.Pointer[sendSession]
 	stage    atomic.Int32 // the next session's sessionStage
 	renewing atomic.Bool
-	warned   atomic.Int64 // when warnAway last said something, unix nanoseconds
+	wanted   atomic.Pointer[expected] // the owner that a message demands while it waits for a session
+	warned   atomic.Int64             // when warnAway last said something, unix nanoseconds
 
 	mu     sync.Mutex
 	known  *resolved
@@ -56,6 +56,7 @@ type mailbox struct {
 type resolved struct {
 	ref     wire.MailboxRef
 	record  *envelope.KeyRecord // verified; nil if there is none; see lighten
+	signer  *claim              // of record
 	owner   string              // the principal, according to the nodes
 	lease   time.Duration
 	ttl     time.Duration
@@ -66,7 +67,8 @@ type resolved struct {
 
 	incarnation uint64        // of the node that said all this
 	newest      *newestRecord // nil if the client has seen no record under this name
-	behind      bool          // a restore has taken record back to before newest
+	behind      bool          // record is older than newest, as after a restore
+	mayReplace  bool          // the nodes let this identity take the mailbox over without a lineage
 
 	// reclaims is set while this client makes itself the owner in place of an identity that is lost.
 	reclaims bool
@@ -169,6 +171,10 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 	if err != nil {
 		return nil, err
 	}
+	before, err := b.newest()
+	if err != nil {
+		return nil, err
+	}
 	var reply wire.ResolveReply
 	if err := conn.roundTrip(ctx, &wire.Resolve{Name: b.name}, &reply); err != nil {
 		b.c.noteRoute(group, conn, err)
@@ -177,11 +183,11 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 	if reply.TimeMillis != 0 {
 		b.c.noteTime(reply.TimeMillis)
 	}
-	return b.learn(&reply, conn.hello.Incarnation)
+	return b.learn(&reply, conn.hello.Incarnation, before)
 }
 
 // learn checks an answer and stores it. Calls come one at a time, through resolving.
-func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64) (*resolved, error) {
+func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *newestRecord) (*resolved, error) {
 	next := &resolved{
 		ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
 		owner: reply.Owner, at: time.Now(), version: reply.RecordVersion,
@@ -202,8 +208,11 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64) (*resolved
 		if next.record, err = b.verify(reply); err != nil {
 			return nil, err
 		}
+		owner := next.record.Owner()
+		next.signer = new(newClaim(owner.Subject, owner.Key, reply.Owner, reply.Lineage()))
+		next.mayReplace = b.c.opts.Identity != nil && reply.MayReplace(b.c.opts.Identity.PublicKey())
 	}
-	if err := b.accept(next); err != nil {
+	if err := b.accept(next, before); err != nil {
 		return nil, err
 	}
 	if signed := reply.SignedLife(); signed != nil && next.record != nil && next.newest.sameOwner(next.record) {
@@ -217,33 +226,6 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64) (*resolved
 	defer b.mu.Unlock()
 	b.known = next
 	return next, nil
-}
-
-// accept compares a key record with the pins, and with the records before it.
-func (b *mailbox) accept(next *resolved) error {
-	before := b.current()
-	refused := next.follow(before)
-	if next.record == nil {
-		return refused
-	}
-	if next.behind && !next.newest.sameOwner(next.record) {
-		// The pins do not hear of an identity that was replaced: somebody might accept it again.
-		if b.c.isSelf(next.newest.Owner()) {
-			return nil
-		}
-		return next.newest.awaitsOwner()
-	}
-	if err := cmp.Or(b.checkOwner(next.record.Owner()), refused); err != nil {
-		return err
-	}
-	if before != nil && before.newest != nil && before.newest.MailboxID == next.ref.ID &&
-		b.c.isSelf(before.newest.Owner()) && !b.c.isSelf(next.record.Owner()) {
-		e := definite(CodeKeyChanged, nil, "another identity of this name has taken the mailbox over")
-		e.Hint = "If the identity has got a new key, copy identity.key to this host, and start the program again. " +
-			"Otherwise the certificate may be stolen: block it"
-		return e
-	}
-	return nil
 }
 
 // verify checks that a key record belongs to this mailbox, is valid now, and is signed by whom it names. It accepts
@@ -267,43 +249,6 @@ func (b *mailbox) verify(reply *wire.ResolveReply) (*envelope.KeyRecord, error) 
 		return nil, definite(CodeBadSeal, err, "the mailbox's key record was refused")
 	}
 	return record, nil
-}
-
-// checkOwner compares the mailbox's owner with the pinned owner, and the owner's key with the pinned key.
-func (b *mailbox) checkOwner(s *envelope.Statement) error {
-	if b.c.isSelf(s) {
-		return nil
-	}
-	if err := b.c.opts.Pins.CheckOwner(b.name, s.Subject); err != nil {
-		return pinError(err)
-	}
-	_, err := b.c.pin(s)
-	return err
-}
-
-// pin compares an identity with its pin. It pins the first key under a name.
-func (c *Client) pin(s *envelope.Statement) (isNew bool, err error) {
-	if c.isSelf(s) {
-		return false, nil
-	}
-	isNew, err = c.opts.Pins.Check(s.Subject, s.Key)
-	if err != nil {
-		return false, pinError(err)
-	}
-	return isNew, nil
-}
-
-// isSelf reports whether a statement is about this client's own identity.
-func (c *Client) isSelf(s *envelope.Statement) bool {
-	id := c.opts.Identity
-	return id != nil && s.Key == id.PublicKey() && s.Subject == id.Name()
-}
-
-func pinError(err error) error {
-	if errors.As(err, new(*KeyChangedError)) || errors.As(err, new(*OwnerChangedError)) {
-		return definite(CodeKeyChanged, err, "")
-	}
-	return definite(CodeConfig, err, "the pins cannot be read or written")
 }
 
 // sealing returns the session to seal messages in. It opens the first session, and opens the next one before the
@@ -335,7 +280,7 @@ func (b *mailbox) renew() {
 		ctx, cancel := context.WithTimeout(b.c.ctx, flightTimeout)
 		defer cancel()
 		if _, err := b.opening.do(ctx, b.c, b.open); err != nil {
-			b.c.log.Warn("cannot open the next session", "error", err)
+			b.c.log.Warn("cannot open the next session", "error", nameless(err))
 			sleep(b.c.ctx, backoffMost)
 		}
 	})
@@ -366,6 +311,10 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		case !known.opens() || !b.holds(known) || !asError(err).Retryable:
 			return nil, err
 		}
+	}
+	if b.c.isNamesake(known.signer) && !(known.behind && b.c.is(known.newest.owner, known.newest.key)) {
+		b.outdated(known.ref)
+		return nil, known.signer.namesake()
 	}
 	now := time.Now()
 	stage := b.stage.Load()
@@ -409,7 +358,7 @@ func (b *mailbox) lighten(known *resolved) {
 		return
 	}
 	light := *known
-	light.record = known.newest.KeyRecord
+	light.record = known.record.WithoutKeys()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.known == known {

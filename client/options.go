@@ -19,6 +19,7 @@ import (
 // Names of the files in an identity's directory.
 const (
 	identityFile    = "identity.key"
+	formerFile      = "identity.former"
 	certificateFile = "client.crt"
 	keyFile         = "client.key"
 	keyringDir      = "keyring"
@@ -53,6 +54,9 @@ type Options struct {
 	// Pins remember which key belongs to which name. If neither this field nor a context sets them, the client keeps
 	// pins in memory for as long as it lives.
 	Pins *Pins
+	// KnownOnly refuses senders and owners of mailboxes that are not pinned, so that there is no first contact. See
+	// [Pins.Add].
+	KnownOnly bool
 
 	// SessionFor is how long messages to a mailbox are sealed in one session: 2 minutes to 24 hours. Unless it is set,
 	// the first session lasts 10 minutes, and later ones an hour. A session costs one key agreement and serves many

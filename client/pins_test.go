@@ -13,7 +13,6 @@ import (
 
 // Accepting a changed key accepts the one that the error showed, not another that came in the meantime.
 func TestAcceptedKeyIsTheOneThatWasCompared(t *testing.T) {
-	t.Skip("finding security 13")
 	p := NewPins()
 	p.Check("payments", key(1))
 	_, compared := p.Check("payments", key(2))
@@ -25,14 +24,18 @@ func TestAcceptedKeyIsTheOneThatWasCompared(t *testing.T) {
 
 // The owner of a mailbox stays pinned even if the process is killed right after it met the mailbox.
 func TestOwnersArePinnedBeforeAKill(t *testing.T) {
-	t.Skip("finding security 19")
 	path := filepath.Join(t.TempDir(), "pins.toml")
 	for _, owner := range []string{"bob", "mallory"} {
 		p, err := OpenPins(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, box := range []string{"one", "two"} { // one soon after the other, without a Sync
+		t.Cleanup(func() { p.Sync() })
+		for i := range fewPins + 2 { // one soon after the other, without a Sync
+			box := fmt.Sprint("box", fewPins+1-i)
+			if owner == "mallory" {
+				box = fmt.Sprint("box", i)
+			}
 			if err := p.CheckOwner(box, owner); (err == nil) != (owner == "bob") {
 				t.Errorf("%s as the owner of %s: %v", owner, box, err)
 			}
@@ -42,7 +45,6 @@ func TestOwnersArePinnedBeforeAKill(t *testing.T) {
 
 // Once the pins are full, the owner of a new mailbox is refused, not accepted anew each time.
 func TestOwnersAboveTheLimitAreNotBelieved(t *testing.T) {
-	t.Skip("finding security 19")
 	p := NewPins()
 	for i := range ownersMax {
 		if err := p.CheckOwner(fmt.Sprint("box", i), "bob"); err != nil {
@@ -56,7 +58,6 @@ func TestOwnersAboveTheLimitAreNotBelieved(t *testing.T) {
 
 // A sender whose messages are all given back is not pinned: it could fill the pins with invented names.
 func TestUnwantedSendersAreNotPinned(t *testing.T) {
-	t.Skip("finding security 19")
 	f := newFake(t, 1)
 	alice, bob := pair(t, f)
 	mustSend(t, alice, "box", "x")
@@ -74,7 +75,6 @@ func TestUnwantedSendersAreNotPinned(t *testing.T) {
 
 // Pinning a new sender costs the same, however many senders are pinned already.
 func TestNewSenderCostsTheSameBesideMany(t *testing.T) {
-	t.Skip("finding security 19, finding scale 5")
 	cost := func(known int) uint64 {
 		all := newPinned()
 		for i := range known {
@@ -89,6 +89,8 @@ func TestNewSenderCostsTheSameBesideMany(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer p.Sync()
+		p.Check("first", key(2)) // makes pins.seen
 		met := 0
 		return testkit.AllocatedBytes(func() {
 			met++

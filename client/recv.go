@@ -71,7 +71,7 @@ const defaultReceiveBytes = 8 << 20
 // [Message.LeaseEnds]: otherwise it is delivered again. If the mailbox is empty, Receive waits as long as [Wait] says,
 // and then returns no messages and no error. To receive for as long as a program runs, use [Client.Subscribe].
 //
-// Some messages cannot be shown: the sender's key is not the one pinned under its name ([KeyChangedError]), this
+// Some messages cannot be shown: the sender is not who the pins say ([KeyChangedError], [NameError]), this
 // receiver has no key to open the message with, or its seal does not verify. Receive gives them back to the mailbox and
 // looks for others. If there are none, its error says why the messages were not shown.
 func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Message, error) {

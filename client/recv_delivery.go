@@ -68,7 +68,7 @@ func (d *delivery) giveBack() {
 func (c *Client) learnSessions(d *delivery) {
 	for i := range d.Sessions {
 		if s := &d.Sessions[i]; len(s.Init) > 0 {
-			c.accepted.learn(sessionKey{d.Mailbox.ID, s.ID}, s.Init)
+			c.accepted.learn(sessionKey{d.Mailbox.ID, s.ID}, s.Init, d.Origin(i))
 		}
 	}
 }
@@ -112,6 +112,9 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		e.Hint = "Copy identity.key from the host that has the newest one. If that is lost, take the mailbox over " +
 			"with: sealmq mailbox reclaim"
 		return nil, e
+	}
+	if b.c.isNamesake(known.signer) {
+		return nil, known.signer.namesake()
 	}
 	r := &reader{box: b, known: known}
 	if r.keys, err = b.ring(known); err != nil {
@@ -160,27 +163,26 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if no != nil {
 		return nil, no
 	}
-	isNew, err := r.box.c.pin(session.Sender())
-	if isCode(err, CodeKeyChanged) {
-		return nil, refuse(asError(err), wire.NackRetryAfter, refusedDelay)
-	} else if err != nil {
-		return nil, refuse(asError(err), wire.NackRelease, 0)
-	}
 	m := &Message{
-		ID: MessageID(item.Header.ID), Sender: session.Sender().Subject, SenderKey: session.Sender().Key,
-		Trust: TrustPinned, Seq: item.Seq, Attempt: int(item.Attempts),
+		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.box.c,
 	}
-	if isNew {
-		m.Trust = TrustNew
+	now := time.Now()
+	if no := r.unseal(m, session.opened, item, now); no != nil {
+		return nil, no
+	}
+	if err := r.name(m, session, now); err != nil {
+		return nil, refuseName(err, m.Attempt)
+	}
+	if m.ReplyTo != "" {
+		r.box.c.askers.note(m, session)
 	}
 	m.lease.Store(d.lease)
-	return m, r.unseal(m, session, item)
+	return m, nil
 }
 
 // session returns the session that a message was sealed in.
-func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverItem,
-) (*envelope.ReceiveSession, *refusal) {
+func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverItem) (*acceptedSession, *refusal) {
 	c := r.box.c
 	birth := d.Mailbox.ID
 	if item.Birth != [16]byte{} {
@@ -197,7 +199,7 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 			return nil, refuse(e, wire.NackNoSession, 0)
 		}
 	}
-	session, err := known.open(birth, r.box.name, r.owner, r.keys)
+	_, err := known.open(birth, r.box.name, r.owner, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
 		keys, looked := r.box.recentRing(ctx)
@@ -205,12 +207,12 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 			return nil, refuse(asError(looked), wire.NackRelease, 0)
 		}
 		if keys != r.keys {
-			session, err = known.open(birth, r.box.name, r.owner, keys)
+			_, err = known.open(birth, r.box.name, r.owner, keys)
 		}
 	}
 	switch {
 	case err == nil:
-		return session, nil
+		return known, nil
 	case errors.Is(err, envelope.ErrNoKey):
 		return nil, refuse(missingKeys(r.known), wire.NackNoKey, 0)
 	case errors.Is(err, envelope.ErrUnsupported):
@@ -220,12 +222,12 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 }
 
 // unseal opens the message itself.
-func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire.DeliverItem) *refusal {
+func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire.DeliverItem, now time.Time) *refusal {
 	if item.Header.Epoch != session.Epoch() {
 		return refuse(badSeal(errors.New("the message and its session name different key epochs")), wire.NackBadSeal, 0)
 	}
 	until := time.Unix(int64(item.Header.NotAfterMinutes)*60, 0)
-	if time.Now().After(until.Add(expiredAfter)) && !r.expired {
+	if now.After(until.Add(expiredAfter)) && !r.expired {
 		e := definite(Code(wire.CodeExpired.String()), nil, "the message expired at %s",
 			until.UTC().Format(time.RFC3339))
 		return refuse(e, wire.NackRetryAfter, refusedDelay)
@@ -249,7 +251,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
-	m.Body, m.SentAt = o.Body, o.Sent
+	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	return nil
 }
@@ -263,7 +265,7 @@ func (c *Client) fetchSession(ctx context.Context, mailbox wire.MailboxRef, key 
 	}
 	for i := range reply.Items {
 		if s := &reply.Items[i]; s.ID == key.id && len(s.Init) > 0 {
-			c.accepted.learn(key, s.Init)
+			c.accepted.learn(key, s.Init, wire.OriginOf(reply.Options))
 		}
 	}
 	return nil
@@ -287,6 +289,6 @@ func (c *Client) refuseOne(l *lease, seq uint64, no *refusal, then func(error)) 
 	if no.err.Code == CodeBadSeal {
 		log = c.log.Error
 	}
-	log("message not shown", "code", no.err.Code, "seq", seq, "nack", no.says.nack.String(), "error", no.err.Err)
+	log("message not shown", "code", no.err.Code, "seq", seq, "nack", no.says.nack.String(), "error", nameless(no.err))
 	c.settle(settleKey{l.mailbox, l.id, no.says}, settleOp{seq: seq, then: then})
 }

@@ -74,6 +74,7 @@ func (s *subscription) one(in *incoming, r *reader) {
 	case m.decided.Load():
 		s.done(in)
 	case err == nil:
+		m.acknowledged()
 		s.decide(in, verdict{kind: verdictAck})
 	case ctx.Err() != nil && context.Cause(ctx) == errLeaseLost:
 		s.done(in)

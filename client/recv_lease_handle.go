@@ -24,6 +24,7 @@ func ParseHandle(text string) (Handle, error) {
 
 // AckHandles acknowledges messages by their handles. It returns a result for each, in the same order.
 func (c *Client) AckHandles(ctx context.Context, handles ...string) []Result {
+	c.acknowledgedHandles(handles)
 	return c.settleHandles(ctx, verdict{kind: verdictAck}, handles)
 }
 

@@ -14,17 +14,20 @@ import (
 const (
 	// TrustPinned means that the sender's key is the one that was pinned under its name before.
 	TrustPinned = "pinned"
-	// TrustNew means that this is the first message under the sender's name. Its key is pinned now.
+	// TrustNew means that the sender's name is not pinned yet. Acknowledging the message pins it.
 	TrustNew = "new"
+	// TrustFormer means that the sender's key has signed a successor, and that the message was stored before that or
+	// within a day after. If the key was replaced because it was stolen, the message may be the thief's.
+	TrustFormer = "former"
 )
 
-// Message is a message that was received and opened. Its sender has the key that is pinned under the sender's name.
+// Message is a message that was received and opened. Trust says how well its sender is known.
 type Message struct {
 	// These fields come from the sender, and the seal authenticates them.
 	ID           MessageID
 	Sender       string // the name of the sender's identity
 	SenderKey    [32]byte
-	Trust        string // TrustPinned or TrustNew
+	Trust        string // TrustPinned, TrustNew or TrustFormer
 	SentAt       time.Time
 	Body         []byte
 	ContentType  string
@@ -36,6 +39,12 @@ type Message struct {
 	Seq      uint64
 	Attempt  int // number of deliveries, this one included
 	StoredAt time.Time
+	// Principal is the name in the certificate that sent the message. It is empty for one that was imported, or sent
+	// before the cluster's upgrade was finished.
+	Principal string
+
+	stranger *claim    // the sender, if it is not pinned
+	replyKey *[32]byte // see ReplyToOther
 
 	c       *Client
 	lease   atomic.Pointer[lease]
@@ -64,12 +73,14 @@ func (l *lease) extended(left time.Duration) {
 }
 
 // Handle returns the message's handle as text. With it another process of the same principal can settle the message;
-// see [Client.AckHandles].
+// see [Client.AckHandles]. Its ack pins a new sender if it shares the pins.
 func (m *Message) Handle() string {
 	l := m.lease.Load()
-	return wire.EncodeHandle(wire.Handle{
+	handle := wire.EncodeHandle(wire.Handle{
 		Incarnation: l.incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
 	})
+	m.handedOut(handle)
+	return handle
 }
 
 // LeaseEnds returns when another receiver may get the message, unless the message is acked, nacked or extended before
@@ -80,6 +91,7 @@ func (m *Message) LeaseEnds() time.Time { return m.lease.Load().ends() }
 // the message may be delivered again.
 func (m *Message) Ack(ctx context.Context) error {
 	m.decided.Store(true)
+	m.acknowledged()
 	return m.settle(ctx, verdict{kind: verdictAck})
 }
 
@@ -91,6 +103,7 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 	v := newVerdicts(len(messages))
 	for i, m := range messages {
 		m.decided.Store(true)
+		m.acknowledged()
 		l := m.lease.Load()
 		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
 			settleOp{seq: m.Seq, lease: l, then: func(err error) { v.came(i, err) }})

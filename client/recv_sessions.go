@@ -1,7 +1,9 @@
 package client
 
 import (
+	"bytes"
 	"sync"
+	"sync/atomic"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -34,7 +36,14 @@ type sessionKey struct {
 type acceptedSession struct {
 	mu     sync.Mutex // held while the session is being accepted, so that callers share that work
 	init   []byte     // nil once the session is accepted
+	origin wire.Origin
+
+	// Set when it is accepted.
 	opened *envelope.ReceiveSession
+	sender claim
+
+	judged  atomic.Pointer[judged]
+	replyTo atomic.Pointer[string] // the last that a message has named
 }
 
 func newAcceptedSessions() *acceptedSessions {
@@ -55,13 +64,14 @@ func (a *acceptedSessions) get(key sessionKey) *acceptedSession {
 }
 
 // learn keeps a copy of a session's header, unless the header does not belong to the session's id.
-func (a *acceptedSessions) learn(key sessionKey, init []byte) {
+func (a *acceptedSessions) learn(key sessionKey, init []byte, origin wire.Origin) {
 	if a.get(key) != nil || envelope.SessionID(key.mailbox, init) != key.id {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.putLocked(key, &acceptedSession{init: append([]byte(nil), init...)})
+	origin.Lineage = bytes.Clone(origin.Lineage)
+	a.putLocked(key, &acceptedSession{init: bytes.Clone(init), origin: origin})
 }
 
 func (a *acceptedSessions) putLocked(key sessionKey, s *acceptedSession) {
@@ -91,7 +101,8 @@ func (s *acceptedSession) open(mailbox [16]byte, name string, owner [32]byte, ke
 		opened, err = envelope.AcceptSession(s.init, mailbox, name, key.former, find)
 	}
 	if err == nil {
-		s.opened, s.init = opened, nil
+		s.sender = newClaim(opened.Sender().Subject, opened.Sender().Key, s.origin.Principal, s.origin.Lineage)
+		s.opened, s.init, s.origin = opened, nil, wire.Origin{}
 	}
 	return opened, err
 }

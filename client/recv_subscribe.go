@@ -170,7 +170,7 @@ func (s *subscription) stay(ctx context.Context) error {
 		if !e.Retryable {
 			return e
 		}
-		s.c.log.Info("subscription interrupted", "error", e)
+		s.c.log.Info("subscription interrupted", "error", nameless(e))
 		hinted := e.failure != nil && e.failure.Leader.Node != "" && wait.attempts == 0
 		if pause := wait.next(e.RetryAfter); !hinted && !sleep(ctx, pause) {
 			return nil
@@ -377,7 +377,7 @@ func (s *subscription) beginFor(in *incoming, v verdict) *lease {
 
 // report logs an error that does not end the subscription, and passes it to OnError.
 func (s *subscription) report(what string, in *incoming, err error) {
-	s.c.log.Log(context.Background(), slog.LevelWarn, what, "seq", in.seq, "error", err)
+	s.c.log.Log(context.Background(), slog.LevelWarn, what, "seq", in.seq, "error", nameless(err))
 	s.opts.onError(err)
 }
 

@@ -17,6 +17,9 @@ type sendOptions struct {
 	// Inside the seal, where only the receiver can read them.
 	contentType, replyTo string
 	correlation, trace   []byte
+	replyKey             *[32]byte
+
+	owner *expected // nil: whoever the pins take
 
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first
@@ -28,8 +31,10 @@ type sendOptions struct {
 	due   int64     // follows from either when the message is sealed first, unix ms; 0: at once
 }
 
-// own reports whether the message has times of its own, so that it may be impossible to seal it when others can be.
-func (o *sendOptions) own() bool { return o != nil && (o.life > 0 || o.delay > 0 || !o.at.IsZero()) }
+// own reports whether the message has demands of its own, so that it may be impossible to seal when others can be.
+func (o *sendOptions) own() bool {
+	return o != nil && (o.life > 0 || o.delay > 0 || !o.at.IsZero() || o.owner != nil)
+}
 
 // Key makes it safe to send a message again. The cluster stores one message under a key: sending it again stores
 // nothing and gets the first answer, with Duplicate set. Another process of the same identity may send it again, too,
@@ -46,7 +51,7 @@ func ContentType(t string) SendOption {
 	return func(p *Pending) { p.options().contentType = t }
 }
 
-// ReplyTo names the mailbox where the sender expects an answer. Only the receiver can read it.
+// ReplyTo names the mailbox where the sender expects an answer; see [Message.Reply]. Only the receiver can read it.
 func ReplyTo(mailbox string) SendOption {
 	return func(p *Pending) { p.options().replyTo = mailbox }
 }
@@ -106,7 +111,7 @@ func (p *Pending) options() *sendOptions {
 func (o *sendOptions) fill(m *envelope.Message, now time.Time) {
 	m.Sent = now
 	if o != nil {
-		m.ContentType, m.ReplyTo = o.contentType, o.replyTo
+		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
 		m.Correlation, m.TraceContext = o.correlation, o.trace
 	}
 }

@@ -124,12 +124,14 @@ func (b *batch) takeCarried() {
 func (b *batch) append(dst []byte, c *conn, request uint32, lowest uint64) []byte {
 	m := &c.send
 	m.Mailbox, m.Producer, m.LowestUnanswered = b.mailbox, b.sender.sealer.producer, lowest
-	m.Sessions, m.Items = m.Sessions[:0], m.Items[:0]
+	m.Sessions, m.Items, m.Options = m.Sessions[:0], m.Items[:0], m.Options[:0]
 	for _, p := range b.carried {
 		before := len(m.Sessions)
 		index, _ := m.Index(p.header.Session) // there is room: sessions change only every hour or 2^20 messages
 		if len(m.Sessions) > before && p.session != b.known {
-			m.Sessions[index].Init = p.session.headerFor(c)
+			if m.Sessions[index].Init = p.session.headerFor(c); m.Sessions[index].Init != nil {
+				m.SetLineage(b.sender.c.opts.Identity.Lineage())
+			}
 		}
 		m.Items = append(m.Items, wire.SendItem{
 			Session: index, Keyed: p.keyed, Header: p.header, BodyTag: p.tag, Sealed: p.sealed,

@@ -20,7 +20,7 @@ type sealer struct {
 // seal seals p as the next message. It copies the body, so that the message can be sealed again.
 func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 	if p.keyed {
-		s.nameKeyed(p, session)
+		s.nameKeyed(p, session, now)
 	} else {
 		p.header.ID = wire.CountedID(s.producer, s.counter+1)
 	}
@@ -45,7 +45,7 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 // changes if the mailbox was deleted and made again.
 func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 	if p.keyed && p.session.mailbox != session.mailbox {
-		s.nameKeyed(p, session)
+		s.nameKeyed(p, session, time.Now())
 	}
 	message := envelope.Message{Form: session.form, Body: p.body}
 	now := time.Now()
@@ -54,8 +54,8 @@ func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 }
 
 // nameKeyed gives a message the id and the body tag that follow from its key.
-func (s *sealer) nameKeyed(p *Pending, session *sendSession) {
-	id := s.c.opts.Identity
+func (s *sealer) nameKeyed(p *Pending, session *sendSession, now time.Time) {
+	id := s.c.opts.Identity.DedupAt(now)
 	p.header.ID = id.KeyedID(session.mailbox.ID, p.key)
 	p.tag = id.BodyTag(session.mailbox.ID, p.header.ID, p.body)
 }
@@ -70,6 +70,9 @@ func (s *sealer) sealInto(p *Pending, session *sendSession, message *envelope.Me
 	p.header.Type, p.header.Flags = wire.BodySealed, session.flags
 	p.header.NotAfterMinutes = uint32(now.Add(session.ttl).Unix() / 60)
 	if p.extra != nil {
+		if err := p.extra.owner.check(session.owner); err != nil {
+			return err
+		}
 		if err := s.limitLife(p, now, here); err != nil {
 			return err
 		}

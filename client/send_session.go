@@ -22,6 +22,7 @@ type sendSession struct {
 	short       bool        // no shorter one can be opened
 	envelope.SendSession
 	mailbox wire.MailboxRef
+	owner   *claim
 
 	// The session's header is sent before its first message, in the same frame. It is sent again until a frame that
 	// carried it was answered. Later frames on the same connection need not repeat it, because a node reads them in
@@ -41,7 +42,7 @@ const renewBelow = 1 << 16
 func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time, lasts time.Duration,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
-	s.incarnation = to.incarnation
+	s.incarnation, s.owner = to.incarnation, to.signer
 	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
 		return nil, err
 	}

@@ -178,7 +178,7 @@ func (s *Sender) noRoom(cause error) error {
 
 // enqueue seals the message and puts it into a batch.
 func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
-	for {
+	for asked := false; ; {
 		session := s.last.Load()
 		if usable, renew := session.usable(now.UnixNano()); !usable || renew {
 			var err error
@@ -195,6 +195,9 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 				s.box.letGo(session)
 			case errors.As(err, new(endsFirst)) && s.box.knownFor() > lifeFresh:
 				s.box.outdated(session.mailbox) // messages may live for longer by now
+			case isCode(err, CodeKeyChanged) && !asked && p.extra.owner.name == session.owner.name:
+				asked = true
+				s.box.outdated(session.mailbox) // the owner may have a new key by now
 			default:
 				return sealError(err)
 			}
@@ -213,6 +216,10 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 func (s *Sender) newerSession(ctx context.Context, p *Pending, now time.Time) (*sendSession, error) {
 	ctx, stop := context.WithDeadline(ctx, p.deadline)
 	defer stop()
+	if p.extra != nil && p.extra.owner != nil { // so that another owner is not pinned
+		s.box.wanted.Store(p.extra.owner)
+		defer s.box.wanted.CompareAndSwap(p.extra.owner, nil)
+	}
 	session, err := s.box.sealing(ctx, now.UnixNano())
 	s.last.Store(session)
 	return session, err

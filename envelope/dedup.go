@@ -5,6 +5,8 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"hash"
+	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -13,6 +15,22 @@ import (
 // same message id after a crash and on every machine of the identity, and the id reveals nothing to anybody else.
 func dedupKey(seed []byte) ([]byte, error) {
 	return hkdf.Key(sha256.New, seed, nil, string(codec.PAE(labelDedupKey)), sha256.Size)
+}
+
+// Dedup makes the ids and body tags of messages that are sent under keys of the application.
+type Dedup struct {
+	key  hidden[[]byte]
+	macs sync.Pool // of *dedupMAC, which keep the state that HMAC derives from the key
+}
+
+// DedupAt returns the identity's own Dedup, or that of its former key while mailboxes may remember ids from before the
+// change.
+func (i *Identity) DedupAt(now time.Time) *Dedup {
+	s := i.secret()
+	if f := s.former.Load(); f != nil && now.Before(f.until) {
+		return f.dedup
+	}
+	return &s.dedup
 }
 
 // dedupMAC is an HMAC-SHA256 under an identity's dedup key, with memory for its input and output: buffers on the stack
@@ -26,9 +44,13 @@ type dedupMAC struct {
 // KeyedID returns the message id for a key of the application. An identity gets the same id for the same key on every
 // machine; another identity gets a different id. Nobody can guess the key from the id.
 func (i *Identity) KeyedID(mailbox [16]byte, appKey string) [16]byte {
-	s := i.secret()
-	m := s.takeMAC()
-	defer s.macs.Put(m)
+	return i.secret().dedup.KeyedID(mailbox, appKey)
+}
+
+// KeyedID is as [Identity.KeyedID].
+func (d *Dedup) KeyedID(mailbox [16]byte, appKey string) [16]byte {
+	m := d.takeMAC()
+	defer d.macs.Put(m)
 	m.Write(codec.AppendPAE(m.head[:0], labelKeyedID, mailbox[:], []byte(appKey)))
 	return m.half()
 }
@@ -36,9 +58,13 @@ func (i *Identity) KeyedID(mailbox [16]byte, appKey string) [16]byte {
 // BodyTag returns a tag for the body of a message with a keyed id. It lets a node tell whether a second message under
 // the same id has the same body, although the node can read neither.
 func (i *Identity) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
-	s := i.secret()
-	m := s.takeMAC()
-	defer s.macs.Put(m)
+	return i.secret().dedup.BodyTag(mailbox, id, body)
+}
+
+// BodyTag is as [Identity.BodyTag].
+func (d *Dedup) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
+	m := d.takeMAC()
+	defer d.macs.Put(m)
 	// This writes the PAE of the three fields without copying the body, which may be large: as the last field, the body
 	// can be written on its own.
 	head := codec.AppendPAE(m.head[:0], labelBodyTag, mailbox[:], id[:], nil)
@@ -47,11 +73,11 @@ func (i *Identity) BodyTag(mailbox, id [16]byte, body []byte) [16]byte {
 	return m.half()
 }
 
-func (s *identitySecret) takeMAC() *dedupMAC {
-	if m, ok := s.macs.Get().(*dedupMAC); ok {
+func (d *Dedup) takeMAC() *dedupMAC {
+	if m, ok := d.macs.Get().(*dedupMAC); ok {
 		return m
 	}
-	return &dedupMAC{Hash: hmac.New(sha256.New, s.dedup)}
+	return &dedupMAC{Hash: hmac.New(sha256.New, d.key())}
 }
 
 // half returns the first half of the MAC, and resets m for the next one.

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
@@ -33,9 +34,9 @@ type Identity struct {
 }
 
 type identitySecret struct {
-	key   ed25519.PrivateKey
-	dedup []byte
-	macs  sync.Pool // of *dedupMAC, which keep the state that HMAC derives from the key
+	key    ed25519.PrivateKey
+	dedup  Dedup
+	former atomic.Pointer[former]
 }
 
 // NewIdentity creates an identity with a new key.
@@ -57,7 +58,7 @@ func newIdentity(name string, seed []byte) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("identity: deriving the dedup key: %w", err)
 	}
-	secret := &identitySecret{key: ed25519.NewKeyFromSeed(seed), dedup: dedup}
+	secret := &identitySecret{key: ed25519.NewKeyFromSeed(seed), dedup: Dedup{key: hide(dedup)}}
 	i := &Identity{name: name, secret: hide(secret)}
 	copy(i.public[:], secret.key.Public().(ed25519.PublicKey))
 	return i, nil

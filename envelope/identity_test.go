@@ -259,7 +259,7 @@ func TestPrintingShowsNoSecret(t *testing.T) {
 	secrets := map[string][]byte{
 		"identity seed": identity[len(identity)-64 : len(identity)-32],
 		"epoch seed":    epoch[len(epoch)-64 : len(epoch)-32],
-		"dedup key":     p.sender.secret().dedup,
+		"dedup key":     p.sender.secret().dedup.key(),
 		"message key":   messageKey(t, p, s.Init()),
 	}
 	type wrapper struct {

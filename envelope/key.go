@@ -49,6 +49,14 @@ func fieldPrimeAnd(low byte) (y [32]byte) {
 	return y
 }
 
+// CheckIdentity returns an error if no identity can have this name or this key.
+func CheckIdentity(name string, key [32]byte) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	return checkIdentityKey(key)
+}
+
 func checkIdentityKey(key [32]byte) error {
 	key[31] &= 0x7f
 	for _, weak := range smallOrder {

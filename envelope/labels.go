@@ -1,5 +1,7 @@
 package envelope
 
+import "github.com/sealmq/sealmq/internal/lineage"
+
 // The labels of everything that this package signs, derives or authenticates. A label serves one purpose and must never
 // be reused for another.
 const (
@@ -12,11 +14,12 @@ const (
 
 	labelStatement  = "sealmq/identity-statement/v1"
 	labelEpochKeyID = "sealmq/epoch-key-id/v1"
-	labelKeyRecord  = "sealmq/key-record/v1"
+	labelKeyRecord  = lineage.LabelKeyRecord
 	labelLife       = "sealmq/life/v1"
 	labelExport     = "sealmq/export/v1"
 	labelKeyringKey = "sealmq/kept-keys-key/v1"
-	labelKeyring    = "sealmq/kept-keys/v1" // AAD
+	labelKeyring    = "sealmq/kept-keys/v1"   // AAD
+	labelFormer     = "sealmq/former-keys/v1" // AAD
 
 	labelIdentitySealed = "sealmq/identity-file-sealed/v1" // AAD
 

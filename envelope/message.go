@@ -58,6 +58,7 @@ const (
 	tagCorrelation  = 3
 	tagReplyTo      = 4
 	tagTraceContext = 5
+	tagReplyKey     = 6
 
 	tagCritical = 0x80
 )
@@ -70,6 +71,7 @@ type Options struct {
 	Correlation  []byte
 	ReplyTo      string // a mailbox name
 	TraceContext []byte
+	ReplyKey     *[32]byte // the identity key that owns ReplyTo, if that is not the sender's
 }
 
 // Message is a message to seal.
@@ -134,6 +136,9 @@ func (o *Options) encodedLen() (size int, count byte) {
 	add(len(o.Correlation))
 	add(len(o.ReplyTo))
 	add(len(o.TraceContext))
+	if o.ReplyKey != nil {
+		add(len(o.ReplyKey))
+	}
 	return size, count
 }
 
@@ -155,6 +160,9 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if len(o.TraceContext) > 0 {
 		dst = codec.AppendBytes(append(dst, tagTraceContext), o.TraceContext)
+	}
+	if o.ReplyKey != nil {
+		dst = codec.AppendBytes(append(dst, tagReplyKey), o.ReplyKey[:])
 	}
 	return dst
 }
@@ -197,6 +205,11 @@ func (o *Options) set(tag byte, value []byte) error {
 		o.ReplyTo = string(value)
 	case tagTraceContext:
 		o.TraceContext = value
+	case tagReplyKey:
+		if len(value) != len(o.ReplyKey) {
+			return fmt.Errorf("option %d is no key", tag)
+		}
+		o.ReplyKey = (*[32]byte)(value)
 	default:
 		if tag&tagCritical != 0 {
 			return fmt.Errorf("%w: critical option %d", ErrUnsupported, tag)

@@ -25,6 +25,9 @@ type Mailbox struct {
 	// SignedLife is the owner's word for a life above 14 days, which senders check; nil if there is none.
 	SignedLife []byte
 	Imported   Imported
+	// IdentityMillis is when Identity took the place of another key, 0 if it has not.
+	IdentityMillis int64
+	Lineage        []byte // of Identity, which senders check; nil if there is none
 }
 
 // Imported says how far a mailbox has taken over the messages of one in another cluster. It is zero if there is none.
@@ -41,6 +44,9 @@ type Setting struct {
 }
 
 func (m *Mailbox) append(dst []byte) []byte {
+	if m.IdentityMillis != 0 || len(m.Lineage) > 0 {
+		dst = codec.AppendBytes(codec.AppendUvarint(append(dst, identityVersion), uint64(m.IdentityMillis)), m.Lineage)
+	}
 	if i := m.Imported; i != (Imported{}) {
 		dst = append(append(dst, importedVersion), i.Source[:]...)
 		dst = codec.AppendUvarint(codec.AppendUvarint(dst, i.Through), i.Last)
@@ -71,6 +77,15 @@ func (m *Mailbox) append(dst []byte) []byte {
 
 func (m *Mailbox) decode(row []byte) error {
 	r := codec.NewReader(row)
+	var since int64
+	var lineage []byte
+	if len(row) > 0 && row[0] == identityVersion {
+		r.U8()
+		if since, lineage = int64(r.Uvarint()), append(lineage, r.Bytes(len(row))...); since == 0 && lineage == nil {
+			r.Fail(errValue)
+		}
+		row = row[len(row)-r.Len():]
+	}
 	var imported Imported
 	if len(row) > 0 && row[0] == importedVersion {
 		r.U8()
@@ -81,6 +96,7 @@ func (m *Mailbox) decode(row []byte) error {
 	v := versionIn(&r, rowVersion, settingsVersion)
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
 	m.CreatedMillis, m.KeyVersion, m.Imported = int64(r.Uvarint()), r.Uvarint(), imported
+	m.IdentityMillis, m.Lineage = since, lineage
 	if m.KeyVersion > 0 {
 		m.KeyHash, m.Identity = r.Array32(), r.Array32()
 	}

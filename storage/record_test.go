@@ -169,6 +169,10 @@ func samples() map[string]record {
 		"mailbox that was imported": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", Imported: Imported{id16(2), 300, 7},
 		},
+		"mailbox with a new identity key": &Mailbox{
+			ID: id16(1), Name: "team.box", Owner: "ada", Imported: Imported{id16(2), 300, 7},
+			IdentityMillis: 1_800_000_000_000, Lineage: []byte("lineage"),
+		},
 		"mailbox with settings": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
 			Settings: []Setting{{1, 3_600_000}, {4, 1000}, {200, 1<<64 - 1}},

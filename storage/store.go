@@ -386,6 +386,8 @@ const (
 	endedVersion    = 3
 	// importedVersion is that of a mailbox that was imported. A row of an older version follows its own fields.
 	importedVersion = 3
+	// identityVersion goes before the row of a mailbox whose owner has had another identity key.
+	identityVersion = 4
 )
 
 var errRowVersion = errors.New("unknown row version")

@@ -16,6 +16,7 @@ const (
 	KindMailboxCreate    Kind = 10
 	KindMailboxDelete    Kind = 11
 	KindKeyRecordPublish Kind = 12
+	KindKeyRecordProven  Kind = 60
 	KindSessionPut       Kind = 13
 	KindMailboxSet       Kind = 14
 	KindKeyringPut       Kind = 15

@@ -15,7 +15,8 @@ import (
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
 //	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited;
-//	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go
+//	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go;
+//	   KeyRecordProven, without which a mailbox keeps its identity key
 const Level = 3
 
 // countsEnded is the level from which on messages that end unread are counted.
@@ -29,6 +30,8 @@ func (k Kind) level() uint8 {
 	switch k {
 	case KindChecksum:
 		return 2
+	case KindKeyRecordProven:
+		return NamesLevel
 	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
 		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen,
 		KindEraseNamed, KindGrantLimited:

@@ -49,6 +49,7 @@ type Mail struct {
 		mailboxCreate MailboxCreate
 		mailboxDelete MailboxDelete
 		publish       KeyRecordPublish
+		proven        KeyRecordProven
 		mailboxSet    MailboxSet
 		keyringPut    KeyringPut
 		sessionPut    SessionPut
@@ -155,7 +156,11 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 		}
 	case KindKeyRecordPublish:
 		if m.decode(&c.publish, r, o) {
-			m.keyRecordPublish(&c.publish, o)
+			m.keyRecordPublish(&c.publish, IdentityProof{}, o)
+		}
+	case KindKeyRecordProven:
+		if m.decode(&c.proven, r, o) {
+			m.keyRecordPublish(&c.proven.KeyRecordPublish, c.proven.IdentityProof, o)
 		}
 	case KindMailboxSet:
 		if m.decode(&c.mailboxSet, r, o) {

@@ -23,16 +23,17 @@ type KeyRecordPublish struct {
 
 // Append appends the command to an entry.
 func (c *KeyRecordPublish) Append(dst []byte) []byte {
-	start := len(dst)
-	dst = begin(dst, KindKeyRecordPublish)
+	return frame(c.appendFields(begin(dst, KindKeyRecordPublish)), len(dst))
+}
+
+func (c *KeyRecordPublish) appendFields(dst []byte) []byte {
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
 	dst = codec.AppendUvarint(dst, c.Version)
 	dst = append(dst, c.Previous[:]...)
 	dst = append(dst, c.Hash[:]...)
 	dst = append(dst, c.Identity[:]...)
-	dst = codec.AppendBytes(dst, c.Record)
-	return frame(dst, start)
+	return codec.AppendBytes(dst, c.Record)
 }
 
 func (c *KeyRecordPublish) decode(r *codec.Reader, n names) {
@@ -53,7 +54,7 @@ func (m *Mail) maySkip(row *storage.Mailbox, to uint64) bool {
 	return lacks && to > row.KeyVersion && to <= uint64(m.now+versionAheadMillis)
 }
 
-func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
+func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Outcome) {
 	mb, _ := m.find(c.Mailbox, o)
 	if mb == nil {
 		return
@@ -70,6 +71,10 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, o *Outcome) {
 	}
 	old := mb.row
 	row := *old
+	if !m.identify(&row, c.Identity, proof) {
+		o.Code = CodeNotOwner
+		return
+	}
 	row.KeyVersion, row.KeyHash, row.Identity = c.Version, c.Hash, c.Identity
 	m.batch.PutKeyRecord(row.Number, c.Version, c.Record)
 	m.dropOldRecords(old, c.Version)

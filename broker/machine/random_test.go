@@ -760,6 +760,8 @@ func newCommand(k Kind) command {
 		return &MailboxCreate{}
 	case KindMailboxDelete:
 		return &MailboxDelete{}
+	case KindKeyRecordProven:
+		return &KeyRecordProven{}
 	case KindKeyRecordPublish:
 		return &KeyRecordPublish{}
 	case KindSessionPut:

@@ -31,6 +31,7 @@ type twinBox struct {
 	keyed, kept map[twinKeyedID]*twinKeyed // kept are those that are known for longer than others
 	version     uint64
 	hash        [32]byte
+	identity    [32]byte
 	set         map[uint8]uint64 // settings that are not the default
 	keyring     storage.Keyring
 	ended       storage.Ended
@@ -562,8 +563,10 @@ func (b *twinBox) publish(c *KeyRecordPublish) Code {
 		return CodeOK
 	case c.Version != b.version+1 || c.Previous != b.hash:
 		return CodePrecondition
+	case b.level >= 3 && b.version > 0 && c.Identity != b.identity:
+		return CodeNotOwner
 	}
-	b.version, b.hash = c.Version, c.Hash
+	b.version, b.hash, b.identity = c.Version, c.Hash, c.Identity
 	return CodeOK
 }
 

@@ -85,6 +85,8 @@ func samples() []command {
 		&GrantLimited{GrantAdd{"operator/root", id8(1), "svc.*", ActionSend, "team.>"},
 			storage.GrantLimits{Messages: storage.Rate{Count: 100, PerSeconds: 60}}},
 		&GrantRemove{"operator/root", id8(1)},
+		&KeyRecordProven{KeyRecordPublish{"ada", id16(1), 300, id32(2), id32(3), id32(4), []byte("record")},
+			IdentityProof{[]byte("lineage"), 1_800_000_001_000}},
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
 			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, id16(4), []byte("\x00body"), 103}}},

@@ -41,7 +41,8 @@ type conn struct {
 	limited map[senderKey]firstRefused // used by the reading goroutine only
 
 	principal    string
-	issuedMillis int64         // when the client's certificate was issued
+	issuedMillis int64 // when the client's certificate was issued
+	replacement  pki.Replacement
 	expires      time.Time     // when it expires
 	inFlight     atomic.Int32  // requests whose answer is not in the outbox yet
 	leaving      atomic.Bool   // the client was asked to leave
@@ -80,6 +81,7 @@ func (c *conn) shake() error {
 		state := c.tls.ConnectionState()
 		certificate := state.PeerCertificates[0]
 		c.issuedMillis, c.expires = pki.IssuedAt(certificate).UnixMilli(), certificate.NotAfter
+		c.replacement = pki.ReplacementOf(certificate)
 		c.principal, err = principalOf(state)
 	}
 	if err == nil {

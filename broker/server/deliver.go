@@ -16,7 +16,7 @@ import (
 const keyedFrom = 1 << 48
 
 // initRoom is how many bytes a delivery leaves free for each session header that it may have to carry.
-const initRoom = wire.SessionInitBytes + 24
+const initRoom = wire.SessionInitBytes + 24 + originRoom
 
 // delivery makes one frame of the messages at the front of rest, which the lease of o holds, and returns how many of
 // them it has dealt with. m is nil if none of those can be sent, because the lease has ended or their bodies cannot be
@@ -106,7 +106,10 @@ func (g *mailGroup) attachHeaders(c *conn, mb *storage.Mailbox, m *wire.Deliver)
 		return err
 	}
 	for i := range m.Sessions {
-		m.Sessions[i].Init = headers[m.Sessions[i].ID]
+		var origin wire.Origin
+		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); origin.Principal != "" {
+			m.SetOrigin(i, origin)
+		}
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 	command := machine.Import{Principal: c.principal, Mailbox: mb.ID, Source: m.Source, After: m.After}
 	var sessions [][16]byte
 	for _, init := range m.Inits {
-		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init})
+		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init}, wire.Origin{})
 		if err != nil {
 			return err
 		}

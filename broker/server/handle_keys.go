@@ -46,6 +46,7 @@ func (c *conn) handleResolve(request uint32, payload []byte) error {
 		}
 	}
 	if mb.KeyVersion != 0 {
+		c.tellIdentity(g, &mb, reply)
 		reply.Record, err = g.Rows().KeyRecord(mb.Number, mb.KeyVersion)
 		if errors.Is(err, storage.ErrNotFound) {
 			err = refusal(wire.CodeUnavailable, "the mailbox has changed while it was read")
@@ -83,8 +84,12 @@ func (c *conn) handleKeyRecordPublish(request uint32, payload []byte) error {
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Version: m.Version, Previous: m.PreviousHash,
 		Hash: sha256.Sum256(m.Record), Identity: m.OwnerKey, Record: m.Record,
 	}
+	proven, err := c.proven(g, mb, &command, m.Lineage())
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
 	done := &plainDone{c, g, request}
-	if err := c.proposeUse(g, mb, wire.ActionKeys, node.NewCommand(command.Append, done)); err != nil {
+	if err := c.proposeUse(g, mb, wire.ActionKeys, node.NewCommand(proven, done)); err != nil {
 		return c.failErr(request, g, err)
 	}
 	return nil
@@ -168,7 +173,8 @@ func (c *conn) handleSessionPut(request uint32, payload []byte) error {
 	}
 	command := machine.SessionPut{Principal: c.principal, Mailbox: mb.ID}
 	for _, init := range m.Inits {
-		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init})
+		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init},
+			wire.Origin{Principal: c.principal})
 		if err != nil {
 			return c.failErr(request, g, err)
 		}
@@ -224,7 +230,11 @@ func (c *conn) handleSessionGet(request uint32, payload []byte) error {
 	}
 	reply := &wire.SessionGetReply{}
 	for _, id := range m.IDs {
-		reply.Items = append(reply.Items, wire.SessionRef{ID: id, Init: headers[id]})
+		origin, init := cutOrigin(headers[id])
+		if len(m.IDs) == 1 {
+			reply.Options = origin.Options()
+		}
+		reply.Items = append(reply.Items, wire.SessionRef{ID: id, Init: init})
 	}
 	c.answer(request, reply)
 	return nil

@@ -67,7 +67,7 @@ func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.P
 				break
 			}
 			inits, err := g.Headers(mb, [][16]byte{header.Session})
-			init := inits[header.Session]
+			_, init := cutOrigin(inits[header.Session])
 			if err != nil || init == nil {
 				return nil, refusal(wire.CodeUnavailable, "the session header of message %d cannot be read", seq)
 			}

@@ -7,6 +7,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -96,7 +97,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 		if s.Init == nil {
 			continue
 		}
-		item, err := g.sessionItem(mb, s)
+		item, err := g.sessionItem(mb, s, wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
 		if err != nil {
 			return err
 		}
@@ -182,12 +183,15 @@ func (c *conn) checkItem(item *wire.SendItem, most time.Duration, nowMinutes uin
 }
 
 // sessionItem seals the header of a new session, so that it can be stored.
-func (g *mailGroup) sessionItem(mb *storage.Mailbox, s *wire.SessionRef) (machine.SessionItem, error) {
+func (g *mailGroup) sessionItem(mb *storage.Mailbox, s *wire.SessionRef, o wire.Origin) (machine.SessionItem, error) {
+	if len(o.Lineage) > lineage.MaxBytes {
+		return machine.SessionItem{}, errLongLineage
+	}
 	notAfter, err := sessionNotAfter(s.Init)
 	if err != nil {
 		return machine.SessionItem{}, err
 	}
-	sealed, err := g.SealHeader(mb.ID, s.ID, s.Init)
+	sealed, err := g.SealHeader(mb.ID, s.ID, g.withOrigin(o, s.Init))
 	if errors.Is(err, storage.ErrNotFound) {
 		return machine.SessionItem{}, refusal(wire.CodeMailboxGone, "the mailbox has no key any more")
 	}

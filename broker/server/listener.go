@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -150,7 +151,7 @@ func (l *listener) remove(c *conn) {
 
 // refused logs that a connection was refused.
 func (s *Server) refused(remote net.Addr, reason error) {
-	s.repeated.Info("connection refused", "remote", remote, "reason", reason)
+	s.repeated.Info("connection refused", "remote", remote, "reason", pki.Nameless(reason.Error()))
 }
 
 func (l *listener) count() int {

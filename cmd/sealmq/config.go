@@ -502,6 +502,8 @@ func (c *config) publicFiles() []string {
 // options turns the checked configuration into the options of a node.
 func (c *config) options() broker.Options {
 	members, _ := parseMembers(c.text("cluster.members"))
+	clients, _ := parseSwitch(c.text("client.post_quantum"))
+	operators, _ := parseSwitch(c.text("operator.post_quantum"))
 	names, _ := parseSwitch(c.text("log.names"))
 	groups, _ := parseCount(c.text("cluster.groups"))
 	connections, _ := parseCount(c.text("limits.connections"))
@@ -522,6 +524,7 @@ func (c *config) options() broker.Options {
 		RaftTimeout: duration("raft.timeout"), JournalGrace: duration("journal.grace"),
 		JournalSegmentBytes: size("journal.segment"),
 		BodyBytes:           int(size("limits.body")), Connections: connections, MemoryBytes: size("limits.memory"),
+		ClassicalClients: !clients, HybridOperators: operators,
 		LogNames: names, Version: buildVersion().Version,
 	}
 	if percent, ok := strings.CutSuffix(c.text("journal.max"), "%"); ok {

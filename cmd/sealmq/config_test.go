@@ -41,6 +41,9 @@ func TestConfigSaysWhatWasProvisioned(t *testing.T) {
 			t.Errorf("%s says\n%+v, not\n%+v", n.ConfigFile(), got, want)
 		}
 		for _, k := range keys {
+			if strings.HasSuffix(k.name, ".post_quantum") {
+				continue // a node of an older version would refuse the file
+			}
 			if s := c.settings[k.name]; s.origin != "file" && k.name != "old_root_key" &&
 				k.name != "cluster.incarnation" && k.name != "limits.share" && k.name != "limits.mailboxes" {
 				t.Errorf("%s does not stand in the file", k.name)

@@ -48,6 +48,7 @@ var keys = []key{
 
 	{"client.listen", kindAddress, "127.0.0.1:7420", "address to listen on for clients"},
 	{"client.advertise", kindOptional, "", "address that clients connect to, if it is another one"},
+	{"client.post_quantum", kindSwitch, "true", "whether clients must use a key exchange with ML-KEM"},
 	{"client.cert", kindPath, "tls/client.crt", "certificate to show to clients"},
 	{"client.key", kindPath, "tls/client.key", "private key of client.cert"},
 	{"client.ca", kindPath, "tls/client-ca.crt", "authority that signs the certificates of clients"},
@@ -59,6 +60,7 @@ var keys = []key{
 	{"peer.ca", kindPath, "tls/peer-ca.crt", "authority that signs the certificates of nodes"},
 
 	{"operator.listen", kindOptional, "", "address for /livez, /readyz, /metrics and /bodies; empty: off"},
+	{"operator.post_quantum", kindSwitch, "false", "whether scrapers must use a key exchange with ML-KEM"},
 	{"operator.cert", kindPath, "tls/operator.crt", "certificate to show to operators"},
 	{"operator.key", kindPath, "tls/operator.key", "private key of operator.cert"},
 	{"operator.ca", kindPath, "tls/operator-ca.crt", "authority that signs the certificates of operators"},

@@ -106,7 +106,8 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	if a.waits {
 		refused = a.timeout
 	}
-	c, err := client.Connect(ctx, o, client.GiveUpRefused(refused), client.OnRestore(a.sayRestored))
+	c, err := client.Connect(ctx, o, client.GiveUpRefused(refused), client.OnRestore(a.sayRestored),
+		client.OnNewKey(a.sayNewKey))
 	if err != nil {
 		return nil, err
 	}

@@ -62,6 +62,7 @@ type messageDoc struct {
 	File    string `json:"file,omitempty"` // the file that --out wrote
 
 	ContentType string `json:"content_type,omitempty"`
+	Principal   string `json:"principal,omitempty"` // absent if the nodes do not know it
 }
 
 func (d messageDoc) render(p *page) { p.b.Write(d.Body) }
@@ -238,6 +239,8 @@ type pinDoc struct {
 	Key         string `json:"key"`
 	Fingerprint string `json:"fingerprint"`
 	PinnedAt    stamp  `json:"pinned_at"`
+	Principal   string `json:"principal,omitempty"` // absent if any may use the name
+	Blocked     bool   `json:"blocked,omitempty"`
 	// RefusedKey is another key that came under this name later. `trust accept` would pin it instead.
 	RefusedKey         string `json:"refused_key,omitempty"`
 	RefusedFingerprint string `json:"refused_fingerprint,omitempty"`
@@ -246,11 +249,17 @@ type pinDoc struct {
 func (d pinDoc) render(p *page) { pinTable(p, []pinDoc{d}) }
 
 type pinListDoc struct {
-	Kind  string   `json:"kind"`
-	Items []pinDoc `json:"items"`
+	Kind      string   `json:"kind"`
+	Items     []pinDoc `json:"items"`
+	KnownOnly bool     `json:"known_only,omitempty"`
 }
 
-func (d pinListDoc) render(p *page) { pinTable(p, d.Items) }
+func (d pinListDoc) render(p *page) {
+	pinTable(p, d.Items)
+	if d.KnownOnly {
+		p.line("mode=known: only these are trusted")
+	}
+}
 
 func pinTable(p *page, items []pinDoc) {
 	rows := make([][]string, len(items))
@@ -258,6 +267,11 @@ func pinTable(p *page, items []pinDoc) {
 		rows[i] = []string{d.Name, d.Fingerprint, d.PinnedAt.String(), d.RefusedFingerprint}
 	}
 	p.table([]string{"NAME", "FINGERPRINT", "SINCE", "REFUSED"}, rows)
+	for _, d := range items {
+		if d.Blocked {
+			p.line("%s is blocked until: sealmq trust accept %[1]s FINGERPRINT", d.Name)
+		}
+	}
 }
 
 type grantDoc struct {

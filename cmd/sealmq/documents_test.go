@@ -23,8 +23,8 @@ func TestDocuments(t *testing.T) {
 		sentDoc{"Sent", "m", "0a0b", large, false, 5, 1234, 2.1, stamp{}},
 		sentDoc{"Sent", "m", "0a0b", 0, true, 1234567, 1300000, 2.1, stamp{}},
 		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at},
-		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", ""},
-		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", ""},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", "", "ada"},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", ""},
 		ackListDoc{"AckList", []ackItem{{"h1.abc", true, ""}, {"h1.abd", false, "lease_lost"}}},
 		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{
@@ -56,8 +56,8 @@ func TestDocuments(t *testing.T) {
 		unpackedDoc{Kind: "Unpacked", Mailbox: "hr.inbox", Seq: 7, ID: "01", Sender: "ada", Trust: "pinned", Bytes: 2,
 			Body: []byte("hi")},
 		identityListDoc{"IdentityList", []identityDoc{{"", "you", "0a0b", "fp", false, "", nil}}},
-		pinDoc{"Pin", "you", "0a0b", "fp", at, "0c0d", "fq"},
-		pinListDoc{"PinList", []pinDoc{{"", "you", "0a0b", "fp", at, "", ""}}},
+		pinDoc{"Pin", "you", "0a0b", "fp", at, "you", true, "0c0d", "fq"},
+		pinListDoc{"PinList", []pinDoc{{"", "you", "0a0b", "fp", at, "", false, "", ""}}, false},
 		grantDoc{"Grant", "17", "billing", []string{"send", "stat"}, "team.>", rateDoc{}, rateDoc{}},
 		grantDoc{"Grant", "17", "billing", []string{"send"}, "team.>", rateDoc{100, 1}, rateDoc{1 << 30, 86400}},
 		grantListDoc{"GrantList", []grantDoc{

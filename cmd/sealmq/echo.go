@@ -29,7 +29,8 @@ func startEcho(ctx context.Context, contextFile string, out *output) (*echo, err
 				correlation = m.ID[:]
 			}
 			// A message that is delivered again is answered again. Under this key, the answer is stored only once.
-			_, err := c.Send(ctx, to, m.Body, client.Correlation(correlation), client.Key("echo "+m.ID.String()))
+			_, err := c.Send(ctx, to, m.Body, client.Correlation(correlation), client.Key("echo "+m.ID.String()),
+				client.Answering(m))
 			return err
 		}, client.OnError(func(err error) { out.detail("echo: %v", err) }))
 		if err != nil && ctx.Err() == nil {

@@ -105,7 +105,14 @@ func (i *idCommand) create() *cobra.Command {
 		var request []byte
 		id, err := makeIdentity(dir, name, func(dir string) (err error) {
 			if ca != "" {
-				return noAuthority(ca, role, local.Issue(ca, dir, name, role, time.Duration(life)))
+				var r pki.Replacement
+				if replace {
+					r.Millis = time.Now().UnixMilli()
+					if _, r.Key, _, err = client.PublicIdentity(filepath.Join(dir, identityFile)); err != nil {
+						return err
+					}
+				}
+				return noAuthority(ca, role, local.IssueReplacing(ca, dir, name, role, time.Duration(life), r))
 			}
 			var key []byte
 			if request, key, err = pki.NewRequest(name); err != nil {
@@ -118,6 +125,9 @@ func (i *idCommand) create() *cobra.Command {
 		}
 		d := identityOf(name, id.PublicKey())
 		d.Request = string(request)
+		if ca != "" && i.ca == "" && i.dir != "" {
+			i.out.say("signed by the authority in %s, which lies beside the context; --ca names another", ca)
+		}
 		if request != nil {
 			i.out.say("have this request signed with `sealmq id sign`, and save the certificate as %s",
 				filepath.Join(dir, "client.crt"))
@@ -190,7 +200,8 @@ func (i *idCommand) authorityDir(ctx *client.Context) string {
 }
 
 func (i *idCommand) show() *cobra.Command {
-	return &cobra.Command{
+	var keyOnly bool
+	c := &cobra.Command{
 		Use:   "show [NAME]",
 		Short: "Show an identity; without NAME, the one that commands act as",
 		Args:  cobra.MaximumNArgs(1),
@@ -203,10 +214,20 @@ func (i *idCommand) show() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if keyOnly {
+				return i.out.document(identityKey{d})
+			}
 			return i.out.document(d)
 		},
 	}
+	c.Flags().BoolVar(&keyOnly, "key", false, "print only its public key, which others give to sealmq trust add")
+	return c
 }
+
+// identityKey is an identity of which the text shows only the key.
+type identityKey struct{ identityDoc }
+
+func (d identityKey) render(p *page) { p.line("%s", d.Key) }
 
 // named returns the directory of the identity that an argument names, else of the one that commands act as.
 func (i *idCommand) named(args []string) (string, error) {
@@ -247,13 +268,17 @@ func (i *idCommand) list() *cobra.Command {
 }
 
 func (i *idCommand) sign() *cobra.Command {
-	var ca, name string
+	var ca, name, replace string
 	var life lifetime
 	c := &cobra.Command{
 		Use:   "sign [FILE]",
 		Short: "Sign a certificate request: FILE, or standard input",
 		Long: `Signs the certificate request in FILE, or from standard input. Whoever sent it gets the
-rights of the name that it asks for: name the one that you expect with --name.`,
+rights of the name that it asks for: name the one that you expect with --name. Without
+it, a name that has a certificate for another key is refused.
+
+If the service has lost its identity, give --replace what "sealmq id show --key" prints
+for the new one. It can then run "sealmq mailbox reclaim".`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var request []byte
@@ -277,12 +302,25 @@ rights of the name that it asks for: name the one that you expect with --name.`,
 			if err := noAuthority(ca, local.Service, err); err != nil {
 				return err
 			}
+			if replace != "" {
+				key, err := parseIdentityKey(replace)
+				if err != nil {
+					return err
+				}
+				authority = authority.Replacing(pki.Replacement{Key: key, Millis: time.Now().UnixMilli()})
+			}
 			certificate, signed, err := authority.IssueRequest(request, time.Duration(life))
 			if err != nil {
 				return usage("%v", err)
 			}
 			if name != "" && name != signed {
 				return usage("the request is for %q, not for %q: nothing was signed for it", signed, name)
+			}
+			if before, err := local.IssuedFor(ca, local.Service, signed); err != nil {
+				return err
+			} else if name == "" && before.Lack(certificate) {
+				return usage("the request is for %q, which has a certificate for another key: if it is from that "+
+					"service, add --name %[1]s", signed)
 			}
 			if err := local.KeepIssued(ca, certificate); err != nil {
 				return err
@@ -292,6 +330,7 @@ rights of the name that it asks for: name the one that you expect with --name.`,
 		},
 	}
 	c.Flags().StringVar(&ca, "ca", "", "`DIR` with the authorities of the cluster (else beside the context)")
+	c.Flags().StringVar(&replace, "replace", "", "let the identity with this `KEY` take over the mailboxes of its name")
 	c.Flags().StringVar(&name, "name", "", "refuse a request for another service than `NAME`")
 	c.Flags().Var(&life, "lifetime", lifetimeUsage)
 	return c

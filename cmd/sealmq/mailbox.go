@@ -36,11 +36,14 @@ lower-case letters, digits, - and _.
 Only your identity can read the messages: keep a copy of its directory.`
 
 func newMailboxCreate(a *app) *cobra.Command {
-	var noKeys bool
+	var noKeys, signed bool
 	var set []string
 	c := &cobra.Command{
 		Use: "create NAME...", Short: "Create mailboxes", Long: mailboxCreateHelp, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
+			if signed && noKeys {
+				return usage("--signed and --no-keys cannot be combined: the demand is published with the keys")
+			}
 			settings, err := parseSettings(set)
 			if err != nil {
 				return err
@@ -50,6 +53,9 @@ func newMailboxCreate(a *app) *cobra.Command {
 					return a.createEmpty(ctx, c, names)
 				}
 				options := []client.CreateOption{client.With(settings...)}
+				if signed {
+					options = append(options, client.Signed())
+				}
 				if noKeys {
 					options = append(options, client.NoKeys())
 				}
@@ -66,6 +72,7 @@ func newMailboxCreate(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().StringArrayVar(&set, "set", nil, "give them a setting, `KEY=VALUE`: see sealmq help mailbox set")
+	c.Flags().BoolVar(&signed, "signed", false, "make senders sign each message, so that your own keys can forge none")
 	c.Flags().BoolVar(&noKeys, "no-keys", false, "create no keys: nobody can send until the owner has received once")
 	return c
 }

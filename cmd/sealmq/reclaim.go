@@ -14,7 +14,8 @@ func newMailboxReclaim(a *app) *cobra.Command {
 		Long: `Makes the identity that you act as the owner of all mailboxes that belong to its name, but
 whose keys another identity of that name has made. "sealmq id new --replace" does this,
 too. Do it only if that identity is lost for good: nobody can open any more what waits in
-the mailboxes, and programs that still use the old identity get nothing.`,
+the mailboxes, and programs that still use the old identity get nothing. The certificate
+must be from "sealmq id new --replace" or "sealmq id sign --replace".`,
 		Example: "  sealmq --as billing mailbox reclaim --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !a.yes {

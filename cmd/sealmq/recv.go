@@ -163,7 +163,8 @@ func refusedFirst(err error) error {
 	if !errors.As(err, &changed) {
 		return err
 	}
-	return advise(err, "%s\nthe message stays in the mailbox, and comes again within a minute", changed.Advice())
+	return advise(err, "%s\nthe message stays in the mailbox, and comes again within a minute at first",
+		changed.Advice())
 }
 
 // away reports whether an error may pass by itself: no node could be reached, or none answered in time.
@@ -246,6 +247,9 @@ func (r *recv) about(m *client.Message) string {
 	if m.ContentType != "" {
 		text += fmt.Sprintf(", type %q", m.ContentType)
 	}
+	if m.Principal != "" && m.Principal != m.Sender {
+		text += ", with the certificate of " + m.Principal
+	}
 	if r.out.stdoutTerminal && !r.out.json && r.outDir == "" && len(m.Body) > 0 && m.Body[len(m.Body)-1] != '\n' {
 		return "\n" + text
 	}
@@ -260,6 +264,7 @@ func messageOf(mailbox string, m *client.Message) messageDoc {
 	return messageDoc{
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: stamp(m.SentAt), Body: body, ContentType: m.ContentType,
+		Principal: m.Principal,
 	}
 }
 

@@ -16,10 +16,10 @@ import (
 const idRekeyHelp = `Gives an identity a new key, because somebody else may have the old one. Its mailboxes go
 over to the new key, and what waits in them stays readable.
 
-Then copy identity.key to all other hosts of the service, and start its programs again,
-here too: until then, they receive nothing. Senders have to accept the new key with
-"sealmq trust accept NAME". From then on they refuse what the old key has signed: let them
-receive first what waits from NAME.
+Then copy identity.key and identity.former to all other hosts of the service, and start
+its programs again, here too: until then, they receive nothing. The old key signs the new
+one, so others move their pins by themselves; older programs need "sealmq trust accept".
+What is sent under the old key within the next day is still shown, as "former".
 
 Whoever has the old key can still open what was sealed before, and what is sealed within
 the next day. If the certificate may be in other hands, too, block NAME, and renew it with
@@ -44,8 +44,7 @@ func (i *idCommand) rekey() *cobra.Command {
 				return usage("first remove the passphrase, and set it again afterwards: sealmq id passphrase --remove")
 			}
 			if !i.yes {
-				return usage("every sender has to accept the new key, and every host of the service needs it: " +
-					"add --yes to confirm")
+				return usage("every host of the service will need the new key: add --yes to confirm")
 			}
 			path := filepath.Join(dir, nextIdentity)
 			id, err := client.ReadIdentity(path) // from an attempt that was interrupted
@@ -60,6 +59,9 @@ func (i *idCommand) rekey() *cobra.Command {
 			d := identityOf(old.Name, id.PublicKey())
 			if d.Reclaimed, err = i.handOver(cmd.Context(), filepath.Base(dir), id); err != nil {
 				return withHint(err, "the old key stays until this is done: call it again")
+			}
+			if err := client.WriteFormer(dir, id); err != nil {
+				return err
 			}
 			if err := durable.Rename(path, filepath.Join(dir, "identity.key")); err != nil {
 				return err
@@ -80,7 +82,6 @@ func (i *idCommand) handOver(ctx context.Context, name string, next *envelope.Id
 	err = a.with(ctx, func(ctx context.Context, c *client.Client) error {
 		o := client.FromContext(file).As(name)
 		o.Identity = next
-		o.Pins = client.NewPins() // they would name the old key
 		to, err := client.Connect(ctx, o)
 		if err != nil {
 			return err

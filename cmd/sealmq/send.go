@@ -51,6 +51,9 @@ func newSend(a *app) *cobra.Command {
 		if cmd.Flags().Changed("dedup-key") && s.key == "" {
 			return usage("--dedup-key is empty: it would not keep the message from being stored twice")
 		}
+		if cmd.Flags().Changed("owner") && s.owner == "" {
+			return usage("--owner is empty: any owner would do")
+		}
 		s.ttlGiven = cmd.Flags().Changed("ttl")
 		for _, flag := range []string{"delay", "at"} {
 			if f := cmd.Flags().Lookup(flag); f.Changed && f.Value.String() == "" {
@@ -70,6 +73,7 @@ func newSend(a *app) *cobra.Command {
 	c.Flags().StringVar(&s.delay, "delay", "", "keep the message from receivers for `TIME`, such as 90s or 2d")
 	c.Flags().StringVar(&s.at, "at", "",
 		"keep the message from receivers until `WHEN`, local time, such as \"2027-01-31 18:00\"")
+	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
 	c.Flags().BoolVar(&s.reply, "reply", false, "wait for the answer in your own mailbox, and print it")
 	return c
 }
@@ -77,6 +81,7 @@ func newSend(a *app) *cobra.Command {
 type send struct {
 	*app
 	file, key, contentType string
+	owner                  string
 	reply                  bool
 	ttl                    string
 	ttlGiven               bool
@@ -140,6 +145,9 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		}
 		if s.contentType != "" {
 			options = append(options, client.ContentType(s.contentType))
+		}
+		if s.owner != "" {
+			options = append(options, client.Owner(s.owner))
 		}
 		if life > 0 {
 			options = append(options, client.TTL(life))

@@ -90,6 +90,11 @@ const (
 // Issue writes the certificate and key by which the identity in dir proves itself to nodes: client.crt and client.key.
 // ca is the directory of the authorities. The certificate lasts for a year if lifetime is 0.
 func Issue(ca, dir, name string, role Role, lifetime time.Duration) error {
+	return IssueReplacing(ca, dir, name, role, lifetime, pki.Replacement{})
+}
+
+// IssueReplacing is Issue for an identity that takes the place of a lost one.
+func IssueReplacing(ca, dir, name string, role Role, lifetime time.Duration, r pki.Replacement) error {
 	kind := pki.Client
 	if role != Service {
 		kind = pki.Operator
@@ -98,7 +103,7 @@ func Issue(ca, dir, name string, role Role, lifetime time.Duration) error {
 	if err != nil {
 		return err
 	}
-	issue := a.IssueService
+	issue := a.Replacing(r).IssueService
 	switch role {
 	case Operator:
 		issue = a.IssueOperator

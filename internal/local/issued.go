@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/sealmq/sealmq/internal/durable"
@@ -55,6 +56,15 @@ func IssuedFor(ca string, role Role, name string) (Copies, error) {
 		}
 	}
 	return all, nil
+}
+
+// Lack reports whether there are copies, and none of them is for the key of a certificate.
+func (c Copies) Lack(certPEM []byte) bool {
+	wanted, err := pki.ParseCertificate(certPEM)
+	return err != nil || len(c) > 0 && !slices.ContainsFunc(c, func(file string) bool {
+		have, err := ReadCertificate(file)
+		return err == nil && slices.Equal(have.PublicKey(), wanted.PublicKey())
+	})
 }
 
 // Forget deletes the copies, so that these certificates are not renewed any more.

@@ -27,7 +27,7 @@ func (c *Credentials) ServerAnyDate(admit func(Holder) error, protocols ...strin
 			l := c.loaded.Load()
 			return &tls.Config{
 				MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
-				NextProtos:   protocols,
+				NextProtos: protocols, CurvePreferences: c.exchanges(),
 				Certificates: []tls.Certificate{l.cert},
 				// The chain is verified in VerifyConnection.
 				ClientAuth: tls.RequireAnyClientCert, ClientCAs: l.roots,
@@ -44,7 +44,7 @@ func (c *Credentials) ClientAnyDate(admit func(Holder) error, protocols ...strin
 	l := c.loaded.Load()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
-		NextProtos:   protocols,
+		NextProtos: protocols, CurvePreferences: c.exchanges(),
 		Certificates: []tls.Certificate{l.cert},
 		// The chain is verified in VerifyConnection.
 		InsecureSkipVerify: true,
@@ -64,7 +64,7 @@ func checkAnyDate(
 	leaf := s.PeerCertificates[0]
 	chains, outOfDate, err := verifyAnyDate(leaf, s.PeerCertificates[1:], roots, now, use)
 	if err != nil {
-		return fmt.Errorf("checking the other side's certificate: %w", err)
+		return fmt.Errorf("checking the other side's certificate: %s", Nameless(err.Error()))
 	}
 	return check(s, chains, protocols, func(n Name) error { return admit(Holder{n, leaf, outOfDate}) })
 }

@@ -39,6 +39,8 @@ type Authority struct {
 	cert    *x509.Certificate
 	key     *ecdsa.PrivateKey
 	others  []*x509.Certificate // its predecessor or successor, if there is one
+
+	replacement Replacement // see Replacing
 }
 
 // CreateAuthority makes a new authority with a key of its own.
@@ -215,6 +217,7 @@ func (a *Authority) sign(
 		KeyUsage: x509.KeyUsageDigitalSignature, BasicConstraintsValid: true,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
+	template.Subject.OrganizationalUnit = a.replacement.units()
 	if role == Node {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"regexp"
 	"sync/atomic"
 	"time"
 )
@@ -20,6 +21,8 @@ type Credentials struct {
 	files  Files
 	loaded atomic.Pointer[loaded]
 	clock  func() time.Time // nil: the system's
+
+	classical bool // see AllowClassical
 }
 
 // GoBy makes the dates of other sides' certificates be judged by a clock. Call it before the first handshake.
@@ -125,6 +128,17 @@ func (c *Credentials) RenewFrom() time.Time {
 	return leaf.NotAfter.Add(-min(renewalTime, leaf.NotAfter.Sub(leaf.NotBefore)/3))
 }
 
+// AllowClassical lets the other side choose a key exchange that a quantum computer could open later. Call it before the
+// first handshake.
+func (c *Credentials) AllowClassical() { c.classical = true }
+
+func (c *Credentials) exchanges() []tls.CurveID {
+	if c.classical {
+		return nil // Go's own choice, which prefers the others
+	}
+	return []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024}
+}
+
 // Server returns the configuration of a listener that admits whoever shows a certificate of a listed authority with a
 // name that admit accepts. After a [Credentials.Reload], handshakes use the new files. [Credentials.ServerAnyDate] is
 // for certificates that may be out of date.
@@ -135,7 +149,7 @@ func (c *Credentials) Server(admit func(Name) error, protocols ...string) *tls.C
 			l := c.loaded.Load()
 			return &tls.Config{
 				MinVersion: tls.VersionTLS13, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
-				NextProtos:   protocols,
+				NextProtos: protocols, CurvePreferences: c.exchanges(),
 				Certificates: []tls.Certificate{l.cert}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: l.roots,
 				Time: c.now,
 				VerifyConnection: func(s tls.ConnectionState) error {
@@ -168,10 +182,15 @@ func check(
 		return err
 	}
 	if !vouched(name, chains) {
-		return fmt.Errorf("%s: the certificate is not signed by the authority of that name", name)
+		return fmt.Errorf("the certificate is not signed by the %s authority, as its name says", name.Kind)
 	}
 	return admit(name)
 }
+
+var quotedName = regexp.MustCompile(`(URI "spiffe://[^/]*/(?:svc|operator|monitor))/[^"\s:]*`)
+
+// Nameless returns the text of a handshake's error without the services and operators that x509 quotes, for a log.
+func Nameless(text string) string { return quotedName.ReplaceAllString(text, "$1") }
 
 // vouched reports whether one of the verified chains ends at the authority that the name belongs to. A listener may
 // trust several authorities. Without this check, the key of any one of them could make certificates for the names of

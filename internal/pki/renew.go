@@ -66,6 +66,7 @@ func (a *Authority) Renew(c *Certificate, newKey bool, lifetime time.Duration) (
 	if !known || name.Kind != a.kind || name.Cluster != a.cluster {
 		return Leaf{}, errors.New("was not signed by this cluster's " + string(a.kind) + " authority")
 	}
+	a = a.Replacing(ReplacementOf(old))
 	hosts := append([]string(nil), old.DNSNames...)
 	for _, ip := range old.IPAddresses {
 		hosts = append(hosts, net.IP(ip).String())

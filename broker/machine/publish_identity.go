@@ -1,0 +1,62 @@
+package machine
+
+import (
+	"bytes"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// NamesLevel is the level from which on another identity key needs a proof to take a mailbox over, and sessions are
+// stored with their principal.
+const NamesLevel = 3
+
+// IdentityProof says why an identity key may take the place of another.
+type IdentityProof struct {
+	Lineage []byte // of the new key
+	// ReplacesMillis is when the authority named the new key in the publisher's certificate, 0 if it has not.
+	ReplacesMillis int64
+}
+
+// KeyRecordProven is a KeyRecordPublish with a proof. The mailbox keeps the lineage for senders.
+type KeyRecordProven struct {
+	KeyRecordPublish
+	IdentityProof
+}
+
+// Append appends the command to an entry.
+func (c *KeyRecordProven) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = codec.AppendBytes(c.appendFields(begin(dst, KindKeyRecordProven)), c.Lineage)
+	return frame(codec.AppendU64(dst, uint64(c.ReplacesMillis)), start)
+}
+
+func (c *KeyRecordProven) decode(r *codec.Reader, n names) {
+	c.KeyRecordPublish.decode(r, n)
+	c.Lineage, c.ReplacesMillis = r.Bytes(lineage.MaxBytes), int64(r.U64())
+}
+
+// Replaces reports whether the authority's word is newer than the mailbox and its identity key.
+func (p IdentityProof) Replaces(row *storage.Mailbox) bool {
+	return p.ReplacesMillis > max(row.CreatedMillis, row.IdentityMillis)
+}
+
+// identify notes in row that key signs its next record. It returns false if the proof does not allow that.
+func (m *Mail) identify(row *storage.Mailbox, key [32]byte, p IdentityProof) bool {
+	if m.level < NamesLevel {
+		return true
+	}
+	l, invalid := lineage.Verify(p.Lineage, key)
+	if row.KeyVersion > 0 && row.Identity != key {
+		if l.Since(row.Identity) == nil && !p.Replaces(row) {
+			return false
+		}
+		row.IdentityMillis, row.Lineage = max(m.now, row.IdentityMillis, p.ReplacesMillis), nil
+	}
+	// Whoever lacks the key can still repeat an old lineage of it, or its end: that shortens none.
+	if invalid == nil && len(p.Lineage) > len(row.Lineage) {
+		row.Lineage = bytes.Clone(p.Lineage)
+	}
+	return true
+}

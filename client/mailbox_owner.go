@@ -1,0 +1,151 @@
+package client
+
+import (
+	"errors"
+
+	"github.com/sealmq/sealmq/envelope"
+)
+
+// OnNewKey calls f when the client moves a pin, because the pinned key has signed its successor. f must not block.
+func OnNewKey(f func(name, fingerprint string)) ConnectOption {
+	return func(c *Client) { c.onNewKey = f }
+}
+
+func (c *Client) sayMoved(to *claim) {
+	fingerprint := envelope.Fingerprint(to.key)
+	c.log.Warn("an identity has a new key, which its old one has signed", "fingerprint", fingerprint)
+	if c.onNewKey != nil {
+		c.onNewKey(to.name, fingerprint)
+	}
+}
+
+// name returns the name of the client's identity, if it has one.
+func (c *Client) name() string {
+	if c.opts.Identity == nil {
+		return ""
+	}
+	return c.opts.Identity.Name()
+}
+
+// self returns the claim of a client that has an identity.
+func (c *Client) self() claim {
+	return newClaim(c.name(), c.opts.Identity.PublicKey(), "", c.opts.Identity.Lineage())
+}
+
+// is reports whether this is the client's own identity.
+func (c *Client) is(name string, key [32]byte) bool {
+	return c.opts.Identity != nil && name == c.name() && key == c.opts.Identity.PublicKey()
+}
+
+// isSelf reports whether a statement is about this client's own identity.
+func (c *Client) isSelf(s *envelope.Statement) bool { return c.is(s.Subject, s.Key) }
+
+// isNamesake reports whether another key claims the name of the client's identity.
+func (c *Client) isNamesake(other *claim) bool {
+	return other != nil && other.name == c.name() && !c.is(other.name, other.key)
+}
+
+// newest returns the newest key record that the client has seen, or else the one in the pins. It may be nil.
+func (b *mailbox) newest() (newest *newestRecord, err error) {
+	if known := b.current(); known != nil && known.newest != nil && !known.newest.recalled {
+		return known.newest, nil
+	}
+	if err := b.c.opts.Pins.view(func(all *pinned) {
+		n := all.record(b.c.opts.Cluster, b.name)
+		if n != nil && (all.pins[n.owner].Key == n.key || b.c.is(n.owner, n.key)) {
+			newest = new(*n)
+			newest.recalled = true
+		}
+	}); err != nil {
+		return nil, pinError(err)
+	}
+	return newest, nil
+}
+
+// accept compares a key record with the pins, and with the newest one that was known before it was asked for.
+//
+// It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
+// must ask isNamesake.
+func (b *mailbox) accept(next *resolved, before *newestRecord) error {
+	refused := next.follow(before, b.c.opts.Cluster)
+	if next.record == nil {
+		return refused
+	}
+	mine := before != nil && b.c.is(before.owner, before.key)
+	switch namesake := b.c.isNamesake(next.signer); {
+	case next.behind && !before.sameOwner(next.record) && next.signer.name == before.owner &&
+		(mine || !before.recalled):
+		// The pins do not hear of an identity that was replaced: somebody might accept it again.
+		if mine {
+			return nil
+		}
+		return before.awaitsOwner()
+	case namesake && mine && !before.recalled && before.mailbox == next.ref.ID:
+		e := definite(CodeKeyChanged, nil, "another identity of this name has taken the mailbox over")
+		e.Hint = "If the identity has got a new key, copy identity.key to this host, and start the program again. " +
+			"Otherwise the certificate may be stolen: block it"
+		return e
+	case namesake:
+		if before != nil {
+			next.newest = before
+		}
+		return refused
+	}
+	if err := b.pinOwner(next); err != nil {
+		return pinError(err)
+	}
+	return refused
+}
+
+// pinOwner compares the owner of a key record with the pins, and pins what is new: owner, key and record.
+func (b *mailbox) pinOwner(next *resolved) error {
+	c := &ownerClaim{*next.signer, b.name, b.c.name(), b.wanted.Load(), b.c.askers.of(b.name)}
+	var s standing
+	var needed bool
+	err := b.c.opts.Pins.decide(func(all *pinned) (change pinChange, err error) {
+		if change, err = all.judgeOwner(c); err != nil {
+			return change, err
+		}
+		_, found := all.owners[b.name]
+		found = found || change != nil
+		if c.name != c.me {
+			var name pinChange
+			if s, name, err = all.meet(&c.claim, b.c.opts.KnownOnly || all.knownOnly); err != nil {
+				return name, err
+			}
+			change = change.and(name)
+			needed = change != nil
+		}
+		n, stored := next.newest, all.record(b.c.opts.Cluster, b.name)
+		if found && n.hash == next.record.Hash() &&
+			(stored == nil || stored.hash != n.hash && (stored.key != n.key || stored.admits(next.record) == nil)) {
+			change = change.and(putRecord(b.name, n))
+		}
+		return change, nil
+	})
+	if errors.Is(err, errUnwritten) && !needed { // a full disk does not part services that know each other
+		b.c.log.Warn("cannot pin a key record", "error", err)
+		return nil
+	}
+	if err == nil && s.moved {
+		b.c.sayMoved(&c.claim)
+	}
+	return err
+}
+
+// repin makes this identity the pinned owner of a mailbox that it has made, or forgets one of its own that it has
+// deleted.
+func (b *mailbox) repin(made bool) {
+	err := b.c.opts.Pins.decide(func(all *pinned) (pinChange, error) {
+		switch box, found := all.owners[b.name]; {
+		case found && made && box.name != b.c.name():
+			return putOwner(b.name, "").and(putOwner(b.name, b.c.name())), nil
+		case found && !made && box.name == b.c.name():
+			return putOwner(b.name, ""), nil
+		}
+		return nil, nil
+	})
+	if err != nil {
+		b.c.log.Warn("cannot pin the owner of a mailbox", "error", err)
+	}
+}

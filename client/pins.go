@@ -1,0 +1,213 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Pin is a name and the identity key that it belongs to.
+type Pin struct {
+	Name      string
+	Key       [32]byte
+	FirstSeen time.Time
+	// Offered is a different key that was seen later under the name and was refused, or zero if there was none.
+	Offered   [32]byte
+	OfferedAt time.Time
+	// Principal is the only one that may use the name. If it is empty, any may.
+	Principal string
+	// Blocked says that no key counts for the name until one is accepted; see [Pins.Block].
+	Blocked bool
+}
+
+// Fingerprint returns the pinned key in the form that people compare.
+func (p Pin) Fingerprint() string { return envelope.Fingerprint(p.Key) }
+
+// Changed reports whether another key was offered under the name; see [Pins.AcceptKey].
+func (p Pin) Changed() bool { return p.Offered != [32]byte{} }
+
+// Pins remember which identity key belongs to a name, who owns a mailbox, and its newest key record. An owner is pinned
+// before anything is sealed to it, and a sender when the program acknowledges one of its messages. From then on another
+// key needs the signature of the pinned one, or [Pins.AcceptKey]. Several processes may share one file of pins, and
+// Pins are safe for concurrent use.
+//
+// Where the file may be read but not written, new pins last only as long as the process, and the client logs that. For
+// a process that starts without pins, every contact is a first one: see [Pins.Add] and [Options.KnownOnly].
+type Pins struct{ pinStore }
+
+// OpenPins opens a file of pins. If the file does not exist, the first pin creates it, and others beside it.
+func OpenPins(path string) (*Pins, error) {
+	p := NewPins()
+	p.path = path
+	return p, p.view(func(*pinned) {})
+}
+
+// NewPins returns empty pins that are kept in memory only.
+func NewPins() *Pins { return &Pins{pinStore{all: newPinned()}} }
+
+// List returns all pinned identities, sorted by name.
+func (p *Pins) List() (list []Pin, err error) {
+	err = p.view(func(all *pinned) { list = slices.AppendSeq([]Pin{}, maps.Values(all.pins)) })
+	slices.SortFunc(list, func(a, b Pin) int { return strings.Compare(a.Name, b.Name) })
+	return list, err
+}
+
+// Lookup returns the pin of a name.
+func (p *Pins) Lookup(name string) (pin Pin, found bool, err error) {
+	err = p.view(func(all *pinned) { pin, found = all.pins[name] })
+	return pin, found, err
+}
+
+// Check compares an identity's key with its pin. If the name has no pin yet, Check pins the key and isNew is true.
+// Another key than the pinned one fails with a *[KeyChangedError]; [Pins.AcceptKey] can accept it.
+func (p *Pins) Check(name string, key [32]byte) (isNew bool, err error) {
+	err = p.decide(func(all *pinned) (pinChange, error) {
+		s, change, err := all.meet(&claim{name: name, key: key}, false)
+		isNew = s.trust == TrustNew
+		return change, err
+	})
+	return isNew && err == nil, err
+}
+
+// CheckOwner compares the owner of a mailbox with the pinned one, and pins the first owner. Another owner fails with an
+// *[OwnerChangedError]; [Pins.Accept] can accept it.
+func (p *Pins) CheckOwner(mailbox, name string) error {
+	return p.decide(func(all *pinned) (pinChange, error) {
+		return all.judgeOwner(&ownerClaim{mailbox: mailbox, claim: claim{name: name}})
+	})
+}
+
+// Sync puts all pins on the disk, where older programs find them too. That also happens by itself within seconds, and
+// [Client.Close] calls it. New pins survive the end of the process without it.
+func (p *Pins) Sync() error { return p.sync() }
+
+var (
+	// ErrNotOffered means that no such key or owner was seen under the name, so there is nothing to accept.
+	ErrNotOffered = errors.New("no other key was offered")
+	// ErrWhichKey means that more than one key could be meant.
+	ErrWhichKey = errors.New("a fingerprint must say which key to accept")
+	// ErrNotPinned means that the name has no pin.
+	ErrNotPinned = errors.New("the name is not pinned")
+)
+
+// Add pins a key that you have from its owner, so that there is no first contact. principal is the name in the owner's
+// certificate, usually the same; if it is empty, any will do. If the name has another key, Add fails with a
+// *[KeyChangedError], and [Pins.AcceptKey] can accept the new one.
+func (p *Pins) Add(name string, key [32]byte, principal string) (added Pin, err error) {
+	if err := envelope.CheckIdentity(name, key); err != nil {
+		return added, definite(CodeBadRequest, err, "")
+	}
+	if err := wire.CheckPrincipal(principal); principal != "" && err != nil {
+		return added, definite(CodeBadRequest, err, "the principal")
+	}
+	var refused error
+	err = p.byHand(func(all *pinned) error {
+		k, found := all.known(name)
+		switch {
+		case !found && len(all.pins) >= pinsMax:
+			return errPinsFull
+		case !found:
+			k = knownName{Pin: Pin{Name: name, Key: key, FirstSeen: pinTime(), Principal: principal}}
+		case k.Key == key:
+			k.Principal = principal
+		default:
+			k, refused = k.offered(key), k.changedTo(key)
+		}
+		all.put(k)
+		added = k.Pin
+		return nil
+	})
+	return added, errors.Join(err, refused)
+}
+
+// Accept is [Pins.AcceptKey] without a fingerprint. It fails with [ErrWhichKey] if several keys were refused.
+func (p *Pins) Accept(name string) (Pin, error) { return p.AcceptKey(name, "") }
+
+// AcceptKey pins what was refused under a name, if it has the fingerprint that its owner has told you: another key of
+// an identity, or another owner of a mailbox. It ends a block, and returns the pin of the identity.
+func (p *Pins) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
+	plain := strings.NewReplacer("-", "", " ", "")
+	meant := func(key [32]byte) bool {
+		return fingerprint == "" ||
+			strings.EqualFold(plain.Replace(fingerprint), plain.Replace(envelope.Fingerprint(key)))
+	}
+	err = p.byHand(func(all *pinned) error {
+		k, _ := all.known(name)
+		keys := slices.Clone(k.offers)
+		if k.Blocked {
+			keys = append(keys, k.Key)
+		}
+		i, box := slices.IndexFunc(keys, meant), all.owners[name]
+		switch {
+		case fingerprint == "" && (len(keys) > 1 || k.Blocked):
+			return ErrWhichKey
+		case i >= 0:
+			accepted = Pin{Name: name, Key: keys[i], FirstSeen: pinTime(), Principal: k.Principal}
+			all.put(knownName{Pin: accepted})
+		case box.offered != "" && meant(all.rivals[name].Key):
+			if _, found := all.pins[box.offered]; !found && all.rivals[name].Name == box.offered {
+				all.put(all.rivals[name])
+			}
+			all.setOwner(name, box.offered)
+			accepted = all.pins[box.offered]
+		default:
+			return fmt.Errorf("%w for %q", ErrNotOffered, name)
+		}
+		return nil
+	})
+	return accepted, err
+}
+
+// Block refuses every key under a name, also successors of the pinned one, until [Pins.AcceptKey] says which is right.
+// Use it when a key may be stolen. Sessions that this client has opened to the name go on until they end.
+func (p *Pins) Block(name string) (blocked Pin, err error) {
+	err = p.byHand(func(all *pinned) error {
+		var found bool
+		if blocked, found = all.pins[name]; !found {
+			return ErrNotPinned
+		}
+		blocked.Blocked = true
+		all.pins[name] = blocked
+		return nil
+	})
+	return blocked, err
+}
+
+// Remove forgets the identity and the mailbox of a name. The next contact with them is a first one.
+func (p *Pins) Remove(name string) error {
+	return p.byHand(func(all *pinned) error {
+		if _, found := all.pins[name]; !found && all.owners[name].name == "" {
+			return ErrNotPinned
+		}
+		delete(all.pins, name)
+		delete(all.notes, name)
+		all.setOwner(name, "")
+		return nil
+	})
+}
+
+// KnownOnly reports what [Pins.SetKnownOnly] has set.
+func (p *Pins) KnownOnly() (on bool, err error) {
+	err = p.view(func(all *pinned) { on = all.knownOnly })
+	return on, err
+}
+
+// SetKnownOnly is [Options.KnownOnly] for all clients that use these pins, also those that are running.
+func (p *Pins) SetKnownOnly(on bool) error {
+	return p.byHand(func(all *pinned) error {
+		switch all.knownOnly = on; {
+		case p.path == "":
+			return nil
+		case on:
+			return durable.ReplaceAlone(p.beside(knownSuffix), nil)
+		}
+		return durable.RemoveAlone(p.beside(knownSuffix))
+	})
+}

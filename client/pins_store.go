@@ -1,0 +1,267 @@
+package client
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/durable"
+)
+
+const (
+	seenSuffix  = ".seen"
+	knownSuffix = ".known"
+
+	pinsLookFor = time.Second // how old the pins in memory may be while a session's messages are opened
+	// While there are fewPins, each new one replaces the files. Later ones are appended, and the files are replaced
+	// after a time that grows with them, so that this takes a fixed share of the time at most.
+	fewPins    = 16
+	waitPerPin = 200 * time.Microsecond
+)
+
+// errUnwritten wraps what has kept a change out of the files.
+var errUnwritten = errors.New("pinning")
+
+// pinStore keeps pins in step with their files, which other processes change too.
+type pinStore struct {
+	path string // empty: in memory only
+
+	changes atomic.Uint64 // rises whenever a sender may stand otherwise
+	looked  atomic.Int64  // when revision last looked at the files, unix nanoseconds
+	log     atomic.Pointer[slog.Logger]
+
+	turn       sync.Mutex // held while the files are read or written
+	all        pinned
+	loaded     bool
+	toml, seen os.FileInfo // what all was read from
+	front, end int64       // where the front of pins.seen ends, and its last whole entry
+	soon       *time.Timer // replaces the files
+	readOnly   bool
+	kept       []byte // entries that could not be written
+}
+
+func (p *pinStore) beside(suffix string) string { return strings.TrimSuffix(p.path, ".toml") + suffix }
+
+// revision returns a number that stays the same for as long as what was decided about senders holds. It never waits
+// for another goroutine.
+func (p *pinStore) revision(now time.Time) uint64 {
+	if time.Duration(now.UnixNano()-p.looked.Load()).Abs() >= pinsLookFor && p.turn.TryLock() {
+		p.looked.Store(now.UnixNano())
+		if p.refresh() != nil {
+			p.changes.Add(1) // the next decision reports it
+		}
+		p.turn.Unlock()
+	}
+	return p.changes.Load()
+}
+
+// view calls read with the pins as they are now.
+func (p *pinStore) view(read func(*pinned)) error {
+	return p.decide(func(all *pinned) (pinChange, error) {
+		read(all)
+		return nil, nil
+	})
+}
+
+// decide makes the change that a rule asks for, and returns the rule's error. The rule may be asked twice.
+func (p *pinStore) decide(rule func(*pinned) (pinChange, error)) error {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	if err := p.refresh(); err != nil {
+		return err
+	}
+	change, refused := rule(&p.all)
+	if change == nil {
+		return refused
+	}
+	var w pinWrite
+	apply := sync.OnceFunc(func() {
+		if change(&p.all, &w); w.names {
+			p.changes.Add(1)
+		}
+	})
+	if p.path != "" && !p.readOnly {
+		err := p.locked(func() error {
+			if change, refused = rule(&p.all); change == nil { // another process was first
+				return nil
+			}
+			apply()
+			return p.write(&w)
+		})
+		if err == nil {
+			return refused
+		}
+		if p.readOnly = isReadOnly(err); !p.readOnly {
+			if p.loaded = false; refused != nil {
+				return refused
+			}
+			return fmt.Errorf("%w: %w", errUnwritten, err)
+		}
+		if log := p.log.Load(); log != nil {
+			log.Warn("the pins cannot be written: whom this process meets first, it forgets when it ends", "error", err)
+		}
+	}
+	if apply(); p.readOnly && len(p.kept) < tomlBytes {
+		p.kept = append(p.kept, w.entries...)
+	}
+	return refused
+}
+
+// byHand makes a change that a person has asked for. Unless it is written, nothing changes.
+func (p *pinStore) byHand(edit func(*pinned) error) error {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	defer p.changes.Add(1)
+	if p.path == "" {
+		return edit(&p.all)
+	}
+	return p.locked(func() error {
+		all := p.all.clone()
+		if err := edit(&all); err != nil {
+			return err
+		}
+		return p.replace(all)
+	})
+}
+
+func (p *pinStore) sync() error {
+	p.turn.Lock()
+	defer p.turn.Unlock()
+	if p.soon != nil {
+		p.soon.Stop()
+		p.soon = nil
+	}
+	if p.end == p.front || p.readOnly {
+		return nil
+	}
+	if err := p.locked(func() error { return p.replace(p.all) }); !isReadOnly(err) {
+		return err
+	}
+	return nil
+}
+
+// locked calls f with fresh pins, and keeps other processes from changing them.
+func (p *pinStore) locked(f func() error) error {
+	return withLock(p.path+".lock", func() error {
+		if err := p.refresh(); err != nil {
+			return err
+		}
+		return f()
+	})
+}
+
+func (p *pinStore) write(w *pinWrite) error {
+	n := len(p.all.pins) + len(p.all.owners)
+	if w.whole || n+len(p.all.held) <= fewPins || p.seen == nil || p.seen.Size() != p.end {
+		return p.replace(p.all)
+	}
+	f, err := os.OpenFile(p.beside(seenSuffix), os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(w.entries); err == nil {
+		p.end += int64(len(w.entries))
+		p.seen, err = f.Stat()
+	}
+	if p.soon == nil { // after an error, the next change tries again
+		p.soon = time.AfterFunc(pinsLookFor+time.Duration(n)*waitPerPin, func() { p.sync() })
+	}
+	return errors.Join(err, f.Close())
+}
+
+// replace writes pins.toml first, and load reads it last: so nobody misses a pin on its way from one file to the other.
+func (p *pinStore) replace(all pinned) error {
+	toml, seen := marshalPins(all), marshalSeen(&all)
+	if len(toml) > tomlBytes {
+		return fmt.Errorf("%s would be larger than %d bytes: remove some pins", p.path, tomlBytes)
+	}
+	if err := durable.Replace(p.path, toml); err != nil {
+		return err
+	}
+	if err := durable.Replace(p.beside(seenSuffix), seen); err != nil {
+		return err
+	}
+	p.all, p.front, p.end, p.readOnly, p.kept = all, int64(len(seen)), int64(len(seen)), false, nil
+	var err error
+	p.toml, p.seen, _, err = p.stat()
+	return err
+}
+
+func (p *pinStore) stat() (toml, seen os.FileInfo, knownOnly bool, err error) {
+	seen, seenErr := statFile(p.beside(seenSuffix))
+	toml, tomlErr := statFile(p.path)
+	mark, markErr := statFile(p.beside(knownSuffix))
+	return toml, seen, mark != nil, errors.Join(seenErr, tomlErr, markErr)
+}
+
+// refresh reads what has changed in the files.
+func (p *pinStore) refresh() error {
+	if p.path == "" {
+		return nil
+	}
+	toml, seen, knownOnly, err := p.stat()
+	same := p.loaded && sameFile(toml, p.toml) && knownOnly == p.all.knownOnly
+	if err != nil || same && sameFile(seen, p.seen) {
+		return err
+	}
+	defer p.changes.Add(1)
+	if !same || !p.catchUp() {
+		err = p.load()
+	}
+	p.loaded, p.all.knownOnly = err == nil, knownOnly
+	return err
+}
+
+// catchUp reads what was appended to pins.seen. It returns false if more than that has happened.
+func (p *pinStore) catchUp() bool {
+	f, err := os.Open(p.beside(seenSuffix))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil || !os.SameFile(info, p.seen) || info.Size() <= p.end || info.Size() > seenBytes {
+		return false
+	}
+	b, err := io.ReadAll(io.NewSectionReader(f, p.end, info.Size()-p.end))
+	if err != nil {
+		return false
+	}
+	n, err := p.all.readAppended(b)
+	p.seen, p.end = info, p.end+int64(n)
+	return err == nil
+}
+
+func (p *pinStore) load() error {
+	b, seen, err := readSecret(p.beside(seenSuffix), seenBytes)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	all, toml, err := readPins(p.path)
+	if err != nil {
+		return err
+	}
+	var appended []byte
+	var n int
+	if seen != nil {
+		if appended, err = all.readFront(b); err == nil {
+			n, err = all.readAppended(appended)
+		}
+	}
+	if err != nil {
+		e := definite(CodeBadSeal, err, "%s", p.beside(seenSuffix))
+		e.Hint = "Put a copy back, or delete it: keys and owners stay pinned, but principals, blocks and the newest " +
+			"key records are forgotten"
+		return e
+	}
+	p.all, p.toml, p.seen, p.front = all, toml, seen, int64(len(b)-len(appended))
+	p.end = p.front + int64(n)
+	_, err = p.all.readAppended(p.kept)
+	return err
+}

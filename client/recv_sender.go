@@ -1,0 +1,130 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// formerFor is how long after an identity has got a new key messages may still be stored under the old one: its hosts
+// need time to get it.
+const formerFor = 24 * time.Hour
+
+// judged is what was decided about the sender of a session. It holds until the pins change.
+type judged struct {
+	standing
+	revision uint64
+	refused  *Error
+}
+
+// name says in a message that has opened who its sender is, or returns why it is not shown.
+func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
+	j, revision := s.judged.Load(), r.box.c.opts.Pins.revision(now)
+	if j == nil || j.revision != revision {
+		j = &judged{revision: revision}
+		if j.standing, j.refused = r.judge(&s.sender); j.refused == nil || j.refused.Code == CodeKeyChanged {
+			s.judged.Store(j)
+		}
+	}
+	if j.refused != nil {
+		return j.refused
+	}
+	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.name, s.sender.key, s.sender.principal, j.trust
+	switch j.trust {
+	case TrustNew:
+		m.stranger = &s.sender
+	case TrustFormer:
+		// When the message was stored is the nodes' word, so this machine's clock sets an end too.
+		if end := j.replaced.Add(formerFor); m.StoredAt.After(end) || !r.expired && now.After(end.Add(r.known.ttl)) {
+			return s.sender.replaced()
+		}
+	}
+	return nil
+}
+
+func (r *reader) judge(sender *claim) (s standing, refused *Error) {
+	c := r.box.c
+	if sender.name == c.name() {
+		return r.judgeOwnName(sender)
+	}
+	if err := c.opts.Pins.decide(func(all *pinned) (change pinChange, err error) {
+		s, change, err = all.judge(sender, c.opts.KnownOnly || all.knownOnly)
+		return change, err
+	}); err != nil {
+		return s, pinError(err)
+	}
+	if s.moved {
+		c.sayMoved(sender)
+	}
+	return s, nil
+}
+
+// judgeOwnName takes the identity's key and its former ones. A host that has nothing but identity.key learns those from
+// the mailbox.
+func (r *reader) judgeOwnName(sender *claim) (standing, *Error) {
+	c := r.box.c
+	if c.is(sender.name, sender.key) {
+		return standing{trust: TrustPinned}, nil
+	}
+	self := c.self()
+	if owner := r.known.signer; self.lineage.Steps == nil && owner != nil && owner.key == self.key {
+		self = *owner
+	}
+	if s, is := self.first().asFormer(sender.key); is && (sender.from(self.name) || sender.from(r.known.owner)) {
+		return s, nil
+	}
+	return standing{}, sender.namesake()
+}
+
+// refuseName rejects a message with a delay that doubles. So forged messages die after some days, and a person has
+// that long to mend a mistake.
+func refuseName(err *Error, attempt int) *refusal {
+	if err.Code != CodeKeyChanged {
+		return refuse(err, wire.NackRelease, 0)
+	}
+	return refuse(err, wire.NackReject, min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost))
+}
+
+// acknowledged pins the sender if it is new. It does not wait for the nodes' answer, which they could withhold.
+func (m *Message) acknowledged() {
+	if m.stranger != nil {
+		m.c.pinSender(func(all *pinned) pinChange {
+			_, change, _ := all.meet(m.stranger, all.knownOnly)
+			return change
+		})
+	}
+}
+
+// handedOut lets whoever shares the pins and acknowledges a handle pin the sender, if it is new.
+func (m *Message) handedOut(handle string) {
+	if m.stranger != nil {
+		m.c.pinSender(func(all *pinned) pinChange {
+			if _, found := all.pins[m.stranger.name]; found {
+				return nil
+			}
+			return holdName(heldName{handle, m.stranger.first()})
+		})
+	}
+}
+
+// acknowledgedHandles pins the senders that handedOut has noted.
+func (c *Client) acknowledgedHandles(handles []string) {
+	c.pinSender(func(all *pinned) (change pinChange) {
+		var names []string
+		for _, h := range all.held {
+			if _, found := all.pins[h.Name]; !found && !all.knownOnly && len(all.pins)+len(names) < pinsMax &&
+				!slices.Contains(names, h.Name) && slices.Contains(handles, h.handle) {
+				change, names = change.and(addName(h.knownName)), append(names, h.Name)
+			}
+		}
+		return change
+	})
+}
+
+// pinSender only logs a failure: the program has handled the message by now.
+func (c *Client) pinSender(rule func(*pinned) pinChange) {
+	if err := c.opts.Pins.decide(func(all *pinned) (pinChange, error) { return rule(all), nil }); err != nil {
+		c.log.Error("cannot pin a sender: its next message is a first contact again", "error", err)
+	}
+}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"sync"
+)
+
+// Owner seals the message only if the identity of that name owns the mailbox. Otherwise it fails with [CodeKeyChanged].
+// If that name is pinned, or your own, a mailbox that is new to the client is then no first contact.
+func Owner(name string) SendOption {
+	return func(p *Pending) { p.options().owner = &expected{name: name} }
+}
+
+// ReplyToOther is [ReplyTo] for a mailbox that belongs to another identity than the sender's, with that one's key.
+func ReplyToOther(mailbox string, owner [32]byte) SendOption {
+	return func(p *Pending) { p.options().replyTo, p.options().replyKey = mailbox, &owner }
+}
+
+// Answering seals the message only to the key that sent m, or that m names with [ReplyToOther], or to a successor of
+// it. Otherwise it fails with [CodeKeyChanged].
+func Answering(m *Message) SendOption {
+	return func(p *Pending) { p.options().owner = m.asker() }
+}
+
+// Reply sends an answer to the mailbox in ReplyTo, with [Answering] and the Correlation of the message.
+func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (Sent, error) {
+	if m.ReplyTo == "" {
+		return Sent{}, definite(CodeBadRequest, nil, "the message names no mailbox for answers")
+	}
+	return m.c.Send(ctx, m.ReplyTo, body, append([]SendOption{Answering(m), Correlation(m.Correlation)}, opts...)...)
+}
+
+func (m *Message) asker() *expected {
+	if m.replyKey != nil {
+		return &expected{m.Sender, *m.replyKey}
+	}
+	return &expected{m.Sender, m.SenderKey}
+}
+
+// askers remembers who was first to name a mailbox for answers, for programs that answer with a plain Send.
+type askers struct {
+	mu         sync.Mutex
+	young, old map[string]*expected
+}
+
+// note costs nothing while the messages of a session name the same mailbox.
+func (a *askers) note(m *Message, s *acceptedSession) {
+	if last := s.replyTo.Load(); last != nil && *last == m.ReplyTo {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.young == nil || len(a.young) >= maxMailboxes/2 {
+		a.young, a.old = map[string]*expected{}, a.young
+	}
+	if a.young[m.ReplyTo] == nil {
+		a.young[m.ReplyTo] = m.asker()
+	}
+	s.replyTo.Store(new(m.ReplyTo))
+}
+
+func (a *askers) of(mailbox string) *expected {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if e := a.old[mailbox]; e != nil {
+		return e
+	}
+	return a.young[mailbox]
+}

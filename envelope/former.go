@@ -1,0 +1,94 @@
+package envelope
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
+)
+
+const (
+	formerVersion = 1
+	// formerDedupFor is the longest time for which a mailbox remembers keyed ids.
+	formerDedupFor = 7 * 24 * time.Hour
+)
+
+// former is what an identity keeps of its former keys. Nothing in it signs or opens anything.
+type former struct {
+	lineage []byte
+	dedup   *Dedup
+	until   time.Time // of dedup
+}
+
+// Succeed makes i the successor of another key of the same name: both sign that. For seven days, keyed ids stay those
+// of the old key; see [Identity.DedupAt]. Store [Identity.MarshalFormer] beside the new key.
+func (i *Identity) Succeed(old *Identity, now time.Time) error {
+	l, _ := lineage.Verify(old.Lineage(), old.public) // it may have none
+	if i.name != old.name || i.public == old.public || l.Since(i.public) != nil {
+		return errors.New("a successor needs the same name and a new key")
+	}
+	s := lineage.Step{From: old.public, To: i.public, Minute: minutes(now)}
+	s.ByFrom = [signatureBytes]byte(ed25519.Sign(old.secret().key, s.Signed(i.name)))
+	s.ByTo = [signatureBytes]byte(ed25519.Sign(i.secret().key, s.Signed(i.name)))
+	l.Name, l.Steps = i.name, append(l.Steps, s)
+	i.secret().former.Store(&former{l.Marshal(), old.DedupAt(now), fromMinutes(s.Minute + 1).Add(formerDedupFor)})
+	return nil
+}
+
+// Lineage returns the proof that this key has followed former ones, or nil if it has none. It is no secret.
+func (i *Identity) Lineage() []byte {
+	if f := i.secret().former.Load(); f != nil {
+		return bytes.Clone(f.lineage)
+	}
+	return nil
+}
+
+// MarshalFormer returns what [Identity.Succeed] has given the identity, sealed to it.
+func (i *Identity) MarshalFormer() ([]byte, error) {
+	f := i.secret().former.Load()
+	if f == nil {
+		return nil, errors.New("the identity has no former key")
+	}
+	aead, err := i.keyringAEAD()
+	if err != nil {
+		return nil, err
+	}
+	inside := append(codec.AppendU32(bytes.Clone(f.dedup.key()), minutes(f.until)), f.lineage...)
+	defer clear(inside)
+	return aead.Seal(append([]byte{formerVersion}, i.public[:]...), nil, inside, codec.PAE(labelFormer)), nil
+}
+
+// UnmarshalFormer takes what [Identity.MarshalFormer] returned. [ErrIdentityMismatch] means that it is of another key.
+func (i *Identity) UnmarshalFormer(b []byte) error {
+	const what = "former keys"
+	r := codec.NewReader(b)
+	version, key, sealed := r.U8(), r.Array32(), r.Rest()
+	switch {
+	case r.Err() != nil:
+		return malformed(what, r.Err())
+	case version != formerVersion:
+		return fmt.Errorf("%s: %w: version %d", what, ErrUnsupported, version)
+	case key != i.public:
+		return ErrIdentityMismatch
+	}
+	aead, err := i.keyringAEAD()
+	if err != nil {
+		return err
+	}
+	inside, err := aead.Open(nil, nil, sealed, codec.PAE(labelFormer))
+	if err != nil {
+		return malformed(what, errors.New("damaged"))
+	}
+	r = codec.NewReader(inside)
+	f := &former{dedup: &Dedup{key: hide(r.Take(sha256.Size))}, until: fromMinutes(r.U32()), lineage: r.Rest()}
+	if _, err := lineage.Verify(f.lineage, i.public); err != nil {
+		return malformed(what, err)
+	}
+	i.secret().former.Store(f)
+	return nil
+}

@@ -1,0 +1,89 @@
+// Package lineage checks what nodes and clients must agree on about identity keys: which key has followed which, and
+// which one has signed a key record. It holds no key and opens nothing, so nodes may import it. It reads no clock.
+package lineage
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+const (
+	version = 1
+	// MaxSteps is how many changes of its key an identity can prove. Older ones are left out.
+	MaxSteps = 8
+	// MaxBytes is the length of the longest lineage.
+	MaxBytes = 3 + 255 + MaxSteps*stepBytes
+
+	stepBytes = 32 + 32 + 4 + 2*ed25519.SignatureSize
+
+	labelStep = "sealmq/successor/v1"
+	// LabelKeyRecord is the label under which key records are signed.
+	LabelKeyRecord = "sealmq/key-record/v1"
+)
+
+// Lineage lists the changes of an identity's key, the oldest first. The zero value has none.
+type Lineage struct {
+	Name  string
+	Steps []Step
+}
+
+// Step is one change. Both keys sign it, so that nobody can call himself another's successor or predecessor.
+type Step struct {
+	From, To     [32]byte
+	Minute       uint32 // unix minutes, by the signers' clock
+	ByFrom, ByTo [ed25519.SignatureSize]byte
+}
+
+// Signed returns what both keys sign.
+func (s *Step) Signed(name string) []byte {
+	return codec.PAE(labelStep, []byte(name), s.From[:], s.To[:], codec.AppendU32(nil, s.Minute))
+}
+
+// Marshal returns the bytes of the newest MaxSteps steps.
+func (l Lineage) Marshal() []byte {
+	steps := l.Steps[max(0, len(l.Steps)-MaxSteps):]
+	b := append(codec.AppendBytes8([]byte{version}, []byte(l.Name)), byte(len(steps)))
+	for _, s := range steps {
+		b = codec.AppendU32(append(append(b, s.From[:]...), s.To[:]...), s.Minute)
+		b = append(append(b, s.ByFrom[:]...), s.ByTo[:]...)
+	}
+	return b
+}
+
+var errInvalid = errors.New("not a lineage of this key")
+
+// Verify parses a lineage, and refuses it unless signed steps lead to key without a gap or a circle.
+func Verify(b []byte, key [32]byte) (Lineage, error) {
+	r := codec.NewReader(b)
+	v, l, n := r.U8(), Lineage{Name: string(r.Bytes8())}, int(r.U8())
+	if r.Err() != nil || v != version || n == 0 || n > MaxSteps || r.Len() != n*stepBytes {
+		return Lineage{}, errInvalid
+	}
+	for i := range n {
+		s := Step{r.Array32(), r.Array32(), r.U32(), [64]byte(r.Take(64)), [64]byte(r.Take(64))}
+		l.Steps = append(l.Steps, s)
+		signed := s.Signed(l.Name)
+		if i > 0 && s.From != l.Steps[i-1].To || i == n-1 && s.To != key || l.Since(s.To) != nil ||
+			!ed25519.Verify(s.From[:], signed, s.ByFrom[:]) || !ed25519.Verify(s.To[:], signed, s.ByTo[:]) {
+			return Lineage{}, errInvalid
+		}
+	}
+	return l, nil
+}
+
+// Since returns the steps from a former key to the present one, or nil if it is no former key.
+func (l Lineage) Since(former [32]byte) []Step {
+	if i := slices.IndexFunc(l.Steps, func(s Step) bool { return s.From == former }); i >= 0 {
+		return l.Steps[i:]
+	}
+	return nil
+}
+
+// SignedRecord reports whether key has signed a key record. It does not look at what the record says.
+func SignedRecord(key [32]byte, record []byte) bool {
+	body := len(record) - ed25519.SignatureSize
+	return body > 0 && ed25519.Verify(key[:], codec.PAE(LabelKeyRecord, record[:body]), record[body:])
+}
