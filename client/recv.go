@@ -196,7 +196,8 @@ func newID() (id [16]byte) {
 // pullCall is a pull whose caller may stop waiting. Messages that arrive after that go back to the mailbox at once.
 type pullCall struct {
 	*call
-	c *Client
+	c        *Client
+	delivery *delivery // has the payload of an answer that delivers, which saves copying it twice
 
 	mu   sync.Mutex
 	left bool
@@ -211,6 +212,9 @@ func (p *pullCall) answer(c *conn, t wire.Type, payload []byte, err error) {
 	p.mu.Lock()
 	left := p.left
 	if !left {
+		if err == nil && t == wire.TypeDeliver {
+			p.delivery, payload = copyDelivery(payload), nil
+		}
 		p.call.answer(c, t, payload, err)
 	}
 	p.mu.Unlock()
@@ -248,12 +252,12 @@ func (b *mailbox) pullOnce(ctx context.Context, known *resolved, m *wire.Pull) (
 	case <-p.done:
 	case <-ctx.Done():
 		if p.leave() && p.err == nil && p.t == wire.TypeDeliver {
-			c.releaseUnread(p.payload)
+			c.releaseUnread(p.delivery.payload)
 		}
 		return nil, 0, ended(context.Cause(ctx), nil, false)
 	}
 	if p.err == nil && p.t == wire.TypeDeliver {
-		d, why, err := takeDelivery(conn, p.payload)
+		d, why, err := p.delivery.decode(conn)
 		if err != nil {
 			return nil, 0, &Error{Code: CodeInternal, Outcome: Definite, Err: err}
 		}

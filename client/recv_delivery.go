@@ -34,8 +34,16 @@ const maxKeptPayload = 512 << 10
 
 // takeDelivery decodes a copy of a payload. If the payload has no messages, it returns nil, and why there are none.
 func takeDelivery(from *conn, payload []byte) (*delivery, Empty, error) {
+	return copyDelivery(payload).decode(from)
+}
+
+func copyDelivery(payload []byte) *delivery {
 	d := deliveries.Get().(*delivery)
 	d.payload = append(d.payload[:0], payload...)
+	return d
+}
+
+func (d *delivery) decode(from *conn) (*delivery, Empty, error) {
 	if err := d.Decode(d.payload); err != nil {
 		return nil, 0, err
 	}
