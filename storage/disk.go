@@ -20,8 +20,34 @@ func DiskBytes(dir string) (total, free int64, err error) {
 func OnDisk(key func(Kind) (*atrest.Ring, atrest.StoreID)) func(Kind) vfs.FS {
 	return func(k Kind) vfs.FS {
 		ring, store := key(k)
-		return sealedfs.New(vfs.Default, ring, store, sealedfs.Options{})
+		disk := vfs.Default
+		if k == Bodies {
+			disk = bodyDisk{disk}
+		}
+		return sealedfs.New(disk, ring, store, sealedfs.Options{})
 	}
+}
+
+// bodyDisk tells the system how bodies/ is used: it is written in bulk, and read much later, mostly in order.
+type bodyDisk struct{ vfs.FS }
+
+// Open leaves out Pebble's advice that reads are random, which would keep the system from reading ahead.
+func (d bodyDisk) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) { return d.FS.Open(name) }
+
+func (d bodyDisk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := d.FS.Create(name, category)
+	if err != nil {
+		return nil, err
+	}
+	return bodyFile{f}, nil
+}
+
+// bodyFile leaves the system's cache once it is written, so that a backlog does not push out what is in use.
+type bodyFile struct{ vfs.File }
+
+func (f bodyFile) Close() error {
+	uncache(f.Fd())
+	return f.File.Close()
 }
 
 // storeDisk is where an open store has its files, and how its tables are read.

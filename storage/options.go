@@ -59,6 +59,9 @@ const (
 	// bodyFileBytes is the size of the files of bodies/. It is the same on every level, so that deleting a range of
 	// addresses frees whole files.
 	bodyFileBytes = 16 << 20
+	// bodyBlockBytes is the size of their blocks. Pebble's 4 KiB would hold three bodies of a usual size, and each
+	// block costs a hand-over between goroutines when it is written, and a place in the cache when it is read.
+	bodyBlockBytes = 32 << 10
 )
 
 // sizes holds the settings in which the stores differ.
@@ -148,7 +151,7 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 	if k == Bodies {
 		p.Experimental.SpanPolicyFunc = bodySpanPolicy
 		for i := range p.TargetFileSizes {
-			p.TargetFileSizes[i] = bodyFileBytes
+			p.TargetFileSizes[i], p.Levels[i].BlockSize = bodyFileBytes, bodyBlockBytes
 		}
 	}
 	return p

@@ -3,6 +3,7 @@ package atrest
 import (
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/sealmq/sealmq/internal/codec"
@@ -113,9 +114,12 @@ type ChunkWriter struct {
 	layout Chunks
 	index  int64  // of the chunk that tail belongs to
 	tail   []byte // plaintext of the last chunk so far; at most its capacity
-	sealed []byte // scratch
+	sealed []byte // the chunks before tail that are not written yet
 	dirty  bool   // tail is not in the file as the final chunk
 }
+
+// chunksPerWrite is how many chunks are written together. The kernel takes far less time for one large write.
+const chunksPerWrite = 16
 
 // NewChunkWriter returns a writer of file's chunks to w.
 func NewChunkWriter(file *File, w io.WriterAt) *ChunkWriter {
@@ -126,12 +130,12 @@ func NewChunkWriter(file *File, w io.WriterAt) *ChunkWriter {
 	}
 }
 
-// Write seals every chunk that is full and not the last one. The rest waits for [ChunkWriter.Flush].
+// Write adds plaintext. The last few chunks wait for more, or for [ChunkWriter.Flush].
 func (w *ChunkWriter) Write(p []byte) (int, error) {
 	n := 0
 	for n < len(p) {
 		if len(w.tail) == w.layout.Capacity(w.index) {
-			if err := w.writeTail(false); err != nil {
+			if err := w.sealTail(false); err != nil {
 				return n, err
 			}
 			w.index++
@@ -151,7 +155,7 @@ func (w *ChunkWriter) Flush() error {
 	if !w.dirty {
 		return nil
 	}
-	if err := w.writeTail(true); err != nil {
+	if err := w.sealTail(true); err != nil {
 		return err
 	}
 	w.dirty = false
@@ -168,11 +172,16 @@ func (w *ChunkWriter) Size() int64 {
 }
 
 // WholeChunks returns the length of the front of the file that no later write changes.
-func (w *ChunkWriter) WholeChunks() int64 { return w.layout.Offset(w.index) }
+func (w *ChunkWriter) WholeChunks() int64 { return w.layout.Offset(w.index) - int64(len(w.sealed)) }
 
-func (w *ChunkWriter) writeTail(final bool) error {
-	w.sealed = w.file.SealChunk(w.sealed[:0], w.tail, w.index, final)
-	_, err := w.w.WriteAt(w.sealed, w.layout.Offset(w.index))
+func (w *ChunkWriter) sealTail(final bool) error {
+	at := w.WholeChunks()
+	w.sealed = w.file.SealChunk(slices.Grow(w.sealed, len(w.tail)+Overhead), w.tail, w.index, final)
+	if !final && (w.index+1)%chunksPerWrite != 0 {
+		return nil
+	}
+	_, err := w.w.WriteAt(w.sealed, at)
+	w.sealed = w.sealed[:0]
 	return err
 }
 

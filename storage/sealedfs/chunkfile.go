@@ -9,7 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 )
 
-// chunkWriteFile is a new table. Each chunk is written in its place when it is full. The last one is written when
+// chunkWriteFile is a new table. Chunks are written a few at a time when they are full. The last one is written when
 // Pebble syncs or closes the file, and again if more data follows a sync. Writing it again is harmless: nobody reads a
 // table that was not closed, and each time the nonce is a new one.
 type chunkWriteFile struct {
