@@ -1,0 +1,243 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// After a seed, or when a check has found damage, a node takes the bodies that it lacks from the others.
+
+const (
+	// restoreAtOnce is how many bytes are fetched between two looks at the time.
+	restoreAtOnce = 64 << 20
+	// fetchAhead is how many questions for bodies are on their way at once. Entries share their connection.
+	fetchAhead = 6
+	// standBack is how long a node rests between two rounds of fetching while others go first.
+	standBack = 30 * time.Second
+)
+
+// missing says which bodies a group may lack since a seed, or since a check has found them missing.
+type missing struct {
+	storage.Missing           // entries that are not gone through yet
+	fetched         int       // number of bodies, since the node started
+	lost            uint64    // the first entry with a body that no node gave, 0 if there is none
+	notUntil        time.Time // when lost bodies are tried again
+	worked          time.Time // when the last round of fetching ended
+	walk            storage.LiveWalk
+}
+
+// suspects are entries with bodies that a check has found missing or damaged. restore goes through them.
+type suspects struct {
+	mu sync.Mutex
+	storage.Missing
+}
+
+func (s *suspects) add(more storage.Missing) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.Missing = s.Around(more)
+}
+
+func (s *suspects) take() (all storage.Missing) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all, s.Missing = s.Missing, storage.Missing{}
+	return all
+}
+
+// restore fetches missing bodies from other nodes, for about relocateLook each time that it is called. It goes once
+// through all live messages whose bodies may be missing.
+func (g *Mail) restore(ctx context.Context) error {
+	m := &g.missing
+	if found := g.suspects.take(); found.From < found.To {
+		m.Missing, m.notUntil = m.Around(found), time.Time{}
+		g.lacksBelow.Store(m.To)
+		if err := g.node.stores.SetMissing(g.id, m.written()); err != nil {
+			return err
+		}
+	}
+	if !m.due() || g.node.space.isFull(g.node.o.Node) || !g.caughtUp(ctx) {
+		return nil
+	}
+	if time.Since(m.worked) < standBack && g.node.Backups().Closed() && othersGoFirst(g.node.o.Node, g.node.Members()) {
+		return nil
+	}
+	relocation := g.node.stores.NewRelocation(g.id)
+	defer relocation.Close()
+	for start := time.Now(); m.due() && time.Since(start) < relocateLook; {
+		m.walk.From, m.walk.To, m.walk.Limit = m.From, m.To, relocateMessages*3/4
+		live, err := g.nextLive(&m.walk)
+		next := m.walk.From
+		if err == nil {
+			next, err = g.fetchMissing(ctx, live, next, relocation)
+		}
+		if err != nil || ctx.Err() != nil {
+			return err
+		}
+		m.through(next)
+	}
+	m.worked = time.Now()
+	if err := g.node.stores.FlushOne(storage.Bodies); err != nil {
+		return err
+	}
+	if err := g.node.stores.SetMissing(g.id, m.written()); err != nil {
+		return err
+	}
+	if m.From >= m.To {
+		m.walk = storage.LiveWalk{}
+		g.lacksBelow.Store(0)
+		g.node.log.Info("no body is missing any more", "group", g.id, "fetched", m.fetched)
+	}
+	return nil
+}
+
+// othersGoFirst reports whether the members before this node make a majority, and still take what they lack. A restored
+// cluster opens once a majority has everything, and all take it from one node: that comes soonest if the rest stand
+// back.
+func othersGoFirst(node string, members []MemberStatus) bool {
+	before, complete := 0, 0
+	for _, m := range members {
+		if m.Node == node {
+			break
+		}
+		if m.Reachable && !m.Full {
+			if before++; m.Lacks == LacksNothing {
+				complete++
+			}
+		}
+	}
+	return before > len(members)/2 && complete <= len(members)/2
+}
+
+// due reports whether there are entries to go through now.
+func (m *missing) due() bool { return m.From < m.To && !time.Now().Before(m.notUntil) }
+
+// written returns what has to be stored for a restart: the entries that are not gone through yet, and those with lost
+// bodies.
+func (m *missing) written() storage.Missing {
+	if m.lost == 0 {
+		return m.Missing
+	}
+	return storage.Missing{From: min(m.lost, m.From), To: m.To}
+}
+
+// through notes that all entries before next were gone through. When the last entry is reached, it arranges for lost
+// bodies to be tried again later.
+func (m *missing) through(next uint64) {
+	if m.From = next; m.lost > 0 && next >= m.To {
+		m.Missing, m.lost, m.notUntil = m.written(), 0, time.Now().Add(retryEvery)
+	}
+}
+
+// gap is what this node lacks of a stretch. For stretches, see together.
+type gap struct {
+	absent []storage.Placed
+	// apart is set if bodies that are here lie among the absent ones, or between them and the gap before.
+	apart bool
+	part  chan []byte // what another node has given, nil if none has
+}
+
+// gaps returns the first gaps in live, of about restoreAtOnce bytes, and the messages that it has not looked at.
+func (g *Mail) gaps(ctx context.Context, live []storage.Placed) (gaps []gap, rest []storage.Placed) {
+	apart := false
+	for bytes := 0; len(live) > 0 && bytes < restoreAtOnce && ctx.Err() == nil; {
+		n := together(live)
+		absent := g.absent(live[:n])
+		live, apart = live[n:], apart || len(absent) < n
+		if len(absent) > 0 {
+			_, size := extent(absent)
+			gaps, bytes, apart = append(gaps, gap{absent, apart, make(chan []byte, 1)}), bytes+size, false
+		}
+	}
+	return gaps, live
+}
+
+// fetchMissing fetches the bodies of live that are missing here, and relocates them. live must be in the order of the
+// bodies, and have all live messages of its entries, which end before upTo. It returns the entry to go on with: an
+// earlier one than upTo if more than restoreAtOnce bytes are missing.
+func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
+	uint64, error) {
+	gaps, rest := g.gaps(ctx, live)
+	if len(rest) > 0 {
+		upTo = rest[0].Index
+	}
+	var fetching sync.WaitGroup
+	defer fetching.Wait()
+	for i, asked := 0, 0; i < len(gaps) && ctx.Err() == nil; i++ {
+		for ; asked < min(i+fetchAhead, len(gaps)); asked++ {
+			next := gaps[asked]
+			fetching.Go(func() { next.part <- g.fetchStretch(next.absent) })
+		}
+		// Commit merges the lists of bodies that lie in between into this relocation's list, which would keep growing.
+		if gaps[i].apart || to.Bytes() >= relocateBytes {
+			if err := to.Commit(); err != nil {
+				return 0, err
+			}
+		}
+		part := <-gaps[i].part
+		if part == nil { // on a slow network, the question may have waited too long behind the others
+			fetching.Wait()
+			part = g.fetchStretch(gaps[i].absent)
+		}
+		g.putFetched(gaps[i].absent, part, to)
+	}
+	return upTo, to.Commit()
+}
+
+// fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.
+func (g *Mail) fetchStretch(stretch []storage.Placed) []byte {
+	first, size := extent(stretch)
+	part, _ := g.fetchPart(first, size, func([]byte) bool { return true })
+	return part
+}
+
+// putFetched adds the bodies that fetchStretch has returned to a relocation, and notes those that no node has.
+func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relocation) {
+	first := &absent[0].Address
+	for i := range absent {
+		m := &absent[i]
+		record := bodyIn(part, first, &m.Address)
+		err := checkBody(record, &m.Address)
+		if err != nil && part != nil {
+			record, err = g.fetch(&m.Address) // another node may have the right one
+		}
+		if err != nil {
+			if g.missing.lost == 0 || m.Index < g.missing.lost {
+				g.missing.lost = m.Index
+			}
+			g.node.repeated.Error("a body is missing here, and no node that is reachable has it", "group", g.id,
+				"index", m.Index, "term", m.Term, "offset", m.Offset, "length", m.Length)
+			continue
+		}
+		to.Put(m, record)
+		g.relocatedBytes += int64(m.Length)
+		g.missing.fetched++
+	}
+}
+
+// absent returns the messages of a stretch whose bodies are not on this node's disk.
+func (g *Mail) absent(stretch []storage.Placed) (absent []storage.Placed) {
+	first, size := extent(stretch)
+	part, damaged := g.log.DurableBody(first.Index, first.Term, int(first.Offset), size)
+	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a seed
+		if some, err := g.node.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
+			return stretch
+		}
+	}
+	for i := range stretch {
+		a := &stretch[i].Address
+		record := bodyIn(part, first, a)
+		if damaged != nil { // some part of the stretch cannot be read, so read each body by itself
+			record, _ = g.log.DurableBody(a.Index, a.Term, int(a.Offset), int(a.Length))
+		}
+		if checkBody(record, a) != nil && !g.isRelocated(a) {
+			absent = append(absent, stretch[i])
+		}
+	}
+	return absent
+}
