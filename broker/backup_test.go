@@ -92,6 +92,31 @@ func TestBackupGoesOnWhenNodesFail(t *testing.T) {
 	next.has("box", 30, 50)
 }
 
+func TestBackupLeavesANodeThatIsBehind(t *testing.T) {
+	testkit.NotUnderRace(t)
+	var behind atomic.Value
+	s := newSite(t, 3, 1, func(o *broker.Options) {
+		node := o.Node
+		broker.Testing(o).PointPatience = 3 * time.Second
+		broker.Testing(o).AtPoint = func(group uint16) {
+			if group == 1 && behind.Load() == node {
+				<-t.Context().Done()
+			}
+		}
+	})
+	s.create("box")
+	runner, goOn := s.stalled()
+	check(t, goOn())
+	behind.Store(runner)
+	s.send("box", 0, 10, 10)
+	if made := s.backUp(); made.Messages != 10 {
+		t.Errorf("got %+v", made)
+	}
+	if !strings.Contains(s.logs.String(), "it is behind") {
+		t.Skip("leaders have changed, and another node was asked first")
+	}
+}
+
 // The cluster goes on from an earlier state, so other messages come to lie in the entries that a backup has.
 func TestBackupAfterTheLogWasReplaced(t *testing.T) {
 	testkit.NotUnderRace(t)

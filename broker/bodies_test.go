@@ -22,6 +22,7 @@ func TestBodyIsTheOneOfItsRow(t *testing.T) {
 // A relocated body that has rotted is noticed, and its receiver gets the copy of another node. The node does not end
 // because of it, unless it has to write the damaged file again.
 func TestRelocatedBodiesThatRot(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		withSmallJournal(o)
 		fail := o.Fatal

@@ -11,6 +11,7 @@ import (
 // The rows of all nodes are compared under load, and are the same. Then one node gets a row that the others lack. It
 // notices that and takes a seed, and the rows are the same again.
 func TestChecksums(t *testing.T) {
+	t.Parallel()
 	c, needs := seeded(t, func(o *broker.Options) { broker.Testing(o).ChecksumEvery = 100 * time.Millisecond })
 	b := newBoxes(t, c)
 	b.fill(t, 400, 8)

@@ -152,6 +152,7 @@ func (c *cluster) bodiesBytes(t *testing.T, node string) (sum int64) {
 // However much is sent, the journal of every node keeps its size. Messages outlive the segments that they came in: on
 // the leader, on the next leader and after a restart.
 func TestJournalKeepsItsSize(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)
 	b.fill(t, 800, 8)
@@ -183,6 +184,7 @@ func TestJournalKeepsItsSize(t *testing.T) {
 // Segments that are full of messages that nobody has received yet stay as they are. They are dropped when the messages
 // are consumed.
 func TestBacklogIsNotWrittenAgain(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)
 	b.fill(t, 300, 1)
@@ -201,6 +203,7 @@ func TestBacklogIsNotWrittenAgain(t *testing.T) {
 // However many live messages a segment has, it is dropped when it is too old, because its data key must not be kept for
 // ever.
 func TestOldSegmentsGo(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 		broker.Testing(o).SegmentAge = 3 * time.Second
@@ -217,6 +220,7 @@ func TestOldSegmentsGo(t *testing.T) {
 // The others keep entries for a node that is away, up to the journal's size on top of it, and drop them when it has
 // come back.
 func TestJournalWaitsForANode(t *testing.T) {
+	t.Parallel()
 	const sizeBytes, messages = 64 * smallSegment, 720
 	const largeSegment = 10 << 20 // a segment whose entries came together may be this large
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
@@ -250,6 +254,7 @@ func TestJournalWaitsForANode(t *testing.T) {
 // Segments of the leader's journal rot. Receivers still get the bodies, from other nodes, and when the segments are
 // old, their live bodies are relocated from there.
 func TestDamagedBodiesComeFromOtherNodes(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 		o.MemoryBytes = 32 << 20 // the entry cache gets 8 MiB of it

@@ -198,6 +198,7 @@ func TestGrantsAreListedByAnyNode(t *testing.T) {
 // TestRightsNeedAQuorum checks that a node that has not heard from a leader decides no rights: its grants may have been
 // removed.
 func TestRightsNeedAQuorum(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1, nil)
 	c.grant(t, "lonely", wire.ActionManage, "lonely.>")
 	c.mailbox(t, "lonely", "lonely.box")

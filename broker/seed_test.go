@@ -201,6 +201,7 @@ func TestReseedOfALostNode(t *testing.T) {
 // A node is started with an older copy of its data directory. Every part of the copy fits the others, so only the other
 // nodes can tell.
 func TestOlderCopyOfANode(t *testing.T) {
+	t.Parallel()
 	c, told := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 40, 8)

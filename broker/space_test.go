@@ -162,6 +162,7 @@ func TestStartOnABadDisk(t *testing.T) {
 
 // A node whose disk is so full that it had to set its reserve free gives its leaderships to other nodes.
 func TestLeaderWithoutReserve(t *testing.T) {
+	t.Parallel()
 	var full atomic.Value // name of the node with a full disk
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		node := o.Node

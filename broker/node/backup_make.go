@@ -98,7 +98,8 @@ func (m *making) make(ctx context.Context) (end runReport, err error) {
 // atPoint calls fn with the rows of all groups at the run's point.
 func (m *making) atPoint(ctx context.Context, fn func([]storage.Reader) error) error {
 	defer m.hold()()
-	ctx, cancel := context.WithTimeoutCause(ctx, pointPatience, errors.New("it is behind, or a group has no leader"))
+	patience := cmp.Or(m.node.o.Testing.PointPatience, pointPatience)
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("it is behind, or a group has no leader"))
 	defer cancel()
 	var groups []storage.Reader
 	for _, g := range m.node.groups() {

@@ -191,6 +191,9 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		n.checksums.note(id, index, rows, done)
 	})
 	rules.OnPoint(func(point [16]byte, rows storage.Reader, done io.Closer) {
+		if hold := n.o.Testing.AtPoint; hold != nil {
+			hold(id)
+		}
 		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
 	})
 	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id)}

@@ -80,7 +80,7 @@ type Memory struct {
 type Testing struct {
 	Wall func() time.Time // the wall clock
 	// Tests shorten these times.
-	ChecksumEvery, TickEvery, LeadAfter, SegmentAge time.Duration
+	ChecksumEvery, TickEvery, LeadAfter, SegmentAge, PointPatience time.Duration
 	// LosesBody makes the other nodes withhold the bodies of entries for which it returns true. LosesPage does the same
 	// with the answer to a question for a page of a seed, which is then lost on its way here.
 	LosesBody func(index uint64) bool
@@ -89,6 +89,8 @@ type Testing struct {
 	DiskBytes func(dir string) (total, free int64, err error)
 	// Destination, if set, goes between backups and their destination.
 	Destination func(destination.Store) destination.Store
+	// AtPoint, if set, holds a group up at the point of a backup.
+	AtPoint func(group uint16)
 	// Opened, if set, is filled in when the node has opened its journal and stores.
 	Opened *Opened
 }
