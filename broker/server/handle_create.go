@@ -12,7 +12,7 @@ import (
 )
 
 // createPiece is how many mailboxes go into one entry while messages flow, which wait until it is applied.
-const createPiece = 32
+const createPiece = 16
 
 // handleMailboxCreate creates mailboxes of one group, each with a secret.
 func (c *conn) handleMailboxCreate(request uint32, payload []byte) error {

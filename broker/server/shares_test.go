@@ -151,7 +151,7 @@ func TestBatchesGoInPiecesBesideMessages(t *testing.T) {
 	n.control.apply(t, grantTo("ada", machine.ActionManage, "a.>"))
 	s, dial := serve(t, n)
 	c := dial("ada")
-	for _, entries := range []uint64{1, 4} {
+	for _, entries := range []uint64{1, 7} {
 		m := &wire.MailboxCreate{}
 		for _, name := range append(numberedNames(fmt.Sprint("a.", entries, "."), 100), "denied") {
 			m.Items = append(m.Items, wire.MailboxNew{Name: name, ID: storage.Hash16(name)})
