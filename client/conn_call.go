@@ -103,7 +103,8 @@ func asks(m wire.Message) bool {
 	switch m.Type() {
 	case wire.TypeBackupStatus, wire.TypeKeyStatus, wire.TypePeek, wire.TypeErasureGet,
 		wire.TypeSlotMap, wire.TypeClusterStatus, wire.TypeResolve, wire.TypeMailboxShow, wire.TypeMailboxList,
-		wire.TypeKeyLookup, wire.TypeGrantList, wire.TypeDeadList, wire.TypeSessionGet, wire.TypePull:
+		wire.TypeKeyLookup, wire.TypeGrantList, wire.TypeDeadList, wire.TypeSessionGet, wire.TypePull,
+		wire.TypeAuditList:
 		return true
 	}
 	return false

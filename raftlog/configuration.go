@@ -56,6 +56,19 @@ func parseConfiguration(b []byte) (raft.Configuration, error) {
 	return c, checkConfiguration(c)
 }
 
+// Replicas returns the replicas of a configuration that was applied: those with a vote, and the others.
+func Replicas(config []byte) (voters, others []string) {
+	c, _ := parseConfiguration(config) // it was checked before it entered the log
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, string(s.ID))
+		} else {
+			others = append(others, string(s.ID))
+		}
+	}
+	return voters, others
+}
+
 func expect(r *codec.Reader, text string) {
 	if string(r.Take(len(text))) != text {
 		r.Fail(errConfiguration)

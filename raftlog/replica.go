@@ -182,8 +182,9 @@ func (g *Group) join() {
 
 // Recover makes a log go on without the other nodes, when a majority is lost. It appends a configuration in which only
 // this replica has a vote. The configuration lists every other node as a later replica than it ever was, so that lost
-// nodes are refused if they come back with their old data. Entries that only those nodes had are given up.
-func Recover(log Log, replica string, members []Member) error {
+// nodes are refused if they come back with their old data. Entries that only those nodes had are given up. An entry for
+// each of then follows the configuration, in the same write.
+func Recover(log Log, replica string, members []Member, then ...[]byte) error {
 	number, term := uint64(time.Now().UnixMilli()), log.Term()+1
 	var c raft.Configuration
 	for _, m := range members {
@@ -201,7 +202,13 @@ func Recover(log Log, replica string, members []Member) error {
 	if err := log.SetTerm(term); err != nil {
 		return err
 	}
-	return log.Append([]journal.Entry{{
+	entries := []journal.Entry{{
 		Index: log.LastIndex() + 1, Term: term, Kind: uint8(raft.LogConfiguration), Data: raft.EncodeConfiguration(c),
-	}})
+	}}
+	for i, data := range then {
+		entries = append(entries, journal.Entry{
+			Index: entries[i].Index + 1, Term: term, Kind: uint8(raft.LogCommand), Data: data,
+		})
+	}
+	return log.Append(entries)
 }

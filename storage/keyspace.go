@@ -39,6 +39,8 @@ const (
 	tableBackups    = 0x73
 	tableLedger     = 0x74
 	tableErasedName = 0x75
+	tableAudit      = 0x78
+	tableAccount    = 0x79
 
 	tableSecret = 0x10 // in keys/
 

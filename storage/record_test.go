@@ -244,6 +244,8 @@ func samples() map[string]record {
 		"keyring":        &Keyring{300, []byte("sealed keys")},
 		"block":          &Block{"svc.a", 1_800_000_001_000, "operator/root", 1_800_000_000_300},
 		"certificate":    &Certificate{UntilMillis: 1_800_000_001_000, DER: []byte("certificate")},
+		"audit head":     &AuditHead{1, 300, [32]byte{7}, 9, []uint64{2, 200}},
+		"audit account":  &AuditAccount{1_800_000_000_000, 5, 1, 2},
 		"erased name":    &ErasedName{7},
 	}
 }

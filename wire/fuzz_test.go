@@ -69,6 +69,8 @@ func FuzzGrantList(f *testing.F)           { fuzzMessage(f, TypeGrantList) }
 func FuzzGrantListReply(f *testing.F)      { fuzzMessage(f, TypeGrantListReply) }
 func FuzzKeyStatus(f *testing.F)           { fuzzMessage(f, TypeKeyStatus) }
 func FuzzKeyStatusReply(f *testing.F)      { fuzzMessage(f, TypeKeyStatusReply) }
+func FuzzAuditList(f *testing.F)           { fuzzMessage(f, TypeAuditList) }
+func FuzzAuditListReply(f *testing.F)      { fuzzMessage(f, TypeAuditListReply) }
 func FuzzKeyRotate(f *testing.F)           { fuzzMessage(f, TypeKeyRotate) }
 func FuzzMailboxErase(f *testing.F)        { fuzzMessage(f, TypeMailboxErase) }
 func FuzzErasureGet(f *testing.F)          { fuzzMessage(f, TypeErasureGet) }

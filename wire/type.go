@@ -75,6 +75,9 @@ const (
 	TypeBlockList        Type = 90
 	TypeBlockListReply   Type = 91
 
+	TypeAuditList      Type = 142
+	TypeAuditListReply Type = 143
+
 	TypeCertificatePut      Type = 92
 	TypeCertificateGet      Type = 93
 	TypeCertificateGetReply Type = 94
@@ -202,6 +205,9 @@ var types = [...]typeInfo{
 	TypeBlockRemoveReply: message[BlockRemoveReply]("block_remove_reply", fromServer),
 	TypeBlockList:        message[BlockList]("block_list", fromClient),
 	TypeBlockListReply:   message[BlockListReply]("block_list_reply", fromServer),
+
+	TypeAuditList:      message[AuditList]("audit_list", fromClient),
+	TypeAuditListReply: message[AuditListReply]("audit_list_reply", fromServer),
 
 	TypeCertificatePut:      message[CertificatePut]("certificate_put", fromClient),
 	TypeCertificateGet:      message[CertificateGet]("certificate_get", fromClient),

@@ -3,6 +3,7 @@ package machine
 import (
 	"maps"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -61,6 +62,11 @@ func (c *Control) block(cmd *Block, o *Outcome) {
 		o.Code = CodeFull
 		return
 	}
+	if act := (audit.Act{Principal: cmd.Principal, Kind: audit.Block, Subject: cmd.Subject}); !blocked {
+		c.audit.record(act)
+	} else if !c.audit.admit(act, o) {
+		return
+	}
 	row = storage.Block{
 		Subject: cmd.Subject, BeforeMillis: cmd.BeforeMillis, Blocker: cmd.Principal, CreatedMillis: c.now,
 	}
@@ -79,6 +85,9 @@ func (c *Control) unblock(cmd *Unblock, o *Outcome) {
 		return
 	}
 	c.blocks = maps.Clone(c.blocks)
+	if !c.audit.admit(audit.Act{Principal: cmd.Principal, Kind: audit.Unblock, Subject: cmd.Subject}, o) {
+		return
+	}
 	delete(c.blocks, cmd.Subject)
 	c.changed = true
 	c.batch.DeleteBlock(cmd.Subject)

@@ -58,6 +58,8 @@ const (
 	CodeTooLarge
 	// CodeEndsBeforeDue means that a message would end before it is due.
 	CodeEndsBeforeDue
+	// CodeNoAllowance means that the principal has added too much to the audit log lately.
+	CodeNoAllowance
 )
 
 var codeNames = [...]string{
@@ -83,6 +85,7 @@ var codeNames = [...]string{
 	CodePaused:         "paused",
 	CodeTooLarge:       "too_large",
 	CodeEndsBeforeDue:  "ends_before_due",
+	CodeNoAllowance:    "no_allowance",
 }
 
 func (c Code) String() string {

@@ -46,6 +46,7 @@ const (
 	KindCertificatePut   Kind = 44
 	KindBackupsPut       Kind = 45
 	KindErase            Kind = 46
+	KindAudit            Kind = 69
 	KindOpen             Kind = 47
 	KindEraseNamed       Kind = 50
 )

@@ -3,6 +3,7 @@ package machine
 import (
 	"sync/atomic"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -27,6 +28,8 @@ type Control struct {
 	backups storage.Backups
 	ledger  storage.Ledger
 	shown   atomic.Pointer[Backups]
+
+	audit auditLog
 
 	commands struct {
 		grantAdd    GrantAdd
@@ -64,6 +67,9 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		c.certificates[row.Key] = row
 	}
 	c.publishRenewals()
+	if err := c.audit.open(&b.transaction); err != nil {
+		return nil, err
+	}
 	if c.backups, err = b.reader.Backups(); err != nil {
 		return nil, err
 	}
@@ -91,7 +97,7 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	switch kind {
 	case KindGrantAdd:
 		if cmd := &c.commands.grantAdd; c.decode(cmd, r, o) {
-			c.grantAdd(cmd, o)
+			c.grantAdd(cmd, storage.GrantLimits{}, o)
 		}
 	case KindGrantLimited:
 		if cmd := new(GrantLimited); c.decode(cmd, r, o) {
@@ -119,15 +125,21 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		}
 	case KindErase:
 		if cmd := new(Erase); c.decode(cmd, r, o) {
+			c.audit.record(cmd.act())
 			c.erase(cmd)
 		}
 	case KindEraseNamed:
 		if cmd := new(EraseNamed); c.decode(cmd, r, o) {
-			c.eraseNamed(cmd)
+			c.eraseNamed(cmd, o)
 		}
 	case KindOpen:
-		if c.decode(new(Open), r, o) {
+		if cmd := new(Open); c.decode(cmd, r, o) && c.restored.Closed {
+			c.audit.record(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
 			c.setClosed(false)
+		}
+	case KindAudit:
+		if cmd := new(Audit); c.decode(cmd, r, o) {
+			c.audit.apply(cmd, o)
 		}
 	case KindTick:
 		c.decode(&c.commands.tick, r, o)
@@ -138,13 +150,14 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 
 func (c *Control) prefetch(codec.Reader, int) {}
 
-func (c *Control) timeMoved(int64) {}
+func (c *Control) timeMoved(from int64) { c.audit.timeMoved(from) }
 
 func (c *Control) mayHold() bool { return false }
 
-func (c *Control) write() {}
+func (c *Control) write() { c.audit.write() }
 
 func (c *Control) written() {
+	c.audit.publish()
 	c.publishBackups()
 	if c.changed {
 		c.changed = false

@@ -7,21 +7,27 @@ import "github.com/sealmq/sealmq/internal/codec"
 type EraseNamed struct {
 	Erase
 	NameHash [32]byte
+	Audited  [16]byte // what stands for the name in the audit log
 }
 
 // Append appends the command to an entry.
 func (c *EraseNamed) Append(dst []byte) []byte {
 	start := len(dst)
 	dst = codec.AppendU16(appendPrincipal(begin(dst, KindEraseNamed), c.Principal), c.Group)
-	return frame(append(append(dst, c.Mailbox[:]...), c.NameHash[:]...), start)
+	dst = append(append(dst, c.Mailbox[:]...), c.NameHash[:]...)
+	return frame(append(dst, c.Audited[:]...), start)
 }
 
 func (c *EraseNamed) decode(r *codec.Reader, n names) {
 	c.Erase.decode(r, n)
-	c.NameHash = r.Array32()
+	c.NameHash, c.Audited = r.Array32(), r.Array16()
 }
 
-func (c *Control) eraseNamed(cmd *EraseNamed) {
+func (c *Control) eraseNamed(cmd *EraseNamed, o *Outcome) {
+	act := cmd.act()
+	if act.Mailbox = cmd.Audited; !c.audit.admit(act, o) {
+		return
+	}
 	c.erase(&cmd.Erase)
 	c.batch.PutErasedName(cmd.Group, cmd.Mailbox, cmd.NameHash)
 }

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -75,10 +76,10 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 
 func (c *GrantRemove) decode(r *codec.Reader, n names) { c.Principal, c.ID = n.read(r), array8(r) }
 
-func (c *Control) grantAdd(cmd *GrantAdd, o *Outcome) {
+func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{
 		ID: cmd.ID, Subject: cmd.Subject, Resource: cmd.Resource, Grantor: cmd.Principal,
-		Actions: uint32(cmd.Actions), CreatedMillis: c.now,
+		Actions: uint32(cmd.Actions), CreatedMillis: c.now, Limits: limits,
 	}
 	if same := c.grants.Same(cmd); same != nil {
 		o.Grant = same.ID
@@ -93,7 +94,9 @@ func (c *Control) grantAdd(cmd *GrantAdd, o *Outcome) {
 		o.Code = CodeFull
 		return
 	}
-	c.putGrant(row)
+	if c.audit.admit(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
+		c.putGrant(row)
+	}
 }
 
 func (c *Control) putGrant(row storage.Grant) {
@@ -108,6 +111,7 @@ func (c *Control) grantRemove(cmd *GrantRemove, o *Outcome) {
 		o.Code = CodeNotFound
 		return
 	}
+	c.audit.record(grantAct(cmd.Principal, audit.GrantRemove, row))
 	c.grants.remove(*row)
 	c.changed = true
 	c.batch.DeleteGrant(cmd.ID)

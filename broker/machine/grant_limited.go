@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -25,12 +26,14 @@ func (c *GrantLimited) decode(r *codec.Reader, n names) {
 }
 
 func (c *Control) grantLimited(cmd *GrantLimited, o *Outcome) {
-	if c.grantAdd(&cmd.GrantAdd, o); o.Code != CodeOK {
+	if c.grantAdd(&cmd.GrantAdd, cmd.Limits, o); o.Code != CodeOK {
 		return
 	}
-	if row := *c.grants.ByID(o.Grant); row.Limits != cmd.Limits {
-		c.grants.remove(row)
-		row.Limits = cmd.Limits
+	old := *c.grants.ByID(o.Grant)
+	row := old
+	row.Limits = cmd.Limits
+	if row != old && c.audit.admit(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
+		c.grants.remove(old)
 		c.putGrant(row)
 	}
 }

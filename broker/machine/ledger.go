@@ -1,6 +1,9 @@
 package machine
 
 import (
+	"fmt"
+
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -23,6 +26,10 @@ func (c *Erase) decode(r *codec.Reader, n names) {
 	if c.Principal, c.Group, c.Mailbox = n.read(r), r.U16(), r.Array16(); c.Group == controlGroup {
 		r.Fail(errRange)
 	}
+}
+
+func (c *Erase) act() audit.Act {
+	return audit.Act{Principal: c.Principal, Kind: audit.MailboxErase, Detail: fmt.Sprintf("id=%x", c.Mailbox)}
 }
 
 func (c *Control) erase(cmd *Erase) {

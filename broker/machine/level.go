@@ -14,7 +14,7 @@ import (
 //	1  all other commands
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
-//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited;
+//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited, Audit;
 //	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go;
 //	   KeyRecordProven, without which a mailbox keeps its identity key
 const Level = 3
@@ -28,6 +28,8 @@ var ErrLevel = errors.New("the cluster uses what only a newer program knows")
 
 func (k Kind) level() uint8 {
 	switch k {
+	case KindAudit:
+		return AuditLevel
 	case KindChecksum:
 		return 2
 	case KindKeyRecordProven:

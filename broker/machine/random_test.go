@@ -808,6 +808,8 @@ func newCommand(k Kind) command {
 		return &KeyringPut{}
 	case KindBlock:
 		return &Block{}
+	case KindAudit:
+		return &Audit{}
 	case KindUnblock:
 		return &Unblock{}
 	case KindEraseNamed:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -92,7 +93,8 @@ func samples() []command {
 			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, id16(4), []byte("\x00body"), 103}}},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
-		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}},
+		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},
+		&Audit{Act: audit.Act{Principal: "ada", Kind: audit.DeadDiscard, Mailbox: id16(8), Count: 2}, Routine: true},
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},
 	}
 }

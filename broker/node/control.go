@@ -19,6 +19,8 @@ type Control struct {
 	led       chan struct{} // has room for one signal, that the leader has changed
 	moved     chan struct{} // has room for one signal, that the grants have changed
 	version   uint64        // of the grants after the last run of entries; only the applying goroutine uses it
+
+	memberships memberships
 }
 
 func (n *Node) newControl(rules *machine.Control) *Control {
@@ -32,8 +34,9 @@ func (n *Node) newControl(rules *machine.Control) *Control {
 // rights.
 func (c *Control) follow(raftlog.LeaderState) { signal(c.led) }
 
-// applied sends a signal if the last run of entries has changed the grants.
+// applied notes the members, and sends a signal if the last run of entries has changed the grants.
 func (c *Control) applied() {
+	c.memberships.note(c.machine.Applied())
 	if v := c.machine.Grants().Version(); v != c.version {
 		c.version = v
 		signal(c.moved)

@@ -9,6 +9,7 @@
 //   - rehearse.go: whether a node would start
 //   - group.go, proposer.go, replica.go: a Raft group, what goes into its log and what comes out
 //   - control.go, freshness.go: the control group, and whether this node may still decide by the grants that it has
+//   - audit.go: how acts and changes of members get into the audit log
 //   - mail.go, session_headers.go, keyed_ids.go: a mail group
 //   - clock.go, report.go, leadership.go, peer_keys.go: time, what nodes tell each other, which node leads, and by what
 //     keys they know each other

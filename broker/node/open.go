@@ -205,7 +205,7 @@ func (n *Node) keepUp() {
 	n.stopUpkeep = cancel
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
-		n.backups.lead, n.backups.keepLedger, n.backups.runner.run,
+		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run,
 	} {

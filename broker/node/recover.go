@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
 )
 
@@ -51,7 +52,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		log := logs.Group(id)
 		end, err := endOf(log, id)
 		if err == nil && alone {
-			err = raftlog.Recover(log, d.node.replica, o.logMembers())
+			err = raftlog.Recover(log, d.node.replica, o.logMembers(), recoverEntries(o, end)...)
 		}
 		if err != nil {
 			return nil, unusable(d.path, fmt.Errorf("the log of group %d: %w", id, err), alone)
@@ -59,6 +60,16 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		ends = append(ends, end)
 	}
 	return ends, nil
+}
+
+// recoverEntries returns what a group applies first after a recover: the control group notes it in the audit log. No
+// other clock has vouched for this one, so replicated time stays what it was.
+func recoverEntries(o *Options, end GroupEnd) [][]byte {
+	if end.Group != controlGroup {
+		return nil
+	}
+	command := offlineCommand(o, audit.Recover, "at="+time.Now().UTC().Format(time.RFC3339))
+	return [][]byte{command.Append(machine.AppendEntryHeader(nil, 0, 0))}
 }
 
 func endOf(log raftlog.Log, id uint16) (end GroupEnd, err error) {

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -67,6 +69,8 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 		return end, nil, err
 	}
 	a := r.amend(controlGroup, control)
+	a.add(offlineCommand(r.o, audit.BackupRestore,
+		fmt.Sprintf("backup=%d at=%s", r.Backup.List.Number, r.now.UTC().Format(time.RFC3339))).Append)
 	later, err := r.laterEntries(a.rows)
 	if err != nil {
 		return end, nil, err

@@ -56,6 +56,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.checksums.answer(&q)
 	case seedBackup:
 		return d.node.backups.runner.answer(q.id)
+	case seedAudit:
+		return d.node.answerAudit(&q.audit)
 	case seedComplete:
 		return d.node.answerComplete()
 	}

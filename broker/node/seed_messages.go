@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -31,6 +32,8 @@ const (
 	// vote in all groups, and all bodies.
 	seedBackup   = 5
 	seedComplete = 6
+	// seedAudit asks the leader of the control group to write to the audit log.
+	seedAudit = 7
 )
 
 type seedQuestion struct {
@@ -40,12 +43,16 @@ type seedQuestion struct {
 	behind []byte
 	group  uint16 // for seedDigest, with index
 	index  uint64
+	audit  machine.Audit // for seedAudit
 }
 
 func (q *seedQuestion) append(dst []byte) []byte {
 	dst = append(dst, seedVersion, q.what)
 	if q.what == seedDigest {
 		return codec.AppendU64(codec.AppendU16(dst, q.group), q.index)
+	}
+	if q.what == seedAudit {
+		return q.audit.AppendFields(dst)
 	}
 	dst = append(dst, q.id[:]...)
 	if q.what == seedPage {
@@ -59,15 +66,18 @@ var errSeedMessage = errors.New("not what a node of this version says about a se
 func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	r := codec.NewReader(b)
 	known := r.U8() == seedVersion
-	if q.what = r.U8(); q.what == seedDigest {
+	switch q.what = r.U8(); q.what {
+	case seedDigest:
 		q.group, q.index = r.U16(), r.U64()
-	} else {
+	case seedAudit:
+		q.audit.ReadFields(&r)
+	default:
 		q.id = r.Array16()
 	}
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedComplete {
+	if !known || q.what < seedBegin || q.what > seedAudit {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -31,6 +31,7 @@ var wireCodes = [...]wire.Code{
 	machine.CodeNotFound:       wire.CodeNotFound,
 	machine.CodeFull:           wire.CodeFull,
 	machine.CodeNotDue:         wire.CodeLeaseLost,
+	machine.CodeNoAllowance:    wire.CodeRateLimited,
 	machine.CodePaused:         wire.CodePaused,
 	machine.CodeTooLarge:       wire.CodeTooLarge,
 	machine.CodeEndsBeforeDue:  wire.CodeBadRequest,
@@ -84,7 +85,10 @@ func hintAt(f *wire.Failure, err error) *wire.Failure {
 
 // codeError returns the error for a command that the machine has refused as a whole.
 func codeError(c machine.Code) error {
-	if c == machine.CodeNotOwner {
+	switch c {
+	case machine.CodeNoAllowance:
+		return errNoAllowance
+	case machine.CodeNotOwner:
 		return notOwner("only the owner of the mailbox may do this")
 	}
 	return refusal(wireCode(c), "%s", c)

@@ -35,7 +35,8 @@ type conn struct {
 	deliveries deliveryQueue
 	gone       chan struct{} // closed when the connection is cut
 	cutting    sync.Once
-	account    *account // nil unless the connection was admitted
+	recording  chan struct{} // a value for each act on its way to the audit log
+	account    *account      // nil unless the connection was admitted
 	jobs       jobs
 
 	limited map[senderKey]firstRefused // used by the reading goroutine only
@@ -67,6 +68,7 @@ func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 	return &conn{
 		server: s, tls: tls.Server(raw, config), out: newOutbox(s.outboxes), gone: make(chan struct{}),
 		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, attending: map[[2][16]byte]int{},
+		recording: make(chan struct{}, recordsOfConn),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -52,6 +53,11 @@ func (c *conn) noteDenied(err error) {
 		return
 	}
 	s := c.server
+	act := audit.Act{Principal: c.principal, Kind: audit.Refused, Count: 1, Detail: lacks}
+	if wire.CheckName(resource) == nil {
+		act.Mailbox = audit.NameHash(resource)
+	}
+	s.refusals.add(act)
 	line := []any{"right", lacks}
 	if s.o.LogNames {
 		line = append(line, "principal", c.principal, "mailbox", resource)

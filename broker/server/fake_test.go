@@ -196,6 +196,15 @@ func (c *fakeControl) Fresh() bool                                       { retur
 func (c *fakeControl) Changed() <-chan struct{}                          { return c.changed }
 func (c *fakeControl) Behind(uint64, map[string]bool) (_, away []string) { return nil, nil }
 
+func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
+
+func (c *fakeControl) Record(_ context.Context, command *machine.Audit) (machine.Code, error) {
+	if err := c.MustLead(); err != nil {
+		return 0, err
+	}
+	return machine.CodeOK, c.Propose(nil, node.NewCommand(command.Append, node.Nobody{}))
+}
+
 type fakeMail struct {
 	*fakeGroup
 	rules  *machine.Mail

@@ -9,7 +9,9 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -68,10 +70,7 @@ func (c *conn) handleBackup(t wire.Type, request uint32, payload []byte) error {
 	go func() { // it waits for the destination, the log or other nodes
 		ctx, cancel := context.WithTimeout(context.Background(), backupTimeout)
 		defer cancel()
-		notes, err := c.changeBackups(ctx, m)
-		if refused, ok := errors.AsType[node.BackupRefusal](err); ok {
-			err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
-		}
+		notes, err := c.auditBackups(ctx, m)
 		if err != nil {
 			c.failControl(request, err)
 			return
@@ -96,6 +95,34 @@ func (c *conn) mayChangeBackups() error {
 		}
 	}
 	return c.mayAll(wire.ActionAdmin, ">")
+}
+
+// auditBackups is changeBackups, after the audit log has a request that changes where backups go or whether they do.
+func (c *conn) auditBackups(ctx context.Context, m wire.Message) (notes []string, err error) {
+	change := func() (err error) {
+		notes, err = c.changeBackups(ctx, m)
+		if refused, ok := errors.AsType[node.BackupRefusal](err); ok {
+			return refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
+		}
+		return err
+	}
+	switch m := m.(type) {
+	case *wire.BackupInit:
+		var recipients []string
+		for _, r := range m.Recipients {
+			recipients = append(recipients, backup.FingerprintOf(r).String())
+		}
+		act := c.act(audit.BackupInit, destination.Shown(m.Destination), "recipients=%s", strings.Join(recipients, ","))
+		err = c.audited(act, change)
+	case *wire.BackupSchedule:
+		act := c.act(audit.BackupSchedule, "", "every=%v rate=%d", millis(uint64(m.EveryMillis)), m.RateBytes)
+		err = c.audited(act, change)
+	case *wire.BackupCancel:
+		err = c.audited(c.act(audit.BackupCancel, "", ""), change)
+	default:
+		err = change()
+	}
+	return notes, err
 }
 
 func (c *conn) changeBackups(ctx context.Context, m wire.Message) (notes []string, err error) {

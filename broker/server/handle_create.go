@@ -138,6 +138,7 @@ func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew) (code wire.Code,
 	if err := c.may(wire.ActionManage, item.Name, ""); errors.Is(err, errStale) {
 		return 0, false, err
 	} else if err != nil {
+		c.noteDenied(err)
 		return wire.CodePermissionDenied, false, nil
 	}
 	if erased, err := c.server.erased(g.ID(), item.ID); erased || err != nil {

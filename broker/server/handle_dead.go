@@ -1,8 +1,11 @@
 package server
 
 import (
+	"slices"
+
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -68,10 +71,13 @@ func (c *conn) handleDeadMove(request uint32, payload []byte) error {
 	command := machine.Move{
 		Principal: c.principal, Mailbox: mb.ID, To: machine.MoveReady, Ranges: c.seqRanges(m.Seqs),
 	}
-	if m.Remove {
-		command.To = machine.MoveRemoved
-	}
 	done := &leaseCommandDone{c, g, request, deadMove}
+	if m.Remove {
+		command.To, command.Ranges = machine.MoveRemoved, slices.Clone(command.Ranges)
+		c.proposeAudited(c.mailboxAct(audit.DeadDiscard, mb, m.Seqs), g, mb, wire.ActionManage,
+			node.NewCommand(command.Append, done))
+		return nil
+	}
 	if err := c.proposeUse(g, mb, wire.ActionManage, node.NewCommand(command.Append, done)); err != nil {
 		return c.failErr(request, g, err)
 	}

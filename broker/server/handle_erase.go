@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -59,7 +60,7 @@ func (c *conn) handleMailboxErase(request uint32, payload []byte) error {
 	}
 	command := machine.EraseNamed{
 		Erase:    machine.Erase{Principal: c.principal, Group: g.ID(), Mailbox: m.ID},
-		NameHash: storage.ErasedNameOf(m.ID, m.Name),
+		NameHash: storage.ErasedNameOf(m.ID, m.Name), Audited: audit.NameHash(m.Name),
 	}
 	return c.proposeControl(request, ">", command.Append, func(*machine.Outcome) { c.answer(request, &wire.Done{}) })
 }

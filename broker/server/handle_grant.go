@@ -48,7 +48,12 @@ func (c *conn) handleGrantAdd(request uint32, payload []byte) error {
 	if err != nil {
 		return c.failControl(request, err)
 	}
-	done := &controlDone{c, request, func(o *machine.Outcome) { c.answerAdded(request, o) }}
+	done := &controlDone{c, request, func(o *machine.Outcome) {
+		if o.Grant == command.ID {
+			c.logGrant("grant added", o.Grant, m.Subject, m.Actions, m.Resource)
+		}
+		c.answerAdded(request, o)
+	}}
 	c.proposeAsAdmin(m.Resource, node.NewCommand(build, releasing{done, release}))
 	return nil
 }
@@ -112,6 +117,7 @@ func (c *conn) handleGrantRemove(request uint32, payload []byte) error {
 			c.answerGone(request)
 			return
 		}
+		c.logGrant("grant removed", m.ID, grant.Subject, wire.Actions(grant.Actions), grant.Resource)
 		c.answerRemoved(request)
 	})
 }

@@ -3,9 +3,11 @@ package server
 import (
 	"crypto/sha256"
 	"errors"
+	"fmt"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -89,6 +91,12 @@ func (c *conn) handleKeyRecordPublish(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	done := &plainDone{c, g, request}
+	if mb.KeyVersion > 0 && mb.Identity != m.OwnerKey {
+		kept := proven(nil)
+		c.proposeAudited(c.mailboxAct(audit.MailboxRekey, mb, nil, fmt.Sprintf("key=%x", m.OwnerKey)), g, mb,
+			wire.ActionKeys, node.NewCommand(func(dst []byte) []byte { return append(dst, kept...) }, done))
+		return nil
+	}
 	if err := c.proposeUse(g, mb, wire.ActionKeys, node.NewCommand(proven, done)); err != nil {
 		return c.failErr(request, g, err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -52,14 +53,8 @@ func (c *conn) handleMailboxDelete(request uint32, payload []byte) error {
 	}
 	remove, forget := machine.MailboxDelete{Principal: c.principal, Mailbox: m.ID}, machine.KeyDelete{Mailbox: m.ID}
 	done := &deleteDone{plainDone{c, g, request}, m.ID}
-	err = c.underRight(func() error { return c.may(wire.ActionManage, mb.Name, mb.Owner) },
-		func(stands func() bool) error {
-			return g.Propose(stands, node.NewCommand(remove.Append, done),
-				node.NewCommand(forget.Append, node.Nobody{}))
-		})
-	if err != nil {
-		return c.failErr(request, g, err)
-	}
+	c.proposeAudited(c.mailboxAct(audit.MailboxDelete, &mb, nil), g, &mb, wire.ActionManage,
+		node.NewCommand(remove.Append, done), node.NewCommand(forget.Append, node.Nobody{}))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"unicode"
 
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -37,20 +38,24 @@ func (c *conn) handleKeyRotate(request uint32, payload []byte) error {
 	if err := c.mayAll(wire.ActionAdmin, ">"); err != nil {
 		return c.failControl(request, err)
 	}
-	rotate := c.server.o.Keys.Rotate
+	rotate, which := c.server.o.Keys.Rotate, "data"
 	if m.Root {
-		rotate = c.server.o.Keys.RotateRoot
+		rotate, which = c.server.o.Keys.RotateRoot, "root"
 	}
 	go func() { // a key service may take longer than the client waits for a pong
-		switch err := rotate(); {
-		case err == nil:
-			c.answer(request, c.server.keyStatus())
-		case errors.Is(err, node.ErrStopping):
-			c.failControl(request, err)
-		default:
+		err := c.audited(c.act(audit.KeyRotate, "node/"+c.server.o.Node, "keys=%s", which), func() error {
+			err := rotate()
+			if err == nil || errors.Is(err, node.ErrStopping) {
+				return err
+			}
 			c.server.repeated.Warn("a key was not rotated", "err", err)
-			c.fail(request, wire.CodePreconditionFailed, printable(err.Error()))
+			return refusal(wire.CodePreconditionFailed, "%s", printable(err.Error()))
+		})
+		if err != nil {
+			c.failControl(request, err)
+			return
 		}
+		c.answer(request, c.server.keyStatus())
 	}()
 	return nil
 }

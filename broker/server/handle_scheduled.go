@@ -1,10 +1,12 @@
 package server
 
 import (
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -93,6 +95,12 @@ func (c *conn) handleScheduledCancel(request uint32, payload []byte) error {
 		Principal: c.principal, Mailbox: mb.ID, Ranges: c.seqRanges(m.Seqs), IDs: m.IDs,
 	}
 	done := &leaseCommandDone{c, g, request, scheduledCancel}
+	if len(m.Seqs) > 0 { // by id, a sender only takes back its own
+		command.Ranges = slices.Clone(command.Ranges)
+		c.proposeAudited(c.mailboxAct(audit.ScheduledCancel, mb, m.Seqs), g, mb, needs,
+			node.NewCommand(command.Append, done))
+		return nil
+	}
 	if err := c.proposeUse(g, mb, needs, node.NewCommand(command.Append, done)); err != nil {
 		return c.failErr(request, g, err)
 	}

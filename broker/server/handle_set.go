@@ -1,11 +1,13 @@
 package server
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -33,7 +35,7 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 	if err == nil {
 		err = needsLevel(g, settingsLevel)
 	}
-	command := machine.MailboxSet{Principal: c.principal, Mailbox: m.ID, SignedLife: m.SignedLife()}
+	command := machine.MailboxSet{Principal: c.principal, Mailbox: m.ID, SignedLife: slices.Clone(m.SignedLife())}
 	for _, v := range m.Settings {
 		if err == nil {
 			err = checkSetting(v)
@@ -49,11 +51,31 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 	}
 	if err == nil {
 		done := &setDone{plainDone{c, g, request}}
-		err = c.proposeUse(g, &mb, wire.ActionManage, node.NewCommand(command.Append, done))
+		err = c.proposeSet(g, &mb, m.Settings, node.NewCommand(command.Append, done))
 	}
 	if err != nil {
 		return c.failErr(request, g, err)
 	}
+	return nil
+}
+
+// proposeSet proposes a change of settings. What an owner sets before its first key record is part of creating the
+// mailbox, and no matter for the audit log.
+func (c *conn) proposeSet(g *mailGroup, mb *storage.Mailbox, settings []wire.SettingValue, command node.Command) error {
+	if mb.KeyVersion == 0 && mb.Owner == c.principal {
+		return c.proposeUse(g, mb, wire.ActionManage, command)
+	}
+	var details []string
+	for _, v := range settings {
+		var value any = v.Value
+		if v.Value == 0 {
+			value = "default"
+		} else if slices.Contains(durations, v.Setting) {
+			value = millis(v.Value)
+		}
+		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
+	}
+	c.proposeAudited(c.mailboxAct(audit.MailboxSet, mb, nil, details...), g, mb, wire.ActionManage, command)
 	return nil
 }
 

@@ -3,6 +3,7 @@ package server
 import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -29,11 +30,42 @@ func (c *conn) handleUpgradeFinish(request uint32, payload []byte) error {
 		err = refusal(wire.CodeBadRequest, "levels begin at 1")
 	}
 	if err == nil {
-		raise := node.NewCommand((&machine.Raise{Level: m.Level}).Append, &raiseDone{c, g, request})
-		err = c.underRight(decide, func(stands func() bool) error { return g.Propose(stands, raise) })
+		err = decide()
 	}
 	if err != nil {
 		c.failIn(request, g, err)
+		return nil
+	}
+	go func() {
+		if err := c.raise(g, m.Level, decide); err != nil {
+			c.failIn(request, g, err)
+			return
+		}
+		c.answer(request, &wire.Done{})
+	}()
+	return nil
+}
+
+// raise raises a group, and waits for that. If the audit log only begins with it, the event comes afterwards.
+func (c *conn) raise(g Group, level uint8, decide func() error) error {
+	act := c.act(audit.UpgradeFinish, "", "group=%d level=%d", g.ID(), level)
+	do := func() error {
+		done := make(awaited, 1)
+		command := node.NewCommand((&machine.Raise{Level: level}).Append, done)
+		err := c.underRight(decide, func(stands func() bool) error { return g.Propose(stands, command) })
+		if err != nil {
+			return err
+		}
+		return <-done
+	}
+	if c.server.audits() {
+		return c.audited(act, do)
+	}
+	if err := do(); err != nil {
+		return err
+	}
+	if c.server.record(act) != nil {
+		return node.ErrOutcomeLost // so the client asks again
 	}
 	return nil
 }
@@ -50,22 +82,4 @@ func (s *Server) allKnow(level uint8) error {
 		}
 	}
 	return nil
-}
-
-// raiseDone answers a request that raised the level of a group.
-type raiseDone struct {
-	conn    *conn
-	group   Group
-	request uint32
-}
-
-func (d *raiseDone) Done(o *machine.Outcome, err error) {
-	if err == nil && o.Code != machine.CodeOK {
-		err = codeError(o.Code)
-	}
-	if err != nil {
-		d.conn.failWith(d.request, d.conn.server.failure(d.group, err))
-		return
-	}
-	d.conn.answer(d.request, &wire.Done{})
 }

@@ -35,7 +35,7 @@ func (c *conn) proven(g *mailGroup, mb *storage.Mailbox, publish *machine.KeyRec
 			return nil, err
 		}
 		if lineage.SignedRecord(mb.Identity, current) {
-			return nil, refusal(wire.CodePermissionDenied, "the key record is not signed by the owner's identity key")
+			return nil, notOwner("the key record is not signed by the owner's identity key")
 		}
 	}
 	command := &machine.KeyRecordProven{KeyRecordPublish: *publish}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -112,11 +113,14 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 		Principal: c.principal, Key: storage.Hash16(string(renewed.PublicKey())),
 		UntilMillis: renewed.Until.UnixMilli(), Certificate: m.Certificate,
 	}
-	done := make(awaited, 1)
-	if err := control.ProposeNow(node.NewCommand(command.Append, done)); err != nil {
-		return err
-	}
-	return <-done
+	act := c.act(audit.Renew, principalNamed(renewed.Name), "until=%s", moment(command.UntilMillis))
+	return c.audited(act, func() error {
+		done := make(awaited, 1)
+		if err := control.ProposeNow(node.NewCommand(command.Append, done)); err != nil {
+			return err
+		}
+		return <-done
+	})
 }
 
 // awaited gets the error of a command that somebody waits for.

@@ -27,8 +27,8 @@ func principalNamed(name pki.Name) string {
 	switch name.Role {
 	case pki.Human:
 		return machine.OperatorPrefix + name.ID
-	case pki.Monitor:
-		return monitorPrefix + name.ID
+	case pki.Monitor, pki.Node:
+		return string(name.Role) + "/" + name.ID
 	}
 	return name.ID
 }

@@ -13,6 +13,7 @@
 //   - dispatch.go, handle_*.go: a file for each family of requests; codes.go: what clients are told about errors
 //   - rights.go, denial.go, grant_propagation.go, block.go: what a client may do, which nodes know of a change of
 //     grants, and what a block ends
+//   - audit.go: what goes into the audit log before it is done, and counts of refusals
 //   - renewal.go: connections on which renewed certificates are brought and fetched
 //   - waitlist.go, receiver.go, takeover.go, key_epochs.go: waiting pulls and subscriptions, and which of them gets a
 //     message
@@ -78,6 +79,8 @@ type Control interface {
 	Group
 	Grants() *machine.Grants
 	Renewals() machine.Renewals
+	Audit() *machine.AuditState
+	Record(context.Context, *machine.Audit) (machine.Code, error)
 	Fresh() bool
 	Changed() <-chan struct{}
 	Behind(index uint64, served map[string]bool) (reached, away []string)
@@ -154,6 +157,9 @@ type Server struct {
 	sessions sessionRates
 	blocks   chan struct{} // has room for one signal, that a principal may have been blocked
 
+	recording chan struct{} // a value for each act on its way to the audit log
+	refusals  refusals
+
 	stopUpkeep func()
 	unfollow   []func()
 	upkeep     sync.WaitGroup
@@ -173,6 +179,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	}
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.clients = newListener(s, o.Listener, o.TLS)
+	s.recording = make(chan struct{}, recordsOfNode)
 	s.metrics.observe(s)
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
@@ -185,6 +192,7 @@ func (s *Server) Serve() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stopUpkeep = cancel
 	s.upkeep.Go(func() { s.watchGrants(ctx) })
+	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
 	for _, g := range s.mail {

@@ -79,7 +79,7 @@ func newRoot(a *app) *cobra.Command {
 	cobra.EnableCommandSorting = false
 	addCommands(root, "run", newDev(a), newInit(a), newConfig(a), newServer(a), newStatus(a), newUpgrade(a))
 	addCommands(root, "access", newID(a), newGrant(a), newBlock(a), newUnblock(a), newRenew(a),
-		newAuthority(a), newTrust(a), newKey(a))
+		newAuthority(a), newTrust(a), newKey(a), newAudit(a))
 	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newAck(a), newNack(a), newExtend(a),
 		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
 	addCommands(root, "repair", newBackup(a), newReseed(a), newRecover(a), newDebug(a))

@@ -56,6 +56,18 @@ type Object struct {
 	Written time.Time
 }
 
+// Shown returns an address in a form that may be kept and shown, or "" for one that is wrong and may hold a secret.
+func Shown(address string) string {
+	if filepath.IsAbs(address) {
+		return filepath.Clean(address)
+	}
+	a, err := parseAddress(address)
+	if err != nil {
+		return ""
+	}
+	return a.String()
+}
+
 // Open returns the store at address: an absolute directory, or s3://BUCKET/PREFIX with the options of
 // docs/DESTINATIONS.md. It does not touch the destination. A missing directory is never made, since it may be a share
 // that is not mounted.

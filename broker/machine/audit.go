@@ -1,0 +1,246 @@
+package machine
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// AuditLevel is the feature level from which on the control group keeps the audit log.
+const AuditLevel = 3
+
+// auditBounds bound the audit log. They are such that one principal cannot fill it within the days that it is kept, and
+// so cannot push anything out.
+type auditBounds struct {
+	events uint64
+	days   int
+	// A principal may add allowance events at once, and gets one back each minute. Once it has used routine of them,
+	// what it does to its own mailboxes is only counted.
+	allowance, routine int64
+}
+
+var auditKeeps = auditBounds{events: 1_000_000, days: 400, allowance: 100_000, routine: 10_000}
+
+// countedMillis is the time that refusals and routine acts are counted over.
+const countedMillis = 60 * minuteMillis
+
+// Audit writes an act into the audit log that is no command of the control group. Those write their events themselves.
+type Audit struct {
+	Act audit.Act
+	// Routine marks what an owner does to its own mailbox, which is never refused.
+	Routine bool
+	// Members is the index of the configuration that the act describes, or 0. Each configuration gets one event.
+	Members uint64
+}
+
+// Append appends the command to an entry.
+func (c *Audit) Append(dst []byte) []byte {
+	return frame(c.AppendFields(begin(dst, KindAudit)), len(dst))
+}
+
+// AppendFields appends the command as one node hands it to another.
+func (c *Audit) AppendFields(dst []byte) []byte {
+	var routine byte
+	if c.Routine {
+		routine = 1
+	}
+	return codec.AppendUvarint(append(c.Act.Append(dst), routine), c.Members)
+}
+
+// ReadFields reads what AppendFields wrote.
+func (c *Audit) ReadFields(r *codec.Reader) {
+	c.Act.Read(r)
+	c.Routine, c.Members = r.Length(1) == 1, r.Uvarint()
+}
+
+func (c *Audit) decode(r *codec.Reader, _ names) { c.ReadFields(r) }
+
+// AuditState is how the audit log stands. It is never changed, only replaced.
+type AuditState struct {
+	storage.AuditHead
+	// DueMillis is when counts need an entry, any entry, to become events. It is 0 if there are none.
+	DueMillis int64
+}
+
+// Audit returns how the audit log stands after all that was applied.
+func (c *Control) Audit() *AuditState { return c.audit.shown.Load() }
+
+// auditLog is the control group's part that keeps the audit log.
+type auditLog struct {
+	*transaction
+	keeps    auditBounds
+	head     storage.AuditHead
+	moved    bool // the head, since the last write
+	accounts map[string]storage.AuditAccount
+	counting bool // an account may have counts
+	shown    atomic.Pointer[AuditState]
+}
+
+func (l *auditLog) open(t *transaction) (err error) {
+	l.transaction, l.keeps = t, auditKeeps
+	if l.head, err = t.reader.AuditHead(); err != nil {
+		return err
+	}
+	l.accounts, err = t.reader.AuditAccounts()
+	l.counting = len(l.accounts) > 0
+	l.publish()
+	return err
+}
+
+func (l *auditLog) write() {
+	if l.moved {
+		l.moved = false
+		l.batch.PutAuditHead(&l.head)
+	}
+}
+
+func (l *auditLog) publish() {
+	s := &AuditState{AuditHead: l.head}
+	if l.counting {
+		s.DueMillis = (l.now/countedMillis + 1) * countedMillis
+	}
+	l.shown.Store(s)
+}
+
+func (l *auditLog) apply(c *Audit, o *Outcome) {
+	who := c.Act.Principal
+	account := l.accounts[who]
+	switch {
+	case c.Members != 0:
+		if c.Members > l.head.Members {
+			l.head.Members = c.Members
+			l.chain(c.Act, l.now)
+		}
+		return
+	case c.Act.Kind == audit.Refused:
+		if account.Refused += c.Act.Count; account.Told == 0 && c.Act.Count > 0 { // somebody may be looking for it now
+			account.Told = c.Act.Count
+			l.chain(c.Act, l.now)
+		}
+	case c.Routine && l.hasUsed(who, l.keeps.routine):
+		account.Routine++
+	default:
+		l.admit(c.Act, o)
+		return
+	}
+	l.counting = true
+	l.put(who, account)
+}
+
+func (l *auditLog) put(principal string, account storage.AuditAccount) {
+	l.accounts[principal] = account
+	l.batch.PutAuditAccount(principal, &account)
+}
+
+func (l *auditLog) hasUsed(principal string, events int64) bool {
+	return l.accounts[principal].FreeMillis-l.now > (events-1)*minuteMillis
+}
+
+// admit records an act, or refuses the command if the principal has no allowance left. Nothing is refused while the
+// cluster is closed: a restore repeats what the ledger has.
+func (l *auditLog) admit(act audit.Act, o *Outcome) bool {
+	if l.hasUsed(act.Principal, l.keeps.allowance) && !l.restored.Closed {
+		o.Code = CodeNoAllowance
+		return false
+	}
+	l.record(act)
+	return true
+}
+
+// record is for acts that must never be refused, and that nobody can repeat without acts that can be.
+func (l *auditLog) record(act audit.Act) {
+	if l.level < AuditLevel {
+		return
+	}
+	if act.Principal != "" {
+		account := l.accounts[act.Principal]
+		account.FreeMillis = max(account.FreeMillis, l.now) + minuteMillis
+		l.put(act.Principal, account)
+	}
+	l.chain(act, l.now)
+}
+
+func (l *auditLog) chain(act audit.Act, timeMillis int64) {
+	l.head.Last++
+	event := (&audit.Event{Number: l.head.Last, TimeMillis: timeMillis, Previous: l.head.Hash, Act: act}).Append(nil)
+	l.head.Hash, l.moved = audit.Hash(event), true
+	l.batch.PutAuditEvent(l.head.Last, event)
+	if l.head.Last > l.keeps.events {
+		l.drop(l.head.Last - l.keeps.events)
+	}
+}
+
+func (l *auditLog) drop(through uint64) {
+	for l.head.Dropped < through {
+		l.head.Dropped++
+		l.batch.DeleteAuditEvent(l.head.Dropped)
+	}
+}
+
+// timeMoved ends the hour and the day. It counts changes of the day and not days, so that a clock that leaps ahead does
+// not empty the log.
+func (l *auditLog) timeMoved(from int64) {
+	if hour := from / countedMillis; hour != l.now/countedMillis {
+		l.endHour((hour+1)*countedMillis - 1)
+	}
+	if from/dayMillis == l.now/dayMillis || l.head.Last == 0 {
+		return
+	}
+	l.head.Days, l.moved = append(l.head.Days, l.head.Last), true
+	if len(l.head.Days) > l.keeps.days {
+		l.drop(l.head.Days[0])
+		l.head.Days = l.head.Days[1:]
+	}
+}
+
+// endHour turns counts into events, with the last moment of their hour, and forgets idle principals.
+func (l *auditLog) endHour(lastMillis int64) {
+	l.counting = false
+	for _, who := range slices.Sorted(maps.Keys(l.accounts)) {
+		a := l.accounts[who]
+		if more := a.Refused - a.Told; more > 0 {
+			l.chain(audit.Act{Principal: who, Kind: audit.Refused, Count: more, Detail: "more this hour"}, lastMillis)
+		}
+		if a.Routine > 0 {
+			l.chain(audit.Act{Principal: who, Kind: audit.Routine, Count: a.Routine}, lastMillis)
+		}
+		if a.FreeMillis > l.now {
+			l.put(who, storage.AuditAccount{FreeMillis: a.FreeMillis})
+		} else {
+			delete(l.accounts, who)
+			l.batch.DeleteAuditAccount(who)
+		}
+	}
+}
+
+// grantAct describes a grant. Its text is hashed on every replica, so it must never change within a feature level.
+func grantAct(principal, kind string, g *storage.Grant) audit.Act {
+	var actions []string
+	for bit, name := range [...]string{"send", "receive", "ack", "peek", "stat", "manage", "keys", "admin"} {
+		if g.Actions&(1<<bit) != 0 {
+			actions = append(actions, name)
+		}
+	}
+	act := audit.Act{
+		Principal: principal, Kind: kind, Subject: g.Subject,
+		Detail: fmt.Sprintf("id=%x actions=%s", g.ID, strings.Join(actions, ",")),
+	}
+	if rate := g.Limits.Messages; rate.Count > 0 {
+		act.Detail += fmt.Sprintf(" rate=%d/%ds", rate.Count, rate.PerSeconds)
+	}
+	if rate := g.Limits.Bytes; rate.Count > 0 {
+		act.Detail += fmt.Sprintf(" bytes=%d/%ds", rate.Count, rate.PerSeconds)
+	}
+	if isPattern(g.Resource) {
+		act.Detail += " on=" + g.Resource
+	} else {
+		act.Mailbox = audit.NameHash(g.Resource)
+	}
+	return act
+}

@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/raftlog"
+)
+
+// Audit returns how the audit log stands on this node.
+func (c *Control) Audit() *machine.AuditState { return c.machine.Audit() }
+
+// Record writes to the audit log, through whichever node leads the control group. After an error, it may or may not
+// have been written.
+func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
+	answer, err := c.node.askNode(ctx, c.Leader(), &seedQuestion{what: seedAudit, audit: *command})
+	if err != nil {
+		return 0, err
+	}
+	if len(answer) != 2 || answer[0] != seedVersion {
+		return 0, errSeedMessage
+	}
+	return machine.Code(answer[1]), nil
+}
+
+// answerAudit answers seedAudit.
+func (n *Node) answerAudit(command *machine.Audit) ([]byte, error) {
+	if n.joined.Load() == nil || n.control.MustLead() != nil {
+		return nil, raftlog.ErrNotFound
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
+	defer cancel()
+	code, err := n.control.await(ctx, command.Append)
+	return []byte{seedVersion, byte(code)}, err
+}
+
+// memberships are the configurations of the control group that the audit log may still lack. Every node keeps them, as
+// it may be the next to lead. A machine cannot write these events: it sees only the last configuration of a run.
+type memberships struct {
+	mu      sync.Mutex
+	waiting []machine.Applied
+}
+
+func (m *memberships) note(at machine.Applied) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if n := len(m.waiting); n == 0 || m.waiting[n-1].ConfigIndex < at.ConfigIndex {
+		m.waiting = append(m.waiting, at)
+	}
+}
+
+// after forgets the configurations up to an index, and returns the others.
+func (m *memberships) after(index uint64) []machine.Applied {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.waiting = slices.DeleteFunc(m.waiting, func(at machine.Applied) bool { return at.ConfigIndex <= index })
+	return slices.Clone(m.waiting)
+}
+
+// keepAudit writes what no request brings about, while this node leads: changes of members, and an hour's counts.
+func (c *Control) keepAudit(ctx context.Context) {
+	for pause(ctx, reportLook) == nil {
+		log := c.Audit()
+		changes := c.memberships.after(log.Members)
+		if c.MustLead() != nil || c.Level() < machine.AuditLevel {
+			continue
+		}
+		for _, at := range changes {
+			if _, err := c.await(ctx, membersCommand(at).Append); err != nil {
+				break // until the next look
+			}
+		}
+		if log.DueMillis != 0 && log.DueMillis <= c.NowMillis() {
+			c.await(ctx, new(machine.Tick).Append)
+		}
+	}
+}
+
+func membersCommand(at machine.Applied) *machine.Audit {
+	voters, others := raftlog.Replicas(at.Config)
+	detail := "voters=" + strings.Join(voters, ",")
+	if len(others) > 0 {
+		detail += " others=" + strings.Join(others, ",")
+	}
+	return &machine.Audit{Act: audit.Act{Kind: audit.Members, Detail: detail}, Members: at.ConfigIndex}
+}
+
+// offlineCommand describes what was done to a node that is not running. No certificate says who did that.
+func offlineCommand(o *Options, kind, detail string) *machine.Audit {
+	return &machine.Audit{Act: audit.Act{Kind: kind, Subject: "node/" + o.Node, Detail: detail}}
+}

@@ -1,0 +1,187 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Commands of the control group write their own events. All other acts are written ahead: the audit log may have one
+// that has not happened, but none happens that it does not have.
+
+const (
+	// recordsOfNode bounds the acts on their way to the audit log, and recordsOfConn those of one connection.
+	recordsOfNode, recordsOfConn = 32, 8
+	// refusalsEvery is how often a node adds the refusals that it has counted to the audit log.
+	refusalsEvery = 2 * time.Second
+	// refusedPrincipals bounds the principals that a node has counts for meanwhile. Others are counted without a name.
+	refusedPrincipals = 4096
+)
+
+var (
+	errNotRecorded = refusal(wire.CodeUnavailable, "the audit log cannot be written now, so this was not done")
+	errNoAllowance = &hinted{
+		rateLimited(time.Minute, "this principal has made more changes lately than the audit log takes from one"),
+		"It may make one more each minute, and others are not held up. See what it did with: sealmq audit ls --by NAME",
+	}
+)
+
+func (s *Server) audits() bool { return s.control.Level() >= machine.AuditLevel }
+
+// record writes to the audit log, if the cluster has one yet.
+func (s *Server) record(command *machine.Audit) error {
+	if !s.audits() {
+		return nil
+	}
+	s.recording <- struct{}{}
+	defer func() { <-s.recording }()
+	switch code, err := s.control.Record(context.Background(), command); {
+	case err != nil:
+		return errNotRecorded
+	case code != machine.CodeOK:
+		return codeError(code)
+	}
+	return nil
+}
+
+// act describes something that the client asks for.
+func (c *conn) act(kind, subject, format string, args ...any) *machine.Audit {
+	return &machine.Audit{Act: audit.Act{
+		Principal: c.principal, Kind: kind, Subject: subject, Detail: fmt.Sprintf(format, args...),
+	}}
+}
+
+// mailboxAct describes something that the client asks to be done to a mailbox, or to some of its messages.
+func (c *conn) mailboxAct(kind string, mb *storage.Mailbox, seqs []wire.SeqRange, details ...string) *machine.Audit {
+	command := c.act(kind, "", "%s", strings.Join(append(details, fmt.Sprintf("id=%x", mb.ID)), " "))
+	command.Act.Mailbox, command.Routine = audit.NameHash(mb.Name), mb.Owner == c.principal
+	for _, r := range seqs {
+		command.Act.Count += uint64(r.Count)
+	}
+	return command
+}
+
+// audited writes an act to the audit log, and then does it. If that has certainly failed, the log says so, too.
+func (c *conn) audited(command *machine.Audit, do func() error) error {
+	s := c.server
+	select {
+	case c.recording <- struct{}{}:
+	case <-c.gone:
+		return errStopping
+	}
+	err := s.record(command)
+	if <-c.recording; err != nil {
+		return err
+	}
+	if err = do(); err == nil {
+		return nil
+	}
+	if code := s.failure(s.control, err).Code; code.Outcome() == wire.Definite {
+		failed := *command
+		failed.Act.Kind, failed.Act.Detail = audit.Failed, fmt.Sprintf("act=%s code=%s", command.Act.Kind, code)
+		s.record(&failed) // without it, the log still says what was asked for
+	}
+	return err
+}
+
+// proposeAudited is [conn.proposeUse] for a command that the audit log must have first. The commands of also follow it.
+// It returns at once, so nothing may point into the request's frame. The command's completion gets all errors.
+func (c *conn) proposeAudited(act *machine.Audit, g *mailGroup, mb *storage.Mailbox, actions wire.Actions,
+	command node.Command, also ...node.Command) {
+	go func() {
+		done := passedOn{make(awaited, 1), command.Completion}
+		all := append([]node.Command{node.NewCommand(command.Append, done)}, also...)
+		err := c.audited(act, func() error {
+			err := c.underRight(func() error { return c.mayUse(mb, actions) },
+				func(stands func() bool) error { return g.Propose(stands, all...) })
+			if err != nil {
+				return err
+			}
+			return <-done.awaited
+		})
+		if err != nil {
+			command.Done(nil, err)
+		}
+	}()
+}
+
+// passedOn is awaited, and tells another completion of a success, in the order of the log.
+type passedOn struct {
+	awaited
+	to node.Completion
+}
+
+func (p passedOn) Done(o *machine.Outcome, err error) {
+	if err == nil && o.Code == machine.CodeOK {
+		p.to.Done(o, nil)
+	}
+	p.awaited.Done(o, err)
+}
+
+// refusals are the requests without a right that the audit log does not have yet.
+type refusals struct {
+	mu sync.Mutex
+	by map[string]audit.Act // the first of each principal, with the count of all
+}
+
+func (r *refusals) add(act audit.Act) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.by == nil {
+		r.by = map[string]audit.Act{}
+	}
+	if _, known := r.by[act.Principal]; !known && len(r.by) >= refusedPrincipals {
+		act.Principal = ""
+	}
+	if first, known := r.by[act.Principal]; known {
+		first.Count += act.Count
+		act = first
+	}
+	r.by[act.Principal] = act
+}
+
+func (r *refusals) take() (all map[string]audit.Act) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all, r.by = r.by, nil
+	return all
+}
+
+// recordRefusals adds the refusals to the audit log until ctx ends. It keeps those that it cannot write.
+func (s *Server) recordRefusals(ctx context.Context) {
+	look := time.NewTicker(refusalsEvery)
+	defer look.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		var err error
+		for _, act := range s.refusals.take() {
+			if err == nil && s.audits() {
+				_, err = s.control.Record(ctx, &machine.Audit{Act: act})
+			}
+			if err != nil {
+				s.refusals.add(act)
+			}
+		}
+	}
+}
+
+// logGrant writes a line about a grant that the client has added or removed.
+func (c *conn) logGrant(what string, id [8]byte, subject string, actions wire.Actions, resource string) {
+	line := []any{"id", fmt.Sprintf("%x", id), "actions", actions.String()}
+	if c.server.o.LogNames {
+		line = append(line, "principal", c.principal, "subject", subject, "mailbox", resource)
+	}
+	c.server.log.Info(what, line...)
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/audit"
+)
+
+// auditExport returns the lines of an export with an event by each principal, and its head.
+func auditExport(head auditHead, by ...string) (lines []string, _ auditHead) {
+	for _, who := range by {
+		e := audit.Event{Number: head.number + 1, TimeMillis: 1, Previous: head.hash, Act: audit.Act{
+			Principal: who, Kind: audit.GrantAdd, Mailbox: [16]byte{0xab}, Detail: "on=> ?",
+		}}
+		head = auditHead{e.Number, audit.Hash(e.Append(nil))}
+		lines = append(lines, string(marshal(auditEventOf(auditEventKind, &client.AuditEvent{
+			Number: e.Number, Time: time.UnixMilli(1), By: who, Act: e.Kind, Mailbox: e.Mailbox, Detail: e.Detail,
+			Previous: e.Previous, Hash: head.hash,
+		}))))
+	}
+	return append(lines, string(marshal(auditEndDoc{auditEndKind, 1, uint64(len(by)), head.String()}))), head
+}
+
+func TestChangedAuditLogIsFoundOut(t *testing.T) {
+	lines, saved := auditExport(auditHead{}, "ada", "eve", "bob")
+	later, next := auditExport(saved, "cyd")
+	latest, _ := auditExport(next, "dan")
+	rewritten, _ := auditExport(auditHead{}, "ada", "ada", "bob", "cyd")
+	shortened, _ := auditExport(auditHead{}, "ada", "eve")
+	empty, _ := auditExport(saved)
+	whole := strings.Join(lines, "")
+	verify := func(lines ...string) int {
+		if err := (&auditChain{saved: saved}).read(strings.NewReader(strings.Join(lines, ""))); err != nil {
+			return explain(err).exit
+		}
+		return exitDone
+	}
+	wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(whole)
+	for i, good := range [][]string{
+		lines, later, empty, slices.Concat(lines, empty, later, latest), {wide}, {"\ufeff", whole, "\n"},
+		{strings.ReplaceAll(whole, "\n", "\r\n")}, {strings.TrimSpace(whole)},
+	} {
+		if verify(good...) != exitDone {
+			t.Errorf("good file %d is refused", i)
+		}
+	}
+	bad := [][]string{
+		nil, rewritten, shortened, latest, slices.Concat(lines, latest), slices.Concat(lines, lines),
+		{lines[1], lines[0], lines[2], lines[3]}, {lines[0], rewritten[1], lines[2], lines[3]},
+		{strings.Replace(whole, `"by":"eve"`, `"by":"ada","BY":"eve"`, 1)}, {strings.Replace(whole, "?", `\n`, 1)},
+		{whole, strings.Repeat("x", 1<<17)},
+	}
+	for i := range lines {
+		bad = append(bad, slices.Concat(lines[:i], lines[i+1:]))
+	}
+	for i := range len(whole) - 1 {
+		bad = append(bad, []string{whole[:i]}, []string{whole[:i], string(whole[i] ^ 1), whole[i+1:]})
+	}
+	for _, file := range bad {
+		if exit := verify(file...); exit != exitIntegrity {
+			t.Fatalf("exit %d for %q", exit, file)
+		}
+	}
+}
+
+func FuzzAuditExport(f *testing.F) {
+	lines, _ := auditExport(auditHead{}, "ada", "eve")
+	f.Add(strings.Join(lines, ""))
+	f.Fuzz(func(t *testing.T, file string) {
+		if err := new(auditChain).read(strings.NewReader(file)); err != nil && explain(err).exit != exitIntegrity {
+			t.Error(err)
+		}
+	})
+}
