@@ -1,6 +1,8 @@
 # SealMQ. `make demo` shows the main job, `make test` proves it.
 GO ?= go
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
+SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What is built for other systems is thrown away: a third less time without optimizing and debug information.
 QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
@@ -15,6 +17,12 @@ help: ## list the targets
 
 build: ## build the static binary into bin/
 	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=true -o bin/sealmq ./cmd/sealmq
+
+packages: ## deb, rpm, archives, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
+	cd cmd/sealmq/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
+
+vulns: build ## known vulnerabilities in the binary; asks Go's database, or VULNDB=file:///DIR
+	$(GO) run $(GOVULNCHECK) $(if $(VULNDB),-db $(VULNDB)) -mode binary bin/sealmq
 
 demo: build ## three nodes, two services, every file sealed, sent, received and verified
 	bin/sealmq demo .
@@ -34,6 +42,7 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
+	cd cmd/sealmq/release && $(GO) test -count=1 -vet=off .
 	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Claims|Released' ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 	@for os in darwin windows; do for arch in amd64 arm64; do \
@@ -69,5 +78,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build demo test test-raced test-unraced check claims bench bench-peers prove soak fuzz
+.PHONY: help build packages vulns demo test test-raced test-unraced check claims bench bench-peers prove soak fuzz
 .DEFAULT_GOAL := help

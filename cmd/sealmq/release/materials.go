@@ -1,0 +1,80 @@
+package main
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	cdx "github.com/CycloneDX/cyclonedx-go"
+)
+
+// billOfMaterials lists the modules that the linker has put into a program, in CycloneDX.
+func billOfMaterials(info *debug.BuildInfo, program []byte, date time.Time) ([]byte, error) {
+	component := func(path, version string) cdx.Component {
+		url := "pkg:golang/" + path + "@" + strings.ReplaceAll(version, "+", "%2B")
+		return cdx.Component{Type: cdx.ComponentTypeLibrary, BOMRef: url, PackageURL: url, Name: path, Version: version}
+	}
+	self := component(info.Main.Path, info.Main.Version)
+	self.Type = cdx.ComponentTypeApplication
+	self.Hashes = &[]cdx.Hash{{Algorithm: cdx.HashAlgoSHA256, Value: fmt.Sprintf("%x", sha256.Sum256(program))}}
+	parts := []cdx.Component{component("stdlib", strings.TrimPrefix(info.GoVersion, "go"))}
+	refs := []string{parts[0].BOMRef}
+	for _, m := range info.Deps {
+		if m.Replace != nil {
+			m = m.Replace
+		}
+		part := component(m.Path, m.Version)
+		part.Properties = &[]cdx.Property{{Name: "go.sum", Value: m.Sum}}
+		parts, refs = append(parts, part), append(refs, part.BOMRef)
+	}
+	bill := cdx.NewBOM()
+	bill.Metadata = &cdx.Metadata{Timestamp: date.UTC().Format(time.RFC3339), Component: &self}
+	bill.Components, bill.Dependencies = &parts, &[]cdx.Dependency{{Ref: self.BOMRef, Dependencies: &refs}}
+	var b bytes.Buffer
+	err := cdx.NewBOMEncoder(&b, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bill, cdx.SpecVersion1_6)
+	return b.Bytes(), err
+}
+
+var licenseName = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice)`)
+
+// licenses returns the licenses and notices of all that is in a program: most of them have to go with every copy.
+func licenses(info *debug.BuildInfo) (text []byte, err error) {
+	list := []string{"go", "list", "-m", "-f", "{{.Path}} {{.Version}}\t{{.Dir}}"}
+	for _, m := range info.Deps {
+		list = append(list, m.Path)
+	}
+	modules, err := output(repository, nil, list...)
+	if err != nil {
+		return nil, err
+	}
+	goRoot, err := output(repository, nil, "go", "env", "GOROOT")
+	if err != nil {
+		return nil, err
+	}
+	text = []byte("SealMQ contains these Go modules, unchanged. The source of each is at the address that names it.\n")
+	for line := range strings.Lines("go.dev " + info.GoVersion + "\t" + goRoot + modules) {
+		module, dir, _ := strings.Cut(strings.TrimSpace(line), "\t")
+		entries, _ := os.ReadDir(dir)
+		before := len(text)
+		for _, e := range entries {
+			if e.IsDir() || !licenseName.MatchString(e.Name()) {
+				continue
+			}
+			b, err := os.ReadFile(filepath.Join(dir, e.Name()))
+			if err != nil {
+				return nil, err
+			}
+			text = fmt.Appendf(text, "\n==== %s: %s\n\n%s", module, e.Name(), b)
+		}
+		if len(text) == before {
+			return nil, fmt.Errorf("%s has no license in %s", module, dir)
+		}
+	}
+	return text, nil
+}

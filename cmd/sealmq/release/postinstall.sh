@@ -1,0 +1,12 @@
+#!/bin/sh
+# Makes the user and the directories. It neither starts nor restarts the node: hosts that are upgraded at the same time
+# would take the cluster down.
+set -e
+systemd-sysusers ${DPKG_ROOT:+"--root=$DPKG_ROOT"} sealmq.conf
+systemd-tmpfiles ${DPKG_ROOT:+"--root=$DPKG_ROOT"} --create sealmq.conf
+if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
+	systemctl daemon-reload || true
+	if systemctl --quiet is-active sealmq; then
+		echo "sealmq: the node goes on with the old version. Restart the nodes one at a time."
+	fi
+fi

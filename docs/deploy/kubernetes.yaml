@@ -1,0 +1,119 @@
+# Three nodes. INSTALL.md says how they get their files.
+apiVersion: v1
+kind: Service
+metadata:
+  name: sealmq
+spec:
+  # Clients and nodes dial each node by its name, and none is ready before it has reached another.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: sealmq}
+  ports:
+    - {name: client, port: 7420}
+    - {name: peer, port: 7421}
+    - {name: operator, port: 7422}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: sealmq
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: sealmq}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: sealmq
+spec:
+  replicas: 3 # the members that sealmq init was given: a cluster cannot be scaled
+  serviceName: sealmq
+  podManagementPolicy: Parallel
+  minReadySeconds: 30
+  selector:
+    matchLabels: {app.kubernetes.io/name: sealmq}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: sealmq}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 15
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: sealmq}
+      initContainers:
+        # Waits while the volume is empty or its data is damaged, so that an operator can get in. Nothing fills a volume
+        # by itself: a node that began anew after it has lost its data could vote twice.
+        - name: files
+          image: &image sealmq
+          imagePullPolicy: IfNotPresent
+          command:
+            - sh
+            - -c
+            - |
+              trap 'exit 1' TERM
+              until [ -d node ]; do echo "waiting for the files of this node"; sleep 5; done
+              chmod -R go-rwx node # some volumes are opened to fsGroup at every mount
+              while sealmq config check node/config.toml; [ $? = 7 ]; do sleep 5; done
+          env: &env
+            - name: SEALMQ_NODE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - {name: SEALMQ_ROOT_KEY, value: "file:/run/sealmq/root.key"}
+            - {name: SEALMQ_OPERATOR_LISTEN, value: ":7422"}
+          volumeMounts: &mounts
+            - {name: node, mountPath: /var/lib/sealmq}
+            - {name: root-keys, mountPath: /run/sealmq/root.key, subPathExpr: $(SEALMQ_NODE), readOnly: true}
+          resources: &resources
+            requests: {cpu: 500m, memory: 768Mi}
+            limits: {memory: 768Mi} # twice limits.memory, and 256 MiB
+          securityContext: &confined
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+      containers:
+        - name: sealmq
+          image: *image
+          imagePullPolicy: IfNotPresent
+          env: *env
+          volumeMounts: *mounts
+          resources: *resources
+          securityContext: *confined
+          ports:
+            - {name: client, containerPort: 7420}
+            - {name: peer, containerPort: 7421}
+            - {name: operator, containerPort: 7422}
+          # Without a certificate, health checks are answered only from inside the pod.
+          livenessProbe:
+            exec:
+              command: [curl, -fsSk, "https://127.0.0.1:7422/livez"]
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            exec:
+              command: [curl, -fsSk, "https://127.0.0.1:7422/readyz"]
+            timeoutSeconds: 5
+      volumes:
+        - name: root-keys
+          secret:
+            secretName: sealmq-root-keys
+            defaultMode: 0440
+  volumeClaimTemplates:
+    - metadata:
+        name: node
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}
