@@ -346,7 +346,7 @@ func (c *conn) failIn(request uint32, g Group, err error) {
 }
 
 func (c *conn) failWith(request uint32, f *wire.Failure) {
-	c.server.metrics.failures(f.Code).Inc()
+	c.noteRefused(f.Code, f.Detail, 1)
 	c.answer(request, f)
 }
 

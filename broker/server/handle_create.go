@@ -96,7 +96,7 @@ func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.Mail
 	for _, i := range fresh[room:] {
 		results[i].Code = wire.CodeFull
 	}
-	done := &createDone{metrics: c.server.metrics, results: results, release: release, then: then}
+	done := &createDone{conn: c, results: results, release: release, then: then}
 	command := machine.MailboxCreate{Principal: c.principal}
 	// Secrets come before the mailboxes, so that a mailbox that exists can always seal session headers.
 	var all []node.Command
@@ -156,7 +156,7 @@ func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew) (code wire.Code,
 
 // createDone fills in the results of mailboxes that were proposed.
 type createDone struct {
-	metrics *Metrics
+	conn    *conn
 	results []wire.MailboxCreated
 	asked   []int // indexes of those that were proposed
 	release func()
@@ -180,7 +180,7 @@ func (d *createDone) Done(o *machine.Outcome, err error) {
 	}
 	for _, r := range d.results {
 		if r.Code != wire.CodeOK {
-			d.metrics.failures(r.Code).Inc()
+			d.conn.noteRefused(r.Code, "", 1)
 		}
 	}
 	d.then(nil)

@@ -310,7 +310,7 @@ func (m *replyMaker) stored(s machine.SendRun, n uint32) {
 
 func (m *replyMaker) add(run wire.SendRun) {
 	if run.Code != wire.CodeOK {
-		m.conn.server.metrics.failures(run.Code).Add(float64(run.Count))
+		m.conn.noteRefused(run.Code, "", int(run.Count))
 		if waitHelps(run.Code) {
 			m.reply.RetryAfterMillis = max(m.reply.RetryAfterMillis, retryAfter(run.Code))
 		}

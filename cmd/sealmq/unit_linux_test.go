@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -65,6 +67,9 @@ func (h *unitHost) file(name string) string { return filepath.Join(h.dir, "nodes
 func (h *unitHost) edit(old, new string) {
 	b, err := os.ReadFile(h.config)
 	h.ok(err)
+	if !bytes.Contains(b, []byte(old)) {
+		h.Fatalf("the configuration has no %q", old)
+	}
 	h.ok(os.WriteFile(h.config, bytes.Replace(b, []byte(old), []byte(new), 1), 0o600))
 }
 
@@ -195,7 +200,7 @@ func TestUnitAfterRefusals(t *testing.T) {
 	second.ends(exitConflict, true)
 	h.exits(exitConflict, "is using it", "debug", "pebble", "--config", h.config, "db", "check", "STORE")
 	h.exits(0, "because the node runs", "config", "check", h.config)
-	h.edit("connections = 1000", "connections = 2000")
+	h.edit("connections = ", "connections = 1")
 	h.ok(h.server.Process.Signal(syscall.SIGHUP))
 	h.says(`restarted","settings":["limits.connections"]`)
 	h.edit("members = [", member)
@@ -304,4 +309,24 @@ func TestRootLeavesFilesThatTheNodeCanOpen(t *testing.T) {
 	h.refuses(exitFailure, true, "chown -R")
 	h.ok(os.Chown(h.file("data/NODE"), 0, 0))
 	h.exits(0, "only root can run this node", "config", "check", h.config)
+}
+
+// config check warns of just those members that the unit shuts out.
+func TestUnitAllowsWhatIsNotPublic(t *testing.T) {
+	unit, err := os.ReadFile(unitFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	allowed := strings.Fields(string(regexp.MustCompile(`\nIPAddressAllow=(.*)`).FindSubmatch(unit)[1]))
+	for _, peer := range []string{
+		"10.1.1.1:1", "100.100.0.1:1", "172.31.0.1:1", "192.168.0.1:1", "[fd00::1]:1", "192.0.2.1:1", "[2001:db8::1]:1",
+	} {
+		passes := slices.ContainsFunc(allowed, func(network string) bool {
+			p, _ := netip.ParsePrefix(network)
+			return p.Contains(netip.MustParseAddrPort(peer).Addr())
+		})
+		if isPublic(broker.Member{Peer: peer}) == passes {
+			t.Errorf("%s passes the unit: %v", peer, passes)
+		}
+	}
 }
