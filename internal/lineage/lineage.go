@@ -30,7 +30,7 @@ type Lineage struct {
 	Steps []Step
 }
 
-// Step is one change. Both keys sign it, so that nobody can call himself another's successor or predecessor.
+// Step is one change. Both keys sign it, so that no key can call itself another's successor or predecessor.
 type Step struct {
 	From, To     [32]byte
 	Minute       uint32 // unix minutes, by the signers' clock
