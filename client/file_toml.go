@@ -70,7 +70,8 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 		}
 		line = strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r")
 		if at := strings.IndexFunc(line, isControl); at >= 0 {
-			return fail("control character %q: save the file as text, with lines that end in LF or CRLF", line[at])
+			return fail("control character %q: save the file as text, with lines that end in LF or CRLF",
+				line[at])
 		}
 		if !utf8.ValidString(line) {
 			return fail("not UTF-8: save the file as UTF-8")
