@@ -122,6 +122,7 @@ func (b *Broker) newServer() *server.Server {
 		Node: o.Node, Advertise: o.Client.Advertise, Members: o.Members, Cluster: o.Cluster, Version: o.Version,
 		Listener: b.takeListener("client"), TLS: b.identities.clientTLS(o),
 		CertificateEnds: b.identities.endsSoon, CheckRenewal: b.identities.checkRenewal,
+		Copy: b.node, Program: o.Program,
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),

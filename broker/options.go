@@ -54,6 +54,9 @@ type Options struct {
 	OldRootKey  string
 	NextRootKey func() (string, error)
 
+	// Program, if set, lets operators restart the node.
+	Program server.Program
+
 	Client, Peer, Operator Listen
 	// Listeners that are already bound, used instead of Address. Open takes them over.
 	ClientListener, PeerListener, OperatorListener net.Listener

@@ -78,6 +78,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.BackupOpen{}, operatorsOnly},
 		{&wire.BackupStatus{}, onAll(stat)},
 
+		{&wire.NodeRestart{}, operatorsOnly},
 		{&wire.KeyStatus{}, onAll(admin)},
 		{&wire.KeyRotate{Root: true}, onAll(admin)},
 		{&wire.MailboxErase{Name: name, ID: other}, onAll(admin)},

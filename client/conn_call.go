@@ -107,7 +107,8 @@ func asks(m wire.Message) bool {
 		wire.TypeAuditList:
 		return true
 	}
-	return false
+	restart, ok := m.(*wire.NodeRestart)
+	return ok && restart.Step != wire.RestartNow
 }
 
 // toGroup makes a request to the node that leads a group, and repeats it until it succeeds, fails for good, or ctx

@@ -69,6 +69,8 @@ func FuzzGrantList(f *testing.F)           { fuzzMessage(f, TypeGrantList) }
 func FuzzGrantListReply(f *testing.F)      { fuzzMessage(f, TypeGrantListReply) }
 func FuzzKeyStatus(f *testing.F)           { fuzzMessage(f, TypeKeyStatus) }
 func FuzzKeyStatusReply(f *testing.F)      { fuzzMessage(f, TypeKeyStatusReply) }
+func FuzzNodeRestart(f *testing.F)         { fuzzMessage(f, TypeNodeRestart) }
+func FuzzNodeRestartReply(f *testing.F)    { fuzzMessage(f, TypeNodeRestartReply) }
 func FuzzAuditList(f *testing.F)           { fuzzMessage(f, TypeAuditList) }
 func FuzzAuditListReply(f *testing.F)      { fuzzMessage(f, TypeAuditListReply) }
 func FuzzKeyRotate(f *testing.F)           { fuzzMessage(f, TypeKeyRotate) }

@@ -85,7 +85,7 @@ var fieldRanges = map[string][2]uint64{
 	"LeaseMillis": {LeaseMinMillis, LeaseMaxMillis}, "Attempts": {1, math.MaxUint32}, "Seq": {1, math.MaxUint64 / 2},
 	"LowestUnanswered": {0, CounterMax},
 	"Version":          {1, math.MaxUint64}, "Actions": {1, uint64(AllActions)},
-	"Failure.Code": {1, 40}, "Nack.Code": {1, 7},
+	"Failure.Code": {1, 40}, "Nack.Code": {1, 7}, "NodeRestart.Step": {0, 2},
 	"HelloReply.Version": {Version, Version}, "Hello.MinVersion": {1, 3}, "Hello.MaxVersion": {3, 255}, "By": {1, 2},
 }
 

@@ -78,6 +78,9 @@ const (
 	TypeAuditList      Type = 142
 	TypeAuditListReply Type = 143
 
+	TypeNodeRestart      Type = 166
+	TypeNodeRestartReply Type = 167
+
 	TypeCertificatePut      Type = 92
 	TypeCertificateGet      Type = 93
 	TypeCertificateGetReply Type = 94
@@ -208,6 +211,9 @@ var types = [...]typeInfo{
 
 	TypeAuditList:      message[AuditList]("audit_list", fromClient),
 	TypeAuditListReply: message[AuditListReply]("audit_list_reply", fromServer),
+
+	TypeNodeRestart:      message[NodeRestart]("node_restart", fromClient),
+	TypeNodeRestartReply: message[NodeRestartReply]("node_restart_reply", fromServer),
 
 	TypeCertificatePut:      message[CertificatePut]("certificate_put", fromClient),
 	TypeCertificateGet:      message[CertificateGet]("certificate_get", fromClient),

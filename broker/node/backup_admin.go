@@ -138,7 +138,7 @@ func (b *Backups) Copies(ctx context.Context) (copies int) {
 
 // answerComplete answers seedComplete.
 func (n *Node) answerComplete() ([]byte, error) {
-	if n.joined.Load() == nil || n.Lacks() != LacksNothing {
+	if n.joined.Load() == nil || n.Lacks() != LacksNothing || n.leaving.Load() || n.Stopping() {
 		return nil, raftlog.ErrNotFound
 	}
 	for _, g := range n.groups() {

@@ -9,6 +9,7 @@
 //   - rehearse.go: whether a node would start
 //   - group.go, proposer.go, replica.go: a Raft group, what goes into its log and what comes out
 //   - control.go, freshness.go: the control group, and whether this node may still decide by the grants that it has
+//   - restart.go: whether the others can do without this node for a moment
 //   - audit.go: how acts and changes of members get into the audit log
 //   - mail.go, session_headers.go, keyed_ids.go: a mail group
 //   - clock.go, report.go, leadership.go, peer_keys.go: time, what nodes tell each other, which node leads, and by what
@@ -78,6 +79,7 @@ type Node struct {
 	upkeep     sync.WaitGroup
 	checking   sync.Mutex // held while bodies are checked
 	stopping   atomic.Bool
+	leaving    atomic.Bool // for a restart
 	failed     sync.Once
 	lacking    sync.Once
 	closing    sync.Once

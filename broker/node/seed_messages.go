@@ -29,7 +29,7 @@ const (
 	// seedDigest does not belong to a seed. It asks for the digest of a group's rows as they were after an entry.
 	seedDigest = 4
 	// Nor do these. seedBackup asks how far the run with a point is. seedComplete is answered only by a node that has a
-	// vote in all groups, and all bodies.
+	// vote in all groups and all bodies, and is not about to stop.
 	seedBackup   = 5
 	seedComplete = 6
 	// seedAudit asks the leader of the control group to write to the audit log.

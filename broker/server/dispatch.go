@@ -127,6 +127,8 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleBlockRemove(request, payload)
 	case wire.TypeBlockList:
 		return c.handleBlockList(request, payload)
+	case wire.TypeNodeRestart:
+		return c.handleNodeRestart(request, payload)
 	case wire.TypeAuditList:
 		return c.handleAuditList(request, payload)
 	case wire.TypeMailboxErase:

@@ -32,12 +32,14 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"io"
 	"log/slog"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -121,6 +123,8 @@ type Options struct {
 	Backups  Backups
 	Keys     Keys
 	Erasures Erasures
+	Copy     Copy
+	Program  Program // nil if the node cannot restart itself
 	// Sign signs a statement with the key of the certificate that clients see.
 	Sign func(message []byte) (signature, certificate []byte, err error)
 
@@ -160,6 +164,9 @@ type Server struct {
 	recording chan struct{} // a value for each act on its way to the audit log
 	refusals  refusals
 
+	start      [16]byte // tells this start of the node from all others
+	rehearsing atomic.Bool
+
 	stopUpkeep func()
 	unfollow   []func()
 	upkeep     sync.WaitGroup
@@ -180,6 +187,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
 	s.clients = newListener(s, o.Listener, o.TLS)
 	s.recording = make(chan struct{}, recordsOfNode)
+	rand.Read(s.start[:])
 	s.metrics.observe(s)
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))

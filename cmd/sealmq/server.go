@@ -36,6 +36,8 @@ func newServer(a *app) *cobra.Command {
 	for _, k := range keys {
 		c.Flags().String(k.flag(), "", k.help)
 	}
+	level := c.Flags().Uint8(rehearseFlag, 0, "only try whether the running node could start again at this level")
+	c.Flags().MarkHidden(rehearseFlag)
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if file == "" {
 			return errNoConfig
@@ -47,6 +49,10 @@ func newServer(a *app) *cobra.Command {
 			}
 		}
 		s := &server{app: a, load: func() (*config, error) { return a.loadNode(file, given) }}
+		if cmd.Flags().Changed(rehearseFlag) {
+			return s.rehearse(*level)
+		}
+		s.program = installedProgram{process.Program(), make(chan struct{}, 1)}
 		return s.run(cmd.Context())
 	}
 	return c
@@ -61,6 +67,8 @@ type server struct {
 	log    *slog.Logger
 	broker *broker.Broker
 	closed context.CancelFunc // ends what waits for the open node to be ready
+
+	program installedProgram // without a path if this process cannot restart
 }
 
 // besideMemoryBytes is how much memory Go may take beside limits.memory. docs/OPERATING.md promises that the whole
@@ -100,6 +108,9 @@ func (s *server) run(ctx context.Context) (err error) {
 	go process.LimitMemory(limited, o.MemoryBytes+besideMemoryBytes)
 	o.Logger, o.NextRootKey = s.log, s.nextRootKey
 	o.Fatal = func(err error) { failed <- err }
+	if s.program.path != "" {
+		o.Program = s.program
+	}
 	if s.change != nil {
 		if err := s.change(&o); err != nil {
 			return err
@@ -137,6 +148,8 @@ func (s *server) run(ctx context.Context) (err error) {
 				continue
 			}
 			return ended(why)
+		case <-s.program.asked:
+			return s.restart(ctx, stop, failed)
 		case <-stop:
 			return s.stop(ctx, stop, failed)
 		case <-ctx.Done():

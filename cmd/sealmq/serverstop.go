@@ -80,6 +80,11 @@ func (s *server) stop(ctx context.Context, again <-chan os.Signal, failed <-chan
 	case <-time.After(stopWithin):
 		s.log.Warn("stopped before everything was handed over", "error", context.DeadlineExceeded)
 	}
+	return failedMeanwhile(failed)
+}
+
+// failedMeanwhile returns the error of a node that has failed while it stopped.
+func failedMeanwhile(failed <-chan error) error {
 	select {
 	case why := <-failed:
 		if !errors.Is(why, broker.ErrNeedsSeed) {

@@ -1,0 +1,102 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Copy is the node as one of the cluster's copies: see [node.Node.Whole] and [node.Node.Leave].
+type Copy interface {
+	Whole(ctx context.Context) error
+	Leave(ctx context.Context) error
+}
+
+// Program is the process that runs a node, if it can begin anew.
+type Program interface {
+	// Rehearse tries whether the program that is installed now would start, and knows a feature level.
+	Rehearse(ctx context.Context, level uint8) (version string, err error)
+	// Restart has the node shut down and that program run. It returns at once.
+	Restart()
+}
+
+// restartTimeout bounds a request, so that its client still hears what takes so long.
+const restartTimeout = 25 * time.Second
+
+// handleNodeRestart is for operators alone. No client says which program is run, or with what.
+func (c *conn) handleNodeRestart(request uint32, payload []byte) error {
+	var m wire.NodeRestart
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	if !c.isOperator() {
+		return c.failControl(request, notOperator("only operators restart nodes"))
+	}
+	if err := c.mayAll(wire.ActionAdmin, ">"); err != nil {
+		return c.failControl(request, err)
+	}
+	s := c.server
+	if m.Step == wire.RestartNow && m.Start != s.start {
+		m.Step = wire.RestartLook
+	}
+	go func() {
+		installed, err := c.restart(m.Step)
+		if err != nil {
+			c.failControl(request, err)
+			return
+		}
+		c.answer(request, &wire.NodeRestartReply{Start: s.start, Running: printable(s.o.Version), Installed: installed})
+	}()
+	return nil
+}
+
+// restart goes as far as a step. A node that shuts down still answers the requests in flight.
+func (c *conn) restart(step wire.RestartStep) (installed string, err error) {
+	s := c.server
+	ctx, cancel := context.WithTimeout(context.Background(), restartTimeout)
+	defer cancel()
+	if err := s.o.Copy.Whole(ctx); err != nil || step == wire.RestartLook {
+		return "", doubt(err)
+	}
+	if installed, err = s.rehearse(ctx); err != nil || step == wire.RestartRehearse {
+		return installed, doubt(err)
+	}
+	act := c.act(audit.NodeRestart, "node/"+s.o.Node, "from=%s to=%s", s.o.Version, installed)
+	return installed, c.audited(act, func() error {
+		if err := c.mayAll(wire.ActionAdmin, ">"); err != nil {
+			return err
+		}
+		if err := s.o.Copy.Leave(ctx); err != nil {
+			return doubt(err)
+		}
+		s.o.Program.Restart()
+		return nil
+	})
+}
+
+func (s *Server) rehearse(ctx context.Context) (version string, err error) {
+	if s.o.Program == nil {
+		return "", errors.New("it cannot restart itself: only a process of \"sealmq server\" can, and not on Windows")
+	}
+	if s.rehearsing.Swap(true) {
+		return "", errors.New("somebody else is about to restart it")
+	}
+	defer s.rehearsing.Store(false)
+	var level uint8
+	for _, g := range s.groups() {
+		level = max(level, g.Level())
+	}
+	version, err = s.o.Program.Rehearse(ctx, level)
+	return printable(version), err
+}
+
+// doubt returns the refusal for what stands against a restart, or nil.
+func doubt(err error) error {
+	if err == nil {
+		return nil
+	}
+	return refusal(wire.CodePreconditionFailed, "%s", printable(err.Error()))
+}
