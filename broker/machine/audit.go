@@ -71,6 +71,18 @@ type AuditState struct {
 // Audit returns how the audit log stands after all that was applied.
 func (c *Control) Audit() *AuditState { return c.audit.shown.Load() }
 
+// beginAudit begins the audit log with the grants that were made before there was one.
+func (c *Control) beginAudit() {
+	if c.level < AuditLevel || c.audit.head.Last > 0 {
+		return
+	}
+	for g := range c.grants.List("", [8]byte{}) {
+		act := grantAct(g.Grantor, audit.GrantAdd, g)
+		act.Detail = "earlier " + act.Detail
+		c.audit.chain(act, c.now)
+	}
+}
+
 // auditLog is the control group's part that keeps the audit log.
 type auditLog struct {
 	*transaction

@@ -15,7 +15,10 @@ var smallAudit = auditBounds{events: 30, days: 2, allowance: 4, routine: 2}
 func newAuditHistory(t *testing.T) *controlHistory {
 	h := newControlHistory(t)
 	h.c.audit.keeps = smallAudit
-	h.apply(&GrantAdd{"early", [8]byte{99}, "a", ActionSend, "b"}) // an older version would have no event of it
+	h.apply(&GrantAdd{"early", [8]byte{99}, "a", ActionSend, "b"})
+	if len(h.events()) > 0 {
+		t.Fatal("there are rows that an older version would not have")
+	}
 	h.apply(&Raise{Level})
 	return h
 }
@@ -55,7 +58,7 @@ func (h *controlHistory) wait(millis int64) {
 func TestOnePrincipalCannotFillTheAuditLog(t *testing.T) {
 	days := int64(auditKeeps.days + 1)
 	const countsOfADay = 3 * 24 // the first refusals of an hour, the others, routine acts
-	most := auditKeeps.allowance + days*(dayMillis/minuteMillis+countsOfADay) + MaxGrants + MaxBlocks
+	most := auditKeeps.allowance + days*(dayMillis/minuteMillis+countsOfADay) + 2*MaxGrants + MaxBlocks
 	if uint64(most) >= auditKeeps.events {
 		t.Errorf("one principal can write %d events", most)
 	}
@@ -80,6 +83,7 @@ func TestOnePrincipalCannotFillTheAuditLog(t *testing.T) {
 	h.wait(h.c.Audit().DueMillis - h.log.now + 3*minuteMillis)
 	h.want(CodeOK, grant("eve", 3))
 	want := []string{
+		"early grant_add 0",
 		"eve refused 2", "eve mailbox_delete 0", "eve mailbox_delete 0", "eve grant_add 0", "eve grant_add 0",
 		"eve grant_remove 0", "eve block 0", "ada grant_add 0", "eve refused 198", "eve routine 98", "eve grant_add 0",
 	}

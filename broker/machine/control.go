@@ -94,6 +94,7 @@ func (c *Control) Apply(entries []Entry, config *Applied, outcomes bool) ([][]Ou
 func (c *Control) Grants() *Grants { return c.compiled.Load() }
 
 func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
+	c.beginAudit()
 	switch kind {
 	case KindGrantAdd:
 		if cmd := &c.commands.grantAdd; c.decode(cmd, r, o) {

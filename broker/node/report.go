@@ -139,17 +139,17 @@ func (n *Node) watchNodes(ctx context.Context) {
 	}
 }
 
-// raise gives each new group that this node leads the level that all members know. It reports whether such a group is
+// raise gives each new group that this node leads the level that all members know. It reports whether a new group is
 // still waiting, which should not take long. A group that was raised before keeps its level until an operator finishes
 // the upgrade. Until then, every node can go back to the version that it ran.
 func (n *Node) raise(reports map[string]report) (waiting bool) {
 	level := commonLevel(reports, len(n.o.Members))
 	for _, g := range n.groups() {
-		if g.rules.Level() > 1 || g.MustLead() != nil {
+		if g.rules.Level() > 1 {
 			continue
 		}
 		waiting = true
-		if level > 1 && time.Since(g.raised) > reportLook {
+		if level > 1 && g.MustLead() == nil && time.Since(g.raised) > reportLook {
 			g.raised = time.Now()
 			g.ProposeNow(Command{(&machine.Raise{Level: level}).Append, Nobody{}})
 		}
