@@ -10,7 +10,7 @@
 //   - options.go, memory.go, errors.go: the configuration of a node, and the errors that end it
 //   - identity.go, certificates.go, peer_admission.go, peerconn.go: certificates, what becomes of them over the years,
 //     and the connections between nodes
-//   - operator.go, operator_admission.go, metrics.go: what operators see
+//   - operator.go, operator_admission.go, readiness.go, metrics.go, describe.go: what operators see
 package broker
 
 import (
@@ -42,6 +42,7 @@ type Broker struct {
 	operator *http.Server
 	probes   sync.WaitGroup // goroutines that serve operators
 	serving  atomic.Bool    // clients are admitted
+	scraped  atomic.Int64   // when an operator that may change things last read the metrics, in unix ms
 	closing  sync.Once
 
 	stopWatching func() // ends watchCertificates
@@ -79,7 +80,6 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 	watch, stop := context.WithCancel(context.Background())
 	b.stopWatching = stop
 	b.watching.Go(func() { b.watchCertificates(watch) })
-	b.metrics.observe(b.identities)
 	b.log.Info("node has started", "node", o.Node, "version", o.Version, "cluster", fmt.Sprintf("%x", o.Cluster),
 		"client", b.listening["client"].String(), "peer", b.listening["peer"].String())
 	return b, nil
@@ -96,6 +96,7 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 		return err
 	}
 	b.identities.client.GoBy(b.now)
+	b.observe()
 	b.takeListener("peer")
 	if b.identities.operator != nil {
 		b.operator = b.operatorServer()
@@ -122,7 +123,7 @@ func (b *Broker) newServer() *server.Server {
 		Node: o.Node, Advertise: o.Client.Advertise, Members: o.Members, Cluster: o.Cluster, Version: o.Version,
 		Listener: b.takeListener("client"), TLS: b.identities.clientTLS(o),
 		CertificateEnds: b.identities.endsSoon, CheckRenewal: b.identities.checkRenewal,
-		Copy: b.node, Program: o.Program,
+		Copy: b.node, Program: o.Program, Describe: b.describe,
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
@@ -192,9 +193,7 @@ func turnAway(l net.Listener) (stop func()) {
 
 // Ready reports whether this node can serve requests: it knows a leader of every group, what it knows of grants is
 // fresh, it has compared its clock with those of the other nodes, and its certificates are good.
-func (b *Broker) Ready() bool {
-	return b.serving.Load() && b.node.Ready() && b.identities.good(b.now())
-}
+func (b *Broker) Ready() bool { return b.obstacle(false) == "" }
 
 // ClientAddress returns the address of the client listener.
 func (b *Broker) ClientAddress() net.Addr { return b.listening["client"] }

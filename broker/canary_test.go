@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -231,15 +230,7 @@ func TestOperatorListener(t *testing.T) {
 			t.Errorf("the metrics say %q", word)
 		}
 	}
-	operating, err := os.ReadFile(filepath.Join("..", "docs", "OPERATING.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range regexp.MustCompile("`(sealmq_[a-z_]+)").FindAllStringSubmatch(string(operating), -1) {
-		if !strings.Contains(metrics, "# TYPE "+name[1]+" ") {
-			t.Errorf("docs/OPERATING.md says to watch %s, which there is not", name[1])
-		}
-	}
+	checkMetricsNamed(t, metrics)
 	random := make([]byte, 1<<20)
 	rand.Read(random)
 	config := c.tlsConfig(c.certificate(t, "operator/admin"))

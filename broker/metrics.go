@@ -1,9 +1,14 @@
 package broker
 
 import (
+	"net/http"
+
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/pki"
 )
 
 // metrics are all metrics of a node: about what it holds, about what clients do, and about its certificates.
@@ -19,15 +24,46 @@ func newMetrics(node string) *metrics {
 	return &metrics{registry, labelled, server.NewMetrics(labelled)}
 }
 
-// observe registers a metric for the expiry of each listener's certificate.
-func (m *metrics) observe(ids *identities) {
-	for _, id := range []*identity{ids.client, ids.peer, ids.operator} {
-		if id == nil {
-			continue // the operator listener is off
-		}
-		m.labelled.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "sealmq_certificate_expiry_seconds", Help: "When a listener's certificate expires, unix time.",
-			ConstLabels: prometheus.Labels{"listener": id.section},
-		}, func() float64 { return float64(id.NotAfter().Unix()) }))
+// observe registers the metrics of the node as a program.
+func (b *Broker) observe() {
+	gauge := func(labels prometheus.Labels, name, help string, value func() float64) {
+		o := prometheus.GaugeOpts{Name: "sealmq_" + name, Help: help, ConstLabels: labels}
+		b.metrics.labelled.MustRegister(prometheus.NewGaugeFunc(o, value))
 	}
+	b.metrics.labelled.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	gauge(prometheus.Labels{"version": b.o.Version, "zone": b.o.Zone}, "node_info", "Version and zone of the node.",
+		func() float64 { return 1 })
+	gauge(nil, "ready", "1 if messages can be stored as far as this node knows, as /readyz says.", func() float64 {
+		if b.obstacle(true) != "" {
+			return 0
+		}
+		return 1
+	})
+	for _, id := range b.identities.all() {
+		labels := prometheus.Labels{"listener": id.section}
+		ends := func() float64 { return float64(id.NotAfter().Unix()) }
+		gauge(labels, "certificate_expiry_timestamp_seconds", "When a listener's certificate ends, unix time.", ends)
+		gauge(labels, "certificate_expiry_seconds", "Former name of sealmq_certificate_expiry_timestamp_seconds.", ends)
+		gauge(labels, "authority_expiry_timestamp_seconds", "When the authority that signed it ends, unix time.",
+			func() float64 {
+				lives := id.Lives()
+				for _, authority := range lives[1:] {
+					if authority.Signer == lives[0].Signer {
+						return float64(authority.UntilMillis / 1000)
+					}
+				}
+				return 0
+			})
+	}
+}
+
+// metricsHandler serves the metrics, and notes a reader that has more rights than it needs.
+func (b *Broker) metricsHandler() http.Handler {
+	serve := promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if name, _ := pki.PeerName(*r.TLS); name.Role == pki.Human {
+			b.scraped.Store(b.node.NowMillis())
+		}
+		serve.ServeHTTP(w, r)
+	})
 }

@@ -5,12 +5,9 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log"
 	"net/http"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -27,21 +24,9 @@ func (b *Broker) operatorHandler() http.Handler {
 	mux.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) {
 		w.Write([]byte("ok\n"))
 	})
-	// A follower is ready too: it answers requests with a hint to the leader, so a load balancer may send clients to
-	// it.
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if !b.Ready() {
-			http.Error(w, "no leader is known of a group, or the node is starting or stopping",
-				http.StatusServiceUnavailable)
-			return
-		}
-		w.Write([]byte("ok\n"))
-		if at := b.identities.endsSoon(); !at.IsZero() {
-			fmt.Fprintf(w, "a certificate of this node ends on %s: renew it\n", at.UTC().Format(time.DateOnly))
-		}
-	})
+	mux.HandleFunc("GET /readyz", b.serveReady)
 	mux.HandleFunc("GET /bodies", b.serveBodyCheck)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(b.metrics.registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", b.metricsHandler())
 	return b.byRole(http.MaxBytesHandler(mux, 0))
 }
 

@@ -41,6 +41,7 @@ type Listen struct {
 // the commands.
 type Options struct {
 	Node    string   // this node's id, one of Members
+	Zone    string   // what fails together with this node, such as its rack; may be empty
 	DataDir string   // package node says what is in it
 	RootKey string   // path of a key file, or passphrase:PATH or exec:PATH; outside DataDir
 	Cluster [16]byte // drawn at random when the cluster is made
@@ -155,6 +156,8 @@ func (o *Options) fill() error {
 	switch {
 	case pki.CheckID(o.Node) != nil:
 		return &ConfigError{Option: "node", Reason: pki.CheckID(o.Node).Error()}
+	case o.Zone != "" && wire.CheckPrincipal(o.Zone) != nil:
+		return &ConfigError{Option: "zone", Reason: "must be a name in ASCII without spaces, such as eu-west-1a"}
 	case o.DataDir == "":
 		return &ConfigError{Option: "data", Reason: "no directory is given"}
 	case o.RootKey == "":
@@ -248,7 +251,7 @@ func (o *Options) node() node.Options {
 		RaftTimeout: o.RaftTimeout, JournalSegmentBytes: o.JournalSegmentBytes, JournalBytes: o.JournalBytes,
 		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
 		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.testing, Incarnation: o.Incarnation,
-		OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey,
+		OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey, Alike: o.alike(),
 	}
 }
 

@@ -39,6 +39,9 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 
 		{&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: name, ID: other}}}, onName(manage)},
 		{&wire.MailboxShow{Name: name}, onBox(stat)},
+		{&wire.MailboxExplain{Name: name}, onBox(stat)},
+		{&wire.MailboxSurvey{Group: 1, Limit: 1}, onAll(stat)},
+		{&wire.NodeShow{}, onAll(stat)},
 		{&wire.MailboxList{Limit: 9}, onBox(stat)},
 		{&wire.MailboxDelete{Name: name, ID: other}, onBox(manage)},
 		{&wire.MailboxSet{Name: name, ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingLease}}},

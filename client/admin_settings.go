@@ -59,6 +59,9 @@ func BackOffSetting(first, most time.Duration) []Setting {
 // DeadKeepSetting sets how long a dead message is kept, from 1 minute on.
 func DeadKeepSetting(d time.Duration) Setting { return millisSetting(wire.SettingDeadKeep, d) }
 
+// TargetAgeSetting sets how long a message may wait before monitoring counts the mailbox as in trouble.
+func TargetAgeSetting(d time.Duration) Setting { return millisSetting(wire.SettingTargetAge, d) }
+
 // DedupWindowSetting sets how long the mailbox remembers at least which messages were sent with a [Key]: 10 minutes to
 // 7 days.
 func DedupWindowSetting(d time.Duration) Setting { return millisSetting(wire.SettingDedupWindow, d) }

@@ -14,11 +14,13 @@ import (
 // Status is the state of a cluster.
 type Status struct {
 	Cluster string // the cluster's id in hexadecimal digits
-	Health  string // ok, degraded or no_quorum
+	Health  string // HealthOK or another of these constants
 	CanLose int    // how many more nodes may fail
 	Nodes   []NodeStatus
 	Groups  []GroupStatus
 	Backups *Backups // nil if no node says
+	// ClockAhead is how far the clock of this machine is ahead of the cluster's.
+	ClockAhead time.Duration
 }
 
 // NodeStatus is the state of a node.
@@ -29,6 +31,9 @@ type NodeStatus struct {
 	Level         int    // the highest feature level that it knows, 0 if no node can say
 	// CertificateEnds is when a certificate of the node ends, or the zero time if it need not be renewed yet.
 	CertificateEnds time.Time
+
+	Info *wire.NodeInfo // what the node says of itself; nil if it did not answer, or is of an older version
+	Err  error          // why it did not answer
 }
 
 // GroupStatus is the state of a Raft group.
@@ -54,6 +59,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	replies := make([]*wire.ClusterStatusReply, len(nodes))
 	errs := make([]error, len(nodes))
 	backups := make([]*Backups, len(nodes))
+	infos := make([]*wire.NodeInfo, len(nodes))
 	var asked sync.WaitGroup
 	for i, n := range nodes {
 		asked.Go(func() {
@@ -65,7 +71,7 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 				err = conn.roundTrip(ctx, &wire.ClusterStatus{}, &reply)
 			}
 			if errs[i] = err; err == nil {
-				replies[i], backups[i] = &reply, conn.backups(ctx, &reply)
+				replies[i], backups[i], infos[i] = &reply, conn.backups(ctx, &reply), conn.nodeInfo(ctx, &reply)
 			}
 		})
 	}
@@ -86,8 +92,24 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 		return nil, errs[0]
 	}
 	s := mergeStatus(answers)
-	s.Backups = newest
+	s.Backups, s.ClockAhead = newest, -time.Duration(c.skew.Load())
+	for i, n := range nodes {
+		if at := slices.IndexFunc(s.Nodes, func(m NodeStatus) bool { return m.Node == n.id }); at >= 0 {
+			s.Nodes[at].Info, s.Nodes[at].Err = infos[i], errs[i]
+		}
+	}
+	s.judge(answers)
 	return s, nil
+}
+
+// nodeInfo asks a node about itself, if its status says that it knows the question.
+func (c *conn) nodeInfo(ctx context.Context, status *wire.ClusterStatusReply) *wire.NodeInfo {
+	var reply wire.NodeInfo
+	knows := func(n wire.NodeStatus) bool { return n.Node == status.Node && n.Level() > levelUnsaid }
+	if !slices.ContainsFunc(status.Nodes, knows) || c.roundTrip(ctx, &wire.NodeShow{}, &reply) != nil {
+		return nil
+	}
+	return &reply
 }
 
 // backups asks a node how backups stand, if its status says that it knows of such a thing.

@@ -134,8 +134,8 @@ func TestStatus(t *testing.T) {
 		t.Errorf("%+v", g)
 	}
 	f.setDown("n3", true)
-	s, err = bob.Status(ctx)
-	if err != nil || s.Health != "degraded" || s.CanLose != 0 || s.Nodes[2].State != "unreachable" ||
+	s, err = bob.Status(ctx) // the others still name n3 as a leader
+	if err != nil || s.Health != "no_leader" || s.CanLose != 0 || s.Nodes[2].State != "unreachable" ||
 		s.Nodes[0].State != "ok" {
 		t.Errorf("%+v, %v", s, err)
 	}

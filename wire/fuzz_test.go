@@ -67,6 +67,12 @@ func FuzzGrantRemove(f *testing.F)         { fuzzMessage(f, TypeGrantRemove) }
 func FuzzGrantRemoveReply(f *testing.F)    { fuzzMessage(f, TypeGrantRemoveReply) }
 func FuzzGrantList(f *testing.F)           { fuzzMessage(f, TypeGrantList) }
 func FuzzGrantListReply(f *testing.F)      { fuzzMessage(f, TypeGrantListReply) }
+func FuzzNodeShow(f *testing.F)            { fuzzMessage(f, TypeNodeShow) }
+func FuzzNodeInfo(f *testing.F)            { fuzzMessage(f, TypeNodeInfo) }
+func FuzzMailboxExplain(f *testing.F)      { fuzzMessage(f, TypeMailboxExplain) }
+func FuzzMailboxCondition(f *testing.F)    { fuzzMessage(f, TypeMailboxCondition) }
+func FuzzMailboxSurvey(f *testing.F)       { fuzzMessage(f, TypeMailboxSurvey) }
+func FuzzMailboxSurveyReply(f *testing.F)  { fuzzMessage(f, TypeMailboxSurveyReply) }
 func FuzzKeyStatus(f *testing.F)           { fuzzMessage(f, TypeKeyStatus) }
 func FuzzKeyStatusReply(f *testing.F)      { fuzzMessage(f, TypeKeyStatusReply) }
 func FuzzNodeRestart(f *testing.F)         { fuzzMessage(f, TypeNodeRestart) }

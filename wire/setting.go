@@ -23,6 +23,7 @@ const (
 	SettingDedupWindow Setting = 10 // milliseconds
 	SettingDeadKeep    Setting = 11 // milliseconds
 	SettingKeys        Setting = 15 // KeysCluster or KeysLocal
+	SettingTargetAge   Setting = 16 // milliseconds
 )
 
 // The values of SettingOverflow.
@@ -49,6 +50,7 @@ var settingNames = [...]string{
 	SettingMaxBytes: "max-bytes", SettingOverflow: "overflow", SettingPause: "pause",
 	SettingBackOff: "backoff", SettingBackOffMost: "backoff-most",
 	SettingDedupWindow: "dedup-window", SettingDeadKeep: "dead-keep", SettingKeys: "keys",
+	SettingTargetAge: "target-age",
 }
 
 // String returns the setting's name.

@@ -99,6 +99,13 @@ const (
 	TypeBackupStatus       Type = 107
 	TypeBackupStatusReply  Type = 108
 
+	TypeNodeShow           Type = 150
+	TypeNodeInfo           Type = 151
+	TypeMailboxExplain     Type = 152
+	TypeMailboxCondition   Type = 153
+	TypeMailboxSurvey      Type = 154
+	TypeMailboxSurveyReply Type = 155
+
 	TypeKeyStatus        Type = 110
 	TypeKeyStatusReply   Type = 111
 	TypeKeyRotate        Type = 112
@@ -232,6 +239,13 @@ var types = [...]typeInfo{
 	TypeBackupOpen:         message[BackupOpen]("backup_open", fromClient),
 	TypeBackupStatus:       message[BackupStatus]("backup_status", fromClient),
 	TypeBackupStatusReply:  message[BackupStatusReply]("backup_status_reply", fromServer),
+
+	TypeNodeShow:           message[NodeShow]("node_show", fromClient),
+	TypeNodeInfo:           message[NodeInfo]("node_info", fromServer),
+	TypeMailboxExplain:     message[MailboxExplain]("mailbox_explain", fromClient),
+	TypeMailboxCondition:   message[MailboxCondition]("mailbox_condition", fromServer),
+	TypeMailboxSurvey:      message[MailboxSurvey]("mailbox_survey", fromClient),
+	TypeMailboxSurveyReply: message[MailboxSurveyReply]("mailbox_survey_reply", fromServer),
 
 	TypeKeyStatus:        message[KeyStatus]("key_status", fromClient),
 	TypeKeyStatusReply:   message[KeyStatusReply]("key_status_reply", fromServer),

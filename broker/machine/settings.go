@@ -23,6 +23,7 @@ const (
 	SettingDedupWindow = 10 // how long ids under a sender's key are known at least, in ms
 	SettingDeadKeep    = 11 // how long a dead message is kept, in ms
 	SettingKeys        = 15 // where the owner's private keys are: KeysCluster or KeysLocal
+	SettingTargetAge   = 16 // how long a message may wait before the mailbox counts as in trouble, in ms
 )
 
 // The values of SettingKeys.
@@ -58,6 +59,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingDedupWindow: {dedupWindowMillis, MaxDedupMillis, dedupWindowMillis},
 	SettingDeadKeep:    {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
 	SettingKeys:        {KeysCluster, KeysLocal, KeysUnset},
+	SettingTargetAge:   {1_000, MaxLifeMillis, 10 * minuteMillis},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.

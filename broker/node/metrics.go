@@ -46,6 +46,23 @@ func (n *Node) observe() {
 		func() float64 { return float64(n.journal.Stats().Bytes) })
 	m.gauge(nil, "disk_free_bytes", "Bytes that are free on the disk of the data directory.",
 		func() float64 { return float64(n.space.disk().free) })
+	m.gauge(nil, "disk_size_bytes", "Size of the disk of the data directory.",
+		func() float64 { return float64(n.space.disk().total) })
+	m.gauge(nil, "disk_room_bytes", "What more messages can take before the cluster refuses sends.",
+		func() float64 { return float64(n.Disk().Room) })
+	m.gauge(nil, "disk_reserve_bytes", "Disk space that the node holds for when the disk is full; 0 once it is spent.",
+		func() float64 { return float64(n.Disk().Reserve) })
+	m.gauge(nil, "peers_differing", "Other nodes that differ from this one in a setting that must be alike.",
+		func() float64 { return float64(n.alike.count.Load()) })
+	m.gauge(nil, "peers_missing", "Other nodes that are not connected to this one, or lack data or a vote.",
+		func() (missing float64) {
+			for _, p := range n.Members() {
+				if p.Node != n.o.Node && (!p.Reachable || p.Lacks != LacksNothing || p.NoVote) {
+					missing++
+				}
+			}
+			return missing
+		})
 	m.gauge(nil, "clock_offset_seconds", "What this node's clock is ahead of the median of all nodes', if it is much.",
 		func() float64 { return -n.clock.offset().Seconds() })
 	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",

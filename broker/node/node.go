@@ -16,6 +16,7 @@
 //     keys they know each other
 //   - bodies.go, body_check.go, relocate.go, relocate_copy.go: where bodies are, and the size of the journal
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
+//   - disk_trend.go, alike.go: how fast the disk fills, and settings that differ between nodes
 //   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
 //   - erasures.go, erasures_disk.go: erased mailboxes, and how they leave the disk
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
@@ -69,6 +70,8 @@ type Node struct {
 	seeds        seedGiver
 	checksums    checksums
 	backups      Backups
+	alike        alike
+	trend        atomic.Pointer[trend] // of the disk; nil until there is one
 
 	host    *raftlog.Host
 	control *Control
@@ -140,6 +143,12 @@ func (n *Node) Stopping() bool { return n.stopping.Load() }
 // NowMillis returns the time by this node's clock, in unix milliseconds. If that clock is wrong, it goes by those of
 // the other nodes.
 func (n *Node) NowMillis() int64 { return n.clock.now() }
+
+// ClockAhead returns how far this node's wall clock is ahead of the others', if that is much.
+func (n *Node) ClockAhead() time.Duration { return -n.clock.offset() }
+
+// Opened returns when this node was opened.
+func (n *Node) Opened() time.Time { return n.opened }
 
 // fatal tells Options.Fatal which error ends the node. Only the first error counts.
 func (n *Node) fatal(err error) {

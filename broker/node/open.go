@@ -58,6 +58,7 @@ func Open(o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, repeatedEvery), opened: time.Now(),
 		clock: newClock(o.Testing.Wall), metrics: newMetrics(o.Metrics),
+		alike: alike{own: digestsOf(o.Alike), differing: map[string][]string{}},
 	}
 	var err error
 	if n.dir, err = openDataDir(&n.o); err != nil {
@@ -205,7 +206,7 @@ func (n *Node) keepUp() {
 	n.stopUpkeep = cancel
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
-		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit,
+		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run,
 	} {

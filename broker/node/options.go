@@ -49,6 +49,7 @@ type Options struct {
 	JournalPercent      int   // of the data directory's disk
 	JournalGrace        time.Duration
 	Memory              Memory
+	Alike               []Setting // what all nodes must have alike
 
 	// Listener accepts connections of other nodes. Each connection must have a method PeerNode that says which node it
 	// comes from. After a successful Open, the node closes the listener. Dial connects to a node, and checks that it
@@ -80,7 +81,7 @@ type Memory struct {
 type Testing struct {
 	Wall func() time.Time // the wall clock
 	// Tests shorten these times.
-	ChecksumEvery, TickEvery, LeadAfter, SegmentAge, PointPatience time.Duration
+	ChecksumEvery, TickEvery, LeadAfter, TrendEvery, SegmentAge, PointPatience time.Duration
 	// LosesBody makes the other nodes withhold the bodies of entries for which it returns true. LosesPage does the same
 	// with the answer to a question for a page of a seed, which is then lost on its way here.
 	LosesBody func(index uint64) bool

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -16,16 +17,19 @@ const (
 	// silentAfter is how old the last report of a node may be before it no longer counts.
 	silentAfter = 10 * time.Second
 
-	reportVersion = 3
+	// Reports of reportOldest end behind the level.
+	reportOldest, reportVersion = 3, 4
 )
 
 // report is what every node tells every other one each second: what its wall clock says, how much room it has, what it
-// lacks, and which commands it knows.
+// lacks, which commands it knows, and how it is configured.
 type report struct {
 	wallMillis int64
 	disk       disk
 	lacks      Lack
 	level      uint8 // highest level that it knows
+	noVote     bool
+	settings   digests
 }
 
 // Lack says what a node still has to take from other nodes.
@@ -41,24 +45,44 @@ const (
 func (r *report) append(dst []byte) []byte {
 	dst = codec.AppendU64(append(dst, reportVersion), uint64(r.wallMillis))
 	dst = codec.AppendU64(codec.AppendU64(dst, uint64(r.disk.total)), uint64(r.disk.free))
-	return append(dst, byte(r.lacks), r.level)
+	flags := byte(0)
+	if r.noVote {
+		flags = 1
+	}
+	dst = append(dst, byte(r.lacks), r.level, flags)
+	for _, d := range r.settings {
+		dst = codec.AppendU32(dst, d)
+	}
+	return dst
 }
 
-// parseReport reads a report of this version or a later one, which may only have more at its end. It returns false for
-// anything else.
+// parseReport reads a report of reportOldest or a later version, which may only have more at its end. It returns false
+// for anything else.
 func parseReport(b []byte) (report, bool) {
 	r := codec.NewReader(b)
 	version := r.U8()
 	said := report{
 		wallMillis: int64(r.U64()), disk: disk{int64(r.U64()), int64(r.U64())}, lacks: Lack(r.U8()), level: r.U8(),
 	}
-	return said, version >= reportVersion && r.Err() == nil
+	if version >= reportVersion {
+		said.noVote = r.U8()&1 != 0
+		for i := range said.settings {
+			said.settings[i] = r.U32()
+		}
+	}
+	return said, version >= reportOldest && r.Err() == nil
 }
 
 // report returns this node's report.
 func (n *Node) report() []byte {
-	r := report{n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level}
+	r := report{n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.alike.own}
 	return r.append(nil)
+}
+
+// noVote reports whether this node is a new replica that a group has not given a vote yet.
+func (n *Node) noVote() bool {
+	return n.joined.Load() != nil && n.dir.node.replica != n.o.Node &&
+		slices.ContainsFunc(n.groups(), func(g *Group) bool { return !g.HasVote() })
 }
 
 // Lacks returns what this node lacks.
@@ -99,17 +123,25 @@ type MemberStatus struct {
 	Full      bool // its disk is nearly full
 	Lacks     Lack
 	Level     uint8 // the highest feature level that it knows, 0 if it has not said so lately
+	NoVote    bool  // it is a new replica that a group has not given a vote yet
+	// HeardMillis is when its last report came, 0 if none has.
+	HeardMillis int64
 }
 
 // Members returns what this node knows of all members, itself among them.
 func (n *Node) Members() []MemberStatus {
 	reports := n.reports()
-	reports[n.o.Node] = report{lacks: n.Lacks(), level: machine.Level}
+	reports[n.o.Node] = report{lacks: n.Lacks(), level: machine.Level, noVote: n.noVote()}
 	all := make([]MemberStatus, 0, len(n.o.Members))
 	for _, m := range n.o.Members {
+		heard := int64(0)
+		if _, at := n.host.Report(m.Node); !at.IsZero() {
+			heard = n.NowMillis() - time.Since(at).Milliseconds()
+		}
 		all = append(all, MemberStatus{
 			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
-			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level,
+			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
+			HeardMillis: heard,
 		})
 	}
 	return all
@@ -130,6 +162,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 			looked = time.Now()
 			n.space.watch(ctx, reports)
 			n.seeds.tidy(looked.Add(-seedIdle))
+			n.compareSettings(reports)
 			n.boundKeyed()
 			n.checksums.propose()
 		}

@@ -9,8 +9,14 @@ import (
 
 // The bytes of a report. They are in docs/FORMATS.md too, and a line here must never change.
 func TestReportVector(t *testing.T) {
-	const text = "03" + "000001a3185c5000" + "0000003f00000000" + "0000000100000000" + "02" + "07"
-	want := report{1_800_000_000_000, disk{0x3f << 32, 1 << 32}, LacksBodies, 7}
+	const first = "000001a3185c5000" + "0000003f00000000" + "0000000100000000" + "02" + "07"
+	const text = "04" + first + "01" + "ba7816bf" + "00000000000000000000000000000000000000000000000000000000"
+	want := report{wallMillis: 1_800_000_000_000, disk: disk{0x3f << 32, 1 << 32}, lacks: LacksBodies, level: 7}
+	old, _ := hex.DecodeString("03" + first)
+	if r, ok := parseReport(old); !ok || r != want {
+		t.Errorf("version 3 comes as %+v, %v", r, ok)
+	}
+	want.noVote, want.settings = true, digestsOf([]Setting{{"key", "abc"}})
 	b := want.append(nil)
 	if hex.EncodeToString(b) != text {
 		t.Errorf("the report is %x, want %s", b, text)
@@ -26,7 +32,7 @@ func TestReportVector(t *testing.T) {
 			t.Errorf("%s is taken", name)
 		}
 	}
-	if r, ok := parseReport(append([]byte{4}, append(b[1:len(b):len(b)], 9, 9)...)); !ok || r.lacks != LacksBodies {
+	if r, ok := parseReport(append([]byte{5}, append(b[1:len(b):len(b)], 9, 9)...)); !ok || r.lacks != LacksBodies {
 		t.Errorf("of a later version: %+v, %v", r, ok)
 	}
 }

@@ -143,6 +143,12 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleSlotMap(request, payload)
 	case wire.TypeClusterStatus:
 		return c.handleClusterStatus(request, payload)
+	case wire.TypeNodeShow:
+		return c.handleNodeShow(request, payload)
+	case wire.TypeMailboxExplain:
+		return c.handleMailboxExplain(request, payload)
+	case wire.TypeMailboxSurvey:
+		return c.handleMailboxSurvey(request, payload)
 	case wire.TypeUpgradeFinish:
 		return c.handleUpgradeFinish(request, payload)
 	case wire.TypeBackupInit, wire.TypeBackupSchedule, wire.TypeBackupCreate, wire.TypeBackupCancel,

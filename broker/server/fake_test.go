@@ -81,6 +81,7 @@ func (n *fakeNode) server() *Server {
 		Subscriptions: 1000, Mailboxes: 10_000, Share: n.share,
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
+		Describe: func() *wire.NodeInfo { return new(wire.NodeInfo) },
 	}, n, n.control, []Mail{n.mail})
 }
 

@@ -130,7 +130,7 @@ func checkSetting(v wire.SettingValue) error {
 // durations are the settings whose values are times.
 var durations = []wire.Setting{
 	wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-	wire.SettingDeadKeep,
+	wire.SettingDeadKeep, wire.SettingTargetAge,
 }
 
 func millis(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }

@@ -72,10 +72,10 @@ func (c *conn) handleClusterStatus(request uint32, payload []byte) error {
 		if n.State == wire.NodeOK && m.Full {
 			n.State, reply.Health = wire.NodeFull, wire.HealthDegraded
 		}
-		if n.State == wire.NodeOK && m.Lacks != node.LacksNothing {
+		if n.State == wire.NodeOK && (m.Lacks != node.LacksNothing || m.NoVote) {
 			n.State, reply.Health = wire.NodeSeeding, wire.HealthDegraded
 		}
-		if n.State != wire.NodeUnreachable && m.Lacks != node.LacksState {
+		if n.State != wire.NodeUnreachable && m.Lacks != node.LacksState && !m.NoVote {
 			reachable++
 		} else {
 			reply.Health = wire.HealthDegraded
@@ -100,6 +100,17 @@ func (c *conn) handleClusterStatus(request uint32, payload []byte) error {
 		reply.Groups = append(reply.Groups, status)
 	}
 	c.answer(request, reply)
+	return nil
+}
+
+func (c *conn) handleNodeShow(request uint32, payload []byte) error {
+	if err := new(wire.NodeShow).Decode(payload); err != nil {
+		return err
+	}
+	if err := c.mayAll(wire.ActionStat, ">"); err != nil {
+		return c.failControl(request, err)
+	}
+	c.answer(request, c.server.o.Describe())
 	return nil
 }
 

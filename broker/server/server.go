@@ -19,6 +19,7 @@
 //     message
 //   - delivery_queue.go, deliver.go, session_window.go: messages on their way to a client
 //   - deadlines.go, expire.go: leases that end
+//   - trouble.go, census.go: what is wrong with a mailbox, and counting that for the metrics
 //
 // Laws:
 //
@@ -117,6 +118,8 @@ type Options struct {
 	TLS      *tls.Config  // refuses certificates that may not use this listener
 	// CertificateEnds returns when a certificate of this node ends, or the zero time if it need not be renewed yet.
 	CertificateEnds func() time.Time
+	// Describe returns what the node knows of itself.
+	Describe func() *wire.NodeInfo
 	// CheckRenewal parses a certificate, and refuses it unless an authority of the cluster has signed it.
 	CheckRenewal func(der []byte) (*pki.Certificate, error)
 
@@ -163,6 +166,8 @@ type Server struct {
 
 	recording chan struct{} // a value for each act on its way to the audit log
 	refusals  refusals
+	census    census
+	sightings sightings
 
 	start      [16]byte // tells this start of the node from all others
 	rehearsing atomic.Bool
@@ -188,6 +193,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.clients = newListener(s, o.Listener, o.TLS)
 	s.recording = make(chan struct{}, recordsOfNode)
 	rand.Read(s.start[:])
+	s.census.server, s.census.asked = s, make(chan chan struct{})
 	s.metrics.observe(s)
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
@@ -199,6 +205,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 func (s *Server) Serve() {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.stopUpkeep = cancel
+	s.upkeep.Go(func() { s.census.run(ctx) })
 	s.upkeep.Go(func() { s.watchGrants(ctx) })
 	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })

@@ -30,7 +30,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingMaxBytes: machine.SettingMaxBytes, wire.SettingOverflow: machine.SettingOverflow,
 		wire.SettingPause: machine.SettingPause, wire.SettingBackOff: machine.SettingBackOff,
 		wire.SettingBackOffMost: machine.SettingBackOffMost, wire.SettingDedupWindow: machine.SettingDedupWindow,
-		wire.SettingDeadKeep: machine.SettingDeadKeep,
+		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
 	} {
 		if uint8(mine) != theirs {
 			t.Errorf("%v is %d to the machine", mine, theirs)

@@ -10,19 +10,6 @@ import (
 
 func secondsSince(at, now time.Time) int64 { return max(int64(now.Sub(at).Seconds()), 0) }
 
-// spanText writes seconds for people.
-func spanText(seconds int64) string {
-	switch {
-	case seconds < 120:
-		return fmt.Sprintf("%d s", seconds)
-	case seconds < 120*60:
-		return fmt.Sprintf("%d min", seconds/60)
-	case seconds < 48*3600:
-		return fmt.Sprintf("%d h", seconds/3600)
-	}
-	return fmt.Sprintf("%d days", seconds/(24*3600))
-}
-
 type backupKeyDoc struct {
 	Kind        string `json:"kind"`
 	Key         string `json:"key_file"`

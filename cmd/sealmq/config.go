@@ -525,7 +525,7 @@ func (c *config) options() broker.Options {
 		JournalSegmentBytes: size("journal.segment"),
 		BodyBytes:           int(size("limits.body")), Connections: connections, MemoryBytes: size("limits.memory"),
 		ClassicalClients: !clients, HybridOperators: operators,
-		LogNames: names, Version: buildVersion().Version,
+		Zone: c.text("zone"), LogNames: names, Version: buildVersion().Version,
 	}
 	if percent, ok := strings.CutSuffix(c.text("journal.max"), "%"); ok {
 		o.JournalPercent, _ = strconv.Atoi(percent)

@@ -41,7 +41,7 @@ func TestConfigSaysWhatWasProvisioned(t *testing.T) {
 			t.Errorf("%s says\n%+v, not\n%+v", n.ConfigFile(), got, want)
 		}
 		for _, k := range keys {
-			if strings.HasSuffix(k.name, ".post_quantum") {
+			if strings.HasSuffix(k.name, ".post_quantum") || k.name == "zone" {
 				continue // a node of an older version would refuse the file
 			}
 			if s := c.settings[k.name]; s.origin != "file" && k.name != "old_root_key" &&

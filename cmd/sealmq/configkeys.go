@@ -15,7 +15,7 @@ import (
 // A key is one setting of a node. The table below has all of them. The file, the environment, the flags of `server`,
 // the defaults, `config check` and `config show` all follow from it.
 type key struct {
-	name  string // section.key as in the file; no section for the first four
+	name  string // section.key as in the file; no section for the first five
 	kind  kind
 	value string // default, as it would be written in the file
 	help  string
@@ -42,6 +42,7 @@ const (
 
 var keys = []key{
 	{"node", kindText, "", "name of this node, one of cluster.members"},
+	{"zone", kindText, "", "what fails together with this node, such as its rack or data centre"},
 	{"data", kindPath, "data", "data directory, made by sealmq init"},
 	{"root_key", kindSecret, "", "key to the data: file:PATH, cred:NAME, passphrase:file:PATH or exec:PATH"},
 	{"old_root_key", kindSecret, "", "the root key before, until sealmq key rotate --root has run"},
@@ -122,7 +123,9 @@ func keyNamed(name string) (key, bool) {
 }
 
 // optional reports whether a key without a default may be left out.
-func (k key) optional() bool { return k.kind == kindOptional || k.name == "old_root_key" }
+func (k key) optional() bool {
+	return k.kind == kindOptional || k.name == "old_root_key" || k.name == "zone"
+}
 
 // variable returns the key's name in the environment.
 func (k key) variable() string {

@@ -391,11 +391,25 @@ func (d certificateListDoc) render(p *page) {
 type statusDoc struct {
 	Kind    string           `json:"kind"`
 	Cluster string           `json:"cluster"`
-	Health  string           `json:"health"` // ok, degraded or no_quorum
+	Health  string           `json:"health"` // ok, degraded, no_quorum, no_leader, full or closed
 	CanLose int              `json:"can_lose"`
 	Nodes   []statusNode     `json:"nodes"`
 	Groups  []statusGroup    `json:"groups"`
 	Backups *backupStatusDoc `json:"backups,omitempty"`
+	Stores  bool             `json:"stores"` // the cluster takes messages
+	Zones   []statusZone     `json:"zones,omitempty"`
+}
+
+type statusZone struct {
+	Name    string   `json:"name"`
+	Nodes   []string `json:"nodes"`
+	CanLose bool     `json:"can_lose"`
+}
+
+type statusDisk struct {
+	Bytes        int64 `json:"bytes"`
+	FreeBytes    int64 `json:"free_bytes"` // with the reserve
+	ReserveBytes int64 `json:"reserve_bytes"`
 }
 
 type statusNode struct {
@@ -404,7 +418,8 @@ type statusNode struct {
 	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full or seeding
 	Version string `json:"version"`
 	// CertificateEnds is there when it is time to renew the node's certificates.
-	CertificateEnds stamp `json:"certificate_ends,omitzero"`
+	CertificateEnds stamp       `json:"certificate_ends,omitzero"`
+	Disk            *statusDisk `json:"disk,omitempty"`
 }
 
 type statusGroup struct {
@@ -422,7 +437,7 @@ func (i index64) MarshalText() ([]byte, error) { return strconv.AppendUint(nil, 
 
 func (d statusDoc) render(p *page) {
 	lose := fmt.Sprintf("can lose %d more node(s)", d.CanLose)
-	if d.Health == "no_quorum" {
+	if !d.Stores {
 		lose = "cannot store messages"
 	}
 	p.line("cluster %s   %s   %s", d.Cluster, strings.ToUpper(d.Health), lose)
@@ -432,9 +447,19 @@ func (d statusDoc) render(p *page) {
 	}
 	rows := make([][]string, len(d.Nodes))
 	for i, n := range d.Nodes {
-		rows[i] = []string{n.Node, n.Address, n.State, strings.Join(leads[n.Node], ","), n.Version}
+		rows[i] = []string{n.Node, n.Address, n.State, strings.Join(leads[n.Node], ","), n.Version, "", ""}
+		if n.Disk != nil {
+			rows[i][5], rows[i][6] = humanBytes(n.Disk.FreeBytes), humanBytes(n.Disk.ReserveBytes)
+		}
 	}
-	p.table([]string{"NODE", "ADDRESS", "STATE", "LEADS GROUPS", "VERSION"}, rows)
+	p.table([]string{"NODE", "ADDRESS", "STATE", "LEADS GROUPS", "VERSION", "FREE", "RESERVE"}, rows)
+	for _, z := range d.Zones {
+		can := "cannot"
+		if z.CanLose {
+			can = "can"
+		}
+		p.line("%s lose zone %s (%s)", can, z.Name, strings.Join(z.Nodes, ", "))
+	}
 	for _, n := range d.Nodes {
 		if n.State == "unreachable" {
 			p.line("%s does not answer. If it is not running, start it: if it cannot run, it says why and what to do",

@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // TestDocuments compares the JSON form of every document, and what people see of it, with a golden file.
@@ -85,10 +86,19 @@ func TestDocuments(t *testing.T) {
 		}},
 		statusDoc{"Status", "0a0b", "ok", 1,
 			[]statusNode{
-				{"n1", "127.0.0.1:7420", "ok", "devel", at}, {"n2", "127.0.0.1:7430", "unreachable", "", stamp{}},
+				{"n1", "127.0.0.1:7420", "ok", "devel", at, &statusDisk{1e11, 5e10, 256 << 20}},
+				{"n2", "127.0.0.1:7430", "unreachable", "", stamp{}, nil},
 			},
 			[]statusGroup{{0, "n1", 3, large, map[string]index64{"n1": 12, "n2": 11}},
-				{1, "", 0, 0, map[string]index64{}}}, nil},
+				{1, "", 0, 0, map[string]index64{}}}, nil, true, []statusZone{{"a", []string{"n1"}, false}}},
+		diagnosisDoc{"Diagnosis", 1, 0, []findingDoc{{"node_down", "problem", "what", "n2", "one\ntwo", "a command"}}},
+		explanationDoc{conditionOf("Explanation", client.Mailbox{Name: "m", Owner: "hr"},
+			client.Condition{Ready: 3, WaitedMillis: 700_000, Troubles: 9}), []findingDoc{}},
+		capacityOf(&client.Status{Nodes: []client.NodeStatus{
+			{Node: "n1", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 5e10, Growth: 4e9, TrendMillis: 864e5}}},
+			{Node: "n2", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Room: 2e10, Growth: -1, TrendMillis: 9e5}}},
+			{Node: "n3", Info: &wire.NodeInfo{Disk: wire.DiskInfo{Total: 1e11, Live: 1e6, Room: 3e10}}}, {Node: "n4"},
+		}}, load{100, 1024, day}),
 		backupStatusOf(&client.Backups{Restored: time.Time(at), Closed: true, Copies: 1, Members: 3}, time.Time(at)),
 		backupStatusOf(&client.Backups{
 			Signer: "0a0b", Destination: "/b", Recipients: []string{"0c", "0d"}, Next: time.Time(at), Failure: "why",
@@ -186,7 +196,7 @@ func TestExplain(t *testing.T) {
 	var b bytes.Buffer
 	for _, err := range []error{
 		usage("--max must be above zero"),
-		errEmpty, errNoQuorum,
+		errEmpty, cannotStore[client.HealthNoQuorum],
 		partial.err(), none.err(), single.err(),
 		notThere("look elsewhere", "no identity %q", "x"),
 		failedDisk(syscall.EIO),

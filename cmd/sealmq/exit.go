@@ -27,6 +27,7 @@ const (
 	exitLocked      = 8
 	exitPartial     = 9
 	exitEmpty       = 10
+	exitFindings    = 11
 	exitUnknown     = 12
 )
 
@@ -50,6 +51,7 @@ var exitCodes = []exitCode{
 	{exitPartial, "partly done: the output lists what failed; send --reply: stored, but no answer came",
 		"what failed"},
 	{exitEmpty, "recv --exit-empty: there was no message", "later"},
+	{exitFindings, "doctor: something is wrong, and the output says what", "when that is mended"},
 	{exitUnknown, "unknown: the answer was lost, and it may have been done", "with the same --dedup-key"},
 }
 

@@ -13,8 +13,8 @@ import (
 
 func newMailbox(a *app) *cobra.Command {
 	c := group("mailbox", "Create, show, change and delete mailboxes",
-		newMailboxCreate(a), newMailboxSet(a), newMailboxList(a), newMailboxShow(a), newMailboxRemove(a),
-		newMailboxErase(a), newMailboxDiscard(a), newMailboxReclaim(a))
+		newMailboxCreate(a), newMailboxSet(a), newMailboxList(a), newMailboxShow(a), newMailboxExplain(a),
+		newMailboxRemove(a), newMailboxErase(a), newMailboxDiscard(a), newMailboxReclaim(a))
 	c.Long = mailboxHelp
 	return c
 }
@@ -135,13 +135,18 @@ func (a *app) createEmpty(ctx context.Context, c *client.Client, names []string)
 }
 
 func newMailboxList(a *app) *cobra.Command {
-	var prefix, after string
+	var prefix, after, order string
+	var troubles []string
 	var limit int
 	c := &cobra.Command{
-		Use: "ls", Short: "List mailboxes", Args: cobra.NoArgs,
+		Use: "ls", Short: "List mailboxes", Long: mailboxListHelp, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if limit < 1 || limit > wire.PageItems {
 				return usage("--limit %d: must be from 1 to %d; use --after for the next page", limit, wire.PageItems)
+			}
+			if order != "name" || len(troubles) > 0 {
+				o := client.SurveyOptions{Prefix: prefix, After: after, Limit: limit}
+				return a.surveyMailboxes(cmd.Context(), o, order, troubles)
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				boxes, next, err := c.ListMailboxes(ctx, prefix, after, limit)
@@ -165,6 +170,8 @@ func newMailboxList(a *app) *cobra.Command {
 	c.Flags().StringVar(&prefix, "prefix", "", "only names that begin with `TEXT`")
 	c.Flags().StringVar(&after, "after", "", "start after `NAME`, the last one of the page before")
 	c.Flags().IntVar(&limit, "limit", 100, "length of a page, 1024 at most")
+	c.Flags().StringVar(&order, "sort", "name", "`ORDER`: name, or the greatest first of ready, bytes, age or dead")
+	c.Flags().StringSliceVar(&troubles, "trouble", nil, "only mailboxes with this `TROUBLE`, or with any")
 	return c
 }
 

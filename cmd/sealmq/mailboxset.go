@@ -34,6 +34,8 @@ const mailboxSetHelp = `Changes settings of a mailbox, while it is in use:
                      identity; or local, on the owner's hosts alone, which only a new
                      mailbox can be set to. Mailboxes of older versions are local until
                      their owner sets cluster
+  target-age=10m     how long a message may wait before monitoring counts the mailbox as
+                     in trouble: 1s to 400d
 
 These are the defaults, and KEY=default restores one. A change holds for what is sent and
 received from then on: messages that are there keep their life, and a lower limit removes
@@ -163,7 +165,7 @@ func parseValue(s wire.Setting, text string) (uint64, error) {
 	}
 	switch s {
 	case wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-		wire.SettingDeadKeep:
+		wire.SettingDeadKeep, wire.SettingTargetAge:
 		d, err := parseDays(text)
 		return uint64(d.Milliseconds()), err
 	case wire.SettingMaxBytes:
@@ -213,7 +215,7 @@ func valueText(v client.Setting) string {
 	}
 	switch v.Setting {
 	case wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-		wire.SettingDeadKeep:
+		wire.SettingDeadKeep, wire.SettingTargetAge:
 		d := time.Duration(v.Value) * time.Millisecond
 		if d >= day && d%day == 0 {
 			return fmt.Sprintf("%dd", d/day)

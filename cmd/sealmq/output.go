@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/term"
+
+	"github.com/sealmq/sealmq/internal/human"
 )
 
 // output prints everything that this program prints: data on stdout, as a table for people or one JSON document for
@@ -184,25 +186,6 @@ func millis(d time.Duration) float64 {
 	return float64(d.Round(100*time.Microsecond)) / float64(time.Millisecond)
 }
 
-// humanBytes writes a size for people.
-func humanBytes(n int64) string {
-	if n < 1000 {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, unit := float64(n), ""
-	for _, unit = range []string{"kB", "MB", "GB", "TB"} {
-		if value /= 1000; value < 1000 {
-			break
-		}
-	}
-	return fmt.Sprintf("%.1f %s", value, unit)
-}
-
-// humanCount writes a number with spaces between its thousands.
-func humanCount(n int64) string {
-	digits := fmt.Sprint(n)
-	for i := len(digits) - 3; i > 0; i -= 3 {
-		digits = digits[:i] + " " + digits[i:]
-	}
-	return digits
-}
+func humanBytes(n int64) string     { return human.Bytes(n) }
+func humanCount(n int64) string     { return human.Count(n) }
+func spanText(seconds int64) string { return human.Span(seconds) }

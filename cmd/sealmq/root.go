@@ -83,7 +83,7 @@ func newRoot(a *app) *cobra.Command {
 		newAuthority(a), newTrust(a), newKey(a), newAudit(a))
 	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newAck(a), newNack(a), newExtend(a),
 		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
-	addCommands(root, "repair", newBackup(a), newReseed(a), newRecover(a), newDebug(a))
+	addCommands(root, "repair", newDoctor(a), newCapacity(a), newBackup(a), newReseed(a), newRecover(a), newDebug(a))
 	addCommands(root, "measure", newDemo(a), newBench(a))
 	addCommands(root, "other", newVersion(a))
 	root.AddCommand(topics()...)

@@ -7,10 +7,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/doctor"
 )
 
 const statusHelp = `Shows whether the cluster can store messages and how many more nodes it can lose, then
-its nodes and groups. The exit code is 5 if a group has no leader. A node is
+its nodes and groups. An operator needs no quorum for that. Unless the cluster is OK or
+DEGRADED, it cannot store messages, and the exit code is 5:
+
+  NO_QUORUM     fewer than a majority of the nodes work together
+  NO_LEADER     a group has no leader that answers
+  FULL          the disk of a node is nearly full; receiving goes on
+  CLOSED        the cluster was restored, and is not open yet
+
+RESERVE is the part of FREE that a node holds as a file, for when its disk is full. A node is
 
   ok            at work
   starting      running, and not ready yet
@@ -18,10 +27,19 @@ its nodes and groups. The exit code is 5 if a group has no leader. A node is
   full          nearly out of disk space: the cluster takes no messages
   seeding       copying what it lacks from the other nodes`
 
-var errNoQuorum = &failure{
-	exit: exitUnreachable, code: "no_quorum", again: true,
-	message: "a group has no leader: it stores no messages until a majority of the nodes is back",
-	hint:    "start the nodes that are not ok, or look at their logs",
+// cannotStore has the error for each health in which a cluster takes no messages.
+var cannotStore = map[string]*failure{
+	client.HealthNoQuorum: unhealthy("no_quorum",
+		"a group has no leader: it stores no messages until a majority of the nodes is back"),
+	client.HealthNoLeader: unhealthy("no_leader", "a group has no leader that answers: it stores no messages"),
+	client.HealthFull:     unhealthy("full", "the disk of a node is nearly full: the cluster takes no messages"),
+	client.HealthClosed:   unhealthy("closed", "the cluster was restored, and is closed to services"),
+}
+
+func unhealthy(code, message string) *failure {
+	return &failure{
+		exit: exitUnreachable, code: code, again: true, message: message, hint: "sealmq doctor says what to do",
+	}
 }
 
 func newStatus(a *app) *cobra.Command {
@@ -29,7 +47,7 @@ func newStatus(a *app) *cobra.Command {
 		Use: "status", Short: "Show the health of the cluster", Args: cobra.NoArgs, Long: statusHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				s, err := c.Status(ctx)
+				s, err := doctor.Status(ctx, c)
 				if err != nil {
 					return err
 				}
@@ -37,8 +55,8 @@ func newStatus(a *app) *cobra.Command {
 				if err := a.out.document(d); err != nil {
 					return err
 				}
-				if d.Health == "no_quorum" {
-					return errNoQuorum
+				if why, ok := cannotStore[s.Health]; ok {
+					return why
 				}
 				return nil
 			})
@@ -49,16 +67,23 @@ func newStatus(a *app) *cobra.Command {
 func statusOf(s *client.Status) statusDoc {
 	d := statusDoc{
 		Kind: "Status", Cluster: s.Cluster, Health: s.Health, CanLose: s.CanLose,
-		Nodes: []statusNode{}, Groups: []statusGroup{},
+		Nodes: []statusNode{}, Groups: []statusGroup{}, Stores: s.Stores(),
 	}
 	if s.Backups != nil {
 		d.Backups = backupStatusOf(s.Backups, time.Now())
 	}
 	for _, n := range s.Nodes {
-		d.Nodes = append(d.Nodes, statusNode{
+		node := statusNode{
 			Node: n.Node, Address: n.Address, State: n.State, Version: n.Version,
 			CertificateEnds: stamp(n.CertificateEnds),
-		})
+		}
+		if i := n.Info; i != nil {
+			node.Disk = &statusDisk{i.Disk.Total, i.Disk.Free, i.Disk.Reserve}
+		}
+		d.Nodes = append(d.Nodes, node)
+	}
+	for _, z := range s.Zones() {
+		d.Zones = append(d.Zones, statusZone(z))
 	}
 	for _, g := range s.Groups {
 		applied := map[string]index64{}

@@ -103,7 +103,7 @@ spec:
             failureThreshold: 6
           readinessProbe:
             exec:
-              command: [curl, -fsSk, "https://127.0.0.1:7422/readyz"]
+              command: [curl, -fsSk, "https://127.0.0.1:7422/readyz?for=connections"]
             timeoutSeconds: 5
       volumes:
         - name: root-keys

@@ -124,7 +124,7 @@ func (c *Credentials) Renew(der []byte) (unwritten, err error) {
 	}
 	c.loaded.Store(&loaded{
 		cert: tls.Certificate{PrivateKey: old.cert.PrivateKey, Leaf: renewed.parsed, Certificate: [][]byte{der}},
-		leaf: renewed.parsed, roots: old.roots,
+		leaf: renewed.parsed, roots: old.roots, authorities: old.authorities,
 	})
 	return durable.Renew(c.files.Cert, renewed.PEM()), nil
 }

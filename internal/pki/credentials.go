@@ -39,6 +39,8 @@ type loaded struct {
 	cert  tls.Certificate
 	leaf  *x509.Certificate
 	roots *x509.CertPool
+
+	authorities []Life // of roots
 }
 
 // LoadCredentials reads and checks the files. The certificate may be out of date: see [Credentials.OutOfDate].
@@ -101,6 +103,7 @@ func (l *loaded) addRoots(files Files) error {
 				return &FileError{path, err.Error()}
 			}
 			l.roots.AddCert(ca)
+			l.authorities = append(l.authorities, lifeOf(ca))
 		}
 	}
 	return nil
@@ -124,8 +127,7 @@ const renewalTime = 60 * 24 * time.Hour
 // RenewFrom returns from when on the certificate should be renewed: 60 days before it expires. If it lasts less than
 // half a year, that is in the last third of its life. Clients go by the same rule.
 func (c *Credentials) RenewFrom() time.Time {
-	leaf := c.loaded.Load().leaf
-	return leaf.NotAfter.Add(-min(renewalTime, leaf.NotAfter.Sub(leaf.NotBefore)/3))
+	return renewFrom(c.loaded.Load().leaf, renewalTime)
 }
 
 // AllowClassical lets the other side choose a key exchange that a quantum computer could open later. Call it before the

@@ -4,6 +4,7 @@ package prove
 
 import (
 	"encoding/json"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,14 +36,19 @@ func TestRollingUpgrade(t *testing.T) {
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 			}
 			tr.await(200)
+			newer := openCluster(t, present, dir)
 			for _, binary := range []string{released, present} { // a step back, and forward again
 				c.Binary = binary
 				c.shutDown([]string{c.Nodes[0].Name})
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 				tr.await(200)
+				want := map[string]string{released: "versions_differ", present: "upgrade_unfinished"}[binary]
+				found := fmt.Sprint(newer.command("doctor --skip no_leader,link_down"))
+				if !strings.Contains(found, want) {
+					t.Errorf("doctor does not find %s: %s", want, found)
+				}
 			}
-			newer := openCluster(t, present, dir)
 			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
 				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 			tr.await(200)

@@ -50,7 +50,7 @@ func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 // arrows are the imports that the design allows: a package may import the packages listed here, and what those may
 // import. Any other import inside the module is refused. docs/ARCHITECTURE.md explains the arrows.
 var arrows = map[string][]string{
-	"cmd/sealmq": {"broker", "client", "envelope", "bench", "internal/local", "internal/pki",
+	"cmd/sealmq": {"broker", "client", "envelope", "bench", "internal/local", "internal/pki", "internal/doctor",
 		"storage", "raftlog/journal", "internal/atrest", "internal/durable", "internal/process"},
 	"bench":            {"client", "internal/local", "internal/process"},
 	"internal/local":   {"broker", "internal/pki"},
@@ -85,6 +85,9 @@ var arrows = map[string][]string{
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
 	"internal/backup/destination": {"internal/durable"},
+
+	"internal/doctor": {"client", "internal/pki", "internal/process", "internal/human"},
+	"internal/human":  {},
 
 	"internal/backup/destination/s3test": {}, // only tests import it
 }

@@ -1,0 +1,79 @@
+package broker
+
+import (
+	"fmt"
+	runtimemetrics "runtime/metrics"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// alike returns the settings that all nodes must have alike, and that a node can start with all the same. Nodes compare
+// them by their places in this list: add only at its end.
+func (o *Options) alike() []node.Setting {
+	var members []string
+	for _, m := range o.Members {
+		members = append(members, fmt.Sprintf("%s=%s/%s", m.Node, m.Peer, m.Client))
+	}
+	slices.Sort(members)
+	share := "auto"
+	if o.SharePercent != 0 {
+		share = strconv.Itoa(o.SharePercent) + "%"
+	}
+	return []node.Setting{
+		{Key: "cluster.members", Value: strings.Join(members, ",")},
+		{Key: "raft.timeout", Value: o.RaftTimeout.String()},
+		{Key: "journal.grace", Value: o.JournalGrace.String()},
+		{Key: "limits.body", Value: strconv.Itoa(o.BodyBytes) + "B"},
+		{Key: "limits.mailboxes", Value: strconv.Itoa(o.Mailboxes)},
+		{Key: "limits.share", Value: share},
+	}
+}
+
+// Alike returns the settings that all nodes must have alike, as a running node tells them.
+func (o *Options) Alike() (all []wire.NodeSetting) {
+	for _, s := range o.alike() {
+		all = append(all, wire.NodeSetting(s))
+	}
+	return all
+}
+
+// describe returns what this node knows of itself.
+func (b *Broker) describe() *wire.NodeInfo {
+	info := &wire.NodeInfo{
+		Zone: b.o.Zone, StartedMillis: b.node.Opened().UnixMilli(), AheadMillis: b.node.ClockAhead().Milliseconds(),
+		FsyncMicros: b.node.SlowFsync().Microseconds(), Disk: wire.DiskInfo(b.node.Disk()),
+		MemoryBytes: memoryHeld(), MemoryMost: b.o.MemoryBytes + b.o.keyedIDs + memoryBeside,
+		ScrapedMillis: b.scraped.Load(), Settings: b.o.Alike(),
+	}
+	for _, m := range b.node.Members() {
+		if m.Node == b.o.Node {
+			info.Votes = !m.NoVote
+			continue
+		}
+		info.Peers = append(info.Peers, wire.PeerInfo{
+			Node: m.Node, Connected: m.Reachable, Full: m.Full, HeardMillis: m.HeardMillis,
+		})
+	}
+	for _, id := range b.identities.all() {
+		for _, life := range id.Lives() {
+			if c := wire.CertificateInfo(life); !slices.Contains(info.Certificates, c) {
+				info.Certificates = append(info.Certificates, c)
+			}
+		}
+	}
+	return info
+}
+
+// memoryBeside is what a node may take beside limits.memory and keyed ids.
+const memoryBeside = 160 << 20
+
+// memoryHeld returns how much memory Go has from the system, and has not given back.
+func memoryHeld() int64 {
+	s := []runtimemetrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	runtimemetrics.Read(s)
+	return int64(s[0].Value.Uint64() - s[1].Value.Uint64())
+}

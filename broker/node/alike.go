@@ -1,0 +1,57 @@
+package node
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+	"strings"
+	"sync/atomic"
+)
+
+// Setting is a line of the configuration.
+type Setting struct{ Key, Value string }
+
+// digests stand for the settings that all nodes must have alike, in the order of [Options.Alike]. 0 stands for one that
+// a node's version does not compare.
+type digests [8]uint32
+
+func digestsOf(settings []Setting) (d digests) {
+	for i, s := range settings {
+		sum := sha256.Sum256([]byte(s.Value))
+		d[i] = binary.BigEndian.Uint32(sum[:]) | 1
+	}
+	return d
+}
+
+// alike compares the settings of this node with those of the others. A difference stops nothing, because a setting is
+// changed on one node after the other.
+type alike struct {
+	own       digests
+	differing map[string][]string // keys, by node; watchNodes' own
+	count     atomic.Int64        // of the nodes that differ
+}
+
+// compareSettings logs when another node begins or ceases to differ from this one.
+func (n *Node) compareSettings(reports map[string]report) {
+	a, count := &n.alike, int64(0)
+	for node, r := range reports {
+		var keys []string
+		for i, s := range n.o.Alike {
+			if r.settings[i] != 0 && r.settings[i] != a.own[i] {
+				keys = append(keys, s.Key)
+			}
+		}
+		switch {
+		case slices.Equal(keys, a.differing[node]):
+		case keys == nil:
+			n.log.Info("another node is configured like this one again", "node", node)
+		default:
+			n.log.Warn("another node is configured differently: sealmq doctor shows the values",
+				"node", node, "keys", strings.Join(keys, ","))
+		}
+		if a.differing[node] = keys; keys != nil {
+			count++
+		}
+	}
+	a.count.Store(count)
+}

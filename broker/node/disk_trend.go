@@ -1,0 +1,96 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// DiskStatus describes the disk of the data directory, in bytes.
+type DiskStatus struct {
+	Total, Free                int64 // the reserve counts as free
+	Least                      int64 // with less than this free, the disk is nearly full
+	Reserve                    int64
+	Journal, JournalMost, Live int64
+	// Room is what more messages can take. It includes the dead part of the journal, which grows with all traffic and
+	// is given up when the disk is nearly full.
+	Room int64
+	// Growth is how much room went in a day, by the trend of the last TrendMillis. Both are 0 until there is a trend.
+	Growth, TrendMillis int64
+}
+
+// Disk returns how this node's disk stands.
+func (n *Node) Disk() DiskStatus {
+	n.space.mu.Lock()
+	own, held := n.space.own, n.space.held
+	n.space.mu.Unlock()
+	d := DiskStatus{
+		Total: own.total, Free: own.free, Least: own.lowBytes(), Reserve: held,
+		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalBytes,
+	}
+	for _, g := range n.mail {
+		d.Live += int64(g.machine.LiveBytes())
+	}
+	needed := d.Live
+	for _, s := range n.stores.Metrics() {
+		if s.Kind == storage.Bodies {
+			needed -= int64(s.DiskBytes)
+		}
+	}
+	needed = max(needed, LeastSegments*n.o.JournalSegmentBytes)
+	d.Room = max(d.Free-d.Least+max(d.Journal-needed, 0), 0)
+	if t := n.trend.Load(); t != nil {
+		d.Growth, d.TrendMillis = t.growth, t.over.Milliseconds()
+	}
+	return d
+}
+
+const (
+	// A node notes its room every trendEvery, and keeps the notes of a day. It takes trendLeast of them for a trend.
+	trendEvery = 5 * time.Minute
+	trendDay   = int(24 * time.Hour / trendEvery)
+	trendLeast = 4
+)
+
+type trend struct {
+	growth int64 // bytes a day
+	over   time.Duration
+}
+
+// followDisk keeps the trend of the disk, as long as the node runs.
+func (n *Node) followDisk(ctx context.Context) {
+	var rooms []int64
+	for pause(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
+		rooms = append(rooms[max(len(rooms)-trendDay, 0):], n.Disk().Room)
+		if len(rooms) >= trendLeast {
+			n.trend.Store(&trend{growthOf(rooms), time.Duration(len(rooms)-1) * trendEvery})
+		}
+	}
+}
+
+// growthOf returns how much room goes in a day. It is the median over all stretches of a quarter of the time, so that
+// one large file, or a disk that was enlarged, makes no trend.
+func growthOf(rooms []int64) int64 {
+	stretch := len(rooms) / 4
+	var gone []int64
+	for i, later := range rooms[stretch:] {
+		gone = append(gone, rooms[i]-later)
+	}
+	slices.Sort(gone)
+	return gone[len(gone)/2] * int64(trendDay) / int64(stretch)
+}
+
+// SlowFsync returns a time that one in 100 fsyncs of the journal has exceeded, or 0 before there were 100.
+func (n *Node) SlowFsync() time.Duration {
+	stats, slower := n.journal.Stats(), uint64(0)
+	for i, bound := range slices.Backward(journal.FsyncBounds()) {
+		if slower += stats.Fsync.Counts[i+1]; stats.Flushes >= 100 && slower*100 > stats.Flushes {
+			return bound
+		}
+	}
+	return 0
+}

@@ -1,0 +1,45 @@
+package broker
+
+import (
+	"fmt"
+	"net/http"
+	"time"
+)
+
+// obstacle says why clients that come to this node cannot receive or, with storing, send. It is "" if they can.
+func (b *Broker) obstacle(storing bool) string {
+	switch {
+	case !b.serving.Load():
+		return "the node is starting, or takes the state from another one"
+	case b.node.Stopping():
+		return "the node is stopping"
+	case !b.identities.good(b.now()):
+		return "a certificate of this node has ended"
+	case !b.node.Ready():
+		return "the node knows no leader of a group, or has not heard from the others for too long"
+	case storing && b.node.FullMember() != "":
+		return "the disk of a node is nearly full"
+	case storing && b.node.Backups().Closed():
+		return "the cluster was restored, and is not open yet"
+	}
+	return ""
+}
+
+// serveReady says whether messages can be stored. A follower is ready too: it answers with a hint to the leader.
+// Whatever routes clients by the answer asks with for=connections, or it would keep away the receivers that make room
+// on a full disk, and the operator who opens a restored cluster.
+func (b *Broker) serveReady(w http.ResponseWriter, r *http.Request) {
+	purpose := r.URL.Query().Get("for")
+	if purpose != "" && purpose != "connections" {
+		http.Error(w, "ask for /readyz or /readyz?for=connections", http.StatusBadRequest)
+		return
+	}
+	if why := b.obstacle(purpose == ""); why != "" {
+		http.Error(w, "cannot store messages: "+why+"; see: sealmq doctor", http.StatusServiceUnavailable)
+		return
+	}
+	w.Write([]byte("ok\n"))
+	if at := b.identities.endsSoon(); !at.IsZero() {
+		fmt.Fprintf(w, "a certificate of this node ends on %s: renew it\n", at.UTC().Format(time.DateOnly))
+	}
+}

@@ -1,0 +1,157 @@
+package server
+
+import (
+	"context"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// After a census, a node rests for censusRest times as long as that took, and for censusEvery at least. So it
+	// spends a third of a percent of a processor on them, however many mailboxes it has and however often it is asked.
+	censusRest  = 300
+	censusEvery = 10 * time.Second
+	// censusWait is how long a reader of metrics waits for a census before it gets the last one.
+	censusWait = time.Second
+)
+
+// census counts the mailboxes and messages of the groups that this node leads, when somebody reads the metrics.
+type census struct {
+	server *Server
+	asked  chan chan struct{} // has a reader while a census is due; it closes what it gets when that is taken
+	last   atomic.Pointer[[]groupCount]
+}
+
+type groupCount struct {
+	group                        *mailGroup
+	at                           time.Time
+	troubles                     [16]uint64 // by the number of the bit
+	ready, leased, delayed, dead uint64
+	waitedMillis                 uint64
+}
+
+func (c *census) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case taken := <-c.asked:
+			worked := c.take(ctx)
+			close(taken)
+			idle(ctx, max(censusEvery, censusRest*worked))
+		}
+	}
+}
+
+func idle(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+// take takes a census, and returns for how long it was at work.
+func (c *census) take(ctx context.Context) (worked time.Duration) {
+	var all []groupCount
+	for _, g := range c.server.mail {
+		if g.MustLead() != nil {
+			continue
+		}
+		count := groupCount{group: g, at: time.Now()}
+		took, err := count.read(ctx)
+		if worked += took; err == nil {
+			all = append(all, count)
+		} else if ctx.Err() == nil {
+			c.server.repeated.Error("cannot read what mailboxes hold", "group", g.ID(), "err", err)
+		}
+	}
+	c.last.Store(&all)
+	return worked
+}
+
+func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error) {
+	rows, closer, err := n.group.Messages()
+	if err != nil {
+		return 0, err
+	}
+	defer closer.Close()
+	for from, now := uint64(0), n.group.NowMillis(); ctx.Err() == nil; {
+		began := time.Now()
+		from, err = rows.Occupied(from, surveyPart/8, func(mb *storage.Mailbox, s *storage.MailboxState) error {
+			c, err := n.group.condition(rows, mb, s, now)
+			n.add(&c)
+			return err
+		})
+		took := time.Since(began)
+		if worked += took; err != nil || from == 0 {
+			return worked, err
+		}
+		idle(ctx, 3*took) // messages come first
+	}
+	return worked, ctx.Err()
+}
+
+func (n *groupCount) add(c *wire.MailboxCondition) {
+	n.ready, n.leased, n.delayed, n.dead = n.ready+c.Ready, n.leased+c.Leased, n.delayed+c.Delayed, n.dead+c.Dead
+	n.waitedMillis = max(n.waitedMillis, c.WaitedMillis)
+	for bit := range n.troubles {
+		n.troubles[bit] += uint64(c.Troubles >> bit & 1)
+	}
+}
+
+func censusMetric(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("sealmq_"+name, help+" Only the group's leader says.", append(labels, "group"), nil)
+}
+
+var (
+	mailboxesMetric = censusMetric("mailboxes", "Mailboxes by their trouble; one may have several.", "trouble")
+	messagesMetric  = censusMetric("messages", "Live messages by their state.", "state")
+	oldestMetric    = censusMetric("oldest_message_age_seconds", "The longest that a message has waited for its ack.")
+	censusAgeMetric = censusMetric("census_age_seconds", "How long ago mailboxes and messages were counted.")
+)
+
+func (c *census) Describe(to chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{mailboxesMetric, messagesMetric, oldestMetric, censusAgeMetric} {
+		to <- d
+	}
+}
+
+func (c *census) Collect(to chan<- prometheus.Metric) {
+	taken := make(chan struct{})
+	select {
+	case c.asked <- taken:
+		select {
+		case <-taken:
+		case <-time.After(censusWait):
+		}
+	default:
+	}
+	last := c.last.Load()
+	if last == nil {
+		return
+	}
+	for _, n := range *last {
+		if n.group.MustLead() != nil {
+			continue
+		}
+		gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+			labels = append(labels, strconv.Itoa(int(n.group.ID())))
+			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+		}
+		for bit, name := range wire.AllTroubles.Names() {
+			gauge(mailboxesMetric, float64(n.troubles[bit]), name)
+		}
+		gauge(messagesMetric, float64(n.ready), "ready")
+		gauge(messagesMetric, float64(n.leased), "leased")
+		gauge(messagesMetric, float64(n.delayed), "delayed")
+		gauge(messagesMetric, float64(n.dead), "dead")
+		gauge(oldestMetric, float64(n.waitedMillis)/1000)
+		gauge(censusAgeMetric, time.Since(n.at).Seconds())
+	}
+}

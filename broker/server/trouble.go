@@ -1,0 +1,162 @@
+package server
+
+import (
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Nothing is counted while messages pass. The condition of a mailbox is worked out when somebody asks: from its rows,
+// from the receivers that wait here, and from what was seen when somebody asked before.
+
+// deadGrowsMillis is how long a mailbox is in trouble after a message has died.
+const deadGrowsMillis = 3_600_000
+
+// condition returns how a mailbox stands. rows must be the snapshot that its state is from.
+func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
+) (wire.MailboxCondition, error) {
+	c := wire.MailboxCondition{
+		Name: mb.Name, Ready: s.Ready(), Leased: s.Leased, Delayed: s.Delayed, Dead: s.Dead, Bytes: s.Bytes,
+	}
+	front, err := rows.Front(mb.Number, s)
+	if err != nil {
+		return c, err
+	}
+	var receivers []*receiver
+	g.waits.on(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
+	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(s, receivers)
+	attended := c.Receivers > 0 || c.Leased > 0 || c.Ready == 0
+
+	seen := g.server.sightings.note(mb.ID, s, front.Undated.Seq, now, attended || s.Aside.Any())
+	oldest := front.Oldest
+	if front.Undated.Seq != 0 && (oldest.Seq == 0 || seen.undatedSince < oldest.SinceMillis) {
+		oldest = front.Undated
+		oldest.SinceMillis = seen.undatedSince
+	}
+	c.QuietMillis, c.DueMillis = between(seen.quietSince, now), between(now, front.DueMillis)
+	if oldest.Seq != 0 {
+		c.Seq, c.WaitedMillis = g.server.numbers.out(oldest.Seq), between(oldest.SinceMillis, now)
+		c.Attempts, c.Failures = uint64(oldest.Attempts), uint64(oldest.Failures)
+		if c.HeldMillis = between(now, oldest.Lease.DeadlineMillis); c.HeldMillis > 0 {
+			c.Holder = holderName(oldest.Lease.Principal, mb.Owner, receivers)
+		}
+	}
+
+	settings := machine.SettingsOf(mb)
+	if target := settings[machine.SettingTargetAge]; c.WaitedMillis > target {
+		switch {
+		case machine.Paused(mb, machine.PauseReceiving):
+		case c.Keyless > 0:
+			c.Troubles = wire.TroubleNoKey
+		case attended && c.QuietMillis > target:
+			c.Troubles = wire.TroubleNoProgress
+		case !attended && between(seen.ackedAfter, now) > target: // else one comes and goes
+			c.Troubles = wire.TroubleNoReceiver
+		}
+		c.Troubles |= wire.TroubleTooOld
+	}
+	if refuses(settings[:], s) {
+		c.Troubles |= wire.TroubleFull
+	}
+	if s.Dead > 0 && between(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
+		c.Troubles |= wire.TroubleDeadGrowing
+	}
+	return c, nil
+}
+
+func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }
+
+// refuses reports whether a mailbox would refuse another message as large as those that it has.
+func refuses(settings []uint64, s *storage.MailboxState) bool {
+	has, messages, bytes := s.Waiting(), settings[machine.SettingMaxMessages], settings[machine.SettingMaxBytes]
+	return has > 0 && settings[machine.SettingOverflow] == machine.OverflowReject &&
+		(messages != 0 && has >= messages || bytes != 0 && s.Bytes+s.Bytes/has > bytes)
+}
+
+// keyless counts the ready messages whose key none of the receivers has, if there are any receivers.
+func keyless(s *storage.MailboxState, receivers []*receiver) (n uint64) {
+	for _, e := range s.Epochs {
+		opens := func(r *receiver) bool {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return contains(r.epochs, e.Epoch)
+		}
+		if len(receivers) > 0 && !slices.ContainsFunc(receivers, opens) {
+			n += e.Ready
+		}
+	}
+	return n
+}
+
+// holderName finds the principal that a lease has only the hash of.
+func holderName(hash [16]byte, owner string, receivers []*receiver) string {
+	if storage.Hash16(owner) == hash {
+		return owner
+	}
+	for _, r := range receivers {
+		if storage.Hash16(r.conn.principal) == hash {
+			return r.conn.principal
+		}
+	}
+	return ""
+}
+
+// sighting is what was seen of a mailbox, and when that changed, in unix milliseconds.
+type sighting struct {
+	acked, dead, undated uint64
+
+	at                       int64
+	quietSince, undatedSince int64 // the first look that saw acked, and undated, as they are
+	ackedAfter, diedAfter    int64 // the last look before acked, and dead, grew
+}
+
+const (
+	// sightingsKept bounds how many mailboxes a node remembers. The others are always seen for the first time.
+	sightingsKept = 1 << 15
+	// sightingMillis is how long a mailbox that is not seen any more keeps its place from others.
+	sightingMillis = 3_600_000
+)
+
+// sightings remembers mailboxes from one look to the next.
+type sightings struct {
+	mu     sync.Mutex
+	by     map[[16]byte]sighting
+	tidied int64
+}
+
+// note takes in the state of a mailbox, and returns what follows from it and the earlier ones. Half of all places are
+// kept for mailboxes that are active: most troubles of the others show at first sight.
+func (all *sightings) note(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
+	acked := s.Next - s.Waiting() - s.Ended.Expired - s.Ended.Dropped
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	seen, known := all.by[id]
+	if now < seen.at {
+		return seen // a long survey has older rows than somebody else had meanwhile
+	}
+	if !known || acked != seen.acked {
+		seen.quietSince, seen.ackedAfter = now, seen.at
+	}
+	if undated != seen.undated {
+		seen.undatedSince = now
+	}
+	if s.Dead > seen.dead {
+		seen.diedAfter = seen.at
+	}
+	seen.acked, seen.dead, seen.undated, seen.at = acked, s.Dead, undated, now
+	if len(all.by) >= sightingsKept/2 && now-all.tidied > sightingMillis/10 {
+		all.tidied = now
+		maps.DeleteFunc(all.by, func(_ [16]byte, s sighting) bool { return now-s.at > sightingMillis })
+	}
+	if all.by == nil {
+		all.by = map[[16]byte]sighting{}
+	}
+	if known || len(all.by) < sightingsKept/2 || active && len(all.by) < sightingsKept {
+		all.by[id] = seen
+	}
+	return seen
+}

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// Every alert names a command. Whatever alerts and findings tell people to type exists, with its flags.
+func TestAdviceCanBeTyped(t *testing.T) {
+	read := func(path string) []byte {
+		b, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	if !json.Valid(read("../../docs/deploy/monitoring/dashboard.json")) {
+		t.Error("the dashboard is not JSON")
+	}
+	text := string(read("../../docs/deploy/monitoring/alerts.yml"))
+	for _, alert := range strings.Split(text, "- alert: ")[1:] {
+		if !strings.Contains(alert, "command: sealmq ") {
+			t.Errorf("no command in %s", alert)
+		}
+	}
+	sources, _ := filepath.Glob("../../internal/doctor/*.go")
+	for _, path := range append(sources, "../../docs/MONITORING.md") {
+		text += string(read(path))
+	}
+	root := newRoot(&app{out: newOutput(new(bytes.Buffer), new(bytes.Buffer))})
+	for _, m := range regexp.MustCompile("(?:: |[\"`])sealmq ([a-z][\\w %=-]*)").FindAllStringSubmatch(text, -1) {
+		c, rest, err := root.Find(strings.Fields(m[1]))
+		if err != nil || c.HasSubCommands() {
+			t.Errorf("sealmq %s is no command", m[1])
+			continue
+		}
+		for _, word := range rest {
+			if name, ok := strings.CutPrefix(word, "--"); ok && c.Flag(name) == nil {
+				t.Errorf("%s has no flag %s", c.CommandPath(), word)
+			}
+		}
+	}
+}

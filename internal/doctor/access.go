@@ -1,0 +1,24 @@
+package doctor
+
+import "time"
+
+const (
+	// blockNews is for how long a block is worth telling, and scrapeNews the same for a look at the metrics.
+	blockNews  = 7 * 24 * time.Hour
+	scrapeNews = 10 * time.Minute
+)
+
+func (d *diagnosis) access() {
+	for _, b := range d.Blocks {
+		if d.Now.Sub(b.At) < blockNews {
+			d.add(principalBlocked, b.Principal, "by %s at %s; a newer certificate of that name has all its rights",
+				b.By, moment(b.At.UnixMilli())).next("see what it did: sealmq audit ls --by %s", b.Principal)
+		}
+	}
+	for _, n := range d.described() {
+		if at := n.Info.ScrapedMillis; d.Now.Sub(time.UnixMilli(at)) < scrapeNews {
+			d.add(scraperIsOperator, n.Node, "an operator with all rights read them at %s", moment(at)).
+				next("give Prometheus a certificate that only reads metrics: sealmq id new prometheus --monitor")
+		}
+	}
+}

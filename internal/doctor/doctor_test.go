@@ -1,0 +1,115 @@
+package doctor
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func ids(all []Finding) string {
+	var found []string
+	for _, f := range all {
+		found = append(found, f.ID)
+	}
+	return strings.Join(found, " ")
+}
+
+func healthy() *Facts {
+	f := NewFacts()
+	f.Status = &client.Status{
+		Health: client.HealthOK, CanLose: 1, Backups: &client.Backups{Signer: "0a", Newest: client.Backup{Time: f.Now}},
+		Groups: []client.GroupStatus{{Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6}}},
+	}
+	for _, node := range []string{"n1", "n2", "n3"} {
+		info := &wire.NodeInfo{
+			Votes: true, MemoryMost: 1e9, Disk: wire.DiskInfo{Least: 4e9, Room: 1e10, JournalMost: 1e9},
+		}
+		f.Status.Nodes = append(f.Status.Nodes, client.NodeStatus{Node: node, State: "ok", Level: 3, Info: info})
+	}
+	return f
+}
+
+// These are the states that take long to bring about. The tests of packages broker and cmd/sealmq set up the others.
+func TestDiagnose(t *testing.T) {
+	var f *Facts
+	var n *client.NodeStatus
+	for i, test := range []struct {
+		want   string
+		change func()
+	}{
+		{"", func() {}},
+		{"node_behind", func() { f.Status.Groups[0].Applied["n2"] = 9e5 }},
+		{"node_seeding", func() { n.State = "seeding" }},
+		{"no_leader", func() { f.Status.Health, f.Status.Groups[0].Leader = client.HealthNoLeader, "" }},
+		{"upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
+		{"versions_differ not_checked", func() { f.Status.Groups[0].Level, n.Level, n.Info = 2, 2, nil }},
+		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
+		{"disk_slow", func() { n.Info.FsyncMicros = 1e6 }},
+		{"memory_high", func() { n.Info.MemoryBytes = 2e9 }},
+		{"journal_large", func() { n.Info.Disk.Journal = 2e9 }},
+		{"", func() { n.Info.Disk.Journal, n.Info.Disk.Live = 2e9, 1e9 }},
+		{"disk_filling", func() { n.Info.Disk.Room = 1e9 }},
+		{"", func() { n.Info.Disk.Growth, n.Info.Disk.TrendMillis = 1e10, 900_000 }},
+		{"backup_failing", func() { f.Status.Backups.Failure = "why" }},
+		{"backup_failing", func() { f.Status.Backups.Schedule.Every, f.Now = time.Hour, f.Now.Add(3*time.Hour) }},
+		{"address_missing", func() { f.Host = &Host{Late: []error{errors.New("not here")}} }},
+		{"not_a_member", func() { f.Host = &Host{Node: "n4"} }},
+	} {
+		f = healthy()
+		n = &f.Status.Nodes[0]
+		if test.change(); ids(Diagnose(f)) != test.want {
+			t.Errorf("%d: found %+v, not %q", i, Diagnose(f), test.want)
+		}
+	}
+}
+
+func TestExplain(t *testing.T) {
+	for want, m := range map[string]Mailbox{
+		"keys_lost":             {Unreadable: 1},
+		"keys_end":              {KeysUntil: time.Now()},
+		"no_key":                {Condition: client.Condition{Ready: 1, Receivers: 1, Keyless: 1}},
+		"lease_limit leased":    {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: LeasedMost}},
+		"receivers_busy leased": {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: 1}},
+		"failing delayed dead":  {Condition: client.Condition{Failures: 3, Delayed: 1, Dead: 1}},
+		"removed":               {Shown: client.Mailbox{Expired: 1}},
+	} {
+		if m.Shown.RecordVersion = 1; ids(Explain(&m)) != want {
+			t.Errorf("found %+v, not %q", Explain(&m), want)
+		}
+	}
+}
+
+func TestFilesOfAnotherOwner(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("only root gives files away")
+	}
+	const user = 54321
+	dir := t.TempDir()
+	own, pins := filepath.Join(dir, "identity.key"), filepath.Join(dir, "pins.toml")
+	err := errors.Join(os.WriteFile(own, nil, 0o600), os.WriteFile(pins, nil, 0o600), os.Chown(own, user, user),
+		os.Mkdir(filepath.Join(dir, "lost+found"), 0o700), os.Chown(dir, user, user))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := NewFacts()
+	f.ReadOwners(dir, "")
+	if found := Diagnose(f); len(found) != 1 || !strings.HasSuffix(found[0].Evidence, "1 of them: "+pins+
+		" belongs to root") || found[0].Next != "chown -RH 54321 "+dir {
+		t.Errorf("found %+v", found)
+	}
+}
+
+func TestPageHasTheKinds(t *testing.T) {
+	page, err := os.ReadFile("../../docs/MONITORING.md")
+	for _, k := range Kinds() {
+		if !strings.Contains(string(page), "| `"+k.ID+"` | "+string(k.Severity)+" |") {
+			t.Errorf("the page lacks %s (%v)", k.ID, err)
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// Unit is a service of systemd, as its files describe it.
+type Unit struct {
+	Name, Path      string
+	Enabled, Masked bool
+	Values          map[string][]string // the words of each key, in the order in which they were assigned
+}
+
+// Last returns the value of a key that has only one.
+func (u *Unit) Last(key string) string {
+	if u == nil || len(u.Values[key]) == 0 {
+		return ""
+	}
+	return u.Values[key][len(u.Values[key])-1]
+}
+
+// unitDirs have the units that outlast a restart of the host. An earlier one hides files of the later ones.
+var unitDirs = []string{
+	"etc/systemd/system", "usr/local/lib/systemd/system", "usr/lib/systemd/system", "lib/systemd/system",
+}
+
+// ReadUnit reads a service and its drop-ins from the file system under root. It needs no running systemd.
+func ReadUnit(root, name string) (*Unit, error) {
+	u := &Unit{Name: strings.TrimSuffix(name, ".service") + ".service", Values: map[string][]string{}}
+	names := []string{u.Name}
+	if template, _, ok := strings.Cut(name, "@"); ok {
+		names = []string{template + "@.service", u.Name}
+	}
+	dropIns := map[string]string{}
+	for _, name := range names {
+		for _, dir := range slices.Backward(unitDirs) {
+			path := filepath.Join(root, dir, name)
+			if _, err := os.Lstat(path); err == nil {
+				u.Path = path
+			}
+			for _, file := range matching(path+".d", "*.conf") {
+				dropIns[filepath.Base(file)] = file
+			}
+			links := append(matching(root, dir, "*.wants", u.Name), matching(root, dir, "*.requires", u.Name)...)
+			u.Enabled = u.Enabled || len(links) > 0
+		}
+	}
+	if u.Path == "" {
+		return nil, fmt.Errorf("systemd has no %s; if the node has another unit, name it with --unit", u.Name)
+	}
+	u.Masked = masked(u.Path)
+	err := u.read(u.Path)
+	for _, name := range slices.Sorted(maps.Keys(dropIns)) {
+		if err == nil {
+			err = u.read(dropIns[name])
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return u, nil
+}
+
+func matching(pattern ...string) []string {
+	found, _ := filepath.Glob(filepath.Join(pattern...))
+	return found
+}
+
+func masked(path string) bool {
+	target, _ := os.Readlink(path)
+	return target == "/dev/null"
+}
+
+const unitBytes = 1 << 20
+
+func (u *Unit) read(path string) error {
+	if masked(path) {
+		return nil
+	}
+	if info, err := os.Stat(path); err == nil && (!info.Mode().IsRegular() || info.Size() > unitBytes) {
+		return fmt.Errorf("%s is not the file of a unit", path)
+	}
+	text, err := os.ReadFile(path)
+	for line := range strings.Lines(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(string(text))) {
+		key, value, _ := strings.Cut(line, "=") // a comment becomes a key that nobody asks for
+		if key, words := strings.TrimSpace(key), strings.Fields(value); len(words) == 0 {
+			delete(u.Values, key)
+		} else {
+			u.Values[key] = append(u.Values[key], words...)
+		}
+	}
+	return err
+}

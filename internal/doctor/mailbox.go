@@ -1,0 +1,168 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func (d *diagnosis) mailboxes() {
+	if d.Troubled == nil {
+		return
+	}
+	counts := d.Troubled.Counts
+	explained := counts[wire.TroubleNoReceiver] + counts[wire.TroubleNoProgress] + counts[wire.TroubleNoKey]
+	for trouble, n := range counts {
+		if n == 0 || trouble == wire.TroubleTooOld && n == explained {
+			continue
+		}
+		name := trouble.Names()[0]
+		f := d.add(mailboxesInTrouble, name, "%s mailbox(es)", count(n))
+		f.next("sealmq mailbox ls --trouble %s --sort age", name)
+		i := slices.IndexFunc(d.Troubled.First, func(c client.Condition) bool { return c.Troubles&trouble != 0 })
+		if i < 0 {
+			continue
+		}
+		c := d.Troubled.First[i]
+		f.Evidence += fmt.Sprintf("; %s has %s ready, %s leased and %s dead, and the longest wait is %s", c.Name,
+			count(c.Ready), count(c.Leased), count(c.Dead), span(c.WaitedMillis))
+		if n == 1 {
+			f.next("sealmq mailbox explain %s", c.Name)
+		}
+	}
+}
+
+// Mailbox has the facts about one mailbox.
+type Mailbox struct {
+	client.Condition
+	Shown      client.Mailbox
+	Unreadable uint64    // messages whose keys are lost; only the owner knows
+	KeysUntil  time.Time // when its published keys end, if that is soon
+}
+
+// LeasedMost is how many messages of a mailbox nodes let be leased at once.
+const LeasedMost = 10_000
+
+type explanation struct {
+	*Mailbox
+	findings
+}
+
+// Explain returns why the messages of a mailbox wait, why senders are refused, and where messages have gone.
+func Explain(m *Mailbox) []Finding {
+	e := &explanation{Mailbox: m}
+	e.ready()
+	e.others()
+	e.senders()
+	if m.Shown.Expired+m.Shown.Dropped > 0 {
+		e.cause("removed", false, "messages were removed unread", "%s at the end of their life, %s to make room",
+			count(m.Shown.Expired), count(m.Shown.Dropped)).next("see life and limits: sealmq mailbox show %s", m.Name)
+	}
+	return e.findings
+}
+
+func (e *explanation) cause(id string, troubles bool, summary, format string, args ...any) *Finding {
+	k := Kind{ID: id, Severity: Note, Summary: summary}
+	if troubles {
+		k.Severity = Warning
+	}
+	return e.add(k, "", format, args...)
+}
+
+func (e *explanation) setting(which wire.Setting) uint64 {
+	for _, s := range e.Shown.Settings {
+		if s.Setting == which {
+			return s.Value
+		}
+	}
+	return 0
+}
+
+// ready names the first thing that stands between the messages that are ready and a receiver.
+func (e *explanation) ready() {
+	late := e.Troubles&wire.TroubleTooOld != 0
+	waits := fmt.Sprintf("%s ready; the longest wait is %s", count(e.Ready), span(e.WaitedMillis))
+	switch {
+	case e.setting(wire.SettingPause)&wire.PauseReceiving != 0:
+		e.cause("receiving_paused", true, "receiving is paused", "%s", waits).
+			next("sealmq mailbox set %s pause=none", e.Name)
+	case e.Unreadable > 0:
+		e.cause("keys_lost", true, "messages are sealed to keys that are lost", "%s of them", count(e.Unreadable)).
+			next("bring back a copy of the identity's directory, or: sealmq mailbox discard %s", e.Name)
+	case e.Keyless > 0:
+		e.cause("no_key", true, "no receiver has the key", "%d receiver(s) cannot open %s of %s", e.Receivers,
+			count(e.Keyless), waits).
+			next("as %s, on a host that has the keys: sealmq mailbox set %s keys=cluster", e.Shown.Owner, e.Name)
+	case e.Troubles&wire.TroubleNoProgress != 0:
+		e.cause("no_progress", true, "receivers take messages and acknowledge none", "no ack for %s; %s",
+			span(e.QuietMillis), waits).next("look at the log of the receiving service, or restart it")
+	case e.Ready == 0:
+	case e.Leased >= LeasedMost:
+		e.cause("lease_limit", late, "as many messages are leased as a mailbox allows", "%s", waits).
+			next("have receivers acknowledge sooner, or take fewer messages at once")
+	case e.Receivers == 0:
+		e.cause("no_receiver", late, "nobody is asking for messages", "%s", waits).
+			next("start the service %s, or on its host: sealmq recv %s", e.Shown.Owner, e.Name)
+	default:
+		e.cause("receivers_busy", late, "the receivers have as many messages as they asked for", "%d receiver(s); %s",
+			e.Receivers, waits).
+			next("start more of them. If such waits are normal: sealmq mailbox set %s target-age=TIME", e.Name)
+	}
+}
+
+// others accounts for the messages that are not ready.
+func (e *explanation) others() {
+	if e.Failures > 0 {
+		e.cause("failing", true, "a handler fails, or takes longer than its lease",
+			"message %d has failed %d time(s) in %d deliveries, and is dead after %d", e.Seq, e.Failures, e.Attempts,
+			e.setting(wire.SettingFailures)).
+			next("look at the receiver's log. If it needs more time: sealmq mailbox set %s lease=TIME", e.Name)
+	}
+	if e.Leased > 0 {
+		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0
+		f := e.cause("leased", late, "receivers hold messages", "%s leased", count(e.Leased))
+		if f.next("they come again when their leases end, or at once by: sealmq nack HANDLE"); e.HeldMillis > 0 {
+			f.Evidence += fmt.Sprintf("; %s holds message %d for another %s",
+				cmp.Or(e.Holder, "a receiver that is not waiting for more"), e.Seq, span(e.HeldMillis))
+		}
+	}
+	if e.Delayed > 0 {
+		f := e.cause("delayed", false, "messages were sent for later, or put off by a receiver", "%s delayed",
+			count(e.Delayed))
+		if f.next("sealmq scheduled ls %s", e.Name); e.DueMillis > 0 {
+			f.Evidence += "; the next is due in " + span(e.DueMillis)
+		}
+	}
+	if e.Dead > 0 {
+		e.cause("dead", true, "messages have failed for good", "%s dead", count(e.Dead)).
+			next("sealmq dead ls %s", e.Name)
+	}
+}
+
+func (e *explanation) senders() {
+	if e.setting(wire.SettingPause)&wire.PauseSending != 0 {
+		e.cause("sending_paused", true, "sending is paused", "senders are refused").
+			next("sealmq mailbox set %s pause=none", e.Name)
+	}
+	if e.Troubles&wire.TroubleFull != 0 {
+		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead, wire.SettingMaxMessages
+		if most := e.setting(limit); most == 0 || messages < most {
+			limit = wire.SettingMaxBytes
+		}
+		e.cause("full", true, "the mailbox is full, and refuses senders", "%s message(s) of %s, with %v=%d",
+			count(messages), human.Bytes(int64(e.Bytes)), limit, e.setting(limit)).
+			next("consume messages, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+	}
+	publish := fmt.Sprintf("as %s: sealmq recv %s", e.Shown.Owner, e.Name)
+	if e.Shown.RecordVersion == 0 {
+		e.cause("no_keys_published", true, "nobody can send yet", "its owner has published no keys").Next = publish
+	} else if !e.KeysUntil.IsZero() {
+		e.cause("keys_end", true, "its owner has not received for long", "nobody can send from %s on",
+			moment(e.KeysUntil.UnixMilli())).Next = publish
+	}
+}

@@ -1,0 +1,52 @@
+package pki
+
+import (
+	"crypto/x509"
+	"time"
+)
+
+// Life says when a certificate is good, and who signed it.
+type Life struct {
+	Kind      string
+	Authority bool    // it is an authority's own
+	Signer    [8]byte // the start of the key id of the authority that signed it
+	// It is good from FromMillis until UntilMillis, and should be replaced from RenewMillis on.
+	FromMillis, RenewMillis, UntilMillis int64
+}
+
+// successionTime is how long before its end an authority should get a successor.
+const successionTime = 365 * 24 * time.Hour
+
+func lifeOf(c *x509.Certificate) Life {
+	name, _ := NameOf(c)
+	signer, ahead := c.AuthorityKeyId, renewalTime
+	if c.IsCA {
+		name, _ = authorityOf(c)
+		signer, ahead = c.SubjectKeyId, successionTime
+	}
+	l := Life{
+		Kind: string(name.Kind), Authority: c.IsCA, FromMillis: c.NotBefore.UnixMilli(),
+		RenewMillis: renewFrom(c, ahead).UnixMilli(), UntilMillis: c.NotAfter.UnixMilli(),
+	}
+	copy(l.Signer[:], signer)
+	return l
+}
+
+func renewFrom(c *x509.Certificate, ahead time.Duration) time.Time {
+	return c.NotAfter.Add(-min(ahead, c.NotAfter.Sub(c.NotBefore)/3))
+}
+
+// Lives describes the certificate in use, and the authorities that are trusted.
+func (c *Credentials) Lives() []Life {
+	l := c.loaded.Load()
+	return append([]Life{lifeOf(l.leaf)}, l.authorities...)
+}
+
+// LivesIn describes the certificates in a file.
+func LivesIn(path string) (all []Life, err error) {
+	certs, err := readCerts(path)
+	for _, c := range certs {
+		all = append(all, lifeOf(c))
+	}
+	return all, err
+}

@@ -1,0 +1,168 @@
+package storage
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Occupied looks at up to limit mailboxes, from a number on, and calls fn with those that have messages. It returns the
+// number to go on from, or 0 at the end. fn must not keep its arguments. Use it on a snapshot.
+func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState) error) (rest uint64, err error) {
+	if g, err := r.Group(); err == nil && g.Bytes == 0 {
+		return 0, nil
+	}
+	// Both tables are in the order of numbers. Walking them side by side is much cheaper than looking rows up.
+	table := r.key(nil, tableMailbox)
+	boxes, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: after(table)})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = closeAfter(boxes, err) }()
+	var (
+		buf [maxKey]byte
+		m   Mailbox
+		s   MailboxState
+	)
+	err = r.scan(r.key(nil, tableState).u64(from), after(r.key(nil, tableState)), func(k, state []byte) error {
+		m.Number = binary.BigEndian.Uint64(k[3:])
+		if limit--; limit < 0 {
+			rest = m.Number
+			return ErrStop
+		}
+		if emptyState(state) {
+			return nil
+		}
+		if at := r.key(buf[:], tableMailbox).u64(m.Number); !boxes.SeekGE(at) || !bytes.Equal(boxes.Key(), at) {
+			return boxes.Error()
+		}
+		row, err := boxes.ValueAndErr()
+		if err == nil {
+			err = errors.Join(m.decode(row), s.decode(state))
+		}
+		if err != nil {
+			return err
+		}
+		return fn(&m, &s)
+	})
+	return rest, err
+}
+
+// Waiter is a message that waits to be acknowledged: it is ready, leased, or delayed after a failure.
+type Waiter struct {
+	Seq                uint64 // 0 if there is no such message
+	SinceMillis        int64
+	Attempts, Failures uint32
+	Lease              PageLease // zero without one
+}
+
+func waiterOf(seq uint64, sinceMillis int64, p *Page, s *Span) Waiter {
+	w := Waiter{Seq: seq, SinceMillis: sinceMillis, Attempts: s.Attempts, Failures: s.Failures}
+	if s.State == SpanLeased {
+		w.Lease = p.Leases[s.Ref]
+	}
+	return w
+}
+
+// Front describes the first messages of a mailbox in each state.
+type Front struct {
+	// Oldest has waited longest: since it was stored or, if it is aside, since it first failed.
+	Oldest Waiter
+	// Undated has become due, or was requeued. No row says when.
+	Undated    Waiter
+	DueMillis  int64 // when the next delayed message aside is due
+	DiedMillis int64 // when the dead message with the highest number died, at the earliest
+}
+
+// Front reads a few rows, however many messages the mailbox has. Use it on a snapshot.
+func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
+	if s.Ready()+s.Leased > s.Aside.Ready+s.Aside.Leased {
+		f.Oldest, err = r.firstInLine(number, s)
+	}
+	for _, in := range [...]struct {
+		order AsideOrder
+		count uint64
+	}{{AsideLeased, s.Aside.Leased}, {AsideReady, s.Aside.Ready}, {AsideDelayed, s.Aside.Delayed}} {
+		if err == nil && in.count > 0 {
+			err = r.AsideIn(number, AsideKey{Order: in.order}, func(a *Aside) error {
+				f.add(a)
+				return ErrStop
+			})
+		}
+	}
+	if err == nil && s.Aside.Dead > 0 {
+		f.DiedMillis, err = r.lastDeath(number)
+	}
+	return f, err
+}
+
+func (f *Front) add(a *Aside) {
+	span := &a.Page.Spans[0]
+	switch w := waiterOf(a.Seq, int64(span.FirstFailed)*1000, &a.Page, span); {
+	case w.SinceMillis == 0 && span.State != SpanDelayed:
+		f.Undated = w
+	case w.SinceMillis != 0 && (f.Oldest.Seq == 0 || w.SinceMillis < f.Oldest.SinceMillis):
+		f.Oldest = w
+	}
+	if span.State == SpanDelayed {
+		f.DueMillis = span.Due
+	}
+}
+
+// frontPages bounds the search for the first message in the line. It is the head, unless that died or was delayed
+// before feature level 3.
+const frontPages = 64
+
+func (r Reader) firstInLine(number uint64, s *MailboxState) (Waiter, error) {
+	w, p := Waiter{Seq: s.Head}, &s.Page
+	for page := s.Head / PageSeqs; ; {
+		for i := range p.Spans {
+			span, base := &p.Spans[i], page*PageSeqs
+			switch {
+			case w.Seq < base+uint64(span.First) || w.Seq > base+uint64(span.Last):
+			case span.State == SpanReturned || span.State == SpanLeased:
+				w = waiterOf(w.Seq, 0, p, span)
+			default:
+				w.Seq = base + uint64(span.Last) + 1
+			}
+		}
+		if w.Seq >= s.Next || page-s.Head/PageSeqs == frontPages {
+			return Waiter{}, nil
+		}
+		if w.Seq/PageSeqs == page {
+			break
+		}
+		page, p = page+1, new(Page)
+		if err := r.Page(number, page, p); err != nil && !errors.Is(err, ErrNotFound) {
+			return Waiter{}, err
+		}
+	}
+	addresses, err := r.addressesFrom(number, s, w.Seq)
+	if err != nil {
+		return Waiter{}, err
+	}
+	w.SinceMillis = addresses[0].StoredMillis
+	return w, nil
+}
+
+func (r Reader) lastDeath(number uint64) (millis int64, err error) {
+	iter, err := r.state.NewIter(&pebble.IterOptions{
+		LowerBound: r.key(nil, tableAsideOrder).aside(number, AsideKey{Order: AsideDead}),
+		UpperBound: r.key(nil, tableAsideOrder).aside(number, AsideKey{Order: AsideDead + 1}),
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = closeAfter(iter, err) }()
+	if !iter.Last() {
+		return 0, iter.Error()
+	}
+	k := iter.Key()
+	a, err := r.Aside(number, binary.BigEndian.Uint64(k[len(k)-8:]))
+	if err != nil {
+		return 0, err
+	}
+	return max(int64(a.Page.Spans[0].LastFailed)*1000, a.Address.StoredMillis), nil
+}

@@ -1,0 +1,236 @@
+package wire
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// Troubles is a set of things that are wrong with a mailbox. Bits and names are only ever added.
+type Troubles uint16
+
+// The troubles. The first three say why a mailbox has TroubleTooOld, and come only with it.
+const (
+	TroubleNoReceiver  Troubles = 1 << iota // nobody asks for its messages
+	TroubleNoProgress                       // receivers acknowledge nothing
+	TroubleNoKey                            // no receiver has the key of messages that are ready
+	TroubleTooOld                           // a message has waited for longer than SettingTargetAge
+	TroubleFull                             // it refuses messages, because it has reached a limit
+	TroubleDeadGrowing                      // a message has died within the last hour
+
+	AllTroubles Troubles = 1<<iota - 1
+)
+
+var troubleNames = [...]string{"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing"}
+
+// Names returns the names of the troubles, the lowest bit first.
+func (t Troubles) Names() (names []string) {
+	for bit := range 16 {
+		switch {
+		case t&(1<<bit) == 0:
+		case bit < len(troubleNames):
+			names = append(names, troubleNames[bit])
+		default:
+			names = append(names, "trouble_"+strconv.Itoa(bit))
+		}
+	}
+	return names
+}
+
+// MailboxExplain asks the leader of a mailbox's group why its messages wait. A [MailboxCondition] answers it.
+type MailboxExplain struct {
+	Name    string
+	Options Options
+}
+
+// Type returns TypeMailboxExplain.
+func (m *MailboxExplain) Type() Type { return TypeMailboxExplain }
+
+// Append appends the payload.
+func (m *MailboxExplain) Append(dst []byte) []byte {
+	return appendOptions(appendString(dst, m.Name), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *MailboxExplain) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Name = readName(&r)
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeMailboxExplain)
+}
+
+// MailboxCondition is how the messages and the receivers of a mailbox stand.
+type MailboxCondition struct {
+	Name                                string
+	Troubles                            Troubles
+	Ready, Leased, Delayed, Dead, Bytes uint64
+
+	Receivers   uint64 // pulls and subscriptions that wait
+	Keyless     uint64 // ready messages whose key none of them has; 0 without receivers
+	QuietMillis uint64 // for how long the leader has watched without seeing an ack
+	DueMillis   uint64 // until the next delayed message is due, if that is known
+
+	// Seq is the message that has waited longest, or 0. Those that are dead or were sent for later do not wait.
+	Seq, WaitedMillis, Attempts, Failures uint64
+	// HeldMillis is how long its lease still lasts, 0 without one. Holder has that lease, if the name is known.
+	HeldMillis uint64
+	Holder     string
+	Options    Options
+}
+
+// Type returns TypeMailboxCondition.
+func (m *MailboxCondition) Type() Type { return TypeMailboxCondition }
+
+func (m *MailboxCondition) numbers() [14]*uint64 {
+	return [...]*uint64{
+		&m.Ready, &m.Leased, &m.Delayed, &m.Dead, &m.Bytes, &m.Receivers, &m.Keyless, &m.QuietMillis, &m.DueMillis,
+		&m.Seq, &m.WaitedMillis, &m.Attempts, &m.Failures, &m.HeldMillis,
+	}
+}
+
+// conditionLeast is the fewest bytes that a MailboxCondition takes.
+const conditionLeast = 2 + 2 + 14 + 1 + 1
+
+// Append appends the payload.
+func (m *MailboxCondition) Append(dst []byte) []byte {
+	dst = codec.AppendU16(appendString(dst, m.Name), uint16(m.Troubles))
+	for _, v := range m.numbers() {
+		dst = codec.AppendUvarint(dst, *v)
+	}
+	return appendOptions(appendString(dst, m.Holder), m.Options)
+}
+
+func readCondition(r *codec.Reader, m *MailboxCondition) {
+	m.Name, m.Troubles = readName(r), Troubles(r.U16())
+	for _, v := range m.numbers() {
+		*v = r.Uvarint()
+	}
+	m.Holder = readToken(r, "holder")
+	m.Options = readOptions(r, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *MailboxCondition) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	readCondition(&r, m)
+	return finish(&r, TypeMailboxCondition)
+}
+
+// Order says which mailboxes come first in a survey.
+type Order uint8
+
+// The orders. All but the first put the greatest value first.
+const (
+	OrderName Order = iota
+	OrderReady
+	OrderBytes
+	OrderAge
+	OrderDead
+)
+
+func (o Order) value(m *MailboxCondition) uint64 {
+	switch o {
+	case OrderReady:
+		return m.Ready
+	case OrderBytes:
+		return m.Bytes
+	case OrderAge:
+		return m.WaitedMillis
+	case OrderDead:
+		return m.Dead
+	}
+	return 0
+}
+
+// First sorts mailboxes in place, and returns the first n.
+func (o Order) First(all []MailboxCondition, n int) []MailboxCondition {
+	slices.SortFunc(all, func(a, b MailboxCondition) int {
+		return cmp.Or(cmp.Compare(o.value(&b), o.value(&a)), cmp.Compare(a.Name, b.Name))
+	})
+	return all[:min(n, len(all))]
+}
+
+// MailboxSurvey has the leader of a group look through a part of its mailboxes, and name the first of those that have
+// messages.
+type MailboxSurvey struct {
+	Group    uint16
+	From     uint64 // where the part begins: 0, or Rest of the last reply
+	Prefix   string
+	After    string   // only names after this one
+	Troubles Troubles // only mailboxes with one of these, unless it is 0
+	By       Order
+	Limit    uint32
+	Options  Options
+}
+
+// Type returns TypeMailboxSurvey.
+func (m *MailboxSurvey) Type() Type { return TypeMailboxSurvey }
+
+// Append appends the payload.
+func (m *MailboxSurvey) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(codec.AppendU16(dst, m.Group), m.From)
+	dst = codec.AppendU16(appendString(appendString(dst, m.Prefix), m.After), uint16(m.Troubles))
+	dst = codec.AppendUvarint(codec.AppendUvarint(dst, uint64(m.By)), uint64(m.Limit))
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *MailboxSurvey) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Group, m.From = readGroup(&r), r.Uvarint()
+	m.Prefix = readString(&r, "prefix", NameBytes, checkPrefix)
+	m.After = readString(&r, "after", NameBytes, checkPrefix)
+	m.Troubles = Troubles(r.U16())
+	m.By, m.Limit = Order(readNumber(&r, "by", 0, uint64(OrderDead))), readU32(&r, "limit", 1, PageItems)
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeMailboxSurvey)
+}
+
+// MailboxSurveyReply answers a [MailboxSurvey].
+type MailboxSurveyReply struct {
+	Items   []MailboxCondition
+	Found   uint64   // how many mailboxes of the part match, whatever the limit
+	Counts  []uint64 // how many of these have each trouble, by the number of its bit
+	Rest    uint64   // From of the next part, 0 if this is the last
+	Options Options
+}
+
+// Type returns TypeMailboxSurveyReply.
+func (m *MailboxSurveyReply) Type() Type { return TypeMailboxSurveyReply }
+
+// Count counts a mailbox with its troubles.
+func (m *MailboxSurveyReply) Count(t Troubles) {
+	m.Found++
+	for bit := 0; t>>bit != 0; bit++ {
+		if bit == len(m.Counts) {
+			m.Counts = append(m.Counts, 0)
+		}
+		m.Counts[bit] += uint64(t >> bit & 1)
+	}
+}
+
+// Append appends the payload.
+func (m *MailboxSurveyReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(m.Items)))
+	for i := range m.Items {
+		dst = m.Items[i].Append(dst)
+	}
+	dst = codec.AppendUvarint(codec.AppendUvarint(dst, m.Found), uint64(len(m.Counts)))
+	for _, n := range m.Counts {
+		dst = codec.AppendUvarint(dst, n)
+	}
+	return appendOptions(codec.AppendUvarint(dst, m.Rest), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *MailboxSurveyReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Items = readList(&r, m.Items, PageItems, conditionLeast, readCondition)
+	m.Found = r.Uvarint()
+	m.Counts = readList(&r, m.Counts, 16, 1, func(r *codec.Reader, n *uint64) { *n = r.Uvarint() })
+	m.Rest = r.Uvarint()
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeMailboxSurveyReply)
+}
