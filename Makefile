@@ -6,7 +6,7 @@ SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What is built for other systems is thrown away: a third less time without optimizing and debug information.
 QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
-PROOF = -clones 2000 -cuts 100 -faults 40 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
+PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
 # Tests that begin with testkit.NotUnderRace.
 UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
 # Packages whose tests take -long.
@@ -52,20 +52,21 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 claims: ## the tests of everything that docs/THREATS.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
 
-bench: build ## every workload on a real three-node cluster, in under three minutes
+bench: build ## every workload on a real three-node cluster, in under four minutes
 	bin/sealmq bench send --runs 1 --duration 5s
 	bin/sealmq bench e2e --runs 1 --duration 5s
 	bin/sealmq bench latency --runs 1 --duration 5s
 	bin/sealmq bench drain --runs 1 --backlog 512MiB --journal 256MiB
 	bin/sealmq bench mailboxes --runs 1 --mailboxes 10000
 	bin/sealmq bench recover --runs 1 --duration 5s
+	bin/sealmq bench idle --backlog 128MiB --rest 25s --duration 5s
 	bin/sealmq bench backup --runs 1 --duration 2s --warmup 1s --backlog 128MiB
 	bin/sealmq bench layers --runs 3 --duration 1s --warmup 1s
 
 bench-peers: build ## the same load on SealMQ and other brokers by turns, for 25 minutes; PEERS= for other flags
 	cd bench/peers && $(GO) run . compare --out ../results/$$(date +%F-%H%M)-peers.json $(PEERS)
 
-prove: ## power cuts, kills, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
+prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
 soak: ## the tests that take minutes or hours, at their full size

@@ -76,6 +76,8 @@ type Workload struct {
 
 	// Unused are shared flags that this workload does not take.
 	Unused []string
+	// Define adds the flags that only this workload has. It may be nil.
+	Define func(*Options, Flags)
 
 	// Defaults of this workload.
 	Rate      int
@@ -123,7 +125,26 @@ mailboxes, not in messages.`,
 			Long: `Sends at a fixed rate. In every run the node that leads the first mailbox is killed, and
 comes back after --duration. Then all nodes are killed at once and started again.
 Failover and restart are the longest times that a message waited for its acknowledgement
-meanwhile, from the time it was due.`,
+meanwhile, from the time it was due.
+
+With --kills or --hangs it prints the distribution of that many failovers instead. Each
+lasts from the loss of the leader until every sender has a new message acknowledged, and
+the next begins when the node has caught up. Nodes have the Raft timeout of clusters on
+several hosts.`,
+			Define: func(o *Options, f Flags) {
+				f.IntVar(&o.Kills, "kills", 0, "number of leaders to kill, one after the other")
+				f.IntVar(&o.Hangs, "hangs", 0, "number of leaders to suspend, as if their hosts hung")
+			},
+		},
+		{
+			Name: "idle", Short: "Leave nodes idle after a backlog", Run: Idle, Own: true, Fills: true, Receives: true,
+			Backlog: "1GiB", Unused: []string{"rate", "warmup", "runs"},
+			Long: `Sends --backlog of messages, receives them all, and leaves the nodes alone for --rest.
+It prints the memory of each node and its disk space beyond the reserve, and the part of
+a core that it then takes in --duration.`,
+			Define: func(o *Options, f Flags) {
+				f.DurationVar(&o.Rest, "rest", time.Minute, "time between the last message and the measurement")
+			},
 		},
 		{
 			Name: "backup", Short: "Back up and restore a backlog", Run: Backup, Own: true, Fills: true, Receives: true,
@@ -161,6 +182,9 @@ type Options struct {
 	Duration  time.Duration // length of a run
 	Runs      int
 	Seed      uint64
+
+	Kills, Hangs int           // leaders that Recover takes away, in place of its runs
+	Rest         time.Duration // for which Idle leaves the nodes alone
 
 	// Usage returns what the target has used so far. It is nil if this process cannot tell.
 	Usage func() (Usage, error)
@@ -213,6 +237,9 @@ func (o *Options) Check() error {
 	}
 	if o.Duration <= 0 || o.Warmup < 0 || o.Rate < 0 || o.Backlog < 0 {
 		return fmt.Errorf("duration must be above zero, and warmup, rate and backlog must not be negative")
+	}
+	if o.Kills < 0 || o.Hangs < 0 || o.Rest < 0 {
+		return fmt.Errorf("kills, hangs and rest must not be negative")
 	}
 	if o.Progress == nil {
 		o.Progress = func(string, ...any) {}

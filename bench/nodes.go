@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -89,22 +88,31 @@ func (n *Nodes) start(ctx context.Context) error {
 	return n.Placement.Keep(n.Cluster.PIDs())
 }
 
-// leader returns the node that leads a mailbox.
-func (n *Nodes) leader(ctx context.Context, c *client.Client, mailbox string) (string, error) {
-	m, err := c.ShowMailbox(ctx, mailbox)
-	if err != nil {
-		return "", err
-	}
-	s, err := c.Status(ctx)
-	if err != nil {
-		return "", err
-	}
-	for _, g := range s.Groups {
-		if g.Group == m.Group && g.Leader != "" {
-			return g.Leader, nil
+// hang suspends a node, and leaves its threads a moment to stop.
+func (n *Nodes) hang(name string) error {
+	defer time.Sleep(100 * time.Millisecond)
+	return n.Cluster.Suspend(name)
+}
+
+// leader returns the node that leads a mailbox, and its term. It waits for one.
+func (n *Nodes) leader(ctx context.Context, c *client.Client, mailbox string) (node string, term uint64, err error) {
+	for err == nil {
+		m, failed := c.ShowMailbox(ctx, mailbox) // fails if no leader comes
+		if failed != nil {
+			return "", 0, failed
 		}
+		s, failed := c.Status(ctx)
+		if failed != nil {
+			return "", 0, failed
+		}
+		for _, g := range s.Groups {
+			if g.Group == m.Group && g.Leader != "" {
+				return g.Leader, g.Term, nil
+			}
+		}
+		err = sleep(ctx, caughtUpEvery)
 	}
-	return "", fmt.Errorf("nobody leads group %d, in which mailbox %s is", m.Group, mailbox)
+	return "", 0, err
 }
 
 // caughtUpEvery is how often catchUp asks the cluster how far its nodes are.

@@ -39,6 +39,10 @@ func Recover(ctx context.Context, t Target, o Options) (*Report, error) {
 			return nil, err
 		}
 	}
+	series := o.Kills+o.Hangs > 0
+	if series {
+		o.Runs = 1
+	}
 	l, ctx := newLoad(ctx, o, o.Runs*phases, 0, false, false)
 	defer l.fail(nil)
 	if err := l.touch(ctx, senders); err != nil {
@@ -47,7 +51,9 @@ func Recover(ctx context.Context, t Target, o Options) (*Report, error) {
 	l.start(ctx, senders)
 	runs := make([]stretch, o.Runs)
 	o.Progress("warming up for %v", o.Warmup)
-	err = sleep(ctx, o.Warmup)
+	if err = sleep(ctx, o.Warmup); err == nil && series {
+		return l.failovers(ctx, operator, senders)
+	}
 	for i := 0; i < o.Runs && err == nil; i++ {
 		o.Progress("run %d of %d", i+1, o.Runs)
 		err = l.recoverOnce(ctx, operator, i, &runs[i])
@@ -103,7 +109,7 @@ func (l *load) recoverOnce(ctx context.Context, operator *client.Client, number 
 	if err != nil {
 		return err
 	}
-	victim, err := nodes.leader(ctx, operator, sealmqMailbox(0))
+	victim, _, err := nodes.leader(ctx, operator, sealmqMailbox(0))
 	if err != nil {
 		return err
 	}

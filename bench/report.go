@@ -21,6 +21,9 @@ type Report struct {
 	PerSecMedian float64 `json:"per_s_median"`
 	PerSecMin    float64 `json:"per_s_min"`
 	PerSecMax    float64 `json:"per_s_max"`
+
+	Failovers []Failovers `json:"failovers,omitempty"` // of the workload recover with kills or hangs
+	Idle      []IdleNode  `json:"idle,omitempty"`      // of the workload idle
 }
 
 // Settings describe the load.
@@ -34,6 +37,7 @@ type Settings struct {
 	IDs       string  `json:"ids"`                     // counted or keyed
 	WarmupS   float64 `json:"warmup_s"`
 	DurationS float64 `json:"duration_s"`
+	RestS     float64 `json:"rest_s,omitempty"`
 	Runs      int     `json:"runs"`
 	Seed      uint64  `json:"seed"`
 	Nodes     int     `json:"nodes,omitempty"`

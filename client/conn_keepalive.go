@@ -11,14 +11,14 @@ import (
 const (
 	// The client pings a node that has been silent for askAfter if requests wait for its answers, else for
 	// askIdleAfter.
-	askAfter     = 3 * time.Second
+	askAfter     = 2 * time.Second
 	askIdleAfter = 30 * time.Second
 	// answerTimeout is how long a node may be silent in all, while requests wait for its answers, before the client
 	// ends the connection.
 	answerTimeout = 10 * time.Second
-	// suspectAfter is how long a ping may go unanswered before the client asks other nodes whether they now lead this
-	// node's groups.
-	suspectAfter = time.Second
+	// suspectAfter is how long a ping or a handshake may go unanswered before the client asks other nodes whether they
+	// now lead this node's groups.
+	suspectAfter = 500 * time.Millisecond
 )
 
 // readClock says when a connection has last read something. It goes by the monotonic clock, so setting the system's

@@ -130,7 +130,7 @@ func (r *routes) leaderOf(ctx context.Context, group uint16) (*conn, error) {
 			return r.any(ctx)
 		}
 	}
-	c, err := n.connect(ctx)
+	n, c, err := r.connectLeader(ctx, group, n)
 	if err != nil && ctx.Err() == nil {
 		r.lost(group, n.id)
 		var certificate *certificateError
@@ -143,6 +143,32 @@ func (r *routes) leaderOf(ctx context.Context, group uint16) (*conn, error) {
 		}
 	}
 	return c, err
+}
+
+// connectLeader connects to n, which leads a group. A host that hangs neither answers nor refuses. So while that takes
+// long, connectLeader asks who leads now, and turns to that node. It returns the node that it tried last.
+func (r *routes) connectLeader(ctx context.Context, group uint16, n *node) (*node, *conn, error) {
+	if c := n.live(); c != nil {
+		return n, c, nil
+	}
+	for {
+		waiting, stop := context.WithCancel(ctx)
+		successor, old := make(chan *node, 1), n
+		r.c.start(func() {
+			for sleep(waiting, suspectAfter) {
+				r.refresh(waiting) // if it fails, the leader stays
+				if now := r.leader(group); now != nil && now != old {
+					successor <- now
+					stop()
+				}
+			}
+		})
+		c, err := n.connect(waiting)
+		if stop(); err == nil || len(successor) == 0 {
+			return n, c, err
+		}
+		n = <-successor
+	}
 }
 
 func (r *routes) leader(group uint16) *node {

@@ -319,3 +319,33 @@ func TestInFlightLimits(t *testing.T) {
 		t.Errorf("%d requests were under way, with room for 4 and one more", n)
 	}
 }
+
+// A leader whose host hangs is left within four seconds, whether the client is connected to it or tries to connect.
+func TestHungLeaderIsLeft(t *testing.T) {
+	for _, connected := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 2)
+			alice, _ := pair(t, f)
+			f.lead("n1")
+			mustSend(t, alice, "box", "1")
+			f.onRequest(func(r *fakeRequest) fault { return fault{silent: r.node.id == "n1"} })
+			if n := alice.routes.node("n1", ""); !connected {
+				synctest.Wait()
+				hung := n.addresses[0]
+				alice.transport.dial = func(ctx context.Context, address string) (net.Conn, error) {
+					if address == hung {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return f.dial(ctx, address)
+				}
+				n.live().end(errNotSent)
+			}
+			time.AfterFunc(2*time.Second, func() { f.lead("n2") })
+			began := time.Now()
+			if mustSend(t, alice, "box", "2"); time.Since(began) > 3500*time.Millisecond {
+				t.Errorf("connected %v: it took %v", connected, time.Since(began))
+			}
+		})
+	}
+}

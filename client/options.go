@@ -138,7 +138,7 @@ func (o Options) fill() (Options, error) {
 		o.firstFor, o.SessionFor = firstSessionFor, envelope.DefaultSessionLifetime
 	}
 	if o.lookEvery == 0 {
-		o.lookEvery = time.Second
+		o.lookEvery = suspectAfter / 2
 	}
 	return o, nil
 }

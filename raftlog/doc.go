@@ -23,7 +23,8 @@
 //   - While a write to the log has been pending for more than twice the timeout, this node sends no AppendEntries, so
 //     that a leader with a hung disk loses its leadership.
 //   - TimeoutNow is accepted only from the known leader of the receiver's own term. In a cluster that has never had a
-//     leader, the preferred leader of a group sends it to itself.
+//     leader, the preferred leader of a group sends it to itself. So does a follower that misses its leader, once the
+//     other voters have agreed (failover.go).
 //   - Raft goes on while a leader or a follower still writes entries to its disk. Until the entries are durable on this
 //     node, its machine does not get them, no follower is told that they are committed, and no leader is told that this
 //     node has them (log_unsynced.go).

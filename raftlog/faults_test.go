@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
@@ -108,7 +110,7 @@ func (c *testNet) fault(replacing map[string]chan struct{}) {
 	victim := testNodes[rand.IntN(3)]
 	n := c.nodes[victim]
 	pause := time.Duration(rand.IntN(5000)) * time.Millisecond
-	switch rand.IntN(7) {
+	switch rand.IntN(8) {
 	case 0:
 		c.net.cut(victim, c.others(victim)...)
 	case 1:
@@ -141,6 +143,11 @@ func (c *testNet) fault(replacing map[string]chan struct{}) {
 		return
 	case 6:
 		n.groups[uint16(rand.IntN(2))].TransferLeadership("")
+		return
+	case 7: // as if all had agreed that a leader is gone, though it is well
+		if g := n.groups[uint16(rand.IntN(2))]; g.raft.State() == raft.Follower {
+			g.transport.campaignNow()
+		}
 		return
 	}
 	time.Sleep(pause)

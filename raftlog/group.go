@@ -20,6 +20,7 @@ type Group struct {
 	pipeline   *pipeline
 	leadership *leadership
 	reached    reached
+	pledge     pledge
 	admitting  sync.Mutex // held while a new replica is admitted
 
 	stop    chan struct{} // closed when Raft is about to stop

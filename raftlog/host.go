@@ -102,6 +102,8 @@ type Host struct {
 	// stands has the applied index of each group that does not run here yet: see Stand.
 	stands atomic.Pointer[map[uint16]uint64]
 
+	peersChanged chan struct{} // a dial has failed or succeeded; holds one signal
+
 	failed sync.Once
 }
 
@@ -113,7 +115,7 @@ func NewHost(o Options) (*Host, error) {
 	h := &Host{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, quietFor), cache: newCache(o.CacheBytes),
 		entriesPerAppend: maxEntriesPerAppend, unappliedBytes: defaultUnappliedBytes,
-		peers: make(map[string]*peer), groups: make(map[uint16]*Group),
+		peers: make(map[string]*peer), groups: make(map[uint16]*Group), peersChanged: make(chan struct{}, 1),
 	}
 	rand.Read(h.process[:])
 	h.running.Store(new([]*Group))
@@ -124,6 +126,7 @@ func NewHost(o Options) (*Host, error) {
 		}
 	}
 	h.work.Go(h.accept)
+	h.work.Go(h.watchLeaders)
 	if o.Report != nil {
 		h.work.Go(h.exchangeReports)
 	}
@@ -266,6 +269,9 @@ func (h *Host) known(node string) *peer {
 
 // CachedBytes returns how much memory the entry cache takes.
 func (h *Host) CachedBytes() int64 { return h.cache.usedBytes() }
+
+// ForgetEntries empties the entry cache of everything that is applied.
+func (h *Host) ForgetEntries() { h.cache.forget() }
 
 func (h *Host) group(id uint16) *Group {
 	h.mu.Lock()

@@ -137,6 +137,15 @@ func (c *cache) shrink() {
 	}
 }
 
+// forget evicts all entries that are applied.
+func (c *cache) forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.idle.Len() > 0 {
+		c.remove(c.idle.Back().Value.(*slot).key)
+	}
+}
+
 // usedBytes returns how much memory the cache takes.
 func (c *cache) usedBytes() int64 {
 	c.mu.Lock()

@@ -52,6 +52,7 @@ type logStore struct {
 	unapplied *unapplied
 	busy      stopwatch
 	unsynced  unsynced
+	growth    growth
 	stop      <-chan struct{}
 	// truncated is set between a truncation and the append that Raft makes next. If that append failed, Raft would go
 	// on with the last index from before the truncation.
@@ -183,6 +184,7 @@ func (s *logStore) keep(logs []*raft.Log) {
 		s.unapplied.add(l)
 		s.host.cache.add(s.group, l, true)
 	}
+	s.growth.note(logs[len(logs)-1].Index)
 }
 
 // awaitMachine holds back a follower whose machine has more than Host.unappliedBytes to apply. Only entries that Raft

@@ -18,6 +18,37 @@ type peer struct {
 	remembered remembered
 	report     report
 	reportedAt time.Time
+	life       signs
+}
+
+// signs are what the connections show of a node's life.
+type signs struct {
+	heard time.Time // when a byte last came from it
+	met   time.Time // when its present process was first connected
+	down  bool      // all connections have ended, and a new one has failed since
+}
+
+func (p *peer) signs() signs {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for c := range p.conns {
+		p.hear(c)
+	}
+	return p.life
+}
+
+// hear takes in when a connection last brought something. The caller holds the lock.
+func (p *peer) hear(c *conn) {
+	if at := c.heardAt(); at.After(p.life.heard) {
+		p.life.heard = at
+	}
+}
+
+// dialFailed notes that no new connection could be made.
+func (p *peer) dialFailed() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.life.down = len(p.conns) == 0
 }
 
 // claim registers a connection to a process of the peer. While such a connection lives, claim refuses every other
@@ -28,6 +59,10 @@ func (p *peer) claim(process [16]byte, replica string, c *conn) error {
 	if process != p.process && len(p.conns) > 0 {
 		return errDuplicate
 	}
+	if process != p.process {
+		p.life.met = time.Now()
+	}
+	p.life.down = false
 	p.process, c.process, c.replica = process, process, replica
 	p.conns[c] = struct{}{}
 	return nil
@@ -38,6 +73,7 @@ func (p *peer) claim(process [16]byte, replica string, c *conn) error {
 // refuse a restarted process.
 func (p *peer) release(c *conn, ch channel) {
 	p.mu.Lock()
+	p.hear(c)
 	delete(p.conns, c)
 	var rest []*conn
 	if ch == channelControl && c.cause == errSilent {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sealmq/sealmq/internal/beat"
 )
 
 const (
@@ -30,6 +32,7 @@ type conn struct {
 	replica  string
 	process  [16]byte
 	progress atomic.Int64 // when a byte last moved in either direction, counted from born
+	heard    atomic.Int64 // when one was last read
 
 	closing sync.Once
 	dead    chan struct{} // closed when the connection is of no more use
@@ -49,6 +52,7 @@ func (r connReader) Read(b []byte) (int, error) {
 	n, err := r.c.net.Read(b)
 	if n > 0 {
 		r.c.moved()
+		r.c.heard.Store(r.c.progress.Load())
 	}
 	return n, err
 }
@@ -69,6 +73,8 @@ func (w connWriter) Write(b []byte) (int, error) {
 }
 
 func (c *conn) moved() { c.progress.Store(int64(time.Since(c.born))) }
+
+func (c *conn) heardAt() time.Time { return c.born.Add(time.Duration(c.heard.Load())) }
 
 // quiet returns for how long no byte has moved.
 func (c *conn) quiet() time.Duration { return time.Since(c.born) - time.Duration(c.progress.Load()) }
@@ -140,9 +146,9 @@ func (c *conn) readSmall(buf *[smallFrameBytes]byte) (head, []byte, error) {
 // watch closes the connection when no byte has moved for as long as silence says, and returns when the connection is
 // dead. With ping it also sends pings, so that bytes move on an idle connection. Only the side that dialled pings.
 func (c *conn) watch(silence time.Duration, ping bool) {
-	tick := time.NewTicker(silence / 4)
+	tick := time.NewTimer(beat.Until(silence / 4))
 	defer tick.Stop()
-	for {
+	for ; ; tick.Reset(beat.Until(silence / 4)) {
 		select {
 		case <-c.dead:
 			return

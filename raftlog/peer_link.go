@@ -54,6 +54,10 @@ func (l *link) run(ctx context.Context) {
 	backoff := firstBackoff
 	for ctx.Err() == nil {
 		c, err := l.dial(ctx)
+		if err != nil {
+			l.peer.dialFailed()
+		}
+		l.host.lookAtLeaders()
 		if err == nil {
 			backoff = firstBackoff
 			l.host.repeated.Write(slog.LevelInfo, "peer connected"+l.name(), "peer connected",

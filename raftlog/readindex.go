@@ -110,6 +110,10 @@ func (g *Group) answer(from string, command any, gone <-chan struct{}) (any, err
 		return g.standing(), nil
 	case askReadIndex:
 		return g.readIndexHere()
+	case *raft.RequestPreVoteRequest:
+		return g.answerPreVote(from, c, gone)
+	case *raft.RequestVoteRequest:
+		return g.answerVote(from, c, gone)
 	}
 	return g.transport.deliver(from, command, gone)
 }

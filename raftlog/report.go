@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
@@ -65,7 +66,7 @@ func (h *Host) exchangeReports() {
 			}
 		}
 		h.mu.Unlock()
-		timer.Reset(every)
+		timer.Reset(beat.Until(every))
 	}
 }
 

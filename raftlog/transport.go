@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sealmq/sealmq/internal/beat"
 )
 
 const (
@@ -86,6 +88,13 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	ch := channelControl
 	if len(args.Entries) > 0 {
 		ch = channelBulk
+	} else if args.PrevLogEntry == 0 {
+		// A heartbeat. Those of all groups leave together, so that they wake an idle node once.
+		select {
+		case <-time.After(beat.Until(t.host.o.Timeout / 4)):
+		case <-t.stop:
+			return errStopped
+		}
 	}
 	s, err := t.beginAppend(id, target, ch, args)
 	if err != nil {
@@ -241,10 +250,6 @@ func (t *transport) deliver(from string, command any, gone <-chan struct{}) (any
 			return nil, errClosed
 		}
 		return response, err
-	case *raft.RequestVoteRequest:
-		c.RPCHeader = header(from)
-	case *raft.RequestPreVoteRequest:
-		c.RPCHeader = header(from)
 	case timeoutNow:
 		if term, node := t.leader(); term != c.term || node != from {
 			return nil, errRefused

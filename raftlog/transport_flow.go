@@ -20,6 +20,9 @@ type flow struct {
 	sent     chan *inFlight
 	answered chan raft.AppendFuture
 
+	told     told // by the last request
+	repeated int  // how many requests in a row were not sent
+
 	ending sync.Once
 	over   chan struct{} // closed at the first failure, or when Raft has no more use for the flow
 	left   chan struct{} // closed when take has returned
@@ -60,6 +63,11 @@ func newFlow(t *transport, id raft.ServerID, target raft.ServerAddress) *flow {
 // is under way. When it returns, args holds the entries that were sent last, and Raft goes on after those.
 func (f *flow) AppendEntries(args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if f.repeats(args) {
+		f.doze()
+		return &inFlight{req: *args, resp: resp}, nil // never answered: Raft waits for no request of a pipeline
+	}
+	f.repeated = 0
 	last := f.transport.logs.lastIndex()
 	a, err := f.send(*args, resp)
 	for err == nil {

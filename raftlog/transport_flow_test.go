@@ -299,3 +299,34 @@ func TestHungDiskKeepsItsConnection(t *testing.T) {
 		}
 	})
 }
+
+// An idle leader tells a follower once what is committed, and once more if the connection is another one.
+func TestFlowDoesNotRepeatItself(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newTestNet(t, 0)
+		c.start(testNodes...)
+		defer c.stop(testNodes...)
+		c.propose(0, "a")
+		c.agree(0)
+		leader := c.leader(0)
+		follower := c.others(leader.name)[0]
+		requests := func() uint64 {
+			time.Sleep(2 * testTimeout)
+			l := leader.host.known(follower).bulk
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			return l.id
+		}
+		if before, after := requests(), requests(); after != before {
+			t.Errorf("%d requests in an idle group", after-before)
+		}
+		began := time.Now()
+		if c.propose(0, "b"); time.Since(began) > 0 {
+			t.Errorf("the first entry after a rest waited for %v", time.Since(began))
+		}
+		requests()
+		c.crash(follower)
+		c.start(follower)
+		c.agree(0)
+	})
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
@@ -353,9 +354,9 @@ func TestUnansweredRequestsEnd(t *testing.T) {
 		c, n1, n2 := barePair(t)
 		defer n1.host.Close()
 		defer n2.host.Close()
-		start := time.Now()
+		start, due := time.Now(), beat.Until(testTimeout/4)
 		err := n1.AppendEntries("n2", "n2:1", &raft.AppendEntriesRequest{Term: 5}, &raft.AppendEntriesResponse{})
-		if !errors.Is(err, errTimeout) || time.Since(start) != testTimeout {
+		if !errors.Is(err, errTimeout) || time.Since(start) != due+testTimeout {
 			t.Errorf("nobody takes the heartbeat: %v after %v", err, time.Since(start))
 		}
 		<-n2.Consumer()

@@ -138,6 +138,10 @@ func Open(o Options) (_ *Stores, err error) {
 	for _, k := range Kinds() {
 		p := o.pebble(k, s.shared)
 		p.ErrorIfNotExists = true
+		if k.sizes().compactions == 1 {
+			// Pebble's usual scheduler wakes ten times a second, only to see whether more may run at once by now.
+			p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
+		}
 		s.disks[k] = diskOf(o.path(k), p)
 		if s.dbs[k], err = pebble.Open(o.path(k), p); err != nil {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)

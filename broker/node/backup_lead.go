@@ -101,7 +101,7 @@ var errOvertaken = errors.New("the row about backups has changed meanwhile")
 // next look, here or on the next leader.
 func (b *Backups) lead(ctx context.Context) {
 	control := b.node.control
-	for pause(ctx, b.look()) == nil {
+	for nextLook(ctx, b.look()) == nil {
 		seen := control.Backups().Backups
 		switch next := nextBackup(&seen); {
 		case control.MustLead() != nil:
@@ -234,7 +234,7 @@ func (n *Node) askNode(ctx context.Context, node string, q *seedQuestion) ([]byt
 // keepLedger writes new entries of the ledger to the destination, while this node leads the control group.
 func (b *Backups) keepLedger(ctx context.Context) {
 	control := b.node.control
-	for pause(ctx, b.look()) == nil {
+	for nextLook(ctx, b.look()) == nil {
 		seen := control.Backups()
 		if seen.Destination == "" || seen.LedgerShipped >= seen.Ledger.Entries || control.MustLead() != nil {
 			continue

@@ -101,7 +101,7 @@ func (r *runner) take(ctx context.Context, g *Group, point backup.ID) (pointRows
 func (r *runner) run(ctx context.Context) {
 	n := r.node
 	var m *making
-	for pause(ctx, n.backups.look()) == nil {
+	for nextLook(ctx, n.backups.look()) == nil {
 		row := n.control.Backups().Backups
 		mine := row.Run.Node == n.o.Node
 		r.release(func(at pointRows) bool {

@@ -62,7 +62,7 @@ func (e *Erasures) say(doing string) { e.doing.Store(&doing) }
 
 // run does rounds as long as the node runs.
 func (e *Erasures) run(ctx context.Context) {
-	for pause(ctx, erasureLook) == nil {
+	for nextLook(ctx, erasureLook) == nil {
 		pending, err := e.pending()
 		if len(pending) > 0 {
 			err = e.round(ctx, pending)

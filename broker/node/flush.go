@@ -18,7 +18,7 @@ const (
 // to replay, and an idle node gives its memory back.
 func (n *Node) flush(ctx context.Context) {
 	last, lastBytes := time.Now(), n.journal.Stats().FlushedBytes
-	for pause(ctx, flushLook) == nil {
+	for nextLook(ctx, flushLook) == nil {
 		written := n.journal.Stats().FlushedBytes
 		if !flushDue(written-lastBytes, time.Since(last)) {
 			continue

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/beat"
 )
 
 const (
@@ -46,7 +48,7 @@ func (c *Control) keepFresh(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-c.led: // the new leader may answer where the old one did not
-		case <-time.After(pause):
+		case <-time.After(beat.Until(pause)):
 		}
 	}
 }

@@ -35,7 +35,7 @@ type deputy struct {
 func (n *Node) leadWherePreferred(ctx context.Context) {
 	after := cmp.Or(n.o.Testing.LeadAfter, leadAfter)
 	instead := map[uint16]deputy{}
-	for pause(ctx, reportLook) == nil {
+	for nextLook(ctx, reportLook) == nil {
 		reports := n.reports()
 		for _, g := range n.groups() {
 			preferred := n.o.preferredLeader(g.id)

@@ -121,7 +121,7 @@ const (
 func (g *Mail) keepTime(ctx context.Context) {
 	every := cmp.Or(g.node.o.Testing.TickEvery, tickEvery)
 	said := g.machine.Ended()
-	for last := time.Now(); pause(ctx, min(every, tickLook)) == nil; {
+	for last := time.Now(); nextLook(ctx, min(every, tickLook)) == nil; {
 		if time.Since(last) < every {
 			continue
 		}

@@ -17,6 +17,7 @@
 //   - bodies.go, body_check.go, relocate.go, relocate_copy.go: where bodies are, and the size of the journal
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
 //   - disk_trend.go, alike.go: how fast the disk fills, and settings that differ between nodes
+//   - idle.go: what a node gives back when it has nothing to do
 //   - keys.go, keys_retire.go, root_key.go: keys at rest and their rotation
 //   - erasures.go, erasures_disk.go: erased mailboxes, and how they leave the disk
 //   - seed_take.go, seed_give.go, seed_messages.go, checksum.go, recover.go: nodes that have lost their state
@@ -67,6 +68,7 @@ type Node struct {
 	journalBytes int64
 	space        diskSpace
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
+	idle         atomic.Bool                // hardly anything has been written for a while
 	seeds        seedGiver
 	checksums    checksums
 	backups      Backups

@@ -208,7 +208,7 @@ func (n *Node) keepUp() {
 	for _, run := range []func(context.Context){
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll, n.erasures.run,
+		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle,
 	} {
 		n.upkeep.Go(func() { run(ctx) })
 	}

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/beat"
 )
 
 // pace keeps background work to a part of the time, by resting after each piece of work.
@@ -33,3 +35,6 @@ func pause(ctx context.Context, d time.Duration) error {
 		return nil
 	}
 }
+
+// nextLook is pause for loops that run as long as the node does. It may end sooner, so that they wake together.
+func nextLook(ctx context.Context, every time.Duration) error { return pause(ctx, beat.Until(every)) }

@@ -65,6 +65,8 @@ type relocator struct {
 	kept      map[uint64]staying
 	keptBytes int64
 	deadBytes int64 // what dead returned after the last sweep, or less if it has returned less since
+	// wasteBytes is the same for waste and shrink, and weighedLive is how much was live when shrink last weighed.
+	wasteBytes, weighedLive int64
 	// When the relocator last looked at segments that are too old, when it last tried unreadable ones again, and when
 	// it last logged that the journal keeps what another node lacks.
 	aged, retried, told time.Time
@@ -85,15 +87,15 @@ func newRelocator(n *Node) relocator {
 
 // run relocates and restores bodies as long as the node runs.
 func (s *relocator) run(ctx context.Context) {
-	look := time.NewTicker(relocateLook)
-	defer look.Stop()
-	for {
-		select {
-		case <-ctx.Done():
+	for began := time.Now(); ctx.Err() == nil; {
+		if time.Since(began) < relocateLook && nextLook(ctx, relocateLook) != nil { // else a look is overdue
 			return
-		case <-look.C:
 		}
+		began = time.Now()
 		err := s.look(ctx)
+		if err == nil && s.node.idle.Load() {
+			err = s.shrink(ctx)
+		}
 		for _, g := range s.node.mail {
 			if err == nil && ctx.Err() == nil {
 				err = g.restore(ctx)
@@ -275,6 +277,18 @@ func (s *relocator) drop(segments []journal.Segment, keep func(*journal.Segment,
 
 // cut cuts the logs of all groups behind old segments, as far as nobody needs their entries.
 func (s *relocator) cut(ctx context.Context, old []journal.Segment) error {
+	lacking, err := s.cutFor(ctx, old, s.waitFor(old))
+	if lacking != "" && ctx.Err() == nil && time.Since(s.told) > tellEvery {
+		s.told = time.Now()
+		s.node.log.Warn("the journal grows above its size: it keeps what another node lacks", "node", lacking)
+	}
+	return err
+}
+
+// cutFor is cut for the nodes that waitFor names. It returns one that lacks entries of the segments, if there is any.
+func (s *relocator) cutFor(
+	ctx context.Context, old []journal.Segment, waitFor func(node string) bool,
+) (lacking string, err error) {
 	last := map[uint16]uint64{}
 	for i := range old {
 		for _, r := range old[i].Runs {
@@ -282,11 +296,10 @@ func (s *relocator) cut(ctx context.Context, old []journal.Segment) error {
 		}
 	}
 	if err := s.flushFor(ctx, last); err != nil {
-		return err
+		return "", err
 	}
 	var all sync.WaitGroup
 	var mu sync.Mutex
-	waitFor, lacking := s.waitFor(old), ""
 	for _, g := range s.node.groups() {
 		if last[g.id] == 0 || last[g.id] < s.node.journal.Group(g.id).FirstIndex() {
 			continue
@@ -304,11 +317,7 @@ func (s *relocator) cut(ctx context.Context, old []journal.Segment) error {
 		})
 	}
 	all.Wait()
-	if lacking != "" && ctx.Err() == nil && time.Since(s.told) > tellEvery {
-		s.told = time.Now()
-		s.node.log.Warn("the journal grows above its size: it keeps what another node lacks", "node", lacking)
-	}
-	return nil
+	return lacking, nil
 }
 
 // waitFor returns a function that says for which nodes entries are kept. For a node that is away, they are kept for

@@ -166,7 +166,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 			n.boundKeyed()
 			n.checksums.propose()
 		}
-		if pause(ctx, every) != nil {
+		if nextLook(ctx, every) != nil {
 			return
 		}
 	}

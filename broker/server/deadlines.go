@@ -18,6 +18,7 @@ type deadlines struct {
 	mu      sync.Mutex
 	heap    deadlineHeap
 	nearest map[[16]byte]nearest
+	first   chan struct{} // closed by the next push; nil if nobody waits for that
 }
 
 // nearest is the next deadline of a mailbox.
@@ -48,6 +49,23 @@ func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 		heap.Push(&h.heap, deadline{dueMillis, mailbox})
 	}
 	h.nearest[mailbox] = known
+	if h.first != nil {
+		close(h.first)
+		h.first = nil
+	}
+}
+
+// some returns a channel that is closed once there is a deadline. Only one goroutine may wait for that.
+func (h *deadlines) some() <-chan struct{} {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := make(chan struct{})
+	if len(h.heap) > 0 {
+		close(c)
+	} else {
+		h.first = c
+	}
+	return c
 }
 
 // settled notes what is left after an ack, nack or extend. Leases are pushed in the order of the log, and settled must

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -22,13 +23,16 @@ const (
 
 // expire proposes to free messages whose lease or delay has ended, whenever this node leads the group, until ctx ends.
 func (g *mailGroup) expire(ctx context.Context) {
-	tick := time.NewTicker(expireEvery)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-g.deadlines.some():
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(beat.Until(expireEvery)):
 		}
 		if g.MustLead() != nil {
 			continue

@@ -56,6 +56,11 @@ func newWorkload(a *app, w bench.Workload) *cobra.Command {
 					return usage("--%s has no meaning for bench %s", name, w.Name)
 				}
 			}
+			for _, name := range []string{"runs", "duration", "profile"} {
+				if b.o.Kills+b.o.Hangs > 0 && cmd.Flags().Changed(name) {
+					return usage("--%s has no meaning with --kills or --hangs", name)
+				}
+			}
 			for _, name := range startFlags {
 				if b.context != "" && cmd.Flags().Changed(name) {
 					return usage("--%s is for nodes that bench starts: leave out either that or --context", name)
@@ -65,6 +70,9 @@ func newWorkload(a *app, w bench.Workload) *cobra.Command {
 		},
 	}
 	b.flags(c)
+	if w.Define != nil {
+		w.Define(&b.o, c.Flags())
+	}
 	for _, name := range w.Unused {
 		c.Flags().Lookup(name).Hidden = true
 	}
@@ -128,9 +136,16 @@ func (d benchDoc) render(p *page) {
 	if d.Workload == "mailboxes" {
 		what = "mailboxes/s"
 	}
-	p.table(d.table(what))
-	p.line("median %s %s (%s to %s)", humanCount(int64(d.PerSecMedian)), what, humanCount(int64(d.PerSecMin)),
-		humanCount(int64(d.PerSecMax)))
+	switch {
+	case d.Failovers != nil:
+		p.table(d.failoverTable())
+	case d.Idle != nil:
+		p.table(d.idleTable())
+	default:
+		p.table(d.table(what))
+		p.line("median %s %s (%s to %s)", humanCount(int64(d.PerSecMedian)), what, humanCount(int64(d.PerSecMin)),
+			humanCount(int64(d.PerSecMax)))
+	}
 	p.line("%s", machineLine(&m))
 }
 
@@ -204,6 +219,28 @@ func (d benchDoc) table(what string) (header []string, rows [][]string) {
 		rows = append(rows, row)
 	}
 	return header, rows
+}
+
+func (d benchDoc) failoverTable() (header []string, rows [][]string) {
+	for _, f := range d.Failovers {
+		row := []string{f.Fault, fmt.Sprint(len(f.Seconds))}
+		for _, s := range []float64{f.Seconds[0], f.P50S, f.P90S, f.P99S, f.MaxS} {
+			row = append(row, fmt.Sprintf("%.0f", 1000*s))
+		}
+		rows = append(rows, row)
+	}
+	return []string{"FAULT", "TIMES", "MIN MS", "P50", "P90", "P99", "MAX"}, rows
+}
+
+func (d benchDoc) idleTable() (header []string, rows [][]string) {
+	for _, n := range d.Idle {
+		rows = append(rows, []string{
+			n.Node, humanBytes(n.Rested.ReserveBytes), humanBytes(n.Drained.DiskBytes), humanBytes(n.Rested.DiskBytes),
+			humanBytes(n.Fresh.RSSBytes), humanBytes(n.Drained.RSSBytes), humanBytes(n.Rested.RSSBytes),
+			fmt.Sprintf("%.2f %%", 100*n.CoreShare),
+		})
+	}
+	return []string{"NODE", "RESERVE", "DISK DRAINED", "RESTED", "RSS FRESH", "DRAINED", "RESTED", "OF A CORE"}, rows
 }
 
 // measured formats a figure, or returns a dash for one that was not measured.

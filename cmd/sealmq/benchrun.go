@@ -102,7 +102,7 @@ func (b *benchRun) check() (err error) {
 		}
 	}
 	b.o.Progress = b.out.step
-	if err := b.workload.Check(&b.o); err != nil {
+	if err := errors.Join(b.workload.Check(&b.o), b.o.CheckFailovers(b.nodes)); err != nil {
 		return usage("%v", err)
 	}
 	return nil
@@ -204,8 +204,7 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*inhabited,
 	}
 	b.out.step("starting %d nodes", b.nodes)
 	changed := b.layer != nil && b.layer.node != ""
-	// The default timeout of clusters on one machine is shorter, for tests and demos, which kill nodes. With it,
-	// heartbeats would take a tenth of what a busy node can do.
+	// The timeout is that of clusters on several hosts, so that failovers take as long as they do there.
 	cluster, err := provision(local.Options{
 		Dir: tree, Nodes: b.nodes, Groups: b.groups, RaftTimeout: local.TimeoutAcross, JournalBytes: b.journalBytes,
 		Unformatted: changed,

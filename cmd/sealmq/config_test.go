@@ -113,7 +113,7 @@ func TestConfigProblems(t *testing.T) {
 			`memory = "256MiB"`, `memory = "256 parsecs"`,
 			"limits.memory: \"256 parsecs\" is not a size",
 		},
-		"bad duration": {`timeout = "500ms"`, `timeout = "soon"`, "raft.timeout: \"soon\" is not a time span"},
+		"bad duration": {`timeout = "1s"`, `timeout = "soon"`, "raft.timeout: \"soon\" is not a time span"},
 		"bad level": {
 			`level = "info"`, `level = "loud"`,
 			`log.level: "loud" is not one of debug, info, warn, error`,
@@ -149,7 +149,7 @@ func TestConfigProblems(t *testing.T) {
 			`segment = "32MiB"`, `segment = "1B"`,
 			"journal.segment: must be from 64KiB to 1GiB, not 1B",
 		},
-		"too short a timeout": {`timeout = "500ms"`, `timeout = "1ms"`, "raft.timeout: must be at least 20ms, not 1ms"},
+		"too short a timeout": {`timeout = "1s"`, `timeout = "1ms"`, "raft.timeout: must be at least 20ms, not 1ms"},
 		"too many groups":     {"groups = 1", "groups = 64", "cluster.groups: must be from 1 to 63, not 64"},
 		"credential with a path": {
 			`root_key = "file:root.key"`, `root_key = "cred:../root.key"`,

@@ -151,6 +151,20 @@ func (c *Cluster) Kill(name string) error {
 	return nil
 }
 
+// Suspend makes a node that is a process stand still with its connections open, as if its host hung.
+func (c *Cluster) Suspend(name string) error { return c.suspend(name, true) }
+
+// Resume lets a suspended node go on.
+func (c *Cluster) Resume(name string) error { return c.suspend(name, false) }
+
+func (c *Cluster) suspend(name string, still bool) error {
+	pid, ok := c.PIDs()[name]
+	if !ok {
+		return fmt.Errorf("%s: %w", name, ErrNotRunning)
+	}
+	return suspend(pid, still)
+}
+
 // Stop lets every node finish what it has begun and ends it. Nodes that are still running when ctx ends are killed.
 func (c *Cluster) Stop(ctx context.Context) error {
 	errs := make([]error, len(c.Nodes))

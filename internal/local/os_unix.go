@@ -12,3 +12,11 @@ import (
 func interrupt(p *os.Process) error { return p.Signal(syscall.SIGTERM) }
 
 func addressInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
+
+// suspend makes a process stand still, or go on.
+func suspend(pid int, still bool) error {
+	if still {
+		return syscall.Kill(pid, syscall.SIGSTOP)
+	}
+	return syscall.Kill(pid, syscall.SIGCONT)
+}

@@ -11,3 +11,5 @@ import (
 func interrupt(*os.Process) error { return errors.ErrUnsupported }
 
 func addressInUse(err error) bool { return errors.Is(err, windows.WSAEADDRINUSE) }
+
+func suspend(int, bool) error { return errors.ErrUnsupported }

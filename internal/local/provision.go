@@ -23,7 +23,7 @@ type Options struct {
 	Port        int             // client port of n1, with Nodes; 0 picks free ports
 	Members     []broker.Member // the nodes of a cluster on several hosts
 	Groups      int             // mail groups; GroupsHere with Nodes, GroupsAcross with Members unless set
-	RaftTimeout time.Duration   // 500 ms with Nodes, 2 s with Members unless set
+	RaftTimeout time.Duration   // 1 s with Nodes (500 ms for one), 2 s with Members unless set
 	// JournalBytes bounds each node's journal: a tenth of the disk if 0.
 	JournalBytes int64
 	// Shared makes nodes for many services: each gets a quarter and no more, of four times the usual connections.
@@ -55,9 +55,10 @@ const (
 	GroupsHere = 1
 	// GroupsAcross is the number of mail groups if nodes have machines of their own, so that each node leads some.
 	GroupsAcross = 4
-	// timeoutHere is the Raft timeout of nodes that share one machine. They hear of each other's death within
-	// milliseconds.
-	timeoutHere = 500 * time.Millisecond
+	// timeoutHere is the Raft timeout of nodes that share one machine. A shorter one makes idle nodes cost more.
+	timeoutHere = time.Second
+	// timeoutAlone is that of a single node, which sends no heartbeats and only waits for it when it starts again.
+	timeoutAlone = 500 * time.Millisecond
 	// TimeoutAcross is the Raft timeout of nodes on machines of their own, whose disks stall for longer.
 	TimeoutAcross = 2 * time.Second
 )
@@ -103,6 +104,9 @@ func (o *Options) fill() (err error) {
 	if o.Members == nil {
 		if o.Members, err = membersHere(o.Nodes, o.Port); err != nil {
 			return err
+		}
+		if o.Nodes == 1 {
+			o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutAlone)
 		}
 		o.RaftTimeout = defaultTo(o.RaftTimeout, timeoutHere)
 		o.Groups = defaultTo(o.Groups, GroupsHere)

@@ -155,6 +155,8 @@ func timed(history []operation) (all []porcupine.Operation) {
 // recorder uses mailboxes, and records what it asked of them and when.
 type recorder struct {
 	t      *testing.T
+	pause  time.Duration // between the turns of a client
+	over   atomic.Bool
 	begun  time.Time
 	bodies atomic.Uint64  // how many bodies were sent; each one is its own number
 	late   sync.WaitGroup // acknowledgements that are sent after their lease has ended
@@ -202,7 +204,8 @@ const (
 // Some end before they have an answer, so that their outcome is unknown.
 func (r *recorder) use(c *client.Client, box string, rng *rand.Rand) {
 	s := c.Sender(box)
-	for turn := 0; !r.done(); turn++ {
+	for turn := 0; !r.over.Load(); turn++ {
+		time.Sleep(r.pause)
 		within := patience
 		if rng.IntN(8) == 0 {
 			within = time.Duration(rng.IntN(50)) * time.Millisecond
@@ -287,7 +290,24 @@ func (r *recorder) drain(c *client.Client, box string) {
 func TestHistories(t *testing.T) {
 	c := newCluster(t, busyJournal)
 	rng := rand.New(rand.NewPCG(uint64(time.Now().UnixNano()), 0))
-	r := &recorder{t: t, begun: time.Now(), histories: map[string][]operation{}}
+	r := &recorder{t: t}
+	r.check(c, func() map[string]int {
+		faults := map[string]int{"killed": 1}
+		must(t, c.Kill(c.leader(1))) // so that leaders change even in the shortest run
+		c.start()
+		for !r.done() {
+			time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
+			faults[c.disturb(rng)]++
+		}
+		return faults
+	})
+}
+
+// check uses mailboxes until disturb returns what it has done, and then looks for anomalies in their histories.
+func (r *recorder) check(c *cluster, disturb func() (faults map[string]int)) {
+	t := r.t
+	r.begun, r.histories = time.Now(), map[string][]operation{}
+	defer r.over.Store(true)
 	boxes := []string{"prove.a", "prove.b", "prove.c", "prove.d"}
 	var clients []*client.Client
 	var work sync.WaitGroup
@@ -300,13 +320,9 @@ func TestHistories(t *testing.T) {
 		}
 		work.Go(func() { r.use(clients[i], box, rand.New(rand.NewPCG(uint64(i), 0))) })
 	}
-	before, faults := len(c.leaders()), map[string]int{"killed": 1}
-	must(t, c.Kill(c.leader(1))) // so that leaders change even in the shortest run
-	c.start()
-	for !r.done() {
-		time.Sleep(time.Duration(rng.IntN(1000)) * time.Millisecond)
-		faults[c.disturb(rng)]++
-	}
+	before := len(c.leaders())
+	faults := disturb()
+	r.over.Store(true)
 	work.Wait()
 	changes := len(c.leaders()) - before
 	for i, box := range boxes {
@@ -327,14 +343,14 @@ func TestHistories(t *testing.T) {
 			t.Errorf("%s: %s", box, line)
 		}
 	}
-	t.Logf("%d operations %v, %d of unknown outcome, nodes %v, %d changes of leaders: %d anomalies, found out in %v",
+	t.Logf("%d operations %v, %d of unknown outcome, faults %v, %d changes of leaders: %d anomalies, found out in %v",
 		r.total, kinds, r.unknown, faults, changes, wrong, time.Since(checking).Round(time.Millisecond))
 	shown("operations checked", r.total)
 	shown("anomalies", wrong)
 	for _, line := range c.logs() {
 		t.Error(line)
 	}
-	if r.total < *operations || changes == 0 {
+	if kinds[ack] == 0 || changes == 0 {
 		t.Error("this proves little")
 	}
 }

@@ -13,6 +13,8 @@ import (
 
 var skips = flag.Int("skips", 100, "tests that may be left out because this machine lacks something")
 
+var partitions = flag.Int("partitions", 8, "faults of the network, of eight kinds in turn")
+
 // proof adds up the figures of a run.
 var proof struct {
 	mu      sync.Mutex
@@ -64,7 +66,9 @@ const longer = 20
 // TestMain ends a run with one line that sums it up.
 func TestMain(m *testing.M) {
 	if flag.Parse(); testkit.Long(nil) {
-		for _, size := range []*int{cuts, faults, cells, seeds, operations, schedules, relocating, restores} {
+		for _, size := range []*int{
+			cuts, faults, cells, seeds, operations, schedules, relocating, restores, partitions,
+		} {
 			*size *= longer
 		}
 	}

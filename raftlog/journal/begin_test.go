@@ -130,3 +130,24 @@ func TestBeginFails(t *testing.T) {
 		t.Error("a failed entry is there")
 	}
 }
+
+// A resting journal keeps one spare, still takes entries without making anybody wait, and wakes with its next segment.
+func TestRest(t *testing.T) {
+	o := options(t, testkit.NewCrashFS())
+	o.FS, o.Dir, o.SegmentBytes, o.SpareSegments = nil, t.TempDir()+"/journal", 0, 0
+	j := openNew(t, o)
+	defer j.Close()
+	spares := func(want int) {
+		for j.Stats().SpareSegments != want {
+			runtime.Gosched()
+		}
+	}
+	spares(4)
+	j.Rest()
+	spares(1)
+	if err := <-begin(t, j.Group(1), journal.Entry{Index: 1, Term: 1}); err != nil {
+		t.Fatal(err)
+	}
+	j.Roll()
+	spares(4)
+}

@@ -132,7 +132,7 @@ const spareForBegin = 3
 // begin queues a request if it is certain to find space: together with all others that are not answered it fills at
 // most half a segment.
 func (j *Journal) begin(r *request) bool {
-	if spares, _ := j.spares.state(); spares < spareForBegin {
+	if !j.spares.enoughForBegin() {
 		return false
 	}
 	return j.queue.addWithin(j.o.SegmentBytes/2, r)

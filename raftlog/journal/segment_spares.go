@@ -29,6 +29,7 @@ type spares struct {
 	ready   []spare
 	number  uint64 // of the newest spare's name
 	noSpace bool
+	resting bool // see Journal.Rest
 
 	used []uint64 // segments that were given up and may become spares
 	keep int      // given-up segments become spares until there are this many
@@ -58,6 +59,7 @@ func newSpares(o *Options, there []uint64) *spares {
 func (s *spares) obtain(sizeBytes int64) (name string, err error) {
 	defer s.signal()
 	s.mu.Lock()
+	s.resting = false
 	if sizeBytes > s.o.SegmentBytes {
 		s.number++
 		number := s.number
@@ -190,7 +192,7 @@ func ignoreMissing(err error) error {
 // wantFilled asks for a filled spare, before the open segment is full.
 func (s *spares) wantFilled() {
 	s.mu.Lock()
-	s.fill = true
+	s.fill, s.resting = true, false
 	s.mu.Unlock()
 	s.signal()
 }
@@ -209,6 +211,9 @@ func (s *spares) run(j *Journal) {
 	defer close(s.done)
 	for {
 		err := s.takeIn()
+		if err == nil {
+			err = s.shed()
+		}
 		if err == nil {
 			err = s.top()
 		}
@@ -239,7 +244,7 @@ func (s *spares) run(j *Journal) {
 func (s *spares) top() error {
 	for {
 		s.mu.Lock()
-		enough := len(s.ready) >= s.o.SpareSegments
+		enough := len(s.ready) >= s.wanted()
 		if !enough {
 			s.number++
 		}
@@ -279,7 +284,7 @@ func (s *spares) fillOne() error {
 	for _, r := range s.ready {
 		wanted = wanted && !r.filled
 	}
-	if !wanted || len(s.ready) == 0 {
+	if !wanted || len(s.ready) == 0 || len(s.ready) == 1 && s.wanted() > 1 { // Begin may have counted on the last one
 		s.mu.Unlock()
 		return nil
 	}

@@ -10,6 +10,7 @@ type Stats struct {
 	Segments      int
 	SpareSegments int
 	Bytes         int64     // of all segments up to where each ends; spares do not count
+	ClosedBytes   int64     // the same without the open segment
 	Oldest        time.Time // when the oldest closed segment was begun, zero if there is none
 
 	Flushes      uint64 // writes with one fdatasync each
@@ -94,8 +95,9 @@ func (j *Journal) Stats() Stats {
 		s.Oldest = j.closed[0].begun()
 	}
 	for _, c := range j.closed {
-		s.Bytes += int64(c.end)
+		s.ClosedBytes += int64(c.end)
 	}
+	s.Bytes += s.ClosedBytes
 	j.mu.RUnlock()
 
 	s.SpareSegments, s.NoSpace = j.spares.state()

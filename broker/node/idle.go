@@ -1,0 +1,126 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"runtime"
+	"runtime/debug"
+	"time"
+)
+
+// Disk space and memory make a busy node fast: a long journal, spare segments, caches. An idle node gives them back.
+
+const (
+	// A node is idle when its journal has not grown by busyBytes in any idleLook for idleAfter.
+	busyBytes = 16 << 10
+	idleLook  = time.Second
+	idleAfter = 20 * time.Second
+	// tidyBytes is how much must have been written, or have died, before an idle node tidies up again.
+	tidyBytes = 4 << 20
+	// shrinkShare keeps the journal from being shrunk for less than 1/shrinkShare of a segment.
+	shrinkShare = 8
+)
+
+// watchIdle finds out whether the node is idle, and then gives back what it does not need, as long as the node runs.
+func (n *Node) watchIdle(ctx context.Context) {
+	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
+	written, live, untidy := uint64(0), int64(0), int64(tidyBytes) // a start leaves garbage too
+	for nextLook(ctx, idleLook) == nil {
+		writtenNow, liveNow := n.journal.Stats().FlushedBytes, n.liveBytes()
+		if writtenNow-written >= busyBytes {
+			busy = time.Now()
+		}
+		untidy += int64(writtenNow-written) + max(live-liveNow, 0)
+		written, live = writtenNow, liveNow
+		if n.idle.Store(time.Since(busy) >= after); !n.idle.Load() {
+			continue
+		}
+		if !n.space.isFull(n.o.Node) { // else the spares might not be had again
+			n.journal.Rest()
+		}
+		if untidy >= tidyBytes {
+			untidy = 0
+			if err := n.tidy(ctx); err != nil && ctx.Err() == nil {
+				n.fatal(fmt.Errorf("compacting the stores: %w", err))
+			}
+		}
+	}
+}
+
+func (n *Node) liveBytes() (sum int64) {
+	for _, g := range n.mail {
+		sum += int64(g.machine.LiveBytes())
+	}
+	return sum
+}
+
+// tidy removes deleted rows from the disk, empties the caches, and gives their memory to the system.
+func (n *Node) tidy(ctx context.Context) error {
+	if !n.space.isFull(n.o.Node) { // both take space before they give any
+		if err := n.flushStores(ctx); err != nil {
+			return err
+		}
+		if err := n.stores.Shrink(ctx, n.space.disk().free/4); err != nil {
+			return err
+		}
+	}
+	n.stores.ForgetBlocks()
+	n.host.ForgetEntries()
+	runtime.GC() // pooled buffers outlive one collection
+	debug.FreeOSMemory()
+	return nil
+}
+
+// shrink treats all closed segments of an idle node as old. It cuts nothing that any member lacks, however long that
+// has been away: space that nobody needs is not worth a seed.
+func (s *relocator) shrink(ctx context.Context) error {
+	waste := s.waste()
+	s.wasteBytes = min(s.wasteBytes, waste)
+	if waste < s.wasteBytes+s.node.o.JournalSegmentBytes/shrinkShare || !s.node.allWell() {
+		return nil
+	}
+	closed := s.node.journal.Closed()
+	if _, err := s.cutFor(ctx, closed, func(string) bool { return true }); err != nil || ctx.Err() != nil {
+		return err
+	}
+	if live := s.node.liveBytes(); live != s.weighedLive {
+		s.weighedLive = live
+		maps.DeleteFunc(s.kept, func(_ uint64, why staying) bool { return why == halfLive })
+	}
+	if err := s.giveUp(ctx, s.free(s.node.journal.Closed())); err != nil {
+		return err
+	}
+	if s.closedBytes()-s.keptBytes >= s.node.o.JournalSegmentBytes/shrinkShare {
+		return nil // the last entries of a log hold a segment, until the journal has written them again
+	}
+	for _, g := range s.node.mail {
+		if err := g.sweep(ctx); err != nil {
+			return err
+		}
+	}
+	s.wasteBytes = s.waste()
+	return nil
+}
+
+// waste returns by how much closed segments and relocated bodies exceed twice the live bytes.
+func (s *relocator) waste() int64 {
+	stored := s.closedBytes()
+	for _, g := range s.node.mail {
+		stored += g.relocatedBytes
+	}
+	return max(stored-2*s.node.liveBytes(), 0)
+}
+
+func (s *relocator) closedBytes() int64 { return s.node.journal.Stats().ClosedBytes }
+
+// allWell reports whether every member can be reached and lacks nothing.
+func (n *Node) allWell() bool {
+	for _, m := range n.Members() {
+		if !m.Reachable || m.Lacks != LacksNothing {
+			return false
+		}
+	}
+	return true
+}

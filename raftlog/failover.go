@@ -1,0 +1,209 @@
+package raftlog
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft notices a dead leader after one to three timeouts. The connections know much sooner. So a follower that misses
+// its leader asks the other voters for pre-votes, and one that misses the leader too answers as if it had none. If all
+// that answer agree, and are a majority, the follower stands for election at once.
+//
+// This decides only when an election begins. Raft holds it, by its own rules for terms, votes and logs, so a mistake
+// here costs a change of leaders and never an entry. Where followers do not agree, Raft's timers do the job.
+
+const (
+	// leastSilence keeps short timeouts from making a leader missed whose machine is only busy.
+	leastSilence = time.Second
+	// firstCanvass is how soon a follower asks again when the others do not agree: they may notice a moment later.
+	firstCanvass = 5 * time.Millisecond
+)
+
+// missedAfter returns how long a node may be silent before it is missed. That is less than the timeout, so that no
+// follower's Raft has begun an election of its own by then. Nodes answer pings whatever their disks do.
+func (h *Host) missedAfter() time.Duration { return max(h.o.Timeout*3/4, leastSilence) }
+
+// lookAtLeaders makes watchLeaders look at once.
+func (h *Host) lookAtLeaders() {
+	select {
+	case h.peersChanged <- struct{}{}:
+	default:
+	}
+}
+
+// watchLeaders replaces leaders that are missed, until the host closes.
+func (h *Host) watchLeaders() {
+	timer := time.NewTimer(h.missedAfter())
+	defer timer.Stop()
+	for again := firstCanvass; ; {
+		select {
+		case <-timer.C:
+		case <-h.peersChanged:
+			again = firstCanvass
+		case <-h.ctx.Done():
+			return
+		}
+		next, missed := h.nextMissed(), false
+		var all sync.WaitGroup
+		for _, g := range *h.running.Load() {
+			if term, leader := g.missedLeader(); leader != "" {
+				missed = true
+				all.Go(func() { g.succeed(term, leader) })
+			}
+		}
+		all.Wait()
+		if missed {
+			next, again = again, min(2*again, h.o.Timeout/20)
+		} else {
+			again = firstCanvass
+		}
+		timer.Reset(next)
+	}
+}
+
+// nextMissed returns how long it takes at least until one more node has been silent for too long.
+func (h *Host) nextMissed() time.Duration {
+	next := h.missedAfter()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, p := range h.peers {
+		if left := h.missedAfter() - time.Since(p.signs().heard); left > 0 {
+			next = min(next, left)
+		}
+	}
+	return next
+}
+
+// missedLeader returns the leader that this node follows, if it is down or silent, or was restarted since it last acted
+// as the leader. Otherwise leader is "".
+func (g *Group) missedLeader() (term uint64, leader string) {
+	term, leader = g.transport.leader()
+	p := g.host.known(nodeOf(leader))
+	r := g.transport.logs.raft.Load()
+	if p == nil || r == nil || r.State() != raft.Follower {
+		return term, ""
+	}
+	if s := p.signs(); s.down || time.Since(s.heard) >= g.host.missedAfter() || s.met.After(r.LastContact()) {
+		return term, leader
+	}
+	return term, ""
+}
+
+// succeed makes this node stand for election if the other voters agree that it should take the leader's place.
+func (g *Group) succeed(term uint64, leader string) {
+	index, lastTerm, ok := g.lastEntry()
+	if !ok || !g.HasVote() || !g.canvass(leader, vote{term: term + 1, lastIndex: index, lastTerm: lastTerm}) {
+		return
+	}
+	now, still := g.missedLeader()
+	if now == term && still == leader && g.pledge.give(true, term+1, g.host.o.Timeout) {
+		g.host.log.Info("the leader is gone: standing for election", "group", g.id, "leader", nodeOf(leader))
+		g.transport.campaignNow() // fails only if the group stops
+	}
+}
+
+// canvass asks the voters that can be reached for pre-votes. It reports whether a majority agrees and none objects.
+func (g *Group) canvass(leader string, v vote) bool {
+	voters := g.succession()
+	asked, replies := 0, make(chan voteReply, len(voters))
+	for _, s := range voters {
+		if id := string(s.ID); id != leader && id != g.host.o.Replica && g.host.Reachable(nodeOf(id)) {
+			asked++
+			g.host.work.Go(func() { replies <- g.transport.vote(s.ID, s.Address, framePreVote, v, g.host.o.Timeout/4) })
+		}
+	}
+	agreed := 1
+	for range asked {
+		if r := <-replies; r.granted {
+			agreed++
+		} else if r.term > 0 { // else there was no answer
+			return false
+		}
+	}
+	return agreed > len(voters)/2
+}
+
+// succession returns the voters in the order in which they stand if their logs are equal. Odd groups reverse
+// it, so that the groups of a dead node do not all go to the same other node.
+func (g *Group) succession() []raft.Server {
+	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers),
+		func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	if g.id%2 == 1 {
+		slices.Reverse(voters)
+	}
+	return voters
+}
+
+// lastEntry returns the end of the log, including entries that are on their way to the disk.
+func (g *Group) lastEntry() (index, term uint64, ok bool) {
+	index = g.raft.LastIndex()
+	if l := new(raft.Log); g.host.cache.fill(g.id, index, l) {
+		return index, l.Term, true
+	}
+	term, err := g.logs.log.TermOf(index)
+	return index, term, err == nil
+}
+
+// answerPreVote has Raft answer a pre-vote. While Raft knows a leader, it refuses all candidates but the one with that
+// leader's address. So a candidate is given this address if the leader is missed, unless this node should stand itself:
+// two that stand at once would split the votes.
+func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <-chan struct{}) (any, error) {
+	q.RPCHeader = header(from)
+	if term, leader := g.missedLeader(); leader != "" {
+		if g.standsBefore(from, q) {
+			return &raft.RequestPreVoteResponse{Term: term}, nil
+		}
+		q.Addr = []byte(leader)
+	}
+	response, err := g.transport.ask(q, gone)
+	if r, ok := response.(*raft.RequestPreVoteResponse); ok && r.Granted {
+		r.Granted = g.pledge.give(false, q.Term, g.host.o.Timeout/8)
+	}
+	return response, err
+}
+
+// pledge keeps a node from standing for a term and granting a pre-vote for it, which Raft allows even to a candidate.
+// A pledge lapses, or a candidate that cannot win would be in the way for ever.
+type pledge struct {
+	mu     sync.Mutex
+	stands bool // else it has granted a pre-vote
+	term   uint64
+	until  time.Time
+}
+
+// give makes a pledge, and returns false if the opposite one holds.
+func (p *pledge) give(stands bool, term uint64, lasts time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stands != stands && p.term == term && time.Now().Before(p.until) {
+		return false
+	}
+	p.stands, p.term, p.until = stands, term, time.Now().Add(lasts)
+	return true
+}
+
+// standsBefore reports whether this node has the same log as a candidate, and comes before it in the succession.
+func (g *Group) standsBefore(candidate string, q *raft.RequestPreVoteRequest) bool {
+	if index, term, _ := g.lastEntry(); index != q.LastLogIndex || term != q.LastLogTerm {
+		return false
+	}
+	for _, s := range g.succession() {
+		if id := string(s.ID); id == candidate || id == g.host.o.Replica {
+			return id != candidate
+		}
+	}
+	return false
+}
+
+// answerVote has Raft answer a vote. A leader that is missed is no reason to refuse one, just as a leader is none that
+// hands over. Otherwise a candidate that Raft's own timer made would get the pre-vote, and then not the vote.
+func (g *Group) answerVote(from string, q *raft.RequestVoteRequest, gone <-chan struct{}) (any, error) {
+	q.RPCHeader = header(from)
+	if _, leader := g.missedLeader(); leader != "" {
+		q.LeadershipTransfer = true
+	}
+	return g.transport.ask(q, gone)
+}

@@ -1,0 +1,63 @@
+package journal
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+)
+
+// restBytes is how much a resting journal keeps in spares. One spare of this size has room for all that Begin takes
+// (half a segment), for the rest of the last flush, and for the entries that a new segment states again.
+const restBytes = 4 * maxFlushBytes
+
+// Rest gives back the spare segments that a journal with little to write can do without. The journal reserves them
+// again by itself, at the latest when it begins its next segment.
+func (j *Journal) Rest() {
+	s := j.spares
+	s.mu.Lock()
+	begins := !s.resting
+	s.resting, s.fill = true, false
+	s.mu.Unlock()
+	if begins {
+		s.signal()
+	}
+}
+
+// wanted returns how many spares there should be. The caller holds the lock.
+func (s *spares) wanted() int {
+	if s.resting {
+		return min(s.o.SpareSegments, s.atRest())
+	}
+	return s.o.SpareSegments
+}
+
+func (s *spares) atRest() int { return int((restBytes + s.o.SegmentBytes - 1) / s.o.SegmentBytes) }
+
+// enoughForBegin reports whether the entries that Begin takes are certain to find space.
+func (s *spares) enoughForBegin() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.ready) >= spareForBegin || s.resting && len(s.ready) >= s.atRest()
+}
+
+// shed removes the spares that a resting journal does not want, filled ones last.
+func (s *spares) shed() error {
+	for {
+		s.mu.Lock()
+		if !s.resting || len(s.ready) <= s.wanted() {
+			s.mu.Unlock()
+			return nil
+		}
+		i := max(slices.IndexFunc(s.ready, func(r spare) bool { return !r.filled }), 0)
+		r := s.ready[i]
+		s.ready = slices.Delete(s.ready, i, i+1)
+		s.mu.Unlock()
+		if err := ignoreMissing(s.o.FS.Remove(s.o.path(r.name))); errors.Is(err, syscall.ENOSPC) || busy(err) {
+			s.add(r)
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("removing a spare segment: %w", err)
+		}
+	}
+}
