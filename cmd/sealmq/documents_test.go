@@ -79,6 +79,12 @@ func TestDocuments(t *testing.T) {
 		}),
 		blockedDoc{"Blocked", "billing", at},
 		blockListDoc{"BlockList", []blockItem{{"billing", at, "operator/admin", at}}},
+		auditListDoc{"AuditList", []auditEventDoc{
+			{"", 7, at.String(), "hr", "dead_discard", "", "", "0123456789", 2, "id=0a", "06", "07"},
+			{"", 8, at.String(), "operator/admin", "grant_add", "hr", "orders", "9876543210", 0, "id=0b", "07", "08"},
+		}, true, "8:08"},
+		auditVerifiedDoc{"AuditVerified", 3, 8, 7, "8:08"},
+		restartDoc{"Restart", []restartItem{{"n1", "restarted", "v1", "v2"}}},
 		authorityListDoc{"AuthorityList", []authorityItem{{"client", "signs", at}, {"client", "old", at}}},
 		certificateListDoc{"CertificateList", []certificateItem{
 			{"billing", []string{"id/billing/client.crt"}, at, true, false},
