@@ -36,6 +36,13 @@ func (m *Mail) Mailboxes() int {
 	return m.owners.total
 }
 
+// Owned returns how many mailboxes one owner has.
+func (m *Mail) Owned(owner [16]byte) int {
+	m.owners.mu.Lock()
+	defer m.owners.mu.Unlock()
+	return m.owners.of[owner]
+}
+
 // Owners returns how many mailboxes each owner has, by the hash of its name.
 func (m *Mail) Owners() map[[16]byte]int {
 	m.owners.mu.Lock()

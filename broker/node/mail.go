@@ -86,6 +86,9 @@ func (g *Mail) Mailboxes() int { return g.machine.Mailboxes() }
 // Owners returns how many mailboxes each owner has, by the hash of its name.
 func (g *Mail) Owners() map[[16]byte]int { return g.machine.Owners() }
 
+// Owned is Owners for one of them.
+func (g *Mail) Owned(owner [16]byte) int { return g.machine.Owned(owner) }
+
 // LookupVersion grows whenever Lookup may return something else for an id.
 func (g *Mail) LookupVersion() uint64 { return g.machine.LookupVersion() }
 

@@ -221,6 +221,8 @@ func (g *fakeMail) ForgetKey([16]byte)                                  {}
 func (g *fakeMail) Mailboxes() int           { return g.rules.Mailboxes() }
 func (g *fakeMail) Owners() map[[16]byte]int { return g.rules.Owners() }
 
+func (g *fakeMail) Owned(owner [16]byte) int { return g.rules.Owned(owner) }
+
 func (g *fakeMail) Follow(f func(leading bool)) (stop func()) {
 	f(g.MustLead() == nil)
 	return func() { f(false) }

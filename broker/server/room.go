@@ -60,12 +60,14 @@ func (s *Server) reserveMailboxes(principal string, n int) (room int, release fu
 	m, owner := &s.creating, storage.Hash16(principal)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	total := m.total
+	total, own := m.total, m.of[owner]
 	for _, g := range s.mail {
-		total += g.Mailboxes()
+		total, own = total+g.Mailboxes(), own+g.Owned(owner)
 	}
-	if total+n > s.o.Share.Of(s.o.Mailboxes) {
-		tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
+	tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
+	if total+n <= s.o.Mailboxes { // then it does not matter what the others have
+		tally.Add(owner, own)
+	} else {
 		for who, has := range m.of {
 			tally.Add(who, has)
 		}
@@ -74,8 +76,8 @@ func (s *Server) reserveMailboxes(principal string, n int) (room int, release fu
 				tally.Add(who, has)
 			}
 		}
-		n = min(n, tally.Room(owner))
 	}
+	n = min(n, tally.Room(owner))
 	m.add(owner, n)
 	return n, func() {
 		m.mu.Lock()

@@ -97,6 +97,7 @@ type Mail interface {
 	LookupVersion() uint64
 	Mailboxes() int
 	Owners() map[[16]byte]int
+	Owned(owner [16]byte) int
 	MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool
 	WriteOut() error
 	Messages() (storage.Reader, io.Closer, error)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -317,5 +318,26 @@ func TestGrantLimits(t *testing.T) {
 	c, m, free := connOf(t, s, "cyd"), batch(0, 50, 1), &storage.Mailbox{Name: "free"}
 	if got := testing.AllocsPerRun(10, func() { c.withinLimits(m, free) }); got != 0 || len(c.account.sent) > 0 {
 		t.Errorf("where no limit holds: %v allocations, and %d counts", got, len(c.account.sent))
+	}
+}
+
+// Below the limit of the cluster, finding room for a mailbox does not go through all owners.
+func TestRoomForAMailboxCostsTheSameBesideManyOwners(t *testing.T) {
+	n := newFakeNode(t)
+	const owners = 300
+	for _, name := range numberedNames("s", owners) {
+		n.mail.apply(t, boxesOf(name, name))
+	}
+	n.mail.apply(t, boxesOf("ada", "box"))
+	n.share = 25
+	s, _ := serve(t, n)
+	s.o.Mailboxes = 2 * owners
+	if bytes := testkit.AllocatedBytes(func() {
+		room, release := s.reserveMailboxes("ada", owners/2)
+		if release(); room != owners/2-1 {
+			t.Errorf("room for %d", room)
+		}
+	}); bytes > 16*owners {
+		t.Errorf("it takes %d bytes", bytes)
 	}
 }
