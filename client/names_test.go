@@ -373,3 +373,34 @@ func TestClaimedRestoreStopsNoRotation(t *testing.T) {
 		exchangeFor(t, 32, f.restarted(t, alice), f.restarted(t, bob))
 	})
 }
+
+// An import stores messages anew, and without their principal.
+func TestImportedMessagesOfAFormerKey(t *testing.T) {
+	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
+		exchange(t, f.host(t, successorOf(t, alice)), bob)
+		mustSend(t, alice, "box", "in time")
+		time.Sleep(2 * formerFor)
+		mustSend(t, alice, "box", "too late")
+		f.sayPrincipal("")
+		f.change(func() { f.boxes["box"].messages[1].item.StoredMillis = time.Now().UnixMilli() })
+		wantTrust(t, bob, TrustFormer)
+		if ms, err := bob.Receive(t.Context(), "box"); !isCode(err, CodeKeyChanged) {
+			t.Errorf("%d messages, %v", len(ms), err)
+		}
+	})
+}
+
+// Whichever key a question names, the answer does not make the asker the owner of a known partner's next mailbox.
+func TestAnswersGiveNoMailboxAway(t *testing.T) {
+	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
+		mallory := f.client(t, "mallory")
+		mustCreate(t, alice, "alice.first")
+		mustSend(t, bob, "alice.first", "x")
+		for name, key := range map[string][32]byte{"alice.a": {}, "alice.b": mallory.opts.Identity.PublicKey()} {
+			mustCreate(t, mallory, name)
+			mallory.Send(t.Context(), "box", []byte("?"), ReplyToOther(name, key))
+			receiveBody(t, bob, "?").Reply(t.Context(), nil)
+			wantUnsent(t, bob, name, CodeKeyChanged)
+		}
+	})
+}

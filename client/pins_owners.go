@@ -24,18 +24,20 @@ type ownerClaim struct {
 // expected is who must own a mailbox: a key or one of its successors, else a name.
 type expected struct {
 	name string
-	key  [32]byte
+	key  *[32]byte
 }
 
-func (e *expected) byName() bool { return e != nil && e.key == [32]byte{} }
+func (e *expected) byName() bool { return e != nil && e.key == nil }
 
 // check returns an error unless the owner is the expected one. e may be nil.
 func (e *expected) check(c *claim) error {
 	switch {
-	case e == nil, e.byName() && e.name == c.name, e.key == c.key, c.lineage.Since(e.key) != nil:
+	case e == nil, e.byName() && e.name == c.name:
 		return nil
 	case e.byName():
 		return c.refuse(fmt.Sprintf("owns the mailbox, and not %q", e.name), "Check the name of the mailbox")
+	case *e.key == c.key, c.lineage.Since(*e.key) != nil:
+		return nil
 	}
 	return c.refuse(fmt.Sprintf("owns the mailbox in which %q has asked for an answer", e.name),
 		"If answers are meant to go to NAME, name it when you send: client.Owner")
@@ -76,14 +78,20 @@ func (all *pinned) judgeOwner(c *ownerClaim) (pinChange, error) {
 	if _, known := all.pins[c.name]; notAsker != nil && !known && !certain && c.wanted == nil {
 		return nil, notAsker
 	}
-	answers := !certain && (c.wanted != nil || c.asker != nil && notAsker == nil)
-	switch n := len(all.owners); {
-	case n < ownersMax/2, n < ownersMax && !answers: // mailboxes for answers are new all the time
-		return putOwner(c.mailbox, c.name), nil
-	case certain || answers:
+	// Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
+	room := ownersMax
+	switch {
+	case c.name == c.me, c.wanted.byName():
+		room = ownersMax * 3 / 4
+	case c.name == home, c.wanted != nil, c.asker != nil && notAsker == nil: // partners can name any number of these
+		room = ownersMax / 2
+	case len(all.owners) >= ownersMax:
+		return nil, errPinsFull
+	}
+	if len(all.owners) >= room {
 		return nil, nil
 	}
-	return nil, errPinsFull
+	return putOwner(c.mailbox, c.name), nil
 }
 
 // rival refuses an owner, and notes it for somebody to accept.

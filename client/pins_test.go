@@ -103,3 +103,25 @@ func TestNewSenderCostsTheSameBesideMany(t *testing.T) {
 		t.Errorf("beside 100 senders a new one takes %d bytes, beside 2,000 it takes %d", few, many)
 	}
 }
+
+// A partner with a mailbox for each question, and a service with many of its own, leave room for first contacts.
+func TestManyMailboxesLeaveRoomForPartners(t *testing.T) {
+	all := newPinned()
+	meet := func(mailbox, name string) {
+		change, err := all.judgeOwner(&ownerClaim{claim: claim{name: name}, mailbox: mailbox, me: "me"})
+		if err != nil {
+			t.Fatalf("%s: %v", mailbox, err)
+		} else if change != nil {
+			change(&all, new(pinWrite))
+		}
+	}
+	for _, name := range []string{"shop", "me"} {
+		for i := range ownersMax {
+			meet(fmt.Sprint(name, ".", i), name)
+		}
+		meet("after-"+name, "bob")
+		if all.owners[name+".0"].name != name || all.owners["after-"+name].name != "bob" {
+			t.Errorf("no room for %s, or after it", name)
+		}
+	}
+}

@@ -35,8 +35,12 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 	case TrustNew:
 		m.stranger = &s.sender
 	case TrustFormer:
+		stored := m.StoredAt
+		if m.Principal == "" { // an import may have stored it anew
+			stored = m.SentAt
+		}
 		// When the message was stored is the nodes' word, so this machine's clock sets an end too.
-		if end := j.replaced.Add(formerFor); m.StoredAt.After(end) || !r.expired && now.After(end.Add(r.known.ttl)) {
+		if end := j.replaced.Add(formerFor); stored.After(end) || !r.expired && now.After(end.Add(r.known.ttl)) {
 			return s.sender.replaced()
 		}
 	}

@@ -32,9 +32,9 @@ func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (S
 
 func (m *Message) asker() *expected {
 	if m.replyKey != nil {
-		return &expected{m.Sender, *m.replyKey}
+		return &expected{m.Sender, m.replyKey}
 	}
-	return &expected{m.Sender, m.SenderKey}
+	return &expected{m.Sender, new(m.SenderKey)}
 }
 
 // askers remembers who was first to name a mailbox for answers, for programs that answer with a plain Send.
