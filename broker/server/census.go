@@ -88,7 +88,7 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 			n.add(&c)
 			return err
 		})
-		took := time.Since(began)
+		took := min(time.Since(began), pieceMost) // a disk that hung once must not silence alerts for hours
 		if worked += took; err != nil || from == 0 {
 			return worked, err
 		}
