@@ -206,7 +206,7 @@ func newBackupRestore(a *app) *cobra.Command {
 
 func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass bool) error {
 	b := o.From.Backup
-	o.Inhabit = addAdmin
+	o.Inhabit, o.Shared = addAdmin, true
 	if !onePass {
 		o.Check = func() error { return b.Check(ctx) }
 	}

@@ -49,7 +49,7 @@ var keys = []key{
 
 	{"client.listen", kindAddress, "127.0.0.1:7420", "address to listen on for clients"},
 	{"client.advertise", kindOptional, "", "address that clients connect to, if it is another one"},
-	{"client.post_quantum", kindSwitch, "true", "whether clients must use a key exchange with ML-KEM"},
+	{"client.post_quantum", kindSwitch, "false", "whether clients must use a key exchange with ML-KEM; init sets it"},
 	{"client.cert", kindPath, "tls/client.crt", "certificate to show to clients"},
 	{"client.key", kindPath, "tls/client.key", "private key of client.cert"},
 	{"client.ca", kindPath, "tls/client-ca.crt", "authority that signs the certificates of clients"},

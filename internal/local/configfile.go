@@ -38,6 +38,9 @@ func configText(o broker.Options, dir string) string {
 	text("data", relative(o.DataDir))
 	text("root_key", "file:"+relative(o.RootKey))
 	listen("client", o.Client)
+	if !o.ClassicalClients {
+		b.WriteString("post_quantum = true\n")
+	}
 	listen("peer", o.Peer)
 	listen("operator", o.Operator)
 	section("cluster")

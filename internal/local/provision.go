@@ -26,7 +26,8 @@ type Options struct {
 	RaftTimeout time.Duration   // 1 s with Nodes (500 ms for one), 2 s with Members unless set
 	// JournalBytes bounds each node's journal: a tenth of the disk if 0.
 	JournalBytes int64
-	// Shared makes nodes for many services: each gets a quarter and no more, of four times the usual connections.
+	// Shared makes nodes for many services: each gets a quarter and no more, of four times the usual connections,
+	// and must use a key exchange with ML-KEM. Older versions refuse such a configuration.
 	Shared bool
 	// Unformatted leaves it to the nodes to make their data directories when they start.
 	Unformatted bool
@@ -225,6 +226,7 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: files("peer")},
 		Operator: broker.Listen{TLS: files("operator")},
 	}
+	n.ClassicalClients = !o.Shared
 	if o.Shared {
 		n.SharePercent, n.Connections = 25, 4000
 	}
