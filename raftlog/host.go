@@ -58,6 +58,9 @@ type Options struct {
 	// Body returns part of an entry's data for another node that lacks it: see [Group.Fetch]. The log may no longer
 	// have the entry. If Body is nil, this node gives no bodies.
 	Body func(group uint16, index, term uint64, off, size int) ([]byte, error)
+	// Admitting, if set, is called on a leader before it admits a new replica of a node. After an error, nothing has
+	// changed, and the replica asks again.
+	Admitting func(group uint16, node, replica string) error
 	// Reach returns how far the log of all groups was durable when it was opened, and how far it is now, as numbers
 	// that only ever rise. If it is nil, other nodes cannot tell this one that it has lost a part of its log.
 	Reach func() (began, now uint64)

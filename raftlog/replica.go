@@ -66,6 +66,7 @@ func (g *Group) admit(from string) (admitted, error) {
 	}
 	defer g.admitting.Unlock()
 	wait := 5 * g.host.o.Timeout
+	var old raft.ServerID
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
 		switch {
 		case nodeOf(s.ID) != nodeOf(from):
@@ -82,15 +83,23 @@ func (g *Group) admit(from string) (admitted, error) {
 				"member", s.ID, "replica", from)
 			return false, ErrReplaced
 		default:
-			g.host.log.Info("a replica is replaced", "group", g.id, "old", s.ID, "new", from)
-			if err := g.awaitChange(g.raft.RemoveServer(s.ID, 0, wait)); err != nil {
-				return false, err
-			}
+			old = s.ID
 		}
 	}
 	p := g.host.known(nodeOf(from))
 	if p == nil {
 		return false, errNotMember
+	}
+	if tell := g.host.o.Admitting; tell != nil {
+		if err := tell(g.id, nodeOf(from), from); err != nil {
+			return false, err
+		}
+	}
+	if old != "" {
+		g.host.log.Info("a replica is replaced", "group", g.id, "old", old, "new", from)
+		if err := g.awaitChange(g.raft.RemoveServer(old, 0, wait)); err != nil {
+			return false, err
+		}
 	}
 	return false, g.awaitChange(g.raft.AddNonvoter(raft.ServerID(from), raft.ServerAddress(p.addressNow()), 0, wait))
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +37,24 @@ func (n *Node) answerAudit(command *machine.Audit) ([]byte, error) {
 	defer cancel()
 	code, err := n.control.await(ctx, command.Append)
 	return []byte{seedVersion, byte(code)}, err
+}
+
+// recordAdmission writes to the audit log that a node has asked for a place in a group. A node that has used up its
+// allowance still gets it: the cluster needs its copy.
+func (n *Node) recordAdmission(group uint16, node, replica string) error {
+	if n.joined.Load() == nil {
+		return raftlog.ErrNotFound
+	}
+	if n.control.Level() < machine.AuditLevel {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.o.RaftTimeout)
+	defer cancel()
+	_, err := n.control.Record(ctx, &machine.Audit{Act: audit.Act{
+		Principal: "node/" + node, Kind: audit.NodeAdmit, Subject: "node/" + node,
+		Detail: fmt.Sprintf("replica=%s group=%d", replica, group),
+	}})
+	return err
 }
 
 // memberships are the configurations of the control group that the audit log may still lack. Every node keeps them, as

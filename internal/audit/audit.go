@@ -32,6 +32,7 @@ const (
 	KeyRotate       = "key_rotate"
 	UpgradeFinish   = "upgrade_finish"
 	NodeRestart     = "node_restart"
+	NodeAdmit       = "node_admit"
 	Members         = "members"
 	Recover         = "recover"
 	Failed          = "failed"  // an act that was written ahead has not happened
@@ -43,7 +44,7 @@ const (
 var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
-	NodeRestart, Members, Recover, Failed, Refused, Routine,
+	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.
