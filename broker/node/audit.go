@@ -82,7 +82,7 @@ func (m *memberships) after(index uint64) []machine.Applied {
 
 // keepAudit writes what no request brings about, while this node leads: changes of members, and an hour's counts.
 func (c *Control) keepAudit(ctx context.Context) {
-	for pause(ctx, reportLook) == nil {
+	for nextLook(ctx, reportLook) == nil {
 		log := c.Audit()
 		changes := c.memberships.after(log.Members)
 		if c.MustLead() != nil || c.Level() < machine.AuditLevel {

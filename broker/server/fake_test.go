@@ -64,7 +64,9 @@ func newFakeNode(t *testing.T) *fakeNode {
 	n.mail = &fakeMail{fakeGroup: newFakeGroup(n, 1, rules, stores), rules: rules, stores: stores}
 	t.Cleanup(func() {
 		for _, g := range []*fakeGroup{n.control.fakeGroup, n.mail.fakeGroup} {
+			g.mu.Lock() // a request may have its answer while Propose still runs
 			close(g.outcomes)
+			g.mu.Unlock()
 			g.telling.Wait()
 		}
 		if err := stores.Close(); err != nil {
