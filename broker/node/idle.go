@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/process"
 )
 
 // Disk space and memory make a busy node fast: a long journal, spare segments, caches. An idle node gives them back.
@@ -34,7 +36,11 @@ func (n *Node) watchIdle(ctx context.Context) {
 		}
 		untidy += int64(writtenNow-written) + max(live-liveNow, 0)
 		written, live = writtenNow, liveNow
-		if n.idle.Store(time.Since(busy) >= after); !n.idle.Load() {
+		idle := time.Since(busy) >= after
+		if n.idle.Swap(idle) != idle {
+			process.PauseHugePages(idle)
+		}
+		if !idle {
 			continue
 		}
 		if !n.space.isFull(n.o.Node) { // else the spares might not be had again

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -56,5 +57,25 @@ func adviseHugePages(b []byte) error {
 	if errors.Is(err, unix.EINVAL) {
 		return nil // a kernel without huge pages
 	}
+	if err == nil {
+		advised.Store(&span{uintptr(unsafe.Pointer(&b[first])), uintptr(len(b) - first)})
+	}
 	return err
+}
+
+// span is a range of addresses. It is no slice, which would keep the memory from being freed.
+type span struct{ start, bytes uintptr }
+
+var advised atomic.Pointer[span]
+
+// PauseHugePages takes the advice of [HeapOnHugePages] back, or gives it again. Under that advice the kernel fills up
+// every huge page of which a little is in use, so memory that a process has given back returns within minutes.
+func PauseHugePages(paused bool) {
+	advice := uintptr(unix.MADV_HUGEPAGE)
+	if paused {
+		advice = unix.MADV_NOHUGEPAGE
+	}
+	if s := advised.Load(); s != nil {
+		unix.Syscall(unix.SYS_MADVISE, s.start, s.bytes, advice) // only advice: all works without it
+	}
 }
