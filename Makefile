@@ -31,18 +31,18 @@ test: ## every test but those of make prove; with the race detector, but for wha
 	@$(MAKE) --no-print-directory -j2 test-raced test-unraced
 
 test-raced:
-	$(GO) test -race -timeout 30m $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$)
+	$(GO) test -race -parallel 4 -timeout 30m $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$)
 
 test-unraced: # beside the others, which wait more than they work
-	$(GO) test -timeout 30m ./cmd/sealmq
-	$(GO) test -timeout 30m -run '^($(UNRACED))$$' ./broker
+	$(GO) test -parallel 4 -timeout 30m ./cmd/sealmq
+	$(GO) test -parallel 4 -timeout 30m -run '^($(UNRACED))$$' ./broker
 
 check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
-	cd cmd/sealmq/release && $(GO) test -count=1 -vet=off .
+	cd cmd/sealmq/release && $(GO) vet . && $(GO) test -count=1 .
 	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Claims|Released' ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 	@for os in darwin windows; do for arch in amd64 arm64; do \

@@ -33,7 +33,7 @@
 //   - The current term is durable by itself. A vote is one record with its term and its candidate.
 //   - Before a node is asked for anything, it is reminded of how far it has said that its log was durable
 //     (rollback.go).
-//   - The first error of the log ends the process: [Options.Fatal] is called once and should not return.
+//   - The first error of the log ends the process: [Options.Fatal] is called once.
 //   - The outcome of a proposal that fails is either definite or unknown: see the errors of this package.
 //
 // Bytes (docs/FORMATS.md has the details): every frame between nodes is

@@ -46,10 +46,8 @@ func (l raftLogger) Log(level hclog.Level, msg string, args ...any) {
 		all = append(all, fmt.Sprint(args[i]), plain(args[i+1]))
 	}
 	switch level {
-	case hclog.Warn:
+	case hclog.Warn, hclog.Error:
 		l.repeated.Write(slog.LevelWarn, l.key(msg), msg, all...)
-	case hclog.Error:
-		l.repeated.Write(slog.LevelError, l.key(msg), msg, all...)
 	default:
 		l.out.Debug(msg, all...)
 	}
@@ -84,7 +82,8 @@ func (l raftLogger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args.
 // Warn writes at WARN.
 func (l raftLogger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...) }
 
-// Error writes at ERROR.
+// Error writes at WARN. In a node's log ERROR means that somebody has to act, but Raft calls it an error when another
+// node restarts. What it cannot get over ends the node, and is logged then.
 func (l raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 // IsTrace reports that trace lines are dropped.

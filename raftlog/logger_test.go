@@ -37,7 +37,7 @@ func TestRaftLinesGoToSlog(t *testing.T) {
 	r.Error("after the end")
 	want := `level=DEBUG msg=servers group=3 servers="[1 2]" took=1s
 level=WARN msg=warned group=3 peer=n2 error=broken
-level=ERROR msg=failed group=3 value={7}
+level=WARN msg=failed group=3 value={7}
 level=DEBUG msg="a line" group=3
 `
 	if got := b.String(); got != want {

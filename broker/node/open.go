@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"path/filepath"
 	"time"
@@ -156,7 +155,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Log:       func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener:  peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
-		Admitting: n.recordAdmission, Logger: slog.New(warnsOnly{n.log.Handler()}), Fatal: n.fatal,
+		Admitting: n.recordAdmission, Logger: n.log, Fatal: n.fatal,
 	})
 }
 
