@@ -89,6 +89,7 @@ func (s *server) restart(ctx context.Context, stop <-chan os.Signal, failed <-ch
 	if signal.Reset(syscall.SIGTERM, syscall.SIGINT); len(stop) > 0 {
 		return nil
 	}
+	signal.Ignore(syscall.SIGHUP) // or a reload would end the next program before it handles that signal
 	return withHint(fmt.Errorf("the node has stopped, and cannot begin anew: %v", process.Replace(s.program.path)),
 		"start it again")
 }

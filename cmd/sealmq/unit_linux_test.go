@@ -17,6 +17,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -234,6 +235,28 @@ func TestUnitAfterAccidents(t *testing.T) {
 	h.stop()
 }
 
+// SIGHUP ends a program that does not handle it yet, and systemd takes that for a wanted end.
+func TestUnitReloadsDuringARestart(t *testing.T) {
+	h := newUnitHost(t, "1")
+	if unit, _ := os.ReadFile(unitFile); !bytes.Contains(unit, []byte("\nRestartForceExitStatus=SIGHUP\n")) {
+		t.Error("a reload right after a start leaves the node down")
+	}
+	h.comesUp()
+	restart := exec.CommandContext(t.Context(), "sealmq", "--context", filepath.Join(h.dir, "context.toml"),
+		"node", "restart-all", "--yes")
+	h.ok(restart.Start())
+	t.Cleanup(func() { restart.Wait() })
+	h.says("an operator restarts this node")
+	go func() {
+		for h.server.Process.Signal(syscall.SIGHUP) == nil {
+			time.Sleep(2 * time.Millisecond)
+		}
+	}()
+	h.says("ready n1")
+	h.edit("connections = ", "connections = 1")
+	h.says(`"settings":["limits.connections"]`)
+}
+
 // The node hangs in a read that never returns.
 func TestUnitStopsANodeThatHangs(t *testing.T) {
 	h := newUnitHost(t, "1")
@@ -260,6 +283,7 @@ func TestUnitWithALateAddress(t *testing.T) {
 
 	h.edit(`listen = "127.0.0.1`, `listen = "10.0.0.1`)
 	h.exits(0, "the node would wait for it", "config", "check", h.config)
+	h.exits(exitFindings, "n1 [address_missing]", "doctor", "--config", h.config, "--root", h.dir)
 	h.start()
 	h.says("waits for its address")
 	h.stop()
