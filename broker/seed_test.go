@@ -157,6 +157,44 @@ func TestReseed(t *testing.T) {
 	c.whole(t, node, b)
 }
 
+// A node whose disk has no room for a seed says so, and goes on by itself when there is some. What an earlier attempt
+// has left is no reason to wait.
+func TestSeedOntoAFullDisk(t *testing.T) {
+	testkit.NotUnderRace(t)
+	t.Parallel()
+	var full atomic.Bool
+	leftover := func(dir string) string { return filepath.Join(dir, "seed", "state", "leftover") }
+	c, _ := seeded(t, func(o *broker.Options) {
+		node := o.Node
+		broker.Testing(o).DiskBytes = func(dir string) (total, free int64, err error) {
+			if _, err := os.Stat(leftover(dir)); err == nil || node == "n3" && full.Load() {
+				return 64 << 30, 0, nil
+			}
+			return 64 << 30, 32 << 30, nil
+		}
+	})
+	b := newBoxes(t, c)
+	b.fill(t, 16, 8)
+	check(t, c.stop("n3"))
+	try(broker.Reseed(c.nodes["n3"])).in(t)
+	left := leftover(c.nodes["n3"].DataDir)
+	check(t, os.MkdirAll(left, 0o700))
+	full.Store(true)
+	started := make(chan error, 1)
+	go func() { started <- c.start("n3") }()
+	eventually(t, "n3 to lack room", func() bool { return strings.Contains(c.logs.String(), "and 0 are free here") })
+	if os.Remove(left) == nil {
+		t.Error("it waits for room that its own earlier attempt takes")
+	}
+	if !strings.Contains(c.logs.String(), "make room") {
+		t.Error("the log does not say what to do")
+	}
+	full.Store(false)
+	check(t, <-started)
+	eventually(t, "no missing body", func() bool { return c.node("n3").Missing() == 0 })
+	check(t, c.node("n3").ReadBodies())
+}
+
 // The disk of a node is lost. The node comes back with an empty one, as another replica, and gets its votes again. When
 // the old disk turns up, it is refused.
 func TestReseedOfALostNode(t *testing.T) {

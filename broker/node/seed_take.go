@@ -244,6 +244,11 @@ func (s *seeding) run(ctx context.Context) (err error) {
 	defer returned()
 	defer s.host.Close()
 	for {
+		for _, k := range storage.Kinds() { // what an earlier attempt has left takes the room for this one
+			if err := os.RemoveAll(filepath.Join(n.dir.seedPath(), k.String())); err != nil {
+				return errors.Join(errPlant, err)
+			}
+		}
 		if err := n.space.measure(); err != nil {
 			return err
 		}
@@ -321,11 +326,12 @@ func planted(err error) error {
 // suits returns an error if a seed cannot be used here.
 func (s *seeding) suits() error {
 	n := s.node
+	needed, free := s.offer.diskBytes+s.offer.diskBytes/4, n.space.disk().free
 	switch {
 	case s.offer.format != storage.Format:
 		return fmt.Errorf("its stores have format %d, and this program knows %d", s.offer.format, storage.Format)
-	case n.space.disk().free < s.offer.diskBytes+s.offer.diskBytes/4:
-		return fmt.Errorf("it takes %d bytes, and %d are free here", s.offer.diskBytes, n.space.disk().free)
+	case free < needed:
+		return fmt.Errorf("it takes %d bytes, and %d are free here: make room on this disk", needed, free)
 	case len(s.offer.applied) != n.o.Groups+1:
 		return fmt.Errorf("it has %d groups, and this node %d", len(s.offer.applied), n.o.Groups+1)
 	}
