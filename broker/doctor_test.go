@@ -1,11 +1,13 @@
 package broker_test
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -48,13 +51,14 @@ func newPatient(t *testing.T, nodes int, change func(*broker.Options)) *patient 
 }
 
 // finds waits until the findings, each as "id subject: evidence -> next", match all patterns.
-func (p *patient) finds(patterns ...string) *client.Status {
-	p.t.Helper()
+func (s *site) finds(patterns ...string) *client.Status {
+	s.t.Helper()
 	for until := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
 		facts, text, all := doctor.NewFacts(), "", true
-		facts.AskCluster(p.t.Context(), p.admin)
+		facts.AskCluster(s.t.Context(), s.admin)
 		for _, f := range doctor.Diagnose(facts) {
-			if f.ID != "memory_high" && f.ID != "disk_slow" && f.ID != "no_backups" { // other tests share the machine
+			usual := f.ID == "memory_high" || f.ID == "disk_slow" || f.ID == "no_backups" // tests share the machine
+			if !usual || patterns[0] != nothingFound {
 				text += fmt.Sprintf("%s %s: %q -> %s\n", f.ID, f.Subject, f.Evidence, f.Next)
 			}
 		}
@@ -65,7 +69,7 @@ func (p *patient) finds(patterns ...string) *client.Status {
 			return facts.Status
 		}
 		if time.Now().After(until) {
-			p.t.Fatalf("waited for %q, and found:\n%s", patterns, text)
+			s.t.Fatalf("waited for %q, and found:\n%s", patterns, text)
 		}
 	}
 }
@@ -177,6 +181,77 @@ func TestDoctorFillingDisk(t *testing.T) {
 		broker.Testing(o).DiskBytes = func(string) (int64, int64, error) { return 2 << 40, free.Add(-4 << 30), nil }
 	})
 	p.finds(`disk_filling n1.* a day .*full in \d.* -> sealmq capacity`)
+}
+
+// slowDisk is a disk whose fsyncs take nearly a second while slow is set.
+type slowDisk struct {
+	journal.FS
+	slow *atomic.Bool
+}
+
+type slowFile struct {
+	journal.File
+	slow *atomic.Bool
+}
+
+func (d slowDisk) OpenWrite(name string) (journal.File, error) {
+	f, err := d.FS.OpenWrite(name)
+	return slowFile{f, d.slow}, err
+}
+
+func (f slowFile) SyncData() error {
+	if f.slow.Load() {
+		time.Sleep(850 * time.Millisecond)
+	}
+	return f.File.SyncData()
+}
+
+func TestDoctorSlowDiskAndHighMemory(t *testing.T) {
+	testkit.NotUnderRace(t)
+	var slow atomic.Bool
+	s := newSite(t, 1, 1, func(o *broker.Options) {
+		o.MemoryBytes = 32 << 20
+		o.JournalFS = func(disk journal.FS) journal.FS { return slowDisk{disk, &slow} }
+	})
+	s.create("box")
+	for i := range 104 {
+		slow.Store(i >= 100)
+		s.send("box", i, i+1, 1)
+	}
+	slow.Store(false)
+	s.finds("disk_slow n1.*one in 100 fsyncs.*journalctl -k")
+
+	leak := make([]byte, 224<<20) // the node is in this process
+	s.finds("memory_high n1.*should do with 23.*systemctl restart")
+	runtime.KeepAlive(leak)
+}
+
+// A node answers and applies nothing, so the others keep their journals for it.
+func TestDoctorNodeThatIsStuck(t *testing.T) {
+	testkit.NotUnderRace(t)
+	var stuck atomic.Value
+	held, goOn := context.WithCancel(t.Context())
+	defer goOn()
+	s := newSite(t, 3, 1, withSmallJournal, func(o *broker.Options) {
+		node := o.Node
+		broker.Testing(o).PointPatience = 3 * time.Second
+		broker.Testing(o).AtPoint = func(group uint16) {
+			if group == 1 && stuck.Load() == node {
+				<-held.Done()
+			}
+		}
+	})
+	s.create("box")
+	leader, node := s.leaderOf(t, 1), s.others(t)[0]
+	stuck.Store(node)
+	s.backUp()
+	s.send("box", 0, 100, 40_000)
+	s.consume("box", 100)
+	s.finds("journal_large " + leader + ".*another node lacks")
+	for i := range 10_001 { // an entry each
+		s.send("box", i, i+1, 1)
+	}
+	s.finds("node_behind " + node + ".*of group 1.*stop no other node")
 }
 
 // What `capacity` says of messages and mailboxes is within a quarter of what a node writes and keeps for them.

@@ -35,7 +35,7 @@ func healthy() *Facts {
 	return f
 }
 
-// These are the states that take long to bring about. The tests of packages broker and cmd/sealmq set up the others.
+// These facts are made up. The tests of packages broker and cmd/sealmq bring most of the states about.
 func TestDiagnose(t *testing.T) {
 	var f *Facts
 	var n *client.NodeStatus
