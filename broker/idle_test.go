@@ -12,15 +12,23 @@ import (
 // Idle nodes give up a journal that is far below its size, keep the few messages that live, and let go of those later.
 func TestIdleNodesShrink(t *testing.T) {
 	testkit.NotUnderRace(t)
+	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 1<<30
+		o.JournalGrace = time.Second
 		broker.Testing(o).IdleAfter = time.Second
 	})
 	b := newBoxes(t, c)
+	away := c.others(t)[0]
+	c.kill(away)
 	b.fill(t, 300, 10)
+	time.Sleep(6 * time.Second) // idle, and beyond the grace
+	check(t, c.start(away))     // it needs no seed
 	for node := range c.nodes {
 		eventually(t, "a short journal on "+node, func() bool { return c.keeps(t, node, 0) })
 	}
+	c.kill(c.names...)
+	check(t, c.start(c.names...))
 	b.take(t, len(b.left))
 	for node := range c.nodes {
 		eventually(t, "no bodies on "+node, func() bool { return c.bodiesBytes(t, node) < 200_000 })
