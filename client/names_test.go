@@ -351,7 +351,7 @@ func TestNodesCanDropAndRepeat(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		mustSend(t, alice, "box", "dropped", "twice")
 		f.change(func() { f.boxes["box"].messages[0].item = f.boxes["box"].messages[1].item })
-		if receiveBody(t, bob, "twice").ID != receiveBody(t, bob, "twice").ID {
+		if first, again := receiveBody(t, bob, "twice"), receiveBody(t, bob, "twice"); first.ID != again.ID {
 			t.Error("a repeated message has another id")
 		}
 	})
