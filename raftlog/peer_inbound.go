@@ -273,9 +273,8 @@ func (h *Host) answer(p *peer, c *conn, f head, command any) {
 		}
 	}
 	typ, payload := encodeReply(f.typ, response, err)
-	front := make([]byte, 0, headBytes+len(payload))
-	front = append(appendHead(front, head{typ: typ, group: f.group, id: f.id, size: len(payload)}), payload...)
-	c.send(nil, nil, front, nil)
+	front := appendHead(make([]byte, 0, headBytes), head{typ: typ, group: f.group, id: f.id, size: len(payload)})
+	c.send(nil, nil, front, []*raft.Log{{Data: payload}}) // as entries go, without a copy: it may be bodies
 }
 
 // encodeReply makes the reply to a request of type asked. If a vote or pre-vote fails, the reply is a vote that is not

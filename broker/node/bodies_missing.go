@@ -15,10 +15,12 @@ import (
 const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
 	restoreAtOnce = 64 << 20
-	// fetchAhead is how many questions for bodies are on their way at once. Entries share their connection.
-	fetchAhead = 6
+	// fetchAhead is how many questions for bodies are on their way at once.
+	fetchAhead = 16
+	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
+	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
-	standBack = 30 * time.Second
+	standBack = time.Minute
 )
 
 // missing says which bodies a group may lack since a seed, or since a check has found them missing.
@@ -50,7 +52,7 @@ func (s *suspects) take() (all storage.Missing) {
 	return all
 }
 
-// restore fetches missing bodies from other nodes, for about relocateLook each time that it is called. It goes once
+// restore fetches missing bodies from other nodes, for one round each time that it is called. It goes once
 // through all live messages whose bodies may be missing.
 func (g *Mail) restore(ctx context.Context) error {
 	m := &g.missing
@@ -64,12 +66,17 @@ func (g *Mail) restore(ctx context.Context) error {
 	if !m.due() || g.node.space.isFull(g.node.o.Node) || !g.caughtUp(ctx) {
 		return nil
 	}
-	if time.Since(m.worked) < standBack && g.node.Backups().Closed() && othersGoFirst(g.node.o.Node, g.node.Members()) {
+	round := relocateLook
+	switch {
+	case !g.node.Backups().Closed():
+	case !othersGoFirst(g.node.o.Node, g.node.Members()):
+		round = longRound
+	case time.Since(m.worked) < standBack:
 		return nil
 	}
 	relocation := g.node.stores.NewRelocation(g.id)
 	defer relocation.Close()
-	for start := time.Now(); m.due() && time.Since(start) < relocateLook; {
+	for start := time.Now(); m.due() && time.Since(start) < round; {
 		m.walk.From, m.walk.To, m.walk.Limit = m.From, m.To, relocateMessages*3/4
 		live, err := g.nextLive(&m.walk)
 		next := m.walk.From
