@@ -15,7 +15,8 @@ import (
 const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
 	restoreAtOnce = 64 << 20
-	// fetchAhead is how many questions for bodies are on their way at once.
+	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them.
+	// Beside traffic it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
 	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
 	longRound = 10 * time.Second
@@ -173,10 +174,14 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 	if len(rest) > 0 {
 		upTo = rest[0].Index
 	}
+	ahead := 1
+	if g.node.Backups().Closed() {
+		ahead = fetchAhead
+	}
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
 	for i, asked := 0, 0; i < len(gaps) && ctx.Err() == nil; i++ {
-		for ; asked < min(i+fetchAhead, len(gaps)); asked++ {
+		for ; asked < min(i+ahead, len(gaps)); asked++ {
 			next := gaps[asked]
 			fetching.Go(func() { next.part <- g.fetchStretch(next.absent) })
 		}
@@ -187,7 +192,7 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 			}
 		}
 		part := <-gaps[i].part
-		if part == nil { // on a slow network, the question may have waited too long behind the others
+		if part == nil && ahead > 1 { // on a slow network, the question may have waited too long behind the others
 			fetching.Wait()
 			part = g.fetchStretch(gaps[i].absent)
 		}
