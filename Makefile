@@ -8,7 +8,9 @@ QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
 PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
 # Tests that begin with testkit.NotUnderRace.
-UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
+UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go broker/machine/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
+# Tests of clusters wait more than they work, and make check runs vet.
+TEST = $(GO) test -vet=off -parallel 4 -timeout 30m
 # Packages whose tests take -long.
 SOAK = $(shell grep -rl --include=*_test.go testkit.Long . | xargs -n1 dirname | sort -u)
 
@@ -31,11 +33,11 @@ test: ## every test but those of make prove; with the race detector, but for wha
 	@$(MAKE) --no-print-directory -j2 test-raced test-unraced
 
 test-raced:
-	$(GO) test -race -parallel 4 -timeout 30m $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$)
+	$(TEST) -race $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$ -e /metamorphictest$$)
 
 test-unraced: # beside the others, which wait more than they work
-	$(GO) test -parallel 4 -timeout 30m ./cmd/sealmq
-	$(GO) test -parallel 4 -timeout 30m -run '^($(UNRACED))$$' ./broker
+	$(TEST) ./cmd/sealmq ./storage/sealedfs/metamorphictest
+	$(TEST) -run '^($(UNRACED))$$' ./broker ./broker/machine
 
 check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // A body counts only if it has the digest in the message's row: another body may be in its place.
@@ -22,6 +23,7 @@ func TestBodyIsTheOneOfItsRow(t *testing.T) {
 // A relocated body that has rotted is noticed, and its receiver gets the copy of another node. The node does not end
 // because of it, unless it has to write the damaged file again.
 func TestRelocatedBodiesThatRot(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		withSmallJournal(o)

@@ -65,6 +65,7 @@ func atMost(t *testing.T, what string, got, most float64) {
 // each pays for two entries of its own, which is nearly all that it costs. If more were on their way, several would
 // share an entry.
 func TestWhatAMessageCosts(t *testing.T) {
+	testkit.NotUnderRace(t)
 	for _, most := range []struct {
 		nodes              int
 		sending, receiving float64 // allocations of all nodes for a message
@@ -95,10 +96,8 @@ func TestWhatAMessageCosts(t *testing.T) {
 				}
 				// On a machine that is busy with other things, rows are written in more and smaller pieces.
 			}
-			if !testkit.Race {
-				atMost(t, "pieces of memory for a message sent", sending.allocs, most.sending)
-				atMost(t, "pieces of memory for a message received", receiving.allocs, most.receiving)
-			}
+			atMost(t, "pieces of memory for a message sent", sending.allocs, most.sending)
+			atMost(t, "pieces of memory for a message received", receiving.allocs, most.receiving)
 			atMost(t, "bytes written for a byte of a body", sending.writtenBytes/costBodyBytes, diskBytesMost)
 			atMost(t, "bytes written for an ack", receiving.writtenBytes, ackBytesMost)
 		})

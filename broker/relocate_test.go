@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -184,6 +185,7 @@ func TestJournalKeepsItsSize(t *testing.T) {
 // Segments that are full of messages that nobody has received yet stay as they are. They are dropped when the messages
 // are consumed.
 func TestBacklogIsNotWrittenAgain(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)
@@ -220,6 +222,7 @@ func TestOldSegmentsGo(t *testing.T) {
 // The others keep entries for a node that is away, up to the journal's size on top of it, and drop them when it has
 // come back.
 func TestJournalWaitsForANode(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	const sizeBytes, messages = 64 * smallSegment, 720
 	const largeSegment = 10 << 20 // a segment whose entries came together may be this large

@@ -3,12 +3,14 @@ package machine
 import (
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 )
 
 // TestManySenders checks that a mailbox serves 10,000 processes of one principal that send once each within ten
 // minutes, and that no session header is left a quarter of an hour after their messages were acked.
 func TestManySenders(t *testing.T) {
+	testkit.NotUnderRace(t)
 	m, log := newMail(t), testLog{now: testNow}
 	apply(t, m, log.entry(&Raise{Level}, &MailboxCreate{"ada", []MailboxCreateItem{{"box", boxID(1)}}}))
 	const processes = 10_000

@@ -18,6 +18,7 @@ import (
 
 // TestHistories runs the texts in testdata/mail, which have commands and their outcomes. Times in them are relative.
 func TestHistories(t *testing.T) {
+	testkit.NotUnderRace(t)
 	datadriven.Walk(t, "testdata/mail", func(t *testing.T, path string) {
 		h := newHistory(t)
 		defer func() { h.stores.Close() }()
@@ -33,11 +34,7 @@ func TestHistories(t *testing.T) {
 // raisedAnywhere applies entries with the feature level raised before each of them in turn, because an upgrade may do
 // that at any moment. Even then, it must make no difference how the log is divided into runs.
 func raisedAnywhere(t *testing.T, entries []Entry) {
-	step := 1
-	if testkit.Race {
-		step = max(1, len(entries)/2)
-	}
-	for at := 0; at < len(entries); at += step {
+	for at := range entries {
 		log := testLog{now: testNow}
 		with := slices.Clone(entries[:at])
 		log.index = uint64(at)
