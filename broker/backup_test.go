@@ -222,10 +222,12 @@ func TestDestinationLearnsNothing(t *testing.T) {
 	if scan(t, s.offsite, canaries(words)) < 5000 {
 		t.Error("hardly anything was scanned")
 	}
-	// Rows stay for long, so even an operator must find nothing in them that an erasure has to destroy.
+	// Rows stay for long, so even an operator must find nothing in them that an erasure has to destroy, nor the
+	// secret that signs backups.
+	signing := s.node("n1").Control().Backups().Secret
 	for group := range uint16(2) {
 		check(t, b.ReadRows(ctx, group, func(page []byte) error {
-			for _, word := range []string{string(secret[:]), string(words["keyring"]), s.offsite} {
+			for _, word := range []string{string(secret[:]), string(words["keyring"]), string(signing[:])} {
 				if strings.Contains(string(page), word) {
 					t.Errorf("the rows of group %d have %q", group, word)
 				}

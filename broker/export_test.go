@@ -36,6 +36,9 @@ func (b *Broker) stores() *storage.Stores   { return b.o.testing.Opened.Stores }
 // Mail returns a mail group of this node.
 func (b *Broker) Mail(group uint16) *node.Mail { return b.node.Mail()[group-1] }
 
+// Control returns the control group.
+func (b *Broker) Control() *node.Control { return b.node.Control() }
+
 // GiveAway gives the leaderships of this node to other nodes.
 func (b *Broker) GiveAway() { b.node.HandOver(context.Background()) }
 

@@ -106,10 +106,11 @@ func TestRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 	if empty.DataDir += ".new"; broker.Format(empty) == nil {
 		t.Error("a node of a restored cluster begins empty")
 	}
-	for _, name := range next.names[:2] {
+	for _, name := range next.names[:3] { // admissions are audited, and that needs the clocks of a majority
 		next.running[name] = try(broker.Open(ctx, next.nodes[name])).in(t)
 	}
 	eventually(t, "a second vote", next.node("west1").HasVotes)
+	next.kill("west2")
 	if err := next.node("west0").OpenRestored(ctx); err == nil || !strings.Contains(err.Error(), "of 5 nodes") {
 		t.Errorf("two of five open: %v", err)
 	}
