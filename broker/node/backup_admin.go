@@ -128,7 +128,10 @@ func (b *Backups) Verified(ctx context.Context, number uint64, timeMillis int64)
 
 // Copies returns how many nodes have a vote in all groups, and all bodies.
 func (b *Backups) Copies(ctx context.Context) (copies int) {
-	for _, m := range b.node.o.Members {
+	for _, m := range b.node.Members() {
+		if !m.Reachable {
+			continue // the question would wait for its whole timeout
+		}
 		if _, err := b.node.askNode(ctx, m.Node, &seedQuestion{what: seedComplete}); err == nil {
 			copies++
 		}
