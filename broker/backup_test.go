@@ -236,7 +236,7 @@ func TestDestinationLearnsNothing(t *testing.T) {
 		}))
 	}
 
-	_, _, err = s.admin.AddGrant(ctx, "deputy", "admin,stat", ">")
+	_, _, err = s.admin.EnsureGrant(ctx, client.GrantSpec{Subject: "deputy", Actions: "admin,stat", Resource: ">"})
 	check(t, err)
 	deputy := s.connect("deputy", local.Service)
 	if try(deputy.CancelBackup(ctx)).err == nil || try(deputy.Backups(ctx)).in(t).Destination != "" {

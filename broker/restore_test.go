@@ -31,7 +31,7 @@ func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 	s.send("box", 100, 105, 0, client.After(time.Hour))
 	s.send("box", 105, 106, 0, client.Key("once"))
 	due := func(s *site) (all []int64) {
-		scheduled, _, err := s.owner.ScheduledMessages(ctx, "box", client.ScheduledMessage{}, 10)
+		scheduled, err := client.Collect(s.owner.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: "box"}))
 		check(t, err)
 		for _, m := range scheduled {
 			all = append(all, m.Due.UnixMilli())
@@ -62,7 +62,7 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	s, ctx := newSite(t, 1, 2), t.Context()
 	s.create("erased", "deleted")
 	erased := try(s.owner.ShowMailbox(ctx, "erased")).in(t)
-	grant, _, err := s.admin.AddGrant(ctx, "eve", "send", ">")
+	grant, _, err := s.admin.EnsureGrant(ctx, client.GrantSpec{Subject: "eve", Actions: "send", Resource: ">"})
 	check(t, err)
 	_, _, err = s.admin.Block(ctx, "pardoned")
 	check(t, errors.Join(err, try(s.admin.Unblock(ctx, "pardoned")).err))
@@ -73,8 +73,9 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	eventually(t, "the ledger", func() bool { return try(s.admin.Backups(ctx)).in(t).LedgerShipped == 4 })
 
 	next, result := s.lose()
-	blocks := try(next.admin.ListBlocks(ctx)).in(t)
-	if len(blocks) != 1 || blocks[0].Principal != "eve" || len(try(next.admin.ListGrants(ctx, "eve")).in(t)) > 0 {
+	blocks := try(client.Collect(next.admin.Blocks(ctx))).in(t)
+	grants := try(client.Collect(next.admin.Grants(ctx, client.GrantFilter{Subject: "eve"}))).in(t)
+	if len(blocks) != 1 || blocks[0].Principal != "eve" || len(grants) > 0 {
 		t.Errorf("blocks %v, or a grant is back", blocks)
 	}
 	if len(result.Erased) != 1 || len(result.Removed) != 1 || len(result.Mailboxes) != 1 ||

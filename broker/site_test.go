@@ -85,7 +85,8 @@ func newSite(t *testing.T, nodes, groups int, changes ...func(*broker.Options)) 
 		}
 	})
 	s.admin, s.owner = s.connect("admin", local.Operator), s.connect(siteOwner, local.Service)
-	_, _, err := s.admin.AddGrant(t.Context(), siteOwner, "manage,send", ">")
+	spec := client.GrantSpec{Subject: siteOwner, Actions: "manage,send", Resource: ">"}
+	_, _, err := s.admin.EnsureGrant(t.Context(), spec)
 	check(t, err)
 	var recipients []string
 	for range 2 {

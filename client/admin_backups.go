@@ -141,7 +141,7 @@ func (c *Client) CreateBackup(ctx context.Context, o BackupOptions) (*Backups, e
 		}
 	}
 	if b.Newest.Time.Before(time.UnixMilli(asked)) {
-		return nil, definite(Code(wire.CodeUnavailable.String()), nil, "no backup was made: %s", b.Failure)
+		return nil, definite(CodeUnavailable, nil, "no backup was made: %s", b.Failure)
 	}
 	return b, nil
 }

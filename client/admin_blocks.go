@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/sealmq/sealmq/wire"
@@ -56,25 +57,16 @@ func checkPrincipal(name string) error {
 	return nil
 }
 
-// ListBlocks returns all blocked principals, in the order of their names.
-func (c *Client) ListBlocks(ctx context.Context) ([]Block, error) {
-	ctx, stop := withDeadline(ctx)
-	defer stop()
-	var all []Block
-	m := wire.BlockList{Limit: wire.PageItems}
-	for {
+// Blocks lists the blocked principals in the order of their names.
+func (c *Client) Blocks(ctx context.Context) iter.Seq2[Block, error] {
+	return paged(ctx, "", func(ctx context.Context, after string, limit int) (all []Block, _ string, _ error) {
 		var reply wire.BlockListReply
-		if err := c.toGroup(ctx, controlGroup, &m, &reply); err != nil {
-			return nil, err
-		}
-		for i := range reply.Items {
-			b := &reply.Items[i]
+		err := c.toGroup(ctx, controlGroup, &wire.BlockList{After: after, Limit: uint32(limit)}, &reply)
+		for _, b := range reply.Items {
 			all = append(all, Block{
 				b.Subject, time.UnixMilli(b.BeforeMillis), b.Blocker, time.UnixMilli(b.CreatedMillis),
 			})
 		}
-		if m.After = reply.Next; m.After == "" {
-			return all, nil
-		}
-	}
+		return all, reply.Next, err
+	})
 }

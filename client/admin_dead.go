@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -22,17 +23,27 @@ type DeadMessage struct {
 	FirstFailed, LastFailed time.Time
 }
 
-// DeadMessages returns a page of a mailbox's dead messages: up to limit of those with numbers above after. To get the
-// next page, pass next as after. next is 0 on the last page. The principal needs a grant of stat, or owns the mailbox.
-func (c *Client) DeadMessages(ctx context.Context, mailbox string, after uint64, limit int,
+// DeadFilter says which dead messages to list.
+type DeadFilter struct {
+	Mailbox string
+	After   uint64 // a number that theirs are above
+}
+
+// DeadMessages lists dead messages in the order of their numbers. The principal needs a grant of stat, or owns the
+// mailbox.
+func (c *Client) DeadMessages(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
+	return paged(ctx, f.After, func(ctx context.Context, after uint64, limit int) ([]DeadMessage, uint64, error) {
+		return c.deadPage(ctx, f.Mailbox, after, limit)
+	})
+}
+
+func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, limit int,
 ) (all []DeadMessage, next uint64, err error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil {
 		return nil, 0, err
 	}
-	ctx, stop := withDeadline(ctx)
-	defer stop()
-	m := &wire.DeadList{Name: mailbox, After: after, Limit: uint32(min(max(limit, 1), wire.PageItems))}
+	m := &wire.DeadList{Name: mailbox, After: after, Limit: uint32(limit)}
 	var reply wire.DeadListReply
 	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
 		return nil, 0, notYet(c.lacksOn(mailbox, wire.ActionStat, err))

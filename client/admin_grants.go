@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"iter"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -41,18 +42,28 @@ func ParseGrantID(s string) (id GrantID, err error) {
 
 // AddGrant adds a grant. actions are names separated by commas, such as "send,stat". If an identical grant exists,
 // AddGrant returns that one, so the call may be repeated. late lists nodes that do not apply the grant yet.
+//
+// Deprecated: Use [Client.EnsureGrant].
 func (c *Client) AddGrant(ctx context.Context, subject, actions, resource string) (g Grant, late []string, err error) {
 	return c.addGrant(ctx, subject, actions, resource, nil)
 }
 
-// AddLimitedGrant is [Client.AddGrant] for a grant of send with limits. If the grant exists, it gets these limits in
-// place of those that it has.
-func (c *Client) AddLimitedGrant(ctx context.Context, subject, actions, resource string, limits GrantLimits,
-) (g Grant, late []string, err error) {
-	if !limits.Messages.Valid() || !limits.Bytes.Valid() {
+// GrantSpec says what a [Grant] is to allow.
+type GrantSpec struct {
+	Subject  string
+	Actions  string // names separated by commas, such as "send,stat"
+	Resource string
+	// Limits replace those that the grant has; it must allow send. If nil, they stay as they are.
+	Limits *GrantLimits
+}
+
+// EnsureGrant adds a grant unless there is one with the same subject, actions and resource, and returns it. late lists
+// nodes that do not apply it yet.
+func (c *Client) EnsureGrant(ctx context.Context, spec GrantSpec) (g Grant, late []string, err error) {
+	if l := spec.Limits; l != nil && (!l.Messages.Valid() || !l.Bytes.Valid()) {
 		return Grant{}, nil, definite(CodeBadRequest, nil, "a rate needs a count, and a period of a day at most")
 	}
-	g, late, err = c.addGrant(ctx, subject, actions, resource, &limits)
+	g, late, err = c.addGrant(ctx, spec.Subject, spec.Actions, spec.Resource, spec.Limits)
 	return g, late, notYet(err)
 }
 
@@ -98,23 +109,27 @@ func (c *Client) RemoveGrant(ctx context.Context, id GrantID) (late []string, er
 	return reply.Late, err
 }
 
-// ListGrants returns the grants with exactly this subject, or all grants if subject is empty.
-func (c *Client) ListGrants(ctx context.Context, subject string) ([]Grant, error) {
-	ctx, stop := withDeadline(ctx)
-	defer stop()
-	var all []Grant
-	m := wire.GrantList{Subject: subject, Limit: wire.PageItems}
-	for {
+// GrantFilter says which grants to list. The zero filter means all.
+type GrantFilter struct {
+	Subject string // exactly as the grants have it
+}
+
+// Grants lists grants.
+func (c *Client) Grants(ctx context.Context, f GrantFilter) iter.Seq2[Grant, error] {
+	return paged(ctx, GrantID{}, func(ctx context.Context, after GrantID, limit int) (all []Grant, _ GrantID, _ error) {
 		var reply wire.GrantListReply
-		if err := c.toGroup(ctx, controlGroup, &m, &reply); err != nil {
-			return nil, err
-		}
-		for i := range reply.Items {
-			g := &reply.Items[i]
+		m := &wire.GrantList{Subject: f.Subject, After: after, Limit: uint32(limit)}
+		err := c.toGroup(ctx, controlGroup, m, &reply)
+		for _, g := range reply.Items {
 			all = append(all, Grant{g.ID, g.Subject, g.Actions.Names(), g.Resource, g.Limits()})
 		}
-		if m.After = reply.Next; m.After == [8]byte{} {
-			return all, nil
-		}
-	}
+		return all, reply.Next, err
+	})
+}
+
+// ListGrants returns the grants with exactly this subject, or all grants if subject is empty.
+//
+// Deprecated: Use [Client.Grants].
+func (c *Client) ListGrants(ctx context.Context, subject string) ([]Grant, error) {
+	return Collect(c.Grants(ctx, GrantFilter{Subject: subject}))
 }

@@ -90,7 +90,7 @@ func (c *Client) askNode(ctx context.Context, n *node, m, reply wire.Message) er
 		if err == nil {
 			err = conn.roundTrip(ctx, m, reply)
 		}
-		starting := isCode(err, Code(wire.CodeUnavailable.String()))
+		starting := isCode(err, CodeUnavailable)
 		if !starting || time.Since(began) > statusTimeout || !sleep(ctx, askNext) {
 			return err
 		}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -42,5 +43,30 @@ func TestMergedPagesSkipNothing(t *testing.T) {
 				t.Errorf("with room for %d and pages of %d: %v", room, limit, listed)
 			}
 		}
+	}
+}
+
+func TestListsAskForPagesAsTheLoopRuns(t *testing.T) {
+	f := newFake(t, 1)
+	c := f.client(t, "bob")
+	var names []string
+	for i := range 3 * firstPage {
+		names = append(names, fmt.Sprintf("b.%03d", i))
+	}
+	surely(c.CreateMailboxes(t.Context(), append(names, "c")))
+	list := c.Mailboxes(t.Context(), MailboxFilter{Prefix: "b.", After: names[0]})
+	for range list {
+		break
+	}
+	if n := len(taken[*wire.MailboxList](f)); n != f.groups-1 {
+		t.Errorf("%d requests for one item", n)
+	}
+	all, err := Collect(list)
+	if !slices.EqualFunc(all, names[1:], func(m Mailbox, name string) bool { return m.Name == name }) {
+		t.Errorf("%d mailboxes, %v", len(all), err)
+	}
+	c.Close()
+	if _, err := Collect(list); !isCode(err, CodeClosed) {
+		t.Error(err)
 	}
 }

@@ -195,6 +195,9 @@ const createParallel = 2
 func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error) {
 	ctx, answered, stop := whileAnswered(ctx)
 	defer stop()
+	if err := c.reached(ctx); err != nil {
+		return nil, err
+	}
 	results := make([]Result, len(names))
 	byGroup := map[uint16][]int{}
 	for i, name := range names {
@@ -283,9 +286,8 @@ func (c *Client) ShowMailbox(ctx context.Context, name string) (Mailbox, error) 
 	return mailboxFrom(&info), nil
 }
 
-// ListMailboxes returns a page of mailboxes in the order of their names: up to limit of those whose name begins with
-// prefix and comes after the name in after. To get the next page, pass next as after. next is empty on the last page.
-func (c *Client) ListMailboxes(ctx context.Context, prefix, after string, limit int,
+// mailboxPage returns up to limit mailboxes, and the name that the next page comes after, if there is one.
+func (c *Client) mailboxPage(ctx context.Context, prefix, after string, limit int,
 ) (all []Mailbox, next string, err error) {
 	ctx, stop := withDeadline(ctx)
 	defer stop()

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"time"
 
@@ -18,24 +19,34 @@ type ScheduledMessage struct {
 	Bytes   int       // as stored
 }
 
-// ScheduledMessages returns a page of the messages of a mailbox that are not due yet, in the order in which they are:
-// up to limit of those behind after. To get the next page, pass the last message of this one. more is false on the last
-// page. The principal needs a grant of stat, or owns the mailbox.
-func (c *Client) ScheduledMessages(ctx context.Context, mailbox string, after ScheduledMessage, limit int,
-) (all []ScheduledMessage, more bool, err error) {
-	box, err := c.mailbox(mailbox)
-	if err != nil {
-		return nil, false, err
+// ScheduledFilter says which messages to list of those that are not due yet.
+type ScheduledFilter struct {
+	Mailbox string
+	After   ScheduledMessage // one that they come after; only Due and Seq count
+}
+
+// ScheduledMessages lists messages that are not due yet, in the order in which they will be. The principal needs a
+// grant of stat, or owns the mailbox.
+func (c *Client) ScheduledMessages(ctx context.Context, f ScheduledFilter) iter.Seq2[ScheduledMessage, error] {
+	type place = wire.ScheduledPlace
+	var from place
+	if f.After.Seq != 0 {
+		from = place{DueMillis: f.After.Due.UnixMilli(), Seq: f.After.Seq}
 	}
-	ctx, stop := withDeadline(ctx)
-	defer stop()
-	m := &wire.ScheduledList{Name: mailbox, Limit: uint32(min(max(limit, 1), wire.PageItems))}
-	if after.Seq != 0 {
-		m.After = wire.ScheduledPlace{DueMillis: after.Due.UnixMilli(), Seq: after.Seq}
+	return paged(ctx, from, func(ctx context.Context, after place, limit int) ([]ScheduledMessage, place, error) {
+		return c.scheduledPage(ctx, &wire.ScheduledList{Name: f.Mailbox, After: after, Limit: uint32(limit)})
+	})
+}
+
+func (c *Client) scheduledPage(ctx context.Context, m *wire.ScheduledList,
+) (all []ScheduledMessage, next wire.ScheduledPlace, err error) {
+	box, err := c.mailbox(m.Name)
+	if err != nil {
+		return nil, next, err
 	}
 	var reply wire.ScheduledListReply
 	if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
-		return nil, false, notYet(c.lacksOn(mailbox, wire.ActionStat, err))
+		return nil, next, notYet(c.lacksOn(m.Name, wire.ActionStat, err))
 	}
 	for i := range reply.Items {
 		it := &reply.Items[i]
@@ -44,7 +55,7 @@ func (c *Client) ScheduledMessages(ctx context.Context, mailbox string, after Sc
 			Expires: time.Unix(int64(it.NotAfterMinutes)*60, 0).UTC(), Bytes: int(it.Bytes),
 		})
 	}
-	return all, reply.Next != wire.ScheduledPlace{}, nil
+	return all, reply.Next, nil
 }
 
 // CancelScheduled removes messages of a mailbox that are not due yet. It returns how many it has removed; the others

@@ -84,7 +84,7 @@ func (c *Client) surveyAll(ctx context.Context, o SurveyOptions) (*Survey, error
 func (c *Client) surveyListed(ctx context.Context, o SurveyOptions) (*Survey, error) {
 	s := &Survey{Counts: map[wire.Troubles]uint64{}}
 	for after := o.After; ; {
-		boxes, next, err := c.ListMailboxes(ctx, o.Prefix, after, wire.PageItems)
+		boxes, next, err := c.mailboxPage(ctx, o.Prefix, after, wire.PageItems)
 		if err != nil {
 			return nil, err
 		}

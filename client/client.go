@@ -21,12 +21,11 @@ type Client struct {
 	log       *slog.Logger
 	transport *transport
 	routes    *routes
-	receiver  [16]byte      // the id under which Receive leases messages
-	patience  time.Duration // how long calls try while every node refuses connections; 0: until they time out
+	receiver  [16]byte // the id under which Receive leases messages
 	accepted  *acceptedSessions
 	renewing  flight[struct{}] // see fetchRenewal
-	onRestore func(Restore)
-	onNewKey  func(name, fingerprint string)
+	events    events
+	health    health
 	askers    askers
 
 	ctx     context.Context // ends with Close
@@ -38,27 +37,29 @@ type Client struct {
 	conns    map[*conn]struct{}
 	boxes    map[string]*mailbox
 	settlers map[uint16]*settler
-	hello    atomic.Pointer[wire.HelloReply] // from the newest connection
+	hello    atomic.Pointer[wire.HelloReply] // from the newest connection; see presumedHello
 	skew     atomic.Int64                    // the nodes' clock minus this machine's, in nanoseconds
 	unable   atomic.Bool                     // the cluster could not keep the private keys of a new mailbox
 }
 
 // ConnectOption is an option of [Connect].
+//
+// Deprecated: Set fields of [Options].
 type ConnectOption func(*Client)
 
-// GiveUpRefused makes calls fail early if no cluster is running. Once every node has refused connections for the given
-// time, calls fail with [CodeUnreachable] instead of trying until their context ends. A slow node, or one that is
-// waiting for a leader to be elected, does not count as refusing. [Client.Subscribe] ignores this option and keeps
-// trying.
+// GiveUpRefused makes calls fail early if no cluster is running.
 //
-// Use it in programs that a person waits for. A service should wait for its cluster.
+// Deprecated: Set [Options.GiveUpRefused].
 func GiveUpRefused(after time.Duration) ConnectOption {
-	return func(c *Client) { c.patience = max(after, 1) }
+	return func(c *Client) { c.opts.GiveUpRefused = max(after, 1) }
 }
 
 // Connect connects to a cluster. It returns once a node has answered. Until then it keeps trying until ctx ends, or for
-// 30 s if ctx has no deadline; see also [GiveUpRefused].
+// 30 s if ctx has no deadline; see also [Options.Lazy] and [Options.GiveUpRefused].
 func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client, error) {
+	if ctx == nil {
+		return nil, errNoContext()
+	}
 	opts, err := opts.load()
 	if e := (*Error)(nil); errors.As(err, &e) {
 		return nil, e
@@ -69,31 +70,58 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	defer stop()
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(),
-		transport: &transport{opts.Cluster, opts.roots, opts.certificate, opts.dial, opts.lookEvery},
+		transport: &transport{opts.Cluster, opts.roots, opts.certificate, opts.Dial, opts.lookEvery},
 		receiver:  newID(), conns: map[*conn]struct{}{}, boxes: map[string]*mailbox{}, settlers: map[uint16]*settler{},
 	}
 	for _, option := range more {
-		option(c)
+		if option != nil {
+			option(c)
+		}
 	}
 	c.opts.Pins.log.Store(c.log)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.routes = newRoutes(c, opts.Nodes)
-	if err := c.retry(ctx, c.routes.refresh); err != nil {
-		c.Close()
-		return nil, err
+	c.hello.Store(c.presumedHello())
+	c.health = health{since: time.Now(), doubts: make(chan struct{}, 1), listeners: map[*func(error)]bool{}}
+	if !opts.Lazy {
+		if err := c.firstContact(ctx); err != nil {
+			c.Close()
+			return nil, err
+		}
 	}
-	if _, soon := c.CertificateEnds(); soon { // a program that ends soon does not come to the next look
-		ctx, stop := context.WithTimeout(ctx, handshakeTimeout)
-		c.fetchRenewal(ctx)
-		stop()
+	if opts.Lazy || opts.OnEvent != nil {
+		c.watchHealth()
 	}
 	c.start(c.watchCertificate)
 	return c, nil
 }
 
+// unmade reports whether c, which may be nil, is not from Connect.
+func (c *Client) unmade() bool { return c == nil || c.log == nil }
+
+// usable returns an error for a call that has no client or no context.
+func (c *Client) usable(ctx context.Context) error {
+	switch {
+	case c.unmade():
+		return errUnmade()
+	case ctx == nil:
+		return errNoContext()
+	}
+	return nil
+}
+
+func errUnmade() *Error {
+	return definite(CodeClosed, nil, "the client is not from a successful Connect")
+}
+
+func errNoContext() *Error { return definite(CodeConfig, nil, "the context is nil") }
+
 // Close ends the client and every call that is still running. Messages that have no result yet may or may not be
 // stored: call [Sender.Flush] first.
 func (c *Client) Close() error {
+	if c.unmade() {
+		return nil
+	}
 	c.mu.Lock()
 	c.closed = true
 	conns := c.conns
@@ -104,6 +132,7 @@ func (c *Client) Close() error {
 		conn.end(errClosed)
 	}
 	c.running.Wait()
+	c.events.close()
 	if err := c.opts.Pins.Sync(); err != nil {
 		return definite(CodeConfig, err, "the pins cannot be written")
 	}
@@ -134,6 +163,7 @@ func (c *Client) connected(conn *conn) error {
 	if !closed && !overtaken {
 		c.conns[conn] = struct{}{}
 		conn.replaced = func() bool { return c.routes.replaced(c.ctx, conn.nodeID) }
+		c.emit(Event{Kind: EventConnected, Node: conn.nodeID})
 		conn.run(&c.running)
 		c.running.Go(func() {
 			<-conn.dead
@@ -142,6 +172,8 @@ func (c *Client) connected(conn *conn) error {
 			c.mu.Unlock()
 			if !errors.Is(conn.err, errClosed) {
 				c.log.Info("connection ended", "node", conn.nodeID, "error", conn.err)
+				c.emit(Event{Kind: EventDisconnected, Node: conn.nodeID, Err: conn.err})
+				c.health.doubt()
 			}
 		})
 	}
@@ -158,9 +190,12 @@ func (c *Client) connected(conn *conn) error {
 // Principal returns the name in the client's certificate. Nodes know the client by it and decide its rights.
 func (c *Client) Principal() string { return c.hello.Load().Principal }
 
-// Cluster returns the cluster's id in 32 hexadecimal digits.
+// Cluster returns the cluster's id in 32 hexadecimal digits. Until a node has answered it is that of the options.
 func (c *Client) Cluster() string {
 	id := c.hello.Load().Cluster
+	if id == [16]byte{} {
+		return c.opts.Cluster
+	}
 	return hex.EncodeToString(id[:])
 }
 

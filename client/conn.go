@@ -141,7 +141,7 @@ func (c *conn) sayHello(cluster, software string) error {
 		return err
 	}
 	if got := hex.EncodeToString(c.hello.Cluster[:]); cluster != "" && got != cluster {
-		return definite("wrong_cluster", nil, "the node belongs to cluster %s", got)
+		return definite(CodeWrongCluster, nil, "the node belongs to cluster %s", got)
 	}
 	c.frames.SetLimit(int(c.hello.Limits.FrameBytes))
 	return nil

@@ -148,14 +148,17 @@ func (c *Client) noteRoute(group uint16, conn *conn, err error) {
 	}
 	if e.failure != nil && e.failure.Code == wire.CodeNotLeader {
 		c.routes.moved(group, conn.nodeID, e.failure.Leader)
-	} else if e.Code == CodeUnreachable || e.Code == Code(wire.CodeShuttingDown.String()) ||
-		e.Code == Code(wire.CodeLeadershipLost.String()) {
+	} else if e.Code == CodeUnreachable || e.Code == CodeShuttingDown ||
+		e.Code == CodeLeadershipLost {
 		c.routes.lost(group, conn.nodeID)
 	}
 }
 
 // retry runs attempt until it succeeds, fails for good, or ctx ends.
 func (c *Client) retry(ctx context.Context, attempt func(context.Context) error) error {
+	if err := c.usable(ctx); err != nil {
+		return err
+	}
 	var wait backoff
 	var last *Error
 	unknown := false
@@ -200,14 +203,14 @@ func (c *Client) timeIsUp(ctx context.Context, last *Error, unknown bool) *Error
 }
 
 // hopeless returns the error to give up with, or nil if it makes sense to keep trying. A call gives up if every node
-// has refused connections for as long as [GiveUpRefused] says, or if every node is still refusing when the call's time
+// has refused connections for as long as GiveUpRefused says, or if every node is still refusing when the call's time
 // is up.
 func (c *Client) hopeless(ctx context.Context) *Error {
-	if c.patience == 0 || errors.Is(ctx.Err(), context.Canceled) {
+	if c.opts.GiveUpRefused <= 0 || errors.Is(ctx.Err(), context.Canceled) {
 		return nil
 	}
 	since, why := c.routes.refused()
-	if since.IsZero() || ctx.Err() == nil && time.Since(since) < c.patience {
+	if since.IsZero() || ctx.Err() == nil && time.Since(since) < c.opts.GiveUpRefused {
 		return nil
 	}
 	var failed *Error

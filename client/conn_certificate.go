@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -21,9 +22,9 @@ const (
 	certificateLook = 24 * time.Hour
 )
 
-// CertificateEnds returns when the client's certificate ends; nodes refuse the client from then on. soon says that it
-// is time to renew it: where the cluster's authorities are, with "sealmq renew". The client then fetches the new one by
-// itself. It also takes a new file without a restart.
+// CertificateEnds returns when the client's certificate ends; nodes refuse the client from then on, and end its
+// connections within a minute. soon says that it is time to renew it: where the cluster's authorities are, with
+// "sealmq renew". The client then fetches the new one by itself. It also takes a new file without a restart.
 func (c *Client) CertificateEnds() (at time.Time, soon bool) {
 	leaf := c.transport.own.leaf()
 	if leaf == nil {
@@ -35,10 +36,14 @@ func (c *Client) CertificateEnds() (at time.Time, soon bool) {
 // watchCertificate looks once a day whether the cluster has a renewal of the client's certificate, and warns if it ends
 // soon.
 func (c *Client) watchCertificate() {
+	if c.opts.Lazy {
+		c.renewIfSoon(c.ctx)
+	}
 	for {
 		if at, soon := c.CertificateEnds(); soon {
 			c.log.Warn("the client's certificate ends soon: renew it where the authorities are, with: sealmq renew",
 				"until", at)
+			c.emit(Event{Kind: EventCertificateEnding, Until: at})
 		}
 		select {
 		case <-c.ctx.Done():
@@ -71,11 +76,13 @@ func outOfDate(err error, whose string, c *x509.Certificate) *Error {
 // ownCertificate is the client's certificate with its private key. If it is from files, it is read again whenever one
 // of them has changed. If the new pair is not valid, the old one stays in use.
 type ownCertificate struct {
-	certPath, keyPath string // empty if the program has set Options.Certificate
+	certPath, keyPath string                           // empty if the program has set Options.Certificate
+	ask               func() (*tls.Certificate, error) // Options.GetCertificate
 
 	mu                sync.Mutex
 	current           *tls.Certificate
 	certSeen, keySeen os.FileInfo
+	answered          []byte // the certificate that ask gave last
 	renewedAt         time.Time
 }
 
@@ -88,6 +95,9 @@ func certificateFiles(certPath, keyPath string) (*ownCertificate, error) {
 
 // get returns the pair that is in use.
 func (o *ownCertificate) get() (*tls.Certificate, error) {
+	if o.ask != nil {
+		return o.take(o.ask())
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.certPath == "" {
@@ -103,6 +113,22 @@ func (o *ownCertificate) get() (*tls.Certificate, error) {
 		o.current, o.certSeen, o.keySeen = pair, certInfo, keyInfo
 	} else if o.current == nil {
 		return nil, certificateFileError(o.certPath, o.keyPath, err)
+	}
+	return o.current, nil
+}
+
+// take puts what the program has answered into use if it is new, so that a renewal from the cluster lasts until then.
+func (o *ownCertificate) take(pair *tls.Certificate, err error) (*tls.Certificate, error) {
+	if err == nil && (pair == nil || len(pair.Certificate) == 0 || pair.PrivateKey == nil) {
+		err = errors.New("it returned no certificate with a key")
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if err == nil && !bytes.Equal(pair.Certificate[0], o.answered) {
+		o.current, o.answered = pair, pair.Certificate[0]
+	}
+	if o.current == nil {
+		return nil, fmt.Errorf("the option GetCertificate: %w", err)
 	}
 	return o.current, nil
 }

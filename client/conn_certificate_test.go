@@ -3,8 +3,10 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -67,6 +69,25 @@ func TestCertificateEndsSoon(t *testing.T) {
 		c.Close() // it logs nothing any more
 		if strings.Contains(log.String(), "certificate ends soon") != tt.soon {
 			t.Errorf("%v to %v: %s", tt.begin, tt.end, &log)
+		}
+	}
+}
+
+func TestGetCertificate(t *testing.T) {
+	f := newFake(t, 1)
+	o := f.options(t, "alice")
+	var current atomic.Pointer[tls.Certificate]
+	o.Certificate, o.GetCertificate = nil, func() (*tls.Certificate, error) { return current.Load(), nil }
+	if _, err := Connect(t.Context(), o); !isCode(err, CodeConfig) {
+		t.Errorf("without a first certificate: %v", err)
+	}
+	current.Store(new(f.ca.issue("svc/alice")))
+	c := connect(t, o)
+	for _, next := range []*tls.Certificate{new(f.ca.issue("svc/renewed")), nil} {
+		current.Store(next)
+		surely(c.routes.any(t.Context())).end(errConnLost)
+		if _, err := c.Status(t.Context()); err != nil || c.Principal() != "renewed" {
+			t.Errorf("connected as %s, %v", c.Principal(), err)
 		}
 	}
 }

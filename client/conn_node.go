@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/sealmq/sealmq/wire"
 )
 
 // redialAfter is how long after a failed attempt the node is not dialled again. Callers get the last error instead.
@@ -114,7 +112,7 @@ func (n *node) dial(ctx context.Context) (*conn, error) {
 	n.mu.Lock()
 	again := n.failed != nil
 	n.conn, n.failed, n.failedAt = c, err, time.Now()
-	if !isCode(err, Code(wire.CodeUnavailable.String())) && !errors.Is(err, errRestored) {
+	if !isCode(err, CodeUnavailable) && !errors.Is(err, errRestored) {
 		n.turnedAwayAt = time.Time{}
 	} else if n.turnedAwayAt.IsZero() {
 		n.turnedAwayAt = n.failedAt

@@ -13,6 +13,15 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// renewIfSoon is fetchRenewal for a certificate that ends soon.
+func (c *Client) renewIfSoon(ctx context.Context) {
+	if _, soon := c.CertificateEnds(); soon {
+		ctx, stop := context.WithTimeout(ctx, handshakeTimeout)
+		defer stop()
+		c.fetchRenewal(ctx)
+	}
+}
+
 // fetchRenewal puts the renewal of the client's certificate into use, if the cluster has one. It asks all nodes until
 // one has it: another one may not have heard of it yet.
 func (c *Client) fetchRenewal(ctx context.Context) {
@@ -46,6 +55,7 @@ func (c *Client) fetchRenewalFrom(ctx context.Context, node, address string) (fo
 	}
 	unwritten := c.transport.own.renew(renewed)
 	c.log.Info("the client has fetched its renewed certificate", "until", renewed.NotAfter)
+	c.emit(Event{Kind: EventCertificateRenewed, Until: renewed.NotAfter})
 	if unwritten != nil && !isReadOnly(unwritten) {
 		c.log.Warn("the renewed certificate cannot be written: it is fetched again after a restart", "error", unwritten)
 	}

@@ -179,6 +179,7 @@ func (r *routes) leader(group uint16) *node {
 
 // lost forgets that a node leads a group.
 func (r *routes) lost(group uint16, node string) {
+	r.c.health.doubt()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.leaders[group].node == node {
@@ -237,16 +238,22 @@ func (r *routes) groupOf(ctx context.Context, slot uint16) (uint16, error) {
 	}
 }
 
-// knownGroup is groupOf without asking a node. Call it only once the slot map is known, which it is after Connect.
+// knownGroup is groupOf without asking a node. Call it only once the slot map is known, as it is after any request.
 func (r *routes) knownGroup(slot uint16) uint16 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.slots[slot%wire.Slots]
 }
 
+func (r *routes) isKnown() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.known
+}
+
 // count returns the number of groups, including the control group.
 func (r *routes) count(ctx context.Context) (int, error) {
-	if _, err := r.groupOf(ctx, 0); err != nil {
+	if err := r.c.reached(ctx); err != nil {
 		return 0, err
 	}
 	r.mu.Lock()

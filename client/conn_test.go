@@ -122,7 +122,7 @@ func TestNotANode(t *testing.T) {
 	}()
 	f := newFake(t, 1)
 	o := f.options(t, "alice")
-	o.Nodes, o.dial = map[string]string{"n1": l.Addr().String()}, nil
+	o.Nodes, o.Dial = map[string]string{"n1": l.Addr().String()}, nil
 	ctx, stop := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer stop()
 	_, err = Connect(ctx, o)

@@ -23,6 +23,8 @@
 // To send many messages without waiting for each, use a [Client.Sender]. To take a few messages and return, use
 // [Client.Receive]. To test a program against a real node, use the package clienttest.
 //
+// [Client.Request] waits for an answer. [Client.Health] and [Options.OnEvent] say how the client fares.
+//
 // # What to expect
 //
 //   - A message is delivered at least once. After a crash or a lost lease it is delivered again, with the same
@@ -37,9 +39,8 @@
 //
 //   - Do not resend a message whose outcome is unknown, unless both sends have the same [Key]: it may be stored twice.
 //   - Do not connect for each request: one client, with its connections and sessions, serves many requests.
-//   - Do not give each receiver of a mailbox its own key store: a receiver could not open messages that were sealed to
-//     a key in another one's store.
-//   - Do not lose the key store's directory: without it nobody can open the messages that wait in the mailboxes.
+//   - If a mailbox keeps its keys on your hosts ([KeysSetting]), do not give each receiver its own key store, and do
+//     not lose it: without it nobody can open the messages that wait.
 //   - Do not accept a changed key before you have asked its owner.
 package client
 

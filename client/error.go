@@ -9,9 +9,14 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Code says what went wrong. Nodes answer with the codes that docs/PROTOCOL.md lists. The constants are the codes that
-// programs act on, and those that only the client returns.
+// Code says what went wrong. Ask for one with errors.Is:
+//
+//	if errors.Is(err, client.CodeFull) {
+//
+// There is a constant for every code of docs/PROTOCOL.md, and for those that only the client returns.
 type Code string
+
+func (c Code) Error() string { return string(c) }
 
 // Codes that nodes answer with.
 const (
@@ -33,6 +38,22 @@ const (
 	CodeUnsupported        Code = "unsupported"         // the cluster does not have what was asked for
 	CodeBadRequest         Code = "bad_request"         // a value is not allowed
 	CodeInternal           Code = "internal"            // the client or a node has a fault
+	CodeRateLimited        Code = "rate_limited"        // above the rate of a grant; see Error.RetryAfter
+	CodeSessionLimit       Code = "session_limit"       // the mailbox keeps no more sessions of this sender
+	CodePlainRefused       Code = "plain_refused"       // the message is not sealed
+	CodeWrongCluster       Code = "wrong_cluster"       // the node belongs to another cluster
+	CodeUnsupportedVersion Code = "unsupported_version" // client and node have no version of the protocol in common
+)
+
+// Codes of nodes that pass. The client tries again by itself, and returns one only if it lasted until time ran out.
+const (
+	CodeNotLeader      Code = "not_leader"      // no leader was found: too few nodes may be running
+	CodeUnavailable    Code = "unavailable"     // the node cannot serve for now
+	CodeOverloaded     Code = "overloaded"      // the node has too much to do
+	CodeShuttingDown   Code = "shutting_down"   // the node is stopping
+	CodeLeadershipLost Code = "leadership_lost" // the node stopped leading before it had an answer
+	CodeSessionUnknown Code = "session_unknown" // the node lacks the header of the message's session
+	CodeIdle           Code = "idle"            // the node closed a connection that was not used
 )
 
 // Codes that only the client returns.
@@ -105,6 +126,9 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
+// Is reports whether target is the error's [Code].
+func (e *Error) Is(target error) bool { return target == e.Code }
+
 // errConnLost means that a connection was lost after a request had been given to it.
 var errConnLost = errors.New("the connection was lost before the answer")
 
@@ -114,9 +138,12 @@ var errNotSent = errors.New("the connection ended")
 // errClosed ends connections and calls when the client is closed.
 var errClosed = errors.New("the client was closed")
 
-// definite returns the error of a request that certainly had no effect.
+// definite returns the error of a request that certainly had no effect. It is retryable if a Storage has failed.
 func definite(code Code, err error, detail string, args ...any) *Error {
-	return &Error{Code: code, Outcome: Definite, Detail: fmt.Sprintf(detail, args...), Err: err}
+	return &Error{
+		Code: code, Outcome: Definite, Detail: fmt.Sprintf(detail, args...), Err: err,
+		Retryable: errors.Is(err, errStorage),
+	}
 }
 
 // unreachable returns the error of a node that cannot be reached at the moment.
@@ -205,6 +232,9 @@ func asError(err error) *Error {
 	if errors.As(err, &e) {
 		return e
 	}
+	if errors.Is(err, errStorage) {
+		return definite(CodeConfig, err, "")
+	}
 	return &Error{Code: CodeInternal, Outcome: Definite, Err: err}
 }
 
@@ -231,6 +261,9 @@ func ended(cause error, last *Error, unknown bool) *Error {
 		}
 		if last.Detail != "" {
 			e.Detail += " (" + last.Detail + ")"
+		}
+		if errors.Is(last.Err, errStorage) {
+			e.Detail += ": " + last.Err.Error()
 		}
 	}
 	return e

@@ -268,7 +268,7 @@ func TestSomethingElseListens(t *testing.T) {
 		{"another authority", listen(strangers), CodeUnauthenticated, "refused the client's certificate"},
 	} {
 		o := f.options(t, "alice")
-		o.Nodes, o.dial = map[string]string{"n1": tt.address}, nil
+		o.Nodes, o.Dial = map[string]string{"n1": tt.address}, nil
 		_, err := Connect(context.Background(), o)
 		if !isCode(err, tt.code) || !strings.Contains(err.Error(), tt.says) || asError(err).Hint == "" {
 			t.Errorf("%s: %v", tt.name, err)

@@ -161,11 +161,13 @@ func ExampleClient_Subscribe() {
 
 // The outcome of an error tells whether it is safe to do something else instead.
 func ExampleError() {
-	var c *client.Client
+	var c *client.Client // from Connect
 	_, err := c.Send(context.Background(), "team.box", []byte("x"), client.Key("order-17"))
 	var e *client.Error
 	switch {
 	case err == nil:
+	case errors.Is(err, client.CodeNotFound):
+		fmt.Println("there is no such mailbox")
 	case errors.As(err, &e) && e.Outcome == client.Definite:
 		fmt.Println("it was not stored:", e.Code)
 	default:

@@ -52,6 +52,9 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	if c.opts.Identity == nil {
 		return nil, definite(CodeConfig, nil, "exporting needs an identity")
 	}
+	if err := c.reached(ctx); err != nil {
+		return nil, err
+	}
 	names, err := c.exportNames(ctx, &o)
 	if err != nil {
 		return nil, err
@@ -88,7 +91,7 @@ func (c *Client) exportNames(ctx context.Context, o *TransferOptions) (names []s
 	}
 	for after := ""; ; {
 		ctx, stop := o.request(ctx)
-		page, next, err := c.ListMailboxes(ctx, "", after, wire.PageItems)
+		page, next, err := c.mailboxPage(ctx, "", after, wire.PageItems)
 		stop()
 		for i := range page {
 			names = append(names, page[i].Name)

@@ -31,6 +31,7 @@ type Unpacked struct {
 	ReplyTo      string
 	Correlation  []byte
 	TraceContext []byte
+	Headers      Headers
 }
 
 // Unpack opens the messages of an export as the identity of opts, however old they are, and calls fn with each. It
@@ -103,5 +104,6 @@ func (r *reader) unpack(u *Unpacked, body []byte) error {
 	m.acknowledged()
 	u.Sender, u.SenderKey, u.Trust, u.SentAt, u.Body = m.Sender, m.SenderKey, m.Trust, m.SentAt, m.Body
 	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext
+	u.Headers = m.Headers
 	return nil
 }

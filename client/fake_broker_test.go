@@ -429,7 +429,7 @@ func (f *fakeCluster) optionsFor(name string, id *envelope.Identity, keys *KeySt
 	certificate := f.ca.issue("svc/" + name)
 	o := Options{
 		Nodes: map[string]string{}, Cluster: hex.EncodeToString(f.id[:]), CA: f.ca.pool, Certificate: &certificate,
-		Identity: id, KeyStore: keys, Name: "test", dial: f.dial, lookEvery: f.lookEvery,
+		Identity: id, KeyStore: keys, Name: "test", Dial: f.dial, lookEvery: f.lookEvery,
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -19,16 +19,17 @@ import (
 const keysLookFor = time.Second
 
 // KeyStore is a directory with the private keys of the mailboxes that an identity receives from. It is safe for
-// concurrent use.
+// concurrent use. For one without a directory, see [KeyStoreIn].
 //
 // If the cluster keeps the keys of a mailbox, this is only a copy: see [KeysSetting]. Otherwise nobody can open the
 // messages that wait there without this directory. Then keep a copy of it, every week, because the keys change; and let
 // all processes that receive from the mailbox share it, so that each finds the keys that another one added.
 type KeyStore struct {
-	dir    string
-	unmade error // why there is no directory, which this process may not make
-	owner  atomic.Pointer[envelope.Identity]
-	lock   storeLock
+	storage Storage // in place of dir
+	dir     string
+	unmade  error // why there is no directory, which this process may not make
+	owner   atomic.Pointer[envelope.Identity]
+	lock    storeLock
 
 	mu    sync.Mutex
 	rings map[[16]byte]*storedRing
@@ -73,6 +74,9 @@ func (s *KeyStore) ring(mailbox [16]byte) (*keyring, error) {
 
 // look is like ring, but always checks the file.
 func (s *KeyStore) look(mailbox [16]byte) (*keyring, error) {
+	if s.storage != nil {
+		return s.lookStored(mailbox)
+	}
 	now := time.Now()
 	s.mu.Lock()
 	known := s.rings[mailbox]
@@ -96,6 +100,9 @@ func (s *KeyStore) look(mailbox [16]byte) (*keyring, error) {
 // change edits the keys of a mailbox while it holds the lock that keeps other processes out. When it returns, the keys
 // are on disk and were read back from there. A new file also gets name, for people who look at it.
 func (s *KeyStore) change(mailbox [16]byte, name string, edit func(*keyring) error) (*keyring, error) {
+	if s.storage != nil {
+		return s.changeStored(mailbox, name, edit)
+	}
 	if s.unmade != nil {
 		return nil, fmt.Errorf("key store: new keys have no place: %w", s.unmade)
 	}

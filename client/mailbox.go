@@ -44,6 +44,8 @@ type mailbox struct {
 	wanted   atomic.Pointer[expected] // the owner that a message demands while it waits for a session
 	warned   atomic.Int64             // when warnAway last said something, unix nanoseconds
 
+	answers answers // see Client.Request
+
 	mu     sync.Mutex
 	known  *resolved
 	sender *Sender   // shared by all calls of Client.Send
@@ -79,6 +81,9 @@ type resolved struct {
 
 // mailbox returns the mailbox with a name.
 func (c *Client) mailbox(name string) (*mailbox, error) {
+	if c.unmade() {
+		return nil, errUnmade()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b := c.boxes[name]; b != nil {

@@ -6,17 +6,10 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 )
 
-// OnNewKey calls f when the client moves a pin, because the pinned key has signed its successor. f must not block.
-func OnNewKey(f func(name, fingerprint string)) ConnectOption {
-	return func(c *Client) { c.onNewKey = f }
-}
-
 func (c *Client) sayMoved(to *claim) {
 	fingerprint := envelope.Fingerprint(to.key)
 	c.log.Warn("an identity has a new key, which its old one has signed", "fingerprint", fingerprint)
-	if c.onNewKey != nil {
-		c.onNewKey(to.name, fingerprint)
-	}
+	c.emit(Event{Kind: EventNewKey, Name: to.name, Fingerprint: fingerprint})
 }
 
 // name returns the name of the client's identity, if it has one.

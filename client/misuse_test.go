@@ -59,7 +59,6 @@ func TestSenselessCallsAreErrors(t *testing.T) {
 
 // Receive does not mistake the longest possible wait for one that is over.
 func TestReceiveWaitsForEver(t *testing.T) {
-	t.Skip("finding library 15")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -78,7 +77,6 @@ func TestReceiveWaitsForEver(t *testing.T) {
 // An empty key is refused. Otherwise all messages of a program that forgot to set its keys would count as the same
 // message.
 func TestEmptyKeyIsRefused(t *testing.T) {
-	t.Skip("finding library 12")
 	f := newFake(t, 1)
 	alice, _ := pair(t, f)
 	if _, err := alice.Send(t.Context(), "box", []byte("x"), Key("")); !isCode(err, CodeBadRequest) {

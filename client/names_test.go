@@ -234,7 +234,11 @@ func TestSuccessorMovesThePin(t *testing.T) {
 	withPair(t, func(t *testing.T, f *fakeCluster, alice, bob *Client) {
 		exchange(t, alice, bob)
 		var said []string
-		OnNewKey(func(name, _ string) { said = append(said, name) })(bob)
+		bob.opts.OnEvent = func(e Event) {
+			if e.Kind == EventNewKey {
+				said = append(said, e.Name)
+			}
+		}
 		mustSend(t, f.host(t, successorOf(t, f.host(t, successorOf(t, alice)))), "box", "two keys later")
 		mustSend(t, alice, "box", "from a host that lags")
 		wantTrust(t, bob, TrustPinned)

@@ -44,15 +44,20 @@ type Options struct {
 	CA *x509.CertPool
 	// Certificate proves to nodes who the client is.
 	Certificate *tls.Certificate
+	// GetCertificate stands in place of Certificate for one that is replaced while the program runs. It is called
+	// whenever the client connects, from several goroutines, and should answer from memory. If it fails after Connect,
+	// the last certificate stays in use.
+	GetCertificate func() (*tls.Certificate, error)
 	// Identity signs and seals messages. Without one the client can neither send nor receive.
 	Identity *envelope.Identity
 	// Passphrase returns the passphrase that the identity's private keys are sealed under, and is called only if they
 	// are. If it is nil, [PassphraseFile] must name a file with the passphrase.
 	Passphrase func() ([]byte, error)
 	// KeyStore holds the private keys of the mailboxes that the client receives from. Without one it cannot receive.
+	// See [OpenKeyStore] and [KeyStoreIn].
 	KeyStore *KeyStore
 	// Pins remember which key belongs to which name. If neither this field nor a context sets them, the client keeps
-	// pins in memory for as long as it lives.
+	// pins in memory for as long as it lives. See [OpenPins] and [PinsIn].
 	Pins *Pins
 	// KnownOnly refuses senders and owners of mailboxes that are not pinned, so that there is no first contact. See
 	// [Pins.Add].
@@ -63,6 +68,23 @@ type Options struct {
 	// messages. The cluster keeps its header until it is over, so a program that starts often and runs briefly should
 	// set a short time.
 	SessionFor time.Duration
+
+	// Lazy has Connect return without waiting for a node, so that a service can start while its cluster is down. The
+	// client connects by itself, calls wait for that as they do in any outage, and [Client.Health] says how it stands.
+	Lazy bool
+	// GiveUpRefused makes calls fail early if no cluster is running: once every node has refused connections for this
+	// long, they fail with [CodeUnreachable] instead of trying until their context ends. A slow node, or one that waits
+	// for a leader, does not count as refusing. Subscriptions keep trying. It is for programs that a person waits for.
+	GiveUpRefused time.Duration
+	// Dial opens connections to nodes, for example through a proxy: plain TCP unless set. The client adds TLS.
+	Dial func(ctx context.Context, address string) (net.Conn, error)
+
+	// OnEvent is called with each [Event], one after the other, and the client does not wait for it. It may use the
+	// client, but must not call [Client.Close], which returns only when it has had all events.
+	OnEvent func(Event)
+	// Propagate is called for each message with the context of its Send, and may set headers, such as those of a
+	// trace. Those that do not fit, or that the message has already, are left out.
+	Propagate func(ctx context.Context, h Headers)
 
 	// Logger gets log lines about connections, renewed keys and refused messages. They contain no mailbox names, bodies
 	// or keys. If nil, nothing is logged.
@@ -75,9 +97,8 @@ type Options struct {
 	as          string
 	certificate *ownCertificate
 	roots       func() *x509.CertPool // what CA is, or its file has, now
-	dial        func(ctx context.Context, address string) (net.Conn, error)
-	lookEvery   time.Duration // how often a connection looks for signs of life from its node
-	firstFor    time.Duration // how long the first session to a mailbox lasts
+	lookEvery   time.Duration         // how often a connection looks for signs of life from its node
+	firstFor    time.Duration         // how long the first session to a mailbox lasts
 }
 
 // FromContext returns options that [Connect] reads from a context file, such as sealmq-dev/context.toml, and from the
@@ -114,6 +135,15 @@ func (o Options) fill() (Options, error) {
 	if o.certificate == nil && o.Certificate != nil {
 		o.certificate = &ownCertificate{current: o.Certificate}
 	}
+	if o.GetCertificate != nil {
+		if o.Certificate != nil {
+			return o, fmt.Errorf("the options Certificate and GetCertificate are both set")
+		}
+		o.certificate = &ownCertificate{ask: o.GetCertificate}
+		if _, err := o.certificate.get(); err != nil {
+			return o, err
+		}
+	}
 	if o.roots == nil {
 		pool := o.CA
 		o.roots = func() *x509.CertPool { return pool }
@@ -127,8 +157,8 @@ func (o Options) fill() (Options, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.dial == nil {
-		o.dial = dialTCP
+	if o.Dial == nil {
+		o.Dial = dialTCP
 	}
 	if o.Name == "" {
 		o.Name = "sealmq-go"
@@ -180,7 +210,7 @@ func (o Options) merge(file *Context) (Options, error) {
 		o.CA, o.roots = trusted.pool, trusted.get
 	}
 	dir := file.IdentityDir(o.as)
-	if o.Certificate == nil {
+	if o.Certificate == nil && o.GetCertificate == nil {
 		o.certificate, err = certificateFiles(filepath.Join(dir, certificateFile), filepath.Join(dir, keyFile))
 		if err != nil {
 			return o, err

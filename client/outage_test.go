@@ -9,7 +9,6 @@ import (
 
 // Connecting to a cluster where nothing listens fails with CodeUnreachable, even if the time for it runs out first.
 func TestConnectingSaysThatNobodyIsThere(t *testing.T) {
-	t.Skip("finding library 14")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		f.setDown("n1", true)

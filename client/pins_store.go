@@ -30,7 +30,8 @@ var errUnwritten = errors.New("pinning")
 
 // pinStore keeps pins in step with their files, which other processes change too.
 type pinStore struct {
-	path string // empty: in memory only
+	path   string      // empty: no files
+	stored *storedPins // in place of files
 
 	changes atomic.Uint64 // rises whenever a sender may stand otherwise
 	looked  atomic.Int64  // when revision last looked at the files, unix nanoseconds
@@ -69,7 +70,7 @@ func (p *pinStore) view(read func(*pinned)) error {
 	})
 }
 
-// decide makes the change that a rule asks for, and returns the rule's error. The rule may be asked twice.
+// decide makes the change that a rule asks for, and returns the rule's error. The rule may be asked again.
 func (p *pinStore) decide(rule func(*pinned) (pinChange, error)) error {
 	p.turn.Lock()
 	defer p.turn.Unlock()
@@ -79,6 +80,9 @@ func (p *pinStore) decide(rule func(*pinned) (pinChange, error)) error {
 	change, refused := rule(&p.all)
 	if change == nil {
 		return refused
+	}
+	if p.stored != nil {
+		return p.stored.decide(rule)
 	}
 	var w pinWrite
 	apply := sync.OnceFunc(func() {
@@ -118,6 +122,9 @@ func (p *pinStore) byHand(edit func(*pinned) error) error {
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	defer p.changes.Add(1)
+	if p.stored != nil {
+		return p.stored.byHand(edit)
+	}
 	if p.path == "" {
 		return edit(&p.all)
 	}
@@ -202,6 +209,9 @@ func (p *pinStore) stat() (toml, seen os.FileInfo, knownOnly bool, err error) {
 
 // refresh reads what has changed in the files.
 func (p *pinStore) refresh() error {
+	if p.stored != nil {
+		return p.stored.refresh()
+	}
 	if p.path == "" {
 		return nil
 	}

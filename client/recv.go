@@ -34,7 +34,10 @@ func Max(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.m
 func MaxBytes(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.bytes = n }) }
 
 // Wait sets how long Receive waits for the first message. Unless set, it does not wait.
-func Wait(d time.Duration) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.wait = d }) }
+func Wait(d time.Duration) ReceiveOption {
+	const century = 100 * 365 * 24 * time.Hour // adding to more could overflow
+	return receiveFunc(func(o *receiveOptions) { o.wait = min(d, century) })
+}
 
 // Lease sets how long messages belong to this receiver before another one may get them, from [LeaseLeast] to
 // [LeaseMost]. Unless set, the mailbox decides: 30 s.
@@ -75,9 +78,14 @@ const defaultReceiveBytes = 8 << 20
 // receiver has no key to open the message with, or its seal does not verify. Receive gives them back to the mailbox and
 // looks for others. If there are none, its error says why the messages were not shown.
 func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Message, error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	o := receiveOptions{max: 1, bytes: defaultReceiveBytes}
 	for _, option := range opts {
-		option.receive(&o)
+		if option != nil {
+			option.receive(&o)
+		}
 	}
 	box, err := c.mailbox(mailbox)
 	if err != nil {

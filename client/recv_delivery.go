@@ -259,6 +259,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
+	m.Mailbox, m.Headers, m.Expires = r.box.name, o.Headers, until.UTC()
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	return nil

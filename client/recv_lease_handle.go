@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,27 +23,42 @@ func ParseHandle(text string) (Handle, error) {
 	return h, nil
 }
 
-// AckHandles acknowledges messages by their handles. It returns a result for each, in the same order.
-func (c *Client) AckHandles(ctx context.Context, handles ...string) []Result {
-	c.acknowledgedHandles(handles)
-	return c.settleHandles(ctx, verdict{kind: verdictAck}, handles)
+// Handles are leased messages that are known only by the texts of [Message.Handle]. Like [Client.AckAll], its methods
+// return a result for each, in the same order.
+type Handles struct {
+	c     *Client
+	texts []string
 }
 
-// NackHandles gives back messages by their handles. It returns a result for each, in the same order.
-func (c *Client) NackHandles(ctx context.Context, opts []NackOption, handles ...string) []Result {
+// Handles returns the messages with these handles, so that they can be settled.
+func (c *Client) Handles(texts ...string) Handles { return Handles{c, texts} }
+
+// Ack is [Message.Ack] for each.
+func (h Handles) Ack(ctx context.Context) []error {
+	return h.c.settleHandles(ctx, verdict{kind: verdictAck}, h.texts)
+}
+
+// Nack is [Message.Nack] for each.
+func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
 	v := verdict{kind: verdictNack, nack: wire.NackRetry}
 	for _, option := range opts {
 		option(&v)
 	}
-	return c.settleHandles(ctx, v, handles)
+	return h.c.settleHandles(ctx, v, h.texts)
 }
 
-// ExtendHandles extends leases by their handles; see [Message.Extend]. It returns a result for each, in the same order.
-func (c *Client) ExtendHandles(ctx context.Context, d time.Duration, handles ...string) []Result {
-	return c.settleHandles(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)}, handles)
+// Extend is [Message.Extend] for each.
+func (h Handles) Extend(ctx context.Context, d time.Duration) []error {
+	return h.c.settleHandles(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)}, h.texts)
 }
 
-func (c *Client) settleHandles(ctx context.Context, what verdict, handles []string) []Result {
+func (c *Client) settleHandles(ctx context.Context, what verdict, handles []string) []error {
+	if err := c.reached(ctx); err != nil {
+		return slices.Repeat([]error{err}, len(handles))
+	}
+	if what.kind == verdictAck {
+		c.acknowledgedHandles(handles)
+	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	v := newVerdicts(len(handles))
@@ -63,8 +79,33 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 				settleOp{seq: h.Seq, then: func(err error) { v.came(i, err) }})
 		}
 	}
+	return v.wait(ctx)
+}
+
+// AckHandles acknowledges messages by their handles. It returns a result for each, in the same order.
+//
+// Deprecated: Use [Client.Handles].
+func (c *Client) AckHandles(ctx context.Context, handles ...string) []Result {
+	return handleResults(handles, c.Handles(handles...).Ack(ctx))
+}
+
+// NackHandles gives back messages by their handles. It returns a result for each, in the same order.
+//
+// Deprecated: Use [Client.Handles].
+func (c *Client) NackHandles(ctx context.Context, opts []NackOption, handles ...string) []Result {
+	return handleResults(handles, c.Handles(handles...).Nack(ctx, opts...))
+}
+
+// ExtendHandles extends leases by their handles. It returns a result for each, in the same order.
+//
+// Deprecated: Use [Client.Handles].
+func (c *Client) ExtendHandles(ctx context.Context, d time.Duration, handles ...string) []Result {
+	return handleResults(handles, c.Handles(handles...).Extend(ctx, d))
+}
+
+func handleResults(handles []string, errs []error) []Result {
 	results := make([]Result, len(handles))
-	for i, err := range v.wait(ctx) {
+	for i, err := range errs {
 		results[i] = Result{Name: handles[i], Err: err}
 	}
 	return results

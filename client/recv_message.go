@@ -24,8 +24,9 @@ const (
 // Message is a message that was received and opened. Trust says how well its sender is known.
 type Message struct {
 	// These fields come from the sender, and the seal authenticates them.
-	ID           MessageID
-	Sender       string // the name of the sender's identity
+	Mailbox      string
+	ID           MessageID // the same for the same [Key] of one sender, which the receiver does not see
+	Sender       string    // the name of the sender's identity
 	SenderKey    [32]byte
 	Trust        string // TrustPinned, TrustNew or TrustFormer
 	SentAt       time.Time
@@ -34,6 +35,8 @@ type Message struct {
 	ReplyTo      string
 	Correlation  []byte
 	TraceContext []byte
+	Headers      Headers   // nil if there are none
+	Expires      time.Time // when its life is over
 
 	// These fields come from the nodes, and nothing proves them.
 	Seq      uint64
@@ -73,7 +76,7 @@ func (l *lease) extended(left time.Duration) {
 }
 
 // Handle returns the message's handle as text. With it another process of the same principal can settle the message;
-// see [Client.AckHandles]. Its ack pins a new sender if it shares the pins.
+// see [Client.Handles]. Its ack pins a new sender if it shares the pins.
 func (m *Message) Handle() string {
 	l := m.lease.Load()
 	handle := wire.EncodeHandle(wire.Handle{

@@ -23,11 +23,6 @@ type Restore struct {
 	At          time.Time // of the restore; the backup is older
 }
 
-// OnRestore calls f once each time that the cluster is restored while the client runs. The client goes on by itself:
-// f is the place to send again what may be lost. It runs in a goroutine of its own and may use the client, but must not
-// call [Client.Close], which waits for it.
-func OnRestore(f func(Restore)) ConnectOption { return func(c *Client) { c.onRestore = f } }
-
 // Incarnation returns a number that rises each time that the cluster is restored from a backup. A program that stores
 // it can tell whether that happened while it did not run.
 func (c *Client) Incarnation() uint64 {
@@ -63,9 +58,7 @@ func (c *Client) adopt(hello *wire.HelloReply) error {
 	for _, conn := range old {
 		conn.end(errRestored)
 	}
-	if c.onRestore != nil {
-		c.start(func() { c.onRestore(Restore{hello.Incarnation, wire.RestoredAt(hello.Incarnation)}) })
-	}
+	c.emit(Event{Kind: EventRestored, Restore: Restore{hello.Incarnation, wire.RestoredAt(hello.Incarnation)}})
 	return nil
 }
 

@@ -53,12 +53,16 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 	f.elections = 50
 	bob, options := f.client(t, "bob"), f.options(t, "alice")
 	var told atomic.Int32
-	onRestore := OnRestore(func(r Restore) {
+	options.OnEvent = func(e Event) {
+		if e.Kind != EventRestored {
+			return
+		}
+		r := e.Restore
 		if told.Add(1); r.Incarnation != uint64(r.At.Unix())*1e9+42 {
 			t.Errorf("told of %+v", r)
 		}
-	})
-	alice, err := Connect(t.Context(), options, onRestore)
+	}
+	alice, err := Connect(t.Context(), options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +98,7 @@ func liveThroughARestore(t *testing.T, nodes []string) {
 		mustSend(t, alice, "box", "after")
 		last = next("after")
 	}
-	restarted, err := Connect(t.Context(), options, onRestore)
+	restarted, err := Connect(t.Context(), options)
 	if err != nil {
 		t.Fatalf("with the nodes of before: %v", err)
 	}
@@ -111,7 +115,7 @@ func TestClosedClusterIsAskedRarely(t *testing.T) {
 		f := newFake(t, 1)
 		var dials atomic.Int32
 		o := f.options(t, "bob")
-		o.dial = func(ctx context.Context, address string) (net.Conn, error) {
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 			dials.Add(1)
 			return f.dial(ctx, address)
 		}

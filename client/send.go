@@ -18,6 +18,7 @@ type sendOptions struct {
 	contentType, replyTo string
 	correlation, trace   []byte
 	replyKey             *[32]byte
+	headers              Headers
 
 	owner *expected // nil: whoever the pins take
 
@@ -39,7 +40,7 @@ func (o *sendOptions) own() bool {
 // Key makes it safe to send a message again. The cluster stores one message under a key: sending it again stores
 // nothing and gets the first answer, with Duplicate set. Another process of the same identity may send it again, too,
 // up to 10 minutes after the message was stored, or longer if the mailbox is set to that. Another body under the same
-// key fails with [CodeIDConflict].
+// key fails with [CodeIDConflict], and an empty key with [CodeBadRequest].
 //
 // Use a key of your own data, such as the number of an order, for messages that must not be stored twice after a crash.
 func Key(key string) SendOption {
@@ -62,6 +63,8 @@ func Correlation(id []byte) SendOption {
 }
 
 // TraceContext hands a trace on to the receiver. Only the receiver can read it.
+//
+// Deprecated: Use [Options.Propagate] or [Header], unless receivers are too old to know headers.
 func TraceContext(b []byte) SendOption {
 	return func(p *Pending) { p.options().trace = bytes.Clone(b) }
 }
@@ -96,7 +99,9 @@ func Then(f func(Sent, error)) SendOption {
 
 func (p *Pending) setOptions(opts []SendOption) {
 	for _, option := range opts {
-		option(p)
+		if option != nil {
+			option(p)
+		}
 	}
 }
 
@@ -112,7 +117,7 @@ func (o *sendOptions) fill(m *envelope.Message, now time.Time) {
 	m.Sent = now
 	if o != nil {
 		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
-		m.Correlation, m.TraceContext = o.correlation, o.trace
+		m.Correlation, m.TraceContext, m.Headers = o.correlation, o.trace, o.headers
 	}
 }
 
@@ -124,8 +129,8 @@ func (o *sendOptions) fill(m *envelope.Message, now time.Time) {
 // outcome is unknown, the message may be stored. Sending it again is safe only if both sends have the same [Key].
 func (c *Client) Send(ctx context.Context, mailbox string, body []byte, opts ...SendOption) (Sent, error) {
 	box, err := c.mailbox(mailbox)
-	if err != nil {
-		return c.Sender(mailbox).Send(ctx, body, opts...).Wait(ctx) // which fails with err at once
+	if err != nil || ctx == nil {
+		return c.Sender(mailbox).Send(ctx, body, opts...).Wait(ctx) // which fails at once
 	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()

@@ -17,6 +17,13 @@ type sendBuffer struct {
 	room    []*roomWaiter // the waiting callers, in order
 }
 
+// Buffered returns how much of [BufferBytes] is taken by messages that have no result yet.
+func (s *Sender) Buffered() (bytes int) {
+	s.filling.Lock()
+	defer s.filling.Unlock()
+	return s.bytes
+}
+
 // roomWaiter is a caller that waits for room.
 type roomWaiter struct {
 	bytes int

@@ -95,7 +95,9 @@ func newSender(c *Client, box *mailbox, opts ...SenderOption) *Sender {
 	s := &Sender{c: c, box: box, window: defaultInFlight}
 	s.sealer.c, s.maxBytes = c, defaultSenderBytes
 	for _, option := range opts {
-		option(s)
+		if option != nil {
+			option(s)
+		}
 	}
 	s.batches = s.few[:0]
 	rand.Read(s.sealer.producer[:])
@@ -111,11 +113,7 @@ func newSender(c *Client, box *mailbox, opts ...SenderOption) *Sender {
 // cluster forgets ids. After that its outcome is unknown.
 func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pending {
 	now := time.Now()
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		deadline = now.Add(defaultTimeout)
-	}
-	p := &Pending{body: body, deadline: deadline}
+	p := &Pending{body: body}
 	if len(opts) > 0 {
 		p.setOptions(opts)
 	}
@@ -132,8 +130,19 @@ func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pen
 }
 
 func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
-	if s.err != nil {
+	switch {
+	case s.err != nil:
 		return s.err
+	case ctx == nil:
+		return errNoContext()
+	case p.keyed && p.key == "":
+		return definite(CodeBadRequest, nil, "the key is empty: all such messages would count as one")
+	case s.c.opts.Propagate != nil:
+		s.c.propagate(ctx, p)
+	}
+	var limited bool
+	if p.deadline, limited = ctx.Deadline(); !limited {
+		p.deadline = now.Add(defaultTimeout)
 	}
 	if limit := int(s.c.limits().BodyBytes); len(p.body) > limit {
 		return definite(CodeTooLarge, nil, "the body has %d bytes; the cluster accepts %d", len(p.body), limit)

@@ -217,6 +217,7 @@ func FuzzMessageInside(f *testing.F) {
 		{Body: bytes.Repeat([]byte("x"), 100), Form: FormPadded},
 		{Options: Options{
 			ContentType: "a/b", Sent: testNow, Correlation: []byte{1}, ReplyTo: "r", TraceContext: []byte{2},
+			Headers: map[string]string{"a": "1", "b": ""},
 		}},
 	} {
 		plain, padded := m.insideLen(5)

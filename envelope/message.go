@@ -59,6 +59,7 @@ const (
 	tagReplyTo      = 4
 	tagTraceContext = 5
 	tagReplyKey     = 6
+	tagHeaders      = 7
 
 	tagCritical = 0x80
 )
@@ -72,6 +73,7 @@ type Options struct {
 	ReplyTo      string // a mailbox name
 	TraceContext []byte
 	ReplyKey     *[32]byte // the identity key that owns ReplyTo, if that is not the sender's
+	Headers      map[string]string
 }
 
 // Message is a message to seal.
@@ -118,6 +120,9 @@ func (o *Options) check() error {
 			return fmt.Errorf("reply-to: %w", err)
 		}
 	}
+	if len(o.Headers) > 0 {
+		return CheckHeaders(o.Headers)
+	}
 	return nil
 }
 
@@ -138,6 +143,9 @@ func (o *Options) encodedLen() (size int, count byte) {
 	add(len(o.TraceContext))
 	if o.ReplyKey != nil {
 		add(len(o.ReplyKey))
+	}
+	if len(o.Headers) > 0 {
+		add(headersLen(o.Headers))
 	}
 	return size, count
 }
@@ -163,6 +171,10 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if o.ReplyKey != nil {
 		dst = codec.AppendBytes(append(dst, tagReplyKey), o.ReplyKey[:])
+	}
+	if len(o.Headers) > 0 {
+		dst = codec.AppendUvarint(append(dst, tagHeaders), uint64(headersLen(o.Headers)))
+		dst = appendHeaders(dst, o.Headers)
 	}
 	return dst
 }
@@ -210,6 +222,11 @@ func (o *Options) set(tag byte, value []byte) error {
 			return fmt.Errorf("option %d is no key", tag)
 		}
 		o.ReplyKey = (*[32]byte)(value)
+	case tagHeaders:
+		var err error
+		if o.Headers, err = readHeaders(value); err != nil {
+			return err
+		}
 	default:
 		if tag&tagCritical != 0 {
 			return fmt.Errorf("%w: critical option %d", ErrUnsupported, tag)

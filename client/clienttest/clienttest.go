@@ -146,7 +146,8 @@ func (c *Cluster) allow(name string) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
-	if _, _, err := c.admin.AddGrant(ctx, name, "send,stat,manage", ">"); err != nil {
+	spec := client.GrantSpec{Subject: name, Actions: "send,stat,manage", Resource: ">"}
+	if _, _, err := c.admin.EnsureGrant(ctx, spec); err != nil {
 		c.t.Fatalf("clienttest: rights of %s: %v", name, err)
 	}
 }

@@ -62,7 +62,7 @@ func TestMoveBetweenClusters(t *testing.T) {
 	moved := sure(client.Connect(ctx, o))
 	defer moved.Close()
 	_, err := moved.Import(ctx, bytes.NewReader(file.Bytes()[:file.Len()-1]), client.TransferOptions{})
-	if made, _, _ := moved.ListMailboxes(ctx, "", "", 1); err == nil || len(made) > 0 {
+	if made, _ := client.Collect(moved.Mailboxes(ctx, client.MailboxFilter{})); err == nil || len(made) > 0 {
 		t.Fatalf("a cut export: %v, and %d mailboxes", err, len(made))
 	}
 	interrupted, interrupt := context.WithCancel(ctx)

@@ -16,7 +16,8 @@ func TestLimitedSenderKeepsItsOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	limits := client.GrantLimits{Messages: client.Rate{Count: 1500, PerSeconds: 1}}
-	if g, _, err := cluster.Client("admin").AddLimitedGrant(ctx, "*", "send", ">", limits); g.Limits != limits {
+	spec := client.GrantSpec{Subject: "*", Actions: "send", Resource: ">", Limits: &limits}
+	if g, _, err := cluster.Client("admin").EnsureGrant(ctx, spec); g.Limits != limits {
 		t.Fatalf("%+v, %v", g, err)
 	}
 	began, sender := time.Now(), shop.Sender("orders")

@@ -9,7 +9,7 @@ import (
 
 // Any number of processes of a service may start and send to one mailbox.
 func TestEveryReplicaMaySend(t *testing.T) {
-	t.Skip("finding library 2, finding life 2")
+	t.Parallel()
 	cluster := clienttest.Start(t)
 	if _, err := cluster.Client("billing").CreateMailbox(t.Context(), "billing"); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func TestSenderLosesItsGrant(t *testing.T) {
 	shop, admin := cluster.Client("shop"), cluster.Client("admin")
 	_, created := cluster.Client("billing").CreateMailbox(ctx, "billing")
 	_, sent := shop.Send(ctx, "billing", []byte("first"))
-	grants, listed := admin.ListGrants(ctx, "shop")
+	grants, listed := client.Collect(admin.Grants(ctx, client.GrantFilter{Subject: "shop"}))
 	if err := errors.Join(created, sent, listed); err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,8 @@ func TestSenderLosesItsGrant(t *testing.T) {
 		e.Outcome != client.Definite || !strings.HasSuffix(e.Hint, "grant add shop send billing") {
 		t.Errorf("without the grant: %v", err)
 	}
-	if _, _, err := admin.AddGrant(ctx, "shop", "send", "billing"); err != nil {
+	spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "billing"}
+	if _, _, err := admin.EnsureGrant(ctx, spec); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := shop.Send(ctx, "billing", []byte("third")); err != nil {

@@ -24,8 +24,8 @@ func newAck(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "ack HANDLE...", Short: "Acknowledge messages", Long: ackHelp, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, handles []string) error {
-			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []client.Result {
-				return c.AckHandles(ctx, handles...)
+			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []error {
+				return c.Handles(handles...).Ack(ctx)
 			})
 		},
 	}
@@ -52,8 +52,8 @@ func newNack(a *app) *cobra.Command {
 			if reject {
 				options = append(options, client.Reject(0))
 			}
-			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []client.Result {
-				return c.NackHandles(ctx, options, handles...)
+			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []error {
+				return c.Handles(handles...).Nack(ctx, options...)
 			})
 		},
 	}
@@ -72,8 +72,8 @@ func newExtend(a *app) *cobra.Command {
 			if err := checkLease(lease); err != nil {
 				return err
 			}
-			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []client.Result {
-				return c.ExtendHandles(ctx, lease, handles...)
+			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []error {
+				return c.Handles(handles...).Extend(ctx, lease)
 			})
 		},
 	}
@@ -93,19 +93,19 @@ func checkLease(d time.Duration) error {
 }
 
 // A verdict acknowledges, returns or extends messages by their handles, and has a result for each.
-type verdict func(context.Context, *client.Client) []client.Result
+type verdict func(context.Context, *client.Client) []error
 
 // settle runs a verdict on handles and lists the results.
 func (a *app) settle(ctx context.Context, handles []string, say verdict) error {
 	return a.with(ctx, func(ctx context.Context, c *client.Client) error {
 		d := ackListDoc{Kind: "AckList", Items: []ackItem{}}
 		var all tally
-		for i, r := range say(ctx, c) {
-			item := ackItem{Handle: handles[i], OK: r.Err == nil}
-			if r.Err != nil {
-				item.Code = codeOf(r.Err)
+		for i, err := range say(ctx, c) {
+			item := ackItem{Handle: handles[i], OK: err == nil}
+			if err != nil {
+				item.Code = codeOf(err)
 			}
-			all.note(handles[i], r.Err)
+			all.note(handles[i], err)
 			d.Items = append(d.Items, item)
 		}
 		if err := a.out.document(d); err != nil {

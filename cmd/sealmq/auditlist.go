@@ -146,17 +146,20 @@ func (r *auditReader) names(ctx context.Context, events []client.AuditEvent) map
 	}
 	ctx, cancel := r.request(ctx)
 	defer cancel()
-	grants, err := r.client.ListGrants(ctx, "")
+	grants, err := client.Collect(r.client.Grants(ctx, client.GrantFilter{}))
 	for _, g := range grants {
 		try(g.Resource)
 	}
-	for page, after := 0, ""; err == nil && page < namePages; page++ {
-		var boxes []client.Mailbox
-		boxes, after, err = r.client.ListMailboxes(ctx, "", after, wire.PageItems)
-		for _, box := range boxes {
+	if err == nil {
+		looked, whole := 0, true
+		for box, err := range r.client.Mailboxes(ctx, client.MailboxFilter{}) {
+			if looked++; err != nil || looked > namePages*wire.PageItems || len(names) == len(wanted) {
+				whole = false
+				break
+			}
 			try(box.Name)
 		}
-		if len(names) == len(wanted) || err == nil && after == "" {
+		if whole || len(names) == len(wanted) {
 			return names
 		}
 	}

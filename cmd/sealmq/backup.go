@@ -231,14 +231,14 @@ func newBackupOpen(a *app) *cobra.Command {
 
 func listRights(ctx context.Context, c *client.Client) (rightsDoc, error) {
 	d := rightsDoc{[]grantDoc{}, []blockItem{}}
-	grants, err := c.ListGrants(ctx, "")
+	grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{}))
 	if err != nil {
 		return d, err
 	}
 	for _, g := range grants {
 		d.Grants = append(d.Grants, grantOf("", g))
 	}
-	blocks, err := c.ListBlocks(ctx)
+	blocks, err := client.Collect(c.Blocks(ctx))
 	for _, b := range blocks {
 		d.Blocks = append(d.Blocks, blockItem{b.Principal, stamp(b.Before), b.By, stamp(b.At)})
 	}

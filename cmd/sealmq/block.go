@@ -50,7 +50,7 @@ func newBlockList(a *app) *cobra.Command {
 		Use: "ls", Short: "List who is blocked", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				blocks, err := c.ListBlocks(ctx)
+				blocks, err := client.Collect(c.Blocks(ctx))
 				if err != nil {
 					return needsAdmin(c, err)
 				}

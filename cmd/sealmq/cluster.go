@@ -106,7 +106,8 @@ func grantAll(ctx context.Context, contextFile string, services []service) error
 	defer c.Close()
 	for _, s := range services {
 		for _, r := range s.grants {
-			if _, _, err := c.AddGrant(ctx, s.name, r.actions, r.resource); err != nil {
+			spec := client.GrantSpec{Subject: s.name, Actions: r.actions, Resource: r.resource}
+			if _, _, err := c.EnsureGrant(ctx, spec); err != nil {
 				return fmt.Errorf("granting %s to %s: %w", r.actions, s.name, err)
 			}
 		}

@@ -58,7 +58,7 @@ func (a *app) completeMailbox(cmd *cobra.Command, args []string, begun string) (
 	var names []string
 	if c, err := client.Connect(ctx, client.FromContext(path).As(a.as)); err == nil {
 		defer c.Close()
-		found, _, _ := c.ListMailboxes(ctx, begun, "", wire.PageItems)
+		found, _, _ := pageOf(c.Mailboxes(ctx, client.MailboxFilter{Prefix: begun}), wire.PageItems)
 		for _, m := range found {
 			names = append(names, m.Name)
 		}

@@ -106,8 +106,8 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	if a.waits {
 		refused = a.timeout
 	}
-	c, err := client.Connect(ctx, o, client.GiveUpRefused(refused), client.OnRestore(a.sayRestored),
-		client.OnNewKey(a.sayNewKey))
+	o.GiveUpRefused, o.OnEvent = max(refused, 1), a.sayEvent
+	c, err := client.Connect(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -144,4 +144,14 @@ func (a *app) with(ctx context.Context, do func(context.Context, *client.Client)
 	request, cancel := a.request(ctx)
 	defer cancel()
 	return do(request, c)
+}
+
+// sayEvent tells of the events that a person has to know about.
+func (a *app) sayEvent(e client.Event) {
+	switch e.Kind {
+	case client.EventRestored:
+		a.sayRestored(e.Restore)
+	case client.EventNewKey:
+		a.sayNewKey(e.Name, e.Fingerprint)
+	}
 }

@@ -34,7 +34,7 @@ func newDeadList(a *app) *cobra.Command {
 				return usage("--limit %d: must be from 1 to %d; use --after for the next page", limit, wire.PageItems)
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				all, next, err := c.DeadMessages(ctx, args[0], after, limit)
+				all, next, err := deadPage(ctx, c, args[0], after, limit)
 				if err != nil {
 					return needs(wire.ActionStat, args[0], c, err)
 				}
@@ -66,7 +66,7 @@ func newDeadShow(a *app) *cobra.Command {
 				return err
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				found, _, err := c.DeadMessages(ctx, args[0], seq-1, 1)
+				found, _, err := deadPage(ctx, c, args[0], seq-1, 1)
 				switch {
 				case err != nil:
 					return needs(wire.ActionStat, args[0], c, err)
@@ -78,6 +78,16 @@ func newDeadShow(a *app) *cobra.Command {
 			})
 		},
 	}
+}
+
+// deadPage returns dead messages, and the number that the next page comes after: 0 if there is none.
+func deadPage(ctx context.Context, c *client.Client, mailbox string, after uint64, limit int,
+) (page []client.DeadMessage, next uint64, err error) {
+	page, more, err := pageOf(c.DeadMessages(ctx, client.DeadFilter{Mailbox: mailbox, After: after}), limit)
+	if more {
+		next = page[limit-1].Seq
+	}
+	return page, next, err
 }
 
 func messageNumber(text string) (uint64, error) {
@@ -189,7 +199,7 @@ func (d *deadMove) move(ctx context.Context, c *client.Client, mailbox string, s
 func (d *deadMove) moveAll(ctx context.Context, c *client.Client, mailbox string) (total int, err error) {
 	for after, more := uint64(0), true; more; {
 		request, cancel := d.request(ctx)
-		page, next, err := c.DeadMessages(request, mailbox, after, wire.PageItems)
+		page, next, err := deadPage(request, c, mailbox, after, wire.PageItems)
 		cancel()
 		if err != nil {
 			return total, needs(wire.ActionStat, mailbox, c, err)

@@ -214,8 +214,8 @@ func (d *demo) take(ctx context.Context, c *client.Client, messages []*client.Me
 		d.ledger.noteReceived(receivedNote{id: m.ID.String(), seq: m.Seq, sender: m.Sender,
 			digest: sha256.Sum256(m.Body)})
 	}
-	for i, r := range c.AckHandles(ctx, handles...) {
-		if r.Err == nil {
+	for i, err := range c.Handles(handles...).Ack(ctx) {
+		if err == nil {
 			d.ledger.noteAcked(messages[i].Seq)
 		}
 	}

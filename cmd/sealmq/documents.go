@@ -63,6 +63,8 @@ type messageDoc struct {
 
 	ContentType string `json:"content_type,omitempty"`
 	Principal   string `json:"principal,omitempty"` // absent if the nodes do not know it
+
+	Headers map[string]string `json:"headers,omitempty"`
 }
 
 func (d messageDoc) render(p *page) { p.b.Write(d.Body) }

@@ -24,8 +24,9 @@ func TestDocuments(t *testing.T) {
 		sentDoc{"Sent", "m", "0a0b", large, false, 5, 1234, 2.1, stamp{}},
 		sentDoc{"Sent", "m", "0a0b", 0, true, 1234567, 1300000, 2.1, stamp{}},
 		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at},
-		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", "", "ada"},
-		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", ""},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", "", "ada",
+			map[string]string{"tenant": "acme"}},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", "", nil},
 		ackListDoc{"AckList", []ackItem{{"h1.abc", true, ""}, {"h1.abd", false, "lease_lost"}}},
 		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{

@@ -59,13 +59,11 @@ func newGrantAdd(a *app) *cobra.Command {
 			}
 			a.warnNoService(args[0])
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				var g client.Grant
-				var late []string
+				spec := client.GrantSpec{Subject: args[0], Actions: args[1], Resource: args[2]}
 				if cmd.Flags().Changed("rate") || cmd.Flags().Changed("bytes") {
-					g, late, err = c.AddLimitedGrant(ctx, args[0], args[1], args[2], limits)
-				} else {
-					g, late, err = c.AddGrant(ctx, args[0], args[1], args[2])
+					spec.Limits = &limits
 				}
+				g, late, err := c.EnsureGrant(ctx, spec)
 				if err != nil {
 					return hintOn(client.CodePermissionDenied, err,
 						"an operator may do this: sealmq --as admin grant add ...")
@@ -103,7 +101,7 @@ func newGrantList(a *app) *cobra.Command {
 		Example: `  sealmq --as admin grant ls --mailbox orders   # who may do what with it`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				grants, err := c.ListGrants(ctx, subject)
+				grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{Subject: subject}))
 				if err != nil {
 					return err
 				}

@@ -149,19 +149,22 @@ func newMailboxList(a *app) *cobra.Command {
 				return a.surveyMailboxes(cmd.Context(), o, order, troubles)
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				boxes, next, err := c.ListMailboxes(ctx, prefix, after, limit)
+				boxes, more, err := pageOf(c.Mailboxes(ctx, client.MailboxFilter{Prefix: prefix, After: after}), limit)
 				if err != nil {
 					return err
 				}
-				d := mailboxListDoc{Kind: "MailboxList", Items: []mailboxDoc{}, Next: next}
+				d := mailboxListDoc{Kind: "MailboxList", Items: []mailboxDoc{}}
+				if more {
+					d.Next = boxes[limit-1].Name
+				}
 				for _, box := range boxes {
 					d.Items = append(d.Items, mailboxOf("", box))
 				}
 				if err := a.out.document(d); err != nil {
 					return err
 				}
-				if next != "" && !a.out.json {
-					a.out.say("next page: --after %s", next)
+				if more && !a.out.json {
+					a.out.say("next page: --after %s", d.Next)
 				}
 				return nil
 			})

@@ -247,6 +247,7 @@ func (r *recv) about(m *client.Message) string {
 	if m.ContentType != "" {
 		text += fmt.Sprintf(", type %q", m.ContentType)
 	}
+	text += aboutHeaders(m.Headers)
 	if m.Principal != "" && m.Principal != m.Sender {
 		text += ", with the certificate of " + m.Principal
 	}
@@ -264,7 +265,7 @@ func messageOf(mailbox string, m *client.Message) messageDoc {
 	return messageDoc{
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: stamp(m.SentAt), Body: body, ContentType: m.ContentType,
-		Principal: m.Principal,
+		Principal: m.Principal, Headers: m.Headers,
 	}
 }
 

@@ -36,7 +36,8 @@ func newScheduledList(a *app) *cobra.Command {
 				return err
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				all, more, err := c.ScheduledMessages(ctx, args[0], from, limit)
+				filter := client.ScheduledFilter{Mailbox: args[0], After: from}
+				all, more, err := pageOf(c.ScheduledMessages(ctx, filter), limit)
 				if err != nil {
 					return needs(wire.ActionStat, args[0], c, err)
 				}

@@ -69,6 +69,8 @@ func newSend(a *app) *cobra.Command {
 	c.Flags().StringVar(&s.key, "dedup-key", "", "store the message once, however often it is sent with this `KEY`")
 	c.Flags().StringVar(&s.contentType, "content-type", "",
 		"content `TYPE` for the program that receives it, such as application/json")
+	c.Flags().StringArrayVarP(&s.headers, "header", "H", nil,
+		"add the header `NAME=VALUE`, sealed like the body; may be repeated, 1 KiB in all")
 	c.Flags().StringVar(&s.ttl, "ttl", "", "remove the message if nobody has acknowledged it after `TIME`, 1m or more")
 	c.Flags().StringVar(&s.delay, "delay", "", "keep the message from receivers for `TIME`, such as 90s or 2d")
 	c.Flags().StringVar(&s.at, "at", "",
@@ -84,6 +86,7 @@ type send struct {
 	owner                  string
 	reply                  bool
 	ttl                    string
+	headers                []string
 	ttlGiven               bool
 	delay, at              string
 }
@@ -121,6 +124,10 @@ func parseWhen(text string) (time.Time, error) {
 }
 
 func (s *send) run(ctx context.Context, mailbox string, text []string) error {
+	headers, err := parseHeaders(s.headers)
+	if err != nil {
+		return err
+	}
 	body, err := s.body(text)
 	if err != nil {
 		return err
@@ -136,7 +143,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		return err
 	}
 	return s.with(ctx, func(ctx context.Context, c *client.Client) error {
-		var options []client.SendOption
+		options := []client.SendOption{client.WithHeaders(headers)}
 		if due != nil {
 			options = append(options, due)
 		}

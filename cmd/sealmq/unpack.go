@@ -63,6 +63,7 @@ func (a *app) unpacked(m *client.Unpacked, dir string) error {
 		Kind: "Unpacked", Mailbox: m.Mailbox, Seq: m.Seq, ID: m.ID.String(), Sender: m.Sender, Trust: m.Trust,
 		SentAt: stamp(m.SentAt), StoredAt: stamp(m.StoredAt), Due: stamp(m.Due), Dead: m.Dead,
 		ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: m.Correlation, Bytes: len(m.Body),
+		Headers: m.Headers,
 	}
 	switch {
 	case m.Err != nil:
@@ -99,6 +100,8 @@ type unpackedDoc struct {
 	Body        []byte `json:"body"` // null if it was written to a file, or does not open
 	File        string `json:"file,omitempty"`
 	Error       string `json:"error,omitempty"`
+
+	Headers map[string]string `json:"headers,omitempty"`
 }
 
 func (d unpackedDoc) render(p *page) {

@@ -47,7 +47,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		f.Unchecked["mailboxes"] = "a group has no leader"
 		return
 	default:
-		f.Blocks, err = c.ListBlocks(ctx)
+		f.Blocks, err = client.Collect(c.Blocks(ctx))
 		f.failed("blocks", err)
 	}
 	f.Troubled, err = c.SurveyMailboxes(ctx, client.SurveyOptions{

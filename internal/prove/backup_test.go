@@ -36,8 +36,13 @@ func TestBackupsAndRestores(t *testing.T) {
 		"--as prove mailbox create prove.a prove.b prove.stock")
 	var told atomic.Int32
 	services := c.context
-	service, err := client.Connect(t.Context(), client.FromContext(services).As("prove"),
-		client.OnRestore(func(client.Restore) { told.Add(1) }))
+	options := client.FromContext(services).As("prove")
+	options.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventRestored {
+			told.Add(1)
+		}
+	}
+	service, err := client.Connect(t.Context(), options)
 	must(t, err)
 	var work sync.WaitGroup
 	t.Cleanup(func() { service.Close(); work.Wait() })

@@ -45,7 +45,7 @@ func TestBesideGreedyClients(t *testing.T) {
 	c.people("owner", "nobody", "few")
 	admin := c.connect("admin")
 	for _, g := range [][3]string{{"owner", "manage", "a.>"}, {"few", "stat", "*.none"}} {
-		_, _, err := admin.AddGrant(t.Context(), g[0], g[1], g[2])
+		_, _, err := admin.EnsureGrant(t.Context(), client.GrantSpec{Subject: g[0], Actions: g[1], Resource: g[2]})
 		must(t, err)
 	}
 	owner, made := c.connect("owner"), 0
@@ -90,8 +90,7 @@ func TestBesideGreedyClients(t *testing.T) {
 			beside = append(beside, w.times(load.bytes, *besideFor/besideRounds)...)
 			for _, as := range []string{"prove", "admin"} { // newcomers are served, too
 				newcomer := c.connect(as)
-				_, _, err := newcomer.ListMailboxes(t.Context(), "", "", 10)
-				must(t, err)
+				must(t, listFirst(t.Context(), newcomer))
 				newcomer.Close()
 			}
 			got += end()
@@ -139,12 +138,19 @@ func (w *witness) times(bytes int, while time.Duration) (millis []float64) {
 // greed is a request that returns how much it got.
 type greed func(context.Context) (int, error)
 
+// listFirst asks for one page of mailboxes.
+func listFirst(ctx context.Context, c *client.Client) error {
+	for _, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
+		return err
+	}
+	return nil
+}
+
 func (c *cluster) listers(as string) (all []greed) {
 	for range 4 {
 		lister := c.connect(as)
 		all = append(all, func(ctx context.Context) (int, error) {
-			_, _, err := lister.ListMailboxes(ctx, "", "", wire.PageItems)
-			return 1, err
+			return 1, listFirst(ctx, lister)
 		})
 	}
 	return all

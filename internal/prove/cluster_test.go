@@ -150,7 +150,8 @@ func (c *cluster) people(more ...string) {
 		must(c.t, local.Issue(local.CADir(c.Dir), dir, name, role, 0))
 	}
 	admin := c.connect("admin")
-	_, _, err := admin.AddGrant(c.t.Context(), "prove", "manage", "prove.>")
+	spec := client.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
+	_, _, err := admin.EnsureGrant(c.t.Context(), spec)
 	must(c.t, err)
 }
 

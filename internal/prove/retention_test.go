@@ -90,7 +90,7 @@ func TestEndedMessagesCostNothing(t *testing.T) {
 		t.Errorf("the mailbox has %d messages, and %d were dropped", box.Ready, box.Dropped)
 	}
 
-	dead, _, err := service.DeadMessages(t.Context(), acked, 0, 10)
+	dead, err := client.Collect(service.DeadMessages(t.Context(), client.DeadFilter{Mailbox: acked}))
 	must(t, err)
 	if len(dead) != 1 {
 		t.Fatalf("%d messages are dead", len(dead))

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"iter"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Collect returns all items of a list, such as [Client.Mailboxes], or its error.
+func Collect[T any](list iter.Seq2[T, error]) (all []T, _ error) {
+	for item, err := range list {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, item)
+	}
+	return all, nil
+}
+
+// firstPage is short, because many loops end early.
+const firstPage = 128
+
+// paged makes a list of pages that follow a place. The last page returns the zero place as next. Each page has the
+// default time to itself.
+func paged[T any, Place comparable](ctx context.Context, from Place,
+	page func(ctx context.Context, after Place, limit int) (items []T, next Place, err error),
+) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
+		var end Place
+		for after, limit := from, firstPage; ; limit = wire.PageItems {
+			ctx, stop := withDeadline(ctx)
+			items, next, err := page(ctx, after, limit)
+			if stop(); err != nil {
+				yield(none, err)
+				return
+			}
+			for _, item := range items {
+				if !yield(item, nil) {
+					return
+				}
+			}
+			if after = next; after == end {
+				return
+			}
+		}
+	}
+}
+
+// MailboxFilter says which mailboxes to list. The zero filter means all that the principal may see.
+type MailboxFilter struct {
+	Prefix string // what their names begin with
+	After  string // a name that theirs come after
+}
+
+// Mailboxes lists mailboxes in the order of their names. Like every list, it asks for a page at a time while the loop
+// runs, and an error is its last item.
+func (c *Client) Mailboxes(ctx context.Context, f MailboxFilter) iter.Seq2[Mailbox, error] {
+	return paged(ctx, f.After, func(ctx context.Context, after string, limit int) ([]Mailbox, string, error) {
+		return c.mailboxPage(ctx, f.Prefix, after, limit)
+	})
+}
+
+// ListMailboxes returns a page of mailboxes in the order of their names: up to limit of those whose name begins with
+// prefix and comes after the name in after. To get the next page, pass next as after. next is empty on the last page.
+//
+// Deprecated: Use [Client.Mailboxes].
+func (c *Client) ListMailboxes(ctx context.Context, prefix, after string, limit int,
+) (all []Mailbox, next string, err error) {
+	return c.mailboxPage(ctx, prefix, after, limit)
+}

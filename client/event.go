@@ -1,0 +1,145 @@
+package client
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+)
+
+// EventKind says what an [Event] is about. Later versions may add kinds.
+type EventKind string
+
+// The kinds of events, and the fields that each has.
+const (
+	// EventConnected: a connection to Node is open.
+	EventConnected EventKind = "connected"
+	// EventDisconnected: the connection to Node has ended with Err. Other nodes may take over.
+	EventDisconnected EventKind = "disconnected"
+	// EventOutage: the client cannot use the cluster, and Err says why. It keeps trying.
+	EventOutage EventKind = "outage"
+	// EventRecovered: the outage is over.
+	EventRecovered EventKind = "recovered"
+	// EventRestored: the cluster was restored from a backup; see Restore. The client goes on by itself, and this is
+	// the time to send again what may be lost.
+	EventRestored EventKind = "restored"
+	// EventError: Err has happened while receiving from Mailbox, which goes on. Message is set if Err is about one that
+	// was opened.
+	EventError EventKind = "error"
+	// EventDead: Message of Mailbox has failed for good in this client, with Err.
+	EventDead EventKind = "dead"
+	// EventNewKey: the pin of Name has moved to the key with Fingerprint, which the former key has signed.
+	EventNewKey EventKind = "new_key"
+	// EventCertificateEnding: the client's certificate ends soon, at Until. It comes once a day.
+	EventCertificateEnding EventKind = "certificate_ending"
+	// EventCertificateRenewed: the client has fetched a certificate from the cluster that ends at Until.
+	EventCertificateRenewed EventKind = "certificate_renewed"
+)
+
+// Event is something that happened to a client and that no call returns; see [Options.OnEvent]. Its Kind says which
+// fields are set.
+type Event struct {
+	Kind EventKind
+	At   time.Time
+	Err  error
+
+	Node        string
+	Mailbox     string
+	Message     *Message // only to be read
+	Restore     Restore
+	Name        string
+	Fingerprint string
+	Until       time.Time
+
+	// Missed is how many events were left out after this one, because OnEvent was too slow.
+	Missed int
+}
+
+// String returns a line for a log. It may have names of mailboxes and identities, but no body or header.
+func (e Event) String() string {
+	words := strings.Fields(strings.Join([]string{string(e.Kind), e.Node, e.Mailbox, e.Name, e.Fingerprint}, " "))
+	line := strings.Join(words, " ")
+	if e.Message != nil {
+		line += fmt.Sprintf(", message %v, attempt %d", e.Message.ID, e.Message.Attempt)
+	}
+	if !e.Until.IsZero() {
+		line += ", valid until " + e.Until.UTC().Format(time.RFC3339)
+	}
+	if e.Err != nil {
+		line += ": " + e.Err.Error()
+	}
+	if e.Missed > 0 {
+		line += fmt.Sprintf(" (%d events missed)", e.Missed)
+	}
+	return line
+}
+
+// eventsBytes is how much memory events may hold while they wait for OnEvent.
+const eventsBytes = 16 << 20
+
+func (e *Event) bytes() int {
+	if e.Message != nil {
+		return 1024 + len(e.Message.Body)
+	}
+	return 1024
+}
+
+// events are those that wait for OnEvent. A goroutine runs only while there are some.
+type events struct {
+	mu      sync.Mutex
+	waiting []Event
+	bytes   int
+	telling bool
+	closed  bool
+	told    sync.WaitGroup
+}
+
+// emit has OnEvent called with e. It does not block, and may be called under any lock.
+func (c *Client) emit(e Event) {
+	if c.opts.OnEvent == nil {
+		return
+	}
+	e.At = time.Now()
+	q := &c.events
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return
+	}
+	// Programs keep state by these, and they are rare.
+	needed := e.Kind == EventRestored || e.Kind == EventOutage || e.Kind == EventRecovered
+	if q.bytes >= eventsBytes && !needed {
+		q.waiting[len(q.waiting)-1].Missed++
+		return
+	}
+	q.waiting, q.bytes = append(q.waiting, e), q.bytes+e.bytes()
+	if !q.telling {
+		q.telling = true
+		q.told.Go(func() {
+			for e, ok := q.next(); ok; e, ok = q.next() {
+				c.opts.OnEvent(e)
+			}
+		})
+	}
+}
+
+func (q *events) next() (e Event, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.telling = len(q.waiting) > 0; !q.telling {
+		return e, false
+	}
+	e, q.waiting[0] = q.waiting[0], e
+	if q.waiting, q.bytes = q.waiting[1:], q.bytes-e.bytes(); len(q.waiting) == 0 {
+		q.waiting, q.bytes = nil, 0
+	}
+	return e, true
+}
+
+// close takes no more events, and waits until OnEvent has had the others.
+func (q *events) close() {
+	q.mu.Lock()
+	q.closed = true
+	q.mu.Unlock()
+	q.told.Wait()
+}

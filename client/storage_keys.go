@@ -1,0 +1,106 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// KeyStoreIn returns a key store that needs no directory. Keys are sealed to the client's identity before storage gets
+// them, so they are lost with the identity's key.
+func KeyStoreIn(storage Storage) *KeyStore {
+	return &KeyStore{storage: storage, rings: map[[16]byte]*storedRing{}}
+}
+
+// loadedRing is what a Storage has of a mailbox.
+type loadedRing struct {
+	ring          *keyring // nil if there is none
+	name, version string
+}
+
+func (s *KeyStore) loadStored(ctx context.Context, mailbox [16]byte) (l loadedRing, err error) {
+	owner := s.owner.Load()
+	if owner == nil {
+		return l, errors.New("key store: keys are sealed to an identity here, and there is none")
+	}
+	key := owner.PublicKey() // a successor cannot open what this key has sealed, and begins anew
+	l.name = fmt.Sprintf("keys-%x-%x", key[:8], mailbox)
+	var b []byte
+	if b, l.version, err = s.storage.Load(ctx, l.name); err != nil || len(b) == 0 {
+		return l, storageError(err)
+	}
+	if !bytes.HasPrefix(b, sealedHead) {
+		return l, fmt.Errorf("key store: %s is damaged, or of a newer version", l.name)
+	}
+	if l.ring, err = s.parse(mailbox, b); err != nil {
+		return l, fmt.Errorf("key store: %s: %w", l.name, err)
+	}
+	return l, nil
+}
+
+// lookStored is look for a Storage.
+func (s *KeyStore) lookStored(mailbox [16]byte) (*keyring, error) {
+	next := &storedRing{checked: time.Now()}
+	if err := inStorage(func(ctx context.Context) error {
+		l, err := s.loadStored(ctx, mailbox)
+		next.ring = l.ring
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if known := s.rings[mailbox]; known != nil && sameKeys(known.ring, next.ring) {
+		next.ring = known.ring // receivers take another pointer for other keys
+	}
+	s.rings[mailbox] = next
+	return next.ring, nil
+}
+
+func sameKeys(a, b *keyring) bool {
+	return a != nil && b != nil && bytes.Equal(a.marshal(), b.marshal())
+}
+
+// changeStored is change for a Storage. It calls edit again if another process was first.
+func (s *KeyStore) changeStored(mailbox [16]byte, name string, edit func(*keyring) error) (stored *keyring, err error) {
+	err = inStorage(func(ctx context.Context) error {
+		before, err := s.loadStored(ctx, mailbox)
+		if err != nil {
+			return err
+		}
+		ring := &keyring{mailbox: mailbox, name: name}
+		if before.ring != nil {
+			ring = before.ring.clone()
+		}
+		if err := edit(ring); err != nil {
+			return err
+		}
+		if len(ring.keys) == 0 {
+			_, err := s.storage.Save(ctx, before.name, []byte{}, before.version)
+			return storageError(err)
+		}
+		sealed, err := s.owner.Load().SealKeyring(mailbox, ring.marshal())
+		if err != nil {
+			return err
+		}
+		version, err := s.storage.Save(ctx, before.name, append(bytes.Clone(sealedHead), sealed...), before.version)
+		if err != nil {
+			return storageError(err)
+		}
+		after, err := s.loadStored(ctx, mailbox)
+		if err != nil {
+			return err
+		}
+		if after.version == before.version || after.version == version && !sameKeys(after.ring, ring) {
+			return fmt.Errorf("key store: %s does not load as it was saved", before.name)
+		}
+		stored = ring
+		return nil
+	})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.rings, mailbox)
+	return stored, err
+}

@@ -1,0 +1,66 @@
+package envelope
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// MaxHeadersBytes limits the headers of a message together. Each counts with its name, its value and 2 bytes, or 3 if
+// the value has 128 or more. Receivers that know no headers skip no longer option.
+const MaxHeadersBytes = maxOptionBytes
+
+const maxHeaderNameBytes = 127
+
+// CheckHeaders returns an error if a message cannot have these headers. The error repeats no name or value.
+func CheckHeaders(headers map[string]string) error {
+	if n := headersLen(headers); n > MaxHeadersBytes {
+		return fmt.Errorf("headers of %d bytes, where %d fit: %w", n, MaxHeadersBytes, ErrTooLarge)
+	}
+	for name, value := range headers {
+		if name == "" || len(name) > maxHeaderNameBytes || !isPrintable(name) || strings.ContainsAny(name, " =") {
+			return fmt.Errorf("the name of a header must be 1 to %d printable ASCII characters, without spaces "+
+				"and '=': %w", maxHeaderNameBytes, ErrMalformed)
+		}
+		if !utf8.ValidString(value) {
+			return fmt.Errorf("the value of a header must be UTF-8: %w", ErrMalformed)
+		}
+	}
+	return nil
+}
+
+func headersLen(headers map[string]string) (n int) {
+	for name, value := range headers {
+		n += 1 + len(name) + codec.UvarintLen(uint64(len(value))) + len(value)
+	}
+	return n
+}
+
+func appendHeaders(dst []byte, headers map[string]string) []byte {
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		value := headers[name]
+		dst = append(append(dst, byte(len(name))), name...)
+		dst = append(codec.AppendUvarint(dst, uint64(len(value))), value...)
+	}
+	return dst
+}
+
+// readHeaders checks only the layout, and leaves the rest to CheckHeaders.
+func readHeaders(b []byte) (map[string]string, error) {
+	headers, last := map[string]string{}, ""
+	for r := codec.NewReader(b); r.Len() > 0; {
+		name, value := string(r.Bytes(maxHeaderNameBytes)), string(r.Bytes(MaxHeadersBytes))
+		if err := r.Err(); err != nil {
+			return nil, err
+		}
+		if name <= last {
+			return nil, fmt.Errorf("headers are not in ascending order")
+		}
+		headers[name], last = value, name
+	}
+	return headers, nil
+}
