@@ -66,6 +66,7 @@ type resolved struct {
 	at      time.Time
 	version uint64
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
+	forms   Opens // the newer ones that its receivers open
 
 	incarnation uint64        // of the node that said all this
 	newest      *newestRecord // nil if the client has seen no record under this name
@@ -198,7 +199,7 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *ne
 		owner: reply.Owner, at: time.Now(), version: reply.RecordVersion,
 		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
 		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
-		keys:  reply.Keys(), incarnation: incarnation,
+		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation,
 	}
 	if next.ttl <= 0 || next.ttl > defaultTTL {
 		next.ttl = defaultTTL // nobody takes a node's word for a longer one

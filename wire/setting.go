@@ -24,6 +24,7 @@ const (
 	SettingDeadKeep    Setting = 11 // milliseconds
 	SettingKeys        Setting = 15 // KeysCluster or KeysLocal
 	SettingTargetAge   Setting = 16 // milliseconds
+	SettingOpens       Setting = 17 // bits of Opens
 )
 
 // The values of SettingOverflow.
@@ -50,7 +51,7 @@ var settingNames = [...]string{
 	SettingMaxBytes: "max-bytes", SettingOverflow: "overflow", SettingPause: "pause",
 	SettingBackOff: "backoff", SettingBackOffMost: "backoff-most",
 	SettingDedupWindow: "dedup-window", SettingDeadKeep: "dead-keep", SettingKeys: "keys",
-	SettingTargetAge: "target-age",
+	SettingTargetAge: "target-age", SettingOpens: "opens",
 }
 
 // String returns the setting's name.

@@ -24,6 +24,7 @@ const (
 	SettingDeadKeep    = 11 // how long a dead message is kept, in ms
 	SettingKeys        = 15 // where the owner's private keys are: KeysCluster or KeysLocal
 	SettingTargetAge   = 16 // how long a message may wait before the mailbox counts as in trouble, in ms
+	SettingOpens       = 17 // bits: the newer forms of messages that all receivers open
 )
 
 // The values of SettingKeys.
@@ -45,6 +46,13 @@ const (
 	PauseReceiving = 1 << 1
 )
 
+// The bits of SettingOpens.
+const (
+	OpensCompressed = 1 << 0
+	OpensLarge      = 1 << 1
+	OpensShared     = 1 << 2
+)
+
 // settingBounds has the lowest and the highest value that can be set for each setting, apart from 0, and its default.
 var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingLife:        {minuteMillis, MaxLifeMillis, MaxTimeToLiveMillis},
@@ -60,6 +68,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingDeadKeep:    {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
 	SettingKeys:        {KeysCluster, KeysLocal, KeysUnset},
 	SettingTargetAge:   {1_000, MaxLifeMillis, 10 * minuteMillis},
+	SettingOpens:       {1, OpensCompressed | OpensLarge | OpensShared, 0},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.

@@ -40,6 +40,7 @@ func (c *conn) handleResolve(request uint32, payload []byte) error {
 	if len(mb.Settings) > 0 {
 		settings := machine.SettingsOf(&mb)
 		reply.SetBackOff(settings[machine.SettingBackOff], settings[machine.SettingBackOffMost])
+		reply.SetOpens(wire.Opens(settings[machine.SettingOpens]))
 		if where := settings[machine.SettingKeys]; where != machine.KeysUnset {
 			reply.SetKeys(uint8(where))
 		}

@@ -32,6 +32,9 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 	if err == nil {
 		err = c.maySetKeys(&mb, m.Settings)
 	}
+	if err == nil && mb.Owner != c.principal && slices.ContainsFunc(m.Settings, isOpens) {
+		err = notOwner("only the owner of the mailbox says what its receivers open")
+	}
 	if err == nil {
 		err = needsLevel(g, settingsLevel)
 	}
@@ -72,6 +75,8 @@ func (c *conn) proposeSet(g *mailGroup, mb *storage.Mailbox, settings []wire.Set
 			value = "default"
 		} else if slices.Contains(durations, v.Setting) {
 			value = millis(v.Value)
+		} else if isOpens(v) {
+			value = wire.Opens(v.Value)
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
 	}
@@ -93,6 +98,8 @@ func (c *conn) maySetKeys(mb *storage.Mailbox, settings []wire.SettingValue) err
 	}
 	return nil
 }
+
+func isOpens(v wire.SettingValue) bool { return v.Setting == wire.SettingOpens }
 
 // signedLifeMost bounds the owner's signed word for a life, which only clients read.
 const signedLifeMost = 255

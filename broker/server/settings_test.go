@@ -31,6 +31,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingPause: machine.SettingPause, wire.SettingBackOff: machine.SettingBackOff,
 		wire.SettingBackOffMost: machine.SettingBackOffMost, wire.SettingDedupWindow: machine.SettingDedupWindow,
 		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
+		wire.SettingOpens: machine.SettingOpens,
 	} {
 		if uint8(mine) != theirs {
 			t.Errorf("%v is %d to the machine", mine, theirs)

@@ -36,6 +36,8 @@ const mailboxSetHelp = `Changes settings of a mailbox, while it is in use:
                      their owner sets cluster
   target-age=10m     how long a message may wait before monitoring counts the mailbox as
                      in trouble: 1s to 400d
+  opens=none         the newer forms that every receiver opens, so that senders may use
+                     them: all, or some of compressed,large,shared. Only the owner sets it
 
 These are the defaults, and KEY=default restores one. A change holds for what is sent and
 received from then on: messages that are there keep their life, and a lower limit removes
@@ -59,7 +61,7 @@ func newMailboxSet(a *app) *cobra.Command {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
 					return hintOn(client.CodePermissionDenied, err,
-						"only the mailbox's owner can set keys, or a life above 14d")
+						"only the mailbox's owner can set keys, opens, or a life above 14d")
 				}
 				if err != nil {
 					return needs(wire.ActionManage, args[0], c, err)
@@ -79,7 +81,7 @@ func newMailboxSet(a *app) *cobra.Command {
 
 // ownersOnly reports whether only the owner of a mailbox can set a value.
 func ownersOnly(s client.Setting) bool {
-	return s.Setting == wire.SettingKeys ||
+	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens ||
 		s.Setting == wire.SettingLife && s.Value > uint64(envelope.UsualLife.Milliseconds())
 }
 
@@ -168,6 +170,9 @@ func parseValue(s wire.Setting, text string) (uint64, error) {
 		wire.SettingDeadKeep, wire.SettingTargetAge:
 		d, err := parseDays(text)
 		return uint64(d.Milliseconds()), err
+	case wire.SettingOpens:
+		forms, err := wire.ParseOpens(text)
+		return uint64(forms), err
 	case wire.SettingMaxBytes:
 		if text == "none" {
 			return 0, nil
@@ -228,6 +233,8 @@ func valueText(v client.Setting) string {
 			text = strings.TrimSuffix(text, "0m")
 		}
 		return text
+	case wire.SettingOpens:
+		return wire.Opens(v.Value).String()
 	case wire.SettingMaxMessages, wire.SettingMaxBytes:
 		if v.Value == 0 {
 			return "none"
