@@ -23,11 +23,13 @@ import (
 var (
 	besideFor    = flag.Duration("beside", time.Second, "how long the witness sends beside each load, and without it")
 	besideBoxes  = flag.Int("beside-mailboxes", 5000, "mailboxes that the loads beside the witness list")
+	besideOnly   = flag.String("beside-only", "", "only the loads that have this in their name")
 	besideBinary = flag.String("beside-binary", "", "program of the nodes beside the witness, if not this one")
 )
 
-// besideRounds is how often the witness goes back and forth between a calm cluster and a load.
-const besideRounds = 2
+// besideTurn is the longest time that the witness stays with a load, or without it. With short turns, what nodes do by
+// themselves now and then falls on both sides alike.
+const besideTurn = 3 * time.Second
 
 // A witness sends and receives while another principal takes what it can get. Its times are printed, not judged: the
 // test fails only if it is not served.
@@ -66,7 +68,8 @@ func TestBesideGreedyClients(t *testing.T) {
 		must(t, err)
 	}
 	w := newWitness(t, c.connect("prove"))
-	w.times(1<<10, *besideFor/besideRounds) // meanwhile the nodes finish compacting
+	rounds := max(2, *besideFor/besideTurn)
+	w.times(1<<10, *besideFor/2) // meanwhile the nodes finish compacting
 
 	table := fmt.Sprintf("from send to handler in ms, with %d mailboxes\n%-40s %15s %15s %6s %6s %8s\n", made,
 		"beside", "calm p50, p99", "beside p50, p99", "p50 +", "p99 x", "got")
@@ -82,12 +85,15 @@ func TestBesideGreedyClients(t *testing.T) {
 		{"1,000 silent connections", 1 << 10, c.silent(1000, 0)},
 		{"batches of 1,024 mailboxes", 1 << 10, c.repeat(create)},
 	} {
+		if !strings.Contains(load.name, *besideOnly) {
+			continue
+		}
 		var calm, beside []float64
 		got := 0
-		for range besideRounds {
-			calm = append(calm, w.times(load.bytes, *besideFor/besideRounds)...)
+		for range rounds {
+			calm = append(calm, w.times(load.bytes, *besideFor/rounds)...)
 			end := load.begin()
-			beside = append(beside, w.times(load.bytes, *besideFor/besideRounds)...)
+			beside = append(beside, w.times(load.bytes, *besideFor/rounds)...)
 			for _, as := range []string{"prove", "admin"} { // newcomers are served, too
 				newcomer := c.connect(as)
 				must(t, listFirst(t.Context(), newcomer))
