@@ -37,7 +37,7 @@ func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]by
 	case before != nil:
 		o.Lease, o.Deadline = before.id, mb.earliest(rows, before)
 		mb.held(rows, before, g.deliver)
-	case mb.leases.byID[c.Lease] != nil:
+	case mb.leases.has(c.Lease):
 		o.Code = CodeLeaseConflict
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
@@ -53,7 +53,7 @@ func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]by
 // repeated returns the lease that the same attempt got before, nil if there is none or it has run out. If there are
 // several it returns the one with the lowest id, so that the answer does not depend on what was in memory.
 func (g *giving) repeated() (first *lease) {
-	for _, have := range g.mailbox.leases.byAttempt[g.lease.Attempt] {
+	for _, have := range g.mailbox.leases.ofAttempt(g.lease.Attempt) {
 		if have.principal != g.lease.Principal || have.receiver != g.lease.Receiver {
 			continue
 		}
@@ -203,7 +203,7 @@ func (g *giving) wanted(p *page, piece storage.Span) (part storage.Span, expired
 func (g *giving) hold(p *page, part storage.Span) {
 	to := part
 	to.State, to.Attempts = storage.SpanLeased, part.Attempts+1
-	if g.mailbox.leases.byID[g.lease.ID] == nil {
+	if !g.mailbox.leases.has(g.lease.ID) {
 		to.Ref = p.addLease(g.lease) // the lease is new, so no page has it
 	} else {
 		to.Ref = p.lease(g.lease)

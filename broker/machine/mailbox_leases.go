@@ -2,16 +2,20 @@ package machine
 
 import (
 	"math"
-	"slices"
 
 	"github.com/sealmq/sealmq/storage"
 )
 
-// leases are the leases that still hold messages of a mailbox.
+// leases are the leases that still hold messages of a mailbox. Most mailboxes have one or two at a time, and for these
+// maps would cost more than all else that a lease takes. A pointer to a lease is valid until one is added or removed.
 type leases struct {
-	byID      map[[8]byte]*lease
-	byAttempt map[[16]byte][]*lease // those that have an attempt id
+	all []lease // in any order
+	// Both are nil until there are more than fewLeases, and again when there are none.
+	byID     map[[8]byte]int  // index in all
+	attempts map[[16]byte]int // how many leases have an attempt id
 }
+
+const fewLeases = 8
 
 // lease is a lease that still holds messages. Those in the line are between first and last, which may be further apart
 // than necessary. If there are none, first is above last.
@@ -23,49 +27,91 @@ type lease struct {
 	count             uint64
 }
 
+// index returns where a lease is in all, -1 if it holds nothing.
+func (ls *leases) index(id [8]byte) int {
+	if ls.byID != nil {
+		if i, ok := ls.byID[id]; ok {
+			return i
+		}
+		return -1
+	}
+	for i := range ls.all {
+		if ls.all[i].id == id {
+			return i
+		}
+	}
+	return -1
+}
+
+func (ls *leases) has(id [8]byte) bool { return ls.index(id) >= 0 }
+
+// ofAttempt returns the leases with an attempt id. The zero id has none.
+func (ls *leases) ofAttempt(attempt [16]byte) (found []*lease) {
+	if attempt == [16]byte{} || ls.attempts != nil && ls.attempts[attempt] == 0 {
+		return nil
+	}
+	for i := range ls.all {
+		if ls.all[i].attempt == attempt {
+			found = append(found, &ls.all[i])
+		}
+	}
+	return found
+}
+
 // hold records messages that a lease holds from now on, aside or in the line.
 func (ls *leases) hold(l *storage.PageLease, s seqSpan, aside bool) {
-	have := ls.byID[l.ID]
-	if have == nil {
-		have = &lease{
-			id: l.ID, principal: l.Principal, receiver: l.Receiver, attempt: l.Attempt, first: math.MaxUint64,
-		}
-		ls.add(have)
+	i := ls.index(l.ID)
+	if i < 0 {
+		i = len(ls.all)
+		ls.add(lease{id: l.ID, principal: l.Principal, receiver: l.Receiver, attempt: l.Attempt, first: math.MaxUint64})
 	}
+	have := &ls.all[i]
 	if !aside {
 		have.first, have.last = min(have.first, s.first), max(have.last, s.last)
 	}
 	have.count += s.count()
 }
 
-func (ls *leases) add(l *lease) {
+func (ls *leases) add(l lease) {
+	ls.all = append(ls.all, l)
 	if ls.byID == nil {
-		ls.byID = map[[8]byte]*lease{}
-	}
-	ls.byID[l.id] = l
-	if l.attempt != ([16]byte{}) {
-		if ls.byAttempt == nil {
-			ls.byAttempt = map[[16]byte][]*lease{}
+		if len(ls.all) <= fewLeases {
+			return
 		}
-		ls.byAttempt[l.attempt] = append(ls.byAttempt[l.attempt], l)
+		ls.byID, ls.attempts = map[[8]byte]int{}, map[[16]byte]int{}
+	}
+	for i := len(ls.byID); i < len(ls.all); i++ {
+		ls.byID[ls.all[i].id] = i
+		ls.attempts[ls.all[i].attempt]++
 	}
 }
 
 // unhold records messages that a lease no longer holds.
 func (ls *leases) unhold(id [8]byte, n uint64) {
-	l := ls.byID[id]
-	if l == nil {
+	i := ls.index(id)
+	if i < 0 {
 		return
 	}
-	if l.count -= n; l.count > 0 {
-		return
+	if ls.all[i].count -= n; ls.all[i].count == 0 {
+		ls.remove(i)
 	}
-	delete(ls.byID, id)
-	if same := ls.byAttempt[l.attempt]; len(same) > 1 {
-		ls.byAttempt[l.attempt] = slices.DeleteFunc(same, func(o *lease) bool { return o == l })
-	} else {
-		delete(ls.byAttempt, l.attempt)
+}
+
+// remove puts the last lease in the place of the one at i.
+func (ls *leases) remove(i int) {
+	l, last := &ls.all[i], len(ls.all)-1
+	if ls.byID != nil {
+		if last == 0 {
+			*ls = leases{}
+			return
+		}
+		ls.byID[ls.all[last].id] = i
+		delete(ls.byID, l.id)
+		if ls.attempts[l.attempt]--; ls.attempts[l.attempt] == 0 {
+			delete(ls.attempts, l.attempt)
+		}
 	}
+	*l, ls.all = ls.all[last], ls.all[:last]
 }
 
 // heldBy returns two numbers between which are all messages that a receiver holds under leases of a principal. The zero
@@ -73,7 +119,7 @@ func (ls *leases) unhold(id [8]byte, n uint64) {
 func (ls *leases) heldBy(receiver, principal [16]byte) (first, last uint64) {
 	first, last = storage.PageSeqs, 0
 	found := false
-	for _, l := range ls.byID { // in any order: bounds do not depend on it
+	for _, l := range ls.all { // in any order: bounds do not depend on it
 		if l.receiver != receiver || principal != [16]byte{} && l.principal != principal {
 			continue
 		}
@@ -87,7 +133,7 @@ func (ls *leases) heldBy(receiver, principal [16]byte) (first, last uint64) {
 
 // last returns a number above which nothing is leased.
 func (ls *leases) last() (last uint64) {
-	for _, l := range ls.byID { // in any order
+	for _, l := range ls.all { // in any order
 		last = max(last, l.last)
 	}
 	return last

@@ -151,7 +151,7 @@ func (l *line) deleteAddresses(rows mailboxRows, p *page) {
 		l.inlineAddresses = 0 // this is the page that is being filled
 	}
 	p.known += uint64(len(p.addresses))
-	p.addresses, p.rows = nil, nil
+	p.addresses, p.rows = p.room[:0], nil
 }
 
 // advance moves the head past messages that are done with, and deletes rows that are no longer needed.
@@ -202,6 +202,7 @@ func (l *line) emptied(rows mailboxRows) {
 	if p := l.page(pageOf(l.next)); p.first() < l.next {
 		l.readAddresses(rows, p)
 		l.deleteAddresses(rows, p)
+		p.Leases = p.Leases[:0] // none holds anything
 	}
 	l.base = l.next
 }

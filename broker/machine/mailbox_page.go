@@ -69,6 +69,8 @@ func (p *page) seq(offset uint8) uint64 { return p.start() + uint64(offset) }
 func (p *page) spanFrom(offset uint8) int {
 	if n := len(p.Spans); n == 0 || p.Spans[n-1].Last < offset {
 		return n
+	} else if p.Spans[n-1].First <= offset {
+		return n - 1
 	}
 	return sort.Search(len(p.Spans), func(i int) bool { return p.Spans[i].Last >= offset })
 }
@@ -192,6 +194,9 @@ func (p *page) forgetAcked() {
 
 // done reports whether the page is full and all of its messages are done with.
 func (p *page) done() bool {
+	if n := len(p.Spans); n == 0 || p.Spans[n-1].Last != storage.PageSeqs-1 {
+		return false
+	}
 	next := int(p.offset(p.first()))
 	for i := range p.Spans {
 		if int(p.Spans[i].First) != next || p.Spans[i].State != storage.SpanDone {

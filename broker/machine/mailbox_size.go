@@ -20,7 +20,7 @@ const (
 )
 
 func (mb *mailbox) measure() int {
-	cost := mailboxCost + len(mb.leases.byID)*leaseCost
+	cost := mailboxCost + len(mb.leases.all)*leaseCost
 	cost += len(mb.producers.own)*producerCost + len(mb.producers.inline)*runsCost
 	if n := mb.sessions.len(); n > roomSenders {
 		cost += n * sessionCost
@@ -47,7 +47,7 @@ func (mb *mailbox) trim(receiving bool) {
 	if len(mb.line.pages) > maxIdlePages {
 		mb.line.trim(mb.epochs.lowestFresh(mb.line.next))
 	}
-	if !receiving && len(mb.leases.byID) == 0 {
+	if !receiving && len(mb.leases.all) == 0 {
 		mb.line.forgetAddresses()
 	}
 }
