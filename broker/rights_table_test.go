@@ -27,6 +27,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.SlotMap{}, everybody},
 
 		{newSender(box).batch(sealed(50)), onBox(send)},
+		{sendMany(newSender(box).batch(sealed(50))), onBox(send)},
 		{&wire.SessionPut{Mailbox: box, Inits: [][]byte{sessionHeader()}}, onBox(send)},
 		{&wire.SessionGet{Mailbox: box, IDs: [][16]byte{other}}, onBox(receive)},
 		{pull(box), onBox(receive)},
@@ -224,6 +225,8 @@ func (c *cluster) asker(t *testing.T, principal string) func(wire.Message) wire.
 	conn := c.dial(t, "n1", principal)
 	return func(m wire.Message) wire.Message {
 		switch m.Type() {
+		case wire.TypeSendMany:
+			return answersOf(t, conn.call(m))[0]
 		case wire.TypeSubscribe:
 			request := conn.request(m)
 			conn.send(request, &wire.Unsubscribe{})

@@ -64,11 +64,13 @@ type conn struct {
 
 	lastRead readClock
 
-	// The writer uses gathering, when it last began to gather frames, and send, a scratch message. The reader uses
-	// reply, its own scratch message.
+	// The writer uses gathering, when it last began to gather frames, its parcels, and send, a scratch message. The
+	// reader uses reply and replies, its own scratch messages.
 	gathering time.Time
 	send      wire.Send
+	parcels   []*parcel
 	reply     wire.SendReply
+	replies   wire.SendManyReply
 }
 
 // openConn connects to a node and says hello.
@@ -215,22 +217,28 @@ func (c *conn) gather(buf []byte) []byte {
 	for len(buf) < writeBytes {
 		s, request := c.turn()
 		if s == nil {
-			return buf
+			return c.shipAll(buf)
 		}
 		before := len(buf)
 		out, w, more := s.frame(buf, c, request)
 		buf = out
-		if w != nil && !c.register(request, w, len(buf)-before) {
+		if p := c.pack(w, buf[before:]); p != nil {
+			if buf = buf[:before]; p.full() {
+				buf = c.ship(buf, p)
+			}
+		} else if w != nil && !c.register(request, w, len(buf)-before) {
 			// The waiter is told that nothing was sent, so the frame must not be written.
 			buf = buf[:before]
 			w.answer(c, 0, nil, errNotSent)
+		} else if len(buf) > before {
+			buf = slices.Insert(buf, before, c.shipAll(nil)...) // no frame overtakes a parcel
 		}
 		if more && !c.enqueue(s) {
 			s.dropped(c, errNotSent)
 		}
 	}
 	c.signal()
-	return buf
+	return c.shipAll(buf)
 }
 
 // turn takes the first source off the ready list, unless the node's limits require waiting for answers first.

@@ -23,7 +23,8 @@ type batch struct {
 	sender  *Sender
 	mailbox wire.MailboxRef
 	items   []*Pending
-	bytes   int // upper bound for the length of the frame
+	bytes   int    // upper bound for the length of the frame
+	group   uint16 // of the mailbox
 	closed  bool
 	flying  bool       // its frame is under way: nothing of its items may change
 	tookOff time.Time  // when it was last sent, zero if never

@@ -111,6 +111,7 @@ func (s *Sender) attempt(why trouble) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.group = group
 	if why.err != nil && why.from != nil {
 		s.c.noteRoute(group, why.from, why.err)
 	}

@@ -59,6 +59,7 @@ type Sender struct {
 	conn     *conn        // where batches go, nil before the first and after a failure
 	queuedOn *conn        // the connection that has the sender in its ready list
 	known    *sendSession // nodes have its header: frames leave it out until a node says that it lacks it
+	group    uint16       // of the mailbox; mend sets it, while nothing leaves
 	halted   bool         // nothing leaves until mend has finished
 	mending  bool         // mend is running
 	timerAt  time.Time
@@ -307,7 +308,7 @@ func (s *Sender) frame(dst []byte, c *conn, request uint32) ([]byte, waiter, boo
 		return dst, nil, false
 	}
 	b.takeOff()
-	b.tookOff, b.known = now, s.known
+	b.tookOff, b.known, b.group = now, s.known, s.group
 	s.flying++
 	lowest := s.lowestLocked()
 	more := s.flying < s.allowed && s.nextLocked() != nil

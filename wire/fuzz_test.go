@@ -20,6 +20,8 @@ func FuzzPong(f *testing.F)                { fuzzMessage(f, TypePong) }
 func FuzzGoAway(f *testing.F)              { fuzzMessage(f, TypeGoAway) }
 func FuzzDone(f *testing.F)                { fuzzMessage(f, TypeDone) }
 func FuzzSend(f *testing.F)                { fuzzMessage(f, TypeSend) }
+func FuzzSendMany(f *testing.F)            { fuzzMessage(f, TypeSendMany) }
+func FuzzSendManyReply(f *testing.F)       { fuzzMessage(f, TypeSendManyReply) }
 func FuzzSendReply(f *testing.F)           { fuzzMessage(f, TypeSendReply) }
 func FuzzSessionPut(f *testing.F)          { fuzzMessage(f, TypeSessionPut) }
 func FuzzSessionPutReply(f *testing.F)     { fuzzMessage(f, TypeSessionPutReply) }

@@ -22,6 +22,7 @@ const (
 	CapPriority    Capabilities = 1 << 2 // messages may have a priority
 	CapReplace     Capabilities = 1 << 3 // senders may replace messages that no receiver could read
 	CapLife        Capabilities = 1 << 4 // a message may have a shorter life than its mailbox gives it
+	CapSendMany    Capabilities = 1 << 5 // several sends may share a request
 )
 
 // The capabilities of clients.

@@ -21,6 +21,8 @@ const (
 	TypeSessionPutReply Type = 19
 	TypeSessionGet      Type = 20
 	TypeSessionGetReply Type = 21
+	TypeSendMany        Type = 24
+	TypeSendManyReply   Type = 25
 
 	TypePull            Type = 32
 	TypeSubscribe       Type = 33
@@ -158,6 +160,8 @@ var types = [...]typeInfo{
 
 	TypeSend:            message[Send]("send", fromClient),
 	TypeSendReply:       message[SendReply]("send_reply", fromServer),
+	TypeSendMany:        message[SendMany]("send_many", fromClient),
+	TypeSendManyReply:   message[SendManyReply]("send_many_reply", fromServer),
 	TypeSessionPut:      message[SessionPut]("session_put", fromClient),
 	TypeSessionPutReply: message[SessionPutReply]("session_put_reply", fromServer),
 	TypeSessionGet:      message[SessionGet]("session_get", fromClient),

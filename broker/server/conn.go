@@ -244,7 +244,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 
 // capabilities returns what this node can do for clients now.
 func (s *Server) capabilities() wire.Capabilities {
-	all := wire.CapLife | wire.CapDelay
+	all := wire.CapLife | wire.CapDelay | wire.CapSendMany
 	for _, g := range s.mail {
 		if g.Level() < delayLevel {
 			all &^= wire.CapDelay
@@ -275,7 +275,20 @@ func (c *conn) begin(request uint32, bytes int) error {
 	case c.leaving.Load():
 		return refusal(wire.CodeShuttingDown, "the node takes no new requests on this connection")
 	case full:
-		return refusal(wire.CodeOverloaded, "too much of this connection is without an answer")
+		return errTooMuchOpen
+	}
+	return nil
+}
+
+var errTooMuchOpen = refusal(wire.CodeOverloaded, "too much of this connection is without an answer")
+
+// weigh makes an open request count for more bytes than its frame has. An error is the answer to the request.
+func (c *conn) weigh(request uint32, bytes int) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.open[request] += bytes
+	if c.openBytes += bytes; c.openBytes > requestBytesInFlight {
+		return errTooMuchOpen
 	}
 	return nil
 }

@@ -17,6 +17,8 @@ type decoded struct {
 	nack   wire.Nack
 	extend wire.Extend
 
+	sendMany wire.SendMany
+
 	command machine.Send
 	headers []byte // the clear headers of a send, one after another
 	ranges  []machine.SeqRange
@@ -68,6 +70,9 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 	case wire.TypeSend:
 		c.server.traffic.note()
 		return c.handleSend(request, payload)
+	case wire.TypeSendMany:
+		c.server.traffic.note()
+		return c.handleSendMany(request, payload)
 	case wire.TypeAck:
 		c.server.traffic.note()
 		return c.handleAck(request, payload)

@@ -19,19 +19,27 @@ const timeToLive = 14 * 24 * time.Hour
 // the not-after as it is, because the seal authenticates it.
 const clockSkewMinutes = 5
 
-// handleSend appends its command to the group's open entry straight from the frame. This is the only time that the
-// bodies are copied.
 func (c *conn) handleSend(request uint32, payload []byte) error {
 	m := &c.decoded.send
 	if err := m.Decode(payload); err != nil {
 		return err
 	}
+	done := &sendDone{conn: c, request: request}
+	if err := c.takeSend(m, done); err != nil {
+		done.fail(err)
+	}
+	return nil
+}
+
+// takeSend appends a command to the group's open entry straight from the frame. This is the only time that the bodies
+// are copied. Unless it returns an error, done gets the outcome.
+func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 	g, err := c.leading(m.Mailbox.Slot)
-	if err != nil {
-		return c.failErr(request, g, err)
+	if done.group = g; err != nil {
+		return err
 	}
 	if err := c.server.mayStore(); err != nil {
-		return c.failErr(request, g, err)
+		return err
 	}
 	on := c.server.basis() // taken before any decision, so that stands notices every right that is removed from here on
 	u, err := c.use(g, m.Mailbox.ID)
@@ -39,16 +47,16 @@ func (c *conn) handleSend(request uint32, payload []byte) error {
 		err = u.mayBy(on, wire.ActionSend)
 	}
 	if err != nil {
-		return c.failErr(request, g, err)
+		return err
 	}
 	mb := u.mailbox
 	command := &c.decoded.command
-	done := &sendDone{conn: c, group: g, request: request, stat: u.allowed(machine.ActionStat)}
+	done.stat = u.allowed(machine.ActionStat)
 	if err := c.sendCommand(command, m, g, mb, done); err != nil {
-		return c.failErr(request, g, err)
+		return err
 	}
 	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
-		return c.failErr(request, g, err)
+		return err
 	}
 	if len(command.Items) == 0 {
 		done.Done(&machine.Outcome{}, nil)
@@ -59,7 +67,7 @@ func (c *conn) handleSend(request uint32, payload []byte) error {
 		err = c.underRight(func() error { return u.may(wire.ActionSend) }, add)
 	}
 	if err != nil {
-		return c.failErr(request, g, err)
+		return err
 	}
 	// Wake receivers that wait already: their lease command then goes into the same entry, and a delivery costs one
 	// commit instead of two.
@@ -214,8 +222,9 @@ func sessionNotAfter(init []byte) (uint32, error) {
 type sendDone struct {
 	conn    *conn
 	group   *mailGroup
-	request uint32
-	stat    bool // the sender may know sequence numbers
+	many    *sendManyDone // nil if the send came alone
+	request uint32        // or its place among many
+	stat    bool          // the sender may know sequence numbers
 	refused []refusedItem
 	minutes uint32 // this node's time in unix minutes, if an item was refused for its clock
 
@@ -241,15 +250,34 @@ func (d *sendDone) Done(o *machine.Outcome, err error) {
 		err = codeError(o.Code)
 	}
 	if err != nil {
-		d.conn.failErr(d.request, d.group, err)
+		d.fail(err)
 		return
 	}
 	if o.Deadline != 0 {
 		d.group.deadlines.push(o.Mailbox, o.Deadline)
 	}
-	d.conn.answer(d.request, d.reply(o))
+	d.tell(d.reply(o))
 	if o.Wake {
 		d.group.waits.wake(o.Mailbox, o.Ready)
+	}
+}
+
+func (d *sendDone) fail(err error) {
+	var of Group
+	if d.group != nil {
+		of = d.group
+	}
+	f := d.conn.server.failure(of, err)
+	d.conn.noteDenied(err)
+	d.conn.noteRefused(f.Code, f.Detail, 1)
+	d.tell(f)
+}
+
+func (d *sendDone) tell(answer wire.Message) {
+	if d.many != nil {
+		d.many.answer(d.request, answer)
+	} else {
+		d.conn.answer(d.request, answer)
 	}
 }
 

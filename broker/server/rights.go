@@ -51,8 +51,8 @@ type right struct {
 	asked, answered machine.Actions // actions asked about, and those of them that are allowed
 }
 
-// rightsCached bounds a connection's cache. It is emptied when full.
-const rightsCached = 8 << 10
+// rightsCached bounds a connection's cache. When it is full, any mailbox makes room.
+const rightsCached = 12 << 10
 
 // errStale refuses a request because this node may not know that a grant was removed.
 var errStale = refusal(wire.CodeUnavailable, "this node has not heard from the control group for too long")
@@ -168,8 +168,14 @@ func (u *use) allowed(actions machine.Actions) bool {
 func (r *rightsCache) remember(u *use) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.by == nil || len(r.by) >= rightsCached || r.version < u.version {
+	if r.by == nil || r.version < u.version {
 		r.by, r.version = map[[16]byte]right{}, u.version
+	}
+	if len(r.by) >= rightsCached {
+		for id := range r.by {
+			delete(r.by, id)
+			break
+		}
 	}
 	if r.version == u.version {
 		r.by[u.mailbox.ID] = u.right
