@@ -288,7 +288,7 @@ func TestNoNodeAnswers(t *testing.T) {
 			t.Errorf("%v, outcome %v", err, e.Outcome)
 		}
 		o := f.options(t, "carol")
-		if _, err := Connect(t.Context(), o); !isCode(err, CodeTimeout) {
+		if _, err := Connect(t.Context(), o); !isCode(err, CodeUnreachable) {
 			t.Errorf("connecting: %v", err)
 		}
 		// A message that was sent while no node was there arrives once a node is back.
