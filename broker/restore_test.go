@@ -26,7 +26,7 @@ func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 	for i := 0; i < 100; i += 2 {
 		check(t, leased[i].Ack(ctx))
 	}
-	check(t, leased[1].Nack(ctx, client.Reject(1)))
+	check(t, leased[1].Nack(ctx, client.Fail(1)))
 	check(t, leased[3].Nack(ctx, client.Release())) // is no attempt
 	s.send("box", 100, 105, 0, client.After(time.Hour))
 	s.send("box", 105, 106, 0, client.Key("once"))

@@ -12,7 +12,7 @@ import (
 // DeadMessage is a message that no receiver gets any more, as far as the cluster knows it.
 type DeadMessage struct {
 	Seq      uint64 // its number in the mailbox
-	Reason   string // failures or bad_seal
+	Reason   string // failures, verdict or bad_seal
 	Attempts int    // how often it was delivered
 	Failures int
 	Stored   time.Time

@@ -13,10 +13,10 @@
 //
 //	_, err = c.Send(ctx, "billing.orders", body, client.Key("order-17"))
 //
-// [Client.Subscribe] calls a handler for each message, until ctx ends. If the handler returns nil, the message is
+// [Client.Work] calls a handler for each message, until ctx ends. If the handler returns nil, the message is
 // acknowledged and gone. If it returns an error, the message is delivered again later:
 //
-//	err = c.Subscribe(ctx, "billing.orders", func(ctx context.Context, m *client.Message) error {
+//	err = c.Work(ctx, "billing.orders", func(ctx context.Context, m *client.Message) error {
 //		return store(m.Body)
 //	})
 //
@@ -49,13 +49,13 @@ package client
 // It knows the nodes and which of them leads which group, which requests may be repeated and under which id, when to
 // seal and open messages, and the files with private keys and pins. It must not know how nodes agree, store or decide.
 //
-// The prefixes of its file names say what the files serve: send_ and sender, recv_, conn_, admin_, keys_, and file_ for
-// everything that is read from disk or written to it. Sending and receiving share mailbox.go, which holds what the
-// client knows about a mailbox.
+// The prefixes of its file names say what the files serve: send_ and sender, recv_, work, conn_, admin_, keys_, and
+// file_ for everything that is read from disk or written to it. Sending and receiving share mailbox.go, which holds
+// what the client knows about a mailbox.
 //
 // Laws:
 //
-//   - Every call ends with its context, or after 30 s if the context has no deadline. Only Subscribe may run longer.
+//   - Every call ends with its context, or after 30 s if the context has no deadline. Only subscriptions run longer.
 //   - A message is resent under the same id until its time is up or the cluster may have forgotten the id. Until then
 //     the cluster stores an id only once.
 //   - Nothing is sealed to a key whose record does not verify, has expired, or is not signed by the pinned owner. No

@@ -72,6 +72,8 @@ const (
 	CodeClosed Code = "closed"
 	// CodePanic means that a handler of [Client.Subscribe] panicked.
 	CodePanic Code = "panic"
+	// CodeDead means that a message has failed for good; see [EventDead].
+	CodeDead Code = "dead"
 	// CodeConfig means that the client cannot work with its options or files.
 	CodeConfig Code = "config"
 )

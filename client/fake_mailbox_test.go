@@ -482,6 +482,10 @@ func (b *fakeBox) settle(principal string, lease [8]byte, seqs []wire.SeqRange, 
 					if x.state == stateLeased {
 						do(x)
 					}
+					if x.state == stateDead {
+						reply.AddDied(1)
+						continue
+					}
 				}
 			}
 			reply.Add(code, 1)
@@ -498,7 +502,7 @@ func (b *fakeBox) nack(principal string, m *wire.Nack) wire.Message {
 		case wire.NackBadSeal:
 			x.state = stateDead
 		case wire.NackReject:
-			if x.failures++; x.failures >= 20 {
+			if x.failures++; x.failures >= 20 || m.Final() {
 				x.state = stateDead
 			} else if m.DelayMillis > 0 {
 				b.delay(x, m.DelayMillis)
@@ -506,7 +510,9 @@ func (b *fakeBox) nack(principal string, m *wire.Nack) wire.Message {
 		case wire.NackRetryAfter:
 			b.delay(x, m.DelayMillis)
 		case wire.NackRelease:
-			x.item.Attempts--
+			if x.item.Attempts--; m.DelayMillis > 0 {
+				b.delay(x, m.DelayMillis)
+			}
 		}
 	})
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+func doNothing(context.Context, *Message) error { return nil }
+
 // When a subscription is told to stop, its running handlers get some time to finish before their context ends.
 func TestStoppedSubscriptionLetsHandlersFinish(t *testing.T) {
-	t.Skip("finding library 3")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -22,7 +23,7 @@ func TestStoppedSubscriptionLetsHandlersFinish(t *testing.T) {
 				return ctx.Err()
 			}
 			return nil
-		})
+		}, Grace(2*time.Second))
 		time.Sleep(4 * time.Second)
 		if err := stop(); err != nil {
 			t.Error(err)
@@ -35,7 +36,6 @@ func TestStoppedSubscriptionLetsHandlersFinish(t *testing.T) {
 
 // A message whose handler gives up because the subscription stops has not failed.
 func TestStoppingCountsAgainstNoMessage(t *testing.T) {
-	t.Skip("finding library 3")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -45,7 +45,7 @@ func TestStoppingCountsAgainstNoMessage(t *testing.T) {
 			close(began)
 			<-ctx.Done()
 			return ctx.Err()
-		})
+		}, Grace(0))
 		<-began
 		if err := stop(); err != nil {
 			t.Error(err)
@@ -58,7 +58,6 @@ func TestStoppingCountsAgainstNoMessage(t *testing.T) {
 
 // A handler that hangs does not keep the subscription from ending.
 func TestStuckHandlerDoesNotHoldTheSubscription(t *testing.T) {
-	t.Skip("finding library 3")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -68,7 +67,7 @@ func TestStuckHandlerDoesNotHoldTheSubscription(t *testing.T) {
 			close(began)
 			<-release
 			return nil
-		})
+		}, StopWithin(time.Minute))
 		<-began
 		go func() {
 			stop()
@@ -86,7 +85,6 @@ func TestStuckHandlerDoesNotHoldTheSubscription(t *testing.T) {
 
 // A panic fails its own message only: the handlers of other messages go on.
 func TestPanicDoesNotEndOtherHandlers(t *testing.T) {
-	t.Skip("finding library 5")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -102,7 +100,7 @@ func TestPanicDoesNotEndOtherHandlers(t *testing.T) {
 				return ctx.Err()
 			}
 			return nil
-		}, Concurrency(2))
+		}, Concurrency(2), Recover(true))
 		if state, deliveries, failures := f.state("box", 1); state != stateAcked || deliveries != 1 {
 			t.Errorf("state %d, %d deliveries, %d failures", state, deliveries, failures)
 		}
@@ -111,7 +109,6 @@ func TestPanicDoesNotEndOtherHandlers(t *testing.T) {
 
 // OnError can distinguish a message that is dead from one that has failed once more.
 func TestDeathOfAMessageIsTold(t *testing.T) {
-	t.Skip("finding library 4")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)
@@ -134,7 +131,6 @@ func TestDeathOfAMessageIsTold(t *testing.T) {
 
 // The options of a nack mean the same in any order.
 func TestNackOptionsHaveNoOrder(t *testing.T) {
-	t.Skip("finding library 7")
 	broken := errors.New("broken")
 	for _, tt := range []struct {
 		option NackOption
@@ -152,7 +148,6 @@ func TestNackOptionsHaveNoOrder(t *testing.T) {
 
 // A handler may delay a message without returning an error, and then no error is reported.
 func TestPuttingOffIsNoError(t *testing.T) {
-	t.Skip("finding library 10")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)

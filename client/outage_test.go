@@ -27,7 +27,7 @@ func TestSubscriptionTellsOfAnOutage(t *testing.T) {
 		f := newFake(t, 1)
 		_, bob := pair(t, f)
 		var told []error
-		stop := subscribe(t, bob, nil, OnError(func(err error) { told = append(told, err) }))
+		stop := subscribe(t, bob, doNothing, OnError(func(err error) { told = append(told, err) }))
 		time.Sleep(time.Second)
 		f.setDown("n1", true)
 		time.Sleep(15 * time.Second)

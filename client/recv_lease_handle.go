@@ -40,11 +40,7 @@ func (h Handles) Ack(ctx context.Context) []error {
 
 // Nack is [Message.Nack] for each.
 func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
-	v := verdict{kind: verdictNack, nack: wire.NackRetry}
-	for _, option := range opts {
-		option(&v)
-	}
-	return h.c.settleHandles(ctx, v, h.texts)
+	return h.c.settleHandles(ctx, nackOf(wire.NackRetry, opts), h.texts)
 }
 
 // Extend is [Message.Extend] for each.

@@ -51,7 +51,8 @@ type Message struct {
 
 	c       *Client
 	lease   atomic.Pointer[lease]
-	decided atomic.Bool // the program has acked or nacked it
+	decided atomic.Bool             // the program has acked or nacked it
+	nacked  atomic.Pointer[verdict] // how, if it was a nack
 }
 
 // lease is the right to the messages of one delivery until the lease ends.
@@ -158,38 +159,11 @@ func (v *verdicts) wait(ctx context.Context) []error {
 	return errs
 }
 
-// NackOption says how a message is given back. Without one it is delivered again at once.
-type NackOption func(*verdict)
-
-// DelayMost is the longest delay of [Delay]: 12 hours.
-const DelayMost = wire.NackDelayMillis * time.Millisecond
-
-// Delay has the message delivered again after d, or after [DelayMost] if d is longer. It does not count as a failure.
-func Delay(d time.Duration) NackOption {
-	return func(v *verdict) {
-		v.nack, v.delayMillis = wire.NackRetryAfter, uint32(min(max(d.Milliseconds(), 0), wire.NackDelayMillis))
-	}
-}
-
-// Reject counts the delivery as a failure. After 20 failures, or as many as the mailbox is set to, the message is dead:
-// nobody gets it any more. code is your own number for the failure; nodes attach no meaning to it. To delay a rejected
-// message, put [Delay] before Reject.
-func Reject(code uint32) NackOption {
-	return func(v *verdict) { v.nack, v.appCode = wire.NackReject, code }
-}
-
-// Release gives the message back as if it had never been delivered.
-func Release() NackOption {
-	return func(v *verdict) { v.nack = wire.NackRelease }
-}
-
 // Nack gives the message back. It is delivered again at once, unless an option says otherwise.
 func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
+	v := nackOf(wire.NackRetry, opts)
+	m.nacked.Store(&v)
 	m.decided.Store(true)
-	v := verdict{kind: verdictNack, nack: wire.NackRetry}
-	for _, option := range opts {
-		option(&v)
-	}
 	return m.settle(ctx, v)
 }
 
@@ -204,7 +178,11 @@ func (m *Message) settle(ctx context.Context, v verdict) error {
 	defer stop()
 	result := make(chan error, 1)
 	l := m.lease.Load()
-	m.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, lease: l, then: func(err error) { result <- err }})
+	op := settleOp{seq: m.Seq, lease: l, then: func(err error) { result <- err }}
+	if v.kind == verdictNack {
+		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, nil) }
+	}
+	m.c.settle(settleKey{l.mailbox, l.id, v}, op)
 	select {
 	case err := <-result:
 		return err

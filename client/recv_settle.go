@@ -14,6 +14,7 @@ import (
 type verdict struct {
 	kind        byte
 	nack        wire.NackCode
+	final       bool // with NackReject: the message is dead at once
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
@@ -37,6 +38,7 @@ type settleOp struct {
 	seq   uint64
 	lease *lease // the lease to update after an extension, may be nil
 	then  func(error)
+	died  func() // is called before then if the message has died of a nack, may be nil
 }
 
 // settler sends the verdicts on messages of one group. Verdicts that arrive while a round is under way are sent
@@ -223,8 +225,12 @@ func (g *settling) message() wire.Message {
 	case verdictExtend:
 		return &wire.Extend{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs, LeaseMillis: v.leaseMillis}
 	default:
-		return &wire.Nack{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs,
+		m := &wire.Nack{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs,
 			Code: v.nack, AppCode: v.appCode, DelayMillis: v.delayMillis}
+		if v.final {
+			m.SetFinal()
+		}
+		return m
 	}
 }
 
@@ -249,6 +255,8 @@ func (g *settling) done(e *Error, reply *wire.LeaseReply) {
 			} else if v := g.key.verdict; v.kind == verdictExtend && op.lease != nil {
 				left := time.Duration(cmp.Or(reply.LeaseMillis, v.leaseMillis)) * time.Millisecond
 				op.lease.extended(cmp.Or(left, op.lease.lasts()))
+			} else if v.kind == verdictNack {
+				err = op.nacked(v, reply.Died(i))
 			}
 		}
 		if err == nil {

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -15,6 +16,8 @@ type stream struct {
 	ended   chan error // one error, when it is over
 	request atomic.Uint32
 	over    atomic.Bool
+	from    *inbox
+	credit  credit // what the node has left; the subscription's lock guards it
 }
 
 var _ source = (*stream)(nil)
@@ -32,26 +35,24 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	}
 	r.expired = s.opts.expired
 	low, high, _ := r.keys.epochs()
-	a := &stream{s: s, conn: conn, ended: make(chan error, 1)}
 	s.mu.Lock()
-	s.reader, s.stream, s.credit = r, a, credit{}
-	window := s.given
-	for _, in := range s.held {
-		// Messages that this client still holds take up part of the window.
-		if !in.decided {
-			window.messages -= min(1, window.messages)
-			window.bytes -= min(in.bytes, window.bytes)
-		}
-	}
+	room := s.window.room(credit{})
 	s.mu.Unlock()
+	a := &stream{s: s, conn: conn, ended: make(chan error, 1), from: &inbox{name: s.box.name}, credit: room}
+	a.from.reader.Store(r)
 	a.first = &wire.Subscribe{
 		Mailbox: r.known.ref, Attempt: newID(), Receiver: s.receiver, EpochLow: low, EpochHigh: high,
-		LeaseMillis: leaseMillis(s.opts.lease), CreditMessages: window.messages, CreditBytes: window.bytes,
+		LeaseMillis: leaseMillis(s.opts.lease), CreditMessages: uint32(room.messages), CreditBytes: uint32(room.bytes),
 	}
-	a.first.SetWorkers(s.opts.concurrency)
+	a.first.SetWorkers(s.opts.atOnce())
 	if !conn.enqueue(a) {
 		return nil, unreachable(errNotSent, "the connection to node %s has ended", conn.nodeID)
 	}
+	// Only now may credit follow: it needs the request that the stream begins with.
+	s.mu.Lock()
+	s.stream = a
+	s.mu.Unlock()
+	s.giveCredit(false)
 	return a, nil
 }
 
@@ -84,7 +85,7 @@ func (a *stream) answer(_ *conn, t wire.Type, payload []byte, err error) {
 		if err != nil {
 			a.end(&Error{Code: CodeInternal, Outcome: Definite, Err: err})
 		} else if d != nil {
-			a.s.deliver(a, d)
+			a.s.deliver(a, a.from, d)
 		}
 	case t == wire.TypeSubscriptionEnd:
 		var m wire.SubscriptionEnd
@@ -138,21 +139,37 @@ func (n *creditNote) frame(dst []byte, _ *conn, _ uint32) ([]byte, waiter, bool)
 
 func (n *creditNote) dropped(*conn, error) {}
 
-// giveCredit gives credit back to the node once that is worth a frame: when half of the window is used, or when the
-// rest may not be enough for the next message. always sends the range of key epochs even if there is no credit.
-func (s *subscription) giveCredit(a *stream, always bool) {
-	s.mu.Lock()
-	c := s.credit
-	worth := c.messages >= (s.given.messages+1)/2 || c.bytes >= s.given.bytes/2 ||
-		len(s.queue) == 0 && c.bytes > 0 && s.given.bytes-min(c.bytes, s.given.bytes) < wire.SealedBytes
-	if s.stream != a || s.closing || !worth && !always {
-		s.mu.Unlock()
-		return
+// send sends the note, if there is one.
+func (n *creditNote) send() {
+	if n != nil {
+		n.a.conn.enqueue(n)
 	}
-	s.credit = credit{}
-	low, high, _ := s.reader.keys.epochs()
+}
+
+// giveCredit gives the node credit once that is worth a frame. always sends the range of key epochs even if there is no
+// credit.
+func (s *subscription) giveCredit(always bool) {
+	s.mu.Lock()
+	note := s.creditDue(always)
 	s.mu.Unlock()
-	a.conn.enqueue(&creditNote{a, wire.Credit{Messages: c.messages, Bytes: c.bytes, EpochLow: low, EpochHigh: high}})
+	note.send()
+}
+
+// creditDue returns what giveCredit sends, or nil. The caller holds the lock.
+func (s *subscription) creditDue(always bool) *creditNote {
+	a := s.stream
+	if a == nil || s.closing {
+		return nil
+	}
+	c := s.window.room(a.credit)
+	if !always && !s.window.worth(c, len(s.queue) == 0) {
+		return nil
+	}
+	a.credit = a.credit.plus(c)
+	low, high, _ := a.from.reader.Load().keys.epochs()
+	return &creditNote{a, wire.Credit{
+		Messages: uint32(c.messages), Bytes: uint32(c.bytes), EpochLow: low, EpochHigh: high,
+	}}
 }
 
 // leaveNote asks the node to end the stream.
@@ -164,16 +181,20 @@ func (n *leaveNote) frame(dst []byte, _ *conn, _ uint32) ([]byte, waiter, bool) 
 
 func (n *leaveNote) dropped(*conn, error) {}
 
-// unsubscribe asks the node to end the stream and waits for the end. Nothing is delivered after that.
-func (s *subscription) unsubscribe(a *stream) {
-	if !a.conn.enqueue(&leaveNote{a}) {
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.c.ctx, answerTimeout)
-	defer cancel()
-	select {
-	case <-a.ended:
-	case <-ctx.Done():
+// unsubscribe asks the node to end the stream and waits for the end. Nothing is delivered after that. If ctx ends
+// first, it may be called again.
+func (s *subscription) unsubscribe(ctx context.Context) {
+	s.mu.Lock()
+	a := s.stream
+	s.mu.Unlock()
+	if a != nil && a.conn.enqueue(&leaveNote{a}) {
+		select {
+		case <-a.ended:
+		case <-s.c.ctx.Done():
+		case <-time.After(answerTimeout):
+		case <-ctx.Done():
+			return
+		}
 	}
 	s.dropStream(a)
 }

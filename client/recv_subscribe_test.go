@@ -465,7 +465,7 @@ func TestSubscriptionEnds(t *testing.T) {
 			f := newFake(t, 1)
 			_, bob := pair(t, f)
 			f.onRequest(nth(wire.TypeSubscribe, 1, fault{failure: refuseWith(tt.code)}))
-			if err := bob.Subscribe(t.Context(), "box", nil); !isCode(err, tt.want) {
+			if err := bob.Subscribe(t.Context(), "box", doNothing); !isCode(err, tt.want) {
 				t.Errorf("%v", err)
 			}
 		})
@@ -485,7 +485,7 @@ func TestRevokedSubscription(t *testing.T) {
 				r.conn.answer(r.request, &wire.SubscriptionEnd{Code: wire.CodePermissionDenied})
 			}
 		})
-		if err := bob.Subscribe(t.Context(), "box", nil); !isCode(err, CodePermissionDenied) {
+		if err := bob.Subscribe(t.Context(), "box", doNothing); !isCode(err, CodePermissionDenied) {
 			t.Errorf("%v", err)
 		}
 	})

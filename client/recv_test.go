@@ -421,7 +421,7 @@ func TestReceiveErrors(t *testing.T) {
 	if !isCode(err, CodeNoKey) || !strings.Contains(asError(err).Hint, "bob") {
 		t.Errorf("without the key: %v", err)
 	}
-	if err := alice.Subscribe(ctx, "box", nil); !isCode(err, CodeNoKey) {
+	if err := alice.Subscribe(ctx, "box", doNothing); !isCode(err, CodeNoKey) {
 		t.Errorf("subscribing without the key: %v", err)
 	}
 	o := f.options(t, "carol")

@@ -24,6 +24,7 @@ type DeadReason uint8
 const (
 	DeadFailures DeadReason = 1 // failed too often
 	DeadBadSeal  DeadReason = 2
+	DeadVerdict  DeadReason = 3 // its receiver has said so
 )
 
 // Page holds the delivery states of 256 sequence numbers, run-length coded, so that the lease or the ack of a whole

@@ -9,11 +9,12 @@ type DeadReason uint8
 const (
 	DeadFailures DeadReason = 1 // it failed too often
 	DeadBadSeal  DeadReason = 2 // its seal does not verify
+	DeadVerdict  DeadReason = 3 // its receiver has said that it must never come again
 )
 
 // String returns the reason's name.
 func (r DeadReason) String() string {
-	return nameOf("reason_", uint8(r), "", "failures", "bad_seal")
+	return nameOf("reason_", uint8(r), "", "failures", "bad_seal", "verdict")
 }
 
 // DeadList asks for a page of a mailbox's dead messages, in the order of their numbers.

@@ -107,7 +107,7 @@ type Nack struct {
 	Seqs        []SeqRange
 	Code        NackCode
 	AppCode     uint32 // the application's own error code, with NackReject
-	DelayMillis uint32 // with NackRetryAfter and NackReject
+	DelayMillis uint32 // with NackRetryAfter, NackReject and NackRelease
 	Detail      []byte // sealed by the client
 	Options     Options
 }

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// Code says how a command, or one item of it, ended. With every code but CodeOK, the command or item certainly did not
-// happen. A number never changes its meaning.
+// Code says how a command, or one item of it, ended. With every code but CodeOK and CodeDied, the command or item
+// certainly did not happen. A number never changes its meaning.
 type Code uint8
 
 const (
@@ -60,6 +60,8 @@ const (
 	CodeEndsBeforeDue
 	// CodeNoAllowance means that the principal has added too much to the audit log lately.
 	CodeNoAllowance
+	// CodeDied is CodeOK for a nack after which the message is not delivered any more.
+	CodeDied
 )
 
 var codeNames = [...]string{
@@ -86,6 +88,7 @@ var codeNames = [...]string{
 	CodeTooLarge:       "too_large",
 	CodeEndsBeforeDue:  "ends_before_due",
 	CodeNoAllowance:    "no_allowance",
+	CodeDied:           "died",
 }
 
 func (c Code) String() string {

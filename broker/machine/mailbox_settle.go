@@ -26,6 +26,7 @@ type fate struct {
 	done        bool  // acknowledged; the other fields do not matter then
 	badSeal     bool  // dead at once
 	failed      bool  // one more failure; dead if that is one too many
+	final       bool  // dead at once, by a verdict
 	unattempted bool  // the lease does not count as an attempt
 	dueMillis   int64 // not ready before that; 0: at once
 }
@@ -50,6 +51,8 @@ func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Sp
 	switch {
 	case f.badSeal:
 		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadBadSeal
+	case f.final:
+		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadVerdict
 	case f.failed && to.Failures >= mb.settings.failures:
 		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadFailures
 	}
@@ -72,7 +75,9 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 			if to.State == storage.SpanDelayed {
 				o.Deadline = to.Due
 			}
-			mb.giveBack(rows, p, piece, to)
+			if mb.giveBack(rows, p, piece, to); to.State == storage.SpanDead {
+				return CodeDied
+			}
 		}
 		return CodeOK
 	})

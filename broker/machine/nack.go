@@ -20,7 +20,12 @@ const (
 	// NackRelease means that the receiver never looked at the message. It is not a failure and, unlike all others, does
 	// not count as an attempt either.
 	NackRelease NackReason = 6
+	// NackFinal is a failure after which the message is dead, however few it has had. It needs FinalLevel.
+	NackFinal NackReason = 7
 )
+
+// FinalLevel is the level from which on a nack may be final.
+const FinalLevel = 3
 
 // Nack gives back messages that a lease holds. They are ready again at once, or after a delay if there is one.
 type Nack struct {
@@ -48,18 +53,25 @@ func (c *Nack) Append(dst []byte) []byte {
 func (c *Nack) decode(r *codec.Reader, n names) {
 	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), array8(r)
 	c.Reason, c.DelayMillis = NackReason(r.U8()), r.U32()
-	if c.Reason < NackNoKey || c.Reason > NackRelease {
+	if c.Reason < NackNoKey || c.Reason > NackFinal {
 		r.Fail(errUnsupported)
 	}
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
 func (m *Mail) nack(c *Nack, o *Outcome) {
+	if c.Reason == NackFinal && m.levelAt(m.index) < FinalLevel {
+		o.Code = CodeUnsupported
+		return
+	}
 	mb, rows := m.find(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
 	f := fate{badSeal: c.Reason == NackBadSeal, failed: c.Reason == NackReject, unattempted: c.Reason == NackRelease}
+	if c.Reason == NackFinal {
+		f.failed, f.final = true, true
+	}
 	if c.DelayMillis > 0 {
 		f.dueMillis = m.now + min(int64(c.DelayMillis), MaxDelayMillis)
 	}

@@ -93,7 +93,7 @@ func (g *generator) command() command {
 	case n < 84:
 		lease, principal, ranges, box := g.held()
 		c := &Nack{Principal: principal, Mailbox: box, Lease: lease, Ranges: ranges}
-		c.Reason = NackReason(1 + g.IntN(6))
+		c.Reason = NackReason(1 + g.IntN(7))
 		if g.IntN(2) == 0 {
 			c.DelayMillis = uint32(g.IntN(30_000))
 		}

@@ -222,6 +222,11 @@ func (t *twin) apply(c command, e *Entry, at []RecordAddress) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
+	case *Nack:
+		if c.Reason == NackFinal && t.level(e.Index) < 3 {
+			o.Code = CodeUnsupported
+			return o
+		}
 	case *MailboxSet, *KeyringPut, *Move, *Cancel:
 		if t.level(e.Index) < 3 {
 			o.Code = CodeUnsupported
@@ -923,13 +928,19 @@ func (t *twin) nack(b *twinBox, c *Nack, o *Outcome) {
 			t.failed(b, m)
 		case NackReject:
 			t.fail(b, m)
+		case NackFinal:
+			to = twinDead
+			t.fail(b, m)
 		case NackRelease:
 			m.Attempts--
 		}
-		if to == twinDelayed && !(m.justFailed && uint64(m.Failures) >= b.setting(SettingFailures, 20)) {
+		dies := to == twinDead || m.justFailed && uint64(m.Failures) >= b.setting(SettingFailures, 20)
+		if to == twinDelayed && !dies {
 			o.Deadline = until
 		}
-		t.back(b, m, to, until)
+		if t.back(b, m, to, until); dies {
+			return CodeDied
+		}
 		return CodeOK
 	})
 }

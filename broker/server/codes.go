@@ -13,6 +13,7 @@ import (
 // wireCodes translates the machine's codes into those that clients get. Nothing else translates them.
 var wireCodes = [...]wire.Code{
 	machine.CodeOK:             wire.CodeOK,
+	machine.CodeDied:           wire.CodeOK,
 	machine.CodeUnsupported:    wire.CodeUnsupported,
 	machine.CodeMalformed:      wire.CodeBadRequest,
 	machine.CodeNoMailbox:      wire.CodeMailboxGone,

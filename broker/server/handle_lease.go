@@ -56,8 +56,11 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		command.Reason, command.DelayMillis = machine.NackRetry, m.DelayMillis
 	case wire.NackReject:
 		command.Reason, command.DelayMillis = machine.NackReject, m.DelayMillis
+		if m.Final() && g.Level() >= machine.FinalLevel {
+			command.Reason = machine.NackFinal
+		}
 	case wire.NackRelease:
-		command.Reason = machine.NackRelease
+		command.Reason, command.DelayMillis = machine.NackRelease, m.DelayMillis
 	default:
 		c.fail(request, wire.CodeUnsupported, "unknown nack code")
 		return nil
@@ -135,7 +138,11 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 	reply := &wire.LeaseReply{}
 	for _, run := range o.Codes {
 		code := wireCode(run.Code)
-		reply.Add(code, run.Count)
+		if run.Code == machine.CodeDied {
+			reply.AddDied(run.Count)
+		} else {
+			reply.Add(code, run.Count)
+		}
 		switch {
 		case code != wire.CodeOK:
 			m.failures(code).Add(float64(run.Count))

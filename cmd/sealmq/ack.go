@@ -33,12 +33,15 @@ func newAck(a *app) *cobra.Command {
 
 func newNack(a *app) *cobra.Command {
 	var delay time.Duration
-	var release, reject bool
+	var release, reject, final bool
 	c := &cobra.Command{
 		Use: "nack HANDLE...", Short: "Return messages for redelivery", Long: nackHelp, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, handles []string) error {
 			if release && (delay != 0 || reject) {
 				return usage("--release cannot be combined with --delay or --reject")
+			}
+			if final && (delay != 0 || release) {
+				return usage("--final cannot be combined with --delay or --release")
 			}
 			var options []client.NackOption
 			switch {
@@ -50,7 +53,10 @@ func newNack(a *app) *cobra.Command {
 				options = append(options, client.Release())
 			}
 			if reject {
-				options = append(options, client.Reject(0))
+				options = append(options, client.Fail(0))
+			}
+			if final {
+				options = append(options, client.Final())
 			}
 			return a.settle(cmd.Context(), handles, func(ctx context.Context, c *client.Client) []error {
 				return c.Handles(handles...).Nack(ctx, options...)
@@ -60,6 +66,7 @@ func newNack(a *app) *cobra.Command {
 	c.Flags().DurationVar(&delay, "delay", 0, "redeliver after this time, 12h at most, instead of at once")
 	c.Flags().BoolVar(&reject, "reject", false,
 		"count this delivery as a failure: after 20 of them, or as many as the mailbox is set to, a message is dead")
+	c.Flags().BoolVar(&final, "final", false, "never deliver them again: they are dead at once")
 	c.Flags().BoolVar(&release, "release", false, "do not count this delivery as an attempt")
 	return c
 }

@@ -13,9 +13,10 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-const deadHelp = `A message is dead when it has failed too often, or when its seal is wrong. No receiver gets
-it any more. From then on it is kept for 14 days, or as long as the mailbox is set to
-(dead-keep). Mend what made it fail, and deliver it again.`
+const deadHelp = `A message is dead when it has failed too often, when a receiver has said "never again"
+(verdict), or when its seal is wrong. No receiver gets it any more. From then on it is kept
+for 14 days, or as long as the mailbox is set to (dead-keep). Mend what made it fail, and
+deliver it again.`
 
 func newDead(a *app) *cobra.Command {
 	c := group("dead", "List dead messages, deliver them again or remove them",
@@ -131,7 +132,8 @@ func newDeadMove(a *app, remove bool) *cobra.Command {
 		return d.run(cmd.Context(), args[0], args[1:])
 	}
 	c.Flags().BoolVar(&d.all, "all", false, "all dead messages of the mailbox")
-	c.Flags().StringVar(&d.reason, "reason", "", "with --all: only those dead for `REASON`, failures or bad_seal")
+	c.Flags().StringVar(&d.reason, "reason", "",
+		"with --all: only those dead for `REASON` (failures, verdict, bad_seal)")
 	c.Flags().BoolVar(&d.dryRun, "dry-run", false, "with --all: only say how many there are")
 	c.Flags().IntVar(&d.rate, "rate", 0, "with --all: at most `N` messages a second")
 	return c
@@ -146,12 +148,12 @@ func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) er
 		}
 		seqs = append(seqs, seq)
 	}
-	reasons := []string{"", wire.DeadFailures.String(), wire.DeadBadSeal.String()}
+	reasons := []string{"", wire.DeadFailures.String(), wire.DeadVerdict.String(), wire.DeadBadSeal.String()}
 	switch {
 	case d.all == (len(seqs) > 0):
 		return usage("give either the numbers of messages, or --all")
 	case !slices.Contains(reasons, d.reason):
-		return usage("--reason %s: the reasons are failures and bad_seal", d.reason)
+		return usage("--reason %s: the reasons are failures, verdict and bad_seal", d.reason)
 	case !d.all && (d.reason != "" || d.dryRun || d.rate != 0):
 		return usage("--reason, --dry-run and --rate go with --all")
 	case d.rate < 0 || d.rate == 0 && d.rateGiven:
@@ -241,7 +243,7 @@ type deadListDoc struct {
 
 type deadItem struct {
 	Seq       index64 `json:"seq"`
-	Reason    string  `json:"reason"` // failures or bad_seal
+	Reason    string  `json:"reason"` // failures, verdict or bad_seal
 	Attempts  int     `json:"attempts"`
 	Failures  int     `json:"failures"`
 	Bytes     int     `json:"bytes"`

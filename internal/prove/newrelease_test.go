@@ -64,7 +64,7 @@ func TestNewRelease(t *testing.T) {
 	for range failures {
 		messages, err := billing.Receive(t.Context(), "billing.dead", client.Wait(readyWithin))
 		must(t, err)
-		must(t, messages[0].Nack(t.Context(), client.Reject(1)))
+		must(t, messages[0].Nack(t.Context(), client.Fail(1)))
 	}
 	must(t, billing.Close())
 	must(t, c.Stop(t.Context()))

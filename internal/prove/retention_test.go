@@ -40,7 +40,7 @@ func TestEndedMessagesCostNothing(t *testing.T) {
 	must(t, err)
 	ms, err := service.Receive(t.Context(), acked, client.Wait(readyWithin))
 	must(t, err)
-	must(t, ms[0].Nack(t.Context(), client.Reject(1)))
+	must(t, ms[0].Nack(t.Context(), client.Fail(1)))
 	c.set(service, acked, client.MaxMessagesSetting(0))
 
 	fill(t, service, kept, warmUp, 100)

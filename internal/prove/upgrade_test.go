@@ -27,6 +27,7 @@ func TestRollingUpgrade(t *testing.T) {
 			}
 			c.start()
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
+			c.checkFinalNack("prove.old", false)
 			tr := newTraffic(t, c.connect("prove"), "prove.a", "prove.b")
 			c.Binary = present
 			for _, n := range c.Nodes {
@@ -49,9 +50,11 @@ func TestRollingUpgrade(t *testing.T) {
 					t.Errorf("doctor does not find %s: %s", want, found)
 				}
 			}
+			c.checkFinalNack("prove.old", false)
 			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
 				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 			tr.await(200)
+			c.checkFinalNack("prove.old", true)
 			c.checkBodies()
 			shown("nodes upgraded under load", len(c.Nodes))
 			sent, lost := tr.audit()

@@ -1,0 +1,94 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A full batch is handled at once, and the rest after the wait. One that is still gathered at the end goes back.
+func TestBatchesFillOrWait(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.sendMany(25, "x")
+		began, calls := time.Now(), make(chan string, 30)
+		stop := w.workBatch(func(_ context.Context, all []*Message) error {
+			calls <- fmt.Sprint(len(all), " after ", time.Since(began))
+			return nil
+		}, Batch(10, 5*time.Second), Concurrency(3))
+		if got := <-calls + ", " + <-calls + ", " + <-calls; got != "10 after 0s, 10 after 0s, 5 after 5s" {
+			t.Error(got)
+		}
+		w.send("late")
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, 0, "")
+		w.expect(25, stateAcked, 1, 0)
+		w.expect(26, stateReady, 0, 0)
+		if all := taken[*wire.Subscribe](w.f); len(all) != 1 || all[0].Workers() != 30 {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestVerdictsOnABatch(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("each", "x", "x", "all", "x", "x", "x", "poison", "x")
+		w.workBatch(func(_ context.Context, all []*Message) error {
+			switch {
+			case slices.ContainsFunc(all, func(m *Message) bool { return string(m.Body) == "poison" }):
+				panic("poison")
+			case string(all[0].Body) == "each":
+				return BatchError{all[1]: NotNow(time.Hour), all[2]: NeverAgain(nil)}
+			case string(all[0].Body) == "all":
+				return errors.New("broken")
+			}
+			return nil
+		}, Batch(3, time.Second))
+		time.Sleep(500 * time.Millisecond)
+		for i, want := range [][2]int{
+			{stateAcked, 0}, {stateDelayed, 0}, {stateDead, 1},
+			{stateDelayed, 1}, {stateDelayed, 1}, {stateDelayed, 1},
+			{stateAcked, 0}, {stateDelayed, 1}, {stateAcked, 0},
+		} {
+			w.expect(uint64(i+1), want[0], 1, want[1])
+		}
+	})
+}
+
+// A handler that takes long over a small batch keeps its leases, and does not hold messages that come meanwhile.
+func TestSlowBatchLeavesMessagesToOthers(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("1m")
+		w.workBatch(func(ctx context.Context, all []*Message) error { return takeTime(ctx, all[0]) })
+		time.Sleep(time.Second)
+		w.send("0")
+		time.Sleep(50 * time.Second)
+		w.expect(2, stateReady, 0, 0)
+		time.Sleep(10 * time.Second)
+		w.expect(1, stateAcked, 1, 0)
+		w.expect(2, stateAcked, 1, 0)
+	})
+}
+
+// When one message of a batch loses its lease, the others have not failed.
+func TestBatchLosesALease(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("1h", "0")
+		var verdicts []Verdict
+		stop := w.workBatch(func(ctx context.Context, all []*Message) error { return takeTime(ctx, all[0]) },
+			Observe(Hooks{End: func(h Handled) { verdicts = append(verdicts, h.Verdict) }}))
+		time.Sleep(time.Second)
+		w.f.mu.Lock()
+		w.f.boxes["box"].messages[0].state = stateDead
+		w.f.mu.Unlock()
+		time.Sleep(time.Minute)
+		w.expect(2, stateAcked, 1, 0)
+		if stop(); !slices.Equal(verdicts, []Verdict{VerdictLost, VerdictReleased, VerdictDone}) {
+			t.Error(verdicts)
+		}
+	})
+}

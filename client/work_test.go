@@ -1,0 +1,410 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// workshop is a mailbox with a sender and a receiver, in a bubble with a clock of its own.
+type workshop struct {
+	*testing.T
+	f          *fakeCluster
+	alice, bob *Client
+
+	mu     sync.Mutex
+	events []Event
+}
+
+func inWorkshop(t *testing.T, test func(w *workshop)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &workshop{T: t, f: newFake(t, 1)}
+		o := w.f.options(t, "bob")
+		o.OnEvent = func(e Event) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.events = append(w.events, e)
+		}
+		w.alice, w.bob = w.f.client(t, "alice"), connect(t, o)
+		mustCreate(t, w.bob, "box")
+		test(w)
+	})
+}
+
+func (w *workshop) send(bodies ...string) {
+	s := w.alice.Sender("box")
+	for _, body := range bodies {
+		s.Send(w.Context(), []byte(body))
+	}
+	if err := s.Flush(w.Context()); err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *workshop) sendMany(n int, body string) { w.send(slices.Repeat([]string{body}, n)...) }
+
+// start runs a call until stop is called or the test ends.
+func (w *workshop) start(call func(context.Context) error) (stop func() error) {
+	ctx, cancel := context.WithCancel(w.Context())
+	done := make(chan error, 1)
+	go func() { done <- call(ctx) }()
+	stop = sync.OnceValue(func() error {
+		cancel()
+		return <-done
+	})
+	w.Cleanup(func() { stop() })
+	return stop
+}
+
+func (w *workshop) work(handle Handler, opts ...SubscribeOption) (stop func() error) {
+	return w.start(func(ctx context.Context) error { return w.bob.Work(ctx, "box", handle, opts...) })
+}
+
+func (w *workshop) workBatch(handle BatchHandler, opts ...SubscribeOption) (stop func() error) {
+	return w.start(func(ctx context.Context) error { return w.bob.WorkBatch(ctx, "box", handle, opts...) })
+}
+
+// stopsAfter checks how long a call takes to stop, and the code that it ends with, if any.
+func (w *workshop) stopsAfter(stop func() error, want time.Duration, code Code) {
+	w.Helper()
+	began := time.Now()
+	if err := stop(); time.Since(began) != want || (err != nil || code != "") && !isCode(err, code) {
+		w.Errorf("stopped after %v with %v", time.Since(began), err)
+	}
+}
+
+func (w *workshop) expect(seq uint64, state, deliveries, failures int) {
+	w.Helper()
+	if s, d, f := w.f.state("box", seq); s != state || int(d) != deliveries || f != failures {
+		w.Errorf("message %d: state %d, %d deliveries, %d failures", seq, s, d, f)
+	}
+}
+
+func (w *workshop) leased() int {
+	m, err := w.bob.ShowMailbox(w.Context(), "box")
+	if err != nil {
+		w.Fatal(err)
+	}
+	return int(m.Leased)
+}
+
+func (w *workshop) told(kind EventKind) []Event {
+	synctest.Wait()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.events), func(e Event) bool { return e.Kind != kind })
+}
+
+// takeTime works for as long as the body says.
+func takeTime(ctx context.Context, m *Message) error {
+	if d, _ := time.ParseDuration(string(m.Body)); d > 0 && !sleep(ctx, d) {
+		return errors.New("interrupted")
+	}
+	return nil
+}
+
+// Four workers that start one after the other share a backlog, also if the first has just been through a fast stream
+// and its node has credit for hundreds.
+func TestWorkersShareABacklog(t *testing.T) {
+	for _, tt := range []struct {
+		job   string
+		quick int
+	}{{"100ms", 0}, {"1m", 0}, {"100ms", 500}} {
+		inWorkshop(t, func(w *workshop) {
+			var shares [4]atomic.Int32
+			w.sendMany(tt.quick, "0")
+			w.sendMany(120, tt.job)
+			for i := range shares {
+				w.work(func(ctx context.Context, m *Message) error {
+					if string(m.Body) == tt.job {
+						shares[i].Add(1)
+					}
+					return takeTime(ctx, m)
+				})
+				time.Sleep(300 * time.Millisecond)
+			}
+			job, _ := time.ParseDuration(tt.job)
+			time.Sleep(31 * job)
+			total := 0
+			for i := range shares {
+				n := int(shares[i].Load())
+				if total += n; n < 20 || n > 40 {
+					t.Errorf("%+v: worker %d did %d jobs", tt, i, n)
+				}
+			}
+			if total != 120 || !emptied(w.T, w.bob) {
+				t.Errorf("%+v: %d jobs were begun", tt, total)
+			}
+		})
+	}
+}
+
+// Slow workers lease nothing but what they work on, so the mailbox's limit of leases is one of running jobs.
+func TestSlowWorkersTakeNothingAhead(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.sendMany(500, "500ms")
+		for range 50 {
+			w.work(takeTime, Concurrency(2))
+		}
+		time.Sleep(1250 * time.Millisecond)
+		if n := w.leased(); n != 100 {
+			t.Errorf("%d are leased", n)
+		}
+		if time.Sleep(1300 * time.Millisecond); !emptied(w.T, w.bob) {
+			t.Error("some handlers were idle")
+		}
+	})
+}
+
+// Quick handlers get many messages ahead. Those behind a long job go back at no cost, once, and keep their order.
+func TestFairShareFollowsThePace(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.sendMany(600, "0")
+		w.send("40s")
+		w.sendMany(400, "0")
+		var order []uint64
+		stop := subscribe(w.T, w.bob, func(ctx context.Context, m *Message) error {
+			order = append(order, m.Seq)
+			return takeTime(ctx, m)
+		}, FairShare())
+		if time.Sleep(50 * time.Millisecond); w.leased() < 300 {
+			t.Errorf("%d are leased after quick ones", w.leased())
+		}
+		if time.Sleep(time.Second); w.leased() != 1 {
+			t.Errorf("%d are leased during a long job", w.leased())
+		}
+		w.expect(602, stateReady, 0, 0)
+		time.Sleep(time.Minute)
+		w.stopsAfter(stop, 0, "")
+		if n := len(taken[*wire.Subscribe](w.f)); len(order) != 1001 || !slices.IsSorted(order) || n != 2 {
+			t.Errorf("%d streams, handled %v", n, order)
+		}
+	})
+}
+
+// The further away the cluster is, the more a worker takes ahead, or its window could not grow.
+func TestPeriodFollowsTheRoundTrip(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &subscription{window: newWindow(new(workDefaults()))}
+		for range 30 {
+			s.mu.Lock()
+			all := slices.Repeat([]*incoming{{}}, s.window.size.messages)
+			s.window.sent(all[0])
+			s.mu.Unlock()
+			s.free(all...)
+			time.Sleep(150 * time.Millisecond)
+			s.mu.Lock()
+			s.window.answered(all[0])
+			s.mu.Unlock()
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.window.size.messages != fairMessages {
+			t.Errorf("%+v", s.window.size)
+		}
+	})
+}
+
+func TestWorkStopsGracefully(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("15s", "1h", "5s", "0")
+		stop := w.work(func(ctx context.Context, m *Message) error {
+			if err := takeTime(ctx, m); m.Seq != 3 {
+				return err
+			}
+			return errors.New("broken")
+		}, Concurrency(3), Lease(2*time.Second))
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, 20*time.Second, "")
+		w.expect(1, stateAcked, 1, 0)
+		w.expect(2, stateReady, 0, 0)
+		w.expect(3, stateReady, 1, 1) // a failure of its own stays one
+		w.expect(4, stateReady, 0, 0)
+		if told := w.told(EventError); len(told) != 1 {
+			t.Errorf("told %v", told)
+		}
+	})
+}
+
+func TestWorkLeavesAHandlerThatHangs(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("1m")
+		stop := w.work(func(_ context.Context, m *Message) error { return takeTime(context.Background(), m) })
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, 23*time.Second, CodeTimeout)
+		time.Sleep(time.Minute)
+		w.expect(1, stateReady, 0, 0)
+		if n := len(taken[*wire.Ack](w.f)); n > 0 {
+			t.Error("it acked a message that it had given back")
+		}
+	})
+}
+
+func TestWorkStopsWithoutACluster(t *testing.T) {
+	for _, fail := range []func(*fakeCluster){
+		func(f *fakeCluster) { f.setDown("n1", true) },
+		func(f *fakeCluster) { f.onRequest(func(*fakeRequest) fault { return fault{silent: true} }) },
+	} {
+		inWorkshop(t, func(w *workshop) {
+			w.send("2s")
+			stop := w.work(takeTime, StopWithin(3*time.Second))
+			time.Sleep(time.Second)
+			fail(w.f)
+			w.stopsAfter(stop, 3*time.Second, CodeTimeout)
+		})
+	}
+}
+
+func TestGraceWithoutEnd(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("61s")
+		stop := w.work(takeTime, Grace(math.MaxInt64))
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, time.Minute, "")
+	})
+}
+
+// Each verdict reaches the node, the hooks and, where it should, OnEvent. Middleware runs from the outside in.
+func TestVerdictsOfWork(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("done", "failed", "not_now", "never_again", "panic", "own")
+		broken := errors.New("broken")
+		var trace []string
+		named := func(name string) Middleware {
+			return func(next Handler) Handler {
+				return func(ctx context.Context, m *Message) error {
+					trace = append(trace, name)
+					return next(ctx, m)
+				}
+			}
+		}
+		stop := w.work(func(ctx context.Context, m *Message) error {
+			switch time.Sleep(time.Millisecond); string(m.Body) {
+			case "failed":
+				return broken
+			case "not_now":
+				return NotNow(time.Hour)
+			case "never_again":
+				return fmt.Errorf("wrapped: %w", NeverAgain(broken))
+			case "panic":
+				panic("poison")
+			case "own":
+				return m.Nack(ctx, Final())
+			}
+			return nil
+		}, Use(named("a"), named("b")), Use(named("c")), Observe(Hooks{}), Observe(Hooks{
+			Begin: func(*Message) { trace = append(trace, "begin") },
+			End:   func(h Handled) { trace = append(trace, fmt.Sprint(h.Verdict, " ", h.Took)) },
+		}))
+		time.Sleep(500 * time.Millisecond)
+		w.stopsAfter(stop, 0, "")
+		var want []string
+		for _, verdict := range []string{"done", "failed", "not_now", "never_again", "failed", "never_again"} {
+			want = append(want, "begin", "a", "b", "c", verdict+" 1ms")
+		}
+		if !slices.Equal(trace, want) {
+			t.Errorf("%q", trace)
+		}
+		w.expect(1, stateAcked, 1, 0)
+		w.expect(2, stateDelayed, 1, 1)
+		w.expect(3, stateDelayed, 1, 0)
+		w.expect(4, stateDead, 1, 1)
+		w.expect(5, stateDelayed, 1, 1)
+		w.expect(6, stateDead, 1, 1)
+		if told := w.told(EventError); len(told) != 3 || !isCode(told[2].Err, CodePanic) || told[2].Message.Seq != 5 ||
+			!strings.Contains(told[2].Err.Error(), "TestVerdictsOfWork") {
+			t.Errorf("errors: %v", told)
+		}
+		if told := w.told(EventDead); len(told) != 2 || !errors.Is(told[0].Err, broken) || told[0].Mailbox != "box" ||
+			told[0].Message.Seq != 4 || told[1].Message.Seq != 6 {
+			t.Errorf("deaths: %v", told)
+		}
+	})
+}
+
+func TestReleasingDoesNotSpin(t *testing.T) {
+	for _, handle := range []Handler{
+		func(context.Context, *Message) error { return NackWith(nil, Release()) },
+		func(context.Context, *Message) error { return NotNow(0) },
+		func(ctx context.Context, m *Message) error { return m.Nack(ctx, Release()) },
+	} {
+		inWorkshop(t, func(w *workshop) {
+			w.send("x")
+			calls := 0
+			stop := subscribe(w.T, w.bob, func(ctx context.Context, m *Message) error {
+				if calls++; calls > 100 {
+					return nil
+				}
+				return handle(ctx, m)
+			})
+			time.Sleep(950 * time.Millisecond)
+			if w.stopsAfter(stop, 0, ""); calls != 10 {
+				t.Errorf("%d calls in a second", calls)
+			}
+		})
+	}
+}
+
+// A message that its handler has nacked may be back before the handler returns. It is handled again then.
+func TestNackedMessageComesBackAtOnce(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("1s")
+		defer subscribe(w.T, w.bob, func(ctx context.Context, m *Message) error {
+			if m.Attempt == 1 {
+				m.Nack(ctx)
+			}
+			return takeTime(ctx, m)
+		})()
+		time.Sleep(3 * time.Second)
+		w.expect(1, stateAcked, 2, 0)
+	})
+}
+
+// Deliveries that keep coming do not put off the extension of a long job's lease.
+func TestLeaseIsExtendedBesideAStream(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("40s")
+		defer subscribe(w.T, w.bob, takeTime, Concurrency(2))()
+		for range 15 {
+			time.Sleep(3 * time.Second)
+			w.send("0")
+		}
+		w.expect(1, stateAcked, 1, 0)
+	})
+}
+
+func TestWorkRefusesWhatCannotWork(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		ctx, cancel := context.WithTimeout(w.Context(), time.Second)
+		defer cancel()
+		batch := func(context.Context, []*Message) error { return nil }
+		for i, err := range []error{
+			w.bob.Work(ctx, "box", nil),
+			w.bob.WorkBatch(ctx, "box", nil),
+			w.bob.Work(ctx, "box", doNothing, Batch(10, 0)),
+			w.bob.Work(ctx, "box", doNothing, StopWithin(0)),
+			w.bob.Work(ctx, "box", doNothing, Grace(time.Minute), StopWithin(time.Second)),
+			w.bob.WorkBatch(ctx, "box", batch, Use(Once(MemoryOnce(time.Hour)))),
+			w.bob.WorkBatch(ctx, "box", batch, Prefetch(10, 1)),
+		} {
+			if !isCode(err, CodeConfig) {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+		w.send("x")
+		err := w.bob.Work(ctx, "box", func(context.Context, *Message) error { panic("poison") }, nil, Recover(false))
+		if !isCode(err, CodePanic) {
+			t.Errorf("%v", err)
+		}
+	})
+}
