@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -27,6 +28,8 @@ type Client struct {
 	events    events
 	health    health
 	askers    askers
+	rig       *rig.Rig  // nil but with a cluster of package clienttest
+	recorder  *recorder // nil but behind a message that a test has made
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelCauseFunc
@@ -69,7 +72,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	c := &Client{
-		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(),
+		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		transport: &transport{opts.Cluster, opts.roots, opts.certificate, opts.Dial, opts.lookEvery},
 		receiver:  newID(), conns: map[*conn]struct{}{}, boxes: map[string]*mailbox{}, settlers: map[uint16]*settler{},
 	}
@@ -153,6 +156,7 @@ func (c *Client) start(f func()) bool {
 // connected takes over a new connection and starts it, or ends it and says why.
 func (c *Client) connected(conn *conn) error {
 	hello := &conn.hello
+	conn.rig = c.rig
 	if err := c.adopt(hello); err != nil {
 		conn.end(errClosed)
 		return err
@@ -212,7 +216,7 @@ const skewMost = 24 * time.Hour
 
 // noteTime notes how far a node's clock is ahead of this machine's, and warns if they differ too much.
 func (c *Client) noteTime(unixMillis int64) {
-	skew := time.Until(time.UnixMilli(unixMillis))
+	skew := time.UnixMilli(unixMillis).Sub(c.now())
 	if c.skew.Swap(int64(skew)); skew.Abs() > skewIgnored {
 		c.log.Warn("the clock of this machine differs from the cluster's", "by", skew.Round(time.Second))
 	}
@@ -241,7 +245,7 @@ func (c *Client) clusterTime(now time.Time) (time.Time, error) {
 // wrongClock returns an error if this machine's clock is so far from the cluster's that something may look too new or
 // too old only for that reason.
 func (c *Client) wrongClock() error {
-	now, skew := time.Now(), time.Duration(c.skew.Load())
+	now, skew := c.now(), time.Duration(c.skew.Load())
 	if skew.Abs() <= skewIgnored {
 		return nil
 	}

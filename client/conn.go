@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -50,6 +51,7 @@ type conn struct {
 	frames    *wire.FrameReader
 	lookEvery time.Duration // how often keep looks for signs of life
 	replaced  func() bool   // reports whether other nodes now lead all groups
+	rig       *rig.Rig      // that of the client
 
 	wake chan struct{} // wakes the writer; holds one signal
 	dead chan struct{}
@@ -213,7 +215,7 @@ func (c *conn) write() {
 
 // gather appends the frames of the sources whose turn it is.
 func (c *conn) gather(buf []byte) []byte {
-	c.gathering = time.Now()
+	c.gathering = c.rig.Now()
 	for len(buf) < writeBytes {
 		s, request := c.turn()
 		if s == nil {
@@ -222,6 +224,9 @@ func (c *conn) gather(buf []byte) []byte {
 		before := len(buf)
 		out, w, more := s.frame(buf, c, request)
 		buf = out
+		if c.rig != nil && w != nil {
+			buf, w = c.inject(buf, before, request, w)
+		}
 		if p := c.pack(w, buf[before:]); p != nil {
 			if buf = buf[:before]; p.full() {
 				buf = c.ship(buf, p)

@@ -143,7 +143,7 @@ func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
 		return inTheWay("the mailbox has got another owner or policy here")
 	}
 	if _, err = box.changeRing(ctx, known, func(k *keyring) error {
-		in.clashes = k.adopt(ring, time.Now())
+		in.clashes = k.adopt(ring, box.c.now())
 		return nil
 	}); err != nil {
 		return asError(err)

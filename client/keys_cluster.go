@@ -53,13 +53,13 @@ func (b *mailbox) lookRing(ctx context.Context, known *resolved) (*keyring, erro
 // recentRing is lookRing, unless the client has looked a moment ago.
 func (b *mailbox) recentRing(ctx context.Context) (*keyring, error) {
 	known := b.current()
-	if time.Now().UnixNano()-b.lookedAt.Load() < int64(keysLookFor) {
+	if b.c.now().UnixNano()-b.lookedAt.Load() < int64(keysLookFor) {
 		return b.ring(known)
 	}
 	return b.looking.do(ctx, b.c, func(ctx context.Context) (*keyring, error) {
 		ring, err := b.lookRing(ctx, known)
 		if err == nil {
-			b.lookedAt.Store(time.Now().UnixNano())
+			b.lookedAt.Store(b.c.now().UnixNano())
 		}
 		return ring, err
 	})
@@ -101,7 +101,7 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		return nil, definite(CodeConfig, err, "")
 	case err != nil:
 		b.c.log.Warn("the cluster has the keys of a mailbox, and the copy on this host cannot be read", "error", err)
-	case unread != nil && (local == nil || known.record == nil || foreign(known.record, local, time.Now())):
+	case unread != nil && (local == nil || known.record == nil || foreign(known.record, local, b.c.now())):
 		e := definite(CodeBadSeal, unread, "the keys that the cluster keeps for the mailbox do not open")
 		e.Hint = "If sealmq id rekey was interrupted on a host of this service, call it there again"
 		return nil, e

@@ -37,7 +37,7 @@ const (
 func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
 	b.mu.Lock()
 	known = b.known
-	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation && time.Now().Before(b.keepAt)
+	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation && b.c.now().Before(b.keepAt)
 	b.mu.Unlock()
 	if fresh {
 		return known, nil
@@ -80,7 +80,7 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 		}
 	}
 	b.mu.Lock()
-	b.keepAt, b.keptID, b.keptIn = time.Now().Add(pause), known.ref.ID, known.incarnation
+	b.keepAt, b.keptID, b.keptIn = b.c.now().Add(pause), known.ref.ID, known.incarnation
 	b.mu.Unlock()
 	return known, nil
 }
@@ -113,7 +113,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	}
 	least, last := known.leastVersion(ring), max(known.version, ring.lastPublished())
 	ring = ring.formerly(known.former)
-	now := time.Now()
+	now := b.c.now()
 	lacks := known.record != nil && !known.reclaims && last == known.version && foreign(known.record, ring, now)
 	if lacks && known.keys == wire.KeysLocal {
 		b.c.log.Warn("another host has the private keys of a mailbox, and this one makes none")
@@ -367,7 +367,7 @@ func (b *mailbox) tidy(ctx context.Context, known *resolved, ring *keyring) {
 	if known.record == nil || ring == nil {
 		return
 	}
-	now := time.Now()
+	now := b.c.now()
 	drained := b.drained(ctx, known, ring, now)
 	if next := tidied(ring, known, drained, now); next == nil {
 		return
@@ -476,5 +476,5 @@ func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time
 	if err != nil {
 		return time.Time{}, false, definite(CodeBadSeal, err, "the mailbox's key record does not parse")
 	}
-	return record.NotAfter, time.Until(record.NotAfter) <= keysEndSoon, nil
+	return record.NotAfter, record.NotAfter.Sub(c.now()) <= keysEndSoon, nil
 }

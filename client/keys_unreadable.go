@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -45,7 +44,7 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	if err != nil {
 		return box, nil, err
 	}
-	if known.keys != wire.KeysCluster && foreign(known.record, ring, time.Now()) {
+	if known.keys != wire.KeysCluster && foreign(known.record, ring, c.now()) {
 		e := definite(CodeNoKey, nil, "another host has keys of the mailbox, which may open everything")
 		e.Hint = "Ask there, or bring its keyring directory"
 		return box, nil, e

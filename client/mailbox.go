@@ -114,7 +114,7 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	b.mu.Lock()
 	known = b.known
 	b.mu.Unlock()
-	if b.holds(known) && time.Since(known.at) < fresh {
+	if b.holds(known) && b.c.now().Sub(known.at) < fresh {
 		return known, nil
 	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
@@ -148,7 +148,7 @@ func (b *mailbox) current() *resolved {
 // knownFor returns how long ago the cluster was asked about the mailbox.
 func (b *mailbox) knownFor() time.Duration {
 	if known := b.current(); known != nil {
-		return time.Since(known.at)
+		return b.c.now().Sub(known.at)
 	}
 	return 0
 }
@@ -196,7 +196,7 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *newestRecord) (*resolved, error) {
 	next := &resolved{
 		ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
-		owner: reply.Owner, at: time.Now(), version: reply.RecordVersion,
+		owner: reply.Owner, at: b.c.now(), version: reply.RecordVersion,
 		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
 		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
 		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation,
@@ -239,7 +239,7 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *ne
 func (b *mailbox) verify(reply *wire.ResolveReply) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
-		err = record.Verify(time.Now(), b.name)
+		err = record.Verify(b.c.now(), b.name)
 	}
 	if errors.Is(err, envelope.ErrExpired) {
 		// Check everything else as of the last moment at which the record was valid.
@@ -303,13 +303,13 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		return nil, definite(CodeConfig, nil, "sending needs an identity")
 	}
 	if s := b.session.Load(); s != nil {
-		if usable, renew := s.usable(time.Now().UnixNano()); usable && !renew {
+		if usable, renew := s.usable(b.c.now().UnixNano()); usable && !renew {
 			return s, nil
 		}
 	}
 	known := b.current()
-	if !known.opens() || !b.holds(known) || known.behind || time.Since(known.at) > recordFresh ||
-		time.Now().After(known.record.NotAfter) {
+	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
+		b.c.now().After(known.record.NotAfter) {
 		fresh, err := b.resolving.do(ctx, b.c, b.ask)
 		switch {
 		case err == nil:
@@ -322,7 +322,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		b.outdated(known.ref)
 		return nil, known.signer.namesake()
 	}
-	now := time.Now()
+	now := b.c.now()
 	stage := b.stage.Load()
 	wanted := b.c.sessionFor(stage)
 	lasts, ahead := b.c.sessionLasts(wanted)

@@ -53,7 +53,7 @@ func (d *delivery) decode(from *conn) (*delivery, Empty, error) {
 		return nil, why, nil
 	}
 	left := time.Duration(d.LeaseMillis) * time.Millisecond
-	d.lease = &lease{mailbox: d.Mailbox, id: d.Lease, incarnation: from.hello.Incarnation}
+	d.lease = &lease{mailbox: d.Mailbox, id: d.Lease, incarnation: from.hello.Incarnation, rig: from.rig}
 	d.lease.extended(left)
 	d.left.Store(int32(len(d.Items)))
 	return d, 0, nil
@@ -175,7 +175,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.box.c,
 	}
-	now := time.Now()
+	now := r.box.c.now()
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no
 	}

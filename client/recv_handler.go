@@ -59,7 +59,7 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 		s.refuse(in, no)
 		return false
 	}
-	now := time.Now()
+	now := s.c.now()
 	s.mu.Lock()
 	lost := in.lost || !now.Before(in.lease.ends()) // another receiver has the message by now, or will get it
 	if lost {

@@ -1,9 +1,19 @@
 package client
 
-import "time"
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/rig"
+)
 
 // keepLeases extends the leases of messages that wait for a handler or are being handled.
 func (s *subscription) keepLeases(stop <-chan struct{}) {
+	defer s.c.rig.Watch(rig.Clients, func(context.Context) bool {
+		s.extendAll().Wait()
+		return true
+	})()
 	for {
 		timer := time.NewTimer(s.untilExtension())
 		select {
@@ -36,9 +46,9 @@ func (s *subscription) untilExtension() time.Duration {
 	return max(shortest/extendLooks, 50*time.Millisecond)
 }
 
-// extendAll extends every lease of which less than two thirds are left.
-func (s *subscription) extendAll() {
-	now := time.Now()
+// extendAll extends every lease of which less than two thirds are left. It does not wait for the answers.
+func (s *subscription) extendAll() (answered *sync.WaitGroup) {
+	now := s.c.now()
 	var due []*incoming
 	s.mu.Lock()
 	for _, in := range s.held {
@@ -48,16 +58,20 @@ func (s *subscription) extendAll() {
 	}
 	s.mu.Unlock()
 	v := verdict{kind: verdictExtend, leaseMillis: leaseMillis(s.opts.lease)}
+	answered = new(sync.WaitGroup)
+	answered.Add(len(due))
 	for _, in := range due {
 		s.mu.Lock()
 		l := in.lease
 		s.mu.Unlock()
 		s.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, lease: l, then: func(err error) {
+			defer answered.Done()
 			if isCode(err, CodeLeaseLost) {
 				s.lost(in, l)
 			}
 		}})
 	}
+	return answered
 }
 
 // lost ends the handling of a message whose lease is gone, unless the message has come again under another one.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -62,7 +63,8 @@ type lease struct {
 	length  atomic.Int64 // in nanoseconds, from when it was given or last extended
 	endsAt  atomic.Int64 // unix nanoseconds, on this clock
 
-	incarnation uint64 // of the node that gave it
+	incarnation uint64   // of the node that gave it
+	rig         *rig.Rig // that of the client
 }
 
 func (l *lease) ends() time.Time { return time.Unix(0, l.endsAt.Load()) }
@@ -73,7 +75,7 @@ func (l *lease) lasts() time.Duration { return time.Duration(l.length.Load()) }
 // extended notes that the lease lasts for left from now.
 func (l *lease) extended(left time.Duration) {
 	l.length.Store(int64(left))
-	l.endsAt.Store(time.Now().Add(left).UnixNano())
+	l.endsAt.Store(l.rig.Now().Add(left).UnixNano())
 }
 
 // Handle returns the message's handle as text. With it another process of the same principal can settle the message;
@@ -174,6 +176,9 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 }
 
 func (m *Message) settle(ctx context.Context, v verdict) error {
+	if m.c.recorder != nil {
+		return m.c.recorder.settle(m, v)
+	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	result := make(chan error, 1)

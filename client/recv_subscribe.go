@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/rig"
 )
 
 // Handler handles one message. If it returns nil, the message is acked and gone; after an error it is delivered again
@@ -178,6 +180,12 @@ func (s *subscription) await(ctx context.Context, a *stream) (lasted bool, err e
 	defer look.Stop()
 	looked := make(chan struct{}, 1)
 	looked <- struct{}{}
+	defer s.c.rig.Watch(rig.Clients, func(context.Context) bool {
+		<-looked
+		s.look(a)
+		looked <- struct{}{}
+		return true
+	})()
 	for {
 		select {
 		case <-ctx.Done():

@@ -27,6 +27,9 @@ func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (S
 	if m.ReplyTo == "" {
 		return Sent{}, definite(CodeBadRequest, nil, "the message names no mailbox for answers")
 	}
+	if m.c.recorder != nil {
+		return m.c.recorder.reply(m, body, opts), nil
+	}
 	return m.c.Send(ctx, m.ReplyTo, body, append([]SendOption{Answering(m), Correlation(m.Correlation)}, opts...)...)
 }
 

@@ -173,7 +173,7 @@ func (s *Sender) resealAll(ctx context.Context, gone bool) error {
 			s.box.outdated(ref)
 		}
 	}
-	session, err := s.box.sealing(ctx, time.Now().UnixNano())
+	session, err := s.box.sealing(ctx, s.c.now().UnixNano())
 	if err != nil {
 		return err
 	}

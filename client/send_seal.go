@@ -45,10 +45,10 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 // changes if the mailbox was deleted and made again.
 func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 	if p.keyed && p.session.mailbox != session.mailbox {
-		s.nameKeyed(p, session, time.Now())
+		s.nameKeyed(p, session, s.c.now())
 	}
 	message := envelope.Message{Form: session.form, Body: p.body}
-	now := time.Now()
+	now := s.c.now()
 	p.extra.fill(&message, now)
 	return s.sealInto(p, session, &message, now)
 }

@@ -163,7 +163,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if waited {
 		now = time.Now()
 	}
-	if err = s.enqueue(ctx, p, now); err != nil {
+	if err = s.enqueue(ctx, p, s.c.rig.At(now)); err != nil {
 		s.free(p.bytes)
 	}
 	return err
@@ -195,7 +195,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			if session, err = s.newerSession(ctx, p, now); err != nil {
 				return sealError(err)
 			}
-			now = time.Now() // it may have waited for keys
+			now = s.c.now() // it may have waited for keys
 		}
 		s.sealing.Lock()
 		if err := s.sealer.seal(p, session, now); err != nil {
@@ -211,7 +211,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			default:
 				return sealError(err)
 			}
-			now = time.Now()
+			now = s.c.now()
 			continue
 		}
 		s.mu.Lock()

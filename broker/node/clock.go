@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/rig"
 )
 
 // slewPart bounds the slewing of the clock: it runs at most 1/slewPart faster or slower than the monotonic clock.
@@ -24,6 +26,7 @@ const (
 type clock struct {
 	monotonic func() time.Duration // time since some fixed moment
 	wall      func() time.Time
+	rig       *rig.Rig // nil but in test clusters, where all nodes share it: so they compare their clocks without it
 
 	mu   sync.Mutex
 	at   time.Duration // monotonic time at the last reading
@@ -33,12 +36,14 @@ type clock struct {
 	compared atomic.Bool // compared with the clocks of other nodes, if there are any
 }
 
-func newClock(wall func() time.Time) *clock {
+func newClock(wall func() time.Time, r *rig.Rig) *clock {
 	start := time.Now()
 	if wall == nil {
 		wall = time.Now
 	}
-	return clockOf(func() time.Duration { return time.Since(start) }, wall)
+	c := clockOf(func() time.Duration { return time.Since(start) }, wall)
+	c.rig = r
+	return c
 }
 
 func clockOf(monotonic func() time.Duration, wall func() time.Time) *clock {
@@ -56,7 +61,7 @@ func (c *clock) now() int64 {
 		most := passed / slewPart
 		c.time += min(max(wall-c.time, -most), most)
 	}
-	return c.time / int64(time.Millisecond)
+	return (c.time + int64(c.rig.Ahead())) / int64(time.Millisecond)
 }
 
 // correct makes the clock go by a time that the wall clock is behind by off. If that is a correction, or ends one, and

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -56,7 +57,7 @@ const repeatedEvery = time.Second
 func Open(o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, repeatedEvery), opened: time.Now(),
-		clock: newClock(o.Testing.Wall), metrics: newMetrics(o.Metrics),
+		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics),
 		alike: alike{own: digestsOf(o.Alike), differing: map[string][]string{}},
 	}
 	var err error

@@ -2,7 +2,6 @@ package server
 
 import (
 	"sync"
-	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -29,7 +28,7 @@ func (c *conn) mayRenew(mb *storage.Mailbox, bytes int) error {
 	if err == nil || mb.KeyVersion == 0 {
 		return err
 	}
-	a, now := c.account, time.Now()
+	a, now := c.account, c.server.rig.Now()
 	cost, burst := costOf(max(bytes, 1<<10), renewRate)
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -75,7 +75,7 @@ func (c *conn) maySpend(mb *storage.Mailbox, inits [][]byte, messages, bytes int
 	for _, init := range inits {
 		bytes += len(init)
 	}
-	if wait := c.account.spend(c.limiting(mb), time.Now(), messages, bytes); wait > 0 {
+	if wait := c.account.spend(c.limiting(mb), c.server.rig.Now(), messages, bytes); wait > 0 {
 		return overLimit(wait)
 	}
 	return nil
@@ -88,7 +88,7 @@ func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, wait time
 	if len(grants) == 0 || len(m.Items) == 0 {
 		return len(m.Items), 0, nil
 	}
-	now, sender := time.Now(), senderKey{mb.ID, m.Producer}
+	now, sender := c.server.rig.Now(), senderKey{mb.ID, m.Producer}
 	if first, ok := c.limited[sender]; ok && first.id != m.Items[0].Header.ID && now.Sub(first.due) < keepsPlace {
 		return 0, 0, overLimit(first.due.Sub(now))
 	}

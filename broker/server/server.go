@@ -46,6 +46,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/storage"
@@ -156,6 +157,7 @@ type Server struct {
 	repeated *throttle.Log // for log lines that clients can cause as often as they like
 	metrics  *Metrics
 	numbers  numbering
+	rig      *rig.Rig // nil but in test clusters
 
 	clients  *listener
 	outboxes *budget
@@ -191,6 +193,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 		creating: newMailboxes{of: map[[16]byte]int{}}, blocks: make(chan struct{}, 1),
 	}
 	s.numbers = numbering(wire.SeqBase(n.Incarnation()))
+	s.rig = rig.OfCluster(o.Cluster)
 	s.clients = newListener(s, o.Listener, o.TLS)
 	s.recording = make(chan struct{}, recordsOfNode)
 	rand.Read(s.start[:])
@@ -212,7 +215,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
 	for _, g := range s.mail {
-		s.unfollow = append(s.unfollow, g.Follow(g.follow))
+		s.unfollow = append(s.unfollow, g.Follow(g.follow), s.rig.Watch(rig.Nodes, g.catchUp))
 		s.upkeep.Go(func() { g.expire(ctx) })
 		s.upkeep.Go(func() { g.deleteErased(ctx) })
 	}
@@ -273,7 +276,7 @@ func (s *Server) watchCertificates(ctx context.Context) {
 			return
 		case <-look.C:
 			s.clients.outdated(time.UnixMilli(s.node.NowMillis()))
-			s.shares.tidy(time.Now())
+			s.shares.tidy(s.rig.Now())
 		}
 	}
 }

@@ -1,5 +1,5 @@
-// Package clienttest starts a real SealMQ cluster for the tests of a program: one node inside the test's process, on a
-// free port of this machine, with TLS, rights, sealing and encryption on disk. It is gone when the test ends.
+// Package clienttest starts a real SealMQ cluster for the tests of a program: inside the test's process, on free ports
+// of this machine, with TLS, rights, sealing and encryption on disk. It is gone when the test ends.
 //
 //	func TestOrders(t *testing.T) {
 //		cluster := clienttest.Start(t)
@@ -14,152 +14,142 @@
 //		...
 //	}
 //
-// Pass [Cluster.Context] to code that takes the path of a context file. Import this package from tests only: it
-// contains the whole server.
+// What there is to test with:
+//
+//   - A handler alone, without a cluster: [Handle].
+//   - Code that connects by itself: [Cluster.Identity] and [Cluster.ContextOf].
+//   - A missing right: [Options.NoGrants], [Cluster.Grant] and [Cluster.RemoveGrants].
+//   - A lost node: [Options.Nodes], [Cluster.Failover], [Cluster.Kill] and [Cluster.Revive].
+//   - Leases, delays, back-off and expiry: [Cluster.Advance] and [Cluster.WaitIdle].
+//   - Refused requests and lost answers: [Cluster.Inject].
+//
+// Each cluster has its own clock and faults, so tests may run in parallel. A method that cannot do its work ends the
+// test, like t.Fatal. Import this package from tests only: it contains the whole server.
 package clienttest
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/rig"
 )
 
-// Cluster is a running cluster of one node. [Start] makes one.
+// Options say which cluster [StartWith] starts.
+type Options struct {
+	// Nodes is the number of nodes, 1 unless set. A failover takes 3.
+	Nodes int
+	// NoGrants leaves new identities without any right, as they are in production.
+	NoGrants bool
+	// Logger gets the log of the nodes, and of the clients that the cluster makes. If it is nil, the troubles of nodes
+	// go to the test's output.
+	Logger *slog.Logger
+}
+
+// Cluster is a running cluster. [Start] makes one.
 type Cluster struct {
 	// Context is the path of a context file, for code that takes one. It acts as the identity "test".
 	Context string
 
-	t    testing.TB
-	tree *local.Cluster
+	t      testing.TB
+	o      Options
+	id     string
+	tree   *local.Cluster
+	rig    rig.Rig
+	faults faults
+	admin  *client.Client
 
-	mu    sync.Mutex
-	admin *client.Client
-	known map[string]bool
+	identities sync.Map // by name: the *sync.Once that makes it
+	down       sync.Map // the names of killed nodes
 }
 
-// readyWithin is how long the node may take to start before the test fails.
-const readyWithin = 30 * time.Second
+const (
+	// patience is how long the cluster may take for anything before the test fails.
+	patience = 2 * time.Minute
+	// lookEvery is how often a method looks whether what it waits for has happened.
+	lookEvery = 10 * time.Millisecond
+	// A node holds 13 segments on its disk before the first message, and the journal grows to journalBytes.
+	segmentBytes, journalBytes = 256 << 10, 16 << 20
+)
 
-// operator is the identity that gives the others their rights.
-const operator = "admin"
-
-// Start starts a cluster. It ends with the test.
+// Start starts a cluster of one node. It ends with the test.
 func Start(t testing.TB) *Cluster {
 	t.Helper()
-	tree, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: 1})
-	if err != nil {
-		t.Fatalf("clienttest: %v", err)
+	return StartWith(t, Options{})
+}
+
+// StartWith is [Start] with options.
+func StartWith(t testing.TB, o Options) *Cluster {
+	t.Helper()
+	c := &Cluster{t: t, o: o}
+	tree, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1)})
+	c.must(err, "making the cluster")
+	c.tree, c.id = tree, hex.EncodeToString(tree.Nodes[0].Options.Cluster[:])
+	names := []string{c.id}
+	for _, n := range tree.Nodes {
+		n.Options.JournalSegmentBytes, n.Options.JournalBytes = segmentBytes, journalBytes
+		names = append(names, n.Options.Client.Address)
 	}
-	c := &Cluster{Context: local.ContextFile(tree.Dir), t: t, tree: tree, known: map[string]bool{}}
-	tree.Logger = func(string) *slog.Logger {
-		return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	c.rig.Fault = c.faults.take
+	t.Cleanup(c.rig.Install(names...))
+	level := slog.LevelWarn
+	if len(tree.Nodes) > 1 {
+		level = slog.LevelError // nodes warn whenever another one starts or ends
 	}
-	tree.Fatal = func(_ string, err error) { t.Errorf("clienttest: the node's disk failed: %v", err) }
-	ctx, cancel := context.WithTimeout(t.Context(), readyWithin)
-	defer cancel()
-	if err := tree.Start(ctx); err != nil {
-		t.Fatalf("clienttest: %v", err)
-	}
+	log := cmp.Or(o.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})))
+	tree.Logger = func(node string) *slog.Logger { return log.With("on", node) }
+	tree.Fatal = func(node string, err error) { t.Errorf("clienttest: node %s has failed: %v", node, err) }
 	t.Cleanup(tree.Close)
-	c.identity(operator, local.Operator)
-	c.identity("test", local.Service)
-	if err := c.saveContext(); err != nil {
-		t.Fatalf("clienttest: %v", err)
-	}
-	if c.admin, err = client.Connect(ctx, client.FromContext(c.Context).As(operator)); err != nil {
-		t.Fatalf("clienttest: %v", err)
-	}
-	t.Cleanup(func() { c.admin.Close() })
-	c.allow("test")
+	c.do("starting the nodes", tree.Start)
+
+	c.Context = local.ContextFile(tree.Dir)
+	c.saveContext(c.Context, "test")
+	c.admin = c.Admin()
+	c.awaitLeaders()
+	c.create("test")
 	return c
 }
 
-// Client connects as the identity with that name, and creates the identity if there is none yet. Every identity may
-// create mailboxes, send to all mailboxes, and receive from those that it created. The client is closed when the test
-// ends.
-func (c *Cluster) Client(name string) *client.Client {
+func (c *Cluster) must(err error, doing string) {
 	c.t.Helper()
-	if c.identity(name, local.Service) {
-		c.allow(name)
-	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
-	defer cancel()
-	conn, err := client.Connect(ctx, client.FromContext(c.Context).As(name))
 	if err != nil {
-		c.t.Fatalf("clienttest: connecting as %s: %v", name, err)
+		c.t.Fatalf("clienttest: %s: %v", doing, err)
 	}
-	c.t.Cleanup(func() { conn.Close() })
-	return conn
 }
 
-// Restart kills the node, as a crash of its process would, and starts it again on the same files.
-func (c *Cluster) Restart() {
+// do ends the test if f fails. It also works in a cleanup, when the test's own context has ended.
+func (c *Cluster) do(doing string, f func(context.Context) error) {
 	c.t.Helper()
-	name := c.tree.Nodes[0].Name
-	if err := c.tree.Kill(name); err != nil {
-		c.t.Fatalf("clienttest: %v", err)
-	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	if err := c.tree.StartNode(ctx, name); err != nil {
-		c.t.Fatalf("clienttest: %v", err)
-	}
+	c.must(f(ctx), doing)
 }
 
-// identity creates an identity's files. It returns false if they exist already.
-func (c *Cluster) identity(name string, role local.Role) (made bool) {
+// notYet says what await still waits for.
+type notYet string
+
+func (e notYet) Error() string { return string(e) }
+
+// await is do, and repeats f for as long as it returns a notYet.
+func (c *Cluster) await(doing string, f func(context.Context) error) {
 	c.t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.known[name] {
-		return false
-	}
-	c.known[name] = true
-	dir := local.IdentityDir(c.tree.Dir, name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		c.t.Fatalf("clienttest: %v", err)
-	}
-	id, err := envelope.NewIdentity(name)
-	if err == nil {
-		err = client.WriteIdentity(filepath.Join(dir, "identity.key"), id)
-	}
-	if err == nil {
-		err = local.Issue(local.CADir(c.tree.Dir), dir, name, role, 0)
-	}
-	if err != nil {
-		c.t.Fatalf("clienttest: identity %s: %v", name, err)
-	}
-	return true
-}
-
-// allow lets an identity create mailboxes, and send to all of them.
-func (c *Cluster) allow(name string) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
-	defer cancel()
-	spec := client.GrantSpec{Subject: name, Actions: "send,stat,manage", Resource: ">"}
-	if _, _, err := c.admin.EnsureGrant(ctx, spec); err != nil {
-		c.t.Fatalf("clienttest: rights of %s: %v", name, err)
-	}
-}
-
-func (c *Cluster) saveContext() error {
-	o := c.tree.Nodes[0].Options
-	ctx := &client.Context{
-		Name: "test", Cluster: hex.EncodeToString(o.Cluster[:]), CA: filepath.Join("ca", "client.crt"),
-		Identity: filepath.Join("id", "test"), Nodes: map[string]string{},
-	}
-	for _, m := range o.Members {
-		ctx.Nodes[m.Node] = m.Client
-	}
-	return ctx.Save(c.Context)
+	c.do(doing, func(ctx context.Context) (last error) {
+		for ; ; time.Sleep(lookEvery) {
+			err := f(ctx)
+			if err != nil && ctx.Err() != nil {
+				return cmp.Or(last, err)
+			}
+			if _, again := err.(notYet); !again {
+				return err
+			}
+			last = err
+		}
+	})
 }

@@ -1,0 +1,131 @@
+package clienttest
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// operator is the identity that gives the others their rights.
+const operator = "admin"
+
+// Client connects as the identity with that name, and creates the identity if there is none yet. Unless
+// [Options.NoGrants] is set, a new identity may create mailboxes, send to all mailboxes, and receive from those that it
+// created. The client is closed when the test ends.
+func (c *Cluster) Client(name string) *client.Client {
+	c.t.Helper()
+	return c.Connect(c.Identity(name))
+}
+
+// Admin connects as the operator "admin", who manages the cluster and neither sends nor receives.
+func (c *Cluster) Admin() *client.Client {
+	c.t.Helper()
+	return c.Client(operator)
+}
+
+// Identity is like [Cluster.Client], but only returns the options to connect with.
+func (c *Cluster) Identity(name string) client.Options {
+	c.t.Helper()
+	c.create(name)
+	o := client.FromContext(c.Context).As(name)
+	o.Logger = c.o.Logger
+	return o
+}
+
+// Connect is [client.Connect] for a client that is closed when the test ends.
+func (c *Cluster) Connect(o client.Options) (conn *client.Client) {
+	c.t.Helper()
+	c.do("connecting", func(ctx context.Context) (err error) {
+		conn, err = client.Connect(ctx, o)
+		return err
+	})
+	c.t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// ContextOf is like [Cluster.Identity], but returns the path of a context file.
+func (c *Cluster) ContextOf(name string) string {
+	c.t.Helper()
+	c.create(name)
+	path := filepath.Join(c.tree.Dir, "context-"+name+".toml")
+	c.saveContext(path, name)
+	return path
+}
+
+// Grant gives a right, as in "sealmq grant add shop send,stat billing". It holds when Grant returns.
+func (c *Cluster) Grant(subject, actions, resource string) {
+	c.t.Helper()
+	c.do("adding a grant for "+subject, func(ctx context.Context) error {
+		_, _, err := c.admin.EnsureGrant(ctx, client.GrantSpec{Subject: subject, Actions: actions, Resource: resource})
+		return err
+	})
+}
+
+// RemoveGrants removes all grants with exactly this subject, which must have one. An owner needs no grant for its own
+// mailboxes.
+func (c *Cluster) RemoveGrants(subject string) {
+	c.t.Helper()
+	c.do("removing the grants of "+subject, func(ctx context.Context) error {
+		grants, err := client.Collect(c.admin.Grants(ctx, client.GrantFilter{Subject: subject}))
+		if err == nil && len(grants) == 0 {
+			return errors.New("there are none")
+		}
+		for _, g := range grants {
+			if _, err := c.admin.RemoveGrant(ctx, g.ID); err != nil {
+				return err
+			}
+		}
+		return err
+	})
+}
+
+// create makes an identity's files and grants, unless that was done before.
+func (c *Cluster) create(name string) {
+	c.t.Helper()
+	c.must(pki.CheckID(name), "creating an identity")
+	once, _ := c.identities.LoadOrStore(name, new(sync.Once))
+	once.(*sync.Once).Do(func() {
+		role := local.Service
+		if name == operator {
+			role = local.Operator
+		}
+		c.must(c.writeIdentity(name, role), "creating the identity "+name)
+		if role == local.Service && !c.o.NoGrants {
+			c.Grant(name, "send,stat,manage", ">")
+		}
+	})
+}
+
+func (c *Cluster) writeIdentity(name string, role local.Role) error {
+	id, err := envelope.NewIdentity(name)
+	if err != nil {
+		return err
+	}
+	dir := local.IdentityDir(c.tree.Dir, name)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if err := client.WriteIdentity(filepath.Join(dir, "identity.key"), id); err != nil {
+		return err
+	}
+	return local.Issue(local.CADir(c.tree.Dir), dir, name, role, 0)
+}
+
+func (c *Cluster) saveContext(path, identity string) {
+	c.t.Helper()
+	file := &client.Context{
+		Name: "test", Cluster: c.id, CA: filepath.Join("ca", "client.crt"), Identity: filepath.Join("id", identity),
+		Nodes: map[string]string{},
+	}
+	for _, m := range c.tree.Nodes[0].Options.Members {
+		file.Nodes[m.Node] = m.Client
+	}
+	c.must(file.Save(path), "saving a context")
+}

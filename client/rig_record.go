@@ -1,0 +1,73 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func init() { rig.Record = record }
+
+// recorder stands in for the cluster behind the message that a test gives to a handler.
+type recorder struct {
+	mu sync.Mutex
+	rig.Handled
+}
+
+// recorderLease is the lease of a mailbox that is set to no other.
+const recorderLease = 30 * time.Second
+
+func record(message any) func(error) rig.Handled {
+	m, r := message.(*Message), new(recorder)
+	m.c, m.stranger = &Client{recorder: r}, nil
+	m.lease.Store(new(lease))
+	m.lease.Load().extended(recorderLease)
+	return func(err error) rig.Handled {
+		if err == nil {
+			r.settle(m, verdict{kind: verdictAck})
+		} else {
+			r.settle(m, nackFor(err, m.Attempt, defaultDelays))
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.Handled
+	}
+}
+
+// settle answers as a node does: the first verdict ends the lease, and an ack may be repeated.
+func (r *recorder) settle(m *Message, v verdict) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.Verdict != "" && (v.kind != verdictAck || r.Verdict != string(VerdictDone)):
+		return fromCode(wire.CodeLeaseLost, 0, "")
+	case v.kind == verdictExtend:
+		d := cmp.Or(time.Duration(v.leaseMillis)*time.Millisecond, recorderLease)
+		m.lease.Load().extended(d)
+		r.Extensions = append(r.Extensions, d)
+	default:
+		r.Verdict, r.Code = string(v.name()), v.appCode
+		if !v.final {
+			r.Delay = time.Duration(v.delayMillis) * time.Millisecond
+		}
+	}
+	return nil
+}
+
+func (r *recorder) reply(to *Message, body []byte, opts []SendOption) Sent {
+	var p Pending
+	p.setOptions(append([]SendOption{Correlation(to.Correlation)}, opts...))
+	o := p.options()
+	m := &Message{
+		ID: newID(), Mailbox: to.ReplyTo, Body: bytes.Clone(body), ContentType: o.contentType, ReplyTo: o.replyTo,
+		Correlation: o.correlation, TraceContext: o.trace, Headers: o.headers,
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Replies = append(r.Replies, m)
+	return Sent{ID: m.ID}
+}

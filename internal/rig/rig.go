@@ -1,0 +1,131 @@
+// Package rig joins a test cluster to the nodes and clients in its process, so that a test can move their clocks and
+// make requests fail. It must not know what a node or a client does.
+//
+// Only package clienttest makes a Rig, and no option, file or variable of the environment leads to one. Everywhere else
+// [Of] returns nil, which tells the machine's time and changes nothing.
+package rig
+
+import (
+	"context"
+	"encoding/hex"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Rig belongs to one test cluster.
+type Rig struct {
+	// Fault is asked about each request of a client, by its wire type. It returns the wire code to answer with in place
+	// of the node, or 0. If done is set, the node gets the request all the same.
+	Fault func(principal string, request uint8) (code uint16, done bool)
+
+	ahead atomic.Int64
+
+	mu       sync.Mutex
+	watchers []*watcher
+}
+
+// rigs has the rigs of this process, by the client addresses of their nodes and by the ids of their clusters.
+var rigs sync.Map
+
+// Install makes [Of] return r for each of the names, until remove is called.
+func (r *Rig) Install(names ...string) (remove func()) {
+	for _, name := range names {
+		rigs.Store(name, r)
+	}
+	return func() {
+		for _, name := range names {
+			rigs.CompareAndDelete(name, r)
+		}
+	}
+}
+
+// Of returns the rig of the first name that has one, or nil.
+func Of(names ...string) *Rig {
+	for _, name := range names {
+		if r, ok := rigs.Load(name); ok {
+			return r.(*Rig)
+		}
+	}
+	return nil
+}
+
+// OfCluster returns the rig of a cluster, or nil.
+func OfCluster(id [16]byte) *Rig { return Of(hex.EncodeToString(id[:])) }
+
+// Ahead returns how far the clock was moved.
+func (r *Rig) Ahead() time.Duration {
+	if r == nil {
+		return 0
+	}
+	return time.Duration(r.ahead.Load())
+}
+
+// At returns what the clock says when the machine's says t.
+func (r *Rig) At(t time.Time) time.Time {
+	if r == nil {
+		return t
+	}
+	return r.moved(t)
+}
+
+//go:noinline
+func (r *Rig) moved(t time.Time) time.Time { return t.Add(r.Ahead()) } // so that At stays small enough to be inlined
+
+// Now returns the time for leases, messages, sessions and keys. Timeouts and pauses go by [time.Now].
+func (r *Rig) Now() time.Time { return r.At(time.Now()) }
+
+// Move moves the clock forward. It tells nobody: see [Rig.CatchUp].
+func (r *Rig) Move(d time.Duration) { r.ahead.Add(int64(d)) }
+
+// Side says who watches the clock.
+type Side int
+
+// The sides.
+const (
+	Nodes Side = iota
+	Clients
+)
+
+type watcher struct {
+	side    Side
+	catchUp func(context.Context) bool
+	running sync.WaitGroup
+}
+
+// Watch has [Rig.CatchUp] call catchUp, which does at once what its timers would soon do, and reports whether it could.
+// stop waits for calls that are running.
+func (r *Rig) Watch(side Side, catchUp func(context.Context) bool) (stop func()) {
+	if r == nil {
+		return func() {}
+	}
+	w := &watcher{side: side, catchUp: catchUp}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.watchers = append(r.watchers, w)
+	return func() {
+		r.mu.Lock()
+		r.watchers = slices.DeleteFunc(r.watchers, func(other *watcher) bool { return other == w })
+		r.mu.Unlock()
+		w.running.Wait()
+	}
+}
+
+// CatchUp calls all watchers of a side, and reports whether one of them has caught up.
+func (r *Rig) CatchUp(ctx context.Context, side Side) (some bool) {
+	var called []*watcher
+	r.mu.Lock()
+	for _, w := range r.watchers {
+		if w.side == side {
+			w.running.Add(1)
+			called = append(called, w)
+		}
+	}
+	r.mu.Unlock()
+	for _, w := range called {
+		some = w.catchUp(ctx) || some
+		w.running.Done()
+	}
+	return some
+}
