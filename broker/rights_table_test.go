@@ -33,6 +33,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{pull(box), onBox(receive)},
 		{subscribe(box), onBox(receive)},
 		{&wire.Ack{Mailbox: box, Seqs: ranges(1)}, onBox(ack)},
+		{&wire.PatternSubscribe{Group: 1, Pattern: ">"}, func(a actor) bool { return !operatorsOnly(a) }},
+		{&wire.AckMany{Acks: []wire.Leased{{Mailbox: box, Seqs: ranges(1)}}}, onBox(ack)},
 		{&wire.Nack{Mailbox: box, Seqs: ranges(1), Code: wire.NackBadSeal}, onBox(ack)},
 		{&wire.Extend{Mailbox: box, Seqs: ranges(1)}, onBox(ack)},
 		{&wire.Peek{Mailbox: box, Before: 1}, onBox(peek | stat)},
@@ -91,7 +93,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 }
 
 // ownRequests need no right: they are about a request of the same connection, and have no answer.
-var ownRequests = []wire.Type{wire.TypePong, wire.TypeCredit, wire.TypeUnsubscribe}
+var ownRequests = []wire.Type{wire.TypePong, wire.TypeCredit, wire.TypePatternCredit, wire.TypeUnsubscribe}
 
 type rightsRow struct {
 	m   wire.Message
@@ -231,6 +233,14 @@ func (c *cluster) asker(t *testing.T, principal string) func(wire.Message) wire.
 			request := conn.request(m)
 			conn.send(request, &wire.Unsubscribe{})
 			return conn.answer(request)
+		case wire.TypePatternSubscribe:
+			request := conn.request(m)
+			conn.send(request, &wire.Unsubscribe{})
+			for {
+				if answer := conn.answer(request); answer.Type() != wire.TypePatternMatches {
+					return answer
+				}
+			}
 		case wire.TypeCertificatePut, wire.TypeCertificateGet:
 			config := c.tlsConfig(c.certificate(t, principal))
 			config.NextProtos = []string{wire.RenewalALPN}
@@ -252,6 +262,8 @@ func isDenial(answer wire.Message) bool {
 		return m.Code == wire.CodePermissionDenied || strings.Contains(m.Detail, "that you have a right to")
 	case *wire.MailboxCreateReply:
 		return m.Items[0].Code == wire.CodePermissionDenied
+	case *wire.LeaseReply:
+		return m.Runs[0].Code == wire.CodePermissionDenied || m.Runs[0].Code == wire.CodeMailboxGone
 	case *wire.MailboxListReply:
 		return len(m.Items) == 0
 	case *wire.KeyLookupReply:

@@ -144,20 +144,24 @@ func (it *DeliverItem) append(dst []byte, at *running) []byte {
 // sessions' headers.
 func (m *Deliver) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
-	m.Mailbox = readMailbox(&r)
-	m.Lease = readArray8(&r)
-	m.LeaseMillis = readU32(&r, "lease_millis", 0, LeaseMaxMillis)
-	m.readTables(&r)
-	m.Items = resize(m.Items, r.Count(BatchItems, deliverItemLeast))
+	m.read(&r, BatchItems)
+	return finish(&r, TypeDeliver)
+}
+
+func (m *Deliver) read(r *codec.Reader, mostItems int) {
+	m.Mailbox = readMailbox(r)
+	m.Lease = readArray8(r)
+	m.LeaseMillis = readU32(r, "lease_millis", 0, LeaseMaxMillis)
+	m.readTables(r)
+	m.Items = resize(m.Items, r.Count(mostItems, deliverItemLeast))
 	at := running{seq: 1}
 	for i := range m.Items {
-		m.readItem(&r, &m.Items[i], &at)
+		m.readItem(r, &m.Items[i], &at)
 		if r.Err() != nil {
 			break
 		}
 	}
-	m.Options = readOptions(&r, m.Options)
-	return finish(&r, TypeDeliver)
+	m.Options = readOptions(r, m.Options)
 }
 
 func (m *Deliver) readTables(r *codec.Reader) {

@@ -33,6 +33,11 @@ func FuzzCredit(f *testing.F)              { fuzzMessage(f, TypeCredit) }
 func FuzzUnsubscribe(f *testing.F)         { fuzzMessage(f, TypeUnsubscribe) }
 func FuzzSubscriptionEnd(f *testing.F)     { fuzzMessage(f, TypeSubscriptionEnd) }
 func FuzzDeliver(f *testing.F)             { fuzzMessage(f, TypeDeliver) }
+func FuzzPatternSubscribe(f *testing.F)    { fuzzMessage(f, TypePatternSubscribe) }
+func FuzzPatternMatches(f *testing.F)      { fuzzMessage(f, TypePatternMatches) }
+func FuzzPatternCredit(f *testing.F)       { fuzzMessage(f, TypePatternCredit) }
+func FuzzDeliverMany(f *testing.F)         { fuzzMessage(f, TypeDeliverMany) }
+func FuzzAckMany(f *testing.F)             { fuzzMessage(f, TypeAckMany) }
 func FuzzAck(f *testing.F)                 { fuzzMessage(f, TypeAck) }
 func FuzzNack(f *testing.F)                { fuzzMessage(f, TypeNack) }
 func FuzzExtend(f *testing.F)              { fuzzMessage(f, TypeExtend) }

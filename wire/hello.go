@@ -23,6 +23,7 @@ const (
 	CapReplace     Capabilities = 1 << 3 // senders may replace messages that no receiver could read
 	CapLife        Capabilities = 1 << 4 // a message may have a shorter life than its mailbox gives it
 	CapSendMany    Capabilities = 1 << 5 // several sends may share a request
+	CapPatterns    Capabilities = 1 << 8 // PatternSubscribe and AckMany are served
 )
 
 // The capabilities of clients.

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"crypto/sha256"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -62,6 +63,18 @@ func CheckPattern(pattern string) error {
 		start = end + 1
 	}
 	return nil
+}
+
+// Matches reports whether a mailbox name matches a pattern: see [CheckPattern].
+func Matches(pattern, name string) bool {
+	for pattern != ">" && pattern != "" && name != "" {
+		var want, have string
+		want, pattern, _ = strings.Cut(pattern, ".")
+		if have, name, _ = strings.Cut(name, "."); want != "*" && want != have {
+			return false
+		}
+	}
+	return pattern == ">" && name != "" || pattern == "" && name == ""
 }
 
 // checkPrefix refuses text that no mailbox name can begin with.

@@ -88,3 +88,19 @@ func TestSlots(t *testing.T) {
 		t.Errorf("names fall into %d slots", len(seen))
 	}
 }
+
+func TestMatches(t *testing.T) {
+	for pattern, want := range map[string]string{
+		">": "a a.b ab.b a.b.c", "*": "a", "a.>": "a.b a.b.c", "*.b": "a.b ab.b", "a.b": "a.b", "*.*.>": "a.b.c",
+	} {
+		var got []string
+		for _, name := range []string{"a", "a.b", "ab.b", "a.b.c"} {
+			if Matches(pattern, name) {
+				got = append(got, name)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s matches %v, want %s", pattern, got, want)
+		}
+	}
+}

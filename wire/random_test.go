@@ -85,6 +85,7 @@ var fieldRanges = map[string][2]uint64{
 	"LeaseMillis": {LeaseMinMillis, LeaseMaxMillis}, "Attempts": {1, math.MaxUint32}, "Seq": {1, math.MaxUint64 / 2},
 	"LowestUnanswered": {0, CounterMax},
 	"Version":          {1, math.MaxUint64}, "Actions": {1, uint64(AllActions)},
+	"Workers": {0, workersMost}, "PatternCredit.Keep": {0, CreditMessages}, "Returned": {0, CreditMessages},
 	"Failure.Code": {1, 40}, "Nack.Code": {1, 7}, "NodeRestart.Step": {0, 2},
 	"HelloReply.Version": {Version, Version}, "Hello.MinVersion": {1, 3}, "Hello.MaxVersion": {3, 255}, "By": {1, 2},
 }
@@ -158,7 +159,7 @@ func (g random) stringFor(field string) string {
 		return g.name()
 	case "Prefix", "After", "Next":
 		return g.text(0, 20, "az09-_.")
-	case "Resource":
+	case "Resource", "Pattern":
 		return g.text(1, 1, "*a") + []string{"", ".>", ".*.b"}[g.IntN(3)]
 	case "Subject", "Principal":
 		return g.text(1, 30, "spife:/*>AZ9~!")
@@ -206,6 +207,18 @@ func (g random) fit(m Message) {
 		}
 	case *Ack:
 		m.Seqs = g.ranges()
+	case *AckMany:
+		m.Acks = g.leased(append(m.Acks, Leased{}))
+	case *PatternMatches:
+		m.Held = g.leased(m.Held)
+	case *PatternCredit:
+		for i := range m.Joins {
+			m.Joins[i].EpochHigh = max(m.Joins[i].EpochLow, m.Joins[i].EpochHigh)
+		}
+	case *DeliverMany:
+		for i := range m.Deliveries {
+			g.fitDeliver(&m.Deliveries[i])
+		}
 	case *Nack:
 		m.Seqs = g.ranges()
 	case *Extend:
@@ -224,6 +237,14 @@ func (g random) fit(m Message) {
 		m.Groups = 5
 		m.Ranges = []SlotRange{{0, 99, 1}, {100, 100, 4}, {101, Slots - 1, 2}}[:3]
 	}
+}
+
+func (g random) leased(all []Leased) []Leased {
+	for i := range all {
+		seqs := g.ranges()
+		all[i].Seqs = seqs[:min(len(seqs), 2)]
+	}
+	return all
 }
 
 func (g random) ranges() []SeqRange {

@@ -35,6 +35,12 @@ const (
 	TypeExtend          Type = 40
 	TypeLeaseReply      Type = 41
 
+	TypePatternSubscribe Type = 42
+	TypePatternMatches   Type = 43
+	TypePatternCredit    Type = 44
+	TypeDeliverMany      Type = 45
+	TypeAckMany          Type = 46
+
 	TypeMailboxCreate      Type = 48
 	TypeMailboxCreateReply Type = 49
 	TypeMailboxShow        Type = 50
@@ -177,6 +183,12 @@ var types = [...]typeInfo{
 	TypeNack:            message[Nack]("nack", fromClient),
 	TypeExtend:          message[Extend]("extend", fromClient),
 	TypeLeaseReply:      message[LeaseReply]("lease_reply", fromServer),
+
+	TypePatternSubscribe: message[PatternSubscribe]("pattern_subscribe", fromClient),
+	TypePatternMatches:   message[PatternMatches]("pattern_matches", fromServer),
+	TypePatternCredit:    message[PatternCredit]("pattern_credit", fromClient),
+	TypeDeliverMany:      message[DeliverMany]("deliver_many", fromServer),
+	TypeAckMany:          message[AckMany]("ack_many", fromClient),
 
 	TypeMailboxCreate:      message[MailboxCreate]("mailbox_create", fromClient),
 	TypeMailboxCreateReply: message[MailboxCreateReply]("mailbox_create_reply", fromServer),

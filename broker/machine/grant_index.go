@@ -185,6 +185,18 @@ func (x *grantIndex) Reach(principal string, actions Actions) (resources []strin
 	return resources
 }
 
+// Allowing returns the grants that let a principal do one of the actions somewhere. One that was removed and added
+// again is another pointer.
+func (x *grantIndex) Allowing(principal string, actions Actions) (grants []*storage.Grant) {
+	x.bySubject.holding(principal, func(r *rule) bool {
+		if r.actions&actions != 0 {
+			grants = append(grants, &r.Grant)
+		}
+		return true
+	})
+	return grants
+}
+
 // AppendLimiting appends the grants that limit what a principal sends to a mailbox.
 func (x *grantIndex) AppendLimiting(dst []*storage.Grant, principal, mailbox string) []*storage.Grant {
 	if x.countLimited == 0 {

@@ -33,6 +33,7 @@ type conn struct {
 	tls        *tls.Conn
 	out        *outbox
 	deliveries deliveryQueue
+	delivering sync.Mutex    // one subscription by pattern at a time reads bodies
 	gone       chan struct{} // closed when the connection is cut
 	cutting    sync.Once
 	recording  chan struct{} // a value for each act on its way to the audit log
@@ -62,6 +63,8 @@ type conn struct {
 	receivers map[uint32]*receiver  // by the request id of their subscribe or pull
 	attending map[[2][16]byte]int   // subscriptions, by mailbox and receiver id
 	noKey     map[[16]byte][]uint32 // by mailbox: the key epochs for which this client said it has no key
+
+	patterns map[uint32]*patternReceiver // by request id
 }
 
 func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
@@ -244,7 +247,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 
 // capabilities returns what this node can do for clients now.
 func (s *Server) capabilities() wire.Capabilities {
-	all := wire.CapLife | wire.CapDelay | wire.CapSendMany
+	all := wire.CapLife | wire.CapDelay | wire.CapSendMany | wire.CapPatterns
 	for _, g := range s.mail {
 		if g.Level() < delayLevel {
 			all &^= wire.CapDelay

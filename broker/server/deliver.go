@@ -23,22 +23,28 @@ const initRoom = wire.SessionInitBytes + 24 + originRoom
 // read. They stay leased until the lease ends, and are then delivered again.
 func (g *mailGroup) delivery(c *conn, ref wire.MailboxRef, o *machine.Outcome, rest []machine.Delivery) (
 	m *wire.Deliver, n int, err error) {
-	left := g.millisLeft(o.Deadline)
-	if left == 0 {
-		return nil, len(rest), nil
+	m = &wire.Deliver{Mailbox: ref, Items: make([]wire.DeliverItem, 0, len(rest))}
+	if n, err = g.fillDelivery(c, m, o, rest); len(m.Items) == 0 {
+		return nil, n, err
 	}
-	mb, err := g.Lookup(ref.ID)
+	return m, n, err
+}
+
+// fillDelivery is delivery into a message that has only its mailbox yet.
+func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, o *machine.Outcome, rest []machine.Delivery) (
+	n int, err error) {
+	if m.Lease, m.LeaseMillis = o.Lease, g.millisLeft(o.Deadline); m.LeaseMillis == 0 {
+		return len(rest), nil
+	}
+	mb, err := g.Lookup(m.Mailbox.ID)
 	if errors.Is(err, storage.ErrNotFound) {
-		return nil, 0, errNoMailbox
+		return 0, errNoMailbox
 	}
 	if err != nil {
-		return nil, 0, err
+		return 0, err
 	}
-	m = &wire.Deliver{Mailbox: ref, Lease: o.Lease, LeaseMillis: left, Items: make([]wire.DeliverItem, 0, len(rest))}
-	if n = g.fill(m, rest); len(m.Items) == 0 {
-		return nil, n, nil
-	}
-	return m, n, g.attachHeaders(c, mb, m)
+	n = g.fill(m, rest)
+	return n, g.attachHeaders(c, mb, m)
 }
 
 // millisLeft returns how much longer a lease lasts, 0 if it has ended.

@@ -18,6 +18,7 @@ type decoded struct {
 	extend wire.Extend
 
 	sendMany wire.SendMany
+	ackMany  wire.AckMany
 
 	command machine.Send
 	headers []byte // the clear headers of a send, one after another
@@ -32,6 +33,8 @@ func (c *conn) dispatch(t wire.Type, request uint32, payload []byte) error {
 	switch t {
 	case wire.TypeCredit:
 		return notAnswered(c.handleCredit(request, payload))
+	case wire.TypePatternCredit:
+		return notAnswered(c.handlePatternCredit(request, payload))
 	case wire.TypeUnsubscribe:
 		return notAnswered(c.handleUnsubscribe(request, payload))
 	case wire.TypePong:
@@ -76,6 +79,9 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 	case wire.TypeAck:
 		c.server.traffic.note()
 		return c.handleAck(request, payload)
+	case wire.TypeAckMany:
+		c.server.traffic.note()
+		return c.handleAckMany(request, payload)
 	case wire.TypeNack:
 		return c.handleNack(request, payload)
 	case wire.TypeExtend:
@@ -84,6 +90,8 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handlePull(request, payload)
 	case wire.TypeSubscribe:
 		return c.handleSubscribe(request, payload)
+	case wire.TypePatternSubscribe:
+		return c.handlePatternSubscribe(request, payload)
 	case wire.TypeSessionPut:
 		return c.handleSessionPut(request, payload)
 	case wire.TypeSessionGet:

@@ -110,7 +110,7 @@ func (g *mailGroup) deleteOne(ctx context.Context, e node.Erasure) bool {
 			return false
 		}
 	}
-	g.waits.on(e.Mailbox, func(r *receiver) { r.fail(errNoMailbox) })
+	g.deleted(e.Mailbox)
 	// Nodes can cut the deletion from their logs only when an entry follows it.
 	g.Propose(nil, node.NewCommand(new(machine.Tick).Append, node.Nobody{}))
 	return true

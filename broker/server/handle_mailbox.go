@@ -68,7 +68,7 @@ func (d *deleteDone) Done(o *machine.Outcome, err error) {
 	d.plainDone.Done(o, err)
 	if err == nil && o.Code == machine.CodeOK {
 		d.group.ForgetKey(d.mailbox)
-		d.group.waits.on(d.mailbox, func(r *receiver) { r.fail(errNoMailbox) })
+		d.group.deleted(d.mailbox)
 	}
 }
 

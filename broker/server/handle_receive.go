@@ -105,6 +105,8 @@ func (c *conn) handleUnsubscribe(request uint32, payload []byte) error {
 	}
 	if r := c.receiver(request); r != nil && !r.pull {
 		r.end(&wire.SubscriptionEnd{Code: wire.CodeOK})
+	} else if p := c.patternReceiver(request); p != nil {
+		p.end(&wire.SubscriptionEnd{Code: wire.CodeOK})
 	}
 	return nil
 }
@@ -181,5 +183,8 @@ func (c *conn) endReceivers() {
 	c.mu.Unlock()
 	for _, r := range all {
 		r.fail(errStopping)
+	}
+	for _, p := range c.patternReceivers() {
+		p.fail(errStopping)
 	}
 }

@@ -54,6 +54,9 @@ func (c *conn) excludeEpochs(mailbox [16]byte, epochs []uint32) {
 		}
 	}
 	c.mu.Unlock()
+	for _, p := range c.patternReceivers() {
+		p.exclude(mailbox, epochs)
+	}
 	for _, r := range waiting {
 		for _, e := range epochs {
 			r.exclude(e)

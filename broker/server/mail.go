@@ -16,6 +16,7 @@ type mailGroup struct {
 	Mail
 	server    *Server
 	waits     *waitList[*receiver]
+	patterns  patterns
 	takeovers takeovers
 	deadlines *deadlines
 	search    search // for deadlines in the rows, when this node has begun to lead
@@ -25,8 +26,16 @@ type mailGroup struct {
 }
 
 func newMailGroup(s *Server, g Mail) *mailGroup {
-	return &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: newDeadlines(),
+	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: newDeadlines(),
 		blocked: map[string]int64{}}
+	m.waits.also = m.wakePatterns
+	return m
+}
+
+// deleted ends the receivers of a mailbox that is no more.
+func (g *mailGroup) deleted(id [16]byte) {
+	g.waits.on(id, func(r *receiver) { r.fail(errNoMailbox) })
+	g.patterns.deleted(id)
 }
 
 // slotGroup returns the mail group of a slot. Each group has one run of slots, and all runs are about equally long.
@@ -38,6 +47,9 @@ func slotGroup(slot uint16, groups int) uint16 { return 1 + uint16(int(slot)*gro
 func (g *mailGroup) follow(leading bool) {
 	if !leading {
 		g.waits.close(func(r *receiver) { r.fail(node.ErrNotLeader) })
+		for _, p := range g.patterns.receivers() {
+			p.fail(node.ErrNotLeader)
+		}
 		g.takeovers.passAll()
 		g.search.end()
 		g.deadlines.clear()

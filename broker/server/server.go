@@ -17,6 +17,7 @@
 //   - renewal.go: connections on which renewed certificates are brought and fetched
 //   - waitlist.go, receiver.go, takeover.go, key_epochs.go: waiting pulls and subscriptions, and which of them gets a
 //     message
+//   - patterns.go, pattern_*.go: subscriptions by pattern, which lease from many mailboxes at once
 //   - delivery_queue.go, deliver.go, session_window.go: messages on their way to a client
 //   - deadlines.go, expire.go: leases that end
 //   - trouble.go, census.go: what is wrong with a mailbox, and counting that for the metrics
@@ -252,6 +253,9 @@ func (s *Server) watchGrants(ctx context.Context) {
 			s.clients.endBlocked()
 			s.lookForBlocks()
 			for _, g := range s.mail {
+				for _, p := range g.patterns.receivers() {
+					p.signal()
+				}
 				g.waits.each(func(r *receiver) {
 					if err := r.conn.mayReceive(r.row); err != nil {
 						r.fail(err)

@@ -26,7 +26,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	if err != nil {
 		return c, err
 	}
-	var receivers []*receiver
+	receivers := g.patterns.attending(mb)
 	g.waits.on(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
 	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(s, receivers)
 	attended := c.Receivers > 0 || c.Leased > 0 || c.Ready == 0

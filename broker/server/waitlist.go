@@ -14,6 +14,8 @@ type waitList[T interface {
 	comparable
 	taker
 }] struct {
+	also func(mailbox [16]byte, ready uint64) // is told of every wake, if it is set
+
 	mu     sync.Mutex
 	by     map[[16]byte]*line[T]
 	closed bool
@@ -70,6 +72,9 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 // wake begins a round for messages that became ready. The receiver that is offered them first goes to the end of the
 // line.
 func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
+	if w.also != nil {
+		w.also(mailbox, ready)
+	}
 	w.mu.Lock()
 	l := w.by[mailbox]
 	if l == nil {

@@ -1,0 +1,138 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// handleAckMany removes messages of several leases in one proposal. A mailbox that is gone, or that the principal has
+// no right to, fails only its own messages.
+func (c *conn) handleAckMany(request uint32, payload []byte) error {
+	m := &c.decoded.ackMany
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	g, err := c.leading(m.Acks[0].Mailbox.Slot)
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	done := &ackManyDone{conn: c, group: g, request: request, acks: make([]wire.LeaseRun, len(m.Acks))}
+	next := 0
+	command := node.NewCommand(func(dst []byte) []byte {
+		for done.acks[next].Code != wire.CodeOK {
+			next++
+		}
+		a := &m.Acks[next]
+		next++
+		ack := machine.Ack{Principal: c.principal, Mailbox: a.Mailbox.ID, Lease: a.Lease, Ranges: c.seqRanges(a.Seqs)}
+		return ack.Append(dst)
+	}, done)
+	err = c.underRight(func() error { return done.decide(m.Acks) }, func(stands func() bool) error {
+		if done.allowed == 0 {
+			done.advance()
+			return nil
+		}
+		return g.ProposeRelief(stands, slices.Repeat([]node.Command{command}, done.allowed)...)
+	})
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	return nil
+}
+
+// ackManyDone completes all commands of an ack_many, in their order, and answers after the last.
+type ackManyDone struct {
+	conn    *conn
+	group   *mailGroup
+	request uint32
+	acks    []wire.LeaseRun // for each ack, its messages and what this node has decided
+	allowed int
+	at      int // the first ack that is not in the reply
+	reply   wire.LeaseReply
+	err     error
+}
+
+func (d *ackManyDone) decide(acks []wire.Leased) error {
+	c, g := d.conn, d.group
+	grants := c.server.control.Grants()
+	if !c.server.control.Fresh() {
+		return errStale
+	}
+	d.allowed = 0
+	for i := range acks {
+		ref := acks[i].Mailbox
+		if slotGroup(ref.Slot, len(c.server.mail)) != g.ID() {
+			return refusal(wire.CodeBadRequest, "the mailboxes are of several groups")
+		}
+		mb, err := g.Lookup(ref.ID)
+		if err != nil || !c.allowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
+			_, err = c.mailbox(g, ref.ID, wire.ActionAck) // for the refusal that a single ack gets
+		}
+		d.acks[i] = wire.LeaseRun{Count: acks[i].Count()}
+		if err == nil {
+			d.allowed++
+			continue
+		}
+		refused, ok := errors.AsType[*requestError](err)
+		if !ok {
+			return err
+		}
+		c.noteDenied(err)
+		d.acks[i].Code = refused.code
+	}
+	return nil
+}
+
+func (d *ackManyDone) Done(o *machine.Outcome, err error) {
+	d.addRefused()
+	switch {
+	case err != nil && d.at > 0 && d.err == nil:
+		d.err = node.ErrOutcomeLost // those before it may have been in an earlier entry
+	case err != nil:
+		d.err = cmp.Or(d.err, err)
+	case o.Code != machine.CodeOK:
+		d.reply.Add(wireCode(o.Code), d.acks[d.at].Count)
+	default:
+		for _, run := range o.Codes {
+			d.reply.Add(wireCode(run.Code), run.Count)
+		}
+		d.group.deadlines.settled(o)
+		if o.Wake {
+			d.group.waits.wake(o.Mailbox, o.Ready)
+		}
+	}
+	d.at++
+	d.advance()
+}
+
+func (d *ackManyDone) addRefused() {
+	for ; d.at < len(d.acks) && d.acks[d.at].Code != wire.CodeOK; d.at++ {
+		d.reply.Add(d.acks[d.at].Code, d.acks[d.at].Count)
+	}
+}
+
+// advance answers the request if no command is left to wait for.
+func (d *ackManyDone) advance() {
+	if d.addRefused(); d.at < len(d.acks) {
+		return
+	}
+	c := d.conn
+	c.settled.Add(1)
+	if d.err != nil {
+		c.failErr(d.request, d.group, d.err)
+		return
+	}
+	for _, run := range d.reply.Runs {
+		if run.Code == wire.CodeOK {
+			c.server.metrics.acks.Add(float64(run.Count))
+		} else {
+			c.server.metrics.failures(run.Code).Add(float64(run.Count))
+		}
+	}
+	c.answer(d.request, &d.reply)
+}

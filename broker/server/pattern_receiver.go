@@ -1,0 +1,342 @@
+package server
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// A subscription by pattern counts as patternCost subscriptions, and one more for every matchesPerCost mailboxes.
+	patternCost    = 64
+	matchesPerCost = 16
+	// matchIdle is how long a mailbox stays with a subscription after its last message, at least.
+	matchIdle = 30 * time.Minute
+)
+
+// patternReceiver is a subscription by pattern in one group. It has one goroutine, which sends all its frames.
+type patternReceiver struct {
+	conn    *conn
+	group   *mailGroup
+	request uint32
+	pattern string
+	id      [16]byte
+	lease   uint32
+	workers uint16
+	wake    chan struct{} // has room for one signal
+	over    chan struct{} // closed when final is set
+
+	// The lock of the group's patterns guards these.
+	matches   map[[16]byte]*match
+	queue     []*match   // those that may have messages, in the order of their turns
+	found     []*match   // to tell the client of
+	left      [][16]byte // the same
+	messages  uint32     // credit
+	bytes     int64      // credit; below zero after a delivery that was larger
+	keep      uint32
+	probe     uint32
+	searching bool
+	leasing   <-chan struct{} // closed when its last lease commands are complete
+	final     wire.Message
+
+	// Only its goroutine uses these.
+	resumes  bool             // it may hold messages of mailboxes that the client has not heard of yet
+	grants   uint64           // version by which the matches were checked
+	reach    []*storage.Grant // that let the principal receive
+	searched bool             // with this reach
+	searches sync.WaitGroup
+	charged  int
+	size     int64 // of its last messages on average
+	answered uint32
+	waiting  uint32 // what the client was told last
+}
+
+func (p *patternReceiver) signal() {
+	select {
+	case p.wake <- struct{}{}:
+	default:
+	}
+}
+
+// takes reports whether the subscription is for a mailbox.
+func (p *patternReceiver) takes(mb *storage.Mailbox) bool {
+	return machine.Matches(p.pattern, mb.Name) &&
+		p.conn.allowed(p.conn.server.control.Grants(), machine.ActionReceive, mb.Name, mb.Owner)
+}
+
+// allowed decides without the connection's cache, which many mailboxes would overrun. The caller sees to it that the
+// grants are fresh.
+func (c *conn) allowed(grants *machine.Grants, actions machine.Actions, name, owner string) bool {
+	return machine.Decide(grants, c.caller(), owner, actions, name).Allowed
+}
+
+// run serves the subscription until it ends. before are the group's earlier ones.
+func (p *patternReceiver) run(before []*patternReceiver) {
+	defer p.close()
+	p.takeOver(before)
+	idle := time.NewTicker(matchIdle)
+	defer idle.Stop()
+	for !p.ended() {
+		if err := p.step(); err != nil {
+			p.fail(err)
+		}
+		select {
+		case <-p.wake:
+		case <-p.over:
+		case <-idle.C:
+			p.dropIdle()
+		}
+	}
+}
+
+// takeOver ends what the same receiver has left on another connection, and waits until that leases nothing more.
+func (p *patternReceiver) takeOver(before []*patternReceiver) {
+	for _, old := range before {
+		if old.id != p.id || old.pattern != p.pattern || old.conn.principal != p.conn.principal {
+			continue
+		}
+		old.fail(errTakenOver)
+		p.group.patterns.mu.Lock()
+		leasing := old.leasing
+		p.group.patterns.mu.Unlock()
+		select {
+		case <-leasing:
+		case <-p.over:
+		}
+	}
+}
+
+// step tells the client what is new, and makes one round.
+func (p *patternReceiver) step() error {
+	if p.conn.out.room() != nil {
+		return errEnding
+	}
+	if err := p.checkRights(); err != nil {
+		return err
+	}
+	w := &p.group.patterns
+	w.mu.Lock()
+	search := !p.searched && !p.searching
+	p.searching = p.searching || search
+	found := slices.DeleteFunc(p.found, func(m *match) bool { return m.dropped })
+	left, matches, probe, complete := p.left, len(p.matches), p.probe, !p.searching
+	p.found, p.left = nil, nil
+	w.mu.Unlock()
+	if search {
+		p.searched = true
+		withLeased := p.resumes
+		p.searches.Go(func() { p.search(withLeased) })
+	}
+	if err := p.charge(patternCost + matches/matchesPerCost); err != nil {
+		return err
+	}
+	if err := p.announce(left, found); err != nil {
+		return err
+	}
+	if !complete {
+		return p.round(p.answered)
+	}
+	p.resumes = false
+	return p.round(probe)
+}
+
+// checkRights follows a change of the grants: it drops the mailboxes that the principal has lost, and has a search made
+// if it may have gained some.
+func (p *patternReceiver) checkRights() error {
+	c, w := p.conn, &p.group.patterns
+	grants := c.server.control.Grants()
+	if !c.server.control.Fresh() {
+		return errStale
+	}
+	if grants.Version() == p.grants {
+		return nil
+	}
+	reach := grants.Allowing(c.principal, machine.ActionReceive)
+	same := slices.Equal(reach, p.reach)
+	p.grants, p.reach = grants.Version(), reach
+	if err := c.blocked(); err != nil || same {
+		return err
+	}
+	p.searched = false
+	w.mu.Lock()
+	all := slices.Collect(maps.Values(p.matches))
+	w.outdate()
+	w.mu.Unlock()
+	for _, m := range all {
+		p.still(grants, m)
+	}
+	return nil
+}
+
+// still reports whether the principal may receive from a mailbox, and drops it if not.
+func (p *patternReceiver) still(grants *machine.Grants, m *match) bool {
+	if p.conn.allowed(grants, machine.ActionReceive, m.box.name, m.box.owner) {
+		return true
+	}
+	w := &p.group.patterns
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.drop(m)
+	return false
+}
+
+// charge makes the subscription count as so many in the principal's share.
+func (p *patternReceiver) charge(cost int) error {
+	for ; p.charged > cost; p.charged-- {
+		p.conn.server.shares.unsubscribe(p.conn.account)
+	}
+	for ; p.charged < cost; p.charged++ {
+		if err := p.conn.server.shares.subscribe(p.conn.account); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// announce tells the client of mailboxes.
+func (p *patternReceiver) announce(left [][16]byte, found []*match) error {
+	for part := range slices.Chunk(left, wire.BatchItems) {
+		if err := p.send(&wire.PatternMatches{Left: part}); err != nil {
+			return err
+		}
+	}
+	// Programs that take a few messages and end must not all begin with the same mailbox.
+	rand.Shuffle(len(found), func(i, j int) { found[i], found[j] = found[j], found[i] })
+	for part := range slices.Chunk(found, wire.BatchItems) {
+		if p.resumes {
+			if err := p.announceHeld(part); err != nil {
+				return err
+			}
+		}
+		m := &wire.PatternMatches{Found: make([]wire.Match, len(part))}
+		for i, f := range part {
+			m.Found[i] = wire.Match{ID: f.box.ref.ID, Name: f.box.name}
+		}
+		if err := p.send(m); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// announceHeld tells the client what it holds of mailboxes. It gives back what has never reached it.
+func (p *patternReceiver) announceHeld(matches []*match) error {
+	rows, closer, err := p.group.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	for _, m := range matches {
+		leases, err := rows.Leased(m.box.number, p.id, p.conn.principal)
+		if err != nil {
+			return err
+		}
+		for _, l := range leases {
+			for part := range slices.Chunk(l.Messages, wire.BatchItems) {
+				held := wire.Leased{Mailbox: m.box.ref, Lease: l.Lease}
+				for i := range part {
+					held.Seqs = wire.AddSeq(held.Seqs, p.conn.server.numbers.out(part[i].Seq))
+				}
+				if err := p.send(&wire.PatternMatches{Held: []wire.Leased{held}}); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func (p *patternReceiver) send(m wire.Message) error {
+	if p.conn.out.room() != nil || p.conn.send(p.request, m) != nil {
+		return errEnding
+	}
+	return nil
+}
+
+// credit adds to the credit, and lets mailboxes join.
+func (p *patternReceiver) credit(c *wire.PatternCredit) {
+	w := &p.group.patterns
+	for _, j := range c.Joins {
+		epochs := epochsWithout(j.EpochLow, j.EpochHigh, p.conn.excluded(j.ID))
+		w.mu.Lock()
+		if m := p.matches[j.ID]; m != nil {
+			m.epochs, m.misses, m.asked = epochs, 0, false
+			m.offer()
+		}
+		w.mu.Unlock()
+	}
+	w.mu.Lock()
+	p.messages = min(p.messages+c.Messages, wire.CreditMessages)
+	p.bytes = min(p.bytes+int64(c.Bytes), wire.CreditBytes)
+	p.keep, p.probe = c.Keep, c.Probe
+	w.mu.Unlock()
+	p.signal()
+}
+
+// exclude keeps messages of some key epochs of a mailbox away from the receiver.
+func (p *patternReceiver) exclude(mailbox [16]byte, epochs []uint32) {
+	p.group.patterns.mu.Lock()
+	defer p.group.patterns.mu.Unlock()
+	if m := p.matches[mailbox]; m != nil {
+		var left []epochRange
+		for _, e := range m.epochs {
+			left = append(left, epochsWithout(e.low, e.high, epochs)...)
+		}
+		m.epochs = left
+	}
+}
+
+// dropIdle drops the mailboxes that have had no message since the last call.
+func (p *patternReceiver) dropIdle() {
+	w := &p.group.patterns
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, m := range p.matches {
+		if !m.used && m.box.ready == 0 {
+			w.drop(m)
+		}
+		m.used = false
+	}
+}
+
+// end ends the subscription with an answer, unless it has one already.
+func (p *patternReceiver) end(answer wire.Message) {
+	p.group.patterns.mu.Lock()
+	defer p.group.patterns.mu.Unlock()
+	if p.final == nil {
+		p.final = answer
+		close(p.over)
+	}
+}
+
+func (p *patternReceiver) fail(err error) {
+	f := p.conn.server.failure(p.group, err)
+	p.end(&wire.SubscriptionEnd{Code: f.Code, RetryAfterMillis: f.RetryAfterMillis, Leader: f.Leader, Detail: f.Detail})
+}
+
+func (p *patternReceiver) ended() bool {
+	select {
+	case <-p.over:
+		return true
+	default:
+		return false
+	}
+}
+
+// close forgets a subscription that has ended, and sends its last answer.
+func (p *patternReceiver) close() {
+	c := p.conn
+	p.searches.Wait()
+	p.group.patterns.remove(p)
+	p.charge(0)
+	c.mu.Lock()
+	delete(c.patterns, p.request)
+	c.mu.Unlock()
+	c.answer(p.request, p.final)
+}

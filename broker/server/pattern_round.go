@@ -1,0 +1,339 @@
+package server
+
+import (
+	"cmp"
+	"crypto/rand"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// roundMessages and roundBytes bound what one round of a subscription by pattern leases.
+	roundMessages = wire.BatchItems
+	roundBytes    = 2 << 20
+	// manyBytes is the size beyond which a frame takes no further delivery.
+	manyBytes = 384 << 10
+)
+
+// patternRound leases messages of many mailboxes in one proposal, all under one id, and delivers them. It builds and
+// completes all the commands, which it tells apart by their order.
+type patternRound struct {
+	receiver *patternReceiver
+	claims   []claim
+	command  machine.Lease
+	commands []node.Command
+	appended int
+	told     int
+	err      error
+	complete chan struct{}
+
+	grants *machine.Grants // that the last decisions were made by
+	frame  wire.DeliverMany
+	items  []wire.DeliverItem // of all deliveries in frame
+	framed []framed           // what these were made of
+	size   int                // of frame, at most
+	bytes  int64              // credit that is left for the round
+}
+
+// claim is the turn of one mailbox in a round.
+type claim struct {
+	match    *match
+	messages uint32
+	bytes    int64
+	epochs   epochRange
+	workers  uint16
+	outcome  *machine.Outcome
+	sent     int // of the outcome's messages
+}
+
+// framed says that a frame has the messages of a claim up to an index.
+type framed struct {
+	claim *claim
+	upTo  int
+}
+
+var patternRounds = sync.Pool{New: func() any { return new(patternRound) }}
+
+// round leases and delivers what the credit allows, and answers a probe.
+func (p *patternReceiver) round(probe uint32) error {
+	r := patternRounds.Get().(*patternRound)
+	r.receiver = p
+	if r.plan(); len(r.claims) > 0 {
+		r.propose()
+		select {
+		case <-r.complete:
+		case <-p.conn.gone: // the connection does not wait for a group that may have lost its majority
+			go func() {
+				<-r.complete
+				r.finish()
+			}()
+			return errEnding
+		}
+	}
+	defer r.finish()
+	if r.err != nil {
+		return r.err
+	}
+	return r.deliver(probe)
+}
+
+// plan shares the credit evenly among the mailboxes at the front of the queue.
+func (r *patternRound) plan() {
+	p := r.receiver
+	p.group.patterns.mu.Lock()
+	defer p.group.patterns.mu.Unlock()
+	r.bytes = p.bytes
+	messages, bytes, n := int64(min(p.messages, roundMessages)), min(p.bytes, roundBytes), 0
+	for ; n < len(p.queue) && messages > 0 && bytes > 0 && p.final == nil; n++ {
+		m, among := p.queue[n], int64(len(p.queue)-n)
+		m.queued = false
+		if m.dropped || m.box.unclaimed() == 0 {
+			continue
+		}
+		if len(m.epochs) == 0 {
+			m.offer()
+			continue
+		}
+		size := cmp.Or(m.box.size, p.size, 1)
+		share := min(bytes/among, leaseBytes)
+		take := max(min(messages/among, share/size, int64(min(m.box.unclaimed(), leaseMessages))), 1)
+		m.box.claimed += uint64(take)
+		messages, bytes = messages-take, bytes-take*size
+		r.claims = append(r.claims, claim{
+			match: m, messages: uint32(take), bytes: share, epochs: m.epochs[m.turn%len(m.epochs)],
+		})
+	}
+	if clear(p.queue[:n]); n == len(p.queue) {
+		p.queue = p.queue[:0]
+	} else {
+		p.queue = p.queue[n:]
+	}
+	if len(r.claims) > 0 {
+		r.complete = make(chan struct{})
+		p.leasing = r.complete
+	}
+}
+
+// propose proposes the lease commands. Whatever happens, r.complete is closed in the end.
+func (r *patternRound) propose() {
+	p := r.receiver
+	r.command = machine.Lease{Principal: p.conn.principal, Receiver: p.id, LeaseMillis: p.lease}
+	rand.Read(r.command.Lease[:])
+	command := node.NewCommand(r.appendNext, r)
+	for range r.claims {
+		r.commands = append(r.commands, command)
+	}
+	err := p.conn.underRight(r.decide, func(stands func() bool) error {
+		return p.group.ProposeRelief(stands, r.commands[:len(r.claims)]...)
+	})
+	if len(r.claims) == 0 {
+		close(r.complete)
+	} else if err != nil {
+		for range r.claims {
+			r.Done(nil, err)
+		}
+	}
+}
+
+// decide takes out the claims on mailboxes that the principal may not receive from any more.
+func (r *patternRound) decide() error {
+	p := r.receiver
+	grants, withWorkers := p.conn.server.control.Grants(), p.group.Level() >= workersLevel
+	if !p.conn.server.control.Fresh() {
+		return errStale
+	}
+	kept := r.claims[:0]
+	for _, c := range r.claims {
+		switch b := c.match.box; {
+		case p.conn.allowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
+			c.workers = p.workers
+		case p.still(grants, c.match):
+			c.workers = storage.NoneAtWork // or it could kill messages by letting leases end
+		default:
+			p.group.patterns.leased(c.match, c.messages, nil)
+			continue
+		}
+		if !withWorkers {
+			c.workers = 0
+		}
+		kept = append(kept, c)
+	}
+	r.claims, r.grants = kept, grants
+	return nil
+}
+
+func (r *patternRound) appendNext(dst []byte) []byte {
+	c, l := &r.claims[r.appended], &r.command
+	r.appended++
+	l.Mailbox, l.MaxMessages, l.MaxBytes = c.match.box.ref.ID, c.messages, uint64(c.bytes)
+	l.EpochLow, l.EpochHigh, l.Workers = c.epochs.low, c.epochs.high, c.workers
+	return l.Append(dst)
+}
+
+func (r *patternRound) Done(o *machine.Outcome, err error) {
+	g, c := r.receiver.group, &r.claims[r.told]
+	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
+		o, err = nil, codeError(o.Code)
+	}
+	if err != nil {
+		r.err = err
+	} else if len(o.Deliveries) > 0 {
+		c.outcome = o
+		g.deadlines.push(o.Mailbox, o.Deadline)
+	}
+	g.patterns.leased(c.match, c.messages, o)
+	if r.told++; r.told == len(r.claims) {
+		close(r.complete)
+	}
+}
+
+// deliver sends what the leases have brought. Each brings a message however large that is, so the credit for bytes may
+// not be enough for all of them.
+func (r *patternRound) deliver(probe uint32) error {
+	p := r.receiver
+	p.conn.delivering.Lock()
+	defer p.conn.delivering.Unlock()
+	if p.conn.out.room() != nil {
+		return errEnding
+	}
+	for i := range r.claims {
+		c := &r.claims[i]
+		for at := 0; c.outcome != nil && at < len(c.outcome.Deliveries) && r.bytes > 0; {
+			n, err := r.add(c, at)
+			if err == errNoMailbox {
+				break
+			} else if err != nil {
+				return err
+			}
+			at += n
+		}
+	}
+	return r.flush(true, probe)
+}
+
+// add adds a delivery of a claim's messages from an index on, and returns how many it has dealt with.
+func (r *patternRound) add(c *claim, from int) (n int, err error) {
+	p, rest := r.receiver, c.outcome.Deliveries[from:]
+	last := len(r.frame.Deliveries)
+	all := slices.Grow(r.frame.Deliveries, 1)[:last+1]
+	r.frame.Deliveries, r.items = all[:last], slices.Grow(r.items, len(rest))
+	d := &all[last]
+	*d = wire.Deliver{
+		Mailbox: c.match.box.ref, Sessions: d.Sessions[:0], Producers: d.Producers[:0], Items: r.items[len(r.items):],
+	}
+	if n, err = p.group.fillDelivery(p.conn, d, c.outcome, rest); err != nil {
+		return 0, err
+	}
+	if len(d.Items) == 0 {
+		c.sent = from + n // they stay leased: see mailGroup.delivery
+		return n, nil
+	}
+	r.items = r.items[:len(r.items)+len(d.Items)]
+	size := d.SizeBound()
+	for i := range d.Items {
+		size += d.Items[i].SizeBound()
+		r.bytes -= int64(len(d.Items[i].Sealed))
+	}
+	if last > 0 && r.size+size > manyBytes {
+		if err := r.flush(false, p.answered); err != nil {
+			return 0, err
+		}
+		all[0], all[last] = all[last], all[0]
+		all = all[:1]
+	}
+	r.frame.Deliveries, r.framed, r.size = all, append(r.framed, framed{c, from + n}), r.size+size
+	return n, nil
+}
+
+// flush sends the frame, if it has anything to say, and takes its messages from the credit.
+func (r *patternRound) flush(last bool, probe uint32) error {
+	p, m := r.receiver, &r.frame
+	if err := r.mayFlush(); err != nil {
+		return err
+	}
+	messages, bytes := 0, int64(0)
+	for i := range m.Deliveries {
+		items := m.Deliveries[i].Items
+		messages += len(items)
+		for j := range items {
+			bytes += int64(len(items[j].Sealed))
+		}
+	}
+	var goesOn bool
+	m.Returned, m.Waiting, goesOn = p.spend(uint32(messages), bytes, last)
+	if messages > 0 {
+		p.size = bytes / int64(messages)
+	} else if m.Returned == 0 && probe == p.answered && (goesOn || (m.Waiting == 0) == (p.waiting == 0)) {
+		return nil
+	}
+	m.Probe, p.answered, p.waiting = probe, probe, m.Waiting
+	if p.conn.send(p.request, m) != nil {
+		return errEnding
+	}
+	for i, f := range r.framed {
+		f.claim.sent = max(f.claim.sent, f.upTo)
+		p.conn.window.broughtWith(&m.Deliveries[i])
+	}
+	p.conn.server.metrics.deliveries.Add(float64(messages))
+	m.Deliveries, r.framed, r.size = m.Deliveries[:0], r.framed[:0], 0
+	if !last && p.conn.out.room() != nil {
+		return errEnding
+	}
+	return nil
+}
+
+// mayFlush takes the deliveries out of the frame to which the principal has lost its right since they were leased.
+func (r *patternRound) mayFlush() error {
+	p := r.receiver
+	grants := p.conn.server.control.Grants()
+	switch {
+	case p.ended():
+		return errEnding
+	case !p.conn.server.control.Fresh():
+		return errStale
+	case grants == r.grants:
+		return nil
+	}
+	for i := len(r.framed) - 1; i >= 0; i-- {
+		if !p.still(grants, r.framed[i].claim.match) {
+			r.framed, r.frame.Deliveries = slices.Delete(r.framed, i, i+1), slices.Delete(r.frame.Deliveries, i, i+1)
+		}
+	}
+	return nil
+}
+
+// spend takes deliveries from the credit. At the end of a round, it has the next one begun or returns spare credit.
+func (p *patternReceiver) spend(messages uint32, bytes int64, last bool) (returned, waiting uint32, goesOn bool) {
+	p.group.patterns.mu.Lock()
+	defer p.group.patterns.mu.Unlock()
+	p.messages -= messages
+	p.bytes -= bytes
+	if goesOn = len(p.queue) > 0 && p.messages > 0 && p.bytes > 0; goesOn {
+		p.signal()
+	} else if last && p.messages > p.keep {
+		returned, p.messages = p.messages-p.keep, p.keep
+	}
+	return returned, uint32(len(p.queue)), goesOn
+}
+
+// finish gives back what was leased and not delivered, and keeps the round's memory for another one.
+func (r *patternRound) finish() {
+	p := r.receiver
+	for i := range r.claims {
+		if c, o := &r.claims[i], r.claims[i].outcome; o != nil && c.sent < len(o.Deliveries) {
+			p.group.release(p.conn.principal, o.Mailbox, o.Lease, o.Deliveries[c.sent:], pending{})
+		}
+	}
+	clear(r.claims)
+	clear(r.items)
+	*r = patternRound{
+		claims: r.claims[:0], commands: r.commands[:0], items: r.items[:0], framed: r.framed[:0],
+		frame: wire.DeliverMany{Deliveries: r.frame.Deliveries[:0]},
+	}
+	patternRounds.Put(r)
+}

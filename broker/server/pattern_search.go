@@ -1,0 +1,105 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+)
+
+const (
+	// searchNames is how many names may begin as a pattern does for a search to look each of them up. With more, it
+	// passes over the states of the whole group, which costs far less for each.
+	searchNames = 1024
+	// searchPart is how many states are passed over in one go.
+	searchPart = 1024
+)
+
+// search finds the subscription's mailboxes that have messages ready, or leased if withLeased is set. It counts as a
+// listing of the principal. Meanwhile the subscription delivers from those that it knows.
+func (p *patternReceiver) search(withLeased bool) {
+	place := p.conn.account.listings
+	if !place.enter(p.over, time.Time{}) {
+		return
+	}
+	defer place.leave()
+	s := patternSearch{p, p.conn.listingPace(), withLeased}
+	defer s.pace.rest()
+	if err := s.all(); err != nil {
+		p.fail(err)
+		return
+	}
+	p.group.patterns.mu.Lock()
+	p.searching = false
+	p.group.patterns.mu.Unlock()
+	p.signal()
+}
+
+type patternSearch struct {
+	receiver   *patternReceiver
+	pace       *pace
+	withLeased bool
+}
+
+func (s *patternSearch) all() error {
+	rows, closer, err := s.receiver.group.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	done, err := s.byNames(rows)
+	for from := uint64(0); !done && err == nil; done = from == 0 {
+		from, err = rows.Occupied(from, searchPart, s.look)
+		err = cmp.Or(err, s.step())
+	}
+	return err
+}
+
+// byNames makes the search, if few enough names begin as the pattern does.
+func (s *patternSearch) byNames(rows storage.Reader) (done bool, err error) {
+	names, err := rows.Names(storage.AllNames())
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = cmp.Or(err, names.Close()) }()
+	within, n := spansOf([]string{s.receiver.pattern})[0], 0
+	var matching []string
+	for name := names.Seek(within.from); name != "" && name < within.to; name = names.Next() {
+		if n++; n > searchNames {
+			return false, nil
+		}
+		if machine.Matches(s.receiver.pattern, name) {
+			matching = append(matching, name)
+		}
+	}
+	for _, name := range matching {
+		var state storage.MailboxState
+		mb, err := rows.MailboxByName(name)
+		if err == nil {
+			state, err = rows.MailboxState(mb.Number)
+		}
+		if err == nil {
+			err = s.look(&mb, &state)
+		}
+		if err != nil && !errors.Is(err, storage.ErrNotFound) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (s *patternSearch) look(mb *storage.Mailbox, state *storage.MailboxState) error {
+	if ready := state.Ready(); (ready > 0 || s.withLeased && state.Leased > 0) && s.receiver.takes(mb) {
+		s.receiver.group.wakePatterns(mb.ID, ready)
+	}
+	return s.step()
+}
+
+func (s *patternSearch) step() error {
+	if s.receiver.ended() {
+		return errEnding
+	}
+	return s.pace.step()
+}

@@ -1,0 +1,257 @@
+package server
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// patterns has the subscriptions by pattern of one group, and knows which of their mailboxes have something ready. It
+// learns that from a search when a subscription begins, and from outcomes afterwards. A mailbox without messages costs
+// nothing here.
+type patterns struct {
+	some atomic.Bool // all is not empty
+
+	// mu also guards the matches, and the state of the receivers.
+	mu      sync.Mutex
+	all     []*patternReceiver // replaced, never changed
+	version uint64             // grows whenever a mailbox may match more receivers than before
+	boxes   map[[16]byte]*watched
+	others  map[[16]byte]struct{} // mailboxes that match no receiver
+}
+
+// othersKept bounds patterns.others, which is emptied when full.
+const othersKept = 64 << 10
+
+// watched is a mailbox that some receivers match.
+type watched struct {
+	ref         wire.MailboxRef
+	number      uint64
+	name, owner string
+	version     uint64 // of the patterns, when matches was complete
+	// ready is an estimate, which the outcome of each lease corrects. It is never 0 for long while a message is ready.
+	ready   uint64
+	claimed uint64 // by lease commands on their way
+	size    int64  // of its last messages on average, 0 if unknown
+	matches []*match
+}
+
+// match is a mailbox as one receiver has it.
+type match struct {
+	box      *watched
+	receiver *patternReceiver
+	epochs   []epochRange // whose keys the client has; empty until it joins the mailbox
+	turn     int          // counts up to choose a range of epochs
+	misses   int          // ranges asked for in vain since something became ready
+	asked    bool         // the client is told of the mailbox, and has not answered
+	queued   bool
+	used     bool // since the last look for idle ones
+	dropped  bool
+}
+
+func (b *watched) unclaimed() uint64 { return b.ready - min(b.ready, b.claimed) }
+
+func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if before = w.all; len(before) == 0 {
+		w.boxes, w.others = map[[16]byte]*watched{}, map[[16]byte]struct{}{}
+	}
+	w.all = append(slices.Clip(before), p)
+	w.some.Store(true)
+	w.outdate()
+	return before
+}
+
+// outdate has every mailbox compared with the patterns again. The caller holds the lock.
+func (w *patterns) outdate() {
+	w.version++
+	clear(w.others)
+}
+
+func (w *patterns) remove(p *patternReceiver) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, m := range p.matches {
+		w.drop(m)
+	}
+	w.all = slices.DeleteFunc(slices.Clone(w.all), func(other *patternReceiver) bool { return other == p })
+	if len(w.all) == 0 {
+		w.some.Store(false)
+		w.boxes, w.others = nil, nil
+	}
+}
+
+func (w *patterns) receivers() []*patternReceiver {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.all
+}
+
+// drop forgets a match, and has its client told. The caller holds the lock.
+func (w *patterns) drop(m *match) {
+	if m.dropped {
+		return
+	}
+	b, p := m.box, m.receiver
+	m.dropped, b.version = true, 0
+	if b.matches = slices.DeleteFunc(b.matches, func(other *match) bool { return other == m }); len(b.matches) == 0 {
+		delete(w.boxes, b.ref.ID)
+	}
+	delete(p.matches, b.ref.ID)
+	p.left = append(p.left, b.ref.ID)
+	p.signal()
+}
+
+// deleted drops the matches of a mailbox that is no more.
+func (w *patterns) deleted(id [16]byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for w.boxes[id] != nil {
+		w.drop(w.boxes[id].matches[0])
+	}
+}
+
+// wakePatterns offers messages that became ready to the subscriptions by pattern.
+func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
+	w := &g.patterns
+	if !w.some.Load() {
+		return
+	}
+	w.mu.Lock()
+	b, all, version := w.boxes[id], w.all, w.version
+	known := b != nil && b.version == version
+	if known {
+		b.wake(ready)
+	} else {
+		_, known = w.others[id]
+	}
+	w.mu.Unlock()
+	if known {
+		return
+	}
+	mb, err := g.Lookup(id)
+	var takers []*patternReceiver
+	for _, p := range all {
+		if err == nil && p.takes(mb) {
+			takers = append(takers, p)
+		} else if err != nil && !errors.Is(err, storage.ErrNotFound) {
+			p.fail(err) // it would never hear of these messages
+		}
+	}
+	if err == nil {
+		ref := wire.MailboxRef{Slot: wire.SlotOf(mb.Name), ID: id}
+		w.watch(&watched{ref: ref, number: mb.Number, name: mb.Name, owner: mb.Owner}, takers, version, ready)
+	}
+}
+
+// watch notes which receivers match a mailbox, as of a version, and wakes them.
+func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	id := b.ref.ID
+	if known := w.boxes[id]; known != nil {
+		b = known
+	}
+	for _, p := range takers {
+		if p.final == nil && p.matches[id] == nil {
+			m := &match{box: b, receiver: p}
+			p.matches[id], b.matches = m, append(b.matches, m)
+		}
+	}
+	if len(b.matches) > 0 {
+		w.boxes[id], b.version = b, version
+		b.wake(ready)
+	} else if version == w.version && len(w.all) > 0 {
+		if len(w.others) >= othersKept {
+			clear(w.others)
+		}
+		w.others[id] = struct{}{}
+	}
+}
+
+// wake notes that at least so many messages are ready. The caller holds the lock.
+func (b *watched) wake(ready uint64) {
+	b.ready = max(b.ready, ready)
+	for _, m := range b.matches {
+		m.misses, m.used = 0, true
+		m.offer()
+	}
+}
+
+// offer puts the mailbox in line for a lease if it has messages, or has the client asked for the keys that they need.
+// The caller holds the lock.
+func (m *match) offer() {
+	p := m.receiver
+	switch {
+	case m.queued:
+	case m.misses < len(m.epochs):
+		if m.box.unclaimed() > 0 {
+			m.queued = true
+			if p.queue = append(p.queue, m); len(p.queue) == 1 {
+				p.signal()
+			}
+		}
+	case !m.asked:
+		m.asked = true
+		p.found = append(p.found, m)
+		p.signal()
+	}
+}
+
+// leased takes in the outcome of a lease command that has claimed so many messages; nil if it has none. It must be
+// called in the order of the log.
+func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	b := m.box
+	b.claimed -= uint64(claimed)
+	m.turn++
+	switch {
+	case o == nil:
+	case o.Code == machine.CodeNoMailbox:
+		w.drop(m)
+	case o.Empty == machine.EmptyNoKey:
+		b.ready = o.Ready
+		m.misses++
+	case o.Empty != machine.EmptyNotSaid:
+		b.ready = 0 // whatever changes that wakes the receivers
+	default:
+		b.ready, m.misses, m.used = o.Ready, 0, true
+		if len(o.Deliveries) > 0 {
+			b.size = bytesOf(o.Deliveries) / int64(len(o.Deliveries))
+		}
+	}
+	for _, other := range b.matches {
+		other.offer()
+	}
+}
+
+func bytesOf(messages []machine.Delivery) (n int64) {
+	for i := range messages {
+		n += int64(messages[i].Length)
+	}
+	return n
+}
+
+// attending returns the subscriptions that match a mailbox, each as if it had named it.
+func (w *patterns) attending(mb *storage.Mailbox) (receivers []*receiver) {
+	for _, p := range w.receivers() {
+		if !p.takes(mb) {
+			continue
+		}
+		r := &receiver{conn: p.conn}
+		w.mu.Lock()
+		if m := p.matches[mb.ID]; m != nil {
+			r.epochs = m.epochs
+		}
+		w.mu.Unlock()
+		receivers = append(receivers, r)
+	}
+	return receivers
+}

@@ -1,0 +1,249 @@
+package wire
+
+import (
+	"math"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// PatternSubscribe asks for the messages of all mailboxes of a group that match a pattern. It begins without credit.
+// The node sends [PatternMatches] and [DeliverMany] with the same request id, and the client [PatternCredit]. It ends
+// as a [Subscribe] does.
+type PatternSubscribe struct {
+	Group       uint16
+	Pattern     string
+	Receiver    [16]byte
+	Resumes     bool // the receiver has subscribed before, and wants to hear what it holds
+	LeaseMillis uint32
+	Workers     uint32 // see [Subscribe.SetWorkers]; 0 if the receiver does not say
+	Options     Options
+}
+
+// SetWorkers is [Subscribe.SetWorkers].
+func (m *PatternSubscribe) SetWorkers(n int) { m.Workers = uint32(min(max(n, 1), workersMost)) }
+
+// Type returns TypePatternSubscribe.
+func (m *PatternSubscribe) Type() Type { return TypePatternSubscribe }
+
+// Append appends the payload.
+func (m *PatternSubscribe) Append(dst []byte) []byte {
+	dst = codec.AppendU16(dst, m.Group)
+	dst = appendString(dst, m.Pattern)
+	dst = append(dst, m.Receiver[:]...)
+	flags := byte(0)
+	if m.Resumes {
+		flags = 1
+	}
+	dst = append(dst, flags)
+	dst = codec.AppendUvarint(dst, uint64(m.LeaseMillis))
+	dst = codec.AppendUvarint(dst, uint64(m.Workers))
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *PatternSubscribe) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Group = readGroup(&r)
+	m.Pattern = readString(&r, "pattern", NameBytes, CheckPattern)
+	m.Receiver = r.Array16()
+	m.Resumes = readFlags(&r, 1) != 0
+	m.LeaseMillis = readLeaseMillis(&r)
+	m.Workers = readU32(&r, "workers", 0, workersMost)
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypePatternSubscribe)
+}
+
+// PatternMatches tells a subscription by pattern about its mailboxes.
+type PatternMatches struct {
+	Left    [][16]byte // ids of mailboxes of which nothing more comes, unless they are found again
+	Held    []Leased   // what the receiver holds of mailboxes that are found in this message or a later one
+	Found   []Match    // mailboxes with messages that wait for a [Join]
+	Options Options
+}
+
+// Match is a mailbox that matches a pattern.
+type Match struct {
+	ID   [16]byte
+	Name string
+}
+
+// Type returns TypePatternMatches.
+func (m *PatternMatches) Type() Type { return TypePatternMatches }
+
+// Append appends the payload.
+func (m *PatternMatches) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(m.Left)))
+	for i := range m.Left {
+		dst = append(dst, m.Left[i][:]...)
+	}
+	dst = appendLeased(dst, m.Held)
+	dst = codec.AppendUvarint(dst, uint64(len(m.Found)))
+	for i := range m.Found {
+		dst = appendString(append(dst, m.Found[i].ID[:]...), m.Found[i].Name)
+	}
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *PatternMatches) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Left = readList(&r, m.Left, BatchItems, 16, func(r *codec.Reader, id *[16]byte) { *id = r.Array16() })
+	m.Held = readLeased(&r, m.Held)
+	m.Found = readList(&r, m.Found, BatchItems, 18, func(r *codec.Reader, f *Match) {
+		f.ID, f.Name = r.Array16(), readName(r)
+	})
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypePatternMatches)
+}
+
+// PatternCredit adds credit and mailboxes to the subscription by pattern with the same request id.
+type PatternCredit struct {
+	Messages, Bytes uint32
+	// Keep is how much credit for messages the node keeps while it has no use for it. It returns the rest, which the
+	// client can then give to another group.
+	Keep uint32
+	// Probe asks for a [DeliverMany] with the same number, once the node has told of all that is ready.
+	Probe   uint32
+	Joins   []Join
+	Options Options
+}
+
+// Join names the key epochs that a receiver holds of a mailbox that was found.
+type Join struct {
+	ID                  [16]byte
+	EpochLow, EpochHigh uint32
+}
+
+// Type returns TypePatternCredit.
+func (m *PatternCredit) Type() Type { return TypePatternCredit }
+
+// Append appends the payload.
+func (m *PatternCredit) Append(dst []byte) []byte {
+	for _, v := range [...]uint32{m.Messages, m.Bytes, m.Keep, m.Probe, uint32(len(m.Joins))} {
+		dst = codec.AppendUvarint(dst, uint64(v))
+	}
+	for i := range m.Joins {
+		dst = append(dst, m.Joins[i].ID[:]...)
+		dst = codec.AppendU32(dst, m.Joins[i].EpochLow)
+		dst = codec.AppendU32(dst, m.Joins[i].EpochHigh)
+	}
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *PatternCredit) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Messages = readU32(&r, "messages", 0, CreditMessages)
+	m.Bytes = readU32(&r, "bytes", 0, CreditBytes)
+	m.Keep = readU32(&r, "keep", 0, CreditMessages)
+	m.Probe = readU32(&r, "probe", 0, math.MaxUint32)
+	m.Joins = readList(&r, m.Joins, BatchItems, 24, func(r *codec.Reader, j *Join) {
+		j.ID = r.Array16()
+		j.EpochLow, j.EpochHigh = readEpochs(r)
+	})
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypePatternCredit)
+}
+
+// DeliverMany carries deliveries of several mailboxes, or none, to a subscription by pattern.
+type DeliverMany struct {
+	Returned   uint32 // credit for messages that the node gives back
+	Waiting    uint32 // mailboxes that have messages for more credit
+	Probe      uint32 // the last one that is answered
+	Deliveries []Deliver
+	Options    Options
+}
+
+// deliverLeast is the fewest bytes that a Deliver takes.
+const deliverLeast = mailboxBytes + 8 + 5
+
+// Type returns TypeDeliverMany.
+func (m *DeliverMany) Type() Type { return TypeDeliverMany }
+
+// Append appends the payload.
+func (m *DeliverMany) Append(dst []byte) []byte {
+	for _, v := range [...]uint32{m.Returned, m.Waiting, m.Probe, uint32(len(m.Deliveries))} {
+		dst = codec.AppendUvarint(dst, uint64(v))
+	}
+	for i := range m.Deliveries {
+		dst = m.Deliveries[i].Append(dst)
+	}
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *DeliverMany) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Returned = readU32(&r, "returned", 0, CreditMessages)
+	m.Waiting = readU32(&r, "waiting", 0, math.MaxUint32)
+	m.Probe = readU32(&r, "probe", 0, math.MaxUint32)
+	left := BatchItems
+	m.Deliveries = readList(&r, m.Deliveries, BatchItems, deliverLeast, func(r *codec.Reader, d *Deliver) {
+		d.read(r, left)
+		left -= len(d.Items)
+	})
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeDeliverMany)
+}
+
+// AckMany is [Ack] for several leases and mailboxes of one group. One [LeaseReply] answers it.
+type AckMany struct {
+	Acks    []Leased // at least one
+	Options Options
+}
+
+// Leased names messages of a mailbox under one lease. A list has up to BatchItems messages in all.
+type Leased struct {
+	Mailbox MailboxRef
+	Lease   [8]byte
+	Seqs    []SeqRange
+}
+
+// Count returns the number of messages.
+func (l *Leased) Count() (n uint32) {
+	for _, s := range l.Seqs {
+		n += s.Count
+	}
+	return n
+}
+
+func appendLeased(dst []byte, all []Leased) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(all)))
+	for i := range all {
+		dst = appendMailbox(dst, &all[i].Mailbox)
+		dst = append(dst, all[i].Lease[:]...)
+		dst = appendRanges(dst, all[i].Seqs)
+	}
+	return dst
+}
+
+func readLeased(r *codec.Reader, reuse []Leased) []Leased {
+	messages := uint32(0)
+	return readList(r, reuse, BatchItems, mailboxBytes+8+3, func(r *codec.Reader, l *Leased) {
+		if cap(l.Seqs) > 4 {
+			l.Seqs = nil // or every item of a list that is used again could come to keep a long one
+		}
+		l.Mailbox, l.Lease, l.Seqs = readMailbox(r), readArray8(r), readRanges(r, l.Seqs)
+		if messages += l.Count(); messages > BatchItems {
+			r.Fail(codec.ErrLimit)
+		}
+	})
+}
+
+// Type returns TypeAckMany.
+func (m *AckMany) Type() Type { return TypeAckMany }
+
+// Append appends the payload.
+func (m *AckMany) Append(dst []byte) []byte {
+	return appendOptions(appendLeased(dst, m.Acks), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *AckMany) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	if m.Acks = readLeased(&r, m.Acks); len(m.Acks) == 0 {
+		r.Fail(&FieldError{"acks", ErrRange})
+	}
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeAckMany)
+}
