@@ -115,9 +115,17 @@ asking for a message to its acknowledgement.`,
 		{
 			Name: "mailboxes", Short: "Create many mailboxes", Run: Mailboxes, Own: true, Mailboxes: 100_000,
 			Unused: []string{"senders", "inflight", "keyed", "rate", "duration", "warmup"},
-			Long: `Every run creates --mailboxes more mailboxes, and measures what each takes in the memory
-and on the disk of a node. Then all nodes are killed and started again. The rate is in
-mailboxes, not in messages.`,
+			Long: `In every run one client creates --mailboxes more mailboxes with their keys, which it
+also stores on disk. Then all nodes are killed and started again, and a client without
+these files sends to a sample of the mailboxes and opens the messages. Last, a leader is
+killed, and the time runs until a receiver has its first lease.
+
+The first run fills the nodes' caches. What an idle mailbox takes in memory shows in the
+slope from there to the last run: try --runs 1 --up-to 1000000, with 25 GB of disk.`,
+			Define: func(o *Options, f Flags) {
+				f.IntVar(&o.UpTo, "up-to", 0, "add a last run that brings the mailboxes to this number")
+				f.IntVar(&o.Bare, "bare", 0, "to save time, create this many of those for --up-to without keys")
+			},
 		},
 		{
 			Name: "recover", Short: "Kill nodes under load", Run: Recover, Own: true, Fills: true, Receives: true,
@@ -185,6 +193,8 @@ type Options struct {
 
 	Kills, Hangs int           // leaders that Recover takes away, in place of its runs
 	Rest         time.Duration // for which Idle leaves the nodes alone
+	UpTo         int           // mailboxes that an extra run of Mailboxes ends with
+	Bare         int           // of these, are made before that run, without keys
 
 	// Usage returns what the target has used so far. It is nil if this process cannot tell.
 	Usage func() (Usage, error)
@@ -240,6 +250,12 @@ func (o *Options) Check() error {
 	}
 	if o.Kills < 0 || o.Hangs < 0 || o.Rest < 0 {
 		return fmt.Errorf("kills, hangs and rest must not be negative")
+	}
+	if o.UpTo != 0 && o.UpTo <= o.Runs*o.Mailboxes {
+		return fmt.Errorf("up-to must be above the %d mailboxes that the runs make", o.Runs*o.Mailboxes)
+	}
+	if o.Bare < 0 || o.Bare > 0 && o.Bare >= o.UpTo-o.Runs*o.Mailboxes {
+		return fmt.Errorf("bare must be less than what up-to adds, and not negative")
 	}
 	if o.Progress == nil {
 		o.Progress = func(string, ...any) {}

@@ -24,6 +24,8 @@ type Report struct {
 
 	Failovers []Failovers `json:"failovers,omitempty"` // of the workload recover with kills or hangs
 	Idle      []IdleNode  `json:"idle,omitempty"`      // of the workload idle
+
+	MemorySlope *MemorySlope `json:"memory_slope,omitempty"` // of the workload mailboxes with several runs
 }
 
 // Settings describe the load.
@@ -93,10 +95,12 @@ type Run struct {
 	CatchUpS  float64 `json:"catch_up_s,omitempty"` // until a killed node had all that it had missed
 	RestartS  float64 `json:"restart_s,omitempty"`
 
-	// Only the workload mailboxes has these. Its per_s counts mailboxes.
+	// Only the workload mailboxes has these. Its per_s and its processor times count mailboxes.
 	Mailboxes             int64   `json:"mailboxes,omitempty"`
 	MemoryBytesPerMailbox float64 `json:"memory_bytes_per_mailbox,omitempty"` // of the largest node
 	DiskBytesPerMailbox   float64 `json:"disk_bytes_per_mailbox,omitempty"`   // of a node, with its journal
+	RecordsRead           int64   `json:"records_read,omitempty"`             // of a sample, after the restart
+	FirstLeaseS           float64 `json:"first_lease_s,omitempty"`            // from the kill of a leader
 
 	Backup *BackupRun `json:"backup,omitempty"`
 }

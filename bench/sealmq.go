@@ -2,12 +2,10 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/bits"
 	"path/filepath"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -31,13 +29,8 @@ type SealMQ struct {
 
 var _ Target = (*SealMQ)(nil)
 
-const (
-	// owners is how many clients share the mailboxes. Each has a key store of its own, because only one change at a
-	// time can be made to a key store.
-	owners = 8
-	// makers is how many mailboxes each owner creates at a time.
-	makers = 16
-)
+// owners is how many clients share the mailboxes. Each has a key store of its own.
+const owners = 8
 
 // sealmqMailbox returns the name of a mailbox. The name decides which group the mailbox is in. With random names, a few
 // mailboxes could all be in one group, and many would be spread evenly. So these names are chosen to spread even a few
@@ -70,35 +63,20 @@ func (s *SealMQ) Open(ctx context.Context, mailboxes int) error {
 		}
 		s.owners = append(s.owners, c)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wait sync.WaitGroup
-	for first := range min(owners*makers, mailboxes-made) {
-		wait.Go(func() {
-			for i := made + first; i < mailboxes && ctx.Err() == nil; i += owners * makers {
-				if err := ensure(ctx, s.owner(i), s.names[i]); err != nil {
-					cancel(fmt.Errorf("mailbox %s: %w", s.names[i], err))
-				}
-			}
-		})
+	for first := made; first < made+len(s.owners); first++ {
+		var specs []client.MailboxSpec
+		for i := first; i < mailboxes; i += len(s.owners) {
+			specs = append(specs, client.MailboxSpec{Name: s.names[i]})
+		}
+		if _, err := s.owner(first).EnsureMailboxes(ctx, specs...); err != nil {
+			return fmt.Errorf("creating mailboxes: %w", err)
+		}
 	}
-	wait.Wait()
-	return context.Cause(ctx)
+	return nil
 }
 
 // owner returns the client that has the keys of a mailbox.
 func (s *SealMQ) owner(mailbox int) *client.Client { return s.owners[mailbox%len(s.owners)] }
-
-// ensure creates a mailbox with keys. The mailbox may already exist, from an earlier benchmark or from an attempt that
-// a change of leaders interrupted. Then it gets any missing keys when its owner receives from it.
-func ensure(ctx context.Context, c *client.Client, name string) error {
-	_, err := c.CreateMailbox(ctx, name)
-	var e *client.Error
-	if errors.As(err, &e) && (e.Retryable || e.Code == client.CodeExists) {
-		_, err = c.Receive(ctx, name)
-	}
-	return err
-}
 
 // Close ends the connections that Open made.
 func (s *SealMQ) Close() error {

@@ -41,6 +41,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.Import{Mailbox: box}, ownerOnly},
 
 		{&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: name, ID: other}}}, onName(manage)},
+		{&wire.MailboxEnsure{Items: []wire.MailboxWanted{{Name: name}}}, mayOwn},
+		{&wire.MailboxEnsure{Items: []wire.MailboxWanted{{Name: name, ID: other, Record: []byte{1}}}}, mayOwn},
 		{&wire.MailboxShow{Name: name}, onBox(stat)},
 		{&wire.MailboxExplain{Name: name}, onBox(stat)},
 		{&wire.MailboxSurvey{Group: 1, Limit: 1}, onAll(stat)},
@@ -117,6 +119,7 @@ func (a actor) has(actions wire.Actions) bool {
 func everybody(actor) bool       { return true }
 func ownerOnly(a actor) bool     { return a.name == tableOwner }
 func operatorsOnly(a actor) bool { return strings.HasPrefix(a.name, "operator/") }
+func mayOwn(a actor) bool        { return onName(wire.ActionManage)(a) && !operatorsOnly(a) }
 
 func onAll(actions wire.Actions) func(actor) bool {
 	return func(a actor) bool { return a.on == ">" && a.has(actions) }
@@ -264,6 +267,8 @@ func isDenial(answer wire.Message) bool {
 		return m.Items[0].Code == wire.CodePermissionDenied
 	case *wire.LeaseReply:
 		return m.Runs[0].Code == wire.CodePermissionDenied || m.Runs[0].Code == wire.CodeMailboxGone
+	case *wire.MailboxEnsureReply:
+		return m.Items[0].Code == wire.CodePermissionDenied
 	case *wire.MailboxListReply:
 		return len(m.Items) == 0
 	case *wire.KeyLookupReply:

@@ -91,19 +91,32 @@ func With(settings ...Setting) CreateOption {
 
 // CreateMailbox creates a mailbox that belongs to this client's principal. It stores the private keys in the key store,
 // and publishes the public ones for senders. The principal needs a grant of manage for the name.
+// [Client.EnsureMailboxes] creates many, and can be called again.
 func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateOption) (Mailbox, error) {
 	o := createOptions{policy: envelope.PolicySealed}
 	for _, option := range opts {
 		option(&o)
 	}
-	box, err := c.mailbox(name)
+	ctx, stop := withDeadline(ctx)
+	defer stop()
+	var err error
+	if o.noKeys {
+		_, err = c.createStepByStep(ctx, name, o)
+	} else {
+		_, err = c.EnsureMailboxes(ctx,
+			MailboxSpec{Name: name, Policy: o.policy, Settings: o.settings, MustBeNew: true})
+	}
 	if err != nil {
 		return Mailbox{}, err
 	}
+	return c.ShowMailbox(ctx, name)
+}
+
+// mayOwn returns an error if the client cannot have mailboxes with keys.
+func (c *Client) mayOwn() error {
 	switch {
-	case o.noKeys:
 	case c.opts.Identity == nil || c.opts.KeyStore == nil:
-		return Mailbox{}, definite(CodeConfig, nil, "a mailbox with keys needs an identity and a key store")
+		return definite(CodeConfig, nil, "a mailbox with keys needs an identity and a key store")
 	case strings.HasPrefix(c.Principal(), operatorPrefix):
 		// The operator would own the mailbox, but could never publish a key for it.
 		e := definite(CodePermissionDenied, nil,
@@ -111,20 +124,27 @@ func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateO
 			c.Principal())
 		e.Hint = "Create it as the identity that will receive from it, which needs a grant: " +
 			"sealmq grant add NAME manage MAILBOX, then sealmq --as NAME mailbox create MAILBOX"
-		return Mailbox{}, e
+		return e
 	}
-	ctx, stop := withDeadline(ctx)
-	defer stop()
+	return nil
+}
+
+// createStepByStep creates a mailbox, and then gives it its settings and keys. All nodes know these requests.
+func (c *Client) createStepByStep(ctx context.Context, name string, o createOptions) (id [16]byte, err error) {
+	box, err := c.mailbox(name)
+	if err != nil {
+		return id, err
+	}
 	results, err := c.createIn(ctx, []string{name})
 	if err == nil {
-		err = results[0].Err
+		id, err = results[0].ID, results[0].Err
 	}
 	if err != nil {
-		return Mailbox{}, err
+		return id, err
 	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
-		if err := c.setMailbox(ctx, box, results[0].ID, o.settings); err != nil {
-			return Mailbox{}, c.incomplete(ctx, box, results[0].ID, err)
+		if err := c.setMailbox(ctx, box, id, o.settings); err != nil {
+			return id, c.incomplete(ctx, box, id, err)
 		}
 	}
 	if !o.noKeys {
@@ -133,10 +153,10 @@ func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateO
 			_, err = box.rotate(ctx, known, o.policy)
 		}
 		if err != nil {
-			return Mailbox{}, c.withoutKeys(ctx, box, results[0].ID, err)
+			return id, c.withoutKeys(ctx, box, id, err)
 		}
 	}
-	return c.ShowMailbox(ctx, name)
+	return id, nil
 }
 
 // operatorPrefix begins the principals of operators.

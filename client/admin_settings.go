@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"math"
 	"time"
 
 	"github.com/sealmq/sealmq/envelope"
@@ -122,13 +121,8 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 
 func (c *Client) setMailbox(ctx context.Context, box *mailbox, id [16]byte, settings []Setting) error {
 	m := &wire.MailboxSet{Name: box.name, ID: id, Settings: ordered(settings)}
-	if len(m.Settings) == 0 || m.Settings[0].Setting == 0 {
-		return definite(CodeBadRequest, nil, "the settings: at least one is needed, and none without a number")
-	}
-	first, most := valueOf(settings, wire.SettingBackOff), valueOf(settings, wire.SettingBackOffMost)
-	if most != 0 && first > most {
-		return definite(CodeBadRequest, nil, "a message would wait for longer at first (%v) than at most (%v)",
-			time.Duration(first)*time.Millisecond, time.Duration(most)*time.Millisecond)
+	if err := checkSettings(m.Settings); err != nil {
+		return err
 	}
 	if err := c.signLife(ctx, box, m); err != nil {
 		return err
@@ -136,12 +130,33 @@ func (c *Client) setMailbox(ctx context.Context, box *mailbox, id [16]byte, sett
 	return notYet(c.lacksOn(box.name, wire.ActionManage, c.toSlot(ctx, box.slot, m, &wire.Done{})))
 }
 
+// checkSettings checks what the cluster does not, of settings that are in order.
+func checkSettings(settings []Setting) error {
+	if len(settings) == 0 || settings[0].Setting == 0 {
+		return definite(CodeBadRequest, nil, "the settings: at least one is needed, and none without a number")
+	}
+	first, most := valueOf(settings, wire.SettingBackOff), valueOf(settings, wire.SettingBackOffMost)
+	if most != 0 && first > most {
+		return definite(CodeBadRequest, nil, "a message would wait for longer at first (%v) than at most (%v)",
+			time.Duration(first)*time.Millisecond, time.Duration(most)*time.Millisecond)
+	}
+	return nil
+}
+
+// lifeToSign returns the life that settings give to messages if the owner has to sign it, and else 0.
+func lifeToSign(settings []Setting) time.Duration {
+	millis := valueOf(settings, wire.SettingLife)
+	if millis <= uint64(envelope.UsualLife.Milliseconds()) || millis > uint64(envelope.MaxLife.Milliseconds()) {
+		return 0 // the cluster refuses what is too long
+	}
+	return time.Duration(millis) * time.Millisecond
+}
+
 // signLife adds the owner's signature to a life above 14 days, without which senders do not believe it.
 func (c *Client) signLife(ctx context.Context, box *mailbox, m *wire.MailboxSet) error {
-	first := m.Settings[0]
-	life := time.Duration(min(first.Value, uint64(math.MaxInt64/time.Millisecond))) * time.Millisecond
-	if first.Setting != wire.SettingLife || life <= envelope.UsualLife || life > envelope.MaxLife {
-		return nil // the cluster refuses what is too long
+	life := lifeToSign(m.Settings)
+	if life == 0 {
+		return nil
 	}
 	known, err := box.resolve(ctx, 0)
 	if err != nil {

@@ -60,10 +60,17 @@ func TestRepeatedAdministration(t *testing.T) {
 		bob := f.client(t, "bob")
 		ctx := context.Background()
 		first := func(t wire.Type) { f.onRequest(nth(t, 1, what)) }
-		first(wire.TypeMailboxCreate)
+		first(wire.TypeMailboxEnsure)
 		m := mustCreate(t, bob, "box")
 		if m.Owner != "bob" || m.RecordVersion != 1 || m.ID == [16]byte{} {
 			t.Errorf("%+v", m)
+		}
+		f.mu.Lock()
+		f.keepsKeys = false // so mailboxes are created step by step
+		f.mu.Unlock()
+		first(wire.TypeMailboxCreate)
+		if _, err := bob.CreateMailbox(ctx, "bare", NoKeys()); err != nil {
+			t.Error(err)
 		}
 		first(wire.TypeKeyRecordPublish)
 		if m := mustCreate(t, bob, "box2"); m.RecordVersion != 1 {

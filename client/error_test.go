@@ -203,6 +203,9 @@ func TestMailboxWithoutRightToKeys(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	bob := f.client(t, "bob")
+	f.mu.Lock()
+	f.keepsKeys = false // so mailboxes are created step by step
+	f.mu.Unlock()
 	f.onRequest(nth(wire.TypeKeyRecordPublish, 1, fault{failure: refuseWith(wire.CodePermissionDenied)}))
 	_, err = bob.CreateMailbox(ctx, "box")
 	if e := asErrorOrNil(err); e == nil ||

@@ -117,7 +117,8 @@ func startFake(t testing.TB, nodes int, tcp bool) *fakeCluster {
 
 func makeFake(nodes int, tcp bool) *fakeCluster {
 	f := &fakeCluster{
-		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour, caps: wire.CapLife, keepsKeys: true,
+		groups: 3, tcp: tcp, incarn: 7, ttl: 14 * 24 * time.Hour, keepsKeys: true,
+		caps:  wire.CapLife | wire.CapEnsure,
 		nodes: map[string]*fakeNode{}, leaders: map[uint16]string{}, boxes: map[string]*fakeBox{},
 		origins: map[[16]byte]wire.Origin{},
 		limits: wire.Limits{

@@ -30,6 +30,8 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 			return no
 		}
 		return f.create(c.principal, m)
+	case *wire.MailboxEnsure:
+		return c.ensure(m)
 	case *wire.MailboxList:
 		if no := f.notLeader(c.node, m.Group); no != nil {
 			return no

@@ -152,8 +152,8 @@ func TestHostWithoutLocalKeysMakesNone(t *testing.T) {
 	if ms, err := bob.Receive(t.Context(), "secret"); err != nil || len(ms) != 1 {
 		t.Errorf("the host with the keys gets %d messages, %v", len(ms), err)
 	}
-	if n := len(taken[*wire.KeyRecordPublish](f)); n != 2 {
-		t.Errorf("%d key records were published for two mailboxes", n)
+	if n := len(taken[*wire.KeyRecordPublish](f)); n != 0 {
+		t.Errorf("%d key records were published after the first ones", n)
 	}
 }
 

@@ -79,11 +79,12 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 	if err := b.c.toSlot(ctx, b.slot, &wire.KeyringGet{Mailbox: known.ref}, &reply); err != nil {
 		return nil, err
 	}
+	local, err := b.c.opts.KeyStore.look(id)
 	ring, unread := &keyring{mailbox: id, name: b.name}, error(nil)
 	if reply.Version > 0 {
 		opened, err := b.c.opts.Identity.OpenKeyring(id, reply.Keyring)
 		if err == nil {
-			ring, err = parseKeyring(opened)
+			ring, err = parseKeyring(opened, local, b.kept.Load())
 		}
 		unread = err
 	}
@@ -95,7 +96,6 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		ring, unread = &keyring{mailbox: id, name: b.name}, nil
 	}
 	// Either copy is enough: the other one is written anew.
-	local, err := b.c.opts.KeyStore.look(id)
 	switch {
 	case err != nil && (unread != nil || reply.Version == 0):
 		return nil, definite(CodeConfig, err, "")

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"crypto/sha256"
+	"crypto/subtle"
 	"fmt"
 	"math"
 	"slices"
@@ -140,8 +141,21 @@ func (k *keyring) marshal() []byte {
 	return append(b, sum[:]...)
 }
 
-// parseKeyring reads what marshal wrote.
-func parseKeyring(b []byte) (*keyring, error) {
+// parseKey takes a key from one of these keyrings, which may be nil, if it is there. Working it out from its seed takes
+// longer than a request to a node, and 10 KB.
+func parseKey(private []byte, have []*keyring) (*envelope.EpochKey, error) {
+	for _, k := range have {
+		for i := 0; k != nil && i < len(k.keys); i++ {
+			if subtle.ConstantTimeCompare(k.keys[i].Marshal(), private) == 1 {
+				return k.keys[i].EpochKey, nil
+			}
+		}
+	}
+	return envelope.ParseEpochKey(private)
+}
+
+// parseKeyring reads what marshal wrote. have is for parseKey.
+func parseKeyring(b []byte, have ...*keyring) (*keyring, error) {
 	if len(b) < sha256.Size {
 		return nil, codec.ErrShort
 	}
@@ -170,7 +184,7 @@ func parseKeyring(b []byte) (*keyring, error) {
 			break
 		}
 		var err error
-		if key.EpochKey, err = envelope.ParseEpochKey(private); err != nil {
+		if key.EpochKey, err = parseKey(private, have); err != nil {
 			return nil, err
 		}
 		if last := len(k.keys) - 1; last >= 0 && k.keys[last].Number() >= key.Number() {

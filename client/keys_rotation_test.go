@@ -519,7 +519,7 @@ func TestConsumerIsNoKeeper(t *testing.T) {
 		if err != nil || len(ms) != 1 {
 			t.Fatalf("%d messages, %v", len(ms), err)
 		}
-		if n := len(taken[*wire.KeyRecordPublish](f)); n != 1 {
+		if n := len(taken[*wire.KeyRecordPublish](f)); n != 0 {
 			t.Errorf("%d records were published", n)
 		}
 	})

@@ -29,10 +29,10 @@ var sealedHead = codec.AppendBytes8([]byte{keyringSealed}, []byte(keyringPurpose
 func (s *KeyStore) belongTo(id *envelope.Identity) { s.owner.CompareAndSwap(nil, id) }
 
 // parse reads the bytes of a keyring file.
-func (s *KeyStore) parse(mailbox [16]byte, b []byte) (*keyring, error) {
+func (s *KeyStore) parse(mailbox [16]byte, b []byte, have ...*keyring) (*keyring, error) {
 	sealed, is := bytes.CutPrefix(b, sealedHead)
 	if !is {
-		return parseKeyring(b)
+		return parseKeyring(b, have...)
 	}
 	owner := s.owner.Load()
 	if owner == nil {
@@ -42,7 +42,7 @@ func (s *KeyStore) parse(mailbox [16]byte, b []byte) (*keyring, error) {
 	if err != nil {
 		return nil, fmt.Errorf("it is sealed, and only the identity of its owner opens it: %w", err)
 	}
-	return parseKeyring(b)
+	return parseKeyring(b, have...)
 }
 
 // marshal returns the bytes of a keyring file.
@@ -83,6 +83,9 @@ func (s *KeyStore) reseal(sealed bool) error {
 			id, err := hex.DecodeString(name)
 			if !is || err != nil || len(id) != 16 {
 				continue
+			}
+			if info, err := f.Info(); err == nil && info.Size() == 0 {
+				continue // a crash has left it, before its mailbox was created
 			}
 			mailbox := [16]byte(id)
 			ring, _, err := s.read(mailbox)

@@ -137,7 +137,7 @@ func (s *KeyStore) change(mailbox [16]byte, name string, edit func(*keyring) err
 		if !bytes.Equal(got, want) {
 			return fmt.Errorf("%s does not read back as it was written", path)
 		}
-		stored, err = s.parse(mailbox, got)
+		stored, err = s.parse(mailbox, got, ring)
 		return err
 	})
 	if err != nil {

@@ -7,7 +7,11 @@ import (
 
 // The rules by which a mailbox belongs to a name.
 
-const ownersMax = 1 << 16
+const (
+	ownersMax = 1 << 16
+	// certainOwnersMax is up to how many owners the client also pins its own mailboxes, and those whose owner it names.
+	certainOwnersMax = ownersMax * 3 / 4
+)
 
 // owner names the pinned owner of a mailbox, and another one that was seen since, if any.
 type owner struct{ name, offered string }
@@ -82,7 +86,7 @@ func (all *pinned) judgeOwner(c *ownerClaim) (pinChange, error) {
 	room := ownersMax
 	switch {
 	case c.name == c.me, c.wanted.byName():
-		room = ownersMax * 3 / 4
+		room = certainOwnersMax
 	case c.name == home, c.wanted != nil, c.asker != nil && notAsker == nil: // partners can name any number of these
 		room = ownersMax / 2
 	case len(all.owners) >= ownersMax:

@@ -31,6 +31,9 @@ type Identity struct {
 	statement []byte // the newest one, reused for half its validity
 	from      time.Time
 	until     time.Time
+
+	recordStatement []byte // of the last key record, for others of the same minute
+	recordMinutes   [2]uint32
 }
 
 type identitySecret struct {
@@ -114,6 +117,16 @@ func (i *Identity) StatementAt(now time.Time) []byte {
 		i.from, i.until = fromMinutes(from), fromMinutes(until)
 	}
 	return bytes.Clone(i.statement)
+}
+
+// statementFor returns the statement of a key record.
+func (i *Identity) statementFor(from, until uint32) []byte {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if valid := [2]uint32{from, until}; i.recordStatement == nil || valid != i.recordMinutes {
+		i.recordStatement, i.recordMinutes = appendStatement(nil, i.secret().key, i.name, from, until), valid
+	}
+	return bytes.Clone(i.recordStatement)
 }
 
 // sign signs PAE(label, fields).

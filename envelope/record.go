@@ -61,7 +61,7 @@ type KeyRecord struct {
 func (k *KeyRecord) Sign(owner *Identity) ([]byte, error) {
 	until := minutes(k.NotAfter)
 	from := until - min(until, maxValidityMinutes)
-	k.Statement = appendStatement(nil, owner.secret().key, owner.name, from, until)
+	k.Statement = owner.statementFor(from, until)
 	body, err := k.encode()
 	if err != nil {
 		return nil, &RecordError{err}

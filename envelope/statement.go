@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/ed25519"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
@@ -104,14 +105,28 @@ func (s *Statement) Verify(now time.Time) error {
 	if s.Organisation != [8]byte{} {
 		return fmt.Errorf("identity statement: %w: signed by an organisation", ErrUnsupported)
 	}
-	body := len(s.raw) - signatureBytes
-	if body < 0 || !verify(s.Key, s.raw[body:], labelStatement, s.raw[:body]) {
+	if !s.signedByItsKey() {
 		return fmt.Errorf("identity statement: %w", ErrSignature)
 	}
 	if err := checkWindow(now, s.NotBefore, s.NotAfter); err != nil {
 		return fmt.Errorf("identity statement: %w", err)
 	}
 	return nil
+}
+
+// lastSigned is the last statement whose signature was good. The key records of an owner's mailboxes share a few.
+var lastSigned atomic.Pointer[Statement]
+
+func (s *Statement) signedByItsKey() bool {
+	if last := lastSigned.Load(); last != nil && last.Key == s.Key && bytes.Equal(last.raw, s.raw) {
+		return true
+	}
+	body := len(s.raw) - signatureBytes
+	if body < 0 || !verify(s.Key, s.raw[body:], labelStatement, s.raw[:body]) {
+		return false
+	}
+	lastSigned.Store(&Statement{Key: s.Key, raw: bytes.Clone(s.raw)})
+	return true
 }
 
 // appendStatement appends a statement that key signs about itself.

@@ -20,6 +20,9 @@ type Deadline struct {
 func (r Reader) Deadlines(fn func(Deadline) error) error {
 	table := r.key(nil, tableState)
 	err := r.scan(table, after(table), func(k, row []byte) error {
+		if emptyState(row) { // as most are where there are many
+			return nil
+		}
 		var s MailboxState
 		if err := s.decode(row); err != nil {
 			return err

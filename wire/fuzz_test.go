@@ -64,6 +64,8 @@ func FuzzKeyLookupReply(f *testing.F)      { fuzzMessage(f, TypeKeyLookupReply) 
 func FuzzKeyringGet(f *testing.F)          { fuzzMessage(f, TypeKeyringGet) }
 func FuzzKeyringReply(f *testing.F)        { fuzzMessage(f, TypeKeyringReply) }
 func FuzzKeyringPut(f *testing.F)          { fuzzMessage(f, TypeKeyringPut) }
+func FuzzMailboxEnsure(f *testing.F)       { fuzzMessage(f, TypeMailboxEnsure) }
+func FuzzMailboxEnsureReply(f *testing.F)  { fuzzMessage(f, TypeMailboxEnsureReply) }
 func FuzzPeek(f *testing.F)                { fuzzMessage(f, TypePeek) }
 func FuzzPeekReply(f *testing.F)           { fuzzMessage(f, TypePeekReply) }
 func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }

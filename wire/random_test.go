@@ -195,6 +195,16 @@ func (g random) fit(m Message) {
 		for i := range m.Runs {
 			m.Runs[i].Count = 1 + g.Uint32N(BatchItems/4)
 		}
+	case *MailboxEnsure:
+		for i := range m.Items {
+			item := &m.Items[i]
+			for n := range item.Settings {
+				item.Settings[n].Setting = Setting(1 + 50*n + g.IntN(50))
+			}
+			if item.ID == ([16]byte{}) || len(item.Record) == 0 {
+				item.ID, item.Record = [16]byte{}, nil
+			}
+		}
 	case *MailboxSet:
 		for i := range m.Settings {
 			m.Settings[i].Setting = Setting(1 + 50*i + g.IntN(50))

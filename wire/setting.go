@@ -82,6 +82,25 @@ func (v SettingValue) append(dst []byte) []byte {
 	return codec.AppendUvarint(append(dst, byte(v.Setting)), v.Value)
 }
 
+func appendSettings(dst []byte, all []SettingValue) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(all)))
+	for _, v := range all {
+		dst = v.append(dst)
+	}
+	return dst
+}
+
+func readSettings(r *codec.Reader, reuse []SettingValue) []SettingValue {
+	last := Setting(0)
+	return readList(r, reuse, SettingItems, 2, func(r *codec.Reader, v *SettingValue) {
+		*v = SettingValue{Setting(r.U8()), r.Uvarint()}
+		if r.Err() == nil && v.Setting <= last {
+			r.Fail(&FieldError{"settings", ErrForm})
+		}
+		last = v.Setting
+	})
+}
+
 // MailboxSet changes settings of a mailbox, if it still has this id. [Done] answers it.
 type MailboxSet struct {
 	Name     string
@@ -97,10 +116,7 @@ func (m *MailboxSet) Type() Type { return TypeMailboxSet }
 func (m *MailboxSet) Append(dst []byte) []byte {
 	dst = appendString(dst, m.Name)
 	dst = append(dst, m.ID[:]...)
-	dst = codec.AppendUvarint(dst, uint64(len(m.Settings)))
-	for _, v := range m.Settings {
-		dst = v.append(dst)
-	}
+	dst = appendSettings(dst, m.Settings)
 	return appendOptions(dst, m.Options)
 }
 
@@ -109,14 +125,7 @@ func (m *MailboxSet) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Name = readName(&r)
 	m.ID = r.Array16()
-	last := Setting(0)
-	m.Settings = readList(&r, m.Settings, SettingItems, 2, func(r *codec.Reader, v *SettingValue) {
-		*v = SettingValue{Setting(r.U8()), r.Uvarint()}
-		if r.Err() == nil && v.Setting <= last {
-			r.Fail(&FieldError{"settings", ErrForm})
-		}
-		last = v.Setting
-	})
+	m.Settings = readSettings(&r, m.Settings)
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeMailboxSet)
 }

@@ -56,6 +56,9 @@ const (
 	TypeScheduledListReply Type = 60
 	TypeScheduledCancel    Type = 61
 
+	TypeMailboxEnsure      Type = 190
+	TypeMailboxEnsureReply Type = 191
+
 	TypeKeyRecordPublish Type = 64
 	TypeResolve          Type = 65
 	TypeResolveReply     Type = 66
@@ -192,6 +195,8 @@ var types = [...]typeInfo{
 
 	TypeMailboxCreate:      message[MailboxCreate]("mailbox_create", fromClient),
 	TypeMailboxCreateReply: message[MailboxCreateReply]("mailbox_create_reply", fromServer),
+	TypeMailboxEnsure:      message[MailboxEnsure]("mailbox_ensure", fromClient),
+	TypeMailboxEnsureReply: message[MailboxEnsureReply]("mailbox_ensure_reply", fromServer),
 	TypeMailboxShow:        message[MailboxShow]("mailbox_show", fromClient),
 	TypeMailboxInfo:        message[MailboxInfo]("mailbox_info", fromServer),
 	TypeMailboxList:        message[MailboxList]("mailbox_list", fromClient),

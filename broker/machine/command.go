@@ -14,6 +14,7 @@ const (
 	KindKeyPut           Kind = 1
 	KindKeyDelete        Kind = 2
 	KindMailboxCreate    Kind = 10
+	KindCreateWithKeys   Kind = 91
 	KindMailboxDelete    Kind = 11
 	KindKeyRecordPublish Kind = 12
 	KindKeyRecordProven  Kind = 60

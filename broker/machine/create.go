@@ -50,38 +50,37 @@ func (c *MailboxCreate) decode(r *codec.Reader, n names) {
 }
 
 func (m *Mail) mailboxCreate(c *MailboxCreate, o *Outcome) {
-	for i := range c.Items {
-		o.answer(m.createOne(c.Principal, &c.Items[i]), 1)
-		if m.err != nil {
+	for _, item := range c.Items {
+		code, _ := m.addMailbox(&storage.Mailbox{ID: item.ID, Name: item.Name, Owner: c.Principal})
+		if o.answer(code, 1); m.err != nil {
 			return
 		}
 	}
 }
 
-func (m *Mail) createOne(owner string, item *MailboxCreateItem) Code {
-	if mb := m.mailbox(item.ID); mb != nil {
-		if mb.row.Name == item.Name && mb.row.Owner == owner {
-			return CodeOK
+// addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken.
+func (m *Mail) addMailbox(row *storage.Mailbox) (code Code, added bool) {
+	if mb := m.mailbox(row.ID); mb != nil {
+		if mb.row.Name == row.Name && mb.row.Owner == row.Owner && mb.row.KeyVersion >= row.KeyVersion {
+			return CodeOK, false
 		}
-		return CodeExists
+		return CodeExists, false
 	}
-	if m.nameTaken(item.Name) {
-		return CodeExists
+	if m.nameTaken(row.Name) {
+		return CodeExists, false
 	}
-	row := &storage.Mailbox{
-		Number: m.group.NextMailbox, ID: item.ID, Name: item.Name, Owner: owner, CreatedMillis: m.now,
-	}
+	row.Number, row.CreatedMillis = m.group.NextMailbox, m.now
 	m.group.NextMailbox++
 	m.groupDirty = true
 	m.batch.AddMailbox(row)
-	m.owners.add(m.hash(owner), 1)
-	m.byName[item.Name] = true
-	delete(m.deleted, item.ID)
+	m.owners.add(m.hash(row.Owner), 1)
+	m.byName[row.Name] = true
+	delete(m.deleted, row.ID)
 	state := storage.NewMailboxState()
 	mb := newMailbox(row, &state)
 	m.cache.insert(mb)
 	m.touch(mb)
-	return CodeOK
+	return CodeOK, true
 }
 
 // nameTaken reports whether a mailbox has the name, including changes that are not written yet.

@@ -16,7 +16,7 @@ import (
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
 //	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited, Audit;
 //	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go;
-//	   KeyRecordProven, without which a mailbox keeps its identity key; a final Nack
+//	   KeyRecordProven, without which a mailbox keeps its identity key; a final Nack; CreateWithKeys
 const Level = 3
 
 // countsEnded is the level from which on messages that end unread are counted.
@@ -32,7 +32,7 @@ func (k Kind) level() uint8 {
 		return AuditLevel
 	case KindChecksum:
 		return 2
-	case KindKeyRecordProven:
+	case KindKeyRecordProven, KindCreateWithKeys:
 		return NamesLevel
 	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
 		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen,

@@ -150,6 +150,10 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.mailboxCreate, r, o) {
 			m.mailboxCreate(&c.mailboxCreate, o)
 		}
+	case KindCreateWithKeys:
+		if c := new(CreateWithKeys); m.decode(c, r, o) {
+			m.createWithKeys(c, o)
+		}
 	case KindMailboxDelete:
 		if m.decode(&c.mailboxDelete, r, o) {
 			m.mailboxDelete(&c.mailboxDelete, o)

@@ -760,6 +760,8 @@ func newCommand(k Kind) command {
 		return &MailboxCreate{}
 	case KindMailboxDelete:
 		return &MailboxDelete{}
+	case KindCreateWithKeys:
+		return &CreateWithKeys{}
 	case KindKeyRecordProven:
 		return &KeyRecordProven{}
 	case KindKeyRecordPublish:

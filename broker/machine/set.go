@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
@@ -23,22 +24,32 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 	dst = begin(dst, KindMailboxSet)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
-	dst = append(dst, byte(len(c.Settings)))
-	for _, s := range c.Settings {
-		dst = codec.AppendUvarint(append(dst, s.Number), s.Value)
-	}
-	return frame(codec.AppendBytes8(dst, c.SignedLife), start)
+	return frame(appendSettings(dst, c.Settings, c.SignedLife), start)
 }
 
 func (c *MailboxSet) decode(r *codec.Reader, n names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
-	c.Settings = c.Settings[:0]
+	if c.Settings, c.SignedLife = readSettings(r, c.Settings); len(c.Settings) == 0 {
+		r.Fail(errRange)
+	}
+}
+
+func appendSettings(dst []byte, all []storage.Setting, signedLife []byte) []byte {
+	dst = append(dst, byte(len(all)))
+	for _, s := range all {
+		dst = codec.AppendUvarint(append(dst, s.Number), s.Value)
+	}
+	return codec.AppendBytes8(dst, signedLife)
+}
+
+func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setting, signedLife []byte) {
+	all = reuse[:0]
 	last := uint8(0)
 	for range int(r.U8()) {
 		s := storage.Setting{Number: r.U8(), Value: r.Uvarint()}
 		switch {
 		case r.Err() != nil:
-			return
+			return all, nil
 		case s.Number <= last:
 			r.Fail(errRange)
 		case !known(s.Number):
@@ -46,20 +57,18 @@ func (c *MailboxSet) decode(r *codec.Reader, n names) {
 		case s.Value != 0 && (s.Value < settingBounds[s.Number].least || s.Value > settingBounds[s.Number].most):
 			r.Fail(errRange)
 		}
-		last, c.Settings = s.Number, append(c.Settings, s)
+		last, all = s.Number, append(all, s)
 	}
-	c.SignedLife = r.Bytes8()
-	if len(c.Settings) == 0 || (len(c.SignedLife) > 0) != (c.life() > MaxTimeToLiveMillis) {
+	long := len(all) > 0 && all[0].Number == SettingLife && all[0].Value > MaxTimeToLiveMillis
+	if signedLife = r.Bytes8(); (len(signedLife) > 0) != long {
 		r.Fail(errRange)
 	}
+	return all, signedLife
 }
 
-// life returns the life that the command sets, 0 if it sets none.
-func (c *MailboxSet) life() uint64 {
-	if len(c.Settings) > 0 && c.Settings[0].Number == SettingLife {
-		return c.Settings[0].Value
-	}
-	return 0
+// HasSettings reports whether a [MailboxSet] with these settings, which must be valid, would change none.
+func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
+	return slices.Equal(changed(row.Settings, settings), row.Settings)
 }
 
 func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {

@@ -108,6 +108,8 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleKeyringPut(request, payload)
 	case wire.TypeMailboxCreate:
 		return c.handleMailboxCreate(request, payload)
+	case wire.TypeMailboxEnsure:
+		return c.handleMailboxEnsure(request, payload)
 	case wire.TypeMailboxShow:
 		return c.handleMailboxShow(request, payload)
 	case wire.TypeMailboxList:

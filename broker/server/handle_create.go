@@ -29,12 +29,30 @@ func (c *conn) handleMailboxCreate(request uint32, payload []byte) error {
 	if err != nil {
 		return c.failErr(request, g, err)
 	}
-	if len(m.Items) > createPiece && c.server.traffic.flows() {
+	return c.batch(request, g, len(m.Items), reply, func(from, to int, then func(error)) error {
+		items := m.Items[from:to]
+		return c.create(g, items, reply.Items[from:to], func(chosen []int) func([]byte) []byte {
+			command := machine.MailboxCreate{Principal: c.principal}
+			for _, i := range chosen {
+				command.Items = append(command.Items, machine.MailboxCreateItem{Name: items[i].Name, ID: items[i].ID})
+			}
+			return command.Append
+		}, then)
+	})
+}
+
+// A batchPiece serves some mailboxes of a request. Unless it returns an error, it calls then once: when their results
+// are filled in, or with the reason why they are not.
+type batchPiece func(from, to int, then func(error)) error
+
+// batch serves a request for n mailboxes, and answers it with reply.
+func (c *conn) batch(request uint32, g *mailGroup, n int, reply wire.Message, piece batchPiece) error {
+	if n > createPiece && c.server.traffic.flows() {
 		return c.job(request, g, c.account.batches, func() (wire.Message, error) {
-			return reply, c.createInPieces(g, m.Items, reply.Items)
+			return reply, c.createInPieces(n, piece)
 		})
 	}
-	err = c.create(g, m.Items, reply.Items, func(err error) {
+	err := piece(0, n, func(err error) {
 		if err != nil {
 			c.failErr(request, g, err)
 			return
@@ -51,11 +69,10 @@ func (c *conn) handleMailboxCreate(request uint32, payload []byte) error {
 var errCreatedSome = refusal(wire.CodeTimeout, "not all mailboxes were created")
 
 // createInPieces creates mailboxes a few at a time, and rests in between.
-func (c *conn) createInPieces(g *mailGroup, items []wire.MailboxNew, results []wire.MailboxCreated) error {
+func (c *conn) createInPieces(n int, piece batchPiece) error {
 	pace, done := c.batchPace(), make(chan error, 1)
-	for from := 0; from < len(items); from += createPiece {
-		to := min(from+createPiece, len(items))
-		err := c.create(g, items[from:to], results[from:to], func(err error) { done <- err })
+	for from := 0; from < n; from += createPiece {
+		err := piece(from, min(from+createPiece, n), func(err error) { done <- err })
 		if err == nil {
 			select {
 			case err = <-done:
@@ -73,9 +90,10 @@ func (c *conn) createInPieces(g *mailGroup, items []wire.MailboxNew, results []w
 	return nil
 }
 
-// create proposes mailboxes. Unless it returns an error, it calls then once: when results are filled in, or with the
-// reason why they are not.
-func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.MailboxCreated, then func(error)) error {
+// create proposes those of the mailboxes that may be created: command gets their indexes, and returns what appends the
+// command for them. then is called as for a [batchPiece].
+func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.MailboxCreated,
+	command func(chosen []int) func([]byte) []byte, then func(error)) error {
 	if !c.server.control.Fresh() {
 		return errStale
 	}
@@ -97,26 +115,24 @@ func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.Mail
 		results[i].Code = wire.CodeFull
 	}
 	done := &createDone{conn: c, results: results, release: release, then: then}
-	command := machine.MailboxCreate{Principal: c.principal}
 	// Secrets come before the mailboxes, so that a mailbox that exists can always seal session headers.
 	var all []node.Command
 	for i, item := range items {
 		if results[i].Code == wire.CodeOK {
 			done.asked = append(done.asked, i)
-			command.Items = append(command.Items, machine.MailboxCreateItem{Name: item.Name, ID: item.ID})
 			put := &machine.KeyPut{Mailbox: item.ID, Generation: node.FirstGeneration}
 			rand.Read(put.Key[:])
 			all = append(all, node.NewCommand(put.Append, node.Nobody{}))
 		}
 	}
-	if len(command.Items) == 0 {
+	if len(done.asked) == 0 {
 		done.Done(&machine.Outcome{}, nil)
 		return nil
 	}
-	all = append(all, node.NewCommand(command.Append, done))
+	all = append(all, node.NewCommand(command(done.asked), done))
 	err := c.underRight(func() error {
-		for i := range command.Items {
-			if err := c.may(wire.ActionManage, command.Items[i].Name, ""); err != nil {
+		for _, i := range done.asked {
+			if err := c.may(wire.ActionManage, items[i].Name, ""); err != nil {
 				return err
 			}
 		}

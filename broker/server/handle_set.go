@@ -43,14 +43,14 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 		if err == nil {
 			err = checkSetting(v)
 		}
-		command.Settings = append(command.Settings, storage.Setting{Number: uint8(v.Setting), Value: v.Value})
 	}
+	command.Settings = storedSettings(m.Settings)
 	switch {
 	case err != nil:
 	case len(m.Settings) == 0:
 		err = refusal(wire.CodeBadRequest, "no setting is named")
 	case needsSignature(m.Settings[0]) != (len(command.SignedLife) > 0), len(command.SignedLife) > signedLifeMost:
-		err = refusal(wire.CodeBadRequest, "a life above %v, and no other one, needs the owner's signature", timeToLive)
+		err = errSignedLife
 	}
 	if err == nil {
 		done := &setDone{plainDone{c, g, request}}
@@ -60,6 +60,13 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 		return c.failErr(request, g, err)
 	}
 	return nil
+}
+
+func storedSettings(values []wire.SettingValue) (all []storage.Setting) {
+	for _, v := range values {
+		all = append(all, storage.Setting{Number: uint8(v.Setting), Value: v.Value})
+	}
+	return all
 }
 
 // proposeSet proposes a change of settings. What an owner sets before its first key record is part of creating the
@@ -103,6 +110,9 @@ func isOpens(v wire.SettingValue) bool { return v.Setting == wire.SettingOpens }
 
 // signedLifeMost bounds the owner's signed word for a life, which only clients read.
 const signedLifeMost = 255
+
+var errSignedLife = refusal(wire.CodeBadRequest, "a life above %v, and no other one, needs the owner's signature",
+	timeToLive)
 
 func needsSignature(v wire.SettingValue) bool {
 	return v.Setting == wire.SettingLife && v.Value > uint64(timeToLive.Milliseconds())

@@ -146,6 +146,10 @@ func (d benchDoc) render(p *page) {
 		p.line("median %s %s (%s to %s)", humanCount(int64(d.PerSecMedian)), what, humanCount(int64(d.PerSecMin)),
 			humanCount(int64(d.PerSecMax)))
 	}
+	if s := d.MemorySlope; s != nil {
+		p.line("from %s to %s mailboxes, %s of them without keys, the largest node grew by %.0f B for each",
+			humanCount(int64(s.From)), humanCount(int64(s.To)), humanCount(int64(s.Bare)), s.BytesPerMailbox)
+	}
 	p.line("%s", machineLine(&m))
 }
 
@@ -183,9 +187,18 @@ func (d benchDoc) table(what string) (header []string, rows [][]string) {
 	switch d.Workload {
 	case "mailboxes":
 		columns = append(columns[:1],
+			column{"CLIENT US", func(r *bench.Run) string { return fmt.Sprintf("%.0f", r.ClientCPUPerMillion) }},
+			column{"NODES US", func(r *bench.Run) string { return fmt.Sprintf("%.0f", r.NodesCPUPerMillion) }},
 			column{"MEMORY B EACH", func(r *bench.Run) string { return fmt.Sprintf("%.0f", r.MemoryBytesPerMailbox) }},
 			column{"DISK B EACH", func(r *bench.Run) string { return fmt.Sprintf("%.0f", r.DiskBytesPerMailbox) }},
 			column{"RESTART MS", func(r *bench.Run) string { return ms(r.RestartS) }},
+			column{"KEYS READ", func(r *bench.Run) string { return humanCount(r.RecordsRead) }},
+			column{"LEASE MS", func(r *bench.Run) string {
+				if r.FirstLeaseS == 0 { // too few nodes
+					return "-"
+				}
+				return ms(r.FirstLeaseS)
+			}},
 			column{"RSS", func(r *bench.Run) string { return humanBytes(r.RSSBytes) }})
 	case "backup":
 		s := func(seconds float64) string { return fmt.Sprintf("%.1f", seconds) }

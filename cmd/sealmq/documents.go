@@ -105,6 +105,7 @@ type mailboxDoc struct {
 	Dropped  uint64            `json:"dropped"`            // removed to make room for newer ones
 	Settings map[string]string `json:"settings,omitempty"` // as `mailbox set` takes them
 	Code     string            `json:"code,omitempty"`     // `mailbox create` only: why it was not created
+	Existed  string            `json:"existed,omitempty"`  // `mailbox create --ensure` only: changed or unchanged
 	Owner    string            `json:"owner,omitempty"`
 }
 
@@ -160,7 +161,7 @@ type createdDoc struct{ mailboxListDoc }
 
 func (d createdDoc) render(p *page) {
 	for _, m := range d.Items {
-		p.line("%-11s %s", cmp.Or(m.Code, "created"), m.Name)
+		p.line("%-11s %s", cmp.Or(m.Code, m.Existed, "created"), m.Name)
 	}
 }
 

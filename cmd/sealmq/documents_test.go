@@ -28,17 +28,18 @@ func TestDocuments(t *testing.T) {
 			map[string]string{"tenant": "acme"}},
 		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", "", nil},
 		ackListDoc{"AckList", []ackItem{{"h1.abc", true, ""}, {"h1.abd", false, "lease_lost"}}},
-		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "hr"},
+		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{
 			"life": "7d", "pause": "none",
-		}, "", "hr"}, 67890, 3, at, []client.Setting{client.LifeSetting(7 * day), client.PauseSetting(false, false)}},
+		}, "", "", "hr"}, 67890, 3, at,
+			[]client.Setting{client.LifeSetting(7 * day), client.PauseSetting(false, false)}},
 		mailboxListDoc{"MailboxList", []mailboxDoc{
-			{"", "m", "0a0b", 1, 1234, 5, 67890, at, 3, 2, 0, 0, nil, "", "hr"},
+			{"", "m", "0a0b", 1, 1234, 5, 67890, at, 3, 2, 0, 0, nil, "", "", "hr"},
 		}, "m"},
 		mailboxListDoc{"MailboxList", []mailboxDoc{}, ""},
 		createdDoc{mailboxListDoc{"MailboxList", []mailboxDoc{
-			{"", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "hr"},
-			{"", "n", "", 0, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "exists", ""},
+			{"", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "", "hr"},
+			{"", "n", "", 0, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "exists", "", ""},
 		}, ""}},
 		deadListDoc{"DeadList", "m", []deadItem{
 			{7, "failures", 21, 20, 300, at, at, at, at}, {8, "bad_seal", 1, 0, 300, at, at, stamp{}, stamp{}},

@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
+	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -33,16 +35,22 @@ others need the right to send to them: see "sealmq grant".
 A name has one or more parts with dots between them, such as team.orders. A part has
 lower-case letters, digits, - and _.
 
+With --ensure the command can run at every start: a mailbox of yours that is there
+already is no error, and gets the settings that you name.
+
 Only your identity can read the messages: keep a copy of its directory.`
 
 func newMailboxCreate(a *app) *cobra.Command {
-	var noKeys, signed bool
+	var noKeys, signed, ensure bool
 	var set []string
 	c := &cobra.Command{
 		Use: "create NAME...", Short: "Create mailboxes", Long: mailboxCreateHelp, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if signed && noKeys {
 				return usage("--signed and --no-keys cannot be combined: the demand is published with the keys")
+			}
+			if ensure && noKeys {
+				return usage("--ensure and --no-keys cannot be combined: it makes sure that others can send")
 			}
 			settings, err := parseSettings(set)
 			if err != nil {
@@ -51,43 +59,92 @@ func newMailboxCreate(a *app) *cobra.Command {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				if noKeys && len(set) == 0 {
 					return a.createEmpty(ctx, c, names)
+				} else if noKeys {
+					return a.createEmptyWith(ctx, c, names, settings)
 				}
-				options := []client.CreateOption{client.With(settings...)}
+				spec := client.MailboxSpec{Settings: settings, MustBeNew: !ensure}
 				if signed {
-					options = append(options, client.Signed())
+					spec.Policy = envelope.PolicySigned
 				}
-				if noKeys {
-					options = append(options, client.NoKeys())
-				}
-				if len(names) == 1 && !noKeys {
-					box, err := c.CreateMailbox(ctx, names[0], options...)
-					if err != nil {
-						return needs(wire.ActionManage, names[0], c, err)
-					}
-					a.sayKeys(box, settings)
-					return a.out.document(mailboxOf("Mailbox", box))
-				}
-				return a.createMany(ctx, c, names, settings, options)
+				return a.createWithKeys(ctx, c, names, spec)
 			})
 		},
 	}
 	c.Flags().StringArrayVar(&set, "set", nil, "give them a setting, `KEY=VALUE`: see sealmq help mailbox set")
+	c.Flags().BoolVar(&ensure, "ensure", false, "create only those that are missing, and give all the settings")
 	c.Flags().BoolVar(&signed, "signed", false, "make senders sign each message, so that your own keys can forge none")
 	c.Flags().BoolVar(&noKeys, "no-keys", false, "create no keys: nobody can send until the owner has received once")
 	return c
 }
 
-// createMany creates mailboxes one after the other. If one fails, it still creates the others.
-func (a *app) createMany(ctx context.Context, c *client.Client, names []string, settings []client.Setting,
-	options []client.CreateOption) error {
+// createWithKeys creates mailboxes that are all like spec. If one fails, it still creates the others.
+func (a *app) createWithKeys(ctx context.Context, c *client.Client, names []string, spec client.MailboxSpec) error {
+	var specs []client.MailboxSpec
+	for _, spec.Name = range names {
+		specs = append(specs, spec)
+	}
+	results, _ := c.EnsureMailboxes(ctx, specs...) // each result has its error
+	boxes := showEnsured(ctx, c, results)
+	d := createdDoc{mailboxListDoc{Kind: "MailboxList"}}
+	var all tally
+	for i, r := range results {
+		item := mailboxOf("", boxes[i])
+		switch {
+		case r.Err != nil && len(names) == 1:
+			return needs(wire.ActionManage, r.Name, c, r.Err)
+		case r.Err != nil:
+			item = mailboxDoc{Name: r.Name, Code: codeOf(r.Err)}
+		case r.Created:
+			a.sayKeys(boxes[i], spec.Settings)
+		case r.Changed:
+			item.Existed = "changed"
+		default:
+			item.Existed = "unchanged"
+		}
+		all.note(r.Name, r.Err)
+		d.Items = append(d.Items, item)
+	}
+	if len(names) == 1 && spec.MustBeNew {
+		return a.out.document(mailboxOf("Mailbox", boxes[0]))
+	}
+	if err := a.out.document(d); err != nil {
+		return err
+	}
+	return all.err()
+}
+
+// showEnsured returns the mailbox of each result. If the cluster does not answer any more, that has only what the
+// result says.
+func showEnsured(ctx context.Context, c *client.Client, results []client.Ensured) []client.Mailbox {
+	const atOnce = 32
+	boxes := make([]client.Mailbox, len(results))
+	var all sync.WaitGroup
+	for first := range atOnce {
+		all.Go(func() {
+			for i := first; i < len(results); i += atOnce {
+				r, err := results[i], results[i].Err
+				if err == nil {
+					boxes[i], err = c.ShowMailbox(ctx, r.Name)
+				}
+				if err != nil {
+					boxes[i] = client.Mailbox{Name: r.Name, ID: r.ID, Group: r.Group, Owner: c.Principal()}
+				}
+			}
+		})
+	}
+	all.Wait()
+	return boxes
+}
+
+// createEmptyWith creates mailboxes with settings and without keys, one after the other.
+func (a *app) createEmptyWith(ctx context.Context, c *client.Client, names []string, settings []client.Setting) error {
 	d := createdDoc{mailboxListDoc{Kind: "MailboxList", Items: []mailboxDoc{}}}
 	var all tally
 	for _, name := range names {
-		box, err := c.CreateMailbox(ctx, name, options...)
+		box, err := c.CreateMailbox(ctx, name, client.NoKeys(), client.With(settings...))
 		item := mailboxDoc{Name: name}
 		if err == nil {
 			item = mailboxOf("", box)
-			a.sayKeys(box, settings)
 		} else {
 			item.Code = codeOf(err)
 		}

@@ -1,0 +1,83 @@
+package machine
+
+import (
+	"bytes"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// CreateWithKeys creates mailboxes, each whole or not at all. It leaves the rows of a [MailboxCreate], [MailboxSet],
+// [KeyringPut] and [KeyRecordProven]. It never changes a mailbox that exists: if that has the same id, name and owner,
+// and has keys, the item's answer is CodeOK, so that it can be repeated.
+type CreateWithKeys struct {
+	Principal string
+	Identity  [32]byte
+	Lineage   []byte
+	Items     []MailboxWithKeys
+}
+
+// MailboxWithKeys is one mailbox of a [CreateWithKeys].
+type MailboxWithKeys struct {
+	MailboxCreateItem
+	Settings   []storage.Setting // as in a MailboxSet, but there may be none
+	SignedLife []byte
+	Hash       [32]byte // of Record
+	Record     []byte   // version 1
+	Keyring    []byte   // if SettingKeys is KeysCluster, and only then
+}
+
+// Append appends the command to an entry.
+func (c *CreateWithKeys) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = appendPrincipal(begin(dst, KindCreateWithKeys), c.Principal)
+	dst = codec.AppendBytes(append(dst, c.Identity[:]...), c.Lineage)
+	dst = codec.AppendUvarint(dst, uint64(len(c.Items)))
+	for i := range c.Items {
+		item := &c.Items[i]
+		dst = append(codec.AppendBytes8(dst, []byte(item.Name)), item.ID[:]...)
+		dst = append(appendSettings(dst, item.Settings, item.SignedLife), item.Hash[:]...)
+		dst = codec.AppendBytes(codec.AppendBytes(dst, item.Record), item.Keyring)
+	}
+	return frame(dst, start)
+}
+
+func (c *CreateWithKeys) decode(r *codec.Reader, n names) {
+	c.Principal, c.Identity, c.Lineage = n.read(r), r.Array32(), r.Bytes(lineage.MaxBytes)
+	c.Items = make([]MailboxWithKeys, r.Count(MaxCreateItems, 2+16+2+32+3))
+	for i := range c.Items {
+		item := &c.Items[i]
+		item.Name, item.ID = string(r.Bytes8()), r.Array16()
+		item.Settings, item.SignedLife = readSettings(r, nil)
+		item.Hash, item.Record, item.Keyring = r.Array32(), r.Bytes(MaxKeyRecordBytes), r.Bytes(MaxKeyringBytes)
+		keeps := SettingsOf(&storage.Mailbox{Settings: item.Settings})[SettingKeys] == KeysCluster
+		if item.Name == "" || item.ID == ([16]byte{}) || len(item.Record) == 0 || keeps != (len(item.Keyring) > 0) {
+			r.Fail(errRange)
+		}
+	}
+	if c.Principal == "" || len(c.Items) == 0 {
+		r.Fail(errRange)
+	}
+}
+
+func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
+	common := storage.Mailbox{Owner: c.Principal, KeyVersion: 1, Identity: c.Identity}
+	m.identify(&common, c.Identity, IdentityProof{Lineage: c.Lineage})
+	for i := 0; i < len(c.Items) && m.err == nil; i++ {
+		item, row := &c.Items[i], common
+		row.Name, row.ID, row.KeyHash = item.Name, item.ID, item.Hash
+		if row.Settings = changed(nil, item.Settings); len(item.SignedLife) > 0 {
+			row.SignedLife = bytes.Clone(item.SignedLife)
+		}
+		code, added := m.addMailbox(&row)
+		if o.answer(code, 1); !added {
+			continue
+		}
+		m.batch.PutKeyRecord(row.Number, 1, item.Record)
+		m.batch.AddIdentity(&row)
+		if len(item.Keyring) > 0 {
+			m.putKeyring(row.Number, storage.Keyring{Version: 1, Sealed: bytes.Clone(item.Keyring)})
+		}
+	}
+}

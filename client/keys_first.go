@@ -1,0 +1,122 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// firstKeys are the keys of a mailbox that is about to be created. The client draws its id and knows that its first key
+// record has version 1, so the keyring is written once, as it will be when the record is published.
+type firstKeys struct {
+	wanted
+	item   wire.MailboxWanted
+	ring   *keyring // until it is stored
+	record *envelope.KeyRecord
+}
+
+func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
+
+func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error) {
+	id, settings := newID(), ordered(append([]Setting{KeysSetting(true)}, k.spec.settings()...))
+	k.item, k.ring = wire.MailboxWanted{Name: k.Name, ID: id, Settings: settings}, &keyring{mailbox: id, name: k.Name}
+	plan := planKeys(nil, nil, now)
+	if err := plan.generate(k.ring); err != nil {
+		return err
+	}
+	k.record = nextRecord(k.Name, &resolved{ref: wire.MailboxRef{ID: id}}, plan.epochs, now, k.spec.policy())
+	if k.item.Record, err = k.record.Sign(owner); err != nil {
+		return err
+	}
+	k.ring.notePublished(&resolved{record: k.record, version: k.record.Version})
+	if life := lifeToSign(settings); life > 0 {
+		k.ring.noteLife(life.Truncate(time.Minute), now)
+		k.item.SignedLife, err = owner.SignLife(id, life)
+	}
+	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
+		k.item.Keyring, err = owner.SealKeyring(id, k.ring.marshal())
+	}
+	return err
+}
+
+// storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
+func (c *Client) storeFirstKeys(all []wanted) (keys []*firstKeys) {
+	var copies []*keyring
+	var alone []*firstKeys
+	for _, w := range all {
+		k := &firstKeys{wanted: w}
+		switch err := k.generate(c.opts.Identity, time.Now()); {
+		case err != nil:
+			k.Err = definite(CodeInternal, err, "making keys")
+		case k.inCluster():
+			copies, k.ring = append(copies, k.ring), nil
+		default:
+			alone = append(alone, k)
+		}
+		keys = append(keys, k)
+	}
+	if err := c.opts.KeyStore.addCopies(copies); err != nil && !isReadOnly(err) {
+		c.log.Warn("cannot copy the keys of new mailboxes to the key store", "error", err)
+	}
+	severalAtOnce(alone, func(k *firstKeys) {
+		if err := c.opts.KeyStore.replace(k.ring); err != nil {
+			k.Err = definite(CodeConfig, err, "")
+		}
+	})
+	return slices.DeleteFunc(keys, func(k *firstKeys) bool { return k.Err != nil })
+}
+
+// dropFirstKeys removes the keys of mailboxes that were not created. If some stay, they only take room.
+func (c *Client) dropFirstKeys(unused []*firstKeys) {
+	severalAtOnce(unused, func(k *firstKeys) { c.opts.KeyStore.replace(&keyring{mailbox: k.item.ID}) })
+}
+
+// noteCreated pins this identity as the owner of new mailboxes, with their key records, in place of whatever the client
+// knew under their names.
+func (c *Client) noteCreated(made []*firstKeys) {
+	if len(made) == 0 {
+		return
+	}
+	self, records := c.self(), make([]*newestRecord, len(made))
+	for i, k := range made {
+		box, _ := c.mailbox(k.Name) // the name was checked
+		records[i] = box.created(k, &self)
+	}
+	err := c.opts.Pins.decide(func(*pinned) (pinChange, error) {
+		return func(all *pinned, w *pinWrite) {
+			for i, k := range made {
+				if _, found := all.owners[k.Name]; found {
+					putOwner(k.Name, "")(all, w)
+				} else if len(all.owners) >= certainOwnersMax {
+					continue
+				}
+				putOwner(k.Name, self.name).and(putRecord(k.Name, records[i]))(all, w)
+			}
+		}, nil
+	})
+	if err != nil {
+		c.log.Warn("cannot pin the owner of new mailboxes", "error", err)
+	}
+}
+
+// created remembers the first key record, so that the client takes no other in its place. For all else that is to be
+// known of the mailbox it has yet to ask.
+func (b *mailbox) created(k *firstKeys, self *claim) *newestRecord {
+	first := &resolved{
+		ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, record: k.record, signer: self, owner: b.c.Principal(),
+		version: k.record.Version, keys: uint8(valueOf(k.item.Settings, wire.SettingKeys)),
+		ttl: defaultTTL, delays: defaultDelays, incarnation: b.c.Incarnation(),
+	}
+	first.newest = newestOf(first, b.c.opts.Cluster)
+	if before := b.current(); before != nil {
+		b.outdated(before.ref)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.known == nil || b.known.ref != first.ref {
+		b.known = first
+	}
+	return first.newest
+}

@@ -1,0 +1,48 @@
+package durable
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+)
+
+// syncAllFrom is from how many files on one sync of their file system is better than one for each. It also waits for
+// what other programs have written.
+const syncAllFrom = 16
+
+// CreateAll makes new files in a directory, by their names, readable by their owner only. When it returns an error, it
+// has left none behind. A crash meanwhile may leave empty ones.
+func CreateAll(dir string, files map[string][]byte) (err error) {
+	var made []string
+	defer func() {
+		for i := 0; err != nil && i < len(made); i++ {
+			os.Remove(made[i])
+		}
+	}()
+	d, err := os.Open(dir) // now, because syncAll reports what has failed since
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	together := canSyncAll && len(files) >= syncAllFrom
+	for name, b := range files {
+		f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err != nil {
+			return err
+		}
+		made = append(made, f.Name())
+		if err = Adopt(f); err == nil {
+			_, err = f.Write(b)
+		}
+		if err == nil && !together {
+			err = f.Sync()
+		}
+		if err = errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+	}
+	if together {
+		return syncAll(d)
+	}
+	return SyncDir(dir)
+}
