@@ -86,7 +86,8 @@ func TestPatternsOnTheWire(t *testing.T) {
 		var items []wire.MailboxNew
 		for i := range n {
 			item := wire.MailboxNew{Name: fmt.Sprint(prefix, ".", i), ID: random16()}
-			items, boxes = append(items, item), append(boxes, wire.MailboxRef{Slot: wire.SlotOf(item.Name), ID: item.ID})
+			items = append(items, item)
+			boxes = append(boxes, wire.MailboxRef{Slot: wire.SlotOf(item.Name), ID: item.ID})
 		}
 		for part := range slices.Chunk(items, wire.CreateItems) {
 			retry[*wire.MailboxCreateReply](t, conn, &wire.MailboxCreate{Items: part})
@@ -143,7 +144,9 @@ func TestPatternsOnTheWire(t *testing.T) {
 		printsAs(t, "[rights.0 rights.1]", s.join(0))
 		retry[*wire.GrantRemoveReply](t, c.leader(t, "operator/admin", 0), &wire.GrantRemove{ID: id})
 		conn.byPattern("rights.*", 1).join(0)
-		s.ask(wire.PatternCredit{Joins: []wire.Join{{ID: boxes[0].ID, EpochHigh: 999}, {ID: boxes[2].ID, EpochHigh: 999}}})
+		s.ask(wire.PatternCredit{Joins: []wire.Join{
+			{ID: boxes[0].ID, EpochHigh: 999}, {ID: boxes[2].ID, EpochHigh: 999},
+		}})
 		m := s.get(9)
 		printsAs(t, "[2] true true", itemCounts(m), m.Deliveries[0].Mailbox == boxes[1], s.Left[0] == boxes[0].ID)
 		retry[*wire.Done](t, conn, &wire.MailboxDelete{Name: "rights.1", ID: boxes[1].ID})

@@ -27,6 +27,7 @@ type Client struct {
 	renewing  flight[struct{}] // see fetchRenewal
 	events    events
 	health    health
+	patterns  patternState
 	askers    askers
 	rig       *rig.Rig  // nil but with a cluster of package clienttest
 	recorder  *recorder // nil but behind a message that a test has made

@@ -49,9 +49,9 @@ package client
 // It knows the nodes and which of them leads which group, which requests may be repeated and under which id, when to
 // seal and open messages, and the files with private keys and pins. It must not know how nodes agree, store or decide.
 //
-// The prefixes of its file names say what the files serve: send_ and sender, recv_, work, conn_, admin_, keys_, and
-// file_ for everything that is read from disk or written to it. Sending and receiving share mailbox.go, which holds
-// what the client knows about a mailbox.
+// The prefixes of its file names say what the files serve: send_ and sender, recv_, work, pattern, conn_, admin_,
+// keys_, and file_ for everything that is read from disk or written to it. Sending and receiving share mailbox.go,
+// which holds what the client knows about a mailbox.
 //
 // Laws:
 //

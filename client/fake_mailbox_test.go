@@ -117,7 +117,7 @@ func (f *fakeCluster) list(m *wire.MailboxList) wire.Message {
 func (f *fakeCluster) lookup(m *wire.KeyLookup) wire.Message {
 	reply := &wire.KeyLookupReply{}
 	for _, b := range f.boxes {
-		if f.groupOf(b.slot) != m.Group || b.record == nil {
+		if m.Group != 0 && f.groupOf(b.slot) != m.Group || b.record == nil {
 			continue
 		}
 		record, _ := envelope.ParseKeyRecord(b.record)

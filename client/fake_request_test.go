@@ -14,7 +14,7 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 	switch m := m.(type) {
 	case *wire.Ping:
 		return &wire.Pong{TimeMillis: f.now().UnixMilli()}
-	case *wire.Pong:
+	case *wire.Pong, *wire.PatternSubscribe, *wire.PatternCredit:
 		return nil
 	case *wire.SlotMap:
 		return f.slotMap()

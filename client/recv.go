@@ -62,8 +62,8 @@ func (ExpiredOption) receive(o *receiveOptions) { o.expired = true }
 // "no_key" or "limit" if it is not.
 type Empty = wire.Empty
 
-// WhyEmpty has Receive say why it returns no message. It says nothing if it returns some, or if the cluster is older
-// than the question.
+// WhyEmpty has Receive say why it returns no message. It says nothing if it returns some, for a pattern, or if the
+// cluster is older than the question.
 func WhyEmpty(why *Empty) ReceiveOption {
 	return receiveFunc(func(o *receiveOptions) { o.why = why })
 }
@@ -77,6 +77,8 @@ const defaultReceiveBytes = 8 << 20
 // Some messages cannot be shown: the sender is not who the pins say ([KeyChangedError], [NameError]), this
 // receiver has no key to open the message with, or its seal does not verify. Receive gives them back to the mailbox and
 // looks for others. If there are none, its error says why the messages were not shown.
+//
+// mailbox may be a pattern; see [IsPattern]. What cannot be shown is then an [EventError], and no error of the call.
 func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Message, error) {
 	if err := c.usable(ctx); err != nil {
 		return nil, err
@@ -87,15 +89,18 @@ func (c *Client) Receive(ctx context.Context, mailbox string, opts ...ReceiveOpt
 			option.receive(&o)
 		}
 	}
-	box, err := c.mailbox(mailbox)
-	if err != nil {
-		return nil, err
-	}
 	// The default deadline must leave room for the wait.
 	if _, ok := ctx.Deadline(); !ok {
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, defaultTimeout+max(o.wait, 0))
 		defer stop()
+	}
+	if IsPattern(mailbox) {
+		return c.receiveByPattern(ctx, mailbox, &o)
+	}
+	box, err := c.mailbox(mailbox)
+	if err != nil {
+		return nil, err
 	}
 	until := time.Now().Add(o.wait)
 	var refused error

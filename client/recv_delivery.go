@@ -23,7 +23,8 @@ type delivery struct {
 	wire.Deliver
 	payload []byte
 	lease   *lease
-	left    atomic.Int32 // messages that still need the payload
+	left    atomic.Int32    // messages that still need the payload
+	of      *manyDeliveries // has the payload, if the delivery shares a frame
 }
 
 // deliveries is a pool, because each delivery holds the payload and the rows of a large batch.
@@ -59,6 +60,14 @@ func (d *delivery) decode(from *conn) (*delivery, Empty, error) {
 	return d, 0, nil
 }
 
+// cost returns the credit that the delivery has used.
+func (d *delivery) cost() (c credit) {
+	for i := range d.Items {
+		c = c.plus(credit{1, len(d.Items[i].Sealed)})
+	}
+	return c
+}
+
 // opened notes that one message does not need the payload any more.
 func (d *delivery) opened() {
 	if d.left.Add(-1) == 0 {
@@ -67,7 +76,9 @@ func (d *delivery) opened() {
 }
 
 func (d *delivery) giveBack() {
-	if cap(d.payload) <= maxKeptPayload {
+	if d.of != nil {
+		d.of.done()
+	} else if cap(d.payload) <= maxKeptPayload {
 		deliveries.Put(d)
 	}
 }
@@ -104,8 +115,8 @@ type reader struct {
 // reader returns the reader of the mailbox. The owner's key comes from the key record, which is checked against the
 // pins.
 func (b *mailbox) reader(ctx context.Context) (*reader, error) {
-	if b.c.opts.KeyStore == nil || b.c.opts.Identity == nil {
-		return nil, definite(CodeConfig, nil, "receiving needs an identity and a key store")
+	if err := b.c.canReceive(); err != nil {
+		return nil, err
 	}
 	known, err := b.keep(ctx)
 	if err != nil {
@@ -138,6 +149,13 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	}
 	r.owner = known.record.Owner().Key
 	return r, nil
+}
+
+func (c *Client) canReceive() error {
+	if c.opts.KeyStore == nil || c.opts.Identity == nil {
+		return definite(CodeConfig, nil, "receiving needs an identity and a key store")
+	}
+	return nil
 }
 
 // missingKeys returns the error for a receiver that has no key for the mailbox. It says who can change that.

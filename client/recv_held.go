@@ -49,16 +49,22 @@ func (in *incoming) givenBack() bool {
 // deliver queues the messages of a delivery for the workers. It is called by the connection's reader.
 func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 	s.c.learnSessions(d)
-	l, all := d.lease, make([]incoming, len(d.Items))
-	var handled []*incoming
 	s.mu.Lock()
+	a.credit = a.credit.minus(d.cost())
+	s.take(from, d, make([]incoming, len(d.Items)))
+	s.mu.Unlock()
+	s.changed()
+}
+
+// take is the part of deliver under the lock. all is memory for the messages.
+func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
+	l := d.lease
 	for i := range all {
 		in, item := &all[i], &d.Items[i]
 		*in = incoming{
 			heldKey: heldKey{l.mailbox.ID, item.Seq}, from: from, d: d, i: i, bytes: len(item.Sealed),
 			period: s.window.period, lease: l,
 		}
-		a.credit = a.credit.minus(credit{1, in.bytes})
 		switch known := s.held[in.heldKey]; {
 		case known == nil || known.givenBack() && known.lease.id != l.id:
 			s.held[in.heldKey] = in
@@ -69,7 +75,7 @@ func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 		case known.acked:
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
 			s.held[in.heldKey] = in
-			handled = append(handled, in)
+			s.handled = append(s.handled, in)
 		default:
 			// The message is already here: waiting, being handled, or on its way back. At most its lease is new.
 			known.lease, known.lost = l, false
@@ -83,7 +89,13 @@ func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 		notify(s.shorter)
 	}
 	s.pace()
-	late := s.drained
+}
+
+// changed does what take has left to do.
+func (s *subscription) changed() {
+	s.mu.Lock()
+	handled, late := s.handled, s.drained
+	s.handled = nil
 	s.mu.Unlock()
 	for _, in := range handled {
 		s.decide(in, verdict{kind: verdictAck}, nil)

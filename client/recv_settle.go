@@ -48,12 +48,15 @@ type settler struct {
 	group uint16
 
 	mu      sync.Mutex
-	open    map[settleKey][]settleOp
+	acks    acks
+	open    map[settleKey][]settleOp // other verdicts
+	taken   acks                     // of the last round
 	running bool
 }
 
 // settling holds the verdicts of one frame.
 type settling struct {
+	acks acks // or the next three
 	key  settleKey
 	ops  []settleOp
 	seqs []uint64 // ascending, each once
@@ -67,12 +70,18 @@ func (c *Client) settle(key settleKey, op settleOp) {
 	c.mu.Lock()
 	s := c.settlers[group]
 	if s == nil {
-		s = &settler{c: c, group: group, open: map[settleKey][]settleOp{}}
+		s = &settler{c: c, group: group}
 		c.settlers[group] = s
 	}
 	c.mu.Unlock()
 	s.mu.Lock()
-	s.open[key] = append(s.open[key], op)
+	if key.verdict.kind == verdictAck {
+		s.acks = append(s.acks, ack{key.lease, key.mailbox, op.seq, op.then})
+	} else if s.open == nil {
+		s.open = map[settleKey][]settleOp{key: {op}}
+	} else {
+		s.open[key] = append(s.open[key], op)
+	}
 	begin := !s.running
 	s.running = true
 	s.mu.Unlock()
@@ -83,29 +92,25 @@ func (c *Client) settle(key settleKey, op settleOp) {
 
 // run sends rounds until there are no verdicts left.
 func (s *settler) run() {
-	for {
-		round := s.take()
-		if round == nil {
-			return
-		}
+	for round := s.take(); round != nil; round = s.take() {
 		s.round(round)
 	}
 }
 
+// take returns the verdicts that wait. The last round must be over: its memory is used again.
 func (s *settler) take() []*settling {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	if len(s.open) == 0 {
-		s.running = false
-		return nil
-	}
-	var round []*settling
-	for key, ops := range s.open {
+	all, open := s.acks, s.open
+	clear(s.taken)
+	s.acks, s.taken, s.open = s.taken[:0], all, nil
+	s.running = len(all)+len(open) > 0
+	s.mu.Unlock()
+	round := all.frames()
+	for key, ops := range open {
 		for chunk := range slices.Chunk(ops, wire.BatchItems) {
 			round = append(round, newSettling(key, chunk))
 		}
 	}
-	s.open = make(map[settleKey][]settleOp, len(round))
 	return round
 }
 
@@ -121,13 +126,9 @@ func newSettling(key settleKey, ops []settleOp) *settling {
 
 // refuse fails the verdicts that wait, because the client is closed.
 func (s *settler) refuse() {
-	s.mu.Lock()
-	open := s.open
-	s.open, s.running = map[settleKey][]settleOp{}, false
-	s.mu.Unlock()
-	for _, ops := range open {
-		for _, op := range ops {
-			op.then(definite(CodeClosed, errClosed, ""))
+	for round := s.take(); round != nil; round = s.take() {
+		for _, g := range round {
+			g.done(definite(CodeClosed, errClosed, ""), nil)
 		}
 	}
 }
@@ -167,6 +168,9 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 	c, err := s.c.routes.leaderOf(ctx, s.group)
 	if err != nil {
 		return round, asError(err)
+	}
+	if c.hello.Capabilities&wire.CapPatterns == 0 {
+		round = oneLeaseEach(round)
 	}
 	for _, g := range round {
 		if g.call, err = c.begin(g.message()); err != nil {
@@ -215,13 +219,14 @@ func again(reply *wire.LeaseReply) *Error {
 
 // message returns the request that carries the verdicts.
 func (g *settling) message() wire.Message {
+	if g.acks != nil {
+		return g.acks.message()
+	}
 	var seqs []wire.SeqRange
 	for _, seq := range g.seqs {
 		seqs = wire.AddSeq(seqs, seq)
 	}
 	switch v := g.key.verdict; v.kind {
-	case verdictAck:
-		return &wire.Ack{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs}
 	case verdictExtend:
 		return &wire.Extend{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs, LeaseMillis: v.leaseMillis}
 	default:
@@ -236,15 +241,17 @@ func (g *settling) message() wire.Message {
 
 // done passes each verdict its result: e if it is not nil, or else the result in the node's reply.
 func (g *settling) done(e *Error, reply *wire.LeaseReply) {
-	results := make([]wire.Code, 0, len(g.seqs))
+	messages := len(g.seqs) + g.acks.messages()
+	results := make([]wire.Code, 0, messages)
 	if reply != nil {
 		for _, code := range reply.Results() {
 			results = append(results, code)
 		}
-		if len(results) != len(g.seqs) {
+		if len(results) != messages {
 			e = &Error{Code: CodeInternal, Outcome: Unknown, Detail: "the node gave another number of results"}
 		}
 	}
+	g.acks.done(e, results, g.sent)
 	for _, op := range g.ops {
 		err := e
 		if err == nil {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"sync/atomic"
 	"time"
@@ -87,34 +88,29 @@ func (a *stream) answer(_ *conn, t wire.Type, payload []byte, err error) {
 		} else if d != nil {
 			a.s.deliver(a, a.from, d)
 		}
-	case t == wire.TypeSubscriptionEnd:
-		var m wire.SubscriptionEnd
-		if err := m.Decode(payload); err != nil {
-			a.end(&Error{Code: CodeInternal, Outcome: Definite, Err: err})
-			return
-		}
-		a.refused(&wire.Failure{Code: m.Code, RetryAfterMillis: m.RetryAfterMillis, Leader: m.Leader, Detail: m.Detail})
-	case t == wire.TypeFailure:
-		var f wire.Failure
-		if err := f.Decode(payload); err != nil {
-			a.end(&Error{Code: CodeInternal, Outcome: Definite, Err: err})
-			return
-		}
-		a.refused(&f)
+	case t == wire.TypeSubscriptionEnd, t == wire.TypeFailure:
+		a.end(a.s.box.retryIfGone(streamEnd(t, payload), a.first.Mailbox))
 	}
 }
 
-// refused handles an answer with which the node ends the stream.
-func (a *stream) refused(f *wire.Failure) {
+// streamEnd returns the error for an answer with which the node ends a stream.
+func streamEnd(t wire.Type, payload []byte) *Error {
+	answer, err := wire.Decode(t, bytes.Clone(payload))
+	if err != nil {
+		return &Error{Code: CodeInternal, Outcome: Definite, Err: err}
+	}
+	f, _ := answer.(*wire.Failure)
+	if m, ok := answer.(*wire.SubscriptionEnd); ok {
+		f = &wire.Failure{Code: m.Code, RetryAfterMillis: m.RetryAfterMillis, Leader: m.Leader, Detail: m.Detail}
+	}
 	if f.Code == wire.CodeOK {
-		a.end(&Error{Code: "ended", Outcome: Definite, Retryable: true, Detail: "the node ended the subscription"})
-		return
+		return &Error{Code: "ended", Outcome: Definite, Retryable: true, Detail: "the node ended the subscription"}
 	}
 	e := fromFailure(f)
 	e.failure = f
 	// A subscription has no effect that the client would not see.
 	e.Outcome = Definite
-	a.end(a.s.box.retryIfGone(e, a.first.Mailbox))
+	return e
 }
 
 // end tells the subscription that the stream has ended.
@@ -157,6 +153,9 @@ func (s *subscription) giveCredit(always bool) {
 
 // creditDue returns what giveCredit sends, or nil. The caller holds the lock.
 func (s *subscription) creditDue(always bool) *creditNote {
+	if s.feed != nil && !s.closing {
+		s.feed.giveCredit() // it sends its own notes
+	}
 	a := s.stream
 	if a == nil || s.closing {
 		return nil
@@ -185,8 +184,12 @@ func (n *leaveNote) dropped(*conn, error) {}
 // first, it may be called again.
 func (s *subscription) unsubscribe(ctx context.Context) {
 	s.mu.Lock()
-	a := s.stream
+	a, f := s.stream, s.feed
 	s.mu.Unlock()
+	if f != nil {
+		f.stop(nil)
+		returnsBefore(ctx, func() { <-f.ended })
+	}
 	if a != nil && a.conn.enqueue(&leaveNote{a}) {
 		select {
 		case <-a.ended:

@@ -30,6 +30,8 @@ type Handler func(ctx context.Context, m *Message) error
 //
 // For jobs, and wherever several processes share a mailbox, [Client.Work] has the better defaults. [FairShare],
 // [Grace], [StopWithin] and [Recover] bring them here one by one.
+//
+// mailbox may be a pattern such as "billing.>"; see [IsPattern].
 func (c *Client) Subscribe(ctx context.Context, mailbox string, handle Handler, opts ...SubscribeOption) error {
 	defaults := subscribeOptions{concurrency: 1, prefetch: credit{256, 8 << 20}}
 	return c.subscribe(ctx, mailbox, handle, nil, defaults, opts)
@@ -37,9 +39,15 @@ func (c *Client) Subscribe(ctx context.Context, mailbox string, handle Handler, 
 
 // subscribe runs a subscription with one of the two kinds of handlers. o has the defaults.
 func (c *Client) subscribe(
-	ctx context.Context, mailbox string, one Handler, batch BatchHandler, o subscribeOptions, opts []SubscribeOption,
+	ctx context.Context, name string, one Handler, batch BatchHandler, o subscribeOptions, opts []SubscribeOption,
 ) error {
-	box, err := c.mailbox(mailbox)
+	var box *mailbox
+	err := c.usable(ctx)
+	if err == nil && IsPattern(name) {
+		err = c.checkPattern(name)
+	} else if err == nil {
+		box, err = c.mailbox(name)
+	}
 	if err != nil {
 		return err
 	}
@@ -60,7 +68,7 @@ func (c *Client) subscribe(
 		return err
 	}
 	s := &subscription{
-		c: c, box: box, handle: one, handleBatch: batch, opts: o, receiver: newID(),
+		c: c, box: box, pattern: name, handle: one, handleBatch: batch, opts: o, receiver: newID(),
 		terminated: make(chan error, 1), shorter: make(chan struct{}, 1), stuck: make(chan struct{}, 1),
 		gathering: make(chan struct{}, 1), held: map[heldKey]*incoming{}, window: newWindow(&o),
 	}
@@ -72,7 +80,8 @@ func (c *Client) subscribe(
 // else finds the mailbox through the message.
 type subscription struct {
 	c           *Client
-	box         *mailbox
+	box         *mailbox // nil with a pattern
+	pattern     string
 	handle      Handler
 	handleBatch BatchHandler // instead of handle
 	opts        subscribeOptions
@@ -96,11 +105,13 @@ type subscription struct {
 	verdicts int                   // number of verdicts on their way
 	queue    []*incoming           // delivered, waiting for a worker, oldest first
 	held     map[heldKey]*incoming // waiting, handled, or with a verdict on its way
+	handled  []*incoming           // have come again, and only need another ack
 	shortest time.Duration         // the lease that keepLeases is prepared for
 	window   window
 	closing  bool
 	drained  bool    // what is delivered from now on goes back at once
 	stream   *stream // nil while there is none
+	feed     *feed   // in place of stream, with a pattern
 }
 
 func (s *subscription) run(ctx context.Context) error {
@@ -142,14 +153,25 @@ var errYielded = errors.New("the subscription has given back what waited")
 
 // stay keeps the subscription on a connection until ctx ends or the subscription fails for good.
 func (s *subscription) stay(ctx context.Context) error {
+	if s.box == nil {
+		return s.stayByPattern(ctx)
+	}
+	return s.c.stay(ctx, func() (bool, error) {
+		a, err := s.openStream(ctx)
+		if err != nil {
+			return false, err
+		}
+		return s.await(ctx, a)
+	})
+}
+
+// stay calls follow until it returns nil, fails for good, or ctx ends. lasted says that it worked for a while.
+func (c *Client) stay(ctx context.Context, follow func() (lasted bool, err error)) error {
 	var wait backoff
 	for {
-		a, err := s.openStream(ctx)
-		if err == nil {
-			var lasted bool
-			if lasted, err = s.await(ctx, a); lasted {
-				wait = backoff{}
-			}
+		lasted, err := follow()
+		if lasted {
+			wait = backoff{}
 		}
 		if err == nil || ctx.Err() != nil {
 			return nil
@@ -161,12 +183,12 @@ func (s *subscription) stay(ctx context.Context) error {
 		if !e.Retryable {
 			return e
 		}
-		s.c.log.Info("subscription interrupted", "error", nameless(e))
+		c.log.Info("subscription interrupted", "error", nameless(e))
 		hinted := e.failure != nil && e.failure.Leader.Node != "" && wait.attempts == 0
 		if pause := wait.next(e.RetryAfter); !hinted && !sleep(ctx, pause) {
 			return nil
 		}
-		if s.c.ctx.Err() != nil {
+		if c.ctx.Err() != nil {
 			return definite(CodeClosed, errClosed, "")
 		}
 	}

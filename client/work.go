@@ -19,6 +19,8 @@ import (
 // deaths go to [Options.OnEvent] and to the logger. A message may be handled more than once; see [Once].
 //
 // Work returns nil after ctx has ended and all was settled in time.
+//
+// mailbox may be a pattern such as "billing.>"; see [IsPattern].
 func (c *Client) Work(ctx context.Context, mailbox string, handle Handler, opts ...SubscribeOption) error {
 	return c.subscribe(ctx, mailbox, handle, nil, workDefaults(), opts)
 }

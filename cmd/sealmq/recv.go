@@ -21,6 +21,9 @@ const recvHelp = `Receives the oldest message of a mailbox that you own, or seve
 --follow. The body goes to standard output as it is, and a line about the message to
 standard error. On a terminal, control characters and binary bytes are shown as escapes.
 
+With a pattern such as 'billing.>' or '*.eu', all mailboxes that match take turns. One
+that cannot be read is named, and stops no other. --out makes a directory for each.
+
 A message is acknowledged, and so deleted, when it was written completely. If that
 fails, it stays in the mailbox.
 
@@ -29,6 +32,7 @@ If there is no message, standard output stays empty and the exit code is 0, or 1
 
 const recvExample = `  sealmq recv orders
   sealmq recv orders --follow -o json | while read -r line; do ...
+  sealmq recv 'billing.>' --follow
   sealmq recv reports --max 100 --out inbox/`
 
 func newRecv(a *app) *cobra.Command {
@@ -70,6 +74,8 @@ type recv struct {
 	exitEmpty   bool
 	expired     bool
 	why         client.Empty // there was no message
+	byPattern   bool
+	troubles    patternTroubles
 }
 
 // emptyTexts say why there is no message though the mailbox is not empty.
@@ -103,11 +109,16 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 	}
 	ctx, stop := untilSignal(ctx)
 	defer stop()
+	r.byPattern, r.onTrouble = client.IsPattern(mailbox), r.sayTrouble
 	c, err := r.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	finish := func() error { return nil }
+	if r.byPattern {
+		finish = r.renewMeanwhile(ctx, c, mailbox)
+	}
 	wait := r.wait
 	var failing time.Time // since when requests fail, one after the other
 	for r.left() > 0 {
@@ -140,13 +151,16 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 			break
 		}
 		for i, m := range messages {
-			if err := r.take(ctx, c, mailbox, m); err != nil {
+			if err := r.take(ctx, c, m.Mailbox, m); err != nil {
 				releaseAll(context.WithoutCancel(ctx), c, messages[i:])
 				return err
 			}
 			r.taken++
 		}
 		wait = 0
+	}
+	if err := finish(); err != nil {
+		return err
 	}
 	if why := emptyTexts[r.why]; r.taken == 0 && why != "" {
 		r.out.say("no message: %s", strings.ReplaceAll(why, "MAILBOX", mailbox))
@@ -211,7 +225,10 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 		}
 	}
 	if r.outDir != "" {
-		path := filepath.Join(r.outDir, fmt.Sprintf("%d-%s", m.Seq, m.ID))
+		path, err := r.fileFor(m)
+		if err != nil {
+			return err
+		}
 		if err := durable.Replace(path, m.Body); err != nil {
 			return err
 		}
@@ -240,10 +257,23 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 	return nil
 }
 
+// fileFor returns the path of a message under --out. Messages of two mailboxes can have the same number and id.
+func (r *recv) fileFor(m *client.Message) (path string, err error) {
+	dir := r.outDir
+	if r.byPattern {
+		dir = filepath.Join(dir, m.Mailbox)
+		err = durable.MakeDir(dir)
+	}
+	return filepath.Join(dir, fmt.Sprintf("%d-%s", m.Seq, m.ID)), err
+}
+
 // about returns the line for stderr. If the body does not end its last line on the terminal, about ends it first.
 func (r *recv) about(m *client.Message) string {
 	size := humanBytes(int64(len(m.Body)))
 	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, m.Trust, size, m.Attempt)
+	if r.byPattern {
+		text = m.Mailbox + ": " + text
+	}
 	if m.ContentType != "" {
 		text += fmt.Sprintf(", type %q", m.ContentType)
 	}

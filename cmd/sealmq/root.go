@@ -26,6 +26,8 @@ type app struct {
 	yes     bool          // --yes
 
 	began bool // a command has begun; earlier errors are about how it was called
+
+	onTrouble func(mailbox string, err error) // gets errors that do not end receiving; may be nil
 }
 
 const rootHelp = `SealMQ is an encrypted message queue. Services send sealed messages to mailboxes,
