@@ -17,7 +17,6 @@ func panicOf(f func()) (v any) {
 
 // A call with a missing argument returns an error and does not panic.
 func TestSenselessCallsAreErrors(t *testing.T) {
-	t.Skip("finding library 15")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		alice, bob := pair(t, f)

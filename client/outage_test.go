@@ -22,7 +22,6 @@ func TestConnectingSaysThatNobodyIsThere(t *testing.T) {
 
 // A subscription reports that it has lost the cluster.
 func TestSubscriptionTellsOfAnOutage(t *testing.T) {
-	t.Skip("finding library 14")
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
 		_, bob := pair(t, f)

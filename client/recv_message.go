@@ -108,6 +108,10 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 	defer stop()
 	v := newVerdicts(len(messages))
 	for i, m := range messages {
+		if !m.received() {
+			v.came(i, errNotReceived())
+			continue
+		}
 		m.decided.Store(true)
 		m.acknowledged()
 		l := m.lease.Load()
@@ -176,6 +180,9 @@ func (m *Message) Extend(ctx context.Context, d time.Duration) error {
 }
 
 func (m *Message) settle(ctx context.Context, v verdict) error {
+	if !m.received() {
+		return errNotReceived()
+	}
 	if m.c.recorder != nil {
 		return m.c.recorder.settle(m, v)
 	}
@@ -194,6 +201,15 @@ func (m *Message) settle(ctx context.Context, v verdict) error {
 	case <-ctx.Done():
 		return ended(context.Cause(ctx), nil, true)
 	}
+}
+
+// received reports whether m, which may be nil, has a lease to settle.
+func (m *Message) received() bool { return m != nil && m.lease.Load() != nil }
+
+func errNotReceived() *Error {
+	e := definite(CodeConfig, nil, "the message was not received from a mailbox")
+	e.Hint = "To test a handler, make its message with the package clienttest"
+	return e
 }
 
 // LeaseLeast and LeaseMost are the shortest and the longest lease, 1 s and 12 h. Values outside this range count as the

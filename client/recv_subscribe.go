@@ -122,6 +122,9 @@ func (s *subscription) run(ctx context.Context) error {
 	s.handling, s.interrupt = context.WithCancel(ctx)
 	defer s.interrupt()
 	defer context.AfterFunc(s.c.ctx, s.interrupt)() // a closed client can acknowledge nothing
+	if s.opts.onError != nil {
+		defer s.c.onOutage(s.opts.onError)()
+	}
 	work := s.work
 	if s.handleBatch != nil {
 		work = s.workBatches

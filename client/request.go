@@ -141,6 +141,8 @@ func (a *answers) none(cause error) error {
 const (
 	// answerLease is short, because a process that ends may hold the answers of others.
 	answerLease = 5 * time.Second
+	// answerRounds is how often an answer is passed on without a pause: many times the processes that may wait.
+	answerRounds = 128
 	// answerLate is how long after its request's end an answer is removed. Clocks are known to half a minute.
 	answerLate = time.Minute
 )
@@ -176,7 +178,8 @@ func (c *Client) passOn(m *Message) {
 	case late:
 		v.kind = verdictAck
 	default:
-		Delay(time.Duration(m.Attempt/32) * 250 * time.Millisecond)(&v)
+		beyond := time.Duration(min(max(m.Attempt-answerRounds, 0), 256))
+		Delay(beyond * beyond * time.Millisecond / 8)(&v)
 	}
 	l := m.lease.Load()
 	c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: m.Seq, then: func(error) {}})
