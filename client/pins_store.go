@@ -82,7 +82,7 @@ func (p *pinStore) decide(rule func(*pinned) (pinChange, error)) error {
 		return refused
 	}
 	if p.stored != nil {
-		return p.stored.decide(rule)
+		return p.stored.decide(rule, refused)
 	}
 	var w pinWrite
 	apply := sync.OnceFunc(func() {

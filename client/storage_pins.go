@@ -182,8 +182,9 @@ func (s *storedPins) undo() {
 	s.pins.changes.Add(1)
 }
 
-// decide asks a rule about the newest pins, and saves its change. Unless that is saved, nothing changes.
-func (s *storedPins) decide(rule func(*pinned) (pinChange, error)) (refused error) {
+// decide asks a rule about the newest pins, and saves its change. Unless that is saved, nothing changes. refused is
+// what the rule has said about the pins in memory, and stands if no newer ones can be loaded.
+func (s *storedPins) decide(rule func(*pinned) (pinChange, error), refused error) error {
 	err := inStorage(func(ctx context.Context) error {
 		if err := s.load(ctx); err != nil {
 			return err
@@ -215,7 +216,7 @@ func (s *storedPins) byHand(edit func(*pinned) error) error {
 			return nil, err
 		}
 		return func(all *pinned, w *pinWrite) { *all, w.whole = next, true }, nil
-	})
+	}, nil)
 }
 
 func (s *storedPins) save(ctx context.Context, w *pinWrite) (err error) {

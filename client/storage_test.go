@@ -97,6 +97,19 @@ func TestHostsShareAStorage(t *testing.T) {
 	})
 }
 
+// A refusal stands although it cannot be noted.
+func TestOtherOwnerIsRefusedWhileTheStorageFails(t *testing.T) {
+	withPair(t, func(t *testing.T, f *fakeCluster, _, _ *Client) {
+		s, o := newMemoryStorage(), f.options(t, "carol")
+		o.Pins = surely(PinsIn(s))
+		if err := o.Pins.CheckOwner("box", "dora"); err != nil {
+			t.Fatal(err)
+		}
+		s.fail(errors.New("down"))
+		wantUnsent(t, connect(t, o), "box", CodeKeyChanged)
+	})
+}
+
 func TestStoredPins(t *testing.T) {
 	s := newMemoryStorage()
 	one, two := surely(PinsIn(s)), surely(PinsIn(s))
