@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/sealmq/sealmq/internal/durable"
 )
@@ -51,49 +52,71 @@ func parseContext(path string, b []byte) (*Context, error) {
 		return nil, err
 	}
 	root := tables[0]
-	version, err := root.number("version")
-	if err != nil {
+	if err := root.checkRoot(contextVersion, "name", "cluster", "ca", "identity"); err != nil {
 		return nil, err
-	}
-	if version != contextVersion {
-		return nil, root.fail(root.line, "version %d is not known to this program", version)
 	}
 	c := &Context{Nodes: map[string]string{}, path: path}
-	for key, value := range map[string]*string{
-		"name": &c.Name, "cluster": &c.Cluster, "ca": &c.CA, "identity": &c.Identity,
-	} {
-		if *value, err = root.text(key); err != nil {
-			return nil, err
-		}
-	}
-	if err := root.done(); err != nil {
-		return nil, err
-	}
 	for _, t := range tables[1:] {
 		if len(t.path) != 1 || t.path[0] != "nodes" {
-			return nil, t.fail(t.line, "unknown table %s", strings.Join(t.path, "."))
+			return nil, t.fail(t.line, "unknown table %s: the only one is [nodes]", strings.Join(t.path, "."))
 		}
-		for node := range maps.Clone(t.keys) {
+		for _, node := range slices.Sorted(maps.Keys(t.keys)) {
 			if c.Nodes[node], err = t.text(node); err != nil {
 				return nil, err
 			}
+			if err := checkNode(node, c.Nodes[node]); err != nil {
+				if slices.ContainsFunc(c.fields(), func(f contextField) bool { return f.key == node }) {
+					err = fmt.Errorf("%s must stand above [nodes]", node)
+				}
+				return nil, t.fail(t.keys[node].line, "%v", err)
+			}
 		}
 	}
-	if err := c.check(); err != nil {
-		return nil, root.fail(root.line, "%v", err)
+	for _, f := range c.fields() {
+		if *f.value, err = root.text(f.key); err != nil {
+			return nil, err
+		}
+		if err := f.check(); err != nil {
+			return nil, root.fail(root.keys[f.key].line, "%v", err)
+		}
+	}
+	if err := checkNodes(c.Nodes); err != nil {
+		return nil, root.fail(0, "%v under [nodes]", err)
 	}
 	return c, nil
 }
 
+type contextField struct {
+	key   string
+	value *string
+}
+
+func (c *Context) fields() []contextField {
+	return []contextField{{"name", &c.Name}, {"cluster", &c.Cluster}, {"ca", &c.CA}, {"identity", &c.Identity}}
+}
+
+func (f contextField) check() error {
+	switch v := *f.value; {
+	case f.key == "name":
+	case f.key == "cluster":
+		if b, err := hex.DecodeString(v); err != nil || len(b) != 16 || v != strings.ToLower(v) {
+			return fmt.Errorf("cluster must be an id of 32 hexadecimal digits in lower case, not %+.40q", v)
+		}
+	case v == "":
+		return fmt.Errorf("%s is empty: it must be a path", f.key)
+	case strings.ContainsAny(v, "\t\n\r"):
+		return fmt.Errorf(`%s has \t, \n or \r in it: in a path, write / or \\ for \`, f.key)
+	case v != strings.TrimSpace(v):
+		return fmt.Errorf("%s begins or ends with a space: %+q", f.key, v)
+	}
+	return nil
+}
+
 func (c *Context) check() error {
-	if b, err := hex.DecodeString(c.Cluster); err != nil || len(b) != 16 || c.Cluster != strings.ToLower(c.Cluster) {
-		return fmt.Errorf("cluster must be an id of 32 hexadecimal digits in lower case")
-	}
-	if c.CA == "" || c.Identity == "" {
-		return fmt.Errorf("ca and identity must be paths")
-	}
-	if strings.ContainsAny(c.CA+c.Identity, "\t\n\r") {
-		return fmt.Errorf(`ca or identity has \t, \n or \r in it: in a path, write / or \\ for \`)
+	for _, f := range c.fields() {
+		if err := f.check(); err != nil {
+			return err
+		}
 	}
 	return checkNodes(c.Nodes)
 }
@@ -103,9 +126,18 @@ func checkNodes(nodes map[string]string) error {
 		return fmt.Errorf("no node is named")
 	}
 	for node, address := range nodes {
-		if _, port, err := net.SplitHostPort(address); err != nil || port == "" || node == "" {
-			return fmt.Errorf("node %q needs an address of the form host:port", node)
+		if err := checkNode(node, address); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+func checkNode(node, address string) error {
+	_, port, err := net.SplitHostPort(address)
+	unseen := strings.ContainsFunc(address, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
+	if err != nil || port == "" || node == "" || unseen || strings.ContainsAny(port, `/\`) {
+		return fmt.Errorf("node %q needs an address of the form host:port, not %+q", node, address)
 	}
 	return nil
 }
@@ -161,5 +193,11 @@ func (c *Context) resolve(path string) string {
 	if real, err := filepath.EvalSymlinks(file); err == nil {
 		file = real
 	}
-	return filepath.Join(filepath.Dir(file), path)
+	whole := filepath.Join(filepath.Dir(file), path)
+	if strings.Contains(path, `\`) {
+		if _, err := os.Lstat(whole); err != nil { // the context was written on Windows
+			return filepath.Join(filepath.Dir(file), strings.ReplaceAll(path, `\`, "/"))
+		}
+	}
+	return whole
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/pem"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"unicode/utf16"
 
 	"github.com/sealmq/sealmq/envelope"
 )
@@ -69,7 +71,15 @@ func TestContextIsStrict(t *testing.T) {
 		{"name = \"dev\"", "name = \"dev\"\ncolour = \"x\"", "c.toml:4: unknown key colour"},
 		{"name = \"dev\"", "name = \"\x01\"", "c.toml:3: control character"},
 		{"name = \"dev\"", "name = \"\xff\"", "c.toml:3: not UTF-8"},
-		{"#", "\xff\xfe#\x00", "c.toml: the file is probably in UTF-16"},
+		{"#", "\xff\xfe#\x00", "c.toml: the file begins in UTF-16"},
+		{"# ", "\xff\xfe#\x00", "c.toml: the file begins in UTF-16"},
+		{"#", "\xff\xfe\x00\x00", "c.toml: the file is probably in UTF-32"},
+		{"n1", "n\x001\x00", "c.toml:9: zero bytes"},
+		{goodContext, "\r\n", "c.toml: the file is empty"},
+		{"identity =", "Identity =", "c.toml:6: unknown key Identity: the keys here are"},
+		{"[nodes]", "[nodes]\nidentity = 'id/me'", "c.toml:9: identity must stand above [nodes]"},
+		{"id/you", "id/you ", "c.toml:6: identity begins or ends with a space"},
+		{":7420", ":7420\u00a0", `c.toml:9: node "n1" needs an address`},
 		{`"dev"`, "'dev", "c.toml:3: the string has no closing quote"},
 		{`"dev"`, "“dev”", "found U+201C"},
 		{"name =", "name\u00a0=", "found U+00A0"},
@@ -79,7 +89,7 @@ func TestContextIsStrict(t *testing.T) {
 		{"name =", "=", "c.toml:3: expected a key"},
 		{"00112233", "0011223", "cluster must be an id"},
 		{"aabb", "AABB", "cluster must be an id"},
-		{"\"ca/client.crt\"", "\"\"", "ca and identity must be paths"},
+		{"\"ca/client.crt\"", "\"\"", "c.toml:5: ca is empty"},
 		{"[nodes]", "[nodes", "c.toml:8: a table's header needs a closing bracket"},
 		{"[nodes]", "[nodes] x", "c.toml:8: unexpected text"},
 		{"[nodes]", "[nodes.a]", "c.toml:8: unknown table nodes.a"},
@@ -97,8 +107,15 @@ func TestContextIsStrict(t *testing.T) {
 
 func TestContextAsWindowsSavesIt(t *testing.T) {
 	text := "\ufeff" + strings.NewReplacer("\n", "\r\n", `"id/you"`, `'C:\Users\tom'`).Replace(goodContext)
-	if c, err := parseContext("c.toml", []byte(text)); err != nil || c.Identity != `C:\Users\tom` {
-		t.Errorf("%+v, %v", c, err)
+	text = strings.NewReplacer(`"ca/client.crt"`, `'ca\client.crt'`, "dev", "Büro 🦭").Replace(text)
+	little, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text)))
+	big, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(text)))
+	for i, file := range [][]byte{[]byte(text), little, big, little[2:], big[2:]} {
+		c, err := parseContext("c.toml", file)
+		if err != nil || c.Identity != `C:\Users\tom` || c.Name != "Büro 🦭" ||
+			c.CAFile() != filepath.Join("ca", "client.crt") {
+			t.Errorf("%d: %+v, %v", i, c, err)
+		}
 	}
 }
 
@@ -120,6 +137,8 @@ func TestTOMLStrings(t *testing.T) {
 
 func FuzzTOML(f *testing.F) {
 	f.Add([]byte(goodContext))
+	f.Add([]byte("\xff\xfea\x00=\x001\x00"))
+	f.Add([]byte{0})
 	f.Add([]byte("version = 1\r\n[pin.\"a b\"]\r\nkey = \"\\u00e4\\\"\"\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := parseContext("f", b); err == nil {

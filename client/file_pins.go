@@ -56,15 +56,7 @@ func parsePins(file string, b []byte) (pinned, error) {
 	if err != nil {
 		return all, err
 	}
-	root := tables[0]
-	version, err := root.number("version")
-	if err != nil {
-		return all, err
-	}
-	if version != pinsVersion {
-		return all, root.fail(root.line, "version %d is not known to this program", version)
-	}
-	if err := root.done(); err != nil {
+	if err := tables[0].checkRoot(pinsVersion); err != nil {
 		return all, err
 	}
 	for _, t := range tables[1:] {
@@ -75,7 +67,7 @@ func parsePins(file string, b []byte) (pinned, error) {
 			all.owners[t.path[1]], err = parseOwner(t)
 			all.countHome(t.path[1], all.owners[t.path[1]].name, 1)
 		default:
-			err = t.fail(t.line, "unknown table %s", strings.Join(t.path, "."))
+			err = t.fail(t.line, `unknown table %s: expected [pin."NAME"] or [mailbox."NAME"]`, strings.Join(t.path, "."))
 		}
 		if err != nil {
 			return all, err
@@ -85,6 +77,9 @@ func parsePins(file string, b []byte) (pinned, error) {
 }
 
 func parseOwner(t *tomlTable) (box owner, err error) {
+	if err := t.only("owner", "offered"); err != nil {
+		return box, err
+	}
 	if box.name, err = t.text("owner"); err != nil {
 		return box, err
 	}
@@ -93,18 +88,24 @@ func parseOwner(t *tomlTable) (box owner, err error) {
 			return box, err
 		}
 	}
-	if box.name == "" || box.name == box.offered {
+	if box.name == "" {
+		return box, t.fail(t.keys["owner"].line, "owner is empty: it must be the name of an identity")
+	}
+	if box.name == box.offered {
 		return box, t.fail(t.line, "owner and offered must be different names")
 	}
-	return box, t.done()
+	return box, nil
 }
 
 func parsePin(t *tomlTable) (pin Pin, err error) {
+	if err := t.only("key", "first_seen", "offered", "offered_at"); err != nil {
+		return pin, err
+	}
 	pin.Name = t.path[1]
 	if pin.Key, pin.FirstSeen, err = parseSeen(t, "key", "first_seen"); err != nil {
 		return pin, err
 	}
-	if t.has("offered") {
+	if t.has("offered") || t.has("offered_at") {
 		if pin.Offered, pin.OfferedAt, err = parseSeen(t, "offered", "offered_at"); err != nil {
 			return pin, err
 		}
@@ -112,27 +113,24 @@ func parsePin(t *tomlTable) (pin Pin, err error) {
 			return pin, t.fail(t.line, "offered is the pinned key")
 		}
 	}
-	return pin, t.done()
+	return pin, nil
 }
 
 func parseSeen(t *tomlTable, keyName, timeName string) (key [32]byte, at time.Time, err error) {
-	line := t.line
-	if v, ok := t.keys[keyName]; ok {
-		line = v.line
-	}
 	text, err := t.text(keyName)
 	if err != nil {
 		return key, at, err
 	}
 	b, err := hex.DecodeString(text)
 	if err != nil || len(b) != len(key) || [32]byte(b) == key {
-		return key, at, t.fail(line, "%s must be a key of 64 hexadecimal digits", keyName)
+		return key, at, t.fail(t.keys[keyName].line, "%s must be a key of 64 hexadecimal digits", keyName)
 	}
 	if text, err = t.text(timeName); err != nil {
 		return key, at, err
 	}
-	if at, err = time.Parse(time.RFC3339, text); err != nil {
-		return key, at, t.fail(line, "%s must be a time like 2026-01-02T15:04:05Z", timeName)
+	if at, err = time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err != nil {
+		return key, at, t.fail(t.keys[timeName].line, "%s must be a time like 2026-01-02T15:04:05Z, or with +01:00 for Z",
+			timeName)
 	}
 	return [32]byte(b), at, nil
 }

@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,18 +57,25 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 	if len(b) > tomlBytes {
 		return nil, &tomlError{file, 0, fmt.Sprintf("the file is larger than %d bytes", tomlBytes)}
 	}
-	if slices.Contains(b[:min(len(b), 4)], 0) {
-		return nil, &tomlError{file, 0, "the file is probably in UTF-16: save it as UTF-8"}
+	text, err := decodeText(b)
+	if err != nil {
+		return nil, &tomlError{file, 0, err.Error()}
+	}
+	if strings.TrimSpace(text) == "" {
+		return nil, &tomlError{file, 0, "the file is empty"}
 	}
 	tables := []*tomlTable{{file: file, keys: map[string]tomlValue{}}}
 	seen := map[string]bool{}
 	number := 0
-	for line := range strings.Lines(strings.TrimPrefix(string(b), "\ufeff")) {
+	for line := range strings.Lines(text) {
 		number++
 		fail := func(format string, args ...any) ([]*tomlTable, error) {
 			return nil, &tomlError{file, number, fmt.Sprintf(format, args...)}
 		}
 		line = strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r")
+		if strings.Contains(line, "\x00") {
+			return fail("zero bytes, as in text that PowerShell has added in UTF-16: save the file as UTF-8")
+		}
 		if at := strings.IndexFunc(line, isControl); at >= 0 {
 			return fail("control character %q: save the file as text, with lines that end in LF or CRLF",
 				line[at])
@@ -110,41 +117,55 @@ func parseTOML(file string, b []byte) ([]*tomlTable, error) {
 
 func isControl(r rune) bool { return r < ' ' && r != '\t' || r == 0x7f }
 
-// text removes a string from the table and returns it.
+// text returns a string that the table must have.
 func (t *tomlTable) text(key string) (string, error) {
-	v, err := t.take(key)
+	v, err := t.value(key)
 	if err == nil && !v.isText {
 		return "", t.fail(v.line, "%s must be a string in quotes", key)
 	}
 	return v.text, err
 }
 
-// number removes a whole number from the table and returns it.
+// number returns a whole number that the table must have.
 func (t *tomlTable) number(key string) (uint64, error) {
-	v, err := t.take(key)
+	v, err := t.value(key)
 	if err == nil && v.isText {
 		return 0, t.fail(v.line, "%s must be a number without quotes", key)
 	}
 	return v.number, err
 }
 
-func (t *tomlTable) take(key string) (tomlValue, error) {
+func (t *tomlTable) value(key string) (tomlValue, error) {
 	v, ok := t.keys[key]
 	if !ok {
 		return v, t.fail(t.line, "%s is missing", key)
 	}
-	delete(t.keys, key)
 	return v, nil
 }
 
 func (t *tomlTable) has(key string) bool { _, ok := t.keys[key]; return ok }
 
-// done returns an error if the table still has keys, because nobody asked for them.
-func (t *tomlTable) done() error {
-	for _, key := range slices.Sorted(maps.Keys(t.keys)) {
-		return t.fail(t.keys[key].line, "unknown key %s", key)
+// only refuses other keys than these. Call it first, so that a mistyped key is not reported as one that is missing.
+func (t *tomlTable) only(known ...string) error {
+	first, line := "", 0
+	for key, v := range t.keys {
+		if !slices.Contains(known, key) && (line == 0 || v.line < line) {
+			first, line = key, v.line
+		}
 	}
-	return nil
+	if line == 0 {
+		return nil
+	}
+	return t.fail(line, "unknown key %s: the keys here are %s", first, strings.Join(known, ", "))
+}
+
+// checkRoot checks the first table of a file: its version, which may explain everything else, and then its keys.
+func (t *tomlTable) checkRoot(version uint64, keys ...string) error {
+	have, err := t.number("version")
+	if err == nil && have != version {
+		return t.fail(0, "version %d is not known to this program", have)
+	}
+	return cmp.Or(t.only(append(keys, "version")...), err)
 }
 
 func (t *tomlTable) fail(line int, format string, args ...any) error {

@@ -204,8 +204,10 @@ func TestPinsOfManyProcesses(t *testing.T) {
 func TestPinsFileIsStrict(t *testing.T) {
 	const good = "version = 1\n[pin.a]\nkey = \"" + "0101010101010101010101010101010101010101010101010101010101010101" +
 		"\"\nfirst_seen = \"2026-11-23T10:00:00Z\"\n"
-	if _, err := parsePins("pins.toml", []byte(good)); err != nil {
-		t.Fatal(err)
+	for _, text := range []string{good, strings.Replace(good, "T10", " 10", 1)} {
+		if _, err := parsePins("pins.toml", []byte(text)); err != nil {
+			t.Fatal(err)
+		}
 	}
 	for _, tt := range []struct{ old, new, want string }{
 		{"version = 1", "version = 2", "pins.toml: version 2"},
@@ -215,11 +217,11 @@ func TestPinsFileIsStrict(t *testing.T) {
 		{"[pin.a]", "[pin.a.b]", "pins.toml:2: unknown table"},
 		{"key = \"01", "key = \"0z", "pins.toml:3: key must be"},
 		{"key = \"01", "key = \"", "pins.toml:3: key must be"},
-		{"key =", "yek =", "key is missing"},
+		{"key =", "yek =", ":3: unknown key yek"},
 		{"2026-11-23T10:00:00Z", "yesterday", "first_seen must be a time"},
 		{"first_seen = ", "offered = \"00\"\nfirst_seen = ", "offered must be"},
 		{"[pin.a]", "[pin.a]\nx = 1", "unknown key x"},
-		{"[pin.a]", "[mailbox.b]\nowner = \"\"\n[pin.a]", "pins.toml:2: owner and offered must be"},
+		{"[pin.a]", "[mailbox.b]\nowner = \"\"\n[pin.a]", "pins.toml:3: owner is empty"},
 		{"[pin.a]", "[mailbox.b]\nowner = \"a\"\noffered = \"a\"\n[pin.a]", "pins.toml:2: owner and offered must be"},
 		{"[pin.a]", "[mailbox.b]\n[pin.a]", "owner is missing"},
 	} {

@@ -59,6 +59,12 @@ func (p *Pins) List() (list []Pin, err error) {
 	return list, err
 }
 
+// Mailboxes returns the names of the mailboxes whose owners are pinned, sorted.
+func (p *Pins) Mailboxes() (names []string, err error) {
+	err = p.view(func(all *pinned) { names = slices.Sorted(maps.Keys(all.owners)) })
+	return names, err
+}
+
 // Lookup returns the pin of a name.
 func (p *Pins) Lookup(name string) (pin Pin, found bool, err error) {
 	err = p.view(func(all *pinned) { pin, found = all.pins[name] })

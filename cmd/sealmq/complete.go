@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/wire"
@@ -16,52 +19,148 @@ import (
 // completeWithin is how long a shell waits for names, unless --timeout says otherwise.
 const completeWithin = 2 * time.Second
 
-// completeNames makes shells offer identities for --as, and mailboxes to the commands whose first argument is one.
+// flagKinds say what the values of flags are, in the words of argumentAt.
+var flagKinds = map[string]string{
+	"as": "IDENTITY", "by": "SUBJECT", "subject": "SUBJECT", "owner": "SUBJECT", "mailbox": "MAILBOX",
+	"output": "FORMAT", "set": "SETTING",
+}
+
+// completeNames makes shells offer what a command and those below it take, and files only where they take one.
 func (a *app) completeNames(c *cobra.Command) {
-	if !c.HasParent() {
-		c.RegisterFlagCompletionFunc("as", a.completeIdentity)
+	register := func(f *pflag.Flag) {
+		if kind := flagKinds[f.Name]; kind != "" {
+			c.RegisterFlagCompletionFunc(f.Name,
+				func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
+					return a.complete(cmd, kind, begun)
+				})
+		}
+	}
+	c.Flags().VisitAll(register)
+	c.PersistentFlags().VisitAll(register)
+	if !c.HasSubCommands() && c.ValidArgsFunction == nil && c.ValidArgs == nil {
+		c.ValidArgsFunction = func(_ *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+			return a.complete(c, argumentAt(c, len(args)), begun)
+		}
 	}
 	for _, sub := range c.Commands() {
-		_, args, _ := strings.Cut(sub.Use, " ")
-		if strings.HasPrefix(strings.TrimPrefix(args, "["), "MAILBOX") ||
-			c.Name() == "mailbox" && sub.Name() != "create" && strings.HasPrefix(args, "NAME") {
-			sub.ValidArgsFunction = a.completeMailbox
-		}
 		a.completeNames(sub)
 	}
 }
 
-func (a *app) completeIdentity(_ *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
+// argumentAt returns what an argument of a command is, by its line of usage. It is "" if there is no such argument, or
+// if that is a new name.
+func argumentAt(c *cobra.Command, i int) string {
+	use, _, _ := strings.Cut(strings.NewReplacer("[", "", "]", "", " ...", "...").Replace(c.Use), " --")
+	args := strings.Fields(use)[1:]
+	if i >= len(args) && !strings.HasSuffix(use, "...") {
+		return ""
+	}
+	kind, _, _ := strings.Cut(strings.TrimSuffix(args[min(i, len(args)-1)], "..."), ",")
+	switch thing := c.Parent().Name(); {
+	case kind == "KEY=VALUE" && thing == "mailbox":
+		return "SETTING"
+	case kind != "NAME":
+		return kind
+	case c.Name() == "create" || c.Name() == "new" || thing == "erasure":
+		return ""
+	case thing == "mailbox":
+		return "MAILBOX"
+	case thing == "id":
+		return "IDENTITY"
+	}
+	return "SUBJECT"
+}
+
+func (a *app) complete(cmd *cobra.Command, kind, begun string) ([]string, cobra.ShellCompDirective) {
 	var names []string
+	then := cobra.ShellCompDirectiveNoFileComp
+	switch kind {
+	case "FILE", "DIR", "A", "B":
+		then = cobra.ShellCompDirectiveDefault
+	case "NAME|FILE":
+		names, then = a.identityNames(), cobra.ShellCompDirectiveDefault
+	case "MAILBOX", "RESOURCE":
+		names = a.mailboxNames(cmd, begun)
+	case "IDENTITY":
+		names = a.identityNames()
+	case "SUBJECT":
+		pins, _ := a.knownPins().List()
+		names = a.identityNames()
+		for _, pin := range pins {
+			names = append(names, pin.Name)
+		}
+	case "ACTION":
+		for _, action := range wire.AllActions.Names() {
+			names = append(names, begun[:strings.LastIndex(begun, ",")+1]+action)
+		}
+	case "SETTING":
+		for _, s := range wire.Settings() {
+			names = append(names, s.String()+"=")
+		}
+		then |= cobra.ShellCompDirectiveNoSpace
+	case "NODE":
+		if c, err := a.loadContext(); err == nil {
+			names = slices.Collect(maps.Keys(c.Nodes))
+		}
+	case "FORMAT":
+		names = []string{"table", "json"}
+	}
+	// Partners choose their own names, and some shells expand what they are offered.
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return !strings.HasPrefix(name, begun) ||
+			strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789-_.,=") != ""
+	})
+	slices.Sort(names)
+	return slices.Compact(names), then
+}
+
+// identityNames returns the identities on this machine.
+func (a *app) identityNames() (names []string) {
 	if c, err := a.loadContext(); err == nil {
 		entries, _ := os.ReadDir(filepath.Dir(c.IdentityDir("")))
 		for _, e := range entries {
-			if !e.Type().IsRegular() && e.Name()[0] != '.' && strings.HasPrefix(e.Name(), begun) {
+			if !e.Type().IsRegular() && e.Name()[0] != '.' {
 				names = append(names, e.Name())
 			}
 		}
 	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+	return names
 }
 
-// completeMailbox offers nothing if anything fails, and never asks for a passphrase.
-func (a *app) completeMailbox(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+// knownPins returns the pins of the identity, and empty ones if they cannot be read.
+func (a *app) knownPins() *client.Pins {
+	if dir, err := a.identityDir(); err == nil {
+		if pins, err := client.OpenPins(filepath.Join(dir, pinsFile)); err == nil {
+			return pins
+		}
+	}
+	return client.NewPins()
+}
+
+// mailboxNames returns a page of the cluster's mailboxes for each prefix, and those that the identity has used: a
+// sender may have no right to list them. It reports no error, and never asks for a passphrase.
+func (a *app) mailboxNames(cmd *cobra.Command, prefixes ...string) []string {
 	path, err := a.contextFile()
-	if err != nil || len(args) > 0 && !strings.Contains(cmd.Use, "MAILBOX...") {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+	if err != nil {
+		return nil
 	}
 	if !cmd.Flags().Changed("timeout") {
 		a.timeout = completeWithin
 	}
 	ctx, cancel := a.request(context.Background())
 	defer cancel()
-	var names []string
-	if c, err := client.Connect(ctx, client.FromContext(path).As(a.as)); err == nil {
+	names, _ := a.knownPins().Mailboxes()
+	o := client.FromContext(path).As(a.as)
+	o.GiveUpRefused = time.Millisecond
+	if c, err := client.Connect(ctx, o); err == nil {
 		defer c.Close()
-		found, _, _ := pageOf(c.Mailboxes(ctx, client.MailboxFilter{Prefix: begun}), wire.PageItems)
-		for _, m := range found {
-			names = append(names, m.Name)
+		for _, prefix := range prefixes {
+			found, _, _ := pageOf(c.Mailboxes(ctx, client.MailboxFilter{Prefix: prefix}), wire.PageItems)
+			for _, m := range found {
+				names = append(names, m.Name)
+			}
 		}
 	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+	slices.Sort(names)
+	return slices.Compact(names)
 }

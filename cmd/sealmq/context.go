@@ -77,7 +77,8 @@ func (a *app) identityDir() (string, error) {
 	dir := c.IdentityDir(a.as)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return "", notThere("sealmq id ls lists the identities",
-			"no identity %q beside %s", filepath.Base(dir), c.Path())
+			"no identity %q in %s%s", filepath.Base(dir), filepath.Dir(dir),
+			didYouMean(nearest(filepath.Base(dir), a.identityNames())))
 	}
 	return dir, nil
 }

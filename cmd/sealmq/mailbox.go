@@ -38,7 +38,8 @@ lower-case letters, digits, - and _.
 With --ensure the command can run at every start: a mailbox of yours that is there
 already is no error, and gets the settings that you name.
 
-Only your identity can read the messages: keep a copy of its directory.`
+Only your identity can read the messages: keep a copy of its directory. Messages are
+removed after 14 days, unless you set another life. See also: sealmq help limits`
 
 func newMailboxCreate(a *app) *cobra.Command {
 	var noKeys, signed, ensure bool

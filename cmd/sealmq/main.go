@@ -41,6 +41,8 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	if !a.began {
 		a.out.json = asksForJSON(args)
 		p = misused(command, p)
+	} else {
+		p = a.suggestName(command, p)
 	}
 	if !p.silent {
 		a.out.problem(p)

@@ -69,8 +69,11 @@ func (o *output) received() error {
 	return nil
 }
 
-// body writes bytes to stdout as they are.
+// body writes bytes to stdout: as they are, unless that is a terminal.
 func (o *output) body(b []byte) error {
+	if o.stdoutTerminal {
+		b = harmless(b, o.json)
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.wipeLocked()
@@ -102,11 +105,14 @@ func (o *output) step(format string, args ...any) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.wipeLocked()
-	fmt.Fprintf(o.stderr, format, args...)
+	o.stderr.Write(harmless(fmt.Appendf(nil, format, args...), false))
 	o.progress = true
 }
 
 func (o *output) line(text string) {
+	if o.stderrTerminal {
+		text = string(harmless([]byte(text), o.json))
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.wipeLocked()

@@ -19,7 +19,9 @@ import (
 
 const recvHelp = `Receives the oldest message of a mailbox that you own, or several with --max or
 --follow. The body goes to standard output as it is, and a line about the message to
-standard error. On a terminal, control characters and binary bytes are shown as escapes.
+standard error. On a terminal, control characters and binary bytes are shown as escapes,
+and each body ends its line. In a pipe or file nothing stands between two bodies, unless
+you give a --delimiter. For bodies that may have any byte in them, use -o json or --out.
 
 With a pattern such as 'billing.>' or '*.eu', all mailboxes that match take turns. One
 that cannot be read is named, and stops no other. --out makes a directory for each.
@@ -31,8 +33,9 @@ If there is no message, standard output stays empty and the exit code is 0, or 1
 --exit-empty.`
 
 const recvExample = `  sealmq recv orders
-  sealmq recv orders --follow -o json | while read -r line; do ...
   sealmq recv 'billing.>' --follow
+  sealmq recv jobs --follow --delimiter '\n' | while read -r job; do ...
+  sealmq recv orders --follow -o json | jq -r .sender
   sealmq recv reports --max 100 --out inbox/`
 
 func newRecv(a *app) *cobra.Command {
@@ -48,6 +51,7 @@ func newRecv(a *app) *cobra.Command {
 		"how long other receivers do not get the message, 1s to 12h (if not set, as the mailbox is set)")
 	f.BoolVar(&r.ack, "ack", true, "acknowledge each message; --ack=false prints a handle for sealmq ack instead")
 	f.StringVar(&r.outDir, "out", "", "write each body to its own file in `DIR`, named SEQ-ID; ls -v has them in order")
+	f.Var(&r.bodies.delimiter, "delimiter", "end each body with `TEXT`, such as '\\n' or '\\0', unless it ends so")
 	f.BoolVar(&r.follow, "follow", false, "keep receiving until interrupted, or until --max")
 	f.BoolVar(&r.expired, "expired", false,
 		"also open messages whose own life is over: those that were dead for long and were requeued")
@@ -70,6 +74,7 @@ type recv struct {
 	wait, lease time.Duration
 	ack         bool
 	outDir      string // --out
+	bodies      bodies
 	follow      bool
 	exitEmpty   bool
 	expired     bool
@@ -99,6 +104,10 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 	if r.max < 1 || r.wait < 0 {
 		return usage("--max must be above zero, and --wait must not be negative")
 	}
+	if r.bodies.delimiter != nil && (r.out.json || r.outDir != "") {
+		return usage("--delimiter cannot be combined with -o json or --out: they give each message a line or a file")
+	}
+	r.bodies.out, r.bodies.several = r.out, r.left() > 1
 	if err := checkLease(r.lease); err != nil {
 		return err
 	}
@@ -234,8 +243,7 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 		}
 		doc.Body, doc.File = nil, path
 	}
-	doc.Body = r.out.harmless(doc.Body)
-	if err := r.out.document(doc); err != nil {
+	if err := r.print(doc); err != nil {
 		return err
 	}
 	if !r.ack {
@@ -267,7 +275,14 @@ func (r *recv) fileFor(m *client.Message) (path string, err error) {
 	return filepath.Join(dir, fmt.Sprintf("%d-%s", m.Seq, m.ID)), err
 }
 
-// about returns the line for stderr. If the body does not end its last line on the terminal, about ends it first.
+func (r *recv) print(doc messageDoc) error {
+	if r.out.json || r.outDir != "" {
+		return r.out.document(doc)
+	}
+	return r.bodies.write(doc.Body)
+}
+
+// about returns the line for stderr.
 func (r *recv) about(m *client.Message) string {
 	size := humanBytes(int64(len(m.Body)))
 	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, m.Trust, size, m.Attempt)
@@ -280,9 +295,6 @@ func (r *recv) about(m *client.Message) string {
 	text += aboutHeaders(m.Headers)
 	if m.Principal != "" && m.Principal != m.Sender {
 		text += ", with the certificate of " + m.Principal
-	}
-	if r.out.stdoutTerminal && !r.out.json && r.outDir == "" && len(m.Body) > 0 && m.Body[len(m.Body)-1] != '\n' {
-		return "\n" + text
 	}
 	return text
 }

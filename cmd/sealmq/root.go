@@ -2,8 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"os/signal"
 	"strings"
@@ -52,8 +50,7 @@ func newRoot(a *app) *cobra.Command {
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			return a.begin(cmd)
 		},
-		RunE:                       func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-		SuggestionsMinimumDistance: typos,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := root.PersistentFlags()
 	flags.StringVar(&a.context, "context", "",
@@ -92,10 +89,12 @@ func newRoot(a *app) *cobra.Command {
 	root.InitDefaultCompletionCmd()
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		completion.Short = "Print a script that completes commands in your shell"
+		completion.Args, completion.RunE = onlyCommands, root.RunE
 	}
 	root.AddCommand(newMan())
 	addVersionFlag(a, root)
 	refuseUnknownHelp(root)
+	root.SetFlagErrorFunc(suggestFlag)
 	a.completeNames(root)
 	return root
 }
@@ -145,24 +144,9 @@ func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 }
 
-// typos is how many letters of a command may be wrong for it to be suggested.
-const typos = 2
-
-// onlyCommands refuses arguments where a command is expected, and suggests what may have been meant.
-func onlyCommands(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	text := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
-	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		text += "; did you mean " + strings.Join(near, " or ") + "?"
-	}
-	return errors.New(text)
-}
-
 // group returns a command that only has other commands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
-	c := &cobra.Command{Use: use, Short: short, Args: onlyCommands, SuggestionsMinimumDistance: typos}
+	c := &cobra.Command{Use: use, Short: short, Args: onlyCommands}
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		var names []string
 		for _, sub := range cmd.Commands() {

@@ -33,11 +33,19 @@ minutes, or as long as the mailbox is set to (dedup-window), and it is stored on
 first one stays as it is, and one that was taken back does not come again.
 
 With --delay or --at, receivers get the message later; until then, sealmq scheduled cancel
-takes it back.`
+takes it back.
+
+With --delimiter, each part of the input is a message of up to 1 MiB, and is sent as soon
+as it is whole. The parts get the keys KEY/1, KEY/2 and so on from --dedup-key, so you can
+send the same input again after a failure.
+
+A message that nobody acknowledges is removed after 14 days, unless the mailbox is set to
+another life. See also: sealmq help limits`
 
 const sendExample = `  sealmq send orders "17 boxes"
   sealmq send orders -f order.pdf --dedup-key order-17
   gzip -c report.csv | sealmq send reports
+  sealmq send jobs -f jobs.txt --delimiter '\n'
   sealmq send reminders "call back" --delay 2h`
 
 func newSend(a *app) *cobra.Command {
@@ -63,6 +71,12 @@ func newSend(a *app) *cobra.Command {
 		if s.delay != "" && s.at != "" {
 			return usage("--delay and --at cannot be combined: both say when the message is due")
 		}
+		if s.delimiter != nil && len(s.delimiter) == 0 {
+			return usage(`--delimiter is empty: for a message from each line, give '\n'`)
+		}
+		if s.delimiter != nil && s.reply {
+			return usage("--delimiter and --reply cannot be combined: it waits for the answer to one message")
+		}
 		return s.run(cmd.Context(), args[0], args[1:])
 	}
 	c.Flags().StringVarP(&s.file, "file", "f", "", "send the contents of `FILE`; - is standard input")
@@ -76,6 +90,7 @@ func newSend(a *app) *cobra.Command {
 	c.Flags().StringVar(&s.at, "at", "",
 		"keep the message from receivers until `WHEN`, local time, such as \"2027-01-31 18:00\"")
 	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
+	c.Flags().Var(&s.delimiter, "delimiter", "send many messages: each ends with `TEXT`, such as '\\n' or '\\0'")
 	c.Flags().BoolVar(&s.reply, "reply", false, "wait for the answer in your own mailbox, and print it")
 	return c
 }
@@ -88,6 +103,7 @@ type send struct {
 	ttl                    string
 	headers                []string
 	ttlGiven               bool
+	delimiter              delimiter
 	delay, at              string
 }
 
@@ -123,42 +139,51 @@ func parseWhen(text string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("%q is not a time like \"2027-01-31 18:00\" or 2027-01-31T18:00:00Z", text)
 }
 
-func (s *send) run(ctx context.Context, mailbox string, text []string) error {
+// options returns what the flags say about a message.
+func (s *send) options() ([]client.SendOption, error) {
 	headers, err := parseHeaders(s.headers)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	body, err := s.body(text)
+	due, err := s.due()
+	if err != nil {
+		return nil, err
+	}
+	options := []client.SendOption{client.WithHeaders(headers), client.ContentType(s.contentType), due}
+	if s.key != "" {
+		options = append(options, client.Key(s.key))
+	}
+	if s.owner != "" {
+		options = append(options, client.Owner(s.owner))
+	}
+	if s.ttlGiven {
+		if life, err := parseDays(s.ttl); err != nil {
+			return nil, usage("--ttl: %v", err)
+		} else if life > 0 {
+			options = append(options, client.TTL(life))
+		}
+	}
+	return options, nil
+}
+
+func (s *send) run(ctx context.Context, mailbox string, text []string) error {
+	options, err := s.options()
 	if err != nil {
 		return err
 	}
-	life := time.Duration(0)
-	if s.ttlGiven {
-		if life, err = parseDays(s.ttl); err != nil {
-			return usage("--ttl: %v", err)
-		}
+	input, err := s.input(text)
+	if err != nil {
+		return err
 	}
-	due, err := s.due()
+	defer input.Close()
+	if s.delimiter != nil {
+		return (&sendEach{send: s, mailbox: mailbox, options: options}).run(ctx, input)
+	}
+	body, err := limited(input)
 	if err != nil {
 		return err
 	}
 	return s.with(ctx, func(ctx context.Context, c *client.Client) error {
-		options := []client.SendOption{client.WithHeaders(headers)}
-		if due != nil {
-			options = append(options, due)
-		}
-		if s.key != "" {
-			options = append(options, client.Key(s.key))
-		}
-		if s.contentType != "" {
-			options = append(options, client.ContentType(s.contentType))
-		}
-		if s.owner != "" {
-			options = append(options, client.Owner(s.owner))
-		}
-		if life > 0 {
-			options = append(options, client.TTL(life))
-		}
 		correlation := make([]byte, 16)
 		rand.Read(correlation)
 		if s.reply {
@@ -169,11 +194,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		if err != nil {
 			return needs(wire.ActionSend, mailbox, c, s.maybeStored(err))
 		}
-		doc := sentDoc{
-			Kind: "Sent", Mailbox: mailbox, ID: sent.ID.String(), Seq: sent.Seq, Duplicate: sent.Duplicate,
-			BodyBytes: len(body), SealedBytes: sent.SealedBytes, StoredMS: millis(time.Since(began)),
-			DueAt: stamp(sent.Due),
-		}
+		doc := sentOf(mailbox, sent, len(body), began)
 		if !s.reply && s.out.quiet && !s.out.json {
 			return nil
 		}
@@ -182,6 +203,14 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		}
 		return s.answer(ctx, c, doc, correlation, began)
 	})
+}
+
+func sentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) sentDoc {
+	return sentDoc{
+		Kind: "Sent", Mailbox: mailbox, ID: sent.ID.String(), Seq: sent.Seq, Duplicate: sent.Duplicate,
+		BodyBytes: bodyBytes, SealedBytes: sent.SealedBytes, StoredMS: millis(time.Since(began)),
+		DueAt: stamp(sent.Due),
+	}
 }
 
 // maybeStored adds advice to an error after which the message may be stored or not.
@@ -197,27 +226,27 @@ func (s *send) maybeStored(err error) error {
 		"Next time, add --dedup-key KEY: then you can safely send again")
 }
 
-// body reads the message: from the argument, a file, or stdin unless that is a terminal.
-func (s *send) body(text []string) ([]byte, error) {
+// input opens the argument, a file, or stdin. A terminal is read only for messages that end with a delimiter.
+func (s *send) input(text []string) (io.ReadCloser, error) {
 	switch {
 	case len(text) == 1 && s.file != "":
 		return nil, usage("TEXT and --file cannot be combined: they are two messages")
 	case len(text) == 1:
-		return limited(strings.NewReader(text[0]))
+		return io.NopCloser(strings.NewReader(text[0])), nil
 	case s.file != "" && s.file != "-":
 		f, err := os.Open(s.file)
 		if err != nil {
 			return nil, usage("%s: %s", s.file, plainFileError(err))
 		}
-		defer f.Close()
 		if info, err := f.Stat(); err == nil && info.IsDir() {
+			f.Close()
 			return nil, usage("%s: is a directory", s.file)
 		}
-		return limited(f)
-	case s.file == "" && isTerminal(s.stdin):
+		return f, nil
+	case s.file == "" && s.delimiter == nil && isTerminal(s.stdin):
 		return nil, usage("missing message: add TEXT or --file FILE, or pipe it in")
 	}
-	return limited(s.stdin)
+	return io.NopCloser(s.stdin), nil
 }
 
 func limited(r io.Reader) ([]byte, error) {
@@ -289,7 +318,7 @@ func (s *send) printAnswer(sent sentDoc, own string, m *client.Message, took tim
 	case s.out.json:
 		return s.out.document(messageOf(own, m))
 	case s.out.quiet:
-		return s.out.body(s.out.harmless(m.Body))
+		return (&bodies{out: s.out}).write(m.Body)
 	}
 	return s.out.document(answeredDoc{sent, messageOf(own, m), took})
 }

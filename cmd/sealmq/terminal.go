@@ -6,24 +6,26 @@ import (
 	"unicode/utf8"
 )
 
-// harmless returns a body as it may be written to stdout. A terminal would obey control characters that another service
-// has sent, so there they become escapes, as do bytes that are not text.
-func (o *output) harmless(body []byte) []byte {
-	if !o.stdoutTerminal || o.json {
-		return body
-	}
-	var shown []byte
-	for len(body) > 0 {
-		r, size := utf8.DecodeRune(body)
-		layout := r == '\n' || r == '\t' || r == '\r' && len(body) > 1 && body[1] == '\n'
-		for _, b := range body[:size] {
-			if unicode.IsControl(r) && !layout || r == utf8.RuneError && size == 1 {
+// harmless returns text as it may be written to a terminal, which would obey control characters that another service
+// has sent. They become escapes, as do bytes that are not text and marks that turn a line around. JSON gets escapes of
+// its own kind, and means what it meant.
+func harmless(text []byte, json bool) []byte {
+	shown := make([]byte, 0, len(text))
+	for len(text) > 0 {
+		r, size := utf8.DecodeRune(text)
+		layout := r == '\n' || r == '\t' || r == '\r' && len(text) > 1 && text[1] == '\n'
+		control := unicode.IsControl(r) && !layout || r == utf8.RuneError && size == 1
+		switch {
+		case control && json, r >= '\u202a' && unicode.Is(unicode.Bidi_Control, r):
+			shown = fmt.Appendf(shown, `\u%04x`, r)
+		case control:
+			for _, b := range text[:size] {
 				shown = fmt.Appendf(shown, `\x%02x`, b)
-			} else {
-				shown = append(shown, b)
 			}
+		default:
+			shown = append(shown, text[:size]...)
 		}
-		body = body[size:]
+		text = text[size:]
 	}
 	return shown
 }

@@ -1,16 +1,29 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestBodiesDoNotCommandATerminal(t *testing.T) {
-	const body = "grüß\r\n\x1b]0;x\a\u009b\xff\r"
-	for o, want := range map[*output]string{
-		{stdoutTerminal: true}:             "grüß\r\n" + `\x1b]0;x\x07\xc2\x9b\xff\x0d`,
-		{stdoutTerminal: true, json: true}: body,
-		{}:                                 body,
-	} {
-		if got := string(o.harmless([]byte(body))); got != want {
-			t.Errorf("%q, want %q", got, want)
+	const body = "grüß\r\n\x1b]0;x\a\u009b\xff\r\u202e"
+	for terminal, want := range map[bool]string{true: "grüß\r\n" + `\x1b]0;x\x07\xc2\x9b\xff\x0d\u202e`, false: body} {
+		var stdout, stderr strings.Builder
+		o := &output{stdout: &stdout, stderr: &stderr, stdoutTerminal: terminal, stderrTerminal: terminal}
+		o.document(messageDoc{Body: []byte(body)})
+		o.say("%s", body)
+		if stdout.String() != want || stderr.String() != want+"\n" {
+			t.Errorf("%q and %q, want %q", &stdout, &stderr, want)
 		}
+	}
+}
+
+// encoding/json leaves DEL and the controls above it as they are.
+func TestJSONDoesNotCommandATerminal(t *testing.T) {
+	var stdout strings.Builder
+	o := &output{stdout: &stdout, stdoutTerminal: true, json: true}
+	o.document(messageDoc{ContentType: "\x1b\x7f\u009b2J"})
+	if !strings.Contains(stdout.String(), `"\u001b\u007f\u009b2J"`) {
+		t.Errorf("%q", &stdout)
 	}
 }

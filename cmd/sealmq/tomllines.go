@@ -59,24 +59,3 @@ func dotted(text string) string {
 	}
 	return strings.Join(parts, ".")
 }
-
-// distance returns the number of single-letter changes from a to b (Levenshtein), for "did you mean".
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			change := diagonal
-			if a[i] != b[j] {
-				change++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(change, row[j]+1, diagonal+1)
-		}
-	}
-	return row[len(b)]
-}

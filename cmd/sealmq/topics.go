@@ -4,14 +4,21 @@ import (
 	"fmt"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // topics returns the pages of help that belong to no command.
 func topics() []*cobra.Command {
 	return []*cobra.Command{
 		{Use: "exit-codes", Short: "What each exit code means", Long: exitCodesHelp()},
+		{Use: "limits", Short: "How large, how many and how long", Long: limitsHelp()},
 		{Use: "configuration", Short: "All settings of a node", Long: configurationHelp()},
 		{Use: "environment", Short: "Environment variables", Long: environmentHelp()},
 	}
@@ -28,6 +35,31 @@ var variables = [][]string{
 
 func environmentHelp() string {
 	return columns(append([][]string{{"VARIABLE", "MEANING"}}, variables...))
+}
+
+func limitsHelp() string {
+	span := func(d time.Duration) string { return spanText(int64(d.Seconds())) }
+	return columns([][]string{
+		{"WHAT", "LIMIT", "CHANGE IT WITH"},
+		{"body of a message", "1 MiB", ""},
+		{"headers of a message", "1 KiB in all", ""},
+		{"life of a message", span(envelope.UsualLife) + "; up to 400 days", "mailbox set life=, send --ttl"},
+		{"delay of a new message", "less than its life", ""},
+		{"delay after a nack", span(client.DelayMost), ""},
+		{"lease", "30 s; up to " + span(client.LeaseMost), "mailbox set lease=, recv --lease"},
+		{"failures until it is dead", "20", "mailbox set failures="},
+		{"life of a dead message", "14 days at most", "mailbox set dead-keep="},
+		{"window of a --dedup-key", "10 min; up to 7 days", "mailbox set dedup-window="},
+		{"messages in a mailbox", "the disk", "mailbox set max-messages= max-bytes="},
+		{"rate of a sender", "none", "grant add --rate --bytes"},
+		{"absence of an owner", "23 days; then sends may fail", "recv, which renews its keys"},
+		{"name of a mailbox", fmt.Sprint(wire.NameBytes, " bytes"), ""},
+		{"name of an identity", fmt.Sprint(wire.NodeBytes, " bytes"), ""},
+		{"life of a certificate", span(pki.LeafLifetime), "renew"},
+	}) + `
+
+"sealmq mailbox show NAME" prints what holds for one mailbox, and "sealmq help configuration"
+has the limits of a node. All others are in docs/CONCEPTS.md.`
 }
 
 func exitCodesHelp() string {

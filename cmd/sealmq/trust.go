@@ -73,8 +73,10 @@ func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run
 		if err != nil {
 			return err
 		}
-		if t.pins, err = client.OpenPins(filepath.Join(dir, pinsFile)); err != nil {
+		if t.pins, err = client.OpenPins(filepath.Join(dir, pinsFile)); errors.As(err, new(*client.Error)) {
 			return err
+		} else if err != nil {
+			return &client.Error{Code: client.CodeConfig, Outcome: client.Definite, Err: err}
 		}
 		if err = run(args); errors.Is(err, client.ErrNotPinned) {
 			return notThere("sealmq trust ls lists the known services", "%q is not known yet", args[0])
