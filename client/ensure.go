@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
@@ -249,7 +248,7 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	e.answered()
 	w.ID, w.Changed = known.ref.ID, differs || known.record == nil
-	if !w.Changed && !known.behind && time.Until(known.record.NotAfter) > recordLength/2 {
+	if !w.Changed && !known.behind && known.record.NotAfter.Sub(e.c.now()) > recordLength/2 {
 		return nil
 	}
 	if known, err = box.rotate(ctx, known, w.spec.policy()); err != nil {

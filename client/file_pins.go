@@ -67,7 +67,8 @@ func parsePins(file string, b []byte) (pinned, error) {
 			all.owners[t.path[1]], err = parseOwner(t)
 			all.countHome(t.path[1], all.owners[t.path[1]].name, 1)
 		default:
-			err = t.fail(t.line, `unknown table %s: expected [pin."NAME"] or [mailbox."NAME"]`, strings.Join(t.path, "."))
+			err = t.fail(t.line, `unknown table %s: expected [pin."NAME"] or [mailbox."NAME"]`,
+				strings.Join(t.path, "."))
 		}
 		if err != nil {
 			return all, err
@@ -129,8 +130,8 @@ func parseSeen(t *tomlTable, keyName, timeName string) (key [32]byte, at time.Ti
 		return key, at, err
 	}
 	if at, err = time.Parse(time.RFC3339, strings.Replace(text, " ", "T", 1)); err != nil {
-		return key, at, t.fail(t.keys[timeName].line, "%s must be a time like 2026-01-02T15:04:05Z, or with +01:00 for Z",
-			timeName)
+		return key, at, t.fail(t.keys[timeName].line,
+			"%s must be a time like 2026-01-02T15:04:05Z, or with +01:00 for Z", timeName)
 	}
 	return [32]byte(b), at, nil
 }

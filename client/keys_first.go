@@ -47,7 +47,7 @@ func (c *Client) storeFirstKeys(all []wanted) (keys []*firstKeys) {
 	var alone []*firstKeys
 	for _, w := range all {
 		k := &firstKeys{wanted: w}
-		switch err := k.generate(c.opts.Identity, time.Now()); {
+		switch err := k.generate(c.opts.Identity, c.now()); {
 		case err != nil:
 			k.Err = definite(CodeInternal, err, "making keys")
 		case k.inCluster():

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -44,7 +45,7 @@ type renewal struct {
 
 // beginRenewal reports whether it is time to look at the keys of a pattern's mailboxes, which is then up to the caller.
 func (c *Client) beginRenewal(pattern string) bool {
-	s, now := &c.patterns, renewal{time.Now(), c.Incarnation()}
+	s, now := &c.patterns, renewal{c.now(), c.Incarnation()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
@@ -146,14 +147,14 @@ func (c *Client) hasPublished(item wire.KeyRecordItem) bool {
 
 // mayBeDue reports whether the owner may have to replace a key record.
 func (c *Client) mayBeDue(record *envelope.KeyRecord) bool {
-	return isAging(record) || record.Version < firstVersion(c.Incarnation()) ||
+	return isAging(record, c.now()) || record.Version < firstVersion(c.Incarnation()) ||
 		record.Owner().Key != c.opts.Identity.PublicKey()
 }
 
 // isAging reports whether a key record has no key for next week, or half of its time behind it.
-func isAging(record *envelope.KeyRecord) bool {
-	return time.Until(record.NotAfter) < recordLength/2 ||
-		!slices.ContainsFunc(record.Epochs, func(e envelope.EpochPublic) bool { return time.Until(e.NotBefore) > 0 })
+func isAging(record *envelope.KeyRecord, now time.Time) bool {
+	return record.NotAfter.Sub(now) < recordLength/2 ||
+		!slices.ContainsFunc(record.Epochs, func(e envelope.EpochPublic) bool { return e.NotBefore.After(now) })
 }
 
 func (c *Client) renewMailbox(ctx context.Context, name string) error {
@@ -168,7 +169,7 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	}
 	box.keepSoon()
 	r, err := box.reader(ctx)
-	if err == nil && isAging(r.known.record) {
+	if err == nil && isAging(r.known.record, c.now()) {
 		e := definite(CodeNoKey, nil, "the keys of the mailbox are due, and this host could not renew them")
 		e.Hint = fmt.Sprintf("The client's log says why. Senders are refused from %s",
 			r.known.record.NotAfter.Format(time.DateOnly))
@@ -186,21 +187,30 @@ func (b *mailbox) keepSoon() {
 
 // keepKeys renews the keys of the feed's mailboxes until it ends, whether they have messages or not.
 func (f *feed) keepKeys() {
-	const what = "cannot renew the keys of mailboxes that match the pattern"
+	defer f.c.rig.Watch(rig.Clients, func(context.Context) bool {
+		f.renewKeys()
+		f.refreshReaders()
+		return true
+	})()
 	for pattern, refreshed := f.first.Pattern, time.Now(); f.ctx.Err() == nil; sleep(f.ctx, keepAgainAfter) {
 		if f.c.beginRenewal(pattern) {
-			if err := f.c.renewKeys(f.ctx, pattern, func(r Result) {
-				if r.Err != nil {
-					f.report(what, r.Name, r.Err)
-				}
-			}); err != nil {
-				f.report(what, pattern, err)
-			}
+			f.renewKeys()
 		}
 		if time.Since(refreshed) >= keepEvery {
 			f.refreshReaders()
 			refreshed = time.Now()
 		}
+	}
+}
+
+func (f *feed) renewKeys() {
+	const what = "cannot renew the keys of mailboxes that match the pattern"
+	if err := f.c.renewKeys(f.ctx, f.first.Pattern, func(r Result) {
+		if r.Err != nil {
+			f.report(what, r.Name, r.Err)
+		}
+	}); err != nil {
+		f.report(what, f.first.Pattern, err)
 	}
 }
 

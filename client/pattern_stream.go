@@ -148,7 +148,7 @@ func (a *patternStream) deliver(payload []byte) error {
 	if err := m.Decode(m.payload); err != nil {
 		return err
 	}
-	n, now := len(m.Deliveries), time.Now().UnixNano()
+	n, now := len(m.Deliveries), a.f.c.now().UnixNano()
 	if len(m.parts) < n {
 		m.parts = make([]delivery, n+n/2)
 	}
@@ -159,7 +159,7 @@ func (a *patternStream) deliver(payload []byte) error {
 		d, l := &m.parts[i], &leases[i]
 		d.Deliver, d.lease, d.of = m.Deliveries[i], l, m
 		d.left.Store(int32(len(d.Items)))
-		l.mailbox, l.id, l.incarnation = d.Mailbox, d.Lease, a.conn.hello.Incarnation
+		l.mailbox, l.id, l.incarnation, l.rig = d.Mailbox, d.Lease, a.conn.hello.Incarnation, a.conn.rig
 		left := int64(d.LeaseMillis) * int64(time.Millisecond)
 		l.length.Store(left)
 		l.endsAt.Store(now + left)

@@ -121,17 +121,22 @@ func TestAdvance(t *testing.T) {
 	})
 	t.Run("epochs", func(t *testing.T) {
 		away, running := newBox(t, cluster, "away"), newBox(t, cluster, "running")
-		running.subscribe(func(context.Context, *client.Message) error { return nil })
+		matched := newBox(t, cluster, "matched.one")
+		for _, b := range []box{running, {t: t, name: "matched.>", owner: matched.owner}} {
+			b.subscribe(func(context.Context, *client.Message) error { return nil })
+		}
 		away.send()
-		var version uint64
+		versions := map[box]uint64{running: 0, matched: 0}
 		for _, d := range []time.Duration{0, 8 * day, 8 * day, 40 * day} {
 			cluster.Advance(d)
-			running.send()
-			m := cluster.WaitIdle(running.name)
-			if m.RecordVersion <= version || m.Dead+m.Parked > 0 {
-				t.Fatalf("%v after version %d: %+v", d, version, m)
+			for b, version := range versions {
+				b.send()
+				m := cluster.WaitIdle(b.name)
+				if m.RecordVersion <= version || m.Dead+m.Parked > 0 {
+					t.Fatalf("%v after version %d: %+v", d, version, m)
+				}
+				versions[b] = m.RecordVersion
 			}
-			version = m.RecordVersion
 		}
 		wantCode(t, away.try(), client.CodeNoKey)
 		away.receive(0)
