@@ -108,6 +108,23 @@ func TestReceivingByPattern(t *testing.T) {
 		printsAs(t, "0 0 1", fmt.Sprint(s.totals(names)), l.counts["one.new"])
 		s.has("one.deeper.0", 0, 1)
 	})
+	run("MailboxesWithoutKeysGetThem", func(t *testing.T, s *site) {
+		names := []string{"bare.before", "bare.after"}
+		var l *listener
+		for _, name := range names {
+			try(s.owner.CreateMailboxes(t.Context(), []string{name})).in(t)
+			if l == nil {
+				l = listenTo(t, s.owner.Subscribe, "bare.*")
+			}
+			eventually(t, "keys of "+name, func() bool {
+				time.Sleep(100 * time.Millisecond)
+				_, err := s.owner.Send(t.Context(), name, []byte("0"))
+				return err == nil
+			})
+			l.take(1)
+		}
+		l.stop()
+	})
 	run("ReceiveTakesTurns", func(t *testing.T, s *site) {
 		names := s.filled("turn", 1, 1, 1, 1)
 		s.consume("turn.>", 4)

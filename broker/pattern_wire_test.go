@@ -104,7 +104,7 @@ func TestPatternsOnTheWire(t *testing.T) {
 		printsAs(t, "[wide.0 wide.999]", conn.byPattern("wide.*", 1).join(0))
 	})
 	t.Run("OneRoundAndOneAckForAll", func(t *testing.T) {
-		conn, _ := fill(t, "round", 4, 50, 2, 2)
+		conn, _ := fill(t, "round", 3, 50, 2, 2)
 		s := conn.byPattern("round.>", 1)
 		printsAs(t, "[round.0 round.1 round.2]", s.join(0))
 		first := s.get(6)

@@ -18,10 +18,12 @@ const (
 	// renewPage is how many key records are asked for at a time, and renewAtOnce how many mailboxes are renewed.
 	renewPage   = 256
 	renewAtOnce = 4
+	// keylessGrace is how long whoever is creating a mailbox has to publish keys, with a policy of its choice.
+	keylessGrace = 2 * time.Second
 )
 
 // RenewKeys renews the keys that are due of all mailboxes that match a pattern and that this client's principal owns.
-// It returns the result of each such mailbox, due or not; err says that the list is not complete.
+// Those without keys get their first. There is a result for each, due or not; err says that some are missing.
 //
 // Receiving by pattern does this in the background, at its start and every hour. Call it in a program that may end
 // sooner than that takes: nobody can send to a mailbox whose keys were not renewed for 30 days.
@@ -75,14 +77,7 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 	if !IsPattern(pattern) {
 		after = prefix[:len(prefix)-1]
 	}
-	for {
-		page, err := c.ownKeyRecords(ctx, after)
-		if err != nil {
-			c.renewSoon(pattern)
-			return err
-		}
-		items := slices.DeleteFunc(page.Items,
-			func(i wire.KeyRecordItem) bool { return !wire.Matches(pattern, i.Name) })
+	renew := func(items []wire.KeyRecordItem) {
 		for _, r := range c.renewDue(ctx, items) {
 			if r.Err != nil && (asError(r.Err).Retryable || ctx.Err() != nil) {
 				c.renewSoon(pattern)
@@ -91,11 +86,32 @@ func (c *Client) renewKeys(ctx context.Context, pattern string, each func(Result
 				each(r)
 			}
 		}
-		if page.Next <= after || page.Next > prefix+"\xff" {
-			return nil
-		}
-		after = page.Next
 	}
+	var keyless []wire.KeyRecordItem
+	for more := true; more; {
+		page, err := c.ownKeyRecords(ctx, after)
+		if err != nil {
+			c.renewSoon(pattern)
+			return err
+		}
+		var items []wire.KeyRecordItem
+		for _, item := range page.Items {
+			switch {
+			case !wire.Matches(pattern, item.Name):
+			case item.RecordVersion == 0:
+				keyless = append(keyless, wire.KeyRecordItem{Name: item.Name})
+			default:
+				items = append(items, item)
+			}
+		}
+		renew(items)
+		more, after = page.Next > after && page.Next < prefix+"\xff", page.Next
+	}
+	if len(keyless) > 0 {
+		sleep(ctx, keylessGrace)
+		renew(keyless)
+	}
+	return nil
 }
 
 // ownKeyRecords returns a page of the principal's mailboxes with their key records.
@@ -118,9 +134,6 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	var all sync.WaitGroup
 	for i, item := range items {
 		results[i].Name = item.Name
-		if item.RecordVersion == 0 && !c.hasPublished(item) {
-			continue // whoever is creating it chooses the policy of its first record
-		}
 		// The record only says where to look. keep asks for it again, and checks it.
 		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record) {
 			continue
@@ -133,16 +146,6 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	}
 	all.Wait()
 	return results
-}
-
-// hasPublished reports whether this host has published keys of a mailbox, which a restore may have lost.
-func (c *Client) hasPublished(item wire.KeyRecordItem) bool {
-	box, err := c.mailbox(item.Name)
-	if err != nil {
-		return false
-	}
-	ring, _ := box.ring(&resolved{ref: wire.MailboxRef{ID: item.ID}})
-	return ring.publishedAfter(0)
 }
 
 // mayBeDue reports whether the owner may have to replace a key record.

@@ -37,7 +37,10 @@ func (c *conn) handleMailboxCreate(request uint32, payload []byte) error {
 				command.Items = append(command.Items, machine.MailboxCreateItem{Name: items[i].Name, ID: items[i].ID})
 			}
 			return command.Append
-		}, then)
+		}, func(err error) {
+			g.noteKeyless(items, reply.Items[from:to])
+			then(err)
+		})
 	})
 }
 

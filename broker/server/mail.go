@@ -17,6 +17,7 @@ type mailGroup struct {
 	server    *Server
 	waits     *waitList[*receiver]
 	patterns  patterns
+	keyless   chan keylessBatch
 	takeovers takeovers
 	deadlines *deadlines
 	search    search // for deadlines in the rows, when this node has begun to lead
@@ -27,7 +28,7 @@ type mailGroup struct {
 
 func newMailGroup(s *Server, g Mail) *mailGroup {
 	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: newDeadlines(),
-		blocked: map[string]int64{}}
+		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
 	m.waits.also = m.wakePatterns
 	return m
 }

@@ -218,6 +218,7 @@ func (s *Server) Serve() {
 	for _, g := range s.mail {
 		s.unfollow = append(s.unfollow, g.Follow(g.follow), s.rig.Watch(rig.Nodes, g.catchUp))
 		s.upkeep.Go(func() { g.expire(ctx) })
+		s.upkeep.Go(func() { g.announceKeyless(ctx) })
 		s.upkeep.Go(func() { g.deleteErased(ctx) })
 	}
 	s.clients.done.Add(1)

@@ -1,0 +1,65 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Nobody can send to a mailbox that was created without keys until a receiver has made some. So subscriptions by
+// pattern are told of it although it has no message.
+
+const (
+	// keylessGrace is how long the creator has to publish keys itself, with a policy of its choice.
+	keylessGrace = 2 * time.Second
+	// keylessWaiting bounds the batches that wait for that. Clients find the others within an hour.
+	keylessWaiting = 1024
+)
+
+type keylessBatch struct {
+	ids [][16]byte
+	at  time.Time
+}
+
+// noteKeyless notes those of the mailboxes that were created.
+func (g *mailGroup) noteKeyless(items []wire.MailboxNew, results []wire.MailboxCreated) {
+	if !g.patterns.some.Load() {
+		return
+	}
+	batch := keylessBatch{at: time.Now()}
+	for i := range items {
+		if results[i].Code == wire.CodeOK {
+			batch.ids = append(batch.ids, items[i].ID)
+		}
+	}
+	if len(batch.ids) == 0 {
+		return
+	}
+	select {
+	case g.keyless <- batch:
+	default:
+	}
+}
+
+// announceKeyless has the noted mailboxes found that still have no keys, until ctx ends.
+func (g *mailGroup) announceKeyless(ctx context.Context) {
+	for {
+		var batch keylessBatch
+		select {
+		case <-ctx.Done():
+			return
+		case batch = <-g.keyless:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(keylessGrace - time.Since(batch.at)):
+		}
+		for _, id := range batch.ids {
+			if mb, err := g.Lookup(id); err == nil && mb.KeyVersion == 0 {
+				g.wakePatterns(mb.ID, 0)
+			}
+		}
+	}
+}
