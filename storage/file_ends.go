@@ -11,7 +11,7 @@ import (
 // most of the bytes of a busy node, and the keyed ids of past windows. Files of state/ end where the two kinds meet. If
 // a file had both, every compaction of the first kind would read, open, seal and write the second kind again, too.
 //
-//	g 00 … 21 | g 22 key records | g 30, 31 | g 40 sessions | g 50 one window of keyed ids | … | g 51 … g+1 21 |
+//	g 00 … 21 | g 22 records | g 23 | g 30, 31 | g 40 sessions | g 50 one window of keyed ids | … | g 51 … g+1 21 |
 //
 // Readers do not depend on these ends: a store whose files end elsewhere reads the same.
 
@@ -24,6 +24,8 @@ func stateFileEnd(key []byte) []byte {
 	switch {
 	case table < tableRecord:
 		return newKey(nil, group, tableRecord)
+	case table == tableRecord: // else a file with new records would overlap all keyrings
+		return newKey(nil, group, tableKeyring)
 	case table < tablePage:
 		return newKey(nil, group, tablePage)
 	case table < tableSession:

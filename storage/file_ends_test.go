@@ -17,7 +17,8 @@ func TestSpanEnds(t *testing.T) {
 	}{
 		{"applied", newKey(nil, 3, tableApplied), newKey(nil, 3, tableRecord)},
 		{"a state", newKey(nil, 3, tableState).u64(9), newKey(nil, 3, tableRecord)},
-		{"a key record", newKey(nil, 3, tableRecord).u64(9), newKey(nil, 3, tablePage)},
+		{"a key record", newKey(nil, 3, tableRecord).u64(9), newKey(nil, 3, tableKeyring)},
+		{"a keyring", newKey(nil, 3, tableKeyring).u64(9), newKey(nil, 3, tablePage)},
 		{"a page", newKey(nil, 3, tablePage).u64(9), newKey(nil, 3, tableSession)},
 		{"addresses", newKey(nil, 3, tableAddress).u64(9), newKey(nil, 3, tableSession)},
 		{"a session", newKey(nil, 3, tableSession).u32(7), newKey(nil, 3, tableSession+1)},

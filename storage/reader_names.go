@@ -1,6 +1,10 @@
 package storage
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+)
 
 // Index is a list of mailboxes in the order of their names.
 type Index struct {
@@ -75,4 +79,23 @@ func (r Reader) Owners() (map[[16]byte]int, error) {
 		owners[[16]byte(k[len(table):])]++
 		return nil
 	})
+}
+
+// Unused reports whether no mailbox has any of these names or ids. For many, that takes a fraction of the time that
+// looking for each one does, which opens every recent file of the store anew.
+func (r Reader) Unused(names []string, ids [][16]byte) (unused bool, err error) {
+	keys := make([]key, 0, len(names)+len(ids))
+	for _, name := range names {
+		keys = append(keys, r.key(nil, tableName).str(name))
+	}
+	for _, id := range ids {
+		keys = append(keys, r.key(nil, tableID).bytes(id[:]))
+	}
+	slices.SortFunc(keys, slices.Compare)
+	iter, err := r.state.NewIter(nil)
+	if err != nil {
+		return false, err
+	}
+	used := slices.ContainsFunc(keys, func(k key) bool { return iter.SeekPrefixGE(k) || iter.Error() != nil })
+	return !used, closeAfter(iter, iter.Error())
 }

@@ -50,23 +50,39 @@ func (c *MailboxCreate) decode(r *codec.Reader, n names) {
 }
 
 func (m *Mail) mailboxCreate(c *MailboxCreate, o *Outcome) {
+	unstored := m.unstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i] })
 	for _, item := range c.Items {
-		code, _ := m.addMailbox(&storage.Mailbox{ID: item.ID, Name: item.Name, Owner: c.Principal})
+		code, _ := m.addMailbox(&storage.Mailbox{ID: item.ID, Name: item.Name, Owner: c.Principal}, unstored)
 		if o.answer(code, 1); m.err != nil {
 			return
 		}
 	}
 }
 
-// addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken.
-func (m *Mail) addMailbox(row *storage.Mailbox) (code Code, added bool) {
-	if mb := m.mailbox(row.ID); mb != nil {
+// unstored reports whether the store has none of the names and ids of n mailboxes, which is the usual case.
+func (m *Mail) unstored(n int, item func(int) MailboxCreateItem) bool {
+	names, ids := make([]string, n), make([][16]byte, n)
+	for i := range n {
+		names[i], ids[i] = item(i).Name, item(i).ID
+	}
+	unused, err := m.reader.Unused(names, ids)
+	return !m.failed(err) && unused
+}
+
+// addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken. If the store is
+// known to have neither, it only looks at what is not written yet.
+func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added bool) {
+	mb := m.cache.byID[row.ID]
+	if !unstored {
+		mb = m.mailbox(row.ID)
+	}
+	if mb != nil {
 		if mb.row.Name == row.Name && mb.row.Owner == row.Owner && mb.row.KeyVersion >= row.KeyVersion {
 			return CodeOK, false
 		}
 		return CodeExists, false
 	}
-	if m.nameTaken(row.Name) {
+	if m.byName[row.Name] || !unstored && m.nameTaken(row.Name) {
 		return CodeExists, false
 	}
 	row.Number, row.CreatedMillis = m.group.NextMailbox, m.now
@@ -77,7 +93,7 @@ func (m *Mail) addMailbox(row *storage.Mailbox) (code Code, added bool) {
 	m.byName[row.Name] = true
 	delete(m.deleted, row.ID)
 	state := storage.NewMailboxState()
-	mb := newMailbox(row, &state)
+	mb = newMailbox(row, &state)
 	m.cache.insert(mb)
 	m.touch(mb)
 	return CodeOK, true

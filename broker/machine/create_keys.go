@@ -64,13 +64,14 @@ func (c *CreateWithKeys) decode(r *codec.Reader, n names) {
 func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 	common := storage.Mailbox{Owner: c.Principal, KeyVersion: 1, Identity: c.Identity}
 	m.identify(&common, c.Identity, IdentityProof{Lineage: c.Lineage})
+	unstored := m.unstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i].MailboxCreateItem })
 	for i := 0; i < len(c.Items) && m.err == nil; i++ {
 		item, row := &c.Items[i], common
 		row.Name, row.ID, row.KeyHash = item.Name, item.ID, item.Hash
 		if row.Settings = changed(nil, item.Settings); len(item.SignedLife) > 0 {
 			row.SignedLife = bytes.Clone(item.SignedLife)
 		}
-		code, added := m.addMailbox(&row)
+		code, added := m.addMailbox(&row, unstored)
 		if o.answer(code, 1); !added {
 			continue
 		}

@@ -103,9 +103,14 @@ func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.Mail
 	if err := cmp.Or(g.MustLead(), c.server.mayStore()); err != nil {
 		return err
 	}
+	names := make([]string, len(items))
+	for i := range items {
+		names[i] = items[i].Name
+	}
+	find := g.finder(names)
 	var fresh []int
 	for i := range items {
-		code, isNew, err := c.checkCreate(g, &items[i])
+		code, isNew, err := c.checkCreate(g, &items[i], find)
 		if err != nil {
 			return err
 		}
@@ -147,10 +152,21 @@ func (c *conn) create(g *mailGroup, items []wire.MailboxNew, results []wire.Mail
 	return err
 }
 
+// A finder is [storage.Reader.MailboxByName] for the names that it was made for.
+type finder func(name string) (storage.Mailbox, error)
+
+// finder returns one that reads nothing more if all names are free.
+func (g *mailGroup) finder(names []string) finder {
+	if unused, err := g.Rows().Unused(names, nil); err != nil || !unused {
+		return g.Rows().MailboxByName
+	}
+	return func(string) (storage.Mailbox, error) { return storage.Mailbox{}, storage.ErrNotFound }
+}
+
 // checkCreate refuses a mailbox that belongs to another group, that the principal may not create, or whose name is
 // taken. The machine refuses a taken name too, but then the secret that was proposed before the mailbox would stay for
 // ever, because no mailbox refers to it. One that is neither refused nor new was created by an earlier attempt.
-func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew) (code wire.Code, isNew bool, err error) {
+func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew, find finder) (code wire.Code, isNew bool, err error) {
 	if slotGroup(wire.SlotOf(item.Name), len(c.server.mail)) != g.ID() {
 		return wire.CodeBadRequest, false, nil
 	}
@@ -163,7 +179,7 @@ func (c *conn) checkCreate(g *mailGroup, item *wire.MailboxNew) (code wire.Code,
 	if erased, err := c.server.erased(g.ID(), item.ID); erased || err != nil {
 		return wire.CodeMailboxGone, false, err // the ledger would delete it again
 	}
-	mb, err := g.Rows().MailboxByName(item.Name)
+	mb, err := find(item.Name)
 	switch {
 	case errors.Is(err, storage.ErrNotFound):
 		return wire.CodeOK, true, nil

@@ -47,11 +47,18 @@ type ensuring struct {
 
 // piece is a [batchPiece].
 func (e *ensuring) piece(from, to int, then func(error)) error {
+	var asked []string
+	for _, item := range e.Items[from:to] {
+		if len(item.Record) == 0 {
+			asked = append(asked, item.Name)
+		}
+	}
+	find := e.group.finder(asked)
 	var boxes []wire.MailboxNew
 	var places []int // of boxes in the request
 	for i := from; i < to; i++ {
 		item := &e.Items[i]
-		result, err := e.check(item)
+		result, err := e.check(item, find)
 		if err != nil {
 			return err
 		}
@@ -85,7 +92,7 @@ func (e *ensuring) piece(from, to int, then func(error)) error {
 }
 
 // check returns the result of an item that is refused or only asks, and CodeOK for any other.
-func (e *ensuring) check(item *wire.MailboxWanted) (result wire.MailboxEnsured, err error) {
+func (e *ensuring) check(item *wire.MailboxWanted, find finder) (result wire.MailboxEnsured, err error) {
 	c := e.conn
 	if err = c.may(wire.ActionManage, item.Name, ""); err == nil {
 		err = c.may(wire.ActionKeys, item.Name, c.principal)
@@ -105,7 +112,7 @@ func (e *ensuring) check(item *wire.MailboxWanted) (result wire.MailboxEnsured, 
 	if len(item.Record) > 0 {
 		return result, nil
 	}
-	switch mb, err := e.group.Rows().MailboxByName(item.Name); {
+	switch mb, err := find(item.Name); {
 	case errors.Is(err, storage.ErrNotFound):
 		result.Code = wire.CodeNotFound
 	case err != nil:

@@ -129,11 +129,11 @@ func TestListingEndsWhenRightsGoStale(t *testing.T) {
 		t.Errorf("a mailbox that is not there: %v", err)
 	}
 	item := &wire.MailboxNew{Name: "new.box", ID: [16]byte{1}}
-	if code, _, err := c.checkCreate(g, item); !errors.Is(err, errStale) {
+	if code, _, err := c.checkCreate(g, item, g.Rows().MailboxByName); !errors.Is(err, errStale) {
 		t.Errorf("create: %v, %v", code, err)
 	}
 	n.stale.Store(false)
-	if code, _, err := c.checkCreate(g, item); err != nil || code != wire.CodePermissionDenied {
+	if code, _, err := c.checkCreate(g, item, g.Rows().MailboxByName); err != nil || code != wire.CodePermissionDenied {
 		t.Errorf("create when fresh: %v, %v", code, err)
 	}
 }
