@@ -37,8 +37,8 @@ func (r *reading) next() error {
 	return err
 }
 
-// bytesOf returns a frame with a payload of n bytes.
-func bytesOf(n int) []byte {
+// someBytes returns a frame with a payload of n bytes.
+func someBytes(n int) []byte {
 	b := make([]byte, wire.FrameHeaderBytes+n)
 	binary.BigEndian.PutUint32(b, uint32(5+n))
 	return b
@@ -49,13 +49,13 @@ func TestFrameMustEndInTime(t *testing.T) {
 		r := newReading(newPlaces(1).share(100))
 		go func() {
 			time.Sleep(time.Hour) // between frames there is no limit
-			r.peer.Write(bytesOf(10))
+			r.peer.Write(someBytes(10))
 			time.Sleep(time.Hour)
-			for _, b := range bytesOf(20) {
+			for _, b := range someBytes(20) {
 				r.peer.Write([]byte{b})
 				time.Sleep(time.Second) // 29 bytes in 29 s
 			}
-			b := append(bytesOf(10), bytesOf(10)[:3]...)
+			b := append(someBytes(10), someBytes(10)[:3]...)
 			r.peer.Write(b) // the start of the next frame comes together with this one
 		}()
 		for i := range 3 {
@@ -78,7 +78,7 @@ func TestLargeFramesTakeTurns(t *testing.T) {
 		large := newPlaces(1).share(100)
 		first, second, third := newReading(large), newReading(large), newReading(large)
 		send := func(r *reading, b []byte) { go r.peer.Write(b) }
-		whole := bytesOf(200_000)
+		whole := someBytes(200_000)
 		send(first, whole[:100_000])
 		firstDone, secondDone, thirdDone := make(chan error, 1), make(chan error, 1), make(chan error, 1)
 		go func() { firstDone <- first.next() }()
@@ -87,7 +87,7 @@ func TestLargeFramesTakeTurns(t *testing.T) {
 		go func() { secondDone <- second.next() }()
 		synctest.Wait()
 		// Small frames need no place.
-		send(third, bytesOf(1000))
+		send(third, someBytes(1000))
 		if err := third.next(); err != nil {
 			t.Fatal(err)
 		}

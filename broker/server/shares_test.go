@@ -172,7 +172,7 @@ func TestBatchesGoInPiecesBesideMessages(t *testing.T) {
 
 func TestHalfFramesKeepNobodyWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, whole := newShares(&Options{LargeFrames: 28}), bytesOf(500_000)
+		s, whole := newShares(&Options{LargeFrames: 28}), someBytes(500_000)
 		ended := make(chan error, 200)
 		send := func(a *account, b []byte) error {
 			r := newReading(a.largeFrames)
