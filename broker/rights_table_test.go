@@ -39,6 +39,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.Extend{Mailbox: box, Seqs: ranges(1)}, onBox(ack)},
 		{&wire.Peek{Mailbox: box, Before: 1}, onBox(peek | stat)},
 		{&wire.Import{Mailbox: box}, ownerOnly},
+		{&wire.UploadShow{Mailbox: box}, onBox(send)},
+		{&wire.PieceGet{Mailbox: box, Seq: 1}, onBox(receive)},
 
 		{&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: name, ID: other}}}, onName(manage)},
 		{&wire.MailboxEnsure{Items: []wire.MailboxWanted{{Name: name}}}, mayOwn},

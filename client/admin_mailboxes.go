@@ -37,6 +37,8 @@ type Mailbox struct {
 	// DiskBytes is about how much the messages take on the disk of each node. Only [Client.ShowMailbox] and
 	// [Client.SetMailbox] ask for that.
 	DiskBytes uint64
+	// Pieces counts those of large bodies. Of Bytes, UploadBytes are pieces whose message has not come.
+	Pieces, UploadBytes uint64
 }
 
 // EpochCount is the number of messages in a mailbox that are sealed to the key of one epoch.
@@ -58,6 +60,7 @@ func mailboxFrom(m *wire.MailboxInfo) Mailbox {
 	b.Settings = m.Settings()
 	b.Expired, b.Dropped = m.Ended()
 	b.DiskBytes = m.Disk()
+	b.Pieces, b.UploadBytes = m.Pieces()
 	return b
 }
 

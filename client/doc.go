@@ -24,6 +24,7 @@
 // [Client.Receive]. To test a program against a real node, use the package clienttest.
 //
 // [Client.Request] waits for an answer. [Client.Health] and [Options.OnEvent] say how the client fares.
+// [Client.SendReader] and [Message.Open] carry bodies of any size.
 //
 // # What to expect
 //

@@ -170,6 +170,6 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *blo
 		if err := out.block(blockMessages, payload); err != nil {
 			return t, err
 		}
-		t.Messages += uint64(len(page.Items))
+		t.Messages += uint64(countMessages(page.Items))
 	}
 }

@@ -182,7 +182,7 @@ func (k *keyring) adopt(other *keyring, now time.Time) (clashes []uint32) {
 func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	defer func() { in.o.report(*in.counts) }()
 	items := in.rest(page.Items)
-	if in.counts.Present += uint64(len(page.Items) - len(items)); len(items) == 0 {
+	if in.counts.Present += uint64(countMessages(page.Items) - countMessages(items)); len(items) == 0 {
 		return nil
 	}
 	for i := range items {
@@ -201,7 +201,7 @@ func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	left := len(in.rest(items))
 	in.counts.Messages += uint64(reply.Stored)
 	in.counts.Expired += uint64(reply.Expired)
-	in.counts.Present += uint64(max(0, len(items)-left-int(reply.Stored+reply.Expired)))
+	in.counts.Present += uint64(max(0, countMessages(items[:len(items)-left])-int(reply.Stored+reply.Expired)))
 	if left == 0 {
 		return nil
 	}

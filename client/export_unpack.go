@@ -32,6 +32,10 @@ type Unpacked struct {
 	Correlation  []byte
 	TraceContext []byte
 	Headers      Headers
+
+	// Large reads the body of a large message, whose Body is nil, until fn returns. It is nil for others.
+	Large io.Reader
+	Size  int64
 }
 
 // Unpack opens the messages of an export as the identity of opts, however old they are, and calls fn with each. It
@@ -47,6 +51,8 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
 	defer opts.Pins.Sync()
+	var pieces spool
+	defer pieces.close()
 	check := func(m *exportedMailbox) error {
 		_, err := m.ring(&opts)
 		return err
@@ -55,18 +61,25 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		keys, err := m.ring(&opts)
 		r := &reader{
 			box: &mailbox{c: c, name: m.info.Name}, known: &resolved{ref: m.ref(), record: m.record}, keys: keys,
-			expired: true,
+			expired: true, large: true,
 		}
+		clear(pieces.uploads)
 		return func(page *wire.PeekReply) error {
 			for _, init := range page.Inits {
 				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, wire.Origin{})
 			}
 			for _, it := range page.Items {
+				if linkOf(it.Body).Piece {
+					if err := pieces.add(m.info.ID, page.Inits, it.Body); err != nil {
+						return err
+					}
+					continue
+				}
 				u := &Unpacked{
 					Mailbox: m.info.Name, Seq: it.Seq, StoredAt: timeOf(it.StoredMillis), Due: timeOf(it.DueMillis),
 					Dead: it.Dead != 0,
 				}
-				u.Err = r.unpack(u, it.Body)
+				u.Err = r.unpack(u, it.Body, &pieces)
 				if err := fn(u); err != nil {
 					return err
 				}
@@ -77,7 +90,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 }
 
 // unpack opens a body that checkPage has passed.
-func (r *reader) unpack(u *Unpacked, body []byte) error {
+func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
 	var item wire.DeliverItem
 	item.Header, item.Sealed, _ = wire.CutClearHeader(body)
 	u.ID = MessageID(item.Header.ID)
@@ -101,6 +114,14 @@ func (r *reader) unpack(u *Unpacked, body []byte) error {
 	if err := r.name(&m, known, now); err != nil {
 		return err
 	}
+	if m.large != nil {
+		fetch := pieces.take(m.large.link.Upload)
+		if _, err := io.Copy(io.Discard, m.large.read(fetch)); err != nil {
+			return err
+		}
+		u.Large = m.large.read(fetch)
+	}
+	u.Size = m.Size()
 	m.acknowledged()
 	u.Sender, u.SenderKey, u.Trust, u.SentAt, u.Body = m.Sender, m.SenderKey, m.Trust, m.SentAt, m.Body
 	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext

@@ -38,7 +38,19 @@ func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
 		e := definite(CodeUnsupported, nil, "the owner has not said that its receivers open %s messages", lacks)
 		e.Hint = "If all of them do, ask " + known.owner + " to run: sealmq mailbox set " + b.name + " opens=" +
 			(known.forms | forms).String()
+		if lacks&OpensLarge != 0 {
+			e.Code = CodeTooLarge
+		}
 		return nil, e
 	}
 	return known, nil
+}
+
+// admitsFor is admits for a message that may demand an owner, so that no other is pinned.
+func (b *mailbox) admitsFor(ctx context.Context, forms Opens, owner *expected) (*resolved, error) {
+	if owner != nil {
+		b.wanted.Store(owner)
+		defer b.wanted.CompareAndSwap(owner, nil)
+	}
+	return b.admits(ctx, forms)
 }

@@ -39,6 +39,7 @@ type feed struct {
 	c       *Client
 	first   wire.PatternSubscribe // but for the group
 	expired bool
+	large   bool
 	sink    sink
 	onError func(error)
 	pulls   bool // credit is only lent for messages that are there, and the client does not know what it holds

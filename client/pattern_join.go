@@ -140,7 +140,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 	if r.known.ref.ID != b.id {
 		return nil, definite(CodeNotFound, nil, "the mailbox was deleted")
 	}
-	r.expired = f.expired
+	r.expired, r.large = f.expired, f.large
 	return r, nil
 }
 

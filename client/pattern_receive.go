@@ -40,6 +40,7 @@ type pullKind struct {
 	lease   uint32
 	bytes   int
 	expired bool
+	large   bool
 }
 
 // receiveByPattern is Receive for a pattern. ctx has a deadline.
@@ -50,7 +51,9 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 	if o.why != nil {
 		*o.why = wire.EmptyNotSaid
 	}
-	p := c.takePull(pullKind{pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.expired})
+	p := c.takePull(pullKind{
+		pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.expired, o.large,
+	})
 	defer c.putPull(p)
 	for until := time.Now().Add(o.wait); ; {
 		got, err := p.gather(ctx, min(max(o.max, 1), wire.BatchItems), until)
@@ -73,7 +76,7 @@ func (c *Client) takePull(kind pullKind) *patternPull {
 	p.window.size.bytes = max(kind.bytes, wire.SealedBytes)
 	p.feed = feed{
 		c: c, first: wire.PatternSubscribe{Pattern: kind.pattern, Receiver: newID(), LeaseMillis: kind.lease},
-		expired: kind.expired, sink: p, onError: func(error) {}, pulls: true,
+		expired: kind.expired, large: kind.large, sink: p, onError: func(error) {}, pulls: true,
 		mu: &p.mu, window: &p.window, atOnce: wire.BatchItems,
 	}
 	p.feed.start(context.Background())

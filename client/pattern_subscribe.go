@@ -12,7 +12,7 @@ func (s *subscription) stayByPattern(ctx context.Context) error {
 	first.SetWorkers(s.opts.atOnce())
 	for ; ctx.Err() == nil; first.Resumes = true {
 		f := &feed{
-			c: s.c, first: first, expired: s.opts.expired, sink: s, onError: s.onError,
+			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s, onError: s.onError,
 			mu: &s.mu, window: &s.window, atOnce: s.opts.atOnce(),
 		}
 		s.mu.Lock()

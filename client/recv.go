@@ -19,7 +19,7 @@ type receiveOptions struct {
 	lease time.Duration
 	why   *Empty
 
-	expired bool
+	expired, large bool
 }
 
 type receiveFunc func(*receiveOptions)
@@ -137,7 +137,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		if r, err = b.reader(ctx); err != nil {
 			return err
 		}
-		r.expired = o.expired
+		r.expired, r.large = o.expired, o.large
 		low, high, _ := r.keys.epochs()
 		d, why, err = b.pullOnce(ctx, r.known, &wire.Pull{
 			Mailbox: r.known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: low, EpochHigh: high,

@@ -110,6 +110,8 @@ type reader struct {
 	keys  *keyring
 
 	expired bool // also opens messages whose life is over
+	large   bool // also opens large messages
+	pieces  bool // also opens their pieces
 }
 
 // reader returns the reader of the mailbox. The owner's key comes from the key record, which is checked against the
@@ -280,6 +282,9 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	m.Mailbox, m.Headers, m.Expires = r.box.name, o.Headers, until.UTC()
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
+	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {
+		return r.linked(m, session, &item.Header, o.LargeBytes)
+	}
 	return nil
 }
 

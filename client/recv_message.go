@@ -31,7 +31,7 @@ type Message struct {
 	SenderKey    [32]byte
 	Trust        string // TrustPinned, TrustNew or TrustFormer
 	SentAt       time.Time
-	Body         []byte
+	Body         []byte // nil if the message is large: see Large
 	ContentType  string
 	ReplyTo      string
 	Correlation  []byte
@@ -49,6 +49,7 @@ type Message struct {
 
 	stranger *claim    // the sender, if it is not pinned
 	replyKey *[32]byte // see ReplyToOther
+	large    *largeBody
 
 	c       *Client
 	lease   atomic.Pointer[lease]

@@ -34,7 +34,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.expired = s.opts.expired
+	r.expired, r.large = s.opts.expired, s.opts.large
 	low, high, _ := r.keys.epochs()
 	s.mu.Lock()
 	room := s.window.room(credit{})

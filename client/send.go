@@ -30,6 +30,11 @@ type sendOptions struct {
 	delay time.Duration
 	at    time.Time // instead of a delay
 	due   int64     // follows from either when the message is sealed first, unix ms; 0: at once
+
+	compress                   bool
+	compressedFrom, largeBytes uint64 // see envelope.Options
+	piece                      bool   // its id is given
+	stepTimeout                time.Duration
 }
 
 // own reports whether the message has demands of its own, so that it may be impossible to seal when others can be.
@@ -45,6 +50,10 @@ func (o *sendOptions) own() bool {
 // Use a key of your own data, such as the number of an order, for messages that must not be stored twice after a crash.
 func Key(key string) SendOption {
 	return func(p *Pending) { p.key, p.keyed = key, true }
+}
+
+func errEmptyKey() error {
+	return definite(CodeBadRequest, nil, "the key is empty: all such messages would count as one")
 }
 
 // ContentType tells the receiver what the body is. Only the receiver can read it.
@@ -117,6 +126,7 @@ func (o *sendOptions) fill(m *envelope.Message, now time.Time) {
 	m.Sent = now
 	if o != nil {
 		m.ContentType, m.ReplyTo, m.ReplyKey = o.contentType, o.replyTo, o.replyKey
+		m.CompressedFrom, m.LargeBytes = o.compressedFrom, o.largeBytes
 		m.Correlation, m.TraceContext, m.Headers = o.correlation, o.trace, o.headers
 	}
 }

@@ -137,6 +137,8 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 		s.why.reseal = true
 	case wire.CodeClockSkew:
 		s.why.reseal = true
+	case wire.CodePreconditionFailed:
+		mended = p.extra != nil && p.extra.piece // the piece before it may have been refused, and goes again first
 	case wire.CodeSessionLimit:
 		// A shorter session may find room at once, and the shortest when others end.
 		mended, e.Retryable = false, true

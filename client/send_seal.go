@@ -55,9 +55,12 @@ func (s *sealer) sealAgain(p *Pending, session *sendSession) error {
 
 // nameKeyed gives a message the id and the body tag that follow from its key.
 func (s *sealer) nameKeyed(p *Pending, session *sendSession, now time.Time) {
+	if p.extra != nil && p.extra.piece {
+		return
+	}
 	id := s.c.opts.Identity.DedupAt(now)
 	p.header.ID = id.KeyedID(session.mailbox.ID, p.key)
-	p.tag = id.BodyTag(session.mailbox.ID, p.header.ID, p.body)
+	p.tag = id.BodyTag(session.mailbox.ID, p.header.ID, p.givenBody())
 }
 
 // sealInto seals the message into its buffer, behind the body. The header is made for the session and the present time.

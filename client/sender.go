@@ -137,7 +137,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	case ctx == nil:
 		return errNoContext()
 	case p.keyed && p.key == "":
-		return definite(CodeBadRequest, nil, "the key is empty: all such messages would count as one")
+		return errEmptyKey()
 	case s.c.opts.Propagate != nil:
 		s.c.propagate(ctx, p)
 	}
@@ -146,7 +146,9 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 		p.deadline = now.Add(defaultTimeout)
 	}
 	if limit := int(s.c.limits().BodyBytes); len(p.body) > limit {
-		return definite(CodeTooLarge, nil, "the body has %d bytes; the cluster accepts %d", len(p.body), limit)
+		e := definite(CodeTooLarge, nil, "the body has %d bytes; the cluster accepts %d", len(p.body), limit)
+		e.Hint = "Send it in pieces, with Client.SendReader"
+		return e
 	}
 	cause := context.Cause(ctx)
 	if cause == nil && !now.Before(p.deadline) {
@@ -154,6 +156,12 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	}
 	if cause != nil {
 		return ended(cause, nil, false)
+	}
+	if p.extra != nil && p.extra.compress {
+		if err := s.compress(ctx, p); err != nil {
+			return err
+		}
+		now = time.Now()
 	}
 	p.bytes = 2*len(p.body) + itemBytes
 	waited, err := s.reserve(ctx, p.deadline, s.c.ctx.Done(), p.bytes)

@@ -15,6 +15,7 @@ type subscribeOptions struct {
 	lease       time.Duration
 	onError     func(error)
 	expired     bool
+	large       bool
 	recover     bool
 	middleware  []Middleware
 	hooks       []Hooks

@@ -62,6 +62,9 @@ const (
 	tagHeaders      = 7
 
 	tagCritical = 0x80
+
+	tagCompressed = tagCritical | 8
+	tagLarge      = tagCritical | 10 // 9 stays unknown: a frozen vector says so
 )
 
 // Options are what a sender tells the receiver besides the body. Only the receiver can read them. Zero values are left
@@ -74,6 +77,11 @@ type Options struct {
 	TraceContext []byte
 	ReplyKey     *[32]byte // the identity key that owns ReplyTo, if that is not the sender's
 	Headers      map[string]string
+
+	// CompressedFrom says that the body is what [Compress] made of so many bytes. Opening undoes that, and clears it.
+	CompressedFrom uint64
+	// LargeBytes says that the real body has so many bytes and lies in pieces. This one is the id of the last piece.
+	LargeBytes uint64
 }
 
 // Message is a message to seal.
@@ -147,6 +155,12 @@ func (o *Options) encodedLen() (size int, count byte) {
 	if len(o.Headers) > 0 {
 		add(headersLen(o.Headers))
 	}
+	if o.CompressedFrom > 0 {
+		add(codec.UvarintLen(o.CompressedFrom))
+	}
+	if o.LargeBytes > 0 {
+		add(codec.UvarintLen(o.LargeBytes))
+	}
 	return size, count
 }
 
@@ -175,6 +189,9 @@ func (o *Options) append(dst []byte) []byte {
 	if len(o.Headers) > 0 {
 		dst = codec.AppendUvarint(append(dst, tagHeaders), uint64(headersLen(o.Headers)))
 		dst = appendHeaders(dst, o.Headers)
+	}
+	if o.CompressedFrom|o.LargeBytes != 0 {
+		dst = appendLength(appendLength(dst, tagCompressed, o.CompressedFrom), tagLarge, o.LargeBytes)
 	}
 	return dst
 }
@@ -211,6 +228,10 @@ func (o *Options) set(tag byte, value []byte) error {
 		r := codec.NewReader(value)
 		o.Sent = time.UnixMilli(int64(r.U64())).UTC()
 		return r.Done()
+	case tagCompressed:
+		return readLength(value, &o.CompressedFrom)
+	case tagLarge:
+		return readLength(value, &o.LargeBytes)
 	case tagCorrelation:
 		o.Correlation = value
 	case tagReplyTo:
@@ -345,5 +366,10 @@ func (o *Opened) read(rest []byte, size int) error {
 	if !isZero(padding) {
 		return badSeal("padding is not zero")
 	}
-	return nil
+	var err error
+	if o.CompressedFrom > 0 {
+		o.Body, err = Decompress(o.Body, o.CompressedFrom)
+		o.CompressedFrom = 0
+	}
+	return err
 }

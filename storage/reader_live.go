@@ -59,7 +59,7 @@ func emptyState(row []byte) bool {
 	if r.U8() == endedVersion {
 		r.Uvarint()
 		r.Uvarint()
-		for range 4 {
+		for range asideCounts {
 			aside |= r.Uvarint()
 		}
 	}

@@ -15,8 +15,9 @@ type Aside struct {
 	Address Address
 	Page    Page // of this message alone
 	// ID finds a message that was sent with a delay, until it is due: it stands for the sender and the message's id. It
-	// is zero for all other messages.
-	ID [16]byte
+	// also finds a piece: see [Link]. It is zero for all other messages.
+	ID   [16]byte
+	Link Link // zero but for pieces and large messages
 }
 
 // AsideRows are the rows of a message aside besides the one with its state. If there are none, the store does not have
@@ -47,7 +48,7 @@ type AsideKey struct {
 	By, Seq uint64
 }
 
-// AsideKeys are the places of a message: two, or only the first if it is leased.
+// AsideKeys are the places of a message: two, or only the first if it is leased or a piece.
 type AsideKeys [2]AsideKey
 
 // Keys returns the places of the message.
@@ -63,6 +64,8 @@ func (a *Aside) Keys() (keys AsideKeys) {
 		keys = AsideKeys{{AsideLeased, uint64(a.Page.Leases[s.Ref].DeadlineMillis), a.Seq}}
 	case SpanDead:
 		keys[0] = AsideKey{AsideDead, 0, a.Seq}
+	case SpanPiece:
+		keys = AsideKeys{keys[1]}
 	}
 	return keys
 }
@@ -75,11 +78,24 @@ func (a *Aside) message() Message {
 func (a *Aside) append(dst []byte) []byte {
 	dst = appendAddresses(append(dst, rowVersion), []Address{a.Address})
 	dst = a.Page.appendFields(dst)
-	if a.ID == ([16]byte{}) {
-		return append(dst, 0)
+	flags := len(dst)
+	dst = append(dst, 0)
+	if a.ID != ([16]byte{}) {
+		dst[flags] |= asideID
+		dst = append(dst, a.ID[:]...)
 	}
-	return append(append(dst, 1), a.ID[:]...)
+	if a.Link != (Link{}) {
+		dst[flags] |= asideLink
+		dst = a.Link.append(dst)
+	}
+	return dst
 }
+
+// These say what follows at the end of the row.
+const (
+	asideID   = 1 << 0
+	asideLink = 1 << 1
+)
 
 func (a *Aside) decode(row []byte) error {
 	r := codec.NewReader(row)
@@ -93,15 +109,18 @@ func (a *Aside) decode(row []byte) error {
 	if s := a.Page.Spans; len(s) != 1 || s[0].First != s[0].Last || s[0].State == SpanDone {
 		r.Fail(errValue)
 	}
-	switch r.U8() {
-	case 0:
-		a.ID = [16]byte{}
-	case 1:
+	flags := r.U8()
+	if flags&^(asideID|asideLink) != 0 {
+		r.Fail(errValue)
+	}
+	a.ID, a.Link = [16]byte{}, Link{}
+	if flags&asideID != 0 {
 		if a.ID = r.Array16(); a.ID == ([16]byte{}) {
 			r.Fail(errValue)
 		}
-	default:
-		r.Fail(errValue)
+	}
+	if flags&asideLink != 0 {
+		a.Link.read(&r)
 	}
 	return damaged("message aside", r.Done())
 }
@@ -154,7 +173,7 @@ func (r Reader) Aside(number, seq uint64) (Aside, error) {
 	return a, err
 }
 
-// AsideByID returns the number of a message that was sent with a delay; see [Aside.ID].
+// AsideByID returns the number of a message that was sent with a delay, or of a piece; see [Aside.ID].
 func (r Reader) AsideByID(number uint64, id [16]byte) (seq uint64, err error) {
 	var k [maxKey]byte
 	err = get(r.state, r.key(k[:], tableAsideID).u64(number).bytes(id[:]), func(row []byte) (err error) {

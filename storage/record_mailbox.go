@@ -179,7 +179,13 @@ func (e *Ended) Add(other Ended) {
 }
 
 // AsideCounts counts the messages aside of a mailbox by their state.
-type AsideCounts struct{ Ready, Leased, Delayed, Dead uint64 }
+type AsideCounts struct {
+	Ready, Leased, Delayed, Dead, Pieces uint64
+	UploadBytes                          uint64 // of the pieces that belong to no message
+}
+
+// asideCounts is how many numbers an AsideCounts has.
+const asideCounts = 6
 
 // Any reports whether there are any.
 func (c AsideCounts) Any() bool { return c != AsideCounts{} }
@@ -209,7 +215,7 @@ func (s *MailboxState) Ready() (n uint64) {
 	return n
 }
 
-// Waiting counts all messages that are not done with.
+// Waiting counts all messages and pieces that are not done with.
 func (s *MailboxState) Waiting() (n uint64) {
 	for i := range s.Epochs {
 		n += s.Epochs[i].Waiting
@@ -257,9 +263,11 @@ func (s *MailboxState) append(dst []byte) []byte {
 }
 
 // more returns the counts that a row of addressVersion does not have, because all of them are 0.
-func (s *MailboxState) more() [6]*uint64 {
+func (s *MailboxState) more() [2 + asideCounts]*uint64 {
 	a := &s.Aside
-	return [...]*uint64{&s.Ended.Expired, &s.Ended.Dropped, &a.Ready, &a.Leased, &a.Delayed, &a.Dead}
+	return [...]*uint64{
+		&s.Ended.Expired, &s.Ended.Dropped, &a.Ready, &a.Leased, &a.Delayed, &a.Dead, &a.Pieces, &a.UploadBytes,
+	}
 }
 
 func (s *MailboxState) appendInline(dst []byte) []byte {

@@ -16,6 +16,7 @@ const (
 	SpanDelayed  SpanState = 3 // not ready before Due
 	SpanDead     SpanState = 4
 	SpanDone     SpanState = 5 // acknowledged, expired or removed
+	SpanPiece    SpanState = 6 // a piece of a large body: always aside, never delivered
 )
 
 // DeadReason says why a message is dead.
@@ -280,7 +281,7 @@ func readSpan(r *codec.Reader, next int) (s Span) {
 		s.Due = int64(r.Uvarint())
 	case SpanDead:
 		s.Reason = DeadReason(r.U8())
-	case SpanReturned:
+	case SpanReturned, SpanPiece:
 	default:
 		r.Fail(errValue)
 	}

@@ -201,6 +201,10 @@ func samples() map[string]record {
 			Address: sampleAddresses()[0], ID: id16(9),
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Due: 1_800_000_000_000}}},
 		},
+		"piece": &Aside{
+			Address: sampleAddresses()[0], ID: id16(9), Link: Link{40, 3, 3 << 20, id16(7)},
+			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanPiece}}},
+		},
 		"dead message aside": sampleAside(Span{State: SpanDead, Reason: DeadBadSeal, Attempts: 1,
 			FirstFailed: 1_800_000_000, LastFailed: 1_800_000_000}),
 		"mailbox state": &MailboxState{

@@ -68,6 +68,9 @@ func FuzzMailboxEnsure(f *testing.F)       { fuzzMessage(f, TypeMailboxEnsure) }
 func FuzzMailboxEnsureReply(f *testing.F)  { fuzzMessage(f, TypeMailboxEnsureReply) }
 func FuzzPeek(f *testing.F)                { fuzzMessage(f, TypePeek) }
 func FuzzPeekReply(f *testing.F)           { fuzzMessage(f, TypePeekReply) }
+func FuzzUploadShow(f *testing.F)          { fuzzMessage(f, TypeUploadShow) }
+func FuzzUploadInfo(f *testing.F)          { fuzzMessage(f, TypeUploadInfo) }
+func FuzzPieceGet(f *testing.F)            { fuzzMessage(f, TypePieceGet) }
 func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }
 func FuzzImportReply(f *testing.F)         { fuzzMessage(f, TypeImportReply) }
 func FuzzGrantAdd(f *testing.F)            { fuzzMessage(f, TypeGrantAdd) }

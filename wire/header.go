@@ -237,6 +237,10 @@ func checkHeaderOption(o Option, last uint8) error {
 	}
 	size := -1
 	switch o.Number() {
+	case HeaderPiece, HeaderLarge:
+		if size = linkBytes; last == HeaderPiece {
+			return &FieldError{"header options", ErrForm}
+		}
 	case HeaderOrderingKey:
 		size = 8
 	case HeaderNotBefore:

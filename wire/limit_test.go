@@ -67,12 +67,12 @@ var sendEdges = map[string]edge{
 	}, codec.ErrLimit},
 	"header options": {func(n int) Message {
 		m := batch(1, SealedMinBytes)
-		m.Items[0].Header.Options = optionsTo(HeaderOptionCount + n + 3)[3:]
+		m.Items[0].Header.Options = optionsTo(HeaderOptionCount + n + 20)[20:]
 		return m
 	}, codec.ErrLimit},
 	"header option bytes": {func(n int) Message {
 		m := batch(1, SealedMinBytes)
-		m.Items[0].Header.Options = Options{{5, make([]byte, 100)}, {6, make([]byte, HeaderOptionBytes-104+n)}}
+		m.Items[0].Header.Options = Options{{21, make([]byte, 100)}, {22, make([]byte, HeaderOptionBytes-104+n)}}
 		return m
 	}, codec.ErrLimit},
 }

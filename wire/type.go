@@ -73,6 +73,10 @@ const (
 	TypeImport      Type = 122
 	TypeImportReply Type = 123
 
+	TypeUploadShow Type = 172
+	TypeUploadInfo Type = 173
+	TypePieceGet   Type = 174
+
 	TypeGrantAdd         Type = 80
 	TypeGrantAddReply    Type = 81
 	TypeGrantRemove      Type = 82
@@ -223,6 +227,10 @@ var types = [...]typeInfo{
 	TypePeekReply:   message[PeekReply]("peek_reply", fromServer),
 	TypeImport:      message[Import]("import", fromClient),
 	TypeImportReply: message[ImportReply]("import_reply", fromServer),
+
+	TypeUploadShow: message[UploadShow]("upload_show", fromClient),
+	TypeUploadInfo: message[UploadInfo]("upload_info", fromServer),
+	TypePieceGet:   message[PieceGet]("piece_get", fromClient),
 
 	TypeGrantAdd:         message[GrantAdd]("grant_add", fromClient),
 	TypeGrantAddReply:    message[GrantAddReply]("grant_add_reply", fromServer),

@@ -7,7 +7,7 @@ import (
 
 // Cancel removes messages that were sent with a delay, before they are due for the first time. It names them by number,
 // or by the ids that Principal has given them. All others are answered CodeNotFound, and stay as they are. First come
-// the answers for numbers.
+// the answers for numbers. The id of one of the principal's uploads removes its pieces.
 type Cancel struct {
 	Principal string
 	Mailbox   [16]byte
@@ -57,7 +57,10 @@ func (m *Mail) cancel(c *Cancel, o *Outcome) {
 	sender := m.hash(c.Principal)
 	for _, id := range c.IDs {
 		code := CodeNotFound
-		if a := mb.aside.sent(rows, senderID(sender, id)); a != nil {
+		if a := mb.aside.sent(rows, senderID(sender, id)); a != nil && a.isPiece() {
+			mb.removePiece(rows, a)
+			code = CodeOK
+		} else if a != nil {
 			code = cancel(&a.page, *a.span())
 		}
 		o.answer(code, 1)

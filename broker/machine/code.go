@@ -43,7 +43,8 @@ const (
 	CodeLeaseConflict
 	// CodeNotOwner means that only the owner of the mailbox may do this.
 	CodeNotOwner
-	// CodePrecondition means that the key record to be replaced is not the current one.
+	// CodePrecondition means that the key record to be replaced is not the current one, or that an upload lacks the
+	// piece before this one.
 	CodePrecondition
 	// CodeNotFound means that there is no such grant to remove.
 	CodeNotFound

@@ -29,6 +29,7 @@ type ImportItem struct {
 	Attempts, Failures     uint32
 	DueMillis              int64
 	Dead                   storage.DeadReason
+	Link                   *Link // of a piece or a large message
 	Digest                 [16]byte
 	Record                 []byte // the body record
 
@@ -49,12 +50,12 @@ func (c *Import) Append(dst []byte) []byte {
 			dst = codec.AppendU32(dst, v)
 		}
 		dst = append(codec.AppendUvarint(dst, uint64(it.DueMillis)), byte(it.Dead))
-		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
+		dst = codec.AppendBytes(it.Link.append(append(dst, it.Digest[:]...)), it.Record)
 	}
 	return frame(dst, start)
 }
 
-const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
+const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 1 + 2
 
 func (c *Import) decode(r *codec.Reader, n names) {
 	whole := r.Len()
@@ -64,7 +65,7 @@ func (c *Import) decode(r *codec.Reader, n names) {
 	for range r.Count(MaxSendItems, leastImportItem) {
 		it := ImportItem{
 			Seq: r.Uvarint(), Epoch: r.U32(), NotAfterMinutes: r.U32(), Attempts: r.U32(), Failures: r.U32(),
-			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()), Digest: r.Array16(),
+			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()), Digest: r.Array16(), Link: readLink(r),
 		}
 		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
 			r.Fail(errRange)
@@ -142,13 +143,31 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	notAfter := s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, latest)})
 	switch {
 	case rows.past(notAfter):
+		if it.Link != nil {
+			if newest := s.newest(it.Link); newest != nil {
+				mb.removePiece(rows, newest)
+			}
+		}
 		return CodeExpired
 	case notAfter < it.NotAfterMinutes && it.DueMillis >= int64(notAfter)*minuteMillis:
 		return CodeEndsBeforeDue
 	case !mb.epochs.canAdd(it.Epoch):
 		return CodeEpochLimit
 	}
-	if code := s.allowed(uint64(len(it.Record))); code != CodeOK {
+	link := it.Link
+	if link != nil {
+		// Pieces are missing if the source removed them during the export. A message is never left out for that: its
+		// receiver finds it damaged, and says so.
+		switch code := s.follow(link, uint64(len(it.Record))); {
+		case code == CodePrecondition && link.Piece:
+			return CodeExpired
+		case code == CodePrecondition:
+			link = nil
+		case code != CodeOK:
+			return code
+		}
+	}
+	if code := s.allowed(uint64(len(it.Record)), link.IsPiece()); code != CodeOK {
 		return code
 	}
 	mb.epochs.add(it.Epoch, mb.line.next)
@@ -156,6 +175,18 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
 	})
+	if !link.IsPiece() {
+		s.bringState(it, seq)
+	}
+	if link != nil {
+		s.link(link, seq)
+	}
+	return CodeOK
+}
+
+// bringState gives a message that was just stored the state that it had at the source.
+func (s *sending) bringState(it *ImportItem, seq uint64) {
+	mb, rows := s.mailbox, s.rows
 	to := storage.Span{State: storage.SpanReturned, Attempts: it.Attempts, Failures: it.Failures}
 	switch {
 	case it.Dead != 0:
@@ -165,12 +196,11 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due
 		}
-	case it.Attempts == 0:
-		return CodeOK
+	case it.Attempts == 0 && it.Link == nil:
+		return
 	}
 	p := mb.line.states(rows, pageOf(seq))
 	mb.moveTo(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
-	return CodeOK
 }
 
 // bringIn keeps the header of a session that may be long over. It belongs to no principal, so nobody can send under it.

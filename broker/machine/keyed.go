@@ -120,9 +120,13 @@ func (r mailboxRows) addKeyed(sender, id [16]byte, k storage.Keyed) {
 
 // Remembers reports whether a message with a keyed id would be recognized as one that was stored before. It waits while
 // Apply runs.
-func (m *Mail) Remembers(number uint64, principal string, id [16]byte) bool {
+func (m *Mail) Remembers(row *storage.Mailbox, principal string, id [16]byte) bool {
 	m.turn.Lock()
 	defer m.turn.Unlock()
-	_, known := m.rows(number).keyed(storage.Hash16(principal), id)
+	s := sending{rows: m.rows(row.Number), sender: storage.Hash16(principal)}
+	_, known := s.rows.keyed(s.sender, id)
+	if !known && settingsOf(row).dedupMillis > 0 {
+		_, known = s.kept(id)
+	}
 	return known
 }

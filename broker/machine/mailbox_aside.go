@@ -31,11 +31,12 @@ type asideMessage struct {
 	page
 	stored  storage.AsideRows // what the store has of it besides its state
 	id      [16]byte          // see storage.Aside
+	link    storage.Link
 	address [1]storage.Address
 }
 
 func newAsideMessage(a *storage.Aside) *asideMessage {
-	m := &asideMessage{id: a.ID, address: [1]storage.Address{a.Address}}
+	m := &asideMessage{id: a.ID, link: a.Link, address: [1]storage.Address{a.Address}}
 	m.page = page{
 		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
 		aside: m, Page: a.Page,
@@ -48,7 +49,7 @@ func (m *asideMessage) span() *storage.Span { return &m.Spans[0] }
 func (m *asideMessage) done() bool          { return m.span().State == storage.SpanDone }
 
 func (m *asideMessage) row() *storage.Aside {
-	return &storage.Aside{Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id}
+	return &storage.Aside{Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link}
 }
 
 // put notes that a message has changed, or is new.
@@ -91,8 +92,8 @@ func (as *aside) read(row *storage.Aside) *asideMessage {
 	return m
 }
 
-// name gives a message that was just delayed an id. If the sender has used the id before, it stands for the new message
-// only.
+// name gives an id to a message that was just delayed, or to a piece. If the id was used before, it stands for the new
+// one only.
 func (as *aside) name(rows mailboxRows, seq uint64, id [16]byte) {
 	if before := as.sent(rows, id); before != nil {
 		before.id = [16]byte{}
@@ -218,9 +219,11 @@ func (as *aside) write(rows mailboxRows) {
 	if len(as.changed) == 0 {
 		return
 	}
-	// In the order of their numbers, because an id may go from one message to a later one.
 	for _, seq := range slices.Sorted(maps.Keys(as.changed)) {
 		m := as.changed[seq]
+		if heir := as.changed[as.named[m.stored.ID]]; heir != nil && heir != m && heir.id == m.stored.ID {
+			m.stored.ID = [16]byte{} // the row of the id must not be deleted after the other has written it
+		}
 		switch {
 		case !m.done():
 			m.Normalize()

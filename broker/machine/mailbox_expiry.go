@@ -79,7 +79,7 @@ func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, b
 			return spent, false
 		}
 		mb.expired(rows, &m.page, *m.span())
-		spent++
+		spent += 1 + int(min(m.link.Pieces, uint32(piecesAtOnce)))
 	}
 	for seq := max(row.First, mb.line.head); seq <= row.Last && rows.err == nil; {
 		if spent >= budget {

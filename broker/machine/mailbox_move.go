@@ -26,7 +26,7 @@ func (mb *mailbox) dropped(rows mailboxRows, p *page, piece storage.Span) {
 }
 
 func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended storage.Ended) {
-	if rows.level >= countsEnded {
+	if rows.level >= countsEnded && piece.State != storage.SpanPiece {
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
@@ -92,6 +92,7 @@ func (mb *mailbox) setAside(rows mailboxRows, p *page, to storage.Span) {
 
 // changeAside gives a message aside another state.
 func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, to storage.Span) {
+	wasPiece := m.isPiece()
 	m.set(to)
 	if to.State != storage.SpanDelayed {
 		m.id = [16]byte{} // from now on it cannot be cancelled
@@ -107,6 +108,9 @@ func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, to storage.Spa
 		}
 	}
 	mb.aside.put(rows, m)
+	if m.link.Pieces > 0 && m.done() && !m.bound() {
+		mb.takeAlong(rows, m, wasPiece)
+	}
 }
 
 func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, aside bool) {
@@ -135,6 +139,8 @@ func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 		if c.dead -= n; aside {
 			a.Dead -= n
 		}
+	case storage.SpanPiece:
+		a.Pieces -= n
 	}
 }
 
@@ -164,6 +170,8 @@ func (mb *mailbox) enter(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 			a.Dead += n
 		}
 		mb.waitsFrom(s.first)
+	case storage.SpanPiece:
+		a.Pieces += n
 	case storage.SpanDone:
 		c.bytes -= sizeBytes
 		e := mb.epochs.of(epoch)

@@ -9,18 +9,30 @@ import (
 // makeRoom reports whether a mailbox can take another message of a size, after the oldest messages that nobody has
 // leased have made room. Those that have expired always do. The others do if the mailbox is set to drop them and that
 // is enough: nothing is dropped in vain. The size must not be above the mailbox's limit.
-func (mb *mailbox) makeRoom(rows mailboxRows, size uint64) bool {
+func (mb *mailbox) makeRoom(rows mailboxRows, size uint64, isPiece bool) bool {
 	set := mb.settings
-	messages, bytes := mb.epochs.waiting(), mb.counts.bytes
-	fits := func() bool { return messages < set.messages && bytes <= set.bytes-size }
-	for removed := 0; !fits(); {
+	most := set.messages
+	if isPiece && set.dropOldest {
+		most = math.MaxUint64 // its message may never come
+	}
+	var messages, bytes uint64
+	fits := func() bool { return messages < most && bytes <= set.bytes-size }
+	for before := mb.epochs.waiting(); rows.err == nil; {
+		waiting := mb.epochs.waiting()
+		if messages, bytes = waiting-mb.counts.aside.Pieces, mb.counts.bytes; fits() {
+			return true
+		}
+		if before-waiting < MaxDropped && mb.endUpload(rows) {
+			continue
+		}
 		p, piece, ok := mb.oldestFree(rows)
-		if !ok || removed >= MaxDropped {
+		if !ok || before-waiting >= MaxDropped {
 			return false
 		}
 		addresses := p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
 		past := rows.past(addresses[0].NotAfterMinutes)
-		if !past && (!set.dropOldest || mb.counts.leased >= set.messages || mb.leasedBytes(rows) > set.bytes-size) {
+		if !past && (!set.dropOldest || mb.counts.leased >= most ||
+			mb.leasedBytes(rows)+mb.piecesInUse(rows) > set.bytes-size) {
 			return false
 		}
 		n := 0
@@ -34,11 +46,8 @@ func (mb *mailbox) makeRoom(rows mailboxRows, size uint64) bool {
 		} else {
 			mb.dropped(rows, p, piece)
 		}
-		if removed += n; rows.err != nil {
-			return false
-		}
 	}
-	return true
+	return false
 }
 
 // oldestFree returns the first messages that nobody has leased: a piece of a page that is all in one state, and whose

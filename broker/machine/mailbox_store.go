@@ -41,7 +41,7 @@ func (mb *mailbox) store(rows mailboxRows, o *Outcome, c *Send, sender [16]byte)
 		}
 	}
 	mb.line.appended(rows)
-	if mb.settings.limited() || s.due != 0 {
+	if mb.settings.limited() || c.withRules {
 		mb.line.advance(rows) // over what had to make room, and what is aside
 	}
 	if s.producer != nil && mb.producers.sent(rows, s.producer) {
@@ -76,6 +76,9 @@ func (s *sending) checkSessions() {
 
 // remembered finds out whether an item was stored before, and under which number.
 func (s *sending) remembered(it *SendItem) (seq uint64, duplicate bool, code Code) {
+	if it.Link.IsPiece() {
+		return s.rememberedPiece(it.Link)
+	}
 	if it.Keyed {
 		k, ok := s.rows.keyed(s.sender, it.ID)
 		if !ok && s.mailbox.settings.dedupMillis > 0 {
@@ -112,9 +115,14 @@ func (s *sending) admit(it *SendItem) Code {
 	if !it.Keyed && s.producer.full() {
 		return CodeProducerWindow
 	}
+	if it.Link != nil {
+		if code := s.follow(it.Link, uint64(it.Record.Length)); code != CodeOK {
+			return code
+		}
+	}
 	epochs := &s.mailbox.epochs
 	if s.mailbox.settings != defaultSettings && epochs.canAdd(it.Epoch) {
-		if code := s.allowed(uint64(it.Record.Length)); code != CodeOK {
+		if code := s.allowed(uint64(it.Record.Length), it.Link.IsPiece()); code != CodeOK {
 			return code
 		}
 	}
@@ -127,7 +135,7 @@ func (s *sending) admit(it *SendItem) Code {
 // allowed says whether the settings of the mailbox allow another message of a size, after making room if that is
 // possible. Once a message was refused for lack of room, those behind it are refused too: a smaller one would overtake
 // it.
-func (s *sending) allowed(size uint64) Code {
+func (s *sending) allowed(size uint64, isPiece bool) Code {
 	set := s.mailbox.settings
 	switch {
 	case set.paused&PauseSending != 0:
@@ -136,7 +144,7 @@ func (s *sending) allowed(size uint64) Code {
 		return CodeTooLarge
 	case s.full:
 		return CodeFull
-	case set.limited() && !s.mailbox.makeRoom(s.rows, size):
+	case set.limited() && !s.mailbox.makeRoom(s.rows, size, isPiece):
 		s.full = true
 		return CodeFull
 	}
@@ -159,6 +167,11 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 		Offset: s.rows.offset + it.Record.Offset, Length: it.Record.Length,
 		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest,
 	})
+	if it.Link != nil {
+		if s.link(it.Link, seq); it.Link.Piece {
+			return seq
+		}
+	}
 	if k := (storage.Keyed{Seq: seq, Tag: it.Tag}); it.Keyed {
 		s.rows.addKeyed(s.sender, it.ID, k)
 		if s.mailbox.settings.dedupMillis > 0 {
@@ -176,9 +189,12 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 // delay keeps a message that was just stored from receivers until it is due.
 func (s *sending) delay(it *SendItem, seq uint64) {
 	p := s.mailbox.line.states(s.rows, pageOf(seq))
+	if m := s.mailbox.aside.changed[seq]; m != nil { // a large message
+		p = &m.page
+	}
 	at := p.offset(seq)
 	to := storage.Span{State: storage.SpanDelayed, Due: it.DueMillis}
-	s.mailbox.move(s.rows, p, storage.Span{First: at, Last: at}, to)
+	s.mailbox.move(s.rows, p, p.piece(at, at), to)
 	id := it.ID
 	if !it.Keyed {
 		copy(id[:], s.command.Producer[:])

@@ -35,6 +35,7 @@ type SendItem struct {
 	Epoch           uint32
 	NotAfterMinutes uint32
 	DueMillis       int64    // a rule: not delivered before this replicated time; 0 is at once
+	Link            *Link    // a rule: it is a piece, which is keyed and has no other rule, or a large message
 	Digest          [16]byte // RecordDigest(Header, Sealed)
 	Options         []byte   // (u8 tag, u8 length, value)*, tags ascending; unknown ones with the high bit are refused
 	Header, Sealed  []byte
@@ -77,11 +78,12 @@ const (
 	itemKeyed   = 1 << 0
 	itemOptions = 1 << 1
 	itemDue     = 1 << 2 // only in a KindSendWithRules
+	itemLink    = 1 << 3 // likewise
 )
 
 func (c *Send) kind() Kind {
 	for i := range c.Items {
-		if c.Items[i].DueMillis != 0 {
+		if c.Items[i].DueMillis != 0 || c.Items[i].Link != nil {
 			return KindSendWithRules
 		}
 	}
@@ -128,6 +130,9 @@ func (it *SendItem) append(dst []byte, lowest uint64) []byte {
 	if it.DueMillis != 0 {
 		flags |= itemDue
 	}
+	if it.Link != nil {
+		flags |= itemLink
+	}
 	dst = append(dst, flags, it.Session)
 	if it.Keyed {
 		dst = append(dst, it.ID[:]...)
@@ -139,6 +144,9 @@ func (it *SendItem) append(dst []byte, lowest uint64) []byte {
 	dst = codec.AppendU32(dst, it.NotAfterMinutes)
 	if it.DueMillis != 0 {
 		dst = codec.AppendU64(dst, uint64(it.DueMillis))
+	}
+	if it.Link != nil {
+		dst = it.Link.append(dst)
 	}
 	dst = append(dst, it.Digest[:]...)
 	if len(it.Options) > 0 {
@@ -159,6 +167,9 @@ func (it *SendItem) size(lowest uint64) int {
 	}
 	if it.DueMillis != 0 {
 		n += 8
+	}
+	if it.Link != nil {
+		n += linkBytes
 	}
 	if len(it.Options) > 0 {
 		n += 1 + len(it.Options)
@@ -203,7 +214,7 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	*it = SendItem{}
 	flags, known := r.U8(), uint8(itemKeyed|itemOptions)
 	if c.withRules {
-		known |= itemDue
+		known |= itemDue | itemLink
 	}
 	if flags&^known != 0 {
 		r.Fail(errUnsupported)
@@ -223,6 +234,11 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	it.Epoch, it.NotAfterMinutes = r.U32(), r.U32()
 	if flags&itemDue != 0 {
 		if it.DueMillis = int64(r.U64()); it.DueMillis <= 0 {
+			r.Fail(errRange)
+		}
+	}
+	if flags&itemLink != 0 {
+		if it.Link = readLink(r); it.Link == nil || it.Link.Piece && (!it.Keyed || it.DueMillis != 0) {
 			r.Fail(errRange)
 		}
 	}

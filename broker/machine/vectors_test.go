@@ -53,7 +53,7 @@ func samples() []command {
 			Items: []SendItem{
 				{
 					Counter: 1000, Epoch: 3, NotAfterMinutes: 30_000_002, DueMillis: 1_800_000_000_000, Digest: id16(5),
-					Header: header, Sealed: sealed,
+					Header: header, Sealed: sealed, Link: &Link{false, id16(7), 3, id16(8), id16(9)},
 				},
 				{Counter: 1001, Epoch: 3, NotAfterMinutes: 30_000_002, Digest: id16(6), Header: header, Sealed: sealed},
 			},
@@ -93,7 +93,7 @@ func samples() []command {
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys")}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
-			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, id16(4), []byte("\x00body"), 103}}},
+			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, id16(4), []byte("\x00body"), 104}}},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},

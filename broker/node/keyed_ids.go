@@ -43,5 +43,10 @@ func (n *Node) boundKeyed() {
 // already.
 func (g *Mail) MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool {
 	full := g.node.keyedFull.Load()
-	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.machine.Remembers(mb.Number, principal, id)
+	return full == nil || full.Room(storage.Hash16(principal)) > 0 || g.Remembers(mb, principal, id)
+}
+
+// Remembers reports whether a mailbox knows a keyed id as that of a message which was stored before.
+func (g *Mail) Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool {
+	return g.machine.Remembers(mb, principal, id)
 }

@@ -120,6 +120,10 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handlePeek(request, payload)
 	case wire.TypeImport:
 		return c.handleImport(request, payload)
+	case wire.TypeUploadShow:
+		return c.handleUploadShow(request, payload)
+	case wire.TypePieceGet:
+		return c.handlePieceGet(request, payload)
 	case wire.TypeDeadList:
 		return c.handleDeadList(request, payload)
 	case wire.TypeDeadMove:

@@ -225,6 +225,10 @@ func (g *fakeMail) Owners() map[[16]byte]int { return g.rules.Owners() }
 
 func (g *fakeMail) Owned(owner [16]byte) int { return g.rules.Owned(owner) }
 
+func (g *fakeMail) Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool {
+	return g.rules.Remembers(mb, principal, id)
+}
+
 func (g *fakeMail) Follow(f func(leading bool)) (stop func()) {
 	f(g.MustLead() == nil)
 	return func() { f(false) }

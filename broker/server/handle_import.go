@@ -60,6 +60,7 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 			return err
 		}
 		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
+		done.pieces = append(done.pieces, item.Link.IsPiece())
 	}
 	stored, err := g.Headers(mb, sessions)
 	if err != nil {
@@ -91,7 +92,7 @@ func (c *conn) importItem(it *wire.StoredItem, sessions [][16]byte) (none machin
 	return machine.ImportItem{
 		Seq: it.Seq, Epoch: header.Epoch, NotAfterMinutes: it.NotAfterMinutes, Attempts: it.Attempts,
 		Failures: it.Failures, DueMillis: it.DueMillis, Dead: storage.DeadReason(it.Dead),
-		Digest: machine.StoredDigest(record), Record: record,
+		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header),
 	}, nil
 }
 
@@ -100,6 +101,7 @@ type importDone struct {
 	plainDone
 	through uint64 // before the command
 	seqs    []uint64
+	pieces  []bool // which of them are not counted
 }
 
 func (d *importDone) Done(o *machine.Outcome, err error) {
@@ -109,12 +111,19 @@ func (d *importDone) Done(o *machine.Outcome, err error) {
 	}
 	reply := &wire.ImportReply{Through: d.through}
 	for _, run := range o.Sends {
+		messages := run.Count
+		for _, piece := range d.pieces[:run.Count] {
+			if piece {
+				messages--
+			}
+		}
+		d.pieces = d.pieces[run.Count:]
 		switch {
 		case run.Duplicate:
 		case run.Code == machine.CodeOK:
-			reply.Stored += run.Count
+			reply.Stored += messages
 		case run.Code == machine.CodeExpired:
-			reply.Expired += run.Count
+			reply.Expired += messages
 		default:
 			reply.Code = wireCode(run.Code)
 			continue

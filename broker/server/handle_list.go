@@ -62,6 +62,7 @@ func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 	}
 	info.SetSettings(values)
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
+	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
 	for _, e := range state.Epochs {
 		info.Waiting = append(info.Waiting, wire.EpochCount{Epoch: e.Epoch, Messages: e.Waiting})
 	}

@@ -80,7 +80,7 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 // readyAtOnce counts the messages that have no delay.
 func readyAtOnce(command *machine.Send) (n uint64) {
 	for i := range command.Items {
-		if command.Items[i].DueMillis == 0 {
+		if command.Items[i].DueMillis == 0 && !command.Items[i].Link.IsPiece() {
 			n++
 		}
 	}
@@ -122,7 +122,11 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 		if code == wire.CodeOK {
 			code = c.checkItem(item, life, nowMinutes)
 		}
-		if code == wire.CodeOK && item.Keyed && !g.MayRemember(mb, c.principal, item.Header.ID) {
+		var link *machine.Link
+		if code == wire.CodeOK && len(item.Header.Options) > 0 {
+			link, code = checkLink(item, mb, due)
+		}
+		if code == wire.CodeOK && item.Keyed && !link.IsPiece() && !g.MayRemember(mb, c.principal, item.Header.ID) {
 			code = wire.CodeOverloaded
 		}
 		if code != wire.CodeOK {
@@ -134,7 +138,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 		header := headers[start:len(headers):len(headers)]
 		out := machine.SendItem{
 			Keyed: item.Keyed, Session: item.Session, Epoch: item.Header.Epoch,
-			NotAfterMinutes: item.Header.NotAfterMinutes, DueMillis: due,
+			NotAfterMinutes: item.Header.NotAfterMinutes, DueMillis: due, Link: link,
 			Digest: machine.RecordDigest(header, item.Sealed), Header: header, Sealed: item.Sealed,
 		}
 		if item.Keyed {

@@ -101,6 +101,7 @@ type Mail interface {
 	Owners() map[[16]byte]int
 	Owned(owner [16]byte) int
 	MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool
+	Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool
 	WriteOut() error
 	Messages() (storage.Reader, io.Closer, error)
 	Body(storage.Address) ([]byte, error)

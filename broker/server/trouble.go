@@ -74,7 +74,7 @@ func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fro
 func refuses(settings []uint64, s *storage.MailboxState) bool {
 	has, messages, bytes := s.Waiting(), settings[machine.SettingMaxMessages], settings[machine.SettingMaxBytes]
 	return has > 0 && settings[machine.SettingOverflow] == machine.OverflowReject &&
-		(messages != 0 && has >= messages || bytes != 0 && s.Bytes+s.Bytes/has > bytes)
+		(messages != 0 && has-s.Aside.Pieces >= messages || bytes != 0 && s.Bytes+s.Bytes/has > bytes)
 }
 
 // keyless counts the ready messages whose key none of the receivers has, if there are any receivers.

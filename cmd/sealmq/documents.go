@@ -21,10 +21,13 @@ type sentDoc struct {
 	ID          string  `json:"id"`
 	Seq         uint64  `json:"seq,string"`
 	Duplicate   bool    `json:"duplicate"`
-	BodyBytes   int     `json:"body_bytes"`
+	BodyBytes   int64   `json:"body_bytes"`
 	SealedBytes int     `json:"sealed_bytes"`
 	StoredMS    float64 `json:"stored_ms"`
 	DueAt       stamp   `json:"due_at,omitzero"` // of a message that was sent with a delay
+
+	Pieces       int   `json:"pieces,omitempty"`        // of a large body
+	ResumedBytes int64 `json:"resumed_bytes,omitempty"` // the cluster had them from an earlier attempt
 }
 
 func (d sentDoc) render(p *page) { p.table(nil, d.rows()) }
@@ -39,8 +42,11 @@ func (d sentDoc) rows() [][]string {
 		seq = "seq " + strconv.FormatUint(d.Seq, 10)
 	}
 	rows := [][]string{
-		{"sealed", "to " + d.Mailbox, humanBytes(int64(d.BodyBytes)) + " -> " + humanBytes(int64(d.SealedBytes))},
+		{"sealed", "to " + d.Mailbox, humanBytes(d.BodyBytes) + " -> " + humanBytes(int64(d.SealedBytes))},
 		{"stored", seq, strings.TrimSpace(fmt.Sprintf("%.1f ms  %s", d.StoredMS, again))},
+	}
+	if d.ResumedBytes > 0 && !d.Duplicate {
+		rows = append(rows, []string{"resumed", humanBytes(d.ResumedBytes), "had been sent before"})
 	}
 	if d.DueAt != (stamp{}) {
 		rows = append(rows, []string{"due", d.DueAt.String(), "id " + d.ID})
@@ -115,6 +121,8 @@ func (d mailboxDoc) render(p *page) { mailboxTable(p, []mailboxDoc{d}) }
 type shownDoc struct {
 	mailboxDoc
 	DiskBytes uint64 `json:"disk_bytes"` // about what the messages take on the disk of each node
+	// UploadBytes are the pieces of large bodies whose message has not come.
+	UploadBytes uint64 `json:"upload_bytes,omitempty"`
 	// Unreadable is how many messages are sealed to keys that the owner does not have. Others see 0.
 	Unreadable uint64 `json:"unreadable"`
 	// KeysUntil is there if the owner has been away for long: nobody can send from then on.
@@ -126,6 +134,10 @@ func (d shownDoc) render(p *page) {
 	d.mailboxDoc.render(p)
 	if d.DiskBytes > 0 {
 		p.line("on the disk of each node: about %s", humanBytes(int64(d.DiskBytes)))
+	}
+	if d.UploadBytes > 0 {
+		p.line("pieces without a message: %s. They go within a day, unless their sender goes on",
+			humanBytes(int64(d.UploadBytes)))
 	}
 	if d.Unreadable > 0 {
 		p.line("unreadable: %s, sealed to keys that are lost. To remove them: sealmq mailbox discard %s",

@@ -21,9 +21,10 @@ func TestDocuments(t *testing.T) {
 	at := stamp(time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.FixedZone("", 3600)))
 	large := uint64(1<<63 + 1)
 	documents := []document{
-		sentDoc{"Sent", "m", "0a0b", large, false, 5, 1234, 2.1, stamp{}},
-		sentDoc{"Sent", "m", "0a0b", 0, true, 1234567, 1300000, 2.1, stamp{}},
-		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at},
+		sentDoc{"Sent", "m", "0a0b", large, false, 5, 1234, 2.1, stamp{}, 0, 0},
+		sentDoc{"Sent", "m", "0a0b", 0, true, 1234567, 1300000, 2.1, stamp{}, 0, 0},
+		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at, 0, 0},
+		sentDoc{"Sent", "m", "0a0b", 6, false, 5_000_000, 3_000_000, 2.1, stamp{}, 5, 2_000_000},
 		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", "", "ada",
 			map[string]string{"tenant": "acme"}},
 		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", "", nil},
@@ -31,7 +32,7 @@ func TestDocuments(t *testing.T) {
 		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{
 			"life": "7d", "pause": "none",
-		}, "", "", "hr"}, 67890, 3, at,
+		}, "", "", "hr"}, 67890, 4096, 3, at,
 			[]client.Setting{client.LifeSetting(7 * day), client.PauseSetting(false, false)}},
 		mailboxListDoc{"MailboxList", []mailboxDoc{
 			{"", "m", "0a0b", 1, 1234, 5, 67890, at, 3, 2, 0, 0, nil, "", "", "hr"},

@@ -275,7 +275,9 @@ func newMailboxRemove(a *app) *cobra.Command {
 
 // shownOf is a mailbox with its settings, which people see only if they ask for one mailbox.
 func shownOf(m client.Mailbox) shownDoc {
-	return shownDoc{mailboxDoc: mailboxOf("Mailbox", m), DiskBytes: m.DiskBytes, settings: m.Settings}
+	return shownDoc{
+		mailboxDoc: mailboxOf("Mailbox", m), DiskBytes: m.DiskBytes, UploadBytes: m.UploadBytes, settings: m.Settings,
+	}
 }
 
 func mailboxOf(kind string, m client.Mailbox) mailboxDoc {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,7 +28,8 @@ With a pattern such as 'billing.>' or '*.eu', all mailboxes that match take turn
 that cannot be read is named, and stops no other. --out makes a directory for each.
 
 A message is acknowledged, and so deleted, when it was written completely. If that
-fails, it stays in the mailbox.
+fails, it stays in the mailbox. A large body is written as it comes: check the exit code,
+or use --out, whose files are whole or absent.
 
 If there is no message, standard output stays empty and the exit code is 0, or 10 with
 --exit-empty.`
@@ -222,12 +224,16 @@ func (r *recv) receive(ctx context.Context, c *client.Client, mailbox string, wa
 	if r.expired {
 		options = append(options, client.Expired())
 	}
-	return c.Receive(ctx, mailbox, options...)
+	messages, err := c.Receive(ctx, mailbox, append(options, client.Large())...)
+	return upToLarge(ctx, c, messages), err
 }
 
 // take writes one message to stdout or a file, and acknowledges it.
 func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *client.Message) error {
 	doc := messageOf(mailbox, m)
+	opened := m.Open(ctx)
+	defer opened.Close()
+	body := &flow{from: opened, out: r.out, size: m.Size(), large: m.IsLarge()}
 	if r.outDir == "" || r.out.json {
 		if err := r.out.received(); err != nil {
 			return err
@@ -238,12 +244,12 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 		if err != nil {
 			return err
 		}
-		if err := durable.Replace(path, m.Body); err != nil {
+		if err := durable.ReplaceFrom(path, body); err != nil {
 			return err
 		}
 		doc.Body, doc.File = nil, path
 	}
-	if err := r.print(doc); err != nil {
+	if err := r.print(doc, body); err != nil {
 		return err
 	}
 	if !r.ack {
@@ -275,16 +281,26 @@ func (r *recv) fileFor(m *client.Message) (path string, err error) {
 	return filepath.Join(dir, fmt.Sprintf("%d-%s", m.Seq, m.ID)), err
 }
 
-func (r *recv) print(doc messageDoc) error {
-	if r.out.json || r.outDir != "" {
+func (r *recv) print(doc messageDoc, body *flow) error {
+	switch {
+	case r.outDir != "", r.out.json && !body.large:
 		return r.out.document(doc)
+	case !body.large:
+		return r.bodies.write(doc.Body)
+	case r.out.json:
+		return r.out.documentWith(doc, body)
+	case r.out.stdoutTerminal:
+		return errLargeOnTerminal
 	}
-	return r.bodies.write(doc.Body)
+	if _, err := io.Copy(&r.bodies, body); err != nil {
+		return err
+	}
+	return r.bodies.end()
 }
 
 // about returns the line for stderr.
 func (r *recv) about(m *client.Message) string {
-	size := humanBytes(int64(len(m.Body)))
+	size := humanBytes(m.Size())
 	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, m.Trust, size, m.Attempt)
 	if r.byPattern {
 		text = m.Mailbox + ": " + text

@@ -21,7 +21,9 @@ import (
 )
 
 const sendHelp = `Seals a message for the owner of MAILBOX, and returns when a majority of the nodes has
-it on disk. A message has 1 MiB at most.
+it on disk. A message above 1 MiB goes in pieces, and may be as large as the mailbox has
+room for, if its owner has set opens=large. --timeout then holds for each piece, and with
+--dedup-key a send that is run again within a day goes on where it was.
 
 The message is TEXT, the contents of a file (-f FILE), or standard input. Do not pass
 secrets as TEXT: every user of this machine can see it in the list of processes, and
@@ -46,6 +48,7 @@ const sendExample = `  sealmq send orders "17 boxes"
   sealmq send orders -f order.pdf --dedup-key order-17
   gzip -c report.csv | sealmq send reports
   sealmq send jobs -f jobs.txt --delimiter '\n'
+  tar c . | sealmq send backups
   sealmq send reminders "call back" --delay 2h`
 
 func newSend(a *app) *cobra.Command {
@@ -91,6 +94,8 @@ func newSend(a *app) *cobra.Command {
 		"keep the message from receivers until `WHEN`, local time, such as \"2027-01-31 18:00\"")
 	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
 	c.Flags().Var(&s.delimiter, "delimiter", "send many messages: each ends with `TEXT`, such as '\\n' or '\\0'")
+	c.Flags().BoolVar(&s.compress, "compress", false,
+		"compress before sealing; the length then tells something about the content")
 	c.Flags().BoolVar(&s.reply, "reply", false, "wait for the answer in your own mailbox, and print it")
 	return c
 }
@@ -103,6 +108,7 @@ type send struct {
 	ttl                    string
 	headers                []string
 	ttlGiven               bool
+	compress               bool
 	delimiter              delimiter
 	delay, at              string
 }
@@ -150,6 +156,9 @@ func (s *send) options() ([]client.SendOption, error) {
 		return nil, err
 	}
 	options := []client.SendOption{client.WithHeaders(headers), client.ContentType(s.contentType), due}
+	if s.compress {
+		options = append(options, client.Compress())
+	}
 	if s.key != "" {
 		options = append(options, client.Key(s.key))
 	}
@@ -179,28 +188,31 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 	if s.delimiter != nil {
 		return (&sendEach{send: s, mailbox: mailbox, options: options}).run(ctx, input)
 	}
-	body, err := limited(input)
+	body, err := s.flowOf(input)
 	if err != nil {
 		return err
 	}
-	return s.with(ctx, func(ctx context.Context, c *client.Client) error {
+	return s.withBody(ctx, body, func(ctx context.Context, c *client.Client) error {
 		correlation := make([]byte, 16)
 		rand.Read(correlation)
 		if s.reply {
 			options = append(options, client.ReplyTo(c.Principal()), client.Correlation(correlation))
 		}
 		began := time.Now()
-		sent, err := c.Send(ctx, mailbox, body, options...)
+		sent, err := c.SendReader(ctx, mailbox, body, append(options, client.PieceTimeout(s.timeout))...)
 		if err != nil {
-			return needs(wire.ActionSend, mailbox, c, s.maybeStored(err))
+			return needs(wire.ActionSend, mailbox, c, s.resumable(sent, err))
 		}
-		doc := sentOf(mailbox, sent, len(body), began)
+		doc := sentOf(mailbox, sent.Sent, 0, began)
+		doc.BodyBytes, doc.Pieces, doc.ResumedBytes = sent.Bytes, sent.Pieces, sent.Resumed
 		if !s.reply && s.out.quiet && !s.out.json {
 			return nil
 		}
 		if !s.reply {
 			return s.out.document(doc)
 		}
+		ctx, cancel := s.request(ctx)
+		defer cancel()
 		return s.answer(ctx, c, doc, correlation, began)
 	})
 }
@@ -208,7 +220,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 func sentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) sentDoc {
 	return sentDoc{
 		Kind: "Sent", Mailbox: mailbox, ID: sent.ID.String(), Seq: sent.Seq, Duplicate: sent.Duplicate,
-		BodyBytes: bodyBytes, SealedBytes: sent.SealedBytes, StoredMS: millis(time.Since(began)),
+		BodyBytes: int64(bodyBytes), SealedBytes: sent.SealedBytes, StoredMS: millis(time.Since(began)),
 		DueAt: stamp(sent.Due),
 	}
 }
@@ -247,17 +259,6 @@ func (s *send) input(text []string) (io.ReadCloser, error) {
 		return nil, usage("missing message: add TEXT or --file FILE, or pipe it in")
 	}
 	return io.NopCloser(s.stdin), nil
-}
-
-func limited(r io.Reader) ([]byte, error) {
-	body, err := io.ReadAll(io.LimitReader(r, bodyLimit+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(body) > bodyLimit {
-		return nil, usage("the message is larger than 1 MiB, the most that a mailbox takes: send it in parts")
-	}
-	return body, nil
 }
 
 // answer waits for the message that answers the one that was sent, and prints both. Other messages go back into the

@@ -41,7 +41,7 @@ func limitsHelp() string {
 	span := func(d time.Duration) string { return spanText(int64(d.Seconds())) }
 	return columns([][]string{
 		{"WHAT", "LIMIT", "CHANGE IT WITH"},
-		{"body of a message", "1 MiB", ""},
+		{"body of a message", "1 MiB", "mailbox set opens=large: up to max-bytes"},
 		{"headers of a message", "1 KiB in all", ""},
 		{"life of a message", span(envelope.UsualLife) + "; up to 400 days", "mailbox set life=, send --ttl"},
 		{"delay of a new message", "less than its life", ""},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"io"
@@ -62,7 +63,7 @@ func (a *app) unpacked(m *client.Unpacked, dir string) error {
 	d := unpackedDoc{
 		Kind: "Unpacked", Mailbox: m.Mailbox, Seq: m.Seq, ID: m.ID.String(), Sender: m.Sender, Trust: m.Trust,
 		SentAt: stamp(m.SentAt), StoredAt: stamp(m.StoredAt), Due: stamp(m.Due), Dead: m.Dead,
-		ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: m.Correlation, Bytes: len(m.Body),
+		ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: m.Correlation, Bytes: m.Size,
 		Headers: m.Headers,
 	}
 	switch {
@@ -70,12 +71,15 @@ func (a *app) unpacked(m *client.Unpacked, dir string) error {
 		d.Error = explain(m.Err).message
 	case dir == "":
 		d.Body = append([]byte{}, m.Body...) // an empty body is "", not null
+		if m.Large != nil && a.out.json {
+			return a.out.documentWith(d, m.Large)
+		}
 	default:
 		d.File = filepath.Join(dir, m.Mailbox, fmt.Sprintf("%d-%s", m.Seq, m.ID))
 		if err := os.MkdirAll(filepath.Dir(d.File), 0o700); err != nil {
 			return err
 		}
-		if err := durable.Replace(d.File, m.Body); err != nil {
+		if err := durable.ReplaceFrom(d.File, cmp.Or[io.Reader](m.Large, bytes.NewReader(m.Body))); err != nil {
 			return err
 		}
 	}
@@ -96,7 +100,7 @@ type unpackedDoc struct {
 	ContentType string `json:"content_type,omitempty"`
 	ReplyTo     string `json:"reply_to,omitempty"`
 	Correlation []byte `json:"correlation,omitempty"`
-	Bytes       int    `json:"bytes"`
+	Bytes       int64  `json:"bytes"`
 	Body        []byte `json:"body"` // null if it was written to a file, or does not open
 	File        string `json:"file,omitempty"`
 	Error       string `json:"error,omitempty"`
@@ -110,5 +114,5 @@ func (d unpackedDoc) render(p *page) {
 		p.line("%s: %s", name, d.Error)
 		return
 	}
-	p.line("%s from %s (%s), %s, stored %s", name, d.Sender, d.Trust, humanBytes(int64(d.Bytes)), d.StoredAt)
+	p.line("%s from %s (%s), %s, stored %s", name, d.Sender, d.Trust, humanBytes(d.Bytes), d.StoredAt)
 }

@@ -6,8 +6,10 @@
 package durable
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,7 +22,7 @@ func Create(path string, b []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	if err = write(f, b, filepath.Dir(path)); err == nil {
+	if err = write(f, bytes.NewReader(b), filepath.Dir(path)); err == nil {
 		err = SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
@@ -32,7 +34,10 @@ func Create(path string, b []byte, mode fs.FileMode) error {
 // Replace puts a file that holds b at path, readable by its owner only. Readers see either the old contents or the new
 // ones, never a part of them, even after a crash. A crash may leave the unfinished file, .NAME.*, in the same
 // directory.
-func Replace(path string, b []byte) error { return replace(path, b, 0o600) }
+func Replace(path string, b []byte) error { return ReplaceFrom(path, bytes.NewReader(b)) }
+
+// ReplaceFrom is Replace with all that r has. If r fails, nothing changes.
+func ReplaceFrom(path string, r io.Reader) error { return replace(path, r, 0o600) }
 
 // Renew is Replace for a file that exists. Whoever could read the old one can read the new one. If path is a symbolic
 // link, the file that it leads to is replaced.
@@ -45,15 +50,15 @@ func Renew(path string, b []byte) error {
 	if err != nil {
 		return err
 	}
-	return replace(path, b, info.Mode().Perm())
+	return replace(path, bytes.NewReader(b), info.Mode().Perm())
 }
 
-func replace(path string, b []byte, mode fs.FileMode) error {
+func replace(path string, r io.Reader, mode fs.FileMode) error {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600
 	if err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
-	if err = write(f, b, path); err == nil && mode != 0o600 {
+	if err = write(f, r, path); err == nil && mode != 0o600 {
 		err = os.Chmod(f.Name(), mode)
 	}
 	if err == nil {
@@ -85,7 +90,7 @@ func ReplaceAlone(path string, b []byte) error {
 	if err != nil {
 		return err
 	}
-	if err = write(f, b, path); err == nil {
+	if err = write(f, bytes.NewReader(b), path); err == nil {
 		err = Rename(f.Name(), path)
 	}
 	if err != nil {
@@ -162,11 +167,11 @@ func giveTo(path string, chown func(user, group int) error) error {
 	return nil
 }
 
-// write writes b to a new file, syncs it and closes it. The file belongs to the owner of what is at like.
-func write(f *os.File, b []byte, like string) error {
+// write copies r to a new file, syncs it and closes it. The file belongs to the owner of what is at like.
+func write(f *os.File, r io.Reader, like string) error {
 	err := giveTo(like, f.Chown)
 	if err == nil {
-		_, err = f.Write(b)
+		_, err = io.Copy(f, r)
 	}
 	if err == nil {
 		err = f.Sync()

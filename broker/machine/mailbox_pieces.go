@@ -1,0 +1,171 @@
+package machine
+
+import "github.com/sealmq/sealmq/storage"
+
+// A large body comes in pieces, one behind the other. Each is stored like a message, but lies aside and is never
+// delivered. Whatever came last stands for all pieces before it, which are bound to it: first the newest piece, and in
+// the end the large message. Only that has a not-after, and when it is done with it takes them along. So no command has
+// to touch all pieces, however many there are.
+
+// piecesAtOnce is how many pieces are removed in one step. Tests change it.
+var piecesAtOnce = 4_096
+
+// longAgo is the not-after of pieces that only wait to be removed.
+const longAgo = 1
+
+func (m *asideMessage) isPiece() bool { return m.span().State == storage.SpanPiece }
+func (m *asideMessage) bound() bool   { return m.address[0].NotAfterMinutes == storage.Endless }
+
+// newest returns the newest piece of an upload, nil if it has none or has ended.
+func (s *sending) newest(l *Link) *asideMessage {
+	m := s.mailbox.aside.sent(s.rows, senderID(s.sender, l.Upload))
+	if m == nil || !m.isPiece() || s.rows.past(m.address[0].NotAfterMinutes) {
+		return nil
+	}
+	return m
+}
+
+// pieceAt returns the piece with an index of the upload that ends with newest, nil unless it has this id.
+func (s *sending) pieceAt(newest *asideMessage, index uint32, id [16]byte) *asideMessage {
+	m := newest
+	if m != nil && index+1 != m.link.Pieces {
+		m = s.mailbox.aside.sent(s.rows, m.link.Name(index))
+	}
+	if m == nil || m.link.Last != id {
+		return nil
+	}
+	return m
+}
+
+// rememberedPiece finds out whether a piece was stored before. Its id takes no room among those that are remembered.
+func (s *sending) rememberedPiece(l *Link) (seq uint64, duplicate bool, code Code) {
+	if m := s.pieceAt(s.newest(l), l.Index, l.ID); m != nil {
+		return m.seq(), true, CodeOK
+	}
+	return 0, false, CodeOK
+}
+
+// follow says whether something of a size can take its place in an upload. It removes the pieces from that place on:
+// they are those of an earlier attempt with another content.
+func (s *sending) follow(l *Link, size uint64) Code {
+	mb, newest := s.mailbox, s.newest(l)
+	if l.Index > 0 {
+		switch before := s.pieceAt(newest, l.Index-1, l.Previous); {
+		case before == nil:
+			return CodePrecondition
+		case before.link.Bytes+size > mb.settings.bytes:
+			return CodeTooLarge
+		}
+	}
+	if newest == nil || newest.link.Pieces == l.Index {
+		return CodeOK
+	}
+	name, until := newest.id, newest.address[0].NotAfterMinutes
+	mb.bind(s.rows, newest)
+	if last := mb.shorten(s.rows, newest.link, l.Index); last != nil {
+		if mb.unbind(s.rows, last, name, until); last.link.Pieces > l.Index {
+			return CodeFull // the next attempt removes more
+		}
+	}
+	return CodeOK
+}
+
+// link puts what was just stored behind the pieces of its upload, as follow has allowed.
+func (s *sending) link(l *Link, seq uint64) {
+	mb, rows := s.mailbox, s.rows
+	if mb.aside.changed[seq] == nil { // otherwise it was imported
+		p, to := mb.line.states(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
+		if l.Piece {
+			to.State = storage.SpanPiece
+		}
+		mb.moveTo(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
+	}
+	m := mb.aside.changed[seq]
+	if rows.err != nil {
+		return
+	}
+	if before := s.newest(l); before != nil {
+		mb.bind(rows, before)
+		m.link = before.link
+	}
+	if l.Piece {
+		if l.Index == 0 {
+			m.link.First = seq
+		}
+		m.link.Pieces, m.link.Bytes, m.link.Last = l.Index+1, m.link.Bytes+uint64(m.address[0].Length), l.ID
+		mb.unbind(rows, m, senderID(s.sender, l.Upload), m.address[0].NotAfterMinutes)
+	}
+}
+
+// bind is called for the newest piece of an upload when something comes behind it.
+func (mb *mailbox) bind(rows mailboxRows, m *asideMessage) {
+	mb.counts.aside.UploadBytes -= m.link.Bytes
+	m.address[0].NotAfterMinutes = storage.Endless
+	mb.aside.put(rows, m)
+	mb.aside.name(rows, m.seq(), m.link.Name(m.link.Pieces-1))
+}
+
+// unbind makes a piece the newest one. The mailbox must be looked at when until has passed.
+func (mb *mailbox) unbind(rows mailboxRows, m *asideMessage, name [16]byte, until uint32) {
+	mb.counts.aside.UploadBytes += m.link.Bytes
+	m.address[0].NotAfterMinutes = until
+	mb.aside.put(rows, m)
+	mb.aside.name(rows, m.seq(), name)
+}
+
+// shorten removes bound pieces, from the last one of l on, until keep are left or it has done enough for one step. It
+// returns the last one that is left.
+func (mb *mailbox) shorten(rows mailboxRows, l storage.Link, keep uint32) *asideMessage {
+	for n, budget := l.Pieces, piecesAtOnce; n > 0 && rows.err == nil; n-- {
+		switch m := mb.aside.sent(rows, l.Name(n-1)); {
+		case m == nil: // done with already, or discarded by a restore
+		case n <= keep || budget == 0:
+			return m
+		default:
+			mb.removePiece(rows, m)
+			budget--
+		}
+	}
+	return nil
+}
+
+func (mb *mailbox) removePiece(rows mailboxRows, m *asideMessage) {
+	mb.move(rows, &m.page, *m.span(), storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+}
+
+// takeAlong removes the pieces that were bound to m, which is done with. If they are too many, the rest expires.
+func (mb *mailbox) takeAlong(rows mailboxRows, m *asideMessage, wasPiece bool) {
+	if wasPiece {
+		mb.counts.aside.UploadBytes -= m.link.Bytes
+	}
+	if last := mb.shorten(rows, m.link, 0); last != nil {
+		mb.unbind(rows, last, last.id, longAgo)
+		mb.due.also(rows, mb.line.next, uint32(rows.now/minuteMillis))
+	}
+}
+
+// endUpload makes room by removing the first upload, or message aside, whose time is over. It reports whether there was
+// one.
+func (mb *mailbox) endUpload(rows mailboxRows) bool {
+	if mb.counts.aside.UploadBytes == 0 {
+		return false
+	}
+	m := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideEnds})
+	if m == nil || !rows.past(m.address[0].NotAfterMinutes) {
+		return false
+	}
+	mb.expired(rows, &m.page, *m.span())
+	return true
+}
+
+// piecesInUse returns the bytes of the pieces that cannot make room: those of uploads, and of leased messages.
+func (mb *mailbox) piecesInUse(rows mailboxRows) uint64 {
+	if mb.counts.aside.Pieces == 0 {
+		return 0
+	}
+	bytes := mb.counts.aside.UploadBytes
+	for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
+		bytes += m.link.Bytes
+	}
+	return bytes
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// A flow reads a body, and shows how far it has got once that takes a while.
+type flow struct {
+	from       io.Reader
+	out        *output
+	done, size int64 // size is 0 if it is not known
+	large      bool
+	shown      time.Time
+}
+
+// flowOf reads the beginning of a body to send, so that no time limit runs while a small one is being made.
+func (a *app) flowOf(r io.Reader) (*flow, error) {
+	head, err := io.ReadAll(io.LimitReader(r, bodyLimit+1))
+	f := &flow{from: bytes.NewReader(head), out: a.out, large: len(head) > bodyLimit}
+	if !f.large {
+		return f, err
+	}
+	f.from = io.MultiReader(f.from, r)
+	if file, ok := r.(*os.File); ok {
+		at, seekErr := file.Seek(0, io.SeekCurrent)
+		if info, err := file.Stat(); errors.Join(err, seekErr) == nil && info.Mode().IsRegular() {
+			f.size = max(info.Size()-at, 0) + int64(len(head))
+		}
+	}
+	return f, err
+}
+
+// Len lets a body that cannot fit into its mailbox be refused before it is sent.
+func (f *flow) Len() int { return int(min(max(f.size-f.done, 0), math.MaxInt)) }
+
+func (f *flow) Read(b []byte) (int, error) {
+	n, err := f.from.Read(b)
+	switch f.done += int64(n); {
+	case f.shown.IsZero():
+	case time.Since(f.shown) < time.Second:
+		return n, err
+	case f.size > 0:
+		f.out.step("%s of %s", humanBytes(f.done), humanBytes(f.size))
+	default:
+		f.out.step("%s", humanBytes(f.done))
+	}
+	f.shown = time.Now()
+	return n, err
+}
+
+// withBody is like with, but gives a large body all the time that it needs. A signal then ends the program at once:
+// it may also have ended the one that fills the pipe, and that must not pass for the end of the body.
+func (a *app) withBody(ctx context.Context, body *flow, do func(context.Context, *client.Client) error) error {
+	if !body.large {
+		return a.with(ctx, do)
+	}
+	c, err := a.connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return do(ctx, c)
+}
+
+// resumable adds to an error that may pass how to go on with a large body.
+func (s *send) resumable(sent client.Uploaded, err error) error {
+	p := explain(err)
+	switch {
+	case sent.Pieces == 0 || p.exit != exitUnreachable:
+		return s.maybeStored(err)
+	case s.key != "":
+		return advise(err, "%s\nrun the same command again within a day: it goes on where it was", p.hint)
+	}
+	return advise(err, "%s\nwith --dedup-key KEY, a send that is run again goes on where it was", p.hint)
+}
+
+// upToLarge keeps a batch up to its first large message, and gives the rest back: their lease would end meanwhile.
+func upToLarge(ctx context.Context, c *client.Client, messages []*client.Message) []*client.Message {
+	for i, m := range messages {
+		if m.IsLarge() {
+			releaseAll(context.WithoutCancel(ctx), c, messages[i+1:])
+			return messages[:i+1]
+		}
+	}
+	return messages
+}
+
+var errLargeOnTerminal = withHint(usage("the next message is too large for a terminal"),
+	"add --out DIR, or redirect standard output")
+
+// documentWith writes d as JSON, with a large body in the place of its empty one.
+func (o *output) documentWith(d document, body io.Reader) error {
+	if o.stdoutTerminal {
+		return errLargeOnTerminal
+	}
+	const field = `,"body":"`
+	text := marshal(d)
+	at := bytes.Index(text, []byte(field)) + len(field)
+	w := bufio.NewWriterSize(o.stdout, 64<<10) // which keeps its first error
+	w.Write(text[:at])
+	encoder := base64.NewEncoder(base64.StdEncoding, w)
+	if _, err := io.Copy(encoder, body); err != nil {
+		return err
+	}
+	encoder.Close()
+	w.Write(text[at:])
+	return w.Flush()
+}

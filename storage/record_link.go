@@ -1,0 +1,76 @@
+package storage
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// Link ties a piece, or a large message, to the pieces before it. The newest piece of an upload has the [Aside.ID] that
+// stands for its sender and the upload. All other pieces are bound: they have the id that [Link.Name] returns, and the
+// not-after [Endless].
+type Link struct {
+	First  uint64   // the number of the first piece
+	Pieces uint32   // up to here, this one included if it is a piece
+	Bytes  uint64   // of their body records
+	Last   [16]byte // the message id of the last of them
+}
+
+// Endless is the not-after of a piece that ends with what comes behind it.
+const Endless = math.MaxUint32
+
+// Name returns the [Aside.ID] of the bound piece with an index, from 0.
+func (l *Link) Name(index uint32) (id [16]byte) {
+	binary.BigEndian.PutUint64(id[:], l.First)
+	binary.BigEndian.PutUint64(id[8:], uint64(index))
+	return id
+}
+
+func (l *Link) append(dst []byte) []byte {
+	dst = codec.AppendU32(codec.AppendUvarint(dst, l.First), l.Pieces)
+	return append(codec.AppendUvarint(dst, l.Bytes), l.Last[:]...)
+}
+
+func (l *Link) read(r *codec.Reader) {
+	if *l = (Link{r.Uvarint(), r.U32(), r.Uvarint(), r.Array16()}); l.First == 0 || l.Pieces == 0 {
+		r.Fail(errValue)
+	}
+}
+
+// Piece returns the piece with an [Aside.ID].
+func (r Reader) Piece(number uint64, id [16]byte) (Aside, error) {
+	seq, err := r.AsideByID(number, id)
+	if err != nil {
+		return Aside{}, err
+	}
+	a, err := r.Aside(number, seq)
+	if err == nil && a.Page.Spans[0].State != SpanPiece {
+		err = ErrNotFound
+	}
+	return a, err
+}
+
+// Uploaded returns the message ids of up to limit pieces of an upload, from an index on. name is the [Aside.ID] of its
+// newest piece. Use it on a snapshot.
+func (r Reader) Uploaded(number uint64, name [16]byte, nowMillis int64, from uint32, limit int) ([][16]byte, error) {
+	newest, err := r.Piece(number, name)
+	if err == nil && int64(newest.Address.NotAfterMinutes)*60_000 <= nowMillis {
+		return nil, nil
+	}
+	var ids [][16]byte
+	for i := from; err == nil && i < newest.Link.Pieces && len(ids) < limit; i++ {
+		piece := newest
+		if i+1 < newest.Link.Pieces {
+			piece, err = r.Piece(number, newest.Link.Name(i))
+		}
+		if err == nil {
+			ids = append(ids, piece.Link.Last)
+		}
+	}
+	if errors.Is(err, ErrNotFound) {
+		err = nil
+	}
+	return ids, err
+}

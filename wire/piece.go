@@ -1,0 +1,151 @@
+package wire
+
+import (
+	"math"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// The options of a clear header whose value is a [Link]. A header has one of them at most.
+const (
+	HeaderPiece uint8 = 5 // critical: this is a piece of a large body, and is never delivered
+	HeaderLarge uint8 = 6 // the body of this message lies in pieces
+)
+
+// Link is the place of a piece in its upload, or that of the large message behind the last piece.
+type Link struct {
+	Piece    bool
+	Upload   [16]byte
+	Index    uint32   // how many pieces come before
+	Previous [16]byte // the message id of the last of these
+}
+
+const linkBytes = 16 + 4 + 16
+
+// SetLink makes h the header of a piece, or of a large message.
+func (h *ClearHeader) SetLink(l Link) {
+	tag := HeaderLarge // not critical: an older receiver could not read the other messages of a delivery
+	if l.Piece {
+		tag = HeaderPiece | OptionCritical
+	}
+	h.Options = h.Options.Set(tag, append(codec.AppendU32(l.Upload[:], l.Index), l.Previous[:]...))
+}
+
+// Link returns the link of a piece or a large message.
+func (h *ClearHeader) Link() (l Link, ok bool) {
+	value, piece := h.Options.Get(HeaderPiece)
+	if !piece {
+		value, _ = h.Options.Get(HeaderLarge)
+	}
+	if len(value) != linkBytes {
+		return l, false
+	}
+	r := codec.NewReader(value)
+	return Link{piece, r.Array16(), r.U32(), r.Array16()}, true
+}
+
+// UploadShow asks which pieces of one of the principal's uploads a mailbox has. [UploadInfo] answers it.
+type UploadShow struct {
+	Mailbox MailboxRef
+	Upload  [16]byte
+	Message [16]byte // the keyed id that the large message will have, zero if it has none
+	From    uint32   // the index of the first piece to list
+	Bytes   uint64   // how many the pieces will have at least
+	Options Options
+}
+
+// Type returns TypeUploadShow.
+func (m *UploadShow) Type() Type { return TypeUploadShow }
+
+// Append appends the payload.
+func (m *UploadShow) Append(dst []byte) []byte {
+	dst = append(append(appendMailbox(dst, &m.Mailbox), m.Upload[:]...), m.Message[:]...)
+	return appendOptions(codec.AppendUvarint(codec.AppendU32(dst, m.From), m.Bytes), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *UploadShow) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Mailbox, m.Upload, m.Message, m.From, m.Bytes = readMailbox(&r), r.Array16(), r.Array16(), r.U32(), r.Uvarint()
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeUploadShow)
+}
+
+// UploadInfo answers an [UploadShow].
+type UploadInfo struct {
+	Stored  bool       // the mailbox remembers the message's id, so it needs no pieces
+	IDs     [][16]byte // of the next pieces; none if it has no more
+	Options Options
+}
+
+// Type returns TypeUploadInfo.
+func (m *UploadInfo) Type() Type { return TypeUploadInfo }
+
+// Append appends the payload.
+func (m *UploadInfo) Append(dst []byte) []byte {
+	flags := byte(0)
+	if m.Stored {
+		flags = 1
+	}
+	dst = codec.AppendUvarint(append(dst, flags), uint64(len(m.IDs)))
+	for i := range m.IDs {
+		dst = append(dst, m.IDs[i][:]...)
+	}
+	return appendOptions(dst, m.Options)
+}
+
+// Decode decodes a payload.
+func (m *UploadInfo) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Stored = readFlags(&r, 1) != 0
+	m.IDs = readList(&r, m.IDs, PageItems, 16, func(r *codec.Reader, id *[16]byte) { *id = r.Array16() })
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypeUploadInfo)
+}
+
+// PieceGet asks for a piece of a large message that the principal has leased. A [PeekReply] with one item answers it.
+type PieceGet struct {
+	Mailbox MailboxRef
+	Lease   [8]byte
+	Seq     uint64
+	Index   uint32
+	Options Options
+}
+
+// Type returns TypePieceGet.
+func (m *PieceGet) Type() Type { return TypePieceGet }
+
+// Append appends the payload.
+func (m *PieceGet) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(append(appendMailbox(dst, &m.Mailbox), m.Lease[:]...), m.Seq)
+	return appendOptions(codec.AppendU32(dst, m.Index), m.Options)
+}
+
+// Decode decodes a payload.
+func (m *PieceGet) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.Mailbox, m.Lease = readMailbox(&r), readArray8(&r)
+	m.Seq, m.Index = readNumber(&r, "seq", 1, math.MaxUint64), r.U32()
+	m.Options = readOptions(&r, m.Options)
+	return finish(&r, TypePieceGet)
+}
+
+// infoPieces is the option of a MailboxInfo that has two varints: see [MailboxInfo.Pieces].
+const infoPieces = 6
+
+// SetPieces says what [MailboxInfo.Pieces] returns.
+func (m *MailboxInfo) SetPieces(pieces, uploadBytes uint64) {
+	if pieces > 0 {
+		m.Options = m.Options.Set(infoPieces, codec.AppendUvarint(codec.AppendUvarint(nil, pieces), uploadBytes))
+	}
+}
+
+// Pieces returns how many pieces the mailbox has, and the bytes of those that belong to no message.
+func (m *MailboxInfo) Pieces() (pieces, uploadBytes uint64) {
+	value, _ := m.Options.Get(infoPieces)
+	r := codec.NewReader(value)
+	if pieces, uploadBytes = r.Uvarint(), r.Uvarint(); r.Done() != nil {
+		return 0, 0
+	}
+	return pieces, uploadBytes
+}
