@@ -140,6 +140,31 @@ func (b *Broker) Mistaken() (all, mistaken int, err error) {
 	return all, mistaken, err
 }
 
+// RelocatedShared counts the shared bodies of the first mail group in bodies/.
+func (b *Broker) RelocatedShared(t interface{ Fatal(...any) }) (n int) {
+	all, err := b.stores().Relocated(1, 0, 1<<62)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range all {
+		if all[i].IsShared() {
+			n++
+		}
+	}
+	return n
+}
+
+// SpoilRelocated puts zeros into bodies/ in the place of the first live body of the first mail group.
+func (b *Broker) SpoilRelocated() error {
+	live, _, err := b.stores().Reader(1).Live(0, 1<<62, 1)
+	if err != nil {
+		return err
+	}
+	relocation := b.stores().NewRelocation(1)
+	relocation.Put(&live[0], make([]byte, live[0].Length))
+	return errors.Join(relocation.Commit(), relocation.Close())
+}
+
 // Sweep deletes the relocated bodies whose messages are done with.
 func (b *Broker) Sweep(ctx context.Context) (err error) {
 	for _, g := range b.node.Mail() {

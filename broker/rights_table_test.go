@@ -28,6 +28,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 
 		{newSender(box).batch(sealed(50)), onBox(send)},
 		{sendMany(newSender(box).batch(sealed(50))), onBox(send)},
+		{fanoutTo(sealed(50), box), onBox(send)},
 		{&wire.SessionPut{Mailbox: box, Inits: [][]byte{sessionHeader()}}, onBox(send)},
 		{&wire.SessionGet{Mailbox: box, IDs: [][16]byte{other}}, onBox(receive)},
 		{pull(box), onBox(receive)},
@@ -265,6 +266,8 @@ func isDenial(answer wire.Message) bool {
 	switch m := answer.(type) {
 	case *wire.Failure:
 		return m.Code == wire.CodePermissionDenied || strings.Contains(m.Detail, "that you have a right to")
+	case *wire.FanoutReply:
+		return m.Results[0].Code == wire.CodePermissionDenied || m.Results[0].Code == wire.CodeMailboxGone
 	case *wire.MailboxCreateReply:
 		return m.Items[0].Code == wire.CodePermissionDenied
 	case *wire.LeaseReply:

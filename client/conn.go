@@ -116,7 +116,7 @@ func (a alive) Read(b []byte) (int, error) {
 
 func (c *conn) sayHello(cluster, software string) error {
 	hello := wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version, Client: software,
-		Capabilities: wire.ClientCodePaused}
+		Capabilities: wire.ClientCodePaused | wire.ClientShared}
 	hex.Decode(hello.Cluster[:], []byte(cluster))
 	hello.SetSessions(sessionWindow)
 	_, unsent := c.tls.Write(wire.AppendFrame(nil, c.calls.next(), &hello))

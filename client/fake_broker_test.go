@@ -41,6 +41,7 @@ type fakeCluster struct {
 	skew      time.Duration
 	ttl       time.Duration
 	caps      wire.Capabilities
+	opens     Opens              // of all mailboxes
 	keepsKeys bool               // mailboxes can keep private keys
 	signer    *envelope.Identity // signs ttl if it is above 14 days
 	undying   bool               // expired messages are delivered all the same

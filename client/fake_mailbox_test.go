@@ -163,6 +163,7 @@ func (b *fakeBox) resolve() wire.Message {
 		TimeMillis: b.f.now().UnixMilli(),
 	}
 	m.SetKeys(b.keys)
+	m.SetOpens(b.f.opens)
 	m.SetLineage(b.lineage)
 	if signer := b.f.signer; signer != nil {
 		if signed, err := signer.SignLife(b.id, b.f.ttl); err == nil {

@@ -82,6 +82,8 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 		return c.onBox(m.Name, func(b *fakeBox) wire.Message { return b.publish(c.principal, m) })
 	case *wire.Send:
 		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.send(c.principal, m) })
+	case *wire.Fanout:
+		return c.fanout(m)
 	case *wire.SessionGet:
 		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.getSessions(m) })
 	case *wire.Pull:

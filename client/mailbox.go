@@ -46,12 +46,13 @@ type mailbox struct {
 
 	answers answers // see Client.Request
 
-	mu     sync.Mutex
-	known  *resolved
-	sender *Sender   // shared by all calls of Client.Send
-	keepAt time.Time // when keep looks at the keys again
-	keptID [16]byte  // the mailbox that keepAt is about
-	keptIn uint64    // the incarnation that keepAt is about
+	mu      sync.Mutex
+	known   *resolved
+	sender  *Sender   // shared by all calls of Client.Send
+	sealers []*sealer // for fan-outs, while none uses them
+	keepAt  time.Time // when keep looks at the keys again
+	keptID  [16]byte  // the mailbox that keepAt is about
+	keptIn  uint64    // the incarnation that keepAt is about
 }
 
 // resolved holds what was known about a mailbox at one time. It must not be changed.

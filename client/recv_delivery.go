@@ -273,7 +273,13 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	header := wire.AppendClearHeader(space[:0], &item.Header)
 	var o envelope.Opened
 	body := make([]byte, 0, len(item.Sealed)-envelope.Overhead)
-	switch err := session.OpenInto(&o, body, header, item.Sealed, form); {
+	var err error
+	if own, shared := item.Header.CutShared(item.Sealed); len(shared) > 0 {
+		err = session.OpenShared(&o, body, header, own, shared, form)
+	} else {
+		err = session.OpenInto(&o, body, header, own, form)
+	}
+	switch {
 	case errors.Is(err, envelope.ErrUnsupported):
 		return refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
 	case err != nil:

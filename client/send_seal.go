@@ -63,28 +63,12 @@ func (s *sealer) nameKeyed(p *Pending, session *sendSession, now time.Time) {
 	p.tag = id.BodyTag(session.mailbox.ID, p.header.ID, p.givenBody())
 }
 
-// sealInto seals the message into its buffer, behind the body. The header is made for the session and the present time.
+// sealInto seals the message into its buffer, behind the body.
 func (s *sealer) sealInto(p *Pending, session *sendSession, message *envelope.Message, here time.Time) error {
-	now, err := s.c.clusterTime(here)
+	header, err := s.makeHeader(p, session, here)
 	if err != nil {
 		return err
 	}
-	p.session = session
-	p.header.Type, p.header.Flags = wire.BodySealed, session.flags
-	p.header.NotAfterMinutes = uint32(now.Add(session.ttl).Unix() / 60)
-	if p.extra != nil {
-		if err := p.extra.owner.check(session.owner); err != nil {
-			return err
-		}
-		if err := s.limitLife(p, now, here); err != nil {
-			return err
-		}
-		if err := p.delay(now); err != nil {
-			return err
-		}
-	}
-	p.header.Epoch, p.header.Session = session.Epoch(), session.ID()
-	header := wire.AppendClearHeader(s.scratch[:0], &p.header)
 	n := len(p.body)
 	p.body = p.buf.b[:n]
 	message.Body = p.body
@@ -95,6 +79,30 @@ func (s *sealer) sealInto(p *Pending, session *sendSession, message *envelope.Me
 	p.buf.b = sealed
 	p.body, p.sealed = sealed[:n], sealed[n:]
 	return nil
+}
+
+// makeHeader makes the message's header for the session and the present time. Its bytes are valid until the next call.
+func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([]byte, error) {
+	now, err := s.c.clusterTime(here)
+	if err != nil {
+		return nil, err
+	}
+	p.session = session
+	p.header.Type, p.header.Flags = wire.BodySealed, session.flags
+	p.header.NotAfterMinutes = uint32(now.Add(session.ttl).Unix() / 60)
+	if p.extra != nil {
+		if err := p.extra.owner.check(session.owner); err != nil {
+			return nil, err
+		}
+		if err := s.limitLife(p, now, here); err != nil {
+			return nil, err
+		}
+		if err := p.delay(now); err != nil {
+			return nil, err
+		}
+	}
+	p.header.Epoch, p.header.Session = session.Epoch(), session.ID()
+	return wire.AppendClearHeader(s.scratch[:0], &p.header), nil
 }
 
 // lifeLeast is the shortest life that a message can have: its end is told in minutes.

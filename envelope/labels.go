@@ -30,6 +30,8 @@ const (
 	labelSessionID  = "sealmq/session-id/v1"
 	labelMessageKey = "sealmq/msg-key/v1" // export context of k_msg
 
+	labelShared = "sealmq/shared-body/v1" // AAD
+
 	labelMessage    = "sealmq/m/v1"   // AAD of a message
 	labelMessageSig = "sealmq/msg/v1" // per-message signature
 )

@@ -65,6 +65,7 @@ const (
 
 	tagCompressed = tagCritical | 8
 	tagLarge      = tagCritical | 10 // 9 stays unknown: a frozen vector says so
+	tagShared     = tagCritical | 12
 )
 
 // Options are what a sender tells the receiver besides the body. Only the receiver can read them. Zero values are left
@@ -82,6 +83,8 @@ type Options struct {
 	CompressedFrom uint64
 	// LargeBytes says that the real body has so many bytes and lies in pieces. This one is the id of the last piece.
 	LargeBytes uint64
+
+	shared *sharedKey // of the own part of a message with a [Shared] body
 }
 
 // Message is a message to seal.
@@ -161,6 +164,9 @@ func (o *Options) encodedLen() (size int, count byte) {
 	if o.LargeBytes > 0 {
 		add(codec.UvarintLen(o.LargeBytes))
 	}
+	if o.shared != nil {
+		add(len(o.shared))
+	}
 	return size, count
 }
 
@@ -192,6 +198,9 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if o.CompressedFrom|o.LargeBytes != 0 {
 		dst = appendLength(appendLength(dst, tagCompressed, o.CompressedFrom), tagLarge, o.LargeBytes)
+	}
+	if o.shared != nil {
+		dst = codec.AppendBytes(append(dst, tagShared), o.shared[:])
 	}
 	return dst
 }
@@ -248,6 +257,11 @@ func (o *Options) set(tag byte, value []byte) error {
 		if o.Headers, err = readHeaders(value); err != nil {
 			return err
 		}
+	case tagShared:
+		if len(value) != len(o.shared) {
+			return fmt.Errorf("option %d is no key with a hash", tag)
+		}
+		o.shared = (*sharedKey)(value)
 	default:
 		if tag&tagCritical != 0 {
 			return fmt.Errorf("%w: critical option %d", ErrUnsupported, tag)
@@ -280,6 +294,13 @@ func (m *Message) MaxSealedLen() int {
 	return padded + Overhead
 }
 
+// appendInside appends what is inside the seal between signature and padding.
+func (m *Message) appendInside(dst []byte, sequence uint64) []byte {
+	_, count := m.Options.encodedLen()
+	dst = m.Options.append(append(codec.AppendUvarint(dst, sequence), count))
+	return codec.AppendBytes(dst, m.Body)
+}
+
 // seal appends the sealed message to dst.
 func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 	_, size := m.insideLen(sequence)
@@ -291,10 +312,7 @@ func (s *sealer) seal(dst, header []byte, sequence uint64, m *Message) []byte {
 	if m.Form&FormSigned != 0 {
 		inside = inside[:signatureBytes]
 	}
-	inside = codec.AppendUvarint(inside, sequence)
-	_, count := m.Options.encodedLen()
-	inside = m.Options.append(append(inside, count))
-	inside = codec.AppendBytes(inside, m.Body)
+	inside = m.appendInside(inside, sequence)
 	written := len(inside)
 	inside = inside[:size]
 	clear(inside[written:])

@@ -124,7 +124,11 @@ func (s *ReceiveSession) Open(dst, header, sealed []byte, form Form) (*Opened, e
 
 // OpenInto is like [ReceiveSession.Open], but fills an Opened that the caller can reuse. After an error, o is empty.
 func (s *ReceiveSession) OpenInto(o *Opened, dst, header, sealed []byte, form Form) error {
-	if err := s.sealer.open(o, dst, header, sealed, form); err != nil {
+	err := s.sealer.open(o, dst, header, sealed, form)
+	if err == nil && o.shared != nil {
+		err = errOnlyOwnPart
+	}
+	if err != nil {
 		*o = Opened{}
 		return fmt.Errorf("opening a message: %w", err)
 	}

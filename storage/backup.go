@@ -73,8 +73,8 @@ func (s *Stores) Relocated(group uint16, from, to uint64) (all []Placed, err err
 	return all, iter.Error()
 }
 
-// IsLive reports whether a message is not done with.
-func (r Reader) IsLive(number, seq uint64) (bool, error) { return newLiveness(r).of(number, seq) }
+// IsLive reports whether a body still has a message that is not done with. Use it on a snapshot.
+func (r Reader) IsLive(m *Placed) (bool, error) { return newLiveness(r).body(m) }
 
 // PlantRows writes rows that come from a backup and from no entry, before the group's machine is opened.
 func (s *Stores) PlantRows(group uint16, put func(*Batch)) error {

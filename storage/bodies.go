@@ -12,7 +12,8 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Placed is a live message and the address of its body.
+// Placed is a live message and the address of its body. Of a message with a shared body, that is the address of its own
+// part. The shared body is placed by itself, with 0 for mailbox and number.
 type Placed struct {
 	Mailbox, Seq uint64
 	Address

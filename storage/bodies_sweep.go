@@ -99,7 +99,7 @@ func (w *sweep) relocation(next []byte) error {
 	var all, dead int64
 	for i := range w.list {
 		m := &w.list[i]
-		live, err := w.liveness.of(m.Mailbox, m.Seq)
+		live, err := w.liveness.body(m)
 		if err != nil {
 			return err
 		}

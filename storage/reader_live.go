@@ -11,7 +11,7 @@ import (
 )
 
 // EachLive calls fn with each live message of a group whose body came in one of the entries in [from, to), mailbox by
-// mailbox. fn must not keep the message. Use EachLive on a snapshot.
+// mailbox, and with each shared body of these: see [Placed]. fn must not keep the message. Use EachLive on a snapshot.
 func (r Reader) EachLive(from, to uint64, fn func(m *Placed)) error {
 	return r.eachLive(&liveSearch{from: from, to: to, found: fn})
 }
@@ -29,6 +29,9 @@ type liveSearch struct {
 	from, to uint64 // entries
 	found    func(*Placed)
 	one      Placed // reused for every call of found, to save allocations
+
+	onlyShared bool // look for shared bodies only
+	seen       map[sharedPlace]struct{}
 }
 
 func (r Reader) eachLive(l *liveSearch) (err error) {
@@ -45,7 +48,7 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 		if emptyState(row) {
 			return nil
 		}
-		if err := s.decode(row); err != nil {
+		if err := s.decode(row); err != nil || l.onlyShared && s.Shared == 0 {
 			return err
 		}
 		return l.mailbox(r, iter, binary.BigEndian.Uint64(k[3:]), &s)
@@ -129,8 +132,7 @@ func (l *liveSearch) aside(r Reader, number, next uint64) (err error) {
 		if a.Address.Index >= l.to {
 			return ErrStop
 		}
-		l.one = Placed{number, a.Seq, a.Address}
-		l.found(&l.one)
+		l.message(number, a.Seq, &a.Address)
 		return nil
 	})
 }
@@ -149,8 +151,7 @@ func (l *liveSearch) messages(page *pageOf, first uint64, addresses []Address) e
 			return err
 		}
 		if !done {
-			l.one = Placed{page.number, seq, *a}
-			l.found(&l.one)
+			l.message(page.number, seq, a)
 		}
 	}
 	return nil
@@ -193,12 +194,21 @@ func (p *pageOf) done(seq uint64) (bool, error) {
 type liveness struct {
 	reader    Reader
 	mailboxes map[uint64]*pageOf // nil if the mailbox was deleted
+	shared    sharedLiveness
 }
 
 // maxLivenessMailboxes bounds how many mailboxes a liveness remembers.
 const maxLivenessMailboxes = 10_000
 
 func newLiveness(r Reader) *liveness { return &liveness{reader: r, mailboxes: map[uint64]*pageOf{}} }
+
+// body reports whether a body is live. It must be asked in the order of their addresses.
+func (l *liveness) body(m *Placed) (bool, error) {
+	if m.IsShared() {
+		return l.shared.of(l.reader, m)
+	}
+	return l.of(m.Mailbox, m.Seq)
+}
 
 func (l *liveness) of(number, seq uint64) (bool, error) {
 	p, known := l.mailboxes[number]

@@ -11,6 +11,7 @@ type LiveWalk struct {
 	From, To uint64
 	Limit    int
 
+	onlyShared    bool
 	span          uint64 // how many entries the next step looks at; 0 for all
 	found, sorted []Placed
 	order         []uint64
@@ -19,7 +20,7 @@ type LiveWalk struct {
 // Next returns the next messages, perhaps none, and moves From behind their entries. They are valid until the next
 // call. Use it on a snapshot, which may be another each time.
 func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
-	search := &liveSearch{from: w.From, to: w.To}
+	search := &liveSearch{from: w.From, to: w.To, onlyShared: w.onlyShared}
 	if w.span > 0 {
 		search.to = w.From + min(w.span, w.To-w.From)
 	}
@@ -40,6 +41,9 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 		w.span = search.to - w.sorted[0].Index
 	}
 	w.From = search.to
+	if len(search.seen) >= maxSeenShared { // some may have been found twice
+		w.sorted = slices.CompactFunc(w.sorted, func(a, b Placed) bool { return comparePlaces(&a, &b) == 0 })
+	}
 	return w.sorted, nil
 }
 

@@ -15,13 +15,48 @@ type Address struct {
 	Epoch           uint32
 	NotAfterMinutes uint32
 	Digest          [16]byte
+	// Shared is where the end of the body record is, if messages of other mailboxes end with the same bytes. They come
+	// earlier in the entry, and Length includes them.
+	Shared Extent
 }
+
+// Extent is a part of an entry.
+type Extent struct{ Offset, Length uint32 }
+
+// JoinDigests returns the digest of a message with a shared body: the first halves of those of its parts.
+func JoinDigests(own, shared [16]byte) [16]byte {
+	copy(own[8:], shared[:8])
+	return own
+}
+
+// Parts returns the addresses of the two parts of a message with a shared body. Each is read, relocated and fetched
+// like the body of any message. Their digests have no second half. own still says where shared begins.
+func (a *Address) Parts() (own, shared Address) {
+	shared = Address{Index: a.Index, Term: a.Term, Offset: a.Shared.Offset, Length: a.Shared.Length}
+	copy(shared.Digest[:], a.Digest[8:])
+	own = *a
+	own.Length, own.Shared.Length = a.ownLength(), 0
+	clear(own.Digest[8:])
+	return own, shared
+}
+
+// Matches reports whether a record with this digest is the one that was stored at the address.
+func (a *Address) Matches(digest [16]byte) bool {
+	if digest == a.Digest {
+		return true
+	}
+	clear(digest[8:])
+	return digest == a.Digest
+}
+
+func (a *Address) ownLength() uint32 { return a.Length - a.Shared.Length }
 
 const (
 	addressEntry    = 1 << 0 // another entry than that of the message before
 	addressEpoch    = 1 << 1 // another epoch
 	addressNotAfter = 1 << 2 // another not-after
-	addressFlags    = addressEntry | addressEpoch | addressNotAfter
+	addressShared   = 1 << 3 // it has a shared body
+	addressFlags    = addressEntry | addressEpoch | addressNotAfter | addressShared
 )
 
 // leastAddress is the size of the smallest address.
@@ -41,7 +76,7 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 			dst = codec.AppendUvarint(dst, a.Index-last.Index)
 			dst = codec.AppendUvarint(dst, a.Term-last.Term)
 			dst = codec.AppendUvarint(dst, uint64(a.StoredMillis-last.StoredMillis))
-			last.Offset, last.Length = 0, 0
+			last.Offset, last.Length, last.Shared = 0, 0, Extent{}
 		}
 		if a.Epoch != last.Epoch {
 			dst[flags] |= addressEpoch
@@ -52,9 +87,14 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 			dst = codec.AppendU32(dst, a.NotAfterMinutes)
 		}
 		// Records follow each other in the entry, so the gap between two of them is small.
-		dst = codec.AppendUvarint(dst, uint64(a.Offset-(last.Offset+last.Length)))
-		dst = codec.AppendUvarint(dst, uint64(a.Length))
+		dst = codec.AppendUvarint(dst, uint64(a.Offset-(last.Offset+last.ownLength())))
+		dst = codec.AppendUvarint(dst, uint64(a.ownLength()))
 		dst = append(dst, a.Digest[:]...)
+		if a.Shared.Length > 0 {
+			dst[flags] |= addressShared
+			dst = codec.AppendUvarint(dst, uint64(a.Shared.Offset))
+			dst = codec.AppendUvarint(dst, uint64(a.Shared.Length))
+		}
 		last = *a
 	}
 	return dst
@@ -75,7 +115,7 @@ func readAddresses(r *codec.Reader, limit int) []Address {
 			NotAfterMinutes: last.NotAfterMinutes,
 		}
 		flags := r.U8()
-		end := last.Offset + last.Length
+		end := last.Offset + last.ownLength()
 		if flags&addressEntry != 0 {
 			a.Index += r.Uvarint()
 			a.Term += r.Uvarint()
@@ -97,6 +137,13 @@ func readAddresses(r *codec.Reader, limit int) []Address {
 		a.Offset = end + uint32(r.Length(1<<32-1))
 		a.Length = uint32(r.Length(1<<32 - 1))
 		copy(a.Digest[:], r.Take(16))
+		if flags&addressShared != 0 {
+			a.Shared.Offset = uint32(r.Length(int(a.Offset)))
+			a.Shared.Length = uint32(r.Length(int(a.Offset - a.Shared.Offset)))
+			if a.Length += a.Shared.Length; a.Shared.Length == 0 || a.Length <= a.Shared.Length {
+				r.Fail(errValue)
+			}
+		}
 		last = *a
 	}
 	return out

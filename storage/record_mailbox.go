@@ -143,6 +143,7 @@ type MailboxState struct {
 	// Messages counted by state. Returned ones are ready and were leased before; fresh ones are not counted here.
 	Leased, Delayed, Dead, Returned uint64
 	Bytes                           uint64 // of the body records of all messages that are not done with
+	Shared                          uint64 // of Bytes, are shared bodies
 	Ended                           Ended
 	// Aside counts messages that have left the line, and are counted above, too. Head may be above their numbers.
 	Aside AsideCounts
@@ -230,7 +231,7 @@ func (s *MailboxState) InlineFirst() uint64 { return s.Next - uint64(len(s.Inlin
 func NewMailboxState() MailboxState { return MailboxState{Head: 1, Next: 1, Base: 1} }
 
 func (s *MailboxState) append(dst []byte) []byte {
-	more := s.Ended != Ended{} || s.Aside.Any()
+	more := s.Ended != Ended{} || s.Aside.Any() || s.Shared > 0
 	if more {
 		dst = append(dst, endedVersion)
 		for _, v := range s.more() {
@@ -259,7 +260,26 @@ func (s *MailboxState) append(dst []byte) []byte {
 			dst = codec.AppendUvarint(dst, e.Aside)
 		}
 	}
-	return s.appendInline(dst)
+	return appendShared(s.appendInline(dst), s.Shared)
+}
+
+// appendShared ends a row of endedVersion with the bytes of shared bodies, if there are any.
+func appendShared(dst []byte, bytes uint64) []byte {
+	if bytes == 0 {
+		return dst
+	}
+	return codec.AppendUvarint(dst, bytes)
+}
+
+// readShared reads what appendShared wrote, a part of all bytes. needed says that the row has nothing else for which it
+// would have that version.
+func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
+	if r.Len() > 0 || needed {
+		if bytes = r.Uvarint(); bytes == 0 || bytes > all {
+			r.Fail(errValue)
+		}
+	}
+	return bytes
 }
 
 // more returns the counts that a row of addressVersion does not have, because all of them are 0.
@@ -298,9 +318,6 @@ func (s *MailboxState) decode(row []byte) error {
 		for _, v := range s.more() {
 			*v = r.Uvarint()
 		}
-		if s.Ended == (Ended{}) && !s.Aside.Any() {
-			r.Fail(errValue)
-		}
 	}
 	s.Base = r.Uvarint()
 	s.Head = s.Base + r.Uvarint()
@@ -330,6 +347,9 @@ func (s *MailboxState) decode(row []byte) error {
 	}
 	s.Epochs = epochs
 	s.readInline(&r)
+	if more {
+		s.Shared = readShared(&r, s.Bytes, s.Ended == Ended{} && !s.Aside.Any())
+	}
 	return damaged("mailbox state", r.Done())
 }
 
@@ -376,14 +396,14 @@ type GroupState struct {
 	// itself.
 	DedupWindow, SessionDay, ExpiryBucket uint32
 	ExpiryMailbox                         uint64
-	// Bytes is the sum of Bytes of all mailboxes.
-	Bytes uint64
+	// Bytes and Shared are the sums of those of all mailboxes.
+	Bytes, Shared uint64
 	// Ended is the sum of Ended of all mailboxes, deleted ones too.
 	Ended Ended
 }
 
 func (g *GroupState) append(dst []byte) []byte {
-	if g.Ended == (Ended{}) {
+	if g.Ended == (Ended{}) && g.Shared == 0 {
 		dst = append(dst, groupVersion)
 	} else {
 		dst = codec.AppendU64(append(dst, endedVersion), g.Ended.Expired)
@@ -394,18 +414,20 @@ func (g *GroupState) append(dst []byte) []byte {
 	dst = codec.AppendU32(dst, g.SessionDay)
 	dst = codec.AppendU32(dst, g.ExpiryBucket)
 	dst = codec.AppendU64(dst, g.ExpiryMailbox)
-	return codec.AppendU64(dst, g.Bytes)
+	return appendShared(codec.AppendU64(dst, g.Bytes), g.Shared)
 }
 
 func (g *GroupState) decode(row []byte) error {
 	r := codec.NewReader(row)
 	*g = GroupState{}
-	if versionIn(&r, groupVersion, endedVersion) == endedVersion {
-		if g.Ended = (Ended{r.U64(), r.U64()}); g.Ended == (Ended{}) {
-			r.Fail(errValue)
-		}
+	more := versionIn(&r, groupVersion, endedVersion) == endedVersion
+	if more {
+		g.Ended = Ended{r.U64(), r.U64()}
 	}
 	g.NextMailbox, g.DedupWindow, g.SessionDay, g.ExpiryBucket = r.U64(), r.U32(), r.U32(), r.U32()
 	g.ExpiryMailbox, g.Bytes = r.U64(), r.U64()
+	if more {
+		g.Shared = readShared(&r, g.Bytes, g.Ended == Ended{})
+	}
 	return damaged("group", r.Done())
 }

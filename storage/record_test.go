@@ -106,11 +106,11 @@ var (
 func sampleAddresses() []Address {
 	const index, stored = 1 << 40, 1_800_000_000_000
 	return []Address{
-		{index, 7, stored, 100, 1200, 3, 30_000_000, id16(1)},
-		{index, 7, stored, 1350, 900, 3, 30_000_000, id16(2)},
-		{index, 7, stored, 2260, 1, 4, 30_000_001, id16(3)},
-		{index + 1, 7, stored, 30, 1200, 4, 30_000_001, id16(4)},
-		{index + 300, 9, stored + 5_000, 64, 1201, 3, 30_000_002, id16(5)},
+		{index, 7, stored, 100, 1200, 3, 30_000_000, id16(1), Extent{}},
+		{index, 7, stored, 1350, 900, 3, 30_000_000, id16(2), Extent{}},
+		{index, 7, stored, 2260, 1, 4, 30_000_001, id16(3), Extent{}},
+		{index + 1, 7, stored, 30, 1200, 4, 30_000_001, id16(4), Extent{}},
+		{index + 300, 9, stored + 5_000, 64, 1201, 3, 30_000_002, id16(5), Extent{}},
 	}
 }
 
@@ -180,6 +180,13 @@ func samples() map[string]record {
 		"mailbox with signed life": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
 			Settings: []Setting{{1, 3_600_000_000}}, SignedLife: []byte("signed"),
+		},
+		"group with shared bodies": &GroupState{NextMailbox: 9, Bytes: 5000, Shared: 4000},
+		"mailbox state with shared bodies": &MailboxState{
+			Base: 1, Head: 1, Next: 3, Bytes: 4300, Shared: 4000, Inline: []Address{
+				{Index: 7, Term: 2, Offset: 4500, Length: 4150, Digest: id16(1), Shared: Extent{20, 4000}},
+				{Index: 7, Term: 2, Offset: 4700, Length: 150, Digest: id16(2)},
+			},
 		},
 		"new mailbox state": &state,
 		"mailbox state with ended messages": &MailboxState{

@@ -23,6 +23,8 @@ func FuzzSend(f *testing.F)                { fuzzMessage(f, TypeSend) }
 func FuzzSendMany(f *testing.F)            { fuzzMessage(f, TypeSendMany) }
 func FuzzSendManyReply(f *testing.F)       { fuzzMessage(f, TypeSendManyReply) }
 func FuzzSendReply(f *testing.F)           { fuzzMessage(f, TypeSendReply) }
+func FuzzFanout(f *testing.F)              { fuzzMessage(f, TypeFanout) }
+func FuzzFanoutReply(f *testing.F)         { fuzzMessage(f, TypeFanoutReply) }
 func FuzzSessionPut(f *testing.F)          { fuzzMessage(f, TypeSessionPut) }
 func FuzzSessionPutReply(f *testing.F)     { fuzzMessage(f, TypeSessionPutReply) }
 func FuzzSessionGet(f *testing.F)          { fuzzMessage(f, TypeSessionGet) }

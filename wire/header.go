@@ -44,6 +44,7 @@ const (
 	HeaderOrderingKey uint8 = 1 // 8 bytes
 	HeaderNotBefore   uint8 = 2 // u32 unix minutes
 	HeaderPriority    uint8 = 3 // u8
+	HeaderShared      uint8 = 4 // u32: the length of the shared body
 )
 
 // ClearHeader is the part of a message that nodes can read. The seal covers its exact bytes, so nodes store and deliver

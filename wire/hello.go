@@ -24,11 +24,13 @@ const (
 	CapLife        Capabilities = 1 << 4 // a message may have a shorter life than its mailbox gives it
 	CapSendMany    Capabilities = 1 << 5 // several sends may share a request
 	CapPatterns    Capabilities = 1 << 8 // PatternSubscribe and AckMany are served
+	CapFanout      Capabilities = 1 << 9 // the node knows Fanout
 )
 
 // The capabilities of clients.
 const (
 	ClientCodePaused Capabilities = 1 << 0 // they know CodePaused; others get CodeFull in its place
+	ClientShared     Capabilities = 1 << 9 // they take shared bodies; others get only the own part of such a message
 )
 
 // Proofs are the ways in which a client can prove its identity to a node. Bits are only ever added.

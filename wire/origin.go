@@ -59,6 +59,12 @@ func (m *Send) SetLineage(b []byte) { m.Options = m.Options.setSome(sendLineage,
 // Lineage returns what SetLineage has added.
 func (m *Send) Lineage() []byte { return m.Options.value(sendLineage) }
 
+// SetLineage is as [Send.SetLineage].
+func (m *SessionPut) SetLineage(b []byte) { m.Options = m.Options.setSome(sendLineage, b) }
+
+// Lineage returns what SetLineage has added.
+func (m *SessionPut) Lineage() []byte { return m.Options.value(sendLineage) }
+
 // SetLineage adds the lineage of the owner's key, if it has one.
 func (m *KeyRecordPublish) SetLineage(b []byte) { m.Options = m.Options.setSome(publishLineage, b) }
 

@@ -184,6 +184,8 @@ func (g random) fit(m Message) {
 		m.EpochHigh = max(m.EpochLow, m.EpochHigh)
 	case *Send:
 		g.fitSend(m)
+	case *Fanout:
+		g.fitFanout(m)
 	case *Deliver:
 		g.fitDeliver(m)
 	case *SendReply:
@@ -286,6 +288,21 @@ func (g random) header(sessions []SessionRef, index uint8) ClearHeader {
 		h.Flags |= HeaderOptions
 	}
 	return h
+}
+
+func (g random) fitFanout(m *Fanout) {
+	m.Shared, m.Sends = g.sized("Sealed"), nil
+	for n := 1 + g.IntN(3); len(m.Sends) < n; {
+		s := g.message(TypeSend).(*Send)
+		if len(s.Items) == 0 {
+			continue
+		}
+		item := &s.Items[0]
+		s.Sessions, s.Items = []SessionRef{s.Sessions[item.Session]}, s.Items[:1]
+		item.Session, item.Header.Options, item.Header.Flags = 0, nil, item.Header.Flags|HeaderOptions
+		item.Header.SetSharedBytes(len(m.Shared))
+		m.Sends = append(m.Sends, *s)
+	}
 }
 
 func (g random) fitSend(m *Send) {

@@ -21,6 +21,8 @@ const (
 	TypeSessionPutReply Type = 19
 	TypeSessionGet      Type = 20
 	TypeSessionGetReply Type = 21
+	TypeFanout          Type = 22
+	TypeFanoutReply     Type = 23
 	TypeSendMany        Type = 24
 	TypeSendManyReply   Type = 25
 
@@ -175,6 +177,8 @@ var types = [...]typeInfo{
 	TypeSendReply:       message[SendReply]("send_reply", fromServer),
 	TypeSendMany:        message[SendMany]("send_many", fromClient),
 	TypeSendManyReply:   message[SendManyReply]("send_many_reply", fromServer),
+	TypeFanout:          message[Fanout]("fanout", fromClient),
+	TypeFanoutReply:     message[FanoutReply]("fanout_reply", fromServer),
 	TypeSessionPut:      message[SessionPut]("session_put", fromClient),
 	TypeSessionPutReply: message[SessionPutReply]("session_put_reply", fromServer),
 	TypeSessionGet:      message[SessionGet]("session_get", fromClient),

@@ -34,6 +34,7 @@ const (
 	KindRaise            Kind = 30
 	KindChecksum         Kind = 31
 	KindMove             Kind = 32
+	KindFanout           Kind = 33
 	KindRestored         Kind = 35
 	KindCancel           Kind = 36
 	KindLeaseWorkers     Kind = 37

@@ -14,7 +14,7 @@ import (
 //	1  all other commands
 //	2  Checksum
 //	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
-//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited, Audit;
+//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited, Audit, Fanout;
 //	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go;
 //	   KeyRecordProven, without which a mailbox keeps its identity key; a final Nack; CreateWithKeys
 const Level = 3
@@ -30,6 +30,8 @@ func (k Kind) level() uint8 {
 	switch k {
 	case KindAudit:
 		return AuditLevel
+	case KindFanout:
+		return FanoutLevel
 	case KindChecksum:
 		return 2
 	case KindKeyRecordProven, KindCreateWithKeys:

@@ -30,6 +30,8 @@ type Mail struct {
 	ended     atomic.Pointer[storage.Ended]
 	destroyed atomic.Uint64 // see KeysDestroyed
 
+	sharedBytes atomic.Pointer[SharedBytes]
+
 	// These fields have what was changed and is not in the store yet. Reads of the store do not see it, even if it is
 	// in the batch.
 	touched []*mailbox
@@ -117,7 +119,10 @@ func (m *Mail) Apply(entries []Entry, config *Applied, outcomes bool) ([][]Outco
 
 // tell updates the figures that other goroutines may read at any time.
 func (m *Mail) tell() {
-	m.liveBytes.Store(m.group.Bytes)
+	m.liveBytes.Store(m.group.Bytes - m.group.Shared)
+	if old, now := m.sharedBytes.Load(), (SharedBytes{m.group.Shared, m.sharedStored}); old == nil || *old != now {
+		m.sharedBytes.Store(new(now))
+	}
 	m.keyedIDs.Store(int64(m.ids.len()))
 	if old := m.ended.Load(); old == nil || *old != m.group.Ended {
 		ended := m.group.Ended
@@ -131,7 +136,7 @@ func (m *Mail) Ended() storage.Ended { return *m.ended.Load() }
 // KeyedIDs returns how many keyed ids the group remembers, including those that are not written yet.
 func (m *Mail) KeyedIDs() int64 { return m.keyedIDs.Load() }
 
-// LiveBytes returns the size of the body records of all live messages of the group.
+// LiveBytes returns the size of the body records of all live messages of the group, without shared bodies.
 func (m *Mail) LiveBytes() uint64 { return m.liveBytes.Load() }
 
 func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
@@ -186,6 +191,10 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c := &m.commands
 	switch kind {
+	case KindFanout:
+		if c := new(Fanout); m.decode(c, r, o) {
+			m.fanout(c, o)
+		}
 	case KindImport:
 		if c := new(Import); m.decode(c, r, o) {
 			m.importMessages(c, o)

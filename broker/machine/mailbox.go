@@ -60,6 +60,7 @@ type counts struct {
 	leased, delayed, dead uint64
 	returned              uint64 // in the line, can be leased, and were leased before
 	bytes                 uint64 // of the body records of all live messages
+	shared                uint64 // of bytes, are shared bodies
 	ended                 storage.Ended
 	aside                 storage.AsideCounts // of those above and of the ready ones
 }

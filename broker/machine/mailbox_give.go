@@ -232,7 +232,7 @@ func (g *giving) deliver(p *page, s storage.Span) {
 		a := &addresses[i]
 		g.outcome.Deliveries = append(g.outcome.Deliveries, Delivery{
 			Seq: first + uint64(i), Index: a.Index, Term: a.Term, Offset: a.Offset, Length: a.Length,
-			Digest: a.Digest, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
+			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
 		})
 	}

@@ -9,6 +9,9 @@ func (mb *mailbox) append(rows mailboxRows, a storage.Address) (seq uint64) {
 	e.Waiting++
 	e.Ready++
 	mb.counts.bytes += uint64(a.Length)
+	if a.Shared.Length > 0 {
+		mb.share(rows, a.Shared)
+	}
 	rows.changed(1, int64(a.Length))
 	mb.due.add(rows, a.NotAfterMinutes, seq)
 	mb.dirty = true
@@ -53,6 +56,9 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 		mb.leave(piece.State, epoch, s, sizeBytes, p.aside != nil)
 		mb.enter(to.State, epoch, s, sizeBytes, aside)
 	})
+	if mb.counts.shared > 0 && to.State == storage.SpanDone {
+		mb.unshare(rows, p.addressesOf(numbers.first, numbers.last))
+	}
 	rows.changed(int(numbers.count()), int64(mb.counts.bytes-live))
 	if piece.State == storage.SpanLeased {
 		mb.leases.unhold(p.Leases[piece.Ref].ID, numbers.count())

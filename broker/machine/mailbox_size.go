@@ -4,7 +4,7 @@ package machine
 const (
 	mailboxCost  = 1100 // including its room
 	pageCost     = 200
-	addressCost  = 56
+	addressCost  = 64
 	spanCost     = 24
 	leaseCost    = 200
 	producerCost = 120

@@ -14,7 +14,7 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 	mb.line = line{pages: mb.room.pages[:0], head: s.Head, next: s.Next, base: s.Base, inlinePage: pageOf(s.Head)}
 	mb.counts = counts{
 		leased: s.Leased, delayed: s.Delayed, dead: s.Dead, returned: s.Returned, bytes: s.Bytes, ended: s.Ended,
-		aside: s.Aside,
+		aside: s.Aside, shared: s.Shared,
 	}
 	mb.due = dueBucket{s.Bucket, s.BucketFirst, s.BucketLast}
 	mb.epochs.list = append(mb.room.epochs[:0], s.Epochs...)
@@ -82,7 +82,7 @@ func (mb *mailbox) state(room *inlineProducers) storage.MailboxState {
 	s := storage.MailboxState{
 		Head: l.head, Next: l.next, Base: l.base,
 		Leased: c.leased, Delayed: c.delayed, Dead: c.dead, Returned: c.returned, Bytes: c.bytes,
-		Ended: c.ended, Aside: c.aside,
+		Ended: c.ended, Aside: c.aside, Shared: c.shared,
 		Bucket: mb.due.bucket, BucketFirst: mb.due.first, BucketLast: mb.due.last,
 		Epochs: mb.epochs.list, Producers: room[:0],
 	}
@@ -131,6 +131,7 @@ func (mb *mailbox) delete(rows mailboxRows) {
 	mb.aside.write(rows) // the store may still have messages that are not counted any more
 	s := mb.state(&inlineProducers{})
 	rows.deleteMailbox(mb.row, &s)
+	rows.group.Shared -= mb.counts.shared
 	rows.changed(0, -int64(mb.counts.bytes))
 }
 

@@ -165,7 +165,7 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 	seq = s.mailbox.append(s.rows, storage.Address{
 		Index: s.rows.index, Term: s.rows.term, StoredMillis: s.rows.now,
 		Offset: s.rows.offset + it.Record.Offset, Length: it.Record.Length,
-		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest,
+		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest, Shared: s.command.shared,
 	})
 	if it.Link != nil {
 		if s.link(it.Link, seq); it.Link.Piece {

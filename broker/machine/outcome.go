@@ -1,5 +1,7 @@
 package machine
 
+import "github.com/sealmq/sealmq/storage"
+
 // Outcome is what one command did. Its slices are never changed after Apply has returned it.
 type Outcome struct {
 	// Code is the answer to the whole command. If a command has several items, Sends or Codes answer these.
@@ -32,6 +34,8 @@ type Outcome struct {
 	Deliveries []Delivery
 	// Sends answers the items of a send, in order.
 	Sends []SendRun
+	// Fanout answers the sends of a fan-out, in order.
+	Fanout []Outcome
 	// Codes answers the items of a create or session put, or the sequence numbers of an ack, nack, extend or
 	// expire in the order in which they were named.
 	Codes []CodeRun
@@ -57,6 +61,7 @@ type Delivery struct {
 	Seq             uint64
 	Index, Term     uint64 // of the entry that holds the body record
 	Offset, Length  uint32 // of the body record in the entry
+	Shared          storage.Extent
 	Digest          [16]byte
 	StoredMillis    int64
 	Epoch           uint32

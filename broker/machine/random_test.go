@@ -742,6 +742,8 @@ func newCommand(k Kind) command {
 	switch k {
 	case KindKeyPut:
 		return &KeyPut{}
+	case KindFanout:
+		return &Fanout{}
 	case KindDiscard:
 		return &Discard{}
 	case KindRestored:

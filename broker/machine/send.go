@@ -6,6 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // Send stores messages in a mailbox. Each item is answered by itself. If an item has a rule of its own, the command is
@@ -22,7 +23,8 @@ type Send struct {
 	Sessions [][16]byte
 	Items    []SendItem
 
-	withRules bool // decode reads a KindSendWithRules
+	withRules bool           // decode reads a KindSendWithRules
+	shared    storage.Extent // of a send that is part of a Fanout
 }
 
 // SendItem is one message. Header (the exact clear header) and Sealed (nonce, ciphertext, tag) are the parts of the

@@ -31,6 +31,10 @@ func samples() []command {
 	return []command{
 		&KeyPut{id16(1), 7, id32(2)},
 		&KeyDelete{id16(1)},
+		&Fanout{Shared: []byte("shared body"), Sends: []Send{{
+			Principal: "ada", Mailbox: id16(1), Producer: id8(2), Sessions: [][16]byte{id16(1)},
+			Items: []SendItem{{Epoch: 3, NotAfterMinutes: 30_000_002, Digest: id16(5), Header: header, Sealed: sealed}},
+		}}},
 		&MailboxCreate{"ada", []MailboxCreateItem{{"team.box", id16(1)}, {"team.other", id16(2)}}},
 		&MailboxDelete{"ada", id16(1)},
 		&KeyRecordPublish{"ada", id16(1), 300, id32(2), id32(3), id32(4), []byte("signed key record")},
@@ -154,6 +158,11 @@ func parse(body []byte) (command, Code) {
 
 // restore puts body records back into the items of a send, because decode returns only their addresses.
 func restore(c command, fields []byte) {
+	if all, ok := c.(*Fanout); ok {
+		for i := range all.Sends {
+			restore(&all.Sends[i], fields)
+		}
+	}
 	send, ok := c.(*Send)
 	if !ok {
 		return

@@ -58,7 +58,7 @@ type pending struct {
 func (p *pending) note(kind Kind) {
 	switch kind {
 	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
-		KindCancel, KindLeaseWorkers, KindTick:
+		KindCancel, KindFanout, KindLeaseWorkers, KindTick:
 		p.messages++
 	default:
 		p.seen = true

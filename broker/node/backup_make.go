@@ -202,6 +202,9 @@ func (m *making) weigh(group uint16, rows storage.Reader, end uint64) (live []st
 			at = &all[sort.Search(len(all), func(i int) bool { return all[i].to > p.Index })]
 		}
 		at.liveBytes += int64(p.Length)
+		if p.IsShared() {
+			return
+		}
 		if m.messages++; m.messages%yieldMessages == 0 {
 			process.Yield()
 		}
@@ -319,7 +322,7 @@ func (g *Mail) isLive(m *storage.Placed) (bool, error) {
 		return false, err
 	}
 	defer closer.Close()
-	return rows.IsLive(m.Mailbox, m.Seq)
+	return rows.IsLive(m)
 }
 
 // writeSecrets writes the secrets last, so that the backup has none of a mailbox that was erased while it was made.

@@ -16,6 +16,9 @@ import (
 
 // Body returns the body record of a message, wherever it is. The caller must not change it.
 func (g *Mail) Body(a storage.Address) ([]byte, error) {
+	if a.Shared.Length > 0 {
+		return g.joinedBody(&a)
+	}
 	record, err := g.bodyHere(&a)
 	if err != nil {
 		return g.bodyElsewhere(a, err)
@@ -75,7 +78,7 @@ func (g *Mail) fromLog(a *storage.Address) ([]byte, error) {
 
 // checkBody checks that a body record is the one that was stored at an address.
 func checkBody(record []byte, a *storage.Address) error {
-	if len(record) == 0 || machine.StoredDigest(record) != a.Digest {
+	if len(record) == 0 || !a.Matches(machine.StoredDigest(record)) {
 		return ErrBody
 	}
 	return nil

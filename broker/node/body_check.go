@@ -99,7 +99,9 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 			n := together(live)
 			absent = append(absent, g.absent(live[:n])...)
 			for i := range live[:n] {
-				found.Messages++
+				if !live[i].IsShared() {
+					found.Messages++
+				}
 				found.Bytes += int64(live[i].Length)
 			}
 			if live = live[n:]; time.Since(pace.begun) > bodyCheckPiece {
@@ -123,25 +125,25 @@ func (g *Mail) noteAbsent(absent []storage.Placed, found *BodyCheck) error {
 	if len(absent) == 0 {
 		return nil
 	}
-	type message struct{ mailbox, seq uint64 }
-	left := map[message]bool{}
+	place := func(m *storage.Placed) BodyPlace { return BodyPlace{g.id, m.Index, m.Term, m.Offset, m.Length} }
+	left := map[BodyPlace]bool{}
 	reader, closer, err := g.Messages()
 	if err != nil {
 		return err
 	}
 	span := storage.Missing{From: absent[0].Index, To: absent[len(absent)-1].Index + 1}
-	err = reader.EachLive(span.From, span.To, func(m *storage.Placed) { left[message{m.Mailbox, m.Seq}] = true })
+	err = reader.EachLive(span.From, span.To, func(m *storage.Placed) { left[place(m)] = true })
 	if err := errors.Join(err, closer.Close()); err != nil {
 		return err
 	}
 	before := found.Missing
 	for i := range absent {
 		m := &absent[i]
-		if !left[message{m.Mailbox, m.Seq}] {
+		if !left[place(m)] {
 			continue
 		}
 		if found.Missing++; len(found.Places) < placesMost {
-			found.Places = append(found.Places, BodyPlace{g.id, m.Index, m.Term, m.Offset, m.Length})
+			found.Places = append(found.Places, place(m))
 		}
 	}
 	if found.Missing > before {

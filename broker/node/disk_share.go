@@ -8,7 +8,7 @@ import "github.com/sealmq/sealmq/storage"
 func (n *Node) OnDisk(live uint64) uint64 {
 	all := uint64(0)
 	for _, g := range n.mail {
-		all += g.machine.LiveBytes()
+		all += g.liveBytes()
 	}
 	if all == 0 {
 		return live

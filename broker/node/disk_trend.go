@@ -33,7 +33,7 @@ func (n *Node) Disk() DiskStatus {
 		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalBytes,
 	}
 	for _, g := range n.mail {
-		d.Live += int64(g.machine.LiveBytes())
+		d.Live += int64(g.liveBytes())
 	}
 	needed := d.Live
 	for _, s := range n.stores.Metrics() {

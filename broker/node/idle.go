@@ -57,7 +57,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 
 func (n *Node) liveBytes() (sum int64) {
 	for _, g := range n.mail {
-		sum += int64(g.machine.LiveBytes())
+		sum += int64(g.liveBytes())
 	}
 	return sum
 }

@@ -33,6 +33,8 @@ type Mail struct {
 	committed  atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
 	suspects   suspects
 	lacksBelow atomic.Uint64 // bodies of entries below this one may be missing since a seed; 0 when none is
+
+	shared atomic.Pointer[sharedWeight] // nil until shared bodies were weighed
 }
 
 func (n *Node) newMail(id uint16) (*Mail, error) {

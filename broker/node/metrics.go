@@ -74,7 +74,7 @@ func (n *Node) observe() {
 	m.gauge(nil, "live_bytes", "Bytes of messages that are not done with.", func() float64 {
 		sum := uint64(0)
 		for _, g := range n.mail {
-			sum += g.machine.LiveBytes()
+			sum += g.liveBytes()
 		}
 		return float64(sum)
 	})

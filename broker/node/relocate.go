@@ -110,6 +110,11 @@ func (s *relocator) run(ctx context.Context) {
 
 // look relocates bodies, drops segments and sweeps, if there is enough to do.
 func (s *relocator) look(ctx context.Context) error {
+	for _, g := range s.node.mail {
+		if err := g.weighShared(); err != nil {
+			return err
+		}
+	}
 	s.journalBytes = s.node.journalBytes
 	if s.node.space.isFull(s.node.o.Node) {
 		s.journalBytes = LeastSegments * s.node.o.JournalSegmentBytes // so that dead segments are dropped soon
@@ -156,7 +161,7 @@ func (s *relocator) look(ctx context.Context) error {
 func (s *relocator) dead() int64 {
 	kept, live := s.keptBytes, int64(0)
 	for _, g := range s.node.mail {
-		kept, live = kept+g.relocatedBytes, live+int64(g.machine.LiveBytes())
+		kept, live = kept+g.relocatedBytes, live+int64(g.liveBytes())
 	}
 	return max(kept-kept/8-2*live, 0)
 }

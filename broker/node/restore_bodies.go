@@ -56,7 +56,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending
 
 // count counts a message that comes back.
 func (r *restoring) count(m *storage.Placed) {
-	if int64(m.NotAfterMinutes)*60 <= r.now.Unix() {
+	if !m.IsShared() && int64(m.NotAfterMinutes)*60 <= r.now.Unix() {
 		r.result.Expired++
 	}
 }
@@ -70,6 +70,7 @@ type bodyWalk struct {
 
 	live, have []storage.Placed // the next messages, and those of them whose bodies an earlier try has relocated
 	walk       storage.LiveWalk
+	lacking    storage.Address // the last shared body that the backup does not have; its messages come right behind it
 }
 
 func compareAddresses(a, b *storage.Address) int {
@@ -101,12 +102,14 @@ func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) 
 		for len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) < 0 {
 			w.have = w.have[1:]
 		}
-		switch {
-		case len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
+		switch whole := !m.Needs(&w.lacking); {
+		case whole && len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
 			w.count(m)
-		case order == 0:
+		case whole && order == 0:
 			w.count(m)
 			return m, nil
+		case m.IsShared():
+			w.lacking = m.Address
 		default:
 			mb, err := w.rows.Mailbox(m.Mailbox)
 			if err != nil {

@@ -247,7 +247,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 
 // capabilities returns what this node can do for clients now.
 func (s *Server) capabilities() wire.Capabilities {
-	all := wire.CapLife | wire.CapDelay | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure
+	all := wire.CapLife | wire.CapDelay | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure | wire.CapFanout
 	for _, g := range s.mail {
 		if g.Level() < delayLevel {
 			all &^= wire.CapDelay

@@ -44,6 +44,7 @@ func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, o *machine.Outcome, r
 		return 0, err
 	}
 	n = g.fill(m, rest)
+	c.withholdShared(m)
 	return n, g.attachHeaders(c, mb, m)
 }
 
@@ -82,7 +83,7 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 // item reads a message's body and separates its clear header.
 func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 	record, err := g.Body(storage.Address{Index: d.Index, Term: d.Term, Offset: d.Offset, Length: d.Length,
-		Digest: d.Digest})
+		Digest: d.Digest, Shared: d.Shared})
 	if err != nil {
 		return wire.DeliverItem{}, err
 	}
@@ -176,7 +177,7 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 			o.Deliveries = append(o.Deliveries, machine.Delivery{
 				Seq: m.Seq, Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
-				Attempts: m.Attempts, Failures: m.Failures,
+				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared,
 			})
 		}
 		if len(o.Deliveries) > 0 {

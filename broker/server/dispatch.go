@@ -82,6 +82,9 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 	case wire.TypeAckMany:
 		c.server.traffic.note()
 		return c.handleAckMany(request, payload)
+	case wire.TypeFanout:
+		c.server.traffic.note()
+		return c.handleFanout(request, payload)
 	case wire.TypeNack:
 		return c.handleNack(request, payload)
 	case wire.TypeExtend:

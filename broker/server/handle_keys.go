@@ -183,7 +183,7 @@ func (c *conn) handleSessionPut(request uint32, payload []byte) error {
 	command := machine.SessionPut{Principal: c.principal, Mailbox: mb.ID}
 	for _, init := range m.Inits {
 		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init},
-			wire.Origin{Principal: c.principal})
+			wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
 		if err != nil {
 			return c.failErr(request, g, err)
 		}

@@ -98,7 +98,8 @@ func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, wait time
 		headers += len(m.Sessions[i].Init)
 	}
 	for ; n < len(m.Items); n, headers = n+1, 0 {
-		if wait = c.account.spend(grants, now, 1, headers+len(m.Items[n].Sealed)); wait > 0 {
+		bytes := headers + len(m.Items[n].Sealed) + m.Items[n].Header.SharedBytes()
+		if wait = c.account.spend(grants, now, 1, bytes); wait > 0 {
 			if c.limited == nil || len(c.limited) >= limitedMost {
 				c.limited = map[senderKey]firstRefused{}
 			}

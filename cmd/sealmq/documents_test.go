@@ -21,6 +21,9 @@ func TestDocuments(t *testing.T) {
 	at := stamp(time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.FixedZone("", 3600)))
 	large := uint64(1<<63 + 1)
 	documents := []document{
+		fanoutDoc{"Fanout", 5, []fanoutItem{
+			{"m", "stored", "", "0a0b", large, false, true, at}, {Mailbox: "n", Result: "unknown", Code: "timeout"},
+		}},
 		sentDoc{"Sent", "m", "0a0b", large, false, 5, 1234, 2.1, stamp{}, 0, 0},
 		sentDoc{"Sent", "m", "0a0b", 0, true, 1234567, 1300000, 2.1, stamp{}, 0, 0},
 		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at, 0, 0},

@@ -29,6 +29,9 @@ The message is TEXT, the contents of a file (-f FILE), or standard input. Do not
 secrets as TEXT: every user of this machine can see it in the list of processes, and
 your shell keeps it in its history.
 
+MAILBOX may be a list of up to 1,000 names with commas between them. Each gets the message
+and has its own result. Those that are set to opens=shared share one stored body.
+
 If the connection breaks before the answer comes, the message may be stored or not: the
 exit code is 12. With --dedup-key you can send the same message again within ten
 minutes, or as long as the mailbox is set to (dedup-window), and it is stored once: the
@@ -46,6 +49,7 @@ another life. See also: sealmq help limits`
 
 const sendExample = `  sealmq send orders "17 boxes"
   sealmq send orders -f order.pdf --dedup-key order-17
+  sealmq send shop.lyon,shop.oslo -f prices.json --dedup-key prices-17
   gzip -c report.csv | sealmq send reports
   sealmq send jobs -f jobs.txt --delimiter '\n'
   tar c . | sealmq send backups
@@ -176,6 +180,10 @@ func (s *send) options() ([]client.SendOption, error) {
 }
 
 func (s *send) run(ctx context.Context, mailbox string, text []string) error {
+	many, err := s.mailboxList(mailbox)
+	if err != nil {
+		return err
+	}
 	options, err := s.options()
 	if err != nil {
 		return err
@@ -191,6 +199,9 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 	body, err := s.flowOf(input)
 	if err != nil {
 		return err
+	}
+	if many != nil {
+		return s.toMany(ctx, many, body, options)
 	}
 	return s.withBody(ctx, body, func(ctx context.Context, c *client.Client) error {
 		correlation := make([]byte, 16)

@@ -1,0 +1,107 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Fanout stores a message in each of many mailboxes. The body record of each goes on with Shared, which the entry has
+// once. In all else they are like the messages of any send, and count with their whole length.
+type Fanout struct {
+	Shared []byte
+	// Sends have one item each, whose digest is made by [storage.JoinDigests]. [Outcome.Fanout] answers them.
+	Sends []Send
+
+	sharedAt uint32 // where Shared is in the fields of a decoded command
+}
+
+// FanoutLevel is the feature level of [Fanout].
+const FanoutLevel = 3
+
+// MaxFanout bounds the sends of a [Fanout].
+const MaxFanout = 1_000
+
+// Append appends the command to an entry.
+func (c *Fanout) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = codec.AppendBytes(begin(dst, KindFanout), c.Shared)
+	dst = codec.AppendUvarint(dst, uint64(len(c.Sends)))
+	for i := range c.Sends {
+		dst = c.Sends[i].Append(dst)
+	}
+	return frame(dst, start)
+}
+
+// decode reads the command. The offsets of the items' records count from the start of its fields.
+func (c *Fanout) decode(r *codec.Reader, n names) {
+	whole := r.Len()
+	c.Shared = r.Bytes(r.Len())
+	c.sharedAt = uint32(whole - r.Len() - len(c.Shared))
+	c.Sends = make([]Send, r.Count(MaxFanout, leastItem))
+	if len(c.Shared) == 0 || len(c.Sends) == 0 {
+		r.Fail(errRange)
+	}
+	items := make([]SendItem, len(c.Sends))
+	for i := 0; i < len(c.Sends) && r.Err() == nil; i++ {
+		one := codec.NewReader(r.Bytes(r.Len()))
+		kind, _ := readHead(&one)
+		if kind != KindSend && kind != KindSendWithRules {
+			one.Fail(errUnsupported)
+		}
+		s, fields := &c.Sends[i], uint32(whole-r.Len()-one.Len())
+		s.Items, s.withRules = items[i:i:i+1], kind == KindSendWithRules
+		if s.decode(&one, n); len(s.Items) != 1 {
+			one.Fail(errRange)
+		}
+		if err := one.Done(); err != nil {
+			r.Fail(err)
+			return
+		}
+		s.Items[0].Record.Offset += fields
+	}
+}
+
+func (m *Mail) fanout(c *Fanout, o *Outcome) {
+	shared := storage.Extent{Offset: m.offset + c.sharedAt, Length: uint32(len(c.Shared))}
+	if m.wantOutcomes {
+		o.Fanout = make([]Outcome, len(c.Sends))
+	}
+	before, one := m.sharers, new(Outcome)
+	for i := 0; i < len(c.Sends) && m.err == nil; i++ {
+		if m.wantOutcomes {
+			one = &o.Fanout[i]
+		}
+		s := &c.Sends[i]
+		s.shared = shared
+		s.Items[0].Record.Length += shared.Length
+		m.send(s, one)
+	}
+	if m.sharers != before {
+		m.sharedStored += uint64(shared.Length)
+	}
+}
+
+// share counts the shared body of a new message.
+func (mb *mailbox) share(rows mailboxRows, body storage.Extent) {
+	mb.counts.shared += uint64(body.Length)
+	rows.group.Shared += uint64(body.Length)
+	rows.sharers++
+}
+
+// unshare takes back what share has counted, for messages that are done with.
+func (mb *mailbox) unshare(rows mailboxRows, done []storage.Address) {
+	for i := range done {
+		mb.counts.shared -= uint64(done[i].Shared.Length)
+		rows.group.Shared -= uint64(done[i].Shared.Length)
+	}
+}
+
+// SharedBytes is what a machine knows of the size of shared bodies. It does not know when the last message of one goes:
+// see [storage.Reader.SharedBytes].
+type SharedBytes struct {
+	Named  uint64 // by live messages: a body counts for each of them
+	Stored uint64 // since the machine was opened: a body counts once, live or not
+}
+
+// SharedBytes returns the figures of the group.
+func (m *Mail) SharedBytes() SharedBytes { return *m.sharedBytes.Load() }

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// joinedBody returns the body record of a message with a shared body: its own part, and the shared one behind it.
+func (g *Mail) joinedBody(a *storage.Address) ([]byte, error) {
+	ownAt, sharedAt := a.Parts()
+	own, err := g.Body(ownAt)
+	if err != nil {
+		return nil, err
+	}
+	shared, err := g.Body(sharedAt)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(own, shared), nil
+}
+
+// Shared bodies are weighed every sharedEvery at most, and for at most 1/sharedPart of the time.
+const (
+	sharedEvery = 5 * time.Second
+	sharedPart  = 50
+)
+
+// sharedWeight is the size that the live shared bodies of a group had when they were last weighed.
+type sharedWeight struct {
+	bytes  uint64
+	before machine.SharedBytes
+	next   time.Time
+}
+
+// liveBytes returns the size of the group's live bodies. A shared one counts once, and may go on counting until the
+// next weighing: the relocator looks for space when this figure falls, so it must not fall early.
+func (g *Mail) liveBytes() uint64 {
+	weight := g.shared.Load()
+	now := g.machine.SharedBytes()
+	shared := now.Named
+	if weight != nil {
+		shared = min(shared, weight.bytes+now.Stored-weight.before.Stored)
+	}
+	return g.machine.LiveBytes() + shared
+}
+
+// weighShared finds out how much the live shared bodies take, if that may have changed and it is time.
+func (g *Mail) weighShared() error {
+	began, weight := time.Now(), sharedWeight{before: g.machine.SharedBytes()}
+	if last := g.shared.Load(); last != nil && (last.before == weight.before || began.Before(last.next)) {
+		return nil
+	}
+	if weight.before.Named > 0 {
+		rows, closer, err := g.Messages()
+		if err != nil {
+			return err
+		}
+		defer closer.Close()
+		if weight.bytes, err = rows.SharedBytes(); err != nil {
+			return err
+		}
+		weight.next = began.Add(max(sharedEvery, sharedPart*time.Since(began)))
+	}
+	g.shared.Store(&weight)
+	return nil
+}

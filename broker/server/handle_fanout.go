@@ -1,0 +1,178 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// handleFanout judges each mailbox as a send to it would be judged, and proposes one command for all that pass.
+func (c *conn) handleFanout(request uint32, payload []byte) error {
+	var m wire.Fanout
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	g, err := c.leading(m.Sends[0].Mailbox.Slot)
+	if err == nil {
+		err = cmp.Or(needsLevel(g, machine.FanoutLevel), c.server.mayStore(), c.server.checkFanout(g, &m))
+	}
+	if err == nil {
+		f := &fanout{conn: c, group: g, request: request}
+		err = f.propose(&m)
+	}
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	return nil
+}
+
+func (s *Server) checkFanout(g *mailGroup, m *wire.Fanout) error {
+	seen := make(map[[16]byte]bool, len(m.Sends))
+	for i := range m.Sends {
+		to := m.Sends[i].Mailbox
+		if to.Slot >= wire.Slots || slotGroup(to.Slot, len(s.mail)) != g.ID() || seen[to.ID] {
+			return refusal(wire.CodeBadRequest, "the mailboxes of a fan-out must be different ones of one group")
+		}
+		seen[to.ID] = true
+	}
+	return nil
+}
+
+// fanout is a request on its way, and answers it.
+type fanout struct {
+	conn    *conn
+	group   *mailGroup
+	request uint32
+	sends   []*fanoutSend // that are in the command
+	reply   wire.FanoutReply
+}
+
+// fanoutSend is the part of a fan-out for one mailbox.
+type fanoutSend struct {
+	place   int // in the request
+	use     use
+	command machine.Send
+	done    sendDone
+}
+
+func (f *fanout) propose(m *wire.Fanout) error {
+	f.reply.Results = make([]wire.FanoutResult, len(m.Sends))
+	digest := machine.StoredDigest(m.Shared)
+	for i := range m.Sends {
+		s := &fanoutSend{place: i, done: sendDone{conn: f.conn, group: f.group}}
+		switch err := f.admit(s, &m.Sends[i]); {
+		case err != nil:
+			f.refuse(s, err)
+		case len(s.command.Items) == 0:
+			f.note(s, &machine.Outcome{})
+		default:
+			item := &s.command.Items[0]
+			item.Header = bytes.Clone(item.Header) // the next send uses its memory
+			item.Digest = storage.JoinDigests(item.Digest, digest)
+			f.sends = append(f.sends, s)
+		}
+	}
+	return f.conn.underRight(f.keepAllowed, func(stands func() bool) error {
+		if len(f.sends) == 0 {
+			f.conn.answer(f.request, &f.reply)
+			return nil
+		}
+		command := machine.Fanout{Shared: m.Shared, Sends: make([]machine.Send, len(f.sends))}
+		for i, s := range f.sends {
+			command.Sends[i] = s.command
+		}
+		return f.group.Propose(stands, node.NewCommand(command.Append, f))
+	})
+}
+
+// admit makes the command for one mailbox.
+func (f *fanout) admit(s *fanoutSend, m *wire.Send) (err error) {
+	c, item := f.conn, &m.Items[0]
+	if s.use, err = c.use(f.group, m.Mailbox.ID); err != nil {
+		return err
+	}
+	if err := s.use.mayBy(c.server.basis(), wire.ActionSend); err != nil {
+		return err
+	}
+	if len(item.Sealed)+item.Header.SharedBytes() > c.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes {
+		return refusal(wire.CodeTooLarge, "the message is above this cluster's limits.body")
+	}
+	if linkOf(&item.Header) != nil {
+		return refusal(wire.CodeBadRequest, "a body in pieces cannot be shared")
+	}
+	s.done.stat = s.use.allowed(machine.ActionStat)
+	if err := c.sendCommand(&s.command, m, f.group, s.use.mailbox, &s.done); err != nil {
+		return err
+	}
+	return c.server.sessions.mayBegin(f.group, c.principal, m.Mailbox.ID, len(s.command.NewSessions))
+}
+
+// keepAllowed refuses the sends whose right has gone since they were admitted.
+func (f *fanout) keepAllowed() error {
+	f.sends = slices.DeleteFunc(f.sends, func(s *fanoutSend) bool {
+		err := s.use.may(wire.ActionSend)
+		if err != nil {
+			f.refuse(s, err)
+		}
+		return err != nil
+	})
+	return nil
+}
+
+func (f *fanout) refuse(s *fanoutSend, err error) {
+	why := f.conn.server.failure(f.group, err)
+	f.conn.noteDenied(err)
+	f.conn.noteRefused(why.Code, why.Detail, 1)
+	f.reply.Results[s.place] = wire.FanoutResult{Code: why.Code, RetryAfterMillis: why.RetryAfterMillis}
+}
+
+// note gives a send the result that it would have got alone.
+func (f *fanout) note(s *fanoutSend, o *machine.Outcome) {
+	if o.Code != machine.CodeOK {
+		f.refuse(s, codeError(o.Code))
+		return
+	}
+	alone := s.done.reply(o)
+	run := alone.Runs[0]
+	f.reply.Results[s.place] = wire.FanoutResult{
+		Code: run.Code, Duplicate: run.Duplicate, Seq: run.Seq, RetryAfterMillis: alone.RetryAfterMillis,
+	}
+	f.reply.TimeMinutes = max(f.reply.TimeMinutes, alone.TimeMinutes)
+}
+
+func (f *fanout) Done(o *machine.Outcome, err error) {
+	if err == nil && o.Code != machine.CodeOK {
+		err = codeError(o.Code)
+	}
+	if err != nil {
+		f.conn.failErr(f.request, f.group, err)
+		return
+	}
+	for i, s := range f.sends {
+		one := &o.Fanout[i]
+		if f.note(s, one); one.Deadline != 0 {
+			f.group.deadlines.push(one.Mailbox, one.Deadline)
+		}
+		if one.Wake {
+			f.group.waits.wake(one.Mailbox, one.Ready)
+		}
+	}
+	f.conn.answer(f.request, &f.reply)
+}
+
+// withholdShared leaves the shared bodies out of a delivery to a client that does not know them. It finds that the own
+// part is from newer software, and gives it back. The whole it would take for a forgery, and the message would be dead.
+func (c *conn) withholdShared(m *wire.Deliver) {
+	if c.knows&wire.ClientShared != 0 {
+		return
+	}
+	for i := range m.Items {
+		item := &m.Items[i]
+		item.Sealed, _ = item.Header.CutShared(item.Sealed)
+	}
+}

@@ -1,0 +1,214 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// FanoutResult says what became of the message for one mailbox of a [Client.Fanout].
+type FanoutResult struct {
+	Mailbox string
+	Sent
+	// Shared says that the mailbox was sent the shared body, and not a copy of its own.
+	Shared bool
+	// Err is the *[Error] that [Client.Send] would have returned, nil if the message is stored.
+	Err error
+}
+
+// Fanout sends the same message to up to 1,000 mailboxes. For those whose owners have set [OpensShared], the body is
+// sealed once, and sent and stored once for each group of the cluster. The others get a copy each. Receivers notice no
+// difference, and do not learn who else has got the message.
+//
+// There is always a result for each mailbox, in the same order; one that is named twice gets the message once. The
+// error is nil if all are stored, and wraps the first failure otherwise. Each mailbox is tried as by [Client.Send] and
+// holds up no other, but Fanout returns only when all have their result: with one that stays full, that is when ctx
+// ends. Calling it again with the same [Key] stores the message where it is missing, and nowhere twice.
+//
+// The function of [Then] is called for each mailbox, just before Fanout returns.
+func (c *Client) Fanout(ctx context.Context, mailboxes []string, body []byte, opts ...SendOption,
+) ([]FanoutResult, error) {
+	f := &fanout{c: c, message: Pending{body: body}}
+	f.message.setOptions(opts)
+	to, err := f.run(ctx, mailboxes)
+	results := make([]FanoutResult, len(mailboxes))
+	for i, name := range mailboxes {
+		results[i] = FanoutResult{Mailbox: name, Err: err}
+		if r := to[name]; r != nil {
+			results[i] = FanoutResult{name, r.sent, r.shared, r.err}
+		}
+		if f.message.then != nil {
+			f.message.then(results[i].Sent, results[i].Err)
+		}
+	}
+	if err != nil {
+		return results, err
+	}
+	failed := slices.DeleteFunc(slices.Clone(results), func(r FanoutResult) bool { return r.Err == nil })
+	if len(failed) > 0 {
+		err = fmt.Errorf("%d of %d mailboxes failed, the first with: %w", len(failed), len(results), failed[0].Err)
+	}
+	return results, err
+}
+
+// fanout is one call of [Client.Fanout].
+type fanout struct {
+	c       *Client
+	message Pending // what every recipient begins with
+	content envelope.Message
+	share   func() (*envelope.Shared, error) // seals content, once
+}
+
+// check refuses what is wrong for every mailbox.
+func (f *fanout) check(ctx context.Context, mailboxes []string) error {
+	if err := f.c.usable(ctx); err != nil {
+		return err
+	}
+	if f.message.keyed && f.message.key == "" {
+		return definite(CodeBadRequest, nil, "the key is empty: all such messages would count as one")
+	}
+	if len(mailboxes) > wire.FanoutMailboxes {
+		e := definite(CodeTooLarge, nil, "a fan-out goes to %d mailboxes at most, not %d", wire.FanoutMailboxes,
+			len(mailboxes))
+		e.Hint = "Divide the list, and send to each part"
+		return e
+	}
+	if size, limit := len(f.message.body), int(f.c.limits().BodyBytes); size > limit {
+		return definite(CodeTooLarge, nil, "the body has %d bytes; the cluster accepts %d", size, limit)
+	}
+	return nil
+}
+
+// run sends to all groups side by side. After an error, nothing was sent.
+func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recipient, error) {
+	c := f.c
+	if err := f.check(ctx, mailboxes); err != nil {
+		return nil, err
+	}
+	ctx, stop := withDeadline(ctx)
+	defer stop()
+	if err := c.retry(ctx, func(ctx context.Context) error {
+		_, err := c.routes.groupOf(ctx, 0) // from then on the groups of all slots are known
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	if c.opts.Propagate != nil {
+		c.propagate(ctx, &f.message)
+	}
+	f.content.Body = f.message.body
+	f.message.extra.fill(&f.content, c.now())
+	if o := f.message.extra; o != nil && o.compress {
+		if packed := envelope.Compress(f.content.Body); packed != nil {
+			f.content.Body, f.content.CompressedFrom = packed, uint64(len(f.content.Body))
+		}
+	}
+	f.share = sync.OnceValues(func() (*envelope.Shared, error) {
+		return envelope.Share(f.content.Body, f.content.Options)
+	})
+	all, groups := map[string]*recipient{}, map[uint16][]*recipient{}
+	for _, name := range mailboxes {
+		if all[name] != nil {
+			continue
+		}
+		r := f.newRecipient(name)
+		if all[name] = r; !r.ended {
+			group := c.routes.knownGroup(r.box.slot)
+			groups[group] = append(groups[group], r)
+		}
+	}
+	var sending sync.WaitGroup
+	for group, to := range groups {
+		sending.Go(func() { f.toGroup(ctx, group, to) })
+	}
+	sending.Wait()
+	return all, nil
+}
+
+// toGroup makes attempts for the recipients in a group until each has its result.
+func (f *fanout) toGroup(ctx context.Context, group uint16, to []*recipient) {
+	var wait backoff
+	for ctx.Err() == nil {
+		now := time.Now()
+		waits := func(r *recipient) bool { return r.again.After(now) }
+		f.attempt(ctx, group, slices.DeleteFunc(slices.Clone(to), waits))
+		if to = slices.DeleteFunc(to, (*recipient).hasEnded); len(to) == 0 || f.c.hopeless(ctx) != nil {
+			break
+		}
+		first := slices.MinFunc(to, func(a, b *recipient) int { return a.again.Compare(b.again) })
+		sleep(ctx, wait.next(time.Until(first.again)))
+	}
+	for _, r := range to {
+		r.end(f.c.timeIsUp(ctx, r.last, r.unknown))
+	}
+}
+
+const (
+	// fanoutAtOnce is how many requests for single mailboxes a fan-out has under way in a group. Of copies, it is as
+	// many as have fanoutCopyBytes together.
+	fanoutAtOnce    = 128
+	fanoutCopyBytes = 4 << 20
+)
+
+// attempt tries once to store the message for recipients in a group.
+func (f *fanout) attempt(ctx context.Context, group uint16, to []*recipient) {
+	to = sideBySide(to, fanoutAtOnce, func(r *recipient) error { return r.prepare(ctx) })
+	if len(to) == 0 {
+		return
+	}
+	conn, err := f.c.routes.leaderOf(ctx, group)
+	if err != nil {
+		failAll(to, err)
+		return
+	}
+	var sharing, copying []*recipient
+	for _, r := range to {
+		switch r.shared = r.shared && conn.hello.Capabilities&wire.CapFanout != 0; {
+		case r.session.incarnation != conn.hello.Incarnation:
+			r.fail(unreachable(errRestored, ""))
+		case r.shared:
+			sharing = append(sharing, r)
+		default:
+			copying = append(copying, r)
+		}
+	}
+	a := fanoutAttempt{f, group, conn}
+	if len(sharing) > 0 {
+		a.sendShared(ctx, sharing)
+	}
+	sideBySide(copying, min(fanoutAtOnce, 1+fanoutCopyBytes/(1+len(f.content.Body))), func(r *recipient) error {
+		return a.sendCopy(ctx, r)
+	})
+}
+
+// sideBySide takes a step for each recipient, so many at once. It returns those for which that has not failed.
+func sideBySide(to []*recipient, atOnce int, step func(*recipient) error) []*recipient {
+	var next atomic.Int64
+	var working sync.WaitGroup
+	passed := make([]*recipient, len(to))
+	for range min(atOnce, len(to)) {
+		working.Go(func() {
+			for i := int(next.Add(1) - 1); i < len(to); i = int(next.Add(1) - 1) {
+				if err := step(to[i]); err != nil {
+					to[i].fail(err)
+				} else {
+					passed[i] = to[i]
+				}
+			}
+		})
+	}
+	working.Wait()
+	return slices.DeleteFunc(passed, func(r *recipient) bool { return r == nil })
+}
+
+func failAll(to []*recipient, err error) {
+	for _, r := range to {
+		r.fail(err)
+	}
+}

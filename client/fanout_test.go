@@ -1,0 +1,97 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// fanout stores each message whole.
+func (c *fakeConn) fanout(m *wire.Fanout) wire.Message {
+	reply := new(wire.FanoutReply)
+	for _, s := range m.Sends {
+		s.Items[0].Sealed = slices.Concat(s.Items[0].Sealed, m.Shared)
+		answer := c.onRef(s.Mailbox, func(b *fakeBox) wire.Message { return b.send(c.principal, &s) })
+		one, ok := answer.(*wire.SendReply)
+		if !ok {
+			return answer
+		}
+		run := one.Runs[0]
+		reply.Results = append(reply.Results, wire.FanoutResult{Code: run.Code, Duplicate: run.Duplicate, Seq: run.Seq})
+	}
+	return reply
+}
+
+// fanoutFake returns a cluster with mailboxes in two groups, all of which take shared bodies.
+func fanoutFake(t *testing.T, caps wire.Capabilities) (f *fakeCluster, alice *Client, names []string) {
+	f = newFake(t, 1)
+	f.change(func() { f.caps, f.opens = f.caps|caps, OpensShared })
+	bob := f.client(t, "bob")
+	for i := range 6 {
+		names = append(names, mustCreate(t, bob, fmt.Sprint("box", i)).Name)
+	}
+	return f, f.client(t, "alice"), names
+}
+
+// The answer is lost: to a fan-out, and to a copy for a node that knows none.
+func TestFanoutIsRetriedWithItsIDs(t *testing.T) {
+	for request, caps := range map[wire.Type]wire.Capabilities{wire.TypeFanout: wire.CapFanout, wire.TypeSend: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f, alice, names := fanoutFake(t, caps)
+			f.onRequest(nth(request, 1, fault{after: true}))
+			for seq := uint64(1); seq <= 2; seq++ {
+				before := len(taken[*wire.Fanout](f))
+				results, err := alice.Fanout(t.Context(), names, []byte("x"))
+				repeated := slices.ContainsFunc(results, func(r FanoutResult) bool { return r.Duplicate })
+				wrong := func(r FanoutResult) bool { return r.Seq != seq || r.Shared != (caps != 0) }
+				if err != nil || repeated != (seq == 1) || slices.ContainsFunc(results, wrong) {
+					t.Fatalf("%v: %+v, %v", request, results, err)
+				}
+				if n := len(taken[*wire.Fanout](f)) - before; seq == 2 && caps != 0 && n != 2 {
+					t.Errorf("%d requests for two groups", n)
+				}
+			}
+		})
+	}
+}
+
+func TestFanoutIsNotRepeatedOnceIDsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, alice, names := fanoutFake(t, wire.CapFanout)
+		var attempts atomic.Int32
+		f.onRequest(func(r *fakeRequest) fault {
+			if r.t != wire.TypeFanout || attempts.Add(1) == 1 {
+				return fault{after: r.t == wire.TypeFanout}
+			}
+			return fault{failure: &wire.Failure{Code: wire.CodeUnavailable, RetryAfterMillis: 50_000}}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		began := time.Now()
+		_, err := alice.Fanout(ctx, names[:1], nil)
+		if took := time.Since(began); asError(err).Outcome != Unknown || took < resendFor || took > 10*time.Minute {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
+
+func TestFanoutResolvesMailboxesSideBySide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, alice, names := fanoutFake(t, wire.CapFanout)
+		before := len(taken[*wire.Resolve](f))
+		f.onRequest(func(r *fakeRequest) fault { return fault{mute: r.t == wire.TypeResolve} })
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := alice.Fanout(ctx, names, nil)
+		if n := len(taken[*wire.Resolve](f)) - before; n != len(names) || !isCode(err, CodeTimeout) ||
+			asError(err).Outcome != Definite {
+			t.Errorf("%d mailboxes were asked for before the first answer: %v", n, err)
+		}
+	})
+}
