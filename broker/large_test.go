@@ -144,7 +144,7 @@ func TestLargeBodies(t *testing.T) {
 		s.grant(t, "eve", wire.ActionReceive, b.name)
 		get := &wire.PieceGet{Mailbox: handle.Mailbox, Lease: handle.Lease, Seq: handle.Seq}
 		refused(t, s.leading(t, "eve", b.name).call(get), wire.CodeLeaseLost)
-		if check(t, m.Nack(ctx, client.Reject(1))); b.show().Dead != 1 || m.ContentType != "a/b" {
+		if check(t, m.Nack(ctx, client.Fail(1))); b.show().Dead != 1 || m.ContentType != "a/b" {
 			t.Fatalf("%+v, %+v", m, b.show())
 		}
 		try(b.c.RequeueDead(ctx, b.name, m.Seq)).in(t)

@@ -156,7 +156,8 @@ func TestReceivingByPattern(t *testing.T) {
 	})
 	run("ABadMailboxStopsNoOther", func(t *testing.T, s *site) {
 		bad := s.filled("mixed", 1)
-		_, _, err := s.admin.AddGrant(t.Context(), "guest", "manage,receive,ack", "mixed.>")
+		spec := client.GrantSpec{Subject: "guest", Actions: "manage,receive,ack", Resource: "mixed.>"}
+		_, _, err := s.admin.EnsureGrant(t.Context(), spec)
 		check(t, err)
 		guest := s.connect("guest", local.Service)
 		l := listenTo(t, guest.Subscribe, "mixed.>")

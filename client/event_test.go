@@ -103,7 +103,8 @@ func TestStartWithoutACluster(t *testing.T) {
 		}
 		ctx, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
-		if _, err := c.Send(ctx, "box", nil); err == nil || !asError(err).Retryable || asError(err).Outcome != Definite {
+		_, err := c.Send(ctx, "box", nil)
+		if err == nil || !asError(err).Retryable || asError(err).Outcome != Definite {
 			t.Error(err)
 		}
 		ctx = t.Context()

@@ -79,9 +79,9 @@ type upload struct {
 }
 
 func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) error {
-	switch {
-	case ctx == nil:
-		return errNoContext()
+	switch err := u.c.usable(ctx); {
+	case err != nil:
+		return err
 	case u.from == nil:
 		return definite(CodeBadRequest, nil, "the reader is nil")
 	case u.asked.keyed && u.asked.key == "":
