@@ -331,7 +331,7 @@ func TestSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	s.backUp()
 	second := s.share(names, 300_000)
 	s.share(names[:1], 1000)
-	check(t, s.lease("dead", 1)[0].Nack(ctx, client.Reject(1)))
+	check(t, s.lease("dead", 1)[0].Nack(ctx, client.Fail(1)))
 	_, goOn := s.stalled()
 	s.consume("acked", 3) // the backup has their rows, and will lack bodies
 	check(t, goOn())
