@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -36,8 +37,11 @@ func (b *mailbox) admits(ctx context.Context, forms Opens) (*resolved, error) {
 	}
 	if lacks := forms &^ known.forms; lacks != 0 {
 		e := definite(CodeUnsupported, nil, "the owner has not said that its receivers open %s messages", lacks)
-		e.Hint = "If all of them do, ask " + known.owner + " to run: sealmq mailbox set " + b.name + " opens=" +
-			(known.forms | forms).String()
+		who := "ask " + known.owner + " to "
+		if known.owner == b.c.Principal() {
+			who = ""
+		}
+		e.Hint = fmt.Sprintf("If all of them do, %srun: sealmq mailbox set %s opens=%s", who, b.name, known.forms|forms)
 		if lacks&OpensLarge != 0 {
 			e.Code = CodeTooLarge
 		}

@@ -95,3 +95,22 @@ func TestOpenBodyKeepsItsLease(t *testing.T) {
 		}
 	})
 }
+
+func TestMessageThatLacksAPieceIsDead(t *testing.T) {
+	f := newFake(t, 1)
+	alice, bob := pair(t, f)
+	mustSend(t, alice, "box", "x")
+	got, err := bob.Receive(t.Context(), "box")
+	if err != nil {
+		t.Fatal(err)
+	}
+	got[0].large = &largeBody{link: wire.Link{Index: 1}}
+	body := got[0].Open(t.Context()).(*download)
+	defer body.Close()
+	body.ahead = append(body.ahead, make(chan fetchedPiece, 1))
+	body.ahead[0] <- fetchedPiece{err: fromCode(wire.CodeNotFound, 0, "")}
+	_, err = io.ReadAll(body)
+	if state, _, _ := f.state("box", 1); !isCode(err, CodeBadSeal) || state != stateDead {
+		t.Errorf("%v, and the state %d", err, state)
+	}
+}

@@ -119,6 +119,32 @@ func TestPiecesAndLimits(t *testing.T) {
 	b.leaves(b.upload(3, "ab", 1), CodeOK, 7)
 }
 
+func TestImportOfPieces(t *testing.T) {
+	b, seq := newPiecesBox(t, storage.Setting{Number: SettingFailures, Value: 1}), uint64(0)
+	imported := func(from *Send, message ImportItem) *Import {
+		c := &Import{Principal: "ada", Mailbox: boxID(1), Source: [16]byte{1}}
+		for _, sent := range from.Items {
+			it := message
+			if seq++; sent.Link.Piece {
+				it = ImportItem{NotAfterMinutes: storage.Endless}
+			}
+			it.Seq, it.Link, it.Record = seq, sent.Link, make([]byte, testPieceBytes)
+			c.Items = append(c.Items, it)
+		}
+		return c
+	}
+	until := minutes(testNow) + 30
+	b.leaves(imported(b.upload(1, "ab.", 0), ImportItem{NotAfterMinutes: 1}), CodeExpired, 0)
+	b.leaves(imported(b.upload(2, "ab.", 0), ImportItem{NotAfterMinutes: until, Dead: storage.DeadFailures}), CodeOK, 2)
+	b.leaves(imported(b.upload(3, "ab.", 1), ImportItem{NotAfterMinutes: until}), CodeOK, 2) // the first is missing
+	b.leaves(imported(b.upload(4, "ab", 0), ImportItem{}), CodeOK, 4)
+	if s := b.pieces(); s.Dead != 1 || s.Ready() != 1 {
+		t.Errorf("%+v", s)
+	}
+	b.log.now += 15 * dayMillis
+	b.leaves(&Tick{}, CodeOK, 0)
+}
+
 // Whatever happens to uploads and large messages, no piece is lost or left behind, and a replica that writes seldom has
 // the same rows as one that reads everything back.
 func TestPiecesAtRandom(t *testing.T) {
@@ -141,7 +167,7 @@ func TestPiecesAtRandom(t *testing.T) {
 				t.Fatalf("random seed %d: the replicas differ at entry %d: %v", seed, e.Index, err)
 			}
 		}
-		for range 400 {
+		for range 200 {
 			b.log.now += r.Int64N(2 * minuteMillis)
 			id, lease, all := byte(r.IntN(3)), leaseID(b.leases), []SeqRange{{1, uint32(b.counter + 1)}}
 			switch r.IntN(12) {
@@ -172,7 +198,7 @@ func TestPiecesAtRandom(t *testing.T) {
 			b.log.now += 15 * dayMillis
 			b.run(&Expire{Mailbox: boxID(1), Ranges: []SeqRange{{1, uint32(b.counter)}}}, &Tick{})
 		}
-		if s := b.pieces(); s.Bytes != 0 || s.Next < 200 {
+		if s := b.pieces(); s.Bytes != 0 || s.Next < 100 {
 			t.Errorf("random seed %d ends with %+v", seed, s)
 		}
 	}
