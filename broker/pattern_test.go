@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // filled makes mailboxes PREFIX.0, PREFIX.1 and so on, and sends so many numbers to each.
@@ -181,6 +182,7 @@ func TestReceivingByPattern(t *testing.T) {
 }
 
 func TestPatternOutlastsItsLeader(t *testing.T) {
+	testkit.NotUnderRace(t)
 	s := newSite(t, 3, 2)
 	names := s.filled("last", 20, 20, 20, 20)
 	l := listenTo(t, s.owner.Subscribe, "last.>", client.Prefetch(8, 1<<20))

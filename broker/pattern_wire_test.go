@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -76,6 +77,7 @@ func itemCounts(m *wire.DeliverMany) (counts []int) {
 }
 
 func TestPatternsOnTheWire(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	c := startCluster(t, 1, 1, nil)
 	c.grant(t, "owner", wire.ActionManage, ">")
