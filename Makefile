@@ -57,6 +57,7 @@ claims: ## the tests of everything that docs/THREATS.md says an adversary cannot
 bench: build ## every workload on a real three-node cluster, in under four minutes
 	bin/sealmq bench send --runs 1 --duration 5s
 	bin/sealmq bench e2e --runs 1 --duration 5s
+	bin/sealmq bench patterns --runs 1 --duration 5s
 	bin/sealmq bench latency --runs 1 --duration 5s
 	bin/sealmq bench drain --runs 1 --backlog 512MiB --journal 256MiB
 	bin/sealmq bench mailboxes --runs 1 --mailboxes 10000
@@ -65,8 +66,10 @@ bench: build ## every workload on a real three-node cluster, in under four minut
 	bin/sealmq bench backup --runs 1 --duration 2s --warmup 1s --backlog 128MiB
 	bin/sealmq bench layers --runs 3 --duration 1s --warmup 1s
 
-bench-peers: build ## the same load on SealMQ and other brokers by turns, for 25 minutes; PEERS= for other flags
+bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30 minutes; PEERS= for other flags
 	cd bench/peers && $(GO) run . compare --out ../results/$$(date +%F-%H%M)-peers.json $(PEERS)
+	cd bench/peers && $(GO) run . compare --out ../results/$$(date +%F-%H%M)-patterns.json $(PEERS) \
+	  --workloads patterns --mailboxes 1000 --peers nats-r3-default,nats-r3-sync
 
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)

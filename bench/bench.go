@@ -41,6 +41,13 @@ type Target interface {
 	Close() error
 }
 
+// PatternTarget is a broker that can give one receiver the messages of many mailboxes.
+type PatternTarget interface {
+	Target
+	// PatternReceivers returns a few receivers that together get the messages of all mailboxes.
+	PatternReceivers(ctx context.Context) ([]Receiver, error)
+}
+
 // Sender sends without waiting. Send may be called by several goroutines.
 type Sender interface {
 	// Send hands a message to the client. done is called once with the result, which is nil when the broker has
@@ -97,6 +104,12 @@ func Workloads() []Workload {
 			Long: `Every sender keeps --inflight messages on their way to a receiver and back. Every
 mailbox has one receiver, which checks each message and acknowledges it. A message
 counts when its acknowledgement is confirmed. Its latency ends when the receiver has it.`,
+		},
+		{
+			Name: "patterns", Short: "Receive from many mailboxes by pattern", Run: Patterns, Receives: true,
+			Mailboxes: 1000,
+			Long: `Like e2e, but a few subscriptions by pattern receive from all mailboxes. The warm-up
+begins when they have opened the first message of each sender to each mailbox.`,
 		},
 		{
 			Name: "latency", Short: "Send messages at a fixed rate", Run: FixedRate, Rate: latencyRate,

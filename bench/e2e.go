@@ -2,11 +2,26 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 )
 
 // EndToEnd measures messages from sending until their receivers have acknowledged them.
 func EndToEnd(ctx context.Context, t Target, o Options) (*Report, error) {
+	return endToEnd(ctx, "e2e", t, o, func(ctx context.Context, l *load) error { return l.receive(ctx, t) })
+}
+
+// Patterns is [EndToEnd] with a few receivers for all mailboxes.
+func Patterns(ctx context.Context, t Target, o Options) (*Report, error) {
+	p, ok := t.(PatternTarget)
+	if !ok {
+		return nil, errors.New("this broker has no subscriptions by pattern")
+	}
+	return endToEnd(ctx, "patterns", t, o, func(ctx context.Context, l *load) error { return l.receiveAll(ctx, p) })
+}
+
+func endToEnd(ctx context.Context, name string, t Target, o Options, receive func(context.Context, *load) error,
+) (*Report, error) {
 	if err := o.checkReceived(); err != nil {
 		return nil, err
 	}
@@ -21,7 +36,7 @@ func EndToEnd(ctx context.Context, t Target, o Options) (*Report, error) {
 	if err := l.touch(ctx, senders); err != nil {
 		return nil, err
 	}
-	err = l.receive(ctx, t)
+	err = receive(ctx, l)
 	defer l.stopReceivers()
 	if err != nil {
 		return nil, err
@@ -34,7 +49,7 @@ func EndToEnd(ctx context.Context, t Target, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.finish(newReport("e2e", o), runs), nil
+	return l.finish(newReport(name, o), runs), nil
 }
 
 // checkReceived is Check for workloads that receive their own messages and recognise them.

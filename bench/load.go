@@ -30,6 +30,7 @@ type load struct {
 	waiting atomic.Int64  // messages of a bounded load that no receiver has acknowledged
 	drained chan struct{} // closed when waiting falls to 0
 
+	uncounted     atomic.Int64 // messages that were received again, or are of no run
 	receiving     sync.WaitGroup
 	stopReceiving context.CancelFunc
 }

@@ -30,12 +30,36 @@ type batch struct {
 // receive starts a receiver for every mailbox.
 func (l *load) receive(ctx context.Context, t Target) error {
 	ctx, l.stopReceiving = context.WithCancel(ctx)
+	return l.startReceivers(ctx, l.o.Mailboxes, func(m int) (Receiver, error) { return t.Receiver(ctx, m) })
+}
+
+// receiveAll starts receivers by pattern, and returns when they have the messages that opened the sessions.
+func (l *load) receiveAll(ctx context.Context, t PatternTarget) error {
+	ctx, l.stopReceiving = context.WithCancel(ctx)
+	all, err := t.PatternReceivers(ctx)
+	if err == nil {
+		err = l.startReceivers(ctx, len(all), func(i int) (Receiver, error) { return all[i], nil })
+	}
+	want, came, since := int64(l.o.Senders*l.o.Mailboxes), int64(0), time.Now()
+	for err == nil && came < want {
+		time.Sleep(10 * time.Millisecond)
+		if now := l.uncounted.Load(); now > came {
+			came, since = now, time.Now()
+		} else if time.Since(since) > patience {
+			return fmt.Errorf("%d first messages did not come within %v", want-came, patience)
+		}
+		err = context.Cause(ctx)
+	}
+	return err
+}
+
+func (l *load) startReceivers(ctx context.Context, n int, receiver func(int) (Receiver, error)) error {
 	first := len(l.meters)
 	for range receiverMeters {
 		l.meters = append(l.meters, newMeter(len(l.meters[0].messages)))
 	}
-	for m := range l.o.Mailboxes {
-		r, err := t.Receiver(ctx, m)
+	for m := range n {
+		r, err := receiver(m)
 		if err != nil {
 			return fmt.Errorf("receiver of mailbox %d: %w", m, err)
 		}
@@ -81,6 +105,7 @@ func (l *load) take(ctx context.Context, r Receiver, batches chan<- batch) {
 				b.counted = append(b.counted, received{stamp: s, asked: asked, took: now.Sub(s.due)})
 			}
 		}
+		l.uncounted.Add(int64(len(messages) - len(b.counted)))
 		batches <- b
 	}
 }

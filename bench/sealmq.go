@@ -34,13 +34,13 @@ const owners = 8
 
 // sealmqMailbox returns the name of a mailbox. The name decides which group the mailbox is in. With random names, a few
 // mailboxes could all be in one group, and many would be spread evenly. So these names are chosen to spread even a few
-// mailboxes evenly.
+// mailboxes evenly. The second part of a name is the number of its owner.
 func sealmqMailbox(number int) string {
 	const parts = 16
 	want := int(bits.Reverse64(uint64(number)) >> 60) // in 0 to 15: 0, 8, 4, 12, 2 and so on (van der Corput)
-	name := fmt.Sprintf("bench.%d", number)
+	name := fmt.Sprintf("bench.%d.%d", number%owners, number)
 	for try := 1; int(wire.SlotOf(name))*parts/wire.Slots != want; try++ {
-		name = fmt.Sprintf("bench.%d.%d", number, try)
+		name = fmt.Sprintf("bench.%d.%d.%d", number%owners, number, try)
 	}
 	return name
 }

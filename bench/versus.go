@@ -18,7 +18,7 @@ type Versus struct {
 
 // VersusRow is one load on SealMQ and on one peer. A ratio above 1 means that SealMQ was better.
 type VersusRow struct {
-	Workload     string  `json:"workload"` // send and e2e in messages a second; latency_p99 in microseconds
+	Workload     string  `json:"workload"` // latency_p99 is in microseconds, the others in messages a second
 	Size         int     `json:"size"`
 	Mailboxes    int     `json:"mailboxes"`
 	Peer         string  `json:"peer"`
@@ -94,6 +94,7 @@ func MedianLimits(all []*Report) (l Limits) {
 // workloadNames are the headings for people.
 var workloadNames = map[string]string{
 	"send": "durable sends a second", "e2e": "sent, received and acknowledged a second",
+	"patterns":    "sent, received by pattern and acknowledged a second",
 	"latency_p99": "99th percentile of latency at a fixed rate, ms",
 }
 
@@ -101,7 +102,7 @@ var workloadNames = map[string]string{
 func (v *Versus) Markdown() string {
 	var b strings.Builder
 	rows := slices.Clone(v.Rows)
-	order := []string{"send", "e2e", "latency_p99"}
+	order := []string{"send", "e2e", "patterns", "latency_p99"}
 	slices.SortStableFunc(rows, func(a, b VersusRow) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Workload), slices.Index(order, b.Workload)),
 			cmp.Compare(a.Size, b.Size), cmp.Compare(a.Mailboxes, b.Mailboxes))

@@ -248,6 +248,30 @@ func (t *natsTarget) Receiver(ctx context.Context, mailbox int) (bench.Receiver,
 			return nil, err
 		}
 	}
+	return t.consume(ctx, mailbox, fmt.Sprintf("m%d", mailbox))
+}
+
+// PatternReceivers makes a consumer for all subjects of each stream. NATS refuses it beside those of mailboxes.
+func (t *natsTarget) PatternReceivers(ctx context.Context) (all []bench.Receiver, err error) {
+	for i := range t.streams {
+		_, err := t.js.CreateConsumer(ctx, fmt.Sprintf("s%d", i), jetstream.ConsumerConfig{
+			Durable: "all", FilterSubject: fmt.Sprintf("s%d.*", i), AckPolicy: jetstream.AckExplicitPolicy,
+			MaxAckPending: 10_000,
+		})
+		if err != nil {
+			return nil, err
+		}
+		r, err := t.consume(ctx, i, "all")
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// consume receives from a consumer of the stream that a mailbox is in.
+func (t *natsTarget) consume(ctx context.Context, mailbox int, consumer string) (bench.Receiver, error) {
 	conn, err := t.receiving(mailbox)
 	if err != nil {
 		return nil, err
@@ -256,7 +280,7 @@ func (t *natsTarget) Receiver(ctx context.Context, mailbox int) (bench.Receiver,
 	if err != nil {
 		return nil, err
 	}
-	c, err := js.Consumer(ctx, fmt.Sprintf("s%d", mailbox%t.streams), fmt.Sprintf("m%d", mailbox))
+	c, err := js.Consumer(ctx, fmt.Sprintf("s%d", mailbox%t.streams), consumer)
 	if err != nil {
 		return nil, err
 	}
