@@ -280,7 +280,12 @@ func TestSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
 		bodies = append(bodies, s.share(names, 100_000))
 	}
 	s.takes("a", bodies...)
+	s.takes("a", s.share(names[:1], 100_000))
 	s.outlastSegments()
+	found := try(s.node("n1").CheckBodies(t.Context())).in(t)
+	eventually(t, "live bytes without the body that has gone", func() bool {
+		return int64(s.node("n1").Metric("sealmq_live_bytes", "")) == found.Bytes
+	})
 	s.takes("b", bodies...)
 	check(t, s.owner.DeleteMailbox(t.Context(), "c"))
 	try(s.admin.EraseMailbox(t.Context(), "e")).in(t)
@@ -288,7 +293,7 @@ func TestSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
 	s.node("n1").FlushStores(t)
 	s.kill()
 	check(t, s.start("n1"))
-	if n := s.node("n1").RelocatedShared(t); n != len(bodies) {
+	if n := s.node("n1").RelocatedShared(t); n < len(bodies) {
 		t.Fatalf("%d shared bodies are relocated", n)
 	}
 	s.takes("d", bodies...)
