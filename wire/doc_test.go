@@ -136,7 +136,8 @@ func fieldNames(typ reflect.Type) []string {
 		}
 		switch {
 		case name == "options", inner == reflect.TypeFor[ClearHeader](), inner == reflect.TypeFor[MailboxInfo]():
-		case inner == reflect.TypeFor[MailboxRef](), inner == reflect.TypeFor[Deliver](), inner == reflect.TypeFor[Send]():
+		case inner == reflect.TypeFor[MailboxRef](), inner == reflect.TypeFor[Deliver](),
+			inner == reflect.TypeFor[Send]():
 			names = append(names, name)
 		case inner.Kind() == reflect.Struct:
 			names = append(names, fieldNames(inner)...)
