@@ -1,8 +1,10 @@
 package clienttest_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -142,6 +144,29 @@ func TestAdvance(t *testing.T) {
 		away.receive(0)
 		away.send()
 		away.receive(1)
+	})
+	t.Run("large and shared bodies", func(t *testing.T) {
+		opens := client.OpensSetting(client.OpensAll)
+		a, b := newBox(t, cluster, "a", opens), newBox(t, cluster, "b", opens)
+		body, later := make([]byte, 1<<20+1), client.After(2*day)
+		lost := clienttest.Fault{On: clienttest.Send, LoseAnswer: true, Times: 1}
+		end := cluster.Inject(lost)
+		if r, err := a.sender.Fanout(t.Context(), []string{"a", "b"}, body[:64<<10]); !r[0].Shared || end() != 1 {
+			t.Fatalf("%+v, %v", r, err)
+		}
+		if err := b.receive(1)[0].Ack(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		end = cluster.Inject(lost)
+		if _, err := b.sender.SendReader(t.Context(), "b", bytes.NewReader(body), later); err != nil || end() != 1 {
+			t.Fatal(err)
+		}
+		cluster.Advance(2 * day)
+		opened := b.receive(1, client.Large())[0].Open(t.Context())
+		defer opened.Close()
+		if n, err := io.Copy(io.Discard, opened); err != nil || n != int64(len(body)) {
+			t.Errorf("%d bytes, %v", n, err)
+		}
 	})
 	t.Run("a client of the program's own, over a restart", func(t *testing.T) {
 		b := newBox(t, cluster, "own")

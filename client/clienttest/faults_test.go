@@ -41,8 +41,10 @@ func TestInject(t *testing.T) {
 	cluster.Inject(clienttest.Fault{On: clienttest.Nack, Code: client.CodeLeaseLost})
 	wantCode(t, held[1].Nack(ctx), client.CodeLeaseLost)
 	cluster.Inject(clienttest.Fault{On: clienttest.Receive, Code: client.CodePermissionDenied})
-	wantCode(t, b.owner.Subscribe(ctx, b.name, func(context.Context, *client.Message) error { return nil }),
-		client.CodePermissionDenied)
+	for _, from := range []string{b.name, ">"} {
+		wantCode(t, b.owner.Subscribe(ctx, from, func(context.Context, *client.Message) error { return nil }),
+			client.CodePermissionDenied)
+	}
 }
 
 // panicking turns the end of a test into a panic.
