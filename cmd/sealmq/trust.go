@@ -76,7 +76,7 @@ func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run
 		if t.pins, err = client.OpenPins(filepath.Join(dir, pinsFile)); errors.As(err, new(*client.Error)) {
 			return err
 		} else if err != nil {
-			return &client.Error{Code: client.CodeConfig, Outcome: client.Definite, Err: err}
+			return &failure{exit: exitUsage, code: "config", message: err.Error(), err: err}
 		}
 		if err = run(args); errors.Is(err, client.ErrNotPinned) {
 			return notThere("sealmq trust ls lists the known services", "%q is not known yet", args[0])
