@@ -30,7 +30,7 @@ demo: build ## three nodes, two services, every file sealed, sent, received and 
 	bin/sealmq demo .
 
 test: ## every test but those of make prove; with the race detector, but for what takes too long under it
-	@$(MAKE) --no-print-directory -j2 test-raced test-unraced
+	@$(MAKE) --no-print-directory -j2 test-raced test-unraced test-js
 
 test-raced:
 	$(TEST) -race $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$ -e /metamorphictest$$)
@@ -38,6 +38,12 @@ test-raced:
 test-unraced: # beside the others, which wait more than they work
 	$(TEST) ./cmd/sealmq ./storage/sealedfs/metamorphictest
 	$(TEST) -run '^($(UNRACED))$$' ./broker ./broker/machine
+
+test-js: client/typescript/node_modules/.package-lock.json # needs Node.js 20.19 or later
+	cd client/typescript && npm test
+
+client/typescript/node_modules/.package-lock.json: client/typescript/package-lock.json
+	cd client/typescript && npm ci --include=dev --ignore-scripts
 
 check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
@@ -84,5 +90,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-raced test-unraced check claims bench bench-peers prove soak fuzz
+.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove soak fuzz
 .DEFAULT_GOAL := help

@@ -13,7 +13,10 @@ import (
 // testDirs returns the directories that have a test, by its name. A test that begins by skipping itself is none.
 func testDirs(t *testing.T) map[string][]string {
 	dirs, test := map[string][]string{}, regexp.MustCompile(`(?m)^func (Test\w+)\(.*(\n\tt\.Skip)?`)
-	err := filepath.WalkDir("../..", func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		if err == nil && isInstalled(d) {
+			return filepath.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}

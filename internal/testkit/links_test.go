@@ -27,7 +27,7 @@ func TestLinks(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && len(name) > 1 && strings.HasPrefix(d.Name(), "."):
+		case d.IsDir() && (len(name) > 1 && strings.HasPrefix(d.Name(), ".") || isInstalled(d)):
 			return fs.SkipDir
 		case d.IsDir() || path.Ext(name) != ".md":
 			return nil

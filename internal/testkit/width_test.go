@@ -17,6 +17,9 @@ const maxWidth = 120
 // notYet lists folders that still have longer lines. Remove a folder once it has none.
 var notYet []string
 
+// isInstalled reports whether a directory holds what npm or a build has put there.
+func isInstalled(d fs.DirEntry) bool { return d.Name() == "node_modules" || d.Name() == "dist" }
+
 func TestLineWidth(t *testing.T) {
 	const root = "../.."
 	files := 0
@@ -26,12 +29,13 @@ func TestLineWidth(t *testing.T) {
 		}
 		name := filepath.ToSlash(strings.TrimPrefix(path, filepath.FromSlash(root+"/")))
 		if entry.IsDir() {
-			if entry.Name() == "testdata" || entry.Name() == ".git" || slices.Contains(notYet, name) {
+			if entry.Name() == "testdata" || entry.Name() == ".git" || isInstalled(entry) ||
+				slices.Contains(notYet, name) {
 				return filepath.SkipDir
 			}
 			return nil
 		}
-		if filepath.Ext(path) != ".go" {
+		if !slices.Contains([]string{".go", ".ts", ".js"}, filepath.Ext(path)) {
 			return nil
 		}
 		files++

@@ -1,0 +1,19 @@
+// Sends each line of standard input as an order, no faster than the cluster takes them:
+//
+//   seq 1000 | node producer.js
+//
+// Each has a key, so running it again after a crash stores nothing twice.
+import { createInterface } from 'node:readline'
+import { connect } from 'sealmq'
+
+const client = await connect()
+try {
+  await client.ensureMailbox('orders')
+  const orders = client.sender('orders')
+  for await (const order of createInterface(process.stdin)) {
+    await orders.write(JSON.stringify({ order }), { key: `order-${order}`, contentType: 'application/json' })
+  }
+  await orders.flush()
+} finally {
+  await client.close()
+}

@@ -1,0 +1,22 @@
+// Handles the orders of producer.js, eight at a time, until Ctrl-C or SIGTERM. Then it finishes those it has begun.
+import { setTimeout } from 'node:timers/promises'
+import { connect } from 'sealmq'
+
+const client = await connect()
+client.on('failed', (error, message) => console.error(`message ${message.seq} has failed:`, error))
+client.on('refused', (error) => console.error(error.message))
+client.on('warning', (error) => console.error(error.message))
+
+const stop = new AbortController()
+for (const name of ['SIGINT', 'SIGTERM']) process.once(name, () => stop.abort())
+
+/** @param {import('sealmq').Message} message */
+async function ship(message) {
+  if (message.contentType !== 'application/json') return message.reject({ final: true })
+  await setTimeout(20, null, { signal: message.signal })
+  console.log('shipped', message.json())
+}
+
+await client.ensureMailbox('orders')
+await client.work('orders', ship, { concurrency: 8, signal: stop.signal })
+await client.close()

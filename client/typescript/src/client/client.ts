@@ -1,0 +1,271 @@
+import { randomBytes } from 'node:crypto'
+import { EventEmitter } from 'node:events'
+import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { type CreateOptions, ensureMailbox, type MailboxInfo, showMailbox } from './admin.js'
+import { SESSION_WINDOW } from './conn/connection.js'
+import { Credentials } from './conn/credentials.js'
+import { Nodes } from './conn/nodes.js'
+import { CALL_OPTIONS, type CallOptions, deadlineOf, retry } from './conn/retry.js'
+import { Routes } from './conn/routes.js'
+import type { Core } from './core.js'
+import { amended, asError, closed, inRange, only, SealMQError, unreachable, usual } from './error.js'
+import type { Emit, Events } from './events.js'
+import { defaultContext, identityDir, readContext, readIdentity } from './files/context.js'
+import { KeyStore } from './keys/store.js'
+import { Mailbox } from './mailbox.js'
+import { Claim } from './pins/names.js'
+import type { Expected } from './pins/owners.js'
+import { Pins } from './pins/store.js'
+import { Recent } from './recent.js'
+import { Inbox, type Receiving } from './recv/inbox.js'
+import type { Message } from './recv/message.js'
+import { receive, type ReceiveOptions } from './recv/pull.js'
+import { Settler } from './recv/settler.js'
+import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/subscription.js'
+import { type Handler, work, type WorkOptions } from './recv/work.js'
+import { type Body, checkMailbox, draft, type SendOptions, type Sent } from './send/draft.js'
+import { Outbox } from './send/outbox.js'
+import { Sender, type SenderOptions } from './send/sender.js'
+import { Bell, within } from './wait.js'
+
+export interface ConnectOptions extends CallOptions {
+  /** The path of context.toml. Unless set, `$SEALMQ_CONTEXT`, else `~/.config/sealmq/context.toml`. */
+  context?: string
+  /** Another identity than the context's: the one whose directory has this name, and lies beside that one's. */
+  as?: string
+  /** If the identity has one. Unless set, it is read from the file that `$SEALMQ_PASSPHRASE_FILE` names. */
+  passphrase?: string | Uint8Array
+  /** Refuses senders and owners that are not pinned, so that there is no first contact. */
+  knownOnly?: boolean
+}
+
+const MAILBOXES_KEPT = 16_384
+
+interface Ends {
+  inbox: Inbox
+  outbox: Outbox
+}
+
+/** A connection to a cluster. One serves a whole program, and keeps it alive until `close`. */
+export class Client extends EventEmitter<Events> {
+  readonly #life = new AbortController()
+  readonly #closing = new AbortController()
+  readonly #receiver = randomBytes(16)
+  readonly #mailboxes = new Recent<Ends>(MAILBOXES_KEPT)
+  /** Mailboxes with messages on their way. They are never forgotten, which would break the order. */
+  readonly #sending = new Map<string, Ends>()
+  readonly #sent = new Bell()
+  /** Each subscription, with what waits until the program is done with it. */
+  readonly #subscriptions = new Map<Subscription, () => Promise<unknown>>()
+  readonly #warned = new Set<string>()
+  #core!: Core
+  #receiving!: Receiving
+  /** Events from before the program could listen. */
+  #early?: (() => void)[] = []
+  #refusing = false
+  #closed?: Promise<void>
+
+  private constructor() {
+    super()
+  }
+
+  /** Resolves once a node has answered. A string is the path of the context. */
+  static async connect(options: ConnectOptions | string = {}): Promise<Client> {
+    const client = new Client()
+    try {
+      await client.#open(typeof options === 'string' ? { context: options } : options)
+    } catch (e) {
+      client.#life.abort(closed())
+      throw asError(e, 'config')
+    }
+    for (const tell of client.#early!) setImmediate(tell)
+    client.#early = undefined
+    return client
+  }
+
+  async #open(o: ConnectOptions): Promise<void> {
+    only(o, ['context', 'as', 'passphrase', 'knownOnly', ...CALL_OPTIONS])
+    const [life, emit] = [this.#life.signal, this.#emit]
+    const context = readContext(o.context ?? defaultContext())
+    const dir = identityDir(context, o.as)
+    const credentials = new Credentials(context.ca, dir)
+    const identity = await readIdentity(dir, o.passphrase)
+    const nodes = new Nodes(context, { cluster: context.cluster, credentials, signal: life }, emit)
+    this.#core = {
+      life,
+      emit,
+      nodes,
+      identity,
+      routes: new Routes(nodes),
+      self: new Claim(identity.name, identity.publicKey, '', identity.lineage),
+      pins: new Pins(dir, o.knownOnly ?? false, life, emit),
+      keyStore: new KeyStore(join(dir, 'keyring'), identity, life),
+      askers: new Recent(MAILBOXES_KEPT),
+    }
+    this.#receiving = {
+      sessions: new Recent(3 * SESSION_WINDOW),
+      settler: new Settler(this.#core),
+      answer: this.#send.bind(this),
+    }
+    await this.#core.keyStore.check()
+    await retry(life, o, 'asks', () => this.#core.routes.refresh()).catch((e: SealMQError) => {
+      if (e.code !== 'timeout' || o.signal?.aborted) throw e
+      throw amended(unreachable('no node answers', e.cause), { hint: 'Check that the cluster runs: sealmq status' })
+    })
+    // A program that ends soon does not come to the daily look.
+    if (credentials.endsSoon) await within(nodes.renew(), o.timeout ?? Infinity, o.signal)
+  }
+
+  /** The name of the identity that seals messages. */
+  get name(): string {
+    return this.#core.self.name
+  }
+  /** The name in the certificate, which rights belong to. */
+  get principal(): string {
+    return this.#core.nodes.hello.principal
+  }
+  /** Rises each time that the cluster is restored from a backup. */
+  get incarnation(): bigint {
+    return this.#core.nodes.hello.incarnation
+  }
+
+  /**
+   * Seals a message, and resolves once a majority of the nodes has it on disk. Messages to one mailbox are stored in
+   * the order of the calls, and those that wait together go in one batch. Retries never store twice.
+   */
+  send(mailbox: string, body: Body, options: SendOptions = {}): Promise<Sent> {
+    return this.#send(mailbox, body, options)
+  }
+
+  #send(mailbox: string, body: Body, options: SendOptions, asker?: Expected): Promise<Sent> {
+    return new Promise((resolve, reject) => {
+      const { outbox } = this.#ends(mailbox)
+      const message = draft(this.#core.nodes, body, options)
+      message.owner ??= asker
+      outbox.add(message, (result) => (result instanceof SealMQError ? reject(result) : resolve(result)))
+    })
+  }
+
+  /** For more messages than should wait in memory. */
+  sender(mailbox: string, options: SenderOptions = {}): Sender {
+    checkMailbox(mailbox)
+    return new Sender(
+      (body, o, settle) => this.#ends(mailbox).outbox.add(draft(this.#core.nodes, body, o), settle),
+      options,
+    )
+  }
+
+  /**
+   * Takes messages once. Their leases are not extended unless the program does it. If all that came had to be refused,
+   * it throws why.
+   */
+  async receive(mailbox: string, options: ReceiveOptions = {}): Promise<Message[]> {
+    return receive(this.#ends(mailbox).inbox, this.#receiver, this.#closing.signal, options)
+  }
+
+  /**
+   * Yields messages until the loop is left, the signal is aborted or the client is closed. Give each a verdict: until
+   * then its lease is extended, and it uses up credit. It waits out outages, and throws only what trying cannot mend.
+   */
+  async *subscribe(mailbox: string, options: SubscribeOptions = {}): AsyncGenerator<Message, void, undefined> {
+    only(options, SUBSCRIBE_OPTIONS)
+    const subscription = this.#subscribe(mailbox, options, 1)
+    this.#subscriptions.set(subscription, () => subscription.drain())
+    try {
+      for (let m; (m = await subscription.next());) yield m
+    } finally {
+      await subscription.end()
+      this.#subscriptions.delete(subscription)
+    }
+  }
+
+  /** Like `subscribe`, with a handler that decides. It resolves when the last handler and its verdict are done. */
+  async work(mailbox: string, handler: Handler, options: WorkOptions = {}): Promise<void> {
+    only(options, ['concurrency', ...SUBSCRIBE_OPTIONS])
+    if (typeof handler !== 'function') throw usual('bad_request', 'the handler must be a function')
+    const subscription = this.#subscribe(mailbox, options, inRange('concurrency', options.concurrency ?? 1, 1, 10_000))
+    const done = work(subscription, handler).finally(() => this.#subscriptions.delete(subscription))
+    this.#subscriptions.set(subscription, () => done)
+    return done
+  }
+
+  #subscribe(mailbox: string, options: SubscribeOptions, workers: number): Subscription {
+    if (this.#closing.signal.aborted) throw closed()
+    return new Subscription(this.#ends(mailbox).inbox, options, workers)
+  }
+
+  /** Creates a mailbox with its keys, unless this identity has it already. Every replica may call it at every start. */
+  async ensureMailbox(name: string, options: CreateOptions = {}): Promise<{ created: boolean }> {
+    return ensureMailbox(this.#ends(name).inbox.keeper, options)
+  }
+
+  async showMailbox(name: string, options: CallOptions = {}): Promise<MailboxInfo> {
+    return showMailbox(this.#ends(name).inbox.box, options)
+  }
+
+  /**
+   * Ends in order: it stops receiving, lets running handlers finish, waits for the answers to sends and verdicts, and
+   * disconnects. What is still open when `timeout` or `signal` ends the wait fails with `closed`.
+   */
+  async close(options: CallOptions = {}): Promise<void> {
+    only(options, CALL_OPTIONS)
+    const left = deadlineOf(options) - performance.now()
+    try {
+      await within((this.#closed ??= this.#finish()), left, options.signal, this.#life.signal)
+    } catch (e) {
+      throw asError(e, 'config', 'the pins cannot be written')
+    } finally {
+      this.#refusing = true
+      this.#life.abort(closed())
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close()
+  }
+
+  async #finish(): Promise<void> {
+    this.#closing.abort()
+    for (const subscription of this.#subscriptions.keys()) subscription.stop()
+    await Promise.allSettled([...this.#subscriptions.values()].map((done) => done()))
+    this.#refusing = true
+    await this.#sent.until(() => !this.#sending.size)
+    await this.#core.pins.sync()
+    await nextTurn() // an ack follows the pin of its sender
+    await this.#receiving.settler.flush()
+  }
+
+  #ends(name: string): Ends {
+    if (this.#refusing) throw closed()
+    const found = this.#sending.get(name) ?? this.#mailboxes.get(name)
+    if (found) return found
+    const box = new Mailbox(this.#core, checkMailbox(name))
+    const outbox = new Outbox(box, (busy) => {
+      if (busy) this.#sending.set(name, ends)
+      else this.#sending.delete(name)
+      this.#sent.ring()
+    })
+    const ends: Ends = { outbox, inbox: new Inbox(box, this.#receiving) }
+    return this.#mailboxes.set(name, ends)
+  }
+
+  /** Listeners run outside of the client's own work, so that one that throws leaves nothing half done. */
+  readonly #emit: Emit = (event, ...args) => {
+    const tell = () => (this as EventEmitter).emit(event, ...args) || this.#unheard(event, args[0])
+    if (this.#early) this.#early.push(tell)
+    else if (!this.#life.signal.aborted) queueMicrotask(tell)
+  }
+
+  /** Trouble that nobody listens for is printed once, without names: errors may have those of mailboxes. */
+  #unheard(event: keyof Events, error: unknown): void {
+    if (event !== 'warning' && event !== 'refused' && event !== 'failed') return
+    const what = error instanceof SealMQError ? error.code : 'a handler has thrown'
+    const text = `${what}. For details, listen to the client's event '${event}'`
+    if (!this.#warned.has(text)) process.emitWarning(text, 'SealMQWarning')
+    this.#warned.add(text)
+  }
+}
+
+/** Connects to a cluster, and resolves once a node has answered. A string is the path of the context. */
+export const connect = Client.connect

@@ -1,0 +1,256 @@
+// One connection to one node: requests and their answers, the node's limits, and signs of life.
+import type { TLSSocket } from 'node:tls'
+import { unhex, Writer } from '../../internal/bytes.js'
+import { SECOND } from '../../internal/time.js'
+import {
+  CLIENT_KNOWS,
+  type Decoded,
+  decodeMessage,
+  encodeFrame,
+  encodeMessage,
+  type Fields,
+  type Frame,
+  FRAME_MAX,
+  FrameReader,
+  type Input,
+  MESSAGES,
+  type Name,
+  OPTION,
+} from '../../wire/index.js'
+import { amended, asError, closed, fromFailure, SealMQError, unreachable, withOutcome } from '../error.js'
+import { Bell, ignore, onAbort } from '../wait.js'
+import type { Credentials } from './credentials.js'
+import { dial, NotTheNode, type Protocol, provedNode, socketError } from './tls.js'
+
+/** How many session headers the client promises a node to remember. */
+export const SESSION_WINDOW = 4096
+
+// Silence is counted in ticks, not by the clock: a program that blocks its event loop must not blame the node.
+const TICK = SECOND / 2
+const PING_AFTER = 2 * SECOND
+const PING_IDLE_AFTER = 30 * SECOND
+const SUSPECT_AFTER = SECOND
+const GIVE_UP_AFTER = 8 * SECOND
+
+const REPLIES = {
+  hello: 'hello_reply',
+  certificate_get: 'certificate_get_reply',
+  slot_map: 'slot_map_reply',
+  resolve: 'resolve_reply',
+  send: 'send_reply',
+  session_get: 'session_get_reply',
+  pull: 'deliver',
+  ack: 'lease_reply',
+  nack: 'lease_reply',
+  extend: 'lease_reply',
+  mailbox_create: 'mailbox_create_reply',
+  mailbox_show: 'mailbox_info',
+  mailbox_set: 'done',
+  key_record_publish: 'done',
+  keyring_get: 'keyring_reply',
+  keyring_put: 'done',
+} as const
+export type Request = keyof typeof REPLIES
+export type Reply<N extends Request> = Fields<(typeof REPLIES)[N]>
+
+/** Gets the answers to a request, or the error that ends it. */
+type Listener = (answer: Decoded | SealMQError) => void
+
+export interface Dialing {
+  cluster: string
+  credentials: Credentials
+  signal: AbortSignal
+}
+
+export class Connection {
+  /** The name in the node's certificate. */
+  node = ''
+  /** Set by `greet`. */
+  hello!: Fields<'hello_reply'>
+  onEnd: (error: SealMQError) => void = ignore
+  onSuspect: () => void = ignore
+
+  readonly #socket: TLSSocket
+  readonly #frames = new FrameReader()
+  readonly #open = new Map<number, Listener>()
+  readonly #changed = new Bell()
+  readonly #timer = setInterval(() => this.#tick(), TICK)
+  readonly #unwatch: () => void
+  #error?: SealMQError
+  #leaving = false
+  #lastId = 0
+  #requests = 0
+  #bytes = 0
+  #silent = 0
+  #pingedAt?: number
+
+  /** Connects to a node of the cluster. The caller must check that `node` is the one that it has meant. */
+  static async open(meant: string, address: string, protocol: Protocol, how: Dialing): Promise<Connection> {
+    if (how.signal.aborted) throw closed()
+    const c = new Connection(dial(address, protocol, how.credentials), meant, how)
+    await c.#changed.until(() => c.node || c.#error)
+    if (c.#error) throw c.#error
+    return c
+  }
+
+  private constructor(socket: TLSSocket, meant: string, how: Dialing) {
+    this.#socket = socket
+    this.#unwatch = onAbort(how.signal, () => this.end(closed()))
+    socket.on('error', (e) => this.end(socketError(e, socket, meant, how.credentials)))
+    socket.on('close', () => this.end(unreachable(`the connection to node ${meant} has ended`)))
+    socket.on('secureConnect', () => {
+      this.node = provedNode(socket, how.cluster) ?? ''
+      if (!this.node) return this.end(new NotTheNode(meant, new Error('its certificate names no node of the cluster')))
+      socket.on('data', (chunk) => this.#read(chunk))
+      this.#changed.ring()
+    })
+  }
+
+  async greet(cluster: string): Promise<void> {
+    this.hello = await this.request('hello', {
+      min_version: 1,
+      max_version: 1,
+      capabilities: CLIENT_KNOWS.paused,
+      cluster: unhex(cluster),
+      client: 'sealmq-js',
+      options: [{ tag: OPTION.hello.sessions, value: new Writer().u32(SESSION_WINDOW).done() }],
+    })
+    this.#frames.limit = FRAME_MAX
+  }
+
+  /** Whether it takes new requests. */
+  get usable(): boolean {
+    return !this.#error && !this.#leaving
+  }
+  /** Whether the node is late with the answer to a ping. */
+  get suspect(): boolean {
+    return this.#pingedAt !== undefined && this.#silent - this.#pingedAt >= SUSPECT_AFTER
+  }
+
+  /** Makes a request once, as soon as the node's limits have room for it. */
+  async request<N extends Request>(name: N, fields: Input<N>): Promise<Reply<N>> {
+    const payload = encodeMessage(name, fields)
+    const size = payload.length + 9
+    while (this.usable && !this.#hasRoom(size)) await this.#changed.next()
+    return new Promise((resolve, reject) => {
+      const id = this.#begin(name, payload, (answer) => {
+        this.#open.delete(id)
+        this.#requests--
+        this.#bytes -= size
+        this.#changed.ring()
+        if (answer instanceof SealMQError) reject(answer)
+        else if (answer.name === REPLIES[name]) resolve(answer.fields as Reply<N>)
+        else reject(new SealMQError('internal', `the node answered with ${answer.name}`, { outcome: 'unknown' }))
+      })
+      this.#requests++
+      this.#bytes += size
+    })
+  }
+
+  /** Returns the request id, for `tell`. `ended` is called once, with the code `ok` after an unsubscribe. */
+  subscribe(
+    fields: Input<'subscribe'>,
+    deliver: (d: Fields<'deliver'>) => void,
+    ended: (e: SealMQError) => void,
+  ): number {
+    const id = this.#begin('subscribe', encodeMessage('subscribe', fields), (answer) => {
+      if (answer instanceof SealMQError) {
+        this.#open.delete(id)
+        ended(answer)
+      } else if (answer.name === 'deliver') deliver(answer.fields)
+    })
+    return id
+  }
+
+  /** Writes a message whose answer, if it has one, is of no interest. */
+  tell<N extends Name>(name: N, id: number, fields: Input<N>): void {
+    this.#write(name, id, encodeMessage(name, fields))
+  }
+
+  end(error: SealMQError): void {
+    if (this.#error) return
+    this.#error = error
+    clearInterval(this.#timer)
+    this.#unwatch()
+    this.#socket.destroy()
+    for (const listener of this.#open.values()) listener(withOutcome(error, true))
+    this.#changed.ring()
+    this.onEnd(error)
+  }
+
+  #hasRoom(size: number): boolean {
+    if (this.#requests === 0) return true
+    const { in_flight_requests, in_flight_bytes } = this.hello.limits
+    return this.#requests + 1 < in_flight_requests && this.#bytes + size <= in_flight_bytes // one is left for a ping
+  }
+
+  #nextId(): number {
+    do this.#lastId = (this.#lastId % 0xffff_ffff) + 1
+    while (this.#open.has(this.#lastId))
+    return this.#lastId
+  }
+
+  #begin(name: Name, payload: Buffer, listener: Listener): number {
+    if (!this.usable) throw this.#error ?? unreachable(`node ${this.node} is closing the connection`)
+    const id = this.#nextId()
+    this.#open.set(id, listener)
+    this.#write(name, id, payload)
+    return id
+  }
+
+  #write(name: Name, request_id: number, payload: Buffer): void {
+    if (!this.#error) this.#socket.write(encodeFrame({ type: MESSAGES[name][0], request_id, payload }))
+  }
+
+  #read(chunk: Buffer): void {
+    this.#silent = 0
+    this.#pingedAt = undefined
+    this.#frames.push(chunk)
+    try {
+      for (let frame; !this.#error && (frame = this.#frames.next());) this.#handle(frame)
+    } catch (e) {
+      this.end(asError(e, 'internal', `node ${this.node} has sent what this client cannot read`))
+    }
+  }
+
+  #handle({ type, request_id, payload }: Frame): void {
+    const m = decodeMessage(type, payload)
+    switch (m.name) {
+      case 'ping':
+        return this.tell('pong', request_id, { time_millis: BigInt(Date.now()) })
+      case 'goaway':
+        this.#leaving = true
+        return this.#changed.ring()
+      case 'failure':
+      case 'subscription_end':
+        return this.#failed(request_id, fromFailure(m.fields))
+      default:
+        this.#open.get(request_id)?.(m)
+    }
+  }
+
+  #failed(id: number, error: SealMQError): void {
+    if (this.hello && error.code === 'unauthenticated') {
+      // That is about the certificate of this connection. The next one shows whether the client has a better one.
+      this.#leaving = true
+      error = amended(error, { retryable: true })
+    }
+    if (id) this.#open.get(id)?.(error)
+    else this.end(error)
+  }
+
+  #tick(): void {
+    if (this.#leaving && !this.#open.size) return this.end(unreachable(`node ${this.node} takes no more requests`))
+    this.#silent += TICK
+    if (this.hello && this.#pingedAt === undefined) {
+      const idle = Math.min(PING_IDLE_AFTER, this.hello.limits.idle_millis / 2 || Infinity)
+      if (this.#silent < (this.#open.size ? PING_AFTER : idle)) return
+      this.#pingedAt = this.#silent
+      this.tell('ping', this.#nextId(), {})
+    } else if (this.#silent - (this.#pingedAt ?? 0) >= GIVE_UP_AFTER) {
+      this.end(unreachable(`a node was silent for ${this.#silent / SECOND} s`))
+    } else if (this.suspect) {
+      this.onSuspect()
+    }
+  }
+}

@@ -1,0 +1,103 @@
+// The client's certificate, and the authorities that it trusts.
+import { X509Certificate } from 'node:crypto'
+import { readFileSync, realpathSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import { createSecureContext, type SecureContext } from 'node:tls'
+import { DAY } from '../../internal/time.js'
+import { SealMQError } from '../error.js'
+import { readSecret, replace, stamp } from '../files/disk.js'
+
+const HYBRID = 'X25519MLKEM768:SecP256r1MLKEM768'
+const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2'
+
+/** Whether the TLS of this Node.js has ML-KEM. If it has, the client takes no other key exchange. */
+export const postQuantumTLS: boolean = (() => {
+  // Trying it in Node 20 would leave an error in OpenSSL, which then fails somebody else's next call.
+  const [major, minor] = process.versions.openssl.split('.').map(Number)
+  if (major * 100 + minor < 305) return false
+  try {
+    return Boolean(createSecureContext({ ecdhCurve: HYBRID }))
+  } catch {
+    return false
+  }
+})()
+
+/** Reads the files again whenever one has changed. If they are not valid then, the old ones stay in use. */
+export class Credentials {
+  readonly #paths: { ca: string; cert: string; key: string }
+  #stamp = ''
+  #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[] }
+
+  constructor(ca: string, dir: string) {
+    this.#paths = { ca, cert: join(dir, 'client.crt'), key: join(dir, 'client.key') }
+    if (!stamp(this.#paths.cert)) {
+      const hint =
+        "Ask the holder of the cluster's authority to sign the request that sealmq id new printed: " +
+        'sealmq id sign. Then put the certificate there'
+      throw new SealMQError('config', `the client certificate ${this.#paths.cert} does not exist`, { hint })
+    }
+    this.#get()
+  }
+
+  #get() {
+    try {
+      const now = Object.values(this.#paths).map(stamp).join()
+      if (now !== this.#stamp) this.#use(readFileSync(this.#paths.cert, 'utf8'))
+      this.#stamp = now
+    } catch (cause) {
+      if (!this.#current)
+        throw new SealMQError('config', `the certificate ${this.#paths.cert} cannot be used`, { cause })
+    }
+    return this.#current!
+  }
+
+  #use(cert: string): void {
+    const ca = readFileSync(this.#paths.ca, 'utf8').match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)
+    if (!ca) throw new Error(`${this.#paths.ca} holds no PEM certificate`)
+    const key = readSecret(this.#paths.key)
+    this.#current = {
+      secure: createSecureContext({
+        ca,
+        cert,
+        key,
+        minVersion: 'TLSv1.3',
+        ecdhCurve: postQuantumTLS ? HYBRID : 'auto',
+      }),
+      leaf: new X509Certificate(cert),
+      authorities: ca.map((pem) => new X509Certificate(pem)),
+    }
+  }
+
+  get secure(): SecureContext {
+    return this.#get().secure
+  }
+  get ends(): number {
+    return Date.parse(this.#get().leaf.validTo)
+  }
+
+  /** It is time to renew a certificate in the last third of its life, but no earlier than 60 days before its end. */
+  get endsSoon(): boolean {
+    return this.ends - Date.now() < Math.min(60 * DAY, (this.ends - Date.parse(this.#get().leaf.validFrom)) / 3)
+  }
+
+  /** Puts a certificate into use if a trusted authority has made it for the same key and name, and it ends later. */
+  renew(der: Buffer): boolean {
+    const { leaf, authorities } = this.#get()
+    const next = new X509Certificate(der)
+    if (Date.parse(next.validTo) <= Math.max(this.ends, Date.now()) || Date.parse(next.validFrom) > Date.now())
+      return false
+    if (!authorities.some((ca) => next.checkIssued(ca) && next.verify(ca.publicKey)))
+      throw new Error('it is from another authority')
+    if (!next.publicKey.equals(leaf.publicKey) || next.subjectAltName !== leaf.subjectAltName)
+      throw new Error('it is for another key or name')
+    if (!next.keyUsage?.includes(CLIENT_AUTH)) throw new Error('it is not for clients')
+    this.#use(next.toString())
+    return true
+  }
+
+  /** Writes the certificate that is in use over the old file. */
+  async save(): Promise<void> {
+    const path = realpathSync(this.#paths.cert)
+    await replace(path, this.#get().leaf.toString(), { locked: false, mode: statSync(path).mode & 0o777 })
+  }
+}

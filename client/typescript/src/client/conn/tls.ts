@@ -1,0 +1,60 @@
+// The client's whole TLS policy, and what its failures mean.
+import { connect, type TLSSocket } from 'node:tls'
+import { HINTS, SealMQError, unreachable } from '../error.js'
+import { ADDRESS } from '../files/context.js'
+import { errno } from '../files/disk.js'
+import { type Credentials, postQuantumTLS } from './credentials.js'
+
+export type Protocol = 'sealmq/1' | 'sealmq-renewal/1'
+
+/** Checks the authority only. Host names mean nothing: ask `provedNode` before anything is written. */
+export function dial(address: string, protocol: Protocol, credentials: Credentials): TLSSocket {
+  const [, v6, host, port] = ADDRESS.exec(address) ?? []
+  if (!(Number(port) < 65_536)) throw unreachable(`${address} is not an address`)
+  return connect({
+    host: v6 ?? host,
+    port: Number(port),
+    secureContext: credentials.secure,
+    ALPNProtocols: [protocol],
+    rejectUnauthorized: true, // whatever NODE_TLS_REJECT_UNAUTHORIZED says
+    checkServerIdentity: () => undefined,
+  }).setNoDelay()
+}
+
+/** The node of the cluster that the other side's certificate names, if it names one. */
+export function provedNode(socket: TLSSocket, cluster: string): string | undefined {
+  // Node escapes commas within a name.
+  const uris = (socket.getPeerX509Certificate()?.subjectAltName ?? '').split(', ').filter((s) => s.startsWith('URI:'))
+  const prefix = `URI:spiffe://client.${cluster}/node/`
+  return uris.length === 1 && uris[0].startsWith(prefix) ? uris[0].slice(prefix.length) : undefined
+}
+
+/** What is at an address has not proved to be the node. Other nodes may be all right. */
+export class NotTheNode extends SealMQError {
+  constructor(node: string, cause: unknown) {
+    const hint = "Check the context's addresses, cluster and ca, and this host's clock"
+    super('unauthenticated', `the other side did not prove to be node ${node}`, { cause, hint })
+  }
+}
+
+export function socketError(e: Error, socket: TLSSocket, node: string, credentials: Credentials): SealMQError {
+  if (socket.authorizationError) return new NotTheNode(node, e)
+  if (/ALERT_HANDSHAKE_FAILURE/.test(errno(e)) && !postQuantumTLS) {
+    const detail = `node ${node} demands a key exchange with ML-KEM, which the TLS of Node.js ${process.version} lacks`
+    const hint =
+      'Use a Node.js with OpenSSL 3.5 or later, such as Node.js 24. Or set client.post_quantum = false ' +
+      'on all nodes and restart them: bodies stay sealed with ML-KEM'
+    return new SealMQError('unsupported', detail, { hint })
+  }
+  if (!/ALERT_.*(CERTIFICATE|UNKNOWN_CA)/.test(errno(e))) return unreachable(`node ${node}`, e)
+  if (credentials.ends > Date.now()) {
+    return new SealMQError('unauthenticated', `node ${node} refuses the client's certificate`, {
+      hint: HINTS.unauthenticated,
+    })
+  }
+  const day = new Date(credentials.ends).toISOString().slice(0, 10)
+  const hint =
+    "Renew it where the cluster's authorities are, with: sealmq renew. " +
+    "If that day is still to come, set this host's clock"
+  return new SealMQError('unauthenticated', `the client's certificate has expired on ${day}`, { hint })
+}

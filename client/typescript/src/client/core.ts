@@ -1,0 +1,25 @@
+import type { Identity } from '../envelope/index.js'
+import type { Nodes } from './conn/nodes.js'
+import type { Routes } from './conn/routes.js'
+import type { Emit } from './events.js'
+import type { KeyStore } from './keys/store.js'
+import type { Claim } from './pins/names.js'
+import type { Expected } from './pins/owners.js'
+import type { Pins } from './pins/store.js'
+import type { Recent } from './recent.js'
+
+/** What all parts of one client share. */
+export interface Core {
+  /** Aborted when the client has ended. */
+  life: AbortSignal
+  emit: Emit
+  nodes: Nodes
+  routes: Routes
+  identity: Identity
+  /** The claim of `identity`. */
+  self: Claim
+  pins: Pins
+  keyStore: KeyStore
+  /** Who was first to name a mailbox for answers. */
+  askers: Recent<Expected>
+}

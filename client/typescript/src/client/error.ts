@@ -1,0 +1,139 @@
+import { CODES, type Fields, isText, OPTION, option } from '../wire/index.js'
+
+/** The codes that nodes answer with, and those that only a client returns. */
+export type Code =
+  (typeof CODES)[number][0] | 'unreachable' | 'key_changed' | 'bad_seal' | 'closed' | 'config' | `code_${number}`
+export type Outcome = 'definite' | 'unknown'
+type Parts = Partial<Pick<SealMQError, 'outcome' | 'retryable' | 'retryAfter' | 'hint' | 'cause'>>
+
+/** The error of every call. Its name is `AbortError` if the call's signal has ended it. */
+export class SealMQError extends Error {
+  /**
+   * `definite`: the request certainly had no effect. `unknown`: a message may be stored, and sending it again is safe
+   * only if both sends have the same key.
+   */
+  readonly outcome: Outcome
+  /** The same call may succeed later. */
+  readonly retryable: boolean
+  /** How long the node has asked to wait, in ms; 0 if it has not. */
+  readonly retryAfter: number
+  /** What to do about it, for people. May be empty. */
+  readonly hint: string
+
+  constructor(
+    readonly code: Code,
+    readonly detail: string,
+    parts: Parts = {},
+  ) {
+    const { outcome = 'definite', hint = '', cause } = parts
+    const what = [code, detail, cause instanceof Error && cause.message].filter(Boolean).join(': ')
+    super(
+      what + (outcome === 'unknown' ? ' (it may have happened)' : '') + (hint && `. ${hint}`),
+      cause ? { cause } : {},
+    )
+    this.name = cause instanceof Aborted ? 'AbortError' : 'SealMQError'
+    this.outcome = outcome
+    this.retryable = parts.retryable ?? false
+    this.retryAfter = parts.retryAfter ?? 0
+    this.hint = hint
+  }
+}
+
+/** The cause of an error when the caller has aborted. Its own cause is the signal's reason. */
+export class Aborted extends Error {
+  constructor(signal: AbortSignal) {
+    super('the call was aborted', { cause: signal.reason })
+  }
+}
+
+const TOO_FEW = 'Too few nodes may be running. See which with: sealmq status'
+export const HINTS: Partial<Record<Code, string>> = {
+  permission_denied: 'Ask an operator to run: sealmq grant add SUBJECT ACTION RESOURCE',
+  not_leader: TOO_FEW,
+  unavailable: TOO_FEW,
+  exists: 'Choose another name, or use the existing mailbox: sealmq mailbox show NAME',
+  unauthenticated:
+    "Check that the client's certificate is valid and from the cluster's authority. " +
+    'New ones are made where that is: sealmq renew --new-keys NAME',
+  not_found: 'Check the name: sealmq mailbox ls',
+  full: 'Receivers must catch up, or the mailbox needs a higher limit, or the cluster more room',
+  too_large: 'A body has 1 MiB at most, and a mailbox may take less: sealmq mailbox show',
+  paused: 'The owner of the mailbox has paused sending to it. Try again later',
+  id_conflict: 'This key was used with another body: choose a new one',
+  lease_lost:
+    'The lease ended, or the message was acked or given back under another one. Unless it was acked it comes ' +
+    'again. If the work takes long, ask for a longer lease or extend it in time',
+  session_limit: 'Too many processes of this identity send to it: wait for old sessions to end',
+  unsupported_version: 'Update the older of the two programs',
+  wrong_cluster: 'The context is for another cluster than the one at this address',
+}
+
+/** The error for a node's code. One that is not known may have had an effect, and is not retried. */
+export function fromCode(number: number, retryAfter = 0, detail = '', hint?: string): SealMQError {
+  const [code, outcome, retryable] =
+    number < CODES.length ? CODES[number] : ([`code_${number}`, 'unknown', false] as const)
+  if (code === 'rate_limited') hint ??= `Come back in ${retryAfter}ms. sealmq grant ls shows the limits of grants`
+  return new SealMQError(code, detail, { outcome, retryable, retryAfter, hint: hint ?? HINTS[code] })
+}
+
+export function fromFailure(f: Fields<'failure' | 'subscription_end'>): SealMQError {
+  const hint = option(f.options, OPTION.failure.hint)?.toString()
+  return fromCode(f.code, f.retry_after_millis, f.detail, hint && isText(hint) ? hint : undefined)
+}
+
+/** An error with the hint that its code always has. */
+export const usual = (code: Code, detail = '') => new SealMQError(code, detail, { hint: HINTS[code] })
+export const unreachable = (detail: string, cause?: unknown) =>
+  new SealMQError('unreachable', detail, { cause, retryable: true })
+export const closed = () => new SealMQError('closed', 'the client was closed')
+export const isCode = (e: unknown, ...codes: Code[]): boolean => e instanceof SealMQError && codes.includes(e.code)
+
+export const asError = (e: unknown, code: Code = 'internal', detail = ''): SealMQError =>
+  e instanceof SealMQError ? e : new SealMQError(code, detail, { cause: e })
+
+export const amended = (e: SealMQError, parts: Parts) =>
+  new SealMQError(e.code, e.detail, { ...e, cause: e.cause, ...parts })
+
+export function withOutcome(e: SealMQError, unknown: boolean): SealMQError {
+  const outcome = unknown ? 'unknown' : 'definite'
+  return e.outcome === outcome ? e : amended(e, { outcome })
+}
+
+/** The error of a call that was aborted or has run out of time. `last` is that of its last attempt. */
+export function ranOut(last: SealMQError | undefined, signal?: AbortSignal): SealMQError {
+  const parts = {
+    retryable: true,
+    retryAfter: last?.retryAfter,
+    hint: last?.hint,
+    cause: signal?.aborted ? new Aborted(signal) : last?.cause,
+  }
+  if (!last || last.code === 'timeout') return new SealMQError('timeout', '', parts)
+  const more = last.detail && ` (${last.detail})`
+  return last.code === 'unreachable'
+    ? new SealMQError('timeout', `the last attempt ended with unreachable${more}`, parts)
+    : new SealMQError(last.code, `this was still so when time ran out${more}`, parts)
+}
+
+export const shellWord = (s: string): string => (/^(?!-)[\w./:@-]+$/.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`)
+
+/** Makes a refusal name the grant that the call needs, unless the node has advice of its own. */
+export function lacking(e: SealMQError, principal: string, action: string, mailbox: string): SealMQError {
+  if (e.hint !== HINTS.permission_denied) return e
+  const hint = `Ask an operator to run: sealmq grant add ${shellWord(principal)} ${action} ${shellWord(mailbox)}`
+  return new SealMQError(e.code, `${principal} has no grant for ${action}`, { hint, outcome: e.outcome })
+}
+
+/** Checks a number that a caller has given, and rounds it up. */
+export function inRange<T extends number | undefined>(name: string, v: T, min: number, max: number): T {
+  if (v === undefined) return v
+  if (typeof v === 'number' && v >= min && v <= max) return Math.ceil(v) as T
+  throw usual('bad_request', `the option ${name} must be a number from ${min} to ${max}`)
+}
+
+/** Refuses an option that does not exist: a misspelt `key` or `owner` would silently take a guarantee away. */
+export function only<T extends object>(options: T, names: readonly (keyof T)[]): void {
+  if (typeof options !== 'object' || !options) throw usual('bad_request', 'options must be an object')
+  for (const name in options) {
+    if (!names.includes(name)) throw usual('bad_request', `there is no option ${name}, only ${names.join(', ')}`)
+  }
+}

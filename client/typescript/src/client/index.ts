@@ -1,0 +1,15 @@
+/// <reference types="node" preserve="true" />
+// Connecting, routing, retrying, sealing and opening, keys and pins.
+export type { CreateOptions, MailboxInfo } from './admin.js'
+export { Client, connect, type ConnectOptions } from './client.js'
+export { postQuantumTLS } from './conn/credentials.js'
+export type { CallOptions } from './conn/retry.js'
+export { type Code, type Outcome, SealMQError } from './error.js'
+export type { Events } from './events.js'
+export type { Trust } from './pins/names.js'
+export type { Message } from './recv/message.js'
+export type { ReceiveOptions } from './recv/pull.js'
+export type { SubscribeOptions } from './recv/subscription.js'
+export type { Handler, WorkOptions } from './recv/work.js'
+export type { Body, SendOptions, Sent } from './send/draft.js'
+export type { Sender, SenderOptions } from './send/sender.js'

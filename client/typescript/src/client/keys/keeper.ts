@@ -1,0 +1,213 @@
+// Keeps the keys of a mailbox for its receivers. For the owner, one is always in use and the next one is published.
+import { type Epoch, EpochKey, POLICY, signRecord, VALIDITY_MAX } from '../../envelope/index.js'
+import { hex } from '../../internal/bytes.js'
+import { HOUR, SECOND } from '../../internal/time.js'
+import { KEYS, OPTION, SETTING_KEYS } from '../../wire/index.js'
+import { retry } from '../conn/retry.js'
+import { asError, isCode, SealMQError, unreachable } from '../error.js'
+import type { Known, Mailbox } from '../mailbox.js'
+import { Shared, Turn } from '../wait.js'
+import { Copies } from './copies.js'
+import { highest, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
+import { firstVersion, leastVersion, notePublished, planKeys, retiredEpochs, tidied } from './plan.js'
+
+const KEEP_EVERY = HOUR
+const KEEP_AGAIN_AFTER = 10 * SECOND
+/** How long a new mailbox waits for a cluster that is as new, and cannot keep keys before it has seen all its nodes. */
+const NEW_CLUSTER_FOR = 10 * SECOND
+const NO_RECORD = Buffer.alloc(32)
+/** Stands for the hash of a record that a restore has lost. */
+const LOST_RECORD = Buffer.alloc(32).fill(1, 31)
+
+export class Keeper {
+  readonly #copies: Copies
+  readonly #turn = new Turn()
+  readonly #keeping = new Shared<Known>()
+  #kept?: { known: Known; until: number }
+
+  constructor(readonly box: Mailbox) {
+    this.#copies = new Copies(box)
+  }
+
+  keys(known: Known): Keyring {
+    return this.#copies.atHand(known)
+  }
+
+  /** Finds keys that another process has made. They are stored before they are published. */
+  look(known: Known): Promise<Keyring> {
+    return this.#turn.take(() => this.#copies.look(known))
+  }
+
+  /** Makes the next `keep` ask the cluster. */
+  forget(): void {
+    this.#kept = undefined
+  }
+
+  /** Returns what is known about the mailbox, and renews its keys if they are due. */
+  async keep(): Promise<Known> {
+    const kept = this.#kept
+    if (kept?.known.incarnation === this.box.core.nodes.hello.incarnation && Date.now() < kept.until) return kept.known
+    return this.#keeping.run(() => this.keepNow())
+  }
+
+  /** The first record gets `policy`; later ones keep theirs. */
+  keepNow(policy: number = POLICY.sealed): Promise<Known> {
+    return this.#turn.take(async () => {
+      let known = await this.box.resolve()
+      let pause = KEEP_EVERY
+      if (await this.#tookOver(known)) {
+        known = { ...(await this.#rotate({ ...known, reclaims: true }, policy)), reclaims: false }
+      }
+      try {
+        if (this.box.owns(known)) known = await this.#rotate(await this.#choosePlace(known), policy)
+      } catch (e) {
+        if (!known.record || !this.keys(known).keys.length) throw e
+        // The keys that were published before are good for weeks, so receiving can go on.
+        this.#warn('the keys of a mailbox cannot be renewed', e)
+        pause = KEEP_AGAIN_AFTER
+      }
+      this.#kept = { known, until: Date.now() + pause }
+      return known
+    })
+  }
+
+  #warn(detail: string, cause?: unknown, hint?: string): void {
+    this.box.core.emit('warning', new SealMQError('config', detail, { cause, hint }))
+  }
+
+  /** Whether this identity took the mailbox over from the one in the key record, and a restore has undone that. */
+  async #tookOver(known: Known): Promise<boolean> {
+    const { self, nodes } = this.box.core
+    const { signer, lost } = known
+    if (!signer || !this.box.isNamesake(signer) || known.principal !== nodes.hello.principal) return false
+    if (known.version >= firstVersion(known, Date.now()) || !(known.mayReplace || self.succeeds(signer.key)))
+      return false
+    if (lost) return self.is(lost.owner, lost.key)
+    const ring =
+      known.keys === KEYS.cluster ? (await this.#copies.fetch({ ...known, reclaims: true })).all : this.keys(known)
+    return ring.keys.some((k) => k.former && hex(k.former) === signer.key)
+  }
+
+  /** Lets the cluster keep the private keys of a new mailbox, unless somebody has said where they are to be. */
+  async #choosePlace(known: Known): Promise<Known> {
+    if (known.record || known.keys !== KEYS.unset) return known
+    const { life, routes } = this.box.core
+    const set = {
+      name: this.box.name,
+      id: known.ref.id,
+      settings: [{ setting: SETTING_KEYS, value: BigInt(KEYS.cluster) }],
+    }
+    try {
+      await retry(life, { timeout: NEW_CLUSTER_FOR }, 'changes', () => routes.ask(known, 'mailbox_set', set))
+      return { ...known, keys: KEYS.cluster }
+    } catch (e) {
+      const hint = 'Let the cluster keep them later, with: sealmq mailbox set NAME keys=cluster'
+      this.#warn('the private keys of a new mailbox stay on this host', e, hint)
+      return known
+    }
+  }
+
+  async #rotate(known: Known, policy: number): Promise<Known> {
+    const { record, version } = known
+    const ring = await this.#copies.look(known)
+    const last = highest(version, lastPublished(ring))
+    if (last > version) {
+      // Either another keeper has just published a record, or the cluster has lost one.
+      const fresh = await this.box.resolve()
+      if (fresh.version !== version) return fresh
+    }
+    const now = Date.now()
+    if (record && !known.reclaims && last === version && isForeign(record, ring, now)) {
+      const hint = 'Let the cluster keep them, with: sealmq mailbox set NAME keys=cluster'
+      this.#warn('keys that this identity has published are not on this host', undefined, hint)
+      if (known.keys === KEYS.local) return known // new ones would take the other host's messages away
+    }
+    const least = leastVersion(known, ring, now)
+    const plan = planKeys(record, ring, now)
+    if (!plan || (!plan.due && version >= least)) return this.#tidy(known, ring)
+
+    const epochs = await this.#makeKeys(known, last, now)
+    const publish = async (next: bigint) => {
+      if (epochs) await this.#publish(known, epochs, next, policy, now)
+      return this.box.resolve()
+    }
+    let fresh = await publish(highest(version + 1n, least))
+    if (fresh.version === version && least > version + 1n && (plan.due || known.lost)) {
+      fresh = await publish(version + 1n) // this cluster lets no version be skipped
+    }
+    if (epochs && fresh.version <= version) throw unreachable('the cluster has not taken the new key record')
+    return this.#tidy(fresh, await this.#copies.look(fresh))
+  }
+
+  /** Stores the keys of the next record before anybody can seal to them. Returns none if another keeper was first. */
+  async #makeKeys(known: Known, last: bigint, now: number): Promise<Epoch[] | undefined> {
+    let epochs: Epoch[] | undefined
+    await this.#copies.change(known, (stored) => {
+      const ring = notePublished(stored, known.record)
+      const plan = lastPublished(stored) > last ? undefined : planKeys(known.record, ring, now)
+      const made = plan?.missing.map((span) => new EpochKey(span)) ?? []
+      epochs = plan && [...plan.epochs, ...made]
+      return plan
+        ? { ...ring, keys: [...ring.keys, ...made.map((key) => ({ key, published: 0n, replaced: 0 }))] }
+        : stored
+    })
+    return epochs
+  }
+
+  /** Stores a record if the one before it is still the newest. */
+  async #publish(known: Known, epochs: Epoch[], version: bigint, firstPolicy: number, now: number): Promise<void> {
+    const {
+      name,
+      core: { identity, routes },
+    } = this.box
+    const { ref, record: before, lost } = known
+    const record = signRecord(identity, {
+      mailboxId: ref.id,
+      name,
+      version,
+      epochs,
+      notAfter: now + VALIDITY_MAX,
+      previous: before?.hash ?? (version > 1n ? LOST_RECORD : NO_RECORD),
+      policy: lost?.mailbox === hex(ref.id) ? lost.policy : (before?.policy ?? firstPolicy),
+    })
+    if (!before) await this.box.repin()
+    try {
+      await routes.ask(known, 'key_record_publish', {
+        mailbox: ref,
+        name,
+        version,
+        previous_hash: before?.hash ?? NO_RECORD,
+        owner_key: identity.publicKey,
+        record,
+        options: identity.lineage && [{ tag: OPTION.key_record_publish.lineage, value: identity.lineage }],
+      })
+    } catch (e) {
+      if (!isCode(e, 'precondition_failed')) throw e
+    }
+  }
+
+  /** If this fails, the next look tries again. */
+  async #tidy(known: Known, ring: Keyring): Promise<Known> {
+    const { record, ttl } = known
+    if (!record) return known
+    try {
+      const now = Date.now()
+      const drained = await this.#drained(known, retiredEpochs(known, ring, now))
+      const tidy = (stored: Keyring) => tidied(stored, record, ttl, drained, now)
+      if (!sameKeyring(ring, tidy(ring))) await this.#copies.change(known, tidy)
+    } catch (e) {
+      this.box.core.emit('warning', asError(e))
+    }
+    return known
+  }
+
+  /** Those of some epochs for which no message waits, by the nodes' word. */
+  async #drained(known: Known, epochs: number[]): Promise<number[]> {
+    if (!epochs.length) return []
+    const info = await this.box.core.routes.ask(known, 'mailbox_show', { name: this.box.name })
+    // If the counts leave messages out, those may need any of the keys.
+    const counted = info.waiting.reduce((n, w) => n + w.messages, 0n)
+    if (!info.id.equals(known.ref.id) || counted !== info.ready + info.leased + info.parked + info.dead) return []
+    return epochs.filter((epoch) => !info.waiting.some((w) => w.epoch === epoch && w.messages))
+  }
+}

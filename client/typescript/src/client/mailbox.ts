@@ -1,0 +1,190 @@
+// What a client knows about the mailbox with a name, checked against the pins.
+import { type KeyRecord, parseLife, parseRecord, reasonOf, USUAL_LIFE } from '../envelope/index.js'
+import { hex, Reader } from '../internal/bytes.js'
+import { MINUTE, SECOND } from '../internal/time.js'
+import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
+import type { Core } from './core.js'
+import { asError, isCode, SealMQError } from './error.js'
+import { ownerEntry, recordEntry } from './pins/format.js'
+import { Claim, meet } from './pins/names.js'
+import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
+import { type Expected, judgeOwner } from './pins/owners.js'
+import { Turn } from './wait.js'
+
+/** What was known about a mailbox at one time. */
+export interface Known {
+  ref: MailboxRef
+  slot: number
+  /** That of the node that has said all this. */
+  incarnation: bigint
+  /** The owner's principal, by the nodes' word. */
+  principal: string
+  /** Verified, but perhaps expired. */
+  record?: KeyRecord
+  signer?: Claim
+  version: bigint
+  /** A newer record than `record` that the client has seen, as after a restore. */
+  lost?: Newest
+  ttl: number
+  /** For how long a message is put aside whose handler has failed: the first time, and at most. */
+  backoff: [first: number, most: number]
+  /** Where the private keys are: a value of `KEYS`. */
+  keys: number
+  /** The nodes let this identity take the mailbox over without a lineage. */
+  mayReplace: boolean
+  /** Set while this identity takes back a mailbox that a restore has given to its former key. */
+  reclaims?: boolean
+}
+
+export class Mailbox {
+  readonly slot: number
+  readonly #turn = new Turn()
+  #newest?: Newest
+
+  constructor(
+    readonly core: Core,
+    readonly name: string,
+  ) {
+    this.slot = slotOf(name)
+  }
+
+  /** Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. */
+  resolve(wanted?: Expected): Promise<Known> {
+    return this.#turn.take(async () => {
+      const before = this.#newest ?? (await this.#recall())
+      const known = await this.core.routes.at(this, async (c) =>
+        this.#read(await c.request('resolve', { name: this.name }), c.hello.incarnation),
+      )
+      await this.#accept(known, before, wanted)
+      return known
+    })
+  }
+
+  /** Whether another key claims the name of the client's identity. */
+  isNamesake(signer: Claim): boolean {
+    return signer.name === this.core.self.name && signer.key !== this.core.self.key
+  }
+
+  /** The key record decides. Until there is one the nodes do, which take the first record only from the owner. */
+  owns(known: Known): boolean {
+    return known.signer && !known.reclaims
+      ? known.signer.key === this.core.self.key
+      : known.principal === this.core.nodes.hello.principal
+  }
+
+  /** Makes this identity the pinned owner of a mailbox that it has made anew. */
+  repin(): Promise<void> {
+    const me = this.core.self.name
+    return this.core.pins.decide((all, changes) => {
+      if ((all.owners.get(this.name)?.name ?? me) !== me)
+        changes.push(ownerEntry(this.name, ''), ownerEntry(this.name, me))
+    })
+  }
+
+  #recall(): Promise<Newest | undefined> {
+    const { pins, nodes, self } = this.core
+    return pins.decide((all) => {
+      const n = all.owners.get(this.name)?.records.get(nodes.context.cluster)
+      return n && (all.pins.get(n.owner)?.key === n.key || self.is(n.owner, n.key)) ? n : undefined
+    })
+  }
+
+  #read(reply: Fields<'resolve_reply'>, incarnation: bigint): Known {
+    const get = (name: keyof typeof OPTION.resolve_reply) => option(reply.options, OPTION.resolve_reply[name])
+    this.core.nodes.noteTime(reply.time_millis)
+    const record = reply.record_version ? this.#verify(reply) : undefined
+    const known: Known = {
+      ref: { slot: this.slot, id: Buffer.from(reply.id) },
+      slot: this.slot,
+      incarnation,
+      principal: reply.owner,
+      record,
+      signer: record && new Claim(record.owner.name, record.owner.key, reply.owner, get('lineage')),
+      version: reply.record_version,
+      ttl: Math.min(Number(reply.ttl_millis) || USUAL_LIFE, USUAL_LIFE), // a longer one takes the owner's word
+      backoff: [SECOND, 5 * MINUTE],
+      keys: get('keys')?.[0] ?? KEYS.unset,
+      mayReplace: get('may_replace')?.equals(this.core.identity.publicKey) ?? true,
+    }
+    const [backoff, life] = [get('backoff'), get('life')]
+    if (backoff) {
+      const r = new Reader(backoff)
+      known.backoff = [r.count(LEASE_MAX) || known.backoff[0], r.count(LEASE_MAX) || known.backoff[1]]
+    }
+    try {
+      if (life && record) known.ttl = parseLife(life, record)
+    } catch (e) {
+      this.core.emit(
+        'warning',
+        asError(e, 'bad_seal', "a mailbox's life is not what its owner has signed; 14 days hold"),
+      )
+    }
+    return known
+  }
+
+  #verify(reply: Fields<'resolve_reply'>): KeyRecord {
+    try {
+      const record = parseRecord(Buffer.from(reply.record), this.name)
+      if (record.mailboxId.equals(reply.id) && record.version === reply.record_version) return record
+      throw new Error('it has another id or version than the node says')
+    } catch (e) {
+      throw (
+        (reasonOf(e) === 'not_yet_valid' && this.core.nodes.wrongClock()) ||
+        asError(e, 'bad_seal', "the mailbox's key record was refused")
+      )
+    }
+  }
+
+  /** Compares a key record with the pins, and with the newest one that was known before it was asked for. */
+  async #accept(known: Known, before: Newest | undefined, wanted?: Expected): Promise<void> {
+    const { record, signer, incarnation } = known
+    const order = before ? compare(before, hex(known.ref.id), record, incarnation) : 'follows'
+    if (order === 'behind') known.lost = before
+    if (record && signer) {
+      const mine = before && this.core.self.is(before.owner, before.key)
+      const shown = before?.incarnation !== undefined
+      if (known.lost?.owner === signer.name && !sameOwner(known.lost, record) && (mine || shown)) {
+        // The pins do not hear of an identity that was replaced: somebody might accept it again.
+        if (!mine) throw awaitsOwner(known.lost)
+      } else if (!this.isNamesake(signer)) {
+        const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
+        await this.#pin(record, signer, newest, wanted)
+        if (newest) this.#newest = { ...newest, incarnation }
+      } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
+        const hint =
+          'If the identity has got a new key, copy identity.key to this host, and start the program again. ' +
+          'Otherwise the certificate may be stolen: block it'
+        throw new SealMQError('key_changed', 'another identity of this name has taken the mailbox over', { hint })
+      }
+    }
+    if (order instanceof SealMQError) throw order
+  }
+
+  /** Pins what is new: owner, key and record. */
+  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected): Promise<void> {
+    const { pins, self, askers, emit } = this.core
+    const claim = { signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name) }
+    let needed = true
+    try {
+      const standing = await pins.decide((all, changes) => {
+        needed = true
+        const isNew = judgeOwner(all, changes, claim)
+        const standing = signer.name === self.name ? undefined : meet(all, changes, signer)
+        if (isNew) changes.push(ownerEntry(this.name, signer.name))
+        needed = standing !== undefined && changes.length > 0
+        const owner = all.owners.get(this.name)
+        if (newest && (isNew || owner)) {
+          const stored = owner?.records.get(newest.cluster)
+          const newer =
+            !stored || (stored.hash !== newest.hash && (stored.key !== newest.key || admits(stored, record)))
+          if (newer) changes.push(recordEntry(this.name, newest))
+        }
+        return standing
+      })
+      if (standing?.moved) emit('newKey', signer.name, signer.fingerprint)
+    } catch (e) {
+      if (needed || !isCode(e, 'config')) throw e
+      emit('warning', asError(e)) // a full disk does not part services that know each other
+    }
+  }
+}

@@ -1,0 +1,143 @@
+// The rules by which a name belongs to a key; see NAMES.md.
+import { fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
+import { hex, unhex } from '../../internal/bytes.js'
+import { SealMQError, shellWord } from '../error.js'
+import { nameEntry } from './format.js'
+import { newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } from './state.js'
+import type { Change } from './store.js'
+
+/**
+ * `pinned`: the key is the one that the name has had before. `new`: a first contact, which an ack pins. `former`: the
+ * key has signed a successor since.
+ */
+export type Trust = 'pinned' | 'new' | 'former'
+
+/** What the pins say of a claim that they do not refuse. */
+export interface Standing {
+  trust: Trust
+  replaced?: number
+  moved?: boolean
+}
+
+export const PINS_FULL = `The limit of ${PINS_MAX} pins is reached: remove some with sealmq trust rm`
+
+/** A key that has signed a session or a key record under a name. */
+export class Claim {
+  readonly key: string
+  readonly former: Pin['former'] = []
+
+  /** `principal` is the nodes' word, which can only speak against the claim. It is empty if they give none. */
+  constructor(
+    readonly name: string,
+    key: Buffer,
+    readonly principal: string,
+    lineage?: Buffer,
+  ) {
+    this.key = hex(key)
+    try {
+      const former = lineage ? parseLineage(lineage, name, key) : []
+      this.former = former.map((f) => ({ key: hex(f.key), replaced: Math.min(f.replaced, Date.now()) }))
+    } catch {
+      // A lineage that does not verify is none: a node could have left it out as well.
+    }
+  }
+
+  get fingerprint(): string {
+    return fingerprint(unhex(this.key))
+  }
+  is(name: string, key: string): boolean {
+    return this.name === name && this.key === key
+  }
+  /** Whether nothing says that it is from another principal than this one, which is empty for any. */
+  from(principal: string): boolean {
+    return !this.principal || !principal || this.principal === principal
+  }
+  succeeds(key: string): boolean {
+    return this.former.some((f) => f.key === key)
+  }
+  /** The pin that a first contact makes. */
+  first(): Pin {
+    return { ...newPin(this.name, this.key, this.principal), former: this.former }
+  }
+
+  /** NAME in the hint stands for the claim's name. */
+  refused(reason: string, hint: string): SealMQError {
+    const detail = `"${this.name}" with the key ${this.fingerprint} ${reason}`
+    return new SealMQError('key_changed', detail, { hint: hint.replaceAll('NAME', () => shellWord(this.name)) })
+  }
+}
+
+export const otherPrincipal = (c: Claim) =>
+  c.refused(
+    `has come with the certificate of "${c.principal}"`,
+    'If they are one service, ask it for its key, and run: sealmq trust add NAME KEY --principal ' +
+      shellWord(c.principal),
+  )
+export const replaced = (c: Claim) =>
+  c.refused('has a newer key', 'A host of NAME still uses the old identity.key, or somebody has stolen it')
+export const namesake = (c: Claim) =>
+  c.refused(
+    'has the name of this identity, but not its key',
+    'If the identity has got a new key, copy identity.key to this host, and start the program again',
+  )
+const unknown = (c: Claim) =>
+  c.refused(
+    'is not known, and only known services are trusted',
+    'Ask it for what sealmq id show --key prints there, and run: sealmq trust add NAME KEY',
+  )
+const blocked = (c: Claim) =>
+  c.refused(
+    'is blocked: by hand, or because one of its keys has two successors',
+    'Ask it which key is right, and run: sealmq trust accept NAME FINGERPRINT',
+  )
+
+function changed(pin: Pin, c: Claim): SealMQError {
+  const keys = `pinned ${fingerprint(unhex(pin.key))}, now ${c.fingerprint}`
+  const hint = `Ask "${c.name}" for its fingerprint, and run: sealmq trust accept ${shellWord(c.name)} FINGERPRINT`
+  return new SealMQError('key_changed', `the identity key of "${c.name}" has changed: ${keys}`, { hint })
+}
+
+/** Compares a claim with the pins. It pins no new name. */
+export function judge(all: Pinned, changes: Change[], c: Claim): Standing {
+  const pin = all.pins.get(c.name)
+  if (!c.from(pin ? pin.principal : c.name)) throw otherPrincipal(c)
+  if (!pin) {
+    if (all.knownOnly) throw unknown(c)
+    if (all.pins.size >= PINS_MAX) throw c.refused('cannot be pinned', PINS_FULL)
+    return { trust: 'new' }
+  }
+  const former = pin.former.find((f) => f.key === c.key)
+  if (c.key !== pin.key && !former) return judgeOther(pin, changes, c)
+  if (pin.blocked) throw blocked(c)
+  return former ? { trust: 'former', replaced: former.replaced } : { trust: 'pinned' }
+}
+
+/** Decides about a key that the name has never had. */
+function judgeOther(pin: Pin, changes: Change[], c: Claim): Standing {
+  const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
+  const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
+  if (heard && c.succeeds(pin.key)) {
+    const steps = c.former.slice(c.former.findIndex((f) => f.key === pin.key))
+    put({ ...newPin(pin.name, c.key, pin.principal), former: [...pin.former, ...steps].slice(-STEPS_MAX) })
+    return { trust: 'pinned', moved: true }
+  }
+  // If one key has two successors, one of them is a thief's, and it may be the one that came first.
+  const forked = heard && pin.former.some((f) => c.succeeds(f.key))
+  if (forked || (pin.offers.length < OFFERS_MAX && !pin.offers.includes(c.key))) {
+    put({
+      ...pin,
+      blocked: pin.blocked || forked,
+      offers: withOffer(pin.offers, c.key),
+      offered: { key: c.key, at: Date.now() },
+    })
+  }
+  throw pin.blocked || forked ? blocked(c) : changed(pin, c)
+}
+
+/** Like `judge`, for a key that is to be used from now on: it pins a new name, and refuses a former key. */
+export function meet(all: Pinned, changes: Change[], c: Claim): Standing {
+  const standing = judge(all, changes, c)
+  if (standing.trust === 'former') throw replaced(c)
+  if (standing.trust === 'new') changes.push(nameEntry(c.first()))
+  return standing
+}

@@ -1,0 +1,76 @@
+// All that the pins remember. Keys, ids and hashes are hexadecimal here, so that they compare as values.
+import type { Newest } from './newest.js'
+
+export const PINS_MAX = 65_536
+export const OFFERS_MAX = 8
+
+/** A name and the identity key that it belongs to. */
+export interface Pin {
+  name: string
+  key: string
+  firstSeen: number
+  /** The only principal that may use the name. If it is empty, any may. */
+  principal: string
+  blocked: boolean
+  former: { key: string; replaced: number }[]
+  /** Keys that were refused under the name. `offered` is the last of them. */
+  offers: string[]
+  offered?: { key: string; at: number }
+}
+
+/** The pinned owner of a mailbox. */
+export interface Owner {
+  name: string
+  /** Another owner that was refused, and the pin that accepting it would make. */
+  offered?: string
+  rival?: Pin
+  /** By cluster. */
+  records: Map<string, Newest>
+}
+
+export const newPin = (name: string, key: string, principal = '', firstSeen = Date.now()): Pin => ({
+  name,
+  key,
+  firstSeen,
+  principal,
+  blocked: false,
+  former: [],
+  offers: [],
+})
+
+export const withOffer = (offers: string[], key?: string): string[] =>
+  !key || offers.includes(key) ? offers : [...offers.slice(0, OFFERS_MAX - 1), key]
+
+export class Pinned {
+  readonly pins = new Map<string, Pin>()
+  readonly owners = new Map<string, Owner>()
+  /** Senders that Go programs pin when a handle is acknowledged. They are only passed on. */
+  readonly held: [handle: string, Pin][] = []
+  knownOnly = false
+  /** How many mailboxes a name owns that are called like it, or begin with it. */
+  readonly #homes = new Map<string, number>()
+
+  /** Gives a mailbox another owner, or none if `name` is empty. */
+  setOwner(mailbox: string, name: string): void {
+    const before = this.owners.get(mailbox)?.name ?? ''
+    if (before === name) return
+    this.#countHome(mailbox, before, -1)
+    this.#countHome(mailbox, name, 1)
+    if (name) this.owners.set(mailbox, { name, records: new Map() })
+    else this.owners.delete(mailbox)
+  }
+
+  #countHome(mailbox: string, name: string, n: number): void {
+    if (`${mailbox}.`.startsWith(`${name}.`)) this.#homes.set(name, (this.#homes.get(name) ?? 0) + n)
+  }
+
+  /** The longest name that a mailbox is under and that owns another mailbox under it. */
+  homeOf(mailbox: string): string | undefined {
+    for (let name = mailbox; name; name = name.replace(/\.?[^.]*$/, '')) if (this.#homes.get(name)) return name
+  }
+
+  setRecord(mailbox: string, newest: Newest): void {
+    const owner = this.owners.get(mailbox)
+    if (owner?.name === newest.owner) owner.records.set(newest.cluster, newest)
+  }
+}

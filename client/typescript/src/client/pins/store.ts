@@ -1,0 +1,175 @@
+// Keeps the pins in step with their files, which other processes change too.
+import { appendFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { SECOND } from '../../internal/time.js'
+import { asError, SealMQError } from '../error.js'
+import type { Emit } from '../events.js'
+import { isReadOnly, readIfThere, replace, stamp } from '../files/disk.js'
+import { withLock } from '../files/lock.js'
+import { TOML_MAX } from '../files/toml.js'
+import { ignore, Turn } from '../wait.js'
+import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
+import { Pinned } from './state.js'
+
+const SEEN_MAX = 256 << 20
+/** Up to so many pins, each new one replaces the files. Later ones are appended, and folded in after a while. */
+const FEW_PINS = 16
+
+/** An entry to append to pins.seen, or a change after which both files must be replaced. */
+export type Change = Buffer | ((all: Pinned) => unknown)
+
+/** Changes nothing itself, but adds to `changes`. They are made even if it throws. It may be asked twice. */
+export type Rule<T> = (all: Pinned, changes: Change[]) => T
+
+export class Pins {
+  readonly #toml: string
+  readonly #seen: string
+  readonly #known: string
+  readonly #turn = new Turn()
+  #all = new Pinned()
+  #stamp = ''
+  #revision = 0
+  #lookedAt = 0
+  #appendable = false
+  #folding?: NodeJS.Timeout
+  /** Set once the files have proved to be read-only: what would have been appended. */
+  #unwritten?: Buffer[]
+
+  constructor(
+    dir: string,
+    readonly knownOnly: boolean,
+    readonly life: AbortSignal,
+    readonly emit: Emit,
+  ) {
+    this.#toml = join(dir, 'pins.toml')
+    this.#seen = join(dir, 'pins.seen')
+    this.#known = join(dir, 'pins.known')
+    this.#refresh()
+  }
+
+  /** Stays the same for as long as what was decided holds. It looks at the files once a second. */
+  get revision(): number {
+    if (performance.now() - this.#lookedAt >= SECOND && !this.#turn.busy) {
+      this.#lookedAt = performance.now()
+      try {
+        this.#refresh()
+      } catch {
+        this.#revision++ // the next decision reports it
+      }
+    }
+    return this.#revision
+  }
+
+  /** Asks a rule, and returns its answer once its changes are written. */
+  decide<T>(rule: Rule<T>): Promise<T> {
+    return this.#turn.take(async () => {
+      let verdict = this.#ask(rule)
+      try {
+        if (verdict.changes.length && !this.#unwritten)
+          await this.#locked(() => this.#write((verdict = this.#ask(rule)).changes))
+      } catch (e) {
+        this.#stamp = ''
+        if (!isReadOnly(e)) throw verdict.refusal ?? asError(e, 'config', 'the pins cannot be written')
+        this.emit(
+          'warning',
+          asError(e, 'config', 'the pins cannot be written: new ones last only as long as the process'),
+        )
+        this.#unwritten = []
+        verdict = this.#ask(rule)
+      }
+      this.#unwritten?.push(...this.#apply(verdict.changes))
+      if (verdict.refusal) throw verdict.refusal
+      return verdict.value as T
+    })
+  }
+
+  /** Puts what was appended safely on the disk, where older programs find it too. */
+  sync(): Promise<void> {
+    return this.#turn.take(async () => {
+      if (!this.#folding) return
+      clearTimeout(this.#folding)
+      this.#folding = undefined
+      await this.#locked(() => {
+        this.#refresh()
+        return this.#replace()
+      })
+    })
+  }
+
+  #ask<T>(rule: Rule<T>): { changes: Change[]; value?: T; refusal?: unknown } {
+    this.#refresh()
+    const changes: Change[] = []
+    try {
+      return { changes, value: rule(this.#all, changes) }
+    } catch (refusal) {
+      return { changes, refusal }
+    }
+  }
+
+  #locked(change: () => Promise<void>): Promise<void> {
+    return withLock(`${this.#toml}.lock`, this.life, change)
+  }
+
+  /** Makes changes in memory, and returns those that are entries. */
+  #apply(changes: Change[]): Buffer[] {
+    for (const change of changes) {
+      if (typeof change === 'function') change(this.#all)
+      else readAppended(this.#all, change)
+      this.#revision++
+    }
+    return changes.filter((change) => typeof change !== 'function')
+  }
+
+  async #write(changes: Change[]): Promise<void> {
+    if (!changes.length) return // another process was first
+    const entries = this.#apply(changes)
+    const pins = this.#all.pins.size + this.#all.owners.size
+    if (entries.length < changes.length || pins <= FEW_PINS || !this.#appendable) return this.#replace()
+    await appendFile(this.#seen, Buffer.concat(entries), { mode: 0o600 })
+    this.#stamp = this.#stampNow()
+    this.#folding ??= setTimeout(() => this.sync().catch(ignore), SECOND + pins / 2).unref()
+  }
+
+  /** pins.toml is written first and read last: so nobody misses a pin on its way from one file to the other. */
+  async #replace(): Promise<void> {
+    const toml = Buffer.from(formatPins(this.#all))
+    if (toml.length > TOML_MAX) throw new Error(`${this.#toml} would be too large: remove some pins`)
+    await replace(this.#toml, toml)
+    await replace(this.#seen, formatSeen(this.#all))
+    this.#stamp = this.#stampNow()
+    this.#appendable = true
+  }
+
+  #stampNow(): string {
+    return [this.#seen, this.#toml, this.#known].map(stamp).join()
+  }
+
+  #refresh(): void {
+    try {
+      const now = this.#stampNow()
+      if (now === this.#stamp) return
+      this.#all = this.#load()
+      this.#stamp = now
+      this.#revision++
+    } catch (e) {
+      throw asError(e, 'config', 'the pins cannot be read')
+    }
+  }
+
+  #load(): Pinned {
+    const all = new Pinned()
+    const [seen, toml] = [readIfThere(this.#seen, SEEN_MAX), readIfThere(this.#toml, TOML_MAX)]
+    if (toml) readPins(all, this.#toml, toml)
+    try {
+      this.#appendable = seen !== undefined && readSeen(all, seen)
+    } catch (cause) {
+      const hint =
+        'Put a copy back, or delete it: keys and owners stay pinned, but principals, blocks and the newest ' +
+        'key records are forgotten'
+      throw new SealMQError('bad_seal', this.#seen, { cause, hint })
+    }
+    for (const entry of this.#unwritten ?? []) readAppended(all, entry)
+    all.knownOnly = this.knownOnly || stamp(this.#known) !== ''
+    return all
+  }
+}

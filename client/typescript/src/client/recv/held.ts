@@ -1,0 +1,98 @@
+import { type DeliverItem, NACK } from '../../wire/index.js'
+import { asError, isCode, type SealMQError } from '../error.js'
+import { ignore } from '../wait.js'
+import { type Lease, nack, type Settler, type Verdict } from './settler.js'
+
+/** A message that this client holds under a lease. */
+export class Held {
+  /** When the lease ends, by `performance.now`, and how long it was when it was given or last extended. */
+  ends = 0
+  length = 0
+  extending = false
+  /** The ack or nack, once there is one. */
+  verdict?: Verdict
+  /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
+  onDone: (held: Held) => void = ignore
+  lost?: SealMQError
+  #lease!: Lease
+  #result?: Promise<void>
+  #controller?: AbortController
+
+  constructor(
+    readonly settler: Settler,
+    readonly item: DeliverItem,
+    lease: Lease,
+    left: number,
+  ) {
+    this.leased(lease, left)
+  }
+
+  leased(lease: Lease, left: number): void {
+    this.#lease = lease
+    this.length = left
+    this.ends = performance.now() + left
+  }
+
+  /** Goes on under the lease of a later delivery of the same message. */
+  takeLease(later: Held): void {
+    this.leased(later.#lease, later.length)
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController()
+    if (this.lost) this.#controller.abort(this.lost)
+    return this.#controller.signal
+  }
+
+  lose(why: SealMQError): void {
+    this.lost ??= why
+    this.#controller?.abort(why)
+    this.onDone(this)
+  }
+
+  /** The first verdict counts, and later ones get its result. If it has failed, they repeat it. */
+  decide(verdict: Verdict, first?: Promise<void>): Promise<void> {
+    return (this.#result ??= this.#decide((this.verdict ??= verdict), first))
+  }
+
+  async #decide(verdict: Verdict, first?: Promise<void>): Promise<void> {
+    try {
+      if (first) await first
+      await this.#tell(verdict)
+    } catch (e) {
+      this.#result = undefined
+      throw e
+    } finally {
+      this.onDone(this)
+    }
+  }
+
+  /** Gives back a message that nobody has looked at. If that fails, its lease ends by itself. */
+  release(): void {
+    this.decide(nack(NACK.release)).catch(ignore)
+  }
+
+  async extend(lease_millis: number): Promise<void> {
+    this.extending = true
+    try {
+      const left = await this.#tell({ kind: 'extend', lease_millis })
+      this.leased(this.#lease, left || lease_millis || this.length)
+    } catch (e) {
+      if (!asError(e).retryable && !this.verdict) this.lose(asError(e))
+      throw e
+    } finally {
+      this.extending = false
+    }
+  }
+
+  async #tell(verdict: Verdict): Promise<number> {
+    for (;;) {
+      const lease = this.#lease
+      try {
+        return await this.settler.settle(lease, this.item.seq, verdict)
+      } catch (e) {
+        if (lease === this.#lease || !isCode(e, 'lease_lost')) throw e
+      }
+    }
+  }
+}

@@ -1,0 +1,81 @@
+import { randomBytes } from 'node:crypto'
+import { BATCH_MAX } from '../../wire/index.js'
+import { CALL_OPTIONS, type CallOptions, deadlineOf, DEFAULT_TIMEOUT, retry } from '../conn/retry.js'
+import { inRange, only, SealMQError } from '../error.js'
+import { backoff, ignore, sleep, within } from '../wait.js'
+import type { Held } from './held.js'
+import type { Inbox } from './inbox.js'
+import { checkLease, Message } from './message.js'
+
+export interface LeaseOptions {
+  /** For how many ms messages belong to this receiver, 1,000 to 12 hours. Unless set, the mailbox decides. */
+  lease?: number
+  /** Also shows messages whose own life is over: those that were dead for long, and were requeued. */
+  expired?: boolean
+}
+
+export interface ReceiveOptions extends LeaseOptions, CallOptions {
+  /** The most messages to return: 1 unless set. */
+  max?: number
+  /** How many ms to wait for the first one: 0 unless set. The default `timeout` grows by as much. */
+  wait?: number
+}
+
+const PULL_BYTES = 8 << 20
+
+/** `closing` ends the call. */
+export async function receive(
+  inbox: Inbox,
+  receiver: Buffer,
+  closing: AbortSignal,
+  o: ReceiveOptions,
+): Promise<Message[]> {
+  only(o, ['max', 'wait', 'lease', 'expired', ...CALL_OPTIONS])
+  const max = inRange('max', o.max ?? 1, 1, BATCH_MAX)
+  const wait = inRange('wait', o.wait ?? 0, 0, Infinity)
+  const lease_millis = checkLease(o.lease)
+  const until = performance.now() + wait
+  const deadline = deadlineOf({ signal: o.signal, timeout: o.timeout ?? DEFAULT_TIMEOUT + wait })
+  const left = (end: number) => Math.max(0, Math.ceil(end - performance.now()))
+
+  const pull = async (attempt: Buffer) => {
+    try {
+      const { known, epochs } = await inbox.prepare()
+      const { routes, nodes } = inbox.box.core
+      const { batch_items, wait_millis } = nodes.hello.limits
+      const limits = {
+        max_messages: Math.min(max, batch_items),
+        max_bytes: PULL_BYTES,
+        wait_millis: Math.min(left(until), wait_millis),
+      }
+      return inbox.take(
+        await routes.ask(known, 'pull', { mailbox: known.ref, attempt, receiver, lease_millis, ...epochs, ...limits }),
+      )
+    } catch (e) {
+      throw inbox.failed(e)
+    }
+  }
+
+  let refused: SealMQError | undefined
+  for (let round = 0; round === 0 || left(until); round++) {
+    if (refused) await sleep(Math.min(backoff(round), left(until)), closing, o.signal) // it may come again at once
+    const attempt = randomBytes(16)
+    let last: Promise<Held[]> | undefined
+    const call = { signal: o.signal, timeout: left(deadline) }
+    const delivered = await retry(closing, call, 'asks', () => (last = pull(attempt))).catch((e) => {
+      last?.then((late) => late.forEach((held) => held.release()), ignore) // a pull cannot be taken back
+      throw e
+    })
+    const messages = []
+    for (const held of delivered) {
+      const m = await inbox.open(held, o.expired)
+      if (m instanceof Message) messages.push(m)
+      else refused = m
+    }
+    if (messages.length) return messages
+    // The program may end after this call, and what is not given back by then would stay leased.
+    await within(Promise.allSettled(delivered.map((held) => held.decide(held.verdict!))), left(deadline), o.signal)
+  }
+  if (refused) throw refused
+  return []
+}

@@ -1,0 +1,267 @@
+// A subscription that outlasts connections and leaders. It gives the node credit, and keeps its leases.
+import { randomBytes } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { Writer } from '../../internal/bytes.js'
+import { SECOND } from '../../internal/time.js'
+import { CREDIT_BYTES_MAX, CREDIT_MESSAGES_MAX, type Fields, OPTION } from '../../wire/index.js'
+import type { Connection } from '../conn/connection.js'
+import { checkSignal } from '../conn/retry.js'
+import { asError, closed, inRange, type SealMQError, unreachable } from '../error.js'
+import { backoff, Bell, onAbort, Shared, sleep, within } from '../wait.js'
+import type { Held } from './held.js'
+import type { Inbox } from './inbox.js'
+import { checkLease, Message } from './message.js'
+import type { LeaseOptions } from './pull.js'
+
+export interface SubscribeOptions extends LeaseOptions {
+  /** Ends it in order: what the program has not seen yet goes back to the mailbox. */
+  signal?: AbortSignal
+  /** How many messages the client holds at most until their verdicts are answered: 256 unless set. */
+  credit?: number
+  /** The same in sealed bytes: 8 MiB unless set. One more message may come. */
+  creditBytes?: number
+}
+export const SUBSCRIBE_OPTIONS = ['signal', 'credit', 'creditBytes', 'lease', 'expired'] as const
+
+const LEASES_EVERY = 150
+const KEYS_EVERY = 10 * SECOND
+/** For how long messages are handed out before timers and sockets get their turn. */
+const YIELD_AFTER = 5
+/** After so many failed attempts in a row, about 10 s, the program hears of them. */
+const WARN_AFTER = 30
+
+/** The subscription on one connection, with the credit that the node has left. */
+interface Stream {
+  connection: Connection
+  id: number
+  messages: number
+  bytes: number
+}
+
+export class Subscription {
+  readonly #receiver = randomBytes(16)
+  readonly #credit: { messages: number; bytes: number }
+  readonly #lease: number
+  readonly #stopping = new AbortController()
+  readonly #changed = new Bell()
+  /** All that is held, and those of them that the program has not seen. */
+  readonly #held = new Map<bigint, Held>()
+  readonly #queue: Held[] = []
+  readonly #cleanups: (() => void)[] = []
+  readonly #running: Promise<void>
+  #heldBytes = 0
+  #stream?: Stream
+  #epochs = { epoch_low: 0, epoch_high: 0 }
+  #creditDue = false
+  #yieldedAt = 0
+  #error?: SealMQError
+
+  /** `workers` is how many messages the program handles at once. Call `end` when it takes no more. */
+  constructor(
+    readonly inbox: Inbox,
+    readonly options: SubscribeOptions,
+    readonly workers: number,
+  ) {
+    this.#credit = {
+      messages: inRange('credit', options.credit ?? Math.max(256, 2 * workers), 1, CREDIT_MESSAGES_MAX),
+      bytes: inRange('creditBytes', options.creditBytes ?? 8 << 20, 1, CREDIT_BYTES_MAX),
+    }
+    this.#lease = checkLease(options.lease)
+    checkSignal(options.signal)
+    this.#cleanups.push(
+      onAbort(options.signal, () => this.stop()),
+      onAbort(inbox.box.core.life, () => this.#abandon()),
+    )
+    const looking = new Shared<void>()
+    const timers = [
+      setInterval(() => this.#keepLeases(), LEASES_EVERY),
+      setInterval(() => looking.run(() => this.#keepKeys()), KEYS_EVERY),
+    ]
+    this.#cleanups.push(() => timers.forEach(clearInterval))
+    if (options.signal?.aborted) this.stop()
+    this.#running = this.#run()
+  }
+
+  get #stopped(): boolean {
+    return this.#stopping.signal.aborted
+  }
+
+  /** The next message, or none once it has been stopped. One call at a time. */
+  async next(): Promise<Message | undefined> {
+    for (let refusals = 0; ;) {
+      if (performance.now() - this.#yieldedAt > YIELD_AFTER) {
+        await nextTurn()
+        this.#yieldedAt = performance.now()
+      }
+      while (!this.#stopped && !this.#queue.length) await this.#changed.next()
+      if (this.#error) throw this.#error
+      if (this.#stopped) return undefined
+      const held = this.#queue.shift()!
+      // Only the nodes know whether a lease that looks over still holds.
+      if (!held.lost && performance.now() >= held.ends) await held.extend(this.#lease).catch((e) => held.lose(e))
+      if (held.lost) continue
+      const m = await this.inbox.open(held, this.options.expired)
+      if (m instanceof Message) return m
+      if (!this.#queue.length) await sleep(backoff(refusals++), this.#stopping.signal) // it may come again at once
+    }
+  }
+
+  /** Takes no more messages. Leases of those that the program has are still kept. */
+  stop(error?: SealMQError): void {
+    if (this.#stopped) return
+    this.#error = error
+    this.#stopping.abort()
+    this.#stream?.connection.tell('unsubscribe', this.#stream.id, {})
+    this.#changed.ring()
+  }
+
+  /** Stops, and waits until nothing is held any more. */
+  async drain(): Promise<void> {
+    this.stop()
+    await this.#running
+    await this.#changed.until(() => !this.#held.size)
+  }
+
+  /** Like `drain`, but leaves messages that the program has not decided about to their leases. */
+  async end(): Promise<void> {
+    this.stop()
+    await this.#running
+    for (const held of this.#held.values()) if (!held.verdict) this.#drop(held)
+    await this.drain()
+    for (const cleanup of this.#cleanups) cleanup()
+  }
+
+  #abandon(): void {
+    this.stop()
+    for (const held of this.#held.values()) held.lose(closed())
+    for (const cleanup of this.#cleanups) cleanup()
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#stopping
+    for (let failures = 0; !this.#stopped;) {
+      const began = performance.now()
+      try {
+        const ready = await within(this.inbox.prepare(), Infinity, signal)
+        if (!ready) break
+        this.#epochs = ready.epochs
+        await this.inbox.box.core.routes.at(ready.known, (c) => this.#listen(c, ready.known.ref))
+      } catch (thrown) {
+        const e = this.inbox.failed(thrown)
+        if (!e.retryable) this.stop(e)
+        if (performance.now() - began > KEYS_EVERY) failures = 0
+        if (++failures % WARN_AFTER === 0) this.inbox.box.core.emit('warning', e)
+        await sleep(backoff(failures, e.retryAfter), signal)
+      }
+    }
+    // Not before the end of the stream, which would bring them again.
+    for (const held of this.#queue.splice(0)) held.release()
+  }
+
+  /** Rejects with the reason why the stream has ended. */
+  #listen(connection: Connection, mailbox: Fields<'subscribe'>['mailbox']): Promise<void> {
+    return new Promise((resolve, reject) => {
+      if (this.#stopped) return resolve()
+      const stream = { connection, id: 0, ...this.#room(0, 0) }
+      const fields = {
+        mailbox,
+        attempt: randomBytes(16),
+        receiver: this.#receiver,
+        ...this.#epochs,
+        lease_millis: this.#lease,
+        credit_messages: stream.messages,
+        credit_bytes: stream.bytes,
+        options: [{ tag: OPTION.subscribe.workers, value: new Writer().count(this.workers).done() }],
+      }
+      const ended = (e: SealMQError) => {
+        this.#stream = undefined
+        if (this.#stopped) resolve()
+        else reject(e.code === 'ok' ? unreachable('the node has ended the subscription') : e)
+      }
+      stream.id = connection.subscribe(fields, (d) => this.#delivered(stream, d), ended)
+      this.#stream = stream
+    })
+  }
+
+  #delivered(stream: Stream, d: Fields<'deliver'>): void {
+    for (const held of this.inbox.take(d)) {
+      const { seq, sealed } = held.item
+      stream.messages--
+      stream.bytes -= sealed.length
+      const before = this.#held.get(seq)
+      if (before && before.verdict?.kind !== 'nack') {
+        before.takeLease(held) // a new stream first brings what the receiver still holds
+        continue
+      }
+      if (before) this.#drop(before)
+      held.onDone = this.#drop
+      this.#held.set(seq, held)
+      this.#heldBytes += sealed.length
+      this.#queue.push(held)
+    }
+    this.#creditSoon()
+    this.#changed.ring()
+  }
+
+  readonly #drop = (held: Held): void => {
+    if (this.#held.get(held.item.seq) !== held) return
+    this.#held.delete(held.item.seq)
+    this.#heldBytes -= held.item.sealed.length
+    this.#creditSoon()
+    if (!this.#held.size) this.#changed.ring()
+  }
+
+  /** How much more credit a node may get that has so much left. */
+  #room(messages: number, bytes: number): { messages: number; bytes: number } {
+    return {
+      messages: Math.max(0, this.#credit.messages - this.#held.size - Math.max(messages, 0)),
+      bytes: Math.min(Math.max(0, this.#credit.bytes - this.#heldBytes - bytes), CREDIT_BYTES_MAX),
+    }
+  }
+
+  /** Gives credit when that is worth a frame: when the node has no more left than it would get. */
+  #creditSoon(): void {
+    if (this.#creditDue) return
+    this.#creditDue = true
+    setImmediate(() => {
+      this.#creditDue = false
+      const s = this.#stream
+      if (!s) return
+      const room = this.#room(s.messages, s.bytes)
+      if (room.messages >= Math.max(s.messages, 1) || room.bytes >= Math.max(s.bytes, 1)) this.#giveCredit(s)
+    })
+  }
+
+  #giveCredit(s: Stream): void {
+    if (this.#stopped) return
+    const room = this.#room(s.messages, s.bytes)
+    s.messages += room.messages
+    s.bytes += room.bytes
+    s.connection.tell('credit', s.id, { ...room, ...this.#epochs })
+  }
+
+  /** Extends every lease of which less than two thirds are left. */
+  #keepLeases(): void {
+    const now = performance.now()
+    for (const held of this.#held.values()) {
+      if (held.verdict || held.extending || held.ends - now > Math.min(held.length, this.#lease || Infinity) * (2 / 3))
+        continue
+      held.extend(this.#lease).catch((e) => held.lost && this.inbox.box.core.emit('warning', asError(e)))
+    }
+  }
+
+  /** Renews keys when they are due, and tells the node of new epochs. */
+  async #keepKeys(): Promise<void> {
+    if (!this.#stream) return
+    try {
+      const before = this.#epochs
+      this.#epochs = (await this.inbox.prepare()).epochs
+      const same = before.epoch_low === this.#epochs.epoch_low && before.epoch_high === this.#epochs.epoch_high
+      if (!same && this.#stream) this.#giveCredit(this.#stream)
+    } catch (thrown) {
+      const e = this.inbox.failed(thrown)
+      if (e.code === 'key_changed' || (e.code === 'no_key' && !e.retryable)) this.stop(e)
+      else this.inbox.box.core.emit('warning', e)
+    }
+  }
+}

@@ -1,0 +1,220 @@
+// The messages that are on their way to one mailbox. One batch is under way at a time, so that a repeated one is never
+// overtaken; the next one is sealed meanwhile. A message keeps its id through all attempts, and so is stored once.
+import { randomBytes } from 'node:crypto'
+import { setImmediate } from 'node:timers/promises'
+import { hex } from '../../internal/bytes.js'
+import { HOUR, MINUTE } from '../../internal/time.js'
+import { countedId, type Fields, type SendItem, ZERO_ID } from '../../wire/index.js'
+import type { Connection } from '../conn/connection.js'
+import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
+import type { Mailbox } from '../mailbox.js'
+import { backoff, ignore, onAbort, sleep } from '../wait.js'
+import type { Draft, Sent } from './draft.js'
+import { Sealer } from './sealer.js'
+
+/** Nodes remember ids for 10 minutes. A message that may be stored is not repeated after that. */
+const REPEAT_FOR = 9 * MINUTE
+/** How often in a row a message may fail for reasons that the sender removes at once. */
+const FIXES_MAX = 4
+/** The first session is short, so that processes that end soon leave little behind. */
+const SESSION = { shortest: 2 * MINUTE, first: 10 * MINUTE, later: HOUR }
+const SWEEP_EVERY = 100
+/** More than a frame takes besides its items, and an item besides its sealed bytes. */
+const FRAME_ROOM = 4096
+const ITEM_ROOM = 96
+/** A longer queue goes in halves, so that the cluster works on one while the client seals the other. */
+const HALVE_ABOVE = 128
+
+interface Pending {
+  draft: Draft
+  counter: bigint
+  sealed?: { by: Sealer; item: SendItem }
+  flying: boolean
+  /** When the first attempt left that may have stored it. One clock stops while a machine sleeps, the other is set. */
+  doubt?: Moment
+  fixes: number
+  settle(result: Sent | SealMQError): void
+  unwatch(): void
+}
+
+type Moment = [wall: number, steady: number]
+const moment = (): Moment => [Date.now(), performance.now()]
+const since = ([wall, steady]: Moment) => Math.max(Date.now() - wall, performance.now() - steady)
+
+export class Outbox {
+  readonly #queue = new Set<Pending>()
+  readonly #producer = randomBytes(8)
+  #counter = 0n
+  #sealer?: Sealer
+  #sessionLife = SESSION.first
+  #running = false
+  /** Why messages are held up. */
+  #trouble?: SealMQError
+
+  /** `onBusy` hears when the first message comes, and when the last one has its result. */
+  constructor(
+    readonly box: Mailbox,
+    readonly onBusy: (busy: boolean) => void,
+  ) {}
+
+  /** Throws, or later calls `settle` exactly once. */
+  add(draft: Draft, settle: Pending['settle']): void {
+    const { signal } = draft
+    if (signal?.aborted) throw ranOut(undefined, signal)
+    // The owner may have set a longer life since the session began.
+    if (draft.due && draft.due > Date.now() + (this.#sealer?.known.ttl ?? Infinity)) this.#sealer = undefined
+    const counter = draft.key === undefined ? ++this.#counter : 0n
+    const p: Pending = { draft, counter, sealed: undefined, flying: false, fixes: 0, settle, unwatch: ignore }
+    if (signal) p.unwatch = onAbort(signal, () => this.#end(p, ranOut(this.#trouble, signal)))
+    if (this.#queue.add(p).size === 1) this.onBusy(true)
+    if (!this.#running) void this.#run()
+  }
+
+  #end(p: Pending, result: Sent | SealMQError): void {
+    if (!this.#queue.delete(p)) return
+    p.unwatch()
+    if (result instanceof SealMQError) {
+      result = lacking(result, this.box.core.nodes.hello.principal, 'send', this.box.name)
+      result = withOutcome(result, p.flying || p.doubt !== undefined)
+    }
+    if (!this.#queue.size) this.onBusy(false)
+    p.settle(result)
+  }
+
+  async #run(): Promise<void> {
+    const { life } = this.box.core
+    this.#running = true
+    const sweeper = setInterval(() => this.#sweep(), SWEEP_EVERY)
+    const unwatch = onAbort(life, () => this.#queue.forEach((p) => this.#end(p, closed())))
+    for (let failures = 0; ;) {
+      await setImmediate() // what is sent in one turn of the event loop goes together
+      if (!this.#queue.size) break
+      this.#trouble = await this.#attempt()
+      if (this.#trouble) await sleep(backoff(failures++, this.#trouble.retryAfter), life)
+      else failures = 0
+    }
+    unwatch()
+    clearInterval(sweeper)
+    this.#running = false
+    this.#trouble = undefined
+  }
+
+  #sweep(): void {
+    const now = performance.now()
+    let error
+    for (const p of this.#queue) {
+      if (now >= p.draft.deadline || isForgotten(p)) this.#end(p, (error ??= ranOut(this.#trouble)))
+    }
+  }
+
+  /** Sends one batch, and returns why something has to be sent again. */
+  async #attempt(): Promise<SealMQError | undefined> {
+    const [
+      {
+        draft: { owner },
+      },
+    ] = this.#queue
+    let batch: Pending[] | undefined
+    const began = moment()
+    try {
+      if (!this.#sealer?.usable) {
+        this.#sealer = new Sealer(this.box, await this.box.resolve(owner), this.#sessionLife)
+        this.#sessionLife = SESSION.later
+      }
+      const sealer = this.#sealer
+      return await this.box.core.routes.at(sealer.known, async (c) => {
+        batch = this.#nextBatch(sealer, c)
+        return batch.length ? this.#land(sealer, batch, began, await this.#fly(sealer, batch, c)) : undefined
+      })
+    } catch (thrown) {
+      const e = asError(thrown)
+      if (batch) return batch.filter((p) => this.#failed(p, e, began)).length ? e : undefined
+      if (e.retryable) return e
+      // Messages that demand another owner get their own answer.
+      for (const p of this.#queue)
+        if (p.draft.owner?.name === owner?.name && p.draft.owner?.key === owner?.key) this.#end(p, e)
+    }
+  }
+
+  /** Seals the oldest messages that are not under way, as many as a frame takes. */
+  #nextBatch(sealer: Sealer, { hello: { limits } }: Connection): Pending[] {
+    const most = Math.min(limits.batch_items, Math.max(HALVE_ABOVE, this.#queue.size / 2))
+    const batch: Pending[] = []
+    let bytes = FRAME_ROOM
+    for (const p of this.#queue) {
+      if (p.flying) continue
+      try {
+        if (isForgotten(p)) throw ranOut(this.#trouble)
+        bytes += this.#seal(sealer, p).sealed.length + ITEM_ROOM
+        if ((batch.length && bytes > limits.frame_bytes) || batch.push(p) >= most) break
+      } catch (e) {
+        this.#end(p, asError(e))
+      }
+    }
+    return batch
+  }
+
+  #seal(sealer: Sealer, p: Pending): SendItem {
+    if (p.sealed?.by !== sealer) {
+      const { key, content } = p.draft
+      const { id, tag } =
+        key === undefined
+          ? { id: countedId(this.#producer, p.counter), tag: ZERO_ID }
+          : this.box.core.identity.keyed(sealer.known.ref.id, key, content.body, Number(content.sent))
+      p.sealed = { by: sealer, item: sealer.seal(p.draft, id, tag) }
+    }
+    return p.sealed.item
+  }
+
+  #fly(sealer: Sealer, batch: Pending[], c: Connection): Promise<Fields<'send_reply'>> {
+    for (const p of batch) p.flying = true
+    const lowest = batch.find((p) => p.counter)?.counter ?? 0n
+    const reply = c.request('send', {
+      ...sealer.head(),
+      producer: lowest ? this.#producer : Buffer.alloc(8),
+      lowest_unanswered: lowest,
+      items: batch.map((p) => p.sealed!.item),
+    })
+    this.#nextBatch(sealer, c)
+    return reply
+  }
+
+  #land(sealer: Sealer, batch: Pending[], began: Moment, reply: Fields<'send_reply'>): SealMQError | undefined {
+    if (reply.runs.reduce((n, run) => n + run.count, 0) !== batch.length) {
+      throw new SealMQError('internal', 'the node gave another number of results', { outcome: 'unknown' })
+    }
+    let trouble: SealMQError | undefined
+    let at = 0
+    for (const { count, code, seq, duplicate } of reply.runs) {
+      const error = code ? fromCode(code, reply.retry_after_millis) : undefined
+      if (!error && !duplicate) sealer.stored = true
+      batch.slice(at, (at += count)).forEach((p, i) => {
+        if (!error) this.#end(p, { id: hex(p.sealed!.item.header.id), seq: seq && seq + BigInt(i), duplicate })
+        else if (this.#failed(p, error, began)) trouble = error
+      })
+    }
+    return trouble
+  }
+
+  /** Mends what can be mended, and returns whether the message is to be sent again. */
+  #failed(p: Pending, e: SealMQError, began: Moment): boolean {
+    p.flying = false
+    if (e.outcome === 'unknown') p.doubt ??= began
+    let again = e.retryable
+    if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
+      if (e.code === 'session_unknown') p.sealed!.by.stored = false
+      else this.#sealer = undefined
+      again = ++p.fixes <= FIXES_MAX
+    } else if (e.code === 'session_limit') {
+      this.#sealer = undefined
+      this.#sessionLife = SESSION.shortest
+      again = true
+    } else {
+      p.fixes = 0
+    }
+    if (!again) this.#end(p, e)
+    return again
+  }
+}
+
+const isForgotten = (p: Pending) => p.doubt !== undefined && since(p.doubt) > REPEAT_FOR

@@ -1,0 +1,119 @@
+// A session with a mailbox whose owner has been checked.
+import { chooseEpoch, SendSession } from '../../envelope/index.js'
+import { EMPTY, WireError, Writer } from '../../internal/bytes.js'
+import { DAY, MINUTE, minutes } from '../../internal/time.js'
+import {
+  BATCH_MAX,
+  BODY_SEALED,
+  type ClearHeader,
+  clearHeader,
+  CRITICAL,
+  encode,
+  FLAG,
+  type Input,
+  NODE_KNOWS,
+  OPTION,
+  type Option,
+  type SendItem,
+} from '../../wire/index.js'
+import { asError, SealMQError } from '../error.js'
+import type { Known, Mailbox } from '../mailbox.js'
+import { namesake } from '../pins/names.js'
+import { agrees, awaitsOwner, noKey } from '../pins/newest.js'
+import { unexpected } from '../pins/owners.js'
+import type { Draft } from './draft.js'
+
+const KEYS_END_SOON = 10 * DAY
+
+export class Sealer {
+  /** Whether the nodes are known to have the session's header. */
+  stored = false
+  readonly #session: SendSession
+  readonly #until: number
+
+  constructor(
+    readonly box: Mailbox,
+    readonly known: Known,
+    life: number,
+  ) {
+    const { identity, nodes, self, emit } = box.core
+    const { record, signer, lost, principal } = known
+    const now = Date.now()
+    if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
+    if (lost && !agrees(lost, record, now)) throw awaitsOwner(lost)
+    if (!record) throw noKey(principal, 'the mailbox has no key yet')
+    const end = new Date(record.notAfter).toISOString().slice(0, 10)
+    if (!chooseEpoch(record, now)) throw noKey(principal, `the mailbox's keys expired on ${end}`)
+    if (record.notAfter - now < KEYS_END_SOON) emit('warning', noKey(principal, `the keys of a mailbox end on ${end}`))
+
+    // For nodes whose clock is ahead, a short session would be over before it begins.
+    try {
+      this.#session = new SendSession(identity, record, now, life + Math.max(nodes.skew, 0))
+    } catch (e) {
+      throw asError(e, 'bad_seal', "no session can be opened with the mailbox's key record")
+    }
+    // Senders that have started together do not renew together.
+    this.#until = now + Math.min(life - MINUTE, this.#session.notAfter - now) * (0.9 + Math.random() / 20)
+  }
+
+  get usable(): boolean {
+    const restored = this.known.incarnation !== this.box.core.nodes.hello.incarnation
+    return !restored && Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX
+  }
+
+  /** The fields of a `send` that follow from the session. */
+  head(): Pick<Input<'send'>, 'mailbox' | 'sessions' | 'options'> {
+    const { id, init } = this.#session
+    const lineage = this.stored ? undefined : this.box.core.identity.lineage
+    return {
+      mailbox: this.known.ref,
+      sessions: [{ id, init: this.stored ? EMPTY : init }],
+      options: lineage && [{ tag: OPTION.send.lineage, value: lineage }],
+    }
+  }
+
+  seal(draft: Draft, id: Buffer, body_tag: Buffer): SendItem {
+    const refusal = unexpected(draft.owner, this.known.signer!)
+    if (refusal) throw refusal
+    const now = this.box.core.nodes.now()
+    const session = this.#session
+    const header: ClearHeader = {
+      type: BODY_SEALED,
+      flags: FLAG.padded | (session.signed ? FLAG.signed : 0),
+      not_after_minutes: minutes(now + this.known.ttl),
+      epoch: session.epoch,
+      session: session.id,
+      id,
+      options: [],
+    }
+    const options = []
+    if (draft.ends) options.push(this.#limitLife(header, draft.ends, now))
+    if (draft.due) options.push(delay(header, draft.due))
+    try {
+      const sealed = session.seal(encode(clearHeader, header), draft.content)
+      return { session: 0, keyed: draft.key !== undefined, header, body_tag, sealed, options }
+    } catch (e) {
+      throw asError(e, e instanceof WireError && e.reason === 'limit' ? 'too_large' : 'bad_request')
+    }
+  }
+
+  #limitLife(header: ClearHeader, ends: number, now: number): Option {
+    if (ends <= now) throw new SealMQError('expired', "the message's own time is over")
+    if (!(this.box.core.nodes.hello.capabilities & NODE_KNOWS.life)) {
+      const hint = 'Upgrade all nodes, or send it without one'
+      throw new SealMQError('unsupported', 'the nodes know no message with a life of its own', { hint })
+    }
+    header.not_after_minutes = Math.min(header.not_after_minutes, Math.ceil(ends / MINUTE))
+    return { tag: OPTION.send_item.life, value: new Writer(8).varint(BigInt(ends - now)).done() }
+  }
+}
+
+function delay(header: ClearHeader, due: number): Option {
+  if (due >= header.not_after_minutes * MINUTE) {
+    const hint = "Choose a shorter delay or a longer ttl, or ask the mailbox's owner to set a longer life"
+    throw new SealMQError('bad_request', 'the message would end before it is due', { hint })
+  }
+  header.flags |= FLAG.options
+  header.options.push({ tag: OPTION.header.not_before | CRITICAL, value: new Writer(4).u32(minutes(due)).done() })
+  return { tag: OPTION.send_item.due, value: new Writer(8).u64(BigInt(due)).done() }
+}

@@ -1,0 +1,127 @@
+import { createHmac, createPublicKey, createSecretKey, hkdfSync, type KeyObject, randomBytes, sign } from 'node:crypto'
+import { createRequire } from 'node:module'
+import { pathToFileURL } from 'node:url'
+import { isZero, pae, Writer } from '../internal/bytes.js'
+import { minutes } from '../internal/time.js'
+import { checkName, fail, parse, readDigest, readLabel, readMinutes, readName, readVersion } from './parse.js'
+import { parseLineage } from './statement.js'
+import { seal, signingKey, unseal } from './suite.js'
+
+const LABEL = 'sealmq identity private key'
+const SEALED = 2
+
+/** A service's signing key with its name. Printing it shows no secret. */
+export class Identity {
+  readonly publicKey: Buffer
+  readonly #key: KeyObject
+  readonly #dedup: KeyObject
+  readonly #keyrings: KeyObject
+  #former?: { dedup: KeyObject; until: number; lineage: Buffer }
+
+  constructor(
+    readonly name: string,
+    seed: Buffer = randomBytes(32),
+  ) {
+    checkName(name)
+    if (seed.length !== 32 || isZero(seed)) fail('malformed', 'the seed of an identity')
+    const derive = (label: string) => createSecretKey(Buffer.from(hkdfSync('sha256', seed, '', pae(label), 32)))
+    this.#key = signingKey(seed)
+    this.#dedup = derive('sealmq/dedup-key/v1')
+    this.#keyrings = derive('sealmq/kept-keys-key/v1')
+    this.publicKey = createPublicKey(this.#key).export({ format: 'der', type: 'spki' }).subarray(-32)
+  }
+
+  /** Reads an identity.key that has no passphrase. */
+  static parse(bytes: Buffer): Identity {
+    return parse(bytes, (r) => {
+      readVersion(r, 'an identity')
+      readLabel(r, LABEL)
+      const [name, seed] = [readName(r), r.take(32)]
+      readDigest(r, 'sealmq/identity-file/v1')
+      return new Identity(name, seed)
+    })
+  }
+
+  /** Reads any identity.key, and asks for the passphrase if it has one. */
+  static async open(bytes: Buffer, passphrase: () => Buffer): Promise<Identity> {
+    if (bytes[0] !== SEALED) return Identity.parse(bytes)
+    const { name, key, m, t, p, salt, clear, sealed } = parse(bytes, (r) => {
+      readVersion(r, 'an identity', SEALED)
+      readLabel(r, LABEL)
+      const head = { name: readName(r), key: r.take(32), m: r.u32(), t: r.u32(), p: r.u8(), salt: r.take(16) }
+      return { ...head, clear: r.before, sealed: r.take(60) }
+    })
+    if (p < 1 || p > 16 || t < 1 || t > 32 || m < 8 * p || m > 2 ** 20) fail('malformed', 'the cost of a passphrase')
+    const stretched = await (await argon2()).argon2idAsync(passphrase(), salt, { m, t, p, dkLen: 32 })
+    let seed
+    try {
+      seed = unseal(createSecretKey(stretched), sealed, pae('sealmq/identity-file-sealed/v1', clear))
+    } catch {
+      fail('passphrase', 'it is wrong, or the file is damaged')
+    }
+    const identity = new Identity(name, seed)
+    return identity.publicKey.equals(key) ? identity : fail('malformed', 'the public key of another identity')
+  }
+
+  /** Takes in identity.former. A file for another key is ignored. */
+  readFormer(bytes: Buffer): void {
+    const [key, sealed] = parse(bytes, (r) => {
+      readVersion(r, 'former keys')
+      return [r.take(32), r.take(r.left)]
+    })
+    if (!key.equals(this.publicKey)) return
+    const former = parse(unseal(this.#keyrings, sealed, pae('sealmq/former-keys/v1')), (r) => ({
+      dedup: createSecretKey(r.take(32)),
+      until: readMinutes(r),
+      lineage: Buffer.from(r.take(r.left)),
+    }))
+    parseLineage(former.lineage, this.name, key)
+    this.#former = former
+  }
+
+  /** The proof that this key has followed former ones, if it has. */
+  get lineage(): Buffer | undefined {
+    return this.#former?.lineage
+  }
+
+  sign(signed: Buffer): Buffer {
+    return sign(null, signed, this.#key)
+  }
+
+  /** Claims the name for a time of 30 days at most. */
+  statement(notBefore: number, notAfter: number): Buffer {
+    const w = new Writer().u8(1).u16(0).u32(minutes(notBefore)).u32(minutes(notAfter))
+    w.put(this.publicKey).bytes8(this.name).u8(0).zeros(8)
+    return w.put(this.sign(pae('sealmq/identity-statement/v1', w.done()))).done()
+  }
+
+  /** The id and the body tag of a message under a key of the application. */
+  keyed(mailboxId: Buffer, key: string, body: Buffer, now = Date.now()): { id: Buffer; tag: Buffer } {
+    const secret = this.#former && now < this.#former.until ? this.#former.dedup : this.#dedup
+    const mac = (b: Buffer) => createHmac('sha256', secret).update(b).digest().subarray(0, 16)
+    const id = mac(pae('sealmq/keyed-id/v1', mailboxId, key))
+    return { id, tag: mac(pae('sealmq/body-tag/v1', mailboxId, id, body)) }
+  }
+
+  /** Seals the private keys of a mailbox so that only this identity opens them. */
+  sealKeyring(mailboxId: Buffer, keyring: Buffer): Buffer {
+    return Buffer.concat([Buffer.of(1), seal(this.#keyrings, keyring, this.#keyringAAD(mailboxId))])
+  }
+
+  openKeyring(mailboxId: Buffer, sealed: Buffer): Buffer {
+    return parse(sealed, (r) => {
+      readVersion(r, 'a sealed keyring')
+      return unseal(this.#keyrings, r.take(r.left), this.#keyringAAD(mailboxId))
+    })
+  }
+
+  #keyringAAD(mailboxId: Buffer): Buffer {
+    return pae('sealmq/kept-keys/v1', mailboxId, this.publicKey)
+  }
+}
+
+/** Node 20 has no Argon2. The library for ML-KEM, whose version is fixed, brings one along. */
+function argon2(): Promise<typeof import('@noble/hashes/argon2.js')> {
+  const library = createRequire(import.meta.url).resolve('@noble/post-quantum/hybrid.js')
+  return import(pathToFileURL(createRequire(library).resolve('@noble/hashes/argon2.js')).href)
+}

@@ -1,0 +1,7 @@
+// End-to-end sealing: identities, key records, sessions, messages. It knows nothing of networks, files or nodes.
+export { BODY_MAX, type Content, padded } from './content.js'
+export * from './identity.js'
+export { EnvelopeError, type Reason, reasonOf } from './parse.js'
+export * from './record.js'
+export * from './session.js'
+export * from './statement.js'

@@ -1,0 +1,62 @@
+/** The codes of results by number: name, outcome, and whether the same request may succeed later. */
+export const CODES = [
+  ['ok', 'definite', false],
+  ['internal', 'unknown', false],
+  ['bad_request', 'definite', false],
+  ['unsupported_version', 'definite', false],
+  ['unsupported', 'definite', false],
+  ['too_large', 'definite', false],
+  ['unauthenticated', 'definite', false],
+  ['permission_denied', 'definite', false],
+  ['not_found', 'definite', false],
+  ['exists', 'definite', false],
+  ['precondition_failed', 'definite', false],
+  ['not_leader', 'definite', true],
+  ['unavailable', 'definite', true],
+  ['overloaded', 'definite', true],
+  ['rate_limited', 'definite', true],
+  ['full', 'definite', true],
+  ['shutting_down', 'definite', true],
+  ['timeout', 'unknown', true],
+  ['leadership_lost', 'unknown', true],
+  ['clock_skew', 'definite', false],
+  ['session_unknown', 'definite', true],
+  ['session_limit', 'definite', false],
+  ['mailbox_gone', 'definite', false],
+  ['id_conflict', 'definite', false],
+  ['id_too_old', 'definite', false],
+  ['lease_lost', 'definite', false],
+  ['no_key', 'definite', false],
+  ['plain_refused', 'definite', false],
+  ['wrong_cluster', 'definite', false],
+  ['idle', 'definite', true],
+  ['expired', 'definite', false],
+  ['paused', 'definite', true],
+] as const
+
+export const NACK = { no_key: 1, bad_seal: 2, no_session: 3, retry: 4, retry_after: 5, reject: 6, release: 7 } as const
+
+/** The numbers of options, by the message that has them. */
+export const OPTION = {
+  hello: { sessions: 1 },
+  failure: { hint: 1 },
+  header: { not_before: 2, shared: 4, piece: 5 },
+  nack: { final: 1 },
+  lease_reply: { dead: 1 },
+  send: { lineage: 1 },
+  send_item: { life: 1, due: 2 },
+  subscribe: { workers: 1 },
+  origin: { principal: 1, lineage: 2 },
+  key_record_publish: { lineage: 2 },
+  resolve_reply: { lineage: 3, backoff: 4, life: 5, keys: 6, may_replace: 7 },
+} as const
+
+export const CLIENT_KNOWS = { paused: 1n } as const
+export const NODE_KNOWS = { life: 16n } as const
+
+/** The setting of a mailbox that says where its private keys are, and its values. */
+export const SETTING_KEYS = 15
+export const KEYS = { unset: 0, cluster: 1, local: 2 } as const
+
+/** When the cluster of an incarnation was restored from a backup, in unix ms; 0 if it never was. */
+export const restoredAt = (incarnation: bigint): number => Number(incarnation / 1_000_000_000n) * 1000

@@ -1,0 +1,53 @@
+import { refuse } from '../internal/bytes.js'
+
+export const FRAME_BEFORE_IDENTITY = 8192
+export const FRAME_MAX = 1_179_648
+
+export interface Frame {
+  type: number
+  request_id: number
+  payload: Buffer
+}
+
+export function encodeFrame({ type, request_id, payload }: Frame): Buffer {
+  const head = Buffer.allocUnsafe(9)
+  head.writeUInt32BE(5 + payload.length)
+  head.writeUInt8(type, 4)
+  head.writeUInt32BE(request_id, 5)
+  return Buffer.concat([head, payload])
+}
+
+/** Cuts what a connection reads into frames. */
+export class FrameReader {
+  #parts: Buffer[] = []
+  #size = 0
+  constructor(public limit = FRAME_BEFORE_IDENTITY) {}
+
+  push(chunk: Buffer): void {
+    this.#parts.push(chunk)
+    this.#size += chunk.length
+  }
+
+  /** The next frame, if all of it has come. */
+  next(): Frame | undefined {
+    if (this.#size < 4) return undefined
+    const length = this.#front(4).readUInt32BE(0)
+    if (length < 5) refuse('bad_frame')
+    if (length > this.limit) refuse('too_large')
+    if (this.#size < 4 + length) return undefined
+    const b = this.#front(4 + length)
+    this.#parts[0] = b.subarray(4 + length)
+    this.#size -= 4 + length
+    return { type: b[4], request_id: b.readUInt32BE(5), payload: b.subarray(9, 4 + length) }
+  }
+
+  /** Throws if the bytes have ended inside a frame. */
+  end(): void {
+    if (this.#size) refuse('short')
+  }
+
+  #front(n: number): Buffer {
+    if (this.#parts[0].length < n) this.#parts = [Buffer.concat(this.#parts)]
+    return this.#parts[0]
+  }
+}

@@ -1,0 +1,57 @@
+// The clear header of a message, and the slots and ids that follow from other things.
+import { type Reader, refuse, sha256, Writer } from '../internal/bytes.js'
+import { area, type Codec, id, type Option, where } from './codec.js'
+
+export const FLAG = { signed: 1, options: 2, replace: 4, padded: 8 } as const
+export const BODY_SEALED = 1
+const BODY_PLAIN = 3
+
+export interface ClearHeader {
+  type: number
+  flags: number
+  not_after_minutes: number
+  epoch: number
+  session: Buffer
+  id: Buffer
+  options: Option[]
+}
+
+const anyOptions = area({ 1: 8, 2: 4, 3: 1, 5: 36, 6: 36 }, 16, {
+  read: (r) => r.bytes8(),
+  write: (w, v) => w.bytes8(v),
+})
+const fewOptions = where(anyOptions, 'limit', (all) => all.reduce((n, o) => n + 2 + o.value.length, 0) <= 256)
+const options = where(fewOptions, 'form', (all) => all.length > 0)
+
+/** A batch leaves session and id out of its headers: then the caller gives them. */
+export function readHeader(r: Reader, session?: Buffer, messageId?: Buffer): ClearHeader {
+  if (r.u8() !== 1) refuse('version')
+  const type = r.u8()
+  if (type !== BODY_SEALED) refuse(type === BODY_PLAIN ? 'plain' : 'body_type')
+  const flags = r.u16()
+  if (flags > 15) refuse('flags')
+  return {
+    type,
+    flags,
+    not_after_minutes: r.u32(),
+    epoch: r.u32(),
+    session: session ?? id.read(r),
+    id: messageId ?? id.read(r),
+    options: flags & FLAG.options ? options.read(r) : [],
+  }
+}
+
+export function writeHeader(w: Writer, h: ClearHeader, inBatch = false): void {
+  w.u8(1).u8(h.type).u16(h.flags).u32(h.not_after_minutes).u32(h.epoch)
+  if (!inBatch) {
+    id.write(w, h.session)
+    id.write(w, h.id)
+  }
+  if (h.flags & FLAG.options) options.write(w, h.options)
+}
+
+export const clearHeader: Codec<ClearHeader> = { read: readHeader, write: writeHeader }
+
+export const slotOf = (mailbox: string): number => sha256(`sealmq/slot/v1${mailbox}`).readUInt16BE(0) >> 4
+
+export const countedId = (producer: Buffer, counter: bigint): Buffer => new Writer(16).put(producer).u64(counter).done()

@@ -1,0 +1,20 @@
+// The client protocol: frames, messages, codes, limits. It knows nothing of TLS, keys or files.
+export { sessionId, WireError } from '../internal/bytes.js'
+export { BATCH_MAX, type DeliverItem, LEASE_MAX, rangesOf, type SendItem, ZERO_ID } from './batch.js'
+export {
+  type Codec,
+  CRITICAL,
+  decode,
+  encode,
+  isName,
+  isPattern,
+  isText,
+  type MailboxRef,
+  type Option,
+  option,
+} from './codec.js'
+export * from './codes.js'
+export * from './frame.js'
+export * from './handle.js'
+export { BODY_SEALED, type ClearHeader, clearHeader, countedId, FLAG, slotOf } from './header.js'
+export * from './messages.js'

@@ -1,0 +1,159 @@
+// The vectors of sealing, good and bad.
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { inspect } from 'node:util'
+import * as envelope from 'sealmq/envelope'
+import { admits, newestOf } from '../dist/client/pins/newest.js'
+import { formatHeaders, parseHeaders, readContent } from '../dist/envelope/content.js'
+import { decapsulate, publicKeyOf } from '../dist/envelope/suite.js'
+import { hex, Reader, unhex } from '../dist/internal/bytes.js'
+import { range, source } from './cluster.js'
+
+const { EpochKey, Identity, parseStatement, ReceiveSession, SendSession } = envelope
+const read = (file) => readFileSync(source(`envelope/testdata/${file}`), 'utf8').trim()
+const v = JSON.parse(read('v1.json'))
+const keys = v.epoch_keys.map((k) => EpochKey.parse(unhex(k.private)))
+const to = { mailboxId: unhex(v.mailbox_id), name: v.mailbox_name, ownerKey: unhex(v.owner.public) }
+const [sender, owner] = [v.sender, v.owner].map((i) => Identity.parse(unhex(i.private)))
+const parseRecord = (b) => envelope.parseRecord(b, to.name, v.now_ms)
+const records = v.key_records.map((r) => parseRecord(unhex(r.bytes)))
+const session = new ReceiveSession(unhex(v.session.init), to, keys)
+
+test('X-Wing and HPKE', () => {
+  for (const x of [v.hpke, JSON.parse(read('hpke.json')).vectors.find((x) => x.kem_id === 0x647a)]) {
+    assert.equal(hex(publicKeyOf(unhex(x.skRm))), x.pkRm)
+    const derive = decapsulate(unhex(x.skRm), unhex(x.enc), unhex(x.info), x.aead_id)
+    for (const e of x.exports) assert.equal(hex(derive(unhex(e.exporter_context)).export()), e.exported_value)
+  }
+})
+
+test('identities and keyed ids', () => {
+  for (const [identity, want] of [
+    [sender, v.sender],
+    [owner, v.owner],
+  ]) {
+    const { notBefore, notAfter } = parseStatement(unhex(want.statement))
+    assert.equal(hex(identity.statement(notBefore, notAfter)), want.statement)
+    assert.equal(envelope.fingerprint(identity.publicKey), want.fingerprint)
+  }
+  for (const k of v.keyed_ids)
+    assert.deepEqual(sender.keyed(to.mailboxId, k.key, unhex(k.body)), { id: unhex(k.id), tag: unhex(k.tag) })
+})
+
+test('an identity under a passphrase', async () => {
+  const identity = await Identity.open(unhex(read('identity_sealed.hex')), () =>
+    Buffer.from('correct horse battery staple'),
+  )
+  assert.deepEqual(identity.publicKey, new Identity('billing', Buffer.alloc(32, 7)).publicKey)
+})
+
+test('former keys', () => {
+  const [lineage, file] = read('former.hex').split('\n').map(unhex)
+  const [old, next] = [1, 2].map((seed) => new Identity('billing', Buffer.alloc(32, seed)))
+  next.readFormer(file)
+  assert.deepEqual(next.lineage, lineage)
+  const [{ key, replaced }] = envelope.parseLineage(lineage, 'billing', next.publicKey)
+  assert.deepEqual(key, old.publicKey)
+  const id = (identity, days) => identity.keyed(to.mailboxId, 'k', key, replaced + days * 86_400_000)
+  assert.deepEqual(id(next, 7), id(old, 7))
+  assert.notDeepEqual(id(next, 7.01), id(old, 7.01))
+  for (const i of range(lineage.length)) {
+    assert.throws(
+      () => envelope.parseLineage(Buffer.from(lineage.with(i, lineage[i] ^ 1)), 'billing', next.publicKey),
+      envelope.EnvelopeError,
+    )
+  }
+})
+
+test('epoch keys and key records', () => {
+  v.epoch_keys.forEach((k, i) =>
+    assert.deepEqual([keys[i].id, hex(keys[i].publicKey), hex(keys[i].format())], [k.key_id, k.public, k.private]),
+  )
+  v.key_records.forEach((want, i) => {
+    assert.equal(hex(records[i].hash), want.hash)
+    assert.equal(hex(envelope.signRecord(owner, records[i])), want.bytes)
+    assert.equal(envelope.chooseEpoch(records[i], v.now_ms).number, want.choose)
+    assert.ok(admits(newestOf(records[0], ''), records[i]))
+  })
+})
+
+test('a session and its messages', () => {
+  assert.deepEqual(
+    [hex(session.id), session.epoch, session.sender.name],
+    [v.session.id, v.session.epoch, v.sender.name],
+  )
+  for (const m of v.messages) {
+    const c = session.open(unhex(m.header), unhex(m.sealed), m)
+    assert.deepEqual(
+      [c.body, c.correlation, c.traceContext].map((b) => b && hex(b)),
+      [m.body, m.correlation, m.trace_context],
+    )
+    assert.deepEqual([c.contentType, c.replyTo, c.sent], [m.content_type, m.reply_to, m.sent_ms && BigInt(m.sent_ms)])
+  }
+  for (const [n, want] of v.padded_lengths) assert.equal(envelope.padded(n), want)
+})
+
+test('headers', () => {
+  for (const { what, value, headers } of JSON.parse(read('headers.json'))) {
+    if (headers) assert.deepEqual([parseHeaders(unhex(value)), hex(formatHeaders(headers))], [headers, value], what)
+    else assert.throws(() => parseHeaders(unhex(value)), { name: /EnvelopeError|WireError/ }, what)
+  }
+})
+
+test('compressed, large and shared bodies are unsupported, and no bad seals', () => {
+  for (const { inside } of JSON.parse(read('bodies.json'))) {
+    assert.throws(() => readContent(new Reader(unhex(inside).subarray(1))), { reason: 'unsupported' })
+  }
+  const { header, own } = JSON.parse(read('shared.json'))
+  assert.throws(() => session.open(unhex(header), unhex(own), { signed: true, padded: true }), {
+    reason: 'unsupported',
+  })
+})
+
+test('what has to be refused', () => {
+  const readers = {
+    identity: Identity.parse,
+    epoch_key: EpochKey.parse,
+    key_record: parseRecord,
+    statement: (b) => envelope.checkWindow(parseStatement(b), v.now_ms),
+    later_key_record(b) {
+      if (!admits(newestOf(records.at(-1), ''), parseRecord(b))) throw { reason: 'rollback' }
+    },
+    session: (b) => new ReceiveSession(b, to, keys),
+    message: (b, m) => session.open(unhex(m.header), b, m),
+  }
+  const reason = (m) => {
+    try {
+      readers[m.kind](unhex(m.bytes), m)
+    } catch (e) {
+      return e.reason ?? e
+    }
+  }
+  assert.deepEqual(
+    v.bad.map((m) => `${m.what}: ${reason(m)}`),
+    v.bad.map((m) => `${m.what}: ${m.error}`),
+  )
+})
+
+test('what is sealed opens, each with its own nonce', () => {
+  for (const policy of [1, 3]) {
+    const sending = new SendSession(sender, { ...records.at(-1), policy }, v.now_ms)
+    const receiving = new ReceiveSession(sending.init, to, keys)
+    const nonces = range(200).map((n) => {
+      const content = { body: Buffer.alloc(n * 3, n), replyTo: 'a.b', headers: { n: `${n}` } }
+      const sealed = sending.seal(to.mailboxId, content)
+      assert.deepEqual(receiving.open(to.mailboxId, sealed, { padded: true, signed: policy === 3 }), content)
+      return hex(sealed.subarray(0, 12))
+    })
+    assert.equal(new Set(nonces).size, 200)
+  }
+})
+
+test('printing shows no secret', () => {
+  const seed = Buffer.alloc(32, 0x77)
+  assert.doesNotMatch(
+    inspect([new Identity('a', seed), new EpochKey(keys[0], seed)], { showHidden: true, depth: 9 }),
+    /77 77 77/,
+  )
+})

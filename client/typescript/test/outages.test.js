@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { mkdirSync, readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
+import { Cluster, counts, edit, next, range, take, until } from './cluster.js'
+
+test('a leader is killed under load, and the next one hangs: each message is stored once, in order', async (t) => {
+  const cluster = await Cluster.start(3)
+  t.after(() => cluster.end())
+  const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
+  await bob.ensureMailbox('box')
+  const bySeq = new Map()
+  const stop = new AbortController()
+  const working = bob.work('box', (m) => bySeq.set(m.seq, m.json()), { concurrency: 4, signal: stop.signal })
+  let [sent, sending] = [0, true]
+  const senders = range(20).map(async (i) => {
+    for (; sending; await setTimeout(i))
+      await ann.send('box', `${sent++}`, { timeout: Infinity, key: i % 2 ? `${sent}` : undefined })
+  })
+  const progress = (goal = sent + 100) => until(() => bySeq.size >= goal)
+
+  await progress()
+  const killed = await cluster.leader()
+  await Promise.all([once(ann, 'disconnect'), cluster.kill(killed)])
+  await progress()
+  await cluster.startNode(killed)
+  cluster.nodes.get(await cluster.leader()).kill('SIGSTOP')
+  await progress()
+  sending = false
+  await Promise.all(senders)
+  await until(async () => !Object.keys(await counts(bob, 'box')).length)
+  stop.abort()
+  await working
+  assert.deepEqual(
+    [...bySeq].sort(([a], [b]) => Number(a - b)).map(([, n]) => n),
+    range(sent),
+  )
+
+  for (const node of cluster.nodes.keys()) await cluster.kill(node)
+  await assert.rejects(ann.send('other', 'x', { timeout: 200 }), { outcome: 'definite', retryable: true })
+  await assert.rejects(cluster.client('ann', { timeout: 200 }), { code: 'unreachable' })
+})
+
+test('clients go on after a restore that undoes a rekey, with numbers above 2^53', async (t) => {
+  const cluster = await Cluster.start()
+  t.after(() => cluster.end())
+  await (await cluster.client('bob')).ensureMailbox('box')
+  await cluster.identity('ann')
+  await cluster.go('--as ann send box saved')
+  mkdirSync(cluster.path('vault'))
+  for (const key of ['a', 'b']) await cluster.go(`backup key new ${key}.key`)
+  await cluster.go(`backup init --to ${cluster.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
+  await cluster.go('backup create')
+  const [{ signer }] = await cluster.json('backup status')
+  await cluster.go('--as bob id rekey --yes')
+  const [ann, bob] = [await cluster.client('ann'), await cluster.client('bob')]
+  await ann.send('box', 'lost')
+  assert.deepEqual(await take(bob, 'box', 2), ['saved', 'lost'])
+
+  await cluster.kill('n1')
+  await cluster.go(
+    `backup restore --from ${cluster.path('vault')} --signer ${signer} --expect 0 ` +
+      `--key a.key --ca c/ca --out r --nodes 1 --port 0`,
+  )
+  await cluster.startNodes('r')
+  await cluster.go('--context r/context.toml backup open --yes')
+  const nodes = /\[nodes].*/s
+  edit(cluster.context, (text) =>
+    text.replace(nodes, nodes.exec(readFileSync(cluster.path('r/context.toml'), 'utf8'))[0]),
+  )
+
+  // Nothing is sealed to the key that bob has replaced.
+  const restored = once(ann, 'restore')
+  await until(() => ann.send('box', 'x', { timeout: 300 }).then(assert.fail, (e) => e.code === 'no_key'))
+  assert.equal((await restored)[0].incarnation, ann.incarnation)
+  assert.deepEqual(await take(bob, 'box'), ['saved'])
+  await ann.send('box', 'after')
+  assert.deepEqual(await take(bob, 'box'), ['after'])
+
+  const sent = await Promise.all(['a', 'b'].map((text) => bob.send('box', text)))
+  const m = await next(bob, 'box')
+  await m.ack()
+  const [inGo] = await cluster.json('--as bob recv box')
+  assert.ok(m.seq > 2n ** 53n)
+  assert.deepEqual(
+    [JSON.parse(JSON.stringify(m)).seq, inGo.seq],
+    sent.map(({ seq }) => `${seq}`),
+  )
+  assert.deepEqual(await counts(bob, 'box'), {})
+})
