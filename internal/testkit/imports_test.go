@@ -92,6 +92,10 @@ var arrows = map[string][]string{
 	"internal/doctor": {"client", "internal/pki", "internal/process", "internal/human"},
 	"internal/human":  {},
 
+	"client/examples/exchange": {"client"},
+	"client/examples/jobqueue": {"client"},
+	"client/examples/webhook":  {"client"},
+
 	"internal/backup/destination/s3test": {}, // only tests import it
 }
 

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"runtime"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+func setUp(ctx context.Context, c *client.Client) error {
+	_, err := c.EnsureMailboxes(ctx, client.MailboxSpec{Name: inboxOf(c.Principal())})
+	return err
+}
+
+// serve files documents and receipts until ctx ends.
+func serve(ctx context.Context, c *client.Client, dir string) error {
+	if err := errors.Join(os.MkdirAll(dir, 0o700), setUp(ctx, c)); err != nil {
+		return err
+	}
+	log.Print("ready")
+	return c.Work(ctx, inboxOf(c.Principal()), fileIn(dir), client.Concurrency(4))
+}
+
+// fileIn returns a handler that saves each message as SENDER+KIND+DIGEST+NAME. So one that comes twice makes one file,
+// and a new version of a document does not replace the old one.
+func fileIn(dir string) client.Handler {
+	return func(ctx context.Context, m *client.Message) error {
+		// The seal proves who wrote these headers, not that they make sense.
+		kind, name, sum := m.Headers[kindHeader], m.Headers[nameHeader], digest(m.Body)
+		if err := errors.Join(checkName(name), checkName(m.Sender)); err != nil {
+			return client.NeverAgain(err)
+		}
+		if kind != receipt && (kind != document || m.ReplyTo == "") {
+			return client.NeverAgain(errors.New("neither a receipt nor a document that asks for one"))
+		}
+		if err := save(dir, m.Sender+"+"+kind+"+"+sum[:32]+"+"+name, m.Body); err != nil {
+			return err
+		}
+		log.Printf("%s %q from %s", kind, name, m.Sender)
+		if kind == receipt {
+			return nil
+		}
+		// If this fails the document comes again, so it is never acknowledged without a receipt.
+		_, err := m.Reply(ctx, []byte(sum), client.Key(m.ID.String()),
+			client.WithHeaders(client.Headers{kindHeader: receipt, nameHeader: name}))
+		return err
+	}
+}
+
+func checkName(name string) error {
+	if !filepath.IsLocal(name) || name != filepath.Base(name) || len(name) > 128 {
+		return fmt.Errorf("%q is not a plain file name of up to 128 bytes", name)
+	}
+	return nil
+}
+
+// save returns when a file would survive a power cut. After the acknowledgement it is the only copy here.
+func save(dir, name string, content []byte) error {
+	f, err := os.CreateTemp(dir, ".partial")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(content)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil || runtime.GOOS == "windows" {
+		return err // Windows cannot sync a directory
+	}
+	d, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}

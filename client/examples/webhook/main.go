@@ -1,0 +1,53 @@
+// Webhook is a relay. One half accepts webhooks and stores them in a mailbox, and the other delivers them to an
+// application. Run as many of each as you like.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+const usage = `usage: webhook [flags] accept ADDRESS   with the provider's secret in WEBHOOK_SECRET
+       webhook [flags] deliver URL`
+
+const mailbox = "webhooks"
+
+func main() {
+	contextFile := flag.String("context", "sealmq-dev/context.toml", "the `file` that names the cluster")
+	as := flag.String("as", "", "the `identity` to act as, if not that of the context")
+	flag.Usage = func() {
+		fmt.Fprintln(os.Stderr, usage)
+		flag.PrintDefaults()
+	}
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // a second signal kills
+	if err := run(ctx, client.FromContext(*contextFile).As(*as), flag.Args()...); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, o client.Options, args ...string) error {
+	if len(args) != 2 || args[0] != "accept" && args[0] != "deliver" {
+		return errors.New(usage)
+	}
+	o.Lazy = true // start even if the cluster is down
+	o.OnEvent = func(e client.Event) { log.Print(e) }
+	c, err := client.Connect(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if args[0] == "accept" {
+		return accept(ctx, c, args[1], os.Getenv("WEBHOOK_SECRET"))
+	}
+	return deliver(ctx, c, args[1])
+}
