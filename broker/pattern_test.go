@@ -43,6 +43,7 @@ func listenTo(t *testing.T, call func(context.Context, string, client.Handler, .
 		cancel()
 		check(t, <-ended)
 	}}
+	//lint:ignore SA1019 it must work with patterns too
 	options = append(options, client.Lease(time.Hour), client.OnError(func(err error) { l.troubles <- err }))
 	go func() {
 		ended <- call(ctx, pattern, func(_ context.Context, m *client.Message) error {

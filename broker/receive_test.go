@@ -55,6 +55,27 @@ func TestNackBringsMessagesBackInOrder(t *testing.T) {
 	}
 }
 
+// A final nack kills at the first failure, the answer says who has died, and a release may have a delay.
+func TestFinalNackAndDelayedRelease(t *testing.T) {
+	t.Parallel()
+	c := common.get(t)
+	box := c.owned(t, "judge", "judge.box")
+	conn := c.leading(t, "judge", "judge.box")
+	newSender(box).put(conn, 2)
+	d := expect[*wire.Deliver](t, conn.call(pull(box)))
+	release, final := nack(d, wire.NackRelease, 1), nack(d, wire.NackReject, 1, 2)
+	release.DelayMillis = wire.NackDelayMillis
+	final.SetFinal()
+	conn.call(release)
+	if reply := expect[*wire.LeaseReply](t, conn.call(final)); reply.Died(0) || !reply.Died(1) {
+		t.Errorf("%+v", reply)
+	}
+	info := expect[*wire.MailboxInfo](t, conn.call(&wire.MailboxShow{Name: "judge.box"}))
+	if info.Dead != 1 || info.Parked != 1 {
+		t.Errorf("%+v", info)
+	}
+}
+
 func TestNackAfterADelay(t *testing.T) {
 	t.Parallel()
 	c := common.get(t)

@@ -92,7 +92,9 @@ func Batch(size int, wait time.Duration) SubscribeOption {
 
 // OnError calls f for everything that goes wrong without ending the subscription: an error of a handler, a message that
 // cannot be shown, a lost lease, a death ([CodeDead]), an outage. f is called from several goroutines and must not
-// block. [Options.OnEvent] hears the same of all subscriptions, with mailbox and message.
+// block.
+//
+// Deprecated: [Options.OnEvent] hears the same of all subscriptions, with mailbox and message.
 func OnError(f func(error)) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.onError = f })
 }

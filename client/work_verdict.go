@@ -106,7 +106,8 @@ func Final() NackOption {
 }
 
 // Release gives the message back as if it had never been delivered. [Fail] and [Final] go before it. A handler that
-// releases a message without a [Delay] gets its next one 100 ms later, because that is likely to be the same.
+// releases a message without a [Delay] gets its next one 100 ms later, because that is likely to be the same. Nodes of
+// the first release skip the delay of a release.
 func Release() NackOption {
 	return func(v *verdict) {
 		if v.nack != wire.NackReject {

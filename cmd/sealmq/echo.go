@@ -11,7 +11,13 @@ import (
 // sender's name.
 func startEcho(ctx context.Context, contextFile string, out *output) (*echo, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	c, err := client.Connect(ctx, client.FromContext(contextFile).As("echo"))
+	o := client.FromContext(contextFile).As("echo")
+	o.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventError {
+			out.detail("echo: %v", e.Err)
+		}
+	}
+	c, err := client.Connect(ctx, o)
 	if err != nil {
 		cancel()
 		return nil, err
@@ -32,7 +38,7 @@ func startEcho(ctx context.Context, contextFile string, out *output) (*echo, err
 			_, err := c.Send(ctx, to, m.Body, client.Correlation(correlation), client.Key("echo "+m.ID.String()),
 				client.Answering(m))
 			return err
-		}, client.OnError(func(err error) { out.detail("echo: %v", err) }))
+		})
 		if err != nil && ctx.Err() == nil {
 			out.say("echo has stopped: %v", err)
 		}

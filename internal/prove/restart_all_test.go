@@ -47,6 +47,7 @@ func newPlainClients(c *cluster) *plainClients {
 				}
 			})
 		}
+		//lint:ignore SA1019 programs that were written for the first release must notice nothing either
 		p.receiving.Go(func() { p.check(subscriber.Subscribe(ctx, box, p.handle, client.OnError(p.check))) })
 		p.receiving.Go(func() {
 			for ctx.Err() == nil && !c.t.Failed() {

@@ -39,7 +39,7 @@ func run(ctx context.Context, o client.Options, args ...string) error {
 	if len(args) != 2 || args[0] != "accept" && args[0] != "deliver" {
 		return errors.New(usage)
 	}
-	o.Lazy = true // start even if the cluster is down
+	o.Lazy = args[0] == "accept" // it starts, and answers 503, even if the cluster is down
 	o.OnEvent = func(e client.Event) { log.Print(e) }
 	c, err := client.Connect(ctx, o)
 	if err != nil {
