@@ -116,7 +116,7 @@ func TestDeathOfAMessageIsTold(t *testing.T) {
 		var told []error
 		stop := subscribe(t, bob, func(context.Context, *Message) error { return errors.New("broken") },
 			OnError(func(err error) { told = append(told, err) }))
-		time.Sleep(2 * time.Hour)
+		time.Sleep(time.Hour)
 		if err := stop(); err != nil {
 			t.Error(err)
 		}

@@ -152,12 +152,12 @@ func TestWorkersShareABacklog(t *testing.T) {
 // Slow workers lease nothing but what they work on, so the mailbox's limit of leases is one of running jobs.
 func TestSlowWorkersTakeNothingAhead(t *testing.T) {
 	inWorkshop(t, func(w *workshop) {
-		w.sendMany(500, "500ms")
-		for range 50 {
+		w.sendMany(100, "500ms")
+		for range 10 {
 			w.work(takeTime, Concurrency(2))
 		}
 		time.Sleep(1250 * time.Millisecond)
-		if n := w.leased(); n != 100 {
+		if n := w.leased(); n != 20 {
 			t.Errorf("%d are leased", n)
 		}
 		if time.Sleep(1300 * time.Millisecond); !emptied(w.T, w.bob) {
