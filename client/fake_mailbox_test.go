@@ -26,6 +26,7 @@ type fakeBox struct {
 	ring        []byte
 	ringVersion uint64
 	leaseFor    time.Duration
+	pieceEpoch  uint32 // if not 0, a piece of this key epoch waits
 	messages    []*fakeMessage
 	first       int // index of the first message that may not be acked
 	next        uint64
@@ -149,6 +150,10 @@ func (b *fakeBox) info() *wire.MailboxInfo {
 		}
 		m.Bytes += uint64(len(x.item.Sealed))
 		byEpoch[x.item.Header.Epoch]++
+	}
+	if b.pieceEpoch != 0 {
+		byEpoch[b.pieceEpoch]++
+		m.SetPieces(1, 0)
 	}
 	for epoch, n := range byEpoch {
 		m.Waiting = append(m.Waiting, wire.EpochCount{Epoch: epoch, Messages: n})

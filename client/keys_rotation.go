@@ -452,7 +452,7 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keyring, n
 		}
 	}
 	// If the counts leave out messages, those may need any of the old keys, so none is destroyed.
-	if counted != info.Ready+info.Leased+info.Parked+info.Dead {
+	if pieces, _ := info.Pieces(); counted != info.Ready+info.Leased+info.Parked+info.Dead+pieces {
 		return nil
 	}
 	return old

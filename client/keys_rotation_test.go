@@ -629,3 +629,18 @@ func TestEpochMissing(t *testing.T) {
 		t.Errorf("the consumer with the key: %d messages, %v", len(ms), err)
 	}
 }
+
+func TestPieceKeepsOnlyItsOwnKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlowFake(t)
+		alice, bob := pair(t, f)
+		f.mu.Lock()
+		f.boxes["box"].pieceEpoch = 1
+		f.mu.Unlock()
+		exchangeFor(t, 20, alice, bob)
+		ring, _ := bob.opts.KeyStore.look(f.recordOf(t, "box").MailboxID)
+		if !ring.has(1) || ring.has(2) {
+			t.Errorf("has the key of the piece: %v; the next, for which nothing waits: %v", ring.has(1), ring.has(2))
+		}
+	})
+}
