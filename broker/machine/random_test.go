@@ -66,6 +66,8 @@ func (g *generator) advanceTime() {
 
 func (g *generator) command() command {
 	switch n := g.IntN(100); {
+	case n < 3 && g.IntN(3) == 0:
+		return g.createWithKeys(g.Uint64N(8), g.Uint64N(8), g.Uint64N(8))
 	case n < 3:
 		return g.create()
 	case n < 4 && g.IntN(8) == 0:
@@ -152,8 +154,26 @@ func (g *generator) create() command {
 	return c
 }
 
+// createWithKeys creates the mailboxes with these numbers, now and then under the name of the next one.
+func (g *generator) createWithKeys(boxes ...uint64) command {
+	c := &CreateWithKeys{Principal: g.principal(), Identity: [32]byte{byte(g.IntN(2))}}
+	for _, n := range boxes {
+		item := MailboxWithKeys{Hash: [32]byte{byte(g.IntN(200))}, Record: []byte("record")}
+		item.Name, item.ID = fmt.Sprintf("box.%d", n+g.Uint64N(5)/4), boxID(n)
+		item.Settings = slices.DeleteFunc(g.set().Settings, func(s storage.Setting) bool {
+			return s.Number == SettingKeys
+		})
+		if g.IntN(2) == 0 {
+			item.Settings = append(item.Settings, storage.Setting{Number: SettingKeys, Value: KeysCluster})
+			item.Keyring = []byte{byte(g.IntN(3))}
+		}
+		c.Items = append(c.Items, item)
+	}
+	return c
+}
+
 // set changes some settings. It often sets them back to their defaults, because little else happens under tight limits.
-func (g *generator) set() command {
+func (g *generator) set() *MailboxSet {
 	c := &MailboxSet{Principal: g.principal(), Mailbox: g.box()}
 	for n, most := range []int{
 		SettingLife: 30 * 60_000, SettingLease: 60_000, SettingFailures: 5, SettingMaxMessages: 60,
@@ -368,6 +388,9 @@ func (g *generator) entry(more bool) (Entry, []Outcome) {
 					&Move{Principal: d.Principal, Mailbox: d.Mailbox, To: MoveRemoved, Ranges: everyMessage})
 			}
 			commands = append(commands, c)
+			if _, ok := c.(*MailboxDelete); ok && g.IntN(2) == 0 { // before the deletion is written
+				commands = append(commands, g.createWithKeys(0, 1, 2, 3))
+			}
 		}
 		if g.IntN(10) == 0 {
 			commands = append(commands, &Checksum{})

@@ -203,6 +203,15 @@ func (t *twin) apply(c command, e *Entry, at []RecordAddress) Outcome {
 			o.Codes = addCode(o.Codes, t.create(c.Principal, item))
 		}
 		return o
+	case *CreateWithKeys:
+		if t.level(e.Index) < 3 {
+			o.Code = CodeUnsupported
+			return o
+		}
+		for _, item := range c.Items {
+			o.Codes = addCode(o.Codes, t.createWithKeys(c, item))
+		}
+		return o
 	case *Tick:
 		t.ticked = t.now
 		t.tick(t.level(e.Index))
@@ -556,6 +565,25 @@ func (t *twin) create(owner string, item MailboxCreateItem) Code {
 		producers: map[twinProducerID]*twinProducer{}, keyed: map[twinKeyedID]*twinKeyed{},
 		kept: map[twinKeyedID]*twinKeyed{}, set: map[uint8]uint64{},
 		all: &t.ended,
+	}
+	return CodeOK
+}
+
+func (t *twin) createWithKeys(c *CreateWithKeys, item MailboxWithKeys) Code {
+	before := t.boxes[item.ID]
+	if before != nil && before.version == 0 {
+		return CodeExists
+	}
+	if code := t.create(c.Principal, item.MailboxCreateItem); code != CodeOK || before != nil {
+		return code
+	}
+	b := t.boxes[item.ID]
+	b.version, b.hash, b.identity = 1, item.Hash, c.Identity
+	for _, s := range item.Settings {
+		b.set[s.Number] = s.Value
+	}
+	if len(item.Keyring) > 0 {
+		b.keyring = storage.Keyring{Version: 1, Sealed: item.Keyring}
 	}
 	return CodeOK
 }
