@@ -140,14 +140,19 @@ func (b *Broker) Mistaken() (all, mistaken int, err error) {
 	return all, mistaken, err
 }
 
-// RelocatedShared counts the shared bodies of the first mail group in bodies/.
-func (b *Broker) RelocatedShared(t interface{ Fatal(...any) }) (n int) {
+// Relocated lists what bodies/ has of the first mail group.
+func (b *Broker) Relocated(t interface{ Fatal(...any) }) []storage.Placed {
 	all, err := b.stores().Relocated(1, 0, 1<<62)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range all {
-		if all[i].IsShared() {
+	return all
+}
+
+// RelocatedShared counts the shared bodies of the first mail group in bodies/.
+func (b *Broker) RelocatedShared(t interface{ Fatal(...any) }) (n int) {
+	for _, m := range b.Relocated(t) {
+		if m.IsShared() {
 			n++
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"os"
+	"runtime"
 	"slices"
 	"testing"
 	"testing/iotest"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -175,6 +178,17 @@ func TestLargeBodies(t *testing.T) {
 			}
 		}
 	})
+	t.Run("short pieces wait for room as long as the first one", func(t *testing.T) {
+		b := s.largeBox(t, "waiting", client.MaxMessagesSetting(1))
+		b.send(nil, io.EOF).in(t)
+		refusals := func() float64 { return s.node("n1").Metric("sealmq_errors_total", "full") }
+		before, ended := refusals(), make(chan error, 1)
+		go func() { ended <- b.send(body, io.EOF).err }()
+		eventually(t, "five attempts", func() bool { return refusals() >= before+5 })
+		check(t, b.next().Ack(ctx))
+		check(t, <-ended)
+		b.drain(body)
+	})
 	t.Run("compressed", func(t *testing.T) {
 		b, text := s.largeBox(t, "compressed"), bytes.Repeat([]byte("order 17, "), 4000)
 		for key, body := range map[string][]byte{"small": text[:4000], "large": text} {
@@ -246,4 +260,68 @@ func TestPiecesSurvive(t *testing.T) {
 		t.Error("the upload began anew")
 	}
 	unfinished.drain(body)
+}
+
+// A node that has lost its disk gets the pieces of messages and of uploads, and an erasure takes them away again.
+func TestPiecesInSeedAndErasure(t *testing.T) {
+	testkit.NotUnderRace(t)
+	s, ctx, body := newSite(t, 3, 1, withSmallPieces), t.Context(), sealed(10*smallPiece)
+	kept, erased := s.largeBox(t, "kept"), s.largeBox(t, "erased")
+	for _, b := range []largeBox{kept, erased} {
+		b.send(body, os.ErrClosed, client.Key("k")).fails(t, client.CodeBadRequest)
+		b.send(body[1:], io.EOF).in(t)
+	}
+	lost := s.leaderOf(t, 1)
+	s.kill(lost)
+	check(t, os.RemoveAll(s.nodes[lost].DataDir))
+	try(broker.Reseed(s.nodes[lost])).in(t)
+	check(t, s.start(lost))
+	seeded := s.node(lost)
+	eventually(t, "all bodies", func() bool { return seeded.Missing() == 0 && seeded.HasVotes() })
+	found, want := try(seeded.CheckBodies(ctx)).in(t), int64(kept.show().Bytes+erased.show().Bytes)
+	if found.Missing > 0 || found.Bytes != want || len(seeded.Relocated(t)) < 30 {
+		t.Fatalf("%+v, want %d bytes", found, want)
+	}
+
+	m := erased.next()
+	try(s.admin.EraseMailbox(ctx, erased.name)).in(t)
+	if kept.send(body, io.EOF, client.Key("k")).in(t).Resumed == 0 {
+		t.Error("the upload began anew")
+	}
+	kept.drain(body[1:], body)
+	eventually(t, "the end of all pieces", func() bool {
+		check(t, seeded.Sweep(ctx))
+		return len(seeded.Relocated(t)) == 0 && seeded.Metric("sealmq_live_bytes", "") == 0
+	})
+	readBody(ctx, m).fails(t, client.CodeMailboxGone)
+}
+
+// Once the node's caches are full, neither it nor a client takes more memory for more of a body. The test is not
+// parallel, because it looks at the heap of the process.
+func TestLargeBodyTakesNoMoreMemory(t *testing.T) {
+	testkit.NotUnderRace(t)
+	const first, more = 24 << 20, 72 << 20
+	s := &site{t: t, ids: t.TempDir()}
+	s.cluster = startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes = 32 << 20 })
+	s.grant(t, siteOwner, wire.ActionManage|wire.ActionSend, ">")
+	s.owner = s.connect(siteOwner, local.Service)
+	var heap []uint64
+	look := midway(func() {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // the second one empties pools
+		runtime.ReadMemStats(&stats)
+		heap = append(heap, stats.HeapAlloc)
+	})
+	watched := func(r io.Reader) io.Reader {
+		return io.MultiReader(io.LimitReader(r, first), look, io.LimitReader(r, more), look)
+	}
+	b := s.largeBox(t, "box")
+	try(b.c.SendReader(t.Context(), b.name, watched(rand.NewChaCha8([32]byte{})))).in(t)
+	body := b.next().Open(t.Context())
+	defer body.Close()
+	n := try(io.Copy(io.Discard, watched(body))).in(t)
+	if t.Logf("the heap while sending and reading: %v", heap); n != first+more || slices.Max(heap) > heap[0]+more/2 {
+		t.Errorf("the heap grows with a body of %d bytes", n)
+	}
 }

@@ -258,6 +258,8 @@ func (s *Sender) batchLocked(p *Pending) {
 	b.add(p, size)
 	if !p.keyed {
 		s.issued = p.header.Counter()
+	} else if p.extra != nil && p.extra.piece {
+		b.closed = true // a piece behind it would use up its attempts while this one waits for room
 	}
 	s.armLocked(p.deadline)
 }
