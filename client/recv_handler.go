@@ -99,7 +99,7 @@ func (s *subscription) announce(m *Message) (now time.Time) {
 // which may be back at once.
 func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Time, panicked bool, err error) bool {
 	m, v, lost := in.message, verdict{kind: verdictAck}, false
-	if panicked && s.opts.recover {
+	if panicked && (s.opts.recover || s.running.Err() != nil) { // a call that is ending has its result already
 		s.report("a handler panicked", in, m, err)
 	} else if panicked {
 		s.terminate(err)
@@ -124,6 +124,7 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 		v = s.judge(ctx, in, panicked, err)
 		s.decide(in, v, err)
 	}
+	m.decided.Store(true) // a body that was left open extends the lease no longer
 	for _, h := range s.opts.hooks {
 		if h.End != nil {
 			handled := Handled{Message: m, Verdict: v.name(), Err: err, Took: time.Since(began)}

@@ -41,6 +41,14 @@ func (in *incoming) open() bool {
 	return !in.decided && !in.lost && (in.message == nil || !in.message.decided.Load())
 }
 
+// ownLease returns the lease as the handler may have extended it.
+func (in *incoming) ownLease() *lease {
+	if in.message != nil {
+		return in.message.lease.Load()
+	}
+	return in.lease
+}
+
 // givenBack reports whether the subscription or the handler has nacked the message.
 func (in *incoming) givenBack() bool {
 	return in.decided && !in.acked || in.message != nil && in.message.nacked.Load() != nil

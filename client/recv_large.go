@@ -72,7 +72,7 @@ func (d *download) Read(b []byte) (int, error) {
 	n, err := d.pieces.Read(b)
 	if isCode(err, CodeBadSeal) && !d.m.decided.Swap(true) {
 		// If this is lost, the next receiver finds the same.
-		_ = d.m.settle(d.ctx, verdict{kind: verdictNack, nack: wire.NackBadSeal})
+		_ = d.m.nack(d.ctx, verdict{kind: verdictNack, nack: wire.NackBadSeal}, err)
 	}
 	return n, err
 }

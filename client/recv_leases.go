@@ -37,7 +37,7 @@ func (s *subscription) untilExtension() time.Duration {
 	defer s.mu.Unlock()
 	shortest := 30 * time.Second
 	for _, in := range s.held {
-		shortest = min(shortest, in.lease.lasts())
+		shortest = min(shortest, in.ownLease().lasts())
 	}
 	if s.opts.lease > 0 {
 		shortest = min(shortest, s.opts.lease)
@@ -52,7 +52,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	var due []*incoming
 	s.mu.Lock()
 	for _, in := range s.held {
-		if in.open() && in.lease.ends().Sub(now) < in.lease.lasts()*2/3 {
+		if l := in.ownLease(); in.open() && l.ends().Sub(now) < l.lasts()*2/3 {
 			due = append(due, in)
 		}
 	}
@@ -62,7 +62,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	answered.Add(len(due))
 	for _, in := range due {
 		s.mu.Lock()
-		l := in.lease
+		l := in.ownLease()
 		s.mu.Unlock()
 		s.c.settle(settleKey{l.mailbox, l.id, v}, settleOp{seq: in.seq, lease: l, then: func(err error) {
 			defer answered.Done()
@@ -77,7 +77,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 // lost ends the handling of a message whose lease is gone, unless the message has come again under another one.
 func (s *subscription) lost(in *incoming, l *lease) {
 	s.mu.Lock()
-	if in.lease != l || !in.open() {
+	if in.ownLease() != l || !in.open() {
 		s.mu.Unlock()
 		return
 	}

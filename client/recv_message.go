@@ -53,7 +53,7 @@ type Message struct {
 
 	c       *Client
 	lease   atomic.Pointer[lease]
-	decided atomic.Bool             // the program has acked or nacked it
+	decided atomic.Bool             // the program has acked or nacked it, or its handler has returned
 	nacked  atomic.Pointer[verdict] // how, if it was a nack
 }
 
@@ -79,6 +79,14 @@ func (l *lease) extended(left time.Duration) {
 	l.endsAt.Store(l.rig.Now().Add(left).UnixNano())
 }
 
+// clone returns the lease for a message that will end at another time than the rest of its delivery.
+func (l *lease) clone() *lease {
+	own := &lease{mailbox: l.mailbox, id: l.id, incarnation: l.incarnation, rig: l.rig}
+	own.length.Store(l.length.Load())
+	own.endsAt.Store(l.endsAt.Load())
+	return own
+}
+
 // Handle returns the message's handle as text. With it another process of the same principal can settle the message;
 // see [Client.Handles]. Its ack pins a new sender if it shares the pins.
 func (m *Message) Handle() string {
@@ -99,7 +107,7 @@ func (m *Message) LeaseEnds() time.Time { return m.lease.Load().ends() }
 func (m *Message) Ack(ctx context.Context) error {
 	m.decided.Store(true)
 	m.acknowledged()
-	return m.settle(ctx, verdict{kind: verdictAck})
+	return m.settle(ctx, verdict{kind: verdictAck}, nil)
 }
 
 // AckAll acknowledges several messages together. It returns a result for each message, in the same order; nil means
@@ -168,19 +176,27 @@ func (v *verdicts) wait(ctx context.Context) []error {
 
 // Nack gives the message back. It is delivered again at once, unless an option says otherwise.
 func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
-	v := nackOf(wire.NackRetry, opts)
+	return m.nack(ctx, nackOf(wire.NackRetry, opts), nil)
+}
+
+func (m *Message) nack(ctx context.Context, v verdict, cause error) error {
 	m.nacked.Store(&v)
 	m.decided.Store(true)
-	return m.settle(ctx, v)
+	return m.settle(ctx, v, cause)
 }
 
 // Extend makes the lease of this message last for d from now, from [LeaseLeast] to [LeaseMost]. 0 means the mailbox's
 // default. It does not extend the leases of other messages that were delivered with this one.
 func (m *Message) Extend(ctx context.Context, d time.Duration) error {
-	return m.settle(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)})
+	if m.received() {
+		shared := m.lease.Load()
+		m.lease.CompareAndSwap(shared, shared.clone())
+	}
+	return m.settle(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)}, nil)
 }
 
-func (m *Message) settle(ctx context.Context, v verdict) error {
+// settle sends a verdict and waits for the answer. cause is the error that has led to it, if one has.
+func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	if !m.received() {
 		return errNotReceived()
 	}
@@ -193,7 +209,7 @@ func (m *Message) settle(ctx context.Context, v verdict) error {
 	l := m.lease.Load()
 	op := settleOp{seq: m.Seq, lease: l, then: func(err error) { result <- err }}
 	if v.kind == verdictNack {
-		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, nil) }
+		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, cause) }
 	}
 	m.c.settle(settleKey{l.mailbox, l.id, v}, op)
 	select {

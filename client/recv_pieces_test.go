@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -104,13 +106,46 @@ func TestMessageThatLacksAPieceIsDead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got[0].large = &largeBody{link: wire.Link{Index: 1}}
-	body := got[0].Open(t.Context()).(*download)
-	defer body.Close()
-	body.ahead = append(body.ahead, make(chan fetchedPiece, 1))
-	body.ahead[0] <- fetchedPiece{err: fromCode(wire.CodeNotFound, 0, "")}
-	_, err = io.ReadAll(body)
+	err = readWithoutPiece(t.Context(), got[0])
 	if state, _, _ := f.state("box", 1); !isCode(err, CodeBadSeal) || state != stateDead {
 		t.Errorf("%v, and the state %d", err, state)
 	}
+}
+
+func TestWorkTellsOfAMessageThatLacksAPiece(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("x")
+		verdicts := make(chan Verdict, 1)
+		w.work(readWithoutPiece, Observe(Hooks{End: func(h Handled) { verdicts <- h.Verdict }}))
+		if v, dead := <-verdicts, w.told(EventDead); v != VerdictNeverAgain || len(dead) != 1 ||
+			!errors.Is(dead[0].Err, CodeBadSeal) {
+			t.Errorf("%s, %v", v, dead)
+		}
+	})
+}
+
+// readWithoutPiece reads m as a large message whose piece the node does not find.
+func readWithoutPiece(ctx context.Context, m *Message) error {
+	m.large = &largeBody{link: wire.Link{Index: 1}}
+	body := m.Open(ctx).(*download)
+	defer body.Close()
+	body.ahead = append(body.ahead, make(chan fetchedPiece, 1))
+	body.ahead[0] <- fetchedPiece{err: fromCode(wire.CodeNotFound, 0, "")}
+	_, err := io.ReadAll(body)
+	return err
+}
+
+func TestBodyThatIsNeverClosedEndsWithItsHandler(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("x")
+		w.work(func(_ context.Context, m *Message) error {
+			m.large = &largeBody{}
+			m.Open(context.Background())
+			return nil
+		})
+		time.Sleep(2 * time.Minute)
+		if n := len(taken[*wire.Extend](w.f)); n > 0 {
+			t.Errorf("%d extensions of a message that is done", n)
+		}
+	})
 }

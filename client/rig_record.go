@@ -10,7 +10,7 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-func init() { rig.Record = record }
+func init() { rig.Record = recordAll }
 
 // recorder stands in for the cluster behind the message that a test gives to a handler.
 type recorder struct {
@@ -21,8 +21,22 @@ type recorder struct {
 // recorderLease is the lease of a mailbox that is set to no other.
 const recorderLease = 30 * time.Second
 
-func record(message any) func(error) rig.Handled {
-	m, r := message.(*Message), new(recorder)
+func recordAll(batch any) func(error) []rig.Handled {
+	messages := batch.([]*Message)
+	var ends []func(error) rig.Handled
+	for _, m := range messages {
+		ends = append(ends, record(m))
+	}
+	return func(result error) (all []rig.Handled) {
+		for i, err := range errorsOf(messages, result) {
+			all = append(all, ends[i](err))
+		}
+		return all
+	}
+}
+
+func record(m *Message) func(error) rig.Handled {
+	r := new(recorder)
 	m.c, m.stranger = &Client{recorder: r}, nil
 	m.lease.Store(new(lease))
 	m.lease.Load().extended(recorderLease)
@@ -34,6 +48,7 @@ func record(message any) func(error) rig.Handled {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		r.Err = err
 		return r.Handled
 	}
 }

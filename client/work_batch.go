@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 )
 
@@ -12,10 +14,56 @@ import (
 type BatchHandler func(ctx context.Context, messages []*Message) error
 
 // BatchError is what a [BatchHandler] returns to give messages verdicts of their own. Those that it leaves out, or maps
-// to nil, are done.
+// to nil, are done. An error that is joined to it counts for all messages.
 type BatchError map[*Message]error
 
 func (e BatchError) Error() string { return fmt.Sprintf("verdicts on %d messages of a batch", len(e)) }
+
+// errorsOf returns what the result of a [BatchHandler] means for each of its messages.
+func errorsOf(messages []*Message, result error) []error {
+	if _, separate := errors.AsType[BatchError](result); separate {
+		switch e := result.(type) {
+		case BatchError:
+			return e.of(messages)
+		case *NackError:
+			each := errorsOf(messages, e.Err)
+			for i, err := range each {
+				if err != nil {
+					each[i] = NackWith(err, e.Options...)
+				}
+			}
+			return each
+		case interface{ Unwrap() error }:
+			return errorsOf(messages, e.Unwrap())
+		case interface{ Unwrap() []error }:
+			each := make([]error, len(messages))
+			for _, part := range e.Unwrap() {
+				for i, err := range errorsOf(messages, part) {
+					each[i] = errors.Join(each[i], err)
+				}
+			}
+			return each
+		}
+	}
+	return slices.Repeat([]error{result}, len(messages))
+}
+
+// of returns the error of each message. If e has one for any other, all fail: nobody knows which one was meant.
+func (e BatchError) of(messages []*Message) []error {
+	each, others := make([]error, len(messages)), maps.Clone(e)
+	for i, m := range messages {
+		each[i] = e[m]
+		delete(others, m)
+	}
+	for _, err := range others {
+		if err != nil {
+			wrong := definite(CodeConfig, nil, "a BatchError names a message that is not in the batch")
+			wrong.Hint = "Make a new one for each batch, with the pointers that the handler was given"
+			return errorsOf(messages, wrong)
+		}
+	}
+	return each
+}
 
 // WorkBatch is [Client.Work] for a handler that takes many messages at once, such as one that writes them to a database
 // in one transaction. See [Batch]. After a panic the handler is called again with each message alone, so that only the
@@ -106,12 +154,12 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 	for i, in := range batch {
 		messages[i] = in.message
 	}
-	panicked, err := guarded(func() error { return s.handleBatch(ctx, messages) })
+	panicked, err := guarded(func() error { return s.handleBatch(ctx, slices.Clone(messages)) })
 	singly := panicked && s.opts.recover && len(batch) > 1
 	if singly {
 		s.report("a handler panicked with a batch", batch[0], nil, err)
 	}
-	each, separate := errors.AsType[BatchError](err)
+	each := errorsOf(messages, err)
 	for i, in := range batch {
 		switch {
 		case singly && in.message.decided.Load():
@@ -120,10 +168,10 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 			s.conclude(ctx, in, began, false, NackWith(nil, Release()))
 		case singly:
 			pause = s.callBatch(ctx, batch[i:i+1], began) || pause
-		case separate && !panicked:
-			pause = s.conclude(ctx, in, began, false, each[in.message]) || pause
+		case panicked:
+			pause = s.conclude(ctx, in, began, true, err) || pause
 		default:
-			pause = s.conclude(ctx, in, began, panicked, err) || pause
+			pause = s.conclude(ctx, in, began, false, each[i]) || pause
 		}
 	}
 	return pause

@@ -92,3 +92,39 @@ func TestBatchLosesALease(t *testing.T) {
 		}
 	})
 }
+
+// A message that a BatchError leaves out is done only if nothing else has gone wrong.
+func TestBatchErrorHidesNoFailure(t *testing.T) {
+	broken := errors.New("broken")
+	for what, tt := range map[string]struct {
+		result func(a, b *Message) error
+		want   [2]int
+	}{
+		"wrapped": {func(a, _ *Message) error {
+			return errors.Join(fmt.Errorf("insert: %w", BatchError{a: broken}), nil)
+		}, [2]int{stateDelayed, stateAcked}},
+		"joined with a failed commit": {func(a, _ *Message) error {
+			return errors.Join(BatchError{a: NeverAgain(nil)}, broken)
+		}, [2]int{stateDead, stateDelayed}},
+		"joined with another": {func(a, b *Message) error {
+			return errors.Join(BatchError{a: broken}, BatchError{b: NeverAgain(nil)})
+		}, [2]int{stateDelayed, stateDead}},
+		"inside a verdict": {func(a, _ *Message) error {
+			return NeverAgain(BatchError{a: broken})
+		}, [2]int{stateDead, stateAcked}},
+		"about a copy": {func(a, _ *Message) error {
+			return BatchError{{ID: a.ID}: broken}
+		}, [2]int{stateDelayed, stateDelayed}},
+	} {
+		inWorkshop(t, func(w *workshop) {
+			w.send("a", "b")
+			w.workBatch(func(_ context.Context, all []*Message) error { return tt.result(all[0], all[1]) })
+			time.Sleep(500 * time.Millisecond)
+			for i, want := range tt.want {
+				if state, _, _ := w.f.state("box", uint64(i+1)); state != want {
+					t.Errorf("%s: message %d has the state %d, want %d", what, i+1, state, want)
+				}
+			}
+		})
+	}
+}

@@ -408,3 +408,19 @@ func TestWorkRefusesWhatCannotWork(t *testing.T) {
 		}
 	})
 }
+
+// A panic that comes too late to be the call's error is still told.
+func TestPanicWhileStopping(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("x")
+		stop := w.work(func(ctx context.Context, _ *Message) error {
+			<-ctx.Done()
+			panic("late")
+		}, Recover(false))
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, defaultGrace, "")
+		if told := w.told(EventError); len(told) != 1 || !errors.Is(told[0].Err, CodePanic) {
+			t.Error(told)
+		}
+	})
+}

@@ -34,7 +34,7 @@ func (v verdict) name() Verdict {
 	switch {
 	case v.kind == verdictAck:
 		return VerdictDone
-	case v.final:
+	case v.final, v.nack == wire.NackBadSeal:
 		return VerdictNeverAgain
 	case v.nack == wire.NackReject:
 		return VerdictFailed

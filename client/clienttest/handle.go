@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"slices"
 	"time"
 
@@ -33,21 +32,14 @@ func Handle(ctx context.Context, handler client.Handler, m *client.Message) Resu
 
 // HandleBatch is [Handle] for the handler of a batch. It returns a result for each message.
 func HandleBatch(ctx context.Context, handler client.BatchHandler, messages ...*client.Message) []Result {
-	var ends []func(error) rig.Handled
 	for i, m := range messages {
 		fill(m, uint64(i+1))
-		ends = append(ends, rig.Record(m))
 	}
-	err := handler(ctx, slices.Clone(messages))
-	each, separate := errors.AsType[client.BatchError](err)
+	end := rig.Record(messages)
 	var results []Result
-	for i, m := range messages {
-		if separate {
-			err = each[m]
-		}
-		h := ends[i](err)
+	for _, h := range end(handler(ctx, slices.Clone(messages))) {
 		r := Result{
-			Verdict: client.Verdict(h.Verdict), Err: err, Delay: h.Delay, Code: h.Code, Extensions: h.Extensions,
+			Verdict: client.Verdict(h.Verdict), Err: h.Err, Delay: h.Delay, Code: h.Code, Extensions: h.Extensions,
 		}
 		for _, reply := range h.Replies {
 			r.Replies = append(r.Replies, reply.(*client.Message))

@@ -2,13 +2,14 @@ package rig
 
 import "time"
 
-// Record makes the methods of a *client.Message work without a cluster. end takes what its handler has returned.
+// Record makes the methods of a []*client.Message work without a cluster. end takes what their handler has returned.
 // Package client sets Record, so that it need not export anything for tests.
-var Record func(message any) (end func(error) Handled)
+var Record func(messages any) (end func(error) []Handled)
 
 // Handled is what a handler did with a message.
 type Handled struct {
 	Verdict    string
+	Err        error
 	Code       uint32
 	Delay      time.Duration
 	Extensions []time.Duration
