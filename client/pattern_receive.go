@@ -112,6 +112,9 @@ func (s *patternState) take(wanted func(*patternPull) bool) *patternPull {
 // gather leases up to so many messages. It returns none only with an error, or when the time is up and every group has
 // said that it has none.
 func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (got []incoming, err error) {
+	if ctx.Err() != nil {
+		return nil, ended(context.Cause(ctx), nil, false)
+	}
 	p.mu.Lock()
 	p.window.size.messages, p.window.taken, p.most = most, credit{}, most
 	for _, a := range p.feed.streams {
@@ -127,8 +130,10 @@ func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (go
 	p.window.size.messages = 0
 	p.mu.Unlock()
 	// Credit that is out may still bring messages. If the program ended before they came, they would stay leased.
-	settled, cancel := context.WithTimeout(ctx, pullSettle)
+	// That is most likely when ctx has ended, so even then they have a moment.
+	settled, cancel := context.WithTimeout(context.Background(), pullSettle)
 	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(pullLinger, cancel) })()
 	for !p.state().settled && settled.Err() == nil {
 		select {
 		case <-p.signal:

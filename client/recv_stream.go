@@ -161,7 +161,8 @@ func (s *subscription) creditDue(always bool) *creditNote {
 		return nil
 	}
 	c := s.window.room(a.credit)
-	if !always && !s.window.worth(c, len(s.queue) == 0) {
+	forBatch := s.handleBatch != nil && c.messages > 0 // it might not fill without
+	if !always && !forBatch && !s.window.worth(c, len(s.queue) == 0) {
 		return nil
 	}
 	a.credit = a.credit.plus(c)

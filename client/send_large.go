@@ -87,6 +87,11 @@ func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) er
 	case u.asked.keyed && u.asked.key == "":
 		return errEmptyKey()
 	}
+	first, stop := u.step(ctx)
+	defer stop()
+	if err := u.c.reached(first); err != nil {
+		return err
+	}
 	size, limit := lengthOf(u.from), int(u.c.limits().BodyBytes)
 	if err := u.read(limit + 1); err != nil {
 		return err
@@ -102,7 +107,6 @@ func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) er
 	if err != nil {
 		return explainUpload(mailbox, err)
 	}
-	limit = int(u.c.limits().BodyBytes) // the client may have met its first node just now
 	if err = u.sendPieces(ctx, min(max(limit, 1), pieceBytes)); err != nil {
 		u.abandon(ctx)
 		e := *asError(err)

@@ -128,3 +128,20 @@ func TestBatchErrorHidesNoFailure(t *testing.T) {
 		})
 	}
 }
+
+// The credit that a small batch has used comes back at once, or the next batch could not fill.
+func TestBatchFillsAfterASmallOne(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("x")
+		sizes := make(chan int, 3)
+		w.workBatch(func(_ context.Context, all []*Message) error {
+			sizes <- len(all)
+			return nil
+		}, Batch(10, time.Second), Prefetch(10, 8<<20))
+		<-sizes
+		w.sendMany(10, "x")
+		if n := <-sizes; n != 10 {
+			t.Errorf("a batch of %d", n)
+		}
+	})
+}

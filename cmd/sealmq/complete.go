@@ -80,7 +80,13 @@ func (a *app) complete(cmd *cobra.Command, kind, begun string) ([]string, cobra.
 	case "NAME|FILE":
 		names, then = a.identityNames(), cobra.ShellCompDirectiveDefault
 	case "MAILBOX", "RESOURCE":
-		names = a.mailboxNames(cmd, begun)
+		listed := 0
+		if cmd.Name() == "send" {
+			listed = strings.LastIndex(begun, ",") + 1
+		}
+		for _, name := range a.mailboxNames(cmd, begun[listed:]) {
+			names = append(names, begun[:listed]+name)
+		}
 	case "IDENTITY":
 		names = a.identityNames()
 	case "SUBJECT":

@@ -138,6 +138,7 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		}
 		messages, err := r.receive(ctx, c, mailbox, wait)
 		if r.follow && ctx.Err() != nil {
+			releaseAll(context.WithoutCancel(ctx), c, messages)
 			return nil
 		}
 		if err != nil && (failing.IsZero() || notOpen(err)) {
