@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -80,6 +81,7 @@ func (s shipped) answer(c *conn, t wire.Type, payload []byte, err error) {
 	if err == nil && t != wire.TypeFailure {
 		m := &c.replies
 		if t == wire.TypeSendManyReply && m.Decode(payload) == nil && len(m.Answers) == len(s) {
+			s.warm()
 			for i, b := range s {
 				b.answer(c, m.Answers[i].Type, m.Answers[i].Payload, nil)
 			}
@@ -89,5 +91,16 @@ func (s shipped) answer(c *conn, t wire.Type, payload []byte, err error) {
 	}
 	for _, b := range s {
 		b.answer(c, t, payload, err)
+	}
+}
+
+// warm prefetches what the answers need.
+func (s shipped) warm() {
+	for _, b := range s {
+		prefetch.Value(b)
+	}
+	for _, b := range s {
+		prefetch.Value(b.sender)
+		prefetch.Value(b.few[0])
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -113,6 +114,7 @@ func newSender(c *Client, box *mailbox, opts ...SenderOption) *Sender {
 // does not take the message back. Once the message may be stored, it is sent again for 9 minutes at most, because the
 // cluster forgets ids. After that its outcome is unknown.
 func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pending {
+	prefetch.Value(s)
 	now := time.Now()
 	p := &Pending{body: body}
 	if len(opts) > 0 {
@@ -145,6 +147,7 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if p.deadline, limited = ctx.Deadline(); !limited {
 		p.deadline = now.Add(defaultTimeout)
 	}
+	prefetch.Value(s.last.Load())
 	if limit := int(s.c.limits().BodyBytes); len(p.body) > limit {
 		e := definite(CodeTooLarge, nil, "the body has %d bytes; the cluster accepts %d", len(p.body), limit)
 		e.Hint = "Send it in pieces, with Client.SendReader"

@@ -138,7 +138,10 @@ func (s *subscription) several(batch []*incoming) {
 	defer cancel(nil)
 	var shown []*incoming
 	var began time.Time
-	for _, in := range batch {
+	for i, in := range batch {
+		if s.pattern != "" && i%warmAtOnce == 0 {
+			s.c.warm(batch[i:])
+		}
 		if s.show(in, cancel) {
 			shown, began = append(shown, in), s.announce(in.message)
 		}

@@ -2,7 +2,9 @@ package machine
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"math/bits"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -19,6 +21,7 @@ const (
 type cache struct {
 	byID     map[[16]byte]*mailbox
 	byNumber map[uint64]*mailbox
+	slots    []*mailbox // in front of byID, whose memory cannot be prefetched; see slot
 	newest   *mailbox
 	oldest   *mailbox
 	cost     int
@@ -30,11 +33,33 @@ func newCache(limit int64) cache {
 	if limit <= 0 {
 		limit = defaultCacheBytes
 	}
-	return cache{byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: leasedFor}
+	return cache{
+		byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, slots: make([]*mailbox, 64),
+		limit: int(limit), leased: leasedFor,
+	}
+}
+
+// slot returns the place of an id in slots. It has the mailbox that was found last of all that share the place.
+func (c *cache) slot(id [16]byte) **mailbox {
+	mixed := (binary.LittleEndian.Uint64(id[:]) ^ binary.BigEndian.Uint64(id[8:])) * 0x9e3779b97f4a7c15
+	i, _ := bits.Mul64(mixed, uint64(len(c.slots)))
+	return &c.slots[i]
+}
+
+// find returns a mailbox by its id, nil if it is not in the cache.
+func (c *cache) find(id [16]byte) *mailbox {
+	slot := c.slot(id)
+	if *slot == nil || (*slot).id != id {
+		*slot = c.byID[id]
+	}
+	return *slot
 }
 
 func (c *cache) insert(mb *mailbox) {
-	c.byID[mb.row.ID] = mb
+	if 8*len(c.byID) > len(c.slots) {
+		c.slots = make([]*mailbox, 2*len(c.slots))
+	}
+	c.byID[mb.id], *c.slot(mb.id) = mb, mb
 	c.byNumber[mb.number] = mb
 	mb.cost = mb.measure()
 	c.cost += mb.cost
@@ -45,6 +70,7 @@ func (c *cache) remove(mb *mailbox) {
 	if c.byID[mb.row.ID] == mb {
 		delete(c.byID, mb.row.ID)
 	}
+	*c.slot(mb.id) = nil
 	delete(c.byNumber, mb.number)
 	c.cost -= mb.cost
 	c.unlink(mb)
@@ -91,7 +117,7 @@ func (c *cache) written(mb *mailbox) {
 
 // mailbox returns a mailbox by its id, nil if there is none.
 func (m *Mail) mailbox(id [16]byte) *mailbox {
-	if mb := m.cache.byID[id]; mb != nil {
+	if mb := m.cache.find(id); mb != nil {
 		m.touch(mb)
 		return mb
 	}

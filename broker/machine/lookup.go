@@ -3,6 +3,7 @@ package machine
 import (
 	"sync"
 	"sync/atomic"
+	"unique"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -37,6 +38,7 @@ func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	if err != nil {
 		return nil, err
 	}
+	read.Owner = unique.Make(read.Owner).Value() // every decision compares it, and few owners have many mailboxes
 	l.mu.Lock()
 	if l.changes.Load() == changes {
 		for other := range l.rows {

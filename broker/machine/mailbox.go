@@ -18,7 +18,8 @@ import "github.com/sealmq/sealmq/storage"
 type mailbox struct {
 	// The fields that every message needs come first and side by side. With many mailboxes, the processor's nearer
 	// caches have little of each.
-	number    uint64           // the same as in row, which is on another cache line
+	id        [16]byte         // the same as in row, which is on another cache line
+	number    uint64           // likewise
 	row       *storage.Mailbox // never changed, only replaced
 	line      line
 	producers producers

@@ -67,10 +67,11 @@ func (p *page) seq(offset uint8) uint64 { return p.start() + uint64(offset) }
 
 // spanFrom returns the index of the first span that ends at or after offset, len(p.Spans) if there is none.
 func (p *page) spanFrom(offset uint8) int {
-	if n := len(p.Spans); n == 0 || p.Spans[n-1].Last < offset {
-		return n
-	} else if p.Spans[n-1].First <= offset {
-		return n - 1
+	// Most commands are about the newest messages, and the spans of the others are far from the processor.
+	for n := len(p.Spans); n > len(p.Spans)-6; n-- {
+		if n == 0 || p.Spans[n-1].Last < offset {
+			return n
+		}
 	}
 	return sort.Search(len(p.Spans), func(i int) bool { return p.Spans[i].Last >= offset })
 }

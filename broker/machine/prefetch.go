@@ -2,11 +2,12 @@ package machine
 
 import (
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 )
 
-// With many busy mailboxes, what a send reads of its mailbox is in none of the processor's caches, and each read says
-// where the next one must go. So before a number of commands are applied, their reads are made side by side, step by
+// With many busy mailboxes, what a command reads of its mailbox is in none of the processor's caches, and each read
+// says where the next must go. So before a number of commands are applied, their reads are made side by side, step by
 // step: the processor then waits for many of them at once ("group prefetching", Chen, Ailamaki, Gibbons and Mowry, ICDE
 // 2004). This changes nothing but how long the commands take.
 
@@ -20,10 +21,13 @@ type prefetching struct {
 	seen      uint64 // the sum of all results, so that the compiler keeps the reads
 }
 
-// mailboxAhead is a mailbox that will be used. counted says whether its producers will be used, too.
+// mailboxAhead is a mailbox that a command will use.
 type mailboxAhead struct {
-	*mailbox
-	counted bool
+	*mailbox // nil if it is not in the cache
+	id       [16]byte
+	kind     Kind
+	sender   []byte
+	rest     codec.Reader // of the command
 }
 
 // keyedAhead is a keyed id that will be looked up.
@@ -43,70 +47,59 @@ func (m *Mail) prefetch(commands codec.Reader, count int) {
 	for range min(count, prefetchCommands) {
 		r := codec.NewReader(commands.Bytes(commands.Len()))
 		kind, _ := readHead(&r)
-		sender := m.hashes[string(r.Bytes8())]
-		mb := m.cache.byID[r.Array16()]
-		if mb == nil {
+		sender, id := r.Bytes8(), r.Array16()
+		prefetch.Value(m.cache.slot(id))
+		ahead.mailboxes = append(ahead.mailboxes, mailboxAhead{nil, id, kind, sender, r})
+	}
+	for i := range ahead.mailboxes {
+		prefetch.Value(*m.cache.slot(ahead.mailboxes[i].id))
+	}
+	for i := range ahead.mailboxes {
+		a := &ahead.mailboxes[i]
+		if a.mailbox = m.cache.find(a.id); a.mailbox == nil {
 			continue
 		}
-		id, keyed := firstKeyedID(kind, &r)
-		if keyed {
-			ahead.keyed = append(ahead.keyed, keyedAhead{mb.number, sender, id})
+		a.prefetchParts()
+		if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
+			ahead.keyed = append(ahead.keyed, keyedAhead{a.number, m.hashes[string(a.sender)], id})
 		}
-		ahead.mailboxes = append(ahead.mailboxes, mailboxAhead{mb, !keyed})
-	}
-	for _, mb := range ahead.mailboxes {
-		ahead.seen += mb.readFirst()
 	}
 	ahead.seen += m.ids.readAhead(ahead.keyed)
-	for _, mb := range ahead.mailboxes {
-		ahead.seen += mb.readSecond(mb.counted)
+	for i := range ahead.mailboxes {
+		if a := &ahead.mailboxes[i]; a.mailbox != nil && len(a.line.pages) > 0 {
+			a.prefetchPage(a.line.pages[len(a.line.pages)-1])
+		}
 	}
-	for _, mb := range ahead.mailboxes {
-		ahead.seen += mb.readThird(mb.counted)
+	clear(ahead.mailboxes) // or they would keep the entry in memory
+}
+
+// prefetchParts asks for what the mailbox points to.
+func (a *mailboxAhead) prefetchParts() {
+	prefetch.Value(a.settings)
+	if n := len(a.line.pages); n > 0 {
+		prefetch.Value(a.line.pages[n-1])
+	}
+	if a.kind != KindSend {
+		prefetch.End(a.leases.all, 2)
+		return
+	}
+	for i := range a.producers.inline {
+		prefetch.End(a.producers.inline[i].Runs, 1)
 	}
 }
 
-// readFirst reads where the parts of a mailbox are that a send needs, readSecond reads the beginning of these parts,
-// and readThird reads what they point to. The results have no meaning.
-func (mb *mailbox) readFirst() uint64 {
-	parts := len(mb.line.pages) + len(mb.epochs.list) + len(mb.sessions.few) + len(mb.producers.inline)
-	return mb.line.next + uint64(parts+mb.receiving)
-}
-
-func (mb *mailbox) readSecond(counted bool) (seen uint64) {
-	if n := len(mb.line.pages); n > 0 {
-		p := mb.line.pages[n-1]
-		seen += p.known + uint64(len(p.addresses))
+// prefetchPage asks for what a page has of its newest messages.
+func (a *mailboxAhead) prefetchPage(p *page) {
+	if a.kind == KindSend {
+		prefetch.End(p.addresses, 0)
+		return
 	}
-	if len(mb.epochs.list) > 0 {
-		seen += mb.epochs.list[0].Ready
+	prefetch.End(p.addresses, 2)
+	prefetch.End(p.Spans, 3)
+	prefetch.End(p.Leases, 2)
+	if a.kind == KindAck {
+		prefetch.End(p.Acked, maxAcked)
 	}
-	for i := range mb.sessions.few {
-		seen += uint64(mb.sessions.few[i].day)
-	}
-	if counted {
-		for i := range mb.producers.inline {
-			seen += mb.producers.inline[i].Floor
-		}
-	}
-	return seen
-}
-
-func (mb *mailbox) readThird(counted bool) (seen uint64) {
-	if n := len(mb.line.pages); n > 0 {
-		// Where the next address will go.
-		if next := mb.line.pages[n-1].addresses; len(next) < cap(next) {
-			seen += next[:len(next)+1][len(next)].Index
-		}
-	}
-	if counted {
-		for i := range mb.producers.inline {
-			if runs := mb.producers.inline[i].Runs; len(runs) > 0 {
-				seen += runs[0].Count
-			}
-		}
-	}
-	return seen
 }
 
 // readAhead reads the memory that looking up ids and adding them will need.

@@ -108,7 +108,10 @@ func settingsOf(row *storage.Mailbox) *settings {
 	if len(row.Settings) == 0 {
 		return defaultSettings
 	}
-	return newSettings(row)
+	if s := newSettings(row); *s != *defaultSettings {
+		return s
+	}
+	return defaultSettings // what is set is for clients only
 }
 
 func newSettings(row *storage.Mailbox) *settings {

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -70,6 +71,7 @@ func (g *Mail) isRelocated(a *storage.Address) bool {
 // fromLog returns a body from the entry cache or the journal.
 func (g *Mail) fromLog(a *storage.Address) ([]byte, error) {
 	record, err := g.log.Body(a.Index, a.Term, int(a.Offset), int(a.Length))
+	prefetch.Slice(record[:min(len(record), 2<<10)])
 	if err != nil {
 		return nil, err
 	}

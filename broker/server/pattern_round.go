@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -43,6 +44,7 @@ type patternRound struct {
 // claim is the turn of one mailbox in a round.
 type claim struct {
 	match    *match
+	box      *watched
 	messages uint32
 	bytes    int64
 	epochs   epochRange
@@ -89,6 +91,14 @@ func (r *patternRound) plan() {
 	defer p.group.patterns.mu.Unlock()
 	r.bytes = p.bytes
 	messages, bytes, n := int64(min(p.messages, roundMessages)), min(p.bytes, roundBytes), 0
+	next := p.queue[:min(int64(len(p.queue)), messages)]
+	for _, m := range next {
+		prefetch.Value(m)
+	}
+	for _, m := range next {
+		prefetch.Value(m.box)
+		prefetch.Slice(m.epochs)
+	}
 	for ; n < len(p.queue) && messages > 0 && bytes > 0 && p.final == nil; n++ {
 		m, among := p.queue[n], int64(len(p.queue)-n)
 		m.queued = false
@@ -105,7 +115,7 @@ func (r *patternRound) plan() {
 		m.box.claimed += uint64(take)
 		messages, bytes = messages-take, bytes-take*size
 		r.claims = append(r.claims, claim{
-			match: m, messages: uint32(take), bytes: share, epochs: m.epochs[m.turn%len(m.epochs)],
+			match: m, box: m.box, messages: uint32(take), bytes: share, epochs: m.epochs[m.turn%len(m.epochs)],
 		})
 	}
 	if clear(p.queue[:n]); n == len(p.queue) {
@@ -149,7 +159,7 @@ func (r *patternRound) decide() error {
 	}
 	kept := r.claims[:0]
 	for _, c := range r.claims {
-		switch b := c.match.box; {
+		switch b := c.box; {
 		case p.conn.allowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
 			c.workers = p.workers
 		case p.still(grants, c.match):
@@ -170,13 +180,14 @@ func (r *patternRound) decide() error {
 func (r *patternRound) appendNext(dst []byte) []byte {
 	c, l := &r.claims[r.appended], &r.command
 	r.appended++
-	l.Mailbox, l.MaxMessages, l.MaxBytes = c.match.box.ref.ID, c.messages, uint64(c.bytes)
+	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages, uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers = c.epochs.low, c.epochs.high, c.workers
 	return l.Append(dst)
 }
 
 func (r *patternRound) Done(o *machine.Outcome, err error) {
 	g, c := r.receiver.group, &r.claims[r.told]
+	r.warm(r.told)
 	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
 		o, err = nil, codeError(o.Code)
 	}
@@ -192,6 +203,14 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	}
 }
 
+// warm prefetches what is needed a few claims after the one at i.
+func (r *patternRound) warm(i int) {
+	if i += 4; i < len(r.claims) {
+		prefetch.Value(r.claims[i].box)
+		prefetch.Value(r.claims[i].outcome)
+	}
+}
+
 // deliver sends what the leases have brought. Each brings a message however large that is, so the credit for bytes may
 // not be enough for all of them.
 func (r *patternRound) deliver(probe uint32) error {
@@ -203,6 +222,7 @@ func (r *patternRound) deliver(probe uint32) error {
 	}
 	for i := range r.claims {
 		c := &r.claims[i]
+		r.warm(i)
 		for at := 0; c.outcome != nil && at < len(c.outcome.Deliveries) && r.bytes > 0; {
 			n, err := r.add(c, at)
 			if err == errNoMailbox {
@@ -224,7 +244,7 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 	r.frame.Deliveries, r.items = all[:last], slices.Grow(r.items, len(rest))
 	d := &all[last]
 	*d = wire.Deliver{
-		Mailbox: c.match.box.ref, Sessions: d.Sessions[:0], Producers: d.Producers[:0], Items: r.items[len(r.items):],
+		Mailbox: c.box.ref, Sessions: d.Sessions[:0], Producers: d.Producers[:0], Items: r.items[len(r.items):],
 	}
 	if n, err = p.group.fillDelivery(p.conn, d, c.outcome, rest); err != nil {
 		return 0, err

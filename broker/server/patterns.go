@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -39,6 +40,10 @@ type watched struct {
 	claimed uint64 // by lease commands on their way
 	size    int64  // of its last messages on average, 0 if unknown
 	matches []*match
+
+	// Most mailboxes have one match, which is then in the same piece of memory.
+	room  [1]*match
+	first match
 }
 
 // match is a mailbox as one receiver has it.
@@ -125,6 +130,7 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	}
 	w.mu.Lock()
 	b, all, version := w.boxes[id], w.all, w.version
+	prefetch.Value(b)
 	known := b != nil && b.version == version
 	if known {
 		b.wake(ready)
@@ -160,7 +166,13 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 	}
 	for _, p := range takers {
 		if p.final == nil && p.matches[id] == nil {
-			m := &match{box: b, receiver: p}
+			m := &b.first
+			if m.box == nil {
+				b.matches = b.room[:0]
+			} else {
+				m = new(match)
+			}
+			m.box, m.receiver = b, p
 			p.matches[id], b.matches = m, append(b.matches, m)
 		}
 	}

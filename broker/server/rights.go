@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -83,6 +84,7 @@ func (c *conn) use(g *mailGroup, id [16]byte) (use, error) {
 	c.rights.mu.Lock()
 	u := use{c, c.rights.by[id], c.rights.version}
 	c.rights.mu.Unlock()
+	prefetch.Value(u.mailbox)
 	if u.mailbox != nil && u.group == g && u.lookups == lookups {
 		return u, nil
 	}

@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "wire", "internal/pki"},
 	"broker/node": {"broker/machine", "raftlog", "internal/backup", "internal/throttle", "internal/filelock",
 		"internal/rig"},
-	"broker/machine":   {"storage", "internal/audit", "internal/lineage"},
+	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/prefetch"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
 	"storage":          {"storage/sealedfs", "internal/codec"},
@@ -66,7 +66,7 @@ var arrows = map[string][]string{
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"wire", "envelope", "internal/loopback", "internal/durable",
-		"internal/audit", "internal/filelock", "internal/rig"},
+		"internal/audit", "internal/filelock", "internal/rig", "internal/prefetch"},
 	"client/clienttest": {"client", "internal/local"},
 	"envelope":          {"internal/lineage"},
 	"internal/lineage":  {"internal/codec"},
@@ -79,6 +79,7 @@ var arrows = map[string][]string{
 	"internal/filelock": {},
 	"internal/process":  {},
 	"internal/throttle": {},
+	"internal/prefetch": {},
 	"internal/beat":     {},
 	"internal/rig":      {},
 	"internal/share":    {},
