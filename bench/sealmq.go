@@ -30,7 +30,7 @@ type SealMQ struct {
 var _ Target = (*SealMQ)(nil)
 
 // owners is how many clients share the mailboxes. Each has a key store of its own.
-const owners = 8
+const owners = 4
 
 // sealmqMailbox returns the name of a mailbox. The name decides which group the mailbox is in. With random names, a few
 // mailboxes could all be in one group, and many would be spread evenly. So these names are chosen to spread even a few

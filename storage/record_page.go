@@ -335,7 +335,7 @@ func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed b
 	}
 	var to [2 * PageSeqs]uint16 // new index + 1; a page in memory may have a few more leases than numbers
 	next := uint16(0)
-	inOrder := true
+	inOrder, ascending, last := true, true, uint16(0)
 	for i := range spans {
 		s := &spans[i]
 		if s.State != state || s.Ref == NoRef {
@@ -343,6 +343,7 @@ func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed b
 		}
 		if to[s.Ref] == 0 {
 			inOrder = inOrder && s.Ref == next
+			ascending, last = ascending && s.Ref >= last, s.Ref
 			next++
 			to[s.Ref] = next
 		}
@@ -350,7 +351,10 @@ func renumber[T any](items []T, spans []Span, state SpanState) (_ []T, changed b
 	if inOrder {
 		return items[:next], int(next) != len(items)
 	}
-	out := make([]T, next, max(int(next), cap(items)))
+	out := items[:next] // if each only moves down
+	if !ascending {
+		out = make([]T, next, cap(items))
+	}
 	for i := range items {
 		if to[i] != 0 {
 			out[to[i]-1] = items[i]

@@ -181,7 +181,7 @@ func find(install string, places ...string) (string, error) {
 }
 
 // receiverConnections is how many connections the receivers of a target share: as many as SealMQ's.
-const receiverConnections = 8
+const receiverConnections = 4
 
 // gather waits for a message and then takes those that are already there, up to most in all.
 func gather[M any](

@@ -51,8 +51,8 @@ type base struct {
 type rules interface {
 	// command applies one command to one of the stores.
 	command(kind Kind, r *codec.Reader, o *Outcome)
-	// prefetch is called before every prefetchCommands commands, with those of the entry that are not applied yet.
-	prefetch(commands codec.Reader, count int)
+	// prefetch is called before each command, with those of the entry that are not applied yet.
+	prefetch(commands codec.Reader, i, count int)
 	// timeMoved is called after replicated time has advanced; from is the old time.
 	timeMoved(from int64)
 	// mayHold reports whether what was applied since the last write may stay in memory for now.
@@ -235,9 +235,7 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 	}
 	b.level = b.levelAt(e.Index)
 	for i := range count {
-		if i%prefetchCommands == 0 {
-			rules.prefetch(commands, count-i)
-		}
+		rules.prefetch(commands, i, count)
 		o := &b.unread
 		if b.wantOutcomes {
 			o = &out[i]

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -68,13 +69,11 @@ func (f *filter) appendSections(dst []uint8, h uint64) []uint8 {
 	return f.parts[h>>(64-filterPartBits)].appendSections(dst, tableEntry(h, 0))
 }
 
-// read reads the memory that appendSections will read first. Its result has no meaning.
-func (f *filter) read(h uint64) uint32 {
-	places := f.parts[h>>(64-filterPartBits)].places
-	if len(places) == 0 {
-		return 0
+// prefetch asks for the memory that appendSections will read first.
+func (f *filter) prefetch(h uint64) {
+	if places := f.parts[h>>(64-filterPartBits)].places; len(places) > 0 {
+		prefetch.Value(&places[firstPlace(tableEntry(h, 0), len(places))])
 	}
-	return places[firstPlace(tableEntry(h, 0), len(places))]
 }
 
 // filterSeed is different in each process, so that nobody can choose ids whose hashes collide.

@@ -7,18 +7,23 @@ import (
 )
 
 // With many busy mailboxes, what a command reads of its mailbox is in none of the processor's caches, and each read
-// says where the next must go. So before a number of commands are applied, their reads are made side by side, step by
-// step: the processor then waits for many of them at once ("group prefetching", Chen, Ailamaki, Gibbons and Mowry, ICDE
-// 2004). This changes nothing but how long the commands take.
+// says where the next must go. So while one command is applied, the memory of the next ones is on its way, one link of
+// the chain further for those that come sooner ("software-pipelined prefetching", Chen, Ailamaki, Gibbons and Mowry,
+// ICDE 2004). This changes nothing but how long the commands take.
 
-// prefetchCommands is how many commands are prefetched together. What they read must fit into the nearer caches.
-const prefetchCommands = 32
+const (
+	// prefetchFrom is how many mailboxes must be in use for prefetching to pay.
+	prefetchFrom = 64
+	// linkAhead is how many commands are applied while one link is fetched.
+	linkAhead = 2
+	// commandHead covers the fields of most commands, up to the first body.
+	commandHead = 128
+)
 
-// prefetching is memory that prefetch uses again and again.
+// prefetching is the commands of an entry whose memory is on its way.
 type prefetching struct {
-	mailboxes []mailboxAhead
-	keyed     []keyedAhead
-	seen      uint64 // the sum of all results, so that the compiler keeps the reads
+	rest     codec.Reader // the commands behind them
+	commands [4 * linkAhead]mailboxAhead
 }
 
 // mailboxAhead is a mailbox that a command will use.
@@ -30,47 +35,54 @@ type mailboxAhead struct {
 	rest     codec.Reader // of the command
 }
 
-// keyedAhead is a keyed id that will be looked up.
-type keyedAhead struct {
-	mailbox    uint64
-	sender, id [16]byte
-}
-
-// prefetch reads the memory that the next commands of an entry will need of their mailboxes and of the keyed ids.
-// commands is a copy of the caller's reader.
-func (m *Mail) prefetch(commands codec.Reader, count int) {
-	if count < 2 || len(m.cache.byID) < 2*prefetchCommands {
+// prefetch is called before command i of an entry that has count of them. commands begins with that one.
+func (m *Mail) prefetch(commands codec.Reader, i, count int) {
+	p := &m.prefetching
+	if i == 0 {
+		p.rest = commands
+	}
+	if i == count-1 {
+		*p = prefetching{} // or it would keep the entry in memory
 		return
 	}
-	ahead := &m.prefetching
-	ahead.mailboxes, ahead.keyed = ahead.mailboxes[:0], ahead.keyed[:0]
-	for range min(count, prefetchCommands) {
-		r := codec.NewReader(commands.Bytes(commands.Len()))
-		kind, _ := readHead(&r)
-		sender, id := r.Bytes8(), r.Array16()
-		prefetch.Value(m.cache.slot(id))
-		ahead.mailboxes = append(ahead.mailboxes, mailboxAhead{nil, id, kind, sender, r})
+	if len(m.cache.byID) < prefetchFrom {
+		return
 	}
-	for i := range ahead.mailboxes {
-		prefetch.Value(*m.cache.slot(ahead.mailboxes[i].id))
-	}
-	for i := range ahead.mailboxes {
-		a := &ahead.mailboxes[i]
-		if a.mailbox = m.cache.find(a.id); a.mailbox == nil {
-			continue
-		}
-		a.prefetchParts()
-		if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
-			ahead.keyed = append(ahead.keyed, keyedAhead{a.number, m.hashes[string(a.sender)], id})
+	if i == 0 {
+		for before := range 4 * linkAhead {
+			m.prefetchStep(uint(before))
 		}
 	}
-	ahead.seen += m.ids.readAhead(ahead.keyed)
-	for i := range ahead.mailboxes {
-		if a := &ahead.mailboxes[i]; a.mailbox != nil && len(a.line.pages) > 0 {
-			a.prefetchPage(a.line.pages[len(a.line.pages)-1])
+	m.prefetchStep(uint(i))
+}
+
+// prefetchStep takes in one more command, and follows a link for three earlier ones.
+func (m *Mail) prefetchStep(step uint) {
+	p := &m.prefetching
+	at := func(links uint) *mailboxAhead { return &p.commands[(step-links*linkAhead)%uint(len(p.commands))] }
+	if a := at(3); a.mailbox != nil && len(a.line.pages) > 0 {
+		a.prefetchPage(a.line.pages[len(a.line.pages)-1])
+	}
+	if a := at(2); a.kind != 0 {
+		if a.mailbox = m.cache.find(a.id); a.mailbox != nil {
+			a.prefetchParts()
+			if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
+				m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: m.hashes[string(a.sender)], ID: id})
+			}
 		}
 	}
-	clear(ahead.mailboxes) // or they would keep the entry in memory
+	if a := at(1); a.kind != 0 {
+		prefetch.Value(*m.cache.slot(a.id))
+	}
+	a := at(0)
+	if a.mailbox, a.kind = nil, 0; p.rest.Len() > 0 {
+		command := p.rest.Bytes(p.rest.Len())
+		prefetch.Slice(command[:min(len(command), commandHead)])
+		a.rest = codec.NewReader(command)
+		a.kind, _ = readHead(&a.rest)
+		a.sender, a.id = a.rest.Bytes8(), a.rest.Array16()
+		prefetch.Value(m.cache.slot(a.id))
+	}
 }
 
 // prefetchParts asks for what the mailbox points to.
@@ -102,19 +114,11 @@ func (a *mailboxAhead) prefetchPage(p *page) {
 	}
 }
 
-// readAhead reads the memory that looking up ids and adding them will need.
-func (k *keyedIDs) readAhead(ids []keyedAhead) (seen uint64) {
-	for i := range ids {
-		id := &ids[i]
-		h := hashKeyed(&storage.KeyedID{Mailbox: id.mailbox, Sender: id.sender, ID: id.id})
-		seen += uint64(k.filters[0].read(h) + k.filters[1].read(h))
-	}
-	if rows := k.recent.rows; len(rows)+len(ids) <= cap(rows) { // where the next ids will go
-		for i := range ids {
-			seen += rows[:cap(rows)][len(rows)+i].Seq
-		}
-	}
-	return seen
+// prefetch asks for the memory that looking up an id will need.
+func (k *keyedIDs) prefetch(id *storage.KeyedID) {
+	h := hashKeyed(id)
+	k.filters[0].prefetch(h)
+	k.filters[1].prefetch(h)
 }
 
 // firstKeyedID returns the id of a send's first message if that is a keyed one. r must be right after the mailbox of

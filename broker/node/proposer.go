@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -181,6 +182,9 @@ func (p *proposer) addLocked(commands ...Command) error {
 		}
 		before := len(e.data)
 		e.data = c.Append(e.data)
+		if len(e.waiting) == cap(e.waiting) {
+			e.waiting = slices.Grow(e.waiting, max(len(commands), 3*len(e.waiting)))
+		}
 		e.waiting = append(e.waiting, c.Completion)
 		p.bytes += len(e.data) - before
 	}

@@ -72,7 +72,11 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 	// Wake receivers that wait already: their lease command then goes into the same entry, and a delivery costs one
 	// commit instead of two.
 	if ready := readyAtOnce(command); ready > 0 && !machine.Paused(mb, machine.PauseReceiving) {
-		g.waits.wake(mb.ID, ready)
+		if done.many != nil && len(done.many.sends) > fewSends {
+			g.waits.wakeListed(mb.ID, ready)
+		} else {
+			g.waits.wake(mb.ID, ready)
+		}
 	}
 	return nil
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// fewSends is how many sends of a request wake subscriptions by pattern before they are committed. A client with more
+// is busy, and fuller rounds then gain more than the commit costs.
+const fewSends = 8
+
 // handleSendMany takes sends one by one, and answers them together.
 func (c *conn) handleSendMany(request uint32, payload []byte) error {
 	m := &c.decoded.sendMany

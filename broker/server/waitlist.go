@@ -75,6 +75,11 @@ func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 	if w.also != nil {
 		w.also(mailbox, ready)
 	}
+	w.wakeListed(mailbox, ready)
+}
+
+// wakeListed is wake for the receivers in the list alone.
+func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 	w.mu.Lock()
 	l := w.by[mailbox]
 	if l == nil {
