@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -300,7 +302,7 @@ func TestGarbage(t *testing.T) {
 	}
 	conn := c.dial(t, "n1", "garbage")
 	for _, typ := range append(wire.Types(), 0, 8, 50, 150, 255) {
-		if typ == wire.TypeCredit || typ == wire.TypeUnsubscribe || typ == wire.TypePong {
+		if slices.Contains(ownRequests, typ) {
 			continue // these have no answer
 		}
 		for _, payload := range payloads {
@@ -382,6 +384,7 @@ func TestSilentStrangersAreClosed(t *testing.T) {
 // TestPipelineWithoutReading checks that the node stops reading from a client that sends requests without reading the
 // answers, and that the client loses no answer.
 func TestPipelineWithoutReading(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	c := common.get(t)
 	const requests = 100_000

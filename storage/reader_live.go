@@ -59,10 +59,10 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 func emptyState(row []byte) bool {
 	r := codec.NewReader(row)
 	aside := uint64(0)
-	if r.U8() == endedVersion {
+	if n := moreCounts(r.U8()); n > 0 {
 		r.Uvarint()
 		r.Uvarint()
-		for range asideCounts {
+		for range n - 2 {
 			aside |= r.Uvarint()
 		}
 	}

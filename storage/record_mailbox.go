@@ -185,8 +185,7 @@ type AsideCounts struct {
 	UploadBytes                          uint64 // of the pieces that belong to no message
 }
 
-// asideCounts is how many numbers an AsideCounts has.
-const asideCounts = 6
+func (c AsideCounts) anyPieces() bool { return c.Pieces > 0 || c.UploadBytes > 0 }
 
 // Any reports whether there are any.
 func (c AsideCounts) Any() bool { return c != AsideCounts{} }
@@ -233,8 +232,13 @@ func NewMailboxState() MailboxState { return MailboxState{Head: 1, Next: 1, Base
 func (s *MailboxState) append(dst []byte) []byte {
 	more := s.Ended != Ended{} || s.Aside.Any() || s.Shared > 0
 	if more {
-		dst = append(dst, endedVersion)
-		for _, v := range s.more() {
+		version := byte(endedVersion)
+		if s.Aside.anyPieces() {
+			version = piecesVersion
+		}
+		dst = append(dst, version)
+		all := s.more()
+		for _, v := range all[:moreCounts(version)] {
 			dst = codec.AppendUvarint(dst, *v)
 		}
 	} else {
@@ -282,8 +286,22 @@ func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
 	return bytes
 }
 
+// piecesVersion is endedVersion with the counts of pieces.
+const piecesVersion = endedVersion + 1
+
+// moreCounts returns how many of the counts of [MailboxState.more] a state row has.
+func moreCounts(version byte) int {
+	switch version {
+	case endedVersion:
+		return 6
+	case piecesVersion:
+		return 8
+	}
+	return 0
+}
+
 // more returns the counts that a row of addressVersion does not have, because all of them are 0.
-func (s *MailboxState) more() [2 + asideCounts]*uint64 {
+func (s *MailboxState) more() [8]*uint64 {
 	a := &s.Aside
 	return [...]*uint64{
 		&s.Ended.Expired, &s.Ended.Dropped, &a.Ready, &a.Leased, &a.Delayed, &a.Dead, &a.Pieces, &a.UploadBytes,
@@ -313,11 +331,13 @@ func (s *MailboxState) decode(row []byte) error {
 	r := codec.NewReader(row)
 	epochs := s.Epochs[:0:0]
 	*s = MailboxState{}
-	more := versionIn(&r, addressVersion, endedVersion) == endedVersion
-	if more {
-		for _, v := range s.more() {
-			*v = r.Uvarint()
-		}
+	version, all := versionIn(&r, addressVersion, endedVersion, piecesVersion), s.more()
+	more := version >= endedVersion
+	for _, v := range all[:moreCounts(version)] {
+		*v = r.Uvarint()
+	}
+	if version == piecesVersion && !s.Aside.anyPieces() {
+		r.Fail(errValue)
 	}
 	s.Base = r.Uvarint()
 	s.Head = s.Base + r.Uvarint()

@@ -188,6 +188,9 @@ func samples() map[string]record {
 				{Index: 7, Term: 2, Offset: 4700, Length: 150, Digest: id16(2)},
 			},
 		},
+		"mailbox state with pieces": &MailboxState{
+			Base: 3, Head: 3, Next: 3, Bytes: 900, Aside: AsideCounts{Pieces: 2, UploadBytes: 900},
+		},
 		"new mailbox state": &state,
 		"mailbox state with ended messages": &MailboxState{
 			Base: 60, Head: 62, Next: 67, Bytes: 5000, Ended: Ended{Expired: 300, Dropped: 1},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -369,9 +370,9 @@ func version(r *codec.Reader) { versionIs(r, rowVersion) }
 func versionIs(r *codec.Reader, want uint8) { versionIn(r, want, want) }
 
 // versionIn reads the version of a row that may have either of two.
-func versionIn(r *codec.Reader, a, b uint8) uint8 {
+func versionIn(r *codec.Reader, known ...uint8) uint8 {
 	v := r.U8()
-	if v != a && v != b {
+	if !slices.Contains(known, v) {
 		r.Fail(errRowVersion)
 	}
 	return v

@@ -49,13 +49,20 @@ func (c *Import) Append(dst []byte) []byte {
 		for _, v := range [...]uint32{it.Epoch, it.NotAfterMinutes, it.Attempts, it.Failures} {
 			dst = codec.AppendU32(dst, v)
 		}
-		dst = append(codec.AppendUvarint(dst, uint64(it.DueMillis)), byte(it.Dead))
-		dst = codec.AppendBytes(it.Link.append(append(dst, it.Digest[:]...)), it.Record)
+		dst = append(codec.AppendUvarint(dst, uint64(it.DueMillis)), min(byte(it.Dead), importLink-1))
+		if it.Link != nil {
+			dst[len(dst)-1] |= importLink
+			dst = it.Link.append(dst)
+		}
+		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
 	}
 	return frame(dst, start)
 }
 
-const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 1 + 2
+const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
+
+// importLink is set in the reason of death of an item that has a link.
+const importLink = 0x80
 
 func (c *Import) decode(r *codec.Reader, n names) {
 	whole := r.Len()
@@ -65,8 +72,14 @@ func (c *Import) decode(r *codec.Reader, n names) {
 	for range r.Count(MaxSendItems, leastImportItem) {
 		it := ImportItem{
 			Seq: r.Uvarint(), Epoch: r.U32(), NotAfterMinutes: r.U32(), Attempts: r.U32(), Failures: r.U32(),
-			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()), Digest: r.Array16(), Link: readLink(r),
+			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()),
 		}
+		if it.Dead&importLink != 0 {
+			if it.Dead, it.Link = it.Dead&^importLink, readLink(r); it.Link == nil {
+				r.Fail(errRange)
+			}
+		}
+		it.Digest = r.Array16()
 		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
 			r.Fail(errRange)
 		}
