@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -187,6 +188,9 @@ func (r *reader) refresh() *reader {
 func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refusal) {
 	defer d.opened()
 	item := &d.Items[i]
+	if i+1 < len(d.Items) {
+		prefetch.Start(d.Items[i+1].Sealed)
+	}
 	session, no := r.session(ctx, d, item)
 	if no != nil {
 		return nil, no

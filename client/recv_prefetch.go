@@ -32,7 +32,7 @@ func (c *Client) warm(next []*incoming) {
 		r, sealed := in.from.reader.Load(), in.d.Items[in.i].Sealed
 		prefetch.Value(r.box)
 		prefetch.Value(r.known)
-		prefetch.Slice(sealed[:min(len(sealed), 2<<10)])
+		prefetch.Start(sealed)
 	}
 	for _, in := range next {
 		prefetch.Value(&in.from.reader.Load().known.record.Policy)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -28,6 +29,7 @@ func (s *sealer) seal(p *Pending, session *sendSession, now time.Time) error {
 	message := envelope.Message{Form: session.form, Body: given}
 	p.extra.fill(&message, now)
 	p.buf = takeBuffer(len(given) + message.MaxSealedLen())
+	prefetch.Start(p.buf.b[:cap(p.buf.b)])
 	p.buf.b = append(p.buf.b, given...)
 	if err := s.sealInto(p, session, &message, now); err != nil {
 		p.buf.giveBack()

@@ -369,7 +369,7 @@ func version(r *codec.Reader) { versionIs(r, rowVersion) }
 
 func versionIs(r *codec.Reader, want uint8) { versionIn(r, want, want) }
 
-// versionIn reads the version of a row that may have either of two.
+// versionIn reads the version of a row that may have one of several.
 func versionIn(r *codec.Reader, known ...uint8) uint8 {
 	v := r.U8()
 	if !slices.Contains(known, v) {

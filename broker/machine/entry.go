@@ -2,7 +2,6 @@ package machine
 
 import (
 	"github.com/sealmq/sealmq/internal/codec"
-	"github.com/sealmq/sealmq/internal/prefetch"
 )
 
 // EntryVersion is the first byte of every entry.
@@ -52,12 +51,9 @@ func readEntry(data []byte) (h entryHeader, commands codec.Reader, count int, er
 	h = entryHeader{timeMillis: int64(stamp), controlIndex: r.Uvarint()}
 	commands = r
 	for r.Len() > 0 {
-		// Commands often have the length of the one before, so this is likely where a later one begins.
 		before := r.Len()
 		r.Bytes(len(data))
-		if later := len(data) - r.Len() + 4*(before-r.Len()); later+commandHead < len(data) {
-			prefetch.Slice(data[later : later+commandHead])
-		}
+		prefetchLater(r, before-r.Len())
 		count++
 	}
 	return h, commands, count, r.Done()

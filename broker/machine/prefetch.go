@@ -139,3 +139,10 @@ func firstKeyedID(kind Kind, r *codec.Reader) (id [16]byte, ok bool) {
 	id = r.Array16()
 	return id, flags&itemKeyed != 0 && r.Err() == nil
 }
+
+// prefetchLater asks for the head of a later command or item in r. Most have the length of the one before.
+func prefetchLater(r codec.Reader, length int) {
+	if rest, at := r.Rest(), 4*length; at+commandHead < len(rest) {
+		prefetch.Slice(rest[at : at+commandHead])
+	}
+}

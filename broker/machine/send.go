@@ -202,7 +202,9 @@ func (c *Send) decode(r *codec.Reader, n names) {
 	}
 	c.Items = c.Items[:count]
 	for i := range c.Items {
+		before := r.Len()
 		c.Items[i].decode(r, c, whole)
+		prefetchLater(*r, before-r.Len())
 	}
 	if c.Principal == "" || count == 0 || c.withRules && r.Err() == nil && c.kind() == KindSend {
 		r.Fail(errRange)

@@ -71,7 +71,7 @@ func (g *Mail) isRelocated(a *storage.Address) bool {
 // fromLog returns a body from the entry cache or the journal.
 func (g *Mail) fromLog(a *storage.Address) ([]byte, error) {
 	record, err := g.log.Body(a.Index, a.Term, int(a.Offset), int(a.Length))
-	prefetch.Slice(record[:min(len(record), 2<<10)])
+	prefetch.Start(record)
 	if err != nil {
 		return nil, err
 	}

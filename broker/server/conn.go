@@ -69,7 +69,8 @@ type conn struct {
 
 func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 	return &conn{
-		server: s, tls: tls.Server(raw, config), out: newOutbox(s.outboxes), gone: make(chan struct{}),
+		server: s, tls: tls.Server(&socket{Conn: raw}, config), out: newOutbox(s.outboxes),
+		gone: make(chan struct{}),
 		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, attending: map[[2][16]byte]int{},
 		recording: make(chan struct{}, recordsOfConn),
 	}

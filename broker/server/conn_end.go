@@ -1,6 +1,7 @@
 package server
 
 import (
+	"crypto/tls"
 	"io"
 	"net"
 	"strings"
@@ -20,7 +21,7 @@ const (
 
 // pieceWriter gives every piece of a write a deadline of its own, so that a client may read slowly, but may not stop
 // reading.
-type pieceWriter struct{ to net.Conn }
+type pieceWriter struct{ to *tls.Conn }
 
 func (w pieceWriter) Write(b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
@@ -28,7 +29,7 @@ func (w pieceWriter) Write(b []byte) (n int, err error) {
 			break
 		}
 		var wrote int
-		wrote, err = w.to.Write(b[n:min(n+writePiece, len(b))])
+		wrote, err = socketOf(w.to).writeThrough(w.to, b[n:min(n+writePiece, len(b))])
 		n += wrote
 	}
 	return n, err
@@ -85,7 +86,7 @@ func (c *conn) cut() {
 // linger reads on for a moment after a refusal. A socket that is closed with unread bytes is reset, and the client
 // might then never see why it was refused.
 func (c *conn) linger() {
-	raw := c.tls.NetConn()
+	raw := socketOf(c.tls).Conn
 	c.tls.CloseWrite()
 	if tcp, ok := raw.(*net.TCPConn); ok {
 		tcp.CloseWrite()

@@ -73,7 +73,7 @@ var (
 
 // enter gives a new connection a place among the strangers, for which another one may have to go.
 func (l *listener) enter(c *conn) error {
-	if !l.lobby.Enter(c.tls.NetConn()) {
+	if !l.lobby.Enter(socketOf(c.tls).Conn) {
 		return errCrowded
 	}
 	l.mu.Lock()
@@ -130,7 +130,7 @@ func answerHTTP(err error) {
 
 // admit turns a stranger into a client. A connection that is refused stays among the strangers until it ends.
 func (l *listener) admit(c *conn) error {
-	l.lobby.Leave(c.tls.NetConn())
+	l.lobby.Leave(socketOf(c.tls).Conn)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -142,7 +142,7 @@ func (l *listener) admit(c *conn) error {
 }
 
 func (l *listener) remove(c *conn) {
-	l.lobby.Leave(c.tls.NetConn())
+	l.lobby.Leave(socketOf(c.tls).Conn)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.strangers, c)

@@ -20,3 +20,6 @@ func Slice[T any](s []T) {
 
 // End asks for the last n elements of s, and for the place of the next one if s has room for it.
 func End[T any](s []T, n int) { Slice(s[max(len(s)-n, 0):min(len(s)+1, cap(s))]) }
+
+// Start asks for the first bytes of b. With more, the processor notices by itself that they are read in order.
+func Start(b []byte) { Slice(b[:min(len(b), 2<<10)]) }
