@@ -11,6 +11,8 @@ PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -b
 UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
 # Tests of clusters wait more than they work, and make check runs vet.
 TEST = $(GO) test -vet=off -parallel 4 -timeout 30m
+# The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
+RACE = -race $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
 # Packages whose tests take -long.
 SOAK = $(shell grep -rl --include=*_test.go testkit.Long . | xargs -n1 dirname | sort -u)
 
@@ -33,8 +35,8 @@ test: ## every test but those of make prove; with the race detector, but for wha
 	@$(MAKE) --no-print-directory -j2 test-raced test-unraced test-js
 
 test-raced:
-	$(TEST) -race $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$ -e /metamorphictest$$ -e /machine$$ -e /wire$$)
-	$(TEST) -race -run TestLookup ./broker/machine # the rest of it, and wire, have one goroutine
+	$(TEST) $(RACE) $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$ -e /metamorphictest$$ -e /machine$$ -e /wire$$)
+	$(TEST) $(RACE) -run TestLookup ./broker/machine # the rest of it, and wire, have one goroutine
 
 test-unraced: # beside the others, which wait more than they work
 	$(TEST) ./cmd/sealmq ./storage/sealedfs/metamorphictest ./broker/machine ./wire

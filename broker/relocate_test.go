@@ -153,6 +153,7 @@ func (c *cluster) bodiesBytes(t *testing.T, node string) (sum int64) {
 // However much is sent, the journal of every node keeps its size. Messages outlive the segments that they came in: on
 // the leader, on the next leader and after a restart.
 func TestJournalKeepsItsSize(t *testing.T) {
+	testkit.NotUnderRace(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)

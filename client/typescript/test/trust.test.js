@@ -118,13 +118,13 @@ test('both languages pin at once, and no pin is lost', async () => {
 
 for (const place of ['cluster', 'local']) {
   test(`keys=${place} are renewed by racing receivers, and destroyed when nothing needs them`, async (t) => {
-    const [name, now] = [`keys-${place}`, Date.now()]
+    const name = `keys-${place}`
     const owner = await cluster.client(name)
     await cluster.go(`--as ${name} mailbox create ${name} --no-keys --set keys=${place}`)
     const host = (n) => (place === 'local' ? name : cluster.host(name, name + n))
     const path = file(`${name}/keyring/${(await owner.showMailbox(name)).id}.keys`)
     const epochsAfter = async (days) => {
-      t.mock.timers.enable({ apis: ['Date'], now: now + days * DAY })
+      t.mock.timers.enable({ apis: ['Date'], now: Date.now() + days * DAY })
       await owner.ensureMailbox(name)
       t.mock.timers.reset()
       return parseKeyring(readFileSync(path)).keys.map((k) => k.key.number)
