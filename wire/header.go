@@ -239,6 +239,9 @@ func checkHeaderOption(o Option, last uint8) error {
 	size := -1
 	switch o.Number() {
 	case HeaderPiece, HeaderLarge:
+		if !o.Critical() && len(o.Value) != linkBytes {
+			return nil // no link, but the first release stored such options
+		}
 		if size = linkBytes; last == HeaderPiece {
 			return &FieldError{"header options", ErrForm}
 		}

@@ -199,3 +199,12 @@ func TestPlace(t *testing.T) {
 		}
 	}
 }
+
+// The first release stored any option that was not critical, also under the numbers that links have.
+func TestOptionsThatAreNoLinksStillParse(t *testing.T) {
+	stored := ClearHeader{Type: BodySealed, Options: Options{{HeaderPiece, []byte{1}}, {HeaderLarge, []byte{2}}}}
+	h, _, err := CutClearHeader(AppendClearHeader(nil, &stored))
+	if _, linked := h.Link(); err != nil || linked {
+		t.Errorf("linked %v, %v", linked, err)
+	}
+}
