@@ -131,6 +131,7 @@ func TestLeaderCutOffWithProposalsInFlight(t *testing.T) {
 		if _, _, _, err := late.Wait(context.Background()); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("afterwards: %v", err)
 		}
+		synctest.Wait() // another goroutine works the state out, at the same moment at which proposals fail
 		if s := old.groups[0].State(); s.Leading || s.Leader != "" {
 			t.Errorf("the old leader says %+v", s)
 		}
@@ -181,6 +182,7 @@ func TestTransferKeepsTheOrderOfProposals(t *testing.T) {
 		c.propose(0, "a")
 		c.agree(0)
 		old := c.leader(0)
+		synctest.Wait()                        // or the nodes could read their transports while these are changed
 		for _, n := range c.others(old.name) { // they answer late, and refuse to lead
 			c.nodes[n].groups[0].transport.leader = func() (uint64, string) {
 				time.Sleep(testTimeout / 2)
