@@ -83,6 +83,10 @@ var shift int64
 //go:linkname time_setRuntimeShift time.setRuntimeShift
 func time_setRuntimeShift(to int64) { shift = to }
 `)
+	// One thread sleeps until the next timer, and is woken only for an earlier one. Once the clock has jumped past its
+	// timer, none is earlier: all timers would stand still for as long as it meant to sleep.
+	const sleep = "\t\tlist, delta := netpoll(delay)"
+	change("runtime/proc.go", sleep, "\t\tdelay = min(delay, 50e6)\n"+sleep, "")
 	replaced := map[string]string{}
 	for path, text := range files {
 		replaced[path] = filepath.Join(dir, filepath.Base(path))
