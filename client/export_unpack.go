@@ -59,10 +59,8 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	}
 	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		keys, err := m.ring(&opts)
-		r := &reader{
-			box: &mailbox{c: c, name: m.info.Name}, known: &resolved{ref: m.ref(), record: m.record}, keys: keys,
-			expired: true, large: true,
-		}
+		r := newReader(&mailbox{c: c, name: m.info.Name}, &resolved{ref: m.ref(), record: m.record}, keys)
+		r.expired, r.large = true, true
 		clear(pieces.uploads)
 		return func(page *wire.PeekReply) error {
 			for _, init := range page.Inits {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -172,6 +173,9 @@ func (a *patternStream) deliver(payload []byte) error {
 	defer f.mu.Unlock()
 	if a.over {
 		return nil // the next stream hears of these messages, and gives them back
+	}
+	for i := range n {
+		prefetch.Value(a.members[m.parts[i].Mailbox.ID])
 	}
 	for i := range n {
 		d := &m.parts[i]

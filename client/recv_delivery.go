@@ -110,9 +110,22 @@ type reader struct {
 	owner [32]byte
 	keys  *keyring
 
+	// These repeat what every message needs of box and known, which are far from the processor if mailboxes are many.
+	c       *Client
+	mailbox string
+	policy  envelope.Policy
+
 	expired bool // also opens messages whose life is over
 	large   bool // also opens large messages
 	pieces  bool // also opens their pieces
+}
+
+func newReader(b *mailbox, known *resolved, keys *keyring) *reader {
+	r := &reader{box: b, known: known, keys: keys, c: b.c, mailbox: b.name}
+	if known.record != nil { // an export may have a mailbox that never had keys
+		r.policy = known.record.Policy
+	}
+	return r
 }
 
 // reader returns the reader of the mailbox. The owner's key comes from the key record, which is checked against the
@@ -138,11 +151,11 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 	if b.c.isNamesake(known.signer) {
 		return nil, known.signer.namesake()
 	}
-	r := &reader{box: b, known: known}
-	if r.keys, err = b.ring(known); err != nil {
+	keys, err := b.ring(known)
+	if err != nil {
 		return nil, definite(CodeConfig, err, "")
 	}
-	if _, _, ok := r.keys.epochs(); !ok || known.record == nil {
+	if _, _, ok := keys.epochs(); !ok || known.record == nil {
 		e := missingKeys(known)
 		if b.owns(known) {
 			e.Hint = "Bring the keyring directory from the host that has it. If none has it, make new keys: " +
@@ -150,6 +163,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		}
 		return nil, e
 	}
+	r := newReader(b, known, keys)
 	r.owner = known.record.Owner().Key
 	return r, nil
 }
@@ -197,9 +211,9 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	}
 	m := &Message{
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
-		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.box.c,
+		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
 	}
-	now := r.box.c.now()
+	now := r.c.now()
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no
 	}
@@ -207,7 +221,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		return nil, refuseName(err, m.Attempt)
 	}
 	if m.ReplyTo != "" {
-		r.box.c.askers.note(m, session)
+		r.c.askers.note(m, session)
 	}
 	m.lease.Store(d.lease)
 	return m, nil
@@ -215,7 +229,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 
 // session returns the session that a message was sealed in.
 func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverItem) (*acceptedSession, *refusal) {
-	c := r.box.c
+	c := r.c
 	birth := d.Mailbox.ID
 	if item.Birth != [16]byte{} {
 		birth = item.Birth
@@ -231,7 +245,7 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 			return nil, refuse(e, wire.NackNoSession, 0)
 		}
 	}
-	_, err := known.open(birth, r.box.name, r.owner, r.keys)
+	_, err := known.open(birth, r.mailbox, r.owner, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
 		keys, looked := r.box.recentRing(ctx)
@@ -239,7 +253,7 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 			return nil, refuse(asError(looked), wire.NackRelease, 0)
 		}
 		if keys != r.keys {
-			_, err = known.open(birth, r.box.name, r.owner, keys)
+			_, err = known.open(birth, r.mailbox, r.owner, keys)
 		}
 	}
 	switch {
@@ -267,7 +281,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	var form envelope.Form
 	if item.Header.Flags&wire.HeaderSigned != 0 {
 		form |= envelope.FormSigned
-	} else if r.known.record.Policy&envelope.PolicySigned != 0 {
+	} else if r.policy&envelope.PolicySigned != 0 {
 		return refuse(badSeal(envelope.ErrPolicy), wire.NackBadSeal, 0)
 	}
 	if item.Header.Flags&wire.HeaderPadded != 0 {
@@ -289,7 +303,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
-	m.Mailbox, m.Headers, m.Expires = r.box.name, o.Headers, until.UTC()
+	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, until.UTC()
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {

@@ -88,7 +88,7 @@ func (p *pieceReader) next() ([]byte, error) {
 		}
 	}
 	var m Message
-	if no := p.reader.unseal(&m, p.session, &item, p.reader.box.c.now()); no != nil {
+	if no := p.reader.unseal(&m, p.session, &item, p.reader.c.now()); no != nil {
 		return nil, no.err
 	}
 	if p.opened += int64(len(m.Body)); len(m.Body) == 0 || p.opened > p.size || last != (p.opened == p.size) {
@@ -101,7 +101,7 @@ func (p *pieceReader) next() ([]byte, error) {
 // accept opens the session of the next piece.
 func (p *pieceReader) accept(init []byte) (err error) {
 	r, s := &p.reader, acceptedSession{init: init}
-	open := func() { p.session, err = s.open(r.known.ref.ID, r.box.name, r.known.record.Owner().Key, r.keys) }
+	open := func() { p.session, err = s.open(r.known.ref.ID, r.mailbox, r.known.record.Owner().Key, r.keys) }
 	if open(); errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
 		if r.keys, err = p.newerKeys(); err != nil {
 			return asError(err)

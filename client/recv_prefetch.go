@@ -29,12 +29,6 @@ func (c *Client) warm(next []*incoming) {
 			prefetch.Value(s.opened)
 			prefetch.Value(s.judged.Load())
 		}
-		r, sealed := in.from.reader.Load(), in.d.Items[in.i].Sealed
-		prefetch.Value(r.box)
-		prefetch.Value(r.known)
-		prefetch.Start(sealed)
-	}
-	for _, in := range next {
-		prefetch.Value(&in.from.reader.Load().known.record.Policy)
+		prefetch.Start(in.d.Items[in.i].Sealed)
 	}
 }

@@ -20,7 +20,7 @@ type judged struct {
 
 // name says in a message that has opened who its sender is, or returns why it is not shown.
 func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
-	j, revision := s.judged.Load(), r.box.c.opts.Pins.revision(now)
+	j, revision := s.judged.Load(), r.c.opts.Pins.revision(now)
 	if j == nil || j.revision != revision {
 		j = &judged{revision: revision}
 		if j.standing, j.refused = r.judge(&s.sender); j.refused == nil || j.refused.Code == CodeKeyChanged {
@@ -48,7 +48,7 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 }
 
 func (r *reader) judge(sender *claim) (s standing, refused *Error) {
-	c := r.box.c
+	c := r.c
 	if sender.name == c.name() {
 		return r.judgeOwnName(sender)
 	}
@@ -67,7 +67,7 @@ func (r *reader) judge(sender *claim) (s standing, refused *Error) {
 // judgeOwnName takes the identity's key and its former ones. A host that has nothing but identity.key learns those from
 // the mailbox.
 func (r *reader) judgeOwnName(sender *claim) (standing, *Error) {
-	c := r.box.c
+	c := r.c
 	if c.is(sender.name, sender.key) {
 		return standing{trust: TrustPinned}, nil
 	}

@@ -9,7 +9,16 @@ package prefetch
 import "unsafe"
 
 // Value asks for all of *p, which may be nil.
-func Value[T any](p *T) { lines(unsafe.Pointer(p), unsafe.Sizeof(*p)) }
+func Value[T any](p *T) {
+	if p != nil {
+		lines(unsafe.Pointer(p), unsafe.Sizeof(*p))
+	}
+}
+
+// Before asks for the fields of a struct that come before one of them.
+func Before[T, F any](p *T, field *F) {
+	lines(unsafe.Pointer(p), uintptr(unsafe.Pointer(field))-uintptr(unsafe.Pointer(p)))
+}
 
 // Slice asks for the elements of s.
 func Slice[T any](s []T) {
