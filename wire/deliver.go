@@ -51,10 +51,14 @@ func (m *Deliver) Type() Type { return TypeDeliver }
 
 // running holds the values from which the next item of a delivery is encoded as a difference.
 type running struct {
-	seq     uint64                 // the sequence number that is encoded as 0
-	stored  uint64                 // StoredMillis of the previous item
-	counter [BatchProducers]uint64 // for each producer, the counter that is encoded as 0
+	seq     uint64   // the sequence number that is encoded as 0
+	stored  uint64   // StoredMillis of the previous item
+	counter []uint64 // for each producer, the counter that is encoded as 0
 }
+
+// fewProducers is how many producers most deliveries have at most. Clearing counters for all that there may be would
+// cost more than the rest of a delivery with one message.
+const fewProducers = 8
 
 // Append appends the payload. It panics if an item's session or producer is not the one at its index.
 func (m *Deliver) Append(dst []byte) []byte {
@@ -70,7 +74,10 @@ func (m *Deliver) Append(dst []byte) []byte {
 		dst = append(dst, m.Producers[i][:]...)
 	}
 	dst = codec.AppendUvarint(dst, uint64(len(m.Items)))
-	at := running{seq: 1}
+	at := running{seq: 1, counter: make([]uint64, fewProducers)}
+	if len(m.Producers) > fewProducers {
+		at.counter = make([]uint64, BatchProducers)
+	}
 	for i := range m.Items {
 		item := &m.Items[i]
 		if item.Header.Session != m.Sessions[item.Session].ID {
@@ -150,11 +157,14 @@ func (m *Deliver) Decode(payload []byte) error {
 
 func (m *Deliver) read(r *codec.Reader, mostItems int) {
 	m.Mailbox = readMailbox(r)
-	m.Lease = readArray8(r)
+	m.Lease = r.Array8()
 	m.LeaseMillis = readU32(r, "lease_millis", 0, LeaseMaxMillis)
 	m.readTables(r)
 	m.Items = resize(m.Items, r.Count(mostItems, deliverItemLeast))
-	at := running{seq: 1}
+	at := running{seq: 1, counter: make([]uint64, fewProducers)}
+	if len(m.Producers) > fewProducers {
+		at.counter = make([]uint64, BatchProducers)
+	}
 	for i := range m.Items {
 		m.readItem(r, &m.Items[i], &at)
 		if r.Err() != nil {
@@ -176,7 +186,7 @@ func (m *Deliver) readTables(r *codec.Reader) {
 	}
 	m.Producers = resize(m.Producers, int(r.U8()))
 	for i := range m.Producers {
-		m.Producers[i] = readArray8(r)
+		m.Producers[i] = r.Array8()
 	}
 }
 

@@ -53,7 +53,7 @@ func (m *GrantAddReply) Append(dst []byte) []byte {
 // Decode decodes a payload.
 func (m *GrantAddReply) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
-	m.ID = readArray8(&r)
+	m.ID = r.Array8()
 	m.Late = readNodes(&r, m.Late)
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeGrantAddReply)
@@ -89,7 +89,7 @@ func (m *GrantRemove) Append(dst []byte) []byte {
 // Decode decodes a payload.
 func (m *GrantRemove) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
-	m.ID = readArray8(&r)
+	m.ID = r.Array8()
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeGrantRemove)
 }
@@ -140,7 +140,7 @@ func (m *GrantList) Append(dst []byte) []byte {
 func (m *GrantList) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Subject = readToken(&r, "subject")
-	m.After = readArray8(&r)
+	m.After = r.Array8()
 	m.Limit = readU32(&r, "limit", 1, PageItems)
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeGrantList)
@@ -184,13 +184,13 @@ func (m *GrantListReply) Append(dst []byte) []byte {
 func (m *GrantListReply) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Items = readList(&r, m.Items, PageItems, 8+2+4+2+1, func(r *codec.Reader, item *Grant) {
-		item.ID = readArray8(r)
+		item.ID = r.Array8()
 		item.Subject = readString(r, "subject", NameBytes, CheckPrincipal)
 		item.Actions = Actions(r.U32())
 		item.Resource = readString(r, "resource", NameBytes, CheckPattern)
 		item.Options = readOptions(r, item.Options)
 	})
-	m.Next = readArray8(&r)
+	m.Next = r.Array8()
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeGrantListReply)
 }

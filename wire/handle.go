@@ -44,7 +44,7 @@ func ParseHandle(text string) (Handle, error) {
 		return Handle{}, ErrHandle
 	}
 	r := codec.NewReader(b)
-	h := Handle{Incarnation: r.U64(), Mailbox: readMailbox(&r), Lease: readArray8(&r), Seq: r.Uvarint()}
+	h := Handle{Incarnation: r.U64(), Mailbox: readMailbox(&r), Lease: r.Array8(), Seq: r.Uvarint()}
 	sum := r.U32()
 	if r.Done() != nil || sum != crc32.Checksum(b[:len(b)-4], handleSums) || h.Seq == 0 {
 		return Handle{}, ErrHandle

@@ -94,7 +94,7 @@ func (m *Ack) Append(dst []byte) []byte {
 func (m *Ack) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Mailbox = readMailbox(&r)
-	m.Lease = readArray8(&r)
+	m.Lease = r.Array8()
 	m.Seqs = readRanges(&r, m.Seqs)
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeAck)
@@ -131,7 +131,7 @@ func (m *Nack) Append(dst []byte) []byte {
 func (m *Nack) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Mailbox = readMailbox(&r)
-	m.Lease = readArray8(&r)
+	m.Lease = r.Array8()
 	m.Seqs = readRanges(&r, m.Seqs)
 	if m.Code = NackCode(r.U8()); r.Err() == nil && !m.Code.valid() {
 		r.Fail(&FieldError{"code", ErrRange})
@@ -168,7 +168,7 @@ func (m *Extend) Append(dst []byte) []byte {
 func (m *Extend) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Mailbox = readMailbox(&r)
-	m.Lease = readArray8(&r)
+	m.Lease = r.Array8()
 	m.Seqs = readRanges(&r, m.Seqs)
 	m.LeaseMillis = readLeaseMillis(&r)
 	m.Options = readOptions(&r, m.Options)

@@ -122,7 +122,7 @@ func (m *NodeInfo) Decode(payload []byte) error {
 		*s = NodeSetting{readToken(r, "key"), readString(r, "value", nodeValueBytes, checkToken)}
 	})
 	m.Certificates = readList(&r, m.Certificates, nodeItems, 34, func(r *codec.Reader, c *CertificateInfo) {
-		c.Kind, c.Authority, c.Signer = readToken(r, "kind"), readSwitch(r), readArray8(r)
+		c.Kind, c.Authority, c.Signer = readToken(r, "kind"), readSwitch(r), r.Array8()
 		c.FromMillis, c.RenewMillis, c.UntilMillis = int64(r.U64()), int64(r.U64()), int64(r.U64())
 	})
 	m.Options = readOptions(&r, m.Options)

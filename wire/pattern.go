@@ -223,7 +223,7 @@ func readLeased(r *codec.Reader, reuse []Leased) []Leased {
 		if cap(l.Seqs) > 4 {
 			l.Seqs = nil // or every item of a list that is used again could come to keep a long one
 		}
-		l.Mailbox, l.Lease, l.Seqs = readMailbox(r), readArray8(r), readRanges(r, l.Seqs)
+		l.Mailbox, l.Lease, l.Seqs = readMailbox(r), r.Array8(), readRanges(r, l.Seqs)
 		if messages += l.Count(); messages > BatchItems {
 			r.Fail(codec.ErrLimit)
 		}

@@ -124,7 +124,7 @@ func (m *PieceGet) Append(dst []byte) []byte {
 // Decode decodes a payload.
 func (m *PieceGet) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
-	m.Mailbox, m.Lease = readMailbox(&r), readArray8(&r)
+	m.Mailbox, m.Lease = readMailbox(&r), r.Array8()
 	m.Seq, m.Index = readNumber(&r, "seq", 1, math.MaxUint64), r.U32()
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypePieceGet)

@@ -111,11 +111,6 @@ func readToken(r *codec.Reader, field string) string {
 	return readString(r, field, NameBytes, checkToken)
 }
 
-func readArray8(r *codec.Reader) (v [8]byte) {
-	copy(v[:], r.Take(8))
-	return v
-}
-
 func appendString(dst []byte, s string) []byte {
 	return append(codec.AppendUvarint(dst, uint64(len(s))), s...)
 }

@@ -163,7 +163,7 @@ func (it *SendItem) append(dst []byte, next uint64) ([]byte, uint64) {
 func (m *Send) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Mailbox = readMailbox(&r)
-	m.Producer = readArray8(&r)
+	m.Producer = r.Array8()
 	if m.LowestUnanswered = r.Uvarint(); m.LowestUnanswered > CounterMax {
 		r.Fail(&FieldError{"lowest_unanswered", ErrRange})
 	}

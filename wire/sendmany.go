@@ -10,6 +10,13 @@ type SendMany struct {
 	Options Options
 }
 
+// Mailbox returns the mailbox of send i without decoding the rest of it. If that send does not parse, the result has no
+// meaning.
+func (m *SendMany) Mailbox(i int) MailboxRef {
+	r := codec.NewReader(m.Sends[i])
+	return readMailbox(&r)
+}
+
 // SendsMost limits the sends of a [SendMany]. So many failures still fit into one answer.
 const SendsMost = 128
 

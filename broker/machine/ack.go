@@ -23,7 +23,7 @@ func (c *Ack) Append(dst []byte) []byte {
 }
 
 func (c *Ack) decode(r *codec.Reader, n names) {
-	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), array8(r)
+	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 

@@ -231,7 +231,7 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 	b.index, b.term = e.Index, e.Term
 	var out []Outcome
 	if b.wantOutcomes {
-		out = make([]Outcome, count)
+		out = newOutcomes(count)
 	}
 	b.level = b.levelAt(e.Index)
 	for i := range count {

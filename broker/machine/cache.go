@@ -21,7 +21,7 @@ const (
 type cache struct {
 	byID     map[[16]byte]*mailbox
 	byNumber map[uint64]*mailbox
-	slots    []*mailbox // in front of byID, whose memory cannot be prefetched; see slot
+	slots    []slot // in front of byID, whose memory cannot be prefetched
 	newest   *mailbox
 	oldest   *mailbox
 	cost     int
@@ -34,32 +34,37 @@ func newCache(limit int64) cache {
 		limit = defaultCacheBytes
 	}
 	return cache{
-		byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, slots: make([]*mailbox, 64),
+		byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, slots: make([]slot, 64),
 		limit: int(limit), leased: leasedFor,
 	}
 }
 
-// slot returns the place of an id in slots. It has the mailbox that was found last of all that share the place.
-func (c *cache) slot(id [16]byte) **mailbox {
+// slot has the mailbox that was looked for last, of all whose ids lead to it.
+type slot struct {
+	id      [16]byte
+	mailbox *mailbox
+}
+
+func (c *cache) slot(id [16]byte) *slot {
 	mixed := (binary.LittleEndian.Uint64(id[:]) ^ binary.BigEndian.Uint64(id[8:])) * 0x9e3779b97f4a7c15
 	i, _ := bits.Mul64(mixed, uint64(len(c.slots)))
 	return &c.slots[i]
 }
 
-// find returns a mailbox by its id, nil if it is not in the cache.
+// find returns a mailbox by its id, nil if it is not in the cache. It reads nothing of the mailbox itself.
 func (c *cache) find(id [16]byte) *mailbox {
-	slot := c.slot(id)
-	if *slot == nil || (*slot).id != id {
-		*slot = c.byID[id]
+	s := c.slot(id)
+	if s.mailbox == nil || s.id != id {
+		*s = slot{id, c.byID[id]}
 	}
-	return *slot
+	return s.mailbox
 }
 
 func (c *cache) insert(mb *mailbox) {
-	if 8*len(c.byID) > len(c.slots) {
-		c.slots = make([]*mailbox, 2*len(c.slots))
+	if 4*len(c.byID) > len(c.slots) {
+		c.slots = make([]slot, 2*len(c.slots))
 	}
-	c.byID[mb.id], *c.slot(mb.id) = mb, mb
+	c.byID[mb.row.ID], *c.slot(mb.row.ID) = mb, slot{mb.row.ID, mb}
 	c.byNumber[mb.number] = mb
 	mb.cost = mb.measure()
 	c.cost += mb.cost
@@ -70,7 +75,7 @@ func (c *cache) remove(mb *mailbox) {
 	if c.byID[mb.row.ID] == mb {
 		delete(c.byID, mb.row.ID)
 	}
-	*c.slot(mb.id) = nil
+	*c.slot(mb.row.ID) = slot{}
 	delete(c.byNumber, mb.number)
 	c.cost -= mb.cost
 	c.unlink(mb)

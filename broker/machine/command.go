@@ -119,12 +119,6 @@ func appendPrincipal(dst []byte, principal string) []byte {
 	return append(dst, principal...)
 }
 
-// array8 reads 8 bytes, the size of the ids of producers, leases and grants.
-func array8(r *codec.Reader) (v [8]byte) {
-	copy(v[:], r.Take(8))
-	return v
-}
-
 // names keeps one string for each principal that commands name, so that reading a command allocates nothing.
 type names map[string]string
 

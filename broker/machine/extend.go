@@ -24,7 +24,7 @@ func (c *Extend) Append(dst []byte) []byte {
 }
 
 func (c *Extend) decode(r *codec.Reader, n names) {
-	c.Principal, c.Mailbox, c.Lease, c.LeaseMillis = n.read(r), r.Array16(), array8(r), r.U32()
+	c.Principal, c.Mailbox, c.Lease, c.LeaseMillis = n.read(r), r.Array16(), r.Array8(), r.U32()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 

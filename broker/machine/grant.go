@@ -49,7 +49,7 @@ func (c *GrantAdd) appendFields(dst []byte) []byte {
 }
 
 func (c *GrantAdd) decode(r *codec.Reader, n names) {
-	c.Principal, c.ID = n.read(r), array8(r)
+	c.Principal, c.ID = n.read(r), r.Array8()
 	c.Subject, c.Actions, c.Resource = string(r.Bytes8()), Actions(r.U32()), string(r.Bytes8())
 	switch {
 	case c.Actions&^AllActions != 0:
@@ -74,7 +74,7 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *GrantRemove) decode(r *codec.Reader, n names) { c.Principal, c.ID = n.read(r), array8(r) }
+func (c *GrantRemove) decode(r *codec.Reader, n names) { c.Principal, c.ID = n.read(r), r.Array8() }
 
 func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{

@@ -18,8 +18,7 @@ import "github.com/sealmq/sealmq/storage"
 type mailbox struct {
 	// The fields that every message needs come first and side by side. With many mailboxes, the processor's nearer
 	// caches have little of each.
-	id        [16]byte         // the same as in row, which is on another cache line
-	number    uint64           // likewise
+	number    uint64           // the same as in row, which is on another cache line
 	row       *storage.Mailbox // never changed, only replaced
 	line      line
 	producers producers
@@ -46,7 +45,7 @@ type mailbox struct {
 	// room is where the slices above begin. So most of what a message needs is on one or two pages of memory, instead
 	// of nine.
 	room struct {
-		pages     [2]*page
+		pages     [4]*page
 		epochs    [1]storage.EpochState
 		sessions  [roomSenders]knownSession
 		producers [roomSenders]producer

@@ -13,6 +13,8 @@ type leases struct {
 	// Both are nil until there are more than fewLeases, and again when there are none.
 	byID     map[[8]byte]int  // index in all
 	attempts map[[16]byte]int // how many leases have an attempt id
+
+	room [2]lease // where all begins
 }
 
 const fewLeases = 8
@@ -73,6 +75,9 @@ func (ls *leases) hold(l *storage.PageLease, s seqSpan, aside bool) {
 }
 
 func (ls *leases) add(l lease) {
+	if len(ls.all) == 0 {
+		ls.all = ls.room[:0]
+	}
 	ls.all = append(ls.all, l)
 	if ls.byID == nil {
 		if len(ls.all) <= fewLeases {

@@ -134,12 +134,29 @@ func joinSpan(spans []storage.Span, s storage.Span) []storage.Span {
 }
 
 // makeRoom removes leases that hold nothing any more, if the page has many leases. Call it before adding more. It
-// renumbers the leases, so the caller must not use spans that it got from the page before.
+// moves and renumbers the leases, so the caller must not use spans that it got from the page before.
 func (p *page) makeRoom() {
 	if len(p.Leases) >= storage.PageSeqs {
 		p.Normalize()
 	}
+	if len(p.Spans) >= gatherFrom && cap(p.Spans) < len(statesRoom{}.spans) {
+		room := new(statesRoom)
+		p.Leases = append(room.leases[:0], p.Leases...)
+		p.Acked = append(room.acked[:0], p.Acked...)
+		p.Spans = append(room.spans[:0], p.Spans...)
+	}
 }
+
+// statesRoom is one piece of memory for the states of a page whose messages are leased and acked one by one. Slices
+// that grow by themselves would take twice as much, in three places.
+type statesRoom struct {
+	leases [4]storage.PageLease
+	acked  [maxAcked + 1][8]byte
+	spans  [maxAcked + 6]storage.Span
+}
+
+// gatherFrom is how many spans a page must have to get a statesRoom.
+const gatherFrom = 4
 
 // lease returns the index of a lease of the page, adding it if need be.
 func (p *page) lease(l storage.PageLease) uint16 {

@@ -2,7 +2,7 @@ package machine
 
 // About how much memory the parts of a mailbox take.
 const (
-	mailboxCost  = 1100 // including its room
+	mailboxCost  = 1200 // including its room
 	pageCost     = 200
 	addressCost  = 64
 	spanCost     = 24

@@ -51,7 +51,7 @@ func (c *Nack) Append(dst []byte) []byte {
 }
 
 func (c *Nack) decode(r *codec.Reader, n names) {
-	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), array8(r)
+	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
 	c.Reason, c.DelayMillis = NackReason(r.U8()), r.U32()
 	if c.Reason < NackNoKey || c.Reason > NackFinal {
 		r.Fail(errUnsupported)

@@ -1,6 +1,11 @@
 package machine
 
-import "github.com/sealmq/sealmq/storage"
+import (
+	"math/bits"
+	"sync"
+
+	"github.com/sealmq/sealmq/storage"
+)
 
 // Outcome is what one command did. Its slices are never changed after Apply has returned it.
 type Outcome struct {
@@ -39,6 +44,31 @@ type Outcome struct {
 	// Codes answers the items of a create or session put, or the sequence numbers of an ack, nack, extend or
 	// expire in the order in which they were named.
 	Codes []CodeRun
+}
+
+// spareOutcomes has cleared slices, by the power of two that is their capacity. With many mailboxes a message has three
+// outcomes of its own, which would be a fifth of a leader's garbage.
+var spareOutcomes [bits.UintSize]sync.Pool
+
+// fewOutcomes is how many outcomes cost less to allocate than to use again.
+const fewOutcomes = 8
+
+func newOutcomes(n int) []Outcome {
+	if n <= fewOutcomes {
+		return make([]Outcome, n)
+	}
+	class := bits.Len(uint(n - 1))
+	if spare, ok := spareOutcomes[class].Get().(*[]Outcome); ok {
+		return (*spare)[:n]
+	}
+	return make([]Outcome, n, 1<<class)
+}
+
+// Recycle clears the outcomes of an entry, and lets Apply use their memory again. Copies of them stay valid.
+func Recycle(outcomes []Outcome) {
+	if clear(outcomes); len(outcomes) > fewOutcomes {
+		spareOutcomes[bits.Len(uint(cap(outcomes)))-1].Put(new(outcomes))
+	}
 }
 
 // SendRun answers Count consecutive items of a send. With CodeOK, Seq is the sequence number of the first one, and the

@@ -63,16 +63,18 @@ func (m *Mail) prefetchStep(step uint) {
 	if a := at(3); a.mailbox != nil && len(a.line.pages) > 0 {
 		a.prefetchPage(a.line.pages[len(a.line.pages)-1])
 	}
-	if a := at(2); a.kind != 0 {
-		if a.mailbox = m.cache.find(a.id); a.mailbox != nil {
-			a.prefetchParts()
-			if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
-				m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: m.hashes[string(a.sender)], ID: id})
-			}
+	if a := at(2); a.mailbox != nil {
+		a.prefetchParts()
+		if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
+			m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: m.hashes[string(a.sender)], ID: id})
 		}
 	}
 	if a := at(1); a.kind != 0 {
-		prefetch.Value(*m.cache.slot(a.id))
+		if a.mailbox = m.cache.find(a.id); a.kind == KindSend {
+			prefetch.Value(a.mailbox)
+		} else if a.mailbox != nil {
+			prefetch.Before(a.mailbox, &a.room.sessions)
+		}
 	}
 	a := at(0)
 	if a.mailbox, a.kind = nil, 0; p.rest.Len() > 0 {
@@ -87,16 +89,21 @@ func (m *Mail) prefetchStep(step uint) {
 
 // prefetchParts asks for what the mailbox points to.
 func (a *mailboxAhead) prefetchParts() {
-	prefetch.Value(a.settings)
+	if a.settings != defaultSettings {
+		prefetch.Value(a.settings)
+	}
 	if n := len(a.line.pages); n > 0 {
 		prefetch.Value(a.line.pages[n-1])
 	}
 	if a.kind != KindSend {
-		prefetch.End(a.leases.all, 2)
 		return
 	}
+	rest := a.rest
+	id := rest.Array8()
 	for i := range a.producers.inline {
-		prefetch.End(a.producers.inline[i].Runs, 1)
+		if p := &a.producers.inline[i]; p.id.producer == id {
+			prefetch.End(p.Runs, 1)
+		}
 	}
 }
 

@@ -187,7 +187,7 @@ const leastItem = 2 + 1 + 4 + 4 + 16 + 1 + 1
 // the command's fields. sending.add makes them count from the start of the entry.
 func (c *Send) decode(r *codec.Reader, n names) {
 	whole := r.Len()
-	c.Principal, c.Mailbox, c.Producer, c.Lowest = n.read(r), r.Array16(), array8(r), r.Uvarint()
+	c.Principal, c.Mailbox, c.Producer, c.Lowest = n.read(r), r.Array16(), r.Array8(), r.Uvarint()
 	c.NewSessions = readSessions(r, c.NewSessions)
 	c.Sessions = c.Sessions[:0]
 	for range int(r.U8()) {

@@ -48,8 +48,9 @@ const (
 // pending says what is not written yet.
 type pending struct {
 	any      atomic.Bool
-	seen     bool  // some rows are read without a call of WriteOut, so all is written at once
-	messages int   // roughly
+	seen     bool // some rows are read without a call of WriteOut, so all is written at once
+	commands int
+	messages int   // that are new or have changed their state
 	aside    int   // of these, are aside
 	since    int64 // replicated time of the last write
 }
@@ -59,7 +60,7 @@ func (p *pending) note(kind Kind) {
 	switch kind {
 	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
 		KindCancel, KindFanout, KindLeaseWorkers, KindTick:
-		p.messages++
+		p.commands++
 	default:
 		p.seen = true
 	}
@@ -67,17 +68,20 @@ func (p *pending) note(kind Kind) {
 
 func (p *pending) reset(now int64) {
 	p.any.Store(false)
-	p.seen, p.messages, p.aside, p.since = false, 0, 0, now
+	p.seen, p.commands, p.messages, p.aside, p.since = false, 0, 0, 0, now
 }
 
 // busy reports whether so many commands come that it is better to write what they do together.
-func (p *pending) busy(now int64) bool { return int64(p.messages) > busyPerMilli*(now-p.since) }
+func (p *pending) busy(now int64) bool {
+	return int64(p.commands+p.messages) > busyPerMilli*(now-p.since)
+}
 
 func (m *Mail) mayHold() bool {
 	most := pendingWithin(m.cache.limit)
 	rows := m.batch.Len() + len(m.ids.recent.rows) + rowsAside*m.pending.aside
-	may := !m.pending.seen && m.pending.messages < most.messages && len(m.touched) < most.mailboxes &&
-		rows < most.rows && (len(m.touched) < calmMailboxes || m.pending.busy(m.now))
+	may := !m.pending.seen && max(m.pending.commands, m.pending.messages) < most.messages &&
+		len(m.touched) < most.mailboxes && rows < most.rows &&
+		(len(m.touched) < calmMailboxes || m.pending.busy(m.now))
 	m.pending.any.Store(may)
 	return may
 }

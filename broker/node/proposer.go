@@ -3,7 +3,6 @@ package node
 import (
 	"bytes"
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +27,8 @@ const (
 	admitTime = 2 * time.Second
 )
 
-// Completion is told what became of one command, once, in the order of the log. It must not block.
+// Completion is told what became of one command, once, in the order of the log. It must not block, and must copy
+// an outcome that it needs after Done has returned.
 type Completion interface {
 	Done(o *machine.Outcome, err error)
 }
@@ -87,9 +87,14 @@ type openEntry struct {
 // the copy has no unused capacity, and costs less than new memory that is cleared first and moved as it grows.
 var entryMemory = sync.Pool{New: func() any { return new([]byte) }}
 
+// spareEntries are complete, and keep their room for completions.
+var spareEntries = sync.Pool{New: func() any { return new(openEntry) }}
+
 func newEntry(now int64, control uint64) *openEntry {
-	memory := entryMemory.Get().(*[]byte)
-	return &openEntry{data: machine.AppendEntryHeader((*memory)[:0], now, control), memory: memory}
+	e := spareEntries.Get().(*openEntry)
+	e.memory = entryMemory.Get().(*[]byte)
+	e.data = machine.AppendEntryHeader((*e.memory)[:0], now, control)
+	return e
 }
 
 // leave gives the entry memory of its own.
@@ -182,9 +187,6 @@ func (p *proposer) addLocked(commands ...Command) error {
 		}
 		before := len(e.data)
 		e.data = c.Append(e.data)
-		if len(e.waiting) == cap(e.waiting) {
-			e.waiting = slices.Grow(e.waiting, max(len(commands), 3*len(e.waiting)))
-		}
 		e.waiting = append(e.waiting, c.Completion)
 		p.bytes += len(e.data) - before
 	}
@@ -244,7 +246,7 @@ func (p *proposer) take() *openEntry {
 	return e
 }
 
-// tell tells every command of an entry its outcome, in the order of the log.
+// tell tells every command of an entry its outcome, in the order of the log. The entry must not be used afterwards.
 func (e *openEntry) tell(result any, err error) {
 	outcomes, _ := result.([]machine.Outcome)
 	if err == nil && len(outcomes) != len(e.waiting) {
@@ -258,6 +260,10 @@ func (e *openEntry) tell(result any, err error) {
 			c.Done(&outcomes[i], nil)
 		}
 	}
+	machine.Recycle(outcomes)
+	clear(e.waiting)
+	e.data, e.waiting = nil, e.waiting[:0]
+	spareEntries.Put(e)
 }
 
 // landed gives back the room that an entry took.

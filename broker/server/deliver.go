@@ -23,34 +23,44 @@ const initRoom = wire.SessionInitBytes + 24 + originRoom
 // read. They stay leased until the lease ends, and are then delivered again.
 func (g *mailGroup) delivery(c *conn, ref wire.MailboxRef, o *machine.Outcome, rest []machine.Delivery) (
 	m *wire.Deliver, n int, err error) {
-	m = &wire.Deliver{Mailbox: ref, Items: make([]wire.DeliverItem, 0, len(rest))}
-	if n, err = g.fillDelivery(c, m, o, rest); len(m.Items) == 0 {
+	left := g.millisLeft(o.Deadline)
+	if left == 0 {
+		return nil, len(rest), nil
+	}
+	if _, err := g.existing(ref.ID); err != nil {
+		return nil, 0, err
+	}
+	m = &wire.Deliver{Mailbox: ref, Lease: o.Lease, LeaseMillis: left, Items: make([]wire.DeliverItem, 0, len(rest))}
+	if n, err = g.fillDelivery(c, m, rest); len(m.Items) == 0 {
 		return nil, n, err
 	}
 	return m, n, err
 }
 
-// fillDelivery is delivery into a message that has only its mailbox yet.
-func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, o *machine.Outcome, rest []machine.Delivery) (
-	n int, err error) {
-	if m.Lease, m.LeaseMillis = o.Lease, g.millisLeft(o.Deadline); m.LeaseMillis == 0 {
+// fillDelivery is delivery into a message that has only its mailbox and its lease yet.
+func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delivery) (n int, err error) {
+	if m.LeaseMillis == 0 {
 		return len(rest), nil
-	}
-	mb, err := g.Lookup(m.Mailbox.ID)
-	if errors.Is(err, storage.ErrNotFound) {
-		return 0, errNoMailbox
-	}
-	if err != nil {
-		return 0, err
 	}
 	n = g.fill(m, rest)
 	c.withholdShared(m)
-	return n, g.attachHeaders(c, mb, m)
+	return n, g.attachHeaders(c, m)
+}
+
+// existing returns a mailbox, or errNoMailbox if it was deleted.
+func (g *mailGroup) existing(id [16]byte) (*storage.Mailbox, error) {
+	mb, err := g.Lookup(id)
+	if errors.Is(err, storage.ErrNotFound) {
+		return nil, errNoMailbox
+	}
+	return mb, err
 }
 
 // millisLeft returns how much longer a lease lasts, 0 if it has ended.
-func (g *mailGroup) millisLeft(deadline int64) uint32 {
-	return uint32(min(max(deadline-g.NowMillis(), 0), wire.LeaseMaxMillis))
+func (g *mailGroup) millisLeft(deadline int64) uint32 { return leaseLeft(deadline, g.NowMillis()) }
+
+func leaseLeft(deadline, nowMillis int64) uint32 {
+	return uint32(min(max(deadline-nowMillis, 0), wire.LeaseMaxMillis))
 }
 
 // fill adds messages to m until it is full, and returns how many it has dealt with. That includes those whose bodies
@@ -98,7 +108,7 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 }
 
 // attachHeaders adds the session headers that the client was not yet sent on this connection.
-func (g *mailGroup) attachHeaders(c *conn, mb *storage.Mailbox, m *wire.Deliver) error {
+func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	var missing [][16]byte
 	for i := range m.Sessions {
 		if !c.window.knows(m.Sessions[i].ID) {
@@ -107,6 +117,10 @@ func (g *mailGroup) attachHeaders(c *conn, mb *storage.Mailbox, m *wire.Deliver)
 	}
 	if len(missing) == 0 {
 		return nil
+	}
+	mb, err := g.existing(m.Mailbox.ID)
+	if err != nil {
+		return err
 	}
 	headers, err := g.Headers(mb, missing)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/prefetch"
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -64,13 +66,17 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 		return errStale
 	}
 	d.allowed = 0
+	var rows [prefetchAtOnce]*storage.Mailbox
 	for i := range acks {
+		if i%len(rows) == 0 {
+			g.lookupAhead(rows[:], acks[i:])
+		}
 		ref := acks[i].Mailbox
 		if slotGroup(ref.Slot, len(c.server.mail)) != g.ID() {
 			return refusal(wire.CodeBadRequest, "the mailboxes are of several groups")
 		}
-		mb, err := g.Lookup(ref.ID)
-		if err != nil || !c.allowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
+		var err error
+		if mb := rows[i%len(rows)]; mb == nil || !c.allowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
 			_, err = c.mailbox(g, ref.ID, wire.ActionAck) // for the refusal that a single ack gets
 		}
 		d.acks[i] = wire.LeaseRun{Count: acks[i].Count()}
@@ -86,6 +92,15 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 		d.acks[i].Code = refused.code
 	}
 	return nil
+}
+
+// lookupAhead looks up the mailboxes of the first acks. Those that cannot be found are nil.
+func (g *mailGroup) lookupAhead(rows []*storage.Mailbox, acks []wire.Leased) {
+	for i := range min(len(rows), len(acks)) {
+		if rows[i], _ = g.Lookup(acks[i].Mailbox.ID); rows[i] != nil {
+			prefetch.Before(rows[i], &rows[i].CreatedMillis)
+		}
+	}
 }
 
 func (d *ackManyDone) Done(o *machine.Outcome, err error) {

@@ -169,7 +169,7 @@ func (d *controlDone) Done(o *machine.Outcome, err error) {
 		d.conn.failControl(d.request, err)
 		return
 	}
-	go d.answer(o) // it waits for other nodes, and Done must not block
+	go d.answer(new(*o)) // it waits for other nodes, and Done must not block
 }
 
 // handleGrantList lists the grants that the principal administers or is the subject of, as this node knows them.

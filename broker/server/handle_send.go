@@ -25,15 +25,31 @@ func (c *conn) handleSend(request uint32, payload []byte) error {
 		return err
 	}
 	done := &sendDone{conn: c, request: request}
-	if err := c.takeSend(m, done); err != nil {
+	if err := c.takeSend(m, c.newIntake(), done); err != nil {
 		done.fail(err)
 	}
 	return nil
 }
 
+// intake is what the sends of one request have in common, so that they share its allocations and readings of clocks.
+type intake struct {
+	on      basis // taken before any decision, so that stands notices every right that is removed from then on
+	stands  func() bool
+	append  func(dst []byte) []byte // appends the connection's command
+	group   *mailGroup
+	minutes uint32 // the time of group
+}
+
+func (c *conn) newIntake() *intake {
+	on := c.server.basis()
+	return &intake{on: on, stands: func() bool { return c.server.stands(on) }, append: c.decoded.command.Append}
+}
+
+func (g *mailGroup) nowMinutes() uint32 { return uint32(g.NowMillis() / 60_000) }
+
 // takeSend appends a command to the group's open entry straight from the frame. This is the only time that the bodies
 // are copied. Unless it returns an error, done gets the outcome.
-func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
+func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	g, err := c.leading(m.Mailbox.Slot)
 	if done.group = g; err != nil {
 		return err
@@ -41,10 +57,12 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 	if err := c.server.mayStore(); err != nil {
 		return err
 	}
-	on := c.server.basis() // taken before any decision, so that stands notices every right that is removed from here on
+	if in.group != g {
+		in.group, in.minutes = g, g.nowMinutes()
+	}
 	u, err := c.use(g, m.Mailbox.ID)
 	if err == nil {
-		err = u.mayBy(on, wire.ActionSend)
+		err = u.mayBy(in.on, wire.ActionSend)
 	}
 	if err != nil {
 		return err
@@ -52,7 +70,7 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 	mb := u.mailbox
 	command := &c.decoded.command
 	done.stat = u.allowed(machine.ActionStat)
-	if err := c.sendCommand(command, m, g, mb, done); err != nil {
+	if err := c.sendCommand(command, m, mb, in.minutes, done); err != nil {
 		return err
 	}
 	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(command.NewSessions)); err != nil {
@@ -62,8 +80,8 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 		done.Done(&machine.Outcome{}, nil)
 		return nil
 	}
-	add := func(stands func() bool) error { return g.Propose(stands, node.NewCommand(command.Append, done)) }
-	if err = add(func() bool { return c.server.stands(on) }); err == node.ErrMoved {
+	add := func(stands func() bool) error { return g.Propose(stands, node.NewCommand(in.append, done)) }
+	if err = add(in.stands); err == node.ErrMoved {
 		err = c.underRight(func() error { return u.may(wire.ActionSend) }, add)
 	}
 	if err != nil {
@@ -71,8 +89,12 @@ func (c *conn) takeSend(m *wire.Send, done *sendDone) error {
 	}
 	// Wake receivers that wait already: their lease command then goes into the same entry, and a delivery costs one
 	// commit instead of two.
+	busy := done.many != nil && len(done.many.sends) > fewSends
+	if busy && !g.waits.lists(mb.ID) {
+		return nil
+	}
 	if ready := readyAtOnce(command); ready > 0 && !machine.Paused(mb, machine.PauseReceiving) {
-		if done.many != nil && len(done.many.sends) > fewSends {
+		if busy {
 			g.waits.wakeListed(mb.ID, ready)
 		} else {
 			g.waits.wake(mb.ID, ready)
@@ -93,8 +115,9 @@ func readyAtOnce(command *machine.Send) (n uint64) {
 
 // sendCommand translates a send into a command. It leaves out the items that this node refuses by itself, and notes
 // them in done.
-func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb *storage.Mailbox,
+func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mailbox, nowMinutes uint32,
 	done *sendDone) error {
+	g := done.group
 	allowed, wait, err := c.withinLimits(m, mb)
 	if err != nil {
 		return err
@@ -115,7 +138,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, g *mailGroup, mb
 		}
 		command.NewSessions = append(command.NewSessions, item)
 	}
-	nowMinutes, life := uint32(g.NowMillis()/60_000), timeToLive
+	life := timeToLive
 	if mb.SignedLife != nil {
 		life = millis(machine.SettingsOf(mb)[machine.SettingLife])
 	}

@@ -26,9 +26,12 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 		c.answer(request, &wire.SendManyReply{})
 		return nil
 	}
-	all := newSendManyDone(c, request, len(m.Sends))
+	all, in := newSendManyDone(c, request, len(m.Sends)), c.newIntake()
 	var busy error // once a send has waited for room in vain, the others do not wait again
 	for i, send := range m.Sends {
+		if i%prefetchAtOnce == 0 {
+			c.rights.prefetch(m, i)
+		}
 		done := &all.sends[i]
 		*done = sendDone{conn: c, many: all, request: uint32(i)}
 		err := c.decoded.send.Decode(send)
@@ -39,7 +42,7 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 			}
 			err = refusal(code, "%v", err)
 		} else if err = busy; err == nil {
-			err = c.takeSend(&c.decoded.send, done)
+			err = c.takeSend(&c.decoded.send, in, done)
 		}
 		if errors.Is(err, node.ErrBusy) {
 			busy = err

@@ -33,12 +33,14 @@ type patternRound struct {
 	err      error
 	complete chan struct{}
 
-	grants *machine.Grants // that the last decisions were made by
-	frame  wire.DeliverMany
-	items  []wire.DeliverItem // of all deliveries in frame
-	framed []framed           // what these were made of
-	size   int                // of frame, at most
-	bytes  int64              // credit that is left for the round
+	grants    *machine.Grants // that the last decisions were made by
+	lookups   uint64          // the LookupVersion before the leases: while it stays, their mailboxes exist
+	nowMillis int64           // when frame was begun
+	frame     wire.DeliverMany
+	items     []wire.DeliverItem // of all deliveries in frame
+	framed    []framed           // what these were made of
+	size      int                // of frame, at most
+	bytes     int64              // credit that is left for the round
 }
 
 // claim is the turn of one mailbox in a round.
@@ -49,8 +51,9 @@ type claim struct {
 	bytes    int64
 	epochs   epochRange
 	workers  uint16
-	outcome  *machine.Outcome
-	sent     int // of the outcome's messages
+	leased   []machine.Delivery
+	deadline int64
+	sent     int // of leased
 }
 
 // framed says that a frame has the messages of a claim up to an index.
@@ -133,6 +136,7 @@ func (r *patternRound) plan() {
 func (r *patternRound) propose() {
 	p := r.receiver
 	r.command = machine.Lease{Principal: p.conn.principal, Receiver: p.id, LeaseMillis: p.lease}
+	r.lookups = p.group.LookupVersion()
 	rand.Read(r.command.Lease[:])
 	command := node.NewCommand(r.appendNext, r)
 	for range r.claims {
@@ -194,7 +198,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	if err != nil {
 		r.err = err
 	} else if len(o.Deliveries) > 0 {
-		c.outcome = o
+		c.leased, c.deadline = o.Deliveries, o.Deadline
 		g.deadlines.push(o.Mailbox, o.Deadline)
 	}
 	g.patterns.leased(c.match, c.messages, o)
@@ -207,7 +211,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 func (r *patternRound) warm(i int) {
 	if i += 4; i < len(r.claims) {
 		prefetch.Value(r.claims[i].box)
-		prefetch.Value(r.claims[i].outcome)
+		prefetch.Slice(r.claims[i].leased[:min(len(r.claims[i].leased), 1)])
 	}
 }
 
@@ -223,7 +227,7 @@ func (r *patternRound) deliver(probe uint32) error {
 	for i := range r.claims {
 		c := &r.claims[i]
 		r.warm(i)
-		for at := 0; c.outcome != nil && at < len(c.outcome.Deliveries) && r.bytes > 0; {
+		for at := 0; at < len(c.leased) && r.bytes > 0; {
 			n, err := r.add(c, at)
 			if err == errNoMailbox {
 				break
@@ -238,15 +242,24 @@ func (r *patternRound) deliver(probe uint32) error {
 
 // add adds a delivery of a claim's messages from an index on, and returns how many it has dealt with.
 func (r *patternRound) add(c *claim, from int) (n int, err error) {
-	p, rest := r.receiver, c.outcome.Deliveries[from:]
+	p, rest := r.receiver, c.leased[from:]
 	last := len(r.frame.Deliveries)
 	all := slices.Grow(r.frame.Deliveries, 1)[:last+1]
 	r.frame.Deliveries, r.items = all[:last], slices.Grow(r.items, len(rest))
+	if last == 0 {
+		r.nowMillis = p.group.NowMillis()
+	}
 	d := &all[last]
 	*d = wire.Deliver{
 		Mailbox: c.box.ref, Sessions: d.Sessions[:0], Producers: d.Producers[:0], Items: r.items[len(r.items):],
+		Lease: r.command.Lease, LeaseMillis: leaseLeft(c.deadline, r.nowMillis),
 	}
-	if n, err = p.group.fillDelivery(p.conn, d, c.outcome, rest); err != nil {
+	if p.group.LookupVersion() != r.lookups {
+		if _, err := p.group.existing(d.Mailbox.ID); err != nil {
+			return 0, err
+		}
+	}
+	if n, err = p.group.fillDelivery(p.conn, d, rest); err != nil {
 		return 0, err
 	}
 	if len(d.Items) == 0 {
@@ -264,7 +277,7 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 			return 0, err
 		}
 		all[0], all[last] = all[last], all[0]
-		all = all[:1]
+		all, r.nowMillis = all[:1], p.group.NowMillis()
 	}
 	r.frame.Deliveries, r.framed, r.size = all, append(r.framed, framed{c, from + n}), r.size+size
 	return n, nil
@@ -345,8 +358,8 @@ func (p *patternReceiver) spend(messages uint32, bytes int64, last bool) (return
 func (r *patternRound) finish() {
 	p := r.receiver
 	for i := range r.claims {
-		if c, o := &r.claims[i], r.claims[i].outcome; o != nil && c.sent < len(o.Deliveries) {
-			p.group.release(p.conn.principal, o.Mailbox, o.Lease, o.Deliveries[c.sent:], pending{})
+		if c := &r.claims[i]; c.sent < len(c.leased) {
+			p.group.release(p.conn.principal, c.box.ref.ID, r.command.Lease, c.leased[c.sent:], pending{})
 		}
 	}
 	clear(r.claims)

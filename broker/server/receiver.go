@@ -199,7 +199,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	}
 	r.group.deadlines.push(o.Mailbox, o.Deadline)
 	// Bodies may have to be read from the disk, and other commands must not wait for that.
-	r.bring(&leasedMessages{Outcome: o})
+	r.bring(&leasedMessages{Outcome: new(*o)})
 }
 
 // bring hands messages to the connection's delivery queue.

@@ -166,6 +166,23 @@ func (u *use) allowed(actions machine.Actions) bool {
 	return allowed
 }
 
+// prefetchAtOnce is how many mailboxes of a request are looked up together, so that their waits for memory overlap.
+const prefetchAtOnce = 16
+
+// prefetch asks for the memory that deciding the next sends of a request will need.
+func (r *rightsCache) prefetch(m *wire.SendMany, from int) {
+	var ids [prefetchAtOnce][16]byte
+	n := min(len(ids), len(m.Sends)-from)
+	for i := range n {
+		ids[i] = m.Mailbox(from + i).ID
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range n {
+		prefetch.Value(r.by[ids[i]].mailbox)
+	}
+}
+
 // remember keeps a decision for later requests.
 func (r *rightsCache) remember(u *use) {
 	r.mu.Lock()

@@ -27,7 +27,12 @@ func (g *fakeGroup) apply(t *testing.T, commands ...interface{ Append([]byte) []
 
 type outcome chan *machine.Outcome
 
-func (c outcome) Done(o *machine.Outcome, _ error) { c <- o }
+func (c outcome) Done(o *machine.Outcome, _ error) {
+	if o != nil {
+		o = new(*o)
+	}
+	c <- o
+}
 
 // newBox creates a mailbox for an owner, with one message in it.
 func (n *fakeNode) newBox(t *testing.T, owner, name string) [16]byte {

@@ -78,6 +78,13 @@ func (w *waitList[T]) wake(mailbox [16]byte, ready uint64) {
 	w.wakeListed(mailbox, ready)
 }
 
+// lists reports whether a mailbox has receivers in the list.
+func (w *waitList[T]) lists(mailbox [16]byte) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.by[mailbox] != nil
+}
+
 // wakeListed is wake for the receivers in the list alone.
 func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 	w.mu.Lock()

@@ -81,31 +81,51 @@ func (r *Reader) U8() uint8 {
 
 // U16 reads two bytes, big-endian.
 func (r *Reader) U16() uint16 {
-	if b := r.Take(2); b != nil {
-		return binary.BigEndian.Uint16(b)
+	if len(r.rest) < 2 {
+		r.Fail(ErrShort)
+		return 0
 	}
-	return 0
+	v := binary.BigEndian.Uint16(r.rest)
+	r.rest = r.rest[2:]
+	return v
 }
 
 // U32 reads four bytes, big-endian.
 func (r *Reader) U32() uint32 {
-	if b := r.Take(4); b != nil {
-		return binary.BigEndian.Uint32(b)
+	if len(r.rest) < 4 {
+		r.Fail(ErrShort)
+		return 0
 	}
-	return 0
+	v := binary.BigEndian.Uint32(r.rest)
+	r.rest = r.rest[4:]
+	return v
 }
 
 // U64 reads eight bytes, big-endian.
 func (r *Reader) U64() uint64 {
-	if b := r.Take(8); b != nil {
-		return binary.BigEndian.Uint64(b)
+	if len(r.rest) < 8 {
+		r.Fail(ErrShort)
+		return 0
 	}
-	return 0
+	v := binary.BigEndian.Uint64(r.rest)
+	r.rest = r.rest[8:]
+	return v
+}
+
+// Array8 reads 8 bytes, the size of our short ids.
+func (r *Reader) Array8() (v [8]byte) {
+	binary.BigEndian.PutUint64(v[:], r.U64())
+	return v
 }
 
 // Array16 reads 16 bytes, the size of our ids.
 func (r *Reader) Array16() (v [16]byte) {
-	copy(v[:], r.Take(16))
+	if len(r.rest) < 16 {
+		r.Fail(ErrShort)
+		return v
+	}
+	v = [16]byte(r.rest)
+	r.rest = r.rest[16:]
 	return v
 }
 
