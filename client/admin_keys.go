@@ -69,6 +69,9 @@ func (c *Client) askKeys(ctx context.Context, m wire.Message, names []string) ([
 
 // nodesNamed returns nodes in the order of their names, all if none is named.
 func (c *Client) nodesNamed(ctx context.Context, names []string) ([]*node, error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	if err := c.retry(ctx, c.routes.refresh); err != nil {
 		return nil, err
 	}

@@ -98,7 +98,9 @@ func With(settings ...Setting) CreateOption {
 func (c *Client) CreateMailbox(ctx context.Context, name string, opts ...CreateOption) (Mailbox, error) {
 	o := createOptions{policy: envelope.PolicySealed}
 	for _, option := range opts {
-		option(&o)
+		if option != nil {
+			option(&o)
+		}
 	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
@@ -356,6 +358,9 @@ func mergePages(pages []wire.MailboxListReply, limit int) (all []Mailbox, next s
 
 // eachGroup calls do for every mail group, one after the other.
 func (c *Client) eachGroup(ctx context.Context, do func(group uint16) error) error {
+	if err := c.usable(ctx); err != nil {
+		return err
+	}
 	groups, err := c.routes.count(ctx)
 	if err != nil {
 		return err
@@ -400,6 +405,9 @@ func wasDone(err error, gone Code) bool {
 
 // OwnMailboxes returns the names of the mailboxes whose keys this client's identity has signed.
 func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	if c.opts.Identity == nil {
 		return nil, definite(CodeConfig, nil, "finding one's own mailboxes needs an identity")
 	}

@@ -50,6 +50,9 @@ const statusTimeout = 3 * time.Second
 
 // Status asks every node for its state and its view of the others, and merges the answers.
 func (c *Client) Status(ctx context.Context) (*Status, error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	if err := c.retry(ctx, c.routes.refresh); err != nil {

@@ -193,10 +193,18 @@ func (c *Client) connected(conn *conn) error {
 }
 
 // Principal returns the name in the client's certificate. Nodes know the client by it and decide its rights.
-func (c *Client) Principal() string { return c.hello.Load().Principal }
+func (c *Client) Principal() string {
+	if c.unmade() {
+		return ""
+	}
+	return c.hello.Load().Principal
+}
 
 // Cluster returns the cluster's id in 32 hexadecimal digits. Until a node has answered it is that of the options.
 func (c *Client) Cluster() string {
+	if c.unmade() {
+		return ""
+	}
 	id := c.hello.Load().Cluster
 	if id == [16]byte{} {
 		return c.opts.Cluster

@@ -41,9 +41,18 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// needsDeadline is false for a nil context, too, which the first request refuses.
+func needsDeadline(ctx context.Context) bool {
+	if ctx == nil {
+		return false
+	}
+	_, has := ctx.Deadline()
+	return !has
+}
+
 // withDeadline gives a context without a deadline the default one.
 func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
+	if !needsDeadline(ctx) {
 		return ctx, func() {}
 	}
 	return context.WithTimeout(ctx, defaultTimeout)
@@ -51,7 +60,7 @@ func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // whileAnswered is withDeadline for a call of many requests: the default time begins anew whenever answered is called.
 func whileAnswered(ctx context.Context) (_ context.Context, answered, stop func()) {
-	if _, ok := ctx.Deadline(); ok {
+	if !needsDeadline(ctx) {
 		return ctx, func() {}, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

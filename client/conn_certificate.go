@@ -26,6 +26,9 @@ const (
 // connections within a minute. soon says that it is time to renew it: where the cluster's authorities are, with
 // "sealmq renew". The client then fetches the new one by itself. It also takes a new file without a restart.
 func (c *Client) CertificateEnds() (at time.Time, soon bool) {
+	if c.unmade() {
+		return time.Time{}, false
+	}
 	leaf := c.transport.own.leaf()
 	if leaf == nil {
 		return time.Time{}, false

@@ -49,6 +49,9 @@ func (o *TransferOptions) report(t Transfer) {
 // The export has every message that was in a mailbox when its turn came, except those that are done with before they
 // are read. After an error, what was written is no export, and readers refuse it.
 func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]Transfer, error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	if c.opts.Identity == nil {
 		return nil, definite(CodeConfig, nil, "exporting needs an identity")
 	}

@@ -17,6 +17,9 @@ import (
 // Import can be repeated at any time, also with a later export from the same cluster: it stores only the messages that
 // it has not dealt with before. With an error it returns what was done until then.
 func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	check := func(m *exportedMailbox) error {
 		_, err := c.ownKeys(m)
 		if err != nil {

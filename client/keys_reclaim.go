@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -16,6 +17,9 @@ import (
 // What waits in them can be opened by nobody any more: see [Client.DiscardUnreadable]. Senders refuse the new identity
 // until they accept it. Its certificate must name its key, as that of "sealmq id new --replace" does.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
 	if c.opts.Identity == nil || c.opts.KeyStore == nil {
 		return nil, definite(CodeConfig, nil, "taking mailboxes back needs an identity and a key store")
 	}
@@ -83,6 +87,9 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 //
 // The cluster must keep the keys of all these mailboxes: see [KeysSetting]. Otherwise nothing changes.
 func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, err error) {
+	if err := cmp.Or(c.usable(ctx), next.usable(ctx)); err != nil {
+		return nil, err
+	}
 	if c.Principal() != next.Principal() || c.opts.Identity == nil || next.opts.Identity == nil {
 		return nil, definite(CodeBadRequest, nil, "both clients need the same principal, and an identity each")
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"math"
+	"reflect"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -53,6 +54,47 @@ func TestSenselessCallsAreErrors(t *testing.T) {
 				t.Errorf("closing %s: panic: %v", name, v)
 			}
 		}
+	})
+}
+
+// callEach calls every method of v with ctx, v itself, the name "box" and zero values, and runs the lists among the
+// results.
+func callEach(t *testing.T, what string, v any, ctx context.Context) {
+	value := reflect.ValueOf(v)
+	for method := range value.Type().Methods() {
+		call, args := value.Method(method.Index), []reflect.Value{}
+		for in := range call.Type().Ins() {
+			if call.Type().IsVariadic() && len(args) == call.Type().NumIn()-1 {
+				in = in.Elem()
+			}
+			arg := reflect.Zero(in)
+			for _, given := range []any{ctx, v, "box"} {
+				if given != nil && reflect.TypeOf(given).AssignableTo(in) {
+					arg = reflect.ValueOf(given)
+				}
+			}
+			args = append(args, arg)
+		}
+		if p := panicOf(func() {
+			if out := call.Call(args); len(out) == 1 && out[0].Type().CanSeq2() && out[0].Kind() == reflect.Func {
+				for range out[0].Seq2() {
+				}
+			}
+		}); p != nil {
+			t.Errorf("%s: %s: panic: %v", what, method.Name, p)
+		}
+	}
+}
+
+func TestNoMethodPanicsForWhatIsMissing(t *testing.T) {
+	withPair(t, func(t *testing.T, _ *fakeCluster, alice, bob *Client) {
+		mustSend(t, alice, "box", "x")
+		callEach(t, "a received message without a context", receiveBody(t, bob, "x"), nil)
+		callEach(t, "a message of nobody", &Message{ReplyTo: "box"}, t.Context())
+		callEach(t, "a sender without a context", alice.Sender("box"), nil)
+		callEach(t, "no client", (*Client)(nil), t.Context())
+		callEach(t, "an empty client", new(Client), t.Context())
+		callEach(t, "no context", bob, nil)
 	})
 }
 

@@ -90,6 +90,9 @@ func (l *lease) clone() *lease {
 // Handle returns the message's handle as text. With it another process of the same principal can settle the message;
 // see [Client.Handles]. Its ack pins a new sender if it shares the pins.
 func (m *Message) Handle() string {
+	if !m.received() {
+		return ""
+	}
 	l := m.lease.Load()
 	handle := wire.EncodeHandle(wire.Handle{
 		Incarnation: l.incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
@@ -100,11 +103,19 @@ func (m *Message) Handle() string {
 
 // LeaseEnds returns when another receiver may get the message, unless the message is acked, nacked or extended before
 // then.
-func (m *Message) LeaseEnds() time.Time { return m.lease.Load().ends() }
+func (m *Message) LeaseEnds() time.Time {
+	if !m.received() {
+		return time.Time{}
+	}
+	return m.lease.Load().ends()
+}
 
 // Ack acknowledges the message: it is never delivered again. [CodeLeaseLost] means that the lease had ended, and that
 // the message may be delivered again.
 func (m *Message) Ack(ctx context.Context) error {
+	if err := m.usable(ctx); err != nil {
+		return err
+	}
 	m.decided.Store(true)
 	m.acknowledged()
 	return m.settle(ctx, verdict{kind: verdictAck}, nil)
@@ -113,12 +124,15 @@ func (m *Message) Ack(ctx context.Context) error {
 // AckAll acknowledges several messages together. It returns a result for each message, in the same order; nil means
 // that the message is acknowledged.
 func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
+	if err := c.usable(ctx); err != nil {
+		return slices.Repeat([]error{err}, len(messages))
+	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	v := newVerdicts(len(messages))
 	for i, m := range messages {
-		if !m.received() {
-			v.came(i, errNotReceived())
+		if err := m.usable(ctx); err != nil {
+			v.came(i, err)
 			continue
 		}
 		m.decided.Store(true)
@@ -176,6 +190,9 @@ func (v *verdicts) wait(ctx context.Context) []error {
 
 // Nack gives the message back. It is delivered again at once, unless an option says otherwise.
 func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
+	if err := m.usable(ctx); err != nil {
+		return err
+	}
 	return m.nack(ctx, nackOf(wire.NackRetry, opts), nil)
 }
 
@@ -188,18 +205,16 @@ func (m *Message) nack(ctx context.Context, v verdict, cause error) error {
 // Extend makes the lease of this message last for d from now, from [LeaseLeast] to [LeaseMost]. 0 means the mailbox's
 // default. It does not extend the leases of other messages that were delivered with this one.
 func (m *Message) Extend(ctx context.Context, d time.Duration) error {
-	if m.received() {
-		shared := m.lease.Load()
-		m.lease.CompareAndSwap(shared, shared.clone())
+	if err := m.usable(ctx); err != nil {
+		return err
 	}
+	shared := m.lease.Load()
+	m.lease.CompareAndSwap(shared, shared.clone())
 	return m.settle(ctx, verdict{kind: verdictExtend, leaseMillis: leaseMillis(d)}, nil)
 }
 
 // settle sends a verdict and waits for the answer. cause is the error that has led to it, if one has.
 func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
-	if !m.received() {
-		return errNotReceived()
-	}
 	if m.c.recorder != nil {
 		return m.c.recorder.settle(m, v)
 	}
@@ -223,10 +238,17 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 // received reports whether m, which may be nil, has a lease to settle.
 func (m *Message) received() bool { return m != nil && m.lease.Load() != nil }
 
-func errNotReceived() *Error {
-	e := definite(CodeConfig, nil, "the message was not received from a mailbox")
-	e.Hint = "To test a handler, make its message with the package clienttest"
-	return e
+// usable returns an error for a call that has no such message or no context.
+func (m *Message) usable(ctx context.Context) error {
+	switch {
+	case !m.received():
+		e := definite(CodeConfig, nil, "the message was not received from a mailbox")
+		e.Hint = "To test a handler, make its message with the package clienttest"
+		return e
+	case ctx == nil:
+		return errNoContext()
+	}
+	return nil
 }
 
 // LeaseLeast and LeaseMost are the shortest and the longest lease, 1 s and 12 h. Values outside this range count as the

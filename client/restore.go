@@ -26,6 +26,9 @@ type Restore struct {
 // Incarnation returns a number that rises each time that the cluster is restored from a backup. A program that stores
 // it can tell whether that happened while it did not run.
 func (c *Client) Incarnation() uint64 {
+	if c.unmade() {
+		return 0
+	}
 	if hello := c.hello.Load(); hello != nil {
 		return hello.Incarnation
 	}

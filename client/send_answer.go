@@ -24,6 +24,9 @@ func Answering(m *Message) SendOption {
 
 // Reply sends an answer to the mailbox in ReplyTo, with [Answering] and the Correlation of the message.
 func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (Sent, error) {
+	if err := m.usable(ctx); err != nil {
+		return Sent{}, err
+	}
 	if m.ReplyTo == "" {
 		return Sent{}, definite(CodeBadRequest, nil, "the message names no mailbox for answers")
 	}

@@ -68,6 +68,9 @@ type Pending struct {
 // [Sender.Send]), or if the client was closed.
 func (p *Pending) Wait(ctx context.Context) (Sent, error) {
 	if p.batch != nil && !p.batch.isDone.Load() {
+		if ctx == nil {
+			return Sent{}, errNoContext().withOutcome(true)
+		}
 		ctx, stop := withDeadline(ctx)
 		defer stop()
 		select {

@@ -375,6 +375,9 @@ func (s *Sender) lowestLocked() uint64 {
 // Flush waits until every message sent so far has a result. It returns the first failure since the last Flush that
 // returned without running out of time.
 func (s *Sender) Flush(ctx context.Context) error {
+	if ctx == nil {
+		return errNoContext()
+	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
 	s.mu.Lock()
