@@ -61,6 +61,11 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 	}
 	now := s.c.now()
 	s.mu.Lock()
+	if s.isEnding() { // opening may have waited for a Storage
+		s.mu.Unlock()
+		s.decide(in, released, nil)
+		return false
+	}
 	lost := in.lost || !now.Before(in.lease.ends()) // another receiver has the message by now, or will get it
 	if lost {
 		s.forget(in)
@@ -74,6 +79,9 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 	return !lost
 }
 
+// isEnding reports whether it is too late to begin a handler. A closed client can acknowledge nothing.
+func (s *subscription) isEnding() bool { return s.running.Err() != nil || s.c.ctx.Err() != nil }
+
 // refuse gives back a message that cannot be shown.
 func (s *subscription) refuse(in *incoming, no *refusal) {
 	if s.running.Err() == nil {
@@ -81,6 +89,9 @@ func (s *subscription) refuse(in *incoming, no *refusal) {
 	}
 	if l := s.beginVerdict(in, no.says); l != nil {
 		s.c.refuseOne(l, in.seq, no, func(error) { s.answered(in, nil) })
+	}
+	if no.says == released { // it is back at once, and what has failed is likely to fail again
+		sleep(s.running, releasePause)
 	}
 }
 
@@ -98,7 +109,7 @@ func (s *subscription) announce(m *Message) (now time.Time) {
 // conclude acts on what the handler of a message has returned. It reports whether the handler has released the message,
 // which may be back at once.
 func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Time, panicked bool, err error) bool {
-	m, v, lost := in.message, verdict{kind: verdictAck}, false
+	m, v := in.message, verdict{kind: verdictAck}
 	if panicked && (s.opts.recover || s.running.Err() != nil) { // a call that is ending has its result already
 		s.report("a handler panicked", in, m, err)
 	} else if panicked {
@@ -118,9 +129,7 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 	case err == nil:
 		m.acknowledged()
 		s.decide(in, v, nil)
-	case s.forgetLost(in):
-		lost = true
-	default:
+	case !s.forgetLost(in):
 		v = s.judge(ctx, in, panicked, err)
 		s.decide(in, v, err)
 	}
@@ -128,9 +137,11 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 	for _, h := range s.opts.hooks {
 		if h.End != nil {
 			handled := Handled{Message: m, Verdict: v.name(), Err: err, Took: time.Since(began)}
-			if lost {
+			s.mu.Lock()
+			if in.lost {
 				handled.Verdict = VerdictLost
 			}
+			s.mu.Unlock()
 			h.End(handled)
 		}
 	}

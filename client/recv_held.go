@@ -80,12 +80,12 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 			s.window.taken = s.window.taken.plus(credit{1, in.bytes})
 			s.wake.Signal()
 			continue
-		case known.acked:
+		case known.acked && known.lease.id != l.id:
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
 			s.held[in.heldKey] = in
 			s.handled = append(s.handled, in)
 		default:
-			// The message is already here: waiting, being handled, or on its way back. At most its lease is new.
+			// The message is already here: waiting, being handled, or being settled. At most its lease is new.
 			known.lease, known.lost = l, false
 			if known.message != nil {
 				known.message.lease.Store(l)
@@ -144,6 +144,9 @@ func (s *subscription) release(unread []*incoming) (wait func()) {
 	for _, in := range unread {
 		in.d.opened()
 		l := s.beginVerdict(in, released)
+		if l == nil { // abandon was first
+			continue
+		}
 		answers.Add(1)
 		s.c.settle(settleKey{l.mailbox, l.id, released}, settleOp{seq: in.seq, then: func(err error) {
 			s.answered(in, err)

@@ -26,7 +26,11 @@ var _ waiter = (*stream)(nil)
 
 // openStream subscribes on the node that leads the mailbox's group.
 func (s *subscription) openStream(ctx context.Context) (*stream, error) {
-	r, err := s.box.reader(ctx)
+	var r *reader
+	var err error
+	if !returnsBefore(ctx, func() { r, err = s.box.reader(ctx) }) { // a Storage does not end with ctx
+		return nil, ended(context.Cause(ctx), nil, false)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -358,6 +358,24 @@ func TestLostAckIsRepeated(t *testing.T) {
 	}
 }
 
+// A message that comes again under the same lease while its ack is on the way gets no second one. Nodes may have
+// forgotten the first by then, and would say that the lease was lost.
+func TestAckOnItsWayIsNotDoubled(t *testing.T) {
+	s := &subscription{held: map[heldKey]*incoming{}}
+	comes := func(under byte) {
+		d := &delivery{lease: &lease{id: [8]byte{under}}}
+		d.Items = []wire.DeliverItem{{Seq: 1}}
+		s.take(nil, d, make([]incoming, 1))
+	}
+	comes(1)
+	s.beginVerdict(s.pop(), verdict{kind: verdictAck})
+	for acks, under := range []byte{1, 2} {
+		if comes(under); len(s.handled) != acks || len(s.queue) > 0 {
+			t.Errorf("under lease %d: %d more acks, %d for handlers", under, len(s.handled), len(s.queue))
+		}
+	}
+}
+
 func TestSubscriptionFollowsTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 3)

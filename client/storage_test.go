@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -19,6 +20,7 @@ type memoryStorage struct {
 	saves, written int
 	failed         error
 	forgets        bool
+	hangs          atomic.Bool
 	beforeNextSave func()
 }
 
@@ -26,7 +28,11 @@ func newMemoryStorage() *memoryStorage {
 	return &memoryStorage{values: map[string][]byte{}, versions: map[string]string{}}
 }
 
-func (s *memoryStorage) Load(_ context.Context, name string) ([]byte, string, error) {
+func (s *memoryStorage) Load(ctx context.Context, name string) ([]byte, string, error) {
+	if s.hangs.Load() {
+		<-ctx.Done()
+		return nil, "", ctx.Err()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return bytes.Clone(s.values[name]), s.versions[name], s.failed

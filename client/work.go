@@ -33,7 +33,7 @@ func workDefaults() subscribeOptions {
 type Middleware func(next Handler) Handler
 
 // Hooks are called around each message that a handler gets, for metrics. Either may be nil. They run in the handler's
-// goroutine, so they must be quick, and safe for concurrent use. See [Observe].
+// goroutine, so they must be quick, and safe for concurrent use. Their panics are not recovered. See [Observe].
 type Hooks struct {
 	Begin func(*Message)
 	End   func(Handled) // once for each Begin, also after a panic

@@ -137,14 +137,23 @@ func (s *subscription) several(batch []*incoming) {
 	ctx, cancel := context.WithCancelCause(s.handling)
 	defer cancel(nil)
 	var shown []*incoming
-	var began time.Time
 	for i, in := range batch {
 		if s.pattern != "" && i%warmAtOnce == 0 {
 			s.c.warm(batch[i:])
 		}
 		if s.show(in, cancel) {
-			shown, began = append(shown, in), s.announce(in.message)
+			shown = append(shown, in)
 		}
+	}
+	if s.isEnding() {
+		for _, in := range shown {
+			s.decide(in, released, nil)
+		}
+		return
+	}
+	var began time.Time
+	for _, in := range shown {
+		began = s.announce(in.message)
 	}
 	if len(shown) > 0 && s.callBatch(ctx, shown, began) {
 		sleep(s.running, releasePause)

@@ -79,21 +79,24 @@ func (s *subscription) close() {
 	s.wake.Broadcast()
 }
 
-// abandon releases the messages of handlers that still run, and returns their number.
-func (s *subscription) abandon() int {
+// abandon releases the messages that workers still have, and returns how many of them are opened.
+func (s *subscription) abandon() (begun int) {
 	s.abandoned.Store(true)
-	var begun []*incoming
+	var left []*incoming
 	s.mu.Lock()
 	for _, in := range s.held {
-		if in.message != nil && in.open() {
-			begun = append(begun, in)
+		if !in.open() {
+			continue
+		}
+		if left = append(left, in); in.message != nil {
+			begun++
 		}
 	}
 	s.mu.Unlock()
-	for _, in := range begun {
+	for _, in := range left {
 		s.decide(in, released, nil)
 	}
-	return len(begun)
+	return begun
 }
 
 func (s *subscription) awaitVerdicts() {

@@ -424,3 +424,115 @@ func TestPanicWhileStopping(t *testing.T) {
 		}
 	})
 }
+
+// bobIn gives bob a client that keeps its pins, or else its keys, in a Storage.
+func (w *workshop) bobIn(pins bool) *memoryStorage {
+	s, o := newMemoryStorage(), w.bob.opts
+	if pins {
+		o.Pins = surely(PinsIn(s))
+	} else {
+		o.KeyStore = KeyStoreIn(s)
+	}
+	w.bob = connect(w.T, o)
+	return s
+}
+
+// A message that cannot be shown for now is not fetched and given back as fast as the cluster can commit.
+func TestWorkWaitsForPinsThatFail(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		s := w.bobIn(true)
+		w.work(doNothing)
+		time.Sleep(time.Second)
+		s.fail(errors.New("down"))
+		time.Sleep(2 * pinsStaleFor)
+		var nacks atomic.Int32
+		w.f.onRequest(func(r *fakeRequest) fault {
+			return fault{silent: r.t == wire.TypeNack && nacks.Add(1) > 100} // or time would never pass
+		})
+		w.send("x")
+		if time.Sleep(950 * time.Millisecond); nacks.Load() != 10 {
+			t.Fatalf("%d nacks in a second", nacks.Load())
+		}
+		s.fail(nil)
+		time.Sleep(2 * time.Second)
+		w.expect(1, stateAcked, 1, 0)
+	})
+}
+
+// A message that is still being opened when the call stops reaches no handler: the call may have returned by then.
+func TestNoHandlerBeginsAfterTheEnd(t *testing.T) {
+	for _, batches := range []bool{false, true} {
+		inWorkshop(t, func(w *workshop) {
+			s := w.bobIn(true)
+			late := func() error {
+				t.Error("a handler has begun")
+				return nil
+			}
+			var stop func() error
+			if within := StopWithin(3 * time.Second); batches {
+				stop = w.workBatch(func(context.Context, []*Message) error { return late() }, within)
+			} else {
+				stop = w.work(func(context.Context, *Message) error { return late() }, within)
+			}
+			time.Sleep(2 * time.Second)
+			s.hangs.Store(true)
+			w.send("x", "y")
+			time.Sleep(time.Second)
+			stop()
+			w.expect(1, stateReady, 0, 0)
+			w.expect(2, stateReady, 0, 0)
+			s.hangs.Store(false)
+			time.Sleep(2 * storageTimeout)
+		})
+	}
+}
+
+func TestWorkStopsWhileItsKeysHang(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		s := w.bobIn(false)
+		if err := w.bob.DeleteMailbox(w.Context(), "box"); err != nil {
+			w.Fatal(err)
+		}
+		mustCreate(w.T, w.bob, "box", With(KeysSetting(false)))
+		w.bob.Receive(w.Context(), "box")
+		time.Sleep(2 * keysLookFor)
+		s.hangs.Store(true)
+		stop := w.work(doNothing, StopWithin(3*time.Second))
+		time.Sleep(time.Second)
+		w.stopsAfter(stop, 0, "")
+		time.Sleep(storageTimeout)
+	})
+}
+
+// A closed client can acknowledge nothing, so whatever it began would be done twice.
+func TestClosedClientBeginsNoHandler(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.sendMany(20, "x")
+		calls := 0
+		err := w.bob.Subscribe(w.Context(), "box", func(context.Context, *Message) error {
+			calls++
+			synctest.Wait()
+			return w.bob.Close()
+		})
+		if calls != 1 || !isCode(err, CodeClosed) {
+			t.Errorf("%d calls, %v", calls, err)
+		}
+	})
+}
+
+// A handler that finishes although its lease is lost has not got its message acknowledged.
+func TestHooksSeeALeaseThatAHandlerHasIgnored(t *testing.T) {
+	inWorkshop(t, func(w *workshop) {
+		w.send("1m")
+		verdicts := make(chan Verdict, 1)
+		w.work(func(_ context.Context, m *Message) error { return takeTime(context.Background(), m) },
+			Observe(Hooks{End: func(h Handled) { verdicts <- h.Verdict }}))
+		time.Sleep(time.Second)
+		w.f.mu.Lock()
+		w.f.boxes["box"].messages[0].state = stateDead
+		w.f.mu.Unlock()
+		if v := <-verdicts; v != VerdictLost {
+			t.Error(v)
+		}
+	})
+}
