@@ -135,6 +135,10 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 			v.came(i, err)
 			continue
 		}
+		if m.c.recorder != nil {
+			v.came(i, m.Ack(ctx))
+			continue
+		}
 		m.decided.Store(true)
 		m.acknowledged()
 		l := m.lease.Load()

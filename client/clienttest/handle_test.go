@@ -56,4 +56,14 @@ func TestHandleBatch(t *testing.T) {
 	if r[0].Verdict != client.VerdictDone || r[1].Verdict != client.VerdictNotNow || r[1].Delay != time.Hour {
 		t.Errorf("%+v", r)
 	}
+	r = clienttest.HandleBatch(t.Context(), func(ctx context.Context, all []*client.Message) error {
+		var unconnected *client.Client
+		if err := errors.Join(unconnected.AckAll(ctx, all[:1]...)...); err != nil {
+			t.Error(err)
+		}
+		return errors.New("no")
+	}, new(client.Message), new(client.Message))
+	if r[0].Verdict != client.VerdictDone || r[1].Verdict != client.VerdictFailed {
+		t.Errorf("after AckAll: %+v", r)
+	}
 }

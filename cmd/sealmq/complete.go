@@ -37,7 +37,7 @@ func (a *app) completeNames(c *cobra.Command) {
 	}
 	c.Flags().VisitAll(register)
 	c.PersistentFlags().VisitAll(register)
-	if !c.HasSubCommands() && c.ValidArgsFunction == nil && c.ValidArgs == nil {
+	if (!c.HasSubCommands() || c.Use != c.Name()) && c.ValidArgsFunction == nil && c.ValidArgs == nil {
 		c.ValidArgsFunction = func(_ *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 			return a.complete(c, argumentAt(c, len(args)), begun)
 		}

@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 )
 
 func TestDelimiterEscapes(t *testing.T) {
@@ -48,12 +52,64 @@ func TestEndsOfBodies(t *testing.T) {
 	}
 }
 
+// split returns the messages of an input with a | behind each, and what was said about it.
+func split(ctx context.Context, input io.Reader, end string) (messages, said string, err error) {
+	var stderr strings.Builder
+	e := &sendEach{send: &send{app: &app{out: &output{stderr: &stderr}}, delimiter: delimiter(end)}}
+	parts := make(chan []byte, 9)
+	err = e.split(ctx, input, parts)
+	for range len(parts) {
+		messages += string(<-parts) + "|"
+	}
+	return messages, stderr.String(), err
+}
+
 func TestInputThatBreaksOffSendsNoHalfMessage(t *testing.T) {
-	for end, want := range map[error]int{io.EOF: 2, io.ErrClosedPipe: 1} {
-		parts, input := make(chan []byte, 9), io.MultiReader(strings.NewReader("a,b"), iotest.ErrReader(end))
-		err := splitInput(t.Context(), input, delimiter(","), parts)
-		if len(parts) != want || (err == nil) != (end == io.EOF) {
-			t.Errorf("%v: %d parts, %v", end, len(parts), err)
+	synctest.Test(t, func(t *testing.T) {
+		for end, want := range map[error]string{io.EOF: "a|b|", io.ErrClosedPipe: "a|"} {
+			got, _, err := split(t.Context(), io.MultiReader(strings.NewReader("a,b"), iotest.ErrReader(end)), ",")
+			if got != want || (err == nil) != (end == io.EOF) {
+				t.Errorf("%v: %s, %v", end, got, err)
+			}
 		}
+	})
+}
+
+// Ctrl-C also ends the program that fills the pipe, and the end of the pipe may be noticed before the signal.
+func TestSignalJustBehindTheEndOfTheInput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		soon := func() context.Context {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(10*time.Millisecond, cancel)
+			return ctx
+		}
+		got, _, err := split(soon(), strings.NewReader("whole,hal"), ",")
+		if got != "whole|" || !errors.Is(err, context.Canceled) {
+			t.Errorf("parts: %s, %v", got, err)
+		}
+		if _, err := io.ReadAll(interruptible(soon(), strings.NewReader("hal"))); !errors.Is(err, context.Canceled) {
+			t.Errorf("a large body: %v", err)
+		}
+	})
+}
+
+func TestLinesAsWindowsSavesThem(t *testing.T) {
+	for _, tt := range []struct{ input, end, want, said string }{
+		{"\ufeffa\r\n\ufeffb\r\n", "\r\n", "a|\ufeffb|", ""},
+		{"a\r\nb\r\n", "\n", "a\r|b\r|", `--delimiter '\r\n'`},
+		{"a\nb\n", "\r\n", "a\nb\n|", `--delimiter '\n'`},
+		{"\xff\xfea\x00\r\x00\n\x00", "\n", "", "UTF-16"},
+		{"\xfe\xff\x00a\x00\r\x00\n", "\r\n", "", "UTF-16"},
+		{"\xff\xfe\r,\ufeff,", ",", "\xff\xfe\r|\ufeff|", ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			got, said, err := split(t.Context(), strings.NewReader(tt.input), tt.end)
+			if err != nil {
+				said = err.Error()
+			}
+			if got != tt.want || tt.said == "" && said != "" || tt.said != "" && strings.Count(said, tt.said) != 1 {
+				t.Errorf("%q: %q, and said %q", tt.input, got, said)
+			}
+		})
 	}
 }

@@ -169,8 +169,12 @@ func needs(action wire.Actions, mailbox string, c *client.Client, err error) err
 		return hintOn(client.CodePermissionDenied, err, "an operator can allow it: sealmq grant add %s %s %s",
 			name, action, mailbox)
 	case action&(wire.ActionSend|wire.ActionReceive|wire.ActionAck|wire.ActionPeek) != 0: // which no grant can change
-		return hintOn(client.CodePermissionDenied, err,
-			"operators neither send nor receive: act as a service with --as NAME. sealmq id ls lists the identities")
+		const hint = "operators neither send nor receive: act as a service with --as NAME. " +
+			"sealmq id ls lists the identities"
+		if action&wire.ActionReceive != 0 { // keys are looked for before the cluster is asked
+			err = hintOn(client.CodeNoKey, err, hint)
+		}
+		return hintOn(client.CodePermissionDenied, err, hint)
 	}
 	return err
 }

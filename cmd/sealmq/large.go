@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -58,11 +59,15 @@ func (f *flow) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// withBody is like with, but gives a large body all the time that it needs. A signal then ends the program at once:
-// it may also have ended the one that fills the pipe, and that must not pass for the end of the body.
+// withBody is like with, but gives a large body all the time that it needs.
 func (a *app) withBody(ctx context.Context, body *flow, do func(context.Context, *client.Client) error) error {
 	if !body.large {
 		return a.with(ctx, do)
+	}
+	ctx, stop := untilSignal(ctx)
+	defer stop()
+	if body.size == 0 { // not a file
+		body.from = interruptible(ctx, body.from)
 	}
 	c, err := a.connect(ctx)
 	if err != nil {
@@ -72,16 +77,44 @@ func (a *app) withBody(ctx context.Context, body *flow, do func(context.Context,
 	return do(ctx, c)
 }
 
+// signalLag is how much later than the end of a pipe the signal may be noticed that has ended the program before it.
+const signalLag = 100 * time.Millisecond
+
+// trueEnd is called at the end of the input. It returns an error if a signal may have cut that short.
+func trueEnd(ctx context.Context) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(signalLag):
+	}
+	return ctx.Err()
+}
+
+// interruptible returns a reader of a stream that fails when ctx ends, also while it waits.
+func interruptible(ctx context.Context, stream io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go func() {
+		_, err := io.Copy(w, stream)
+		if err == nil {
+			err = trueEnd(ctx)
+		}
+		w.CloseWithError(err)
+	}()
+	return r
+}
+
 // resumable adds to an error that may pass how to go on with a large body.
 func (s *send) resumable(sent client.Uploaded, err error) error {
 	p := explain(err)
 	switch {
-	case sent.Pieces == 0 || p.exit != exitUnreachable:
+	case sent.Pieces == 0 || p.exit != exitUnreachable && p.code != "interrupted":
 		return s.maybeStored(err)
 	case s.key != "":
-		return advise(err, "%s\nrun the same command again within a day: it goes on where it was", p.hint)
+		p.hint += "\nrun the same command again within a day: it goes on where it was"
+	default:
+		p.hint += "\nwith --dedup-key KEY, a send that is run again goes on where it was"
 	}
-	return advise(err, "%s\nwith --dedup-key KEY, a send that is run again goes on where it was", p.hint)
+	return advise(err, "%s", strings.TrimSpace(p.hint))
 }
 
 // upToLarge keeps a batch up to its first large message, and gives the rest back: their lease would end meanwhile.

@@ -141,6 +141,9 @@ func (a *app) begin(cmd *cobra.Command) error {
 
 // untilSignal returns a context that ends with the first signal that asks this program to stop.
 func untilSignal(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) { // as under nohup
+		return signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	}
 	return signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 }
 

@@ -42,7 +42,7 @@ takes it back.
 
 With --delimiter, each part of the input is a message of up to 1 MiB, and is sent as soon
 as it is whole. The parts get the keys KEY/1, KEY/2 and so on from --dedup-key, so you can
-send the same input again after a failure.
+send the same input again after a failure. Lines lose a byte-order mark before the first.
 
 A message that nobody acknowledges is removed after 14 days, unless the mailbox is set to
 another life. See also: sealmq help limits`
@@ -236,10 +236,14 @@ func sentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) se
 	}
 }
 
-// maybeStored adds advice to an error after which the message may be stored or not.
+// maybeStored adds advice to an error after which the message may be stored or not. That a mailbox takes no compressed
+// messages is the fault of the arguments.
 func (s *send) maybeStored(err error) error {
 	var e *client.Error
 	switch {
+	case s.compress && errors.Is(err, client.CodeUnsupported):
+		p := explain(err)
+		return &failure{exit: exitUsage, code: p.code, message: p.message, hint: p.hint, err: err}
 	case !errors.As(err, &e) || e.Outcome != client.Unknown:
 		return err
 	case s.key != "":
@@ -284,7 +288,7 @@ func (s *send) answer(ctx context.Context, c *client.Client, sent sentDoc, corre
 	var others []*client.Message
 	defer func() { releaseAll(context.WithoutCancel(ctx), c, others) }()
 	for {
-		messages, err := c.Receive(ctx, own, client.Max(16), client.Wait(20*time.Second))
+		messages, err := c.Receive(ctx, own, client.Max(16), client.Wait(20*time.Second), client.Large())
 		if err != nil {
 			if !s.out.json && !s.out.quiet {
 				err = errors.Join(err, s.out.document(sent))
@@ -323,6 +327,11 @@ func unanswered(err error, own string) error {
 }
 
 func (s *send) printAnswer(sent sentDoc, own string, m *client.Message, took time.Duration) error {
+	if m.IsLarge() {
+		return &failure{exit: exitPartial, code: "no_answer",
+			message: "the message is stored, but its answer has " + humanBytes(m.Size()) + ": too much for --reply",
+			hint:    "do not send it again. The answer waits: sealmq recv " + own + " --out DIR"}
+	}
 	if err := s.out.received(); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (e *sendEach) run(ctx context.Context, input io.Reader) error {
 	var unread error
 	go func() {
 		defer close(parts)
-		unread = splitInput(ctx, input, e.delimiter, parts)
+		unread = e.split(ctx, input, parts)
 	}()
 	for more := true; more && e.failed == nil; {
 		var first []byte
@@ -122,22 +122,29 @@ func (e *sendEach) failure(err error) error {
 	return &failure{exit: p.exit, code: p.code, message: text, hint: p.hint, err: err}
 }
 
-// splitInput passes on the parts of the input without their delimiters. The last one needs none.
-func splitInput(ctx context.Context, input io.Reader, end delimiter, parts chan<- []byte) error {
-	scanner := bufio.NewScanner(input)
+// split passes on the parts of the input without their delimiters. The last one needs none.
+func (e *sendEach) split(ctx context.Context, input io.Reader, parts chan<- []byte) error {
+	scanner, end := bufio.NewScanner(input), e.delimiter
 	scanner.Buffer(make([]byte, 64<<10), wire.BodyBytes+len(end))
 	scanner.Split(func(data []byte, last bool) (int, []byte, error) {
 		if part, _, found := bytes.Cut(data, end); found {
 			return len(part) + len(end), part, nil
 		}
 		if last && len(data) > 0 && scanner.Err() == nil {
-			return len(data), data, nil
+			return len(data), data, trueEnd(ctx)
 		}
 		return 0, nil, nil
 	})
-	for scanner.Scan() {
+	for first := true; scanner.Scan(); first = false {
+		part := bytes.Clone(scanner.Bytes())
+		if first && (string(end) == "\n" || string(end) == "\r\n") {
+			var err error
+			if part, err = e.firstLine(part); err != nil {
+				return err
+			}
+		}
 		select {
-		case parts <- bytes.Clone(scanner.Bytes()):
+		case parts <- part:
 		case <-ctx.Done():
 			return context.Canceled
 		}
@@ -146,4 +153,18 @@ func splitInput(ctx context.Context, input io.Reader, end delimiter, parts chan<
 		return usage("no delimiter within 1 MiB, the most that a message may have with --delimiter")
 	}
 	return scanner.Err()
+}
+
+// firstLine returns the first line of a text without its byte-order mark, and tells if its end is not the delimiter.
+func (e *sendEach) firstLine(line []byte) ([]byte, error) {
+	switch {
+	case bytes.HasPrefix(line, []byte{0xff, 0xfe}), bytes.HasPrefix(line, []byte{0xfe, 0xff}):
+		return nil, usage("the input is in UTF-16, whose lines end otherwise: save it as UTF-8")
+	case len(e.delimiter) == 1 && bytes.ContainsRune(line, '\r'):
+		e.out.say(`the first line has a \r, which is sent with it: for lines as Windows ends them, ` +
+			`give --delimiter '\r\n'`)
+	case bytes.ContainsRune(line, '\n'):
+		e.out.say(`the first message has several lines: if they end without \r, give --delimiter '\n'`)
+	}
+	return bytes.TrimPrefix(line, []byte("\ufeff")), nil
 }

@@ -24,7 +24,7 @@ func nearest(typed string, known []string) (near []string) {
 	best := min(typos, len(typed)/2)
 	for _, word := range known {
 		d := distance(typed, word)
-		if len(typed) > typos && strings.HasPrefix(word, typed) {
+		if len(typed) > typos && (strings.HasPrefix(word, typed) || swapped(typed, word)) {
 			d = min(d, 1)
 		}
 		if d < best {
@@ -35,6 +35,16 @@ func nearest(typed string, known []string) (near []string) {
 		}
 	}
 	return near
+}
+
+// swapped reports whether a is b with two neighbouring letters in the wrong order.
+func swapped(a, b string) bool {
+	for i := range len(a) - 1 {
+		if a[:i]+a[i+1:i+2]+a[i:i+1]+a[i+2:] == b {
+			return true
+		}
+	}
+	return false
 }
 
 // didYouMean returns the end of an error's message, which is empty if there are no words.

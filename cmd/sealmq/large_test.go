@@ -1,0 +1,36 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
+)
+
+// A large answer is too much for --reply, which says so. It stays ready for recv.
+func TestLargeAnswer(t *testing.T) {
+	cluster := clienttest.Start(t)
+	asker, service := cluster.Client("test"), cluster.Client("service")
+	_, err := asker.CreateMailbox(t.Context(), "test", client.With(client.OpensSetting(client.OpensLarge)))
+	if err == nil {
+		_, err = service.CreateMailbox(t.Context(), "service")
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	go service.Subscribe(t.Context(), "service", func(ctx context.Context, m *client.Message) error {
+		body := bytes.NewReader(make([]byte, bodyLimit+1))
+		_, err := service.SendReader(ctx, m.ReplyTo, body, client.Correlation(m.Correlation), client.Key("answer"))
+		return err
+	})
+	var stdout, stderr strings.Builder
+	args := []string{"--context", cluster.Context, "send", "service", "?", "--reply"}
+	exit := run(t.Context(), args, nil, &stdout, &stderr)
+	box, err := asker.ShowMailbox(t.Context(), "test")
+	if exit != exitPartial || !strings.Contains(stderr.String(), "its answer has 1.0 MB") || box.Ready != 1 {
+		t.Errorf("exit code %d, %d ready, %v: %s", exit, box.Ready, err, &stderr)
+	}
+}
