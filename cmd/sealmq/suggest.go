@@ -63,6 +63,8 @@ var synonyms = map[string][]string{
 	"id":      {"identity", "user"},
 	"ls":      {"list"},
 	"rm":      {"remove", "delete", "del", "revoke"},
+	"discard": {"rm", "remove"},
+	"cancel":  {"rm", "remove"},
 	"show":    {"info", "describe", "get"},
 	"create":  {"new", "add"},
 	"new":     {"create", "add"},
