@@ -1,11 +1,13 @@
 // Sending and receiving, against one real node and the Go command line.
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { SendSession } from 'sealmq/envelope'
-import { Cluster, counts, next, range, run, source, take, until } from './cluster.js'
+import { Routes } from '../dist/client/conn/routes.js'
+import { Cluster, counts, next, program, range, run, source, take, until } from './cluster.js'
 
 const cluster = await Cluster.start()
 after(() => cluster.end())
@@ -137,6 +139,8 @@ test('delays and lives', async (t) => {
   const day = 86_400_000
   await ann.send(box, 'in the signed life', { delay: new Date(Date.now() + 50 * day) })
   await assert.rejects(ann.send(box, 'x', { delay: 2 * day, ttl: day }), { code: 'bad_request' })
+  const brief = await mailbox(0, '--set life=1h')
+  await assert.rejects(ann.send(brief, 'x', { delay: day }), { code: 'bad_request', hint: /shorter delay/ })
   await ann.send(box, 'short', { ttl: 600_000 })
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 1_200_000 })
   await (await next(bob, box, { expired: true })).release()
@@ -268,6 +272,31 @@ test('a lost answer stores nothing twice', async (t) => {
   assert.deepEqual(await counts(bob, box), {})
 })
 
+test('a message that has waited out a long outage is not overtaken', async (t) => {
+  const [box, relay] = [await mailbox(), await cluster.relay(t)]
+  const sender = await cluster.client('ann', { context: relay.context })
+  await sender.send(box, '0')
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 420_000 })
+  relay.mute()
+  const sealing = t.mock.method(SendSession.prototype, 'seal')
+  const old = sender.send(box, '1')
+  await until(() => sealing.mock.callCount())
+  relay.cut()
+  t.mock.timers.reset()
+  await Promise.all([old, sender.send(box, '2')])
+  assert.deepEqual(await take(bob, box, 3), numbers(3))
+})
+
+test('sending goes on once a wrong clock is corrected', async (t) => {
+  const box = await mailbox()
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 2 * 86_400_000 })
+  const sender = await cluster.client('ann')
+  await assert.rejects(sender.send(box, 'x'), { code: 'clock_skew', hint: /Correct the clock/ })
+  t.mock.timers.reset()
+  await sender.send(box, 'y', { ttl: 600_000 })
+  assert.deepEqual(await take(bob, box), ['y'])
+})
+
 test('a subscription that comes back gets what was lost on the way, and nothing twice', async (t) => {
   const [box, relay] = [await mailbox(1), await cluster.relay(t)]
   const messages = (await cluster.client('bob', { context: relay.context })).subscribe(box, { lease: 3_600_000 })
@@ -280,6 +309,29 @@ test('a subscription that comes back gets what was lost on the way, and nothing 
   assert.equal(lost.text(), 'lost')
   await Promise.all([held.ack(), lost.ack(), messages.return()])
   assert.deepEqual(await counts(bob, box), {})
+})
+
+test('a verdict that is given while the connection is down holds', async (t) => {
+  const [box, relay] = [await mailbox(1), await cluster.relay(t)]
+  const worker = await cluster.client('bob', { context: relay.context })
+  const messages = worker.subscribe(box, { lease: 3_600_000 })
+  const { value: m } = await messages.next()
+  // The subscription is back before the verdict is repeated.
+  const { ask } = Routes.prototype
+  let resume
+  const back = new Promise((resolve) => (resume = resolve))
+  t.mock.method(Routes.prototype, 'ask', async function (place, name, fields) {
+    if (name === 'nack') await back
+    return ask.call(this, place, name, fields)
+  })
+  const rejected = m.reject({ final: true })
+  relay.cut()
+  await ann.send(box, 'next')
+  const { value: second } = await messages.next()
+  resume()
+  assert.equal(second.text(), 'next')
+  await Promise.all([rejected, second.ack(), messages.return()])
+  assert.deepEqual(await counts(bob, box), { dead: 1 })
 })
 
 test('what an aborted pull gets goes back', async () => {
@@ -298,6 +350,27 @@ test('a mailbox that is deleted and made again', async () => {
   assert.deepEqual(await take(bob, box), ['again'])
   const ended = assert.rejects(bob.work(box, assert.fail), { code: 'not_found' })
   await Promise.all([cluster.go(`--as bob mailbox rm ${box} --yes`), ended])
+})
+
+test('a message of a new mailbox is not taken for the one that had its number in the old one', async () => {
+  const box = await mailbox(1)
+  const messages = bob.subscribe(box, { lease: 3_600_000 })
+  const { value: old } = await messages.next()
+  // Synchronously, so that the subscription finds the new mailbox.
+  for (const words of [`rm ${box} --yes`, `create ${box}`])
+    execFileSync(program, ['--context', cluster.context, ...`--as bob mailbox ${words}`.split(' ')], { stdio: 'pipe' })
+  await Promise.all(['first', 'second'].map((text) => ann.send(box, text)))
+  const { value: m } = await messages.next()
+  assert.deepEqual([m.seq, m.text(), old.signal.aborted], [old.seq, 'first', true])
+  await assert.rejects(old.ack(), { code: 'mailbox_gone' })
+  await Promise.all([m.release(), messages.return()])
+  assert.deepEqual(await counts(bob, box), { ready: 2 })
+})
+
+test('an operator makes no mailbox: nobody could send to it, and its name would be taken', async () => {
+  const admin = await cluster.client('admin')
+  await assert.rejects(admin.ensureMailbox('free'), { code: 'permission_denied', hint: /the option as/ })
+  assert.deepEqual(await bob.ensureMailbox('free'), { created: true })
 })
 
 test('mistakes fail alone, and say what to do', async () => {

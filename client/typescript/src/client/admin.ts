@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { POLICY } from '../envelope/index.js'
 import { hex } from '../internal/bytes.js'
 import { CALL_OPTIONS, type CallOptions, retry } from './conn/retry.js'
-import { asError, fromCode, lacking, only, usual } from './error.js'
+import { asError, fromCode, lacking, only, SealMQError, usual } from './error.js'
 import type { Keeper } from './keys/keeper.js'
 import type { Mailbox } from './mailbox.js'
 
@@ -28,6 +28,13 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
   only(options, ['signed', ...CALL_OPTIONS])
   const { box } = keeper
   const { life, routes, nodes } = box.core
+  if (nodes.hello.principal.startsWith('operator/')) {
+    const detail = `${nodes.hello.principal} has no right to keys: an operator cannot own a mailbox that others send to`
+    const hint =
+      'Connect as the service that will receive from it, with the option as. ' +
+      `It needs a grant: sealmq grant add NAME manage ${box.name}`
+    throw new SealMQError('permission_denied', detail, { hint })
+  }
   const item = { name: box.name, id: randomBytes(16), options: [] }
   const attempt = async () => {
     const policy = POLICY.sealed | (options.signed ? POLICY.signed : 0)

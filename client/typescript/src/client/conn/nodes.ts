@@ -132,10 +132,15 @@ export class Nodes {
     if (time) this.skew = Number(time) - Date.now()
   }
 
-  /** The nodes' time, accurately enough for the end of a message. */
-  now(): number {
-    if (Math.abs(this.skew) > DAY) throw this.wrongClock()
-    return Date.now() + (Math.abs(this.skew) > SKEW_IGNORED ? this.skew : 0)
+  /** Whether the clocks differed too much for sending when they were last compared. */
+  get farApart(): boolean {
+    return Math.abs(this.skew) > DAY
+  }
+
+  /** What makes a time of this machine one of the nodes, accurately enough for the end of a message. */
+  ahead(): number {
+    if (this.farApart) throw this.wrongClock()
+    return Math.abs(this.skew) > SKEW_IGNORED ? this.skew : 0
   }
 
   /** An error if something may look too new or too old only because the clocks differ. */

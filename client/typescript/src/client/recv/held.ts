@@ -33,6 +33,16 @@ export class Held {
     this.ends = performance.now() + left
   }
 
+  /** A number says nothing by itself: a mailbox that is deleted and made again counts from 1. */
+  isMessageOf({ item: { header } }: Held): boolean {
+    return header.session.equals(this.item.header.session) && header.id.equals(this.item.header.id)
+  }
+
+  /** Whether a later delivery has come because of this one's nack, and not while that is still on its way. */
+  isBackIn(later: Held): boolean {
+    return this.verdict?.kind === 'nack' && !later.#lease.id.equals(this.#lease.id)
+  }
+
   /** Goes on under the lease of a later delivery of the same message. */
   takeLease(later: Held): void {
     this.leased(later.#lease, later.length)

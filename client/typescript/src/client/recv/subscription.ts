@@ -6,7 +6,7 @@ import { SECOND } from '../../internal/time.js'
 import { CREDIT_BYTES_MAX, CREDIT_MESSAGES_MAX, type Fields, OPTION } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
 import { checkSignal } from '../conn/retry.js'
-import { asError, closed, inRange, type SealMQError, unreachable } from '../error.js'
+import { asError, closed, inRange, type SealMQError, unreachable, usual } from '../error.js'
 import { backoff, Bell, onAbort, Shared, sleep, within } from '../wait.js'
 import type { Held } from './held.js'
 import type { Inbox } from './inbox.js'
@@ -189,11 +189,14 @@ export class Subscription {
       stream.messages--
       stream.bytes -= sealed.length
       const before = this.#held.get(seq)
-      if (before && before.verdict?.kind !== 'nack') {
+      if (before && !before.isMessageOf(held)) {
+        before.lose(usual('mailbox_gone', 'the mailbox was deleted and made again'))
+      } else if (before?.isBackIn(held)) {
+        this.#drop(before)
+      } else if (before) {
         before.takeLease(held) // a new stream first brings what the receiver still holds
         continue
       }
-      if (before) this.#drop(before)
       held.onDone = this.#drop
       this.#held.set(seq, held)
       this.#heldBytes += sealed.length

@@ -47,9 +47,9 @@ export interface Draft {
   content: Content
   key?: string
   owner?: Expected
-  /** By the nodes' clock: when its own life ends, and when it is due. */
+  /** When its own life ends, and when it is due. A number is by this machine's clock, a date by that of the nodes. */
   ends?: number
-  due?: number
+  due?: number | Date
   deadline: number
   signal?: AbortSignal
 }
@@ -86,7 +86,7 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions): Draft {
   }
   if (content.body.length > nodes.hello.limits.body_bytes)
     throw usual('too_large', `a body of ${content.body.length} bytes`)
-  const now = nodes.now()
+  const now = Date.now()
   const ttl = inRange('ttl', o.ttl, MINUTE, LIFE_MAX)
   const delay = inRange(
     'delay',
@@ -99,7 +99,7 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions): Draft {
     key: o.key,
     owner: o.owner ? { name: o.owner } : undefined,
     ends: ttl && now + ttl,
-    due: delay > 0 ? now + delay : undefined,
+    due: o.delay instanceof Date ? new Date(o.delay) : delay > 0 ? now + delay : undefined,
     deadline: deadlineOf(o),
     signal: o.signal,
   }

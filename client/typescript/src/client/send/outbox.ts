@@ -14,6 +14,8 @@ import { Sealer } from './sealer.js'
 
 /** Nodes remember ids for 10 minutes. A message that may be stored is not repeated after that. */
 const REPEAT_FOR = 9 * MINUTE
+/** Nodes refuse a message that was sealed 5 minutes ago. Younger ones of its batch would then overtake it. */
+const SEALED_FOR = MINUTE
 /** How often in a row a message may fail for reasons that the sender removes at once. */
 const FIXES_MAX = 4
 /** The first session is short, so that processes that end soon leave little behind. */
@@ -28,7 +30,7 @@ const HALVE_ABOVE = 128
 interface Pending {
   draft: Draft
   counter: bigint
-  sealed?: { by: Sealer; item: SendItem }
+  sealed?: { by: Sealer; item: SendItem; at: number }
   flying: boolean
   /** When the first attempt left that may have stored it. One clock stops while a machine sleeps, the other is set. */
   doubt?: Moment
@@ -62,7 +64,7 @@ export class Outbox {
     const { signal } = draft
     if (signal?.aborted) throw ranOut(undefined, signal)
     // The owner may have set a longer life since the session began.
-    if (draft.due && draft.due > Date.now() + (this.#sealer?.known.ttl ?? Infinity)) this.#sealer = undefined
+    if (Number(draft.due) > Date.now() + (this.#sealer?.known.ttl ?? Infinity)) this.#sealer = undefined
     const counter = draft.key === undefined ? ++this.#counter : 0n
     const p: Pending = { draft, counter, sealed: undefined, flying: false, fixes: 0, settle, unwatch: ignore }
     if (signal) p.unwatch = onAbort(signal, () => this.#end(p, ranOut(this.#trouble, signal)))
@@ -155,13 +157,14 @@ export class Outbox {
   }
 
   #seal(sealer: Sealer, p: Pending): SendItem {
-    if (p.sealed?.by !== sealer) {
+    const at = Date.now()
+    if (p.sealed?.by !== sealer || Math.abs(at - p.sealed.at) > SEALED_FOR) {
       const { key, content } = p.draft
       const { id, tag } =
         key === undefined
           ? { id: countedId(this.#producer, p.counter), tag: ZERO_ID }
           : this.box.core.identity.keyed(sealer.known.ref.id, key, content.body, Number(content.sent))
-      p.sealed = { by: sealer, item: sealer.seal(p.draft, id, tag) }
+      p.sealed = { by: sealer, item: sealer.seal(p.draft, id, tag), at }
     }
     return p.sealed.item
   }
@@ -212,9 +215,20 @@ export class Outbox {
     } else {
       p.fixes = 0
     }
-    if (!again) this.#end(p, e)
+    if (!again) this.#end(p, p.draft.due ? delayRefused(e) : e)
     return again
   }
+}
+
+/** Says more about the refusal of a message with a delay, if that may be the reason. */
+function delayRefused(e: SealMQError): SealMQError {
+  if (e.code === 'unsupported') {
+    const hint = 'Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes'
+    return new SealMQError(e.code, 'the cluster does not know delays yet', { hint })
+  }
+  if (e.code !== 'bad_request') return e
+  const hint = "Choose a shorter delay, or ask the mailbox's owner to set a longer life"
+  return new SealMQError(e.code, 'the mailbox removes the message before it is due', { hint })
 }
 
 const isForgotten = (p: Pending) => p.doubt !== undefined && since(p.doubt) > REPEAT_FOR

@@ -39,6 +39,7 @@ export class Sealer {
     const { identity, nodes, self, emit } = box.core
     const { record, signer, lost, principal } = known
     const now = Date.now()
+    if (nodes.farApart) throw nodes.wrongClock()
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
     if (lost && !agrees(lost, record, now)) throw awaitsOwner(lost)
     if (!record) throw noKey(principal, 'the mailbox has no key yet')
@@ -57,8 +58,10 @@ export class Sealer {
   }
 
   get usable(): boolean {
-    const restored = this.known.incarnation !== this.box.core.nodes.hello.incarnation
-    return !restored && Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX
+    const { hello, farApart } = this.box.core.nodes
+    // A new session compares the clocks again: the wrong one may have been corrected.
+    if (farApart || this.known.incarnation !== hello.incarnation) return false
+    return Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX
   }
 
   /** The fields of a `send` that follow from the session. */
@@ -75,7 +78,8 @@ export class Sealer {
   seal(draft: Draft, id: Buffer, body_tag: Buffer): SendItem {
     const refusal = unexpected(draft.owner, this.known.signer!)
     if (refusal) throw refusal
-    const now = this.box.core.nodes.now()
+    const ahead = this.box.core.nodes.ahead()
+    const now = Date.now() + ahead
     const session = this.#session
     const header: ClearHeader = {
       type: BODY_SEALED,
@@ -87,8 +91,9 @@ export class Sealer {
       options: [],
     }
     const options = []
-    if (draft.ends) options.push(this.#limitLife(header, draft.ends, now))
-    if (draft.due) options.push(delay(header, draft.due))
+    if (draft.ends) options.push(this.#limitLife(header, draft.ends + ahead, now))
+    const due = draft.due instanceof Date ? draft.due.getTime() : (draft.due ?? -Infinity) + ahead
+    if (due > now) options.push(delay(header, due))
     try {
       const sealed = session.seal(encode(clearHeader, header), draft.content)
       return { session: 0, keyed: draft.key !== undefined, header, body_tag, sealed, options }
