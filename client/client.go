@@ -238,6 +238,9 @@ func (c *Client) noteMinute(minutes uint32) {
 	}
 }
 
+// clocksFarApart reports whether the clocks differed too much for sending when they were last compared.
+func (c *Client) clocksFarApart() bool { return time.Duration(c.skew.Load()).Abs() > skewMost }
+
 // clusterTime returns what the nodes' clock says when this machine's says now, accurately enough to compute the
 // not-after of a message.
 func (c *Client) clusterTime(now time.Time) (time.Time, error) {

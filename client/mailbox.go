@@ -310,7 +310,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	}
 	known := b.current()
 	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
-		b.c.now().After(known.record.NotAfter) {
+		b.c.now().After(known.record.NotAfter) || b.c.clocksFarApart() {
 		fresh, err := b.resolving.do(ctx, b.c, b.ask)
 		switch {
 		case err == nil:
@@ -318,6 +318,9 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 		case !known.opens() || !b.holds(known) || !asError(err).Retryable:
 			return nil, err
 		}
+	}
+	if b.c.clocksFarApart() {
+		return nil, b.c.wrongClock()
 	}
 	if b.c.isNamesake(known.signer) && !(known.behind && b.c.is(known.newest.owner, known.newest.key)) {
 		b.outdated(known.ref)

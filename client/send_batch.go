@@ -24,6 +24,7 @@ type batch struct {
 	mailbox wire.MailboxRef
 	items   []*Pending
 	bytes   int    // upper bound for the length of the frame
+	sealed  int64  // when its first item was sealed, in unix seconds
 	group   uint16 // of the mailbox
 	closed  bool
 	flying  bool       // its frame is under way: nothing of its items may change
@@ -45,8 +46,8 @@ const batchFew = 4
 
 var _ waiter = (*batch)(nil)
 
-func newBatch(s *Sender, mailbox wire.MailboxRef) *batch {
-	b := &batch{sender: s, mailbox: mailbox}
+func newBatch(s *Sender, mailbox wire.MailboxRef, now time.Time) *batch {
+	b := &batch{sender: s, mailbox: mailbox, sealed: now.Unix()}
 	b.items = b.few[:0]
 	return b
 }

@@ -115,7 +115,7 @@ func (s *Sender) attempt(why trouble) (*conn, error) {
 	if why.err != nil && why.from != nil {
 		s.c.noteRoute(group, why.from, why.err)
 	}
-	if why.gone || why.reseal {
+	if why.gone || why.reseal || s.sealedLongAgo() {
 		if err := s.resealAll(ctx, why.gone); err != nil {
 			return nil, err
 		}
@@ -180,10 +180,10 @@ func (s *Sender) resealAll(ctx context.Context, gone bool) error {
 	s.sealing.Lock()
 	defer s.sealing.Unlock()
 	s.mu.Lock()
-	batches := slices.Clone(s.batches)
+	batches, now := slices.Clone(s.batches), s.c.now()
 	for _, b := range batches {
 		b.held, b.closed = true, true
-		b.mailbox = session.mailbox
+		b.mailbox, b.sealed = session.mailbox, now.Unix()
 		b.takeCarried()
 	}
 	s.mu.Unlock()
@@ -215,6 +215,17 @@ func (s *Sender) resealAll(ctx context.Context, gone bool) error {
 		return sealError(err)
 	}
 	return nil
+}
+
+// sealedFor is how long a message may wait before it is sealed again. A node refuses one that was sealed five minutes
+// ago by its clock, and stores the younger ones of the same batch, which would then have overtaken it.
+const sealedFor = time.Minute
+
+func (s *Sender) sealedLongAgo() bool {
+	now := s.c.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.batches) > 0 && now.Sub(time.Unix(s.batches[0].sealed, 0)).Abs() > sealedFor
 }
 
 // oldest returns the mailbox that the oldest message was sealed for.

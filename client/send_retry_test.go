@@ -403,6 +403,31 @@ func TestOneInFlightKeepsOrderAlways(t *testing.T) {
 	})
 }
 
+// A node refuses a message that was sealed five minutes ago, and would store the younger ones of its batch.
+func TestLongOutageKeepsOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, bob := f.client(t, "alice"), f.client(t, "bob")
+		mustCreate(t, bob, "box")
+		s := alice.Sender("box", InFlight(1))
+		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
+		defer stop()
+		pending := []*Pending{s.Send(ctx, []byte("x"))}
+		time.Sleep(time.Second)
+		f.setDown("n1", true)
+		for range 7 {
+			time.Sleep(time.Minute)
+			pending = append(pending, s.Send(ctx, []byte("x")))
+		}
+		f.setDown("n1", false)
+		for i, p := range pending {
+			if sent, err := p.Wait(ctx); err != nil || sent.Seq != uint64(i+1) {
+				t.Errorf("message %d has number %d: %v", i+1, sent.Seq, err)
+			}
+		}
+	})
+}
+
 func TestSessionHeaderGoesFirst(t *testing.T) {
 	f := newFake(t, 1)
 	alice, bob := f.client(t, "alice"), f.client(t, "bob")
@@ -478,6 +503,12 @@ func TestClockSkew(t *testing.T) {
 		_, err := alice.Send(context.Background(), "box", []byte("x"))
 		if tt.ok && err != nil || !tt.ok && !(isCode(err, CodeClockSkew) && asError(err).Outcome == Definite) {
 			t.Errorf("skew of %v: %v", tt.skew, err)
+		}
+		f.mu.Lock()
+		f.skew = 0
+		f.mu.Unlock()
+		if _, err := alice.Send(context.Background(), "box", []byte("x")); err != nil {
+			t.Errorf("once a skew of %v is corrected: %v", tt.skew, err)
 		}
 	}
 }

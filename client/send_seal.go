@@ -87,6 +87,7 @@ func (s *sealer) sealInto(p *Pending, session *sendSession, message *envelope.Me
 func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([]byte, error) {
 	now, err := s.c.clusterTime(here)
 	if err != nil {
+		session.over.Store(true) // opening the next one compares the clocks again
 		return nil, err
 	}
 	p.session = session

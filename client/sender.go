@@ -219,6 +219,8 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			case isCode(err, CodeKeyChanged) && !asked && p.extra.owner.name == session.owner.name:
 				asked = true
 				s.box.outdated(session.mailbox) // the owner may have a new key by now
+			case isCode(err, CodeClockSkew) && !asked:
+				asked = true // the wrong clock may have been corrected
 			default:
 				return sealError(err)
 			}
@@ -226,7 +228,7 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 			continue
 		}
 		s.mu.Lock()
-		s.batchLocked(p)
+		s.batchLocked(p, now)
 		s.sealing.Unlock() // before unlockAndSend, which calls Then functions: no lock may be held then
 		s.unlockAndSend()
 		return nil
@@ -247,7 +249,7 @@ func (s *Sender) newerSession(ctx context.Context, p *Pending, now time.Time) (*
 }
 
 // batchLocked puts a sealed message into the open batch.
-func (s *Sender) batchLocked(p *Pending) {
+func (s *Sender) batchLocked(p *Pending, now time.Time) {
 	limits := s.c.limits()
 	size := len(p.sealed) + wire.ClearHeaderBytes + 64
 	var b *batch
@@ -255,7 +257,7 @@ func (s *Sender) batchLocked(p *Pending) {
 		b = s.batches[n-1]
 	}
 	if b == nil || !b.room(size, p.session.mailbox, limits) {
-		b = newBatch(s, p.session.mailbox)
+		b = newBatch(s, p.session.mailbox, now)
 		s.batches = append(s.batches, b)
 	}
 	b.add(p, size)
