@@ -42,6 +42,7 @@ type patternReceiver struct {
 	keep      uint32
 	probe     uint32
 	searching bool
+	charged   int
 	leasing   <-chan struct{} // closed when its last lease commands are complete
 	final     wire.Message
 
@@ -51,7 +52,6 @@ type patternReceiver struct {
 	reach    []*storage.Grant // that let the principal receive
 	searched bool             // with this reach
 	searches sync.WaitGroup
-	charged  int
 	size     int64 // of its last messages on average
 	answered uint32
 	waiting  uint32 // what the client was told last
@@ -124,17 +124,17 @@ func (p *patternReceiver) step() error {
 	w.mu.Lock()
 	search := !p.searched && !p.searching
 	p.searching = p.searching || search
-	found := slices.DeleteFunc(p.found, func(m *match) bool { return m.dropped })
-	left, matches, probe, complete := p.left, len(p.matches), p.probe, !p.searching
-	p.found, p.left = nil, nil
+	dropped := func(m *match) bool { return m.dropped }
+	found, left, probe, complete := slices.DeleteFunc(p.found, dropped), p.left, p.probe, !p.searching
+	if p.found, p.left = nil, nil; len(left) > 0 {
+		p.queue = slices.DeleteFunc(p.queue, dropped)
+		p.charge(p.cost(0)) // which is less
+	}
 	w.mu.Unlock()
 	if search {
 		p.searched = true
 		withLeased := p.resumes
 		p.searches.Go(func() { p.search(withLeased) })
-	}
-	if err := p.charge(patternCost + matches/matchesPerCost); err != nil {
-		return err
 	}
 	if err := p.announce(left, found); err != nil {
 		return err
@@ -186,7 +186,14 @@ func (p *patternReceiver) still(grants *machine.Grants, m *match) bool {
 	return false
 }
 
-// charge makes the subscription count as so many in the principal's share.
+// cost returns what the subscription counts as with so many more mailboxes. Those that have left take memory until the
+// client is told. The caller holds the lock.
+func (p *patternReceiver) cost(more int) int {
+	return patternCost + (len(p.matches)+len(p.left)+more)/matchesPerCost
+}
+
+// charge makes the subscription count as so many in the principal's share. Once others know of the subscription, the
+// caller must hold the lock.
 func (p *patternReceiver) charge(cost int) error {
 	for ; p.charged > cost; p.charged-- {
 		p.conn.server.shares.unsubscribe(p.conn.account)
@@ -334,7 +341,6 @@ func (p *patternReceiver) close() {
 	c := p.conn
 	p.searches.Wait()
 	p.group.patterns.remove(p)
-	p.charge(0)
 	c.mu.Lock()
 	delete(c.patterns, p.request)
 	c.mu.Unlock()

@@ -276,6 +276,7 @@ func (r *patternRound) add(c *claim, from int) (n int, err error) {
 		if err := r.flush(false, p.answered); err != nil {
 			return 0, err
 		}
+		clear(r.items[:len(r.items)-len(d.Items)]) // or they would keep all bodies of the round in memory
 		all[0], all[last] = all[last], all[0]
 		all, r.nowMillis = all[:1], p.group.NowMillis()
 	}

@@ -79,11 +79,23 @@ func (w *patterns) outdate() {
 	clear(w.others)
 }
 
+// remove forgets a receiver that has ended. It stays in all until its leases are complete, so that a successor can wait
+// for them.
 func (w *patterns) remove(p *patternReceiver) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, m := range p.matches {
 		w.drop(m)
+	}
+	p.charge(0)
+	select {
+	case <-p.leasing:
+	default:
+		go func() {
+			<-p.leasing
+			w.remove(p)
+		}()
+		return
 	}
 	w.all = slices.DeleteFunc(slices.Clone(w.all), func(other *patternReceiver) bool { return other == p })
 	if len(w.all) == 0 {
@@ -152,12 +164,17 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 	}
 	if err == nil {
 		ref := wire.MailboxRef{Slot: wire.SlotOf(mb.Name), ID: id}
-		w.watch(&watched{ref: ref, number: mb.Number, name: mb.Name, owner: mb.Owner}, takers, version, ready)
+		b := &watched{ref: ref, number: mb.Number, name: mb.Name, owner: mb.Owner}
+		for p, err := range w.watch(b, takers, version, ready) {
+			p.fail(err)
+		}
 	}
 }
 
-// watch notes which receivers match a mailbox, as of a version, and wakes them.
-func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready uint64) {
+// watch notes which receivers match a mailbox, as of a version, and wakes them. It returns those whose principals
+// have no room for it.
+func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready uint64,
+) (refused map[*patternReceiver]error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := b.ref.ID
@@ -166,6 +183,13 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 	}
 	for _, p := range takers {
 		if p.final == nil && p.matches[id] == nil {
+			if err := p.charge(p.cost(1)); err != nil {
+				if refused == nil {
+					refused = map[*patternReceiver]error{}
+				}
+				refused[p] = err
+				continue
+			}
 			m := &b.first
 			if m.box == nil {
 				b.matches = b.room[:0]
@@ -185,6 +209,7 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 		}
 		w.others[id] = struct{}{}
 	}
+	return refused
 }
 
 // wake notes that at least so many messages are ready. The caller holds the lock.
