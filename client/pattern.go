@@ -115,9 +115,10 @@ func (f *feed) noteEnd(err error) error {
 	return err
 }
 
-// report tells the program of an error that does not end the feed.
+// report tells the program of an error that does not end the feed. Closing the client does, but f.ctx ends only after
+// the requests have failed.
 func (f *feed) report(what, mailbox string, err error) {
-	if f.ctx.Err() != nil {
+	if f.ctx.Err() != nil || f.c.ctx.Err() != nil || isCode(err, CodeClosed) {
 		return
 	}
 	f.c.log.Warn(what, "error", nameless(err))

@@ -120,3 +120,19 @@ func TestPatternDistrustsTheNode(t *testing.T) {
 		t.Errorf("would give back %v", got)
 	}
 }
+
+// A feed hears that its client is closed a moment after its requests do.
+func TestClosingIsNoTroubleOfAPattern(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, bob := pair(t, newFake(t, 1))
+		bob.Close()
+		s, b := new(subscription), &member{inbox: inbox{name: "other"}}
+		f := &feed{
+			c: bob, ctx: t.Context(), mu: &s.mu, first: wire.PatternSubscribe{Pattern: ">"},
+			onError: func(err error) { t.Error(err) },
+		}
+		f.renewKeys()
+		a := &patternStream{f: f, ctx: f.ctx, joining: []*member{b}, members: map[[16]byte]*member{b.id: b}, over: true}
+		a.joinNext()
+	})
+}
