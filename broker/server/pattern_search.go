@@ -3,6 +3,8 @@ package server
 import (
 	"cmp"
 	"errors"
+	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -19,6 +21,8 @@ const (
 
 // search finds the subscription's mailboxes that have messages ready, or leased if withLeased is set. It counts as a
 // listing of the principal. Meanwhile the subscription delivers from those that it knows.
+//
+// It begins anywhere. Otherwise programs that take a few messages and end would never get past the first mailboxes.
 func (p *patternReceiver) search(withLeased bool) {
 	place := p.conn.account.listings
 	if !place.enter(p.over, time.Time{}) {
@@ -49,9 +53,35 @@ func (s *patternSearch) all() error {
 		return err
 	}
 	defer closer.Close()
-	done, err := s.byNames(rows)
-	for from := uint64(0); !done && err == nil; done = from == 0 {
-		from, err = rows.Occupied(from, searchPart, s.look)
+	if done, err := s.byNames(rows); done || err != nil {
+		return err
+	}
+	return s.byStates(rows)
+}
+
+// byStates passes over all mailboxes of the group, which must have some.
+func (s *patternSearch) byStates(rows storage.Reader) error {
+	g, err := rows.Group()
+	if err != nil {
+		return err
+	}
+	start := rand.Uint64N(g.NextMailbox)
+	if err := s.between(rows, start, math.MaxUint64); err != nil {
+		return err
+	}
+	return s.between(rows, 0, start)
+}
+
+// between passes over the mailboxes with the numbers in [from, to).
+func (s *patternSearch) between(rows storage.Reader, from, to uint64) (err error) {
+	look := func(mb *storage.Mailbox, state *storage.MailboxState) error {
+		if mb.Number >= to {
+			return storage.ErrStop
+		}
+		return s.look(mb, state)
+	}
+	for done := false; !done && err == nil; done = from == 0 || from >= to {
+		from, err = rows.Occupied(from, searchPart, look)
 		err = cmp.Or(err, s.step())
 	}
 	return err
@@ -74,6 +104,7 @@ func (s *patternSearch) byNames(rows storage.Reader) (done bool, err error) {
 			matching = append(matching, name)
 		}
 	}
+	rand.Shuffle(len(matching), func(i, j int) { matching[i], matching[j] = matching[j], matching[i] })
 	for _, name := range matching {
 		var state storage.MailboxState
 		mb, err := rows.MailboxByName(name)

@@ -160,3 +160,42 @@ func TestPatternWaitsForTheLeaseOfALostConnection(t *testing.T) {
 		}
 	})
 }
+
+// lookedUp notes which mailboxes are looked up.
+type lookedUp struct {
+	Mail
+	ids [][16]byte
+}
+
+func (g *lookedUp) Lookup(id [16]byte) (*storage.Mailbox, error) {
+	g.ids = append(g.ids, id)
+	return g.Mail.Lookup(id)
+}
+
+// A program that takes a few messages and ends gets them from the mailboxes that are found first.
+func TestPatternSearchBeginsAnywhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newPatternRig(t, 8, 50)
+		found := &lookedUp{Mail: r.node.mail}
+		r.server.mail[0].Mail = found
+		p := r.subscribe()
+		s, rows := patternSearch{receiver: p, pace: p.conn.listingPace()}, r.node.mail.Rows()
+		for by, search := range map[string]func() error{
+			"names":  func() error { _, err := s.byNames(rows); return err },
+			"states": func() error { return s.byStates(rows) },
+		} {
+			first := map[[16]byte]bool{}
+			for range 20 {
+				p.group.patterns.outdate()
+				found.ids = nil
+				if err := search(); err != nil || len(found.ids) != 8 {
+					t.Fatalf("by %s, %d are found: %v", by, len(found.ids), err)
+				}
+				first[found.ids[0]] = true
+			}
+			if len(first) == 1 {
+				t.Errorf("by %s, it always begins with the same mailbox", by)
+			}
+		}
+	})
+}
