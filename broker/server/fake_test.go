@@ -176,6 +176,7 @@ func (g *fakeGroup) Propose(stands func() bool, commands ...node.Command) error 
 				return
 			}
 			c.Done(&outcomes[0][i], nil)
+			outcomes[0][i] = machine.Outcome{} // a real group uses the memory again
 		}
 	}
 	return nil
