@@ -1,4 +1,4 @@
-// Handles the orders of producer.js, eight at a time, until Ctrl-C or SIGTERM. Then it finishes those it has begun.
+// Handles the orders of producer.js, eight at a time, until Ctrl-C or SIGTERM. Those it has begun get 10 s more.
 import { setTimeout } from 'node:timers/promises'
 import { connect } from 'sealmq'
 
@@ -18,5 +18,5 @@ async function ship(message) {
 }
 
 await client.ensureMailbox('orders')
-await client.work('orders', ship, { concurrency: 8, signal: stop.signal })
+await client.work('orders', ship, { concurrency: 8, signal: stop.signal, grace: 10_000 })
 await client.close()

@@ -23,7 +23,7 @@ import type { Message } from './recv/message.js'
 import { receive, type ReceiveOptions } from './recv/pull.js'
 import { Settler } from './recv/settler.js'
 import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/subscription.js'
-import { type Handler, work, type WorkOptions } from './recv/work.js'
+import { type Handler, stopTimes, work, type WorkOptions } from './recv/work.js'
 import { type Body, checkMailbox, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Outbox } from './send/outbox.js'
 import { Sender, type SenderOptions } from './send/sender.js'
@@ -170,29 +170,34 @@ export class Client extends EventEmitter<Events> {
    */
   async *subscribe(mailbox: string, options: SubscribeOptions = {}): AsyncGenerator<Message, void, undefined> {
     only(options, SUBSCRIBE_OPTIONS)
-    const subscription = this.#subscribe(mailbox, options, 1)
+    const subscription = this.#subscribe(mailbox, options, 1, false)
     this.#subscriptions.set(subscription, () => subscription.drain())
     try {
-      for (let m; (m = await subscription.next());) yield m
+      for (let next; (next = await subscription.next());) yield next.message
     } finally {
       await subscription.end()
       this.#subscriptions.delete(subscription)
     }
   }
 
-  /** Like `subscribe`, with a handler that decides. It resolves when the last handler and its verdict are done. */
+  /**
+   * Calls a handler for each message, and leaves to other workers what it is not about to begin. It stops when the
+   * signal is aborted or the client is closed, and resolves when the last handler and its verdict are done. If that
+   * takes longer than `stopWithin`, it fails with `timeout`.
+   */
   async work(mailbox: string, handler: Handler, options: WorkOptions = {}): Promise<void> {
-    only(options, ['concurrency', ...SUBSCRIBE_OPTIONS])
+    only(options, ['concurrency', 'grace', 'stopWithin', ...SUBSCRIBE_OPTIONS])
     if (typeof handler !== 'function') throw usual('bad_request', 'the handler must be a function')
-    const subscription = this.#subscribe(mailbox, options, inRange('concurrency', options.concurrency ?? 1, 1, 10_000))
-    const done = work(subscription, handler).finally(() => this.#subscriptions.delete(subscription))
+    const [workers, times] = [inRange('concurrency', options.concurrency ?? 1, 1, 10_000), stopTimes(options)]
+    const subscription = this.#subscribe(mailbox, options, workers, options.credit === undefined)
+    const done = work(subscription, handler, times).finally(() => this.#subscriptions.delete(subscription))
     this.#subscriptions.set(subscription, () => done)
     return done
   }
 
-  #subscribe(mailbox: string, options: SubscribeOptions, workers: number): Subscription {
+  #subscribe(mailbox: string, options: SubscribeOptions, workers: number, fair: boolean): Subscription {
     if (this.#closing.signal.aborted) throw closed()
-    return new Subscription(this.#ends(mailbox).inbox, options, workers)
+    return new Subscription(this.#ends(mailbox).inbox, options, workers, fair)
   }
 
   /** Creates a mailbox with its keys, unless this identity has it already. Every replica may call it at every start. */
@@ -205,8 +210,8 @@ export class Client extends EventEmitter<Events> {
   }
 
   /**
-   * Ends in order: it stops receiving, lets running handlers finish, waits for the answers to sends and verdicts, and
-   * disconnects. What is still open when `timeout` or `signal` ends the wait fails with `closed`.
+   * Ends in order: it stops receiving, gives running handlers their grace time, waits for the answers to sends and
+   * verdicts, and disconnects. What is still open when `timeout` or `signal` ends the wait fails with `closed`.
    */
   async close(options: CallOptions = {}): Promise<void> {
     only(options, CALL_OPTIONS)

@@ -5,6 +5,7 @@ import { type Lease, nack, type Settler, type Verdict } from './settler.js'
 
 /** A message that this client holds under a lease. */
 export class Held {
+  readonly came = performance.now()
   /** When the lease ends, by `performance.now`, and how long it was when it was given or last extended. */
   ends = 0
   length = 0
@@ -54,10 +55,21 @@ export class Held {
     return this.#controller.signal
   }
 
+  /** Aborts the signal. The lease goes on. */
+  interrupt(why: SealMQError): void {
+    this.#controller ??= new AbortController()
+    this.#controller.abort(this.lost ?? why)
+  }
+
   lose(why: SealMQError): void {
     this.lost ??= why
     this.#controller?.abort(why)
     this.onDone(this)
+  }
+
+  /** The answer to the verdict, unless there is none or it has failed already. */
+  get answer(): Promise<void> | undefined {
+    return this.#result
   }
 
   /** The first verdict counts, and later ones get its result. If it has failed, they repeat it. */
@@ -78,8 +90,8 @@ export class Held {
   }
 
   /** Gives back a message that nobody has looked at. If that fails, its lease ends by itself. */
-  release(): void {
-    this.decide(nack(NACK.release)).catch(ignore)
+  release(): Promise<void> {
+    return this.decide(nack(NACK.release)).catch(ignore)
   }
 
   async extend(lease_millis: number): Promise<void> {

@@ -107,13 +107,13 @@ export class Inbox {
     return lacking(e, this.box.core.nodes.hello.principal, 'receive', this.box.name)
   }
 
-  /** Notes the session headers of a delivery, and returns its messages, still sealed. */
-  take(d: Fields<'deliver'>): Held[] {
+  /** Notes the session headers of a delivery, and returns its messages, still sealed. `signal` ends their verdicts. */
+  take(d: Fields<'deliver'>, signal?: AbortSignal): Held[] {
     d.sessions.forEach(({ init }, i) => {
       const first = init.length && d.items.find((item) => item.session === i)
       if (first) this.#learn(first, init, first.options)
     })
-    const lease = { name: this.box.name, mailbox: d.mailbox, id: d.lease }
+    const lease = { name: this.box.name, mailbox: d.mailbox, id: d.lease, signal }
     return d.items.map((item) => new Held(this.shared.settler, item, lease, d.lease_millis))
   }
 

@@ -86,7 +86,10 @@ export class Message {
     return { mailbox, id, seq: `${this.seq}`, sender, trust, attempt, storedAt, bytes: this.body.length }
   }
 
-  /** Aborted when the client learns that the lease is lost: another receiver may have the message. */
+  /**
+   * Aborted when the client learns that the lease is lost: another receiver may have the message. In `work`, also when
+   * the grace time of a stop is over.
+   */
   get signal(): AbortSignal {
     return this.#held.signal
   }

@@ -11,6 +11,8 @@ export interface Lease {
   name: string
   mailbox: MailboxRef
   id: Buffer
+  /** Aborted when nobody waits for the answers to its verdicts any more. */
+  signal?: AbortSignal
 }
 
 export type Verdict =
@@ -62,7 +64,7 @@ export class Settler {
   }
 
   /** Verdicts may be repeated: a message stays acked under the lease that has acked it. */
-  async #send({ name, mailbox, id }: Lease, verdict: Verdict, calls: Call[]): Promise<void> {
+  async #send({ name, mailbox, id, signal }: Lease, verdict: Verdict, calls: Call[]): Promise<void> {
     const seqs = [...new Set(calls.map((call) => call.seq))].sort((a, b) => (a < b ? -1 : 1))
     const fields = { mailbox, lease: id, seqs: rangesOf(seqs), detail: EMPTY, ...verdict }
     let unknown = false
@@ -78,7 +80,7 @@ export class Settler {
       }
     }
     try {
-      const reply = await retry(this.core.life, {}, 'changes', attempt)
+      const reply = await retry(this.core.life, { signal }, 'changes', attempt)
       const codes = reply.runs.flatMap((run) => Array<number>(run.count).fill(run.code))
       if (codes.length !== seqs.length)
         throw new SealMQError('internal', 'the node gave another number of results', { outcome: 'unknown' })

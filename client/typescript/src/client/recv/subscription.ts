@@ -12,6 +12,7 @@ import type { Held } from './held.js'
 import type { Inbox } from './inbox.js'
 import { checkLease, Message } from './message.js'
 import type { LeaseOptions } from './pull.js'
+import { Share } from './share.js'
 
 export interface SubscribeOptions extends LeaseOptions {
   /** Ends it in order: what the program has not seen yet goes back to the mailbox. */
@@ -36,13 +37,23 @@ interface Stream {
   id: number
   messages: number
   bytes: number
+  /** It is being ended so that what waits can go back. */
+  yielding?: boolean
+}
+
+export interface Delivered {
+  message: Message
+  held: Held
 }
 
 export class Subscription {
   readonly #receiver = randomBytes(16)
   readonly #credit: { messages: number; bytes: number }
+  /** In place of the credit for messages. */
+  readonly #share?: Share
   readonly #lease: number
   readonly #stopping = new AbortController()
+  readonly #abandoned = new AbortController()
   readonly #changed = new Bell()
   /** All that is held, and those of them that the program has not seen. */
   readonly #held = new Map<bigint, Held>()
@@ -50,28 +61,36 @@ export class Subscription {
   readonly #cleanups: (() => void)[] = []
   readonly #running: Promise<void>
   #heldBytes = 0
+  /** How many have left the queue, and have not come to `finish`. */
+  #begun = 0
   #stream?: Stream
   #epochs = { epoch_low: 0, epoch_high: 0 }
   #creditDue = false
   #yieldedAt = 0
   #error?: SealMQError
 
-  /** `workers` is how many messages the program handles at once. Call `end` when it takes no more. */
+  /**
+   * `workers` is how many messages the program handles at once. With `fair`, it takes a share at the pace of the calls
+   * of `finish`. Call `end` when it takes no more.
+   */
   constructor(
     readonly inbox: Inbox,
     readonly options: SubscribeOptions,
     readonly workers: number,
+    fair: boolean,
   ) {
+    const mebibytes = fair ? Math.min(Math.max(32, workers), CREDIT_BYTES_MAX >> 20) : 8
     this.#credit = {
-      messages: inRange('credit', options.credit ?? Math.max(256, 2 * workers), 1, CREDIT_MESSAGES_MAX),
-      bytes: inRange('creditBytes', options.creditBytes ?? 8 << 20, 1, CREDIT_BYTES_MAX),
+      messages: inRange('credit', options.credit ?? 256, 1, CREDIT_MESSAGES_MAX),
+      bytes: inRange('creditBytes', options.creditBytes ?? mebibytes << 20, 1, CREDIT_BYTES_MAX),
     }
     this.#lease = checkLease(options.lease)
     checkSignal(options.signal)
     this.#cleanups.push(
       onAbort(options.signal, () => this.stop()),
-      onAbort(inbox.box.core.life, () => this.#abandon()),
+      onAbort(inbox.box.core.life, () => this.abandon(closed())),
     )
+    if (fair) this.#pace((this.#share = new Share(workers)))
     const looking = new Shared<void>()
     const timers = [
       setInterval(() => this.#keepLeases(), LEASES_EVERY),
@@ -86,8 +105,19 @@ export class Subscription {
     return this.#stopping.signal.aborted
   }
 
+  get stopping(): AbortSignal {
+    return this.#stopping.signal
+  }
+  get abandoned(): AbortSignal {
+    return this.#abandoned.signal
+  }
+  /** Why it has stopped by itself. */
+  get error(): SealMQError | undefined {
+    return this.#error
+  }
+
   /** The next message, or none once it has been stopped. One call at a time. */
-  async next(): Promise<Message | undefined> {
+  async next(): Promise<Delivered | undefined> {
     for (let refusals = 0; ;) {
       if (performance.now() - this.#yieldedAt > YIELD_AFTER) {
         await nextTurn()
@@ -96,14 +126,25 @@ export class Subscription {
       while (!this.#stopped && !this.#queue.length) await this.#changed.next()
       if (this.#error) throw this.#error
       if (this.#stopped) return undefined
-      const held = this.#queue.shift()!
+      // It stays in the queue until it is open, so that it goes back with the others if they do meanwhile.
+      const held = this.#queue[0]
       // Only the nodes know whether a lease that looks over still holds.
       if (!held.lost && performance.now() >= held.ends) await held.extend(this.#lease).catch((e) => held.lose(e))
-      if (held.lost) continue
-      const m = await this.inbox.open(held, this.options.expired)
-      if (m instanceof Message) return m
-      if (!this.#queue.length) await sleep(backoff(refusals++), this.#stopping.signal) // it may come again at once
+      const message = held.lost ? undefined : await this.inbox.open(held, this.options.expired)
+      if (this.#stopped || this.#queue[0] !== held) continue
+      this.#queue.shift()
+      this.#begun++
+      if (message instanceof Message) return { message, held }
+      this.finish(held)
+      if (message && !this.#queue.length) await sleep(backoff(refusals++), this.stopping) // it may come again at once
     }
+  }
+
+  /** Makes room in a fair share for the next message. */
+  finish(held: Held): void {
+    this.#begun--
+    this.#share?.finish(held.answer)
+    this.#creditSoon()
   }
 
   /** Takes no more messages. Leases of those that the program has are still kept. */
@@ -131,10 +172,14 @@ export class Subscription {
     for (const cleanup of this.#cleanups) cleanup()
   }
 
-  #abandon(): void {
+  /** Ends it at once, with the verdicts that are on their way. Returns how many messages are left to their leases. */
+  abandon(why: SealMQError): number {
+    const left = this.#held.size
     this.stop()
-    for (const held of this.#held.values()) held.lose(closed())
+    this.#abandoned.abort()
+    for (const held of this.#held.values()) held.lose(why)
     for (const cleanup of this.#cleanups) cleanup()
+    return left
   }
 
   async #run(): Promise<void> {
@@ -146,6 +191,9 @@ export class Subscription {
         if (!ready) break
         this.#epochs = ready.epochs
         await this.inbox.box.core.routes.at(ready.known, (c) => this.#listen(c, ready.known.ref))
+        // The next stream must wait for this, or it would get messages that come after these.
+        await within(this.#releaseQueue(), Infinity, signal)
+        this.#share?.reset()
       } catch (thrown) {
         const e = this.inbox.failed(thrown)
         if (!e.retryable) this.stop(e)
@@ -154,15 +202,35 @@ export class Subscription {
         await sleep(backoff(failures, e.retryAfter), signal)
       }
     }
-    // Not before the end of the stream, which would bring them again.
-    for (const held of this.#queue.splice(0)) held.release()
+    void this.#releaseQueue()
   }
 
-  /** Rejects with the reason why the stream has ended. */
+  /** Not before the end of the stream, which would bring them again. */
+  #releaseQueue(): Promise<unknown> {
+    return Promise.all(this.#queue.splice(0).map((held) => held.release()))
+  }
+
+  /** Ends each period of a share, and looks for messages that are stuck behind slow ones. */
+  #pace(share: Share): void {
+    let timer: NodeJS.Timeout
+    const endPeriod = () => {
+      share.endPeriod()
+      const [s, oldest] = [this.#stream, this.#queue[0]]
+      if (s && !s.yielding && oldest && share.isStuck(performance.now() - oldest.came)) {
+        s.yielding = true
+        s.connection.tell('unsubscribe', s.id, {}) // nothing else takes credit away from a node
+      }
+      timer = setTimeout(endPeriod, share.period)
+    }
+    endPeriod()
+    onAbort(this.stopping, () => clearTimeout(timer))
+  }
+
+  /** Resolves if this side has ended the stream, and else rejects with the reason. */
   #listen(connection: Connection, mailbox: Fields<'subscribe'>['mailbox']): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#stopped) return resolve()
-      const stream = { connection, id: 0, ...this.#room(0, 0) }
+      const stream: Stream = { connection, id: 0, ...this.#room(0, 0) }
       const fields = {
         mailbox,
         attempt: randomBytes(16),
@@ -175,7 +243,7 @@ export class Subscription {
       }
       const ended = (e: SealMQError) => {
         this.#stream = undefined
-        if (this.#stopped) resolve()
+        if (this.#stopped || (stream.yielding && e.code === 'ok')) resolve()
         else reject(e.code === 'ok' ? unreachable('the node has ended the subscription') : e)
       }
       stream.id = connection.subscribe(fields, (d) => this.#delivered(stream, d), ended)
@@ -184,7 +252,7 @@ export class Subscription {
   }
 
   #delivered(stream: Stream, d: Fields<'deliver'>): void {
-    for (const held of this.inbox.take(d)) {
+    for (const held of this.inbox.take(d, this.abandoned)) {
       const { seq, sealed } = held.item
       stream.messages--
       stream.bytes -= sealed.length
@@ -216,8 +284,11 @@ export class Subscription {
 
   /** How much more credit a node may get that has so much left. */
   #room(messages: number, bytes: number): { messages: number; bytes: number } {
+    const free = this.#share
+      ? this.#share.size - this.#queue.length - this.#begun
+      : this.#credit.messages - this.#held.size
     return {
-      messages: Math.max(0, this.#credit.messages - this.#held.size - Math.max(messages, 0)),
+      messages: Math.max(0, free - Math.max(messages, 0)),
       bytes: Math.min(Math.max(0, this.#credit.bytes - this.#heldBytes - bytes), CREDIT_BYTES_MAX),
     }
   }
@@ -249,7 +320,9 @@ export class Subscription {
     for (const held of this.#held.values()) {
       if (held.verdict || held.extending || held.ends - now > Math.min(held.length, this.#lease || Infinity) * (2 / 3))
         continue
-      held.extend(this.#lease).catch((e) => held.lost && this.inbox.box.core.emit('warning', asError(e)))
+      held.extend(this.#lease).catch((e) => {
+        if (held.lost && !this.abandoned.aborted) this.inbox.box.core.emit('warning', asError(e))
+      })
     }
   }
 

@@ -1,44 +1,129 @@
-import { asError } from '../error.js'
-import { Bell } from '../wait.js'
+import { SECOND } from '../../internal/time.js'
+import { Aborted, asError, closed, inRange, SealMQError, usual } from '../error.js'
+import { Bell, ignore, sleep, within } from '../wait.js'
+import type { Held } from './held.js'
 import type { Message } from './message.js'
-import type { SubscribeOptions, Subscription } from './subscription.js'
+import type { Delivered, SubscribeOptions, Subscription } from './subscription.js'
 
-/** Returning acknowledges the message and throwing rejects it, unless the handler has given a verdict itself. */
+/**
+ * Returning acknowledges the message and throwing rejects it, unless the handler has given a verdict itself. To give up
+ * when `message.signal` is aborted, throw: that is no failure.
+ */
 export type Handler = (message: Message) => unknown
 
 export interface WorkOptions extends SubscribeOptions {
   /** How many messages are handled at once: 1 unless set, which keeps their order. */
   concurrency?: number
+  /** Stops it: no handler begins, messages that wait go back, and running handlers have the time of `grace`. */
+  signal?: AbortSignal
+  /**
+   * How many messages the client holds at most until their verdicts are answered. Unless set, it takes a fair share:
+   * one for each handler while they are slow, and about a tenth of a second of work while they are quick.
+   */
+  credit?: number
+  /** The same in sealed bytes. Unless set, 8 MiB with `credit`, and else 32 MiB or 1 MiB for each handler. */
+  creditBytes?: number
+  /**
+   * For how many ms running handlers go on after the stop, before `message.signal` is aborted. What they give up then
+   * goes back as if it had never been delivered. Unless set, 20,000, or four fifths of `stopWithin`. May be `Infinity`.
+   */
+  grace?: number
+  /**
+   * How many ms after the stop the call has ended, even if a handler hangs or no node answers: it fails with `timeout`
+   * then. Up to 2 s before, the messages of handlers that still run go back. Unless set, 5,000 more than `grace`.
+   */
+  stopWithin?: number
 }
 
-/** Runs handlers until the subscription is stopped, and waits for the last of them. */
-export async function work(subscription: Subscription, handler: Handler): Promise<void> {
-  const { emit } = subscription.inbox.box.core
-  const warn = (e: unknown) => emit('warning', asError(e))
+/** Together they stay below the 30 s after which Kubernetes kills a process. */
+const [GRACE, AFTER_GRACE] = [20 * SECOND, 5 * SECOND]
+/** The part of a stop that is kept for giving back the messages of handlers that hang. */
+const LAST_VERDICTS = 2 * SECOND
+/** As good as `Infinity`, and it can be added to. */
+const FOR_EVER = 2 ** 50
+
+/** How long the three parts of a stop last at most. */
+export interface StopTimes {
+  grace: number
+  givingUp: number
+  verdicts: number
+}
+
+export function stopTimes(o: WorkOptions): StopTimes {
+  const bound = inRange('stopWithin', o.stopWithin, 1, Infinity)
+  const grace = Math.min(inRange('grace', o.grace, 0, Infinity) ?? (bound ? bound * 0.8 : GRACE), FOR_EVER)
+  const rest = bound ? bound - grace : AFTER_GRACE
+  if (rest <= 0) throw usual('bad_request', 'the option stopWithin must be longer than grace')
+  const verdicts = Math.min(rest / 2, LAST_VERDICTS)
+  return { grace, givingUp: rest - verdicts, verdicts }
+}
+
+/** Runs handlers until the subscription is stopped, and ends it. */
+export async function work(subscription: Subscription, handler: Handler, times: StopTimes): Promise<void> {
+  const { emit, life } = subscription.inbox.box.core
+  const { stopping, abandoned, options } = subscription
+  const warn = (e: unknown) => abandoned.aborted || emit('warning', asError(e))
   const finished = new Bell()
-  let running = 0
+  const running = new Set<Held>()
+
+  // Handlers do not always pass on the reason of their signal, and some watch that of the whole call.
+  const gaveUp = (held: Held, e: unknown) =>
+    held.signal.aborted ||
+    (stopping.aborted && ((e as Error)?.name === 'AbortError' || (e !== undefined && e === options.signal?.reason)))
 
   // The next handler does not wait for the answer to a verdict.
-  const handle = async (m: Message) => {
-    running++
+  const handle = async ({ message, held }: Delivered) => {
+    running.add(held)
     try {
-      await handler(m)
-      m.ack().catch(warn)
+      await handler(message)
+      if (!held.verdict) void message.ack()
     } catch (e) {
-      emit('failed', e, m)
-      m.reject().catch(warn)
+      const failed = !gaveUp(held, e)
+      if (failed) emit('failed', e, message)
+      if (!held.verdict && !held.lost) (failed ? message.reject() : message.release()).catch(ignore)
     }
-    running--
+    held.answer?.catch(warn)
+    running.delete(held)
+    subscription.finish(held)
     finished.ring()
   }
 
-  try {
-    for (let m; (m = await subscription.next());) {
-      void handle(m)
-      while (running >= subscription.workers) await finished.next()
+  const take = async () => {
+    for (let next; (next = await subscription.next());) {
+      if (stopping.aborted) return next.held.release()
+      void handle(next)
+      while (running.size >= subscription.workers) await finished.next()
     }
-  } finally {
-    await finished.until(() => running === 0)
-    await subscription.end()
+  }
+
+  // The stop does not wait for `take`, which may wait for a node or a handler.
+  take().catch((e) => subscription.stop(asError(e)))
+  await sleep(Infinity, stopping)
+
+  const deadline = performance.now() + times.grace + times.givingUp + times.verdicts
+  const idle = finished.until(() => !running.size)
+  await within(idle, times.grace, life)
+  const why = life.aborted
+    ? closed()
+    : new SealMQError('timeout', 'the grace time is over', { cause: new Aborted(stopping) })
+  for (const held of running) held.interrupt(why)
+  await within(idle, times.givingUp, life)
+  const hanging = running.size
+  for (const held of running) held.release()
+  // Verdicts get their time even if a handler has blocked the event loop until the deadline.
+  await within(subscription.end(), Math.max(deadline - performance.now(), times.verdicts), life)
+  const unsettled = subscription.abandon(why)
+
+  if (subscription.error) throw subscription.error
+  if (unsettled) {
+    const hint = 'Messages that were not settled come again when their leases end'
+    const detail = 'stopped before the cluster had confirmed the last verdicts'
+    throw new SealMQError('timeout', detail, { outcome: 'unknown', hint })
+  }
+  if (hanging && life.aborted) throw closed()
+  if (hanging) {
+    const hint = 'Have handlers throw when message.signal is aborted'
+    const detail = `stopped while handlers were still running (${hanging}), and gave back their messages`
+    throw new SealMQError('timeout', detail, { hint })
   }
 }
