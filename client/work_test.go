@@ -192,6 +192,16 @@ func TestFairShareFollowsThePace(t *testing.T) {
 	})
 }
 
+// A stream that is fast gets more than a period's worth, and no other.
+func TestFastStreamGetsALargerShare(t *testing.T) {
+	for finished, want := range map[int]int{5: 5, 1000: 1000, 2048: 3072, 5000: fairMessages} {
+		w := newWindow(new(workDefaults()))
+		if w.finish(credit{finished, 0}); w.size.messages != want {
+			t.Errorf("%d in a period earn %d, not %d", finished, w.size.messages, want)
+		}
+	}
+}
+
 // The further away the cluster is, the more a worker takes ahead, or its window could not grow.
 func TestPeriodFollowsTheRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

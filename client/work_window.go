@@ -17,6 +17,8 @@ const (
 	// fairMessages and fairBytes bound a fair share, unless the handlers can have more at one time.
 	fairMessages = 8192
 	fairBytes    = 32 << 20
+	// fastFrom is how many messages a period make a fast stream: see earned.
+	fastFrom = 1024
 	// A period lasts for periodTrips round trips, within these bounds.
 	periodTrips             = 8
 	periodLeast, periodMost = 100 * time.Millisecond, 2 * time.Second
@@ -71,9 +73,13 @@ func (w *window) worth(room credit, idle bool) bool {
 func (w *window) finish(c credit) {
 	if w.taken = w.taken.minus(c); w.fair {
 		w.finished = min(w.finished+c.messages, fairMessages)
-		w.size.messages = max(w.size.messages, w.finished)
+		w.size.messages = max(w.size.messages, w.earned())
 	}
 }
+
+// earned returns the size that the messages of this period justify. Those of a fast stream count twice, and so may wait
+// for two periods: there, large deliveries save more than even shares would.
+func (w *window) earned() int { return min(w.finished+max(w.finished-fastFrom, 0), fairMessages) }
 
 // sent and answered time one verdict after the other.
 func (w *window) sent(in *incoming) {
@@ -101,7 +107,7 @@ func (s *subscription) pace() {
 func (s *subscription) endPeriod() {
 	s.mu.Lock()
 	w := &s.window
-	w.size.messages = max(w.least, w.finished, w.size.messages/2)
+	w.size.messages = max(w.least, w.earned(), w.size.messages/2)
 	w.finished, w.pacing = 0, false
 	w.period++
 	if s.isStuck() {

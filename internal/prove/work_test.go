@@ -100,18 +100,28 @@ func TestWorkAgainstPrefetch(t *testing.T) {
 			}
 		}
 		fmt.Println(map[bool]string{false: "a backlog", true: "beside a busy sender"}[beside])
-		var medians []float64
+		best := 1
 		for i, r := range rates {
 			name := fmt.Sprint("Prefetch ", prefetches[i])
 			if i == 0 {
 				name = "Work"
 			}
-			slices.Sort(r)
-			medians = append(medians, (r[len(r)/2]+r[(len(r)-1)/2])/2)
-			fmt.Printf("  %-14s %7.0f a second (%.0f to %.0f)\n", name, medians[i], r[0], r[len(r)-1])
+			fmt.Printf("  %-14s %7.0f a second (%.0f to %.0f)\n", name, median(r), slices.Min(r), slices.Max(r))
+			if i > 0 && median(r) > median(rates[best]) {
+				best = i
+			}
 		}
-		fmt.Printf("  Work / best    %7.2f\n", medians[0]/slices.Max(medians[1:]))
+		ratios := make([]float64, *workRounds) // within each round, because the machine's speed drifts
+		for round := range ratios {
+			ratios[round] = rates[0][round] / rates[best][round]
+		}
+		fmt.Printf("  Work / best    %7.2f (%.2f to %.2f)\n", median(ratios), slices.Min(ratios), slices.Max(ratios))
 	}
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[len(sorted)/2] + sorted[(len(sorted)-1)/2]) / 2
 }
 
 // workRate returns messages a second, from the start of the call until the last one is acknowledged.
