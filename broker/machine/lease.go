@@ -46,7 +46,8 @@ func (c *Lease) Append(dst []byte) []byte {
 }
 
 func (c *Lease) decode(r *codec.Reader, n names) {
-	c.Principal, c.Mailbox, c.Receiver, c.Attempt, c.Lease = n.read(r), r.Array16(), r.Array16(), r.Array16(), r.Array8()
+	c.Principal, c.Mailbox = n.read(r), r.Array16()
+	c.Receiver, c.Attempt, c.Lease = r.Array16(), r.Array16(), r.Array8()
 	c.MaxMessages, c.MaxBytes = uint32(r.Length(1<<32-1)), r.Uvarint()
 	c.EpochLow, c.EpochHigh, c.LeaseMillis = r.U32(), r.U32(), r.U32()
 	if c.Workers = 0; c.withWorkers {
