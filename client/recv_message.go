@@ -124,8 +124,8 @@ func (m *Message) Ack(ctx context.Context) error {
 // AckAll acknowledges several messages together. It returns a result for each message, in the same order; nil means
 // that the message is acknowledged.
 func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
-	if err := c.usable(ctx); err != nil {
-		return slices.Repeat([]error{err}, len(messages))
+	if ctx == nil {
+		return slices.Repeat([]error{errNoContext()}, len(messages))
 	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()
@@ -135,8 +135,12 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 			v.came(i, err)
 			continue
 		}
-		if m.c.recorder != nil {
+		if m.c.recorder != nil { // the test of a handler needs no client
 			v.came(i, m.Ack(ctx))
+			continue
+		}
+		if err := c.usable(ctx); err != nil {
+			v.came(i, err)
 			continue
 		}
 		m.decided.Store(true)
