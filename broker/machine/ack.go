@@ -22,13 +22,17 @@ func (c *Ack) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Ack) decode(r *codec.Reader, n names) {
+func (c *Ack) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
 func (m *Mail) ack(c *Ack, o *Outcome) {
-	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.settle(rows, o, holder{c.Lease, m.hash(c.Principal)}, c.Ranges, fate{done: true})
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	if by := (holder{c.Lease, m.names.hash(c.Principal)}); len(c.Ranges) > 1 || !mb.ackNewest(rows, o, &by, c.Ranges[0]) {
+		mb.settle(rows, o, by, c.Ranges, fate{done: true})
 	}
 }

@@ -27,8 +27,7 @@ type base struct {
 	slab    slab
 	unread  Outcome // gets the outcomes that nobody reads
 
-	names  names
-	hashes map[string][16]byte
+	names names
 
 	raised []uint64      // the entries that raised the group to level 2, to 3 and so on
 	newest atomic.Uint32 // the level after the last entry that was applied
@@ -51,8 +50,8 @@ type base struct {
 type rules interface {
 	// command applies one command to one of the stores.
 	command(kind Kind, r *codec.Reader, o *Outcome)
-	// prefetch is called before each command, with those of the entry that are not applied yet.
-	prefetch(commands codec.Reader, i, count int)
+	// prefetch is called before each command of an entry, with all of them.
+	prefetch(commands []byte, i, count int)
 	// timeMoved is called after replicated time has advanced; from is the old time.
 	timeMoved(from int64)
 	// mayHold reports whether what was applied since the last write may stay in memory for now.
@@ -65,7 +64,7 @@ type rules interface {
 func openBase(stores *storage.Stores, group uint16) (*base, error) {
 	b := &base{
 		transaction: transaction{reader: stores.Reader(group), batch: stores.NewBatch(group)},
-		stores:      stores, number: group, names: names{}, hashes: map[string][16]byte{},
+		stores:      stores, number: group,
 	}
 	var err error
 	if b.inState, b.inKeys, b.now, err = stores.Applied(group); err != nil {
@@ -95,19 +94,6 @@ func (b *base) publish() {
 	}
 	b.applied.Store(&lower)
 	b.timeMillis.Store(b.now)
-}
-
-// hash returns the hash that stands for a principal in rows.
-func (b *base) hash(principal string) [16]byte {
-	h, ok := b.hashes[principal]
-	if !ok {
-		if len(b.hashes) >= maxNames {
-			clear(b.hashes)
-		}
-		h = storage.Hash16(principal)
-		b.hashes[principal] = h
-	}
-	return h
 }
 
 func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules) ([][]Outcome, error) {
@@ -234,8 +220,9 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		out = newOutcomes(count)
 	}
 	b.level = b.levelAt(e.Index)
+	all := e.Data[len(e.Data)-commands.Len():]
 	for i := range count {
-		rules.prefetch(commands, i, count)
+		rules.prefetch(all, i, count)
 		o := &b.unread
 		if b.wantOutcomes {
 			o = &out[i]
@@ -284,7 +271,7 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 
 // decode reads a command and sets the outcome's Code. It returns false if the command does not parse.
 func (b *base) decode(c command, r *codec.Reader, o *Outcome) bool {
-	c.decode(r, b.names)
+	c.decode(r, &b.names)
 	o.Code = codeOf(r.Done())
 	return o.Code == CodeOK
 }

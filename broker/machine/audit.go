@@ -59,7 +59,7 @@ func (c *Audit) ReadFields(r *codec.Reader) {
 	c.Routine, c.Members = r.Length(1) == 1, r.Uvarint()
 }
 
-func (c *Audit) decode(r *codec.Reader, _ names) { c.ReadFields(r) }
+func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
 // AuditState is how the audit log stands. It is never changed, only replaced.
 type AuditState struct {

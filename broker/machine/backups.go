@@ -33,7 +33,7 @@ func (c *BackupsPut) Append(dst []byte) []byte {
 	return frame(c.Row.Append(append(begin(dst, KindBackupsPut), c.LedgerKey[:]...)), start)
 }
 
-func (c *BackupsPut) decode(r *codec.Reader, _ names) {
+func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 	if c.LedgerKey = r.Array32(); c.Row.Decode(r.Rest()) != nil {
 		r.Fail(errRange)
 	}
@@ -68,7 +68,7 @@ func (c *Point) Append(dst []byte) []byte {
 	return frame(append(begin(dst, KindPoint), c.ID[:]...), start)
 }
 
-func (c *Point) decode(r *codec.Reader, _ names) { c.ID = r.Array16() }
+func (c *Point) decode(r *codec.Reader, _ *names) { c.ID = r.Array16() }
 
 // OnPoint is [base.OnChecksum] for entries with a [Point].
 func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }

@@ -27,7 +27,7 @@ func (c *Block) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Block) decode(r *codec.Reader, n names) {
+func (c *Block) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Subject, c.BeforeMillis = n.read(r), string(r.Bytes8()), int64(r.U64())
 	if c.Subject == "" || c.BeforeMillis <= 0 {
 		r.Fail(errRange)
@@ -49,7 +49,7 @@ func (c *Unblock) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Unblock) decode(r *codec.Reader, n names) {
+func (c *Unblock) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Subject = n.read(r), string(r.Bytes8())
 }
 

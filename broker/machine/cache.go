@@ -45,17 +45,19 @@ type slot struct {
 	mailbox *mailbox
 }
 
-func (c *cache) slot(id [16]byte) *slot {
+func (c *cache) slot(id *[16]byte) *slot {
 	mixed := (binary.LittleEndian.Uint64(id[:]) ^ binary.BigEndian.Uint64(id[8:])) * 0x9e3779b97f4a7c15
 	i, _ := bits.Mul64(mixed, uint64(len(c.slots)))
 	return &c.slots[i]
 }
 
 // find returns a mailbox by its id, nil if it is not in the cache. It reads nothing of the mailbox itself.
-func (c *cache) find(id [16]byte) *mailbox {
-	s := c.slot(id)
-	if s.mailbox == nil || s.id != id {
-		*s = slot{id, c.byID[id]}
+func (c *cache) find(id [16]byte) *mailbox { return c.findIn(c.slot(&id), &id) }
+
+// findIn is find for a caller that has the slot of the id.
+func (c *cache) findIn(s *slot, id *[16]byte) *mailbox {
+	if s.mailbox == nil || s.id != *id {
+		*s = slot{*id, c.byID[*id]}
 	}
 	return s.mailbox
 }
@@ -64,7 +66,7 @@ func (c *cache) insert(mb *mailbox) {
 	if 4*len(c.byID) > len(c.slots) {
 		c.slots = make([]slot, 2*len(c.slots))
 	}
-	c.byID[mb.row.ID], *c.slot(mb.row.ID) = mb, slot{mb.row.ID, mb}
+	c.byID[mb.row.ID], *c.slot(&mb.row.ID) = mb, slot{mb.row.ID, mb}
 	c.byNumber[mb.number] = mb
 	mb.cost = mb.measure()
 	c.cost += mb.cost
@@ -75,7 +77,7 @@ func (c *cache) remove(mb *mailbox) {
 	if c.byID[mb.row.ID] == mb {
 		delete(c.byID, mb.row.ID)
 	}
-	*c.slot(mb.row.ID) = slot{}
+	*c.slot(&mb.row.ID) = slot{}
 	delete(c.byNumber, mb.number)
 	c.cost -= mb.cost
 	c.unlink(mb)

@@ -53,7 +53,7 @@ func TestPackedMailboxes(t *testing.T) {
 		} else {
 			mb = m.mailboxNumbered(i + 1)
 		}
-		if s, ok := mb.sessions.find(sessionID(i)); !ok || s.sender != m.hash("sender") {
+		if s, ok := mb.sessions.find(sessionID(i)); !ok || s.sender != m.names.hash("sender") {
 			t.Errorf("the session of mailbox %d is not known: %+v", i, s)
 		}
 		if m.packed.rows[boxID(i)] != nil || m.cache.byID[boxID(i)] != mb {

@@ -28,7 +28,7 @@ func (c *Cancel) Append(dst []byte) []byte {
 	return frame(appendRanges(dst, c.Ranges), start)
 }
 
-func (c *Cancel) decode(r *codec.Reader, n names) {
+func (c *Cancel) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 	c.IDs = c.IDs[:0]
 	for range r.Count(MaxRangeMessages, 16) {
@@ -54,7 +54,7 @@ func (m *Mail) cancel(c *Cancel, o *Outcome) {
 	if len(c.Ranges) > 0 {
 		mb.change(rows, o, c.Ranges, CodeNotFound, cancel)
 	}
-	sender := m.hash(c.Principal)
+	sender := m.names.hash(c.Principal)
 	for _, id := range c.IDs {
 		code := CodeNotFound
 		if a := mb.aside.sent(rows, senderID(sender, id)); a != nil && a.isPiece() {

@@ -28,7 +28,7 @@ func (c *CertificatePut) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *CertificatePut) decode(r *codec.Reader, n names) {
+func (c *CertificatePut) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Key, c.UntilMillis = n.read(r), r.Array16(), int64(r.U64())
 	c.Certificate = r.Bytes(MaxCertificateBytes)
 	if c.UntilMillis <= 0 || len(c.Certificate) == 0 {

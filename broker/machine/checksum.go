@@ -16,7 +16,7 @@ func (c *Checksum) Append(dst []byte) []byte {
 	return frame(begin(dst, KindChecksum), start)
 }
 
-func (c *Checksum) decode(*codec.Reader, names) {}
+func (c *Checksum) decode(*codec.Reader, *names) {}
 
 // OnChecksum makes Apply call fn after every entry with a [Checksum], with the index of the entry and the rows as they
 // are after it. fn must not block, and must see to it that done is closed soon. A replica does not call fn if one of

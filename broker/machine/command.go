@@ -119,32 +119,11 @@ func appendPrincipal(dst []byte, principal string) []byte {
 	return append(dst, principal...)
 }
 
-// names keeps one string for each principal that commands name, so that reading a command allocates nothing.
-type names map[string]string
-
-// maxNames bounds each table of principals. A full table is emptied: active principals are soon back in it.
-const maxNames = 16_384
-
-func (n names) read(r *codec.Reader) string {
-	b := r.Bytes8()
-	if s, ok := n[string(b)]; ok {
-		return s
-	}
-	s := string(b)
-	if n != nil && len(s) > 0 {
-		if len(n) >= maxNames {
-			clear(n)
-		}
-		n[s] = s
-	}
-	return s
-}
-
 // command is what every type of command implements. Append appends the command to an entry, and decode reads it back.
 // decode reuses the slices of its receiver. What it reads shares memory with the input.
 type command interface {
 	Append(dst []byte) []byte
-	decode(r *codec.Reader, n names)
+	decode(r *codec.Reader, n *names)
 }
 
 // headBytes is the size of a command's kind and version.

@@ -149,7 +149,7 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	}
 }
 
-func (c *Control) prefetch(codec.Reader, int, int) {}
+func (c *Control) prefetch([]byte, int, int) {}
 
 func (c *Control) timeMoved(from int64) { c.audit.timeMoved(from) }
 

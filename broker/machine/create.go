@@ -33,7 +33,7 @@ func (c *MailboxCreate) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *MailboxCreate) decode(r *codec.Reader, n names) {
+func (c *MailboxCreate) decode(r *codec.Reader, n *names) {
 	c.Principal = n.read(r)
 	count := r.Count(MaxCreateItems, 17)
 	c.Items = c.Items[:0]
@@ -89,7 +89,7 @@ func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added
 	m.group.NextMailbox++
 	m.groupDirty = true
 	m.batch.AddMailbox(row)
-	m.owners.add(m.hash(row.Owner), 1)
+	m.owners.add(m.names.hash(row.Owner), 1)
 	m.byName[row.Name] = true
 	delete(m.deleted, row.ID)
 	state := storage.NewMailboxState()

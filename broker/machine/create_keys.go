@@ -43,7 +43,7 @@ func (c *CreateWithKeys) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *CreateWithKeys) decode(r *codec.Reader, n names) {
+func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Identity, c.Lineage = n.read(r), r.Array32(), r.Bytes(lineage.MaxBytes)
 	c.Items = make([]MailboxWithKeys, r.Count(MaxCreateItems, 2+16+2+32+3))
 	for i := range c.Items {

@@ -17,7 +17,7 @@ func (c *MailboxDelete) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *MailboxDelete) decode(r *codec.Reader, n names) {
+func (c *MailboxDelete) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 }
 
@@ -27,7 +27,7 @@ func (m *Mail) mailboxDelete(c *MailboxDelete, o *Outcome) {
 		return
 	}
 	mb.delete(rows)
-	m.owners.add(m.hash(mb.row.Owner), -1)
+	m.owners.add(m.names.hash(mb.row.Owner), -1)
 	m.cache.remove(mb)
 	mb.deleted = true
 	m.byName[mb.row.Name] = false

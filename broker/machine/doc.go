@@ -10,7 +10,8 @@
 //	mailbox, mailbox_*           a mailbox in memory, which commands change only through its verbs
 //	keyed*, headers, tick        what all mailboxes share: keyed ids, session headers, expiry
 //	decide                       the one decision about rights
-//	cache*, prefetch, writeout   what stays in memory, and for how long
+//	cache*, names, writeout      what stays in memory, and for how long
+//	prefetch                     what the processor is asked to load before it is needed
 //
 // Laws:
 //

@@ -53,7 +53,7 @@ func readEntry(data []byte) (h entryHeader, commands codec.Reader, count int, er
 	for r.Len() > 0 {
 		before := r.Len()
 		r.Bytes(len(data))
-		prefetchLater(r, before-r.Len())
+		prefetchLater(&r, before-r.Len())
 		count++
 	}
 	return h, commands, count, r.Done()

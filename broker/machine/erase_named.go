@@ -18,7 +18,7 @@ func (c *EraseNamed) Append(dst []byte) []byte {
 	return frame(append(dst, c.Audited[:]...), start)
 }
 
-func (c *EraseNamed) decode(r *codec.Reader, n names) {
+func (c *EraseNamed) decode(r *codec.Reader, n *names) {
 	c.Erase.decode(r, n)
 	c.NameHash, c.Audited = r.Array32(), r.Array16()
 }

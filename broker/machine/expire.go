@@ -18,7 +18,7 @@ func (c *Expire) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Expire) decode(r *codec.Reader, _ names) {
+func (c *Expire) decode(r *codec.Reader, _ *names) {
 	c.Mailbox = r.Array16()
 	c.Ranges = readRanges(r, c.Ranges)
 }

@@ -23,13 +23,13 @@ func (c *Extend) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Extend) decode(r *codec.Reader, n names) {
+func (c *Extend) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Lease, c.LeaseMillis = n.read(r), r.Array16(), r.Array8(), r.U32()
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
 func (m *Mail) extend(c *Extend, o *Outcome) {
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.extend(rows, o, holder{c.Lease, m.hash(c.Principal)}, c.Ranges, m.now+mb.leaseMillis(c.LeaseMillis))
+		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c.Ranges, m.now+mb.leaseMillis(c.LeaseMillis))
 	}
 }

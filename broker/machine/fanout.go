@@ -33,7 +33,7 @@ func (c *Fanout) Append(dst []byte) []byte {
 }
 
 // decode reads the command. The offsets of the items' records count from the start of its fields.
-func (c *Fanout) decode(r *codec.Reader, n names) {
+func (c *Fanout) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Shared = r.Bytes(r.Len())
 	c.sharedAt = uint32(whole - r.Len() - len(c.Shared))

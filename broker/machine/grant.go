@@ -48,7 +48,7 @@ func (c *GrantAdd) appendFields(dst []byte) []byte {
 	return codec.AppendBytes8(dst, []byte(c.Resource))
 }
 
-func (c *GrantAdd) decode(r *codec.Reader, n names) {
+func (c *GrantAdd) decode(r *codec.Reader, n *names) {
 	c.Principal, c.ID = n.read(r), r.Array8()
 	c.Subject, c.Actions, c.Resource = string(r.Bytes8()), Actions(r.U32()), string(r.Bytes8())
 	switch {
@@ -74,7 +74,7 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *GrantRemove) decode(r *codec.Reader, n names) { c.Principal, c.ID = n.read(r), r.Array8() }
+func (c *GrantRemove) decode(r *codec.Reader, n *names) { c.Principal, c.ID = n.read(r), r.Array8() }
 
 func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{

@@ -18,7 +18,7 @@ func (c *GrantLimited) Append(dst []byte) []byte {
 	return frame(c.Limits.Append(c.appendFields(begin(dst, KindGrantLimited))), len(dst))
 }
 
-func (c *GrantLimited) decode(r *codec.Reader, n names) {
+func (c *GrantLimited) decode(r *codec.Reader, n *names) {
 	c.GrantAdd.decode(r, n)
 	if c.Limits.Read(r); c.Actions&ActionSend == 0 {
 		r.Fail(errRange)

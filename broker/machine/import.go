@@ -64,7 +64,7 @@ const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
 // importLink is set in the reason of death of an item that has a link.
 const importLink = 0x80
 
-func (c *Import) decode(r *codec.Reader, n names) {
+func (c *Import) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
 	c.Sessions, c.Items = readSessions(r, c.Sessions), c.Items[:0]

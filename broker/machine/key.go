@@ -26,7 +26,7 @@ func (c *KeyPut) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *KeyPut) decode(r *codec.Reader, _ names) {
+func (c *KeyPut) decode(r *codec.Reader, _ *names) {
 	c.Mailbox, c.Generation, c.Key = r.Array16(), r.U32(), r.Array32()
 }
 
@@ -44,7 +44,7 @@ func (c *KeyDelete) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *KeyDelete) decode(r *codec.Reader, _ names) { c.Mailbox = r.Array16() }
+func (c *KeyDelete) decode(r *codec.Reader, _ *names) { c.Mailbox = r.Array16() }
 
 func (m *Mail) keyPut(c *KeyPut, o *Outcome) {
 	o.Mailbox = c.Mailbox

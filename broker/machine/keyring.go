@@ -29,7 +29,7 @@ func (c *KeyringPut) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *KeyringPut) decode(r *codec.Reader, n names) {
+func (c *KeyringPut) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Version = n.read(r), r.Array16(), r.Uvarint()
 	c.Keyring = r.Bytes(MaxKeyringBytes)
 	if c.Version == 0 || len(c.Keyring) == 0 {

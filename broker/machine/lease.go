@@ -45,7 +45,7 @@ func (c *Lease) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Lease) decode(r *codec.Reader, n names) {
+func (c *Lease) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 	c.Receiver, c.Attempt, c.Lease = r.Array16(), r.Array16(), r.Array8()
 	c.MaxMessages, c.MaxBytes = uint32(r.Length(1<<32-1)), r.Uvarint()
@@ -63,7 +63,7 @@ func (c *Lease) decode(r *codec.Reader, n names) {
 func (m *Mail) lease(c *Lease, o *Outcome) {
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
 		mb.receiving = m.cache.leased
-		mb.give(rows, o, c, m.hash(c.Principal))
+		mb.give(rows, o, c, m.names.hash(c.Principal))
 	}
 }
 

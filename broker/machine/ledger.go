@@ -22,7 +22,7 @@ func (c *Erase) Append(dst []byte) []byte {
 	return frame(append(codec.AppendU16(dst, c.Group), c.Mailbox[:]...), start)
 }
 
-func (c *Erase) decode(r *codec.Reader, n names) {
+func (c *Erase) decode(r *codec.Reader, n *names) {
 	if c.Principal, c.Group, c.Mailbox = n.read(r), r.U16(), r.Array16(); c.Group == controlGroup {
 		r.Fail(errRange)
 	}

@@ -54,7 +54,7 @@ func (c *Raise) Append(dst []byte) []byte {
 	return frame(append(begin(dst, KindRaise), c.Level), start)
 }
 
-func (c *Raise) decode(r *codec.Reader, _ names) {
+func (c *Raise) decode(r *codec.Reader, _ *names) {
 	if c.Level = r.U8(); c.Level == 0 {
 		r.Fail(errRange)
 	}

@@ -14,7 +14,7 @@ import "github.com/sealmq/sealmq/storage"
 //	expire   removes messages whose not-after has passed
 //
 // The verbs change the state of a message only through append and move, which also update every count that depends on
-// it.
+// it. The two exceptions are in mailbox_shortcut.go.
 type mailbox struct {
 	// The fields that every message needs come first and side by side. With many mailboxes, the processor's nearer
 	// caches have little of each.

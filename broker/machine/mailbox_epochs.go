@@ -127,6 +127,10 @@ func (es *keyEpochs) canAdd(epoch uint32) bool {
 // add adds an epoch unless it is there. The first message of a new epoch will get the number fresh. add returns false
 // if there are too many epochs.
 func (es *keyEpochs) add(epoch uint32, fresh uint64) bool {
+	if len(es.list) == 0 {
+		es.list = append(es.list, storage.EpochState{Epoch: epoch, Fresh: fresh})
+		return true
+	}
 	i, ok := es.index(epoch)
 	if ok {
 		return true
@@ -140,6 +144,10 @@ func (es *keyEpochs) add(epoch uint32, fresh uint64) bool {
 
 // drop removes an epoch that has no live messages any more.
 func (es *keyEpochs) drop(epoch uint32) {
+	if len(es.list) == 1 && es.list[0].Epoch == epoch && len(es.returned) == 0 {
+		es.list = es.list[:0]
+		return
+	}
 	if i, ok := es.index(epoch); ok {
 		es.list = slices.Delete(es.list, i, i+1)
 	}

@@ -107,15 +107,17 @@ func (mb *mailbox) earliest(rows mailboxRows, l *lease) int64 {
 // pick leases messages until the command has enough, or no more are ready.
 func (g *giving) pick() {
 	mb := g.mailbox
-	g.picking = mb.picking(g.rows, g.keys)
-	for g.left > 0 && !g.full && g.rows.err == nil {
-		p, seqs := g.next(g.left)
-		if p == nil {
-			break
+	if !g.pickNewest() {
+		g.picking = mb.picking(g.rows, g.keys)
+		for g.left > 0 && !g.full && g.rows.err == nil {
+			p, seqs := g.next(g.left)
+			if p == nil {
+				break
+			}
+			g.take(p, seqs)
 		}
-		g.take(p, seqs)
+		mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
 	}
-	mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
 	if g.given > 0 && g.rows.level >= setsAside {
 		mb.leaveBehind(g.rows, g.highest)
 	}

@@ -37,8 +37,8 @@ func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended stor
 }
 
 // move gives the messages of a piece the state of to, and updates every count that depends on states. All of them must
-// be in the state that piece has. Messages change their state in no other way. Those that become delayed or dead leave
-// the line.
+// be in the state that piece has. Messages change their state in no other way, but for the shortcuts, which must follow
+// every change here. Those that become delayed or dead leave the line.
 func (mb *mailbox) move(rows mailboxRows, p *page, piece, to storage.Span) {
 	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead
 	mb.moveTo(rows, p, piece, to, p.aside != nil || leaves && rows.level >= setsAside)

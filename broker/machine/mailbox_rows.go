@@ -29,6 +29,7 @@ type shared struct {
 	sharers, sharedStored uint64
 
 	sessionCodes []Code // memory that each send uses again
+	longWay      bool   // tests turn the shortcuts off
 }
 
 // gone marks a deleted row in shared.expiry.

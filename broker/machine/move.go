@@ -35,7 +35,7 @@ func (c *Move) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Move) decode(r *codec.Reader, n names) {
+func (c *Move) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.To = n.read(r), r.Array16(), MoveTo(r.U8())
 	if c.To != MoveReady && c.To != MoveRemoved {
 		r.Fail(errUnsupported)

@@ -50,7 +50,7 @@ func (c *Nack) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Nack) decode(r *codec.Reader, n names) {
+func (c *Nack) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Lease = n.read(r), r.Array16(), r.Array8()
 	c.Reason, c.DelayMillis = NackReason(r.U8()), r.U32()
 	if c.Reason < NackNoKey || c.Reason > NackFinal {
@@ -75,5 +75,5 @@ func (m *Mail) nack(c *Nack, o *Outcome) {
 	if c.DelayMillis > 0 {
 		f.dueMillis = m.now + min(int64(c.DelayMillis), MaxDelayMillis)
 	}
-	mb.settle(rows, o, holder{c.Lease, m.hash(c.Principal)}, c.Ranges, f)
+	mb.settle(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c.Ranges, f)
 }

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"encoding/binary"
+
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
@@ -22,86 +24,89 @@ const (
 
 // prefetching is the commands of an entry whose memory is on its way.
 type prefetching struct {
-	rest     codec.Reader // the commands behind them
+	next     int // where the command behind them begins
 	commands [4 * linkAhead]mailboxAhead
 }
 
 // mailboxAhead is a mailbox that a command will use.
 type mailboxAhead struct {
-	*mailbox // nil if it is not in the cache
-	id       [16]byte
+	*mailbox       // nil if it is not in the cache
+	slot     *slot // nil if there is no command, or it is too short to name a mailbox
 	kind     Kind
-	sender   []byte
-	rest     codec.Reader // of the command
+	sender   int // where the command has its principal
+	id, end  int // where it has the mailbox's id, and where it ends
 }
 
-// prefetch is called before command i of an entry that has count of them. commands begins with that one.
-func (m *Mail) prefetch(commands codec.Reader, i, count int) {
+// prefetch is called before command i of an entry that has count of them. Their framing has been checked.
+func (m *Mail) prefetch(commands []byte, i, count int) {
 	p := &m.prefetching
 	if i == 0 {
-		p.rest = commands
+		*p = prefetching{}
 	}
-	if i == count-1 {
-		*p = prefetching{} // or it would keep the entry in memory
-		return
-	}
-	if len(m.cache.byID) < prefetchFrom {
+	if count == 1 || len(m.cache.byID) < prefetchFrom {
 		return
 	}
 	if i == 0 {
 		for before := range 4 * linkAhead {
-			m.prefetchStep(uint(before))
+			m.prefetchStep(commands, uint(before))
 		}
 	}
-	m.prefetchStep(uint(i))
+	m.prefetchStep(commands, uint(i))
 }
 
 // prefetchStep takes in one more command, and follows a link for three earlier ones.
-func (m *Mail) prefetchStep(step uint) {
+func (m *Mail) prefetchStep(commands []byte, step uint) {
 	p := &m.prefetching
-	at := func(links uint) *mailboxAhead { return &p.commands[(step-links*linkAhead)%uint(len(p.commands))] }
-	if a := at(3); a.mailbox != nil && len(a.line.pages) > 0 {
+	const ring = uint(len(p.commands))
+	if a := &p.commands[(step-3*linkAhead)%ring]; a.mailbox != nil && len(a.line.pages) > 0 {
 		a.prefetchPage(a.line.pages[len(a.line.pages)-1])
 	}
-	if a := at(2); a.mailbox != nil {
-		a.prefetchParts()
-		if id, keyed := firstKeyedID(a.kind, &a.rest); keyed {
-			m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: m.hashes[string(a.sender)], ID: id})
+	if a := &p.commands[(step-2*linkAhead)%ring]; a.mailbox != nil {
+		rest := commands[a.id+16 : a.end]
+		if a.prefetchParts(rest); a.kind == KindSend && m.ids.len() > 0 {
+			if id, keyed := firstKeyedID(rest); keyed {
+				sender := m.names.known[string(commands[a.sender+1:a.id])].hash
+				m.ids.prefetch(&storage.KeyedID{Mailbox: a.number, Sender: sender, ID: id})
+			}
 		}
 	}
-	if a := at(1); a.kind != 0 {
-		if a.mailbox = m.cache.find(a.id); a.kind == KindSend {
+	if a := &p.commands[(step-linkAhead)%ring]; a.slot != nil {
+		if a.mailbox = m.cache.findIn(a.slot, (*[16]byte)(commands[a.id:])); a.kind == KindSend {
 			prefetch.Value(a.mailbox)
 		} else if a.mailbox != nil {
 			prefetch.Before(a.mailbox, &a.room.sessions)
 		}
 	}
-	a := at(0)
-	if a.mailbox, a.kind = nil, 0; p.rest.Len() > 0 {
-		command := p.rest.Bytes(p.rest.Len())
-		prefetch.Slice(command[:min(len(command), commandHead)])
-		a.rest = codec.NewReader(command)
-		a.kind, _ = readHead(&a.rest)
-		a.sender, a.id = a.rest.Bytes8(), a.rest.Array16()
-		prefetch.Value(m.cache.slot(a.id))
+	a := &p.commands[step%ring]
+	a.mailbox, a.slot = nil, nil
+	length, n := binary.Uvarint(commands[p.next:])
+	start := p.next + n
+	if p.next = start + int(length); length <= headBytes {
+		return
+	}
+	a.kind, a.sender, a.end = Kind(commands[start]), start+headBytes, p.next
+	if a.id = a.sender + 1 + int(commands[a.sender]); a.id+16 <= a.end {
+		a.slot = m.cache.slot((*[16]byte)(commands[a.id:]))
+		prefetch.Value(a.slot)
+	}
+	if length > commandHead { // shorter ones follow each other so closely that the processor notices by itself
+		prefetch.Slice(commands[a.end:min(a.end+commandHead, len(commands))])
 	}
 }
 
-// prefetchParts asks for what the mailbox points to.
-func (a *mailboxAhead) prefetchParts() {
+// prefetchParts asks for what the mailbox points to. rest is the command behind the mailbox's id.
+func (a *mailboxAhead) prefetchParts(rest []byte) {
 	if a.settings != defaultSettings {
 		prefetch.Value(a.settings)
 	}
 	if n := len(a.line.pages); n > 0 {
 		prefetch.Value(a.line.pages[n-1])
 	}
-	if a.kind != KindSend {
+	if a.kind != KindSend || len(rest) < 8 {
 		return
 	}
-	rest := a.rest
-	id := rest.Array8()
 	for i := range a.producers.inline {
-		if p := &a.producers.inline[i]; p.id.producer == id {
+		if p := &a.producers.inline[i]; p.id.producer == [8]byte(rest) {
 			prefetch.End(p.Runs, 1)
 		}
 	}
@@ -128,12 +133,10 @@ func (k *keyedIDs) prefetch(id *storage.KeyedID) {
 	k.filters[1].prefetch(h)
 }
 
-// firstKeyedID returns the id of a send's first message if that is a keyed one. r must be right after the mailbox of
-// the command. Sends with new sessions are rare, so firstKeyedID ignores them.
-func firstKeyedID(kind Kind, r *codec.Reader) (id [16]byte, ok bool) {
-	if kind != KindSend {
-		return id, false
-	}
+// firstKeyedID returns the id of a send's first message if that is a keyed one. rest is the command behind the
+// mailbox's id. Sends with new sessions are rare, so firstKeyedID ignores them.
+func firstKeyedID(rest []byte) (id [16]byte, ok bool) {
+	r := codec.NewReader(rest)
 	r.Take(8)   // producer
 	r.Uvarint() // lowest
 	if r.Uvarint() > 0 {
@@ -148,8 +151,9 @@ func firstKeyedID(kind Kind, r *codec.Reader) (id [16]byte, ok bool) {
 }
 
 // prefetchLater asks for the head of a later command or item in r. Most have the length of the one before.
-func prefetchLater(r codec.Reader, length int) {
-	if rest, at := r.Rest(), 4*length; at+commandHead < len(rest) {
-		prefetch.Slice(rest[at : at+commandHead])
+func prefetchLater(r *codec.Reader, length int) {
+	if at := 4 * length; length > commandHead && at+commandHead < r.Len() {
+		ahead := *r
+		prefetch.Slice(ahead.Rest()[at : at+commandHead])
 	}
 }

@@ -36,7 +36,7 @@ func (c *KeyRecordPublish) appendFields(dst []byte) []byte {
 	return codec.AppendBytes(dst, c.Record)
 }
 
-func (c *KeyRecordPublish) decode(r *codec.Reader, n names) {
+func (c *KeyRecordPublish) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Version = n.read(r), r.Array16(), r.Uvarint()
 	c.Previous, c.Hash, c.Identity = r.Array32(), r.Array32(), r.Array32()
 	c.Record = r.Bytes(MaxKeyRecordBytes)

@@ -32,7 +32,7 @@ func (c *KeyRecordProven) Append(dst []byte) []byte {
 	return frame(codec.AppendU64(dst, uint64(c.ReplacesMillis)), start)
 }
 
-func (c *KeyRecordProven) decode(r *codec.Reader, n names) {
+func (c *KeyRecordProven) decode(r *codec.Reader, n *names) {
 	c.KeyRecordPublish.decode(r, n)
 	c.Lineage, c.ReplacesMillis = r.Bytes(lineage.MaxBytes), int64(r.U64())
 }

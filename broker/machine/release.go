@@ -21,7 +21,7 @@ func (c *Release) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *Release) decode(r *codec.Reader, n names) {
+func (c *Release) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Receiver = n.read(r), r.Array16(), r.Array16()
 }
 
@@ -32,7 +32,7 @@ func (m *Mail) release(c *Release, o *Outcome) {
 	}
 	var principal [16]byte // zero stands for all principals
 	if c.Principal != "" {
-		principal = m.hash(c.Principal)
+		principal = m.names.hash(c.Principal)
 	}
 	mb.release(rows, o, c.Receiver, principal)
 }

@@ -13,7 +13,7 @@ type Restored struct{}
 // Append appends the command to an entry.
 func (c *Restored) Append(dst []byte) []byte { return frame(begin(dst, KindRestored), len(dst)) }
 
-func (c *Restored) decode(*codec.Reader, names) {}
+func (c *Restored) decode(*codec.Reader, *names) {}
 
 // Open lets clients into a restored cluster.
 type Open struct{ Principal string }
@@ -23,7 +23,7 @@ func (c *Open) Append(dst []byte) []byte {
 	return frame(appendPrincipal(begin(dst, KindOpen), c.Principal), len(dst))
 }
 
-func (c *Open) decode(r *codec.Reader, n names) { c.Principal = n.read(r) }
+func (c *Open) decode(r *codec.Reader, n *names) { c.Principal = n.read(r) }
 
 func (t *transaction) setClosed(closed bool) {
 	if t.restored.Closed != closed {
@@ -43,7 +43,7 @@ func (c *Discard) Append(dst []byte) []byte {
 	return frame(appendRanges(append(begin(dst, KindDiscard), c.Mailbox[:]...), c.Ranges), len(dst))
 }
 
-func (c *Discard) decode(r *codec.Reader, _ names) {
+func (c *Discard) decode(r *codec.Reader, _ *names) {
 	c.Mailbox, c.Ranges = r.Array16(), readRanges(r, c.Ranges)
 }
 

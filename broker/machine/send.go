@@ -185,7 +185,7 @@ const leastItem = 2 + 1 + 4 + 4 + 16 + 1 + 1
 
 // decode reads the command. The offsets of the items' records count from where r is when decode is called: the start of
 // the command's fields. sending.add makes them count from the start of the entry.
-func (c *Send) decode(r *codec.Reader, n names) {
+func (c *Send) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Producer, c.Lowest = n.read(r), r.Array16(), r.Array8(), r.Uvarint()
 	c.NewSessions = readSessions(r, c.NewSessions)
@@ -204,7 +204,9 @@ func (c *Send) decode(r *codec.Reader, n names) {
 	for i := range c.Items {
 		before := r.Len()
 		c.Items[i].decode(r, c, whole)
-		prefetchLater(*r, before-r.Len())
+		if i+4 < count {
+			prefetchLater(r, before-r.Len())
+		}
 	}
 	if c.Principal == "" || count == 0 || c.withRules && r.Err() == nil && c.kind() == KindSend {
 		r.Fail(errRange)
@@ -288,6 +290,6 @@ func checkOptions(r *codec.Reader, area []byte) {
 func (m *Mail) send(c *Send, o *Outcome) {
 	m.setClosed(false)
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.store(rows, o, c, m.hash(c.Principal))
+		mb.store(rows, o, c, m.names.hash(c.Principal))
 	}
 }

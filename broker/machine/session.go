@@ -54,7 +54,7 @@ func (c *SessionPut) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-func (c *SessionPut) decode(r *codec.Reader, n names) {
+func (c *SessionPut) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 	c.Items = readSessions(r, c.Items)
 	if c.Principal == "" || len(c.Items) == 0 {
@@ -67,7 +67,7 @@ func (m *Mail) sessionPut(c *SessionPut, o *Outcome) {
 	if mb == nil {
 		return
 	}
-	sender := m.hash(c.Principal)
+	sender := m.names.hash(c.Principal)
 	for i := range c.Items {
 		o.answer(mb.sessions.put(rows, sender, &c.Items[i], mb.line.next), 1)
 	}

@@ -27,7 +27,7 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 	return frame(appendSettings(dst, c.Settings, c.SignedLife), start)
 }
 
-func (c *MailboxSet) decode(r *codec.Reader, n names) {
+func (c *MailboxSet) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 	if c.Settings, c.SignedLife = readSettings(r, c.Settings); len(c.Settings) == 0 {
 		r.Fail(errRange)

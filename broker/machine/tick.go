@@ -19,7 +19,7 @@ func (c *Tick) Append(dst []byte) []byte {
 	return frame(begin(dst, KindTick), start)
 }
 
-func (c *Tick) decode(*codec.Reader, names) {}
+func (c *Tick) decode(*codec.Reader, *names) {}
 
 func (m *Mail) tick(o *Outcome) {
 	m.dropWindows()

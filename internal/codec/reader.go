@@ -21,18 +21,19 @@ var (
 // So a decoder may read all its fields and then check [Reader.Err] or [Reader.Done] once. Byte slices that it returns
 // are parts of the input.
 type Reader struct {
-	rest []byte
-	err  error
+	input []byte // nil after a failure
+	at    int    // moving an index costs less than moving a slice, which the garbage collector has to watch
+	err   error
 }
 
 // NewReader returns a Reader of b, which it does not copy.
-func NewReader(b []byte) Reader { return Reader{rest: b} }
+func NewReader(b []byte) Reader { return Reader{input: b} }
 
 // Err returns the first failure.
 func (r *Reader) Err() error { return r.err }
 
 // Len returns how many bytes have not been read, 0 after a failure.
-func (r *Reader) Len() int { return len(r.rest) }
+func (r *Reader) Len() int { return len(r.input) - r.at }
 
 // Fail makes the Reader fail with err unless it already has. A decoder uses it for a value that parses but that the
 // format forbids.
@@ -40,12 +41,12 @@ func (r *Reader) Fail(err error) {
 	if r.err == nil {
 		r.err = err
 	}
-	r.rest = nil
+	r.input, r.at = nil, 0
 }
 
 // Done returns the first failure, or [ErrTrailing] if bytes are left.
 func (r *Reader) Done() error {
-	if r.err == nil && len(r.rest) != 0 {
+	if r.err == nil && r.Len() != 0 {
 		r.Fail(ErrTrailing)
 	}
 	return r.err
@@ -53,80 +54,84 @@ func (r *Reader) Done() error {
 
 // Take returns the next n bytes without copying them, and nil on failure or if n is 0.
 func (r *Reader) Take(n int) []byte {
-	if r.err != nil || n == 0 {
+	if n == 0 {
 		return nil
 	}
-	if n < 0 || n > len(r.rest) {
+	if uint(n) > uint(len(r.input)-r.at) {
 		r.Fail(ErrShort)
 		return nil
 	}
-	b := r.rest[:n:n]
-	r.rest = r.rest[n:]
-	return b
+	r.at += n
+	return r.input[r.at-n : r.at : r.at]
 }
 
 // Rest returns everything that is left.
-func (r *Reader) Rest() []byte { return r.Take(len(r.rest)) }
+func (r *Reader) Rest() []byte { return r.Take(r.Len()) }
 
 // U8 reads one byte.
 func (r *Reader) U8() uint8 {
-	if len(r.rest) < 1 {
+	at := r.at
+	if uint(at) >= uint(len(r.input)) {
 		r.Fail(ErrShort)
 		return 0
 	}
-	v := r.rest[0]
-	r.rest = r.rest[1:]
-	return v
+	r.at = at + 1
+	return r.input[at]
 }
 
 // U16 reads two bytes, big-endian.
 func (r *Reader) U16() uint16 {
-	if len(r.rest) < 2 {
+	rest := r.input[r.at:]
+	if len(rest) < 2 {
 		r.Fail(ErrShort)
 		return 0
 	}
-	v := binary.BigEndian.Uint16(r.rest)
-	r.rest = r.rest[2:]
-	return v
+	r.at += 2
+	return binary.BigEndian.Uint16(rest)
 }
 
 // U32 reads four bytes, big-endian.
 func (r *Reader) U32() uint32 {
-	if len(r.rest) < 4 {
+	rest := r.input[r.at:]
+	if len(rest) < 4 {
 		r.Fail(ErrShort)
 		return 0
 	}
-	v := binary.BigEndian.Uint32(r.rest)
-	r.rest = r.rest[4:]
-	return v
+	r.at += 4
+	return binary.BigEndian.Uint32(rest)
 }
 
 // U64 reads eight bytes, big-endian.
 func (r *Reader) U64() uint64 {
-	if len(r.rest) < 8 {
+	rest := r.input[r.at:]
+	if len(rest) < 8 {
 		r.Fail(ErrShort)
 		return 0
 	}
-	v := binary.BigEndian.Uint64(r.rest)
-	r.rest = r.rest[8:]
-	return v
+	r.at += 8
+	return binary.BigEndian.Uint64(rest)
 }
 
 // Array8 reads 8 bytes, the size of our short ids.
 func (r *Reader) Array8() (v [8]byte) {
-	binary.BigEndian.PutUint64(v[:], r.U64())
-	return v
+	rest := r.input[r.at:]
+	if len(rest) < 8 {
+		r.Fail(ErrShort)
+		return v
+	}
+	r.at += 8
+	return [8]byte(rest)
 }
 
 // Array16 reads 16 bytes, the size of our ids.
 func (r *Reader) Array16() (v [16]byte) {
-	if len(r.rest) < 16 {
+	rest := r.input[r.at:]
+	if len(rest) < 16 {
 		r.Fail(ErrShort)
 		return v
 	}
-	v = [16]byte(r.rest)
-	r.rest = r.rest[16:]
-	return v
+	r.at += 16
+	return [16]byte(rest)
 }
 
 // Array32 reads 32 bytes, the size of our keys and digests.
@@ -136,26 +141,22 @@ func (r *Reader) Array32() (v [32]byte) {
 }
 
 // Uvarint reads a minimal varint.
-func (r *Reader) Uvarint() uint64 {
-	if r.err != nil {
-		return 0
+func (r *Reader) Uvarint() (v uint64) {
+	input, at := r.input, r.at
+	for shift := uint(0); uint(at) < uint(len(input)); shift += 7 {
+		b := input[at]
+		at++
+		if b == 0 && shift > 0 || shift == 63 && b > 1 {
+			r.Fail(ErrVarint)
+			return 0
+		}
+		if v |= uint64(b&0x7f) << (shift & 63); b < 0x80 {
+			r.at = at
+			return v
+		}
 	}
-	if len(r.rest) > 0 && r.rest[0] < 0x80 {
-		v := uint64(r.rest[0])
-		r.rest = r.rest[1:]
-		return v
-	}
-	v, n := binary.Uvarint(r.rest)
-	switch {
-	case n == 0:
-		r.Fail(ErrShort)
-		return 0
-	case n < 0 || r.rest[n-1] == 0:
-		r.Fail(ErrVarint)
-		return 0
-	}
-	r.rest = r.rest[n:]
-	return v
+	r.Fail(ErrShort)
+	return 0
 }
 
 // Length reads a varint that must not be above limit. Use [Reader.Count] for the number of things that follow.
@@ -173,7 +174,7 @@ func (r *Reader) Length(limit int) int {
 // allocate memory for as many values as it returns.
 func (r *Reader) Count(limit, least int) int {
 	n := r.Length(limit)
-	if n > len(r.rest)/least {
+	if n > r.Len()/least {
 		r.Fail(ErrShort)
 		return 0
 	}

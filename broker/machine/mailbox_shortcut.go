@@ -1,0 +1,111 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// When messages are spread over many mailboxes, nearly each has a lease and an ack of its own, and nearly all of these
+// are alike: they concern the newest messages of a mailbox with one key epoch. The shortcuts do for that case what
+// picking, change and move would do, in a third of the time.
+//
+// Whether a shortcut applies depends on what is in memory, which differs between replicas. So it must leave exactly the
+// rows and the outcome that the long way leaves. TestShortcuts compares the two.
+
+// newest returns the page that is being filled, if it has all that a shortcut needs of the messages from a number on.
+func (mb *mailbox) newest(rows mailboxRows, from uint64) *page {
+	pages := mb.line.pages
+	if len(pages) == 0 || len(mb.epochs.list) != 1 || rows.longWay {
+		return nil
+	}
+	p := pages[len(pages)-1]
+	if p.number != pageOf(mb.line.next) || !p.statesRead || !p.addressesRead || from < max(p.known, p.first()) {
+		return nil
+	}
+	return p
+}
+
+// pickNewest is pick for a mailbox in which only the newest messages are ready, and none of them was leased before. It
+// changes nothing and returns false if that is not so, or if one of them has expired or is too large.
+func (g *giving) pickNewest() bool {
+	mb := g.mailbox
+	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.aside.Ready > 0 {
+		return false
+	}
+	e := &mb.epochs.list[0]
+	first, n := mb.line.next-e.Ready, min(e.Ready, g.left)
+	p := mb.newest(g.rows, first)
+	if p == nil || n == 0 || !g.keys.has(e.Epoch) || len(p.Spans) > 0 && p.seq(p.Spans[len(p.Spans)-1].Last) >= first {
+		return false
+	}
+	last, size := first+n-1, uint64(0)
+	addresses := p.addressesOf(first, last)
+	for i := range addresses {
+		if size += uint64(addresses[i].Length); g.rows.past(addresses[i].NotAfterMinutes) {
+			return false
+		}
+	}
+	if size > g.bytesLeft && n > 1 {
+		return false
+	}
+	p.makeRoom()
+	p.Leases = append(p.Leases, g.lease)
+	p.Spans = append(p.Spans, storage.Span{
+		First: p.offset(first), Last: p.offset(last), State: storage.SpanLeased, Ref: uint16(len(p.Leases) - 1),
+		Attempts: 1,
+	})
+	p.dirty, mb.dirty = true, true
+	e.Ready, e.Fresh = e.Ready-n, max(e.Fresh, last+1)
+	mb.counts.leased += n
+	mb.leased.add(size)
+	mb.leases.hold(&g.lease, seqSpan{first, last}, false)
+	g.rows.changed(int(n), 0)
+	g.given, g.highest, g.outcome.Deadline = int(n), last, g.lease.DeadlineMillis
+	if g.rows.wantOutcomes {
+		g.deliver(p, p.Spans[len(p.Spans)-1])
+	}
+	if mb.line.head < first {
+		mb.line.advance(g.rows)
+	}
+	return true
+}
+
+// ackNewest is settle for an ack of exactly one span in the page that is being filled, under a lease that has acked
+// nothing there yet. It changes nothing and returns false for any other.
+func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRange) bool {
+	p, n := mb.newest(rows, r.First), uint64(r.Count)
+	if p == nil || r.First+n > mb.line.next || mb.counts.shared > 0 {
+		return false
+	}
+	last := r.First + n - 1
+	i := p.spanFrom(p.offset(r.First))
+	if i == len(p.Spans) {
+		return false
+	}
+	s := &p.Spans[i]
+	if p.seq(s.First) != r.First || p.seq(s.Last) != last || !by.holds(p, *s) || slices.Contains(p.Acked, by.lease) {
+		return false
+	}
+	before, size := mb.load(), uint64(0)
+	addresses := p.addressesOf(r.First, last)
+	for i := range addresses {
+		size += uint64(addresses[i].Length)
+	}
+	*s = storage.Span{First: s.First, Last: s.Last, State: storage.SpanDone, Ref: uint16(len(p.Acked))}
+	p.Acked = append(p.Acked, by.lease)
+	p.dirty, mb.dirty = true, true
+	mb.counts.leased -= n
+	mb.counts.bytes -= size
+	mb.leased.add(-size)
+	mb.leases.unhold(by.lease, n)
+	rows.changed(int(n), -int64(size))
+	e := &mb.epochs.list[0]
+	if e.Waiting -= n; e.Waiting == 0 {
+		mb.epochs.drop(e.Epoch)
+	}
+	o.answer(CodeOK, int(n))
+	p.forgetAcked()
+	mb.freed(rows, o, before)
+	return true
+}

@@ -1,0 +1,130 @@
+package machine
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// trickle makes commands for a mailbox whose messages come and go one by one, with a disturbance now and then.
+type trickle struct {
+	*generator
+	sent uint64
+	held []Ack
+}
+
+func (g *trickle) command() command {
+	box := boxID(0)
+	switch n := g.IntN(100); {
+	case n < 25:
+		return g.send()
+	case n < 55:
+		c := g.lease().(*Lease)
+		if c.Mailbox = box; g.IntN(4) > 0 {
+			c.EpochLow, c.EpochHigh, c.MaxBytes = 0, 100, uint64(g.IntN(600))
+		}
+		return c
+	case n < 97 && len(g.held) > 0:
+		return g.settle()
+	case n == 97:
+		return &Expire{Mailbox: box, Ranges: everyMessage}
+	case n == 98 && g.IntN(4) == 0:
+		return &MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{
+			{Number: SettingMaxBytes, Value: uint64(g.IntN(2)) * (settingBounds[SettingMaxBytes].least + 900)},
+			{Number: SettingOverflow, Value: uint64(g.IntN(2))},
+		}}
+	}
+	return &Tick{}
+}
+
+func (g *trickle) send() command {
+	now := minutes(g.log.now)
+	session := SessionItem{sessionID(uint64(now / 60)), now/60*60 + 120, []byte("header")}
+	c := &Send{
+		Principal: "ada", Mailbox: boxID(0), Lowest: g.sent,
+		NewSessions: []SessionItem{session}, Sessions: [][16]byte{session.ID},
+	}
+	for range 1 + g.IntN(5)/3 {
+		it := SendItem{Counter: g.sent, Epoch: 3, NotAfterMinutes: now + 60, Sealed: make([]byte, 28+g.IntN(100))}
+		switch g.sent++; g.IntN(60) {
+		case 0:
+			it.Epoch = 4
+		case 1, 2, 3:
+			it.NotAfterMinutes = now + 1
+		case 4:
+			it.DueMillis = g.log.now + 5000
+		}
+		c.Items = append(c.Items, it)
+	}
+	return c
+}
+
+// settle mostly acks all that one lease holds.
+func (g *trickle) settle() command {
+	i := g.IntN(len(g.held))
+	c := g.held[i]
+	switch r := c.Ranges[0]; g.IntN(30) {
+	case 0:
+		c.Principal = g.principal()
+	case 1:
+		c.Lease = g.held[0].Lease
+	case 2:
+		c.Ranges = []SeqRange{{r.First, 1}}
+	case 3:
+		c.Ranges = []SeqRange{{r.First + uint64(r.Count) - 1, 1 + uint32(g.IntN(2))}}
+	case 4:
+		return &Nack{Principal: c.Principal, Mailbox: c.Mailbox, Lease: c.Lease, Ranges: c.Ranges, Reason: NackRelease}
+	case 5:
+		return &Extend{Principal: c.Principal, Mailbox: c.Mailbox, Lease: c.Lease, Ranges: []SeqRange{{r.First, 1}}}
+	case 6: // it is acked again later
+	default:
+		g.held = slices.Delete(g.held, i, i+1)
+	}
+	return &c
+}
+
+func (g *trickle) note(c command, o *Outcome) {
+	if l, ok := c.(*Lease); ok && len(o.Deliveries) > 0 {
+		ack := Ack{Principal: l.Principal, Mailbox: l.Mailbox, Lease: o.Lease}
+		for _, d := range o.Deliveries {
+			if n := len(ack.Ranges) - 1; n >= 0 && ack.Ranges[n].First+uint64(ack.Ranges[n].Count) == d.Seq {
+				ack.Ranges[n].Count++
+			} else {
+				ack.Ranges = append(ack.Ranges, SeqRange{d.Seq, 1})
+			}
+		}
+		g.held = append(g.held, ack)
+	}
+}
+
+func TestShortcuts(t *testing.T) {
+	for seed := range uint64(6) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			g := &trickle{generator: newGenerator(2 * seed)}
+			short, long := newMail(t), newMail(t)
+			long.longWay = true
+			both := func(c command) {
+				t.Helper()
+				e := g.log.entry(c)
+				got, want := apply(t, short, e)[0], apply(t, long, e)[0]
+				mustEqual(t, describe(e, 0), got, want)
+				g.note(c, &got[0])
+			}
+			both(&Raise{Level - uint8(seed%2)})
+			both(&MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{"box.0", boxID(0)}}})
+			for i := 0; i < 6000 && !t.Failed(); i++ {
+				if g.log.now += int64(g.IntN(200)); g.IntN(100) == 0 {
+					g.log.now += 60_000
+				}
+				if both(g.command()); g.IntN(10) == 0 {
+					compareRows(t, rows(t, short), rows(t, long))
+				}
+			}
+			if head := short.mailbox(boxID(0)).line.head; head < 4*storage.PageSeqs {
+				t.Errorf("only %d messages have come and gone", head)
+			}
+		})
+	}
+}
