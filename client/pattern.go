@@ -57,8 +57,10 @@ type feed struct {
 	why     error            // a stream has ended last
 }
 
-// A sink takes what a feed brings. take and holds are called under the lock.
+// A sink takes what a feed brings. All but changed are called under the lock.
 type sink interface {
+	// expect prefetches what take will need for some deliveries.
+	expect(next []delivery)
 	// take takes a delivery. all is memory for its messages.
 	take(from *inbox, d *delivery, all []incoming)
 	holds(message heldKey, lease [8]byte) bool

@@ -40,7 +40,7 @@ func (a *patternStream) matches(payload []byte) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
 	for _, id := range m.Left {
-		delete(a.members, id)
+		a.members.Delete(id)
 		delete(a.strays, id)
 	}
 	for _, held := range m.Held {
@@ -50,10 +50,10 @@ func (a *patternStream) matches(payload []byte) error {
 		if !wire.Matches(a.first.Pattern, found.Name) {
 			return errors.New("the node has named a mailbox that does not match the pattern")
 		}
-		b := a.members[found.ID]
+		b := a.members.Get(found.ID)
 		if b == nil {
 			b = &member{inbox: inbox{name: found.Name}, id: found.ID}
-			a.members[found.ID] = b
+			a.members.Put(found.ID, b)
 		}
 		if !b.busy {
 			b.lacks, b.busy = b.reader.Load() != nil, true
@@ -76,7 +76,7 @@ func (a *patternStream) noteStrays(held wire.Leased) {
 
 // queue has a mailbox joined. The caller holds the lock.
 func (a *patternStream) queue(b *member) {
-	if a.over || a.members[b.id] != b {
+	if a.over || a.members.Get(b.id) != b {
 		return
 	}
 	if a.joining = append(a.joining, b); a.joiners < joinersMost {
@@ -148,7 +148,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 func (a *patternStream) join(b *member, r *reader, err error) error {
 	a.f.mu.Lock()
 	defer a.f.mu.Unlock()
-	if a.members[b.id] != b {
+	if a.members.Get(b.id) != b {
 		return nil
 	}
 	join := wire.Join{ID: b.id}

@@ -223,7 +223,7 @@ func (f *feed) refreshReaders() {
 	f.mu.Lock()
 	for _, a := range f.streams {
 		if a != nil {
-			all = slices.AppendSeq(all, maps.Values(a.members))
+			all = slices.AppendSeq(all, a.members.Values())
 		}
 	}
 	f.mu.Unlock()

@@ -202,6 +202,8 @@ func (p *patternPull) state() pullState {
 	return s
 }
 
+func (p *patternPull) expect([]delivery) {}
+
 func (p *patternPull) take(from *inbox, d *delivery, _ []incoming) {
 	for i := range d.Items {
 		seq, w := d.Items[i].Seq, &p.window

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -27,7 +28,7 @@ type patternStream struct {
 	telling  bool               // next waits for the connection's writer
 	waiting  int                // mailboxes that have messages for more credit
 	answered uint32             // the last probe
-	members  map[[16]byte]*member
+	members  idmap.Map[[16]byte, *member]
 	strays   map[[16]byte][]stray // of mailboxes that are about to join
 	joining  []*member
 	joiners  int
@@ -50,7 +51,7 @@ func (f *feed) follow(first *wire.PatternSubscribe) (lasted bool, err error) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	a := &patternStream{
 		f: f, conn: conn, first: *first, ctx: ctx, ended: make(chan error, 1), next: wire.PatternCredit{Probe: 1},
-		members: map[[16]byte]*member{}, strays: map[[16]byte][]stray{},
+		strays: map[[16]byte][]stray{},
 	}
 	defer a.joins.Wait()
 	defer cancel()
@@ -145,6 +146,7 @@ func (m *manyDeliveries) done() {
 // deliver hands the messages of a frame to the sink.
 func (a *patternStream) deliver(payload []byte) error {
 	m := manyPool.Get().(*manyDeliveries)
+	m.warm()
 	m.payload = append(m.payload[:0], payload...)
 	if err := m.Decode(m.payload); err != nil {
 		return err
@@ -175,11 +177,15 @@ func (a *patternStream) deliver(payload []byte) error {
 		return nil // the next stream hears of these messages, and gives them back
 	}
 	for i := range n {
-		prefetch.Value(a.members[m.parts[i].Mailbox.ID])
+		a.members.Prefetch(m.parts[i].Mailbox.ID)
 	}
 	for i := range n {
+		prefetch.Value(a.members.Get(m.parts[i].Mailbox.ID))
+	}
+	f.sink.expect(m.parts[:n])
+	for i := range n {
 		d := &m.parts[i]
-		from := a.members[d.Mailbox.ID]
+		from := a.members.Get(d.Mailbox.ID)
 		if from == nil || from.reader.Load() == nil {
 			return errNotJoined
 		}

@@ -42,6 +42,6 @@ func (s *subscription) awaitFeed(ctx context.Context, f *feed) error {
 
 // holds reports whether a message has come under a lease, and is not done with. The caller holds the lock.
 func (s *subscription) holds(message heldKey, lease [8]byte) bool {
-	in := s.held[message]
+	in := s.held.Get(message.id())
 	return in != nil && in.lease.id == lease
 }

@@ -104,9 +104,9 @@ func TestAcksOfManyLeases(t *testing.T) {
 }
 
 func TestPatternDistrustsTheNode(t *testing.T) {
-	s := &subscription{held: map[heldKey]*incoming{
-		{seq: 2}: {lease: &lease{}}, {seq: 3}: {lease: &lease{id: [8]byte{1}}},
-	}}
+	s := &subscription{}
+	s.held.Put((&heldKey{seq: 2}).id(), &incoming{lease: &lease{}})
+	s.held.Put((&heldKey{seq: 3}).id(), &incoming{lease: &lease{id: [8]byte{1}}})
 	a := &patternStream{
 		f: &feed{mu: &s.mu, sink: s}, first: wire.PatternSubscribe{Pattern: "a.>"}, strays: map[[16]byte][]stray{},
 	}
@@ -132,7 +132,8 @@ func TestClosingIsNoTroubleOfAPattern(t *testing.T) {
 			onError: func(err error) { t.Error(err) },
 		}
 		f.renewKeys()
-		a := &patternStream{f: f, ctx: f.ctx, joining: []*member{b}, members: map[[16]byte]*member{b.id: b}, over: true}
+		a := &patternStream{f: f, ctx: f.ctx, joining: []*member{b}, over: true}
+		a.members.Put(b.id, b)
 		a.joinNext()
 	})
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/binary"
 	"sync"
 	"sync/atomic"
 )
@@ -16,6 +17,12 @@ type inbox struct {
 type heldKey struct {
 	mailbox [16]byte
 	seq     uint64
+}
+
+func (k *heldKey) id() (id [24]byte) {
+	*(*[16]byte)(id[:]) = k.mailbox
+	binary.LittleEndian.PutUint64(id[16:], k.seq)
+	return id
 }
 
 // incoming is a message that was delivered to a subscription.
@@ -73,16 +80,16 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 			heldKey: heldKey{l.mailbox.ID, item.Seq}, from: from, d: d, i: i, bytes: len(item.Sealed),
 			period: s.window.period, lease: l,
 		}
-		switch known := s.held[in.heldKey]; {
+		switch known := s.held.Get(in.id()); {
 		case known == nil || known.givenBack() && known.lease.id != l.id:
-			s.held[in.heldKey] = in
+			s.held.Put(in.id(), in)
 			s.queue = append(s.queue, in)
 			s.window.taken = s.window.taken.plus(credit{1, in.bytes})
 			s.wake.Signal()
 			continue
 		case known.acked && known.lease.id != l.id:
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
-			s.held[in.heldKey] = in
+			s.held.Put(in.id(), in)
 			s.handled = append(s.handled, in)
 		default:
 			// The message is already here: waiting, being handled, or being settled. At most its lease is new.
@@ -198,7 +205,7 @@ func (s *subscription) answered(in *incoming, err error) {
 
 // forget forgets a message. The node may deliver it again. The caller holds the lock.
 func (s *subscription) forget(in *incoming) {
-	if s.held[in.heldKey] == in {
-		delete(s.held, in.heldKey)
+	if s.held.Get(in.id()) == in {
+		s.held.Delete(in.id())
 	}
 }

@@ -36,7 +36,7 @@ func (s *subscription) untilExtension() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	shortest := 30 * time.Second
-	for _, in := range s.held {
+	for in := range s.held.Values() {
 		shortest = min(shortest, in.ownLease().lasts())
 	}
 	if s.opts.lease > 0 {
@@ -51,7 +51,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	now := s.c.now()
 	var due []*incoming
 	s.mu.Lock()
-	for _, in := range s.held {
+	for in := range s.held.Values() {
 		if l := in.ownLease(); in.open() && l.ends().Sub(now) < l.lasts()*2/3 {
 			due = append(due, in)
 		}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -23,13 +24,20 @@ const sessionWindow = wire.SessionWindowMost
 // acceptedSessions holds the sessions of messages that were received.
 type acceptedSessions struct {
 	mu      sync.Mutex
-	young   map[sessionKey]*acceptedSession
-	old     map[sessionKey]*acceptedSession // last used before young was begun
+	young   sessionMap
+	old     sessionMap // last used before young was begun
 	maxEach int
 }
 
 type sessionKey struct {
 	mailbox, id [16]byte
+}
+
+type sessionMap = idmap.Map[[32]byte, *acceptedSession]
+
+func (k sessionKey) bytes() (b [32]byte) {
+	*(*[16]byte)(b[:]), *(*[16]byte)(b[16:]) = k.mailbox, k.id
+	return b
 }
 
 // acceptedSession is one session: its header, or what it opened to.
@@ -47,16 +55,16 @@ type acceptedSession struct {
 }
 
 func newAcceptedSessions() *acceptedSessions {
-	return &acceptedSessions{young: map[sessionKey]*acceptedSession{}, maxEach: maxAccepted / 2}
+	return &acceptedSessions{maxEach: maxAccepted / 2}
 }
 
 // get returns a session, or nil if its header is not known.
 func (a *acceptedSessions) get(key sessionKey) *acceptedSession {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	s := a.young[key]
+	s := a.young.Get(key.bytes())
 	if s == nil {
-		if s = a.old[key]; s != nil {
+		if s = a.old.Get(key.bytes()); s != nil {
 			a.putLocked(key, s)
 		}
 	}
@@ -75,10 +83,10 @@ func (a *acceptedSessions) learn(key sessionKey, init []byte, origin wire.Origin
 }
 
 func (a *acceptedSessions) putLocked(key sessionKey, s *acceptedSession) {
-	if len(a.young) >= a.maxEach {
-		a.young, a.old = map[sessionKey]*acceptedSession{}, a.young
+	if a.young.Len() >= a.maxEach {
+		a.young, a.old = sessionMap{}, a.young
 	}
-	a.young[key] = s
+	a.young.Put(key.bytes(), s)
 }
 
 // open accepts the session, once.

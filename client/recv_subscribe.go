@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/internal/rig"
 )
 
@@ -70,7 +71,7 @@ func (c *Client) subscribe(
 	s := &subscription{
 		c: c, box: box, pattern: name, handle: one, handleBatch: batch, opts: o, receiver: newID(),
 		terminated: make(chan error, 1), shorter: make(chan struct{}, 1), stuck: make(chan struct{}, 1),
-		gathering: make(chan struct{}, 1), held: map[heldKey]*incoming{}, window: newWindow(&o),
+		gathering: make(chan struct{}, 1), window: newWindow(&o),
 	}
 	s.wake.L, s.settled.L = &s.mu, &s.mu
 	return s.run(ctx)
@@ -100,13 +101,13 @@ type subscription struct {
 	gathering  chan struct{} // full while a worker gathers a batch
 
 	mu       sync.Mutex
-	wake     sync.Cond             // wakes the workers
-	settled  sync.Cond             // no verdict is on its way any more
-	verdicts int                   // number of verdicts on their way
-	queue    []*incoming           // delivered, waiting for a worker, oldest first
-	held     map[heldKey]*incoming // waiting, handled, or with a verdict on its way
-	handled  []*incoming           // have come again, and only need another ack
-	shortest time.Duration         // the lease that keepLeases is prepared for
+	wake     sync.Cond                      // wakes the workers
+	settled  sync.Cond                      // no verdict is on its way any more
+	verdicts int                            // number of verdicts on their way
+	queue    []*incoming                    // delivered, waiting for a worker, oldest first
+	held     idmap.Map[[24]byte, *incoming] // by heldKey: waiting, handled, or with a verdict on its way
+	handled  []*incoming                    // have come again, and only need another ack
+	shortest time.Duration                  // the lease that keepLeases is prepared for
 	window   window
 	closing  bool
 	drained  bool    // what is delivered from now on goes back at once

@@ -103,4 +103,7 @@ func (s shipped) warm() {
 		prefetch.Value(b.sender)
 		prefetch.Value(b.few[0])
 	}
+	for _, b := range s {
+		prefetch.Value(b.few[0].buf) // which stays while its batch is flying
+	}
 }

@@ -173,6 +173,9 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 	}
 	each := errorsOf(messages, err)
 	for i, in := range batch {
+		if i%warmAtOnce == 0 {
+			s.warmEnd(batch[i:])
+		}
 		switch {
 		case singly && in.message.decided.Load():
 			pause = s.conclude(ctx, in, began, false, nil) || pause

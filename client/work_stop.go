@@ -84,7 +84,7 @@ func (s *subscription) abandon() (begun int) {
 	s.abandoned.Store(true)
 	var left []*incoming
 	s.mu.Lock()
-	for _, in := range s.held {
+	for in := range s.held.Values() {
 		if !in.open() {
 			continue
 		}

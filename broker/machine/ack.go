@@ -32,7 +32,8 @@ func (m *Mail) ack(c *Ack, o *Outcome) {
 	if mb == nil {
 		return
 	}
-	if by := (holder{c.Lease, m.names.hash(c.Principal)}); len(c.Ranges) > 1 || !mb.ackNewest(rows, o, &by, c.Ranges[0]) {
+	by := holder{c.Lease, m.names.hash(c.Principal)}
+	if len(c.Ranges) > 1 || !mb.ackNewest(rows, o, &by, c.Ranges[0]) {
 		mb.settle(rows, o, by, c.Ranges, fate{done: true})
 	}
 }

@@ -2,10 +2,9 @@ package machine
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
-	"math/bits"
 
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -19,9 +18,8 @@ const (
 // cache holds the mailboxes that were used last. A mailbox that was touched since the last write stays in the cache, so
 // changes that are not written yet are always found here. In the list, the touched mailboxes are the newest.
 type cache struct {
-	byID     map[[16]byte]*mailbox
+	byID     idmap.Map[[16]byte, *mailbox]
 	byNumber map[uint64]*mailbox
-	slots    []slot // in front of byID, whose memory cannot be prefetched
 	newest   *mailbox
 	oldest   *mailbox
 	cost     int
@@ -33,40 +31,11 @@ func newCache(limit int64) cache {
 	if limit <= 0 {
 		limit = defaultCacheBytes
 	}
-	return cache{
-		byID: map[[16]byte]*mailbox{}, byNumber: map[uint64]*mailbox{}, slots: make([]slot, 64),
-		limit: int(limit), leased: leasedFor,
-	}
-}
-
-// slot has the mailbox that was looked for last, of all whose ids lead to it.
-type slot struct {
-	id      [16]byte
-	mailbox *mailbox
-}
-
-func (c *cache) slot(id *[16]byte) *slot {
-	mixed := (binary.LittleEndian.Uint64(id[:]) ^ binary.BigEndian.Uint64(id[8:])) * 0x9e3779b97f4a7c15
-	i, _ := bits.Mul64(mixed, uint64(len(c.slots)))
-	return &c.slots[i]
-}
-
-// find returns a mailbox by its id, nil if it is not in the cache. It reads nothing of the mailbox itself.
-func (c *cache) find(id [16]byte) *mailbox { return c.findIn(c.slot(&id), &id) }
-
-// findIn is find for a caller that has the slot of the id.
-func (c *cache) findIn(s *slot, id *[16]byte) *mailbox {
-	if s.mailbox == nil || s.id != *id {
-		*s = slot{*id, c.byID[*id]}
-	}
-	return s.mailbox
+	return cache{byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: leasedFor}
 }
 
 func (c *cache) insert(mb *mailbox) {
-	if 4*len(c.byID) > len(c.slots) {
-		c.slots = make([]slot, 2*len(c.slots))
-	}
-	c.byID[mb.row.ID], *c.slot(&mb.row.ID) = mb, slot{mb.row.ID, mb}
+	c.byID.Put(mb.row.ID, mb)
 	c.byNumber[mb.number] = mb
 	mb.cost = mb.measure()
 	c.cost += mb.cost
@@ -74,10 +43,9 @@ func (c *cache) insert(mb *mailbox) {
 }
 
 func (c *cache) remove(mb *mailbox) {
-	if c.byID[mb.row.ID] == mb {
-		delete(c.byID, mb.row.ID)
+	if c.byID.Get(mb.row.ID) == mb {
+		c.byID.Delete(mb.row.ID)
 	}
-	*c.slot(&mb.row.ID) = slot{}
 	delete(c.byNumber, mb.number)
 	c.cost -= mb.cost
 	c.unlink(mb)
@@ -124,7 +92,7 @@ func (c *cache) written(mb *mailbox) {
 
 // mailbox returns a mailbox by its id, nil if there is none.
 func (m *Mail) mailbox(id [16]byte) *mailbox {
-	if mb := m.cache.find(id); mb != nil {
+	if mb := m.cache.byID.Get(id); mb != nil {
 		m.touch(mb)
 		return mb
 	}

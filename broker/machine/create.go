@@ -72,7 +72,7 @@ func (m *Mail) unstored(n int, item func(int) MailboxCreateItem) bool {
 // addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken. If the store is
 // known to have neither, it only looks at what is not written yet.
 func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added bool) {
-	mb := m.cache.byID[row.ID]
+	mb := m.cache.byID.Get(row.ID)
 	if !unstored {
 		mb = m.mailbox(row.ID)
 	}

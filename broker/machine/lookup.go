@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"unique"
 
+	"github.com/sealmq/sealmq/internal/idmap"
+	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -14,7 +16,7 @@ const lookupBytes = 256
 // lookup remembers the rows of mailboxes for the many goroutines that need a mailbox's name or owner.
 type lookup struct {
 	mu   sync.RWMutex
-	rows map[[16]byte]*storage.Mailbox
+	rows idmap.Map[[16]byte, *storage.Mailbox]
 	most int
 	// changes counts the changes that forget was told of. If it has changed since Lookup began to read a row, Lookup
 	// does not remember that row.
@@ -22,14 +24,14 @@ type lookup struct {
 }
 
 func newLookup(cacheBytes int) lookup {
-	return lookup{rows: map[[16]byte]*storage.Mailbox{}, most: cacheBytes / lookupBytes}
+	return lookup{most: cacheBytes / lookupBytes}
 }
 
 // Lookup returns a mailbox by its id, or [storage.ErrNotFound]. The result is shared and must not be changed.
 func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	l := &m.lookup
 	l.mu.RLock()
-	row, changes := l.rows[id], l.changes.Load()
+	row, changes := l.rows.Get(id), l.changes.Load()
 	l.mu.RUnlock()
 	if row != nil {
 		return row, nil
@@ -41,16 +43,29 @@ func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	read.Owner = unique.Make(read.Owner).Value() // every decision compares it, and few owners have many mailboxes
 	l.mu.Lock()
 	if l.changes.Load() == changes {
-		for other := range l.rows {
-			if len(l.rows) < l.most {
-				break
-			}
-			delete(l.rows, other) // any of them: rows that are used often are soon back
+		if l.rows.Len() >= l.most {
+			l.rows.DeleteAny() // rows that are used often are soon back
 		}
-		l.rows[id] = &read
+		l.rows.Put(id, &read)
 	}
 	l.mu.Unlock()
 	return &read, nil
+}
+
+// LookupKnown sets rows to those mailboxes that Lookup remembers, and to nil for the others. It waits for memory less
+// often than a Lookup of each would.
+func (m *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) {
+	l := &m.lookup
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	for _, id := range ids {
+		l.rows.Prefetch(id)
+	}
+	for i, id := range ids {
+		if rows[i] = l.rows.Get(id); rows[i] != nil {
+			prefetch.Between(rows[i], &rows[i].CreatedMillis)
+		}
+	}
 }
 
 // LookupVersion returns a number that changes whenever Lookup might give another answer about a mailbox that it has
@@ -65,7 +80,7 @@ func (l *lookup) forget(ids [][16]byte) {
 	l.mu.Lock()
 	l.changes.Add(1)
 	for _, id := range ids {
-		delete(l.rows, id)
+		l.rows.Delete(id)
 	}
 	l.mu.Unlock()
 }

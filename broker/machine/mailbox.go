@@ -16,40 +16,43 @@ import "github.com/sealmq/sealmq/storage"
 // The verbs change the state of a message only through append and move, which also update every count that depends on
 // it. The two exceptions are in mailbox_shortcut.go.
 type mailbox struct {
-	// The fields that every message needs come first and side by side. With many mailboxes, the processor's nearer
-	// caches have little of each.
-	number    uint64           // the same as in row, which is on another cache line
-	row       *storage.Mailbox // never changed, only replaced
-	line      line
-	producers producers
-	sessions  sessions
-	epochs    keyEpochs
-	counts    counts
-	due       dueBucket
-	dirty     bool // the state row is out of date
+	// With many mailboxes, the processor's nearer caches have little of each. So the fields lie in the order of who
+	// needs them, and a command prefetches only its own. Every command needs these:
+	number   uint64 // the same as in row
+	line     line
+	epochs   keyEpochs
+	counts   counts
+	settings *settings // shared by all mailboxes for which nothing was set
+	dirty    bool      // the state row is out of date
+	touched  bool      // may have changed since the last write
+	deleted  bool
 
-	leases    leases
-	settings  *settings // shared by all mailboxes for which nothing was set
-	leased    leasedSum
-	aside     aside
-	noneWaits uint64 // no message below this number is delayed or dead
-
-	// These fields belong to the cache.
-	touched   bool // may have changed since the last write
-	deleted   bool
-	receiving int // for how many more writes it counts as one that somebody receives from
-	newer     *mailbox
-	older     *mailbox
-	cost      int
-
-	// room is where the slices above begin. So most of what a message needs is on one or two pages of memory, instead
-	// of nine.
+	// room is where the slices of the other fields begin. So most of what a message needs is on one or two pages of
+	// memory, instead of nine.
 	room struct {
-		pages     [4]*page
-		epochs    [1]storage.EpochState
+		pages  [4]*page
+		epochs [1]storage.EpochState
+
+		// Sends need these:
 		sessions  [roomSenders]knownSession
 		producers [roomSenders]producer
 	}
+	sessions  sessions
+	producers producers
+	due       dueBucket
+
+	// Leases and acks need these:
+	leased    leasedSum
+	receiving int // for how many more writes the cache counts it as one that somebody receives from
+	leases    leases
+
+	// These are needed seldom:
+	row       *storage.Mailbox // never changed, only replaced
+	aside     aside
+	noneWaits uint64   // no message below this number is delayed or dead
+	newer     *mailbox // in the cache
+	older     *mailbox
+	cost      int
 }
 
 // roomSenders is how many senders fit into the room of a mailbox: as many as its state row can have.

@@ -30,11 +30,10 @@ type prefetching struct {
 
 // mailboxAhead is a mailbox that a command will use.
 type mailboxAhead struct {
-	*mailbox       // nil if it is not in the cache
-	slot     *slot // nil if there is no command, or it is too short to name a mailbox
-	kind     Kind
-	sender   int // where the command has its principal
-	id, end  int // where it has the mailbox's id, and where it ends
+	*mailbox      // nil if it is not in the cache
+	kind     Kind // 0 if there is no command, or it is too short to name a mailbox
+	sender   int  // where the command has its principal
+	id, end  int  // where it has the mailbox's id, and where it ends
 }
 
 // prefetch is called before command i of an entry that has count of them. Their framing has been checked.
@@ -43,7 +42,7 @@ func (m *Mail) prefetch(commands []byte, i, count int) {
 	if i == 0 {
 		*p = prefetching{}
 	}
-	if count == 1 || len(m.cache.byID) < prefetchFrom {
+	if count == 1 || m.cache.byID.Len() < prefetchFrom {
 		return
 	}
 	if i == 0 {
@@ -70,24 +69,27 @@ func (m *Mail) prefetchStep(commands []byte, step uint) {
 			}
 		}
 	}
-	if a := &p.commands[(step-linkAhead)%ring]; a.slot != nil {
-		if a.mailbox = m.cache.findIn(a.slot, (*[16]byte)(commands[a.id:])); a.kind == KindSend {
-			prefetch.Value(a.mailbox)
-		} else if a.mailbox != nil {
-			prefetch.Before(a.mailbox, &a.room.sessions)
+	if a := &p.commands[(step-linkAhead)%ring]; a.kind != 0 {
+		switch a.mailbox = m.cache.byID.Get([16]byte(commands[a.id:])); {
+		case a.mailbox == nil:
+		case a.kind == KindSend:
+			prefetch.Between(a.mailbox, &a.leased)
+		default:
+			prefetch.Between(a.mailbox, &a.room.sessions)
+			prefetch.Between(&a.leased, &a.row)
 		}
 	}
 	a := &p.commands[step%ring]
-	a.mailbox, a.slot = nil, nil
+	a.mailbox, a.kind = nil, 0
 	length, n := binary.Uvarint(commands[p.next:])
 	start := p.next + n
 	if p.next = start + int(length); length <= headBytes {
 		return
 	}
-	a.kind, a.sender, a.end = Kind(commands[start]), start+headBytes, p.next
+	a.sender, a.end = start+headBytes, p.next
 	if a.id = a.sender + 1 + int(commands[a.sender]); a.id+16 <= a.end {
-		a.slot = m.cache.slot((*[16]byte)(commands[a.id:]))
-		prefetch.Value(a.slot)
+		a.kind = Kind(commands[start])
+		m.cache.byID.Prefetch([16]byte(commands[a.id:]))
 	}
 	if length > commandHead { // shorter ones follow each other so closely that the processor notices by itself
 		prefetch.Slice(commands[a.end:min(a.end+commandHead, len(commands))])

@@ -91,6 +91,9 @@ func (g *Mail) Owners() map[[16]byte]int { return g.machine.Owners() }
 // Owned is Owners for one of them.
 func (g *Mail) Owned(owner [16]byte) int { return g.machine.Owned(owner) }
 
+// LookupKnown is Lookup for several mailboxes, as far as they are in memory. The others are nil.
+func (g *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) { g.machine.LookupKnown(rows, ids) }
+
 // LookupVersion grows whenever Lookup may return something else for an id.
 func (g *Mail) LookupVersion() uint64 { return g.machine.LookupVersion() }
 

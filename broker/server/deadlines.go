@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/idmap"
 )
 
 // deadlines is how a leader remembers when messages in the mailboxes of one group come free: when a lease ends, or the
@@ -17,7 +18,7 @@ import (
 type deadlines struct {
 	mu      sync.Mutex
 	heap    deadlineHeap
-	nearest map[[16]byte]nearest
+	nearest idmap.Map[[16]byte, nearest]
 	first   chan struct{} // closed by the next push; nil if nobody waits for that
 }
 
@@ -34,24 +35,40 @@ type deadline struct {
 	mailbox   [16]byte
 }
 
-func newDeadlines() *deadlines { return &deadlines{nearest: map[[16]byte]nearest{}} }
+func newDeadlines() *deadlines { return &deadlines{} }
 
 // push notes that a message of the mailbox may come free at dueMillis.
 func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	known, placed := h.nearest[mailbox]
+	known := h.nearest.At(mailbox)
+	if known == nil {
+		h.nearest.Put(mailbox, nearest{placedMillis: dueMillis})
+		heap.Push(&h.heap, deadline{dueMillis, mailbox})
+		known = h.nearest.At(mailbox)
+	}
 	if !known.holds || dueMillis < known.dueMillis {
 		known.holds, known.dueMillis = true, dueMillis
 	}
-	if !placed || dueMillis < known.placedMillis {
+	if dueMillis < known.placedMillis {
 		known.placedMillis = dueMillis
 		heap.Push(&h.heap, deadline{dueMillis, mailbox})
 	}
-	h.nearest[mailbox] = known
 	if h.first != nil {
 		close(h.first)
 		h.first = nil
+	}
+}
+
+// prefetch asks for the memory that the deadlines of some mailboxes will need.
+func (h *deadlines) prefetch(mailboxes [][16]byte) {
+	if len(mailboxes) == 0 {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, id := range mailboxes {
+		h.nearest.Prefetch(id)
 	}
 }
 
@@ -83,9 +100,8 @@ func (h *deadlines) settled(o *machine.Outcome) {
 func (h *deadlines) none(mailbox [16]byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if known, placed := h.nearest[mailbox]; placed {
+	if known := h.nearest.At(mailbox); known != nil {
 		known.holds = false // its element of the heap stays, and serves the next deadline
-		h.nearest[mailbox] = known
 	}
 }
 
@@ -95,18 +111,16 @@ func (h *deadlines) due(nowMillis int64, limit int) (mailboxes [][16]byte) {
 	defer h.mu.Unlock()
 	for len(h.heap) > 0 && h.heap[0].dueMillis <= nowMillis && len(mailboxes) < limit {
 		x := heap.Pop(&h.heap).(deadline)
-		known, placed := h.nearest[x.mailbox]
-		switch {
-		case !placed || known.placedMillis != x.dueMillis: // outdated
+		switch known := h.nearest.At(x.mailbox); {
+		case known == nil || known.placedMillis != x.dueMillis: // outdated
 		case known.holds && known.dueMillis > nowMillis:
 			known.placedMillis = known.dueMillis
-			h.nearest[x.mailbox] = known
 			heap.Push(&h.heap, deadline{known.dueMillis, x.mailbox})
 		default:
-			delete(h.nearest, x.mailbox)
 			if known.holds {
 				mailboxes = append(mailboxes, x.mailbox)
 			}
+			h.nearest.Delete(x.mailbox)
 		}
 	}
 	return mailboxes
@@ -116,8 +130,7 @@ func (h *deadlines) due(nowMillis int64, limit int) (mailboxes [][16]byte) {
 func (h *deadlines) clear() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.heap = nil
-	clear(h.nearest)
+	h.heap, h.nearest = nil, idmap.Map[[16]byte, nearest]{}
 }
 
 // deadlineHeap orders deadlines by time, for container/heap.

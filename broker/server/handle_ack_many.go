@@ -7,7 +7,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -23,7 +22,13 @@ func (c *conn) handleAckMany(request uint32, payload []byte) error {
 	if err != nil {
 		return c.failErr(request, g, err)
 	}
-	done := &ackManyDone{conn: c, group: g, request: request, acks: make([]wire.LeaseRun, len(m.Acks))}
+	done := &ackManyDone{
+		conn: c, group: g, request: request,
+		named: make([][16]byte, len(m.Acks)), acks: make([]wire.LeaseRun, len(m.Acks)),
+	}
+	for i := range m.Acks {
+		done.named[i] = m.Acks[i].Mailbox.ID
+	}
 	next := 0
 	command := node.NewCommand(func(dst []byte) []byte {
 		for done.acks[next].Code != wire.CodeOK {
@@ -52,6 +57,7 @@ type ackManyDone struct {
 	conn    *conn
 	group   *mailGroup
 	request uint32
+	named   [][16]byte      // the mailbox of each ack
 	acks    []wire.LeaseRun // for each ack, its messages and what this node has decided
 	allowed int
 	at      int // the first ack that is not in the reply
@@ -68,8 +74,8 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 	d.allowed = 0
 	var rows [prefetchAtOnce]*storage.Mailbox
 	for i := range acks {
-		if i%len(rows) == 0 {
-			g.lookupAhead(rows[:], acks[i:])
+		if next := ahead(d.named, i); next != nil {
+			g.LookupKnown(rows[:], next)
 		}
 		ref := acks[i].Mailbox
 		if slotGroup(ref.Slot, len(c.server.mail)) != g.ID() {
@@ -77,7 +83,7 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 		}
 		var err error
 		if mb := rows[i%len(rows)]; mb == nil || !c.allowed(grants, machine.ActionAck, mb.Name, mb.Owner) {
-			_, err = c.mailbox(g, ref.ID, wire.ActionAck) // for the refusal that a single ack gets
+			_, err = c.mailbox(g, ref.ID, wire.ActionAck) // as for a single ack
 		}
 		d.acks[i] = wire.LeaseRun{Count: acks[i].Count()}
 		if err == nil {
@@ -94,17 +100,9 @@ func (d *ackManyDone) decide(acks []wire.Leased) error {
 	return nil
 }
 
-// lookupAhead looks up the mailboxes of the first acks. Those that cannot be found are nil.
-func (g *mailGroup) lookupAhead(rows []*storage.Mailbox, acks []wire.Leased) {
-	for i := range min(len(rows), len(acks)) {
-		if rows[i], _ = g.Lookup(acks[i].Mailbox.ID); rows[i] != nil {
-			prefetch.Before(rows[i], &rows[i].CreatedMillis)
-		}
-	}
-}
-
 func (d *ackManyDone) Done(o *machine.Outcome, err error) {
 	d.addRefused()
+	d.group.deadlines.prefetch(ahead(d.named, d.at))
 	switch {
 	case err != nil && d.at > 0 && d.err == nil:
 		d.err = node.ErrOutcomeLost // those before it may have been in an earlier entry

@@ -277,6 +277,9 @@ func (d *sendDone) refuse(index int, code wire.Code, nowMinutes uint32) {
 }
 
 func (d *sendDone) Done(o *machine.Outcome, err error) {
+	if d.many != nil {
+		d.group.patterns.prefetch(ahead(d.many.named, int(d.request)))
+	}
 	if err == nil && o.Code != machine.CodeOK {
 		err = codeError(o.Code)
 	}

@@ -26,11 +26,11 @@ func (c *conn) handleSendMany(request uint32, payload []byte) error {
 		c.answer(request, &wire.SendManyReply{})
 		return nil
 	}
-	all, in := newSendManyDone(c, request, len(m.Sends)), c.newIntake()
+	all, in := newSendManyDone(c, request, m), c.newIntake()
 	var busy error // once a send has waited for room in vain, the others do not wait again
 	for i, send := range m.Sends {
-		if i%prefetchAtOnce == 0 {
-			c.rights.prefetch(m, i)
+		if next := ahead(all.named, i); next != nil {
+			c.rights.prefetch(next)
 		}
 		done := &all.sends[i]
 		*done = sendDone{conn: c, many: all, request: uint32(i)}
@@ -59,6 +59,7 @@ type sendManyDone struct {
 	conn    *conn
 	request uint32
 	sends   []sendDone
+	named   [][16]byte // the mailbox of each send
 
 	mu       sync.Mutex
 	left     int
@@ -66,13 +67,18 @@ type sendManyDone struct {
 	payloads []byte
 }
 
-func newSendManyDone(c *conn, request uint32, sends int) *sendManyDone {
+func newSendManyDone(c *conn, request uint32, m *wire.SendMany) *sendManyDone {
 	const usualAnswer = 10 // bytes
-	return &sendManyDone{
-		conn: c, request: request, sends: make([]sendDone, sends), left: sends,
+	sends := len(m.Sends)
+	d := &sendManyDone{
+		conn: c, request: request, sends: make([]sendDone, sends), named: make([][16]byte, sends), left: sends,
 		reply:    wire.SendManyReply{Answers: make([]wire.SendAnswer, sends)},
 		payloads: make([]byte, 0, sends*usualAnswer),
 	}
+	for i := range d.named {
+		d.named[i] = m.Mailbox(i).ID
+	}
+	return d
 }
 
 // answer notes the answer to one send. The last one answers the request.

@@ -28,7 +28,7 @@ type patternRound struct {
 	claims   []claim
 	command  machine.Lease
 	commands []node.Command
-	appended int
+	named    [][16]byte // the mailboxes of the commands that are appended
 	told     int
 	err      error
 	complete chan struct{}
@@ -182,8 +182,8 @@ func (r *patternRound) decide() error {
 }
 
 func (r *patternRound) appendNext(dst []byte) []byte {
-	c, l := &r.claims[r.appended], &r.command
-	r.appended++
+	c, l := &r.claims[len(r.named)], &r.command
+	r.named = append(r.named, c.box.ref.ID)
 	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages, uint64(c.bytes)
 	l.EpochLow, l.EpochHigh, l.Workers = c.epochs.low, c.epochs.high, c.workers
 	return l.Append(dst)
@@ -191,7 +191,9 @@ func (r *patternRound) appendNext(dst []byte) []byte {
 
 func (r *patternRound) Done(o *machine.Outcome, err error) {
 	g, c := r.receiver.group, &r.claims[r.told]
-	r.warm(r.told)
+	if r.warm(r.told); err == nil {
+		g.deadlines.prefetch(ahead(r.named, r.told))
+	}
 	if err == nil && o.Code != machine.CodeOK && o.Code != machine.CodeNoMailbox {
 		o, err = nil, codeError(o.Code)
 	}
@@ -215,6 +217,21 @@ func (r *patternRound) warm(i int) {
 	}
 }
 
+// warmFrame prefetches the memory of a delivery that is soon added to the frame.
+func (r *patternRound) warmFrame() {
+	const soon = 2
+	all, items := r.frame.Deliveries, r.items
+	if at := len(all) + soon; at+soon < cap(all) {
+		all = all[:cap(all)]
+		prefetch.Value(&all[at+soon])
+		prefetch.End(all[at].Sessions[:0], 0)
+		prefetch.End(all[at].Producers[:0], 0)
+	}
+	if at := len(items) + soon; at < cap(items) {
+		prefetch.Slice(items[at:min(at+soon, cap(items))])
+	}
+}
+
 // deliver sends what the leases have brought. Each brings a message however large that is, so the credit for bytes may
 // not be enough for all of them.
 func (r *patternRound) deliver(probe uint32) error {
@@ -227,6 +244,7 @@ func (r *patternRound) deliver(probe uint32) error {
 	for i := range r.claims {
 		c := &r.claims[i]
 		r.warm(i)
+		r.warmFrame()
 		for at := 0; at < len(c.leased) && r.bytes > 0; {
 			n, err := r.add(c, at)
 			if err == errNoMailbox {
@@ -366,7 +384,7 @@ func (r *patternRound) finish() {
 	clear(r.claims)
 	clear(r.items)
 	*r = patternRound{
-		claims: r.claims[:0], commands: r.commands[:0], items: r.items[:0], framed: r.framed[:0],
+		claims: r.claims[:0], commands: r.commands[:0], named: r.named[:0], items: r.items[:0], framed: r.framed[:0],
 		frame: wire.DeliverMany{Deliveries: r.frame.Deliveries[:0]},
 	}
 	patternRounds.Put(r)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -22,7 +23,7 @@ type patterns struct {
 	mu      sync.Mutex
 	all     []*patternReceiver // replaced, never changed
 	version uint64             // grows whenever a mailbox may match more receivers than before
-	boxes   map[[16]byte]*watched
+	boxes   idmap.Map[[16]byte, *watched]
 	others  map[[16]byte]struct{} // mailboxes that match no receiver
 }
 
@@ -65,7 +66,7 @@ func (w *patterns) add(p *patternReceiver) (before []*patternReceiver) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if before = w.all; len(before) == 0 {
-		w.boxes, w.others = map[[16]byte]*watched{}, map[[16]byte]struct{}{}
+		w.others = map[[16]byte]struct{}{}
 	}
 	w.all = append(slices.Clip(before), p)
 	w.some.Store(true)
@@ -100,7 +101,7 @@ func (w *patterns) remove(p *patternReceiver) {
 	w.all = slices.DeleteFunc(slices.Clone(w.all), func(other *patternReceiver) bool { return other == p })
 	if len(w.all) == 0 {
 		w.some.Store(false)
-		w.boxes, w.others = nil, nil
+		w.boxes, w.others = idmap.Map[[16]byte, *watched]{}, nil
 	}
 }
 
@@ -118,7 +119,7 @@ func (w *patterns) drop(m *match) {
 	b, p := m.box, m.receiver
 	m.dropped, b.version = true, 0
 	if b.matches = slices.DeleteFunc(b.matches, func(other *match) bool { return other == m }); len(b.matches) == 0 {
-		delete(w.boxes, b.ref.ID)
+		w.boxes.Delete(b.ref.ID)
 	}
 	delete(p.matches, b.ref.ID)
 	p.left = append(p.left, b.ref.ID)
@@ -129,8 +130,23 @@ func (w *patterns) drop(m *match) {
 func (w *patterns) deleted(id [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.boxes[id] != nil {
-		w.drop(w.boxes[id].matches[0])
+	for w.boxes.Get(id) != nil {
+		w.drop(w.boxes.Get(id).matches[0])
+	}
+}
+
+// prefetch asks for the memory that waking some mailboxes will need.
+func (w *patterns) prefetch(ids [][16]byte) {
+	if len(ids) == 0 || !w.some.Load() {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, id := range ids {
+		w.boxes.Prefetch(id)
+	}
+	for _, id := range ids {
+		prefetch.Value(w.boxes.Get(id))
 	}
 }
 
@@ -141,8 +157,7 @@ func (g *mailGroup) wakePatterns(id [16]byte, ready uint64) {
 		return
 	}
 	w.mu.Lock()
-	b, all, version := w.boxes[id], w.all, w.version
-	prefetch.Value(b)
+	b, all, version := w.boxes.Get(id), w.all, w.version
 	known := b != nil && b.version == version
 	if known {
 		b.wake(ready)
@@ -178,7 +193,7 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := b.ref.ID
-	if known := w.boxes[id]; known != nil {
+	if known := w.boxes.Get(id); known != nil {
 		b = known
 	}
 	for _, p := range takers {
@@ -201,7 +216,8 @@ func (w *patterns) watch(b *watched, takers []*patternReceiver, version, ready u
 		}
 	}
 	if len(b.matches) > 0 {
-		w.boxes[id], b.version = b, version
+		w.boxes.Put(id, b)
+		b.version = version
 		b.wake(ready)
 	} else if version == w.version && len(w.all) > 0 {
 		if len(w.others) >= othersKept {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/prefetch"
 	"github.com/sealmq/sealmq/storage"
@@ -41,7 +42,7 @@ const monitorPrefix = "monitor/"
 type rightsCache struct {
 	mu      sync.Mutex
 	version uint64
-	by      map[[16]byte]right
+	by      idmap.Map[[16]byte, right]
 }
 
 // right is a mailbox with the decisions about it so far.
@@ -82,9 +83,8 @@ type use struct {
 func (c *conn) use(g *mailGroup, id [16]byte) (use, error) {
 	lookups := g.LookupVersion()
 	c.rights.mu.Lock()
-	u := use{c, c.rights.by[id], c.rights.version}
+	u := use{c, c.rights.by.Get(id), c.rights.version}
 	c.rights.mu.Unlock()
-	prefetch.Value(u.mailbox)
 	if u.mailbox != nil && u.group == g && u.lookups == lookups {
 		return u, nil
 	}
@@ -169,17 +169,23 @@ func (u *use) allowed(actions machine.Actions) bool {
 // prefetchAtOnce is how many mailboxes of a request are looked up together, so that their waits for memory overlap.
 const prefetchAtOnce = 16
 
-// prefetch asks for the memory that deciding the next sends of a request will need.
-func (r *rightsCache) prefetch(m *wire.SendMany, from int) {
-	var ids [prefetchAtOnce][16]byte
-	n := min(len(ids), len(m.Sends)-from)
-	for i := range n {
-		ids[i] = m.Mailbox(from + i).ID
+// ahead returns the mailboxes to prefetch when it is the turn of the one at i: none for most.
+func ahead(mailboxes [][16]byte, i int) [][16]byte {
+	if i%prefetchAtOnce != 0 {
+		return nil
 	}
+	return mailboxes[i:min(i+prefetchAtOnce, len(mailboxes))]
+}
+
+// prefetch asks for the memory that deciding about some mailboxes will need.
+func (r *rightsCache) prefetch(ids [][16]byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for i := range n {
-		prefetch.Value(r.by[ids[i]].mailbox)
+	for _, id := range ids {
+		r.by.Prefetch(id)
+	}
+	for _, id := range ids {
+		prefetch.Value(r.by.Get(id).mailbox)
 	}
 }
 
@@ -187,24 +193,21 @@ func (r *rightsCache) prefetch(m *wire.SendMany, from int) {
 func (r *rightsCache) remember(u *use) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.by == nil || r.version < u.version {
-		r.by, r.version = map[[16]byte]right{}, u.version
+	if r.version < u.version {
+		r.by, r.version = idmap.Map[[16]byte, right]{}, u.version
 	}
-	if len(r.by) >= rightsCached {
-		for id := range r.by {
-			delete(r.by, id)
-			break
-		}
+	if r.by.Len() >= rightsCached {
+		r.by.DeleteAny()
 	}
 	if r.version == u.version {
-		r.by[u.mailbox.ID] = u.right
+		r.by.Put(u.mailbox.ID, u.right)
 	}
 }
 
 // useOf is [conn.use] for a mailbox that was looked up before.
 func (c *conn) useOf(mb *storage.Mailbox) use {
 	c.rights.mu.Lock()
-	u := use{c, c.rights.by[mb.ID], c.rights.version}
+	u := use{c, c.rights.by.Get(mb.ID), c.rights.version}
 	c.rights.mu.Unlock()
 	if u.mailbox != mb {
 		u.right = right{mailbox: mb} // its group is unknown here; the next request for the mailbox looks it up

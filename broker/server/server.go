@@ -96,6 +96,7 @@ type Mail interface {
 	Group
 	Follow(func(leading bool)) (stop func())
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
+	LookupKnown(rows []*storage.Mailbox, mailboxes [][16]byte)
 	LookupVersion() uint64
 	Mailboxes() int
 	Owners() map[[16]byte]int

@@ -1,9 +1,9 @@
 package server
 
 import (
-	"encoding/binary"
 	"sync"
 
+	"github.com/sealmq/sealmq/internal/idmap"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -15,12 +15,12 @@ import (
 type sessionWindow struct {
 	mu    sync.Mutex
 	most  int
-	known map[uint64]struct{}
-	order []uint64 // a ring once it is full
+	known idmap.Map[[8]byte, struct{}]
+	order [][8]byte // a ring once it is full
 	next  int
 }
 
-func sessionHalf(session [16]byte) uint64 { return binary.BigEndian.Uint64(session[:]) }
+func sessionHalf(session [16]byte) [8]byte { return [8]byte(session[:]) }
 
 // open sets how many sessions the client remembers. Before that, every header is sent.
 func (w *sessionWindow) open(most int) {
@@ -33,8 +33,7 @@ func (w *sessionWindow) open(most int) {
 func (w *sessionWindow) knows(session [16]byte) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, known := w.known[sessionHalf(session)]
-	return known
+	return w.known.At(sessionHalf(session)) != nil
 }
 
 // broughtWith notes the session headers in a delivery that is about to be sent, or was sent.
@@ -51,25 +50,22 @@ func (w *sessionWindow) brought(session [16]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	id := sessionHalf(session)
-	if _, known := w.known[id]; known || w.most == 0 {
+	if w.known.At(id) != nil || w.most == 0 {
 		return
-	}
-	if w.known == nil {
-		w.known = make(map[uint64]struct{})
 	}
 	if len(w.order) < w.most {
 		w.order = append(w.order, id)
 	} else {
-		delete(w.known, w.order[w.next])
+		w.known.Delete(w.order[w.next])
 		w.order[w.next] = id
 		w.next = (w.next + 1) % len(w.order)
 	}
-	w.known[id] = struct{}{}
+	w.known.Put(id, struct{}{})
 }
 
 // clear makes the node send every header again, because the client says that one is missing.
 func (w *sessionWindow) clear() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.known, w.order, w.next = nil, nil, 0
+	w.known, w.order, w.next = idmap.Map[[8]byte, struct{}]{}, nil, 0
 }

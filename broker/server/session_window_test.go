@@ -31,8 +31,8 @@ func TestSessionWindowForgetsTheOldest(t *testing.T) {
 	for i := range 10 * wire.SessionWindow {
 		w.brought(id(i))
 	}
-	if len(w.known) != wire.SessionWindow || len(w.order) != wire.SessionWindow {
-		t.Errorf("%d are known, %d in order", len(w.known), len(w.order))
+	if w.known.Len() != wire.SessionWindow || len(w.order) != wire.SessionWindow {
+		t.Errorf("%d are known, %d in order", w.known.Len(), len(w.order))
 	}
 	w.clear()
 	if w.knows(id(10*wire.SessionWindow - 1)) {

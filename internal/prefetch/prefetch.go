@@ -11,19 +11,19 @@ import "unsafe"
 // Value asks for all of *p, which may be nil.
 func Value[T any](p *T) {
 	if p != nil {
-		lines(unsafe.Pointer(p), unsafe.Sizeof(*p))
+		lines(uintptr(unsafe.Pointer(p)), unsafe.Sizeof(*p))
 	}
 }
 
-// Before asks for the fields of a struct that come before one of them.
-func Before[T, F any](p *T, field *F) {
-	lines(unsafe.Pointer(p), uintptr(unsafe.Pointer(field))-uintptr(unsafe.Pointer(p)))
+// Between asks for the memory from one field of a struct up to a later one.
+func Between[F, T any](from *F, to *T) {
+	lines(uintptr(unsafe.Pointer(from)), uintptr(unsafe.Pointer(to))-uintptr(unsafe.Pointer(from)))
 }
 
 // Slice asks for the elements of s.
 func Slice[T any](s []T) {
 	if len(s) > 0 {
-		lines(unsafe.Pointer(&s[0]), uintptr(len(s))*unsafe.Sizeof(s[0]))
+		lines(uintptr(unsafe.Pointer(&s[0])), uintptr(len(s))*unsafe.Sizeof(s[0]))
 	}
 }
 
@@ -32,3 +32,13 @@ func End[T any](s []T, n int) { Slice(s[max(len(s)-n, 0):min(len(s)+1, cap(s))])
 
 // Start asks for the first bytes of b. With more, the processor notices by itself that they are read in order.
 func Start(b []byte) { Slice(b[:min(len(b), 2<<10)]) }
+
+// An Address says where memory is whose type the caller does not know. It is good for nothing but prefetching, and
+// does not keep that memory alive.
+type Address uintptr
+
+// Behind returns the address of what v points to, if v is a pointer, a function or a struct of one pointer.
+func Behind(v any) Address { return (*[2]Address)(unsafe.Pointer(&v))[1] }
+
+// Bytes asks for n bytes from the address on.
+func (a Address) Bytes(n uintptr) { lines(uintptr(a), n) }

@@ -58,7 +58,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "wire", "internal/pki"},
 	"broker/node": {"broker/machine", "raftlog", "internal/backup", "internal/throttle", "internal/filelock",
 		"internal/rig"},
-	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/prefetch"},
+	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
 	"storage":          {"storage/sealedfs", "internal/codec"},
@@ -66,9 +66,9 @@ var arrows = map[string][]string{
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"wire", "envelope", "internal/loopback", "internal/durable",
-		"internal/audit", "internal/filelock", "internal/rig", "internal/prefetch"},
+		"internal/audit", "internal/filelock", "internal/rig", "internal/idmap"},
 	"client/clienttest": {"client", "internal/local"},
-	"envelope":          {"internal/lineage"},
+	"envelope":          {"internal/lineage", "internal/prefetch"},
 	"internal/lineage":  {"internal/codec"},
 	"wire":              {"internal/codec"},
 	"internal/atrest":   {"internal/codec", "internal/durable"},
@@ -79,6 +79,7 @@ var arrows = map[string][]string{
 	"internal/filelock": {},
 	"internal/process":  {},
 	"internal/throttle": {},
+	"internal/idmap":    {"internal/prefetch"},
 	"internal/prefetch": {},
 	"internal/beat":     {},
 	"internal/rig":      {},
