@@ -27,8 +27,8 @@ type benchRun struct {
 	journalBytes           int64
 }
 
-// benchHeapBytes is how much heap is kept on huge pages: as much as thousands of sessions take.
-const benchHeapBytes = 1 << 30
+// benchHeapBytes is how much heap is kept on huge pages: as much as a load on 10,000 mailboxes takes.
+const benchHeapBytes = 2 << 30
 
 func (b *benchRun) run(ctx context.Context) error {
 	return b.prepared(ctx, func(ctx context.Context, disk string, limits bench.Limits) (document, error) {
