@@ -96,7 +96,7 @@ func run(ctx context.Context, args []string) error {
 }
 
 // heapBytes is how much heap the load generator has on huge pages, as in `sealmq bench`.
-const heapBytes = 1 << 30
+const heapBytes = 2 << 30
 
 // runPeer starts a peer and runs one workload after another on it. If a workload fails, the others still run, and the
 // error says why it failed.
