@@ -95,7 +95,9 @@ func TestUvarintIsMinimal(t *testing.T) {
 			t.Errorf("%d came back as %d, %v", v, got, r.Err())
 		}
 	}
-	for _, bad := range []string{"8000", "ff00", "80808000", "ffffffffffffffffff02", "ffffffffffffffffffff01"} {
+	for _, bad := range []string{
+		"8000", "ff00", "80808000", "ffffffffffffffffff02", "ffffffffffffffffffff", "ffffffffffffffffffff01",
+	} {
 		b, _ := hex.DecodeString(bad)
 		r := codec.NewReader(b)
 		r.Uvarint()
