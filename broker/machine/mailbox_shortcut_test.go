@@ -18,6 +18,8 @@ type trickle struct {
 func (g *trickle) command() command {
 	box := boxID(0)
 	switch n := g.IntN(100); {
+	case n < 25 && g.IntN(40) == 0: // seldom, because no ack takes the shortcut while a shared body is live
+		return g.fanout()
 	case n < 25:
 		return g.send()
 	case n < 55:
@@ -39,7 +41,7 @@ func (g *trickle) command() command {
 	return &Tick{}
 }
 
-func (g *trickle) send() command {
+func (g *trickle) send() *Send {
 	now := minutes(g.log.now)
 	session := SessionItem{sessionID(uint64(now / 60)), now/60*60 + 120, []byte("header")}
 	c := &Send{
@@ -57,6 +59,17 @@ func (g *trickle) send() command {
 			it.DueMillis = g.log.now + 5000
 		}
 		c.Items = append(c.Items, it)
+	}
+	return c
+}
+
+// fanout makes a fan-out of the items of a send.
+func (g *trickle) fanout() command {
+	c, all := &Fanout{Shared: g.sharedBody(300)}, g.send()
+	for i := range all.Items {
+		one := *all
+		one.Items = all.Items[i : i+1]
+		c.Sends = append(c.Sends, one)
 	}
 	return c
 }

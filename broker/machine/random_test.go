@@ -28,6 +28,7 @@ type generator struct {
 	leases  uint64
 	counter map[string]uint64
 	known   []SessionItem // sessions that were put of late
+	fanned  *Fanout       // the last new fan-out
 	bulk    bool          // many messages that live long, so that heads cross pages
 }
 
@@ -85,8 +86,10 @@ func (g *generator) command() command {
 		return g.publish()
 	case n < 10:
 		return &SessionPut{Principal: g.principal(), Mailbox: g.box(), Items: g.sessions(1 + g.IntN(3))}
-	case n < 35:
+	case n < 29:
 		return g.send()
+	case n < 35:
+		return g.fanout()
 	case n < 58:
 		return g.lease()
 	case n < 75:
@@ -230,16 +233,20 @@ func (g *generator) publish() command {
 	return c
 }
 
-// sessions returns sessions to put: some new ones, and some again. An id belongs to one header, which has the
-// not-after.
+// newSession returns a session to put. An id belongs to one header, which has the not-after.
+func (g *generator) newSession() SessionItem {
+	notAfter := minutes(g.log.now) + uint32(g.IntN(1500))
+	return SessionItem{sessionID(uint64(notAfter)<<8 | uint64(g.IntN(256))), notAfter, []byte("header")}
+}
+
+// sessions returns sessions to put: some new ones, and some again.
 func (g *generator) sessions(n int) (items []SessionItem) {
 	for range n {
 		if len(g.known) > 0 && g.IntN(2) == 0 {
 			items = append(items, g.known[g.IntN(len(g.known))])
 			continue
 		}
-		item := SessionItem{NotAfterMinutes: minutes(g.log.now) + uint32(g.IntN(1500)), Header: []byte("header")}
-		item.ID = sessionID(uint64(item.NotAfterMinutes)<<8 | uint64(g.IntN(256)))
+		item := g.newSession()
 		items, g.known = append(items, item), append(g.known, item)
 	}
 	g.known = g.known[max(0, len(g.known)-12):]
@@ -254,7 +261,54 @@ func (g *generator) session() [16]byte {
 }
 
 func (g *generator) send() command {
-	c := &Send{Principal: g.principal(), Mailbox: g.box(), Producer: [8]byte{byte(g.IntN(2))}}
+	size := 1 + g.IntN(4)
+	if g.bulk || g.IntN(6) == 0 {
+		size = 1 + g.IntN(120)
+	}
+	return g.sendOf(g.principal(), g.box(), size, g.IntN(8) == 0)
+}
+
+// fanout sends to some mailboxes, also to one twice or to one that does not exist. Now and then it tries the last
+// fan-out again, from any of its sends on.
+func (g *generator) fanout() command {
+	if last := g.fanned; last != nil && g.IntN(4) == 0 {
+		return &Fanout{Shared: last.Shared, Sends: last.Sends[g.IntN(2)*g.IntN(len(last.Sends)):]}
+	}
+	c := &Fanout{Shared: g.sharedBody([]int{1, 200, 3_000, 12_000}[g.IntN(4)])} // up to more than limits allow
+	principal, delays := g.principal(), g.IntN(3) == 0
+	for range 1 + g.IntN(12) {
+		if g.IntN(10) == 0 {
+			principal = g.principal()
+		}
+		box := g.box()
+		if g.IntN(10) == 0 {
+			box = boxID(g.Uint64N(10))
+		}
+		s := g.sendOf(principal, box, 1, delays)
+		if g.IntN(2) == 0 { // most sessions that are known belong to another mailbox or sender
+			s.NewSessions = []SessionItem{g.newSession()}
+			s.Sessions, s.Items[0].Session = [][16]byte{s.NewSessions[0].ID}, 0
+		}
+		s.Items[0].Digest = storage.JoinDigests(s.Items[0].Digest, StoredDigest(c.Shared))
+		if c.Sends = append(c.Sends, *s); g.IntN(10) == 0 {
+			c.Sends = append(c.Sends, *s)
+		}
+	}
+	g.fanned = c
+	return c
+}
+
+// sharedBody returns from 1 to most random bytes.
+func (g *generator) sharedBody(most int) []byte {
+	body := make([]byte, 1+g.IntN(most))
+	for i := range body {
+		body[i] = byte(g.Uint32())
+	}
+	return body
+}
+
+func (g *generator) sendOf(principal string, box [16]byte, size int, delays bool) *Send {
+	c := &Send{Principal: principal, Mailbox: box, Producer: [8]byte{byte(g.IntN(2))}}
 	if g.IntN(2) == 0 {
 		c.NewSessions = g.sessions(1 + g.IntN(2))
 		for _, s := range c.NewSessions {
@@ -264,11 +318,6 @@ func (g *generator) send() command {
 	c.Sessions = append(c.Sessions, g.session())
 	next := g.counter[c.Principal]
 	c.Lowest = next - min(next, uint64(g.IntN(40)))
-	size := 1 + g.IntN(4)
-	if g.bulk || g.IntN(6) == 0 {
-		size = 1 + g.IntN(120)
-	}
-	delays := g.IntN(8) == 0
 	for range size {
 		it := SendItem{
 			Session: uint8(g.IntN(len(c.Sessions))), Epoch: epochs[g.IntN(len(epochs))],
@@ -408,7 +457,7 @@ func (g *generator) entry(more bool) (Entry, []Outcome) {
 }
 
 // recordsOf returns where the body records of an entry's command n are. It reads the entry from its start.
-func recordsOf(data []byte, n int) (at []RecordAddress) {
+func recordsOf(data []byte, n int) []twinRecord {
 	_, r, _, err := readEntry(data)
 	if err != nil {
 		panic(err)
@@ -417,15 +466,27 @@ func recordsOf(data []byte, n int) (at []RecordAddress) {
 		r.Bytes(len(data))
 	}
 	body := r.Bytes(len(data))
-	start := len(data) - r.Len() - len(body)
-	if Kind(body[0]) != KindSend && Kind(body[0]) != KindSendWithRules {
-		return nil
-	}
+	return recordsIn(body, len(data)-r.Len(), storage.Extent{})
+}
+
+// recordsIn returns where the body records of a command are, which ends at an offset of its entry.
+func recordsIn(body []byte, end int, shared storage.Extent) (at []twinRecord) {
 	fields := codec.NewReader(body[2:])
-	c := Send{withRules: Kind(body[0]) == KindSendWithRules}
-	c.decode(&fields, nil)
-	for _, it := range c.Items {
-		at = append(at, RecordAddress{uint32(start) + 2 + it.Record.Offset, it.Record.Length})
+	switch kind := Kind(body[0]); kind {
+	case KindFanout:
+		length := len(fields.Bytes(len(body)))
+		shared = storage.Extent{Offset: uint32(end - fields.Len() - length), Length: uint32(length)}
+		for range fields.Uvarint() {
+			send := fields.Bytes(len(body))
+			at = append(at, recordsIn(send, end-fields.Len(), shared)...)
+		}
+	case KindSend, KindSendWithRules:
+		c, start := Send{withRules: kind == KindSendWithRules}, uint32(end-fields.Len())
+		c.decode(&fields, nil)
+		for _, it := range c.Items {
+			own := storage.Extent{Offset: start + it.Record.Offset, Length: it.Record.Length}
+			at = append(at, twinRecord{own, shared})
+		}
 	}
 	return at
 }
@@ -440,7 +501,7 @@ func mustEqual(t *testing.T, what string, got, want any) {
 func checkBoxes(t *testing.T, m *Mail, w *twin) {
 	t.Helper()
 	r := written(t, m)
-	allBytes := uint64(0)
+	var allBytes, allShared uint64
 	soon := minutes(w.now) + 60
 	var dead storage.DeadCounts
 	for id, b := range w.boxes {
@@ -470,23 +531,24 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 		type counts struct {
 			owner                                                    string
 			version, head, next, ready, waiting, leased, delay, dead uint64
-			bytes                                                    uint64
+			bytes, shared                                            uint64
 			epochs                                                   int
 			ended                                                    storage.Ended
 		}
 		want := counts{
 			b.owner, b.version, b.head, uint64(len(b.messages)) + 1, b.count(twinReady), 0, b.count(twinLeased),
-			b.count(twinDelayed), b.count(twinDead), 0, len(b.epochs()), b.ended,
+			b.count(twinDelayed), b.count(twinDead), 0, 0, len(b.epochs()), b.ended,
 		}
 		for _, m := range b.messages {
 			if m.state != twinDone {
 				want.waiting++
 				want.bytes += uint64(m.Length)
+				want.shared += uint64(m.Shared.Length)
 			}
 		}
 		got := counts{
 			row.Owner, row.KeyVersion, s.Head, s.Next, s.Ready(), s.Waiting(), s.Leased, s.Delayed, s.Dead, s.Bytes,
-			len(s.Epochs), s.Ended,
+			s.Shared, len(s.Epochs), s.Ended,
 		}
 		mustEqual(t, "counts of "+b.name, got, want)
 		for n, value := range SettingsOf(&row) {
@@ -499,16 +561,20 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 			t.Fatal(err)
 		}
 		mustEqual(t, "keyring of "+b.name, keyring, b.keyring)
-		allBytes += want.bytes
+		allBytes, allShared = allBytes+want.bytes, allShared+want.shared
 		checkHolds(t, r, row.Number, b)
 		checkDead(t, r, row.Number, b)
 		checkHeaders(t, r, row.Number, w, b)
 	}
-	if group, err := r.Group(); err != nil && !errors.Is(err, storage.ErrNotFound) || group.Bytes != allBytes ||
-		m.LiveBytes() != allBytes {
-		t.Fatalf("the group has %d bytes of messages, and says %d, want %d: %v", group.Bytes, m.LiveBytes(), allBytes,
-			err)
+	group, err := r.Group()
+	if err != nil && !errors.Is(err, storage.ErrNotFound) {
+		t.Fatal(err)
 	}
+	mustEqual(t, "bytes of the group", group.Bytes, allBytes)
+	mustEqual(t, "shared bytes of the group", group.Shared, allShared)
+	mustEqual(t, "live bytes", m.LiveBytes(), allBytes-allShared)
+	mustEqual(t, "figures of shared bodies", m.SharedBytes(), SharedBytes{Named: allShared, Stored: w.shared})
+	checkSharedBodies(t, r, w)
 	if got, err := r.CountDead(soon); err != nil || got != dead {
 		t.Fatalf("dead messages: %+v, want %+v: %v", got, dead, err)
 	}
@@ -524,6 +590,20 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 				t.Fatalf("secret is %x, %v, want %x", got, err, want)
 			}
 		}
+	}
+}
+
+// checkSharedBodies checks that the rows name the shared bodies of live messages, each counted once.
+func checkSharedBodies(t *testing.T, r storage.Reader, w *twin) {
+	t.Helper()
+	want := uint64(0)
+	for _, p := range w.liveBodies(t, r, 0, math.MaxUint64) {
+		if p.IsShared() {
+			want += uint64(p.Length)
+		}
+	}
+	if got, err := r.SharedBytes(); err != nil || got != want {
+		t.Fatalf("live shared bodies have %d bytes, want %d: %v", got, want, err)
 	}
 }
 
@@ -605,7 +685,7 @@ func checkHolds(t *testing.T, r storage.Reader, number uint64, b *twinBox) {
 				for _, m := range l.Messages {
 					w := b.messages[m.Seq-1]
 					if !w.heldBy(l.Lease, principal) || w.Index != m.Index || w.Offset != m.Offset ||
-						w.Digest != m.Digest ||
+						w.Length != m.Length || w.Shared != m.Shared || w.Digest != m.Digest ||
 						w.until != l.DeadlineMillis || w.Attempts != m.Attempts {
 						t.Fatalf("leased %+v of %+v, want %+v", m, l, w)
 					}

@@ -11,7 +11,7 @@ import (
 )
 
 // liveBodies returns the twin's live messages whose bodies came in the entries from from to to-1, in the order of their
-// addresses.
+// addresses. Of a message with a shared body it returns the own part, and that body once for all who share it.
 func (w *twin) liveBodies(t *testing.T, r storage.Reader, from, to uint64) (live []storage.Placed) {
 	t.Helper()
 	for id, b := range w.boxes {
@@ -20,12 +20,18 @@ func (w *twin) liveBodies(t *testing.T, r storage.Reader, from, to uint64) (live
 			t.Fatal(err)
 		}
 		for _, m := range b.messages {
-			if m.state != twinDone && from <= m.Index && m.Index < to {
-				live = append(live, storage.Placed{Mailbox: row.Number, Seq: m.Seq, Address: storage.Address{
-					Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest, Epoch: m.Epoch,
-					StoredMillis: m.StoredMillis, NotAfterMinutes: m.NotAfterMinutes,
-				}})
+			if m.state == twinDone || m.Index < from || m.Index >= to {
+				continue
 			}
+			a := storage.Address{
+				Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest, Epoch: m.Epoch,
+				StoredMillis: m.StoredMillis, NotAfterMinutes: m.NotAfterMinutes, Shared: m.Shared,
+			}
+			if m.Shared.Length > 0 {
+				own, shared := a.Parts()
+				a, live = own, append(live, storage.Placed{Address: shared})
+			}
+			live = append(live, storage.Placed{Mailbox: row.Number, Seq: m.Seq, Address: a})
 		}
 	}
 	slices.SortFunc(live, func(a, b storage.Placed) int {
@@ -34,7 +40,7 @@ func (w *twin) liveBodies(t *testing.T, r storage.Reader, from, to uint64) (live
 		}
 		return int(a.Offset) - int(b.Offset)
 	})
-	return live
+	return slices.Compact(live)
 }
 
 // Whatever commands do to messages, Live finds every live one by the address of its body. A body that was relocated

@@ -19,7 +19,11 @@ type twin struct {
 	names  map[string][16]byte
 	ended  storage.Ended
 	raised []uint64 // the entries that raised the group to level 2, to 3 and so on
+	shared uint64   // the size of all shared bodies that a message was stored with
 }
+
+// twinRecord says where a body record is in its entry. In a fan-out that is the own part, and shared is the rest.
+type twinRecord struct{ own, shared storage.Extent }
 
 type twinBox struct {
 	name, owner string
@@ -181,8 +185,8 @@ func addCode(codes []CodeRun, c Code) []CodeRun {
 	return append(codes, CodeRun{1, c})
 }
 
-// apply applies a command of an entry. at has the address of the body record of each item of a send.
-func (t *twin) apply(c command, e *Entry, at []RecordAddress) Outcome {
+// apply applies a command of an entry. at has the address of the body record of each item of a send or fan-out.
+func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 	o := Outcome{TimeMillis: t.now}
 	switch c := c.(type) {
 	case *KeyPut:
@@ -211,6 +215,13 @@ func (t *twin) apply(c command, e *Entry, at []RecordAddress) Outcome {
 		for _, item := range c.Items {
 			o.Codes = addCode(o.Codes, t.createWithKeys(c, item))
 		}
+		return o
+	case *Fanout:
+		if t.level(e.Index) < 3 {
+			o.Code = CodeUnsupported
+			return o
+		}
+		o.Fanout = t.fanout(c, e, at)
 		return o
 	case *Tick:
 		t.ticked = t.now
@@ -259,6 +270,21 @@ func (t *twin) apply(c command, e *Entry, at []RecordAddress) Outcome {
 	return o
 }
 
+// fanout applies each send like any other. Only the outcome of the whole has a time.
+func (t *twin) fanout(c *Fanout, e *Entry, at []twinRecord) (out []Outcome) {
+	stored := false
+	for i := range c.Sends {
+		o := t.apply(&c.Sends[i], e, at[i:i+1])
+		o.TimeMillis = 0
+		stored = stored || o.Code == CodeOK && o.Sends[0].Code == CodeOK && !o.Sends[0].Duplicate
+		out = append(out, o)
+	}
+	if stored {
+		t.shared += uint64(len(c.Shared))
+	}
+	return out
+}
+
 func mailboxOf(c command) [16]byte {
 	switch c := c.(type) {
 	case *MailboxDelete:
@@ -293,7 +319,7 @@ func mailboxOf(c command) [16]byte {
 	panic("no mailbox")
 }
 
-func (t *twin) onBox(b *twinBox, c command, e *Entry, at []RecordAddress, o *Outcome) {
+func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcome) {
 	ready, leased := b.ready(), b.count(twinLeased)
 	b.level = t.level(e.Index)
 	wake := func() {
@@ -651,19 +677,19 @@ func (t *twin) putSession(b *twinBox, principal string, item *SessionItem) Code 
 
 func (t *twin) window() int64 { return t.now / 600_000 }
 
-func (t *twin) send(b *twinBox, c *Send, e *Entry, at []RecordAddress, o *Outcome) {
+func (t *twin) send(b *twinBox, c *Send, e *Entry, at []twinRecord, o *Outcome) {
 	codes := map[[16]byte]Code{}
 	for i := range c.NewSessions {
 		codes[c.NewSessions[i].ID] = t.putSession(b, c.Principal, &c.NewSessions[i])
 	}
 	for i := range c.Items {
-		it := &c.Items[i]
-		seq, duplicate, code := t.sendOne(b, c, it, uint64(at[i].Length), codes)
+		it, length := &c.Items[i], at[i].own.Length+at[i].shared.Length
+		seq, duplicate, code := t.sendOne(b, c, it, uint64(length), codes)
 		if code == CodeOK && !duplicate {
 			seq = uint64(len(b.messages)) + 1
 			m := &twinMessage{state: twinReady, Delivery: Delivery{
-				Seq: seq, Index: e.Index, Term: e.Term, Offset: at[i].Offset, Length: at[i].Length, Digest: it.Digest,
-				StoredMillis: t.now, Epoch: it.Epoch, NotAfterMinutes: t.notAfter(b, it),
+				Seq: seq, Index: e.Index, Term: e.Term, Offset: at[i].own.Offset, Length: length, Shared: at[i].shared,
+				Digest: it.Digest, StoredMillis: t.now, Epoch: it.Epoch, NotAfterMinutes: t.notAfter(b, it),
 			}}
 			m.session = c.Sessions[it.Session]
 			if it.DueMillis > t.now {
