@@ -8,7 +8,7 @@ import (
 
 // When messages are spread over many mailboxes, nearly each has a lease and an ack of its own, and nearly all of these
 // are alike: they concern the newest messages of a mailbox with one key epoch. The shortcuts do for that case what
-// picking, change and move would do, in a third of the time.
+// picking, change and move would do, in half the time.
 //
 // Whether a shortcut applies depends on what is in memory, which differs between replicas. So it must leave exactly the
 // rows and the outcome that the long way leaves. TestShortcuts compares the two.
@@ -36,7 +36,10 @@ func (g *giving) pickNewest() bool {
 	e := &mb.epochs.list[0]
 	first, n := mb.line.next-e.Ready, min(e.Ready, g.left)
 	p := mb.newest(g.rows, first)
-	if p == nil || n == 0 || !g.keys.has(e.Epoch) || len(p.Spans) > 0 && p.seq(p.Spans[len(p.Spans)-1].Last) >= first {
+	if p == nil || n == 0 || !g.keys.has(e.Epoch) || max(e.Fresh, mb.line.head) > first {
+		return false
+	}
+	if spans := len(p.Spans); spans > 0 && p.seq(p.Spans[spans-1].Last) >= first {
 		return false
 	}
 	last, size := first+n-1, uint64(0)
@@ -56,7 +59,7 @@ func (g *giving) pickNewest() bool {
 		Attempts: 1,
 	})
 	p.dirty, mb.dirty = true, true
-	e.Ready, e.Fresh = e.Ready-n, max(e.Fresh, last+1)
+	e.Ready, e.Fresh = e.Ready-n, last+1
 	mb.counts.leased += n
 	mb.leased.add(size)
 	mb.leases.hold(&g.lease, seqSpan{first, last}, false)

@@ -28,7 +28,7 @@ type patternRound struct {
 	claims   []claim
 	command  machine.Lease
 	commands []node.Command
-	named    [][16]byte // the mailboxes of the commands that are appended
+	named    [][16]byte // the mailboxes of the commands, which are all appended before the first is done
 	told     int
 	err      error
 	complete chan struct{}
