@@ -103,6 +103,7 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	mb.leased.add(-size)
 	mb.leases.unhold(by.lease, n)
 	rows.changed(int(n), -int64(size))
+	rows.pending.cleared += 2 // the lease and the ack, so that a message that comes and goes counts once
 	e := &mb.epochs.list[0]
 	if e.Waiting -= n; e.Waiting == 0 {
 		mb.epochs.drop(e.Epoch)

@@ -141,3 +141,34 @@ func TestShortcuts(t *testing.T) {
 		})
 	}
 }
+
+// Each write has a row for every busy mailbox, so with thousands of them it must be rare.
+func TestMessageThatComesAndGoesCountsOnce(t *testing.T) {
+	m, log := newMail(t), testLog{now: testNow}
+	m.cache.limit = leastPending * pendingMessageBytes
+	session := SessionItem{sessionID(1), minutes(testNow) + 60, []byte("header")}
+	apply(t, m, log.entry(
+		&MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{"box.0", boxID(0)}}},
+		&SessionPut{Principal: "ada", Mailbox: boxID(0), Items: []SessionItem{session}},
+	))
+	for seq := uint64(1); seq <= leastPending; seq++ {
+		e := log.entry(
+			&Send{
+				Principal: "ada", Mailbox: boxID(0), Lowest: seq, Sessions: [][16]byte{session.ID},
+				Items: []SendItem{{Counter: seq, NotAfterMinutes: session.NotAfterMinutes}},
+			},
+			&Lease{Principal: "ada", Mailbox: boxID(0), Lease: leaseID(seq), MaxMessages: 1},
+			&Ack{Principal: "ada", Mailbox: boxID(0), Lease: leaseID(seq), Ranges: []SeqRange{{seq, 1}}},
+		)
+		if _, err := m.Apply([]Entry{e}, nil, false); err != nil {
+			t.Fatal(err)
+		}
+		if !m.pending.any.Load() {
+			if seq < leastPending*9/10 {
+				t.Errorf("it has written after %d messages, want about %d", seq, leastPending)
+			}
+			return
+		}
+	}
+	t.Errorf("it has not written after %d messages", leastPending)
+}

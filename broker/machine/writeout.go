@@ -52,6 +52,7 @@ type pending struct {
 	commands int
 	messages int   // that are new or have changed their state
 	aside    int   // of these, are aside
+	cleared  int   // of the commands, and of the messages, have left nothing that takes memory or a row of its own
 	since    int64 // replicated time of the last write
 }
 
@@ -68,7 +69,7 @@ func (p *pending) note(kind Kind) {
 
 func (p *pending) reset(now int64) {
 	p.any.Store(false)
-	p.seen, p.commands, p.messages, p.aside, p.since = false, 0, 0, 0, now
+	p.seen, p.commands, p.messages, p.aside, p.cleared, p.since = false, 0, 0, 0, 0, now
 }
 
 // busy reports whether so many commands come that it is better to write what they do together.
@@ -79,7 +80,7 @@ func (p *pending) busy(now int64) bool {
 func (m *Mail) mayHold() bool {
 	most := pendingWithin(m.cache.limit)
 	rows := m.batch.Len() + len(m.ids.recent.rows) + rowsAside*m.pending.aside
-	may := !m.pending.seen && max(m.pending.commands, m.pending.messages) < most.messages &&
+	may := !m.pending.seen && max(m.pending.commands, m.pending.messages)-m.pending.cleared < most.messages &&
 		len(m.touched) < most.mailboxes && rows < most.rows &&
 		(len(m.touched) < calmMailboxes || m.pending.busy(m.now))
 	m.pending.any.Store(may)
