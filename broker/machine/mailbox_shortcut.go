@@ -8,7 +8,7 @@ import (
 
 // When messages are spread over many mailboxes, nearly each has a lease and an ack of its own, and nearly all of these
 // are alike: they concern the newest messages of a mailbox with one key epoch. The shortcuts do for that case what
-// picking, change and move would do, in half the time.
+// picking, change and move would do, without their searches.
 //
 // Whether a shortcut applies depends on what is in memory, which differs between replicas. So it must leave exactly the
 // rows and the outcome that the long way leaves. TestShortcuts compares the two.
