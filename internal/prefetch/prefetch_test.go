@@ -1,8 +1,8 @@
 package prefetch
 
 import (
-	"unsafe"
 	"testing"
+	"unsafe"
 )
 
 // Callers pass whatever they have, on paths that must not allocate.
