@@ -142,6 +142,32 @@ func TestShortcuts(t *testing.T) {
 	}
 }
 
+// TestShortcuts would also pass if no shortcut were ever taken.
+func TestShortcutsAreTaken(t *testing.T) {
+	m, log := newMail(t), testLog{now: testNow}
+	session := SessionItem{sessionID(1), minutes(testNow) + 60, []byte("header")}
+	apply(t, m, log.entry(&MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{"box.0", boxID(0)}}}))
+	apply(t, m, log.entry(&SessionPut{Principal: "ada", Mailbox: boxID(0), Items: []SessionItem{session}}))
+	apply(t, m, log.entry(
+		&Send{
+			Principal: "ada", Mailbox: boxID(0), Sessions: [][16]byte{session.ID},
+			Items: []SendItem{{NotAfterMinutes: session.NotAfterMinutes}},
+		},
+	))
+	var o Outcome
+	mb, rows := m.find(boxID(0), &o)
+	g := giving{
+		picking: picking{mailbox: mb, rows: rows, keys: everyEpoch}, outcome: &o, left: 1,
+		lease: storage.PageLease{ID: leaseID(1)},
+	}
+	if !g.pickNewest() {
+		t.Fatal("the lease of the only message takes the long way")
+	}
+	if !mb.ackNewest(rows, &o, &holder{lease: leaseID(1)}, SeqRange{1, 1}) {
+		t.Error("its ack takes the long way")
+	}
+}
+
 // Each write has a row for every busy mailbox, so with thousands of them it must be rare.
 func TestMessageThatComesAndGoesCountsOnce(t *testing.T) {
 	m, log := newMail(t), testLog{now: testNow}

@@ -35,8 +35,6 @@ type deadline struct {
 	mailbox   [16]byte
 }
 
-func newDeadlines() *deadlines { return &deadlines{} }
-
 // push notes that a message of the mailbox may come free at dueMillis.
 func (h *deadlines) push(mailbox [16]byte, dueMillis int64) {
 	h.mu.Lock()

@@ -9,7 +9,7 @@ import (
 
 func TestHoldsKeepTheEarliestDeadline(t *testing.T) {
 	a, b := [16]byte{1}, [16]byte{2}
-	h := newDeadlines()
+	h := new(deadlines)
 	h.push(a, 100)
 	h.push(a, 200) // later, so not kept: expireMailbox pushes it again after 100
 	h.push(b, 150)
@@ -34,7 +34,7 @@ func TestHoldsKeepTheEarliestDeadline(t *testing.T) {
 // A mailbox that has nothing leased any more is not due, and one that has leased something again is due only with that.
 func TestHoldsOfMailboxesThatHoldNothing(t *testing.T) {
 	a, b, c := [16]byte{1}, [16]byte{2}, [16]byte{3}
-	h := newDeadlines()
+	h := new(deadlines)
 	for _, mailbox := range [][16]byte{a, b, c} {
 		h.push(mailbox, 100)
 		h.settled(&machine.Outcome{Mailbox: mailbox, Held: 1}) // one of several messages
@@ -59,7 +59,7 @@ func TestHoldsOfMailboxesThatHoldNothing(t *testing.T) {
 }
 
 func TestHoldsDueIsBounded(t *testing.T) {
-	h := newDeadlines()
+	h := new(deadlines)
 	for i := range 10 {
 		h.push([16]byte{byte(i)}, int64(i))
 	}

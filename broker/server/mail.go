@@ -27,7 +27,7 @@ type mailGroup struct {
 }
 
 func newMailGroup(s *Server, g Mail) *mailGroup {
-	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: newDeadlines(),
+	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: new(deadlines),
 		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
 	m.waits.also = m.wakePatterns
 	return m

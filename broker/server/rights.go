@@ -166,17 +166,6 @@ func (u *use) allowed(actions machine.Actions) bool {
 	return allowed
 }
 
-// prefetchAtOnce is how many mailboxes of a request are looked up together, so that their waits for memory overlap.
-const prefetchAtOnce = 16
-
-// ahead returns the mailboxes to prefetch when it is the turn of the one at i: none for most.
-func ahead(mailboxes [][16]byte, i int) [][16]byte {
-	if i%prefetchAtOnce != 0 {
-		return nil
-	}
-	return mailboxes[i:min(i+prefetchAtOnce, len(mailboxes))]
-}
-
 // prefetch asks for the memory that deciding about some mailboxes will need.
 func (r *rightsCache) prefetch(ids [][16]byte) {
 	r.mu.Lock()
