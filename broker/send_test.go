@@ -3,6 +3,7 @@ package broker_test
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
@@ -222,25 +223,22 @@ func TestFollowersPointToTheLeader(t *testing.T) {
 // keyed ids are refused for a while, and other messages are not.
 func TestKeyedIDsAreBounded(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 1, 1, func(o *broker.Options) { broker.KeyedBytes(o, 100) })
+	const most, idBytes = 12, 8
+	c := startCluster(t, 1, 1, func(o *broker.Options) { broker.KeyedBytes(o, most*idBytes) })
 	box := c.owned(t, "keyed", "keyed.box")
 	conn := c.dial(t, "n1", "keyed")
 	s := newSender(box)
 	id, tag := random16(), random16()
 	results(t, conn.call(s.keyed(id, tag, sealed(50))), wire.CodeOK)
-	stored := 1
-	var refused *wire.SendReply
-	eventually(t, "a refusal", func() bool {
-		m := expect[*wire.SendReply](t, conn.call(s.keyed(random16(), random16(), sealed(50))))
-		if m.Runs[0].Code != wire.CodeOK {
-			refused = m
-			return true
-		}
-		stored++
-		return false
+	for range most - 1 {
+		results(t, conn.call(s.keyed(random16(), random16(), sealed(50))), wire.CodeOK)
+	}
+	eventually(t, "the node to count its ids", func() bool {
+		return strings.Contains(c.logs.String(), "messages with keyed ids are refused")
 	})
-	if refused.Runs[0].Code != wire.CodeOverloaded || refused.RetryAfterMillis == 0 || stored < 13 {
-		t.Errorf("after %d messages: %+v", stored, refused)
+	refused := expect[*wire.SendReply](t, conn.call(s.keyed(random16(), random16(), sealed(50))))
+	if refused.Runs[0].Code != wire.CodeOverloaded || refused.RetryAfterMillis == 0 {
+		t.Errorf("after %d messages: %+v", most, refused)
 	}
 	if again := results(t, conn.call(s.keyed(id, tag, sealed(50))), wire.CodeOK)[0]; !again.Duplicate {
 		t.Errorf("the first message sent again: %+v", again)
