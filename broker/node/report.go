@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
@@ -150,7 +151,7 @@ func (n *Node) Members() []MemberStatus {
 // watchNodes does everything that depends on the nodes' reports, or has to be done every second, as long as the node
 // runs.
 func (n *Node) watchNodes(ctx context.Context) {
-	began, looked := time.Now(), time.Time{}
+	began, eachSecond := time.Now(), beat.Once{Period: reportLook}
 	for {
 		reports := n.reports()
 		n.compareClocks(reports)
@@ -158,10 +159,9 @@ func (n *Node) watchNodes(ctx context.Context) {
 		if raising := n.raise(reports); !n.clock.compared.Load() || raising && time.Since(began) < silentAfter {
 			every = firstLooks
 		}
-		if time.Since(looked) >= reportLook {
-			looked = time.Now()
+		if eachSecond.Due() {
 			n.space.watch(ctx, reports)
-			n.seeds.tidy(looked.Add(-seedIdle))
+			n.seeds.tidy(time.Now().Add(-seedIdle))
 			n.compareSettings(reports)
 			n.boundKeyed()
 			n.checksums.propose()

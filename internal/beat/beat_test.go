@@ -1,0 +1,27 @@
+package beat
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A loop wakes on every beat, each time less late than before, and now and then in between.
+func TestOnceMissesNoBeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		once := Once{Period: time.Second}
+		if !once.Due() {
+			t.Error("the first call is not due")
+		}
+		for late := 5 * time.Millisecond; late >= 0; late -= time.Millisecond {
+			time.Sleep(Until(time.Second) + late)
+			if !once.Due() {
+				t.Errorf("%v after a beat it is not due", late)
+			}
+			time.Sleep(900 * time.Millisecond)
+			if once.Due() {
+				t.Error("it is due twice in one period")
+			}
+		}
+	})
+}
