@@ -195,6 +195,55 @@ func TestSeedOntoAFullDisk(t *testing.T) {
 	check(t, c.node("n3").ReadBodies())
 }
 
+// A node takes a seed, hangs up to put it in place, connects again and starts its groups. At no step do the others
+// count on it, or call it down.
+func TestSeedingLastsUntilTheGroupsStart(t *testing.T) {
+	testkit.NotUnderRace(t)
+	t.Parallel()
+	c, _ := seeded(t)
+	check(t, c.stop("n3"))
+	try(broker.Reseed(c.nodes["n3"])).in(t)
+	next := make(chan struct{})
+	defer close(next)
+	taking, planting := sync.OnceFunc(func() { <-next }), sync.OnceFunc(func() { <-next })
+	o := c.nodes["n3"]
+	broker.Testing(&o).LosesPage = func([]byte) bool { taking(); return false }
+	broker.Testing(&o).DiskBytes = func(dir string) (total, free int64, err error) {
+		if _, err := os.Stat(filepath.Join(dir, "seed", "whole")); err == nil {
+			planting()
+		}
+		return 64 << 30, 32 << 30, nil
+	}
+	broker.Testing(&o).Joining = func() { <-next }
+	c.nodes["n3"] = o
+	started := make(chan error, 1)
+	go func() { started <- c.start("n3") }()
+
+	looker := c.dial(t, "n1", "operator/looker")
+	status := func() *wire.ClusterStatusReply {
+		return retry[*wire.ClusterStatusReply](t, looker, &wire.ClusterStatus{})
+	}
+	peer := func() wire.PeerInfo { return retry[*wire.NodeInfo](t, looker, &wire.NodeShow{}).Peers[1] }
+	seeding := func(when string) {
+		s := status()
+		// Without a level, the last report is too old to count: this test was held up.
+		if n3 := s.Nodes[2]; n3.Level() > 0 && (n3.State != wire.NodeSeeding || s.CanLose > 0) {
+			t.Errorf("%s, n3 is %v, and %d nodes can be lost", when, n3.State, s.CanLose)
+		}
+	}
+	eventually(t, "n3 to ask for a seed", func() bool { return status().Nodes[2].State == wire.NodeSeeding })
+	next <- struct{}{}
+	eventually(t, "n3 to hang up", func() bool { return !peer().Connected })
+	seeding("while it puts the seed in place")
+	before := status().TimeMillis
+	next <- struct{}{}
+	eventually(t, "a new report", func() bool { p := peer(); return p.Connected && p.HeardMillis > before })
+	seeding("before its groups start")
+	next <- struct{}{}
+	check(t, <-started)
+	eventually(t, "n3 at work", func() bool { return status().Nodes[2].State == wire.NodeOK })
+}
+
 // The disk of a node is lost. The node comes back with an empty one, as another replica, and gets its votes again. When
 // the old disk turns up, it is refused.
 func TestReseedOfALostNode(t *testing.T) {

@@ -82,7 +82,8 @@ type Node struct {
 
 	stopUpkeep func()
 	upkeep     sync.WaitGroup
-	checking   sync.Mutex // held while bodies are checked
+	checking   sync.Mutex  // held while bodies are checked
+	seeded     atomic.Bool // it has started with a seed
 	stopping   atomic.Bool
 	leaving    atomic.Bool // for a restart
 	failed     sync.Once

@@ -83,6 +83,7 @@ func Open(o Options) (*Node, error) {
 // long that takes, unless ctx ends. The node has to be closed even if Start fails.
 func (n *Node) Start(ctx context.Context) error {
 	if n.Seeding() {
+		n.seeded.Store(true)
 		if err := n.takeSeed(ctx); err != nil {
 			return err
 		}
@@ -164,6 +165,9 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 func (n *Node) join() (err error) {
 	if n.host, err = n.newHost(n.o.Listener); err != nil {
 		return err
+	}
+	if hold := n.o.Testing.Joining; hold != nil {
+		hold()
 	}
 	rights, err := machine.OpenControl(n.stores)
 	if err != nil {

@@ -92,6 +92,8 @@ type Testing struct {
 	Destination func(destination.Store) destination.Store
 	// AtPoint, if set, holds a group up at the point of a backup.
 	AtPoint func(group uint16)
+	// Joining, if set, holds the node up when it has connected to the others, before its groups start.
+	Joining func()
 	// Opened, if set, is filled in when the node has opened its journal and stores.
 	Opened *Opened
 }

@@ -86,11 +86,12 @@ func (n *Node) noVote() bool {
 		slices.ContainsFunc(n.groups(), func(g *Group) bool { return !g.HasVote() })
 }
 
-// Lacks returns what this node lacks.
+// Lacks returns what this node lacks. A node that takes a seed lacks the state until its groups have started: only then
+// does it know whether it has votes, and which bodies are missing.
 func (n *Node) Lacks() Lack {
 	mail := n.joined.Load()
 	if mail == nil {
-		if n.Seeding() {
+		if n.seeded.Load() || n.Seeding() {
 			return LacksState
 		}
 		return LacksNothing

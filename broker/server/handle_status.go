@@ -66,7 +66,7 @@ func (c *conn) handleClusterStatus(request uint32, payload []byte) error {
 			n.State, n.Version = wire.NodeOK, s.o.Version
 		case m.Node == s.o.Node:
 			n.State, n.Version = wire.NodeStarting, s.o.Version
-		case m.Reachable:
+		case m.Reachable, m.Lacks == node.LacksState: // it hangs up while it puts a seed in place
 			n.State = wire.NodeOK
 		}
 		if n.State == wire.NodeOK && m.Full {

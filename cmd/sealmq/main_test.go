@@ -149,17 +149,19 @@ func signAgain(ts *testscript.TestScript, file, ca string, change func(*x509.Cer
 }
 
 // until PATTERN COMMAND...: repeats the command until its stdout matches the pattern. On a busy machine, a cluster may
-// be without a leader for a while.
+// be without a leader for a while. It gives up in the end, because a script that hangs shows nothing of what it saw.
 func until(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until PATTERN COMMAND...")
 	}
-	for pattern := regexp.MustCompile(args[0]); ; time.Sleep(20 * time.Millisecond) {
+	pattern := regexp.MustCompile(args[0])
+	for began := time.Now(); time.Since(began) < 3*time.Minute; time.Sleep(20*time.Millisecond + time.Since(began)/20) {
 		ts.Exec(args[1], args[2:]...)
 		if pattern.MatchString(ts.ReadFile("stdout")) {
 			return
 		}
 	}
+	ts.Fatalf("waited in vain for %#q", pattern)
 }
 
 // field VARIABLE NAME: copies a field of the JSON document on stdout into an environment variable.
