@@ -15,6 +15,16 @@ import (
 // Audit returns how the audit log stands on this node.
 func (c *Control) Audit() *machine.AuditState { return c.machine.Audit() }
 
+// Audits reports whether the cluster has an audit log yet. The log may have begun in an entry that this node lacks, so
+// it catches up before it says no. After an error nobody knows, and no act may be done.
+func (c *Control) Audits(ctx context.Context) (bool, error) {
+	if c.Level() >= machine.AuditLevel {
+		return true, nil
+	}
+	err := c.catchUp(ctx)
+	return err == nil && c.Level() >= machine.AuditLevel, err
+}
+
 // Record writes to the audit log, through whichever node leads the control group. After an error, it may or may not
 // have been written.
 func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
@@ -45,11 +55,11 @@ func (n *Node) recordAdmission(group uint16, node, replica string) error {
 	if n.joined.Load() == nil {
 		return raftlog.ErrNotFound
 	}
-	if n.control.Level() < machine.AuditLevel {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), n.o.RaftTimeout)
 	defer cancel()
+	if audits, err := n.control.Audits(ctx); !audits {
+		return err
+	}
 	_, err := n.control.Record(ctx, &machine.Audit{Act: audit.Act{
 		Principal: "node/" + node, Kind: audit.NodeAdmit, Subject: "node/" + node,
 		Detail: fmt.Sprintf("replica=%s group=%d", replica, group),

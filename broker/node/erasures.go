@@ -71,14 +71,7 @@ func (e *Erasures) pending() ([]Erasure, error) {
 
 // CatchUp waits a little for this node to apply all that a group has committed, and reports whether it has.
 func (e *Erasures) CatchUp(ctx context.Context, group uint16) bool {
-	ctx, cancel := context.WithTimeout(ctx, e.node.o.RaftTimeout)
-	defer cancel()
-	g := e.node.groups()[group]
-	index, err := g.log.ReadIndex(ctx)
-	for err == nil && g.log.Status().Applied < index {
-		err = pause(ctx, firstLooks)
-	}
-	return err == nil
+	return e.node.groups()[group].catchUp(ctx) == nil
 }
 
 // Deleted reports whether this node's rows have neither the mailbox nor its secret.

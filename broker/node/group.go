@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -118,6 +119,17 @@ type Status struct {
 func (g *Group) Status() Status {
 	led, at := g.log.State(), g.log.Status() // the term belongs to the leader: Raft may be in a later one
 	return Status{Leader: led.Leader, Term: led.Term, Commit: at.Commit, Applied: at.Applied}
+}
+
+// catchUp waits a little for this node to apply all that the group has committed.
+func (g *Group) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, g.node.o.RaftTimeout)
+	defer cancel()
+	index, err := g.log.ReadIndex(ctx)
+	for err == nil && g.log.Status().Applied < index {
+		err = pause(ctx, firstLooks)
+	}
+	return err
 }
 
 // Leader returns the node that leads the group, "" if none is known.

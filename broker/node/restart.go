@@ -31,7 +31,7 @@ func (n *Node) Whole(ctx context.Context) error {
 		switch {
 		case !g.HasVote():
 			return fmt.Errorf("it has no vote in group %d", g.id)
-		case !n.erasures.CatchUp(ctx, g.id):
+		case g.catchUp(ctx) != nil:
 			return fmt.Errorf("it is behind in group %d", g.id)
 		}
 	}

@@ -34,15 +34,15 @@ var (
 	}
 )
 
-func (s *Server) audits() bool { return s.control.Level() >= machine.AuditLevel }
-
 // record writes to the audit log, if the cluster has one yet.
 func (s *Server) record(command *machine.Audit) error {
-	if !s.audits() {
-		return nil
-	}
 	s.recording <- struct{}{}
 	defer func() { <-s.recording }()
+	if audits, err := s.control.Audits(context.Background()); err != nil {
+		return errNotRecorded
+	} else if !audits {
+		return nil
+	}
 	switch code, err := s.control.Record(context.Background(), command); {
 	case err != nil:
 		return errNotRecorded
@@ -165,9 +165,13 @@ func (s *Server) recordRefusals(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		var err error
-		for _, act := range s.refusals.take() {
-			if err == nil && s.audits() {
+		counted := s.refusals.take()
+		if len(counted) == 0 {
+			continue
+		}
+		audits, err := s.control.Audits(ctx)
+		for _, act := range counted {
+			if err == nil && audits {
 				_, err = s.control.Record(ctx, &machine.Audit{Act: act})
 			}
 			if err != nil {

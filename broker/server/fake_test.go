@@ -202,6 +202,10 @@ func (c *fakeControl) Behind(uint64, map[string]bool) (_, away []string) { retur
 
 func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
 
+func (c *fakeControl) Audits(context.Context) (bool, error) {
+	return c.Level() >= machine.AuditLevel, nil
+}
+
 func (c *fakeControl) Record(_ context.Context, command *machine.Audit) (machine.Code, error) {
 	if err := c.MustLead(); err != nil {
 		return 0, err

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
@@ -58,7 +59,9 @@ func (c *conn) raise(g Group, level uint8, decide func() error) error {
 		}
 		return <-done
 	}
-	if c.server.audits() {
+	if audits, err := c.server.control.Audits(context.Background()); err != nil {
+		return errNotRecorded
+	} else if audits {
 		return c.audited(act, do)
 	}
 	if err := do(); err != nil {

@@ -85,6 +85,7 @@ type Control interface {
 	Grants() *machine.Grants
 	Renewals() machine.Renewals
 	Audit() *machine.AuditState
+	Audits(context.Context) (bool, error)
 	Record(context.Context, *machine.Audit) (machine.Code, error)
 	Fresh() bool
 	Changed() <-chan struct{}
