@@ -184,10 +184,12 @@ func TestTransferKeepsTheOrderOfProposals(t *testing.T) {
 		old := c.leader(0)
 		synctest.Wait()                        // or the nodes could read their transports while these are changed
 		for _, n := range c.others(old.name) { // they answer late, and refuse to lead
+			c.nodes[n].host.mu.Lock() // all readers take it first, and only so are they known to come later
 			c.nodes[n].groups[0].transport.leader = func() (uint64, string) {
 				time.Sleep(testTimeout / 2)
 				return 0, ""
 			}
+			c.nodes[n].host.mu.Unlock()
 		}
 		failed := make(chan error)
 		go func() { failed <- old.groups[0].TransferLeadership("") }()
