@@ -17,9 +17,9 @@ type valve struct {
 	sync.RWMutex
 }
 
-func (g *valve) Accept() (net.Conn, error) {
-	c, err := g.Listener.Accept()
-	return valveConn{c, g}, err
+func (v *valve) Accept() (net.Conn, error) {
+	c, err := v.Listener.Accept()
+	return valveConn{c, v}, err
 }
 
 type valveConn struct {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
@@ -224,13 +225,23 @@ func TestFollowersPointToTheLeader(t *testing.T) {
 func TestKeyedIDsAreBounded(t *testing.T) {
 	t.Parallel()
 	const most, idBytes = 12, 8
-	c := startCluster(t, 1, 1, func(o *broker.Options) { broker.KeyedBytes(o, most*idBytes) })
+	var looks atomic.Int64 // a node counts its ids after each look at its disk
+	c := startCluster(t, 1, 1, func(o *broker.Options) {
+		broker.KeyedBytes(o, most*idBytes)
+		broker.Testing(o).DiskBytes = func(string) (total, free int64, err error) {
+			looks.Add(1)
+			return 64 << 30, 32 << 30, nil
+		}
+	})
 	box := c.owned(t, "keyed", "keyed.box")
 	conn := c.dial(t, "n1", "keyed")
 	s := newSender(box)
 	id, tag := random16(), random16()
 	results(t, conn.call(s.keyed(id, tag, sealed(50))), wire.CodeOK)
-	for range most - 1 {
+	for stored := 1; stored < most; stored++ {
+		if before := looks.Load(); stored == most-1 {
+			eventually(t, "a count with room for one more", func() bool { return looks.Load() >= before+2 })
+		}
 		results(t, conn.call(s.keyed(random16(), random16(), sealed(50))), wire.CodeOK)
 	}
 	eventually(t, "the node to count its ids", func() bool {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"

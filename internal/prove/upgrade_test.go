@@ -35,6 +35,9 @@ func TestRollingUpgrade(t *testing.T) {
 				c.shutDown([]string{n.Name})
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
+				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
+				gone := "prove.gone." + n.Name
+				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
 			}
 			tr.await(200)
 			newer := openCluster(t, present, dir)
