@@ -55,7 +55,7 @@ func TestNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
 	open := sync.OnceFunc(valves[late].Unlock)
 	defer open()
 	check(t, c.start("n3"))
-	eventually(t, "an audit log", func() bool { return c.node("n3").Control().Level() >= machine.AuditLevel })
+	eventually(t, "an audit log", func() bool { return c.node("n3").Control().Level() >= machine.LevelAudit })
 
 	conn := c.dial(t, late, "operator/admin")
 	_, refused := conn.call(&wire.KeyRotate{}).(*wire.Failure)

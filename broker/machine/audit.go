@@ -12,9 +12,6 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// AuditLevel is the feature level from which on the control group keeps the audit log.
-const AuditLevel = 3
-
 // auditBounds bound the audit log. They are such that one principal cannot fill it within the days that it is kept, and
 // so cannot push anything out.
 type auditBounds struct {
@@ -73,7 +70,7 @@ func (c *Control) Audit() *AuditState { return c.audit.shown.Load() }
 
 // beginAudit begins the audit log with the grants that were made before there was one.
 func (c *Control) beginAudit() {
-	if c.level < AuditLevel || c.audit.head.Last > 0 {
+	if c.level < LevelAudit || c.audit.head.Last > 0 {
 		return
 	}
 	for g := range c.grants.List("", [8]byte{}) {
@@ -167,7 +164,7 @@ func (l *auditLog) admit(act audit.Act, o *Outcome) bool {
 
 // record is for acts that must never be refused, and that nobody can repeat without acts that can be.
 func (l *auditLog) record(act audit.Act) {
-	if l.level < AuditLevel {
+	if l.level < LevelAudit {
 		return
 	}
 	if act.Principal != "" {

@@ -15,9 +15,6 @@ type Fanout struct {
 	sharedAt uint32 // where Shared is in the fields of a decoded command
 }
 
-// FanoutLevel is the feature level of [Fanout].
-const FanoutLevel = 3
-
 // MaxFanout bounds the sends of a [Fanout].
 const MaxFanout = 1_000
 

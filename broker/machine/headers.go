@@ -14,9 +14,6 @@ import (
 // messages have numbers between those that the mailbox gave when the header came and when the session was over. The
 // header is needed as long as the line has not passed these numbers, or one of them is aside.
 
-// HeadersByNeed is the feature level from which on headers are kept in this way.
-const HeadersByNeed = 3
-
 const (
 	// A header is looked at when its session can no longer be used, and again after as long as that is ago, but within
 	// these limits.
@@ -94,12 +91,12 @@ func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
 	return inLine || mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
 }
 
-// dropSessionDays deletes the days of session headers that are over. From HeadersByNeed on, it first keeps those that a
+// dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those that a
 // message still needs, as if they had been put now: a dead message may outlive the day of its header. It reports
 // whether it has dealt with all of them. Otherwise it stops after budget of them.
 func (m *Mail) dropSessionDays(budget int) bool {
 	days := uint32(storage.SessionDays)
-	if m.level >= HeadersByNeed {
+	if m.level >= LevelHeadersByNeed {
 		days-- // readers find the headers in both places while they move
 	}
 	today := storage.SessionDay(m.now)
@@ -107,7 +104,7 @@ func (m *Mail) dropSessionDays(budget int) bool {
 	if over <= m.group.SessionDay {
 		return true
 	}
-	if m.level >= HeadersByNeed && !m.keepNeeded(over, budget) {
+	if m.level >= LevelHeadersByNeed && !m.keepNeeded(over, budget) {
 		return false
 	}
 	m.batch.DropSessions(m.group.SessionDay, over)

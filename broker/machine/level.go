@@ -7,42 +7,71 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Level is the highest feature level that this program knows. A command that an earlier program does not know belongs
-// to a higher level. Until the group is raised to that level, every replica refuses the command, even if it knows it. A
-// leader raises the group when all members know the level.
-//
-//	1  all other commands
-//	2  Checksum
-//	3  MailboxSet, KeyringPut, Move, Cancel, Send with rules, Lease with workers, Block, Unblock, Import,
-//	   CertificatePut, Discard, Restored, Point, BackupsPut, Erase, Open, EraseNamed, GrantLimited, Audit, Fanout;
-//	   messages that end unread are counted, and some leave the line; session headers go by need; old key records go;
-//	   KeyRecordProven, without which a mailbox keeps its identity key; a final Nack; CreateWithKeys
-const Level = 3
+// Level is the highest feature level that this program knows. A command, a row or an effect that an earlier program
+// does not know belongs to a higher level. Until the group is raised to that level, every replica refuses the command
+// and keeps the old effect, even if it knows the new one.
+const Level = 4
 
-// countsEnded is the level from which on messages that end unread are counted.
-const countsEnded = 3
+// The level from which on a group has each feature. Whatever is not named here belongs to level 1.
+//
+// Levels 2 and 3 are released and frozen: what their commands do never changes.
+const (
+	LevelChecksums = 2 // replicas compare their rows
+
+	LevelAside         = 3 // messages that wait for something of their own leave the line
+	LevelAudit         = 3 // the control group keeps the audit log
+	LevelBackups       = 3 // backups and restores
+	LevelBlocks        = 3 // principals can be blocked
+	LevelClusterKeys   = 3 // the cluster keeps sealed keyrings, and discards messages whose keys are lost
+	LevelCountEnded    = 3 // messages that are removed unread are counted
+	LevelDeadLetters   = 3 // dead messages can be requeued and discarded
+	LevelDelays        = 3 // delayed and large messages
+	LevelDropRecords   = 3 // a mailbox keeps only its last key records
+	LevelErasure       = 3 // mailboxes can be erased
+	LevelFanout        = 3 // messages can share a body
+	LevelFinalNack     = 3 // a nack can make a message dead
+	LevelGrantLimits   = 3 // grants have rates
+	LevelHeadersByNeed = 3 // a session header stays for as long as a message needs it
+	LevelImport        = 3 // messages can be imported
+	LevelProvenNames   = 3 // another identity key needs a proof, and sessions are stored with their principal
+	LevelRenewals      = 3 // the control group keeps renewed certificates
+	LevelSettings      = 3 // mailboxes have settings
+	LevelWorkers       = 3 // a lease says how many messages its receiver handles at once
+)
+
+// kindLevels has the level of each command that does not belong to level 1.
+var kindLevels = [256]uint8{
+	KindChecksum: LevelChecksums,
+
+	KindAudit:           LevelAudit,
+	KindBackupsPut:      LevelBackups,
+	KindBlock:           LevelBlocks,
+	KindCancel:          LevelDelays,
+	KindCertificatePut:  LevelRenewals,
+	KindCreateWithKeys:  LevelProvenNames,
+	KindDiscard:         LevelClusterKeys,
+	KindErase:           LevelErasure,
+	KindEraseNamed:      LevelErasure,
+	KindFanout:          LevelFanout,
+	KindGrantLimited:    LevelGrantLimits,
+	KindImport:          LevelImport,
+	KindKeyRecordProven: LevelProvenNames,
+	KindKeyringPut:      LevelClusterKeys,
+	KindLeaseWorkers:    LevelWorkers,
+	KindMailboxSet:      LevelSettings,
+	KindMove:            LevelDeadLetters,
+	KindOpen:            LevelBackups,
+	KindPoint:           LevelBackups,
+	KindRestored:        LevelBackups,
+	KindSendWithRules:   LevelDelays,
+	KindUnblock:         LevelBlocks,
+}
 
 // ErrLevel means that the group has been raised to a level that this program does not know. The program would refuse
 // commands that other replicas apply.
 var ErrLevel = errors.New("the cluster uses what only a newer program knows")
 
-func (k Kind) level() uint8 {
-	switch k {
-	case KindAudit:
-		return AuditLevel
-	case KindFanout:
-		return FanoutLevel
-	case KindChecksum:
-		return 2
-	case KindKeyRecordProven, KindCreateWithKeys:
-		return NamesLevel
-	case KindMailboxSet, KindMove, KindCancel, KindSendWithRules, KindLeaseWorkers, KindBlock, KindUnblock, KindImport,
-		KindKeyringPut, KindCertificatePut, KindDiscard, KindRestored, KindPoint, KindBackupsPut, KindErase, KindOpen,
-		KindEraseNamed, KindGrantLimited:
-		return 3
-	}
-	return 1
-}
+func (k Kind) level() uint8 { return max(kindLevels[k], 1) }
 
 // Raise raises a group to a level: from the next entry on, the group accepts the commands of that level. A level is
 // never lowered.

@@ -14,9 +14,6 @@ import (
 // left when the head has fallen far behind. It is aside from then on, with rows of its own, and keeps its number. The
 // line is done with it.
 
-// setsAside is the feature level from which on messages leave the line.
-const setsAside = 3
-
 // aside has those messages aside of a mailbox that have changed since the last write. The store has the others, and
 // what it says about a message in changed is outdated.
 type aside struct {

@@ -118,7 +118,7 @@ func (g *giving) pick() {
 		}
 		mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
 	}
-	if g.given > 0 && g.rows.level >= setsAside {
+	if g.given > 0 && g.rows.level >= LevelAside {
 		mb.leaveBehind(g.rows, g.highest)
 	}
 }

@@ -29,7 +29,7 @@ func (mb *mailbox) dropped(rows mailboxRows, p *page, piece storage.Span) {
 }
 
 func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended storage.Ended) {
-	if rows.level >= countsEnded && piece.State != storage.SpanPiece {
+	if rows.level >= LevelCountEnded && piece.State != storage.SpanPiece {
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
@@ -41,7 +41,7 @@ func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended stor
 // every change here. Those that become delayed or dead leave the line.
 func (mb *mailbox) move(rows mailboxRows, p *page, piece, to storage.Span) {
 	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead
-	mb.moveTo(rows, p, piece, to, p.aside != nil || leaves && rows.level >= setsAside)
+	mb.moveTo(rows, p, piece, to, p.aside != nil || leaves && rows.level >= LevelAside)
 }
 
 // moveTo is move for messages that are aside from then on, or in the line.

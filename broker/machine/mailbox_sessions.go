@@ -55,7 +55,7 @@ func (s *sessions) put(rows mailboxRows, sender [16]byte, item *SessionItem, nex
 	if rows.err != nil {
 		return CodeSessionUnknown
 	}
-	if rows.level >= HeadersByNeed {
+	if rows.level >= LevelHeadersByNeed {
 		rows.keepHeader(sender, item, next)
 		s.remember(item.ID, session{always, sender, item.NotAfterMinutes})
 		return CodeOK

@@ -35,7 +35,7 @@ type fate struct {
 func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Span {
 	to := held
 	to.State, to.Ref, to.Due = storage.SpanReturned, 0, 0
-	if (f.failed || f.badSeal) && rows.level >= setsAside {
+	if (f.failed || f.badSeal) && rows.level >= LevelAside {
 		to.LastFailed = uint32(rows.now / 1000)
 		to.FirstFailed = cmp.Or(to.FirstFailed, to.LastFailed)
 	}

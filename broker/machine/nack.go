@@ -20,12 +20,9 @@ const (
 	// NackRelease means that the receiver never looked at the message. It is not a failure and, unlike all others, does
 	// not count as an attempt either.
 	NackRelease NackReason = 6
-	// NackFinal is a failure after which the message is dead, however few it has had. It needs FinalLevel.
+	// NackFinal is a failure after which the message is dead, however few it has had. It needs LevelFinalNack.
 	NackFinal NackReason = 7
 )
-
-// FinalLevel is the level from which on a nack may be final.
-const FinalLevel = 3
 
 // Nack gives back messages that a lease holds. They are ready again at once, or after a delay if there is one.
 type Nack struct {
@@ -60,7 +57,7 @@ func (c *Nack) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) nack(c *Nack, o *Outcome) {
-	if c.Reason == NackFinal && m.levelAt(m.index) < FinalLevel {
+	if c.Reason == NackFinal && m.levelAt(m.index) < LevelFinalNack {
 		o.Code = CodeUnsupported
 		return
 	}

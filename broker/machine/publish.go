@@ -89,15 +89,12 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Out
 	m.forget = append(m.forget, row.ID)
 }
 
-// A mailbox keeps its last keptRecords key records, from the level dropsRecords on. Clients only get the newest.
-const (
-	keptRecords  = 8
-	dropsRecords = 3
-)
+// A mailbox keeps its last keptRecords key records, from the level LevelDropRecords on. Clients only get the newest.
+const keptRecords = 8
 
 // dropOldRecords deletes the records that a new version leaves too far behind: one, unless it skips versions.
 func (m *Mail) dropOldRecords(old *storage.Mailbox, version uint64) {
-	if m.level < dropsRecords {
+	if m.level < LevelDropRecords {
 		return
 	}
 	for back := range min(old.KeyVersion, keptRecords) {

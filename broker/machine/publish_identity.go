@@ -8,10 +8,6 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// NamesLevel is the level from which on another identity key needs a proof to take a mailbox over, and sessions are
-// stored with their principal.
-const NamesLevel = 3
-
 // IdentityProof says why an identity key may take the place of another.
 type IdentityProof struct {
 	Lineage []byte // of the new key
@@ -44,7 +40,7 @@ func (p IdentityProof) Replaces(row *storage.Mailbox) bool {
 
 // identify notes in row that key signs its next record. It returns false if the proof does not allow that.
 func (m *Mail) identify(row *storage.Mailbox, key [32]byte, p IdentityProof) bool {
-	if m.level < NamesLevel {
+	if m.level < LevelProvenNames {
 		return true
 	}
 	l, invalid := lineage.Verify(p.Lineage, key)

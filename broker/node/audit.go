@@ -18,11 +18,11 @@ func (c *Control) Audit() *machine.AuditState { return c.machine.Audit() }
 // Audits reports whether the cluster has an audit log yet. The log may have begun in an entry that this node lacks, so
 // it catches up before it says no. After an error nobody knows, and no act may be done.
 func (c *Control) Audits(ctx context.Context) (bool, error) {
-	if c.Level() >= machine.AuditLevel {
+	if c.Level() >= machine.LevelAudit {
 		return true, nil
 	}
 	err := c.catchUp(ctx)
-	return err == nil && c.Level() >= machine.AuditLevel, err
+	return err == nil && c.Level() >= machine.LevelAudit, err
 }
 
 // Record writes to the audit log, through whichever node leads the control group. After an error, it may or may not
@@ -95,7 +95,7 @@ func (c *Control) keepAudit(ctx context.Context) {
 	for nextLook(ctx, reportLook) == nil {
 		log := c.Audit()
 		changes := c.memberships.after(log.Members)
-		if c.MustLead() != nil || c.Level() < machine.AuditLevel {
+		if c.MustLead() != nil || c.Level() < machine.LevelAudit {
 			continue
 		}
 		for _, at := range changes {

@@ -77,7 +77,7 @@ func (c *checksums) note(group uint16, index uint64, rows storage.Reader, done i
 // propose asks for digests of the groups that this node leads, whenever it is time.
 func (c *checksums) propose() {
 	for _, g := range c.node.groups() {
-		if g.MustLead() != nil || g.rules.Level() < 2 {
+		if g.MustLead() != nil || g.rules.Level() < machine.LevelChecksums {
 			continue
 		}
 		now, every := time.Now(), cmp.Or(c.node.o.Testing.ChecksumEvery, checksumEvery)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -250,7 +251,7 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 func (s *Server) capabilities() wire.Capabilities {
 	all := wire.CapLife | wire.CapDelay | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure | wire.CapFanout
 	for _, g := range s.mail {
-		if g.Level() < delayLevel {
+		if g.Level() < machine.LevelDelays {
 			all &^= wire.CapDelay
 		}
 	}

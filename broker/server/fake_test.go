@@ -203,7 +203,7 @@ func (c *fakeControl) Behind(uint64, map[string]bool) (_, away []string) { retur
 func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
 
 func (c *fakeControl) Audits(context.Context) (bool, error) {
-	return c.Level() >= machine.AuditLevel, nil
+	return c.Level() >= machine.LevelAudit, nil
 }
 
 func (c *fakeControl) Record(_ context.Context, command *machine.Audit) (machine.Code, error) {

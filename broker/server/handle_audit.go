@@ -17,7 +17,7 @@ func (c *conn) handleAuditList(request uint32, payload []byte) error {
 		return err
 	}
 	control := c.server.control
-	err := cmp.Or(control.MustLead(), c.mayAll(wire.ActionAdmin, ">"), needsLevel(control, machine.AuditLevel))
+	err := cmp.Or(control.MustLead(), c.mayAll(wire.ActionAdmin, ">"), needsLevel(control, machine.LevelAudit))
 	if err != nil {
 		return c.failControl(request, err)
 	}

@@ -29,7 +29,6 @@ type Backups interface {
 }
 
 const (
-	backupLevel = 3
 	// backupTimeout bounds a request, so that its client still hears why a destination does not work.
 	backupTimeout = 20 * time.Second
 
@@ -90,7 +89,7 @@ func (c *conn) mayChangeBackups() error {
 		return notOperator("only operators look after backups")
 	}
 	for _, g := range c.server.groups() {
-		if err := needsLevel(g, backupLevel); err != nil {
+		if err := needsLevel(g, machine.LevelBackups); err != nil {
 			return err
 		}
 	}

@@ -12,9 +12,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// blockLevel is the feature level that the control group must have before principals can be blocked.
-const blockLevel = 3
-
 // handleBlockAdd blocks a principal. Certificates say only to the second when they were issued, so the block holds for
 // all that are issued within this second, and is answered after it.
 //
@@ -57,7 +54,7 @@ func (c *conn) mayBlock() error {
 	if err := c.mayAll(wire.ActionAdmin, ">"); err != nil {
 		return err
 	}
-	return needsLevel(control, blockLevel)
+	return needsLevel(control, machine.LevelBlocks)
 }
 
 // checkBlocked refuses what cannot be the principal of a certificate: to block it would look as if it ended something.

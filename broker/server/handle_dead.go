@@ -10,9 +10,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// deadLevel is the feature level that a group must have before dead messages can be moved.
-const deadLevel = 3
-
 // handleDeadList lists the dead messages of a mailbox.
 func (c *conn) handleDeadList(request uint32, payload []byte) error {
 	var m wire.DeadList
@@ -63,7 +60,7 @@ func (c *conn) handleDeadMove(request uint32, payload []byte) error {
 	}
 	mb, err := c.mailbox(g, m.Mailbox.ID, wire.ActionManage)
 	if err == nil {
-		err = needsLevel(g, deadLevel)
+		err = needsLevel(g, machine.LevelDeadLetters)
 	}
 	if err != nil {
 		return c.failErr(request, g, err)

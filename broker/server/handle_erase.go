@@ -22,7 +22,6 @@ type Erasures interface {
 }
 
 const (
-	eraseLevel = 3
 	// eraseLook is how often the leader of a mail group looks for erased mailboxes to delete.
 	eraseLook = 250 * time.Millisecond
 )
@@ -38,7 +37,7 @@ func (c *conn) handleMailboxErase(request uint32, payload []byte) error {
 	}
 	s := c.server
 	g := s.mail[slotGroup(wire.SlotOf(m.Name), len(s.mail))-1]
-	err := cmp.Or(s.control.MustLead(), c.mayAll(wire.ActionAdmin, ">"), needsLevel(s.control, eraseLevel))
+	err := cmp.Or(s.control.MustLead(), c.mayAll(wire.ActionAdmin, ">"), needsLevel(s.control, machine.LevelErasure))
 	if err != nil {
 		return c.failControl(request, err)
 	}

@@ -70,7 +70,7 @@ func (c *conn) withLimits(add *machine.GrantAdd, m *wire.GrantAdd) (func([]byte)
 		return nil, refusal(wire.CodeBadRequest, "only a grant of send can have limits")
 	}
 	command := machine.GrantLimited{GrantAdd: *add, Limits: storedLimits(limits)}
-	return command.Append, needsLevel(c.server.control, limitsLevel)
+	return command.Append, needsLevel(c.server.control, machine.LevelGrantLimits)
 }
 
 // checkSubject refuses a subject that no service can match. A grant to it would look as if it allowed something.

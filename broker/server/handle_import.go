@@ -9,9 +9,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// importLevel is the feature level that a group must have before messages can be imported.
-const importLevel = 3
-
 // handleImport stores messages from another cluster. Their numbers are that cluster's, and are not shifted.
 func (c *conn) handleImport(request uint32, payload []byte) error {
 	var m wire.Import
@@ -29,7 +26,7 @@ func (c *conn) handleImport(request uint32, payload []byte) error {
 }
 
 func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error {
-	if err := needsLevel(g, importLevel); err != nil {
+	if err := needsLevel(g, machine.LevelImport); err != nil {
 		return err
 	}
 	mb, err := c.mailbox(g, m.Mailbox.ID, wire.ActionSend)

@@ -56,7 +56,7 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 		command.Reason, command.DelayMillis = machine.NackRetry, m.DelayMillis
 	case wire.NackReject:
 		command.Reason, command.DelayMillis = machine.NackReject, m.DelayMillis
-		if m.Final() && g.Level() >= machine.FinalLevel {
+		if m.Final() && g.Level() >= machine.LevelFinalNack {
 			command.Reason = machine.NackFinal
 		}
 	case wire.NackRelease:

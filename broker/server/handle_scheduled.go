@@ -11,9 +11,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// delayLevel is the feature level that a group must have before messages can be sent with a delay.
-const delayLevel = 3
-
 // handleScheduledList lists the messages of a mailbox that were sent with a delay.
 func (c *conn) handleScheduledList(request uint32, payload []byte) error {
 	var m wire.ScheduledList
@@ -86,7 +83,7 @@ func (c *conn) handleScheduledCancel(request uint32, payload []byte) error {
 	}
 	mb, err := c.mailbox(g, m.Mailbox.ID, needs)
 	if err == nil {
-		err = needsLevel(g, delayLevel)
+		err = needsLevel(g, machine.LevelDelays)
 	}
 	if err != nil {
 		return c.failErr(request, g, err)

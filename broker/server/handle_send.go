@@ -193,7 +193,7 @@ func (g *mailGroup) dueMillis(item *wire.SendItem) (int64, wire.Code) {
 		return 0, wire.CodeBadRequest
 	}
 	var early *requestError
-	if errors.As(needsLevel(g, delayLevel), &early) {
+	if errors.As(needsLevel(g, machine.LevelDelays), &early) {
 		return 0, early.code
 	}
 	return due, wire.CodeOK

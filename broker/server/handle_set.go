@@ -12,9 +12,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// settingsLevel is the feature level that a group must have before its mailboxes have settings.
-const settingsLevel = 3
-
 // handleMailboxSet changes settings of a mailbox.
 func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 	var m wire.MailboxSet
@@ -36,7 +33,7 @@ func (c *conn) handleMailboxSet(request uint32, payload []byte) error {
 		err = notOwner("only the owner of the mailbox says what its receivers open")
 	}
 	if err == nil {
-		err = needsLevel(g, settingsLevel)
+		err = needsLevel(g, machine.LevelSettings)
 	}
 	command := machine.MailboxSet{Principal: c.principal, Mailbox: m.ID, SignedLife: slices.Clone(m.SignedLife())}
 	for _, v := range m.Settings {

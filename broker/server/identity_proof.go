@@ -11,7 +11,7 @@ import (
 // over: it must know that before it replaces the private keys.
 func (c *conn) tellIdentity(g *mailGroup, mb *storage.Mailbox, reply *wire.ResolveReply) {
 	reply.SetLineage(mb.Lineage)
-	if mb.Owner != c.principal || g.Level() < machine.NamesLevel {
+	if mb.Owner != c.principal || g.Level() < machine.LevelProvenNames {
 		return
 	}
 	var key [32]byte
@@ -42,7 +42,7 @@ func (c *conn) proven(g *mailGroup, mb *storage.Mailbox, publish *machine.KeyRec
 	if command.Lineage = steps; c.replacement.Key == publish.Identity {
 		command.ReplacesMillis = c.replacement.Millis
 	}
-	if len(steps) == 0 && command.ReplacesMillis == 0 || g.Level() < machine.NamesLevel {
+	if len(steps) == 0 && command.ReplacesMillis == 0 || g.Level() < machine.LevelProvenNames {
 		return publish.Append, nil
 	}
 	return command.Append, nil

@@ -19,7 +19,7 @@ var errLongLineage = refusal(wire.CodeBadRequest, "a lineage has at most %d byte
 // withOrigin returns what is stored of a session. Nodes of an older version would deliver the origin as a part of the
 // header, so it is left out while they may come back.
 func (g *mailGroup) withOrigin(o wire.Origin, header []byte) []byte {
-	if o.Principal == "" || g.Level() < machine.NamesLevel {
+	if o.Principal == "" || g.Level() < machine.LevelProvenNames {
 		return header
 	}
 	b := codec.AppendBytes8([]byte{originMark}, []byte(o.Principal))

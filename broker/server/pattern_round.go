@@ -157,7 +157,7 @@ func (r *patternRound) propose() {
 // decide takes out the claims on mailboxes that the principal may not receive from any more.
 func (r *patternRound) decide() error {
 	p := r.receiver
-	grants, withWorkers := p.conn.server.control.Grants(), p.group.Level() >= workersLevel
+	grants, withWorkers := p.conn.server.control.Grants(), p.group.Level() >= machine.LevelWorkers
 	if !p.conn.server.control.Fresh() {
 		return errStale
 	}

@@ -60,9 +60,6 @@ type leasedMessages struct {
 	own bool
 }
 
-// workersLevel is the feature level that a group must have before leases say how many messages are handled at once.
-const workersLevel = 3
-
 // begin starts the first round of a new receiver. If no round can start, a pull without a wait is answered at once.
 func (r *receiver) begin() {
 	r.offer(0)
@@ -104,7 +101,7 @@ func (r *receiver) offer(round uint64) uint64 {
 		r.rest(false)
 		return 0
 	}
-	if r.group.Level() >= workersLevel && !r.conn.mayAck(r.row) {
+	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
 		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
 	}
 	var ok bool
@@ -145,7 +142,7 @@ func (r *receiver) ask(round uint64) (command *machine.Lease, held *leasedMessag
 		return nil, r.nextHeld()
 	}
 	epochs, workers := r.epochs[r.turn%len(r.epochs)], r.workers
-	if r.group.Level() < workersLevel {
+	if r.group.Level() < machine.LevelWorkers {
 		workers = 0
 	}
 	return &machine.Lease{

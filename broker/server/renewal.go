@@ -12,9 +12,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// renewalLevel is the feature level that the control group must have before it keeps renewed certificates.
-const renewalLevel = 3
-
 // serveRenewals serves a connection on which renewed certificates are brought or fetched. Its client may have shown a
 // certificate that is out of date. The connection stays among the strangers, and gets the same time for every request
 // that a stranger has.
@@ -96,7 +93,7 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 		c.server.node.NowMillis() > c.expires.UnixMilli() {
 		return notOperator("only an operator may bring certificates, with a good one")
 	}
-	if err := needsLevel(control, renewalLevel); err != nil {
+	if err := needsLevel(control, machine.LevelRenewals); err != nil {
 		return err
 	}
 	renewed, err := c.server.o.CheckRenewal(m.Certificate)

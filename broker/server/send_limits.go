@@ -7,9 +7,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// limitsLevel is the feature level that the control group must have before grants have limits.
-const limitsLevel = 3
-
 // limitKey is a grant with its limits. When they change, counting begins anew.
 type limitKey struct {
 	grant  [8]byte

@@ -30,7 +30,7 @@ type sessionsOf struct {
 
 // mayBegin returns an error if a principal begins too many sessions in a mailbox.
 func (r *sessionRates) mayBegin(g Group, principal string, mailbox [16]byte, sessions int) error {
-	if sessions == 0 || g.Level() < machine.HeadersByNeed {
+	if sessions == 0 || g.Level() < machine.LevelHeadersByNeed {
 		return nil // the machine has a limit of its own
 	}
 	r.mu.Lock()
