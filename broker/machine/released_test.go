@@ -1,0 +1,144 @@
+package machine
+
+import (
+	"bytes"
+	"compress/gzip"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// releasedKinds has the numbers of the commands that came with each released level.
+var releasedKinds = map[uint8][]Kind{
+	1: {1, 2, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 30, 40, 41},
+	2: {31},
+	3: {14, 15, 18, 28, 32, 33, 35, 36, 37, 38, 42, 43, 44, 45, 46, 47, 50, 53, 60, 64, 69, 91},
+}
+
+// Every released command keeps its level, and a group at a released level refuses every other command without reading
+// it, as the release does.
+func TestReleasedLevelsHaveTheirCommands(t *testing.T) {
+	control, err := OpenControl(newStores(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mail, log := newMail(t), testLog{now: testNow}
+	var want []Kind
+	for level := uint8(1); int(level) <= len(releasedKinds); level++ {
+		entries := []Entry{log.entry(&Raise{level}), log.entry()}
+		for kind := range 256 { // each with fields that no command can read
+			start := len(entries[1].Data)
+			entries[1].Data = frame(append(begin(entries[1].Data, Kind(kind)), 0xff, 0xff, 0xff), start)
+		}
+		ofControl, err := control.Apply(entries, nil, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []Kind
+		for kind, o := range apply(t, mail, entries...)[1] {
+			if o.Code != CodeUnsupported || ofControl[1][kind].Code != CodeUnsupported {
+				got = append(got, Kind(kind))
+			}
+		}
+		want = append(want, releasedKinds[level]...)
+		if slices.Sort(want); !slices.Equal(got, want) {
+			t.Errorf("level %d has the commands\n%v, and was released with\n%v", level, got, want)
+		}
+	}
+}
+
+// At the levels of a release, every entry leaves the rows that it leaves in the release. See testdata/released.
+func TestReleasedLevelsAreFrozen(t *testing.T) {
+	files, _ := filepath.Glob("testdata/released/*/*.gz")
+	seen := map[Kind]bool{}
+	for _, file := range files {
+		entries, digests := readHistory(t, file)
+		for _, e := range entries {
+			for _, kind := range kindsIn(e) {
+				seen[kind] = true
+			}
+		}
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			t.Parallel()
+			for _, run := range []int{1, 37} { // in longer runs, changes wait in memory
+				apply := openForHistory(t, file)
+				for part := range slices.Chunk(entries, run) {
+					last := part[len(part)-1]
+					if got := apply(part); !bytes.HasPrefix(got[:], digests[last.Index-1]) {
+						t.Fatalf("in runs of %d, the rows differ from the release's after entry %d, which has commands "+
+							"of the kinds %v: gate the change on a level that is not released",
+							run, last.Index, kindsIn(last))
+					}
+				}
+			}
+		})
+	}
+	for level, kinds := range releasedKinds {
+		for _, kind := range kinds {
+			if !seen[kind] {
+				t.Errorf("no history has command %d of level %d", kind, level)
+			}
+		}
+	}
+}
+
+// openForHistory opens an empty group of the kind that a file is about. The function applies entries to it and returns
+// the digest of its rows.
+func openForHistory(t *testing.T, file string) func([]Entry) [32]byte {
+	sum := func(rows storage.Reader) [32]byte { return digestOf(t, rows, io.NopCloser(nil)) }
+	if strings.HasPrefix(filepath.Base(file), "mail") {
+		m := newMail(t)
+		return func(entries []Entry) [32]byte {
+			apply(t, m, entries...)
+			return sum(written(t, m))
+		}
+	}
+	c, err := OpenControl(newStores(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return func(entries []Entry) [32]byte {
+		if _, err := c.Apply(entries, nil, false); err != nil {
+			t.Fatal(err)
+		}
+		return sum(c.reader)
+	}
+}
+
+// readHistory returns the entries of a file, and for each the first bytes of the digest that follows it.
+func readHistory(t *testing.T, file string) (entries []Entry, digests [][]byte) {
+	t.Helper()
+	packed, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	unpacker, err := gzip.NewReader(bytes.NewReader(packed))
+	if err != nil {
+		t.Fatal(err)
+	}
+	data, err := io.ReadAll(unpacker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for r := codec.NewReader(data); r.Len() > 0; {
+		entries = append(entries, Entry{Index: uint64(len(entries) + 1), Term: 1, Data: r.Bytes(len(data))})
+		if digests = append(digests, r.Take(4)); r.Err() != nil {
+			t.Fatalf("%s: %v", file, r.Err())
+		}
+	}
+	return entries, digests
+}
+
+func kindsIn(e Entry) (kinds []Kind) {
+	_, r, count, _ := readEntry(e.Data)
+	for range count {
+		kinds = append(kinds, Kind(r.Bytes(len(e.Data))[0]))
+	}
+	return kinds
+}
