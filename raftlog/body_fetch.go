@@ -60,7 +60,7 @@ func (g *Group) Fetch(ctx context.Context, index, term uint64, off, size int, go
 			continue
 		}
 		b, err := await(ctx, func() ([]byte, error) {
-			return g.transport.call(s.ID, s.Address, channelBulk, request{
+			return g.transport.callNode(nodeOf(s.ID), s.Address, channelBulk, request{
 				typ: frameBody, timeout: g.host.o.Timeout,
 				payload: appendAskBody(nil, askBody{index, term, uint32(off), uint32(size)}),
 			})

@@ -147,11 +147,36 @@ func (g *Group) lastEntry() (index, term uint64, ok bool) {
 	return index, term, err == nil
 }
 
+// knowsMore reports whether a candidate's log is ahead of this one, so that the configuration here cannot say whether
+// the candidate is a voter. hashicorp/raft refuses a candidate that is no voter in the local configuration. But a node
+// that has missed the promotion of a replica learns of it only from a leader, and that replica may be the only one
+// whose log can win. So answerVote and answerPreVote bypass that check for such a candidate.
+//
+// This is safe because no guarantee of Raft rests on the voter's configuration. A replica stands only if its own latest
+// configuration makes it a voter, and needs a majority of that configuration. Configurations change by one voter at a
+// time, so that majority overlaps with every other one that can elect or commit in the term. The voter's part is to
+// vote once in a term, and only for a log that is at least as recent as its own; Raft still checks both. The check
+// that is bypassed only keeps removed replicas from disturbing the group, and it stays in force for them: a replica is
+// removed only for a later one of the same node, and its log is then behind, or it is known to be replaced.
+//
+// [Recover] is the one change that does not overlap with the configuration before it. The replicas that it gives up may
+// have any log, so a replaced replica is refused whatever its log is.
+func (g *Group) knowsMore(candidate string, lastIndex, lastTerm uint64) bool {
+	if g.transport.logs.raft.Load() == nil {
+		return false
+	}
+	index, term, ok := g.lastEntry()
+	return ok && (lastTerm > term || lastTerm == term && lastIndex > index) && !g.host.replaced(candidate)
+}
+
 // answerPreVote has Raft answer a pre-vote. While Raft knows a leader, it refuses all candidates but the one with that
 // leader's address. So a candidate is given this address if the leader is missed, unless this node should stand itself:
 // two that stand at once would split the votes.
 func (g *Group) answerPreVote(from string, q *raft.RequestPreVoteRequest, gone <-chan struct{}) (any, error) {
 	q.RPCHeader = header(from)
+	if g.knowsMore(from, q.LastLogIndex, q.LastLogTerm) {
+		q.ID = []byte(g.succession()[0].ID) // Raft only checks that this is a voter; there always is one
+	}
 	if term, leader := g.missedLeader(); leader != "" {
 		if g.standsBefore(from, q) {
 			return &raft.RequestPreVoteResponse{Term: term}, nil
@@ -202,6 +227,9 @@ func (g *Group) standsBefore(candidate string, q *raft.RequestPreVoteRequest) bo
 // hands over. Otherwise a candidate that Raft's own timer made would get the pre-vote, and then not the vote.
 func (g *Group) answerVote(from string, q *raft.RequestVoteRequest, gone <-chan struct{}) (any, error) {
 	q.RPCHeader = header(from)
+	if g.knowsMore(from, q.LastLogIndex, q.LastLogTerm) {
+		q.ID = nil // Raft does not look up a candidate without an ID; it records its vote by Addr
+	}
 	if _, leader := g.missedLeader(); leader != "" {
 		q.LeadershipTransfer = true
 	}

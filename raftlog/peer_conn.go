@@ -33,6 +33,8 @@ type conn struct {
 	process  [16]byte
 	progress atomic.Int64 // when a byte last moved in either direction, counted from born
 	heard    atomic.Int64 // when one was last read
+	// checkedBy has the groups that were running when the replica was last found not to be replaced.
+	checkedBy atomic.Pointer[[]*Group]
 
 	closing sync.Once
 	dead    chan struct{} // closed when the connection is of no more use

@@ -261,6 +261,10 @@ func (h *Host) answer(p *peer, c *conn, f head, command any) {
 		response, err = h.answerReminder(q)
 	default:
 		g := h.group(f.group)
+		if h.replacedSinceHello(c) {
+			c.close(ErrReplaced) // the replica dials again, and its hello is refused
+			return
+		}
 		if _, asked := command.(askStanding); asked && g == nil {
 			response, err = h.standingWithout(f.group)
 		}

@@ -142,6 +142,21 @@ func (h *Host) replaced(replica string) bool {
 	return false
 }
 
+// replacedSinceHello reports whether a group that has started after the hello of a connection knows that its replica is
+// replaced. A host accepts connections before its groups run, and Raft follows any leader with a later term: without
+// this check, a leader among the nodes that [Recover] has given up could overwrite the recovered log.
+func (h *Host) replacedSinceHello(c *conn) bool {
+	running := h.running.Load()
+	if c.checkedBy.Load() == running {
+		return false
+	}
+	if h.replaced(c.replica) {
+		return true
+	}
+	c.checkedBy.Store(running)
+	return false
+}
+
 // caughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call. It
 // reports whether the replica has.
 func (g *Group) caughtUp(s raft.Server) bool {
@@ -174,7 +189,7 @@ func (g *Group) join() {
 				continue
 			}
 			// A node that does not lead refuses at once.
-			_, err := g.transport.call(s.ID, s.Address, channelControl,
+			_, err := g.transport.callNode(nodeOf(s.ID), s.Address, channelControl,
 				request{typ: frameAdmit, timeout: 12 * g.host.o.Timeout})
 			if err == nil {
 				break

@@ -110,7 +110,7 @@ func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch 
 		return nil, errStalled
 	}
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, t.logs.unsynced.below())
-	q := request{typ: frameAppend, entries: args.Entries, timeout: t.host.o.Timeout}
+	q := request{typ: frameAppend, to: id, entries: args.Entries, timeout: t.host.o.Timeout}
 	if ch == channelBulk {
 		q.timeout = 2 * t.host.silence(channelBulk)
 	}
@@ -119,7 +119,7 @@ func (t *transport) beginAppend(id raft.ServerID, target raft.ServerAddress, ch 
 		q.patience = linkPatience
 	}
 	q.payload = appendAppendHead(make([]byte, 0, appendFixedBytes+len(args.Entries)*entryHeadBytes), args)
-	return t.begin(id, target, ch, q)
+	return t.begin(nodeOf(id), target, ch, q)
 }
 
 // appended waits for a node's answer to AppendEntries.
@@ -202,21 +202,27 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, _ *r
 	return err
 }
 
-// call sends a request and waits for its reply.
+// call sends a request to a replica and waits for its reply.
 func (t *transport) call(id raft.ServerID, target raft.ServerAddress, ch channel, q request) ([]byte, error) {
-	s, err := t.begin(id, target, ch, q)
+	q.to = id
+	return t.callNode(nodeOf(id), target, ch, q)
+}
+
+// callNode is call for a request that any replica of a node may answer, also one that the configuration here lacks.
+func (t *transport) callNode(node string, target raft.ServerAddress, ch channel, q request) ([]byte, error) {
+	s, err := t.begin(node, target, ch, q)
 	if err != nil {
 		return nil, err
 	}
 	return s.wait(t.stop)
 }
 
-func (t *transport) begin(id raft.ServerID, target raft.ServerAddress, ch channel, q request) (*sent, error) {
-	p := t.host.peerAt(nodeOf(id), string(target))
+func (t *transport) begin(node string, target raft.ServerAddress, ch channel, q request) (*sent, error) {
+	p := t.host.peerAt(node, string(target))
 	if p == nil {
 		return nil, errClosed
 	}
-	q.group, q.stop, q.to = t.id, t.stop, id
+	q.group, q.stop = t.id, t.stop
 	return p.link(ch).begin(q)
 }
 
