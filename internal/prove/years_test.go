@@ -80,6 +80,9 @@ func TestYears(t *testing.T) {
 				t.Fatalf("day %d: renew: %s", d, said)
 			}
 		}
+		if d == renewed+365 {
+			continue // the certificates expire within seconds of this moment, so a send may succeed or fail
+		}
 		ended := d > renewed+365
 		text := "day-" + strconv.Itoa(d)
 		said, done := run("--as asker send answerer " + text)
