@@ -21,6 +21,7 @@ const (
 	Nack    Request = "nack"
 	Extend  Request = "extend"
 	Create  Request = "create" // of mailboxes
+	Piece   Request = "piece"  // of a large body that a receiver reads
 )
 
 // requestTypes has the names of the types in the protocol.
@@ -31,6 +32,7 @@ var requestTypes = map[Request][]string{
 	Nack:    {"nack"},
 	Extend:  {"extend"},
 	Create:  {"mailbox_create", "mailbox_ensure"},
+	Piece:   {"piece_get"},
 }
 
 // Fault says which requests fail, and how. Set either Code or LoseAnswer.

@@ -22,7 +22,7 @@ const completeWithin = 2 * time.Second
 // flagKinds say what the values of flags are, in the words of argumentAt.
 var flagKinds = map[string]string{
 	"as": "IDENTITY", "by": "SUBJECT", "subject": "SUBJECT", "owner": "SUBJECT", "mailbox": "MAILBOX",
-	"output": "FORMAT", "set": "SETTING",
+	"output": "FORMAT", "set": "SETTING", "reply-to": "MAILBOX",
 }
 
 // completeNames makes shells offer what a command and those below it take, and files only where they take one.

@@ -152,11 +152,10 @@ func (a *app) sayEvent(e client.Event) {
 	switch e.Kind {
 	case client.EventRestored:
 		a.sayRestored(e.Restore)
-	case client.EventError:
-		if a.onTrouble != nil {
-			a.onTrouble(e.Mailbox, e.Err)
-		}
 	case client.EventNewKey:
 		a.sayNewKey(e.Name, e.Fingerprint)
+	}
+	if a.onEvent != nil {
+		a.onEvent(e)
 	}
 }

@@ -71,6 +71,9 @@ type messageDoc struct {
 	Principal   string `json:"principal,omitempty"` // absent if the nodes do not know it
 
 	Headers map[string]string `json:"headers,omitempty"`
+
+	ReplyTo     string `json:"reply_to,omitempty"`
+	Correlation string `json:"correlation,omitempty"` // in hex, as ids are: an answer may have an id here
 }
 
 func (d messageDoc) render(p *page) { p.b.Write(d.Body) }

@@ -29,8 +29,11 @@ func TestDocuments(t *testing.T) {
 		sentDoc{"Sent", "m", "0a0b", 3, false, 5, 1234, 2.1, at, 0, 0},
 		sentDoc{"Sent", "m", "0a0b", 6, false, 5_000_000, 3_000_000, 2.1, stamp{}, 5, 2_000_000},
 		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "pinned", 1, at, []byte("body"), "", "", "ada",
-			map[string]string{"tenant": "acme"}},
-		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", "", nil},
+			map[string]string{"tenant": "acme"}, "", ""},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 2, at, nil, "out/1-0a0b", "", "", nil,
+			"", ""},
+		messageDoc{"Message", "m", 1, "h1.abc", "0a0b", "billing", "new", 1, at, []byte("?"), "", "", "", nil,
+			"billing.answers", "0c0d"},
 		ackListDoc{"AckList", []ackItem{{"h1.abc", true, ""}, {"h1.abd", false, "lease_lost"}}},
 		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{

@@ -7,8 +7,7 @@ import (
 )
 
 // startEcho connects as the identity echo and sends every message in its mailbox back to the sender, byte for byte,
-// until it is stopped. The answer goes to the mailbox that the message names for replies, else to the one with the
-// sender's name.
+// until it is stopped.
 func startEcho(ctx context.Context, contextFile string, out *output) (*echo, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	o := client.FromContext(contextFile).As("echo")
@@ -26,18 +25,7 @@ func startEcho(ctx context.Context, contextFile string, out *output) (*echo, err
 	e.done.Go(func() {
 		defer c.Close()
 		err := c.Subscribe(ctx, "echo", func(ctx context.Context, m *client.Message) error {
-			to := m.ReplyTo
-			if to == "" {
-				to = m.Sender
-			}
-			correlation := m.Correlation
-			if len(correlation) == 0 {
-				correlation = m.ID[:]
-			}
-			// A message that is delivered again is answered again. Under this key, the answer is stored only once.
-			_, err := c.Send(ctx, to, m.Body, client.Correlation(correlation), client.Key("echo "+m.ID.String()),
-				client.Answering(m))
-			return err
+			return sendAnswer(ctx, c, m, m.Body)
 		})
 		if err != nil && ctx.Err() == nil {
 			out.say("echo has stopped: %v", err)

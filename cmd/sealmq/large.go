@@ -117,7 +117,7 @@ func (s *send) resumable(sent client.Uploaded, err error) error {
 	return advise(err, "%s", strings.TrimSpace(p.hint))
 }
 
-// upToLarge keeps a batch up to its first large message, and gives the rest back: their lease would end meanwhile.
+// upToLarge keeps a batch up to its first large message, and gives the rest back: they would wait for long.
 func upToLarge(ctx context.Context, c *client.Client, messages []*client.Message) []*client.Message {
 	for i, m := range messages {
 		if m.IsLarge() {
@@ -126,6 +126,29 @@ func upToLarge(ctx context.Context, c *client.Client, messages []*client.Message
 		}
 	}
 	return messages
+}
+
+// A watchedReader remembers why reading has failed, which a copy does not tell from a failure to write.
+type watchedReader struct {
+	from io.Reader
+	err  error // never io.EOF
+}
+
+func (w *watchedReader) Read(b []byte) (int, error) {
+	n, err := w.from.Read(b)
+	if err != nil && err != io.EOF {
+		w.err = err
+	}
+	return n, err
+}
+
+// stepAside says how to give back a message whose large body cannot be read, so that those behind it are delivered.
+// That counts as a failure, and so ends in the dead-letter queue, unless the cluster was the cause.
+func stepAside(cause error) []client.NackOption {
+	if away(cause) {
+		return []client.NackOption{client.Delay(time.Minute)}
+	}
+	return []client.NackOption{client.Delay(time.Minute), client.Fail(0)}
 }
 
 var errLargeOnTerminal = withHint(usage("the next message is too large for a terminal"),

@@ -27,6 +27,8 @@ type output struct {
 	quiet   bool
 	verbose bool
 
+	stdoutTurn sync.Mutex // keeps writes to stdout apart; taken before mu
+
 	mu       sync.Mutex // keeps lines of several goroutines apart; a leaf
 	progress bool       // the last line on stderr shows progress, and must be wiped before the next one
 }
@@ -71,12 +73,16 @@ func (o *output) received() error {
 
 // body writes bytes to stdout: as they are, unless that is a terminal.
 func (o *output) body(b []byte) error {
+	o.stdoutTurn.Lock()
+	defer o.stdoutTurn.Unlock()
+	o.mu.Lock()
+	o.wipeLocked()
 	if o.stdoutTerminal {
 		b = harmless(b, o.json)
+		defer o.mu.Unlock()
+	} else {
+		o.mu.Unlock() // a pipe that blocks must not keep errors from being printed
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.wipeLocked()
 	_, err := o.stdout.Write(b)
 	return err
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -29,14 +30,24 @@ that cannot be read is named, and stops no other. --out makes a directory for ea
 
 A message is acknowledged, and so deleted, when it was written completely. If that
 fails, it stays in the mailbox. A large body is written as it comes: check the exit code,
-or use --out, whose files are whole or absent.
+or use --out, whose files are whole or absent. A message whose large body cannot be read
+counts one failure and waits for a minute, so that those behind it are delivered.
+
+A pipe does not guarantee that a message is processed. It counts as written when the pipe
+has taken it, and a pipe holds many: if the reader fails or exits, they are lost. To
+process each message at least once, use sealmq work.
+
+Leases are extended while the output blocks. With --ack=false, recv prints at most
+--max-unacked messages ahead of sealmq ack or nack, and extends their leases so that the
+reader has a whole lease for each. A message that it does not settle comes again. These
+extensions replace those of sealmq extend: for long jobs, set --lease.
 
 If there is no message, standard output stays empty and the exit code is 0, or 10 with
 --exit-empty.`
 
 const recvExample = `  sealmq recv orders
   sealmq recv 'billing.>' --follow
-  sealmq recv jobs --follow --delimiter '\n' | while read -r job; do ...
+  sealmq recv logs --follow --delimiter '\n' >>all.log
   sealmq recv orders --follow -o json | jq -r .sender
   sealmq recv reports --max 100 --out inbox/`
 
@@ -52,6 +63,8 @@ func newRecv(a *app) *cobra.Command {
 	f.DurationVar(&r.lease, "lease", 0,
 		"how long other receivers do not get the message, 1s to 12h (if not set, as the mailbox is set)")
 	f.BoolVar(&r.ack, "ack", true, "acknowledge each message; --ack=false prints a handle for sealmq ack instead")
+	f.IntVar(&r.maxUnacked, "max-unacked", recvBatch,
+		"with --ack=false, print at most `N` unsettled messages; --max replaces the default; 0: no limit, no extension")
 	f.StringVar(&r.outDir, "out", "", "write each body to its own file in `DIR`, named SEQ-ID; ls -v has them in order")
 	f.Var(&r.bodies.delimiter, "delimiter", "end each body with `TEXT`, such as '\\n' or '\\0', unless it ends so")
 	f.BoolVar(&r.follow, "follow", false, "keep receiving until interrupted, or until --max")
@@ -60,6 +73,13 @@ func newRecv(a *app) *cobra.Command {
 	f.BoolVar(&r.exitEmpty, "exit-empty", false, "exit with 10 if there was no message")
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		r.maxGiven = cmd.Flags().Changed("max")
+		bounded := cmd.Flags().Changed("max-unacked")
+		if bounded && (r.ack || r.maxUnacked < 0) {
+			return usage("--max-unacked needs --ack=false, and must not be negative")
+		}
+		if r.extendPrinted = r.maxUnacked > 0; r.maxGiven && !bounded {
+			r.maxUnacked = 0 // the reader may want all of them before it settles one
+		}
 		if cmd.Flags().Changed("lease") && r.lease == 0 {
 			return withHint(usage("--lease 0s: must be from %v to %v", client.LeaseLeast, client.LeaseMost),
 				"to leave the message in the mailbox, use --ack=false")
@@ -83,6 +103,12 @@ type recv struct {
 	why         client.Empty // there was no message
 	byPattern   bool
 	troubles    patternTroubles
+	unreadable  error // why the body of a message could not be read
+
+	leases        *leaseKeeper
+	maxUnacked    int  // 0 for no limit
+	extendPrinted bool // leases are extended for the reader of --ack=false
+	saidFull      bool
 }
 
 // emptyTexts say why there is no message though the mailbox is not empty.
@@ -98,8 +124,7 @@ var emptyTexts = map[client.Empty]string{
 // followPoll is how long one request of --follow waits for messages. Nodes answer at once when a message comes.
 const followPoll = 20 * time.Second
 
-// recvBatch is how many messages are leased at a time. With more, leases could end while the messages wait behind a
-// slow one.
+// recvBatch is how many messages are leased at a time. No other receiver gets them while the output blocks.
 const recvBatch = 16
 
 func (r *recv) run(ctx context.Context, mailbox string) error {
@@ -120,12 +145,19 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 	}
 	ctx, stop := untilSignal(ctx)
 	defer stop()
-	r.byPattern, r.onTrouble = client.IsPattern(mailbox), r.sayTrouble
+	r.byPattern = client.IsPattern(mailbox)
+	r.onEvent = func(e client.Event) {
+		if e.Kind == client.EventError {
+			r.sayTrouble(e.Mailbox, e.Err)
+		}
+	}
 	c, err := r.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	r.leases = keepLeases(ctx, r.lease)
+	defer r.leases.stop()
 	finish := func() error { return nil }
 	if r.byPattern {
 		finish = r.renewMeanwhile(ctx, c, mailbox)
@@ -136,6 +168,7 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		if r.follow {
 			wait = followPoll
 		}
+		r.awaitRoom(ctx)
 		messages, err := r.receive(ctx, c, mailbox, wait)
 		if r.follow && ctx.Err() != nil {
 			releaseAll(context.WithoutCancel(ctx), c, messages)
@@ -162,17 +195,16 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		if len(messages) == 0 && !r.follow {
 			break
 		}
-		for i, m := range messages {
-			if err := r.take(ctx, c, m.Mailbox, m); err != nil {
-				releaseAll(context.WithoutCancel(ctx), c, messages[i:])
-				return err
-			}
-			r.taken++
+		if err := r.takeAll(ctx, c, messages); err != nil {
+			return err
 		}
 		wait = 0
 	}
 	if err := finish(); err != nil {
 		return err
+	}
+	if r.taken == 0 && r.unreadable != nil {
+		return r.unreadable
 	}
 	if why := emptyTexts[r.why]; r.taken == 0 && why != "" {
 		r.out.say("no message: %s", strings.ReplaceAll(why, "MAILBOX", mailbox))
@@ -218,7 +250,7 @@ func (r *recv) receive(ctx context.Context, c *client.Client, mailbox string, wa
 ) ([]*client.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait+r.timeout)
 	defer cancel()
-	options := []client.ReceiveOption{client.Max(min(recvBatch, r.left())), client.Wait(wait), client.WhyEmpty(&r.why)}
+	options := []client.ReceiveOption{client.Max(min(r.room(), r.left())), client.Wait(wait), client.WhyEmpty(&r.why)}
 	if r.lease > 0 {
 		options = append(options, client.Lease(r.lease))
 	}
@@ -229,12 +261,51 @@ func (r *recv) receive(ctx context.Context, c *client.Client, mailbox string, wa
 	return upToLarge(ctx, c, messages), err
 }
 
-// take writes one message to stdout or a file, and acknowledges it.
-func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *client.Message) error {
-	doc := messageOf(mailbox, m)
-	opened := m.Open(ctx)
-	defer opened.Close()
-	body := &flow{from: opened, out: r.out, size: m.Size(), large: m.IsLarge()}
+// awaitRoom waits while as many printed messages are unsettled as --max-unacked allows.
+func (r *recv) awaitRoom(ctx context.Context) {
+	began := time.Now()
+	for pause := 5 * time.Millisecond; r.room() <= 0 && ctx.Err() == nil; pause = min(2*pause, 500*time.Millisecond) {
+		select {
+		case <-time.After(pause):
+			r.leases.extend(ctx, true)
+		case <-ctx.Done():
+		}
+		if !r.saidFull && time.Since(began) > 10*time.Second {
+			r.saidFull = true
+			r.out.say("waiting for sealmq ack or nack: --max-unacked is %d", r.maxUnacked)
+		}
+	}
+}
+
+// room returns how many messages may be received next.
+func (r *recv) room() int {
+	if r.maxUnacked == 0 {
+		return recvBatch
+	}
+	return min(recvBatch, r.maxUnacked-r.leases.count())
+}
+
+// takeAll takes the messages of a batch in turn. If it ends early, it gives back the rest.
+func (r *recv) takeAll(ctx context.Context, c *client.Client, messages []*client.Message) (err error) {
+	r.leases.add(messages...)
+	for ; len(messages) > 0 && ctx.Err() == nil; messages = messages[1:] {
+		if r.leases.lost(ctx, messages[0]) {
+			continue // another receiver may have it
+		}
+		if err = r.take(ctx, c, messages[0]); err != nil {
+			break
+		}
+	}
+	r.leases.drop(messages...)
+	releaseAll(context.WithoutCancel(ctx), c, messages)
+	if err == nil && len(messages) > 0 && !r.follow {
+		return ctx.Err()
+	}
+	return err
+}
+
+// write writes one message to stdout or a file.
+func (r *recv) write(m *client.Message, doc messageDoc, body *flow) error {
 	if r.outDir == "" || r.out.json {
 		if err := r.out.received(); err != nil {
 			return err
@@ -250,18 +321,75 @@ func (r *recv) take(ctx context.Context, c *client.Client, mailbox string, m *cl
 		}
 		doc.Body, doc.File = nil, path
 	}
-	if err := r.print(doc, body); err != nil {
+	return r.print(doc, body)
+}
+
+// errOutputBlocked ends a command that was interrupted while its output did not move.
+var errOutputBlocked = &failure{exit: exitFailure, code: "interrupted", err: context.Canceled,
+	message: "interrupted while the output was blocked: the last message may be cut short, and stays in the mailbox"}
+
+// unlessBlocked waits for write until a moment after ctx has ended. A write to a pipe cannot be cancelled.
+func unlessBlocked(ctx context.Context, write func() error) error {
+	written := make(chan error, 1)
+	go func() { written <- write() }()
+	select {
+	case err := <-written:
 		return err
+	case <-ctx.Done():
 	}
+	select {
+	case err := <-written:
+		return err
+	case <-time.After(2 * time.Second):
+		return errOutputBlocked
+	}
+}
+
+// setAside gives back a message whose body cannot be read. It returns an error if a part of the body is on stdout,
+// where nothing can follow it.
+func (r *recv) setAside(ctx context.Context, m *client.Message, cause error, begun bool) error {
+	r.leases.drop(m)
+	settle, cancel := context.WithTimeout(ctx, releaseWithin)
+	defer cancel()
+	_ = m.Nack(settle, stepAside(cause)...) // if that fails, the message is dead already or its lease ends
+	if begun {
+		return cause
+	}
+	r.out.line(fmt.Sprintf("%s; skipped, because its body cannot be read: %v", r.about(m), cause))
+	r.unreadable = cause
+	return nil
+}
+
+// take writes one message, and acknowledges it.
+func (r *recv) take(ctx context.Context, c *client.Client, m *client.Message) error {
+	doc := messageOf(m.Mailbox, m)
+	opened := m.Open(ctx)
+	defer opened.Close()
+	source := &watchedReader{from: opened}
+	body := &flow{from: source, out: r.out, size: m.Size(), large: m.IsLarge()}
+	if err := unlessBlocked(ctx, func() error { return r.write(m, doc, body) }); err != nil {
+		if ctx.Err() != nil || source.err == nil {
+			return err
+		}
+		return r.setAside(ctx, m, source.err, r.outDir == "" && body.done > 0)
+	}
+	r.taken++
 	if !r.ack {
 		r.out.say("%s%s", r.about(m), "; not acknowledged, handle "+doc.Handle)
+		if m.Body = nil; r.extendPrinted {
+			r.leases.printed(m)
+		} else {
+			r.leases.drop(m)
+		}
 		return nil
 	}
+	r.leases.drop(m)
 	// The message has been written. An interruption must not keep it from being acknowledged, or it would be received
 	// again.
 	settle, cancel := r.request(context.WithoutCancel(ctx))
 	defer cancel()
-	if err := m.Ack(settle); err != nil && r.follow && (away(err) || m.Seq <= wire.SeqBase(c.Incarnation())) {
+	if err := m.Ack(settle); err != nil && r.follow &&
+		(away(err) || errors.Is(err, client.CodeLeaseLost) || m.Seq <= wire.SeqBase(c.Incarnation())) {
 		r.out.say("%s; perhaps not acknowledged, and then you will receive it again", r.about(m))
 		return nil
 	} else if err != nil {
@@ -324,7 +452,7 @@ func messageOf(mailbox string, m *client.Message) messageDoc {
 	return messageDoc{
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: stamp(m.SentAt), Body: body, ContentType: m.ContentType,
-		Principal: m.Principal, Headers: m.Headers,
+		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/client"
 )
 
 // app is one invocation: its input and output, and the values of the global flags.
@@ -25,7 +27,7 @@ type app struct {
 
 	began bool // a command has begun; earlier errors are about how it was called
 
-	onTrouble func(mailbox string, err error) // gets errors that do not end receiving; may be nil
+	onEvent func(client.Event) // gets the events of the client, such as errors that do not end receiving; may be nil
 }
 
 const rootHelp = `SealMQ is an encrypted message queue. Services send sealed messages to mailboxes,
@@ -80,8 +82,8 @@ func newRoot(a *app) *cobra.Command {
 	addCommands(root, "run", newNode(a))
 	addCommands(root, "access", newID(a), newGrant(a), newBlock(a), newUnblock(a), newRenew(a),
 		newAuthority(a), newTrust(a), newKey(a), newAudit(a))
-	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newAck(a), newNack(a), newExtend(a),
-		newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
+	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newWork(a), newAck(a), newNack(a),
+		newExtend(a), newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
 	addCommands(root, "repair", newDoctor(a), newCapacity(a), newBackup(a), newReseed(a), newRecover(a), newDebug(a))
 	addCommands(root, "measure", newDemo(a), newBench(a))
 	addCommands(root, "other", newVersion(a))
@@ -91,7 +93,7 @@ func newRoot(a *app) *cobra.Command {
 		completion.Short = "Print a script that completes commands in your shell"
 		completion.Args, completion.RunE = onlyCommands, root.RunE
 	}
-	root.AddCommand(newMan())
+	root.AddCommand(newMan(), newWorkGuard(a))
 	addVersionFlag(a, root)
 	refuseUnknownHelp(root)
 	root.SetFlagErrorFunc(suggestFlag)

@@ -1,22 +1,20 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -44,6 +42,10 @@ With --delimiter, each part of the input is a message of up to 1 MiB, and is sen
 as it is whole. The parts get the keys KEY/1, KEY/2 and so on from --dedup-key, so you can
 send the same input again after a failure. Lines lose a byte-order mark before the first.
 
+With --reply, the answer is awaited in the mailbox with your own name, or in that of
+--reply-to. If you cannot receive from it, nothing is sent. To answer a message yourself,
+send to its reply_to with its correlation, or with its id if it has none.
+
 A message that nobody acknowledges is removed after 14 days, unless the mailbox is set to
 another life. See also: sealmq help limits`
 
@@ -68,6 +70,12 @@ func newSend(a *app) *cobra.Command {
 		}
 		if cmd.Flags().Changed("owner") && s.owner == "" {
 			return usage("--owner is empty: any owner would do")
+		}
+		if err := wire.CheckName(s.replyTo); err != nil && cmd.Flags().Changed("reply-to") {
+			return usage("--reply-to %q: %v", s.replyTo, err)
+		}
+		if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
+			return usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
 		}
 		s.ttlGiven = cmd.Flags().Changed("ttl")
 		for _, flag := range []string{"delay", "at"} {
@@ -101,6 +109,9 @@ func newSend(a *app) *cobra.Command {
 	c.Flags().BoolVar(&s.compress, "compress", false,
 		"compress before sealing; the length then tells something about the content")
 	c.Flags().BoolVar(&s.reply, "reply", false, "wait for the answer in your own mailbox, and print it")
+	c.Flags().StringVar(&s.replyTo, "reply-to", "", "ask for the answer in `MAILBOX`, which must be your own")
+	c.Flags().BytesHexVar(&s.correlation, "correlation", nil,
+		"mark the message with the bytes `HEX`, which its answer repeats")
 	return c
 }
 
@@ -109,6 +120,8 @@ type send struct {
 	file, key, contentType string
 	owner                  string
 	reply                  bool
+	replyTo                string
+	correlation            []byte
 	ttl                    string
 	headers                []string
 	ttlGiven               bool
@@ -160,6 +173,9 @@ func (s *send) options() ([]client.SendOption, error) {
 		return nil, err
 	}
 	options := []client.SendOption{client.WithHeaders(headers), client.ContentType(s.contentType), due}
+	if s.replyTo != "" || s.correlation != nil {
+		options = append(options, client.ReplyTo(s.replyTo), client.Correlation(s.correlation))
+	}
 	if s.compress {
 		options = append(options, client.Compress())
 	}
@@ -204,10 +220,16 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		return s.toMany(ctx, many, body, options)
 	}
 	return s.withBody(ctx, body, func(ctx context.Context, c *client.Client) error {
-		correlation := make([]byte, 16)
-		rand.Read(correlation)
-		if s.reply {
-			options = append(options, client.ReplyTo(c.Principal()), client.Correlation(correlation))
+		if s.reply && !strings.HasPrefix(c.Principal(), operatorPrefix) { // an operator's send is refused anyway
+			if s.correlation == nil {
+				s.correlation = make([]byte, 16)
+				rand.Read(s.correlation)
+			}
+			s.replyTo = cmp.Or(s.replyTo, c.Principal())
+			if err := s.canReceiveAnswer(ctx, c, s.replyTo); err != nil {
+				return err
+			}
+			options = append(options, client.ReplyTo(s.replyTo), client.Correlation(s.correlation))
 		}
 		began := time.Now()
 		sent, err := c.SendReader(ctx, mailbox, body, append(options, client.PieceTimeout(s.timeout))...)
@@ -224,7 +246,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		}
 		ctx, cancel := s.request(ctx)
 		defer cancel()
-		return s.answer(ctx, c, doc, correlation, began)
+		return s.answer(ctx, c, doc, began)
 	})
 }
 
@@ -274,94 +296,4 @@ func (s *send) input(text []string) (io.ReadCloser, error) {
 		return nil, usage("missing message: add TEXT or --file FILE, or pipe it in")
 	}
 	return io.NopCloser(s.stdin), nil
-}
-
-// answer waits for the message that answers the one that was sent, and prints both. Other messages go back into the
-// mailbox.
-func (s *send) answer(ctx context.Context, c *client.Client, sent sentDoc, correlation []byte, began time.Time) error {
-	if s.out.json {
-		if err := s.out.document(sent); err != nil {
-			return err
-		}
-	}
-	own := c.Principal()
-	var others []*client.Message
-	defer func() { releaseAll(context.WithoutCancel(ctx), c, others) }()
-	for {
-		messages, err := c.Receive(ctx, own, client.Max(16), client.Wait(20*time.Second), client.Large())
-		if err != nil {
-			if !s.out.json && !s.out.quiet {
-				err = errors.Join(err, s.out.document(sent))
-			}
-			return unanswered(err, own)
-		}
-		for i, m := range messages {
-			if !bytes.Equal(m.Correlation, correlation) {
-				others = append(others, m)
-				continue
-			}
-			others = append(others, messages[i+1:]...)
-			if err := s.printAnswer(sent, own, m, time.Since(began)); err != nil {
-				others = append(others, m)
-				return err
-			}
-			return m.Ack(ctx)
-		}
-	}
-}
-
-// unanswered returns the error for a message that is stored but was not answered in time. It never advises to try
-// again, because that would store the message twice.
-func unanswered(err error, own string) error {
-	p := explain(err)
-	f := &failure{exit: p.exit, code: p.code,
-		message: "the message is stored, but waiting for the answer failed: " + p.message,
-		hint:    "do not send it again. The answer may still come: sealmq recv " + own}
-	if p.exit == exitUnreachable || p.exit == exitUnknown {
-		f.exit, f.code = exitPartial, "no_answer"
-	}
-	if p.code == string(client.CodeTimeout) {
-		f.message = "the message is stored, but no answer came in time"
-	}
-	return f
-}
-
-func (s *send) printAnswer(sent sentDoc, own string, m *client.Message, took time.Duration) error {
-	if m.IsLarge() {
-		return &failure{exit: exitPartial, code: "no_answer",
-			message: "the message is stored, but its answer has " + humanBytes(m.Size()) + ": too much for --reply",
-			hint:    "do not send it again. The answer waits: sealmq recv " + own + " --out DIR"}
-	}
-	if err := s.out.received(); err != nil {
-		return err
-	}
-	switch {
-	case s.out.json:
-		return s.out.document(messageOf(own, m))
-	case s.out.quiet:
-		return (&bodies{out: s.out}).write(m.Body)
-	}
-	return s.out.document(answeredDoc{sent, messageOf(own, m), took})
-}
-
-// answeredDoc shows a message and its answer in one table.
-type answeredDoc struct {
-	sent   sentDoc
-	answer messageDoc
-	took   time.Duration
-}
-
-func (d answeredDoc) render(p *page) {
-	text := fmt.Sprintf("%d bytes", len(d.answer.Body))
-	if printable(d.answer.Body) {
-		text = strconv.Quote(string(d.answer.Body))
-	}
-	from := fmt.Sprintf("%.1f ms  from %s, seal and signature verified", millis(d.took), d.answer.Sender)
-	p.table(nil, append(d.sent.rows(), []string{"reply", text, from}))
-}
-
-// printable reports whether a body can be shown on a terminal as it is.
-func printable(b []byte) bool {
-	hidden := func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' }
-	return utf8.Valid(b) && !bytes.ContainsFunc(b, hidden)
 }

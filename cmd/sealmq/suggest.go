@@ -130,7 +130,7 @@ func (a *app) suggestName(cmd *cobra.Command, p problem) problem {
 	}
 	var known []string
 	switch kind := argumentAt(cmd, 0); {
-	case kind == "MAILBOX" && !strings.ContainsAny(typed, "*>"):
+	case strings.HasPrefix(kind, "MAILBOX") && !strings.ContainsAny(typed, "*>"):
 		known = a.mailboxNames(cmd, "", typed[:len(typed)/2], typed) // there may be more than a page of them
 	case (kind == "IDENTITY" || kind == "SUBJECT") && p.code == "not_found":
 		known, _ = a.complete(cmd, kind, "")

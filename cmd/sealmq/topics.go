@@ -29,6 +29,8 @@ var variables = [][]string{
 	{"SEALMQ_CONTEXT", "the context file, if --context is not given"},
 	{"SEALMQ_PASSPHRASE_FILE", "the file with the passphrase of the identity, if it has one"},
 	{"SEALMQ_SECTION_KEY", "a setting of a node, such as SEALMQ_CLIENT_LISTEN for client.listen"},
+	{"SEALMQ_MESSAGE_*", "set by sealmq work for its program: id, sender and more of the message"},
+	{"SEALMQ_HEADER_*", "set by sealmq work for its program: the headers of the message"},
 	{"CREDENTIALS_DIRECTORY", "the directory of the credentials that cred:NAME means; systemd sets it"},
 	{"XDG_CONFIG_HOME", "the directory of sealmq/context.toml, if it is not ~/.config"},
 }
