@@ -58,6 +58,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 			ownerOnly},
 		{&wire.DeadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.DeadMove{Mailbox: box, Seqs: ranges(1), Remove: true}, onBox(manage)},
+		{&wire.UploadList{Name: name, Limit: 1}, onBox(stat)},
+		{&wire.UploadDiscard{Mailbox: box, Seqs: ranges(1)}, onBox(manage)},
 		{&wire.ScheduledList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.ScheduledCancel{Mailbox: box, Seqs: ranges(1)}, onBox(manage)},
 		{&wire.ScheduledCancel{Mailbox: box, IDs: [][16]byte{other}}, onBox(send)},

@@ -74,3 +74,14 @@ func (r Reader) Uploaded(number uint64, name [16]byte, nowMillis int64, from uin
 	}
 	return ids, err
 }
+
+// Uploads calls fn with the newest piece of each unfinished upload of a mailbox, until fn returns false. It passes over
+// all messages aside that expire sooner, so fn should stop when it has seen [AsideCounts.UploadBytes].
+func (r Reader) Uploads(number uint64, fn func(newest *Aside) (more bool)) error {
+	return r.AsideIn(number, AsideKey{Order: AsideEnds}, func(a *Aside) error {
+		if a.Address.NotAfterMinutes == Endless || a.Page.Spans[0].State == SpanPiece && !fn(a) {
+			return ErrStop
+		}
+		return nil
+	})
+}

@@ -147,3 +147,16 @@ func (m *ImportReply) Decode(payload []byte) error {
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeImportReply)
 }
+
+// importWhole is the empty option of an ImportReply for [ImportReply.Whole].
+const importWhole = 1
+
+// SetWhole makes [ImportReply.Whole] true.
+func (m *ImportReply) SetWhole() { m.Options = m.Options.Set(importWhole, nil) }
+
+// Whole reports whether the cluster has the feature level at which an import drops no message, shortens no TTL, refuses
+// a large message that lacks pieces, and takes pieces again.
+func (m *ImportReply) Whole() bool {
+	_, ok := m.Options.Get(importWhole)
+	return ok
+}

@@ -72,6 +72,9 @@ func FuzzPeek(f *testing.F)                { fuzzMessage(f, TypePeek) }
 func FuzzPeekReply(f *testing.F)           { fuzzMessage(f, TypePeekReply) }
 func FuzzUploadShow(f *testing.F)          { fuzzMessage(f, TypeUploadShow) }
 func FuzzUploadInfo(f *testing.F)          { fuzzMessage(f, TypeUploadInfo) }
+func FuzzUploadList(f *testing.F)          { fuzzMessage(f, TypeUploadList) }
+func FuzzUploadListReply(f *testing.F)     { fuzzMessage(f, TypeUploadListReply) }
+func FuzzUploadDiscard(f *testing.F)       { fuzzMessage(f, TypeUploadDiscard) }
 func FuzzPieceGet(f *testing.F)            { fuzzMessage(f, TypePieceGet) }
 func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }
 func FuzzImportReply(f *testing.F)         { fuzzMessage(f, TypeImportReply) }

@@ -213,6 +213,8 @@ func (g random) fit(m Message) {
 		}
 	case *DeadMove:
 		m.Seqs = g.ranges()
+	case *UploadDiscard:
+		m.Seqs = g.ranges()
 	case *ScheduledCancel:
 		if m.Seqs = nil; len(m.IDs) == 0 || g.IntN(2) == 0 {
 			m.Seqs = g.ranges()

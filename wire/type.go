@@ -79,6 +79,10 @@ const (
 	TypeUploadInfo Type = 173
 	TypePieceGet   Type = 174
 
+	TypeUploadList      Type = 208
+	TypeUploadListReply Type = 209
+	TypeUploadDiscard   Type = 210
+
 	TypeGrantAdd         Type = 80
 	TypeGrantAddReply    Type = 81
 	TypeGrantRemove      Type = 82
@@ -235,6 +239,10 @@ var types = [...]typeInfo{
 	TypeUploadShow: message[UploadShow]("upload_show", fromClient),
 	TypeUploadInfo: message[UploadInfo]("upload_info", fromServer),
 	TypePieceGet:   message[PieceGet]("piece_get", fromClient),
+
+	TypeUploadList:      message[UploadList]("upload_list", fromClient),
+	TypeUploadListReply: message[UploadListReply]("upload_list_reply", fromServer),
+	TypeUploadDiscard:   message[UploadDiscard]("upload_discard", fromClient),
 
 	TypeGrantAdd:         message[GrantAdd]("grant_add", fromClient),
 	TypeGrantAddReply:    message[GrantAddReply]("grant_add_reply", fromServer),

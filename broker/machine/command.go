@@ -39,6 +39,7 @@ const (
 	KindCancel           Kind = 36
 	KindLeaseWorkers     Kind = 37
 	KindImport           Kind = 53
+	KindUploadDiscard    Kind = 110
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40
 	KindGrantLimited     Kind = 64

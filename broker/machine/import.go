@@ -2,6 +2,7 @@ package machine
 
 import (
 	"math"
+	"slices"
 
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
@@ -13,6 +14,9 @@ import (
 //
 // Items are answered like those of a [Send], by their own numbers, up to the first that is refused. One whose life is
 // over is CodeExpired and holds up nothing.
+//
+// From LevelWholeImport on, a large message that lacks pieces is CodePrecondition. A command that has nothing but
+// pieces brings them again, even if the mailbox has got past their numbers.
 type Import struct {
 	Principal string
 	Mailbox   [16]byte
@@ -121,9 +125,15 @@ func (m *Mail) importMessages(c *Import, o *Outcome) {
 func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
 	s, got, first := sending{mailbox: mb, rows: rows}, mb.row.Imported, mb.line.next
 	got.Source = c.Source
+	again := rows.level >= LevelWholeImport &&
+		!slices.ContainsFunc(c.Items, func(it ImportItem) bool { return !it.Link.IsPiece() })
 	for i := range c.Items {
 		it := &c.Items[i]
-		if it.Seq <= got.Through {
+		present := it.Seq <= got.Through
+		if present && again {
+			_, present, _ = s.rememberedPiece(it.Link)
+		}
+		if present {
 			o.sent(CodeOK, it.Seq, true)
 			continue
 		}
@@ -131,7 +141,7 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 		if o.sent(code, it.Seq, false); rows.err != nil || code != CodeOK && code != CodeExpired {
 			break
 		}
-		got.Through = it.Seq
+		got.Through = max(got.Through, it.Seq)
 	}
 	if rows.err != nil {
 		return got
@@ -152,8 +162,7 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 // bringIn stores one message, within the same limits as one that is sent.
 func (s *sending) bringIn(it *ImportItem) Code {
 	mb, rows := s.mailbox, s.rows
-	latest := uint32((rows.now + mb.settings.mostMillis + clockSlackMillis) / minuteMillis)
-	notAfter := s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, latest)})
+	notAfter := s.importedUntil(it)
 	switch {
 	case rows.past(notAfter):
 		if it.Link != nil {
@@ -167,20 +176,18 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	case !mb.epochs.canAdd(it.Epoch):
 		return CodeEpochLimit
 	}
-	link := it.Link
+	link, room := it.Link, claim{size: uint64(len(it.Record)), imported: true}
 	if link != nil {
-		// Pieces are missing if the source removed them during the export. A message is never left out for that: its
-		// receiver finds it damaged, and says so.
-		switch code := s.follow(link, uint64(len(it.Record))); {
+		switch code := s.follow(link, &room); {
 		case code == CodePrecondition && link.Piece:
 			return CodeExpired
-		case code == CodePrecondition:
-			link = nil
+		case code == CodePrecondition && rows.level < LevelWholeImport:
+			link = nil // its receiver finds it damaged
 		case code != CodeOK:
 			return code
 		}
 	}
-	if code := s.allowed(uint64(len(it.Record)), link.IsPiece()); code != CodeOK {
+	if code := s.allowed(room); code != CodeOK {
 		return code
 	}
 	mb.epochs.add(it.Epoch, mb.line.next)
@@ -195,6 +202,18 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		s.link(link, seq)
 	}
 	return CodeOK
+}
+
+// importedUntil returns the not-after of an imported message or piece.
+func (s *sending) importedUntil(it *ImportItem) uint32 {
+	in := func(millis int64) uint32 { return uint32((s.rows.now + millis + clockSlackMillis) / minuteMillis) }
+	switch {
+	case s.rows.level < LevelWholeImport:
+		return s.notAfter(&SendItem{NotAfterMinutes: min(it.NotAfterMinutes, in(s.mailbox.settings.mostMillis))})
+	case it.Link.IsPiece(): // its not-after at the source says nothing about its message
+		return in(dayMillis)
+	}
+	return min(it.NotAfterMinutes, in(MaxLifeMillis))
 }
 
 // bringState gives a message that was just stored the state that it had at the source.

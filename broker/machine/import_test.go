@@ -2,6 +2,7 @@ package machine
 
 import (
 	"fmt"
+	"testing"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -40,4 +41,67 @@ func (h *history) peek(a args) (out string) {
 		}
 	}
 	return err.Error()
+}
+
+// importOf returns an import of the items of a send, which had the numbers from first on at the source.
+func (b *limitBox) importOf(from *Send, first uint64) *Import {
+	c := &Import{Principal: "ada", Mailbox: boxID(1), Source: [16]byte{1}}
+	for i, sent := range from.Items {
+		c.Items = append(c.Items, ImportItem{
+			Seq: first + uint64(i), NotAfterMinutes: sent.NotAfterMinutes, Link: sent.Link,
+			Record: make([]byte, testPieceBytes),
+		})
+	}
+	return c
+}
+
+func TestImportDropsNothing(t *testing.T) {
+	for _, limit := range []storage.Setting{{Number: SettingMaxMessages, Value: 10}, roomFor(10)} {
+		b := newPiecesBox(t, limit, dropOldest)
+		all := b.importOf(b.send(21, 1, 60), 1)
+		b.leaves(all, CodeFull, 0)
+		b.holds(10, 0)
+		b.set(storage.Setting{Number: limit.Number})
+		b.leaves(all, CodeOK, 0)
+		b.holds(21, 0)
+	}
+}
+
+func TestImportLeavesIdleUploadsAlone(t *testing.T) {
+	b := newPiecesBox(t, roomFor(4))
+	b.leaves(b.importOf(b.send(1, 1, 60), 1), CodeOK, 0)
+	b.leaves(b.upload(1, "abc", 0), CodeOK, 3)
+	b.log.now += 10 * minuteMillis
+	b.leaves(b.importOf(b.send(1, 1, 60), 2), CodeFull, 3)
+}
+
+func TestImportKeepsTheTTL(t *testing.T) {
+	b := newPiecesBox(t, storage.Setting{Number: SettingLife, Value: 60 * minuteMillis})
+	b.leaves(b.importOf(b.send(1, 1, 100*24*60), 1), CodeOK, 0)
+	b.log.now += 99 * dayMillis
+	b.run(&Tick{})
+	b.holds(1, 0)
+	b.log.now += 2 * dayMillis
+	b.run(&Tick{})
+	b.holds(0, 0)
+}
+
+func TestImportStoresNoMessageWithoutItsPieces(t *testing.T) {
+	b := newPiecesBox(t)
+	first := b.importOf(b.upload(1, "ab", 0), 1)
+	b.log.now += 120 * minuteMillis // the upload has expired at the source
+	b.leaves(first, CodeOK, 2)
+	b.leaves(first, CodeOK, 2)
+	b.log.now += 2 * dayMillis
+	b.leaves(&Tick{}, CodeOK, 0)
+
+	second := b.importOf(b.upload(1, "abc.", 2), 3)
+	b.leaves(second, CodePrecondition, 0)
+	b.holds(0, 0)
+	b.leaves(b.importOf(b.upload(1, "abc", 0), 1), CodeOK, 3)
+	b.leaves(second, CodeOK, 3)
+	b.holds(1, 0)
+	b.leaves(second, CodeOK, 3)
+	b.leaves(b.importOf(b.upload(1, "abc.", 0), 1), CodeOK, 3) // a request that is repeated starts no upload
+	b.holds(1, 0)
 }

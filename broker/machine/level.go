@@ -37,6 +37,10 @@ const (
 	LevelRenewals      = 3 // the control group keeps renewed certificates
 	LevelSettings      = 3 // mailboxes have settings
 	LevelWorkers       = 3 // a lease says how many messages its receiver handles at once
+
+	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones give way
+	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
+	LevelWholeSend   = 4 // only a message that is stored drops others
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -65,6 +69,7 @@ var kindLevels = [256]uint8{
 	KindRestored:        LevelBackups,
 	KindSendWithRules:   LevelDelays,
 	KindUnblock:         LevelBlocks,
+	KindUploadDiscard:   LevelUploads,
 }
 
 // ErrLevel means that the group has been raised to a level that this program does not know. The program would refuse

@@ -20,8 +20,10 @@ const (
 	// numbers exactly.
 	MaxLimit = 1<<53 - 1
 	// MaxDropped is how many old messages a mailbox removes at most to make room for a new one. If that is not enough,
-	// the new message is refused, and its next attempt removes more.
+	// the next send removes more.
 	MaxDropped = 65_536
+	// UploadIdleMillis is how long an upload must have had no new piece before it gives way to a send.
+	UploadIdleMillis = 5 * minuteMillis
 
 	MaxSendItems          = 65_536
 	MaxSendSessions       = 255

@@ -237,6 +237,10 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.cancel, r, o) {
 			m.cancel(&c.cancel, o)
 		}
+	case KindUploadDiscard:
+		if c := new(UploadDiscard); m.decode(c, r, o) {
+			m.discardUploads(c, o)
+		}
 	case KindDiscard:
 		if c := new(Discard); m.decode(c, r, o) {
 			m.discard(c, o)

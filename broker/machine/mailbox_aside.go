@@ -21,6 +21,7 @@ type aside struct {
 	ahead   []uint64                 // all numbers from mailbox.noneWaits to the last of these, if there are any
 	named   map[[16]byte]uint64      // the numbers of those that got an id
 	queues  map[storage.AsideKey]*asideQueue
+	uploads *uploads // nil until somebody has asked for them
 }
 
 // asideMessage is a message aside: a page that has nothing but this message.
@@ -57,6 +58,9 @@ func (as *aside) put(rows mailboxRows, m *asideMessage) {
 		}
 		as.changed[m.seq()] = m
 		rows.pending.aside++
+	}
+	if as.uploads != nil {
+		as.uploads.note(m)
 	}
 	if m.done() {
 		return

@@ -45,18 +45,38 @@ func (s *sending) rememberedPiece(l *Link) (seq uint64, duplicate bool, code Cod
 	return 0, false, CodeOK
 }
 
-// follow says whether something of a size can take its place in an upload. It removes the pieces from that place on:
-// they are those of an earlier attempt with another content.
-func (s *sending) follow(l *Link, size uint64) Code {
-	mb, newest := s.mailbox, s.newest(l)
-	if l.Index > 0 {
+// follow says whether a piece or large message can take its place in an upload, and completes its claim.
+func (s *sending) follow(l *Link, c *claim) Code {
+	newest := s.newest(l)
+	if c.piece = l.Piece; l.Index > 0 {
 		switch before := s.pieceAt(newest, l.Index-1, l.Previous); {
 		case before == nil:
 			return CodePrecondition
-		case before.link.Bytes+size > mb.settings.bytes:
+		case before.link.Bytes+c.size > s.mailbox.settings.bytes:
 			return CodeTooLarge
+		default:
+			c.before = before.link.Bytes
 		}
 	}
+	switch {
+	case newest == nil:
+	case s.rows.level < LevelWholeSend, newest.link.Pieces-l.Index > uint32(piecesAtOnce):
+		if code := s.cut(l); code != CodeOK {
+			return code
+		}
+		if newest = s.newest(l); newest != nil {
+			c.upload = newest.seq()
+		}
+	default:
+		c.upload, c.replaced = newest.seq(), newest.link.Bytes-c.before
+	}
+	return CodeOK
+}
+
+// cut removes the pieces of an upload from the place of l on: they are those of an earlier attempt with another
+// content.
+func (s *sending) cut(l *Link) Code {
+	mb, newest := s.mailbox, s.newest(l)
 	if newest == nil || newest.link.Pieces == l.Index {
 		return CodeOK
 	}
@@ -73,6 +93,7 @@ func (s *sending) follow(l *Link, size uint64) Code {
 // link puts what was just stored behind the pieces of its upload, as follow has allowed.
 func (s *sending) link(l *Link, seq uint64) {
 	mb, rows := s.mailbox, s.rows
+	s.cut(l)                          // follow has left no more than one step removes
 	if mb.aside.changed[seq] == nil { // otherwise it was imported
 		p, to := mb.line.states(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
 		if l.Piece {

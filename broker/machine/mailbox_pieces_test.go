@@ -3,6 +3,7 @@ package machine
 import (
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/sealmq/sealmq/storage"
@@ -12,11 +13,15 @@ const testPieceBytes = 1 + 44 + 28
 
 // newPiecesBox returns a mailbox that removes three pieces at a time.
 func newPiecesBox(t *testing.T, settings ...storage.Setting) *limitBox {
+	return newPiecesBoxAt(t, Level, settings...)
+}
+
+func newPiecesBoxAt(t *testing.T, level uint8, settings ...storage.Setting) *limitBox {
 	before := piecesAtOnce
 	t.Cleanup(func() { piecesAtOnce = before })
 	piecesAtOnce = 3
 	b := newLimitBox(t)
-	b.run(&Raise{Level})
+	b.run(&Raise{level})
 	b.run(&MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: settings})
 	return b
 }
@@ -102,8 +107,8 @@ func TestPiecesFollowTheirMessage(t *testing.T) {
 	}
 }
 
-func TestPiecesAndLimits(t *testing.T) {
-	b := newPiecesBox(t, storage.Setting{Number: SettingMaxMessages, Value: 2},
+func TestPiecesAndLimitsAtLevel3(t *testing.T) {
+	b := newPiecesBoxAt(t, 3, storage.Setting{Number: SettingMaxMessages, Value: 2},
 		storage.Setting{Number: SettingMaxBytes, Value: 10 * testPieceBytes},
 		storage.Setting{Number: SettingOverflow, Value: OverflowDropOldest})
 	b.leaves(b.upload(1, "abcdefghijk", 0), CodeTooLarge, 10)
@@ -119,8 +124,8 @@ func TestPiecesAndLimits(t *testing.T) {
 	b.leaves(b.upload(3, "ab", 1), CodeOK, 7)
 }
 
-func TestImportOfPieces(t *testing.T) {
-	b, seq := newPiecesBox(t, storage.Setting{Number: SettingFailures, Value: 1}), uint64(0)
+func TestImportOfPiecesAtLevel3(t *testing.T) {
+	b, seq := newPiecesBoxAt(t, 3, storage.Setting{Number: SettingFailures, Value: 1}), uint64(0)
 	imported := func(from *Send, message ImportItem) *Import {
 		c := &Import{Principal: "ada", Mailbox: boxID(1), Source: [16]byte{1}}
 		for _, sent := range from.Items {
@@ -156,7 +161,12 @@ func TestPiecesAtRandom(t *testing.T) {
 		r, b, other := rand.New(rand.NewPCG(seed, 0)), newPiecesBox(t, settings...), newPiecesBox(t, settings...)
 		run := func(c command) {
 			e := b.log.entry(c)
-			apply(t, b.m, e)
+			b.m.mailbox(boxID(1)).aside.uploads = nil // the other replica keeps its list
+			before := b.m.Ended().Dropped
+			if sends := apply(t, b.m, e)[0][0].Sends; b.m.Ended().Dropped > before &&
+				!slices.ContainsFunc(sends, func(r SendRun) bool { return r.Code == CodeOK && !r.Duplicate }) {
+				t.Fatalf("random seed %d: entry %d has dropped messages and stored none", seed, e.Index)
+			}
 			if apply(t, other.m, e); r.IntN(20) > 0 {
 				written(t, b.m)
 				return
@@ -170,7 +180,7 @@ func TestPiecesAtRandom(t *testing.T) {
 		for range 200 {
 			b.log.now += r.Int64N(2 * minuteMillis)
 			id, lease, all := byte(r.IntN(3)), leaseID(b.leases), []SeqRange{{1, uint32(b.counter + 1)}}
-			switch r.IntN(12) {
+			switch r.IntN(13) {
 			default:
 				content := "aaaaaaaa"[r.IntN(8):] + "bb"[r.IntN(3):] + "."[r.IntN(2):]
 				c := b.upload(id, content, r.IntN(2)*r.IntN(len(content)))
@@ -192,6 +202,8 @@ func TestPiecesAtRandom(t *testing.T) {
 				run(&Cancel{"ada", boxID(1), all, [][16]byte{{id}}})
 			case 6:
 				run(&Tick{})
+			case 7:
+				run(&UploadDiscard{"ada", boxID(1), []SeqRange{{1 + r.Uint64N(b.counter+1), 20}}})
 			}
 		}
 		for range 2 {

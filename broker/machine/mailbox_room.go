@@ -6,34 +6,64 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// makeRoom reports whether a mailbox can take another message of a size, after the oldest messages that nobody has
-// leased have made room. Those that have expired always do. The others do if the mailbox is set to drop them and that
-// is enough: nothing is dropped in vain. The size must not be above the mailbox's limit.
-func (mb *mailbox) makeRoom(rows mailboxRows, size uint64, isPiece bool) bool {
-	set := mb.settings
-	most := set.messages
-	if isPiece && set.dropOldest {
-		most = math.MaxUint64 // its message may never come
+// A claim is the room that a message or piece needs.
+type claim struct {
+	size            uint64 // not above the mailbox's limit
+	piece, imported bool
+	// Of a piece or a large message: the number of the newest piece of its upload, the bytes of the pieces before it,
+	// and the bytes of the pieces that it replaces.
+	upload, before, replaced uint64
+}
+
+// makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
+// Those that have expired always do. The others do if the mailbox is set to drop them and that is enough, and so do
+// idle uploads.
+//
+// From LevelWholeSend on, whatever has removed something that had not expired is stored. A piece therefore drops no
+// message, because its own may never come: a mailbox that drops messages has its limit of bytes once for messages, and
+// once more for uploads.
+func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
+	set, whole := mb.settings, rows.level >= LevelWholeSend
+	drops := set.dropOldest && !(c.imported && rows.level >= LevelWholeImport)
+	apart := drops && whole // uploads are counted apart from messages
+	most, mostBytes := set.messages, set.bytes-c.size
+	if c.piece && drops {
+		most = math.MaxUint64
 	}
 	var messages, bytes uint64
-	fits := func() bool { return messages < most && bytes <= set.bytes-size }
+	fits := func() bool { return messages < most && bytes <= mostBytes }
+	removed := false
 	for before := mb.epochs.waiting(); rows.err == nil; {
-		waiting := mb.epochs.waiting()
-		if messages, bytes = waiting-mb.counts.aside.Pieces, mb.counts.bytes; fits() {
+		waiting, uncounted := mb.epochs.waiting(), c.replaced
+		messages, bytes = waiting-mb.counts.aside.Pieces, mb.counts.bytes
+		if apart && c.piece {
+			bytes = mb.counts.aside.UploadBytes
+		} else if apart {
+			uncounted = mb.counts.aside.UploadBytes - c.before
+		}
+		if bytes -= min(bytes, uncounted); fits() {
 			return true
 		}
 		if before-waiting < MaxDropped && mb.endUpload(rows) {
 			continue
 		}
 		p, piece, ok := mb.oldestFree(rows)
-		if !ok || before-waiting >= MaxDropped {
-			return false
+		if before-waiting >= MaxDropped {
+			return removed
 		}
-		addresses := p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
-		past := rows.past(addresses[0].NotAfterMinutes)
-		if !past && (!set.dropOldest || mb.counts.leased >= most ||
-			mb.leasedBytes(rows)+mb.piecesInUse(rows) > set.bytes-size) {
-			return false
+		var addresses []storage.Address
+		if ok = ok && !(apart && c.piece); ok {
+			addresses = p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
+		}
+		past := ok && rows.past(addresses[0].NotAfterMinutes)
+		if !past && (!ok || !drops || mb.counts.leased >= most ||
+			mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted > mostBytes) {
+			if removed || c.imported || messages >= most || apart && !c.piece ||
+				!mb.giveWay(rows, bytes-mostBytes, c.upload) {
+				return removed
+			}
+			removed = true
+			continue
 		}
 		n := 0
 		for n < len(addresses) && !fits() && rows.past(addresses[n].NotAfterMinutes) == past {
@@ -45,6 +75,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, size uint64, isPiece bool) bool {
 			mb.expired(rows, p, piece)
 		} else {
 			mb.dropped(rows, p, piece)
+			removed = whole
 		}
 	}
 	return false

@@ -8,6 +8,7 @@ const (
 	spanCost     = 24
 	leaseCost    = 200
 	producerCost = 120
+	uploadCost   = 32
 	runsCost     = 40 // of a producer that is in the state row
 	sessionCost  = 60
 
@@ -24,6 +25,9 @@ func (mb *mailbox) measure() int {
 	cost += len(mb.producers.own)*producerCost + len(mb.producers.inline)*runsCost
 	if n := mb.sessions.len(); n > roomSenders {
 		cost += n * sessionCost
+	}
+	if mb.aside.uploads != nil {
+		cost += len(*mb.aside.uploads) * uploadCost
 	}
 	for _, p := range mb.line.pages {
 		cost += pageCost + len(p.Spans)*spanCost + cap(p.room)*addressCost

@@ -13,6 +13,7 @@ type sending struct {
 	rows     mailboxRows
 	command  *Send
 	full     bool  // a message was refused for lack of room
+	uploads  bool  // and the uploads of others take some of that room
 	due      int64 // when the first of those comes that were delayed; 0: there are none
 	sender   [16]byte
 	producer *producer // nil until an item with a counted id needs it
@@ -47,7 +48,7 @@ func (mb *mailbox) store(rows mailboxRows, o *Outcome, c *Send, sender [16]byte)
 	if s.producer != nil && mb.producers.sent(rows, s.producer) {
 		mb.dirty = true
 	}
-	o.Ready, o.Deadline = mb.ready(), s.due
+	o.Ready, o.Deadline, o.Uploads = mb.ready(), s.due, s.uploads
 	o.Wake = o.Ready > 0 && mb.line.next > next
 }
 
@@ -115,14 +116,15 @@ func (s *sending) admit(it *SendItem) Code {
 	if !it.Keyed && s.producer.full() {
 		return CodeProducerWindow
 	}
+	room := claim{size: uint64(it.Record.Length)}
 	if it.Link != nil {
-		if code := s.follow(it.Link, uint64(it.Record.Length)); code != CodeOK {
+		if code := s.follow(it.Link, &room); code != CodeOK {
 			return code
 		}
 	}
 	epochs := &s.mailbox.epochs
 	if s.mailbox.settings != defaultSettings && epochs.canAdd(it.Epoch) {
-		if code := s.allowed(uint64(it.Record.Length), it.Link.IsPiece()); code != CodeOK {
+		if code := s.allowed(room); code != CodeOK {
 			return code
 		}
 	}
@@ -132,20 +134,20 @@ func (s *sending) admit(it *SendItem) Code {
 	return CodeOK
 }
 
-// allowed says whether the settings of the mailbox allow another message of a size, after making room if that is
+// allowed says whether the settings of the mailbox allow another message or piece, after making room if that is
 // possible. Once a message was refused for lack of room, those behind it are refused too: a smaller one would overtake
 // it.
-func (s *sending) allowed(size uint64, isPiece bool) Code {
+func (s *sending) allowed(c claim) Code {
 	set := s.mailbox.settings
 	switch {
 	case set.paused&PauseSending != 0:
 		return CodePaused
-	case size > set.bytes:
+	case c.size > set.bytes:
 		return CodeTooLarge
 	case s.full:
 		return CodeFull
-	case set.limited() && !s.mailbox.makeRoom(s.rows, size, isPiece):
-		s.full = true
+	case set.limited() && !s.mailbox.makeRoom(s.rows, c):
+		s.full, s.uploads = true, s.mailbox.crowded(c)
 		return CodeFull
 	}
 	return CodeOK

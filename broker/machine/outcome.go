@@ -18,6 +18,8 @@ type Outcome struct {
 	Empty Empty
 	// More is set if a tick stopped at its limit of work. The leader should then propose another one.
 	More bool
+	// Uploads is set if a message lacked room that the unfinished uploads of others take.
+	Uploads bool
 	// Mailbox is the mailbox that the command was about, if it was about one.
 	Mailbox [16]byte
 	// Ready counts the mailbox's messages that can be leased after the command.

@@ -909,6 +909,8 @@ func newCommand(k Kind) command {
 		return &GrantLimited{}
 	case KindGrantRemove:
 		return &GrantRemove{}
+	case KindUploadDiscard:
+		return &UploadDiscard{}
 	case KindImport:
 		return &Import{}
 	case KindKeyringPut:

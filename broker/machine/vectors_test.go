@@ -65,6 +65,7 @@ func samples() []command {
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 0, false},
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, true},
 		&Cancel{"ada", id16(1), []SeqRange{{7, 2}}, [][16]byte{id16(2)}},
+		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},
 		&Nack{"ada", id16(1), id8(2), NackReject, 1_000, []SeqRange{{7, 1}}},
 		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}},

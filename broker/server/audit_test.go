@@ -19,6 +19,7 @@ func TestNothingIsDoneThatTheAuditLogLacks(t *testing.T) {
 		&wire.MailboxSet{Name: "a.box", ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingLease}}},
 		&wire.DeadMove{Mailbox: box, Seqs: one, Remove: true},
 		&wire.ScheduledCancel{Mailbox: box, Seqs: one},
+		&wire.UploadDiscard{Mailbox: box, Seqs: one},
 		&wire.UpgradeFinish{Group: 1, Level: machine.Level},
 		&wire.MailboxDelete{Name: "a.box", ID: box.ID},
 	} {

@@ -125,6 +125,10 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleImport(request, payload)
 	case wire.TypeUploadShow:
 		return c.handleUploadShow(request, payload)
+	case wire.TypeUploadList:
+		return c.handleUploadList(request, payload)
+	case wire.TypeUploadDiscard:
+		return c.handleUploadDiscard(request, payload)
 	case wire.TypePieceGet:
 		return c.handlePieceGet(request, payload)
 	case wire.TypeDeadList:

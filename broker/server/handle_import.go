@@ -107,6 +107,9 @@ func (d *importDone) Done(o *machine.Outcome, err error) {
 		return
 	}
 	reply := &wire.ImportReply{Through: d.through}
+	if d.group.Level() >= machine.LevelWholeImport {
+		reply.SetWhole()
+	}
 	for _, run := range o.Sends {
 		messages := run.Count
 		for _, piece := range d.pieces[:run.Count] {

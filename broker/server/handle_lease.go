@@ -115,6 +115,7 @@ const (
 	leaseExtend
 	deadMove
 	scheduledCancel
+	uploadDiscard
 )
 
 // leaseCommandDone answers a command that names messages by number.

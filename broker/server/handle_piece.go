@@ -1,10 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -77,6 +81,68 @@ func (c *conn) upload(g *mailGroup, m *wire.UploadShow) (*wire.UploadInfo, error
 	name := machine.UploadName(c.principal, m.Upload)
 	ids, err := rows.Uploaded(mb.Number, name, g.NowMillis(), m.From, wire.PageItems)
 	return &wire.UploadInfo{IDs: ids}, err
+}
+
+// handleUploadList lists the unfinished uploads of a mailbox.
+func (c *conn) handleUploadList(request uint32, payload []byte) error {
+	var m wire.UploadList
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	defer c.listingPace().rest()
+	var items []wire.UploadItem
+	now := c.server.node.NowMillis()
+	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
+		state, err := rows.MailboxState(mb.Number)
+		left := state.Aside.UploadBytes
+		if err != nil || left == 0 {
+			return err
+		}
+		return rows.Uploads(mb.Number, func(a *storage.Aside) bool {
+			seq := c.server.numbers.out(a.Link.First)
+			if seq > m.After && int64(a.Address.NotAfterMinutes)*60_000 > now {
+				items = append(items, wire.UploadItem{
+					Seq: seq, Pieces: a.Link.Pieces, Bytes: a.Link.Bytes, StoredMillis: a.Address.StoredMillis,
+					NotAfterMinutes: a.Address.NotAfterMinutes,
+				})
+			}
+			left -= a.Link.Bytes
+			return left > 0
+		})
+	})
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	slices.SortFunc(items, func(a, b wire.UploadItem) int { return cmp.Compare(a.Seq, b.Seq) })
+	reply := &wire.UploadListReply{Items: items}
+	if len(items) > int(m.Limit) {
+		reply.Items, reply.Next = items[:m.Limit], items[m.Limit-1].Seq
+	}
+	c.answer(request, reply)
+	return nil
+}
+
+// handleUploadDiscard removes unfinished uploads.
+func (c *conn) handleUploadDiscard(request uint32, payload []byte) error {
+	var m wire.UploadDiscard
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	g, err := c.leading(m.Mailbox.Slot)
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	mb, err := c.mailbox(g, m.Mailbox.ID, wire.ActionManage)
+	if err == nil {
+		err = needsLevel(g, machine.LevelUploads)
+	}
+	if err != nil {
+		return c.failErr(request, g, err)
+	}
+	command := machine.UploadDiscard{Principal: c.principal, Mailbox: mb.ID, Ranges: slices.Clone(c.seqRanges(m.Seqs))}
+	c.proposeAudited(c.mailboxAct(audit.UploadDiscard, mb, m.Seqs), g, mb, wire.ActionManage,
+		node.NewCommand(command.Append, &leaseCommandDone{c, g, request, uploadDiscard}))
+	return nil
 }
 
 // handlePieceGet hands a piece to the receiver that holds its message.

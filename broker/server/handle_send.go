@@ -318,6 +318,9 @@ func (d *sendDone) tell(answer wire.Message) {
 // reply merges the machine's answer with the items that this node refused by itself, in the order of the request.
 func (d *sendDone) reply(o *machine.Outcome) *wire.SendReply {
 	d.answer.TimeMinutes, d.answer.Runs = d.minutes, d.first[:0]
+	if o.Uploads {
+		d.answer.SetUploads()
+	}
 	m := replyMaker{sendDone: d, rest: d.refused, reply: &d.answer}
 	for _, s := range o.Sends {
 		for s.Count > 0 {

@@ -24,6 +24,7 @@ const (
 	MailboxRekey    = "mailbox_rekey"
 	DeadDiscard     = "dead_discard"
 	ScheduledCancel = "scheduled_cancel"
+	UploadDiscard   = "upload_discard"
 	BackupInit      = "backup_init"
 	BackupSchedule  = "backup_schedule"
 	BackupCancel    = "backup_cancel"
@@ -44,7 +45,7 @@ const (
 var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
-	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine,
+	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

@@ -210,6 +210,7 @@ const ensured = where(
 const stored = { stored_millis: i64, not_after_minutes: u32() }
 const tries = { attempts: varint32(), failures: varint32() }
 const dead = message({ seq: varint(), reason: u8(), ...tries, ...stored, bytes: varint32() })
+const unfinished = message({ seq: varint(), pieces: varint32(), bytes: varint(), ...stored })
 const place = struct({ due_millis: i64, seq: varint() })
 const scheduledCancel = where(
   message({ mailbox, seqs: anySeqs, ids: list(id) }),
@@ -484,6 +485,9 @@ export const MESSAGES = {
   piece_get: [174, message({ mailbox, lease: fixed(8), seq: varint(1n), index: u32() })],
   mailbox_ensure: [190, message({ owner_key: fixed(32), lineage: bytes(0, 4096), items: list(ensured, 128) })],
   mailbox_ensure_reply: [191, message({ items: list(message({ code: u16(), detail: text() }), 128) })],
+  upload_list: [208, message({ name, after: varint(), limit })],
+  upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
+  upload_discard: [210, message({ mailbox, seqs })],
 } as const
 
 export type Name = keyof typeof MESSAGES

@@ -1,0 +1,130 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// uploads are the unfinished uploads of a mailbox, in the order of their newest pieces. No row lists them, so they are
+// searched for once, when they are first needed. From then on aside.put keeps the list.
+type uploads []upload
+
+// upload describes an unfinished upload by its newest piece.
+type upload struct {
+	seq, first, bytes uint64
+	storedMillis      int64
+}
+
+// note takes in the state of a message aside.
+func (us *uploads) note(m *asideMessage) {
+	i, listed := slices.BinarySearchFunc(*us, m.seq(), func(u upload, seq uint64) int { return cmp.Compare(u.seq, seq) })
+	switch newest := m.isPiece() && !m.bound() && m.link.Pieces > 0; {
+	case newest && !listed:
+		*us = slices.Insert(*us, i, upload{m.seq(), m.link.First, m.link.Bytes, m.address[0].StoredMillis})
+	case !newest && listed:
+		*us = slices.Delete(*us, i, i+1)
+	}
+}
+
+// uploads returns the unfinished uploads. The list changes with them.
+func (mb *mailbox) uploads(rows mailboxRows) uploads {
+	as := &mb.aside
+	if as.uploads != nil {
+		return *as.uploads
+	}
+	as.uploads = new(uploads)
+	for _, m := range as.changed {
+		as.uploads.note(m)
+	}
+	left := mb.counts.aside.UploadBytes
+	for _, u := range *as.uploads {
+		left -= u.bytes
+	}
+	if left > 0 {
+		rows.failed(rows.reader.Uploads(rows.mailbox, func(row *storage.Aside) bool {
+			if as.changed[row.Seq] == nil {
+				as.uploads.note(newAsideMessage(row))
+				left -= row.Link.Bytes
+			}
+			return left > 0
+		}))
+	}
+	return *as.uploads
+}
+
+// giveWay removes the uploads that have been idle for longest, if that frees the bytes that are needed. It spares the
+// upload whose newest piece has the number own.
+func (mb *mailbox) giveWay(rows mailboxRows, needed, own uint64) bool {
+	if rows.level < LevelUploads || mb.counts.aside.UploadBytes < needed {
+		return false
+	}
+	var idle []uint64
+	var freed uint64
+	for _, u := range mb.uploads(rows) {
+		if freed < needed && u.seq != own && rows.now-u.storedMillis >= UploadIdleMillis {
+			idle, freed = append(idle, u.seq), freed+u.bytes
+		}
+	}
+	if freed < needed {
+		return false
+	}
+	for before := mb.epochs.waiting(); len(idle) > 0 && before-mb.epochs.waiting() < MaxDropped; idle = idle[1:] {
+		if m := mb.aside.get(rows, idle[0]); m != nil {
+			mb.removePiece(rows, m)
+		}
+	}
+	return true
+}
+
+// crowded reports whether a claim that was refused lacks bytes which the uploads of others take.
+func (mb *mailbox) crowded(c claim) bool {
+	counts, set := &mb.counts, mb.settings
+	return counts.aside.UploadBytes > c.before+c.replaced && counts.bytes-c.replaced > set.bytes-c.size &&
+		(c.piece || !set.dropOldest)
+}
+
+// UploadDiscard removes unfinished uploads, which it names by the numbers of their first pieces. All other numbers are
+// answered CodeNotFound.
+type UploadDiscard struct {
+	Principal string
+	Mailbox   [16]byte
+	Ranges    []SeqRange
+}
+
+// Append appends the command to an entry.
+func (c *UploadDiscard) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = append(appendPrincipal(begin(dst, KindUploadDiscard), c.Principal), c.Mailbox[:]...)
+	return frame(appendRanges(dst, c.Ranges), start)
+}
+
+func (c *UploadDiscard) decode(r *codec.Reader, n *names) {
+	c.Principal, c.Mailbox, c.Ranges = n.read(r), r.Array16(), readRanges(r, c.Ranges)
+}
+
+func (m *Mail) discardUploads(c *UploadDiscard, o *Outcome) {
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	newest := map[uint64]uint64{}
+	for _, u := range mb.uploads(rows) {
+		newest[u.first] = u.seq
+	}
+	for _, r := range c.Ranges {
+		for first := r.First; first < r.First+uint64(r.Count); first++ {
+			code := CodeNotFound
+			if seq, ok := newest[first]; ok {
+				if piece := mb.aside.get(rows, seq); piece != nil && !rows.past(piece.address[0].NotAfterMinutes) {
+					mb.removePiece(rows, piece)
+					code = CodeOK
+				}
+			}
+			o.answer(code, 1)
+		}
+	}
+	o.Ready, o.Held = mb.ready(), mb.counts.leased+mb.counts.delayed
+}
