@@ -22,6 +22,10 @@ type TransferOptions struct {
 	Timeout time.Duration
 	// Progress is called when an export or import comes to a mailbox, and after each batch of its messages.
 	Progress func(Transfer)
+	// Unmatched is called when an import continues an earlier one, with the number of each scheduled message that the
+	// mailbox has and the export lacks. It was cancelled in the old cluster, or sent after the export was made. The
+	// import leaves it in place: see [Client.CancelScheduled].
+	Unmatched func(mailbox string, seq uint64)
 }
 
 // A Transfer counts the messages of one mailbox in an export or import.

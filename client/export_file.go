@@ -90,14 +90,14 @@ func skipPages(*wire.PeekReply) error { return nil }
 
 // readExport goes through the chosen mailboxes twice: with check, and if the whole export is in order, with visit.
 func readExport(ctx context.Context, file io.ReadSeeker, as *Options, o *TransferOptions,
-	check func(*exportedMailbox) error, visit exportVisitor) error {
+	check, visit exportVisitor) error {
 	if as.Identity == nil || as.KeyStore == nil {
 		return definite(CodeConfig, nil, "reading an export needs an identity and a key store")
 	}
 	missing := slices.Clone(o.Mailboxes)
 	if err := walkExport(ctx, file, as.Identity, o, func(m *exportedMailbox) (pageVisitor, error) {
 		missing = slices.DeleteFunc(missing, func(name string) bool { return name == m.info.Name })
-		return skipPages, check(m)
+		return check(m)
 	}); err != nil {
 		return err
 	}

@@ -16,23 +16,42 @@ import (
 //
 // Import can be repeated at any time, also with a later export from the same cluster: it stores only the messages that
 // it has not dealt with before. With an error it returns what was done until then.
+//
+// Import drops no message: it stops with [CodeFull] at a full mailbox, whatever that is set to. A large message of
+// which the export lacks pieces is left out, and is named by a [CodeBadSeal] after all others have been imported.
 func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOptions) (all []Transfer, err error) {
 	if err := c.usable(ctx); err != nil {
 		return nil, err
 	}
-	check := func(m *exportedMailbox) error {
+	contents := map[[16]byte]*exportContents{}
+	check := func(m *exportedMailbox) (pageVisitor, error) {
 		_, err := c.ownKeys(m)
 		if err != nil {
 			o.report(Transfer{Mailbox: m.info.Name}) // errors name no mailbox
 		}
-		return err
+		contents[m.info.ID] = newExportContents(o.Unmatched != nil)
+		return contents[m.info.ID].add, err
 	}
+	var importers []*importer
 	err = readExport(ctx, export, &c.opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		all = append(all, Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0})
 		in := &importer{c: c, o: &o, exportedMailbox: m, counts: &all[len(all)-1]}
+		if in.contents = contents[m.info.ID]; in.contents == nil {
+			return nil, definite(CodeConfig, nil, "the export has changed while it was read")
+		}
+		importers = append(importers, in)
 		o.report(*in.counts)
 		return func(page *wire.PeekReply) error { return in.store(ctx, page) }, in.prepare(ctx)
 	})
+	if err != nil {
+		return all, err
+	}
+	for n, in := range importers {
+		if failed := in.finish(ctx); failed != nil && err == nil {
+			o.report(all[n])
+			err = failed
+		}
+	}
 	return all, err
 }
 
@@ -55,6 +74,11 @@ type importer struct {
 	counts  *Transfer
 	through uint64   // the source's numbers up to this one are dealt with
 	clashes []uint32 // epochs for which the mailbox has another key here
+
+	contents *exportContents
+	before   uint64        // what through was when this import began
+	whole    bool          // see [wire.ImportReply.Whole]
+	stored   *storedPieces // nil until it is needed
 }
 
 func (in *importer) ask(ctx context.Context, m, reply wire.Message) error {
@@ -96,7 +120,7 @@ func inTheWay(why string) error {
 func (in *importer) claim(ctx context.Context) error {
 	var reply wire.ImportReply
 	err := in.ask(ctx, &wire.Import{Mailbox: in.ref(), Source: in.source}, &reply)
-	in.through = reply.Through
+	in.through, in.before, in.whole = reply.Through, reply.Through, reply.Whole()
 	return err
 }
 
@@ -182,10 +206,37 @@ func (k *keyring) adopt(other *keyring, now time.Time) (clashes []uint32) {
 	return clashes
 }
 
+// store imports a page. Pieces come only for a message that is still to be stored. Those that an earlier import has
+// got past come again, because they may have expired since, or were left out for lack of their message.
 func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	defer func() { in.o.report(*in.counts) }()
-	items := in.rest(page.Items)
-	if in.counts.Present += uint64(countMessages(page.Items) - countMessages(items)); len(items) == 0 {
+	var again, items []wire.StoredItem
+	for _, it := range page.Items {
+		link, message := linkOf(it.Body), in.contents.parts[it.Seq].message
+		switch {
+		case link.Piece && in.whole && message <= in.through:
+		case link.Piece && in.whole && it.Seq <= in.through:
+			again = append(again, it)
+		case !link.Piece && link != wire.Link{} && message == 0: // finish reports it
+		case it.Seq > in.through:
+			items = append(items, it)
+		case !link.Piece:
+			in.counts.Present++
+		}
+	}
+	if err := in.send(ctx, 0, page.Inits, again); err != nil {
+		return err
+	}
+	if in.whole || len(items) == 0 {
+		return in.send(ctx, in.through, page.Inits, items)
+	}
+	n, err := in.safeAtLevel3(ctx, items)
+	return cmp.Or(in.send(ctx, in.through, page.Inits, items[:n]), err)
+}
+
+// send imports items whose numbers are above after.
+func (in *importer) send(ctx context.Context, after uint64, inits [][]byte, items []wire.StoredItem) error {
+	if len(items) == 0 {
 		return nil
 	}
 	for i := range items {
@@ -196,7 +247,7 @@ func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	ctx, stop := in.o.request(ctx)
 	defer stop()
 	var reply wire.ImportReply
-	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: in.through, Inits: page.Inits, Items: items}
+	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: after, Inits: inits, Items: items}
 	if err := in.ask(ctx, m, &reply); err != nil {
 		return err
 	}
@@ -205,12 +256,87 @@ func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	in.counts.Messages += uint64(reply.Stored)
 	in.counts.Expired += uint64(reply.Expired)
 	in.counts.Present += uint64(max(0, countMessages(items[:len(items)-left])-int(reply.Stored+reply.Expired)))
-	if left == 0 {
+	if left == 0 && reply.Code == wire.CodeOK {
 		return nil
 	}
-	e := fromCode(cmp.Or(reply.Code, wire.CodeInternal), 0, "the mailbox does not take the next message")
-	e.Hint = "See to its limits, life or pause with sealmq mailbox set, or receive from it. Then import again"
+	return importRefused(cmp.Or(reply.Code, wire.CodeInternal))
+}
+
+func importRefused(code wire.Code) error {
+	e := fromCode(code, 0, "the mailbox does not take the next message")
+	e.Hint = "Change its limits, life or pause with sealmq mailbox set, or receive from it. Then import again"
+	if code == wire.CodePreconditionFailed {
+		e.Detail, e.Hint = "the pieces of the next message were removed during the import", "Import again"
+	}
 	return e
+}
+
+// finish reports where the mailbox differs from the export after all pages have been imported.
+func (in *importer) finish(ctx context.Context) error {
+	if in.o.Unmatched != nil && in.before > 0 {
+		if err := in.reportUnmatched(ctx); err != nil {
+			return err
+		}
+	}
+	incomplete := in.contents.incomplete
+	if len(incomplete) == 0 {
+		return nil
+	}
+	e := definite(CodeBadSeal, nil, "%d large message(s) were left out because the export lacks pieces of them: %v",
+		len(incomplete), incomplete[:min(len(incomplete), 10)])
+	e.Hint = "They are damaged in the old cluster, where they have these numbers. Have their senders send them again"
+	return e
+}
+
+// reportUnmatched compares the scheduled messages of the mailbox with those of the export. It reads the ids of messages
+// only where the mailbox has more of one due time than the export.
+func (in *importer) reportUnmatched(ctx context.Context) error {
+	here := map[int64][]uint64{}
+	for m, err := range in.c.ScheduledMessages(ctx, ScheduledFilter{Mailbox: in.info.Name}) {
+		if err != nil {
+			return err
+		}
+		here[m.Due.UnixMilli()] = append(here[m.Due.UnixMilli()], m.Seq)
+	}
+	var unmatched []uint64
+	for due, seqs := range here {
+		exported := in.contents.scheduled[due]
+		switch {
+		case len(exported) == 0:
+			unmatched = append(unmatched, seqs...)
+		case len(exported) < len(seqs):
+			if err := in.peek(ctx, slices.Min(seqs)-1, slices.Max(seqs)+1, func(it *wire.StoredItem) {
+				if header, _, _ := wire.CutClearHeader(it.Body); it.DueMillis == due && !exported[header.ID] {
+					unmatched = append(unmatched, it.Seq)
+				}
+			}); err != nil {
+				return err
+			}
+		}
+	}
+	slices.Sort(unmatched)
+	for _, seq := range unmatched {
+		in.o.Unmatched(in.info.Name, seq)
+	}
+	return nil
+}
+
+// peek calls fn with the messages and pieces that the mailbox has between two numbers.
+func (in *importer) peek(ctx context.Context, after, before uint64, fn func(*wire.StoredItem)) error {
+	for {
+		var page wire.PeekReply
+		ctx, stop := in.o.request(ctx)
+		err := in.ask(ctx, &wire.Peek{Mailbox: in.ref(), After: after, Before: before}, &page)
+		if stop(); err != nil || len(page.Items) == 0 {
+			return err
+		}
+		if after, err = checkPage(&page, after); err != nil {
+			return definite(CodeInternal, err, "the node's answer")
+		}
+		for i := range page.Items {
+			fn(&page.Items[i])
+		}
+	}
 }
 
 // rest returns the items that are not dealt with.

@@ -53,9 +53,9 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	defer opts.Pins.Sync()
 	var pieces spool
 	defer pieces.close()
-	check := func(m *exportedMailbox) error {
+	check := func(m *exportedMailbox) (pageVisitor, error) {
 		_, err := m.ring(&opts)
-		return err
+		return skipPages, err
 	}
 	return readExport(ctx, export, &opts, &o, check, func(m *exportedMailbox) (pageVisitor, error) {
 		keys, err := m.ring(&opts)

@@ -47,6 +47,8 @@ func PieceTimeout(d time.Duration) SendOption {
 //
 // With a [Key], a send that has failed can be resumed for a day, by any process of the same identity: send the body
 // again from its beginning. Pieces that the cluster has are not sent again, up to the first whose content has changed.
+// Pieces give way to a send that needs their room once no new one has come for five minutes. A call that is still
+// running then fails with [CodePreconditionFailed] and stores nothing.
 //
 // An error of r comes back as the cause of a [CodeBadRequest]. ctx does not interrupt a call of r.Read.
 func (c *Client) SendReader(ctx context.Context, mailbox string, r io.Reader, opts ...SendOption) (Uploaded, error) {
@@ -329,7 +331,8 @@ func explainUpload(mailbox string, err error) error {
 		e.Detail = "the mailbox takes no large messages any more"
 		e.Hint = "Ask its owner to run: sealmq mailbox set " + mailbox + " opens=large"
 	case wire.CodePreconditionFailed:
-		e.Detail = "earlier pieces are gone: they waited for too long, or another send has the same key"
+		e.Detail = "earlier pieces are gone: they have expired, given way to another send or been discarded, " +
+			"or another send has the same key"
 		e.Hint, e.Retryable = "Send the body again", true
 	}
 	return &e

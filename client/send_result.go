@@ -24,6 +24,9 @@ func (s *Sender) answered(c *conn, b *batch, reply *wire.SendReply) {
 			if r.Code != wire.CodeOK {
 				e = fromCode(r.Code, reply.RetryAfterMillis, "")
 				e.failure = &wire.Failure{Code: r.Code}
+				if r.Code == wire.CodeFull && reply.Uploads() {
+					e.Detail, e.Hint = "unfinished uploads take room in the mailbox", uploadsHint(s.box.name)
+				}
 			}
 			use(i, r, e)
 		}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -93,5 +94,88 @@ func TestMoveBetweenClusters(t *testing.T) {
 			}
 			n++
 		}
+	}
+}
+
+// during is a part of a stream that has no bytes, and does something.
+type during func()
+
+func (do during) Read([]byte) (int, error) { do(); return 0, io.EOF }
+
+// awaitPieces waits until the mailbox "box" has so many pieces.
+func awaitPieces(c *client.Client, pieces uint64) {
+	ctx, stop := context.WithTimeout(context.Background(), time.Minute)
+	defer stop()
+	for sure(c.ShowMailbox(ctx, "box")).Pieces < pieces {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// move has the owner of the mailbox "box" in two clusters.
+type move struct {
+	ctx         context.Context
+	old, fresh  *clienttest.Cluster
+	from, owner *client.Client
+}
+
+func newMove(t *testing.T, settings ...client.Setting) *move {
+	m := &move{ctx: t.Context(), old: clienttest.Start(t), fresh: clienttest.Start(t)}
+	m.from = m.old.Client("ann")
+	sure(m.from.CreateMailbox(m.ctx, "box", client.With(settings...)))
+	o, dir := m.fresh.Identity("ann"), sure(client.LoadContext(m.old.Context)).IdentityDir("ann")
+	o.Identity = sure(client.ReadIdentity(filepath.Join(dir, "identity.key")))
+	m.owner = m.fresh.Connect(o)
+	return m
+}
+
+func (m *move) export() *bytes.Reader {
+	var file bytes.Buffer
+	sure(m.from.Export(m.ctx, &file, client.TransferOptions{}))
+	return bytes.NewReader(file.Bytes())
+}
+
+func TestUploadBetweenExports(t *testing.T) {
+	m := newMove(t, client.OpensSetting(client.OpensLarge))
+	body := make([]byte, 5<<19)
+	rand.Read(body)
+	const half = 3 << 19
+	sure(m.from.SendReader(m.ctx, "box", io.MultiReader(bytes.NewReader(body[:half]), during(func() {
+		awaitPieces(m.from, 1)
+		sure(m.from.Send(m.ctx, "box", []byte("small")))
+		sure(m.owner.Import(m.ctx, m.export(), client.TransferOptions{}))
+	}), bytes.NewReader(body[half:]))))
+	m.old.Advance(72 * time.Hour)
+	m.fresh.Advance(72 * time.Hour)
+	second := m.export()
+	if got := sure(m.owner.Import(m.ctx, second, client.TransferOptions{}))[0]; got.Messages != 1 || got.Present != 1 {
+		t.Fatalf("%+v", got)
+	}
+	for _, want := range [][]byte{[]byte("small"), body} {
+		got := sure(m.owner.Receive(m.ctx, "box", client.Max(1), client.Large(), client.Wait(time.Minute)))[0]
+		r := got.Open(m.ctx)
+		if read, err := io.ReadAll(r); err != nil || !bytes.Equal(read, want) {
+			t.Fatalf("%d bytes of %d: %v", len(read), len(want), err)
+		}
+		sure(r.Close(), got.Ack(m.ctx))
+	}
+	sure(m.owner.Import(m.ctx, second, client.TransferOptions{}))
+	if left := sure(m.owner.ShowMailbox(m.ctx, "box")); left.Bytes > 0 {
+		t.Errorf("another import has left %+v", left)
+	}
+}
+
+func TestImportNamesCancelledMessages(t *testing.T) {
+	m := newMove(t)
+	for _, hours := range []time.Duration{1, 1, 1, 2, 3} {
+		due := m.old.Now().Truncate(24 * time.Hour).Add((48 + hours) * time.Hour)
+		sure(m.from.Send(m.ctx, "box", []byte("reminder"), client.At(due)))
+	}
+	var unmatched []uint64
+	o := client.TransferOptions{Unmatched: func(_ string, seq uint64) { unmatched = append(unmatched, seq) }}
+	sure(m.owner.Import(m.ctx, m.export(), o))
+	sure(m.from.CancelScheduled(m.ctx, "box", 2, 4))
+	sure(m.owner.Import(m.ctx, m.export(), o))
+	if left := sure(m.owner.ShowMailbox(m.ctx, "box")).Parked; !slices.Equal(unmatched, []uint64{2, 4}) || left != 5 {
+		t.Errorf("unmatched are %v, and %d messages are scheduled", unmatched, left)
 	}
 }

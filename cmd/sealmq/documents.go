@@ -139,8 +139,7 @@ func (d shownDoc) render(p *page) {
 		p.line("on the disk of each node: about %s", humanBytes(int64(d.DiskBytes)))
 	}
 	if d.UploadBytes > 0 {
-		p.line("pieces without a message: %s. They go within a day, unless their sender goes on",
-			humanBytes(int64(d.UploadBytes)))
+		p.line("unfinished uploads: %s. To list them: sealmq upload ls %s", humanBytes(int64(d.UploadBytes)), d.Name)
 	}
 	if d.Unreadable > 0 {
 		p.line("unreadable: %s, sealed to keys that are lost. To remove them: sealmq mailbox discard %s",

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +18,8 @@ messages. You need the identity.key that owns them, and a grant of manage for th
 FILE may be - for stdin. A file that is cut or changed is refused before anything is done.
 
 Run it again after an interruption, or with a later export from the same cluster: no
-message is stored twice. Grants do not come along.`
+message is stored twice. Grants do not come along. An import drops no message: it stops
+at a full mailbox, even one with overflow=drop-oldest.`
 
 const signerUsage = "expect an export by the identity with this `FINGERPRINT` (else your own)"
 
@@ -30,10 +32,14 @@ func newImport(a *app) *cobra.Command {
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var done []client.Transfer
+		unmatched := map[string][]index64{}
 		err := a.withExport(args[0], func(file io.ReadSeeker) error {
 			return a.transfer(cmd.Context(), func(ctx context.Context, c *client.Client, o client.TransferOptions,
 			) (err error) {
 				o.Mailboxes, o.Signer = args[1:], signer
+				o.Unmatched = func(mailbox string, seq uint64) {
+					unmatched[mailbox] = append(unmatched[mailbox], index64(seq))
+				}
 				done, err = c.Import(ctx, file, o)
 				return err
 			})
@@ -43,14 +49,16 @@ func newImport(a *app) *cobra.Command {
 		}
 		d := importedDoc{Kind: "Imported", Items: []importedItem{}}
 		for _, t := range done {
-			d.Items = append(d.Items, importedItem{t.Mailbox, t.Messages, t.Present, t.Expired})
+			d.Items = append(d.Items, importedItem{t.Mailbox, t.Messages, t.Present, t.Expired, unmatched[t.Mailbox]})
 		}
 		if failed := a.out.document(d); err == nil {
 			return failed
 		}
 		p := explain(err)
-		return &failure{exit: exitPartial, code: p.code, hint: p.hint, err: err,
-			message: p.message + "; the same command goes on from here"}
+		if p.code != string(client.CodeBadSeal) {
+			p.message += "; the same command goes on from here"
+		}
+		return &failure{exit: exitPartial, code: p.code, hint: p.hint, err: err, message: p.message}
 	}
 	return c
 }
@@ -96,6 +104,8 @@ type importedItem struct {
 	Messages uint64 `json:"messages"`
 	Present  uint64 `json:"present"`
 	Expired  uint64 `json:"expired"`
+	// Unmatched are the numbers of scheduled messages that the mailbox has and the export lacks.
+	Unmatched []index64 `json:"unmatched,omitempty"`
 }
 
 func (d importedDoc) render(p *page) {
@@ -105,4 +115,11 @@ func (d importedDoc) render(p *page) {
 			humanCount(int64(it.Expired))})
 	}
 	p.table([]string{"MAILBOX", "STORED", "IMPORTED BEFORE", "EXPIRED"}, rows)
+	for _, it := range d.Items {
+		if len(it.Unmatched) > 0 {
+			p.line("%s has %s scheduled message(s) that the export lacks. If they were cancelled in the old cluster:",
+				it.Mailbox, humanCount(int64(len(it.Unmatched))))
+			p.line("  sealmq scheduled cancel %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.Unmatched), "[]"))
+		}
+	}
 }

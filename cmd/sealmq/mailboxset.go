@@ -44,7 +44,8 @@ received from then on: messages that are there keep their life, and a lower limi
 none at once.
 
 With overflow=drop-oldest a new message removes the oldest ones, unread, until it fits:
-also those that are not due yet or dead, but none that a receiver has.`
+also those that are not due yet or dead, but none that a receiver has. A send that is
+refused removes none, nor does an import.`
 
 func newMailboxSet(a *app) *cobra.Command {
 	return &cobra.Command{

@@ -91,9 +91,11 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 
 // signal NAME WORD: signals the background commands that have WORD among their arguments.
 func signalTo(ts *testscript.TestScript, neg bool, args []string) {
-	signals := map[string]os.Signal{"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "HUP": syscall.SIGHUP}
+	signals := map[string]os.Signal{
+		"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "HUP": syscall.SIGHUP, "KILL": os.Kill,
+	}
 	if neg || len(args) != 2 || signals[args[0]] == nil {
-		ts.Fatalf("usage: signal INT|TERM|HUP WORD")
+		ts.Fatalf("usage: signal INT|TERM|HUP|KILL WORD")
 	}
 	sent := false
 	for _, c := range ts.BackgroundCmds() {

@@ -82,8 +82,8 @@ func newRoot(a *app) *cobra.Command {
 	addCommands(root, "run", newNode(a))
 	addCommands(root, "access", newID(a), newGrant(a), newBlock(a), newUnblock(a), newRenew(a),
 		newAuthority(a), newTrust(a), newKey(a), newAudit(a))
-	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newWork(a), newAck(a), newNack(a),
-		newExtend(a), newScheduled(a), newDead(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
+	addCommands(root, "use", newMailbox(a), newSend(a), newRecv(a), newWork(a), newAck(a), newNack(a), newExtend(a),
+		newScheduled(a), newDead(a), newUpload(a), newExport(a), newImport(a), newUnpack(a), newErasure(a))
 	addCommands(root, "repair", newDoctor(a), newCapacity(a), newBackup(a), newReseed(a), newRecover(a), newDebug(a))
 	addCommands(root, "measure", newDemo(a), newBench(a))
 	addCommands(root, "other", newVersion(a))

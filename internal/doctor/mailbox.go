@@ -154,9 +154,20 @@ func (e *explanation) senders() {
 		if most := e.setting(limit); most == 0 || messages < most {
 			limit = wire.SettingMaxBytes
 		}
-		e.cause("full", true, "the mailbox is full, and refuses senders", "%s message(s) of %s, with %v=%d",
-			count(messages), human.Bytes(int64(e.Bytes)), limit, e.setting(limit)).
-			next("consume messages, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+		f := e.cause("full", true, "the mailbox is full, and refuses senders", "%s message(s) of %s, with %v=%d",
+			count(messages), human.Bytes(int64(e.Bytes)), limit, e.setting(limit))
+		f.next("consume messages, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+		if limit == wire.SettingMaxBytes && e.Shown.UploadBytes > 0 {
+			f.Evidence = fmt.Sprintf("%s message(s) of %s and unfinished uploads of %s, with %v=%d", count(messages),
+				human.Bytes(int64(e.Bytes-min(e.Bytes, e.Shown.UploadBytes))), human.Bytes(int64(e.Shown.UploadBytes)),
+				limit, e.setting(limit))
+			f.next("consume messages, discard uploads, or: sealmq mailbox set %s %v=MORE", e.Name, limit)
+		}
+	}
+	if e.Shown.UploadBytes > 0 {
+		e.cause("uploads", false, "unfinished uploads take room", "%s of pieces whose message has not been stored",
+			human.Bytes(int64(e.Shown.UploadBytes))).
+			next("sealmq upload ls %s; if their senders are gone: sealmq upload discard %[1]s NUMBER --yes", e.Name)
 	}
 	publish := fmt.Sprintf("as %s: sealmq recv %s", e.Shown.Owner, e.Name)
 	if e.Shown.RecordVersion == 0 {
