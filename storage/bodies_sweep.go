@@ -27,6 +27,7 @@ func (s *Stores) Sweep(ctx context.Context, group uint16) (left int64, err error
 	rows, closer := s.Snapshot(group)
 	defer func() { err = errors.Join(err, closer.Close()) }()
 	w := sweep{db: s.dbs[Bodies], group: group, liveness: newLiveness(rows)}
+	defer func() { s.swept.Add(w.deleted) }()
 	for there := iter.First(); there; {
 		if ctx.Err() != nil {
 			return w.left, nil
@@ -55,6 +56,7 @@ type sweep struct {
 	group    uint16
 	liveness *liveness
 	left     int64
+	deleted  int64
 
 	// at has the keys of the current relocation: several if relocations overlap, which they do only in older stores.
 	at    []key
@@ -110,6 +112,7 @@ func (w *sweep) relocation(next []byte) error {
 		}
 	}
 	if dead == all {
+		w.deleted += dead
 		if next == nil {
 			end := w.list[len(w.list)-1].Address
 			end.Offset++
@@ -125,7 +128,7 @@ func (w *sweep) relocation(next []byte) error {
 	if 2*dead < all && len(w.at) == 1 {
 		return nil
 	}
-	w.left -= dead
+	w.left, w.deleted = w.left-dead, w.deleted+dead
 	return w.thin()
 }
 

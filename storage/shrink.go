@@ -1,19 +1,45 @@
 package storage
 
-import "context"
+import (
+	"context"
+	"fmt"
+)
 
-// A store is worth compacting if at least 1/shrinkShare of it, and shrinkBytes, may be deleted or outdated rows.
-const shrinkShare, shrinkBytes = 4, 4 << 20
+const (
+	// state/ and keys/ are worth compacting if at least 1/shrinkShare of the store, and shrinkBytes, may be deleted or
+	// outdated rows.
+	shrinkShare, shrinkBytes = 4, 4 << 20
+	// The same for bodies/. A sweep may leave as many dead bytes as live ones, and with an eighth on top the store
+	// stays within 2.3 times its live bytes.
+	shrinkBodiesShare, shrinkBodiesBytes = 8, 256 << 10
+)
 
-// Shrink compacts state/ if that may free a good part of it, and takes no more than roomBytes meanwhile. By itself,
-// Pebble hardly compacts a store that nobody writes to.
+// Shrink compacts each store if that may free a good part of it, and takes no more than roomBytes meanwhile. By itself,
+// Pebble hardly compacts a store that nobody writes to. Flush the stores first.
 func (s *Stores) Shrink(ctx context.Context, roomBytes int64) error {
-	m := s.dbs[State].Metrics()
-	size := m.Total().TablesSize
-	loose := size - m.Levels[len(m.Levels)-1].TablesSize +
-		int64(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate)
-	if loose < max(size/shrinkShare, shrinkBytes) || size > roomBytes {
-		return nil
+	for _, k := range Kinds() {
+		swept, m := s.swept.Load(), s.dbs[k].Metrics()
+		size := m.Total().TablesSize
+		deleted := int64(m.Table.Garbage.PointDeletionsBytesEstimate + m.Table.Garbage.RangeDeletionsBytesEstimate)
+		worth := deleted+size-m.Levels[len(m.Levels)-1].TablesSize >= max(size/shrinkShare, shrinkBytes)
+		if k == Bodies {
+			// Bodies are never overwritten, so the upper levels outdate nothing. Pebble's estimate covers sweeps from
+			// before a restart, but it lags behind a flush.
+			worth = max(deleted, swept-s.shrunk.Load()) >= max(size/shrinkBodiesShare, shrinkBodiesBytes)
+		}
+		if !worth || size > roomBytes {
+			continue
+		}
+		if err := s.dbs[k].Compact(ctx, []byte{0}, []byte{0xff}, false); err != nil {
+			return fmt.Errorf("store %s: %w", k, err)
+		}
+		if k == Bodies {
+			s.shrunk.Store(swept)
+		}
 	}
-	return s.dbs[State].Compact(ctx, []byte{0}, []byte{0xff}, false)
+	return nil
 }
+
+// SweptBytes returns how many bytes of bodies [Stores.Sweep] has deleted since the stores were opened. They may stay on
+// the disk until [Stores.Shrink].
+func (s *Stores) SweptBytes() int64 { return s.swept.Load() }

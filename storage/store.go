@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -40,6 +41,10 @@ type Stores struct {
 	// written while nothing else in keys/ changes.
 	keysMu     sync.Mutex
 	keysBehind map[uint16]Applied
+
+	// swept counts the bytes of bodies that sweeps have deleted, and shrunk is what it was when bodies/ was last
+	// compacted.
+	swept, shrunk atomic.Int64
 }
 
 // Create makes the three stores, empty. It fails if o.Dir already has one of them.
@@ -289,6 +294,14 @@ func (s *Stores) Flush(ctx context.Context) error {
 
 // FlushOne makes what was committed to one store durable, as a store does by itself when its memtables are full.
 func (s *Stores) FlushOne(k Kind) error { return flush(s.dbs[k], s.shared.log) }
+
+// Tables returns how many tables the stores have on the disk.
+func (s *Stores) Tables() (n int) {
+	for _, db := range s.dbs {
+		n += int(db.Metrics().Total().TablesCount)
+	}
+	return n
+}
 
 // ForgetBlocks empties the block cache, so that flushed rows are read from the disk again.
 func (s *Stores) ForgetBlocks() { s.shared.cache.Reserve(int(s.shared.cache.MaxSize()))() }

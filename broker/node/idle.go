@@ -29,6 +29,7 @@ const (
 func (n *Node) watchIdle(ctx context.Context) {
 	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
 	written, live, untidy := uint64(0), int64(0), int64(tidyBytes) // a start leaves garbage too
+	swept := int64(0)
 	for nextLook(ctx, idleLook) == nil {
 		writtenNow, liveNow := n.journal.Stats().FlushedBytes, n.liveBytes()
 		if writtenNow-written >= busyBytes {
@@ -46,8 +47,9 @@ func (n *Node) watchIdle(ctx context.Context) {
 		if !n.space.isFull(n.o.Node) { // else the spares might not be had again
 			n.journal.Rest()
 		}
-		if untidy >= tidyBytes {
-			untidy = 0
+		// The relocator sweeps an idle node only after it has given up segments, which may be after the last tidy.
+		if sweptNow := n.stores.SweptBytes(); untidy >= tidyBytes || sweptNow != swept {
+			untidy, swept = 0, sweptNow
 			if err := n.tidy(ctx); err != nil && ctx.Err() == nil {
 				n.fatal(fmt.Errorf("compacting the stores: %w", err))
 			}
@@ -62,7 +64,7 @@ func (n *Node) liveBytes() (sum int64) {
 	return sum
 }
 
-// tidy removes deleted rows from the disk, empties the caches, and gives their memory to the system.
+// tidy removes deleted rows and bodies from the disk, empties the caches, and gives their memory to the system.
 func (n *Node) tidy(ctx context.Context) error {
 	if !n.space.isFull(n.o.Node) { // both take space before they give any
 		if err := n.flushStores(ctx); err != nil {
