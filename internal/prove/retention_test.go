@@ -77,11 +77,17 @@ func TestEndedMessagesCostNothing(t *testing.T) {
 	must(t, <-over)
 
 	then := [2]time.Duration{look(kept), look(acked)}
+	// The acked messages were a backlog a moment ago, and a node frees their space in the background.
+	const room = 32 << 20 // the journal's limit
 	bytes := c.diskBytes("n1")
+	for until := time.Now().Add(2 * readyWithin); bytes > most+room && time.Now().Before(until); {
+		time.Sleep(100 * time.Millisecond)
+		bytes = c.diskBytes("n1")
+	}
 	t.Logf("before and after %d messages that ended, a receive takes %v and %v; with a dead message, and %d acked "+
 		"behind it, %v and %v. A node has %d and %d MiB on its disk", *ended, at[0], then[0], *ended/10, at[1], then[1],
 		most>>20, bytes>>20)
-	if room := int64(32 << 20); bytes > most+room { // the journal's limit
+	if bytes > most+room {
 		t.Errorf("a node had %d MiB on its disk, and has %d", most>>20, bytes>>20)
 	}
 	box, err := service.ShowMailbox(t.Context(), kept)

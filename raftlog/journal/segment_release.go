@@ -87,13 +87,13 @@ func (w *writer) release() error {
 func (j *Journal) giveUp(leftovers []uint64) {
 	j.mu.Lock()
 	used, gone := j.state.used(j.active), slices.Clone(leftovers)
-	keep := j.o.SpareSegments + len(j.closed)/reusedShare
 	j.closed = slices.DeleteFunc(j.closed, func(c closedSegment) bool {
 		if !used[c.number] {
 			gone = append(gone, c.number)
 		}
 		return !used[c.number]
 	})
+	keep := j.o.SpareSegments + len(j.closed)/reusedShare
 	j.mu.Unlock()
 	slices.Sort(gone)
 	gone = slices.Compact(gone)

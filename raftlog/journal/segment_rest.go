@@ -41,11 +41,11 @@ func (s *spares) enoughForBegin() bool {
 	return len(s.ready) >= spareForBegin || s.resting && len(s.ready) >= s.atRest()
 }
 
-// shed removes the spares that a resting journal does not want, filled ones last.
+// shed removes the spares that are too many for a journal of this length, or for one that rests, filled ones last.
 func (s *spares) shed() error {
 	for {
 		s.mu.Lock()
-		if !s.resting || len(s.ready) <= s.wanted() {
+		if len(s.ready) <= s.wanted() || !s.resting && len(s.ready) <= s.keep {
 			s.mu.Unlock()
 			return nil
 		}

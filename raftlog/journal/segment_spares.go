@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"sync"
 	"syscall"
 	"time"
@@ -32,7 +33,7 @@ type spares struct {
 	resting bool // see Journal.Rest
 
 	used []uint64 // segments that were given up and may become spares
-	keep int      // given-up segments become spares until there are this many
+	keep int      // the most spares that there may be; given-up segments become spares until then
 
 	wake chan struct{} // a spare was taken, segments were given up, or a filled spare is wanted
 	quit chan struct{}
@@ -46,7 +47,9 @@ type spare struct {
 }
 
 func newSpares(o *Options, there []uint64) *spares {
-	s := &spares{o: o, wake: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{})}
+	s := &spares{
+		o: o, keep: math.MaxInt, wake: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{}),
+	}
 	for _, n := range there {
 		s.ready = append(s.ready, spare{name: spareName(n)})
 		s.number = max(s.number, n)
@@ -107,7 +110,8 @@ func reserveSpare(o *Options, number uint64, sizeBytes int64) (string, error) {
 // space that was written before is faster to sync.
 const reusedShare = 8
 
-// reuse takes segments that were given up. They become spares until there are keep spares; the rest is removed.
+// reuse takes segments that were given up. They become spares until there are keep spares; the rest is removed,
+// and so are the spares beyond that number, which a longer journal has left.
 func (s *spares) reuse(numbers []uint64, keep int) {
 	if len(numbers) == 0 {
 		return

@@ -51,3 +51,33 @@ func TestSparesAreFilledForShortFlushes(t *testing.T) {
 		})
 	}
 }
+
+// A long journal keeps more spares than a short one. They go when it becomes short, even if it does not rest.
+func TestSparesShrinkWithTheJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := options(t, testkit.NewCrashFS())
+		j := openNew(t, o)
+		defer j.Close()
+		for index := uint64(1); len(j.Closed()) < 48; index++ {
+			appendOne(t, j, index, make([]byte, 30<<10))
+		}
+		for _, tt := range []struct{ left, extra int }{{40, 5}, {1, 0}} {
+			closed := j.Closed()
+			gone := closed[:len(closed)-tt.left]
+			if err := j.Group(1).SetBase(closed[len(gone)].Runs[0].First, 1); err != nil {
+				t.Fatal(err)
+			}
+			var numbers []uint64
+			for _, s := range gone {
+				numbers = append(numbers, s.Number)
+			}
+			if err := j.Drop(numbers...); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if n := j.Stats().SpareSegments; n != o.SpareSegments+tt.extra {
+				t.Errorf("%d closed segments have %d spares", len(j.Closed()), n)
+			}
+		}
+	})
+}
