@@ -7,6 +7,7 @@
 //
 //   - broker.go: a node from its start to its end; offline.go: what can be done to a node that is not running
 //   - bind.go, rehearse.go: its addresses, and whether it would start
+//   - descriptors.go: how many connections its limit of open files allows
 //   - options.go, memory.go, errors.go: the configuration of a node, and the errors that end it
 //   - identity.go, certificates.go, peer_admission.go, peerconn.go: certificates, what becomes of them over the years,
 //     and the connections between nodes
@@ -37,6 +38,8 @@ type Broker struct {
 	unused     map[string]net.Listener // bound listeners that no part of the node has taken over yet
 	listening  map[string]net.Addr
 
+	descriptors *descriptors
+
 	node     *node.Node
 	server   *server.Server
 	operator *http.Server
@@ -45,7 +48,7 @@ type Broker struct {
 	scraped  atomic.Int64   // when an operator that may change things last read the metrics, in unix ms
 	closing  sync.Once
 
-	stopWatching func() // ends watchCertificates
+	stopWatching func() // ends watchCertificates and watchDescriptors
 	watching     sync.WaitGroup
 }
 
@@ -64,6 +67,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 		return nil, err
 	}
 	b.o, b.log, b.metrics = o, o.Logger, newMetrics(o.Node)
+	b.descriptors = newDescriptors(&b.o)
 	if b.identities, err = loadIdentities(&b.o); err != nil {
 		return nil, err
 	}
@@ -75,11 +79,13 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 		return nil, err
 	}
 	b.server = b.newServer()
+	limit := b.fitDescriptors(0)
 	b.server.Serve()
 	b.serving.Store(true)
 	watch, stop := context.WithCancel(context.Background())
 	b.stopWatching = stop
 	b.watching.Go(func() { b.watchCertificates(watch) })
+	b.watching.Go(func() { b.watchDescriptors(watch, limit) })
 	b.log.Info("node has started", "node", o.Node, "version", o.Version, "cluster", fmt.Sprintf("%x", o.Cluster),
 		"client", b.listening["client"].String(), "peer", b.listening["peer"].String())
 	return b, nil
@@ -91,7 +97,7 @@ func (b *Broker) startNode(ctx context.Context) (err error) {
 	o := b.o.node()
 	o.Metrics = b.metrics.labelled
 	o.Listener = peerListener{b.unused["peer"], b.identities.peer.ServerAnyDate(b.admitPeer(""), peerProtocol)}
-	o.Dial = b.dialPeer
+	o.Dial, o.Lobby, o.OpenTables = b.dialPeer, b.descriptors.peerLobby, b.descriptors.tables
 	if b.node, err = node.Open(o); err != nil {
 		return err
 	}
@@ -127,6 +133,7 @@ func (b *Broker) newServer() *server.Server {
 		Keys: b.node.Keys(), Erasures: b.node.Erasures(), Sign: b.identities.client.Sign,
 		BodyBytes: o.BodyBytes, Connections: o.Connections, OutboxBytes: o.outboxBytes(), LargeFrames: o.largeFrames(),
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
+		Places: b.descriptors.clientPlaces, Lobby: b.descriptors.clientLobby,
 		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
 	}, b.node, b.node.Control(), mail)
 }

@@ -30,6 +30,9 @@ func KeyedBytes(o *Options, bytes int64) { o.keyedIDs = bytes }
 // CertificatesLook sets how often a node looks after its certificates.
 func CertificatesLook(o *Options, every time.Duration) { o.certificatesLook = every }
 
+// FileLimit makes a node take what limit returns for its limit of open files.
+func FileLimit(o *Options, limit func() int) { o.fileLimit = limit }
+
 func (b *Broker) journal() *journal.Journal { return b.o.testing.Opened.Journal }
 func (b *Broker) stores() *storage.Stores   { return b.o.testing.Opened.Stores }
 

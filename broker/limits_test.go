@@ -1,11 +1,17 @@
 package broker_test
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/testkit"
@@ -155,4 +161,67 @@ func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
 	eventually(t, "room after a connection has ended", func() bool {
 		return conn.call(other).Type() == wire.TypeDeliver
 	})
+}
+
+// A node follows its limit of open files while it runs: it closes connections of all listeners that the limit has no
+// room for, says why, and admits clients again when the limit is raised.
+func TestConnectionsFollowTheFileLimit(t *testing.T) {
+	t.Parallel()
+	var limit atomic.Int64
+	limit.Store(1 << 20)
+	c := startCluster(t, 1, 1, func(o *broker.Options) {
+		o.Operator.Address = "127.0.0.1:0"
+		broker.FileLimit(o, func() int { return int(limit.Load()) })
+	})
+	b := c.node("n1")
+	var open atomic.Int64
+	watch := func(conn net.Conn) {
+		t.Cleanup(func() { conn.Close() })
+		open.Add(1)
+		go func() {
+			conn.SetReadDeadline(time.Time{})
+			io.Copy(io.Discard, conn)
+			open.Add(-1)
+		}()
+	}
+	operator := c.dial(t, "n1", "operator/admin")
+	for range 60 {
+		watch(c.dial(t, "n1", "crowd").tls)
+	}
+
+	limit.Store(160)
+	eventually(t, "fewer clients", func() bool { return open.Load() <= 160/4 })
+	expect[*wire.Pong](t, operator.call(&wire.Ping{}))
+	hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.id}
+	reply := newTestConn(t, c.handshake(t, "n1", c.certificate(t, "crowd"))).call(hello)
+	if f := refused(t, reply, wire.CodeOverloaded); !strings.Contains(f.Detail, "limit of open files") {
+		t.Errorf("a client is told %q", f.Detail)
+	}
+	if !strings.Contains(c.logs.String(), "allows fewer clients than limits.connections") {
+		t.Error("the log does not name the limit")
+	}
+
+	limit.Store(45)
+	eventually(t, "no clients", func() bool { return open.Load() == 0 })
+	for _, address := range []net.Addr{b.ClientAddress(), b.OperatorAddress()} {
+		raw, err := net.Dial("tcp", address.String())
+		if err == nil {
+			err = tls.Client(raw, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(t.Context())
+			raw.Close()
+		}
+		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+			t.Errorf("%v does not close a connection before its handshake: %v", address, err)
+		}
+	}
+	for range 40 { // fewer than the peer listener takes otherwise
+		conn, err := net.Dial("tcp", b.PeerAddress().String())
+		check(t, err)
+		defer conn.Close()
+	}
+	eventually(t, "a full peer listener", func() bool {
+		return strings.Contains(c.logs.String(), "too many unfinished handshakes")
+	})
+
+	limit.Store(1 << 20)
+	expect[*wire.Pong](t, c.dial(t, "n1", "crowd").call(&wire.Ping{}))
 }

@@ -36,7 +36,7 @@ func (b *Broker) operatorServer() *http.Server {
 		WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
 		TLSConfig:    b.identities.operator.ServerOrAnonymous(admitOperator(&b.o), fromThisHost),
 		TLSNextProto: map[string]func(*http.Server, *tls.Conn, http.Handler){}, // HTTP/1.1 only
-		ConnState:    boundConnections(),
+		ConnState:    boundConnections(b.descriptors.operatorLobby, b.descriptors.operatorsKnown),
 		ErrorLog:     log.New(operatorLines{throttle.New(b.log, repeatedEvery)}, "", 0),
 	}
 }

@@ -12,8 +12,7 @@ import (
 const operatorPlaces = 128
 
 // boundConnections returns the ConnState of the operator listener.
-func boundConnections() func(net.Conn, http.ConnState) {
-	strangers, known := share.NewLobby(operatorPlaces), share.NewLobby(operatorPlaces)
+func boundConnections(strangers, known *share.Lobby) func(net.Conn, http.ConnState) {
 	return func(c net.Conn, state http.ConnState) {
 		if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
 			c = secure.NetConn() // closing TLS writes, which may block

@@ -96,6 +96,7 @@ type Options struct {
 	testing          node.Testing
 	keyedIDs         int64         // bytes of memory for keyed ids; MemoryBytes unless set
 	certificatesLook time.Duration // how often the node looks after its certificates
+	fileLimit        func() int    // in place of the process's limit of open files
 	wrap             func(server.Mail) server.Mail
 }
 

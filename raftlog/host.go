@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
@@ -44,6 +45,8 @@ type Options struct {
 	Log func(group uint16) Log
 	// Listener accepts connections from other nodes. They are authenticated by the listener or by PeerName.
 	Listener net.Listener
+	// Lobby bounds the accepted connections that have not said hello yet. It has [GreetingConns] places if nil.
+	Lobby *share.Lobby
 	// PeerName returns the node at the other end of an accepted connection; it may do the handshake. If it is nil, the
 	// connection itself must have a method PeerNode() (string, error).
 	PeerName func(net.Conn) (string, error)

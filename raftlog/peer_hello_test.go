@@ -228,7 +228,7 @@ func TestUnfinishedHandshakesAreBounded(t *testing.T) {
 		c.start("n1")
 		defer c.stop("n1")
 		var open []*rawConn
-		for range greetingConns {
+		for range GreetingConns {
 			open = append(open, c.dialRaw("n2", "n1"))
 		}
 		synctest.Wait()

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,8 +18,8 @@ import (
 )
 
 const (
-	// greetingConns bounds connections that have not said hello yet.
-	greetingConns = 64
+	// GreetingConns bounds connections that have not said hello yet, unless Options.Lobby is set.
+	GreetingConns = 64
 	// roomForControl and roomForBulk bound the requests under way on one connection. A connection without room is not
 	// read, not even for pings. So there is room for all requests that a node has under way if it leads every group.
 	roomForControl = 256
@@ -27,7 +28,7 @@ const (
 
 // accept takes connections until the listener is closed.
 func (h *Host) accept() {
-	greeting := share.NewLobby(greetingConns)
+	greeting := cmp.Or(h.o.Lobby, share.NewLobby(GreetingConns))
 	for {
 		n, err := h.o.Listener.Accept()
 		if err != nil {

@@ -13,7 +13,7 @@ func TestSilentConnectionsMakeRoom(t *testing.T) {
 		c := newTestNet(t, 0)
 		c.start("n1")
 		defer c.stop("n1")
-		for range greetingConns {
+		for range GreetingConns {
 			defer c.dialRaw("n3", "n1").close(errClosed)
 		}
 		synctest.Wait()

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -40,11 +42,16 @@ type Options struct {
 	// CacheBytes bounds the blocks that all stores together keep in memory, not counting their memtables. 0 means 32
 	// MiB.
 	CacheBytes int64
+	// OpenTables bounds the tables that all stores together keep open. 0 means the constant [OpenTables].
+	OpenTables int
 	Logger     *slog.Logger
 	// Fatal is called once, with the first error that a store met in the background. After that the stores cannot be
 	// trusted, and the process must end. If Fatal is nil, the error causes a panic.
 	Fatal func(error)
 }
+
+// OpenTables is how many tables the stores keep open unless their options say otherwise.
+const OpenTables = 1_000
 
 const (
 	// formatMajorVersion is the newest format that Pebble 2.1.7 knows. Raise it only together with Format, the version
@@ -52,7 +59,6 @@ const (
 	formatMajorVersion = pebble.FormatMajorVersion(24)
 
 	defaultCacheBytes = 32 << 20
-	fileCacheFiles    = 1_000
 	memTablesInUse    = 2 // one being filled and one being flushed
 	bloomBitsPerKey   = 10
 
@@ -97,7 +103,7 @@ type shared struct {
 }
 
 func newShared(o Options) shared {
-	return shared{pebble.NewCache(o.cacheBytes()), pebble.NewFileCache(1, fileCacheFiles), newLogger(o)}
+	return shared{pebble.NewCache(o.cacheBytes()), pebble.NewFileCache(1, o.openTables()), newLogger(o)}
 }
 
 // close releases the caches. Further calls do nothing.
@@ -126,7 +132,7 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 		CompactionConcurrencyRange:  func() (int, int) { return 1, size.compactions },
 		FlushDelayDeleteRange:       10 * time.Second,
 		FreeSpaceThresholdBytes:     1 << 30,
-		MaxOpenFiles:                fileCacheFiles,
+		MaxOpenFiles:                o.openTables(),
 		Logger:                      s.log,
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(err error) { s.log.fail(fmt.Errorf("store %s: %w", k, err)) },
@@ -170,6 +176,8 @@ func (o Options) cacheBytes() int64 {
 	return total
 }
 
+func (o Options) openTables() int { return cmp.Or(o.OpenTables, OpenTables) }
+
 func (o Options) path(k Kind) string { return filepath.Join(o.Dir, k.String()) }
 
 // logger passes Pebble's log on. That log names files and sizes, never keys. Pebble also calls it when a store cannot
@@ -208,9 +216,24 @@ func (l *logger) Errorf(format string, args ...any) { l.out.Error(fmt.Sprintf(fo
 // Fatalf is called when Pebble cannot go on, and must not return. It ends only the calling goroutine, whose deferred
 // calls release what it holds. Options.Fatal ends the process.
 func (l *logger) Fatalf(format string, args ...any) {
-	l.fail(fmt.Errorf(format, args...))
+	err := fmt.Errorf(format, args...)
+	for _, arg := range args {
+		var errno syscall.Errno
+		if cause, ok := arg.(error); ok && errors.As(cause, &errno) {
+			err = &systemFailure{err, errno}
+		}
+	}
+	l.fail(err)
 	runtime.Goexit()
 }
+
+// systemFailure keeps the system's error behind a message of Pebble, which formats it into text.
+type systemFailure struct {
+	error
+	errno syscall.Errno
+}
+
+func (f *systemFailure) Unwrap() error { return f.errno }
 
 // failure returns the first failure, nil if there was none.
 func (l *logger) failure() error {

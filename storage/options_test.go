@@ -1,6 +1,10 @@
 package storage
 
 import (
+	"errors"
+	"io/fs"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -20,5 +24,15 @@ func TestHowStoresAreKept(t *testing.T) {
 		if size != 16<<20 {
 			t.Errorf("files of level %d have %d bytes", level, size)
 		}
+	}
+}
+
+// Pebble formats the error that ends it into text. The node needs the system's error to name the cause.
+func TestFatalKeepsTheSystemsError(t *testing.T) {
+	got := make(chan error, 1)
+	l := newLogger(Options{Fatal: func(err error) { got <- err }})
+	go l.Fatalf("MANIFEST: %v", &fs.PathError{Op: "open", Path: "x", Err: syscall.EMFILE})
+	if err := <-got; !errors.Is(err, syscall.EMFILE) || !strings.HasPrefix(err.Error(), "MANIFEST: open x") {
+		t.Errorf("the failure is %v", err)
 	}
 }

@@ -134,9 +134,11 @@ func badStores(path string, err error, begun bool) error {
 	return err
 }
 
-// explain adds to an error that ended a node what is wrong with the data directory, if anything is.
+// explain adds to an error that ended a node what is wrong with the data directory or the system, if it can tell.
 func explain(path string, err error) error {
 	switch {
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		return unusable(path, err, true)
 	case storage.IsDamage(err), errors.Is(err, machine.ErrLevel):
 		return badStores(path, err, true)
 	case errors.As(err, new(*journal.DamagedError)):

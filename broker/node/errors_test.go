@@ -181,3 +181,14 @@ func TestPace(t *testing.T) {
 		}
 	})
 }
+
+// A running node that cannot open a file for lack of descriptors says so, and does not blame the disk.
+func TestRunningOutOfDescriptorsIsExplained(t *testing.T) {
+	for _, system := range []error{syscall.EMFILE, syscall.ENFILE} {
+		err := explain("data", fmt.Errorf("store state: %w", &os.PathError{Op: "open", Path: "data/x", Err: system}))
+		var e *SystemError
+		if !errors.As(err, &e) || !strings.Contains(e.Advice, "limit of open files") {
+			t.Errorf("%v is %T %v", system, err, err)
+		}
+	}
+}

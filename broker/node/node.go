@@ -153,6 +153,9 @@ func (n *Node) ClockAhead() time.Duration { return -n.clock.offset() }
 // Opened returns when this node was opened.
 func (n *Node) Opened() time.Time { return n.opened }
 
+// Files returns how many tables the stores of a started node have, and how many segments its journal has.
+func (n *Node) Files() (tables, segments int) { return n.stores.Tables(), n.journal.Stats().Segments }
+
 // fatal tells Options.Fatal which error ends the node. Only the first error counts.
 func (n *Node) fatal(err error) {
 	n.failed.Do(func() {

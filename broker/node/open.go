@@ -157,7 +157,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Log:       func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener:  peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
-		Admitting: n.recordAdmission, Logger: n.log, Fatal: n.fatal,
+		Admitting: n.recordAdmission, Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
 }
 
@@ -282,7 +282,7 @@ func (d *dataDir) journalOptions(o *Options, fatal func(error)) journal.Options 
 
 func (d *dataDir) storeOptions(o *Options, fatal func(error)) storage.Options {
 	return storage.Options{
-		Dir: d.path, CacheBytes: o.Memory.Rows, Logger: o.Logger, Fatal: fatal,
+		Dir: d.path, CacheBytes: o.Memory.Rows, OpenTables: o.OpenTables, Logger: o.Logger, Fatal: fatal,
 		FS: storage.OnDisk(func(k storage.Kind) (*atrest.Ring, atrest.StoreID) {
 			switch k {
 			case storage.State:

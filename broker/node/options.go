@@ -56,6 +56,10 @@ type Options struct {
 	// reached that very node.
 	Listener net.Listener
 	Dial     func(ctx context.Context, node, address string) (net.Conn, error)
+	// Lobby bounds the connections of Listener that have not proved a name, and OpenTables the tables that the stores
+	// keep open. Both have defaults.
+	Lobby      *share.Lobby
+	OpenTables int
 
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,8 +19,8 @@ const (
 	// acceptPause is how long the listener waits after a failed accept before it tries again. Accepts fail when file
 	// descriptors run out, for example, and then the existing connections need the processor more.
 	acceptPause = 50 * time.Millisecond
-	// strangers is how many connections may be waiting to prove who they are.
-	strangers = 1024
+	// Strangers is how many connections may be waiting to prove who they are.
+	Strangers = 1024
 )
 
 // listener accepts clients, bounds how many there are, and gives each wire.PreAuthMillis to prove who it is.
@@ -38,7 +39,7 @@ type listener struct {
 
 func newListener(s *Server, inner net.Listener, config *tls.Config) *listener {
 	return &listener{
-		server: s, inner: inner, config: config, lobby: share.NewLobby(strangers),
+		server: s, inner: inner, config: config, lobby: cmp.Or(s.o.Lobby, share.NewLobby(Strangers)),
 		strangers: map[*conn]struct{}{}, conns: map[*conn]struct{}{},
 	}
 }
@@ -171,6 +172,32 @@ func (l *listener) all() (clients, others []*conn) {
 		others = append(others, c)
 	}
 	return clients, others
+}
+
+// trim is [Server.Trim].
+func (l *listener) trim(most int) (closed int) {
+	if l.count() <= most {
+		return 0
+	}
+	clients, _ := l.all()
+	var services, operators []*conn
+	for _, c := range clients {
+		select {
+		case <-c.gone: // its socket is closed already
+		default:
+			if isOperator(c.principal) {
+				operators = append(operators, c)
+			} else {
+				services = append(services, c)
+			}
+		}
+	}
+	open := append(operators, services...)
+	for _, c := range open[min(most, len(open)):] {
+		c.cut()
+		closed++
+	}
+	return closed
 }
 
 // stop makes the listener accept no more connections.

@@ -24,7 +24,7 @@ func TestStrangersMakeRoom(t *testing.T) {
 			conns = append(conns, c)
 			return l.enter(c)
 		}
-		for i := range strangers {
+		for i := range Strangers {
 			if err := come(); err != nil {
 				t.Fatalf("the %dth: %v", i, err)
 			}

@@ -142,6 +142,11 @@ type Options struct {
 	OutboxBytes int64 // answers and deliveries that wait to be written, of all connections
 	LargeFrames int   // connections that may read a large frame at the same time
 
+	// Places, if set, returns how many connections the node has file descriptors for at present: in place of
+	// Connections, and of [OperatorConnections]. Lobby, if set, takes the place of one for [Strangers] connections.
+	Places func() (services, operators int)
+	Lobby  *share.Lobby
+
 	Subscriptions int           // and waiting pulls
 	Mailboxes     int           // of all groups
 	Share         share.Percent // of one principal
@@ -230,6 +235,9 @@ func (s *Server) Serve() {
 
 // Stop makes the server accept no new connections.
 func (s *Server) Stop() { s.clients.stop() }
+
+// Trim cuts off the clients beyond a number, operators last, and returns how many these were.
+func (s *Server) Trim(most int) int { return s.clients.trim(most) }
 
 // Close asks all clients to leave, answers the requests in flight, and returns when no client is left. If ctx ends
 // before that, Close calls late and then cuts off the clients that are left.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// operatorConnections is how many connections operators have when they get none of the others.
-	operatorConnections = 32
+	// OperatorConnections is how many connections operators have when they get none of the others.
+	OperatorConnections = 32
 	// listings is how many listings are read at the same time: of mailboxes and grants, and as many of messages.
 	listings = 8
 	// batches is how many large batches of mailboxes are created at the same time.
@@ -25,11 +25,13 @@ const (
 type shares struct {
 	percent             share.Percent
 	services, operators workplaces
+	configured          int // Options.Connections
+	places              func() (services, operators int)
 
 	mu            sync.Mutex
 	accounts      map[string]*account
 	connections   *share.Tally[string]
-	reserved      *share.Tally[string] // operatorConnections
+	reserved      *share.Tally[string] // OperatorConnections
 	subscriptions *share.Tally[*account]
 }
 
@@ -57,8 +59,10 @@ func newShares(o *Options) *shares {
 		operators: workplaces{newPlaces(2), newPlaces(listings), newPlaces(listings), newPlaces(batches)},
 		accounts:  map[string]*account{},
 
+		configured: o.Connections, places: o.Places,
+
 		connections:   share.NewTally[string](o.Connections, o.Share),
-		reserved:      share.NewTally[string](operatorConnections, share.Quarter),
+		reserved:      share.NewTally[string](OperatorConnections, share.Quarter),
 		subscriptions: share.NewTally[*account](o.Subscriptions, o.Share),
 	}
 }
@@ -76,14 +80,24 @@ func noRoom(ownShare bool, what, setting string) error {
 
 // connect counts a connection of a principal until disconnect is called.
 func (s *shares) connect(principal string) (a *account, disconnect func(), err error) {
+	services, operators := s.configured, OperatorConnections
+	if s.places != nil {
+		services, operators = s.places()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.connections.Resize(services)
+	s.reserved.Resize(operators)
 	among := s.connections
 	if isOperator(principal) && among.Room(principal) == 0 {
 		among = s.reserved
 	}
 	if !among.Take(principal) {
-		return nil, nil, noRoom(among.HasShare(principal), "connections", "limits.connections")
+		setting := "limits.connections"
+		if services < s.configured {
+			setting = "the node's limit of open files, which is too low for limits.connections"
+		}
+		return nil, nil, noRoom(among.HasShare(principal), "connections", setting)
 	}
 	if a = s.accounts[principal]; a == nil {
 		a = s.newAccount(principal)

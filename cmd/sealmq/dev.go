@@ -103,7 +103,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	}
 	select {
 	case err := <-d.failed:
-		return failedDisk(err)
+		return ended(err)
 	case <-ctx.Done():
 	}
 	stop()

@@ -16,7 +16,7 @@ const Patience = 500 * time.Millisecond
 // silent connections keep nobody out, and a flood from one host does not touch the others. It is safe for concurrent
 // use.
 type Lobby struct {
-	places int
+	places func() int
 
 	mu    sync.Mutex
 	hosts map[netip.Addr][]guest // the oldest first
@@ -29,25 +29,33 @@ type guest struct {
 }
 
 // NewLobby returns a lobby for so many connections.
-func NewLobby(places int) *Lobby { return &Lobby{places: places, hosts: map[netip.Addr][]guest{}} }
+func NewLobby(places int) *Lobby { return NewLobbyOf(func() int { return places }) }
+
+// NewLobbyOf returns a lobby whose size may change. It calls places for every connection that enters.
+func NewLobbyOf(places func() int) *Lobby {
+	return &Lobby{places: places, hosts: map[netip.Addr][]guest{}}
+}
 
 // Enter gives a connection a place, unless it has one, and closes the one that has to make room. If there is no place,
 // it closes c and returns false. Closing must not block.
 func (l *Lobby) Enter(c net.Conn) bool {
-	out := l.enter(hostOf(c), guest{c, time.Now()})
+	out := l.enter(hostOf(c), guest{c, time.Now()}, l.places())
 	if out != nil {
 		out.Close()
 	}
 	return out != c
 }
 
-func (l *Lobby) enter(host netip.Addr, g guest) (out net.Conn) {
+func (l *Lobby) enter(host netip.Addr, g guest, places int) (out net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.find(host, g.conn) >= 0 {
 		return nil
 	}
-	if l.count >= l.places {
+	if places == 0 {
+		return g.conn
+	}
+	if l.count >= places {
 		busiest, its := l.busiest()
 		if len(its) <= len(l.hosts[host])+1 && g.since.Sub(its[0].since) <= Patience {
 			return g.conn
@@ -58,6 +66,23 @@ func (l *Lobby) enter(host netip.Addr, g guest) (out net.Conn) {
 	l.hosts[host] = append(l.hosts[host], g)
 	l.count++
 	return out
+}
+
+// Trim closes the connections that a lobby which has become smaller has no places for, in the order in which they would
+// make room.
+func (l *Lobby) Trim() {
+	places := l.places()
+	var out []net.Conn
+	l.mu.Lock()
+	for l.count > places {
+		busiest, its := l.busiest()
+		out = append(out, its[0].conn)
+		l.remove(busiest, 0)
+	}
+	l.mu.Unlock()
+	for _, c := range out {
+		c.Close()
+	}
 }
 
 // busiest returns the host with the most connections; of several, that with the oldest one.

@@ -23,7 +23,7 @@ func (p Percent) Of(limit int) int {
 // Tally counts how much each holder has of something. Add must not run beside any other call.
 type Tally[K comparable] struct {
 	limit, share int
-	lends        bool
+	percent      Percent
 
 	held            map[K]int
 	total, borrowed int
@@ -31,7 +31,18 @@ type Tally[K comparable] struct {
 
 // NewTally returns a tally in which nobody has anything.
 func NewTally[K comparable](limit int, p Percent) *Tally[K] {
-	return &Tally[K]{limit: limit, share: p.Of(limit), lends: p == Auto, held: map[K]int{}}
+	return &Tally[K]{limit: limit, share: p.Of(limit), percent: p, held: map[K]int{}}
+}
+
+// Resize changes the limit. It takes nothing away, and like Add it must not run beside any other call.
+func (t *Tally[K]) Resize(limit int) {
+	if limit == t.limit {
+		return
+	}
+	t.limit, t.share, t.borrowed = limit, t.percent.Of(limit), 0
+	for _, n := range t.held {
+		t.borrowed += max(n-t.share, 0)
+	}
 }
 
 // Add notes that a holder has n more, or fewer if n is negative. It refuses nothing.
@@ -49,7 +60,7 @@ func (t *Tally[K]) Add(who K, n int) {
 // Room returns how much more a holder may have.
 func (t *Tally[K]) Room(who K) int {
 	own, free := t.share-t.held[who], t.limit-t.total
-	if t.lends {
+	if t.percent == Auto {
 		return max(min(own, free+t.borrowed), free, 0)
 	}
 	return max(min(own, free), 0)

@@ -3,8 +3,9 @@ package journal
 import "sync"
 
 const (
-	// maxHandles and maxIndexBytes bound how many closed segments are kept open, and their indexes in memory.
-	maxHandles    = 64
+	// OpenSegments bounds how many segments are kept open.
+	OpenSegments = 64
+	// maxIndexBytes bounds their indexes in memory.
 	maxIndexBytes = 16 << 20
 )
 
@@ -94,7 +95,7 @@ func (h *handles) seal(number uint64, index segmentIndex) {
 // evict removes segments until the cache is within its bounds, and returns those that the caller must close.
 func (h *handles) evict() []*handle {
 	var closed []*handle
-	for len(h.open) > maxHandles || h.bytes > maxIndexBytes {
+	for len(h.open) > OpenSegments || h.bytes > maxIndexBytes {
 		var oldest *handle
 		for _, n := range h.open {
 			if !n.pinned && (oldest == nil || n.used < oldest.used) {

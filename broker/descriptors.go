@@ -1,0 +1,164 @@
+package broker
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/internal/process"
+	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A store or journal that cannot open a file ends the node. So the node sets file descriptors aside for its files and
+// for the other nodes, and derives the limits of all listeners from what is left of RLIMIT_NOFILE. It reads that limit
+// for every new connection, and closes connections within a second if the limit has been lowered below them.
+
+const (
+	// ownDescriptors covers what is neither a table, a closed segment nor a connection: standard streams, listeners,
+	// locks, directories, manifests, and files that are being written.
+	ownDescriptors = 64
+	// busyDescriptors comes on top where the limit allows it, for backups and for tables that readers keep open after
+	// the cache has dropped them.
+	busyDescriptors = 64
+	// peerDescriptors is for one other node: two connections in each direction, and their successors.
+	peerDescriptors = 8
+	// allLobbies is how many connections the lobbies of all listeners hold if descriptors are plentiful.
+	allLobbies = server.Strangers + raftlog.GreetingConns + 2*operatorPlaces
+	// descriptorsLook is how often the node checks whether it has more connections than the limit allows.
+	descriptorsLook = time.Second
+)
+
+// descriptors divides the file descriptors of the process between the node's files and its connections.
+type descriptors struct {
+	limit       func() int
+	tables      int // how many tables the stores keep open; fixed when the node starts
+	peers       int
+	connections int  // limits.connections
+	lends       bool // principals may borrow, and so pass connections by three quarters
+	// files is how many tables and segments the node can have open with the files that it has. It is counted only while
+	// the limit is scarce; otherwise it is the most that the caches hold.
+	files atomic.Int64
+
+	// The connections that have not proved a name, by listener, and those of the operator listener that have.
+	clientLobby, peerLobby, operatorLobby, operatorsKnown *share.Lobby
+}
+
+// allotment is how many connections of each kind a limit allows.
+type allotment struct {
+	services, operators int // admitted by the client listener: the limit for all, and the operators' reserve
+	admitted            int // the most that these can add up to
+	// The sizes of the lobbies. The operator listener has two.
+	clientLobby, peerLobby, operatorLobby int
+}
+
+func newDescriptors(o *Options) *descriptors {
+	d := &descriptors{
+		limit: process.FileLimit, peers: len(o.Members) - 1, connections: o.Connections,
+		lends: share.Percent(o.SharePercent) == share.Auto,
+	}
+	if o.fileLimit != nil {
+		d.limit = o.fileLimit
+	}
+	d.tables = max(min(d.limit()/4, storage.OpenTables), 1)
+	d.files.Store(int64(d.mostFiles()))
+	d.clientLobby = share.NewLobbyOf(func() int { return d.allot(d.limit()).clientLobby })
+	d.peerLobby = share.NewLobbyOf(func() int { return d.allot(d.limit()).peerLobby })
+	operators := func() int { return d.allot(d.limit()).operatorLobby }
+	d.operatorLobby, d.operatorsKnown = share.NewLobbyOf(operators), share.NewLobbyOf(operators)
+	return d
+}
+
+func (d *descriptors) mostFiles() int { return d.tables + journal.OpenSegments }
+
+// fullReserve is what the node needs for itself however much it stores.
+func (d *descriptors) fullReserve() int {
+	return ownDescriptors + busyDescriptors + d.peers*peerDescriptors + d.mostFiles()
+}
+
+// scarce reports whether the full reserve would leave connections less than a quarter of the limit. They then get up to
+// that quarter for as long as the node has too few files to need it.
+func (d *descriptors) scarce(limit int) bool { return d.fullReserve() > limit-limit/4 }
+
+// mostOf returns how many connections of services there can be under a limit of connections.
+func (d *descriptors) mostOf(connections int) int {
+	if d.lends {
+		return connections + connections - connections/4
+	}
+	return connections
+}
+
+// allot divides what a limit leaves for connections. If that is too little for all, the lobbies shrink first, down to
+// a third of it.
+func (d *descriptors) allot(limit int) (a allotment) {
+	room := limit - d.fullReserve()
+	if d.scarce(limit) {
+		room = max(min(limit/4, limit-ownDescriptors-d.peers*peerDescriptors-int(d.files.Load())), 0)
+	}
+	a.services = min(d.connections, room)
+	lobbies := min(allLobbies, max(room/3, room-d.mostOf(a.services)-server.OperatorConnections))
+	a.peerLobby = min(raftlog.GreetingConns, lobbies/20)
+	a.operatorLobby = min(operatorPlaces, (lobbies+6)/10)
+	a.clientLobby = min(server.Strangers, lobbies-a.peerLobby-2*a.operatorLobby)
+	a.peerLobby = max(a.peerLobby, 1) // out of the reserve: other nodes must always get in
+
+	room -= lobbies
+	a.operators = min(server.OperatorConnections, (room+4)/8)
+	if room -= a.operators; d.mostOf(a.services) > room {
+		if a.services = room; d.lends {
+			a.services = room / 7 * 4
+		}
+	}
+	a.admitted = d.mostOf(a.services) + a.operators
+	return a
+}
+
+// clientPlaces is [server.Options.Places].
+func (d *descriptors) clientPlaces() (services, operators int) {
+	a := d.allot(d.limit())
+	return a.services, a.operators
+}
+
+// fitDescriptors closes the connections that the present limit has no room for. It warns if the limit is not the one
+// that it returned last, and allows fewer clients than the configuration.
+func (b *Broker) fitDescriptors(last int) (limit int) {
+	d := b.descriptors
+	limit, files := d.limit(), d.mostFiles()
+	if d.scarce(limit) {
+		tables, segments := b.node.Files()
+		files = min(tables, d.tables) + min(segments, journal.OpenSegments)
+	}
+	d.files.Store(int64(files))
+	a := d.allot(limit)
+	if limit != last && a.services < d.connections {
+		plenty := d.fullReserve() - d.tables + storage.OpenTables + allLobbies + d.mostOf(d.connections) +
+			server.OperatorConnections
+		b.log.Warn("the limit of open files allows fewer clients than limits.connections: raise it "+
+			"(ulimit -n; LimitNOFILE= in a unit)",
+			"open_files", limit, "raise_to", plenty, "clients", a.services, "limits.connections", d.connections)
+	}
+	for _, l := range [...]*share.Lobby{d.clientLobby, d.peerLobby, d.operatorLobby, d.operatorsKnown} {
+		l.Trim()
+	}
+	if closed := b.server.Trim(a.admitted); closed > 0 {
+		b.log.Warn("connections were closed to leave file descriptors for the node's files",
+			"closed", closed, "open_files", limit)
+	}
+	return limit
+}
+
+// watchDescriptors keeps the connections within the limit, until ctx ends.
+func (b *Broker) watchDescriptors(ctx context.Context, limit int) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(beat.Until(descriptorsLook)):
+			limit = b.fitDescriptors(limit)
+		}
+	}
+}
