@@ -49,9 +49,7 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
 	}
 	done := &importDone{plainDone: plainDone{c, g, request}, through: mb.Imported.Through}
-	bytes := 0
 	for i := range m.Items {
-		bytes += len(m.Items[i].Body)
 		item, err := c.importItem(&m.Items[i], sessions)
 		if err != nil {
 			return err
@@ -66,7 +64,7 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 	if err := c.server.sessions.mayBegin(g, c.principal, mb.ID, len(sessions)-len(stored)); err != nil {
 		return err
 	}
-	if err := c.maySpend(mb, m.Inits, len(m.Items), bytes); err != nil {
+	if err := c.maySpend(mb, m.Inits, m.Items); err != nil {
 		return err
 	}
 	return c.proposeUse(g, mb, wire.ActionSend, node.NewCommand(command.Append, done))

@@ -175,7 +175,7 @@ func (c *conn) handleSessionPut(request uint32, payload []byte) error {
 		err = c.server.sessions.mayBegin(g, c.principal, mb.ID, len(m.Inits))
 	}
 	if err == nil {
-		err = c.maySpend(mb, m.Inits, 0, 0)
+		err = c.maySpend(mb, m.Inits, nil)
 	}
 	if err != nil {
 		return c.failErr(request, g, err)

@@ -118,10 +118,11 @@ func readyAtOnce(command *machine.Send) (n uint64) {
 func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mailbox, nowMinutes uint32,
 	done *sendDone) error {
 	g := done.group
-	allowed, wait, err := c.withinLimits(m, mb)
+	allowed, bill, wait, err := c.withinLimits(m, mb)
 	if err != nil {
 		return err
 	}
+	done.bill = bill
 	*command = machine.Send{
 		Principal: c.principal, Mailbox: mb.ID, Producer: m.Producer, Lowest: m.LowestUnanswered,
 		NewSessions: command.NewSessions[:0], Sessions: command.Sessions[:0], Items: command.Items[:0],
@@ -256,6 +257,7 @@ type sendDone struct {
 	many    *sendManyDone // nil if the send came alone
 	request uint32        // or its place among many
 	stat    bool          // the sender may know sequence numbers
+	bill    *bill
 	refused []refusedItem
 	minutes uint32 // this node's time in unix minutes, if an item was refused for its clock
 
@@ -335,6 +337,9 @@ func (d *sendDone) reply(o *machine.Outcome) *wire.SendReply {
 		}
 	}
 	m.refusals()
+	if d.bill != nil {
+		d.conn.account.settle(d.bill, m.reply, d.conn.server.rig.Now())
+	}
 	return m.reply
 }
 

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/storage"
@@ -28,32 +30,79 @@ func costOf(n int, r storage.Rate) (cost, burst time.Duration) {
 	return time.Duration(min(float64(n)*float64(burst)/float64(r.Count), float64(costMost))), burst
 }
 
-// spend counts messages and bytes under all grants. If one of them does not allow that yet, it counts nothing, and
-// returns how long that will take.
-func (a *account) spend(grants []*storage.Grant, now time.Time, messages, bytes int) (wait time.Duration) {
+// spend counts all that is named under all grants, except what was counted before. If a grant does not allow that yet,
+// it counts nothing, and returns how long that will take.
+func (a *account) spend(grants []*storage.Grant, now time.Time, all []charge) (wait time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	each := func(do func(b *bucket, cost, burst time.Duration)) {
-		for _, g := range grants {
-			key := limitKey{g.ID, g.Limits}
-			sent := a.sent[key]
-			if sent == nil {
-				sent = &sentUnder{}
-				a.sent[key] = sent
-			}
-			if cost, burst := costOf(messages, g.Limits.Messages); cost > 0 {
-				do(&sent.messages, cost, burst)
-			}
-			if cost, burst := costOf(bytes, g.Limits.Bytes); cost > 0 {
-				do(&sent.bytes, cost, burst)
-			}
+	a.paid.age(now)
+	messages, bytes := 0, 0
+	for i := range all {
+		c := &all[i]
+		before, known := a.paid.get(c.key)
+		if c.repeated = known; !known && c.key.of != paidSession {
+			messages++
+		}
+		bytes += max(c.bytes-before.bytes, 0)
+	}
+	a.eachBucket(grants, messages, bytes, func(b *bucket, cost, burst time.Duration) {
+		wait = max(wait, b.wait(now, cost, burst))
+	})
+	if wait > 0 {
+		return wait
+	}
+	a.use(grants, now, messages, bytes)
+	for _, c := range all {
+		a.paid.note(c, now)
+	}
+	return 0
+}
+
+// use counts messages and bytes, whether the grants allow them or not. The caller holds the lock.
+func (a *account) use(grants []*storage.Grant, now time.Time, messages, bytes int) {
+	a.eachBucket(grants, messages, bytes, func(b *bucket, cost, _ time.Duration) { b.use(now, cost) })
+}
+
+// eachBucket calls do with every bucket in which messages and bytes cost something. The caller holds the lock.
+func (a *account) eachBucket(grants []*storage.Grant, messages, bytes int,
+	do func(b *bucket, cost, burst time.Duration)) {
+	for _, g := range grants {
+		key := limitKey{g.ID, g.Limits}
+		sent := a.sent[key]
+		if sent == nil {
+			sent = &sentUnder{}
+			a.sent[key] = sent
+		}
+		if cost, burst := costOf(messages, g.Limits.Messages); cost > 0 {
+			do(&sent.messages, cost, burst)
+		}
+		if cost, burst := costOf(bytes, g.Limits.Bytes); cost > 0 {
+			do(&sent.bytes, cost, burst)
 		}
 	}
-	each(func(b *bucket, cost, burst time.Duration) { wait = max(wait, b.wait(now, cost, burst)) })
-	if wait == 0 {
-		each(func(b *bucket, cost, _ time.Duration) { b.use(now, cost) })
+}
+
+// bill is what the messages of a send were admitted under. A nil bill is that of a send without limits.
+type bill struct {
+	grants   []*storage.Grant
+	messages []charge // in the order of the request
+}
+
+// settle counts the messages of a send that were stored and are not paid for: a payment is good for storing its message
+// once, so a sender gains nothing by using an id again. The sender's next messages wait that much longer.
+func (a *account) settle(b *bill, answer *wire.SendReply, now time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	rest := b.messages
+	for _, run := range answer.Runs {
+		n := min(int(run.Count), len(rest))
+		for _, c := range rest[:n] {
+			if run.Code == wire.CodeOK && !a.paid.redeem(c, run.Duplicate) {
+				a.use(b.grants, now, 1, c.bytes)
+			}
+		}
+		rest = rest[n:]
 	}
-	return wait
 }
 
 // limiting returns the grants that limit what the principal sends to a mailbox. Only the reading goroutine may call it.
@@ -66,13 +115,22 @@ func overLimit(wait time.Duration) error {
 	return rateLimited(wait, "this principal sends more than a grant allows")
 }
 
-// maySpend returns an error unless the limits of grants allow all of a request: session headers, and messages with so
-// many bytes.
-func (c *conn) maySpend(mb *storage.Mailbox, inits [][]byte, messages, bytes int) error {
-	for _, init := range inits {
-		bytes += len(init)
+// maySpend returns an error unless the limits of grants allow all of a request: session headers, and imported messages.
+func (c *conn) maySpend(mb *storage.Mailbox, inits [][]byte, imported []wire.StoredItem) error {
+	grants := c.limiting(mb)
+	if len(grants) == 0 {
+		return nil
 	}
-	if wait := c.account.spend(c.limiting(mb), c.server.rig.Now(), messages, bytes); wait > 0 {
+	var all []charge
+	for _, init := range inits {
+		all = append(all, charge{key: paidKey{mb.ID, wire.SessionID(mb.ID, init), paidSession}, bytes: len(init)})
+	}
+	for i := range imported {
+		key := paidKey{mailbox: mb.ID, of: paidImport}
+		binary.BigEndian.PutUint64(key.id[:], imported[i].Seq)
+		all = append(all, charge{key: key, bytes: len(imported[i].Body)})
+	}
+	if wait := c.account.spend(grants, c.server.rig.Now(), all); wait > 0 {
 		return overLimit(wait)
 	}
 	return nil
@@ -80,34 +138,41 @@ func (c *conn) maySpend(mb *storage.Mailbox, inits [][]byte, messages, bytes int
 
 // withinLimits returns how many messages at the front of a send the limits of grants allow. If that is not all, wait
 // says when the next one is allowed. If it is none, there is an error.
-func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, wait time.Duration, err error) {
+func (c *conn) withinLimits(m *wire.Send, mb *storage.Mailbox) (n int, b *bill, wait time.Duration, err error) {
 	grants := c.limiting(mb)
 	if len(grants) == 0 || len(m.Items) == 0 {
-		return len(m.Items), 0, nil
+		return len(m.Items), nil, 0, nil
 	}
 	now, sender := c.server.rig.Now(), senderKey{mb.ID, m.Producer}
-	if first, ok := c.limited[sender]; ok && first.id != m.Items[0].Header.ID && now.Sub(first.due) < keepsPlace {
-		return 0, 0, overLimit(first.due.Sub(now))
+	if first, ok := c.limited[sender]; ok && now.Sub(first.due) < keepsPlace &&
+		!slices.ContainsFunc(m.Items, func(it wire.SendItem) bool { return it.Header.ID == first.id }) {
+		return 0, nil, 0, overLimit(first.due.Sub(now))
 	}
 	delete(c.limited, sender)
-	headers := 0
+	var next []charge // the first message goes together with the session headers
 	for i := range m.Sessions {
-		headers += len(m.Sessions[i].Init)
+		if s := &m.Sessions[i]; len(s.Init) > 0 {
+			next = append(next, charge{key: paidKey{mb.ID, s.ID, paidSession}, bytes: len(s.Init)})
+		}
 	}
-	for ; n < len(m.Items); n, headers = n+1, 0 {
-		bytes := headers + len(m.Items[n].Sealed) + m.Items[n].Header.SharedBytes()
-		if wait = c.account.spend(grants, now, 1, bytes); wait > 0 {
+	b = &bill{slices.Clone(grants), make([]charge, 0, len(m.Items))}
+	for ; n < len(m.Items); n, next = n+1, next[:0] {
+		item := &m.Items[n]
+		key := paidKey{mb.ID, item.Header.ID, paidMessage}
+		next = append(next, charge{key: key, bytes: len(item.Sealed) + item.Header.SharedBytes()})
+		if wait = c.account.spend(grants, now, next); wait > 0 {
 			if c.limited == nil || len(c.limited) >= limitedMost {
 				c.limited = map[senderKey]firstRefused{}
 			}
-			c.limited[sender] = firstRefused{m.Items[n].Header.ID, now.Add(min(wait, keepsPlace))}
+			c.limited[sender] = firstRefused{item.Header.ID, now.Add(min(wait, keepsPlace))}
 			break
 		}
+		b.messages = append(b.messages, next[len(next)-1])
 	}
 	if n == 0 {
-		return 0, 0, overLimit(wait)
+		return 0, nil, 0, overLimit(wait)
 	}
-	return n, wait, nil
+	return n, b, wait, nil
 }
 
 // firstRefused is the message of a sender that has to come next. Batches that were on their way behind it must not

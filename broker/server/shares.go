@@ -50,6 +50,7 @@ type account struct {
 	work    bucket // see pace
 	renewed bucket // see mayRenew
 	sent    map[limitKey]*sentUnder
+	paid    payments
 }
 
 func newShares(o *Options) *shares {
@@ -159,6 +160,9 @@ func (a *account) tidy(now time.Time) (empty bool) {
 		if s.messages.rested(now) && s.bytes.rested(now) {
 			delete(a.sent, key)
 		}
+	}
+	if len(a.sent) == 0 {
+		a.paid = payments{} // every allowance is whole again
 	}
 	return len(a.sent) == 0 && a.work.rested(now) && a.renewed.rested(now) && a.grants.Load() == 0
 }

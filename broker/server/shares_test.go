@@ -288,7 +288,7 @@ func TestGrantLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		check := func(what string, c *conn, m *wire.Send, want int, wantWait time.Duration) {
 			t.Helper()
-			got, wait, err := c.withinLimits(m, slow)
+			got, _, wait, err := c.withinLimits(m, slow)
 			if no, ok := errors.AsType[*requestError](err); ok {
 				wait = no.wait
 			}
@@ -299,12 +299,12 @@ func TestGrantLimits(t *testing.T) {
 		ada, bob := connOf(t, s, "ada"), connOf(t, s, "bob")
 		check("at once", ada, batch(0, 15, 1), 10, 100*time.Millisecond)
 		s.shares.tidy(time.Now())
-		check("another connection", connOf(t, s, "ada"), batch(0, 1, 1), 0, 100*time.Millisecond)
+		check("another connection", connOf(t, s, "ada"), batch(20, 1, 1), 0, 100*time.Millisecond)
 		time.Sleep(300 * time.Millisecond)
 		check("a batch that would overtake", ada, batch(15, 1, 1), 0, 0)
 		check("the refused ones", ada, batch(10, 5, 1), 3, 100*time.Millisecond)
 		check("another principal, by bytes", bob, batch(0, 5, 2000), 3, 20*time.Second)
-		if bob.maySpend(slow, [][]byte{make([]byte, 100)}, 0, 0) == nil {
+		if bob.maySpend(slow, [][]byte{make([]byte, 100)}, nil) == nil {
 			t.Error("session headers do not count")
 		}
 		time.Sleep(time.Minute)
@@ -319,6 +319,65 @@ func TestGrantLimits(t *testing.T) {
 	if got := testing.AllocsPerRun(10, func() { c.withinLimits(m, free) }); got != 0 || len(c.account.sent) > 0 {
 		t.Errorf("where no limit holds: %v allocations, and %d counts", got, len(c.account.sent))
 	}
+}
+
+// A repetition is free, and storing a second message under the same id is not.
+func TestRatesCountRepetitionsOnce(t *testing.T) {
+	n := newFakeNode(t)
+	n.control.apply(t, &machine.Raise{Level: machine.Level},
+		&machine.GrantLimited{GrantAdd: *grantTo("*", machine.ActionSend, "*"), Limits: storage.GrantLimits{
+			Messages: storage.Rate{Count: 3, PerSeconds: 86400}, Bytes: storage.Rate{Count: 1000, PerSeconds: 86400},
+		}})
+	s, box, other := n.server(), &storage.Mailbox{Name: "box"}, &storage.Mailbox{Name: "other", ID: [16]byte{1}}
+	stored, full := wire.SendRun{Count: 1}, wire.SendRun{Count: 1, Code: wire.CodeFull}
+	duplicate := wire.SendRun{Count: 1, Duplicate: true}
+	synctest.Test(t, func(t *testing.T) {
+		// passes sends a message with a session header of 300 bytes so many times, and returns how often it was let in.
+		passes := func(c *conn, mb *storage.Mailbox, id byte, bytes, times int, result wire.SendRun) (n int) {
+			m := &wire.Send{Items: make([]wire.SendItem, 1), Sessions: []wire.SessionRef{{Init: make([]byte, 300)}}}
+			m.Producer[0], m.Items[0].Header.ID[0], m.Items[0].Sealed = id, id, make([]byte, bytes)
+			for range times {
+				if _, bill, _, err := c.withinLimits(m, mb); err == nil {
+					c.account.settle(bill, &wire.SendReply{Runs: []wire.SendRun{result}}, time.Now())
+					n++
+				}
+			}
+			return n
+		}
+		want := func(what string, got, want int) {
+			t.Helper()
+			if got != want {
+				t.Errorf("%s: %d are let in, want %d", what, got, want)
+			}
+		}
+		ada := connOf(t, s, "ada")
+		for range 30 {
+			want("refused", passes(ada, box, 1, 10, 2, full), 2)
+			time.Sleep(time.Minute)
+		}
+		want("stored at last, on another connection", passes(connOf(t, s, "ada"), box, 1, 10, 1, stored), 1)
+		want("the rest of the allowance", passes(ada, box, 2, 10, 1, stored)+passes(ada, box, 3, 10, 1, stored), 2)
+		want("beyond it", passes(ada, box, 4, 10, 1, stored), 0)
+		want("after a lost answer", passes(ada, box, 3, 10, 50, duplicate), 50)
+		want("the same id for another mailbox", passes(ada, other, 3, 10, 1, stored), 0)
+		want("the same id with a larger body", passes(ada, box, 3, 900, 1, full), 0)
+		time.Sleep(10 * time.Minute)
+		want("when the mailbox may have forgotten the id", passes(ada, box, 3, 10, 1, stored), 0)
+
+		want("an id that is stored again and again", passes(connOf(t, s, "bob"), box, 1, 10, 50, stored), 4)
+		time.Sleep(9 * time.Hour)
+		want("while the fourth is being paid for", passes(connOf(t, s, "bob"), box, 2, 10, 1, stored), 0)
+
+		cyd, imported := connOf(t, s, "cyd"), []wire.StoredItem{{Seq: 1}, {Seq: 2}, {Seq: 3}, {Seq: 4}}
+		for range 10 {
+			if err := cyd.maySpend(box, [][]byte{make([]byte, 600)}, imported[:3]); err != nil {
+				t.Fatalf("a repeated import: %v", err)
+			}
+		}
+		if cyd.maySpend(box, nil, imported) == nil {
+			t.Error("an import gets past the rate")
+		}
+	})
 }
 
 // Below the limit of the cluster, finding room for a mailbox does not go through all owners.

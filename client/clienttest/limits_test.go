@@ -1,6 +1,8 @@
 package clienttest_test
 
 import (
+	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,5 +34,50 @@ func TestLimitedSenderKeepsItsOrder(t *testing.T) {
 	}
 	if took := time.Since(began); took < 1400*time.Millisecond {
 		t.Errorf("they took only %v", took)
+	}
+}
+
+// However often a client repeats a message, the rate counts it once.
+func TestRateCountsAMessageOnce(t *testing.T) {
+	cluster := clienttest.Start(t)
+	shop, admin := cluster.Client("shop"), cluster.Admin()
+	fine := newBox(t, cluster, "b.fine")
+	full := newBox(t, cluster, "b.full", client.MaxMessagesSetting(1), client.OpensSetting(client.OpensAll))
+	newBox(t, cluster, "b.paused", client.PauseSetting(true, false), client.OpensSetting(client.OpensAll))
+	full.send()
+	limits := client.GrantLimits{Messages: client.Rate{Count: 12, PerSeconds: 86400}}
+	spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "b.*", Limits: &limits}
+	if _, _, err := admin.EnsureGrant(t.Context(), spec); err != nil {
+		t.Fatal(err)
+	}
+	body := make([]byte, 8<<10)
+	// The application's repetitions under a key stand in for as many of the client's own as a test has no time for.
+	for range 3 {
+		ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
+		var calls sync.WaitGroup
+		for _, name := range []string{"b.full", "b.paused"} {
+			calls.Go(func() { shop.Send(ctx, name, body, client.Key("alone")) })
+		}
+		calls.Go(func() { shop.Fanout(ctx, []string{"b.full", "b.paused"}, body, client.Key("shared")) })
+		calls.Wait()
+		cancel()
+	}
+	end := cluster.Inject(clienttest.Fault{On: clienttest.Send, LoseAnswer: true, Times: 3})
+	fine.send()
+	if lost := end(); lost != 3 {
+		t.Fatalf("%d answers were lost", lost)
+	}
+	for range 12 - 5 {
+		fine.send()
+	}
+	// At most four more can go: on a busy machine, some of the refused messages have never reached the node.
+	var err error
+	for i := 0; i < 5 && err == nil; i++ {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err = shop.Send(ctx, "b.fine", body)
+		cancel()
+	}
+	if err == nil {
+		t.Error("the rate has not limited anything")
 	}
 }
