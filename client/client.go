@@ -29,8 +29,9 @@ type Client struct {
 	health    health
 	patterns  patternState
 	askers    askers
-	rig       *rig.Rig  // nil but with a cluster of package clienttest
-	recorder  *recorder // nil but behind a message that a test has made
+	isolating chan struct{} // full while a subscription handles a suspect
+	rig       *rig.Rig      // nil but with a cluster of package clienttest
+	recorder  *recorder     // nil but behind a message that a test has made
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelCauseFunc
@@ -76,6 +77,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		transport: &transport{opts.Cluster, opts.roots, opts.certificate, opts.Dial, opts.lookEvery},
 		receiver:  newID(), conns: map[*conn]struct{}{}, boxes: map[string]*mailbox{}, settlers: map[uint16]*settler{},
+		isolating: make(chan struct{}, 1),
 	}
 	for _, option := range more {
 		if option != nil {

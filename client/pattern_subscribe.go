@@ -10,6 +10,7 @@ import (
 func (s *subscription) stayByPattern(ctx context.Context) error {
 	first := wire.PatternSubscribe{Pattern: s.pattern, Receiver: s.receiver, LeaseMillis: leaseMillis(s.opts.lease)}
 	first.SetWorkers(s.opts.atOnce())
+	first.SetIsolates()
 	for ; ctx.Err() == nil; first.Resumes = true {
 		f := &feed{
 			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s, onError: s.onError,

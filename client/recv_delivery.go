@@ -213,6 +213,9 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
 	}
+	if h, ok := item.History(); ok {
+		m.Failures, m.LastTry, m.counted = int(h.Failures), h.LastTry, true
+	}
 	now := r.c.now()
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no

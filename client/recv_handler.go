@@ -11,6 +11,10 @@ import (
 // work handles messages one after the other until the subscription closes.
 func (s *subscription) work() {
 	for in := s.next(); in != nil; in = s.next() {
+		if in.suspect {
+			s.isolate(in, func() { s.one(in) })
+			continue
+		}
 		s.one(in)
 		s.free(in)
 	}
@@ -20,7 +24,7 @@ func (s *subscription) work() {
 func (s *subscription) next() *incoming {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.queue) == 0 && !s.closing {
+	for (len(s.queue) == 0 || s.isolating) && !s.closing {
 		s.wake.Wait()
 	}
 	if s.closing || s.running.Err() != nil {
@@ -34,6 +38,7 @@ func (s *subscription) pop() *incoming {
 	in := s.queue[0]
 	s.queue[0] = nil
 	s.queue = s.queue[1:]
+	s.begun, s.isolating = s.begun+1, in.suspect
 	return in
 }
 
@@ -161,7 +166,7 @@ func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, e
 	case !explicit || with.Err != nil:
 		s.report("a handler failed", in, in.message, err)
 	}
-	return nackFor(err, in.message.Attempt, in.from.reader.Load().known.delays)
+	return nackFor(err, in.message.tries(), in.from.reader.Load().known.delays)
 }
 
 // forgetLost forgets a message if its lease is lost, and reports whether it is.

@@ -28,11 +28,12 @@ func (k *heldKey) id() (id [24]byte) {
 // incoming is a message that was delivered to a subscription.
 type incoming struct {
 	heldKey
-	from   *inbox
-	d      *delivery // not to be used once the message is opened
-	i      int
-	bytes  int
-	period int // of the window, when it came
+	from    *inbox
+	d       *delivery // not to be used once the message is opened
+	i       int
+	bytes   int
+	period  int  // of the window, when it came
+	suspect bool // see isolate
 
 	// The subscription's lock guards these.
 	lease   *lease                  // the newest lease
@@ -76,9 +77,10 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 	l := d.lease
 	for i := range all {
 		in, item := &all[i], &d.Items[i]
+		history, _ := item.History()
 		*in = incoming{
 			heldKey: heldKey{l.mailbox.ID, item.Seq}, from: from, d: d, i: i, bytes: len(item.Sealed),
-			period: s.window.period, lease: l,
+			period: s.window.period, lease: l, suspect: history.Suspect,
 		}
 		switch known := s.held.Get(in.id()); {
 		case known == nil || known.givenBack() && known.lease.id != l.id:
@@ -126,6 +128,9 @@ func (s *subscription) free(all ...*incoming) {
 	s.mu.Lock()
 	for _, in := range all {
 		s.window.finish(credit{1, in.bytes})
+	}
+	if s.begun -= len(all); s.isolating {
+		s.wake.Broadcast()
 	}
 	s.pace()
 	note := s.creditDue(false)

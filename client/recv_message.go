@@ -40,13 +40,18 @@ type Message struct {
 	Expires      time.Time // when its life is over
 
 	// These fields come from the nodes, and nothing proves them.
-	Seq      uint64
-	Attempt  int // number of deliveries, this one included
+	Seq     uint64
+	Attempt int // number of deliveries, this one included
+	// Failures counts its own failures so far. Deliveries that ended in [NotNow] are none, nor are crashes that another
+	// message may have caused. LastTry says that one more failure makes it dead. Nodes of version 0.2.0 say neither.
+	Failures int
+	LastTry  bool
 	StoredAt time.Time
 	// Principal is the name in the certificate that sent the message. It is empty for one that was imported, or sent
 	// before the cluster's upgrade was finished.
 	Principal string
 
+	counted  bool      // the node has said Failures
 	stranger *claim    // the sender, if it is not pinned
 	replyKey *[32]byte // see ReplyToOther
 	large    *largeBody
@@ -55,6 +60,14 @@ type Message struct {
 	lease   atomic.Pointer[lease]
 	decided atomic.Bool             // the program has acked or nacked it, or its handler has returned
 	nacked  atomic.Pointer[verdict] // how, if it was a nack
+}
+
+// tries returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
+func (m *Message) tries() int {
+	if m.counted {
+		return m.Failures + 1
+	}
+	return m.Attempt
 }
 
 // lease is the right to the messages of one delivery until the lease ends.

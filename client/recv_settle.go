@@ -15,6 +15,7 @@ type verdict struct {
 	kind        byte
 	nack        wire.NackCode
 	final       bool // with NackReject: the message is dead at once
+	alone       bool // with verdictExtend: see isolate
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
@@ -228,7 +229,11 @@ func (g *settling) message() wire.Message {
 	}
 	switch v := g.key.verdict; v.kind {
 	case verdictExtend:
-		return &wire.Extend{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs, LeaseMillis: v.leaseMillis}
+		m := &wire.Extend{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs, LeaseMillis: v.leaseMillis}
+		if v.alone {
+			m.SetAlone()
+		}
+		return m
 	default:
 		m := &wire.Nack{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs,
 			Code: v.nack, AppCode: v.appCode, DelayMillis: v.delayMillis}

@@ -50,6 +50,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 		LeaseMillis: leaseMillis(s.opts.lease), CreditMessages: uint32(room.messages), CreditBytes: uint32(room.bytes),
 	}
 	a.first.SetWorkers(s.opts.atOnce())
+	a.first.SetIsolates()
 	if !conn.enqueue(a) {
 		return nil, unreachable(errNotSent, "the connection to node %s has ended", conn.nodeID)
 	}

@@ -100,19 +100,21 @@ type subscription struct {
 	stuck      chan struct{} // gets a signal when it is time to yield
 	gathering  chan struct{} // full while a worker gathers a batch
 
-	mu       sync.Mutex
-	wake     sync.Cond                      // wakes the workers
-	settled  sync.Cond                      // no verdict is on its way any more
-	verdicts int                            // number of verdicts on their way
-	queue    []*incoming                    // delivered, waiting for a worker, oldest first
-	held     idmap.Map[[24]byte, *incoming] // by heldKey: waiting, handled, or with a verdict on its way
-	handled  []*incoming                    // have come again, and only need another ack
-	shortest time.Duration                  // the lease that keepLeases is prepared for
-	window   window
-	closing  bool
-	drained  bool    // what is delivered from now on goes back at once
-	stream   *stream // nil while there is none
-	feed     *feed   // in place of stream, with a pattern
+	mu        sync.Mutex
+	wake      sync.Cond                      // wakes the workers
+	settled   sync.Cond                      // no verdict is on its way any more
+	verdicts  int                            // number of verdicts on their way
+	queue     []*incoming                    // delivered, waiting for a worker, oldest first
+	held      idmap.Map[[24]byte, *incoming] // by heldKey: waiting, handled, or with a verdict on its way
+	handled   []*incoming                    // have come again, and only need another ack
+	shortest  time.Duration                  // the lease that keepLeases is prepared for
+	window    window
+	begun     int  // messages that workers have taken from the queue and are not done with
+	isolating bool // one of them is a suspect, and workers take no others
+	closing   bool
+	drained   bool    // what is delivered from now on goes back at once
+	stream    *stream // nil while there is none
+	feed      *feed   // in place of stream, with a pattern
 }
 
 func (s *subscription) run(ctx context.Context) error {

@@ -38,13 +38,14 @@ func recordAll(batch any) func(error) []rig.Handled {
 func record(m *Message) func(error) rig.Handled {
 	r := new(recorder)
 	m.c, m.stranger = &Client{recorder: r}, nil
+	m.counted = m.Failures > 0
 	m.lease.Store(new(lease))
 	m.lease.Load().extended(recorderLease)
 	return func(err error) rig.Handled {
 		if err == nil {
 			r.settle(m, verdict{kind: verdictAck})
 		} else {
-			r.settle(m, nackFor(err, m.Attempt, defaultDelays))
+			r.settle(m, nackFor(err, m.tries(), defaultDelays))
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()

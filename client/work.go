@@ -15,6 +15,9 @@ import (
 //   - It returns 25 s after the end of ctx at the latest. See [StopWithin].
 //   - A panic is a failure of its message, and the work goes on. See [Recover].
 //
+// A message that was held during two crashes of a process is handled alone the next time, whatever the [Concurrency].
+// Only a crash in that state is a failure, so a message that ends the process takes no other one with it.
+//
 // A handler returns nil for "done", an error for "failed, try again", or [NotNow] or [NeverAgain]. Failures, panics and
 // deaths go to [Options.OnEvent] and to the logger. A message may be handled more than once; see [Once].
 //

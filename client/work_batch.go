@@ -67,7 +67,7 @@ func (e BatchError) of(messages []*Message) []error {
 
 // WorkBatch is [Client.Work] for a handler that takes many messages at once, such as one that writes them to a database
 // in one transaction. See [Batch]. After a panic the handler is called again with each message alone, so that only the
-// one that causes it fails.
+// one that causes it fails. The same happens after the process has crashed twice with them.
 func (c *Client) WorkBatch(ctx context.Context, mailbox string, handle BatchHandler, opts ...SubscribeOption) error {
 	o := workDefaults()
 	o.batch, o.batchWait = 100, 50*time.Millisecond
@@ -78,9 +78,13 @@ func (c *Client) WorkBatch(ctx context.Context, mailbox string, handle BatchHand
 func (s *subscription) workBatches() {
 	for {
 		batch := s.gather()
-		if s.running.Err() != nil {
+		if len(batch) == 0 || s.running.Err() != nil {
 			s.release(batch)
 			return
+		}
+		if batch[0].suspect {
+			s.isolate(batch[0], func() { s.several(batch) })
+			continue
 		}
 		// The handler of a batch that is not full has no use for more messages either.
 		vacant := credit{messages: s.opts.batch - len(batch)}
@@ -109,6 +113,9 @@ func (s *subscription) gather() []*incoming {
 		return nil
 	}
 	batch, due := []*incoming{first}, false
+	if first.suspect {
+		return batch
+	}
 	defer time.AfterFunc(s.opts.batchWait, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -120,6 +127,8 @@ func (s *subscription) gather() []*incoming {
 	// Beyond half of the window's bytes, the node may have no credit left.
 	for bytes := first.bytes; len(batch) < s.opts.batch && !s.closing; {
 		switch {
+		case len(s.queue) > 0 && s.queue[0].suspect:
+			return batch
 		case len(s.queue) > 0:
 			in := s.pop()
 			batch, bytes = append(batch, in), bytes+in.bytes

@@ -106,6 +106,7 @@ type Message struct {
 	Seq uint64
 	Address
 	Attempts, Failures uint32
+	Crashes            uint8
 }
 
 // Leased holds messages under one lease with one deadline.
@@ -202,6 +203,7 @@ func (r Reader) messages(number uint64, s *MailboxState, page uint64, span Span)
 		for i := 0; seq <= last && i < len(addresses); i++ {
 			out = append(out, Message{
 				Seq: seq, Address: addresses[i], Attempts: span.Attempts, Failures: span.Failures,
+				Crashes: span.Crashes,
 			})
 			seq++
 		}

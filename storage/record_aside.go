@@ -72,7 +72,7 @@ func (a *Aside) Keys() (keys AsideKeys) {
 
 func (a *Aside) message() Message {
 	s := &a.Page.Spans[0]
-	return Message{Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures}
+	return Message{Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes}
 }
 
 func (a *Aside) append(dst []byte) []byte {

@@ -47,7 +47,18 @@ type PageLease struct {
 	// Workers is how many messages the receiver handles at once, 0 if it has not said so. NoneAtWork means that another
 	// lease has the messages that it was handling.
 	Workers uint16
+	Blame   Blame
 }
+
+// Blame says what the end of a lease proves about its messages.
+type Blame uint8
+
+const (
+	BlameUnknown Blame = 0 // it depends on what else the receiver holds in the mailbox
+	BlameShared  Blame = 1 // nothing: the receiver may have been handling other messages too
+	BlameNone    Blame = 2 // nothing: the receiver says when it handles a message alone, and has not said so
+	BlameAlone   Blame = 3 // they have failed: the receiver has said that it handles nothing else
+)
 
 // NoneAtWork is the Workers of a lease whose messages only waited.
 const NoneAtWork = 0xffff
@@ -61,6 +72,7 @@ type Span struct {
 	State       SpanState
 	Reason      DeadReason // SpanDead
 	Ref         uint16     // SpanLeased: index in Leases; SpanDone: index in Acked or NoRef
+	Crashes     uint8      // leases that ran out without proving a failure; it stops at 255
 	Attempts    uint32     // all but SpanDone
 	Failures    uint32     // all but SpanDone
 	Due         int64      // SpanDelayed
@@ -127,7 +139,7 @@ func (l *PageLease) append(dst []byte, parties []party) []byte {
 	dst = codec.AppendUvarint(dst, uint64(who))
 	dst = codec.AppendUvarint(dst, uint64(l.DeadlineMillis))
 	flags := len(dst)
-	dst = append(dst, 0)
+	dst = append(dst, byte(l.Blame)<<leaseBlameShift)
 	if l.Attempt != ([16]byte{}) {
 		dst[flags] |= leaseAttempt
 		dst = append(dst, l.Attempt[:]...)
@@ -143,11 +155,15 @@ func (l *PageLease) append(dst []byte, parties []party) []byte {
 const (
 	leaseAttempt = 1 << 0
 	leaseWorkers = 1 << 1
+
+	leaseBlameShift = 2 // the two bits from here on are the Blame itself
+	leaseFlags      = 1<<4 - 1
 )
 
-// spanFailures and spanAttempts say that a count follows. Without the flag, the count is the usual one: 0 failures, 1
-// attempt. spanFailed says that the times of failures follow.
+// spanFailures, spanAttempts and spanCrashes say that a count follows. Without the flag, the count is the usual one: 0
+// failures, 1 attempt, 0 crashes. spanFailed says that the times of failures follow.
 const (
+	spanCrashes  = 1 << 4
 	spanFailed   = 1 << 5
 	spanFailures = 1 << 6
 	spanAttempts = 1 << 7
@@ -165,6 +181,9 @@ func (s *Span) flags() (f byte) {
 	}
 	if s.FirstFailed != 0 {
 		f |= spanFailed
+	}
+	if s.Crashes != 0 {
+		f |= spanCrashes
 	}
 	return f
 }
@@ -188,6 +207,9 @@ func (s *Span) appendState(dst []byte) []byte {
 	}
 	if s.FirstFailed != 0 {
 		dst = codec.AppendUvarint(codec.AppendU32(dst, s.FirstFailed), uint64(s.LastFailed-s.FirstFailed))
+	}
+	if s.Crashes != 0 {
+		dst = append(dst, s.Crashes)
 	}
 	return dst
 }
@@ -251,7 +273,8 @@ func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
 	if flags&leaseWorkers != 0 {
 		l.Workers = r.U16()
 	}
-	if flags&^(leaseAttempt|leaseWorkers) != 0 || (flags&leaseAttempt != 0) != (l.Attempt != [16]byte{}) ||
+	l.Blame = Blame(flags >> leaseBlameShift)
+	if flags&^leaseFlags != 0 || (flags&leaseAttempt != 0) != (l.Attempt != [16]byte{}) ||
 		(flags&leaseWorkers != 0) != (l.Workers != 0) {
 		r.Fail(errValue)
 	}
@@ -260,7 +283,7 @@ func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
 
 func readSpan(r *codec.Reader, next int) (s Span) {
 	head := r.U8()
-	const flags = spanFailures | spanAttempts | spanFailed
+	const flags = spanFailures | spanAttempts | spanFailed | spanCrashes
 	s.State = SpanState(head &^ flags)
 	first := next + r.Length(PageSeqs-1)
 	last := first + int(r.U8())
@@ -295,6 +318,9 @@ func readSpan(r *codec.Reader, next int) (s Span) {
 	if head&spanFailed != 0 {
 		s.FirstFailed = r.U32()
 		s.LastFailed = s.FirstFailed + uint32(r.Length(1<<32-1))
+	}
+	if head&spanCrashes != 0 {
+		s.Crashes = r.U8()
 	}
 	if head&flags != s.flags() || s.LastFailed < s.FirstFailed {
 		r.Fail(errValue)

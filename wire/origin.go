@@ -38,7 +38,10 @@ func OriginOf(options Options) Origin {
 }
 
 // SetOrigin says where the session with an index has come from.
-func (m *Deliver) SetOrigin(session int, o Origin) { m.firstOf(session).Options = o.Options() }
+func (m *Deliver) SetOrigin(session int, o Origin) {
+	it, options := m.firstOf(session), o.Options()
+	it.Options = options.setSome(itemHistory, it.Options.value(itemHistory))
+}
 
 // Origin returns what SetOrigin has said.
 func (m *Deliver) Origin(session int) Origin { return OriginOf(m.firstOf(session).Options) }

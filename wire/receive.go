@@ -66,7 +66,7 @@ type Subscribe struct {
 const subscribeWorkers = 1
 
 // SetWorkers says that the receiver handles n messages at once, always the oldest ones that it holds. If it crashes,
-// only these have failed.
+// only these were attempted.
 func (m *Subscribe) SetWorkers(n int) {
 	n = min(max(n, 1), workersMost)
 	m.Options = m.Options.Set(subscribeWorkers, codec.AppendUvarint(nil, uint64(n)))

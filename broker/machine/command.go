@@ -38,6 +38,8 @@ const (
 	KindRestored         Kind = 35
 	KindCancel           Kind = 36
 	KindLeaseWorkers     Kind = 37
+	KindLeaseBlame       Kind = 120
+	KindExtendAlone      Kind = 121
 	KindImport           Kind = 53
 	KindUploadDiscard    Kind = 110
 	KindPoint            Kind = 38

@@ -9,12 +9,18 @@ type Extend struct {
 	Lease       [8]byte
 	LeaseMillis uint32 // 0 is the default
 	Ranges      []SeqRange
+	// Alone says that the receiver handles nothing else until it has settled the messages, so that they have failed if
+	// the lease runs out. It makes the command a [KindExtendAlone], and counts only under storage.BlameNone.
+	Alone bool
 }
 
 // Append appends the command to an entry.
 func (c *Extend) Append(dst []byte) []byte {
-	start := len(dst)
-	dst = begin(dst, KindExtend)
+	start, kind := len(dst), KindExtend
+	if c.Alone {
+		kind = KindExtendAlone
+	}
+	dst = begin(dst, kind)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
 	dst = append(dst, c.Lease[:]...)
@@ -30,6 +36,6 @@ func (c *Extend) decode(r *codec.Reader, n *names) {
 
 func (m *Mail) extend(c *Extend, o *Outcome) {
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c.Ranges, m.now+mb.leaseMillis(c.LeaseMillis))
+		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c)
 	}
 }

@@ -344,11 +344,13 @@ func (a args) leaseCommand() command {
 	by := a.by("ada")
 	switch a.td.Cmd {
 	case "lease":
+		blames := map[string]storage.Blame{"shared": storage.BlameShared, "none": storage.BlameNone}
 		return &Lease{
 			Principal: by, Mailbox: a.box(), Receiver: a.id("receiver"), Attempt: a.id("attempt"), Lease: a.lease(),
 			MaxMessages: uint32(a.num("max", 10)), MaxBytes: a.num("bytes", 1<<30),
 			EpochLow: uint32(a.num("from-epoch", 0)), EpochHigh: uint32(a.num("to-epoch", 1<<32-1)),
 			LeaseMillis: uint32(a.millis("for", "0s")), Workers: uint16(a.num("workers", 0)),
+			Blame: blames[a.str("blame", "")],
 		}
 	case "ack":
 		return &Ack{Principal: by, Mailbox: a.box(), Lease: a.lease(), Ranges: a.ranges("seqs")}
@@ -364,7 +366,7 @@ func (a args) leaseCommand() command {
 	case "extend":
 		return &Extend{
 			Principal: by, Mailbox: a.box(), Lease: a.lease(), LeaseMillis: uint32(a.millis("for", "0s")),
-			Ranges: a.ranges("seqs"),
+			Ranges: a.ranges("seqs"), Alone: a.td.HasArg("alone"),
 		}
 	case "release":
 		return &Release{Principal: a.by(""), Mailbox: a.box(), Receiver: a.id("receiver")}
@@ -440,6 +442,9 @@ func (h *history) outcome(o *Outcome) string {
 		if first.Failures > 0 {
 			text += fmt.Sprintf(" failures %d", first.Failures)
 		}
+		if first.Crashes > 0 {
+			text += fmt.Sprintf(" crashes %d", first.Crashes)
+		}
 		out = append(out, text)
 		i += n
 	}
@@ -465,7 +470,8 @@ func (h *history) outcome(o *Outcome) string {
 }
 
 func alike(d, e *Delivery, n uint64) bool {
-	return e.Seq == d.Seq+n && e.Epoch == d.Epoch && e.Attempts == d.Attempts && e.Failures == d.Failures
+	return e.Seq == d.Seq+n && e.Epoch == d.Epoch && e.Attempts == d.Attempts && e.Failures == d.Failures &&
+		e.Crashes == d.Crashes
 }
 
 // restart loses what was not flushed, and applies the log again from there, as a node does after a power cut.

@@ -41,6 +41,8 @@ const (
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones give way
 	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
 	LevelWholeSend   = 4 // only a message that is stored drops others
+
+	LevelBlame = 4 // a lease that runs out is a failure only of a message that was handled alone
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -70,6 +72,9 @@ var kindLevels = [256]uint8{
 	KindSendWithRules:   LevelDelays,
 	KindUnblock:         LevelBlocks,
 	KindUploadDiscard:   LevelUploads,
+
+	KindExtendAlone: LevelBlame,
+	KindLeaseBlame:  LevelBlame,
 }
 
 // ErrLevel means that the group has been raised to a level that this program does not know. The program would refuse

@@ -208,8 +208,8 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.send, r, o) {
 			m.send(&c.send, o)
 		}
-	case KindLease, KindLeaseWorkers:
-		c.lease.withWorkers = kind == KindLeaseWorkers
+	case KindLease, KindLeaseWorkers, KindLeaseBlame:
+		c.lease.decodes = kind
 		if m.decode(&c.lease, r, o) {
 			m.lease(&c.lease, o)
 		}
@@ -221,7 +221,8 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.nack, r, o) {
 			m.nack(&c.nack, o)
 		}
-	case KindExtend:
+	case KindExtend, KindExtendAlone:
+		c.extend.Alone = kind == KindExtendAlone
 		if m.decode(&c.extend, r, o) {
 			m.extend(&c.extend, o)
 		}

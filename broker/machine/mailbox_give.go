@@ -28,7 +28,7 @@ func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]by
 		outcome: o, bytesLeft: c.MaxBytes,
 		lease: storage.PageLease{
 			ID: c.Lease, Principal: principal, Receiver: c.Receiver, Attempt: c.Attempt,
-			DeadlineMillis: rows.now + mb.leaseMillis(c.LeaseMillis), Workers: c.Workers,
+			DeadlineMillis: rows.now + mb.leaseMillis(c.LeaseMillis), Workers: c.Workers, Blame: c.Blame,
 		},
 	}
 	o.Lease = c.Lease
@@ -236,6 +236,7 @@ func (g *giving) deliver(p *page, s storage.Span) {
 			Seq: first + uint64(i), Index: a.Index, Term: a.Term, Offset: a.Offset, Length: a.Length,
 			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
+			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures,
 		})
 	}
 }

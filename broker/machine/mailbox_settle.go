@@ -28,6 +28,7 @@ type fate struct {
 	failed      bool  // one more failure; dead if that is one too many
 	final       bool  // dead at once, by a verdict
 	unattempted bool  // the lease does not count as an attempt
+	crashes     uint8 // the new count of crashes; 0: it stays
 	dueMillis   int64 // not ready before that; 0: at once
 }
 
@@ -45,6 +46,7 @@ func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Sp
 	if f.failed {
 		to.Failures++
 	}
+	to.Crashes = cmp.Or(f.crashes, to.Crashes)
 	if f.unattempted {
 		to.Attempts--
 	}
@@ -55,6 +57,9 @@ func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Sp
 		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadVerdict
 	case f.failed && to.Failures >= mb.settings.failures:
 		to.State, to.Due, to.Reason = storage.SpanDead, 0, storage.DeadFailures
+	}
+	if to.State == storage.SpanDead {
+		to.Crashes = 0
 	}
 	return to
 }
@@ -72,6 +77,9 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: p.acked(by.lease)})
 		default:
 			to := mb.after(rows, piece, f)
+			if p.Leases[piece.Ref].Blame == storage.BlameAlone && !f.unattempted {
+				to.Crashes = 0 // its receiver has survived it
+			}
 			if to.State == storage.SpanDelayed {
 				o.Deadline = to.Due
 			}
@@ -84,13 +92,17 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 }
 
 // extend moves the deadline of those messages in ranges that a lease holds.
-func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, ranges []SeqRange, deadlineMillis int64) {
-	mb.change(rows, o, ranges, CodeLeaseLost, func(p *page, piece storage.Span) Code {
+func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, c *Extend) {
+	deadlineMillis := rows.now + mb.leaseMillis(c.LeaseMillis)
+	mb.change(rows, o, c.Ranges, CodeLeaseLost, func(p *page, piece storage.Span) Code {
 		if !by.holds(p, piece) {
 			return CodeLeaseLost
 		}
 		l := p.Leases[piece.Ref]
 		l.DeadlineMillis = deadlineMillis
+		if c.Alone && l.Blame == storage.BlameNone {
+			l.Blame = storage.BlameAlone
+		}
 		piece.Ref = p.lease(l)
 		if p.set(piece); p.aside != nil {
 			mb.aside.put(rows, p.aside)
@@ -100,8 +112,8 @@ func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 	})
 }
 
-// free makes those messages in ranges ready whose lease or delay has run out. A lease that runs out is a failure of the
-// messages that the receiver was handling, except while receiving is paused: it may have been stopped because of that.
+// free makes those messages in ranges ready whose lease or delay has run out. A lease that runs out counts against
+// its messages, except while receiving is paused: the receiver may have been stopped because of that.
 func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 	var lost lostReceivers
 	mb.change(rows, o, ranges, CodeNotDue, func(p *page, piece storage.Span) Code {
@@ -110,14 +122,11 @@ func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 		if !leased && !delayed {
 			return CodeNotDue
 		}
-		failed := leased && mb.settings.paused&PauseReceiving == 0
-		if !leased || !failed || p.Leases[piece.Ref].Workers == 0 {
-			mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{failed: failed}))
-			return CodeOK
+		if leased && mb.settings.paused&PauseReceiving == 0 {
+			lost.blame(mb, rows, o, p, piece)
+		} else {
+			mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{}))
 		}
-		lost.divide(mb, rows, p, piece, func(part storage.Span, atWork bool) {
-			mb.giveBack(rows, p, part, mb.after(rows, part, fate{failed: atWork, unattempted: !atWork}))
-		})
 		return CodeOK
 	})
 }

@@ -100,6 +100,8 @@ type Delivery struct {
 	NotAfterMinutes uint32
 	Attempts        uint32 // leases of this message, this one included
 	Failures        uint32
+	Crashes         uint8 // leases that ran out without proving a failure
+	LastTry         bool  // one more failure makes it dead
 }
 
 // answer answers the next n items of a command.

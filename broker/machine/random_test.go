@@ -371,6 +371,9 @@ func (g *generator) lease() command {
 	if g.IntN(3) == 0 {
 		c.Workers = uint16(1 + g.IntN(20))
 	}
+	if len(g.twin.raised)+1 >= LevelBlame {
+		c.Blame = storage.Blame(g.IntN(3))
+	}
 	return c
 }
 
@@ -432,6 +435,9 @@ func (g *generator) entry(more bool) (Entry, []Outcome) {
 	} else {
 		for range 1 + g.IntN(3) {
 			c := g.command()
+			if extend, ok := c.(*Extend); ok && len(g.twin.raised)+1 >= LevelBlame {
+				extend.Alone = g.IntN(2) == 0
+			}
 			if d, ok := c.(*MailboxDelete); ok && g.IntN(2) == 0 { // of a mailbox whose last messages have just gone
 				commands = append(commands, &Cancel{Principal: d.Principal, Mailbox: d.Mailbox, Ranges: everyMessage},
 					&Move{Principal: d.Principal, Mailbox: d.Mailbox, To: MoveRemoved, Ranges: everyMessage})
@@ -882,7 +888,11 @@ func newCommand(k Kind) command {
 	case KindLease:
 		return &Lease{}
 	case KindLeaseWorkers:
-		return &Lease{withWorkers: true}
+		return &Lease{decodes: KindLeaseWorkers}
+	case KindLeaseBlame:
+		return &Lease{decodes: KindLeaseBlame}
+	case KindExtendAlone:
+		return &Extend{Alone: true}
 	case KindAck:
 		return &Ack{}
 	case KindNack:

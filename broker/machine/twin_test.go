@@ -122,7 +122,8 @@ type twinMessage struct {
 	principal string
 	receiver  [16]byte
 	attempt   [16]byte
-	workers   int   // of the lease; -1 if its messages only waited
+	workers   int // of the lease; -1 if its messages only waited
+	blame     storage.Blame
 	until     int64 // deadline or end of delay
 	ackedBy   [8]byte
 
@@ -238,7 +239,12 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 		}
 		return o
 	case *Lease:
-		if c.Workers > 0 && t.level(e.Index) < 3 {
+		if c.Workers > 0 && t.level(e.Index) < 3 || c.Blame > 0 && t.level(e.Index) < 4 {
+			o.Code = CodeUnsupported
+			return o
+		}
+	case *Extend:
+		if c.Alone && t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
 			return o
 		}
@@ -383,6 +389,9 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			}
 			m.until = t.now + b.leaseMillis(c.LeaseMillis)
 			o.Deadline = m.until
+			if c.Alone && m.blame == storage.BlameNone {
+				m.blame = storage.BlameAlone
+			}
 			return CodeOK
 		})
 		wake()
@@ -442,10 +451,12 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 				return CodeNotDue
 			}
 			if m.state == twinLeased && !b.paused(PauseReceiving) {
-				if m.workers == 0 || slices.Contains(b.atWork(atWork, m), m) {
-					t.fail(b, m)
-				} else {
-					m.Attempts--
+				if delay := t.lapse(b, c.Mailbox, m, atWork); delay > 0 {
+					if !m.justFailed || uint64(m.Failures) < b.setting(SettingFailures, 20) {
+						o.Deadline = min(cmp.Or(o.Deadline, t.now+delay), t.now+delay)
+					}
+					t.back(b, m, twinDelayed, t.now+delay)
+					return CodeOK
 				}
 			}
 			t.back(b, m, twinReady, 0)
@@ -453,6 +464,51 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 		})
 		wake()
 	}
+}
+
+// lapse counts what the end of its lease costs a message, and returns its delay.
+func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinReceiver][]*twinMessage) int64 {
+	if b.level >= 4 && m.blame == storage.BlameUnknown && m.workers != 1 && m.workers != -1 {
+		held := slices.DeleteFunc(slices.Clone(b.messages), func(o *twinMessage) bool {
+			return o.state != twinLeased || o.principal != m.principal || o.receiver != m.receiver
+		})
+		for _, o := range held {
+			if len(held) > 1 {
+				o.blame = cmp.Or(o.blame, storage.BlameShared)
+			}
+		}
+	}
+	first, most := b.setting(SettingBackOff, 1000), b.setting(SettingBackOffMost, 300_000)
+	if m.blame == storage.BlameAlone {
+		t.fail(b, m)
+		return int64(first)
+	}
+	atWork := m.workers == 0 || slices.Contains(b.atWork(known, m), m)
+	if !atWork {
+		m.Attempts--
+	}
+	switch {
+	case m.blame == storage.BlameNone:
+		m.Crashes++
+	case !atWork:
+	case m.blame == storage.BlameUnknown:
+		t.fail(b, m)
+	default:
+		if m.Crashes++; m.Crashes > 5 {
+			t.fail(b, m)
+		}
+		if m.Crashes > 1 {
+			return scatter(id, m.Seq, m.Crashes, first, most)
+		}
+	}
+	return 0
+}
+
+// delivered returns a message as a lease command lists it.
+func (b *twinBox) delivered(m *twinMessage) Delivery {
+	d := m.Delivery
+	d.LastTry = uint64(m.Failures)+1 >= b.setting(SettingFailures, 20)
+	return d
 }
 
 type twinReceiver struct {
@@ -519,7 +575,7 @@ func (t *twin) back(b *twinBox, m *twinMessage, to twinState, until int64) {
 	case t.past(m.NotAfterMinutes):
 		b.end(m, &b.ended.Expired)
 	case failed || to == twinDead:
-		m.state = twinDead
+		m.state, m.Crashes = twinDead, 0
 		if b.level >= 3 || m.aside {
 			m.NotAfterMinutes = t.deadUntil(b)
 		}
@@ -912,9 +968,9 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		m.state, m.lease, m.principal = twinLeased, c.Lease, c.Principal
 		m.receiver, m.attempt, m.until = c.Receiver, c.Attempt, t.now+b.leaseMillis(c.LeaseMillis)
 		m.Attempts++
-		m.workers = int(c.Workers)
+		m.workers, m.blame = int(c.Workers), c.Blame
 		o.Deadline = m.until
-		o.Deliveries = append(o.Deliveries, m.Delivery)
+		o.Deliveries = append(o.Deliveries, b.delivered(m))
 	}
 	if n := len(o.Deliveries); n > 0 && b.level >= 3 {
 		t.leaveBehind(b, o.Deliveries[n-1].Seq)
@@ -960,7 +1016,7 @@ func (t *twin) repeat(b *twinBox, c *Lease, o *Outcome) bool {
 	}
 	o.Lease = slices.MinFunc(ids, func(a, b [8]byte) int { return bytes.Compare(a[:], b[:]) })
 	for _, m := range held[o.Lease] {
-		o.Deliveries = append(o.Deliveries, m.Delivery)
+		o.Deliveries = append(o.Deliveries, b.delivered(m))
 	}
 	o.Deadline = slices.MinFunc(held[o.Lease],
 		func(a, b *twinMessage) int { return cmp.Compare(a.until, b.until) }).until
@@ -975,6 +1031,9 @@ func (t *twin) nack(b *twinBox, c *Nack, o *Outcome) {
 		to, until := twinReady, int64(0)
 		if c.DelayMillis > 0 {
 			to, until = twinDelayed, t.now+min(int64(c.DelayMillis), 12*3_600_000)
+		}
+		if m.blame == storage.BlameAlone && c.Reason != NackRelease {
+			m.Crashes = 0
 		}
 		switch c.Reason {
 		case NackBadSeal:

@@ -62,13 +62,15 @@ func samples() []command {
 				{Counter: 1001, Epoch: 3, NotAfterMinutes: 30_000_002, Digest: id16(6), Header: header, Sealed: sealed},
 			},
 		},
-		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 0, false},
-		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, true},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 0, 0, KindLease},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 0, KindLeaseWorkers},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, KindLeaseBlame},
 		&Cancel{"ada", id16(1), []SeqRange{{7, 2}}, [][16]byte{id16(2)}},
 		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},
 		&Nack{"ada", id16(1), id8(2), NackReject, 1_000, []SeqRange{{7, 1}}},
-		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}},
+		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}, false},
+		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}, true},
 		&Release{"", id16(1), id16(2)},
 		&Expire{id16(1), []SeqRange{{1, 65_536}}},
 		&Tick{},
@@ -110,6 +112,12 @@ func samples() []command {
 func nameOf(c command) string {
 	if send, ok := c.(*Send); ok && send.kind() == KindSendWithRules {
 		return "SendWithRules"
+	}
+	if extend, ok := c.(*Extend); ok && extend.Alone {
+		return "ExtendAlone"
+	}
+	if lease, ok := c.(*Lease); ok && lease.Blame > 0 {
+		return "LeaseBlame"
 	}
 	if lease, ok := c.(*Lease); ok && lease.Workers > 0 {
 		return "LeaseWorkers"

@@ -60,7 +60,7 @@ type pending struct {
 func (p *pending) note(kind Kind) {
 	switch kind {
 	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
-		KindCancel, KindFanout, KindLeaseWorkers, KindTick:
+		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick:
 		p.commands++
 	default:
 		p.seen = true

@@ -101,10 +101,15 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 	if err != nil {
 		return wire.DeliverItem{}, err
 	}
-	return wire.DeliverItem{
+	item := wire.DeliverItem{
 		Seq: g.server.numbers.out(d.Seq), Attempts: d.Attempts, StoredMillis: d.StoredMillis,
 		Header: header, Sealed: sealed,
-	}, nil
+	}
+	history := wire.History{Failures: d.Failures, Suspect: d.Crashes >= machine.SuspectCrashes, LastTry: d.LastTry}
+	if d.Attempts > 1 || history != (wire.History{}) {
+		item.SetHistory(history)
+	}
+	return item, nil
 }
 
 // attachHeaders adds the session headers that the client was not yet sent on this connection.
@@ -181,6 +186,7 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 		return nil, err
 	}
 	var all []*leasedMessages
+	failures := machine.SettingsOf(mb)[machine.SettingFailures]
 	for _, l := range leases {
 		o := &machine.Outcome{Mailbox: mb.ID, Lease: l.Lease, Deadline: l.DeadlineMillis}
 		for i := range l.Messages {
@@ -191,7 +197,8 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 			o.Deliveries = append(o.Deliveries, machine.Delivery{
 				Seq: m.Seq, Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
-				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared,
+				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared, Crashes: m.Crashes,
+				LastTry: uint64(m.Failures)+1 >= failures,
 			})
 		}
 		if len(o.Deliveries) > 0 {

@@ -111,6 +111,9 @@ func (d *expireDone) Done(o *machine.Outcome, err error) {
 		// were due; or the command failed, or their leases were extended. Have the mailbox's rows looked at again.
 		d.group.deadlines.push(d.mailbox, d.group.NowMillis())
 	}
+	if err == nil && o.Deadline != 0 { // of messages that are delayed after a crash
+		d.group.deadlines.push(d.mailbox, o.Deadline)
+	}
 	if err == nil && o.Wake {
 		d.group.waits.wake(o.Mailbox, o.Ready)
 	}

@@ -80,7 +80,7 @@ func (c *conn) handleExtend(request uint32, payload []byte) error {
 	}
 	command := machine.Extend{
 		Principal: c.principal, Mailbox: m.Mailbox.ID, Lease: m.Lease, LeaseMillis: m.LeaseMillis,
-		Ranges: c.seqRanges(m.Seqs),
+		Ranges: c.seqRanges(m.Seqs), Alone: m.Alone() && g.Level() >= machine.LevelBlame,
 	}
 	return c.proposeLease(request, g, mb, command.Append, leaseExtend)
 }

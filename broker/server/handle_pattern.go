@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -24,7 +25,10 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 	p := &patternReceiver{
 		conn: c, group: g, request: request, pattern: m.Pattern, id: m.Receiver, lease: m.LeaseMillis,
 		workers: uint16(m.Workers), resumes: m.Resumes, matches: map[[16]byte]*match{}, leasing: nothing,
-		wake: make(chan struct{}, 1), over: make(chan struct{}),
+		wake: make(chan struct{}, 1), over: make(chan struct{}), blame: storage.BlameShared,
+	}
+	if m.Isolates() {
+		p.blame = storage.BlameNone
 	}
 	if err := p.charge(patternCost); err != nil {
 		p.charge(0)

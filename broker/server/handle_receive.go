@@ -47,7 +47,7 @@ func (c *conn) handleSubscribe(request uint32, payload []byte) error {
 	}
 	r := &receiver{
 		conn: c, group: g, row: mb, request: request, mailbox: m.Mailbox, id: m.Receiver, lease: m.LeaseMillis,
-		workers: m.Workers(), messages: m.CreditMessages, bytes: int64(m.CreditBytes),
+		workers: m.Workers(), isolates: m.Isolates(), messages: m.CreditMessages, bytes: int64(m.CreditBytes),
 		epochs: epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)),
 	}
 	if err := c.addReceiver(r, !c.attends(r.mailbox.ID, r.id)); err != nil {

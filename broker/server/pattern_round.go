@@ -51,6 +51,7 @@ type claim struct {
 	bytes    int64
 	epochs   epochRange
 	workers  uint16
+	blame    storage.Blame
 	leased   []machine.Delivery
 	deadline int64
 	sent     int // of leased
@@ -157,7 +158,7 @@ func (r *patternRound) propose() {
 // decide takes out the claims on mailboxes that the principal may not receive from any more.
 func (r *patternRound) decide() error {
 	p := r.receiver
-	grants, withWorkers := p.conn.server.control.Grants(), p.group.Level() >= machine.LevelWorkers
+	grants, level := p.conn.server.control.Grants(), p.group.Level()
 	if !p.conn.server.control.Fresh() {
 		return errStale
 	}
@@ -165,15 +166,18 @@ func (r *patternRound) decide() error {
 	for _, c := range r.claims {
 		switch b := c.box; {
 		case p.conn.allowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
-			c.workers = p.workers
+			c.workers, c.blame = p.workers, p.blame
 		case p.still(grants, c.match):
-			c.workers = storage.NoneAtWork // or it could kill messages by letting leases end
+			c.workers, c.blame = storage.NoneAtWork, storage.BlameUnknown // or it could kill messages by letting leases end
 		default:
 			p.group.patterns.leased(c.match, c.messages, nil)
 			continue
 		}
-		if !withWorkers {
+		if level < machine.LevelWorkers {
 			c.workers = 0
+		}
+		if level < machine.LevelBlame {
+			c.blame = storage.BlameUnknown
 		}
 		kept = append(kept, c)
 	}
@@ -185,7 +189,7 @@ func (r *patternRound) appendNext(dst []byte) []byte {
 	c, l := &r.claims[len(r.named)], &r.command
 	r.named = append(r.named, c.box.ref.ID)
 	l.Mailbox, l.MaxMessages, l.MaxBytes = c.box.ref.ID, c.messages, uint64(c.bytes)
-	l.EpochLow, l.EpochHigh, l.Workers = c.epochs.low, c.epochs.high, c.workers
+	l.EpochLow, l.EpochHigh, l.Workers, l.Blame = c.epochs.low, c.epochs.high, c.workers, c.blame
 	return l.Append(dst)
 }
 

@@ -22,18 +22,19 @@ const (
 // asks again while it has credit. So it delivers messages in the order of their leases. If something ends the receiver
 // during a round, the answer that ends its request is sent after the round, because it must be the last.
 type receiver struct {
-	conn    *conn
-	group   *mailGroup
-	row     *storage.Mailbox // as it was when the receiver began; name and owner never change
-	request uint32
-	mailbox wire.MailboxRef
-	id      [16]byte // the client's receiver id
-	pull    bool
-	attempt [16]byte // attempt id of a pull
-	lease   uint32   // how long leases last, in ms; 0 for the mailbox's default
-	workers uint16   // how many messages the client handles at once; 0 if it has not said so
-	places  []place  // its places in successions, guarded by the lock of the takeovers
-	leasing pending  // the lease command of the round that is on its way
+	conn     *conn
+	group    *mailGroup
+	row      *storage.Mailbox // as it was when the receiver began; name and owner never change
+	request  uint32
+	mailbox  wire.MailboxRef
+	id       [16]byte // the client's receiver id
+	pull     bool
+	attempt  [16]byte // attempt id of a pull
+	lease    uint32   // how long leases last, in ms; 0 for the mailbox's default
+	workers  uint16   // how many messages the client handles at once; 0 if it has not said so
+	isolates bool     // the client handles suspects alone
+	places   []place  // its places in successions, guarded by the lock of the takeovers
+	leasing  pending  // the lease command of the round that is on its way
 
 	mu       sync.Mutex
 	messages uint32 // credit left, in messages
@@ -103,6 +104,8 @@ func (r *receiver) offer(round uint64) uint64 {
 	}
 	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
 		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
+	} else if r.isolates && r.group.Level() >= machine.LevelBlame {
+		command.Blame = storage.BlameNone
 	}
 	var ok bool
 	if r.leasing, ok = r.group.takeovers.beginLease(r); !ok {
