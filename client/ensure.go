@@ -238,6 +238,11 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	if err == nil {
 		err = w.spec.fits(box, known)
 	}
+	if err == nil && known.staleTTL && !differs {
+		if differs = lifeToSign(w.spec.settings()) > 0; !differs {
+			known, err = box.renewTTL(ctx, known)
+		}
+	}
 	if err == nil && differs {
 		if err = e.c.setMailbox(ctx, box, known.ref.ID, w.spec.settings()); err == nil {
 			known, err = box.resolve(ctx, 0)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -21,6 +23,7 @@ type exportedMailbox struct {
 	// A reader adds these.
 	record *envelope.KeyRecord
 	source [16]byte // stands for the run of sequence numbers that the messages are of
+	closed bool     // ring has found that keys is sealed to a former identity key, which no file has
 }
 
 func (m *exportedMailbox) ref() wire.MailboxRef {
@@ -61,19 +64,36 @@ func parseExportedMailbox(origin, payload []byte) (m *exportedMailbox, err error
 	return m, m.record.Verify(m.record.NotAfter, m.info.Name) // an export may be years old
 }
 
+// ofOtherKey reports whether the mailbox belonged to another key of an identity's name when it was exported.
+func (m *exportedMailbox) ofOtherKey(id *envelope.Identity) bool {
+	return m.record != nil && m.record.Owner().Subject == id.Name() && m.record.Owner().Key != id.PublicKey()
+}
+
 // ring returns the private keys of the mailbox that an identity has, from the export and from its key store.
 func (m *exportedMailbox) ring(o *Options) (*keyring, error) {
 	ring := &keyring{mailbox: m.info.ID, name: m.info.Name}
-	if opened, err := o.Identity.OpenKeyring(m.info.ID, m.keys); err == nil { // else they are another identity's
+	if opened, err := o.Identity.OpenKeyring(m.info.ID, m.keys); err == nil {
 		if ring, err = parseKeyring(opened); err != nil {
 			return nil, damagedExport(err)
 		}
+	} else if m.ofOtherKey(o.Identity) && len(m.keys) > 0 { // else they are another identity's
+		former, err := o.openFormer(m.record.Owner().Key, m.info.ID, m.keys)
+		if err != nil {
+			return nil, err
+		}
+		m.closed, ring = former == nil, cmp.Or(former, ring)
 	}
 	local, err := o.KeyStore.look(m.info.ID)
 	if err != nil {
 		return nil, definite(CodeConfig, err, "")
 	}
-	if ring, _ = ring.with(local, m.record); len(ring.keys) == 0 && m.record != nil {
+	if ring, _ = ring.with(local, m.record); m.ofOtherKey(o.Identity) {
+		ring = ring.formerlyOf(m.record)
+	}
+	if len(ring.keys) == 0 && m.closed {
+		return nil, needsFormerKey(m.record.Owner().Key)
+	}
+	if len(ring.keys) == 0 && m.record != nil {
 		e := definite(CodeNoKey, nil, "neither the export nor the key store has keys of a mailbox for this identity")
 		e.Hint = "Use identity.key and the keyring directory of its owner, " + m.record.Owner().Subject
 		return nil, e
@@ -182,5 +202,29 @@ func (o *TransferOptions) checkSigner(signer [32]byte, self *envelope.Identity) 
 	e := definite(CodeBadSeal, nil, "the export is signed by the identity %s, not by %s", got, want)
 	e.Hint = "For a move, bring identity.key from the old cluster. If somebody else has exported it, ask them for " +
 		"their fingerprint (sealmq id show), and give that with --signer"
+	if l, _ := lineage.Verify(self.Lineage(), self.PublicKey()); l.Since(signer) != nil {
+		e.Hint = "That is a former key of this identity, and whoever has stolen it can sign exports too. If the file " +
+			"is your own, add: --signer " + got
+	}
 	return e
+}
+
+// lineagesOf returns the lineage of the sender of each session in a page, if it has one. Imported messages have no
+// principal, so this is the last chance to leave out a lineage that has come with somebody else's certificate.
+func (c *Client) lineagesOf(page *wire.PeekReply) ([]wire.Origin, error) {
+	origins := page.Origins()
+	if !slices.ContainsFunc(origins, func(o wire.Origin) bool { return o.Principal != "" }) {
+		return origins, nil
+	}
+	if err := c.opts.Pins.view(func(all *pinned) {
+		for i, o := range origins {
+			name := lineage.NameOf(o.Lineage)
+			if origins[i].Principal = ""; o.Principal != "" && o.Principal != cmp.Or(all.pins[name].Principal, name) {
+				origins[i].Lineage = nil
+			}
+		}
+	}); err != nil {
+		return nil, pinError(err)
+	}
+	return origins, nil
 }

@@ -12,7 +12,8 @@ import (
 
 // Import brings the mailboxes of an export into this cluster, with their settings, keys and messages. The client must
 // have the identity that owns them, and its principal a grant of manage for their names. Nothing is changed unless the
-// whole export is intact.
+// whole export is intact. An export from before a change of the identity's key needs the former key, and its
+// fingerprint in [TransferOptions.Signer].
 //
 // Import can be repeated at any time, also with a later export from the same cluster: it stores only the messages that
 // it has not dealt with before. With an error it returns what was done until then.
@@ -57,13 +58,27 @@ func (c *Client) Import(ctx context.Context, export io.ReadSeeker, o TransferOpt
 
 // ownKeys returns the private keys of a mailbox, or an error if this client could not receive from it.
 func (c *Client) ownKeys(m *exportedMailbox) (*keyring, error) {
-	if m.record == nil && m.info.Owner != c.Principal() || m.record != nil && !c.isSelf(m.record.Owner()) {
+	own := m.record == nil && m.info.Owner == c.Principal() || m.record != nil && c.isSelf(m.record.Owner())
+	if m.ofOtherKey(c.opts.Identity) {
+		if own = c.follows(m.record.Owner().Key); !own {
+			former, err := c.opts.formerKey(m.record.Owner().Key)
+			if err != nil {
+				return nil, err
+			}
+			own = former != nil
+		}
+	}
+	if !own {
 		e := definite(CodePermissionDenied, nil, "a mailbox of the export belongs to another identity")
 		e.Hint = "Import it with the identity.key that " + m.info.Owner + " has in the old cluster, or name only " +
 			"your own mailboxes"
 		return nil, e
 	}
-	return m.ring(&c.opts)
+	ring, err := m.ring(&c.opts)
+	if err == nil && m.closed && ring.lacksAny(m.info.Waiting) {
+		return nil, needsFormerKey(m.record.Owner().Key)
+	}
+	return ring, err
 }
 
 // An importer brings in one mailbox. Each of its steps can be repeated.
@@ -158,13 +173,26 @@ func (in *importer) bringSettings(ctx context.Context) error {
 	return in.ask(ctx, m, &wire.Done{})
 }
 
-// bringKeys stores the private keys, and then publishes the key record as it was.
+// importSkipsEpochs keeps the epoch keys that an import makes apart from those that the old cluster gets meanwhile,
+// which a later export may bring.
+const importSkipsEpochs = keyringMax
+
+// bringKeys stores the private keys, and then publishes the key record as it was. A record of a former identity key is
+// not published: the mailbox gets new epoch keys instead.
 func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
 	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return err
+	}
+	if known.ref == in.ref() && in.c.isNamesake(known.signer) && in.c.follows(known.signer.key) {
+		before := *known // an earlier import has made the mailbox, and the identity has got a new key since
+		before.skipEpochs = importSkipsEpochs
+		if err := box.takeBack(ctx, &before); err != nil {
+			return err
+		}
+		known = box.current()
 	}
 	if known.ref != in.ref() || !box.owns(known) || known.record != nil && known.record.Policy != in.record.Policy {
 		return inTheWay("the mailbox has got another owner or policy here")
@@ -175,10 +203,20 @@ func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
 	}); err != nil {
 		return asError(err)
 	}
-	if known.record == nil {
-		if _, err := box.publish(ctx, known, in.record, in.rawRecord); err != nil {
-			return err
-		}
+	switch {
+	case known.record != nil:
+	case in.c.isSelf(in.record.Owner()):
+		known, err = box.publish(ctx, known, in.record, in.rawRecord)
+	default:
+		first := *known
+		first.skipEpochs = importSkipsEpochs
+		known, err = box.rotate(ctx, &first, in.record.Policy)
+	}
+	if err == nil {
+		_, err = box.renewTTL(ctx, known)
+	}
+	if err != nil {
+		return err
 	}
 	if used, err := in.c.mailbox(box.name); err == nil {
 		used.outdated(known.ref)
@@ -199,7 +237,9 @@ func (k *keyring) adopt(other *keyring, now time.Time) (clashes []uint32) {
 		}
 		if k.keys[i].ID() != key.ID() {
 			clashes = append(clashes, key.Number())
-		} else if !k.keys[i].replaced.IsZero() {
+			continue
+		}
+		if k.keys[i].former = cmp.Or(k.keys[i].former, key.former); !k.keys[i].replaced.IsZero() {
 			k.keys[i].replaced = now.UTC().Truncate(time.Millisecond)
 		}
 	}
@@ -224,18 +264,18 @@ func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 			in.counts.Present++
 		}
 	}
-	if err := in.send(ctx, 0, page.Inits, again); err != nil {
+	if err := in.send(ctx, 0, page, again); err != nil {
 		return err
 	}
 	if in.whole || len(items) == 0 {
-		return in.send(ctx, in.through, page.Inits, items)
+		return in.send(ctx, in.through, page, items)
 	}
 	n, err := in.safeAtLevel3(ctx, items)
-	return cmp.Or(in.send(ctx, in.through, page.Inits, items[:n]), err)
+	return cmp.Or(in.send(ctx, in.through, page, items[:n]), err)
 }
 
-// send imports items whose numbers are above after.
-func (in *importer) send(ctx context.Context, after uint64, inits [][]byte, items []wire.StoredItem) error {
+// send imports items of a page whose numbers are above after.
+func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply, items []wire.StoredItem) error {
 	if len(items) == 0 {
 		return nil
 	}
@@ -247,7 +287,12 @@ func (in *importer) send(ctx context.Context, after uint64, inits [][]byte, item
 	ctx, stop := in.o.request(ctx)
 	defer stop()
 	var reply wire.ImportReply
-	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: after, Inits: inits, Items: items}
+	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: after, Inits: page.Inits, Items: items}
+	origins, err := in.c.lineagesOf(page)
+	if err != nil {
+		return err
+	}
+	m.SetOrigins(origins)
 	if err := in.ask(ctx, m, &reply); err != nil {
 		return err
 	}

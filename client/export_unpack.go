@@ -63,8 +63,12 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		r.expired, r.large = true, true
 		clear(pieces.uploads)
 		return func(page *wire.PeekReply) error {
-			for _, init := range page.Inits {
-				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, wire.Origin{})
+			origins, err := c.lineagesOf(page)
+			if err != nil {
+				return err
+			}
+			for i, init := range page.Inits {
+				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, origins[i])
 			}
 			for _, it := range page.Items {
 				if linkOf(it.Body).Piece {
@@ -77,7 +81,9 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 					Mailbox: m.info.Name, Seq: it.Seq, StoredAt: timeOf(it.StoredMillis), Due: timeOf(it.DueMillis),
 					Dead: it.Dead != 0,
 				}
-				u.Err = r.unpack(u, it.Body, &pieces)
+				if u.Err = r.unpack(u, it.Body, &pieces); m.closed && isCode(u.Err, CodeNoKey) {
+					u.Err = needsFormerKey(m.record.Owner().Key)
+				}
 				if err := fn(u); err != nil {
 					return err
 				}

@@ -26,6 +26,8 @@ type fakeBox struct {
 	ring        []byte
 	ringVersion uint64
 	leaseFor    time.Duration
+	life        uint64 // the setting
+	signedLife  []byte
 	pieceEpoch  uint32 // if not 0, a piece of this key epoch waits
 	messages    []*fakeMessage
 	first       int // index of the first message that may not be acked
@@ -134,6 +136,9 @@ func (b *fakeBox) info() *wire.MailboxInfo {
 	m := &wire.MailboxInfo{Name: b.name, ID: b.id, Slot: b.slot, Group: b.f.groupOf(b.slot), Owner: b.owner,
 		NextSeq: b.next, RecordVersion: b.version, LeaseMillis: uint32(b.leaseFor.Milliseconds()),
 		TTLMillis: uint64(b.f.ttl.Milliseconds())}
+	if b.life != 0 {
+		m.SetSettings([]Setting{{Setting: wire.SettingLife, Value: b.life}})
+	}
 	byEpoch := map[uint32]uint64{}
 	for _, x := range b.messages {
 		switch x.state {
@@ -170,6 +175,9 @@ func (b *fakeBox) resolve() wire.Message {
 	m.SetKeys(b.keys)
 	m.SetOpens(b.f.opens)
 	m.SetLineage(b.lineage)
+	if b.signedLife != nil {
+		m.SetSignedLife(b.signedLife)
+	}
 	if signer := b.f.signer; signer != nil {
 		if signed, err := signer.SignLife(b.id, b.f.ttl); err == nil {
 			m.SetSignedLife(signed)
@@ -217,7 +225,7 @@ func (b *fakeBox) send(principal string, m *wire.Send) wire.Message {
 	b.floors[floor] = max(b.floors[floor], m.LowestUnanswered)
 	for i := range m.Items {
 		item := &m.Items[i]
-		life := b.f.ttl
+		life := max(b.f.ttl, time.Duration(b.life)*time.Millisecond)
 		if item.Life() != 0 {
 			life = min(life, item.Life())
 		}

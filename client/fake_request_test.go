@@ -54,6 +54,9 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 	case *wire.MailboxSet:
 		return c.onBox(m.Name, func(b *fakeBox) wire.Message {
 			for _, s := range m.Settings {
+				if s.Setting == wire.SettingLife {
+					b.life, b.signedLife = s.Value, append([]byte(nil), m.SignedLife()...)
+				}
 				if s.Setting == wire.SettingKeys {
 					if !f.keepsKeys {
 						return refuseWith(wire.CodeUnsupported)

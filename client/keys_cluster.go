@@ -71,6 +71,7 @@ type keptRing struct {
 	local   *keyring // those of the key store; may be nil
 	ring    *keyring // all of them
 	more    bool     // local has some that the cluster lacks
+	closed  bool     // those in the cluster are sealed to an identity key that the client does not have
 }
 
 func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, error) {
@@ -88,12 +89,18 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		}
 		unread = err
 	}
+	closed := false
 	switch {
 	case unread == nil || !known.reclaims:
 	case known.inherits != nil:
 		ring, unread = known.inherits.clone(), nil
-	case known.former == [32]byte{}: // they were sealed to the identity that is lost
-		ring, unread = &keyring{mailbox: id, name: b.name}, nil
+	case known.former == [32]byte{}: // they were sealed to an identity key that is saved, or lost
+		if ring, unread = b.c.opts.openFormer(known.record.Owner().Key, id, reply.Keyring); unread != nil {
+			return nil, unread
+		}
+		if closed = ring == nil; closed {
+			ring = &keyring{mailbox: id, name: b.name}
+		}
 	}
 	// Either copy is enough: the other one is written anew.
 	switch {
@@ -116,7 +123,7 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		all, lost = all.with(before, known.record)
 		more = more || lost
 	}
-	return &keptRing{reply.Version, local, all, more}, nil
+	return &keptRing{reply.Version, local, all, more, closed}, nil
 }
 
 // changesMost is how often a change of keys is tried while other clients change them, too.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/durable"
@@ -124,9 +125,9 @@ func WriteIdentity(path string, id *envelope.Identity) error {
 	return nil
 }
 
-// SetPassphrase seals the private keys in the directory of an identity under a passphrase: the identity's own, and
-// those of its mailboxes. ask returns the present passphrase, and is called only if there is one; if it is nil,
-// [PassphraseFile] must name a file. Programs that use the directory go on.
+// SetPassphrase seals the private keys in the directory of an identity under a passphrase: the identity's own, its
+// former ones, and those of its mailboxes. ask returns the present passphrase, and is called only if there is one; if
+// it is nil, [PassphraseFile] must name a file. Programs that use the directory go on.
 func SetPassphrase(dir string, ask func() ([]byte, error), passphrase []byte) error {
 	if n := len(passphrase); n < passphraseLeast || n > passphraseBytes {
 		return definite(CodeBadRequest, nil, "a passphrase has %d to %d bytes, not %d",
@@ -142,7 +143,19 @@ func RemovePassphrase(dir string, ask func() ([]byte, error)) error { return sto
 // storeKeys writes the private keys again, in the clear if there is no passphrase.
 func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error {
 	path := filepath.Join(dir, identityFile)
-	id, err := readIdentity(path, ask)
+	if ask == nil {
+		ask = givenPassphrase
+	}
+	once := sync.OnceValues(ask)
+	present := func() ([]byte, error) {
+		b, err := once()
+		return bytes.Clone(b), err // its reader clears it
+	}
+	id, err := readIdentity(path, present)
+	if err != nil {
+		return err
+	}
+	former, err := readFormerKeys(dir, present, passphrase)
 	if err != nil {
 		return err
 	}
@@ -151,24 +164,34 @@ func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error 
 		return err
 	}
 	keys.belongTo(id)
-	b := id.Marshal()
-	if passphrase != nil {
-		if b, err = id.MarshalSealed(passphrase); err != nil {
-			return err
-		}
-	}
 	// Keyrings are sealed to the identity, not under the passphrase. So they open, and this can be done again, wherever
 	// it stops. The identity gets a passphrase last and loses it first: who sees that it has one can count on the rest.
 	if passphrase == nil {
-		if err := durable.Renew(path, b); err != nil {
+		if err := rewriteKey(path, id, nil); err != nil {
 			return err
 		}
 	}
 	if err := keys.reseal(passphrase != nil); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
+	for path, id := range former {
+		if err := rewriteKey(path, id, passphrase); err != nil {
+			return err
+		}
+	}
 	if passphrase == nil {
 		return nil
+	}
+	return rewriteKey(path, id, passphrase)
+}
+
+// rewriteKey replaces the file of an identity key, in the clear if there is no passphrase.
+func rewriteKey(path string, id *envelope.Identity, passphrase []byte) (err error) {
+	b := id.Marshal()
+	if passphrase != nil {
+		if b, err = id.MarshalSealed(passphrase); err != nil {
+			return err
+		}
 	}
 	return durable.Renew(path, b)
 }

@@ -55,17 +55,25 @@ type ringKey struct {
 }
 
 // formerly returns the keyring as the owner's next identity has it: all keys are from the time of the former one.
-func (k *keyring) formerly(owner [32]byte) *keyring {
+func (k *keyring) formerly(owner [32]byte) *keyring { return k.formerlyUpTo(owner, math.MaxUint32) }
+
+// formerlyUpTo is formerly for the keys up to an epoch.
+func (k *keyring) formerlyUpTo(owner [32]byte, epoch uint32) *keyring {
 	if k == nil || owner == ([32]byte{}) {
 		return k
 	}
 	k = k.clone()
 	for i := range k.keys {
-		if k.keys[i].former == ([32]byte{}) {
+		if k.keys[i].former == ([32]byte{}) && k.keys[i].Number() <= epoch {
 			k.keys[i].former = owner
 		}
 	}
 	return k
+}
+
+// formerlyOf is formerly for the keys up to the last one in a key record of the former identity.
+func (k *keyring) formerlyOf(record *envelope.KeyRecord) *keyring {
+	return k.formerlyUpTo(record.Owner().Key, record.Epochs[len(record.Epochs)-1].Number)
 }
 
 // present returns the key with an id if it is from the time of the present identity.

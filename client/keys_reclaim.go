@@ -14,8 +14,9 @@ import (
 // signed. That is the way on when the identity of a service is lost and it has a new one. It returns the mailboxes that
 // it has taken back.
 //
-// What waits in them can be opened by nobody any more: see [Client.DiscardUnreadable]. Senders refuse the new identity
-// until they accept it. Its certificate must name its key, as that of "sealmq id new --replace" does.
+// What waits in them stays readable only if the key store has its keys, or the client has the former identity key: see
+// [Options.FormerKeyFiles] and [Client.DiscardUnreadable]. Senders refuse the new identity until they accept it. Its
+// certificate must name its key, as that of "sealmq id new --replace" does.
 func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err error) {
 	if err := c.usable(ctx); err != nil {
 		return nil, err
@@ -55,7 +56,11 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 // reason to.
 func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
 	known, err := b.resolving.do(ctx, b.c, b.ask)
-	if err != nil || known.record == nil || known.owner != b.c.Principal() || b.owns(known) {
+	if err != nil || known.record == nil || known.owner != b.c.Principal() {
+		return false, err
+	}
+	if b.owns(known) {
+		_, err = b.renewTTL(ctx, known) // an earlier attempt may have stopped before that
 		return false, err
 	}
 	return true, b.succeed(ctx, known, [32]byte{}, nil)
@@ -64,7 +69,7 @@ func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
 // succeed makes this identity the owner of the mailbox in place of the one that the key record names. If that one is
 // not lost, it leaves its private keys, and what waits can still be opened.
 func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte, keys *keyring) error {
-	if !known.mayReplace && b.c.self().lineage.Since(known.signer.key) == nil {
+	if !known.mayReplace && !b.c.follows(known.signer.key) {
 		e := definite(CodePermissionDenied, nil, "the mailbox's identity key has not signed this one as its successor")
 		e.Hint = "Bring identity.key and identity.former from the host that has the newest ones. If they are lost, " +
 			"make the identity anew where the authorities are: sealmq id new NAME --replace"
@@ -73,10 +78,23 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 	before := *known
 	before.reclaims, before.former, before.inherits = true, former, keys
 	next, err := b.rotate(ctx, &before, envelope.PolicySealed)
-	if err == nil && !b.owns(next) {
-		err = unreachable(nil, "somebody else has published keys of the mailbox meanwhile")
+	if err != nil {
+		return err
 	}
+	if !b.owns(next) {
+		return unreachable(nil, "somebody else has published keys of the mailbox meanwhile")
+	}
+	_, err = b.renewTTL(ctx, next)
 	return err
+}
+
+// inherited marks the keys of the identity that this client replaces, so that they open what was sealed to that
+// identity and are not published again.
+func (r *resolved) inherited(k *keyring) *keyring {
+	if r.reclaims && r.former == ([32]byte{}) && r.record != nil {
+		return k.formerlyOf(r.record)
+	}
+	return k.formerly(r.former)
 }
 
 // HandOver gives the mailboxes of this client to the next identity of the same name, as which next is connected. What
@@ -84,6 +102,7 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 // After an error, call it again: it goes on with the others.
 //
 // The next identity becomes the successor of this one, and others move their pins to it. Keep that with [WriteFormer].
+// Earlier backups and exports open only with this identity's key: keep that with [SaveFormerKey].
 //
 // The cluster must keep the keys of all these mailboxes: see [KeysSetting]. Otherwise nothing changes.
 func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, err error) {
@@ -129,7 +148,7 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 			return nil, e
 		}
 	}
-	if next.self().lineage.Since(c.opts.Identity.PublicKey()) == nil {
+	if !next.follows(c.opts.Identity.PublicKey()) {
 		if err := next.opts.Identity.Succeed(c.opts.Identity, time.Now()); err != nil {
 			return nil, definite(CodeBadRequest, err, "")
 		}
@@ -140,32 +159,40 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 		}
 		names = append(names, name)
 	}
+	for _, name := range done {
+		if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
+			return names, err
+		}
+	}
 	return names, nil
 }
 
+// handOver gives one mailbox to the next identity, or finishes what an earlier attempt has begun.
 func (c *Client) handOver(ctx context.Context, next *Client, name string) error {
-	box, err := c.mailbox(name)
-	if err != nil {
-		return err
-	}
-	known, err := box.resolving.do(ctx, c, box.ask)
-	if err != nil || !box.owns(known) {
-		return err // not any more: an earlier attempt has done it
-	}
-	// If an earlier attempt was interrupted, the keys are sealed to the next identity already.
-	ring, err := box.lookRing(ctx, known)
-	if err != nil && !isCode(err, CodeBadSeal) {
-		return err
-	}
 	to, err := next.mailbox(name)
 	if err != nil {
 		return err
 	}
-	if known, err = to.resolving.do(ctx, next, to.ask); err != nil {
+	known, err := to.resolving.do(ctx, next, to.ask)
+	if err != nil || known.record == nil { // the mailbox may have been made anew meanwhile
 		return err
 	}
-	if known.record == nil {
-		return nil // the mailbox was made anew meanwhile
+	if to.owns(known) {
+		_, err = to.renewTTL(ctx, known)
+		return err
+	}
+	box, err := c.mailbox(name)
+	if err != nil {
+		return err
+	}
+	own, err := box.resolving.do(ctx, c, box.ask)
+	if err != nil || !box.owns(own) {
+		return err
+	}
+	// If an earlier attempt was interrupted, the keys are sealed to the next identity already.
+	ring, err := box.lookRing(ctx, own)
+	if err != nil && !isCode(err, CodeBadSeal) {
+		return err
 	}
 	return to.succeed(ctx, known, c.opts.Identity.PublicKey(), ring)
 }

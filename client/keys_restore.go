@@ -56,7 +56,7 @@ func (k *keyring) lastPublished() (version uint64) {
 func (k *keyring) publishedAfter(version uint64) bool { return k.lastPublished() > version }
 
 // tookOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
-// that. It knows from the newest record that it has seen, or from keys that it has inherited.
+// that. It knows from the newest record that it has seen, from its lineage, or from keys that it has inherited.
 func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 	id, store := b.c.opts.Identity, b.c.opts.KeyStore
 	if id == nil || store == nil || known.record == nil || b.owns(known) || known.owner != b.c.Principal() ||
@@ -65,6 +65,9 @@ func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 	}
 	if known.behind {
 		return b.c.is(known.newest.owner, known.newest.key), nil
+	}
+	if b.c.follows(known.signer.key) {
+		return true, nil
 	}
 	ring, _ := store.look(known.ref.ID) // keys that cannot be read prove nothing
 	if known.keys == wire.KeysCluster {
@@ -76,4 +79,31 @@ func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {
 	}
 	inherited := func(key ringKey) bool { return key.former == known.record.Owner().Key }
 	return ring != nil && slices.ContainsFunc(ring.keys, inherited), nil
+}
+
+// takeBack takes the mailbox over from a former key of the identity, without anybody having asked for it. That replaces
+// the keyring in the cluster, so it refuses while messages wait that the saved former key could still open.
+func (b *mailbox) takeBack(ctx context.Context, known *resolved) error {
+	before := *known
+	before.reclaims = true
+	if !b.c.follows(known.signer.key) {
+		before.signedTTL = 0 // a node can make up an identity that was lost
+	} else if known.keys == wire.KeysCluster {
+		kept, err := b.fetchRing(ctx, &before)
+		if err != nil {
+			return err
+		}
+		if kept.closed {
+			var shown wire.MailboxInfo
+			if err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &shown); err != nil {
+				return err
+			}
+			if kept.ring.lacksAny(shown.Waiting) {
+				e := needsFormerKey(known.signer.key)
+				e.Hint += " in: sealmq mailbox reclaim --yes. Without the key, that command gives these messages up"
+				return e
+			}
+		}
+	}
+	return b.succeed(ctx, &before, [32]byte{}, nil)
 }

@@ -57,12 +57,16 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 	if again, err := b.tookOver(ctx, known); err != nil {
 		return nil, err
 	} else if again {
-		if err := b.succeed(ctx, known, [32]byte{}, nil); err != nil {
+		if err := b.takeBack(ctx, known); err != nil {
 			return nil, err
 		}
 		known = b.current()
 	}
 	pause := keepEvery
+	if known, err = b.renewTTL(ctx, known); err != nil {
+		b.c.log.Warn("cannot sign the TTL of a mailbox again", "error", nameless(err))
+		pause = keepAgainAfter
+	}
 	if b.owns(known) {
 		next, err := b.rotate(ctx, known, envelope.PolicySealed)
 		ring, _ := b.ring(known)
@@ -112,7 +116,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		}
 	}
 	least, last := known.leastVersion(ring), max(known.version, ring.lastPublished())
-	ring = ring.formerly(known.former)
+	ring = known.inherited(ring)
 	now := b.c.now()
 	lacks := known.record != nil && !known.reclaims && last == known.version && foreign(known.record, ring, now)
 	if lacks && known.keys == wire.KeysLocal {
@@ -123,7 +127,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		b.c.log.Warn("keys that this identity published are not on this host: let the cluster keep them, with: " +
 			"sealmq mailbox set NAME keys=cluster")
 	}
-	if plan := planKeys(known.record, ring, now); plan.waits || !plan.due && known.version >= least {
+	if plan := known.planKeys(ring, now); plan.waits || !plan.due && known.version >= least {
 		b.tidy(ctx, known, ring)
 		return known, nil
 	}
@@ -133,13 +137,17 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		if k.publishedAfter(last) {
 			return errOtherKeeper
 		}
-		*k = *k.formerly(known.former)
+		*k = *known.inherited(k)
+		if known.reclaims {
+			k.noteLife(known.signedTTL, now)
+		}
 		// Note which keys the current record published before the next record replaces it: after that, no record says
 		// so.
 		k.notePublished(known)
-		if plan = planKeys(known.record, k, now); plan.waits {
+		if plan = known.planKeys(k, now); plan.waits {
 			return errOtherKeeper
 		}
+		plan.highest += known.skipEpochs
 		return plan.generate(k)
 	})
 	if errors.Is(err, errOtherKeeper) {
@@ -250,9 +258,26 @@ type keyPlan struct {
 
 type epochSpan struct{ from, until time.Time }
 
-// planKeys decides what the next key record holds: the current epoch and the next one, both with keys in this keyring.
-// Epoch numbers go up and are never reused.
+// planKeys is planEpochs, but leaves a young record of another keyring alone.
 func planKeys(record *envelope.KeyRecord, ring *keyring, now time.Time) keyPlan {
+	if record != nil && ring != nil && len(ring.keys) > 0 && foreign(record, ring, now) &&
+		now.Before(record.NotAfter.Add(takeOverAfter-recordLength)) && !ring.publishedAfter(record.Version) {
+		return keyPlan{waits: true}
+	}
+	return planEpochs(record, ring, now)
+}
+
+// planKeys does not wait for the record of an identity that this client replaces.
+func (r *resolved) planKeys(ring *keyring, now time.Time) keyPlan {
+	if r.reclaims {
+		return planEpochs(r.record, ring, now)
+	}
+	return planKeys(r.record, ring, now)
+}
+
+// planEpochs decides what the next key record holds: the current epoch and the next one, both with keys in this
+// keyring. Epoch numbers go up and are never reused.
+func planEpochs(record *envelope.KeyRecord, ring *keyring, now time.Time) keyPlan {
 	var plan keyPlan
 	usable, highest := usableEpochs(record, ring, now)
 	plan.highest = highest
@@ -261,11 +286,6 @@ func planKeys(record *envelope.KeyRecord, ring *keyring, now time.Time) keyPlan 
 		if !usable[i].NotBefore.After(now) {
 			current = i
 		}
-	}
-	if record != nil && ring != nil && len(ring.keys) > 0 && foreign(record, ring, now) &&
-		now.Before(record.NotAfter.Add(takeOverAfter-recordLength)) && !ring.publishedAfter(record.Version) {
-		plan.waits = true
-		return plan
 	}
 	if current < 0 {
 		// No epoch covers the present. A later one may exist, but a new epoch for the present would get a higher number
@@ -402,7 +422,7 @@ func tidied(k *keyring, known *resolved, drained []uint32, now time.Time) *keyri
 	current, err := known.record.Choose(now)
 	k = k.clone()
 	changed := k.notePublished(known)
-	changed = k.noteLife(known.ttl, now) || changed
+	changed = !known.staleTTL && k.noteLife(known.ttl, now) || changed
 	life := max(known.ttl, k.life)
 	k.keys = slices.DeleteFunc(k.keys, func(key ringKey) bool {
 		e, missing := known.record.Epoch(key.Number())
@@ -461,20 +481,9 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keyring, n
 // KeysUntil returns until when the keys are good that the owner of a mailbox has published. Nobody can send to it from
 // then on, until its owner receives again. away says that it has not received for two weeks or more.
 func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time, away bool, err error) {
-	box, err := c.mailbox(mailbox)
-	if err != nil {
+	_, record, err := c.unpinnedRecord(ctx, mailbox)
+	if record == nil {
 		return time.Time{}, false, err
-	}
-	ctx, stop := withDeadline(ctx)
-	defer stop()
-	// Nothing is sealed to these keys here, so nobody's identity is pinned.
-	var known wire.ResolveReply
-	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: mailbox}, &known); err != nil || known.RecordVersion == 0 {
-		return time.Time{}, false, err
-	}
-	record, err := envelope.ParseKeyRecord(known.Record)
-	if err != nil {
-		return time.Time{}, false, definite(CodeBadSeal, err, "the mailbox's key record does not parse")
 	}
 	return record.NotAfter, record.NotAfter.Sub(c.now()) <= keysEndSoon, nil
 }

@@ -62,6 +62,11 @@ func (k *keyring) has(epoch uint32) bool {
 	return k != nil && slices.ContainsFunc(k.keys, func(key ringKey) bool { return key.Number() == epoch })
 }
 
+// lacksAny reports whether messages wait for an epoch for which the keyring has no key.
+func (k *keyring) lacksAny(waiting []wire.EpochCount) bool {
+	return slices.ContainsFunc(waiting, func(e wire.EpochCount) bool { return e.Messages > 0 && !k.has(e.Epoch) })
+}
+
 // DiscardUnreadable removes the messages that [Client.Unreadable] counts, and returns how many. Those that are dead,
 // delayed or held by a receiver stay.
 func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed int, err error) {

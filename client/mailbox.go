@@ -69,6 +69,9 @@ type resolved struct {
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
 	forms   Opens // the newer ones that its receivers open
 
+	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
+	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
+
 	incarnation uint64        // of the node that said all this
 	newest      *newestRecord // nil if the client has seen no record under this name
 	behind      bool          // record is older than newest, as after a restore
@@ -79,6 +82,8 @@ type resolved struct {
 	// former is that identity's key, and inherits its private keys, if it is not lost and only gives way.
 	former   [32]byte
 	inherits *keyring
+	// skipEpochs is how many epoch numbers the next new keys leave out.
+	skipEpochs uint32
 }
 
 // mailbox returns the mailbox with a name.
@@ -222,12 +227,8 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *ne
 	if err := b.accept(next, before); err != nil {
 		return nil, err
 	}
-	if signed := reply.SignedLife(); signed != nil && next.record != nil && next.newest.sameOwner(next.record) {
-		if life, err := envelope.VerifyLife(signed, next.record.Owner().Key, reply.ID); err == nil {
-			next.ttl = life
-		} else {
-			b.c.log.Warn("a mailbox's life is not what its owner has signed; 14 days hold", "error", err)
-		}
+	if next.learnTTL(reply.SignedLife()); next.staleTTL && next.ttl <= defaultTTL {
+		b.c.log.Warn("a mailbox's life is not what its owner has signed; 14 days hold")
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -30,6 +30,9 @@ func (c *Client) is(name string, key [32]byte) bool {
 	return c.opts.Identity != nil && name == c.name() && key == c.opts.Identity.PublicKey()
 }
 
+// follows reports whether a key is a former one of the client's identity, by its own lineage.
+func (c *Client) follows(key [32]byte) bool { return c.self().lineage.Since(key) != nil }
+
 // isSelf reports whether a statement is about this client's own identity.
 func (c *Client) isSelf(s *envelope.Statement) bool { return c.is(s.Subject, s.Key) }
 

@@ -53,6 +53,9 @@ type Options struct {
 	// Passphrase returns the passphrase that the identity's private keys are sealed under, and is called only if they
 	// are. If it is nil, [PassphraseFile] must name a file with the passphrase.
 	Passphrase func() ([]byte, error)
+	// FormerKeyFiles name files with former keys of the identity, in addition to those in its directory: see
+	// [SaveFormerKey]. They are used only to open the keyrings in backups and exports from before a change of key.
+	FormerKeyFiles []string
 	// KeyStore holds the private keys of the mailboxes that the client receives from. Without one it cannot receive.
 	// See [OpenKeyStore] and [KeyStoreIn].
 	KeyStore *KeyStore
@@ -96,6 +99,7 @@ type Options struct {
 	nodesFrom   string // the context file that Nodes are from, if any
 	as          string
 	certificate *ownCertificate
+	former      *formerKeys
 	roots       func() *x509.CertPool // what CA is, or its file has, now
 	lookEvery   time.Duration         // how often a connection looks for signs of life from its node
 	firstFor    time.Duration         // how long the first session to a mailbox lasts
@@ -123,6 +127,7 @@ func (o Options) load() (Options, error) {
 
 // fill sets the options that are not set yet, from the context's files and the defaults.
 func (o Options) fill() (Options, error) {
+	o.former = new(formerKeys)
 	if o.contextPath != "" {
 		file, err := LoadContext(o.contextPath)
 		if err != nil {
@@ -131,6 +136,9 @@ func (o Options) fill() (Options, error) {
 		if o, err = o.merge(file); err != nil {
 			return o, err
 		}
+	}
+	if err := o.checkFormerKeys(); err != nil {
+		return o, err
 	}
 	if o.certificate == nil && o.Certificate != nil {
 		o.certificate = &ownCertificate{current: o.Certificate}
@@ -210,6 +218,7 @@ func (o Options) merge(file *Context) (Options, error) {
 		o.CA, o.roots = trusted.pool, trusted.get
 	}
 	dir := file.IdentityDir(o.as)
+	o.former = &formerKeys{dir: dir}
 	if o.Certificate == nil && o.GetCertificate == nil {
 		o.certificate, err = certificateFiles(filepath.Join(dir, certificateFile), filepath.Join(dir, keyFile))
 		if err != nil {

@@ -306,7 +306,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
-	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, until.UTC()
+	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, time.Unix(int64(item.End())*60, 0).UTC()
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {

@@ -3,9 +3,11 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"time"
 
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -34,7 +36,8 @@ func (m *Message) Size() int64 {
 //
 // A large body is fetched as it is read, with the memory of a few pieces. Its lease is extended until the reader is
 // closed or ctx ends. Only io.EOF says that the body was whole: after any other error, discard what was read. If that
-// is [CodeBadSeal], the message is dead.
+// is [CodeBadSeal], the message is dead. With [CodeNoKey] it is dead too, or has failed and comes again later if
+// another host may have the key.
 func (m *Message) Open(ctx context.Context) io.ReadCloser {
 	if m.large == nil {
 		return io.NopCloser(bytes.NewReader(m.Body))
@@ -70,11 +73,27 @@ type fetchedPiece struct {
 
 func (d *download) Read(b []byte) (int, error) {
 	n, err := d.pieces.Read(b)
-	if isCode(err, CodeBadSeal) && !d.m.decided.Swap(true) {
+	if v, refused := d.refusal(err); refused && !d.m.decided.Swap(true) {
 		// If this is lost, the next receiver finds the same.
-		_ = d.m.nack(d.ctx, verdict{kind: verdictNack, nack: wire.NackBadSeal}, err)
+		_ = d.m.nack(d.ctx, v, err)
 	}
 	return n, err
+}
+
+// refusal returns the verdict on a message with a piece that does not open. If the program released such a message, it
+// would stay first in the mailbox.
+func (d *download) refusal(err error) (v verdict, refused bool) {
+	switch r := &d.m.large.reader; {
+	case err == nil, err == io.EOF:
+		return v, false
+	case isCode(err, CodeBadSeal):
+		return verdict{kind: verdictNack, nack: wire.NackBadSeal}, true
+	case isCode(err, CodeNoKey) && r.box.inCluster(r.known): // no other receiver has more keys
+		return verdict{kind: verdictNack, nack: wire.NackReject, final: true}, true
+	case isCode(err, CodeNoKey):
+		return refuse(nil, wire.NackReject, doublingDelay(d.m.Attempt)).says, true
+	}
+	return refuse(nil, wire.NackRetryAfter, refusedDelay).says, errors.Is(err, envelope.ErrUnsupported)
 }
 
 func (d *download) Close() error {

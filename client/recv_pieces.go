@@ -110,7 +110,10 @@ func (p *pieceReader) accept(init []byte) (err error) {
 	}
 	switch {
 	case errors.Is(err, envelope.ErrNoKey):
-		return missingKeys(r.known)
+		e := definite(CodeNoKey, nil, "piece %d of a large message is sealed to a key that is missing", p.index)
+		e.Hint = "Bring the owner's keyring directory from a host that has the key, or have the body sent again " +
+			"under another idempotency key. The message goes to the dead-letter queue: see sealmq dead"
+		return e
 	case errors.Is(err, envelope.ErrUnsupported):
 		return tooNew(err)
 	case err != nil:

@@ -40,11 +40,19 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 			stored = m.SentAt
 		}
 		// When the message was stored is the nodes' word, so this machine's clock sets an end too.
-		if end := j.replaced.Add(formerFor); stored.After(end) || !r.expired && now.After(end.Add(r.known.ttl)) {
+		if end := j.replaced.Add(formerFor); stored.After(end) || !r.expired && now.After(end.Add(r.longestTTL())) {
 			return s.sender.replaced()
 		}
 	}
 	return nil
+}
+
+// longestTTL returns the longest TTL that a message in the mailbox can have. The setting may have been higher before.
+func (r *reader) longestTTL() time.Duration {
+	if r.keys == nil {
+		return r.known.ttl
+	}
+	return max(r.known.ttl, r.keys.life)
 }
 
 func (r *reader) judge(sender *claim) (s standing, refused *Error) {
@@ -87,7 +95,11 @@ func refuseName(err *Error, attempt int) *refusal {
 	if err.Code != CodeKeyChanged {
 		return refuse(err, wire.NackRelease, 0)
 	}
-	return refuse(err, wire.NackReject, min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost))
+	return refuse(err, wire.NackReject, doublingDelay(attempt))
+}
+
+func doublingDelay(attempt int) time.Duration {
+	return min(refusedDelay<<min(max(attempt-1, 0), 10), DelayMost)
 }
 
 // acknowledged pins the sender if it is new. It does not wait for the nodes' answer, which they could withhold.

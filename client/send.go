@@ -20,7 +20,8 @@ type sendOptions struct {
 	replyKey             *[32]byte
 	headers              Headers
 
-	owner *expected // nil: whoever the pins take
+	owner    *expected // nil: whoever the pins take
+	piecesTo *claim    // of an upload: the owner that its first piece is sealed to
 
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first

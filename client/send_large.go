@@ -76,6 +76,7 @@ type upload struct {
 	has  wire.UploadInfo // what the cluster has from next on; no ids once a piece has differed
 	next wire.Link
 
+	owner  *claim // of the mailbox, when the upload began
 	sender *Sender
 	flying []*Pending
 }
@@ -116,6 +117,7 @@ func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) er
 	} else {
 		err = u.store(ctx, mailbox, u.next.Previous[:], append(opts, func(p *Pending) {
 			p.header.SetLink(u.next)
+			p.options().piecesTo = u.owner
 			p.options().largeBytes, p.options().compress = uint64(u.Bytes), false
 		}))
 	}
@@ -186,12 +188,32 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	u.show = wire.UploadShow{Mailbox: known.ref, Bytes: uint64(max(size, 0))}
 	if u.asked.keyed {
 		// Receivers take no pieces that a former key of the identity has sealed, so each key has uploads of its own.
-		key := self.PublicKey()
+		// So has an owner that replaces a lost identity, because it cannot open earlier pieces. Its successors can.
+		key, owner := self.PublicKey(), u.owner.firstKey()
 		u.show.Message = u.ids.KeyedID(known.ref.ID, u.asked.key)
-		u.next = wire.Link{Upload: u.ids.BodyTag(known.ref.ID, u.show.Message, key[:]), Previous: u.show.Message}
+		u.next.Upload = u.ids.BodyTag(known.ref.ID, u.show.Message, append(key[:], owner[:]...))
+		u.next.Previous = u.show.Message
 	}
 	u.show.Upload = u.next.Upload
 	return u.c.lacksOn(mailbox, wire.ActionSend, u.look(ctx))
+}
+
+// firstKey returns the oldest key in the lineage of a claim.
+func (c *claim) firstKey() [32]byte {
+	if len(c.lineage.Steps) > 0 {
+		return c.lineage.Steps[0].From
+	}
+	return c.key
+}
+
+// checkHeir returns an error unless an owner has the keys of what was sealed to c, which may be nil.
+func (c *claim) checkHeir(owner *claim) error {
+	if c == nil || c.key == owner.key || owner.lineage.Since(c.key) != nil {
+		return nil
+	}
+	e := definite(CodeKeyChanged, nil, "the mailbox's owner has got a new identity, which cannot open earlier pieces")
+	e.Hint = "Send the body again"
+	return e
 }
 
 // rehearse seals an empty message with the options of the real one, and sends nothing.
@@ -202,6 +224,7 @@ func (u *upload) rehearse(ctx context.Context) error {
 	if err != nil {
 		return sealError(err)
 	}
+	u.owner = session.owner
 	switch err := (&sealer{c: u.c}).seal(p, session, u.c.now()); {
 	case err == nil:
 		p.buf.giveBack()
@@ -257,7 +280,7 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 		return err
 	}
 	o := &sendOptions{piece: true, life: uploadWaits, owner: u.asked.extra.owner, compress: u.asked.extra.compress}
-	if u.asked.keyed {
+	if o.piecesTo = u.owner; u.asked.keyed {
 		o.life = keyedUploadWaits
 	}
 	ctx, stop := u.step(ctx)

@@ -97,6 +97,9 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 		if err := p.extra.owner.check(session.owner); err != nil {
 			return nil, err
 		}
+		if err := p.extra.piecesTo.checkHeir(session.owner); err != nil {
+			return nil, err
+		}
 		if err := s.limitLife(p, now, here); err != nil {
 			return nil, err
 		}

@@ -216,7 +216,8 @@ func (s *Sender) enqueue(ctx context.Context, p *Pending, now time.Time) error {
 				s.box.letGo(session)
 			case errors.As(err, new(endsFirst)) && s.box.knownFor() > lifeFresh:
 				s.box.outdated(session.mailbox) // messages may live for longer by now
-			case isCode(err, CodeKeyChanged) && !asked && p.extra.owner.name == session.owner.name:
+			case isCode(err, CodeKeyChanged) && !asked && p.extra.owner != nil &&
+				p.extra.owner.name == session.owner.name:
 				asked = true
 				s.box.outdated(session.mailbox) // the owner may have a new key by now
 			case isCode(err, CodeClockSkew) && !asked:

@@ -33,6 +33,23 @@ type DeliverItem struct {
 	Options      Options
 }
 
+// deliverEnd is the option of an item that the mailbox removes earlier than its header says: u32 unix minutes.
+const deliverEnd = 4
+
+// SetEnd says in which unix minute the mailbox removes the message, if that is before the not-after in its header.
+func (it *DeliverItem) SetEnd(minutes uint32) {
+	it.Options = it.Options.Set(deliverEnd, codec.AppendU32(nil, minutes))
+}
+
+// End returns what SetEnd has said, or else the not-after in the header. It is never later than that.
+func (it *DeliverItem) End() (minutes uint32) {
+	if value := it.Options.value(deliverEnd); len(value) == 4 {
+		r := codec.NewReader(value)
+		return min(r.U32(), it.Header.NotAfterMinutes)
+	}
+	return it.Header.NotAfterMinutes
+}
+
 const (
 	deliverWhole    = 1 << 0
 	deliverOptions  = 1 << 1

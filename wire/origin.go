@@ -1,6 +1,11 @@
 package wire
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"bytes"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
 
 // The options that say who somebody is.
 const (
@@ -10,6 +15,7 @@ const (
 	publishLineage     = 2
 	resolveLineage     = 3
 	resolveReplacement = 7
+	storedOrigins      = 5 // of a PeekReply, and of an Import
 )
 
 // Origin says where a session has come from. It is zero if the nodes do not know.
@@ -39,8 +45,13 @@ func OriginOf(options Options) Origin {
 
 // SetOrigin says where the session with an index has come from.
 func (m *Deliver) SetOrigin(session int, o Origin) {
-	it, options := m.firstOf(session), o.Options()
-	it.Options = options.setSome(itemHistory, it.Options.value(itemHistory))
+	item, options := m.firstOf(session), o.Options()
+	for _, other := range item.Options { // which other items may share
+		if n := other.Number(); n != originPrincipal && n != originLineage {
+			options = options.Set(other.Tag, other.Value)
+		}
+	}
+	item.Options = options
 }
 
 // Origin returns what SetOrigin has said.
@@ -54,6 +65,61 @@ func (m *Deliver) firstOf(session int) *DeliverItem {
 		}
 	}
 	return new(DeliverItem)
+}
+
+// SetOrigins says where each of the sessions in Inits has come from, if its sender has a lineage. It reports whether
+// there is room for that, and otherwise changes nothing.
+func (m *PeekReply) SetOrigins(all []Origin) bool { return m.Options.setOrigins(all) }
+
+// Origins returns an origin for each of the sessions in Inits. It is zero unless SetOrigins has said something.
+func (m *PeekReply) Origins() []Origin { return m.Options.origins(len(m.Inits)) }
+
+// SetOrigins is as [PeekReply.SetOrigins]. Nodes ignore the principals.
+func (m *Import) SetOrigins(all []Origin) bool { return m.Options.setOrigins(all) }
+
+// Origins is as [PeekReply.Origins].
+func (m *Import) Origins() []Origin { return m.Options.origins(len(m.Inits)) }
+
+// setOrigins writes a byte for each session, and then each origin once. The byte is 0, or counts the origins from 1.
+func (o *Options) setOrigins(all []Origin) bool {
+	var distinct []Origin
+	var list []byte
+	numbers := make([]byte, len(all))
+	for i, origin := range all {
+		if len(origin.Lineage) == 0 {
+			continue
+		}
+		n := slices.IndexFunc(distinct, func(other Origin) bool {
+			return other.Principal == origin.Principal && bytes.Equal(other.Lineage, origin.Lineage)
+		})
+		if n < 0 {
+			n, distinct = len(distinct), append(distinct, origin)
+			list = codec.AppendBytes(codec.AppendBytes8(list, []byte(origin.Principal)), origin.Lineage)
+		}
+		numbers[i] = byte(n + 1)
+	}
+	if len(all) > BatchSessions || len(numbers)+len(list) > OptionBytes {
+		return false
+	}
+	if len(distinct) > 0 {
+		*o = o.Set(storedOrigins, append(numbers, list...))
+	}
+	return true
+}
+
+// origins ignores an option that is malformed, as if the node had not sent it.
+func (o Options) origins(sessions int) []Origin {
+	r := codec.NewReader(o.value(storedOrigins))
+	all, numbers, distinct := make([]Origin, sessions), r.Take(sessions), []Origin{{}}
+	for r.Err() == nil && r.Len() > 0 {
+		distinct = append(distinct, Origin{string(r.Bytes8()), r.Bytes(OptionBytes)})
+	}
+	for i, n := range numbers {
+		if r.Err() == nil && int(n) < len(distinct) {
+			all[i] = distinct[n]
+		}
+	}
+	return all
 }
 
 // SetLineage adds the lineage of the sender's key, if it has one, to the session headers that m carries.

@@ -67,6 +67,7 @@ func leaseLeft(deadline, nowMillis int64) uint32 {
 // cannot be read, which it leaves out.
 func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 	size := m.SizeBound()
+	var short wire.DeliverItem // the last one that ends early; others of its minute share its option
 	for i := range messages {
 		d := &messages[i]
 		item, err := g.item(d)
@@ -75,6 +76,16 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 				"term", d.Term,
 				"offset", d.Offset, "length", d.Length, "err", err)
 			continue
+		}
+		switch {
+		case d.NotAfterMinutes >= item.Header.NotAfterMinutes:
+		case len(item.Options) > 0:
+			item.SetEnd(d.NotAfterMinutes)
+		case short.Options != nil && short.End() == d.NotAfterMinutes:
+			item.Options = short.Options
+		default:
+			item.SetEnd(d.NotAfterMinutes)
+			short = item
 		}
 		sessions, producers := len(m.Sessions), len(m.Producers)
 		if !m.Place(&item, item.Header.Counter() >= keyedFrom) {
@@ -133,7 +144,7 @@ func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	}
 	for i := range m.Sessions {
 		var origin wire.Origin
-		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); origin.Principal != "" {
+		if origin, m.Sessions[i].Init = cutOrigin(headers[m.Sessions[i].ID]); !isUnknown(origin) {
 			m.SetOrigin(i, origin)
 		}
 	}

@@ -41,8 +41,10 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 	}
 	command := machine.Import{Principal: c.principal, Mailbox: mb.ID, Source: m.Source, After: m.After}
 	var sessions [][16]byte
-	for _, init := range m.Inits {
-		item, err := g.sessionItem(mb, &wire.SessionRef{ID: wire.SessionID(mb.ID, init), Init: init}, wire.Origin{})
+	for i, origin := range m.Origins() {
+		// A lineage proves itself. A principal would be only the importer's word.
+		session := &wire.SessionRef{ID: wire.SessionID(mb.ID, m.Inits[i]), Init: m.Inits[i]}
+		item, err := g.sessionItem(mb, session, wire.Origin{Lineage: origin.Lineage})
 		if err != nil {
 			return err
 		}

@@ -49,6 +49,7 @@ func (c *conn) handlePeek(request uint32, payload []byte) error {
 func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.PeekReply, error) {
 	reply, size := &wire.PeekReply{}, 0
 	var sessions [][16]byte
+	var origins []wire.Origin
 	for i := range found {
 		p, seq := &found[i], g.server.numbers.out(found[i].Seq)
 		if size += storedRoom + int(p.Length); i > 0 && size+initRoom > pageRoom {
@@ -67,9 +68,12 @@ func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.P
 				break
 			}
 			inits, err := g.Headers(mb, [][16]byte{header.Session})
-			_, init := cutOrigin(inits[header.Session])
+			origin, init := cutOrigin(inits[header.Session])
 			if err != nil || init == nil {
 				return nil, refusal(wire.CodeUnavailable, "the session header of message %d cannot be read", seq)
+			}
+			if origins = append(origins, origin); !reply.SetOrigins(origins) {
+				break
 			}
 			sessions, reply.Inits, size = append(sessions, header.Session), append(reply.Inits, init), size+2+len(init)
 		}

@@ -16,10 +16,13 @@ const (
 
 var errLongLineage = refusal(wire.CodeBadRequest, "a lineage has at most %d bytes", lineage.MaxBytes)
 
+// isUnknown reports whether an origin says nothing. That of an imported session has a lineage at most.
+func isUnknown(o wire.Origin) bool { return o.Principal == "" && len(o.Lineage) == 0 }
+
 // withOrigin returns what is stored of a session. Nodes of an older version would deliver the origin as a part of the
 // header, so it is left out while they may come back.
 func (g *mailGroup) withOrigin(o wire.Origin, header []byte) []byte {
-	if o.Principal == "" || g.Level() < machine.LevelProvenNames {
+	if isUnknown(o) || g.Level() < machine.LevelProvenNames {
 		return header
 	}
 	b := codec.AppendBytes8([]byte{originMark}, []byte(o.Principal))

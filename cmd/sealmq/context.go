@@ -94,7 +94,7 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	}
 	o := client.FromContext(path).As(a.as)
 	o.Name = "sealmq/" + buildVersion().Version
-	o.Passphrase = askPassphrase()
+	o.Passphrase, o.FormerKeyFiles = askPassphrase(), a.formerKeys
 	o.SessionFor = 2 * time.Minute // each invocation that sends opens a session, which the cluster keeps for that long
 	if a.out.verbose {
 		var level slog.LevelVar

@@ -130,7 +130,9 @@ type shownDoc struct {
 	Unreadable uint64 `json:"unreadable"`
 	// KeysUntil is there if the owner has been away for long: nobody can send from then on.
 	KeysUntil stamp `json:"keys_until,omitzero"`
-	settings  []client.Setting
+	// LifeUnsigned says that senders ignore a TTL above 14 days, because the owner's present key has not signed it.
+	LifeUnsigned bool `json:"life_unsigned,omitempty"`
+	settings     []client.Setting
 }
 
 func (d shownDoc) render(p *page) {
@@ -144,6 +146,10 @@ func (d shownDoc) render(p *page) {
 	if d.Unreadable > 0 {
 		p.line("unreadable: %s, sealed to keys that are lost. To remove them: sealmq mailbox discard %s",
 			humanCount(int64(d.Unreadable)), d.Name)
+	}
+	if d.LifeUnsigned {
+		p.line("messages expire after 14 days, because the key of %s has not signed the TTL. As %[1]s: "+
+			"sealmq mailbox set %s life=TIME", d.Owner, d.Name)
 	}
 	if at := time.Time(d.KeysUntil); !at.IsZero() {
 		p.line("%s has not received for long: nobody can send from %s on, until it does", d.Owner,
@@ -198,6 +204,8 @@ type identityDoc struct {
 	Request     string `json:"request,omitempty"`    // PEM of the certificate request, if no authority could sign it
 	// Reclaimed are the mailboxes that a new identity has taken over from a lost one.
 	Reclaimed []string `json:"reclaimed,omitempty"`
+	// FormerKeyFile is where id rekey has saved the key that it has replaced.
+	FormerKeyFile string `json:"former_key_file,omitempty"`
 }
 
 func (d identityDoc) render(p *page) {

@@ -38,7 +38,7 @@ func TestDocuments(t *testing.T) {
 		mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 0, 0, nil, "", "", "hr"},
 		shownDoc{mailboxDoc{"Mailbox", "m", "0a0b", 1, 0, 0, 0, stamp{}, 0, 0, 1234, 5, map[string]string{
 			"life": "7d", "pause": "none",
-		}, "", "", "hr"}, 67890, 4096, 3, at,
+		}, "", "", "hr"}, 67890, 4096, 3, at, true,
 			[]client.Setting{client.LifeSetting(7 * day), client.PauseSetting(false, false)}},
 		mailboxListDoc{"MailboxList", []mailboxDoc{
 			{"", "m", "0a0b", 1, 1234, 5, 67890, at, 3, 2, 0, 0, nil, "", "", "hr"},
@@ -58,8 +58,8 @@ func TestDocuments(t *testing.T) {
 		cancelledDoc{"Cancelled", "m", 1, 2, true},
 		deadMovedDoc{"DeadMoved", "m", 1234, 0, true, false},
 		deadMovedDoc{"DeadMoved", "m", 1, 1, false, true},
-		identityDoc{"Identity", "you", "0a0b", "fp", true, "", nil},
-		identityDoc{"Identity", "hr", "0a0b", "fp", false, "", []string{"hr.inbox"}},
+		identityDoc{"Identity", "you", "0a0b", "fp", true, "", nil, ""},
+		identityDoc{"Identity", "hr", "0a0b", "fp", false, "", []string{"hr.inbox"}, "id/hr/identity.former-0c0d.key"},
 		reclaimedDoc{"Reclaimed", []string{"hr.inbox"}},
 		reclaimedDoc{"Reclaimed", []string{}},
 		discardedDoc{"Discarded", "hr.inbox", 1234},
@@ -67,7 +67,7 @@ func TestDocuments(t *testing.T) {
 		importedDoc{"Imported", []importedItem{{"hr.inbox", 1200, 30, 4, []index64{7}}}},
 		unpackedDoc{Kind: "Unpacked", Mailbox: "hr.inbox", Seq: 7, ID: "01", Sender: "ada", Trust: "pinned", Bytes: 2,
 			Body: []byte("hi")},
-		identityListDoc{"IdentityList", []identityDoc{{"", "you", "0a0b", "fp", false, "", nil}}},
+		identityListDoc{"IdentityList", []identityDoc{{"", "you", "0a0b", "fp", false, "", nil, ""}}},
 		pinDoc{"Pin", "you", "0a0b", "fp", at, "you", true, "0c0d", "fq"},
 		pinListDoc{"PinList", []pinDoc{{"", "you", "0a0b", "fp", at, "", false, "", ""}}, false},
 		grantDoc{"Grant", "17", "billing", []string{"send", "stat"}, "team.>", rateDoc{}, rateDoc{}},

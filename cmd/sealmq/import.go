@@ -30,6 +30,7 @@ func newImport(a *app) *cobra.Command {
 		Args: cobra.MinimumNArgs(1), Example: "  sealmq --context new/context.toml --as billing import billing.zst",
 	}
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
+	a.formerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var done []client.Transfer
 		unmatched := map[string][]index64{}

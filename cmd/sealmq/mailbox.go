@@ -247,6 +247,7 @@ func newMailboxShow(a *app) *cobra.Command {
 				}
 				d := shownOf(box)
 				d.Unreadable, _ = c.Unreadable(ctx, args[0]) // only its owner can tell
+				d.LifeUnsigned, _ = c.LifeUnsigned(ctx, args[0])
 				if until, away, err := c.KeysUntil(ctx, args[0]); err == nil && away {
 					d.KeysUntil = stamp(until)
 				}

@@ -71,6 +71,7 @@ func explainMailbox(ctx context.Context, c *client.Client, name string) (d expla
 		return d, err
 	}
 	m.Unreadable, _ = c.Unreadable(ctx, name) // only its owner can tell
+	m.LifeUnsigned, _ = c.LifeUnsigned(ctx, name)
 	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {
 		m.KeysUntil = until
 	}

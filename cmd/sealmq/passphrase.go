@@ -15,8 +15,8 @@ import (
 )
 
 const idPassphraseHelp = `Seals the private keys of an identity under a passphrase: the one that signs and seals
-messages, and those of its mailboxes. Whoever copies the files can then read nothing
-without the passphrase. With --remove, the keys are stored in the clear again.
+messages, its former ones, and those of its mailboxes. Whoever copies the files can then
+read nothing without the passphrase. With --remove, the keys are stored in the clear again.
 
 Commands ask for the passphrase. Services, and commands without a terminal, read it from
 the file that $SEALMQ_PASSPHRASE_FILE names, such as a credential of systemd. Programs

@@ -9,17 +9,22 @@ import (
 )
 
 func newMailboxReclaim(a *app) *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "reclaim", Short: "Take over your mailboxes from an identity that is lost", Args: cobra.NoArgs,
 		Long: `Makes the identity that you act as the owner of all mailboxes that belong to its name, but
 whose keys another identity of that name has made. "sealmq id new --replace" does this,
 too. Do it only if that identity is lost for good: nobody can open any more what waits in
 the mailboxes, and programs that still use the old identity get nothing. The certificate
-must be from "sealmq id new --replace" or "sealmq id sign --replace".`,
+must be from "sealmq id new --replace" or "sealmq id sign --replace".
+
+After a restore of a backup from before "sealmq id rekey", any certificate will do, and
+what waits stays readable if the former key is in the identity's directory, or is named
+with --former-key.`,
 		Example: "  sealmq --as billing mailbox reclaim --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !a.yes {
-				return usage("what waits in the mailboxes cannot be opened any more after this: add --yes to confirm")
+				return usage("without the former key, what waits in the mailboxes cannot be opened any more after " +
+					"this: add --yes to confirm")
 			}
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				names, err := c.ReclaimMailboxes(ctx)
@@ -30,6 +35,8 @@ must be from "sealmq id new --replace" or "sealmq id sign --replace".`,
 			})
 		},
 	}
+	a.formerKeyFlag(c)
+	return c
 }
 
 func newMailboxDiscard(a *app) *cobra.Command {

@@ -21,6 +21,10 @@ its programs again, here too: until then, they receive nothing. The old key sign
 one, so others move their pins by themselves; older programs need "sealmq trust accept".
 What is sent under the old key within the next day is still shown, as "former".
 
+Backups and exports from before open only with the old key, so it is saved in the
+identity's directory as identity.former-ID.key. It is used for nothing else. Have a new
+backup made, then put the file away, or delete it when no backup or export needs it.
+
 Whoever has the old key can still open what was sealed before, and what is sealed within
 the next day. If the certificate may be in other hands, too, block NAME, and renew it with
 --new-keys.`
@@ -63,12 +67,24 @@ func (i *idCommand) rekey() *cobra.Command {
 			if err := client.WriteFormer(dir, id); err != nil {
 				return err
 			}
+			if d.FormerKeyFile, err = client.SaveFormerKey(dir); err != nil {
+				return err
+			}
 			if err := durable.Rename(path, filepath.Join(dir, "identity.key")); err != nil {
 				return err
 			}
+			i.out.say("earlier backups and exports open only with the former key, %s, which is saved in %s",
+				old.Fingerprint, d.FormerKeyFile)
+			i.out.say("have a new backup made (sealmq backup create), and keep that file for as long as you need those")
 			return i.out.document(d)
 		},
 	}
+}
+
+// formerKeyFlag adds --former-key to a command that opens what was sealed before a change of key.
+func (a *app) formerKeyFlag(c *cobra.Command) {
+	c.Flags().StringArrayVar(&a.formerKeys, "former-key", nil,
+		"`FILE` with a former key of the identity, if that is not in its directory")
 }
 
 // handOver gives the mailboxes of an identity to its next key.

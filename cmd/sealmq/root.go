@@ -25,6 +25,8 @@ type app struct {
 	waits   bool          // --timeout was given: wait that long even if all nodes refuse connections
 	yes     bool          // --yes
 
+	formerKeys []string // --former-key
+
 	began bool // a command has begun; earlier errors are about how it was called
 
 	onEvent func(client.Event) // gets the events of the client, such as errors that do not end receiving; may be nil

@@ -26,6 +26,7 @@ func newUnpack(a *app) *cobra.Command {
 	}
 	c.Flags().StringVar(&dir, "out", "", "write each body, not encrypted, to `DIR`/MAILBOX/SEQ-ID")
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
+	a.formerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := a.identityDir(); err != nil {
 			return err
@@ -35,7 +36,7 @@ func newUnpack(a *app) *cobra.Command {
 			return err
 		}
 		as, o := client.FromContext(path).As(a.as), client.TransferOptions{Mailboxes: args[1:], Signer: signer}
-		as.Passphrase = askPassphrase()
+		as.Passphrase, as.FormerKeyFiles = askPassphrase(), a.formerKeys
 		var all, closed int64
 		var first error
 		if err := a.withExport(args[0], func(file io.ReadSeeker) error {

@@ -72,6 +72,7 @@ func TestDiagnose(t *testing.T) {
 func TestExplain(t *testing.T) {
 	for want, m := range map[string]Mailbox{
 		"keys_lost":             {Unreadable: 1},
+		"life_unsigned":         {LifeUnsigned: true},
 		"keys_end":              {KeysUntil: time.Now()},
 		"no_key":                {Condition: client.Condition{Ready: 1, Receivers: 1, Keyless: 1}},
 		"lease_limit leased":    {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: LeasedMost}},

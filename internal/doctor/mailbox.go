@@ -43,6 +43,8 @@ type Mailbox struct {
 	Shown      client.Mailbox
 	Unreadable uint64    // messages whose keys are lost; only the owner knows
 	KeysUntil  time.Time // when its published keys end, if that is soon
+
+	LifeUnsigned bool // its owner's present key has not signed its TTL
 }
 
 // LeasedMost is how many messages of a mailbox nodes let be leased at once.
@@ -168,6 +170,10 @@ func (e *explanation) senders() {
 		e.cause("uploads", false, "unfinished uploads take room", "%s of pieces whose message has not been stored",
 			human.Bytes(int64(e.Shown.UploadBytes))).
 			next("sealmq upload ls %s; if their senders are gone: sealmq upload discard %[1]s NUMBER --yes", e.Name)
+	}
+	if e.LifeUnsigned {
+		e.cause("life_unsigned", true, "new messages expire after 14 days", "its owner's key has not signed the TTL").
+			next("as %s: sealmq mailbox set %s life=TIME", e.Shown.Owner, e.Name)
 	}
 	publish := fmt.Sprintf("as %s: sealmq recv %s", e.Shown.Owner, e.Name)
 	if e.Shown.RecordVersion == 0 {

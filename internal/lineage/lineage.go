@@ -74,6 +74,13 @@ func Verify(b []byte, key [32]byte) (Lineage, error) {
 	return l, nil
 }
 
+// NameOf returns the name that a lineage claims, and verifies nothing.
+func NameOf(b []byte) string {
+	r := codec.NewReader(b)
+	r.U8()
+	return string(r.Bytes8())
+}
+
 // Since returns the steps from a former key to the present one, or nil if it is no former key.
 func (l Lineage) Since(former [32]byte) []Step {
 	if i := slices.IndexFunc(l.Steps, func(s Step) bool { return s.From == former }); i >= 0 {

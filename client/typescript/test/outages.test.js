@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdirSync, readFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { Cluster, counts, edit, next, range, take, until } from './cluster.js'
@@ -46,6 +46,7 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   const cluster = await Cluster.start()
   t.after(() => cluster.end())
   await (await cluster.client('bob')).ensureMailbox('box')
+  await cluster.go('--as bob mailbox set box life=100d')
   await cluster.identity('ann')
   await cluster.go('--as ann send box saved')
   mkdirSync(cluster.path('vault'))
@@ -74,7 +75,11 @@ test('clients go on after a restore that undoes a rekey, with numbers above 2^53
   const restored = once(ann, 'restore')
   await until(() => ann.send('box', 'x', { timeout: 300 }).then(assert.fail, (e) => e.code === 'no_key'))
   assert.equal((await restored)[0].incarnation, ann.incarnation)
+  // A host that lacks the epoch keys leaves the keyring in the cluster for the saved former key.
+  rmSync(cluster.path('c/id/bob/keyring'), { recursive: true })
+  await assert.rejects((await cluster.client('bob')).receive('box'), { code: 'no_key', message: /former key/ })
   assert.deepEqual(await take(bob, 'box'), ['saved'])
+  assert.doesNotMatch(await cluster.go('--as bob mailbox show box'), /has not signed/)
   await ann.send('box', 'after')
   assert.deepEqual(await take(bob, 'box'), ['after'])
 

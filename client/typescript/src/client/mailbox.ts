@@ -1,7 +1,7 @@
 // What a client knows about the mailbox with a name, checked against the pins.
 import { type KeyRecord, parseLife, parseRecord, reasonOf, USUAL_LIFE } from '../envelope/index.js'
 import { hex, Reader } from '../internal/bytes.js'
-import { MINUTE, SECOND } from '../internal/time.js'
+import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
 import { asError, isCode, SealMQError } from './error.js'
@@ -26,6 +26,8 @@ export interface Known {
   /** A newer record than `record` that the client has seen, as after a restore. */
   lost?: Newest
   ttl: number
+  /** A TTL above 14 days that the mailbox is set to, and that another key than the record's has signed. */
+  staleTtl?: number
   /** For how long a message is put aside whose handler has failed: the first time, and at most. */
   backoff: [first: number, most: number]
   /** Where the private keys are: a value of `KEYS`. */
@@ -34,6 +36,21 @@ export interface Known {
   mayReplace: boolean
   /** Set while this identity takes back a mailbox that a restore has given to its former key. */
   reclaims?: boolean
+}
+
+/** For how long after an identity has got a new key the old one still counts: its hosts need time to get it. */
+export const FORMER_FOR = DAY
+
+/** Record and TTL change in two steps, so the key before counts for a while. Sets `staleTtl`. */
+function signedTtl(signed: Buffer, record: KeyRecord, known: Known): number {
+  try {
+    return parseLife(signed, record)
+  } catch (e) {
+    if (signed.length >= 5) known.staleTtl = signed.readUInt32BE(1) * MINUTE
+    const before = known.signer?.former.at(-1)
+    if (!before || Date.now() >= before.replaced + FORMER_FOR) throw e
+    return parseLife(signed, { ...record, owner: { ...record.owner, key: Buffer.from(before.key, 'hex') } })
+  }
 }
 
 export class Mailbox {
@@ -112,7 +129,7 @@ export class Mailbox {
       known.backoff = [r.count(LEASE_MAX) || known.backoff[0], r.count(LEASE_MAX) || known.backoff[1]]
     }
     try {
-      if (life && record) known.ttl = parseLife(life, record)
+      if (life && record) known.ttl = signedTtl(life, record, known)
     } catch (e) {
       this.core.emit(
         'warning',

@@ -143,6 +143,12 @@ export function chooseEpoch({ epochs, notAfter }: KeyRecord, now = Date.now()): 
   return epochs.findLast((e) => e.notBefore <= now) ?? (epochs[0].notBefore <= now + CLOCK_SKEW ? epochs[0] : undefined)
 }
 
+/** Signs a TTL above 14 days, which senders believe from nobody but the owner. */
+export function signLife(owner: Identity, mailboxId: Buffer, life: number): Buffer {
+  const w = new Writer().u8(1).u32(minutes(life))
+  return w.put(owner.sign(pae('sealmq/life/v1', mailboxId, w.done()))).done()
+}
+
 /** Returns the life of messages that the owner of a record has signed. */
 export function parseLife(bytes: Buffer, record: KeyRecord): number {
   return parse(bytes, (r) => {

@@ -47,6 +47,7 @@ export const OPTION = {
   send_item: { life: 1, due: 2 },
   subscribe: { workers: 1 },
   origin: { principal: 1, lineage: 2 },
+  mailbox_set: { life: 1 },
   key_record_publish: { lineage: 2 },
   resolve_reply: { lineage: 3, backoff: 4, life: 5, keys: 6, may_replace: 7 },
 } as const
@@ -55,6 +56,7 @@ export const CLIENT_KNOWS = { paused: 1n } as const
 export const NODE_KNOWS = { life: 16n } as const
 
 /** The setting of a mailbox that says where its private keys are, and its values. */
+export const SETTING_LIFE = 1
 export const SETTING_KEYS = 15
 export const KEYS = { unset: 0, cluster: 1, local: 2 } as const
 

@@ -17,6 +17,15 @@ import {
 /** How often a change is tried while other clients change the keys, too. */
 const CHANGES_MAX = 8
 
+interface Fetched {
+  version: bigint
+  kept: Keyring
+  local: Keyring
+  all: Keyring
+  /** The cluster has a keyring that this identity key does not open. */
+  closed: boolean
+}
+
 export class Copies {
   #last?: { ring: Keyring; incarnation: bigint }
   constructor(readonly box: Mailbox) {}
@@ -62,7 +71,7 @@ export class Copies {
   }
 
   /** Reads both places. Either one is enough, if it has the present keys. */
-  async fetch(known: Known): Promise<{ version: bigint; kept: Keyring; local: Keyring; all: Keyring }> {
+  async fetch(known: Known): Promise<Fetched> {
     const { keyStore, routes, identity, emit } = this.box.core
     const { ref, record } = known
     const { version, keyring } = await routes.ask(known, 'keyring_get', { mailbox: ref })
@@ -93,7 +102,7 @@ export class Copies {
       // On a host that cannot write files, this is the last copy of the keys that were made after the backup.
       all = merged(all, this.#last.ring, record)
     }
-    return { version, kept, local, all }
+    return { version, kept, local, all, closed: unread !== undefined }
   }
 
   async #copy(known: Known, read: Keyring, ring: Keyring): Promise<void> {

@@ -1,8 +1,8 @@
 // Keeps the keys of a mailbox for its receivers. For the owner, one is always in use and the next one is published.
-import { type Epoch, EpochKey, POLICY, signRecord, VALIDITY_MAX } from '../../envelope/index.js'
+import { type Epoch, EpochKey, POLICY, signLife, signRecord, USUAL_LIFE, VALIDITY_MAX } from '../../envelope/index.js'
 import { hex } from '../../internal/bytes.js'
 import { HOUR, SECOND } from '../../internal/time.js'
-import { KEYS, OPTION, SETTING_KEYS } from '../../wire/index.js'
+import { KEYS, OPTION, SETTING_KEYS, SETTING_LIFE } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
@@ -56,7 +56,14 @@ export class Keeper {
       let known = await this.box.resolve()
       let pause = KEEP_EVERY
       if (await this.#tookOver(known)) {
+        await this.#checkNothingIsLost(known)
         known = { ...(await this.#rotate({ ...known, reclaims: true }, policy)), reclaims: false }
+      }
+      try {
+        known = await this.#renewTtl(known)
+      } catch (e) {
+        this.#warn('the TTL of a mailbox cannot be signed again', e)
+        pause = KEEP_AGAIN_AFTER
       }
       try {
         if (this.box.owns(known)) known = await this.#rotate(await this.#choosePlace(known), policy)
@@ -86,6 +93,32 @@ export class Keeper {
     const ring =
       known.keys === KEYS.cluster ? (await this.#copies.fetch({ ...known, reclaims: true })).all : this.keys(known)
     return ring.keys.some((k) => k.former && hex(k.former) === signer.key)
+  }
+
+  /** Taking a mailbox back replaces its keyring, which the saved former key may still have to open. */
+  async #checkNothingIsLost(known: Known): Promise<void> {
+    const { self, routes } = this.box.core
+    if (known.keys !== KEYS.cluster || !self.succeeds(known.signer!.key)) return
+    const { all, closed } = await this.#copies.fetch({ ...known, reclaims: true })
+    if (!closed) return
+    const { waiting } = await routes.ask(known, 'mailbox_show', { name: this.box.name })
+    if (waiting.every((w) => !w.messages || all.keys.some((k) => k.key.number === w.epoch))) return
+    const hint = "With the saved former key in the identity's directory, run: sealmq mailbox reclaim --yes"
+    throw new SealMQError('no_key', 'messages need a former key of this identity', { hint })
+  }
+
+  /** Signs a TTL again that a former key has signed. Only the keyring can confirm it: nodes could name any. */
+  async #renewTtl(known: Known): Promise<Known> {
+    const { staleTtl: ttl = 0, ref } = known
+    if (ttl <= USUAL_LIFE || !this.box.owns(known) || ttl > (await this.#copies.look(known)).life) return known
+    const { routes, identity } = this.box.core
+    await routes.ask(known, 'mailbox_set', {
+      name: this.box.name,
+      id: ref.id,
+      settings: [{ setting: SETTING_LIFE, value: BigInt(ttl) }],
+      options: [{ tag: OPTION.mailbox_set.life, value: signLife(identity, ref.id, ttl) }],
+    })
+    return this.box.resolve()
   }
 
   /** Lets the cluster keep the private keys of a new mailbox, unless somebody has said where they are to be. */
@@ -188,7 +221,8 @@ export class Keeper {
 
   /** If this fails, the next look tries again. */
   async #tidy(known: Known, ring: Keyring): Promise<Known> {
-    const { record, ttl } = known
+    const { record } = known
+    const ttl = known.staleTtl === undefined ? known.ttl : USUAL_LIFE // the keyring notes no former key's word
     if (!record) return known
     try {
       const now = Date.now()

@@ -9,7 +9,7 @@ import {
   ReceiveSession,
 } from '../../envelope/index.js'
 import { hex, isZero, sessionId } from '../../internal/bytes.js'
-import { DAY, MINUTE } from '../../internal/time.js'
+import { MINUTE } from '../../internal/time.js'
 import {
   clearHeader,
   type DeliverItem,
@@ -25,7 +25,7 @@ import {
 import { amended, asError, isCode, lacking, SealMQError, withOutcome } from '../error.js'
 import { Keeper } from '../keys/keeper.js'
 import { findKey } from '../keys/keyring.js'
-import type { Known, Mailbox } from '../mailbox.js'
+import { FORMER_FOR, type Known, type Mailbox } from '../mailbox.js'
 import { Claim, judge, meet, namesake, replaced, type Standing } from '../pins/names.js'
 import { awaitsOwner, sameOwner } from '../pins/newest.js'
 import type { Expected } from '../pins/owners.js'
@@ -36,8 +36,6 @@ import { Held } from './held.js'
 import { askerOf, Message } from './message.js'
 import { nack, type Settler, type Verdict } from './settler.js'
 
-/** For how long after an identity has got a new key messages may still be stored under the old one. */
-const FORMER_FOR = DAY
 /** For how long a message is put aside that another receiver may be able to show. */
 const ASIDE_FOR = MINUTE
 
@@ -256,7 +254,8 @@ export class Inbox {
   #tooLate(m: Message, replacedAt: number, expired: boolean): boolean {
     const stored = m.principal ? m.storedAt : m.sentAt // an import may have stored it anew
     const end = replacedAt + FORMER_FOR
-    return !((stored?.getTime() ?? 0) <= end) || (!expired && Date.now() > end + this.#known.ttl)
+    const ttl = Math.max(this.#known.ttl, this.keeper.keys(this.#known).life) // the setting may have been higher before
+    return !((stored?.getTime() ?? 0) <= end) || (!expired && Date.now() > end + ttl)
   }
 }
 
