@@ -98,6 +98,8 @@ type Testing struct {
 	AtPoint func(group uint16)
 	// Joining, if set, holds the node up when it has connected to the others, before its groups start.
 	Joining func()
+	// Level, if set, is the highest feature level that a new group starts at.
+	Level uint8
 	// Opened, if set, is filled in when the node has opened its journal and stores.
 	Opened *Opened
 }

@@ -178,6 +178,9 @@ func (n *Node) watchNodes(ctx context.Context) {
 // the upgrade. Until then, every node can go back to the version that it ran.
 func (n *Node) raise(reports map[string]report) (waiting bool) {
 	level := commonLevel(reports, len(n.o.Members))
+	if most := n.o.Testing.Level; most > 0 {
+		level = min(level, most)
+	}
 	for _, g := range n.groups() {
 		if g.rules.Level() > 1 {
 			continue

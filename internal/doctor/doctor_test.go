@@ -78,6 +78,7 @@ func TestExplain(t *testing.T) {
 		"lease_limit leased":    {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: LeasedMost}},
 		"receivers_busy leased": {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: 1}},
 		"failing delayed dead":  {Condition: client.Condition{Failures: 3, Delayed: 1, Dead: 1}},
+		"uploads":               {Shown: client.Mailbox{UploadBytes: 1}},
 		"removed":               {Shown: client.Mailbox{Expired: 1}},
 	} {
 		if m.Shown.RecordVersion = 1; ids(Explain(&m)) != want {
