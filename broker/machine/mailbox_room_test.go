@@ -140,3 +140,13 @@ func TestDiscardUploads(t *testing.T) {
 	b.leaves(&UploadDiscard{"ada", boxID(1), []SeqRange{{1, 20}}}, CodeOK, 3)
 	b.holds(2, 0)
 }
+
+// A restore discards the pieces that its backup has no body of.
+func TestUploadThatHasLostAPieceCannotBeFinished(t *testing.T) {
+	b := newPiecesBox(t)
+	b.run(b.upload(1, "abc", 0), b.upload(2, "a", 0), &Discard{boxID(1), []SeqRange{{2, 1}}})
+	if o := b.run(b.upload(1, "abc.", 3))[0]; o.Sends[0].Code != CodePrecondition {
+		t.Fatalf("the message is %v", o.Sends[0].Code)
+	}
+	b.leaves(b.upload(2, "a.", 1), CodeOK, 1)
+}

@@ -1,6 +1,8 @@
 package machine
 
 import (
+	"slices"
+
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -52,11 +54,26 @@ func (m *Mail) discard(c *Discard, o *Outcome) {
 	if mb == nil {
 		return
 	}
+	broken := map[uint64]bool{} // the first pieces of large bodies that lose one
 	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
 		if piece.State == storage.SpanDone {
 			return CodeNotFound
 		}
+		if piece.State == storage.SpanPiece && rows.level >= LevelUploads {
+			broken[p.aside.link.First] = true
+		}
 		mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		return CodeOK
 	})
+	if len(broken) == 0 {
+		return
+	}
+	for _, u := range slices.Clone(mb.uploads(rows)) { // otherwise its sender could finish one that has a hole
+		if !broken[u.first] {
+			continue
+		}
+		if newest := mb.aside.get(rows, u.seq); newest != nil {
+			mb.removePiece(rows, newest)
+		}
+	}
 }
