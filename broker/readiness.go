@@ -21,6 +21,8 @@ func (b *Broker) obstacle(storing bool) string {
 		return "the disk of a node is nearly full"
 	case storing && b.node.Backups().Closed():
 		return "the cluster was restored, and is not open yet"
+	case storing && b.node.TimeState().Ahead > 24*time.Hour: // clients refuse to date messages by it
+		return "the cluster's time is ahead of the clocks of its nodes"
 	}
 	return ""
 }

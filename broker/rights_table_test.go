@@ -81,6 +81,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.CertificateGet{}, everybody},
 
 		{&wire.ClusterStatus{}, onAll(stat)},
+		{&wire.ClockConfirm{}, onAll(admin)},
 		{&wire.UpgradeFinish{Level: 255}, onAll(admin)},
 
 		{&wire.BackupInit{}, operatorsOnly},

@@ -14,6 +14,8 @@ const (
 	HealthNoLeader = "no_leader" // a group has no leader that answers this client, as during an election
 	HealthFull     = "full"      // the disk of a node is nearly full; receiving goes on
 	HealthClosed   = "closed"    // the cluster was restored, and no operator has opened it
+	// HealthTimeAhead means that the cluster's time is so far ahead of its clocks that clients refuse to send.
+	HealthTimeAhead = "time_ahead"
 )
 
 // Stores reports whether the cluster takes messages in all its groups.
@@ -36,6 +38,10 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 		s.Health = HealthFull
 	case s.Backups != nil && s.Backups.Closed:
 		s.Health = HealthClosed
+	case s.TimeAhead > skewMost:
+		s.Health = HealthTimeAhead
+	case s.TimeAhead > 0:
+		s.Health = HealthDegraded
 	}
 }
 

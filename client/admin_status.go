@@ -21,6 +21,10 @@ type Status struct {
 	Backups *Backups // nil if no node says
 	// ClockAhead is how far the clock of this machine is ahead of the cluster's.
 	ClockAhead time.Duration
+	// TimeHeld is a step forward of the cluster's time that is not confirmed yet. Nothing expires or becomes due
+	// because of it. TimeAhead is how far the cluster's time is ahead of the clocks of its nodes, if that is more than
+	// 5 minutes. [Client.ConfirmClock] ends both.
+	TimeHeld, TimeAhead time.Duration
 }
 
 // NodeStatus is the state of a node.
@@ -204,6 +208,10 @@ func (s *Status) mergeGroups(answers []*wire.ClusterStatusReply) {
 			}
 			if g.Leader != "" && g.Term >= into.Term {
 				into.Leader = g.Leader
+			}
+			if held, ahead := g.Time(); g.Leader == a.Node { // others may be behind, or have a clock of their own
+				s.TimeHeld = max(s.TimeHeld, time.Duration(held)*time.Millisecond)
+				s.TimeAhead = max(s.TimeAhead, time.Duration(ahead)*time.Millisecond)
 			}
 			into.Term, into.Commit = max(into.Term, g.Term), max(into.Commit, g.Commit)
 			into.Level = max(into.Level, int(g.Level()), levelUnsaid)

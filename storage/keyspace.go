@@ -13,6 +13,7 @@ const (
 	tableLevels     = 0x03
 	tableRestored   = 0x04
 	tablePoint      = 0x05
+	tableClock      = 0x06
 	tableName       = 0x10
 	tableID         = 0x11
 	tableOwner      = 0x12

@@ -13,6 +13,7 @@ type Deadline struct {
 	First    uint64
 	Count    uint32
 	AtMillis int64
+	Leased   bool // otherwise they are delayed
 }
 
 // Deadlines calls fn with the deadlines of the group. Of the messages aside of a mailbox, it has only the earliest
@@ -71,6 +72,7 @@ func (r Reader) asideDeadlines(number uint64, s *MailboxState, upTo int64, fn fu
 		var failed error
 		err := r.AsideKeys(number, AsideKey{Order: in.order}, AsideKey{Order: in.order + 1}, func(k AsideKey) error {
 			d := Deadline{Mailbox: number, First: k.Seq, Count: 1, AtMillis: int64(k.By)}
+			d.Leased = in.order == AsideLeased
 			if failed = fn(d); failed != nil || d.AtMillis > upTo {
 				return ErrStop
 			}
@@ -88,7 +90,7 @@ func deadlinesOf(number, page uint64, p *Page, fn func(Deadline) error) error {
 		h := Deadline{Mailbox: number, First: page*PageSeqs + uint64(s.First), Count: uint32(s.Last-s.First) + 1}
 		switch s.State {
 		case SpanLeased:
-			h.AtMillis = p.Leases[s.Ref].DeadlineMillis
+			h.AtMillis, h.Leased = p.Leases[s.Ref].DeadlineMillis, true
 		case SpanDelayed:
 			h.AtMillis = s.Due
 		default:

@@ -63,7 +63,8 @@ const (
 const leastAddress = 1 + 1 + 1 + 16
 
 // appendAddresses appends the addresses of messages with consecutive sequence numbers. Later messages never came in
-// earlier entries, so index, term and time never decrease, and only their differences are written.
+// earlier entries, so index and term never decrease, and only their differences are written. So is that of the time,
+// which wraps around where the time was set back.
 func appendAddresses(dst []byte, addresses []Address) []byte {
 	dst = codec.AppendUvarint(dst, uint64(len(addresses)))
 	var last Address
@@ -129,7 +130,7 @@ func readAddresses(r *codec.Reader, limit int) []Address {
 			a.NotAfterMinutes = r.U32()
 		}
 		if flags&^addressFlags != 0 || (flags&addressEntry != 0) != (a.Index > last.Index) ||
-			a.Term < last.Term || a.StoredMillis < last.StoredMillis ||
+			a.Term < last.Term || a.StoredMillis < 0 ||
 			(flags&addressEpoch != 0) != (a.Epoch != last.Epoch) ||
 			(flags&addressNotAfter != 0) != (a.NotAfterMinutes != last.NotAfterMinutes) {
 			r.Fail(errValue)

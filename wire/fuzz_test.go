@@ -113,6 +113,7 @@ func FuzzSlotMap(f *testing.F)             { fuzzMessage(f, TypeSlotMap) }
 func FuzzSlotMapReply(f *testing.F)        { fuzzMessage(f, TypeSlotMapReply) }
 func FuzzClusterStatus(f *testing.F)       { fuzzMessage(f, TypeClusterStatus) }
 func FuzzClusterStatusReply(f *testing.F)  { fuzzMessage(f, TypeClusterStatusReply) }
+func FuzzClockConfirm(f *testing.F)        { fuzzMessage(f, TypeClockConfirm) }
 func FuzzUpgradeFinish(f *testing.F)       { fuzzMessage(f, TypeUpgradeFinish) }
 func FuzzBackupInit(f *testing.F)          { fuzzMessage(f, TypeBackupInit) }
 func FuzzBackupSchedule(f *testing.F)      { fuzzMessage(f, TypeBackupSchedule) }

@@ -110,6 +110,7 @@ const (
 	TypeSlotMapReply       Type = 97
 	TypeClusterStatus      Type = 98
 	TypeClusterStatusReply Type = 99
+	TypeClockConfirm       Type = 200
 	TypeUpgradeFinish      Type = 100
 	TypeBackupInit         Type = 101
 	TypeBackupSchedule     Type = 102
@@ -271,6 +272,7 @@ var types = [...]typeInfo{
 	TypeSlotMapReply:       message[SlotMapReply]("slot_map_reply", fromServer),
 	TypeClusterStatus:      message[ClusterStatus]("cluster_status", fromClient),
 	TypeClusterStatusReply: message[ClusterStatusReply]("cluster_status_reply", fromServer),
+	TypeClockConfirm:       message[ClockConfirm]("clock_confirm", fromClient),
 	TypeUpgradeFinish:      message[UpgradeFinish]("upgrade_finish", fromClient),
 	TypeBackupInit:         message[BackupInit]("backup_init", fromClient),
 	TypeBackupSchedule:     message[BackupSchedule]("backup_schedule", fromClient),

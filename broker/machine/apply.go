@@ -44,6 +44,7 @@ type base struct {
 
 	applied    atomic.Pointer[Applied]
 	timeMillis atomic.Int64
+	shownClock atomic.Pointer[storage.Clock]
 }
 
 // rules is what a machine adds to base.
@@ -54,6 +55,8 @@ type rules interface {
 	prefetch(commands []byte, i, count int)
 	// timeMoved is called after replicated time has advanced; from is the old time.
 	timeMoved(from int64)
+	// timeSetBack is called after it was set back. Deadlines from fromMillis on were set by the time that it has left.
+	timeSetBack(byMillis, fromMillis int64)
 	// mayHold reports whether what was applied since the last write may stay in memory for now.
 	mayHold() bool
 	// write puts the changes that are only in memory into the batch. written is called after the batch was committed.
@@ -70,6 +73,9 @@ func openBase(stores *storage.Stores, group uint16) (*base, error) {
 	if b.inState, b.inKeys, b.now, err = stores.Applied(group); err != nil {
 		return nil, fmt.Errorf("reading what group %d has applied: %w", group, err)
 	}
+	if b.clock, err = b.reader.Clock(); err != nil {
+		return nil, fmt.Errorf("reading the clock of group %d: %w", group, err)
+	}
 	b.publish()
 	if err := b.readLevels(); err != nil {
 		return nil, fmt.Errorf("reading the feature level of group %d: %w", group, err)
@@ -84,7 +90,7 @@ func openBase(stores *storage.Stores, group uint16) (*base, error) {
 // may be called from any goroutine.
 func (b *base) Applied() Applied { return *b.applied.Load() }
 
-// TimeMillis returns the replicated time. A leader never stamps an entry with an earlier one.
+// TimeMillis returns the replicated time. Only [SetTime] makes it go back.
 func (b *base) TimeMillis() int64 { return b.timeMillis.Load() }
 
 func (b *base) publish() {
@@ -94,6 +100,9 @@ func (b *base) publish() {
 	}
 	b.applied.Store(&lower)
 	b.timeMillis.Store(b.now)
+	if shown := b.shownClock.Load(); shown == nil || *shown != b.clock {
+		b.shownClock.Store(new(b.clock))
+	}
 }
 
 func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules) ([][]Outcome, error) {
@@ -243,6 +252,10 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		case kind == KindRaise && toState:
 			if c := new(Raise); b.decode(c, r, o) {
 				b.raise(c)
+			}
+		case kind == KindSetTime && toState:
+			if c := new(SetTime); b.decode(c, r, o) {
+				b.setTime(c, rules)
 			}
 		case kind == KindChecksum:
 			if b.decode(new(Checksum), r, o) && toState && toKeys {

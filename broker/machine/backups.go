@@ -78,7 +78,7 @@ func (b *base) point(c *Point, inBoth bool) {
 		return
 	}
 	var before [16]byte
-	binary.BigEndian.PutUint64(before[:], uint64(max(b.now-pointMillis, 0)))
+	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmed()-pointMillis, 0)))
 	b.batch.PutPoint(c.ID, before)
 	b.alone = true
 	if inBoth {

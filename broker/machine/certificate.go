@@ -50,7 +50,7 @@ func (c *Control) publishRenewals() {
 
 func (c *Control) certificatePut(cmd *CertificatePut, o *Outcome) {
 	for key, row := range c.certificates {
-		if row.UntilMillis <= c.now {
+		if row.UntilMillis <= c.confirmed() {
 			delete(c.certificates, key)
 			c.batch.DeleteCertificate(key)
 			c.renewed = true

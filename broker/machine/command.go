@@ -32,6 +32,7 @@ const (
 	KindTick             Kind = 27
 	KindSendWithRules    Kind = 28
 	KindRaise            Kind = 30
+	KindSetTime          Kind = 100
 	KindChecksum         Kind = 31
 	KindMove             Kind = 32
 	KindFanout           Kind = 33

@@ -36,6 +36,6 @@ func (c *Extend) decode(r *codec.Reader, n *names) {
 
 func (m *Mail) extend(c *Extend, o *Outcome) {
 	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c)
+		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c, m.now+mb.leaseMillis(c.LeaseMillis))
 	}
 }

@@ -56,7 +56,7 @@ func (r mailboxRows) keepHeader(sender [16]byte, item *SessionItem, next uint64)
 // dropHeaders looks at the session headers that are due for it, and deletes those that no message needs. It reports
 // whether it has looked at all of them. Otherwise it stops after about budget of them.
 func (m *Mail) dropHeaders(budget int) bool {
-	now := uint32(m.now / minuteMillis)
+	now := uint32(m.confirmed() / minuteMillis)
 	due := m.dueLooks(now, budget)
 	for i, l := range due {
 		if i == budget || m.err != nil {
@@ -91,15 +91,15 @@ func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
 	return inLine || mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
 }
 
-// dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those that a
-// message still needs, as if they had been put now: a dead message may outlive the day of its header. It reports
+// dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those
+// that a message still needs, as if they had been put now: a dead message may outlive the day of its header. It reports
 // whether it has dealt with all of them. Otherwise it stops after budget of them.
 func (m *Mail) dropSessionDays(budget int) bool {
 	days := uint32(storage.SessionDays)
 	if m.level >= LevelHeadersByNeed {
 		days-- // readers find the headers in both places while they move
 	}
-	today := storage.SessionDay(m.now)
+	today := storage.SessionDay(m.confirmed())
 	over := today - min(today, days)
 	if over <= m.group.SessionDay {
 		return true
@@ -114,7 +114,7 @@ func (m *Mail) dropSessionDays(budget int) bool {
 
 // keepNeeded goes through budget of the session headers that were put before a day.
 func (m *Mail) keepNeeded(day uint32, budget int) (all bool) {
-	now := uint32(m.now / minuteMillis)
+	now := uint32(m.confirmed() / minuteMillis)
 	all = true
 	m.failed(m.reader.DaySessions(m.headers.moved, day, func(at storage.DaySession, s *storage.Session) error {
 		if budget--; budget < 0 {

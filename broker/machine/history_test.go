@@ -172,6 +172,11 @@ func (h *history) run(t *testing.T, td *datadriven.TestData) string {
 		}
 		h.log.now += d.Milliseconds()
 		return ""
+	case "set-time":
+		h.log.now += a.millis("by", "")
+		h.log.index++
+		set := SetTime{h.log.now, td.HasArg("confirmed")}
+		return h.apply(Entry{Index: h.log.index, Term: 1, Data: set.Append(AppendEntryHeader(nil, 0, 1))})
 	case "restart":
 		return h.restart(td)
 	case "state":

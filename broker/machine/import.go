@@ -223,7 +223,7 @@ func (s *sending) bringState(it *ImportItem, seq uint64) {
 	switch {
 	case it.Dead != 0:
 		to.State, to.Reason = storage.SpanDead, it.Dead
-	case it.DueMillis > rows.now:
+	case it.DueMillis > rows.confirmed():
 		to.State, to.Due = storage.SpanDelayed, it.DueMillis
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due

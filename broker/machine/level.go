@@ -43,6 +43,8 @@ const (
 	LevelWholeSend   = 4 // only a message that is stored drops others
 
 	LevelBlame = 4 // a lease that runs out is a failure only of a message that was handled alone
+
+	LevelSetTime = 4 // a large step of time is held until it is confirmed, and time can be set back
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -75,6 +77,8 @@ var kindLevels = [256]uint8{
 
 	KindExtendAlone: LevelBlame,
 	KindLeaseBlame:  LevelBlame,
+
+	KindSetTime: LevelSetTime,
 }
 
 // ErrLevel means that the group has been raised to a level that this program does not know. The program would refuse

@@ -278,7 +278,7 @@ func (m *Mail) timeMoved(from int64) {
 		m.batch.PutRestored(&m.restored)
 		return
 	}
-	from -= m.restored.ClosedMillis
+	from += m.idMillis() - m.now
 	if today := storage.SessionDay(m.idMillis()); today != storage.SessionDay(from) {
 		m.batch.DropKeptIDs(today)
 	}

@@ -14,7 +14,7 @@ func bucketOf(notAfterMinutes uint32) uint32 { return notAfterMinutes / bucketMi
 
 // bucketEnded reports whether the bucket that a not-after is in has ended.
 func (t *transaction) bucketEnded(notAfterMinutes uint32) bool {
-	return int64(bucketOf(notAfterMinutes)+1)*bucketMinutes*minuteMillis <= t.now
+	return int64(bucketOf(notAfterMinutes)+1)*bucketMinutes*minuteMillis <= t.confirmed()
 }
 
 // dueBucket is the bucket that a mailbox has open, with the numbers of its first and last message. bucket is 0 if none

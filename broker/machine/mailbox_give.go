@@ -60,7 +60,7 @@ func (g *giving) repeated() (first *lease) {
 		if first != nil && bytes.Compare(have.id[:], first.id[:]) >= 0 {
 			continue
 		}
-		if g.mailbox.earliest(g.rows, have) > g.rows.now {
+		if g.rows.clock.LeaseEnd(g.mailbox.earliest(g.rows, have)) > g.rows.now {
 			first = have
 		}
 	}

@@ -89,7 +89,8 @@ func (s *sessions) usable(rows mailboxRows, id, sender [16]byte) Code {
 func (s *sessions) get(rows mailboxRows, id [16]byte) (session, bool) {
 	today := storage.SessionDay(rows.now)
 	if have, ok := s.find(id); ok {
-		return have, have.day+1 >= today
+		// After the time was set back, the cache must not find what the store would not.
+		return have, have.day == always || have.day+1 >= today && have.day <= today && have.day >= rows.group.SessionDay
 	}
 	if row, ok := rows.header(id); ok {
 		have := session{always, row.Sender, row.NotAfterMinutes}

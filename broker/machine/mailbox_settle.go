@@ -38,7 +38,7 @@ func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Sp
 	to.State, to.Ref, to.Due = storage.SpanReturned, 0, 0
 	if (f.failed || f.badSeal) && rows.level >= LevelAside {
 		to.LastFailed = uint32(rows.now / 1000)
-		to.FirstFailed = cmp.Or(to.FirstFailed, to.LastFailed)
+		to.FirstFailed = min(cmp.Or(to.FirstFailed, to.LastFailed), to.LastFailed) // the time may have been set back
 	}
 	if f.dueMillis > 0 {
 		to.State, to.Due = storage.SpanDelayed, f.dueMillis
@@ -92,8 +92,7 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 }
 
 // extend moves the deadline of those messages in ranges that a lease holds.
-func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, c *Extend) {
-	deadlineMillis := rows.now + mb.leaseMillis(c.LeaseMillis)
+func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, c *Extend, deadlineMillis int64) {
 	mb.change(rows, o, c.Ranges, CodeLeaseLost, func(p *page, piece storage.Span) Code {
 		if !by.holds(p, piece) {
 			return CodeLeaseLost
@@ -117,8 +116,9 @@ func (mb *mailbox) extend(rows mailboxRows, o *Outcome, by holder, c *Extend) {
 func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 	var lost lostReceivers
 	mb.change(rows, o, ranges, CodeNotDue, func(p *page, piece storage.Span) Code {
-		leased := piece.State == storage.SpanLeased && p.Leases[piece.Ref].DeadlineMillis <= rows.now
-		delayed := piece.State == storage.SpanDelayed && piece.Due <= rows.now
+		leased := piece.State == storage.SpanLeased &&
+			rows.clock.LeaseEnd(p.Leases[piece.Ref].DeadlineMillis) <= rows.now
+		delayed := piece.State == storage.SpanDelayed && piece.Due <= rows.confirmed()
 		if !leased && !delayed {
 			return CodeNotDue
 		}

@@ -182,7 +182,7 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 	} else {
 		s.producer.add(it.Counter, seq)
 	}
-	if it.DueMillis > s.rows.now {
+	if it.DueMillis > s.rows.confirmed() {
 		s.delay(it, seq)
 	}
 	return seq

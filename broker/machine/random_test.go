@@ -863,6 +863,8 @@ func newCommand(k Kind) command {
 		return &BackupsPut{}
 	case KindErase:
 		return &Erase{}
+	case KindSetTime:
+		return &SetTime{}
 	case KindOpen:
 		return &Open{}
 	case KindKeyDelete:

@@ -53,7 +53,7 @@ type expiryRow struct {
 // budget messages and mailboxes. If it stops within a bucket, the bucket's row says what is left.
 func (m *Mail) expireDue(budget int) bool {
 	g := &m.group
-	now := uint32(m.now / (bucketMinutes * minuteMillis))
+	now := uint32(m.confirmed() / (bucketMinutes * minuteMillis))
 	rows := m.dueRows(expiryKey{g.ExpiryBucket, g.ExpiryMailbox}, now, budget)
 	for _, row := range rows {
 		if m.err != nil {

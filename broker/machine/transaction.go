@@ -13,6 +13,7 @@ type transaction struct {
 	offset      uint32 // in that entry, where the fields of the command begin
 	level       uint8  // the feature level of the group at that entry
 	restored    storage.Restored
+	clock       storage.Clock
 
 	wantOutcomes bool // somebody will read them
 
@@ -37,10 +38,17 @@ func dedupWindow(now int64) uint32 { return uint32(now / dedupWindowMillis) }
 // window returns the current dedup window.
 func (t *transaction) window() uint32 { return dedupWindow(t.idMillis()) }
 
-// idMillis returns the time that remembered ids go by. It stands still while the group is closed: see [Restored].
-func (t *transaction) idMillis() int64 { return t.now - t.restored.ClosedMillis }
+// idMillis returns the time that remembered ids go by. It stands still while the group is closed, and takes no
+// steps: see [Restored] and [SetTime].
+func (t *transaction) idMillis() int64 {
+	return t.now - t.restored.ClosedMillis - t.clock.SteppedMillis
+}
+
+// confirmed returns the time by which things expire, become due and are deleted. It is earlier than now only while a
+// step is held: see [SetTime].
+func (t *transaction) confirmed() int64 { return t.clock.Confirmed(t.now) }
 
 // past reports whether a not-after has passed.
 func (t *transaction) past(notAfterMinutes uint32) bool {
-	return int64(notAfterMinutes)*minuteMillis <= t.now
+	return int64(notAfterMinutes)*minuteMillis <= t.confirmed()
 }

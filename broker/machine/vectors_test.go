@@ -75,6 +75,7 @@ func samples() []command {
 		&Expire{id16(1), []SeqRange{{1, 65_536}}},
 		&Tick{},
 		&Raise{2},
+		&SetTime{1_800_000_000_000, true},
 		&Checksum{},
 		&Discard{id16(1), []SeqRange{{7, 2}}},
 		&Restored{},

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/rig"
 )
 
@@ -18,11 +19,13 @@ const (
 	// disputedFor is how many Raft timeouts a node waits before it may lead all the same, if it knows the clocks of a
 	// majority and they do not agree.
 	disputedFor = 5
+	// confirmAfter is how long all clocks must have agreed before a step of the time counts as confirmed.
+	confirmAfter = 5 * time.Minute
 )
 
 // clock gives commands their time. It runs at the rate of the monotonic clock, and is slewed towards the wall clock. So
-// if the wall clock is set while the process runs, this clock follows slowly, and leases do not all end at once. It
-// goes back only if the clocks of other nodes say that it was wrong.
+// if the wall clock is set while the process runs, this clock follows slowly, and leases do not all end at once. It is
+// set at once only if the clocks of most nodes say that it was wrong.
 type clock struct {
 	monotonic func() time.Duration // time since some fixed moment
 	wall      func() time.Time
@@ -32,8 +35,13 @@ type clock struct {
 	at   time.Duration // monotonic time at the last reading
 	time int64         // what the clock showed then, in unix ns
 	off  time.Duration // how far the wall clock is behind the time that this clock goes by
+	// agreed says that all clocks that this node hears agree, and have since the monotonic time agreedAt.
+	agreed   bool
+	agreedAt time.Duration
 
-	compared atomic.Bool // compared with the clocks of other nodes, if there are any
+	confirmAfter time.Duration
+	backed       bool        // the clocks of a majority agree with the time that this one goes by; watchNodes' own
+	compared     atomic.Bool // compared with the clocks of other nodes, if there are any
 }
 
 func newClock(wall func() time.Time, r *rig.Rig) *clock {
@@ -73,8 +81,35 @@ func (c *clock) correct(off time.Duration) {
 	corrects := off != 0 || c.off != 0
 	c.off = off
 	if right := c.wall().UnixNano() + int64(off); corrects && time.Duration(right-c.time).Abs() > clockTolerance {
-		c.at, c.time = c.monotonic(), right
+		c.at, c.time, c.agreed = c.monotonic(), right, false
 	}
+}
+
+// step sets the clock at once if the time that it goes by is so far away that slewing would take most of an hour.
+func (c *clock) step() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	right := c.wall().UnixNano() + int64(c.off)
+	if at := c.monotonic(); time.Duration(right-c.time-int64(at-c.at)).Abs().Milliseconds() > machine.MaxStepMillis {
+		c.at, c.time, c.agreedAt = at, right, at
+	}
+}
+
+// noteAgreement notes whether all clocks that this node hears agree.
+func (c *clock) noteAgreement(agreed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if agreed && !c.agreed {
+		c.agreedAt = c.monotonic()
+	}
+	c.agreed = agreed
+}
+
+// trusted reports whether the clocks have agreed for long enough to confirm a step.
+func (c *clock) trusted() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.agreed && c.monotonic()-c.agreedAt >= c.confirmAfter
 }
 
 // beyond returns the time for a group whose replicated time is ahead of the clock, because the clock of an earlier
@@ -133,8 +168,22 @@ func (n *Node) compareClocks(reports map[string]report) {
 			agreeing++
 		}
 	}
-	if len(all) == members || agreeing > members/2 ||
+	n.clock.backed = agreeing > members/2
+	n.clock.noteAgreement(n.clock.backed && agreeing == len(all))
+	if len(all) == members || n.clock.backed ||
 		len(all) > members/2 && n.clock.monotonic() > disputedFor*n.o.RaftTimeout {
 		n.clock.compared.Store(true)
+	}
+}
+
+// followClocks makes this node, and the groups that it leads, follow clocks that were set. Until every group can hold a
+// step, the node only slews its clock: that is all that protects messages from a wall clock that leaps.
+func (n *Node) followClocks() {
+	groups := n.groups()
+	if n.clock.backed && !slices.ContainsFunc(groups, func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
+		n.clock.step()
+	}
+	for _, g := range groups {
+		g.followClock()
 	}
 }

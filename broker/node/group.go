@@ -17,6 +17,7 @@ type rules interface {
 	Apply(entries []machine.Entry, config *machine.Applied, outcomes bool) ([][]machine.Outcome, error)
 	Applied() machine.Applied
 	TimeMillis() int64
+	Clock() *storage.Clock
 	Level() uint8
 	OnChecksum(func(index uint64, rows storage.Reader, done io.Closer))
 	OnPoint(func(point [16]byte, rows storage.Reader, done io.Closer))
@@ -30,7 +31,7 @@ type Group struct {
 	rows     storage.Reader
 	log      *raftlog.Group
 	proposer *proposer
-	ahead    ahead
+	time     *groupTime
 	cutting  sync.Mutex
 	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
 	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
@@ -56,7 +57,7 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 	g.log = log
 	g.proposer = newProposer(proposerOptions{
 		propose: func(data []byte) proposal { return log.Propose(data) }, asked: &g.asked,
-		control: g.node.controlIndex, now: g.NowMillis, commit: g.node.metrics.commit,
+		control: g.node.controlIndex, stamp: g.time.stamp, commit: g.node.metrics.commit,
 		limitBytes: max(int(g.node.o.Memory.Proposals), entryClosesAt), // never less than one full entry
 	})
 	close(g.ready)
@@ -82,13 +83,7 @@ func (g *Group) Rows() storage.Reader { return g.rows }
 
 // NowMillis returns the time for a new entry: this node's time, but never an earlier one than that of the last entry
 // that was applied.
-func (g *Group) NowMillis() int64 {
-	now, applied := g.node.clock.now(), g.rules.TimeMillis()
-	if now >= applied {
-		return now
-	}
-	return g.node.clock.beyond(&g.ahead, applied)
-}
+func (g *Group) NowMillis() int64 { return g.time.now() }
 
 // TimeMillis returns the replicated time: that of the last entry that was applied here.
 func (g *Group) TimeMillis() int64 { return g.rules.TimeMillis() }

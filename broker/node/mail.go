@@ -43,7 +43,7 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 		return nil, err
 	}
 	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
-	g.headers = newHeaderSealer(g.rows)
+	g.headers, g.time.changed = newHeaderSealer(g.rows), g.timeChanged
 	if g.relocatedBytes, err = n.stores.RelocatedBytes(id); err == nil {
 		g.missing.Missing, err = n.stores.Missing(id)
 	}
@@ -64,8 +64,17 @@ func (g *Mail) follow(s raftlog.LeaderState) {
 	}
 }
 
-// Follow calls f now, and whenever this node may have begun or ceased to lead the group, until stop is called. Calls do
-// not overlap. The last one comes from stop, and says that this node does not lead.
+// timeChanged has a leader begin anew, because the deadlines that it knows may have moved.
+func (g *Mail) timeChanged() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.follower != nil && g.leading {
+		g.follower(true)
+	}
+}
+
+// Follow calls f now, and whenever this node may have begun or ceased to lead the group, or leads it at another time,
+// until stop is called. Calls do not overlap. The last one comes from stop, and says that this node does not lead.
 func (g *Mail) Follow(f func(leading bool)) (stop func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -121,7 +130,8 @@ const (
 	// tickEvery is how often the leader proposes a tick, which moves the group's time if nothing else does, and removes
 	// expired messages.
 	tickEvery = 30 * time.Second
-	// tickLook is how soon a new leader proposes its first tick.
+	// tickLook is how soon a node that takes over as the leader proposes its first tick. After its own start it waits
+	// for tickEvery, in which a clock that is not set yet may become right.
 	tickLook = time.Second
 )
 
@@ -158,7 +168,7 @@ const deadWarning = 24 * time.Hour
 // countDead counts the dead messages of the group for the metrics. On the leader, it warns of those that are removed
 // soon.
 func (g *Mail) countDead(rows storage.Reader) error {
-	dead, err := rows.CountDead(uint32(g.NowMillis()/60_000) + uint32(deadWarning/time.Minute))
+	dead, err := rows.CountDead(uint32(g.Clock().Confirmed(g.NowMillis())/60_000) + uint32(deadWarning/time.Minute))
 	if err != nil {
 		return err
 	}
@@ -191,7 +201,7 @@ func (g *Mail) SealHeader(mailbox, session [16]byte, header []byte) ([]byte, err
 
 // Headers returns the headers of sessions of a mailbox, by id. It leaves out those that no longer exist.
 func (g *Mail) Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error) {
-	return g.headers.fetch(mb, sessions, g.TimeMillis())
+	return g.headers.fetch(mb, sessions, g.Clock().Confirmed(g.TimeMillis()))
 }
 
 // ForgetKey drops the key of a deleted mailbox from memory.

@@ -65,6 +65,10 @@ func (n *Node) observe() {
 		})
 	m.gauge(nil, "clock_offset_seconds", "What this node's clock is ahead of the median of all nodes', if it is much.",
 		func() float64 { return -n.clock.offset().Seconds() })
+	m.gauge(nil, "time_held_seconds", "Step forward of the cluster's time that is not confirmed.",
+		func() float64 { return n.TimeState().Held.Seconds() })
+	m.gauge(nil, "time_ahead_seconds", "What the cluster's time is ahead of the nodes' clocks, if it is much.",
+		func() float64 { return n.TimeState().Ahead.Seconds() })
 	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
 	m.gauge(nil, "erasures_pending", "Erased mailboxes whose keys are not off this node's disk yet.", func() float64 {

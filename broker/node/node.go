@@ -12,8 +12,8 @@
 //   - restart.go: whether the others can do without this node for a moment
 //   - audit.go: how acts and changes of members get into the audit log
 //   - mail.go, session_headers.go, keyed_ids.go: a mail group
-//   - clock.go, report.go, leadership.go, peer_keys.go: time, what nodes tell each other, which node leads, and by what
-//     keys they know each other
+//   - clock.go, group_time.go, report.go, leadership.go, peer_keys.go: time, what nodes tell each other, which node
+//     leads, and by what keys they know each other
 //   - bodies.go, body_check.go, relocate.go, relocate_copy.go: where bodies are, and the size of the journal
 //   - disk_space.go, flush.go, erase.go: how full the disks are, when the stores are flushed, and destroyed keys
 //   - disk_trend.go, alike.go: how fast the disk fills, and settings that differ between nodes

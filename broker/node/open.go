@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,6 +61,7 @@ func Open(o Options) (*Node, error) {
 		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics),
 		alike: alike{own: digestsOf(o.Alike), differing: map[string][]string{}},
 	}
+	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)
 	var err error
 	if n.dir, err = openDataDir(&n.o); err != nil {
 		return nil, err
@@ -201,7 +203,8 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		}
 		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
 	})
-	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id)}
+	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id),
+		time: &groupTime{clock: n.clock, rules: rules, seen: rules.Clock()}}
 }
 
 // keepUp starts the work that goes on in the background.

@@ -85,7 +85,7 @@ type Memory struct {
 type Testing struct {
 	Wall func() time.Time // the wall clock
 	// Tests shorten these times.
-	ChecksumEvery, TickEvery, LeadAfter, TrendEvery, SegmentAge, PointPatience, IdleAfter time.Duration
+	ChecksumEvery, TickEvery, LeadAfter, TrendEvery, SegmentAge, PointPatience, IdleAfter, ConfirmAfter time.Duration
 	// LosesBody makes the other nodes withhold the bodies of entries for which it returns true. LosesPage does the same
 	// with the answer to a question for a page of a seed, which is then lost on its way here.
 	LosesBody func(index uint64) bool

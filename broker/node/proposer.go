@@ -54,9 +54,10 @@ type proposal interface {
 }
 
 type proposerOptions struct {
-	propose    func(data []byte) proposal
-	control    func() uint64 // applied index of the control group, stamped into every entry
-	now        func() int64  // unix ms, stamped into every entry
+	propose func(data []byte) proposal
+	control func() uint64 // applied index of the control group, stamped into every entry
+	// stamp returns the time for an entry, in unix ms, and a command that the entry must begin with, or nil.
+	stamp      func() (int64, *machine.SetTime)
 	asked      *atomic.Int64 // entries on their way: while there are any, the replica works out outcomes
 	commit     prometheus.Observer
 	limitBytes int // bytes of the group that may be on their way; twice as many with relief
@@ -90,10 +91,14 @@ var entryMemory = sync.Pool{New: func() any { return new([]byte) }}
 // spareEntries are complete, and keep their room for completions.
 var spareEntries = sync.Pool{New: func() any { return new(openEntry) }}
 
-func newEntry(now int64, control uint64) *openEntry {
+func (p *proposer) newEntry() *openEntry {
+	now, set := p.stamp()
 	e := spareEntries.Get().(*openEntry)
 	e.memory = entryMemory.Get().(*[]byte)
-	e.data = machine.AppendEntryHeader((*e.memory)[:0], now, control)
+	e.data = machine.AppendEntryHeader((*e.memory)[:0], now, p.control())
+	if set != nil {
+		e.data, e.waiting = set.Append(e.data), append(e.waiting, Nobody{})
+	}
 	return e
 }
 
@@ -181,7 +186,7 @@ func (p *proposer) addLocked(commands ...Command) error {
 		if n := len(p.queue); n > 0 && len(p.queue[n-1].data) < entryClosesAt {
 			e = p.queue[n-1]
 		} else {
-			e = newEntry(p.now(), p.control())
+			e = p.newEntry()
 			p.bytes += len(e.data)
 			p.queue = append(p.queue, e)
 		}

@@ -68,7 +68,7 @@ func (l *fakeLog) len() int {
 
 func (l *fakeLog) proposer(limit int) *proposer {
 	return newProposer(proposerOptions{
-		propose: l.propose, control: func() uint64 { return 7 }, now: func() int64 { return 1 },
+		propose: l.propose, control: func() uint64 { return 7 }, stamp: stampOne,
 		asked:  new(atomic.Int64),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: limit,
 	})
@@ -302,7 +302,7 @@ func TestProposerKeepsTogether(t *testing.T) {
 			close(answered.done)
 			return answered
 		},
-		control: func() uint64 { return 7 }, now: func() int64 { return 1 }, asked: new(atomic.Int64),
+		control: func() uint64 { return 7 }, stamp: stampOne, asked: new(atomic.Int64),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
 	})
 	var adding sync.WaitGroup
@@ -325,3 +325,5 @@ func TestProposerKeepsTogether(t *testing.T) {
 		}
 	}
 }
+
+func stampOne() (int64, *machine.SetTime) { return 1, nil }

@@ -156,6 +156,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 	for {
 		reports := n.reports()
 		n.compareClocks(reports)
+		n.followClocks()
 		every := reportLook
 		if raising := n.raise(reports); !n.clock.compared.Load() || raising && time.Since(began) < silentAfter {
 			every = firstLooks

@@ -9,8 +9,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// catchUp returns true once the group has done all that is due, and false if this node does not lead it. Only a test
-// cluster whose clock was moved waits for that.
+// catchUp returns true once the group has done all that is due, and false if this node does not lead it. An operator
+// who confirms the time waits for that, and so does a test cluster whose clock was moved.
 func (g *mailGroup) catchUp(ctx context.Context) bool {
 	for now := g.NowMillis(); g.MustLead() == nil && g.WriteOut() == nil && ctx.Err() == nil; {
 		if g.hasDeadlineBy(now) {
@@ -30,7 +30,7 @@ func (g *mailGroup) catchUp(ctx context.Context) bool {
 
 func (g *mailGroup) hasDeadlineBy(nowMillis int64) (has bool) {
 	g.Rows().Deadlines(func(h storage.Deadline) error {
-		if h.AtMillis <= nowMillis && !has {
+		if g.Clock().Reached(h) <= nowMillis && !has {
 			_, err := g.Rows().Mailbox(h.Mailbox)
 			has = err == nil
 		}

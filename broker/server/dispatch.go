@@ -175,6 +175,8 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleMailboxExplain(request, payload)
 	case wire.TypeMailboxSurvey:
 		return c.handleMailboxSurvey(request, payload)
+	case wire.TypeClockConfirm:
+		return c.handleClockConfirm(request, payload)
 	case wire.TypeUpgradeFinish:
 		return c.handleUpgradeFinish(request, payload)
 	case wire.TypeBackupInit, wire.TypeBackupSchedule, wire.TypeBackupCreate, wire.TypeBackupCancel,

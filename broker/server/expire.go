@@ -62,10 +62,12 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 	}
 	command := machine.Expire{Mailbox: id}
 	done := &expireDone{group: g, mailbox: id}
-	messages := 0
+	messages, clock := 0, g.Clock()
 	err = g.Rows().DeadlinesOf(mb.Number, now, func(h storage.Deadline) error {
-		if h.AtMillis > now {
-			g.deadlines.push(id, h.AtMillis)
+		if at := clock.Reached(h); at > now {
+			if g.deadlines.push(id, at); !h.Leased && h.AtMillis <= now {
+				return storage.ErrStop // the delays that a step has skipped come last, and may be many
+			}
 			return nil
 		}
 		if messages+int(h.Count) > machine.MaxRangeMessages {

@@ -40,7 +40,7 @@ func (c *conn) handleBlockAdd(request uint32, payload []byte) error {
 			c.fail(request, wire.CodeTimeout, "the node stops before all nodes are known to have heard of it")
 			return
 		}
-		time.Sleep(time.Duration(command.BeforeMillis-control.NowMillis()) * time.Millisecond)
+		time.Sleep(min(time.Duration(command.BeforeMillis-control.NowMillis())*time.Millisecond, 2*time.Second))
 		c.answer(request, &wire.BlockAddReply{BeforeMillis: command.BeforeMillis, Late: late})
 	})
 }

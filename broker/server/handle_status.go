@@ -97,6 +97,9 @@ func (c *conn) handleClusterStatus(request uint32, payload []byte) error {
 			Applied: []wire.NodeApplied{{Node: s.o.Node, Index: at.Applied}},
 		}
 		status.SetLevel(g.Level())
+		if t := g.TimeState(); t != (node.TimeState{}) {
+			status.SetTime(t.Held.Milliseconds(), t.Ahead.Milliseconds())
+		}
 		reply.Groups = append(reply.Groups, status)
 	}
 	c.answer(request, reply)

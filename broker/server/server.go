@@ -73,6 +73,9 @@ type Group interface {
 	Status() node.Status
 	Level() uint8
 	NowMillis() int64
+	Clock() *storage.Clock
+	TimeState() node.TimeState
+	ConfirmTime(context.Context) error
 	Rows() storage.Reader
 	Propose(stands func() bool, commands ...node.Command) error
 	ProposeRelief(stands func() bool, commands ...node.Command) error

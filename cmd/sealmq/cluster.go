@@ -97,13 +97,19 @@ func saveContext(path, name, identity string, c *local.Cluster) error {
 	return ctx.Save(path)
 }
 
-// grantAll gives the services their rights. Grants that exist already stay as they are.
+// grantAll confirms the time after a pause, and gives the services their rights. Grants that exist stay as they are.
 func grantAll(ctx context.Context, contextFile string, services []service) error {
 	c, err := client.Connect(ctx, client.FromContext(contextFile).As(admin.name))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	// A cluster for development is stopped for hours all the time, and its nodes have the clock of its user.
+	if s, err := c.Status(ctx); err == nil && s.TimeHeld > 0 {
+		if err := c.ConfirmClock(ctx); err != nil {
+			return fmt.Errorf("confirming the time: %w", err)
+		}
+	}
 	for _, s := range services {
 		for _, r := range s.grants {
 			spec := client.GrantSpec{Subject: s.name, Actions: r.actions, Resource: r.resource}

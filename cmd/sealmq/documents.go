@@ -416,13 +416,14 @@ func (d certificateListDoc) render(p *page) {
 type statusDoc struct {
 	Kind    string           `json:"kind"`
 	Cluster string           `json:"cluster"`
-	Health  string           `json:"health"` // ok, degraded, no_quorum, no_leader, full or closed
+	Health  string           `json:"health"` // ok, degraded, no_quorum, no_leader, full, closed or time_ahead
 	CanLose int              `json:"can_lose"`
 	Nodes   []statusNode     `json:"nodes"`
 	Groups  []statusGroup    `json:"groups"`
 	Backups *backupStatusDoc `json:"backups,omitempty"`
 	Stores  bool             `json:"stores"` // the cluster takes messages
 	Zones   []statusZone     `json:"zones,omitempty"`
+	Time    *timeState       `json:"time,omitempty"`
 }
 
 type statusZone struct {
@@ -466,6 +467,9 @@ func (d statusDoc) render(p *page) {
 		lose = "cannot store messages"
 	}
 	p.line("cluster %s   %s   %s", d.Cluster, strings.ToUpper(d.Health), lose)
+	if d.Time != nil {
+		d.Time.warn(p)
+	}
 	leads := map[string][]string{}
 	for _, g := range d.Groups {
 		leads[g.Leader] = append(leads[g.Leader], strconv.Itoa(g.Group))

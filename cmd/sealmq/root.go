@@ -80,7 +80,8 @@ func newRoot(a *app) *cobra.Command {
 	root.SetErr(a.out.stderr)
 	// Help and docs/CLI.md show the commands in this order, in which a user comes to need them.
 	cobra.EnableCommandSorting = false
-	addCommands(root, "run", newDev(a), newInit(a), newConfig(a), newServer(a), newStatus(a), newUpgrade(a))
+	addCommands(root, "run", newDev(a), newInit(a), newConfig(a), newServer(a), newStatus(a), newUpgrade(a),
+		newClock(a))
 	addCommands(root, "run", newNode(a))
 	addCommands(root, "access", newID(a), newGrant(a), newBlock(a), newUnblock(a), newRenew(a),
 		newAuthority(a), newTrust(a), newKey(a), newAudit(a))

@@ -18,6 +18,7 @@ DEGRADED, it cannot store messages, and the exit code is 5:
   NO_LEADER     a group has no leader that answers
   FULL          the disk of a node is nearly full; receiving goes on
   CLOSED        the cluster was restored, and is not open yet
+  TIME_AHEAD    the cluster's time is over a day ahead of its clocks: see sealmq clock
 
 RESERVE is the part of FREE that a node holds as a file, for when its disk is full. A node is
 
@@ -34,6 +35,8 @@ var cannotStore = map[string]*failure{
 	client.HealthNoLeader: unhealthy("no_leader", "a group has no leader that answers: it stores no messages"),
 	client.HealthFull:     unhealthy("full", "the disk of a node is nearly full: the cluster takes no messages"),
 	client.HealthClosed:   unhealthy("closed", "the cluster was restored, and is closed to services"),
+	client.HealthTimeAhead: unhealthy("time_ahead",
+		"the cluster's time is more than a day ahead of the clocks of its nodes: clients refuse to send"),
 }
 
 func unhealthy(code, message string) *failure {
@@ -68,6 +71,9 @@ func statusOf(s *client.Status) statusDoc {
 	d := statusDoc{
 		Kind: "Status", Cluster: s.Cluster, Health: s.Health, CanLose: s.CanLose,
 		Nodes: []statusNode{}, Groups: []statusGroup{}, Stores: s.Stores(),
+	}
+	if t := timeStateOf(s); t != (timeState{}) {
+		d.Time = &t
 	}
 	if s.Backups != nil {
 		d.Backups = backupStatusOf(s.Backups, time.Now())

@@ -32,6 +32,7 @@ const (
 	BackupOpen      = "backup_open"
 	KeyRotate       = "key_rotate"
 	UpgradeFinish   = "upgrade_finish"
+	ClockConfirm    = "clock_confirm"
 	NodeRestart     = "node_restart"
 	NodeAdmit       = "node_admit"
 	Members         = "members"
@@ -45,7 +46,7 @@ const (
 var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
-	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard,
+	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

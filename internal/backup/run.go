@@ -136,7 +136,7 @@ func (r *Run) buildOn(l *List) {
 		return
 	}
 	for _, o := range l.of(KindRing, 0) {
-		if r.series.present(&o) == nil && !o.Run.Time().Before(r.o.Fresh) {
+		if r.series.present(&o) == nil && !o.Run.Time().Before(r.o.Fresh) && !r.misdated(o.Run) {
 			r.earlierRings[o.Run] = o
 		}
 	}
@@ -151,6 +151,9 @@ func (r *Run) buildOn(l *List) {
 	}
 	r.earlier = append(r.earlier, l)
 }
+
+// misdated reports whether an earlier run has a later time than this one, because the cluster's time was set back.
+func (r *Run) misdated(earlier ID) bool { return earlier.Time().After(r.list.Time()) }
 
 // Stretches returns the objects with bodies of a group that the run can keep, in the order of their entries and without
 // overlaps. inLog says whether the group's log has a point. If not, its entries may be others than they were then.
@@ -303,10 +306,14 @@ func (r *Run) EndSecrets(ctx context.Context) (oldest time.Time, err error) {
 		}
 		delete(r.series.sizes, name)
 	}
+	oldest = r.list.Time()
 	for _, name := range r.series.names(secretsDir) {
-		if run, ok := runOf(name); ok {
-			return run.Time(), err
+		switch run, ok := runOf(name); {
+		case ok && r.misdated(run): // nobody knows which erasures came after it
+			return time.UnixMilli(1), err
+		case ok && run.Time().Before(oldest):
+			oldest = run.Time()
 		}
 	}
-	return r.list.Time(), err
+	return oldest, err
 }

@@ -50,6 +50,8 @@ func TestDiagnose(t *testing.T) {
 		{"upgrade_unfinished", func() { f.Status.Groups[0].Level = 2 }},
 		{"versions_differ not_checked", func() { f.Status.Groups[0].Level, n.Level, n.Info = 2, 2, nil }},
 		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
+		{"time_held", func() { f.Status.TimeHeld = time.Hour }},
+		{"time_ahead", func() { f.Status.TimeAhead, f.Status.ClockAhead = time.Hour, -time.Hour }},
 		{"disk_slow", func() { n.Info.FsyncMicros = 1e6 }},
 		{"memory_high", func() { n.Info.MemoryBytes = 2e9 }},
 		{"journal_large", func() { n.Info.Disk.Journal = 2e9 }},

@@ -215,6 +215,19 @@ func (d *diagnosis) clocks() {
 			wrong(n.Node, n.Info.AheadMillis)
 		}
 	}
+	const confirm = "set clocks that are wrong; once they are right: sealmq clock confirm"
+	switch s := d.Status; {
+	case s.TimeAhead > 0 && !s.Upgraded():
+		d.add(timeAhead, "", "it is %s ahead", span(s.TimeAhead.Milliseconds())).
+			next("sealmq upgrade finish --yes; then %s", confirm)
+		return
+	case s.TimeAhead > 0:
+		d.add(timeAhead, "", "it is %s ahead", span(s.TimeAhead.Milliseconds())).next(confirm)
+		return // what this host is compared with may be that time
+	case s.TimeHeld > 0:
+		d.add(timeHeld, "", "the clocks have stepped forward by %s, and have not all agreed for 5 minutes since",
+			span(s.TimeHeld.Milliseconds())).next(confirm)
+	}
 	if d.Status.ClockAhead.Abs() > hostClockTolerance {
 		wrong("this host", d.Status.ClockAhead.Milliseconds())
 	}

@@ -91,6 +91,22 @@ groups:
           summary: "The clock of {{ $labels.node }} is wrong"
           command: sealmq doctor
 
+      - alert: SealMQTimeAhead
+        expr: max by (job) (sealmq_time_ahead_seconds) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster's time is ahead of the clocks of its nodes"
+          command: sealmq doctor
+
+      - alert: SealMQTimeHeld
+        expr: max by (job) (sealmq_time_held_seconds) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks have stepped and do not agree: expiry, delayed messages and backups wait"
+          command: sealmq doctor
+
       - alert: SealMQDiskFilling
         expr: predict_linear(sealmq_disk_room_bytes[6h], 4 * 86400) < 0
         for: 1h

@@ -1,0 +1,190 @@
+package machine
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// MaxStepMillis is how far [SetTime] moves replicated time forward without holding the step.
+const MaxStepMillis = 5 * minuteMillis
+
+// SetTime moves replicated time where the stamp of an entry must not: far forward, or back. It is the first command of
+// an entry that is stamped with 0.
+//
+// A wrong clock and a long outage look alike, so a large step forward is held: the group works at the new time, but
+// messages expire and become due, and session headers are deleted, as if there had been no step. Unless it is
+// Confirmed, the command takes back no more than what is held. With Confirmed, it goes to any time and ends the hold.
+//
+// Remembered ids take no step in either direction. Going back restores nothing that was removed, and leases and retry
+// delays keep the time that they have left.
+type SetTime struct {
+	ToMillis  int64
+	Confirmed bool
+}
+
+// Append appends the command to an entry.
+func (c *SetTime) Append(dst []byte) []byte {
+	start, confirmed := len(dst), byte(0)
+	if c.Confirmed {
+		confirmed = 1
+	}
+	return frame(append(codec.AppendU64(begin(dst, KindSetTime), uint64(c.ToMillis)), confirmed), start)
+}
+
+func (c *SetTime) decode(r *codec.Reader, _ *names) {
+	if c.ToMillis, c.Confirmed = int64(r.U64()), r.Length(1) == 1; c.ToMillis <= 0 {
+		r.Fail(errRange)
+	}
+}
+
+// Clock returns how the group's time has been stepped. The result is replaced when that changes, after
+// [base.TimeMillis]. It may be called from any goroutine.
+func (b *base) Clock() *storage.Clock { return b.shownClock.Load() }
+
+func (b *base) setTime(c *SetTime, rules rules) {
+	from, clock := b.now, b.clock
+	step := c.ToMillis - from
+	if !c.Confirmed {
+		step = max(step, -clock.HeldMillis)
+	}
+	b.now += step
+	switch {
+	case step > MaxStepMillis:
+		if clock.HeldMillis == 0 {
+			clock.FirstMillis = b.now
+		}
+		clock.HeldMillis += step
+		clock.SteppedMillis += step
+	case step > 0:
+		rules.timeMoved(from)
+	case step < 0:
+		after := b.now
+		if -step <= clock.HeldMillis {
+			after = clock.FirstMillis // earlier deadlines were set by the right time
+		}
+		rules.timeSetBack(-step, after)
+		clock.HeldMillis += step
+		clock.SteppedMillis += step
+		clock.FirstMillis += step
+	}
+	if c.Confirmed || clock.HeldMillis <= MaxStepMillis {
+		clock = storage.Clock{SteppedMillis: clock.SteppedMillis}
+	}
+	if clock != b.clock {
+		b.clock = clock
+		b.batch.PutClock(&clock)
+	}
+}
+
+// timeSetBack moves back what would otherwise wait for the time that the group has left: deadlines from a time on,
+// and the places where the searches for expired messages and for unused session headers go on.
+func (m *Mail) timeSetBack(byMillis, fromMillis int64) {
+	m.pending.since = min(m.pending.since, m.now)
+	if bucket := bucketOf(uint32(m.now / minuteMillis)); bucket <= m.group.ExpiryBucket {
+		m.group.ExpiryBucket, m.group.ExpiryMailbox, m.groupDirty = bucket, 0, true
+	}
+	m.setLooksBack()
+
+	numbers := map[uint64]bool{}
+	for _, mb := range m.touched { // the store does not show what is pending
+		numbers[mb.number] = true
+	}
+	m.failed(m.reader.Deadlines(func(d storage.Deadline) error {
+		numbers[d.Mailbox] = true
+		return nil
+	}))
+	for _, number := range slices.Sorted(maps.Keys(numbers)) {
+		if mb := m.mailboxNumbered(number); mb != nil && !mb.deleted {
+			mb.setLeasesBack(m.rows(number), byMillis, fromMillis)
+			mb.setRetriesBack(m.rows(number), byMillis, fromMillis)
+		}
+	}
+}
+
+// setLooksBack plans anew when to look at session headers. A session that seemed over can be used again, so the last
+// message that needs its header is not known yet.
+func (m *Mail) setLooksBack() {
+	now := uint32(m.now / minuteMillis)
+	m.headers.from = min(m.headers.from, now)
+	for _, l := range m.dueLooks(math.MaxUint32, math.MaxInt) {
+		to := l
+		if l.Since >= now {
+			to.Minute, to.Last = l.Since, 0
+		} else {
+			to.Minute = min(l.Minute, now+lookMostMinutes)
+		}
+		if to != l {
+			m.headers.changed[l.HeaderLook] = storage.HeaderUse{}
+			m.batch.DeleteHeaderLook(l.HeaderLook)
+			m.rows(l.Mailbox).lookAt(to.HeaderLook, to.HeaderUse)
+		}
+	}
+}
+
+// setLeasesBack moves the deadlines of leases back, from a time on.
+func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
+	type stretch struct {
+		lease storage.PageLease
+		seqs  SeqRange
+	}
+	var all []stretch
+	late := func(l *storage.PageLease) bool { return l.DeadlineMillis >= fromMillis }
+	mb.leasedIn(rows, 1, mb.leases.last(), mb.asideUnder(rows, late), late, func(p *page, s storage.Span) {
+		all = append(all, stretch{p.Leases[s.Ref], SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1}})
+	})
+	for _, s := range all {
+		by := holder{s.lease.ID, s.lease.Principal}
+		mb.extend(rows, new(Outcome), by, &Extend{Ranges: []SeqRange{s.seqs}}, s.lease.DeadlineMillis-byMillis)
+	}
+}
+
+// setRetriesBack moves back when messages are due that wait for another attempt, from a time on. A time that a sender
+// has asked for stays: such a message has an id, or was imported and never delivered.
+func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) {
+	for next := uint64(1); mb.counts.aside.Delayed > 0 && next < mb.line.next && rows.err == nil; {
+		some := mb.aside.between(rows, next, mb.line.next-1, asideAhead)
+		if len(some) == 0 {
+			return
+		}
+		for _, m := range some {
+			next = m.seq() + 1
+			to := *m.span()
+			scheduled := m.id != [16]byte{} || to.Attempts == 0 && mb.row.Imported != storage.Imported{}
+			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !scheduled {
+				to.Due -= byMillis
+				mb.move(rows, &m.page, *m.span(), to)
+			}
+		}
+	}
+}
+
+// timeSetBack keeps allowances and the schedule of backups from waiting for the time that the group has left. Blocks
+// stay as they are.
+func (c *Control) timeSetBack(byMillis, fromMillis int64) {
+	for _, who := range slices.Sorted(maps.Keys(c.audit.accounts)) {
+		if account := c.audit.accounts[who]; account.FreeMillis >= fromMillis {
+			account.FreeMillis -= byMillis
+			c.audit.put(who, account)
+		}
+	}
+	row := &c.backups
+	if max(row.AskedMillis, row.StartedMillis) <= c.now {
+		return
+	}
+	wanted := row.AskedMillis > row.StartedMillis
+	for _, at := range []*int64{
+		&row.FreshMillis, &row.AskedMillis, &row.StartedMillis, &row.EndedMillis, &row.VerifiedMillis,
+		&row.OldestSecretsMillis,
+	} {
+		*at = min(*at, c.now-1)
+	}
+	if wanted {
+		row.AskedMillis = c.now
+	}
+	row.Version++
+	c.batch.PutBackups(row)
+}

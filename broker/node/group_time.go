@@ -1,0 +1,165 @@
+package node
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+)
+
+const (
+	// controlTickMillis is how old the time of the control group may get. If the group were idle for longer than
+	// [machine.MaxStepMillis], its next entry would look like a step.
+	controlTickMillis = machine.MaxStepMillis / 3
+)
+
+// groupTime decides which time a leader gives the entries of a group. An entry is stamped with the node's clock. Where
+// that would move replicated time far forward, or where it has to go back, the entry begins with [machine.SetTime].
+type groupTime struct {
+	clock *clock
+	rules rules
+	ahead ahead
+
+	last       atomic.Int64 // the time of the last entry that was begun here, 0 before the first
+	confirming atomic.Int32 // operators who wait for their confirmation
+	ticking    atomic.Bool  // a tick of followClock is on its way
+
+	mu      sync.Mutex
+	seen    *storage.Clock // the last one that was announced
+	changed func()         // is told when the time was stepped or confirmed; nil in the control group
+}
+
+// now returns this node's time, but never an earlier one than that of the last entry that was applied.
+func (t *groupTime) now() int64 { return t.after(t.clock.now(), t.rules.TimeMillis()) }
+
+func (t *groupTime) after(now, applied int64) int64 {
+	if now >= applied {
+		return now
+	}
+	return t.clock.beyond(&t.ahead, applied)
+}
+
+// stamp returns the time for the header of a new entry, and the command that the entry must begin with, if any.
+func (t *groupTime) stamp() (int64, *machine.SetTime) {
+	now, set := t.decide()
+	if t.last.Store(now); set != nil {
+		return 0, set
+	}
+	return now, nil
+}
+
+// decide returns the time for a new entry, and the command that it takes to get there. Until such a command is applied,
+// every entry gets one, so that none with an ordinary stamp undoes it. That is why the applied time is read last.
+func (t *groupTime) decide() (int64, *machine.SetTime) {
+	confirming, steps := t.confirming.Load() > 0, t.rules.Clock()
+	now, applied := t.clock.now(), t.rules.TimeMillis()
+	from := applied
+	if last := t.last.Load(); last != 0 {
+		from = min(from, last)
+	}
+	held := steps.HeldMillis > 0
+	switch {
+	case t.rules.Level() < machine.LevelSetTime:
+	case confirming:
+		return now, &machine.SetTime{ToMillis: now, Confirmed: true}
+	case t.clock.rig != nil: // a test moves the clock, and means it
+	case held && applied-now > clockTolerance.Milliseconds():
+		return now, &machine.SetTime{ToMillis: now}
+	case now-from > machine.MaxStepMillis, held && t.clock.trusted():
+		now = t.after(now, applied)
+		return now, &machine.SetTime{ToMillis: now, Confirmed: t.clock.trusted()}
+	}
+	return t.after(now, applied), nil
+}
+
+// TimeState says what is unusual about the replicated time of a group.
+type TimeState struct {
+	Held  time.Duration // a step forward that is not confirmed
+	Ahead time.Duration // how far the time is ahead of this node's clock, if that is more than a large step
+}
+
+// TimeState returns what is unusual about the group's time.
+func (g *Group) TimeState() TimeState {
+	s := TimeState{Held: time.Duration(g.rules.Clock().HeldMillis) * time.Millisecond}
+	switch ahead := g.rules.TimeMillis() - g.node.clock.now(); {
+	case ahead > machine.MaxStepMillis:
+		s.Ahead = time.Duration(ahead) * time.Millisecond
+	case -ahead > machine.MaxStepMillis && g.Leader() == g.node.o.Node: // the next entry takes the step
+		if _, set := g.time.decide(); set != nil && !set.Confirmed {
+			s.Held += time.Duration(-ahead) * time.Millisecond
+		}
+	}
+	return s
+}
+
+// TimeState returns the worst of what is unusual about the times of all groups.
+func (n *Node) TimeState() (worst TimeState) {
+	for _, g := range n.groups() {
+		s := g.TimeState()
+		worst = TimeState{max(worst.Held, s.Held), max(worst.Ahead, s.Ahead)}
+	}
+	return worst
+}
+
+// Clock returns how the group's time has been stepped.
+func (g *Group) Clock() *storage.Clock { return g.rules.Clock() }
+
+// ConfirmTime sets the time of a group that this node leads to the node's clock, and ends a hold.
+func (g *Group) ConfirmTime(ctx context.Context) error {
+	g.time.confirming.Add(1)
+	defer g.time.confirming.Add(-1)
+	for range 2 { // the first tick may join an entry that was begun before
+		if _, err := g.await(ctx, new(machine.Tick).Append); err != nil {
+			return err
+		}
+	}
+	g.announceTime()
+	return nil
+}
+
+// followClock is called every second. If the group's time has to be set and no other entry does that, it proposes one.
+func (g *Group) followClock() {
+	g.announceTime()
+	if g.MustLead() != nil || g.Level() < machine.LevelSetTime {
+		return
+	}
+	now, set := g.time.decide()
+	stale := g.id == controlGroup && now-g.TimeMillis() > controlTickMillis
+	if (set != nil || stale) && g.time.ticking.CompareAndSwap(false, true) {
+		if g.ProposeNow(Command{new(machine.Tick).Append, g.time}) != nil {
+			g.time.ticking.Store(false)
+		}
+	}
+}
+
+// Done is the completion of the tick of followClock.
+func (t *groupTime) Done(*machine.Outcome, error) { t.ticking.Store(false) }
+
+// announceTime tells the log and the server if the group's time was stepped or confirmed since the last call.
+func (g *Group) announceTime() {
+	t := g.time
+	t.mu.Lock()
+	before, now := t.seen, t.rules.Clock()
+	t.seen = now
+	t.mu.Unlock()
+	if now == before {
+		return
+	}
+	step := time.Duration(now.SteppedMillis-before.SteppedMillis) * time.Millisecond
+	switch log := g.node.log.With("group", g.id); {
+	case step < 0:
+		log.Warn("the cluster's time was set back to the clocks of the nodes", "by", -step.Round(time.Second))
+	case now.HeldMillis > before.HeldMillis:
+		log.Warn("the clocks have stepped forward: nothing expires or becomes due because of that until they have "+
+			"agreed for 5 minutes. If they are right, end the wait with: sealmq clock confirm",
+			"by", step.Round(time.Second))
+	default:
+		log.Info("the cluster's time is confirmed")
+	}
+	if t.changed != nil {
+		t.changed()
+	}
+}
