@@ -82,6 +82,9 @@ func (g *mailGroup) expireMailbox(id [16]byte, now int64) error {
 		}
 		return nil
 	})
+	if errors.Is(err, storage.ErrStop) {
+		err = nil
+	}
 	if err != nil || len(command.Ranges) == 0 {
 		return err
 	}
