@@ -197,6 +197,12 @@ func (j *jobs) documents(args ...string) <-chan messageDocRead {
 	return all
 }
 
+func (j *jobs) next(printed <-chan messageDocRead) messageDocRead {
+	j.t.Helper()
+	j.until("a message is printed", func() bool { return len(printed) > 0 })
+	return <-printed
+}
+
 type messageDocRead struct {
 	Handle, Correlation string
 	ReplyTo             string `json:"reply_to"`
@@ -213,7 +219,7 @@ func TestRecvBoundsUnacknowledged(t *testing.T) {
 	}
 	printed := j.documents()
 	for i := range messages {
-		d := <-printed
+		d := j.next(printed)
 		if i < 4 {
 			time.Sleep(time.Second) // the job
 		}
@@ -228,8 +234,7 @@ func TestRecvLetsSkippedMessagesComeAgain(t *testing.T) {
 	j := startJobs(t, "lease=1s")
 	j.send("skipped")
 	printed := j.documents("--max-unacked", "1")
-	j.until("it comes again", func() bool { return len(printed) >= 2 })
-	if first, second := <-printed, <-printed; first.Attempt != 1 || second.Attempt != 2 {
+	if first, second := j.next(printed), j.next(printed); first.Attempt != 1 || second.Attempt != 2 {
 		t.Errorf("%+v, then %+v", first, second)
 	}
 }
@@ -287,7 +292,7 @@ func TestScriptAnswersARequest(t *testing.T) {
 	j.create("answers")
 	var stdout bytes.Buffer
 	ask := j.start(&stdout, "-q", "send", "jobs", "?", "--reply", "--reply-to", "answers")
-	d := <-j.documents()
+	d := j.next(j.documents())
 	if correlation, err := hex.DecodeString(d.Correlation); d.ReplyTo != "answers" || len(correlation) != 16 {
 		t.Fatalf("%+v, %v", d, err)
 	}
