@@ -11,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/lineage"
 )
 
 // Backups and exports contain keyrings that are sealed to the identity key of their time. So an identity that gets a
@@ -129,6 +130,17 @@ func (o *Options) openFormer(key [32]byte, mailbox [16]byte, sealed []byte) (*ke
 		return nil, definite(CodeBadSeal, err, "a keyring that is sealed to a former key")
 	}
 	return ring.formerly(key), nil
+}
+
+// openAnyFormer is openFormer for a file of this host, which may be sealed to any key in the identity's lineage.
+func (o *Options) openAnyFormer(mailbox [16]byte, sealed []byte) (*keyring, error) {
+	l, _ := lineage.Verify(o.Identity.Lineage(), o.Identity.PublicKey()) // it may have none
+	for _, step := range slices.Backward(l.Steps) {
+		if ring, err := o.openFormer(step.From, mailbox, sealed); ring != nil || err != nil {
+			return ring, err
+		}
+	}
+	return nil, nil
 }
 
 // needsFormerKey returns the error for messages that only a former key can open.

@@ -226,3 +226,26 @@ func TestInterruptedReclaimGoesOn(t *testing.T) {
 		exchange(t, f.client(t, "carol"), bob)
 	})
 }
+
+// On another host of the service, a passphrase has left the keyring files sealed to the former key.
+func TestSealedKeyringFilesOpenAfterRekey(t *testing.T) {
+	dir, old, next := t.TempDir(), newIdentity(t, "bob"), newIdentity(t, "bob")
+	path, passphrase := filepath.Join(dir, identityFile), func() ([]byte, error) { return []byte("a passphrase"), nil }
+	store := func(id *envelope.Identity) *KeyStore {
+		keys, err := OpenKeyStore(filepath.Join(dir, keyringDir))
+		succeeds(t, err)
+		keys.belongTo(id)
+		return keys
+	}
+	plan, mailbox := planKeys(nil, nil, time.Now()), newID()
+	_, err := store(old).change(mailbox, "box", plan.generate)
+	succeeds(t, errors.Join(err, WriteIdentity(path, old), SetPassphrase(dir, nil, []byte("a passphrase"))))
+	_, err = SaveFormerKey(dir)
+	succeeds(t, errors.Join(err, next.Succeed(old, time.Now()), WriteFormer(dir, next), rewriteKey(path, next, nil)))
+
+	succeeds(t, SetPassphrase(dir, passphrase, []byte("the next passphrase")))
+	ring, err := store(next).look(mailbox)
+	if err != nil || len(ring.keys) != 2 || ring.keys[1].former != old.PublicKey() {
+		t.Fatalf("the keyring is not the former key's, sealed to the new one: %v", err)
+	}
+}

@@ -164,6 +164,11 @@ func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error 
 		return err
 	}
 	keys.belongTo(id)
+	o := &Options{Identity: id, former: new(formerKeys)}
+	for _, old := range former {
+		o.former.read.Store(old.PublicKey(), old)
+	}
+	keys.former.Store(o)
 	// Keyrings are sealed to the identity, not under the passphrase. So they open, and this can be done again, wherever
 	// it stops. The identity gets a passphrase last and loses it first: who sees that it has one can count on the rest.
 	if passphrase == nil {

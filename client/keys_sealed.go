@@ -39,6 +39,11 @@ func (s *KeyStore) parse(mailbox [16]byte, b []byte, have ...*keyring) (*keyring
 		return nil, errors.New("it is sealed to an identity, and there is none")
 	}
 	b, err := owner.OpenKeyring(mailbox, sealed)
+	if o := s.former.Load(); err != nil && o != nil && o.Identity == owner {
+		if ring, err := o.openAnyFormer(mailbox, sealed); ring != nil || err != nil {
+			return ring, err
+		}
+	}
 	if err != nil {
 		return nil, fmt.Errorf("it is sealed, and only the identity of its owner opens it: %w", err)
 	}

@@ -29,6 +29,7 @@ type KeyStore struct {
 	dir     string
 	unmade  error // why there is no directory, which this process may not make
 	owner   atomic.Pointer[envelope.Identity]
+	former  atomic.Pointer[Options] // finds the owner's former keys; may be nil
 	lock    storeLock
 
 	mu    sync.Mutex

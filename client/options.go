@@ -158,6 +158,7 @@ func (o Options) fill() (Options, error) {
 	}
 	if o.KeyStore != nil && o.Identity != nil {
 		o.KeyStore.belongTo(o.Identity)
+		o.KeyStore.former.CompareAndSwap(nil, new(o))
 	}
 	if o.Pins == nil {
 		o.Pins = NewPins()

@@ -16,7 +16,7 @@ import (
 const idRekeyHelp = `Gives an identity a new key, because somebody else may have the old one. Its mailboxes go
 over to the new key, and what waits in them stays readable.
 
-Then copy identity.key and identity.former to all other hosts of the service, and start
+Then copy the files identity.* to all other hosts of the service, and start
 its programs again, here too: until then, they receive nothing. The old key signs the new
 one, so others move their pins by themselves; older programs need "sealmq trust accept".
 What is sent under the old key within the next day is still shown, as "former".
