@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/human"
 )
 
 const restartAllHelp = `Restarts all nodes, or those that are named, one at a time while clients go on. Each
@@ -115,7 +116,8 @@ func (r *rollingRestart) rehearse(ctx context.Context, chosen []string) error {
 		if cancel(); err != nil {
 			return aboutNode(node, err)
 		}
-		r.doc.Items = append(r.doc.Items, restartItem{node, "untouched", start.Running, start.Installed})
+		from, to := human.Version(start.Running), human.Version(start.Installed)
+		r.doc.Items = append(r.doc.Items, restartItem{node, "untouched", from, to})
 	}
 	return nil
 }
@@ -156,7 +158,7 @@ func (r *rollingRestart) restart(ctx context.Context, item *restartItem) error {
 	if r.starts[node], err = r.await(ctx, node, r.wait, before.ID); err != nil {
 		return err
 	}
-	item.To = r.starts[node].Running
+	item.To = human.Version(r.starts[node].Running)
 	for until := time.Now().Add(r.pause); ; time.Sleep(restartLook) {
 		if err := r.checkAll(ctx); err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/doctor"
+	"github.com/sealmq/sealmq/internal/human"
 )
 
 const statusHelp = `Shows whether the cluster can store messages and how many more nodes it can lose, then
@@ -80,7 +81,7 @@ func statusOf(s *client.Status) statusDoc {
 	}
 	for _, n := range s.Nodes {
 		node := statusNode{
-			Node: n.Node, Address: n.Address, State: n.State, Version: n.Version,
+			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version),
 			CertificateEnds: stamp(n.CertificateEnds),
 		}
 		if i := n.Info; i != nil {

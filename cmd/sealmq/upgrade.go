@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/human"
 )
 
 const upgradeHelp = `During an upgrade, old and new nodes work together, and each node can go back to the
@@ -92,7 +93,7 @@ func upgradeOf(s *client.Status) upgradeDoc {
 	}
 	for _, n := range s.Nodes {
 		d.Newest = max(d.Newest, n.Level)
-		d.Nodes = append(d.Nodes, upgradeNode{n.Node, n.State, n.Version, n.Level})
+		d.Nodes = append(d.Nodes, upgradeNode{n.Node, n.State, human.Version(n.Version), n.Level})
 	}
 	older := func(n client.NodeStatus) bool { return n.Level < d.Newest }
 	switch {

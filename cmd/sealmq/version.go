@@ -1,8 +1,10 @@
 package main
 
 import (
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,29 +31,44 @@ func addVersionFlag(a *app, root *cobra.Command) {
 	}
 }
 
-// buildVersion returns the version of this program: a tag if it was installed by one, else the commit.
+// sourceVersion is the version of this source tree. Between releases it names the next one, and ends in "-dev".
+const sourceVersion = "v0.3.0-dev"
+
+// pseudoVersion matches the version that Go gives a commit without a tag. It ends in the commit's time and hash.
+var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
+
+// buildVersion returns the version of this program.
 func buildVersion() versionDoc {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		info = &debug.BuildInfo{}
 	}
-	return versionOf(info)
+	return versionOf(sourceVersion, info)
 }
 
-func versionOf(info *debug.BuildInfo) versionDoc {
-	d := versionDoc{Kind: "Version", Version: "devel", Commit: "unknown", Go: runtime.Version(), Protocol: wire.Version}
-	changes := ""
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		d.Version = v
+// versionOf returns the version of a build of a source tree. Builds between releases have the time and hash of their
+// commit in it, so that nodes which run different ones can be told apart.
+func versionOf(source string, info *debug.BuildInfo) versionDoc {
+	d := versionDoc{Kind: "Version", Version: source, Commit: "unknown", Go: runtime.Version(), Protocol: wire.Version}
+	module, changed := strings.CutSuffix(info.Main.Version, "+dirty")
+	if match := pseudoVersion.FindStringSubmatch(module); match != nil {
+		d.Commit = match[2] // "go install" of a module records no more than this
+		if strings.HasSuffix(source, "-dev") {
+			d.Version += "." + match[1] + "-" + match[2]
+		}
+	} else if strings.HasPrefix(module, "v") { // a tag
+		d.Version = module
 	}
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision":
 			d.Commit = s.Value
 		case s.Key == "vcs.modified" && s.Value == "true":
-			changes = "+changes"
+			changed = true
 		}
 	}
-	d.Commit += changes
+	if changed {
+		d.Version, d.Commit = d.Version+"+dirty", d.Commit+"+changes"
+	}
 	return d
 }

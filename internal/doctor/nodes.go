@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -185,7 +186,7 @@ func (d *diagnosis) versions() {
 		if oldest = min(oldest, n.Level); n.Err != nil {
 			continue
 		}
-		version := fmt.Sprintf("%s (level %d)", n.Version, n.Level)
+		version := fmt.Sprintf("%s (level %d)", human.Version(n.Version), n.Level)
 		if versions[version] = append(versions[version], n.Node); n.Info == nil {
 			d.add(notChecked, n.Node, "it says nothing of its disk, settings and certificates").
 				next("see whether it runs an older version: sealmq upgrade status")

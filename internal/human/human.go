@@ -1,4 +1,4 @@
-// Package human writes sizes, numbers and times for people.
+// Package human writes sizes, numbers, times and versions for people.
 package human
 
 import "fmt"
@@ -37,4 +37,16 @@ func Span(seconds int64) string {
 		return fmt.Sprintf("%d h", seconds/3600)
 	}
 	return fmt.Sprintf("%d days", seconds/(24*3600))
+}
+
+// Version writes the version that a node reports. The first two releases report only their commit, and get their number
+// here.
+func Version(reported string) string {
+	switch reported {
+	case "v0.0.0-20261220221524-5ac0023f1717":
+		return "v0.1.0"
+	case "v0.0.0-20261226025747-994fcfddd8cc":
+		return "v0.2.0"
+	}
+	return reported
 }

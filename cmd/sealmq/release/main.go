@@ -5,7 +5,9 @@
 package main
 
 import (
+	"cmp"
 	"debug/buildinfo"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -107,7 +109,12 @@ func (r *release) prepare() error {
 	if err != nil {
 		return err
 	}
-	r.version = strings.TrimPrefix(info.Main.Version, "v")
+	said, err := output("", nil, program, "version", "--output", "json")
+	var own struct{ Version string }
+	if err := cmp.Or(err, json.Unmarshal([]byte(said), &own)); err != nil {
+		return err
+	}
+	r.version = strings.TrimPrefix(own.Version, "v")
 	for _, s := range info.Settings {
 		if s.Key == "vcs.time" {
 			r.date, _ = time.Parse(time.RFC3339, s.Value)
@@ -170,7 +177,7 @@ func (r *release) pack(system string, made files) error {
 	if all["THIRD-PARTY"], err = licenses(info); err != nil {
 		return err
 	}
-	if made[name+".cdx.json"], err = billOfMaterials(info, all[program], r.date); err != nil {
+	if made[name+".cdx.json"], err = billOfMaterials(info, "v"+r.version, all[program], r.date); err != nil {
 		return err
 	}
 	if made[name+suffix], err = archive(r.date); err != nil || goos != "linux" {

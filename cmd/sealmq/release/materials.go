@@ -15,13 +15,13 @@ import (
 )
 
 // billOfMaterials lists the modules that the linker has put into a program, in CycloneDX.
-func billOfMaterials(info *debug.BuildInfo, program []byte, date time.Time) ([]byte, error) {
+func billOfMaterials(info *debug.BuildInfo, version string, program []byte, date time.Time) ([]byte, error) {
 	component := func(path, version string) cdx.Component {
 		url := "pkg:golang/" + path + "@" + strings.ReplaceAll(version, "+", "%2B")
 		return cdx.Component{Type: cdx.ComponentTypeLibrary, BOMRef: url, PackageURL: url, Name: path, Version: version}
 	}
 	self := component(info.Main.Path, info.Main.Version)
-	self.Type = cdx.ComponentTypeApplication
+	self.Type, self.Version = cdx.ComponentTypeApplication, version // the URL keeps the version that Go can fetch
 	self.Hashes = &[]cdx.Hash{{Algorithm: cdx.HashAlgoSHA256, Value: fmt.Sprintf("%x", sha256.Sum256(program))}}
 	parts := []cdx.Component{component("stdlib", strings.TrimPrefix(info.GoVersion, "go"))}
 	refs := []string{parts[0].BOMRef}

@@ -76,7 +76,10 @@ func TestSignedChecksums(t *testing.T) {
 
 func TestPackageVersionsSort(t *testing.T) {
 	needs(t, "dpkg")
-	rising := []string{"0.0.0-20261220000000-abc", "1.0.0-rc.1", "1.0.0", "1.0.1-0.20270101000000-abc", "1.0.1"}
+	rising := []string{
+		"0.0.0-20261226025747-994fcfddd8cc", "0.2.0", "0.3.0-dev.20270101000000-fed", "0.3.0-dev.20270102000000-abc",
+		"0.3.0-rc.1", "0.3.0", "0.4.0-dev.20270301000000-abc",
+	}
 	for i, v := range rising[1:] {
 		shell(t, "", `dpkg --compare-versions "$1" lt "$2"`, packageVersion(rising[i]), packageVersion(v))
 	}
