@@ -140,26 +140,20 @@ func (s *send) due() (client.SendOption, error) {
 		}
 		return client.After(d), nil
 	case s.at != "":
-		t, err := parseWhen(s.at)
+		t, unclear, err := parseWhen(s.at)
 		if err == nil && !t.After(time.Now()) {
 			err = fmt.Errorf("%s has passed", t.Format(time.DateTime))
 		}
 		if err != nil {
 			return nil, usage("--at: %v", err)
 		}
+		if unclear {
+			s.out.say("the clocks skip or repeat %s for daylight saving time: the message is due at %s", s.at,
+				t.Format(time.RFC3339))
+		}
 		return client.At(t), nil
 	}
 	return nil, nil
-}
-
-// parseWhen reads a time: of this machine's time zone, unless it names one.
-func parseWhen(text string) (time.Time, error) {
-	for _, layout := range []string{"2006-01-02 15:04", time.DateTime, "2006-01-02T15:04", time.RFC3339Nano} {
-		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
-			return t, nil
-		}
-	}
-	return time.Time{}, fmt.Errorf("%q is not a time like \"2027-01-31 18:00\" or 2027-01-31T18:00:00Z", text)
 }
 
 // options returns what the flags say about a message.
