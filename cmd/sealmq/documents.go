@@ -397,6 +397,8 @@ type certificateItem struct {
 	Until   stamp    `json:"until"`
 	Renewed bool     `json:"renewed"`
 	Blocked bool     `json:"blocked,omitempty"`
+	// Temporary is set if it was left alone because it was made for less than a year.
+	Temporary bool `json:"temporary,omitempty"`
 }
 
 func (d certificateListDoc) render(p *page) {
@@ -407,6 +409,8 @@ func (d certificateListDoc) render(p *page) {
 			state = "renewed"
 		} else if c.Blocked {
 			state = "blocked"
+		} else if c.Temporary {
+			state = "temporary"
 		}
 		rows[i] = []string{c.Name, time.Time(c.Until).UTC().Format(time.DateOnly), state, strings.Join(c.Files, " ")}
 	}

@@ -98,8 +98,9 @@ func TestDocuments(t *testing.T) {
 		restartDoc{"Restart", []restartItem{{"n1", "restarted", "v1", "v2"}}},
 		authorityListDoc{"AuthorityList", []authorityItem{{"client", "signs", at}, {"client", "old", at}}},
 		certificateListDoc{"CertificateList", []certificateItem{
-			{"billing", []string{"id/billing/client.crt"}, at, true, false},
-			{"node/n1", []string{"nodes/n1/tls/peer.crt"}, at, false, false}, {"shop", nil, at, false, true},
+			{"billing", []string{"id/billing/client.crt"}, at, true, false, false},
+			{"node/n1", []string{"nodes/n1/tls/peer.crt"}, at, false, false, false},
+			{"shop", nil, at, false, true, false},
 		}},
 		statusDoc{"Status", "0a0b", "ok", 1,
 			[]statusNode{

@@ -22,6 +22,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/sealmq/sealmq/internal/pki"
 )
 
 var update = flag.Bool("update", false, "write golden files instead of comparing with them")
@@ -49,7 +51,7 @@ func TestScripts(t *testing.T) {
 			return os.MkdirAll(filepath.Join(e.WorkDir, "home"), 0o700)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"aged": aged, "ended": endedCertificate,
+			"lasts": lasts, "aged": aged, "ended": endedCertificate,
 			"exits": exits, "await": await, "field": field, "noprocess": noProcess, "until": until, "signal": signalTo,
 		},
 	})
@@ -128,13 +130,25 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	signAgain(ts, args[1], args[2], func(leaf *x509.Certificate) {
 		leaf.NotBefore, leaf.NotAfter = leaf.NotBefore.AddDate(0, 0, -days), leaf.NotAfter.AddDate(0, 0, -days)
-		leaf.RawSubject, leaf.Subject.SerialNumber = nil, "" // which says when it was issued
+		const form = "20060102150405Z"
+		issued, err := time.Parse(form, leaf.Subject.SerialNumber)
+		ts.Check(err)
+		leaf.RawSubject, leaf.Subject.SerialNumber = nil, issued.AddDate(0, 0, -days).Format(form)
 	})
 }
 
 // ended CERTIFICATE AUTHORITY: signs a certificate again so that it has ended a minute ago.
 func endedCertificate(ts *testscript.TestScript, neg bool, args []string) {
 	signAgain(ts, args[0], args[1], func(leaf *x509.Certificate) { leaf.NotAfter = time.Now().Add(-time.Minute) })
+}
+
+// lasts DAYS CERTIFICATE: checks that a certificate ends in so many days.
+func lasts(ts *testscript.TestScript, neg bool, args []string) {
+	c, err := pki.ParseCertificate([]byte(ts.ReadFile(args[1])))
+	ts.Check(err)
+	if days := time.Until(c.Until).Round(24*time.Hour) / (24 * time.Hour); strconv.Itoa(int(days)) != args[0] {
+		ts.Fatalf("it ends in %d days", days)
+	}
 }
 
 func signAgain(ts *testscript.TestScript, file, ca string, change func(*x509.Certificate)) {

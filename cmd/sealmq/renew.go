@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -23,6 +24,10 @@ Without arguments, it renews every certificate that these authorities have signe
 that has lived for a third of its time. An argument names a service, a node or
 operator/NAME, or is the file of a certificate from elsewhere. Private keys stay as they
 are, and where they are.
+
+A certificate keeps its lifetime unless --lifetime gives another. If that of a service or
+an operator is less than a year, the certificate is temporary: it is renewed only if you
+name it, or if it has not ended and --lifetime is the one that it has.
 
 The cluster keeps the new certificates, and nodes and services fetch them by themselves:
 a node within a minute, a service within a day, and at once if its certificate has
@@ -53,7 +58,7 @@ func newRenew(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args) },
 	}
 	c.Flags().StringVar(&r.ca, "ca", "", "`DIR` with the authorities of the cluster (else beside the context)")
-	c.Flags().Var(&r.life, "lifetime", lifetimeUsage)
+	c.Flags().Var(&r.life, "lifetime", "let the certificates end after `TIME`, such as 30d (else as before)")
 	c.Flags().BoolVar(&r.newKeys, "new-keys", false, "make new private keys, too")
 	c.Flags().BoolVar(&r.offline, "offline", false, "only write files here, and leave the cluster alone")
 	return c
@@ -112,9 +117,9 @@ func (r *renewCommand) run(ctx context.Context, args []string) error {
 	return results.err()
 }
 
-// renew renews a certificate if it is due or always is set, and hands it to the cluster, also if it was renewed before:
+// renew renews a certificate if it is due or was named, and hands it to the cluster, also if it was renewed before:
 // that may have been offline.
-func (r *renewCommand) renew(ctx context.Context, cluster *handOver, c *local.Certificate, always bool) (
+func (r *renewCommand) renew(ctx context.Context, cluster *handOver, c *local.Certificate, named bool) (
 	item certificateItem, err error,
 ) {
 	next := c.Again()
@@ -122,9 +127,20 @@ func (r *renewCommand) renew(ctx context.Context, cluster *handOver, c *local.Ce
 	if err != nil {
 		return item, err
 	}
-	renew := always || !current || c.Due(time.Now())
+	own, temporary, err := c.Lifetime(r.ca)
+	if err != nil {
+		return item, err
+	}
+	renew, ended := named || !current || c.Due(time.Now()), time.Now().After(c.Until)
+	if temporary && !named && renew && (ended || time.Duration(r.life) != own) {
+		if !ended {
+			r.out.say("the certificate of %s is temporary, and ends on %s. To extend it: sealmq renew %[1]s",
+				holder(c.Name), c.Until.UTC().Format(time.DateOnly))
+		}
+		return certificateItem{Name: holder(c.Name), Files: placesOf(c), Until: stamp(c.Until), Temporary: true}, nil
+	}
 	if renew {
-		if next, err = c.Renew(r.ca, r.newKeys, time.Duration(r.life)); err != nil {
+		if next, err = c.Renew(r.ca, r.newKeys, cmp.Or(time.Duration(r.life), own)); err != nil {
 			return item, err
 		}
 	}

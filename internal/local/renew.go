@@ -33,6 +33,17 @@ func (c *Certificate) Due(now time.Time) bool {
 	return now.After(c.Issued.Add(c.Until.Sub(c.Issued) / 3))
 }
 
+// Lifetime returns for how long the certificate was meant to last. temporary reports that it gives a service or a
+// person access for less than the usual time, which must not be extended unless somebody asks for that.
+func (c *Certificate) Lifetime(ca string) (lifetime time.Duration, temporary bool, err error) {
+	authority, err := pki.LoadAuthority(ca, c.Name.Kind)
+	if err != nil {
+		return 0, false, err
+	}
+	lifetime = authority.Lifetime(c.Certificate)
+	return lifetime, lifetime < pki.LeafLifetime && c.Name.Role != pki.Node, nil
+}
+
 // Certificates returns the newest certificate for each key that the authorities in a directory have signed, as far as
 // it lies in their tree: the copies that they keep, and those of identities and nodes. unread has an error for each
 // file that cannot be read.
@@ -62,7 +73,7 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 			if other, ok := newest[c.Key()]; ok {
 				files := append(other.Files, c.Files...)
 				behind, copied := other.Behind || !other.Until.Equal(c.Until), c.Copy
-				if other.Until.After(c.Until) {
+				if cmp.Or(other.Issued.Compare(c.Issued), other.Until.Compare(c.Until)) > 0 {
 					c = other
 				}
 				c.Files, c.Copy, c.Behind = files, cmp.Or(c.Copy, other.Copy, copied), behind

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -43,6 +44,7 @@ func RetireAuthorities(ca string) error {
 func waits(a pki.AuthorityInfo) bool { return a.State == pki.Next }
 
 // CheckRenewed returns an error if there are certificates that a predecessor has signed, and that are not renewed yet.
+// Temporary ones that have ended do not count.
 func CheckRenewed(ca string) error {
 	all, unread := Certificates(ca)
 	if len(unread) > 0 {
@@ -54,7 +56,11 @@ func CheckRenewed(ca string) error {
 		if err != nil {
 			return err
 		}
-		if !current {
+		_, temporary, err := c.Lifetime(ca)
+		if err != nil {
+			return err
+		}
+		if !current && (!temporary || time.Now().Before(c.Until)) {
 			left = append(left, c.Name.ID)
 		}
 	}

@@ -55,6 +55,20 @@ func (c *Certificate) PublicKey() []byte { return c.parsed.RawSubjectPublicKeyIn
 // Signed reports whether this authority has signed a certificate, and not its predecessor.
 func (a *Authority) Signed(c *Certificate) bool { return c.parsed.CheckSignatureFrom(a.cert) == nil }
 
+// Lifetime returns for how long a certificate was meant to last. That is taken to be LeafLifetime if the end of this
+// authority or its predecessor has cut it short, or if it is about as long: early versions did not record the time of
+// issue exactly.
+func (a *Authority) Lifetime(c *Certificate) time.Duration {
+	lifetime := c.Until.Sub(c.Issued)
+	cut := slices.ContainsFunc(append(slices.Clone(a.others), a.cert), func(authority *x509.Certificate) bool {
+		return authority.NotAfter.Equal(c.Until)
+	})
+	if cut || (lifetime-LeafLifetime).Abs() < time.Hour {
+		return LeafLifetime
+	}
+	return lifetime
+}
+
 // Renew signs a certificate again that this authority or its predecessor has signed, also one that has expired. The new
 // one has the same name and hosts. It is for the same key, unless newKey is set; only then does the result have a
 // private key.

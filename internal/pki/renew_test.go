@@ -95,3 +95,27 @@ func TestIssuedAt(t *testing.T) {
 		t.Errorf("one of an early version was issued at %v", at)
 	}
 }
+
+// A certificate that the end of its authority has cut short was not meant to be short.
+func TestLifetime(t *testing.T) {
+	const month = 30 * 24 * time.Hour
+	a := newWorld(t).by[Client]
+	lifetime := func(asked time.Duration) time.Duration {
+		c, err := ParseCertificate(must(a.IssueService("shop", asked)).CertPEM)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a.Lifetime(c)
+	}
+	for asked, want := range map[time.Duration]time.Duration{
+		0: LeafLifetime, LeafLifetime - backdate: LeafLifetime, month: month, 24 * month: 24 * month,
+	} {
+		if got := lifetime(asked); got != want {
+			t.Errorf("issued for %v, it has the lifetime %v", asked, got)
+		}
+	}
+	a.cert.NotAfter = time.Now().Add(month).Truncate(time.Second)
+	if got := lifetime(0); got != LeafLifetime {
+		t.Errorf("a month before the end of its authority, it has the lifetime %v", got)
+	}
+}
