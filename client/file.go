@@ -47,8 +47,8 @@ func readSecret(path string, limit int64) ([]byte, os.FileInfo, error) {
 	switch {
 	case !info.Mode().IsRegular():
 		return nil, nil, fmt.Errorf("%s is not a regular file", path)
-	case durable.Exposed(info):
-		return nil, nil, fmt.Errorf("%s can be read by others; run: chmod 600 %[1]s", path)
+	case durable.Exposed(path, info):
+		return nil, nil, fmt.Errorf("%s can be read by others; %s", path, durable.HowToProtect(path, 0o600))
 	case info.Size() > limit:
 		return nil, nil, fmt.Errorf("%s is larger than %d bytes", path, limit)
 	}

@@ -72,7 +72,7 @@ func TestPinsFirstUse(t *testing.T) {
 	if isNew, err := p.Check("billing", key(2)); isNew || err != nil {
 		t.Errorf("after accepting: %v, %v", isNew, err)
 	}
-	if info, err := os.Stat(path); err != nil || durable.Exposed(info) {
+	if info, err := os.Stat(path); err != nil || durable.Exposed(path, info) {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 }

@@ -56,8 +56,8 @@ func OpenKeyStore(dir string) (*KeyStore, error) {
 	if err != nil {
 		return nil, fmt.Errorf("key store: %w", err)
 	}
-	if durable.Exposed(info) {
-		return nil, fmt.Errorf("key store: %s can be entered by others; run: chmod 700 %[1]s", dir)
+	if durable.Exposed(dir, info) {
+		return nil, fmt.Errorf("key store: %s can be entered by others; %s", dir, durable.HowToProtect(dir, 0o700))
 	}
 	return &KeyStore{dir: dir, rings: map[[16]byte]*storedRing{}}, nil
 }

@@ -109,7 +109,7 @@ type dataDir struct {
 
 // createDataDir makes the data directory of a replica and locks it. The journal, the stores and NODE are not made yet.
 func createDataDir(o *Options, replica string) (d *dataDir, err error) {
-	if entries, err := os.ReadDir(o.DataDir); err == nil && len(entries) > 0 {
+	if entries, err := durable.ReadDir(o.DataDir); err == nil && len(entries) > 0 {
 		return nil, &DataError{Path: o.DataDir, Reason: "is not empty; a node is only made in a new directory"}
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, unusable(o.DataDir, err, false)
@@ -163,7 +163,7 @@ func (d *dataDir) commit() error {
 // discard deletes everything in a directory that did not become complete. The directory was empty before.
 func (d *dataDir) discard() {
 	d.close()
-	entries, _ := os.ReadDir(d.path)
+	entries, _ := durable.ReadDir(d.path)
 	for _, e := range entries {
 		os.RemoveAll(filepath.Join(d.path, e.Name()))
 	}
@@ -209,7 +209,7 @@ func openDataDir(o *Options) (*dataDir, error) {
 // noNode returns the error for a directory without NODE. If the directory has other files, it has lost the one that
 // says whose it is. Otherwise it never was a node's.
 func noNode(dir string) error {
-	entries, err := os.ReadDir(dir)
+	entries, err := durable.ReadDir(dir)
 	switch {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return unusable(dir, err, false)

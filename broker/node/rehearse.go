@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/process"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -51,7 +52,7 @@ func Rehearse(o Options) error {
 // checkAccess finds a file that this user may not read and write.
 func (d *dataDir) checkAccess() error {
 	return fs.WalkDir(os.DirFS(d.path), ".", func(name string, e fs.DirEntry, err error) error {
-		if name == "lost+found" && e.IsDir() {
+		if durable.IsLostAndFound(e) {
 			return fs.SkipDir
 		}
 		if err == nil {

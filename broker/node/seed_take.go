@@ -96,7 +96,8 @@ func Reseed(o *Options) (replica string, err error) {
 	if len(o.Members) == 1 {
 		return "", &ConfigError{"cluster.members", "names this node only: there is nobody to take the state from"}
 	}
-	if entries, err := os.ReadDir(o.DataDir); errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
+	entries, err := durable.ReadDir(o.DataDir)
+	if errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
 		replica = raftlog.Replica(o.Node, uint64(time.Now().UnixMilli()))
 		return replica, Format(o, replica)
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -123,7 +123,7 @@ func (a *app) complete(cmd *cobra.Command, kind, begun string) ([]string, cobra.
 // identityNames returns the identities on this machine.
 func (a *app) identityNames() (names []string) {
 	if c, err := a.loadContext(); err == nil {
-		entries, _ := os.ReadDir(filepath.Dir(c.IdentityDir("")))
+		entries, _ := durable.ReadDir(filepath.Dir(c.IdentityDir("")))
 		for _, e := range entries {
 			if !e.Type().IsRegular() && e.Name()[0] != '.' {
 				names = append(names, e.Name())

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/durable"
 )
 
 // A setting is the value of a key and where it comes from: a flag, else the environment, else the file, else the
@@ -472,7 +473,8 @@ func (c *config) unsafe() (wrong configErrors) {
 			refuse(name, "%s: %s", c.path(name), plainFileError(err))
 			wrong[len(wrong)-1].locked = name == "root_key"
 		} else if mode := info.Mode().Perm(); atrest.Exposed(path, info) && !c.isProgram(name) {
-			refuse(name, "%s is readable by others (mode %04o); run: chmod 600 %s", c.path(name), mode, c.path(name))
+			refuse(name, "%s is readable by others (mode %04o); %s", c.path(name), mode,
+				durable.HowToProtect(c.path(name), 0o600))
 		}
 	}
 	for _, name := range c.publicFiles() {

@@ -115,14 +115,13 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 
 // cluster creates a cluster in d.dir, or opens the one that is already there.
 func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
-	entries, err := os.ReadDir(d.dir)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+	if err = local.CheckEmpty(d.dir); err == nil {
 		c, err = provision(
 			local.Options{Dir: d.dir, Nodes: d.nodes, Port: d.port, Version: buildVersion().Version}, "data")
 		return c, true, err
 	}
-	if err != nil {
-		return nil, false, usage("--data %s: %s", d.dir, plainFileError(err))
+	if !errors.Is(err, local.ErrExists) {
+		return nil, false, flagError(err, "data")
 	}
 	configs, err := filepath.Glob(filepath.Join(d.dir, "nodes", "*", "config.toml"))
 	if err != nil || len(configs) == 0 {

@@ -90,7 +90,7 @@ func identityOf(name string, key [32]byte) identityDoc {
 
 // identities lists the identities of a directory by name.
 func identities(dir string) ([]identityDoc, error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := durable.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

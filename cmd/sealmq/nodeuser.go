@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -36,6 +37,9 @@ func (c *config) owner() (uid, gid int) {
 	data := c.path("data")
 	files := 0
 	fs.WalkDir(os.DirFS(data), ".", func(_ string, e fs.DirEntry, err error) error {
+		if durable.IsLostAndFound(e) {
+			return fs.SkipDir
+		}
 		if err != nil || !e.Type().IsRegular() {
 			return nil
 		}

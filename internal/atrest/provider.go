@@ -41,5 +41,5 @@ func OpenRoot(source string) (Root, error) {
 func Exposed(path string, info fs.FileInfo) bool {
 	dir := os.Getenv("CREDENTIALS_DIRECTORY")
 	credential := dir != "" && filepath.Dir(path) == filepath.Clean(dir) && info.Mode().Perm() == 0o440
-	return durable.Exposed(info) && !credential
+	return durable.Exposed(path, info) && !credential
 }

@@ -99,8 +99,8 @@ func readSecretFile(path string, limit int) ([]byte, error) {
 		return nil, &KeyFileError{Path: path, Reason: "cannot be read", Err: err}
 	}
 	if Exposed(path, info) {
-		return nil, &KeyFileError{Path: path,
-			Reason: fmt.Sprintf("others than its owner may access it (mode %04o); run chmod 600", info.Mode().Perm())}
+		return nil, &KeyFileError{Path: path, Reason: fmt.Sprintf("others than its owner may access it (mode %04o); %s",
+			info.Mode().Perm(), durable.HowToProtect(path, 0o600))}
 	}
 	buf := make([]byte, limit)
 	n, err := io.ReadFull(f, buf)

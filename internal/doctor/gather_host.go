@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/process"
 	"github.com/sealmq/sealmq/wire"
@@ -60,7 +61,7 @@ func (f *Facts) ReadOwners(dir, name string, others ...string) {
 			return nil
 		case err != nil:
 			return err
-		case e.IsDir() && e.Name() == "lost+found":
+		case durable.IsLostAndFound(e):
 			return fs.SkipDir
 		}
 		// What root shares with a group is mounted there on purpose.

@@ -120,6 +120,24 @@ func remove(path string) error {
 	return nil
 }
 
+// HowToProtect says what to do about a path that is [Exposed]. mode is the one that it should have.
+func HowToProtect(path string, mode fs.FileMode) string {
+	if mountedReadOnly(path) {
+		return "mount it so that only its owner and its group can read it (in Kubernetes: defaultMode: 0440)"
+	}
+	return fmt.Sprintf("run: chmod %o %s", mode, path)
+}
+
+// IsLostAndFound reports whether an entry is the directory that ext4 and other file systems keep at the top of a
+// volume. It belongs to the file system: it is never read or deleted, and does not count as content.
+func IsLostAndFound(e fs.DirEntry) bool { return e != nil && e.IsDir() && e.Name() == "lost+found" }
+
+// ReadDir is [os.ReadDir] without lost+found, so that a new volume is empty.
+func ReadDir(dir string) ([]fs.DirEntry, error) {
+	entries, err := os.ReadDir(dir)
+	return slices.DeleteFunc(entries, IsLostAndFound), err
+}
+
 // MakeDir makes a directory that only its owner may enter, with the missing ones above it.
 func MakeDir(dir string) error {
 	var missing []string // the innermost first

@@ -17,11 +17,13 @@ func owner(info fs.FileInfo) (user, group int, ok bool) {
 	return int(s.Uid), int(s.Gid), true
 }
 
-// Exposed reports whether others than those who are meant to may use a file or directory: only its owner may. A file of
-// root that this process reads through its group is a mounted secret, and all right.
-func Exposed(info fs.FileInfo) bool {
+// Exposed reports whether others than those who are meant to may use a file or directory: only its owner may. Its
+// group may read a mounted secret, too: a file on a read-only mount, or one of root that this process reads through its
+// group.
+func Exposed(path string, info fs.FileInfo) bool {
 	user, _, ok := owner(info)
-	return exposed(info.Mode().Perm(), ok && user == 0 && !isRoot())
+	mode := info.Mode().Perm()
+	return exposed(mode, false) && exposed(mode, ok && user == 0 && !isRoot() || mountedReadOnly(path))
 }
 
 func exposed(mode fs.FileMode, mounted bool) bool {

@@ -8,7 +8,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
@@ -67,17 +69,22 @@ const (
 // Provision makes a cluster's tree: authorities, configurations, root keys, certificates and formatted data
 // directories. It starts nothing.
 func Provision(o Options) (c *Cluster, err error) {
-	if err := checkEmpty(o.Dir); err != nil {
+	if err := CheckEmpty(o.Dir); err != nil {
 		return nil, err
 	}
 	if err := o.fill(); err != nil {
 		return nil, err
 	}
-	parent := filepath.Dir(filepath.Clean(o.Dir))
+	// A directory that exists may be a mount point, which cannot be replaced. The tree is then made inside it.
+	parent, prefix := o.Dir, makingPrefix
+	_, missing := os.Stat(o.Dir)
+	if missing != nil {
+		parent, prefix = filepath.Dir(filepath.Clean(o.Dir)), "."+filepath.Base(o.Dir)+makingPrefix
+	}
 	if err := os.MkdirAll(parent, 0o777); err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
-	making, err := os.MkdirTemp(parent, "."+filepath.Base(o.Dir)+".making-*") // mode 0700
+	making, err := os.MkdirTemp(parent, prefix+"*") // mode 0700
 	if err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
@@ -91,13 +98,34 @@ func Provision(o Options) (c *Cluster, err error) {
 	if err := makeTree(o, making, cluster); err != nil {
 		return nil, fmt.Errorf("making %s: %w", o.Dir, err)
 	}
-	if err := os.Remove(o.Dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+	if missing != nil {
+		err = os.Rename(making, o.Dir)
+	} else {
+		err = moveUp(making)
 	}
-	if err := os.Rename(making, o.Dir); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return o.cluster(cluster), nil
+}
+
+// makingPrefix begins the name of the directory in which a tree is made.
+const makingPrefix = ".making-"
+
+// moveUp moves all that a directory holds into its parent, and removes it.
+func moveUp(dir string) error {
+	parent := filepath.Dir(dir)
+	os.Chmod(parent, 0o700) // fails on a volume of another user; the directories with keys are private in any case
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if err == nil {
+			err = os.Rename(filepath.Join(dir, e.Name()), filepath.Join(parent, e.Name()))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return os.Remove(dir)
 }
 
 // fill sets defaults.
@@ -145,8 +173,11 @@ func cannotMake(dir string, err error) error {
 	return &OptionError{"dir", dir, "cannot be made: " + err.Error()}
 }
 
-func checkEmpty(dir string) error {
-	entries, err := os.ReadDir(dir)
+// CheckEmpty returns nil if a tree can be made in a directory, and [ErrExists] if that has content. What an interrupted
+// [Provision] has left does not count, nor does lost+found.
+func CheckEmpty(dir string) error {
+	entries, err := durable.ReadDir(dir)
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), makingPrefix) })
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
 		return nil
 	}

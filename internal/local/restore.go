@@ -96,7 +96,7 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 	_, noPlan := os.Stat(filepath.Join(o.Dir, planFile))
 	if noPlan == nil {
 		bytes, o.Check = 0, nil
-	} else if err := checkEmpty(o.Dir); err != nil {
+	} else if err := CheckEmpty(o.Dir); err != nil {
 		return err
 	}
 	if o.CA != "" {
@@ -198,6 +198,9 @@ func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
 		return newAuthorities(CADir(o.Dir), cluster)
 	}
 	err := fs.WalkDir(os.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
+		if durable.IsLostAndFound(entry) {
+			return fs.SkipDir
+		}
 		from, to := filepath.Join(o.CA, name), filepath.Join(CADir(o.Dir), name)
 		if err != nil || entry.IsDir() {
 			return cmp.Or(err, os.MkdirAll(to, 0o700))

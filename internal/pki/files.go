@@ -43,9 +43,9 @@ func readKey(path string) (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	if durable.Exposed(info) {
+	if durable.Exposed(path, info) {
 		return nil, &FileError{path,
-			fmt.Sprintf("may be read by others (mode %04o); run: chmod 600 %s", info.Mode().Perm(), path)}
+			fmt.Sprintf("may be read by others (mode %04o); %s", info.Mode().Perm(), durable.HowToProtect(path, 0o600))}
 	}
 	data, err := readFile(path)
 	if err != nil {

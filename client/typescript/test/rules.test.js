@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { EpochKey, Identity } from 'sealmq/envelope'
 import { readContext } from '../dist/client/files/context.js'
+import { readSecret } from '../dist/client/files/disk.js'
 import { emptyKeyring, formatKeyring, merged, parseKeyring } from '../dist/client/keys/keyring.js'
 import { leastVersion, planKeys, retiredEpochs, tidied } from '../dist/client/keys/plan.js'
 import { formatPins, formatSeen, readPins, readSeen } from '../dist/client/pins/format.js'
@@ -211,4 +212,23 @@ test('which keys are destroyed', () => {
     [1, 2],
     'messages may have a longer life from before',
   )
+})
+
+test('the group may read a key on a read-only mount', { skip: !process.geteuid }, (t) => {
+  const path = join(scratch(), 'client.key')
+  writeFileSync(path, 'key')
+  fs.chmodSync(path, 0o640)
+  assert.throws(() => readSecret(path), /chmod 600/)
+
+  const access = t.mock.method(fs, 'accessSync', () => {
+    throw Object.assign(new Error('read-only file system'), { code: 'EROFS' })
+  })
+  syncBuiltinESMExports()
+  t.after(() => {
+    access.mock.restore()
+    syncBuiltinESMExports()
+  })
+  assert.equal(readSecret(path).toString(), 'key')
+  fs.chmodSync(path, 0o644)
+  assert.throws(() => readSecret(path), /defaultMode/)
 })

@@ -1,7 +1,7 @@
 // Files of an identity's directory, with the rules that Go programs have for them. They are small and seldom change, so
 // they are read synchronously; whatever waits for the disk does not block.
 import { randomUUID } from 'node:crypto'
-import { closeSync, fstatSync, openSync, readFileSync, type Stats, statSync } from 'node:fs'
+import { accessSync, closeSync, constants, fstatSync, openSync, readFileSync, type Stats, statSync } from 'node:fs'
 import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
@@ -16,18 +16,38 @@ export function stamp(path: string): string {
   return s ? `${s.ino} ${s.mtimeNs} ${s.size}` : ''
 }
 
-/** Only its owner may use a secret. One of root that is read through its group is mounted, and all right. */
-export function isExposed(s: Stats): boolean {
-  if (!process.geteuid) return false
-  return (s.mode & (s.uid === 0 && process.geteuid() !== 0 ? 0o027 : 0o077)) !== 0
+/** Node.js cannot ask for the flags of a mount. This finds them out for root and for whom the mode allows to write. */
+function mountedReadOnly(path: string): boolean {
+  try {
+    accessSync(path, constants.W_OK)
+    return false
+  } catch (e) {
+    return errno(e) === 'EROFS'
+  }
 }
+
+/**
+ * Only its owner may use a secret. Its group may read a mounted one, too: a file on a read-only mount, or one of root
+ * that this process reads through its group.
+ */
+export function isExposed(path: string, s: Stats): boolean {
+  if (!process.geteuid || (s.mode & 0o077) === 0) return false
+  const mounted = (s.uid === 0 && process.geteuid() !== 0) || mountedReadOnly(path)
+  return !mounted || (s.mode & 0o027) !== 0
+}
+
+/** Says what to do about a path that is exposed. `mode` is the one that it should have. */
+export const howToProtect = (path: string, mode: string): string =>
+  mountedReadOnly(path)
+    ? 'mount it so that only its owner and its group can read it (in Kubernetes: defaultMode: 0440)'
+    : `run: chmod ${mode} ${path}`
 
 export function readSecret(path: string, limit = 1 << 20): Buffer {
   const fd = openSync(path, 'r')
   try {
     const s = fstatSync(fd)
     if (!s.isFile()) throw new Error(`${path} is not a regular file`)
-    if (isExposed(s)) throw new Error(`${path} can be read by others; run: chmod 600 ${path}`)
+    if (isExposed(path, s)) throw new Error(`${path} can be read by others; ${howToProtect(path, '600')}`)
     if (s.size > limit) throw new Error(`${path} is larger than ${limit} bytes`)
     return readFileSync(fd)
   } finally {

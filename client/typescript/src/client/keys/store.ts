@@ -6,6 +6,7 @@ import { hex, Writer } from '../../internal/bytes.js'
 import { asError } from '../error.js'
 import {
   adopt,
+  howToProtect,
   isExposed,
   isReadOnly,
   readIfThere,
@@ -45,8 +46,8 @@ export class KeyStore {
       if (isReadOnly(e)) return
       throw e
     }
-    if (isExposed(await stat(this.dir)))
-      throw new Error(`${this.dir} can be entered by others; run: chmod 700 ${this.dir}`)
+    if (isExposed(this.dir, await stat(this.dir)))
+      throw new Error(`${this.dir} can be entered by others; ${howToProtect(this.dir, '700')}`)
   }
 
   async #make(): Promise<void> {
