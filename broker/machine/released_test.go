@@ -71,7 +71,7 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 				for part := range slices.Chunk(entries, run) {
 					last := part[len(part)-1]
 					if got := apply(part); !bytes.HasPrefix(got[:], digests[last.Index-1]) {
-						t.Fatalf("in runs of %d, the rows differ from the release's after entry %d, which has commands "+
+						t.Fatalf("in runs of %d, the rows differ from the release's after entry %d, with commands "+
 							"of the kinds %v: gate the change on a level that is not released",
 							run, last.Index, kindsIn(last))
 					}

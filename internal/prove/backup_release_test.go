@@ -13,15 +13,16 @@ import (
 )
 
 // Owners publish key records after a backup, which is then restored. "recv --follow" of today goes on, says so once,
-// and publishes again. Commands of a release send and receive, but an owner among them publishes nothing until one of
+// and publishes again. Commands of a release send and receive, but an owner of 0.1.0 publishes nothing until one of
 // today has received with its files. That is what docs/BACKUPS.md tells their users.
 func TestReleaseAfterARestore(t *testing.T) {
 	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) { releaseAfterARestore(t, build(t, sourceOf(t, commit))) })
+		t.Run(commit, func(t *testing.T) { releaseAfterARestore(t, commit) })
 	}
 }
 
-func releaseAfterARestore(t *testing.T, released string) {
+func releaseAfterARestore(t *testing.T, commit string) {
+	released := build(t, sourceOf(t, commit))
 	dir, present := filepath.Join(t.TempDir(), "cluster"), buildWithClock(t, "../..")
 	setClock(t, time.Now().Add(-8*24*time.Hour))
 	initialize(t, present, dir, 1)
@@ -88,7 +89,7 @@ func releaseAfterARestore(t *testing.T, released string) {
 	}
 	renewed("after the restore", "prove.newer", true)
 	receive("saved")
-	renewed("with the release alone", "prove.older", false)
+	renewed("with the release alone", "prove.older", commit != firstRelease)
 	c.command("--as prove recv prove.older --ack=false --lease 1s")
 	renewed("after a command of today", "prove.older", true)
 	older.command("--as prove send prove.older new")

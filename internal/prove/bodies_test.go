@@ -41,20 +41,25 @@ func (c *cluster) checkBodiesOf(n *local.Node) {
 	}
 }
 
-// askBodies asks the operator listener of a node. It returns nil while the listener starts or stops, as during a seed.
-func (c *cluster) askBodies(n *local.Node) (found *broker.BodyCheck, answer string) {
+// askOperator gets a page from the operator listener of a node.
+func (c *cluster) askOperator(n *local.Node, path string) (*http.Response, error) {
 	admin := local.IdentityDir(c.Dir, "admin")
 	credentials, err := pki.LoadCredentials(pki.Files{
 		Cert: filepath.Join(admin, "client.crt"), Key: filepath.Join(admin, "client.key"),
 		CAs: []string{n.Options.Operator.TLS.CA},
 	})
 	if err != nil {
-		return nil, err.Error()
+		return nil, err
 	}
 	client := &http.Client{Transport: &http.Transport{
 		TLSClientConfig: credentials.Client(func(pki.Name) error { return nil }), DisableKeepAlives: true,
 	}, Timeout: 5 * readyWithin}
-	response, err := client.Get("https://" + operatorAddress(n) + "/bodies")
+	return client.Get("https://" + operatorAddress(n) + path)
+}
+
+// askBodies asks the operator listener of a node. It returns nil while the listener starts or stops, as during a seed.
+func (c *cluster) askBodies(n *local.Node) (found *broker.BodyCheck, answer string) {
+	response, err := c.askOperator(n, "/bodies")
 	if err != nil {
 		return nil, err.Error()
 	}

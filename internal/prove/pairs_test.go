@@ -58,10 +58,19 @@ func TestPairsWithReleases(t *testing.T) {
 			}
 
 			exchange("nodes of the release")
-			if said := refused(newer, "--as admin block shop"); !strings.Contains(said, "unsupported") {
-				t.Errorf("block: %s", said)
+			// block works where the nodes have level 3, and otherwise says why it does not.
+			block := func(why string) {
+				t.Helper()
+				if commit != firstRelease {
+					newer.commands("--as admin block shop", "--as admin unblock shop")
+				} else if said := refused(newer, "--as admin block shop"); !strings.Contains(said, why) {
+					t.Errorf("block: %s", said)
+				}
 			}
-			if said := refused(newer, "--timeout 1s renew shop"); !strings.Contains(said, "--offline") {
+			block("unsupported")
+			if commit != firstRelease {
+				newer.commands("renew shop")
+			} else if said := refused(newer, "--timeout 1s renew shop"); !strings.Contains(said, "--offline") {
 				t.Errorf("renew: %s", said)
 			}
 			newer.commands("renew --offline shop billing")
@@ -73,9 +82,7 @@ func TestPairsWithReleases(t *testing.T) {
 				c.start()
 			}
 			exchange("new nodes, upgrade not finished")
-			if said := refused(newer, "--as admin block shop"); !strings.Contains(said, "upgrade") {
-				t.Errorf("block: %s", said)
-			}
+			block("upgrade")
 			newer.commands("upgrade finish --yes", "--as billing mailbox set billing.older keys=cluster",
 				"--as billing mailbox set billing.newer keys=cluster")
 			exchange("new nodes")

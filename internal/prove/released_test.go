@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
 )
 
 // Each release has a directory in testdata/released, which is named after its commit. It holds a cluster that the
@@ -22,10 +24,15 @@ const (
 	releasedData = "testdata/released"
 	clusterFile  = "cluster.tar.gz"
 	answersFile  = "answers.txt"
+	// treeName stands for the directory of the cluster in commands and answers.
+	treeName = "$TREE"
+	// firstRelease is 0.1.0, which has feature level 2.
+	firstRelease = "5ac0023"
 )
 
 // The present build opens what a release has left on disk, with the clock at the same day, and commands give the same
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
+// That holds at the feature level of the release, and also after the upgrade is finished.
 func TestReleasedData(t *testing.T) {
 	binary := buildWithClock(t, "../..")
 	for _, commit := range releases(t) {
@@ -35,13 +42,27 @@ func TestReleasedData(t *testing.T) {
 			var commands []string
 			for _, a := range released {
 				commands = append(commands, a.command)
+				leaveOutChance(a.documents)
 			}
-			for i, is := range askPast(t, binary, filepath.Join(dir, clusterFile), day, commands) {
-				if !includes(is.documents, released[i].documents) {
-					t.Errorf("sealmq %s\nanswers  %s\nreleased %s", is.command, is, released[i])
+			for _, finished := range []bool{false, true} {
+				c := openPast(t, binary, filepath.Join(dir, clusterFile), day)
+				if finished {
+					c.command("upgrade finish --yes")
 				}
+				for i, is := range c.ask(commands) {
+					if !includes(is.documents, released[i].documents) {
+						t.Errorf("upgrade finished: %v\nsealmq %s\nanswers  %s\nreleased %s", finished, is.command, is,
+							released[i])
+					}
+				}
+				if level := c.level(); finished && level != machine.Level {
+					t.Errorf("after the upgrade the cluster has level %d", level)
+				} else {
+					t.Logf("%d answers at level %d", len(released), level)
+				}
+				c.Close()
+				shown("answers about released data", len(released))
 			}
-			shown("answers about released data", len(released))
 		})
 	}
 }
@@ -96,8 +117,8 @@ func parseAnswers(t *testing.T, text string) (day time.Time, all []answer) {
 	return day, all
 }
 
-// askPast starts a cluster from its archive, with the clock at the day that it is from, and runs commands on it.
-func askPast(t *testing.T, binary, archive string, day time.Time, commands []string) (all []answer) {
+// openPast starts a cluster from its archive, with the clock at the day that it is from.
+func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
 	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.Command("tar", "-xzf", archive, "-C", dir).CombinedOutput(); err != nil {
@@ -107,26 +128,50 @@ func askPast(t *testing.T, binary, archive string, day time.Time, commands []str
 	setClock(t, day)
 	c := openCluster(t, binary, dir)
 	c.start()
-	defer c.Close()
+	return c
+}
+
+// ask runs commands, and returns those parts of their answers that are the same in every run.
+func (c *cluster) ask(commands []string) (all []answer) {
+	c.t.Helper()
 	for _, command := range commands {
 		a := answer{command, c.command(command)}
-		for _, d := range a.documents {
-			leaveOutChance(d.(map[string]any))
-		}
+		leaveOutChance(a.documents)
 		all = append(all, a)
 	}
 	return all
 }
 
+// level returns the feature level that all groups of the cluster have.
+func (c *cluster) level() int {
+	c.t.Helper()
+	return int(c.command("upgrade status")[0].(map[string]any)["level"].(float64))
+}
+
 // A body longer than longText is replaced by its hash.
 const longText = 100
 
-// leaveOutChance removes what differs from run to run.
-func leaveOutChance(d map[string]any) {
-	delete(d, "stored_ms")
-	delete(d, "handle") // of the lease that this command took
-	if body, ok := d["body"].(string); ok && len(body) > longText {
-		d["body"] = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(body)))
+// byChance names the fields that differ from run to run: durations, paths, estimates, the lease that a command has
+// taken, and the end of the audit log, to which an upgrade adds.
+var byChance = []string{"stored_ms", "took_ms", "age_s", "file", "destination", "disk_bytes", "handle", "head"}
+
+// leaveOutChance removes those fields from a document.
+func leaveOutChance(document any) {
+	switch d := document.(type) {
+	case []any:
+		for _, item := range d {
+			leaveOutChance(item)
+		}
+	case map[string]any:
+		for _, name := range byChance {
+			delete(d, name)
+		}
+		if body, ok := d["body"].(string); ok && len(body) > longText {
+			d["body"] = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(body)))
+		}
+		for _, value := range d {
+			leaveOutChance(value)
+		}
 	}
 }
 
@@ -135,6 +180,7 @@ func (c *cluster) command(line string) (documents []any) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
+	line = strings.ReplaceAll(line, treeName, c.Dir)
 	command := exec.CommandContext(ctx, c.Binary, append(strings.Fields(line), "--output", "json")...)
 	command.Env = append(os.Environ(), "SEALMQ_CONTEXT="+c.context)
 	var stderr strings.Builder

@@ -49,8 +49,9 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-func (r *recorder) record(name string, size int, upgraded bool, apply func([]Entry, *Applied, bool) ([][]Outcome, error),
-	rows func() storage.Reader, next func() []command) {
+func (r *recorder) record(name string, size int, upgraded bool,
+	apply func([]Entry, *Applied, bool) ([][]Outcome, error), rows func() storage.Reader, next func() []command,
+) {
 	var file bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&file, gzip.BestCompression)
 	for i := range size {
@@ -151,7 +152,8 @@ func (r *recorder) backlogCommands() []command {
 	box, session := boxID(0), r.newSession()
 	switch n := r.IntN(10); {
 	case n < 3:
-		c := &Send{Principal: "ada", Mailbox: box, NewSessions: []SessionItem{session}, Sessions: [][16]byte{session.ID}}
+		c := &Send{Principal: "ada", Mailbox: box}
+		c.NewSessions, c.Sessions = []SessionItem{session}, [][16]byte{session.ID}
 		c.Lowest, r.source = r.source, r.source+250
 		notAfter := minutes(r.log.now) + 1 + uint32(r.IntN(20_000))
 		for i := range uint64(250) {
