@@ -50,7 +50,7 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 	return rest, err
 }
 
-// Waiter is a message that waits to be acknowledged: it is ready, leased, or delayed after a failure.
+// Waiter is a message that waits to be acknowledged: it is ready, leased, or delayed by a receiver.
 type Waiter struct {
 	Seq                uint64 // 0 if there is no such message
 	SinceMillis        int64
@@ -68,9 +68,11 @@ func waiterOf(seq uint64, sinceMillis int64, p *Page, s *Span) Waiter {
 
 // Front describes the first messages of a mailbox in each state.
 type Front struct {
-	// Oldest has waited longest: since it was stored or, if it is aside, since it first failed.
+	// Oldest has waited longest: since it was stored, became due or was requeued.
 	Oldest Waiter
-	// Undated has become due, or was requeued. No row says when.
+	// HandedBack has waited longest of those that a receiver has delayed without a failure.
+	HandedBack Waiter
+	// Undated became due, or was requeued, before feature level 4. No row says when.
 	Undated    Waiter
 	DueMillis  int64 // when the next delayed message aside is due
 	DiedMillis int64 // when the dead message with the highest number died, at the earliest
@@ -81,14 +83,24 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 	if s.Ready()+s.Leased > s.Aside.Ready+s.Aside.Leased {
 		f.Oldest, err = r.firstInLine(number, s)
 	}
+	all := s.Aside.Leased + s.Aside.Ready + s.Aside.Delayed
 	for _, in := range [...]struct {
 		order AsideOrder
 		count uint64
-	}{{AsideLeased, s.Aside.Leased}, {AsideReady, s.Aside.Ready}, {AsideDelayed, s.Aside.Delayed}} {
-		if err == nil && in.count > 0 {
+	}{
+		{AsideWaiting, all}, {AsideHandedBack, all},
+		{AsideLeased, s.Aside.Leased}, {AsideReady, s.Aside.Ready}, {AsideDelayed, s.Aside.Delayed},
+	} {
+		if left := frontScheduled; err == nil && in.count > 0 {
 			err = r.AsideIn(number, AsideKey{Order: in.order}, func(a *Aside) error {
-				f.add(a)
-				return ErrStop
+				span := &a.Page.Spans[0]
+				if in.order == AsideDelayed && f.DueMillis == 0 {
+					f.DueMillis = span.Due
+				}
+				if left--; f.add(a) || left == 0 {
+					return ErrStop
+				}
+				return nil
 			})
 		}
 	}
@@ -98,16 +110,36 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 	return f, err
 }
 
-func (f *Front) add(a *Aside) {
-	span := &a.Page.Spans[0]
-	switch w := waiterOf(a.Seq, int64(span.FirstFailed)*1000, &a.Page, span); {
-	case w.SinceMillis == 0 && span.State != SpanDelayed:
-		f.Undated = w
-	case w.SinceMillis != 0 && (f.Oldest.Seq == 0 || w.SinceMillis < f.Oldest.SinceMillis):
-		f.Oldest = w
+// frontScheduled bounds the search, among messages that are not due yet, for one that a receiver delayed before feature
+// level 4. Such a message has no [Wait] that would lead to it.
+const frontScheduled = 16
+
+// add takes in a message aside, and reports whether it waits.
+func (f *Front) add(a *Aside) bool {
+	span, wait := &a.Page.Spans[0], a.Wait
+	if wait.SinceMillis == 0 {
+		switch {
+		case span.FirstFailed != 0:
+			wait.SinceMillis = int64(span.FirstFailed) * 1000
+		case span.State != SpanDelayed:
+			f.Undated = waiterOf(a.Seq, 0, &a.Page, span)
+			return true
+		case span.Attempts == 0:
+			return false
+		default: // too early if it was sent with a delay, but no row has a later time
+			wait = Wait{a.Address.StoredMillis, true}
+		}
 	}
-	if span.State == SpanDelayed {
-		f.DueMillis = span.Due
+	w := waiterOf(a.Seq, wait.SinceMillis, &a.Page, span)
+	if f.Oldest.keepOlder(w); wait.HandedBack {
+		f.HandedBack.keepOlder(w)
+	}
+	return true
+}
+
+func (w *Waiter) keepOlder(other Waiter) {
+	if w.Seq == 0 || other.SinceMillis < w.SinceMillis {
+		*w = other
 	}
 }
 

@@ -18,6 +18,8 @@ type Address struct {
 	// Shared is where the end of the body record is, if messages of other mailboxes end with the same bytes. They come
 	// earlier in the entry, and Length includes them.
 	Shared Extent
+	// SenderTTL says that the sender chose the message's TTL, so that it is not dead-lettered when it expires.
+	SenderTTL bool
 }
 
 // Extent is a part of an entry.
@@ -52,11 +54,12 @@ func (a *Address) Matches(digest [16]byte) bool {
 func (a *Address) ownLength() uint32 { return a.Length - a.Shared.Length }
 
 const (
-	addressEntry    = 1 << 0 // another entry than that of the message before
-	addressEpoch    = 1 << 1 // another epoch
-	addressNotAfter = 1 << 2 // another not-after
-	addressShared   = 1 << 3 // it has a shared body
-	addressFlags    = addressEntry | addressEpoch | addressNotAfter | addressShared
+	addressEntry     = 1 << 0 // another entry than that of the message before
+	addressEpoch     = 1 << 1 // another epoch
+	addressNotAfter  = 1 << 2 // another not-after
+	addressShared    = 1 << 3 // it has a shared body
+	addressSenderTTL = 1 << 4 // see Address.SenderTTL
+	addressFlags     = addressEntry | addressEpoch | addressNotAfter | addressShared | addressSenderTTL
 )
 
 // leastAddress is the size of the smallest address.
@@ -87,6 +90,9 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 			dst[flags] |= addressNotAfter
 			dst = codec.AppendU32(dst, a.NotAfterMinutes)
 		}
+		if a.SenderTTL {
+			dst[flags] |= addressSenderTTL
+		}
 		// Records follow each other in the entry, so the gap between two of them is small.
 		dst = codec.AppendUvarint(dst, uint64(a.Offset-(last.Offset+last.ownLength())))
 		dst = codec.AppendUvarint(dst, uint64(a.ownLength()))
@@ -116,6 +122,7 @@ func readAddresses(r *codec.Reader, limit int) []Address {
 			NotAfterMinutes: last.NotAfterMinutes,
 		}
 		flags := r.U8()
+		a.SenderTTL = flags&addressSenderTTL != 0
 		end := last.Offset + last.ownLength()
 		if flags&addressEntry != 0 {
 			a.Index += r.Uvarint()

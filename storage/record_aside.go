@@ -18,6 +18,14 @@ type Aside struct {
 	// also finds a piece: see [Link]. It is zero for all other messages.
 	ID   [16]byte
 	Link Link // zero but for pieces and large messages
+	Wait Wait
+}
+
+// Wait says since when a message aside waits to be acknowledged. It is zero for pieces, for messages that are dead or
+// not due yet, and for those that have not changed since the group reached feature level 4.
+type Wait struct {
+	SinceMillis int64 // when it was stored, became due or was requeued, whichever came last
+	HandedBack  bool  // a receiver has delayed it without a failure, and it has not failed since
 }
 
 // AsideRows are the rows of a message aside besides the one with its state. If there are none, the store does not have
@@ -40,6 +48,9 @@ const (
 	AsideLeased  AsideOrder = 6 // leased ones by the deadline of the lease, unix ms
 	AsideDead    AsideOrder = 7 // dead ones; only by number
 	AsideEnds    AsideOrder = 8 // all but leased ones by their not-after, unix minutes
+	// Messages with a [Wait] are in one of these two orders, by its time, unix ms.
+	AsideWaiting    AsideOrder = 9
+	AsideHandedBack AsideOrder = 10
 )
 
 // AsideKey is the place of a message in an order. Messages with the same By are ordered by their numbers.
@@ -48,8 +59,9 @@ type AsideKey struct {
 	By, Seq uint64
 }
 
-// AsideKeys are the places of a message: two, or only the first if it is leased or a piece.
-type AsideKeys [2]AsideKey
+// AsideKeys are the places of a message: two, or only the first if it is leased or a piece. A message with a
+// [Wait] also has the third.
+type AsideKeys [3]AsideKey
 
 // Keys returns the places of the message.
 func (a *Aside) Keys() (keys AsideKeys) {
@@ -66,6 +78,11 @@ func (a *Aside) Keys() (keys AsideKeys) {
 		keys[0] = AsideKey{AsideDead, 0, a.Seq}
 	case SpanPiece:
 		keys = AsideKeys{keys[1]}
+	}
+	if a.Wait.SinceMillis != 0 {
+		if keys[2] = (AsideKey{AsideWaiting, uint64(a.Wait.SinceMillis), a.Seq}); a.Wait.HandedBack {
+			keys[2].Order = AsideHandedBack
+		}
 	}
 	return keys
 }
@@ -88,6 +105,12 @@ func (a *Aside) append(dst []byte) []byte {
 		dst[flags] |= asideLink
 		dst = a.Link.append(dst)
 	}
+	if a.Wait.SinceMillis != 0 {
+		if dst[flags] |= asideWait; a.Wait.HandedBack {
+			dst[flags] |= asideHandedBack
+		}
+		dst = codec.AppendU64(dst, uint64(a.Wait.SinceMillis))
+	}
 	return dst
 }
 
@@ -95,6 +118,9 @@ func (a *Aside) append(dst []byte) []byte {
 const (
 	asideID   = 1 << 0
 	asideLink = 1 << 1
+	asideWait = 1 << 2
+
+	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
 )
 
 func (a *Aside) decode(row []byte) error {
@@ -110,7 +136,7 @@ func (a *Aside) decode(row []byte) error {
 		r.Fail(errValue)
 	}
 	flags := r.U8()
-	if flags&^(asideID|asideLink) != 0 {
+	if flags&^(asideID|asideLink|asideWait|asideHandedBack) != 0 {
 		r.Fail(errValue)
 	}
 	a.ID, a.Link = [16]byte{}, Link{}
@@ -121,6 +147,12 @@ func (a *Aside) decode(row []byte) error {
 	}
 	if flags&asideLink != 0 {
 		a.Link.read(&r)
+	}
+	if a.Wait = (Wait{HandedBack: flags&asideHandedBack != 0}); flags&asideWait != 0 {
+		a.Wait.SinceMillis = int64(r.U64())
+	}
+	if flags&(asideWait|asideHandedBack) != 0 && a.Wait.SinceMillis <= 0 {
+		r.Fail(errValue)
 	}
 	return damaged("message aside", r.Done())
 }

@@ -26,6 +26,7 @@ const (
 	DeadFailures DeadReason = 1 // failed too often
 	DeadBadSeal  DeadReason = 2
 	DeadVerdict  DeadReason = 3 // its receiver has said so
+	DeadExpired  DeadReason = 4 // it expired after a receiver had handed it back
 )
 
 // Page holds the delivery states of 256 sequence numbers, run-length coded, so that the lease or the ack of a whole

@@ -106,11 +106,11 @@ var (
 func sampleAddresses() []Address {
 	const index, stored = 1 << 40, 1_800_000_000_000
 	return []Address{
-		{index, 7, stored, 100, 1200, 3, 30_000_000, id16(1), Extent{}},
-		{index, 7, stored, 1350, 900, 3, 30_000_000, id16(2), Extent{}},
-		{index, 7, stored, 2260, 1, 4, 30_000_001, id16(3), Extent{}},
-		{index + 1, 7, stored, 30, 1200, 4, 30_000_001, id16(4), Extent{}},
-		{index + 300, 9, stored + 5_000, 64, 1201, 3, 30_000_002, id16(5), Extent{}},
+		{index, 7, stored, 100, 1200, 3, 30_000_000, id16(1), Extent{}, false},
+		{index, 7, stored, 1350, 900, 3, 30_000_000, id16(2), Extent{}, false},
+		{index, 7, stored, 2260, 1, 4, 30_000_001, id16(3), Extent{}, false},
+		{index + 1, 7, stored, 30, 1200, 4, 30_000_001, id16(4), Extent{}, false},
+		{index + 300, 9, stored + 5_000, 64, 1201, 3, 30_000_002, id16(5), Extent{}, false},
 	}
 }
 
@@ -210,6 +210,10 @@ func samples() map[string]record {
 		"delayed message aside": &Aside{
 			Address: sampleAddresses()[0], ID: id16(9),
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Due: 1_800_000_000_000}}},
+		},
+		"handed back message aside": &Aside{
+			Address: Address{Index: 1, Term: 1, Length: 100, SenderTTL: true}, Wait: Wait{1_700_000_000_000, true},
+			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Attempts: 1, Due: 1_800_000_000_000}}},
 		},
 		"piece": &Aside{
 			Address: sampleAddresses()[0], ID: id16(9), Link: Link{40, 3, 3 << 20, id16(7)},

@@ -10,11 +10,12 @@ const (
 	DeadFailures DeadReason = 1 // it failed too often
 	DeadBadSeal  DeadReason = 2 // its seal does not verify
 	DeadVerdict  DeadReason = 3 // its receiver has said that it must never come again
+	DeadExpired  DeadReason = 4 // it expired after a receiver had handed it back
 )
 
 // String returns the reason's name.
 func (r DeadReason) String() string {
-	return nameOf("reason_", uint8(r), "", "failures", "bad_seal", "verdict")
+	return nameOf("reason_", uint8(r), "", "failures", "bad_seal", "verdict", "expired")
 }
 
 // DeadList asks for a page of a mailbox's dead messages, in the order of their numbers.
@@ -150,4 +151,24 @@ func (m *DeadMove) Decode(payload []byte) error {
 	m.Seqs = readRanges(&r, m.Seqs)
 	m.Options = readOptions(&r, m.Options)
 	return finish(&r, TypeDeadMove)
+}
+
+// leaseRequeued is the option of a LeaseReply that answers a DeadMove which requeues: two varints.
+const leaseRequeued = 2
+
+// SetRequeued says how many of the requeued messages are past the expiry time in their clear header, and how many are
+// removed before that time, because the cluster's upgrade is not finished.
+func (m *LeaseReply) SetRequeued(expired, shortened uint32) {
+	value := codec.AppendUvarint(codec.AppendUvarint(nil, uint64(expired)), uint64(shortened))
+	m.Options = m.Options.Set(leaseRequeued, value)
+}
+
+// Requeued returns what [LeaseReply.SetRequeued] has said. ok is false if the node has not counted.
+func (m *LeaseReply) Requeued() (expired, shortened uint32, ok bool) {
+	value, _ := m.Options.Get(leaseRequeued)
+	r := codec.NewReader(value)
+	if expired, shortened = uint32(r.Length(BatchItems)), uint32(r.Length(BatchItems)); r.Done() != nil {
+		return 0, 0, false
+	}
+	return expired, shortened, true
 }

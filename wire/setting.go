@@ -212,6 +212,26 @@ const resolveBackOff = 4
 // resolveLife is the option of a ResolveReply that has the owner's signed word for a life above 14 days.
 const resolveLife = 5
 
+// resolveShortTTL is the option of a ResolveReply that has a SettingLife below 14 days: a varint, milliseconds.
+const resolveShortTTL = 12
+
+// SetShortTTL says that the nodes have the mailbox's messages expire after this many milliseconds, which is earlier than
+// their clear headers say.
+func (m *ResolveReply) SetShortTTL(millis uint64) {
+	m.Options = m.Options.Set(resolveShortTTL, codec.AppendUvarint(nil, millis))
+}
+
+// ShortTTL returns what [ResolveReply.SetShortTTL] has said, or 0. It is for warnings: nothing that is sealed depends
+// on it.
+func (m *ResolveReply) ShortTTL() (millis uint64) {
+	value, _ := m.Options.Get(resolveShortTTL)
+	r := codec.NewReader(value)
+	if millis = r.Uvarint(); r.Done() != nil || millis >= m.TTLMillis {
+		return 0
+	}
+	return millis
+}
+
 // SetSignedLife adds the owner's signed word for a life above 14 days.
 func (m *ResolveReply) SetSignedLife(signed []byte) { m.Options = m.Options.Set(resolveLife, signed) }
 

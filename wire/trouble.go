@@ -19,11 +19,19 @@ const (
 	TroubleTooOld                           // a message has waited for longer than SettingTargetAge
 	TroubleFull                             // it refuses messages, because it has reached a limit
 	TroubleDeadGrowing                      // a message has died within the last hour
+	// TroubleHandedBack comes only with TroubleTooOld: receivers delay such a message without a failure, because they
+	// cannot open it or because their handler says "not now".
+	TroubleHandedBack
 
-	AllTroubles Troubles = 1<<iota - 1
+	// KnownTroubles are all troubles that this version has a name for.
+	KnownTroubles Troubles = 1<<iota - 1
+	// AllTroubles are the troubles of version 0.2.0. Its value never changes.
+	AllTroubles Troubles = 63
 )
 
-var troubleNames = [...]string{"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing"}
+var troubleNames = [...]string{
+	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back",
+}
 
 // Names returns the names of the troubles, the lowest bit first.
 func (t Troubles) Names() (names []string) {
@@ -82,6 +90,25 @@ type MailboxCondition struct {
 
 // Type returns TypeMailboxCondition.
 func (m *MailboxCondition) Type() Type { return TypeMailboxCondition }
+
+// conditionHandedBack is the option of a MailboxCondition that names a message which was handed back: three varints.
+const conditionHandedBack = 4
+
+// SetHandedBack names the message that has waited longest of those that a receiver has delayed without a failure.
+func (m *MailboxCondition) SetHandedBack(seq, waitedMillis, attempts uint64) {
+	value := codec.AppendUvarint(codec.AppendUvarint(codec.AppendUvarint(nil, seq), waitedMillis), attempts)
+	m.Options = m.Options.Set(conditionHandedBack, value)
+}
+
+// HandedBack returns what [MailboxCondition.SetHandedBack] has said. seq is 0 if there is no such message.
+func (m *MailboxCondition) HandedBack() (seq, waitedMillis, attempts uint64) {
+	value, _ := m.Options.Get(conditionHandedBack)
+	r := codec.NewReader(value)
+	if seq, waitedMillis, attempts = r.Uvarint(), r.Uvarint(), r.Uvarint(); r.Done() != nil {
+		return 0, 0, 0
+	}
+	return seq, waitedMillis, attempts
+}
 
 func (m *MailboxCondition) numbers() [14]*uint64 {
 	return [...]*uint64{

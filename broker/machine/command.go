@@ -35,6 +35,7 @@ const (
 	KindSetTime          Kind = 100
 	KindChecksum         Kind = 31
 	KindMove             Kind = 32
+	KindRequeue          Kind = 115
 	KindFanout           Kind = 33
 	KindRestored         Kind = 35
 	KindCancel           Kind = 36

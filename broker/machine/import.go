@@ -68,6 +68,10 @@ const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
 // importLink is set in the reason of death of an item that has a link.
 const importLink = 0x80
 
+// ImportSenderTTL is set in the Dead of an [ImportItem], dead or not, whose sender chose its TTL. Below LevelDeadExpiry
+// it is a part of the reason, and must not be set.
+const ImportSenderTTL storage.DeadReason = 0x40
+
 func (c *Import) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
@@ -191,9 +195,14 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		return code
 	}
 	mb.epochs.add(it.Epoch, mb.line.next)
+	senderTTL := rows.level >= LevelDeadExpiry && it.Dead&ImportSenderTTL != 0
+	if senderTTL {
+		it.Dead &^= ImportSenderTTL
+	}
 	seq := mb.append(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
+		SenderTTL: senderTTL,
 	})
 	if !link.IsPiece() {
 		s.bringState(it, seq)

@@ -45,6 +45,10 @@ const (
 	LevelBlame = 4 // a lease that runs out is a failure only of a message that was handled alone
 
 	LevelSetTime = 4 // a large step of time is held until it is confirmed, and time can be set back
+
+	LevelAges       = 4 // a message aside records since when it waits, and whether a receiver has handed it back
+	LevelDeadExpiry = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
+	LevelRequeueTTL = 4 // a requeued message stays until its sealed expiry time at least
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -70,6 +74,7 @@ var kindLevels = [256]uint8{
 	KindMove:            LevelDeadLetters,
 	KindOpen:            LevelBackups,
 	KindPoint:           LevelBackups,
+	KindRequeue:         LevelRequeueTTL,
 	KindRestored:        LevelBackups,
 	KindSendWithRules:   LevelDelays,
 	KindUnblock:         LevelBlocks,

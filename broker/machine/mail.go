@@ -234,6 +234,10 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.move, r, o) {
 			m.moveDead(&c.move, o)
 		}
+	case KindRequeue:
+		if requeue := new(Requeue); m.decode(requeue, r, o) {
+			m.requeue(requeue, o)
+		}
 	case KindCancel:
 		if m.decode(&c.cancel, r, o) {
 			m.cancel(&c.cancel, o)

@@ -30,11 +30,12 @@ type asideMessage struct {
 	stored  storage.AsideRows // what the store has of it besides its state
 	id      [16]byte          // see storage.Aside
 	link    storage.Link
+	wait    storage.Wait
 	address [1]storage.Address
 }
 
 func newAsideMessage(a *storage.Aside) *asideMessage {
-	m := &asideMessage{id: a.ID, link: a.Link, address: [1]storage.Address{a.Address}}
+	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, address: [1]storage.Address{a.Address}}
 	m.page = page{
 		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
 		aside: m, Page: a.Page,
@@ -47,7 +48,7 @@ func (m *asideMessage) span() *storage.Span { return &m.Spans[0] }
 func (m *asideMessage) done() bool          { return m.span().State == storage.SpanDone }
 
 func (m *asideMessage) row() *storage.Aside {
-	return &storage.Aside{Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link}
+	return &storage.Aside{Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait}
 }
 
 // put notes that a message has changed, or is new.

@@ -61,7 +61,7 @@ func (d *dueBucket) also(rows mailboxRows, next uint64, notAfterMinutes uint32) 
 	}
 }
 
-// expire removes the messages of a bucket that has ended. Leased ones are removed later, when the lease gives them
+// expire has the messages of a bucket expire that has ended. Leased ones expire later, when the lease gives them
 // back. expire stops at the end of the page in which it has looked at budget numbers. The bucket's row then says what
 // is left. It returns how many numbers it looked at, and whether these were all of the bucket.
 func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, budget int) (spent int, whole bool) {

@@ -1,6 +1,10 @@
 package machine
 
-import "github.com/sealmq/sealmq/storage"
+import (
+	"cmp"
+
+	"github.com/sealmq/sealmq/storage"
+)
 
 // append stores a message under the next number, as ready. The caller must have added its key epoch.
 func (mb *mailbox) append(rows mailboxRows, a storage.Address) (seq uint64) {
@@ -18,9 +22,40 @@ func (mb *mailbox) append(rows mailboxRows, a storage.Address) (seq uint64) {
 	return seq
 }
 
-// expired removes messages whose not-after has passed, and that nobody has acknowledged.
+// expired deals with messages whose not-after has passed, and that nobody has leased.
 func (mb *mailbox) expired(rows mailboxRows, p *page, piece storage.Span) {
-	mb.end(rows, p, piece, storage.Ended{Expired: uint64(piece.Last-piece.First) + 1})
+	mb.expiredAs(rows, p, piece, piece)
+}
+
+// expiredAs deals with messages whose not-after has passed, and that would have the state as otherwise. Those that
+// were handed back become dead letters: see [transaction.diesOnExpiry]. The others are removed.
+func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) {
+	remove := func(part storage.Span) {
+		mb.end(rows, p, part, storage.Ended{Expired: uint64(part.Last-part.First) + 1})
+	}
+	if piece.Attempts = as.Attempts; !rows.diesOnExpiry(piece, &storage.Address{}) {
+		remove(piece)
+		return
+	}
+	if as.State != storage.SpanDead {
+		as.State, as.Reason, as.Ref, as.Due = storage.SpanDead, storage.DeadExpired, 0, 0
+		as.LastFailed = max(as.LastFailed, uint32(rows.now/1000)) // a message is dead since it last failed
+		as.FirstFailed = cmp.Or(as.FirstFailed, as.LastFailed)
+	}
+	dies := func(a *storage.Address) bool { return rows.diesOnExpiry(piece, a) }
+	mb.byAddress(rows, p, piece, dies, func(part storage.Span, dies bool) {
+		if dies {
+			mb.move(rows, p, part, as)
+		} else {
+			remove(part)
+		}
+	})
+}
+
+// diesOnExpiry reports whether a message in the state s becomes a dead letter when it expires, and so keeps its room.
+// That is so if it was delivered, unless its sender set the TTL. A release does not count as a delivery.
+func (t *transaction) diesOnExpiry(s storage.Span, a *storage.Address) bool {
+	return t.level >= LevelDeadExpiry && s.Attempts > 0 && s.State != storage.SpanDead && !a.SenderTTL
 }
 
 // dropped removes messages that nobody has acknowledged, to make room for another.
@@ -69,10 +104,10 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 	mb.dirty = true
 	switch {
 	case p.aside != nil:
-		mb.changeAside(rows, p.aside, to)
+		mb.changeAside(rows, p.aside, piece, to)
 		return
 	case aside:
-		mb.setAside(rows, p, to)
+		mb.setAside(rows, p, piece, to)
 		to = storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef}
 	}
 	p.set(to)
@@ -82,7 +117,7 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 }
 
 // setAside gives each message of a page that is about to leave the line rows of its own, with the state of to.
-func (mb *mailbox) setAside(rows mailboxRows, p *page, to storage.Span) {
+func (mb *mailbox) setAside(rows mailboxRows, p *page, from, to storage.Span) {
 	for at := int(to.First); at <= int(to.Last); at++ {
 		seq := p.seq(uint8(at))
 		row := storage.Aside{Seq: seq, Address: p.addressesOf(seq, seq)[0]}
@@ -92,14 +127,16 @@ func (mb *mailbox) setAside(rows mailboxRows, p *page, to storage.Span) {
 			row.Page.Leases, one.Ref = []storage.PageLease{p.Leases[to.Ref]}, 0
 		}
 		row.Page.Spans = []storage.Span{one}
-		mb.changeAside(rows, newAsideMessage(&row), one)
+		mb.changeAside(rows, newAsideMessage(&row), from, one)
 	}
 }
 
 // changeAside gives a message aside another state.
-func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, to storage.Span) {
+func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, from, to storage.Span) {
 	wasPiece := m.isPiece()
-	m.set(to)
+	if m.set(to); rows.level >= LevelAges {
+		m.wait = m.waitAfter(from, to, rows.now)
+	}
 	if to.State != storage.SpanDelayed {
 		m.id = [16]byte{} // from now on it cannot be cancelled
 	}
@@ -117,6 +154,27 @@ func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, to storage.Spa
 	if m.link.Pieces > 0 && m.done() && !m.bound() {
 		mb.takeAlong(rows, m, wasPiece)
 	}
+}
+
+// waitAfter returns since when a message waits once it has gone from one state to another.
+func (m *asideMessage) waitAfter(from, to storage.Span, now int64) storage.Wait {
+	w, delayed := m.wait, to.State == storage.SpanDelayed
+	switch {
+	case to.State == storage.SpanDead, to.State == storage.SpanDone, to.State == storage.SpanPiece,
+		delayed && from.State != storage.SpanLeased && to.Attempts == 0: // it was sent with a delay
+		return storage.Wait{}
+	case from.State == storage.SpanDead:
+		w.SinceMillis = now
+	case w.SinceMillis != 0:
+	case from.State == storage.SpanDelayed && from.Attempts == 0:
+		w.SinceMillis = from.Due
+	default:
+		w.SinceMillis = m.address[0].StoredMillis
+	}
+	if from.State == storage.SpanLeased {
+		w.HandedBack = to.Failures == from.Failures && (delayed || w.HandedBack)
+	}
+	return w
 }
 
 func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, aside bool) {

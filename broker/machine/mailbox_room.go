@@ -55,7 +55,8 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		if ok = ok && !(apart && c.piece); ok {
 			addresses = p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
 		}
-		past := ok && rows.past(addresses[0].NotAfterMinutes)
+		gone := func(a *storage.Address) bool { return rows.past(a.NotAfterMinutes) && !rows.diesOnExpiry(piece, a) }
+		past := ok && gone(&addresses[0])
 		if !past && (!ok || !drops || mb.counts.leased >= most ||
 			mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted > mostBytes) {
 			if removed || c.imported || messages >= most || apart && !c.piece ||
@@ -66,7 +67,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 			continue
 		}
 		n := 0
-		for n < len(addresses) && !fits() && rows.past(addresses[n].NotAfterMinutes) == past {
+		for n < len(addresses) && !fits() && gone(&addresses[n]) == past {
 			messages, bytes = messages-1, bytes-uint64(addresses[n].Length)
 			n++
 		}

@@ -233,11 +233,11 @@ func (mb *mailbox) freed(rows mailboxRows, o *Outcome, before load) {
 	o.Wake = o.Ready > 0 && (more || room)
 }
 
-// giveBack ends the lease or delay of messages: they get the state of to, or are removed if their not-after has passed.
+// giveBack ends the lease or delay of messages: they get the state of to, or expire if their not-after has passed.
 func (mb *mailbox) giveBack(rows mailboxRows, p *page, piece, to storage.Span) {
 	mb.byNotAfter(rows, p, piece, rows.past, func(part storage.Span, past bool) {
 		if past {
-			mb.expired(rows, p, part)
+			mb.expiredAs(rows, p, part, to)
 		} else {
 			mb.move(rows, p, part, to)
 		}
@@ -249,13 +249,21 @@ func (mb *mailbox) giveBack(rows mailboxRows, p *page, piece, to storage.Span) {
 func (mb *mailbox) byNotAfter(
 	rows mailboxRows, p *page, piece storage.Span, is func(minutes uint32) bool, fn func(part storage.Span, is bool),
 ) {
+	mb.byAddress(rows, p, piece, func(a *storage.Address) bool { return is(a.NotAfterMinutes) }, fn)
+}
+
+// byAddress is byNotAfter for any condition on the addresses of messages.
+func (mb *mailbox) byAddress(
+	rows mailboxRows, p *page, piece storage.Span, is func(*storage.Address) bool, fn func(part storage.Span, is bool),
+) {
 	mb.line.readAddresses(rows, p)
 	for next := int(piece.First); next <= int(piece.Last) && rows.err == nil; {
 		part := piece
 		part.First = uint8(next)
 		first := false
-		for i, a := range p.addressesOf(p.seq(part.First), p.seq(piece.Last)) {
-			at, now := uint8(next+i), is(a.NotAfterMinutes)
+		addresses := p.addressesOf(p.seq(part.First), p.seq(piece.Last))
+		for i := range addresses {
+			at, now := uint8(next+i), is(&addresses[i])
 			if i == 0 {
 				first = now
 			}

@@ -4,7 +4,7 @@ package machine
 const (
 	mailboxCost  = 1200 // including its room
 	pageCost     = 200
-	addressCost  = 64
+	addressCost  = 72
 	spanCost     = 24
 	leaseCost    = 200
 	producerCost = 120

@@ -168,6 +168,7 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 		Index: s.rows.index, Term: s.rows.term, StoredMillis: s.rows.now,
 		Offset: s.rows.offset + it.Record.Offset, Length: it.Record.Length,
 		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest, Shared: s.command.shared,
+		SenderTTL: len(it.Options) > 0 && s.rows.level >= LevelDeadExpiry && it.Options[0] == optionSenderTTL,
 	})
 	if it.Link != nil {
 		if s.link(it.Link, seq); it.Link.Piece {

@@ -43,22 +43,46 @@ func (c *Move) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
+// Requeue is a [Move] to [MoveReady] that also gives messages their TTL back: each stays until the expiry time that its
+// sender has sealed, or for as long as it would have stayed dead, whichever is later. Rows do not have that time, since
+// death replaces the not-after. The leader reads it from the clear header.
+type Requeue struct {
+	Principal string
+	Mailbox   [16]byte
+	Ranges    []SeqRange
+	// SealedMinutes has the expiry time for each number of Ranges, in their order. A number with 0 is answered
+	// CodeNotFound: its message was not dead when the leader looked.
+	SealedMinutes []uint32
+}
+
+// Append appends the command to an entry.
+func (c *Requeue) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = appendPrincipal(begin(dst, KindRequeue), c.Principal)
+	dst = appendRanges(append(dst, c.Mailbox[:]...), c.Ranges)
+	for _, minutes := range c.SealedMinutes {
+		dst = codec.AppendU32(dst, minutes)
+	}
+	return frame(dst, start)
+}
+
+func (c *Requeue) decode(r *codec.Reader, n *names) {
+	c.Principal, c.Mailbox = n.read(r), r.Array16()
+	c.Ranges, c.SealedMinutes = readRanges(r, c.Ranges), c.SealedMinutes[:0]
+	for _, s := range c.Ranges {
+		for i := uint32(0); i < s.Count && r.Err() == nil; i++ {
+			c.SealedMinutes = append(c.SealedMinutes, r.U32())
+		}
+	}
+}
+
 func (m *Mail) moveDead(c *Move, o *Outcome) {
 	mb, rows := m.find(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	if c.To == MoveReady { // messages whose time is over are removed first: nobody could receive them
-		mb.change(rows, new(Outcome), c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
-			if piece.State == storage.SpanDead {
-				mb.byNotAfter(rows, p, piece, rows.past, func(part storage.Span, past bool) {
-					if past {
-						mb.expired(rows, p, part)
-					}
-				})
-			}
-			return CodeOK
-		})
+	if c.To == MoveReady {
+		mb.removeExpiredDead(rows, c.Ranges)
 	}
 	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
 		switch {
@@ -67,8 +91,60 @@ func (m *Mail) moveDead(c *Move, o *Outcome) {
 		case c.To == MoveRemoved:
 			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		default:
-			mb.move(rows, p, piece, storage.Span{State: storage.SpanReturned, Attempts: piece.Attempts})
+			mb.revive(rows, p, piece)
 		}
 		return CodeOK
 	})
+}
+
+func (m *Mail) requeue(c *Requeue, o *Outcome) {
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	sealed := make(map[uint64]uint32, len(c.SealedMinutes))
+	minutes := c.SealedMinutes
+	for _, s := range c.Ranges {
+		for i := range uint64(s.Count) {
+			sealed[s.First+i], minutes = minutes[0], minutes[1:]
+		}
+	}
+	latest := uint32((rows.now + MaxLifeMillis + clockSlackMillis) / minuteMillis)
+	mb.removeExpiredDead(rows, c.Ranges)
+	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
+		if piece.State != storage.SpanDead {
+			return CodeNotFound
+		}
+		if a := p.aside; a != nil { // one that is dead in the line still has its own not-after
+			until := min(sealed[a.seq()], latest)
+			if until == 0 {
+				return CodeNotFound
+			}
+			if until > a.address[0].NotAfterMinutes {
+				a.address[0].NotAfterMinutes = until
+				mb.due.also(rows, mb.line.next, until)
+			}
+		}
+		mb.revive(rows, p, piece)
+		return CodeOK
+	})
+}
+
+// removeExpiredDead removes the dead messages in ranges whose time is over: nobody could receive them.
+func (mb *mailbox) removeExpiredDead(rows mailboxRows, ranges []SeqRange) {
+	mb.change(rows, new(Outcome), ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
+		if piece.State == storage.SpanDead {
+			mb.byNotAfter(rows, p, piece, rows.past, func(part storage.Span, past bool) {
+				if past {
+					mb.expired(rows, p, part)
+				}
+			})
+		}
+		return CodeOK
+	})
+}
+
+// revive makes dead messages ready, with their attempts and without their failures.
+func (mb *mailbox) revive(rows mailboxRows, p *page, piece storage.Span) {
+	mb.move(rows, p, piece, storage.Span{State: storage.SpanReturned, Attempts: piece.Attempts})
 }

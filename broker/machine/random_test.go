@@ -78,6 +78,9 @@ func (g *generator) command() command {
 			return g.cancel()
 		}
 		if g.IntN(2) == 0 {
+			if g.IntN(2) == 0 {
+				return g.requeue()
+			}
 			return &Move{Principal: g.principal(), Mailbox: g.box(), To: MoveTo(1 + g.IntN(2)),
 				Ranges: []SeqRange{{1 + g.Uint64N(300), 1 + uint32(g.IntN(300))}}}
 		}
@@ -129,6 +132,14 @@ func (g *generator) command() command {
 }
 
 // cancel cancels some messages by number, and some by id.
+func (g *generator) requeue() command {
+	c := &Requeue{Principal: g.principal(), Mailbox: g.box(), Ranges: []SeqRange{{1 + g.Uint64N(30), 300}}}
+	for range c.Ranges[0].Count {
+		c.SealedMinutes = append(c.SealedMinutes, uint32(min(g.IntN(5), 1))*(minutes(g.log.now)+g.Uint32N(30_000)))
+	}
+	return c
+}
+
 func (g *generator) cancel() command {
 	c := &Cancel{Principal: g.principal(), Mailbox: g.box()}
 	if b := g.twin.boxes[c.Mailbox]; b != nil {
@@ -326,6 +337,9 @@ func (g *generator) sendOf(principal string, box [16]byte, size int, delays bool
 		}
 		if g.bulk || g.IntN(3) == 0 {
 			it.NotAfterMinutes += uint32(g.IntN(20_000))
+		}
+		if len(it.Sealed)%3 == 0 {
+			it.Options = SenderTTLOptions
 		}
 		if delays && g.IntN(2) == 0 {
 			it.DueMillis = g.log.now - 1000 + int64(g.IntN(600_000))
@@ -570,6 +584,7 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 		allBytes, allShared = allBytes+want.bytes, allShared+want.shared
 		checkHolds(t, r, row.Number, b)
 		checkDead(t, r, row.Number, b)
+		checkWaits(t, r, row.Number, b)
 		checkHeaders(t, r, row.Number, w, b)
 	}
 	group, err := r.Group()
@@ -630,6 +645,22 @@ func checkHeaders(t *testing.T, r storage.Reader, number uint64, w *twin, b *twi
 		if _, missing := needed[id]; err != nil || missing {
 			t.Fatalf("message %d of %s has lost the header of its session: %v", seq, b.name, err)
 		}
+	}
+}
+
+// checkWaits checks that the orders of waiting messages name only messages that wait, each in its place.
+func checkWaits(t *testing.T, r storage.Reader, number uint64, b *twinBox) {
+	t.Helper()
+	from, before := storage.AsideKey{Order: storage.AsideWaiting}, storage.AsideKey{Order: storage.AsideHandedBack + 1}
+	err := r.AsideKeys(number, from, before, func(k storage.AsideKey) error {
+		a, err := r.Aside(number, k.Seq)
+		if m := b.messages[k.Seq-1]; err == nil && (m.state == twinDead || a.Keys()[2] != k) {
+			t.Errorf("%+v names a message that is %s, with %+v", k, m.state, a.Wait)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -905,6 +936,8 @@ func newCommand(k Kind) command {
 		return &Release{}
 	case KindExpire:
 		return &Expire{}
+	case KindRequeue:
+		return &Requeue{}
 	case KindMove:
 		return &Move{}
 	case KindCancel:

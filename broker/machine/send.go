@@ -261,6 +261,13 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	}
 }
 
+// optionSenderTTL has no value, and the lowest tag that an option can have. It says that the sender chose the TTL.
+// Below LevelDeadExpiry it is ignored, like every option that is not critical.
+const optionSenderTTL = 0
+
+// SenderTTLOptions are the Options of a [SendItem] whose sender chose its TTL. They must not be changed.
+var SenderTTLOptions = []byte{optionSenderTTL, 0}
+
 // optionCritical marks options that must be refused if they are not known.
 const optionCritical = 0x80
 

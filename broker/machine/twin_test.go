@@ -57,6 +57,21 @@ func (b *twinBox) end(m *twinMessage, reason *uint64) {
 	}
 }
 
+// diesOnExpiry reports whether a message becomes a dead letter when it expires.
+func (b *twinBox) diesOnExpiry(m *twinMessage) bool {
+	return b.level >= 4 && m.state != twinDead && m.Attempts > 0 && !m.senderTTL
+}
+
+// expire ends a message whose not-after has passed.
+func (t *twin) expire(b *twinBox, m *twinMessage) {
+	if !b.diesOnExpiry(m) {
+		b.end(m, &b.ended.Expired)
+		return
+	}
+	t.failed(b, m)
+	m.state, m.aside, m.NotAfterMinutes, m.id, m.Crashes = twinDead, true, t.deadUntil(b), [16]byte{}, 0
+}
+
 func (b *twinBox) setting(number uint8, byDefault uint64) uint64 {
 	return cmp.Or(b.set[number], byDefault)
 }
@@ -127,6 +142,7 @@ type twinMessage struct {
 	until     int64 // deadline or end of delay
 	ackedBy   [8]byte
 
+	senderTTL  bool
 	justFailed bool
 	aside      bool // it has left the line
 	first      int64
@@ -253,6 +269,11 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
+	case *Requeue:
+		if t.level(e.Index) < 4 {
+			o.Code = CodeUnsupported
+			return o
+		}
 	case *MailboxSet, *KeyringPut, *Move, *Cancel:
 		if t.level(e.Index) < 3 {
 			o.Code = CodeUnsupported
@@ -304,6 +325,8 @@ func mailboxOf(c command) [16]byte {
 	case *KeyringPut:
 		return c.Mailbox
 	case *Move:
+		return c.Mailbox
+	case *Requeue:
 		return c.Mailbox
 	case *Cancel:
 		return c.Mailbox
@@ -417,6 +440,22 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			} else {
 				m.state = twinDone
 			}
+			return CodeOK
+		})
+		wake()
+	case *Requeue: // the generator makes one range
+		t.each(b, c.Ranges, CodeNotFound, o, func(m *twinMessage) Code {
+			sealed := c.SealedMinutes[m.Seq-c.Ranges[0].First]
+			if m.state == twinDead && t.past(m.NotAfterMinutes) {
+				b.end(m, &b.ended.Expired)
+			}
+			if m.state != twinDead || m.aside && sealed == 0 {
+				return CodeNotFound
+			}
+			if m.aside {
+				m.NotAfterMinutes = max(m.NotAfterMinutes, sealed)
+			}
+			m.state, m.Failures, m.first, m.last = twinReady, 0, 0, 0
 			return CodeOK
 		})
 		wake()
@@ -573,7 +612,7 @@ func (t *twin) back(b *twinBox, m *twinMessage, to twinState, until int64) {
 	m.justFailed = false
 	switch {
 	case t.past(m.NotAfterMinutes):
-		b.end(m, &b.ended.Expired)
+		t.expire(b, m)
 	case failed || to == twinDead:
 		m.state, m.Crashes = twinDead, 0
 		if b.level >= 3 || m.aside {
@@ -747,7 +786,7 @@ func (t *twin) send(b *twinBox, c *Send, e *Entry, at []twinRecord, o *Outcome) 
 				Seq: seq, Index: e.Index, Term: e.Term, Offset: at[i].own.Offset, Length: length, Shared: at[i].shared,
 				Digest: it.Digest, StoredMillis: t.now, Epoch: it.Epoch, NotAfterMinutes: t.notAfter(b, it),
 			}}
-			m.session = c.Sessions[it.Session]
+			m.session, m.senderTTL = c.Sessions[it.Session], b.level >= 4 && len(it.Options) > 0
 			if it.DueMillis > t.now {
 				m.state, m.until, m.aside = twinDelayed, it.DueMillis, true
 				m.sender, m.id = c.Principal, it.ID
@@ -865,7 +904,7 @@ func (t *twin) makeRoom(b *twinBox, size uint64) bool {
 		if m.state == twinDone || m.state == twinLeased {
 			continue
 		}
-		if t.past(m.NotAfterMinutes) {
+		if t.past(m.NotAfterMinutes) && !b.diesOnExpiry(m) {
 			b.end(m, &b.ended.Expired)
 			continue
 		}
@@ -957,7 +996,7 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 			continue
 		}
 		if t.past(m.NotAfterMinutes) {
-			b.end(m, &b.ended.Expired)
+			t.expire(b, m)
 			continue
 		}
 		if uint64(m.Length) > bytesLeft && len(o.Deliveries) > 0 {
@@ -1064,7 +1103,7 @@ func (t *twin) tick(level int) {
 		for _, m := range b.messages {
 			ended := int64(m.NotAfterMinutes/10+1)*600_000 <= t.now
 			if ended && m.state != twinDone && m.state != twinLeased {
-				b.end(m, &b.ended.Expired)
+				t.expire(b, m)
 			}
 		}
 		b.advance()

@@ -90,6 +90,7 @@ func samples() []command {
 			Verified: 19, LedgerShipped: 20, VerifiedMillis: 21, OldestSecretsMillis: 22,
 		}},
 		&Move{"ada", id16(1), MoveRemoved, []SeqRange{{7, 2}}},
+		&Requeue{"ada", id16(1), []SeqRange{{7, 2}}, []uint32{30_000_000, 0}},
 		&GrantAdd{"operator/root", id8(1), "svc.*", ActionSend | ActionStat, "team.>"},
 		&GrantLimited{GrantAdd{"operator/root", id8(1), "svc.*", ActionSend, "team.>"},
 			storage.GrantLimits{Messages: storage.Rate{Count: 100, PerSeconds: 60}}},

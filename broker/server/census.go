@@ -144,7 +144,7 @@ func (c *census) Collect(to chan<- prometheus.Metric) {
 			labels = append(labels, strconv.Itoa(int(n.group.ID())))
 			to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 		}
-		for bit, name := range wire.AllTroubles.Names() {
+		for bit, name := range wire.KnownTroubles.Names() {
 			gauge(mailboxesMetric, float64(n.troubles[bit]), name)
 		}
 		gauge(messagesMetric, float64(n.ready), "ready")

@@ -65,18 +65,99 @@ func (c *conn) handleDeadMove(request uint32, payload []byte) error {
 	if err != nil {
 		return c.failErr(request, g, err)
 	}
-	command := machine.Move{
-		Principal: c.principal, Mailbox: mb.ID, To: machine.MoveReady, Ranges: c.seqRanges(m.Seqs),
+	ranges, done := slices.Clone(c.seqRanges(m.Seqs)), leaseCommandDone{c, g, request, deadMove}
+	if !m.Remove { // it reads up to 1,024 bodies
+		return c.job(request, g, c.account.messageLists, func() (wire.Message, error) {
+			return nil, c.requeue(g, mb, ranges, &requeueDone{leaseCommandDone: done})
+		})
 	}
-	done := &leaseCommandDone{c, g, request, deadMove}
-	if m.Remove {
-		command.To, command.Ranges = machine.MoveRemoved, slices.Clone(command.Ranges)
-		c.proposeAudited(c.mailboxAct(audit.DeadDiscard, mb, m.Seqs), g, mb, wire.ActionManage,
-			node.NewCommand(command.Append, done))
-		return nil
-	}
-	if err := c.proposeUse(g, mb, wire.ActionManage, node.NewCommand(command.Append, done)); err != nil {
-		return c.failErr(request, g, err)
-	}
+	command := machine.Move{Principal: c.principal, Mailbox: mb.ID, To: machine.MoveRemoved, Ranges: ranges}
+	c.proposeAudited(c.mailboxAct(audit.DeadDiscard, mb, m.Seqs), g, mb, wire.ActionManage,
+		node.NewCommand(command.Append, &done))
 	return nil
+}
+
+// requeue proposes that dead messages are delivered again.
+func (c *conn) requeue(g *mailGroup, mb *storage.Mailbox, ranges []machine.SeqRange, done *requeueDone) (err error) {
+	if done.messages, err = g.deadExpiries(mb, ranges); err != nil {
+		return err
+	}
+	build := (&machine.Move{Principal: c.principal, Mailbox: mb.ID, To: machine.MoveReady, Ranges: ranges}).Append
+	if done.restoresTTL = g.Level() >= machine.LevelRequeueTTL; done.restoresTTL {
+		command := machine.Requeue{Principal: c.principal, Mailbox: mb.ID, Ranges: ranges}
+		for _, m := range done.messages {
+			command.SealedMinutes = append(command.SealedMinutes, m.sealed)
+		}
+		build = command.Append
+	}
+	return c.proposeUse(g, mb, wire.ActionManage, node.NewCommand(build, done))
+}
+
+// deadExpiry has two times of a dead message, in unix minutes: the expiry time in its clear header, and when dead-keep
+// is over. Both are 0 for a number that has no dead message.
+type deadExpiry struct{ sealed, kept uint32 }
+
+// deadExpiries returns the times for each number in ranges.
+func (g *mailGroup) deadExpiries(mb *storage.Mailbox, ranges []machine.SeqRange) (all []deadExpiry, err error) {
+	rows, closer, err := g.Messages()
+	if err != nil {
+		return nil, err
+	}
+	defer closer.Close()
+	for _, r := range ranges {
+		found, err := rows.Dead(mb.Number, r.First-1, int(r.Count))
+		if err != nil {
+			return nil, err
+		}
+		times := make([]deadExpiry, r.Count)
+		for i := 0; i < len(found) && found[i].Seq-r.First < uint64(r.Count); i++ {
+			d := &found[i]
+			times[d.Seq-r.First] = deadExpiry{g.sealedExpiry(mb, d.Address), d.NotAfterMinutes}
+		}
+		all = append(all, times...)
+	}
+	return all, nil
+}
+
+// sealedExpiry returns the expiry time in the clear header of a message. A body that cannot be read just now must not
+// hold up the others, so its message gets the longest TTL that the mailbox allows.
+func (g *mailGroup) sealedExpiry(mb *storage.Mailbox, a storage.Address) uint32 {
+	if a.Shared.Length > 0 {
+		a, _ = a.Parts() // the header is in the message's own part
+	}
+	if record, err := g.Body(a); err == nil {
+		if header, _, err := wire.CutClearHeader(record[1:]); err == nil {
+			return max(header.NotAfterMinutes, 1)
+		}
+	}
+	ttl := max(int64(machine.SettingsOf(mb)[machine.SettingLife]), timeToLive.Milliseconds())
+	return uint32((a.StoredMillis+ttl)/60_000) + clockSkewMinutes
+}
+
+// requeueDone answers a requeue, and counts the messages that ordinary receivers will not get as others.
+type requeueDone struct {
+	leaseCommandDone
+	messages    []deadExpiry
+	restoresTTL bool
+}
+
+func (d *requeueDone) Done(o *machine.Outcome, err error) {
+	reply := &wire.LeaseReply{}
+	if err == nil {
+		var expired, shortened uint32
+		for _, run := range o.Codes {
+			for _, m := range d.messages[:run.Count] {
+				switch {
+				case run.Code != machine.CodeOK || m.sealed == 0:
+				case int64(m.sealed)*60_000 <= o.TimeMillis:
+					expired++
+				case m.kept < m.sealed && !d.restoresTTL:
+					shortened++
+				}
+			}
+			d.messages = d.messages[run.Count:]
+		}
+		reply.SetRequeued(expired, shortened)
+	}
+	d.answer(o, err, reply)
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
@@ -56,6 +57,9 @@ func (c *conn) proposeImport(g *mailGroup, request uint32, m *wire.Import) error
 		if err != nil {
 			return err
 		}
+		if g.Level() >= machine.LevelDeadExpiry && hadSenderTTL(&m.Items[i], command.Sessions) {
+			item.Dead |= machine.ImportSenderTTL
+		}
 		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
 		done.pieces = append(done.pieces, item.Link.IsPiece())
 	}
@@ -88,9 +92,19 @@ func (c *conn) importItem(it *wire.StoredItem, sessions [][16]byte) (none machin
 	record := slices.Concat([]byte{machine.SchemeSealed}, it.Body)
 	return machine.ImportItem{
 		Seq: it.Seq, Epoch: header.Epoch, NotAfterMinutes: it.NotAfterMinutes, Attempts: it.Attempts,
-		Failures: it.Failures, DueMillis: it.DueMillis, Dead: storage.DeadReason(it.Dead),
+		Failures: it.Failures, DueMillis: it.DueMillis, Dead: min(storage.DeadReason(it.Dead), machine.ImportSenderTTL-1),
+
 		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header),
 	}, nil
+}
+
+// hadSenderTTL reports whether the sender of an exported message certainly chose its TTL. An export does not say so.
+// But any other message is sealed for 14 days or more, and its session ends within a day; another day allows for clocks.
+func hadSenderTTL(it *wire.StoredItem, sessions []machine.SessionItem) bool {
+	h, _, _ := wire.CutClearHeader(it.Body) // importItem has checked it, and that its session is there
+	s := sessions[slices.IndexFunc(sessions, func(s machine.SessionItem) bool { return s.ID == h.Session })]
+	short := int64(h.NotAfterMinutes)-int64(s.NotAfterMinutes) < int64((timeToLive-48*time.Hour)/time.Minute)
+	return short && (it.Dead != 0 || it.NotAfterMinutes >= h.NotAfterMinutes)
 }
 
 // importDone answers an import.

@@ -44,6 +44,9 @@ func (c *conn) handleResolve(request uint32, payload []byte) error {
 		if where := settings[machine.SettingKeys]; where != machine.KeysUnset {
 			reply.SetKeys(uint8(where))
 		}
+		if ttl := settings[machine.SettingLife]; ttl < reply.TTLMillis {
+			reply.SetShortTTL(ttl)
+		}
 		if mb.SignedLife != nil {
 			reply.SetSignedLife(mb.SignedLife)
 		}

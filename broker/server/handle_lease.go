@@ -126,7 +126,10 @@ type leaseCommandDone struct {
 	verb    leaseVerb
 }
 
-func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
+func (d *leaseCommandDone) Done(o *machine.Outcome, err error) { d.answer(o, err, &wire.LeaseReply{}) }
+
+// answer adds the results to a reply, and sends it.
+func (d *leaseCommandDone) answer(o *machine.Outcome, err error, reply *wire.LeaseReply) {
 	if err == nil && o.Code != machine.CodeOK {
 		err = codeError(o.Code)
 	}
@@ -136,7 +139,6 @@ func (d *leaseCommandDone) Done(o *machine.Outcome, err error) {
 	}
 	d.conn.settled.Add(1)
 	m := d.conn.server.metrics
-	reply := &wire.LeaseReply{}
 	for _, run := range o.Codes {
 		code := wireCode(run.Code)
 		if run.Code == machine.CodeDied {

@@ -169,6 +169,9 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 			NotAfterMinutes: item.Header.NotAfterMinutes, DueMillis: due, Link: link,
 			Digest: machine.RecordDigest(header, item.Sealed), Header: header, Sealed: item.Sealed,
 		}
+		if len(item.Options) > 0 && !link.IsPiece() && senderSetsTTL(item, mb) {
+			out.Options = machine.SenderTTLOptions
+		}
 		if item.Keyed {
 			out.ID, out.Tag = item.Header.ID, item.BodyTag
 		} else {
@@ -182,6 +185,12 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 	}
 	c.decoded.headers = headers[:0]
 	return nil
+}
+
+// senderSetsTTL reports whether a message expires when its sender wants it to, and not earlier because of the mailbox.
+func senderSetsTTL(item *wire.SendItem, mb *storage.Mailbox) bool {
+	ttl := item.Life()
+	return ttl != 0 && ttl <= millis(machine.SettingsOf(mb)[machine.SettingLife])
 }
 
 // dueMillis returns when a message is due, 0 if that is at once.

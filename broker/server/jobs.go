@@ -19,7 +19,8 @@ type jobs struct {
 }
 
 // job answers a request with what do returns, once it has a place. do must not use the request's payload. g is the
-// group that an error is about, or nil. job always returns nil, so that a handler can return its result.
+// group that an error is about, or nil. job always returns nil, so that a handler can return its result. If do returns
+// neither a reply nor an error, it has proposed a command that answers the request.
 func (c *conn) job(request uint32, g *mailGroup, place turn, do func() (wire.Message, error)) error {
 	if c.account.jobs.Add(1) > jobsPerPrincipal {
 		c.account.jobs.Add(-1)
@@ -36,7 +37,7 @@ func (c *conn) job(request uint32, g *mailGroup, place turn, do func() (wire.Mes
 		defer place.leave()
 		if reply, err := do(); err != nil {
 			c.failErr(request, g, err)
-		} else {
+		} else if reply != nil {
 			c.answer(request, reply)
 		}
 	})

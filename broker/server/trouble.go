@@ -46,10 +46,16 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 		}
 	}
 
-	settings := machine.SettingsOf(mb)
-	if target := settings[machine.SettingTargetAge]; c.WaitedMillis > target {
+	settings, paused := machine.SettingsOf(mb), machine.Paused(mb, machine.PauseReceiving)
+	target, handedBack := settings[machine.SettingTargetAge], false
+	if back := front.HandedBack; back.Seq != 0 {
+		waited := between(back.SinceMillis, now)
+		c.SetHandedBack(g.server.numbers.out(back.Seq), waited, uint64(back.Attempts))
+		handedBack = waited > target && !paused
+	}
+	if c.WaitedMillis > target {
 		switch {
-		case machine.Paused(mb, machine.PauseReceiving):
+		case paused, handedBack && c.Ready+c.Leased == 0: // receivers have nothing that they could acknowledge
 		case c.Keyless > 0:
 			c.Troubles = wire.TroubleNoKey
 		case attended && c.QuietMillis > target:
@@ -57,7 +63,9 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 		case !attended && between(seen.ackedAfter, now) > target: // else one comes and goes
 			c.Troubles = wire.TroubleNoReceiver
 		}
-		c.Troubles |= wire.TroubleTooOld
+		if c.Troubles |= wire.TroubleTooOld; handedBack {
+			c.Troubles |= wire.TroubleHandedBack
+		}
 	}
 	if refuses(settings[:], s) {
 		c.Troubles |= wire.TroubleFull
