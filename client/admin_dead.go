@@ -12,7 +12,7 @@ import (
 // DeadMessage is a message that no receiver gets any more, as far as the cluster knows it.
 type DeadMessage struct {
 	Seq      uint64 // its number in the mailbox
-	Reason   string // failures, verdict or bad_seal
+	Reason   string // failures, verdict, bad_seal or expired
 	Attempts int    // how often it was delivered
 	Failures int
 	Stored   time.Time
@@ -63,33 +63,58 @@ func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, lim
 	return all, reply.Next, nil
 }
 
-// RequeueDead delivers dead messages again. They keep their numbers, have no failures, and are removed when they would
-// have been as dead ones, unless they are acknowledged before. It returns how many were dead; the others stay as they
-// are. The principal must own the mailbox, or have a grant of manage. A message whose own life is over by now opens
-// only for receivers that ask for it with [Expired].
+// Requeued is the result of [Client.Requeue].
+type Requeued struct {
+	Messages int // how many were dead, and are ready again
+	// Expired counts those that are past the expiry time which their sender has sealed. That time never changes, so
+	// only receivers that ask with [Expired] get them.
+	Expired int
+	// Shortened counts those that are removed at the end of dead-keep although their TTL is longer. That happens only
+	// until the cluster's upgrade is finished.
+	Shortened int
+	// Uncounted says that a node of version 0.2.0 has answered. Such a node counts neither, and shortens TTLs.
+	Uncounted bool
+}
+
+// Requeue delivers dead messages again. They keep their numbers and have no failures. Each stays until the expiry time
+// that its sender has sealed, or for as long as it would have stayed dead, whichever is later. Numbers of messages that
+// are not dead are ignored. The principal must own the mailbox, or have a grant of manage.
+func (c *Client) Requeue(ctx context.Context, mailbox string, seqs ...uint64) (r Requeued, err error) {
+	r.Messages, err = c.moveDead(ctx, mailbox, false, seqs, func(reply *wire.LeaseReply) {
+		expired, shortened, ok := reply.Requeued()
+		r.Expired, r.Shortened = r.Expired+int(expired), r.Shortened+int(shortened)
+		r.Uncounted = r.Uncounted || !ok && accepted(reply) > 0
+	})
+	return r, err
+}
+
+// RequeueDead is [Client.Requeue] for a caller that only needs to know how many messages were dead.
 func (c *Client) RequeueDead(ctx context.Context, mailbox string, seqs ...uint64) (int, error) {
-	return c.moveDead(ctx, mailbox, false, seqs)
+	r, err := c.Requeue(ctx, mailbox, seqs...)
+	return r.Messages, err
 }
 
 // DiscardDead removes dead messages. Like [Client.RequeueDead], it returns how many were dead.
 func (c *Client) DiscardDead(ctx context.Context, mailbox string, seqs ...uint64) (int, error) {
-	return c.moveDead(ctx, mailbox, true, seqs)
+	return c.moveDead(ctx, mailbox, true, seqs, nil)
 }
 
-func (c *Client) moveDead(ctx context.Context, mailbox string, remove bool, seqs []uint64) (moved int, err error) {
+func (c *Client) moveDead(ctx context.Context, mailbox string, remove bool, seqs []uint64, seen func(*wire.LeaseReply),
+) (moved int, err error) {
 	box, err := c.mailbox(mailbox)
 	if err != nil {
 		return 0, err
 	}
 	return c.eachSeq(ctx, box, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.DeadMove{Mailbox: ref, Remove: remove, Seqs: seqs}
-	})
+	}, seen)
 }
 
 // eachSeq sends requests that name messages by number, and returns how many of these were answered with CodeOK. The
-// requests need a grant of manage.
+// requests need a grant of manage. seen, unless it is nil, gets each reply.
 func (c *Client) eachSeq(
 	ctx context.Context, box *mailbox, seqs []uint64, request func(wire.MailboxRef, []wire.SeqRange) wire.Message,
+	seen func(*wire.LeaseReply),
 ) (n int, err error) {
 	ctx, stop := withDeadline(ctx)
 	defer stop()
@@ -110,7 +135,9 @@ func (c *Client) eachSeq(
 		if err := c.toSlot(ctx, box.slot, m, &reply); err != nil {
 			return n, notYet(c.lacksOn(box.name, wire.ActionManage, err))
 		}
-		n += accepted(&reply)
+		if n += accepted(&reply); seen != nil {
+			seen(&reply)
+		}
 	}
 	return n, nil
 }

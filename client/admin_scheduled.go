@@ -68,7 +68,7 @@ func (c *Client) CancelScheduled(ctx context.Context, mailbox string, seqs ...ui
 	}
 	return c.eachSeq(ctx, box, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.ScheduledCancel{Mailbox: ref, Seqs: seqs}
-	})
+	}, nil)
 }
 
 // CancelSent takes back messages that this principal has sent with a delay, by the ids in [Sent]. It returns how many

@@ -60,7 +60,7 @@ func (c *Client) DiscardUploads(ctx context.Context, mailbox string, seqs ...uin
 	}
 	return c.eachSeq(ctx, box, seqs, func(ref wire.MailboxRef, seqs []wire.SeqRange) wire.Message {
 		return &wire.UploadDiscard{Mailbox: ref, Seqs: seqs}
-	})
+	}, nil)
 }
 
 // uploadsHint says what to do if unfinished uploads fill a mailbox.

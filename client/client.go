@@ -26,6 +26,7 @@ type Client struct {
 	accepted  *acceptedSessions
 	renewing  flight[struct{}] // see fetchRenewal
 	events    events
+	warnings  warnings
 	health    health
 	patterns  patternState
 	askers    askers

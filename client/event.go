@@ -34,6 +34,9 @@ const (
 	EventCertificateEnding EventKind = "certificate_ending"
 	// EventCertificateRenewed: the client has fetched a certificate from the cluster that ends at Until.
 	EventCertificateRenewed EventKind = "certificate_renewed"
+	// EventWarning: a call has succeeded, but its effect is probably not what the program meant. Err says why, and
+	// Mailbox is set if it is about a send. The same warning comes at most once a minute for a mailbox.
+	EventWarning EventKind = "warning"
 )
 
 // Event is something that happened to a client and that no call returns; see [Options.OnEvent]. Its Kind says which

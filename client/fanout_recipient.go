@@ -163,8 +163,8 @@ func (r *recipient) answered(result wire.FanoutResult) {
 	}
 	r.session.stored.Store(true)
 	r.sent.Seq, r.sent.Duplicate = result.Seq, result.Duplicate
-	if r.extra != nil && r.extra.due > 0 && !result.Duplicate {
-		r.sent.Due = timeOf(r.extra.due)
+	if r.extra != nil {
+		r.box.noteTimes(&r.Pending)
 	}
 	r.end(nil)
 }

@@ -71,6 +71,7 @@ type resolved struct {
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
+	shortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
 
 	incarnation uint64        // of the node that said all this
 	newest      *newestRecord // nil if the client has seen no record under this name
@@ -206,6 +207,8 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *ne
 		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
 		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
 		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation,
+
+		shortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
 	}
 	if next.ttl <= 0 || next.ttl > defaultTTL {
 		next.ttl = defaultTTL // nobody takes a node's word for a longer one

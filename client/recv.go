@@ -48,9 +48,9 @@ type LeaseOption time.Duration
 
 func (l LeaseOption) receive(o *receiveOptions) { o.lease = time.Duration(l) }
 
-// Expired has messages opened whose own life is over. Nodes deliver such a message only after it was dead and was
-// requeued; a receiver that does not ask for it gives it back. Use it when you have requeued messages that were dead
-// for long. It is an option of both [Client.Receive] and [Client.Subscribe].
+// Expired has messages opened that are past their sealed expiry time. Nodes deliver such a message only after it was
+// dead and was requeued; a receiver that does not ask for it gives it back. Use it when [Client.Requeue] has counted
+// such messages. It is an option of both [Client.Receive] and [Client.Subscribe].
 func Expired() ExpiredOption { return ExpiredOption{} }
 
 // ExpiredOption is what [Expired] returns.

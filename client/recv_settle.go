@@ -16,6 +16,7 @@ type verdict struct {
 	nack        wire.NackCode
 	final       bool // with NackReject: the message is dead at once
 	alone       bool // with verdictExtend: see isolate
+	shortened   bool // the delay that was asked for is above DelayMost
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
@@ -67,6 +68,10 @@ type settling struct {
 
 // settle queues a verdict for sending. It does not block.
 func (c *Client) settle(key settleKey, op settleOp) {
+	if key.verdict.shortened {
+		c.warn("", "a message comes again after %s, the longest delay of a nack, and not as late as was asked. "+
+			"Delay it again then, or send a new message with a delay", spanText(DelayMost))
+	}
 	group := c.routes.knownGroup(key.mailbox.Slot)
 	c.mu.Lock()
 	s := c.settlers[group]

@@ -29,8 +29,9 @@ type sendOptions struct {
 	over  *Error        // why it cannot be sealed again
 
 	delay time.Duration
-	at    time.Time // instead of a delay
-	due   int64     // follows from either when the message is sealed first, unix ms; 0: at once
+	at    time.Time     // instead of a delay
+	due   int64         // follows from either when the message is sealed first, unix ms; 0: at once
+	dueIn time.Duration // from then until it is due
 
 	compress                   bool
 	compressedFrom, largeBytes uint64 // see envelope.Options
@@ -80,14 +81,16 @@ func TraceContext(b []byte) SendOption {
 }
 
 // TTL ends the message's life after a time of its own, from 1 minute on. If nobody has acknowledged the message by
-// then, it is removed. It cannot live longer than the mailbox lets it. Nodes round up to whole minutes.
+// then, it is removed, and does not become a dead letter. Nodes round up to whole minutes. If the TTL of the mailbox is
+// shorter, that one holds, and an [EventWarning] says so.
 func TTL(d time.Duration) SendOption {
 	return func(p *Pending) { p.options().life = max(d, 1) }
 }
 
 // After keeps the message from receivers for a time. It counts from the call of Send, and by the cluster's clock. The
 // message must not end before it is due; see [TTL]. Zero and less mean at once. Until the message is due, the sender
-// can take it back: see [Client.CancelSent].
+// can take it back: see [Client.CancelSent]. The TTL counts from the send, not from the due time: see
+// [Sent.ExpiresSoon].
 func After(d time.Duration) SendOption {
 	return func(p *Pending) { p.options().delay, p.options().at = d, time.Time{} }
 }

@@ -21,6 +21,9 @@ type Sent struct {
 	Seq uint64
 	// Duplicate says that the message was stored before, by an earlier attempt or under the same [Key].
 	Duplicate bool
+	// ExpiresSoon says that the delay of [After] or [At] leaves receivers little of the message's TTL: less than a day,
+	// and less than a quarter of it. An [EventWarning] says how much.
+	ExpiresSoon bool
 	// SealedBytes is the length of the sealed message.
 	SealedBytes int
 	// Due is when receivers can get a message that was sent with [After] or [At]. It is zero if they can get it at

@@ -86,8 +86,8 @@ func (s *Sender) succeedLocked(p *Pending, r wire.SendResult) {
 	s.held = nil
 	if !p.ended {
 		p.sent.Seq, p.sent.Duplicate = r.Seq, r.Duplicate
-		if p.extra != nil && p.extra.due > 0 && !r.Duplicate {
-			p.sent.Due = timeOf(p.extra.due)
+		if p.extra != nil {
+			s.box.noteTimes(p)
 		}
 		s.endLocked(p, nil)
 	}

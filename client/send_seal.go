@@ -157,6 +157,7 @@ func (p *Pending) delay(now time.Time) error {
 			return nil
 		}
 		o.due = due.Add(time.Millisecond - 1).UnixMilli() // rounded up: a message is never early
+		o.dueIn = due.Sub(now)
 	}
 	if ends := int64(p.header.NotAfterMinutes) * 60_000; o.due >= ends {
 		e := definite(CodeBadRequest, endsFirst{timeOf(ends)}, "")

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,8 @@ type sendSession struct {
 	envelope.SendSession
 	mailbox wire.MailboxRef
 	owner   *claim
+	// storedTTL is for how long the nodes keep messages: ttl, or less if the mailbox is set to that.
+	storedTTL time.Duration
 
 	// The session's header is sent before its first message, in the same frame. It is sent again until a frame that
 	// carried it was answered. Later frames on the same connection need not repeat it, because a node reads them in
@@ -43,6 +46,7 @@ func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
 	s.incarnation, s.owner = to.incarnation, to.signer
+	s.storedTTL = min(cmp.Or(to.shortTTL, to.ttl), to.ttl)
 	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
 		return nil, err
 	}

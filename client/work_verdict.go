@@ -47,7 +47,8 @@ func (v verdict) name() Verdict {
 var released = verdict{kind: verdictNack, nack: wire.NackRelease}
 
 // NotNow is what a [Handler] returns to get its message again after d, which is kept between 100 ms and [DelayMost].
-// That is no failure and is not reported, however often it happens.
+// An [EventWarning] says if d is longer. NotNow is no failure, however often it happens. But the message keeps its age:
+// after the mailbox's target-age it shows as [wire.TroubleHandedBack], and when it expires it becomes a dead letter.
 func NotNow(d time.Duration) error { return NackWith(nil, Delay(max(d, releasePause))) }
 
 // NeverAgain is what a [Handler] returns if trying again cannot help. Its message is dead at once; see [Final]. err is
@@ -80,11 +81,13 @@ type NackOption func(*verdict)
 // DelayMost is the longest delay of [Delay]: 12 hours.
 const DelayMost = wire.NackDelayMillis * time.Millisecond
 
-// Delay has the message delivered again after d, or after [DelayMost] if d is longer. By itself it is no failure.
+// Delay has the message delivered again after d, or after [DelayMost] if d is longer; an [EventWarning] then says so.
+// By itself it is no failure.
 func Delay(d time.Duration) NackOption {
 	return func(v *verdict) {
 		v.nack = cmp.Or(v.nack, wire.NackRetryAfter)
 		v.delayMillis = uint32(min(max(d.Milliseconds(), 0), wire.NackDelayMillis))
+		v.shortened = d > DelayMost
 	}
 }
 

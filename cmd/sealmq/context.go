@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -152,6 +153,8 @@ func (a *app) sayEvent(e client.Event) {
 	switch e.Kind {
 	case client.EventRestored:
 		a.sayRestored(e.Restore)
+	case client.EventWarning:
+		a.out.say("warning: %s: %v", cmp.Or(e.Mailbox, "nack"), e.Err)
 	case client.EventNewKey:
 		a.sayNewKey(e.Name, e.Fingerprint)
 	}

@@ -14,9 +14,10 @@ import (
 )
 
 const deadHelp = `A message is dead when it has failed too often, when a receiver has said "never again"
-(verdict), or when its seal is wrong. No receiver gets it any more. From then on it is kept
-for 14 days, or as long as the mailbox is set to (dead-keep). Mend what made it fail, and
-deliver it again.`
+(verdict), when its seal is wrong, or when it has expired after a receiver handed it back,
+unless its sender set the TTL. No receiver gets it any more. From then on it is kept for
+14 days, or as long as the mailbox is set to (dead-keep). Fix what made it fail, and deliver
+it again.`
 
 func newDead(a *app) *cobra.Command {
 	c := group("dead", "List dead messages, deliver them again or remove them",
@@ -100,9 +101,12 @@ func messageNumber(text string) (uint64, error) {
 }
 
 const deadRequeueHelp = `Delivers dead messages again, and counts their failures from 0: those with the given
-numbers, or all with --all. They keep their numbers, and are removed when they would have
-been as dead ones. A message whose seal is wrong will be dead again at once. One whose own
-life is over by now opens only with sealmq recv --expired.`
+numbers, or all with --all. They keep their numbers. Each stays until the expiry time that
+its sender has sealed, or for as long as it would have stayed dead, whichever is later.
+A message whose seal is wrong will be dead again at once.
+
+A sealed expiry time never changes. The command counts the requeued messages that are past
+theirs: ordinary receivers hand them back, and sealmq recv --expired receives them.`
 
 const deadDiscardHelp = `Removes dead messages for good: those with the given numbers, or all with --all.`
 
@@ -113,6 +117,9 @@ type deadMove struct {
 	reason              string
 	rate                int
 	rateGiven           bool
+
+	expired, shortened int // see client.Requeued
+	uncounted          bool
 }
 
 func newDeadMove(a *app, remove bool) *cobra.Command {
@@ -133,7 +140,7 @@ func newDeadMove(a *app, remove bool) *cobra.Command {
 	}
 	c.Flags().BoolVar(&d.all, "all", false, "all dead messages of the mailbox")
 	c.Flags().StringVar(&d.reason, "reason", "",
-		"with --all: only those dead for `REASON` (failures, verdict, bad_seal)")
+		"with --all: only those dead for `REASON` (failures, verdict, bad_seal, expired)")
 	c.Flags().BoolVar(&d.dryRun, "dry-run", false, "with --all: only say how many there are")
 	c.Flags().IntVar(&d.rate, "rate", 0, "with --all: at most `N` messages a second")
 	return c
@@ -148,12 +155,14 @@ func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) er
 		}
 		seqs = append(seqs, seq)
 	}
-	reasons := []string{"", wire.DeadFailures.String(), wire.DeadVerdict.String(), wire.DeadBadSeal.String()}
+	reasons := []string{
+		"", wire.DeadFailures.String(), wire.DeadVerdict.String(), wire.DeadBadSeal.String(), wire.DeadExpired.String(),
+	}
 	switch {
 	case d.all == (len(seqs) > 0):
 		return usage("give either the numbers of messages, or --all")
 	case !slices.Contains(reasons, d.reason):
-		return usage("--reason %s: the reasons are failures, verdict and bad_seal", d.reason)
+		return usage("--reason %s: the reasons are failures, verdict, bad_seal and expired", d.reason)
 	case !d.all && (d.reason != "" || d.dryRun || d.rate != 0):
 		return usage("--reason, --dry-run and --rate go with --all")
 	case d.rate < 0 || d.rate == 0 && d.rateGiven:
@@ -175,8 +184,15 @@ func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) er
 		doc.Messages, err = d.move(ctx, c, mailbox, seqs)
 		doc.Missing = len(seqs) - doc.Messages
 	}
+	if doc.Expired, doc.Shortened = d.expired, d.shortened; d.uncounted {
+		d.out.say("warning: a node of version 0.2.0 has answered. It removes the messages at the end of dead-keep, and "+
+			"does not count those that have expired. If receivers hand some back: sealmq recv %s --expired", mailbox)
+	}
 	if err != nil && doc.Messages > 0 {
 		d.out.say("%s before that: %d", doc.what(), doc.Messages)
+		for _, note := range doc.notes() {
+			d.out.say("%s", note)
+		}
 	}
 	if err != nil {
 		return err
@@ -188,12 +204,13 @@ func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) er
 func (d *deadMove) move(ctx context.Context, c *client.Client, mailbox string, seqs []uint64) (int, error) {
 	ctx, cancel := d.request(ctx)
 	defer cancel()
-	move := c.RequeueDead
 	if d.remove {
-		move = c.DiscardDead
+		removed, err := c.DiscardDead(ctx, mailbox, seqs...)
+		return removed, needs(wire.ActionManage, mailbox, c, err)
 	}
-	moved, err := move(ctx, mailbox, seqs...)
-	return moved, needs(wire.ActionManage, mailbox, c, err)
+	r, err := c.Requeue(ctx, mailbox, seqs...)
+	d.expired, d.shortened, d.uncounted = d.expired+r.Expired, d.shortened+r.Shortened, d.uncounted || r.Uncounted
+	return r.Messages, needs(wire.ActionManage, mailbox, c, err)
 }
 
 // moveAll goes through the dead messages page by page. Messages that die again meanwhile have lower numbers, and are
@@ -243,7 +260,7 @@ type deadListDoc struct {
 
 type deadItem struct {
 	Seq       index64 `json:"seq"`
-	Reason    string  `json:"reason"` // failures, verdict or bad_seal
+	Reason    string  `json:"reason"` // failures, verdict, bad_seal or expired
 	Attempts  int     `json:"attempts"`
 	Failures  int     `json:"failures"`
 	Bytes     int     `json:"bytes"`
@@ -296,6 +313,9 @@ type deadMovedDoc struct {
 	Messages int    `json:"messages"`
 	Missing  int    `json:"missing"` // numbers that were given and are not of dead messages
 	DryRun   bool   `json:"dry_run"`
+	// Of the messages that were requeued: those past their sealed expiry time, and those that are removed before it.
+	Expired   int `json:"expired,omitempty"`
+	Shortened int `json:"shortened,omitempty"`
 
 	removed bool
 }
@@ -311,8 +331,25 @@ func (d deadMovedDoc) what() string {
 	return what
 }
 
+// notes says which of the requeued messages need more than an ordinary receiver, and what to do about them.
+func (d deadMovedDoc) notes() (lines []string) {
+	if d.Expired > 0 {
+		lines = append(lines, "past their sealed expiry time: "+humanCount(int64(d.Expired)),
+			"  Ordinary receivers hand these back. Receive them with: sealmq recv "+d.Mailbox+" --expired",
+			"  In a Go program, use the option client.Expired.")
+	}
+	if d.Shortened > 0 {
+		lines = append(lines, "removed at the end of dead-keep, before their TTL: "+humanCount(int64(d.Shortened)),
+			"  Receive these soon. Messages that you requeue after sealmq upgrade finish keep their TTL.")
+	}
+	return lines
+}
+
 func (d deadMovedDoc) render(p *page) {
 	p.line("%s: %s", d.what(), humanCount(int64(d.Messages)))
+	for _, note := range d.notes() {
+		p.line("%s", note)
+	}
 	if d.Missing > 0 {
 		p.line("not dead, or not there: %s", humanCount(int64(d.Missing)))
 	}

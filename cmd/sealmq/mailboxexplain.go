@@ -70,6 +70,10 @@ func explainMailbox(ctx context.Context, c *client.Client, name string) (d expla
 	if m.Condition, err = c.ExplainMailbox(ctx, name); err != nil {
 		return d, err
 	}
+	if m.Delayed > 0 {
+		first, _, err := pageOf(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)
+		m.Scheduled = len(first) > 0 && err == nil
+	}
 	m.Unreadable, _ = c.Unreadable(ctx, name) // only its owner can tell
 	m.LifeUnsigned, _ = c.LifeUnsigned(ctx, name)
 	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {

@@ -17,6 +17,8 @@ that have messages, and shows the first of them. The troubles are:
   no_progress    too old, and receivers have acknowledged nothing for as long. That shows
                  only if somebody has looked before, as Prometheus does
   no_key         too old, and no receiver has the key
+  handed_back    too old, and receivers put it off without a failure: they cannot open it,
+                 or their handler says "not now"
   full           it refuses messages, because of max-messages or max-bytes
   dead_growing   a message has died within the last hour`
 
@@ -33,7 +35,7 @@ func (a *app) surveyMailboxes(ctx context.Context, o client.SurveyOptions, order
 	if o.By = wire.Order(slices.Index(orders, order)); o.By != wire.OrderName && o.After != "" {
 		return usage("--after needs the order of names: with --sort %s, raise --limit instead", order)
 	}
-	names := wire.AllTroubles.Names()
+	names := wire.KnownTroubles.Names()
 	for _, name := range troubles {
 		if err := oneOf(name, append(names, "any")...); err != nil {
 			return usage("--trouble: %v", err)
@@ -41,7 +43,7 @@ func (a *app) surveyMailboxes(ctx context.Context, o client.SurveyOptions, order
 		if bit := slices.Index(names, name); bit >= 0 {
 			o.Troubles |= 1 << bit
 		} else {
-			o.Troubles = wire.AllTroubles
+			o.Troubles = wire.KnownTroubles
 		}
 	}
 	return a.with(ctx, func(ctx context.Context, c *client.Client) error {

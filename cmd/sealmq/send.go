@@ -36,7 +36,8 @@ minutes, or as long as the mailbox is set to (dedup-window), and it is stored on
 first one stays as it is, and one that was taken back does not come again.
 
 With --delay or --at, receivers get the message later; until then, sealmq scheduled cancel
-takes it back.
+takes it back. The TTL counts from the send, so the command warns if the delay leaves less
+than a day and less than a quarter of it. It also warns if --ttl is above the mailbox's TTL.
 
 With --delimiter, each part of the input is a message of up to 1 MiB, and is sent as soon
 as it is whole. The parts get the keys KEY/1, KEY/2 and so on from --dedup-key, so you can
@@ -47,7 +48,8 @@ With --reply, the answer is awaited in the mailbox with your own name, or in tha
 send to its reply_to with its correlation, or with its id if it has none.
 
 A message that nobody acknowledges is removed after 14 days, unless the mailbox is set to
-another life. See also: sealmq help limits`
+another life. If a receiver had handed it back, it becomes a dead letter instead, unless
+--ttl has set its time. See also: sealmq help limits`
 
 const sendExample = `  sealmq send orders "17 boxes"
   sealmq send orders -f order.pdf --dedup-key order-17

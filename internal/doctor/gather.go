@@ -51,7 +51,7 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		f.failed("blocks", err)
 	}
 	f.Troubled, err = c.SurveyMailboxes(ctx, client.SurveyOptions{
-		Troubles: wire.AllTroubles, By: wire.OrderAge, Limit: 100,
+		Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: 100,
 	})
 	f.failed("mailboxes", err)
 }

@@ -18,7 +18,7 @@ func (d *diagnosis) mailboxes() {
 	counts := d.Troubled.Counts
 	explained := counts[wire.TroubleNoReceiver] + counts[wire.TroubleNoProgress] + counts[wire.TroubleNoKey]
 	for trouble, n := range counts {
-		if n == 0 || trouble == wire.TroubleTooOld && n == explained {
+		if n == 0 || trouble == wire.TroubleTooOld && (n == explained || n == counts[wire.TroubleHandedBack]) {
 			continue
 		}
 		name := trouble.Names()[0]
@@ -43,6 +43,7 @@ type Mailbox struct {
 	Shown      client.Mailbox
 	Unreadable uint64    // messages whose keys are lost; only the owner knows
 	KeysUntil  time.Time // when its published keys end, if that is soon
+	Scheduled  bool      // some of the delayed messages were sent with a delay
 
 	LifeUnsigned bool // its owner's present key has not signed its TTL
 }
@@ -58,6 +59,7 @@ type explanation struct {
 // Explain returns why the messages of a mailbox wait, why senders are refused, and where messages have gone.
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
+	e.handedBack()
 	e.ready()
 	e.others()
 	e.senders()
@@ -83,6 +85,19 @@ func (e *explanation) setting(which wire.Setting) uint64 {
 		}
 	}
 	return 0
+}
+
+// handedBack names the oldest message that receivers put off without a failure. Nodes cannot tell why they do.
+func (e *explanation) handedBack() {
+	seq, waited, attempts := e.HandedBack()
+	if seq == 0 {
+		return
+	}
+	e.cause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
+		`a receiver cannot open a message, or its handler says "not now"`,
+		"message %d has waited for %s, and was handed back after %s deliveries", seq, span(waited), count(attempts)).
+		next("look at the receiver's log: it may not open large, compressed or shared bodies, or expired messages. "+
+			"sealmq recv %s --expired opens all of these", e.Name)
 }
 
 // ready names the first thing that stands between the messages that are ready and a receiver.
@@ -136,7 +151,10 @@ func (e *explanation) others() {
 	if e.Delayed > 0 {
 		f := e.cause("delayed", false, "messages were sent for later, or put off by a receiver", "%s delayed",
 			count(e.Delayed))
-		if f.next("sealmq scheduled ls %s", e.Name); e.DueMillis > 0 {
+		if f.next("receivers have put them off, and get them again when they are due"); e.Scheduled {
+			f.next("sealmq scheduled ls %s lists those that were sent for later", e.Name)
+		}
+		if e.DueMillis > 0 {
 			f.Evidence += "; the next is due in " + span(e.DueMillis)
 		}
 	}

@@ -179,6 +179,14 @@ groups:
           summary: "{{ $value }} mailbox(es) have messages that no receiver can open"
           command: sealmq mailbox ls --trouble no_key
 
+      - alert: SealMQMailboxHandedBack
+        expr: sum by (job) (sealmq_mailboxes{trouble="handed_back"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have messages that receivers cannot open or keep putting off"
+          command: sealmq mailbox ls --trouble handed_back
+
       - alert: SealMQMailboxTooOld
         expr: sum by (job) (sealmq_mailboxes{trouble="too_old"}) > 0
         for: 30m
