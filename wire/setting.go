@@ -215,8 +215,8 @@ const resolveLife = 5
 // resolveShortTTL is the option of a ResolveReply that has a SettingLife below 14 days: a varint, milliseconds.
 const resolveShortTTL = 12
 
-// SetShortTTL says that the nodes have the mailbox's messages expire after this many milliseconds, which is earlier than
-// their clear headers say.
+// SetShortTTL says that the nodes have the mailbox's messages expire after this many milliseconds, which is earlier
+// than their clear headers say.
 func (m *ResolveReply) SetShortTTL(millis uint64) {
 	m.Options = m.Options.Set(resolveShortTTL, codec.AppendUvarint(nil, millis))
 }

@@ -25,7 +25,8 @@ func (w *twin) liveBodies(t *testing.T, r storage.Reader, from, to uint64) (live
 			}
 			a := storage.Address{
 				Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest, Epoch: m.Epoch,
-				StoredMillis: m.StoredMillis, NotAfterMinutes: m.NotAfterMinutes, Shared: m.Shared, SenderTTL: m.senderTTL,
+				StoredMillis: m.StoredMillis, NotAfterMinutes: m.NotAfterMinutes, Shared: m.Shared,
+				SenderTTL: m.senderTTL,
 			}
 			if m.Shared.Length > 0 {
 				own, shared := a.Parts()

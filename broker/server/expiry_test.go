@@ -196,7 +196,8 @@ func TestImportKnowsTTLOfSender(t *testing.T) {
 		want           bool
 	}{{60, 60, true}, {12 * day, 12 * day, true}, {14 * day, 14 * day, false}, {2 * day, day, false}} {
 		header := wire.AppendClearHeader(nil, &wire.ClearHeader{Type: wire.BodySealed, NotAfterMinutes: sent + c.sealed})
-		if got := hadSenderTTL(&wire.StoredItem{NotAfterMinutes: sent + c.stored, Body: header}, sessions); got != c.want {
+		item := &wire.StoredItem{NotAfterMinutes: sent + c.stored, Body: header}
+		if got := hadSenderTTL(item, sessions); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

@@ -92,14 +92,16 @@ func (c *conn) importItem(it *wire.StoredItem, sessions [][16]byte) (none machin
 	record := slices.Concat([]byte{machine.SchemeSealed}, it.Body)
 	return machine.ImportItem{
 		Seq: it.Seq, Epoch: header.Epoch, NotAfterMinutes: it.NotAfterMinutes, Attempts: it.Attempts,
-		Failures: it.Failures, DueMillis: it.DueMillis, Dead: min(storage.DeadReason(it.Dead), machine.ImportSenderTTL-1),
+		Failures: it.Failures, DueMillis: it.DueMillis,
+		Dead: min(storage.DeadReason(it.Dead), machine.ImportSenderTTL-1),
 
 		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header),
 	}, nil
 }
 
 // hadSenderTTL reports whether the sender of an exported message certainly chose its TTL. An export does not say so.
-// But any other message is sealed for 14 days or more, and its session ends within a day; another day allows for clocks.
+// But any other message is sealed for 14 days or more, and its session ends within a day. Another day allows for
+// clocks that differ.
 func hadSenderTTL(it *wire.StoredItem, sessions []machine.SessionItem) bool {
 	h, _, _ := wire.CutClearHeader(it.Body) // importItem has checked it, and that its session is there
 	s := sessions[slices.IndexFunc(sessions, func(s machine.SessionItem) bool { return s.ID == h.Session })]

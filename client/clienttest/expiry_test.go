@@ -46,7 +46,8 @@ func TestRequeuedMessagesOutliveDeadKeep(t *testing.T) {
 	ctx, cluster := t.Context(), clienttest.Start(t)
 	sam, ann := cluster.Client("sam"), cluster.Client("ann")
 	opens := client.OpensSetting(client.OpensAll)
-	mailboxWith(t, ann, "box", opens, timeSetting(wire.SettingLife, 90*oneDay), timeSetting(wire.SettingDeadKeep, oneDay))
+	mailboxWith(t, ann, "box", opens, timeSetting(wire.SettingLife, 90*oneDay),
+		timeSetting(wire.SettingDeadKeep, oneDay))
 	mailboxWith(t, ann, "other", opens)
 	bodies := [][]byte{bytes.Repeat([]byte("large"), 300_000), bytes.Repeat([]byte("shared"), 10_000)}
 	if _, err := sam.SendReader(ctx, "box", bytes.NewReader(bodies[0])); err != nil {
