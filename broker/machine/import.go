@@ -166,7 +166,15 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 // bringIn stores one message, within the same limits as one that is sent.
 func (s *sending) bringIn(it *ImportItem) Code {
 	mb, rows := s.mailbox, s.rows
+	senderTTL := rows.level >= LevelDeadExpiry && it.Dead&ImportSenderTTL != 0
+	if senderTTL {
+		it.Dead &^= ImportSenderTTL
+	}
 	notAfter := s.importedUntil(it)
+	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.now &&
+		rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, &storage.Address{SenderTTL: senderTTL}) {
+		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
+	}
 	switch {
 	case rows.past(notAfter):
 		if it.Link != nil {
@@ -195,10 +203,6 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		return code
 	}
 	mb.epochs.add(it.Epoch, mb.line.next)
-	senderTTL := rows.level >= LevelDeadExpiry && it.Dead&ImportSenderTTL != 0
-	if senderTTL {
-		it.Dead &^= ImportSenderTTL
-	}
 	seq := mb.append(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
