@@ -25,7 +25,7 @@ type Aside struct {
 // not due yet, and for those that have not changed since the group reached feature level 4.
 type Wait struct {
 	SinceMillis int64 // when it was stored, became due or was requeued, whichever came last
-	HandedBack  bool  // a receiver has delayed it without a failure, and it has not failed since
+	HandedBack  bool  // a receiver has delayed it without a failure, and it has neither failed nor crashed since
 }
 
 // AsideRows are the rows of a message aside besides the one with its state. If there are none, the store does not have

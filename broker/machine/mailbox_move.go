@@ -38,7 +38,7 @@ func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) 
 		return
 	}
 	if as.State != storage.SpanDead {
-		as.State, as.Reason, as.Ref, as.Due = storage.SpanDead, storage.DeadExpired, 0, 0
+		as.State, as.Reason, as.Ref, as.Due, as.Crashes = storage.SpanDead, storage.DeadExpired, 0, 0, 0
 		as.LastFailed = max(as.LastFailed, uint32(rows.now/1000)) // a message is dead since it last failed
 		as.FirstFailed = cmp.Or(as.FirstFailed, as.LastFailed)
 	}
@@ -172,7 +172,7 @@ func (m *asideMessage) waitAfter(from, to storage.Span, now int64) storage.Wait 
 		w.SinceMillis = m.address[0].StoredMillis
 	}
 	if from.State == storage.SpanLeased {
-		w.HandedBack = to.Failures == from.Failures && (delayed || w.HandedBack)
+		w.HandedBack = to.Failures == from.Failures && to.Crashes <= from.Crashes && (delayed || w.HandedBack)
 	}
 	return w
 }

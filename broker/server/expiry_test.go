@@ -258,3 +258,20 @@ func TestAgeCountsFromDueTimeAndRequeue(t *testing.T) {
 	r.pass(6 * time.Minute)
 	r.mustHave("no_progress too_old", 11*time.Minute) // a failure is not a refusal
 }
+
+// The nodes delay messages whose receiver crashes again and again. No receiver has handed those back.
+func TestCrashIsNotHandingBack(t *testing.T) {
+	r := newExpiryRig(t, 4)
+	r.send(0, 0)
+	r.send(0, 0)
+	for i := range byte(machine.SuspectCrashes) {
+		answer[*wire.Deliver](r.ada, &wire.Pull{
+			Mailbox: r.box, Receiver: [16]byte{1}, Attempt: [16]byte{1 + i}, MaxMessages: 2, MaxBytes: 1 << 20,
+		})
+		r.pass(time.Hour)
+	}
+	c := r.explain()
+	if seq, _, _ := c.HandedBack(); seq != 0 || c.Delayed != 2 || c.Troubles&wire.TroubleTooOld == 0 {
+		t.Fatalf("%+v", c)
+	}
+}
