@@ -141,7 +141,8 @@ func TestFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	try(s.owner.SetMailbox(ctx, "to.late", client.OpensSetting(client.OpensAll))).in(t)
 	text := bytes.Repeat(body[:1000], 10)
 	r, _ = shop.Fanout(ctx, []string{"to.late", "to.signed"}, text, client.Compress())
-	if s.takes("to.late", text); !r[0].Shared || r[0].SealedBytes > 2000 || fanoutCodes(r)[1] != "unsupported" {
+	s.takes("to.signed", text)
+	if s.takes("to.late", text); !r[0].Shared || r[0].SealedBytes > 2000 || r[1].SealedBytes < len(text) {
 		t.Errorf("compressed: %+v", r)
 	}
 	over, cancel := context.WithCancel(ctx)

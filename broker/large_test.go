@@ -201,7 +201,9 @@ func TestLargeBodies(t *testing.T) {
 			b.drain(body)
 		}
 		try(b.c.SetMailbox(ctx, b.name, client.OpensSetting(0))).in(t)
-		b.send(nil, io.EOF, client.Compress()).fails(t, client.CodeUnsupported)
+		if sent := b.send(text[:4000], io.EOF, client.Compress()).in(t); sent.SealedBytes < 4000 {
+			t.Errorf("compressed for a mailbox that does not open that: %+v", sent)
+		}
 		b.send(body, io.EOF).fails(t, client.CodeTooLarge)
 	})
 	t.Run("export and import", func(t *testing.T) {

@@ -21,20 +21,50 @@ type DeadMessage struct {
 	// FirstFailed and LastFailed are when it failed; they are zero if the cluster did not know this then. It is dead
 	// since LastFailed.
 	FirstFailed, LastFailed time.Time
+	Mailbox                 string // tells the mailboxes of a pattern apart
 }
 
 // DeadFilter says which dead messages to list.
 type DeadFilter struct {
-	Mailbox string
-	After   uint64 // a number that theirs are above
+	Mailbox string // a name or a pattern; see [IsPattern]
+	After   uint64 // a number that theirs are above; not with a pattern
 }
 
 // DeadMessages lists dead messages in the order of their numbers. The principal needs a grant of stat, or owns the
-// mailbox.
+// mailbox. With a pattern it goes through the matching mailboxes that [Client.Mailboxes] lists, one after the other.
 func (c *Client) DeadMessages(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
+	if IsPattern(f.Mailbox) {
+		return c.deadByPattern(ctx, f)
+	}
 	return paged(ctx, f.After, func(ctx context.Context, after uint64, limit int) ([]DeadMessage, uint64, error) {
 		return c.deadPage(ctx, f.Mailbox, after, limit)
 	})
+}
+
+func (c *Client) deadByPattern(ctx context.Context, f DeadFilter) iter.Seq2[DeadMessage, error] {
+	return func(yield func(DeadMessage, error) bool) {
+		if f.After != 0 {
+			yield(DeadMessage{}, definite(CodeBadRequest, nil, "After does not go with a pattern"))
+			return
+		}
+		for box, err := range c.Mailboxes(ctx, MailboxFilter{Pattern: f.Mailbox}) {
+			if err != nil {
+				yield(DeadMessage{}, err)
+				return
+			}
+			if box.Dead == 0 {
+				continue
+			}
+			for m, err := range c.DeadMessages(ctx, DeadFilter{Mailbox: box.Name}) {
+				if isCode(err, CodeNotFound) { // it was deleted meanwhile
+					break
+				}
+				if !yield(m, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, limit int,
@@ -53,7 +83,7 @@ func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, lim
 		m := DeadMessage{
 			Seq: it.Seq, Reason: it.Reason.String(), Attempts: int(it.Attempts), Failures: int(it.Failures),
 			Stored: timeOf(it.StoredMillis), Expires: time.Unix(int64(it.NotAfterMinutes)*60, 0).UTC(),
-			Bytes: int(it.Bytes),
+			Bytes: int(it.Bytes), Mailbox: mailbox,
 		}
 		if first, last := it.Failed(); last != 0 {
 			m.FirstFailed, m.LastFailed = time.Unix(int64(first), 0).UTC(), time.Unix(int64(last), 0).UTC()

@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"iter"
+	"slices"
+	"strings"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -50,15 +52,26 @@ func paged[T any, Place comparable](ctx context.Context, from Place,
 
 // MailboxFilter says which mailboxes to list. The zero filter means all that the principal may see.
 type MailboxFilter struct {
-	Prefix string // what their names begin with
-	After  string // a name that theirs come after
+	Prefix  string // what their names begin with
+	After   string // a name that theirs come after
+	Pattern string // what their names match, if it is set; see [IsPattern]
 }
 
 // Mailboxes lists mailboxes in the order of their names. Like every list, it asks for a page at a time while the loop
 // runs, and an error is its last item.
 func (c *Client) Mailboxes(ctx context.Context, f MailboxFilter) iter.Seq2[Mailbox, error] {
 	return paged(ctx, f.After, func(ctx context.Context, after string, limit int) ([]Mailbox, string, error) {
-		return c.mailboxPage(ctx, f.Prefix, after, limit)
+		if f.Pattern == "" {
+			return c.mailboxPage(ctx, f.Prefix, after, limit)
+		}
+		if wire.CheckPattern(f.Pattern) != nil {
+			return nil, "", badPattern()
+		}
+		fixed := f.Pattern[:strings.IndexAny(f.Pattern+"*", "*>")]
+		page, next, err := c.mailboxPage(ctx, max(f.Prefix, fixed), after, limit) // the longer, if any name has both
+		return slices.DeleteFunc(page, func(m Mailbox) bool {
+			return !wire.Matches(f.Pattern, m.Name) || !strings.HasPrefix(m.Name, f.Prefix)
+		}), next, err
 	})
 }
 

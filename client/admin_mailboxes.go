@@ -22,16 +22,16 @@ type Mailbox struct {
 	Owner         string // the principal that created it
 	Ready         uint64 // messages that may be delivered now
 	Leased        uint64 // messages that receivers hold
-	Parked        uint64 // messages that are delayed
+	Parked        uint64 // delayed messages: sent with [After] or [At], or given back with a [Delay]
 	Dead          uint64 // messages that failed for good: no receiver gets them
 	Bytes         uint64 // sealed bytes of all messages
 	NextSeq       uint64 // the sequence number that the next message will get
 	Created       time.Time
 	Oldest        time.Time     // when the oldest message was stored, zero if there is none
 	RecordVersion uint64        // how often its owner has published a key record
-	Lease, TTL    time.Duration // the default length of a lease, and the life of a message
+	Lease, TTL    time.Duration // the default length of a lease, and the time to live: the setting "life"
 	Waiting       []EpochCount
-	Settings      []Setting // all that the cluster knows, none if its nodes are older than settings
+	Settings      []Setting // all that the nodes know, if any; each prints as "life=14d"
 	Expired       uint64    // messages that were removed at the end of their life, and never acked
 	Dropped       uint64    // messages that were removed to make room for newer ones
 	// DiskBytes is about how much the messages take on the disk of each node. Only [Client.ShowMailbox] and
@@ -228,7 +228,7 @@ func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error)
 	for i, name := range names {
 		results[i].Name = name
 		if err := wire.CheckName(name); err != nil {
-			results[i].Err = definite(CodeBadRequest, err, "the mailbox")
+			results[i].Err = badName(name)
 			continue
 		}
 		group, err := c.routes.groupOf(ctx, wire.SlotOf(name))

@@ -11,8 +11,8 @@ import (
 // Setting is the value of one setting of a mailbox. Functions such as [LifeSetting] make them; 0 restores the default.
 type Setting = wire.SettingValue
 
-// LifeSetting sets how long a message may wait before it is removed, 1 minute to 400 days. Only the owner of the
-// mailbox can set more than 14 days: it signs that, and senders and receivers take nobody else's word for it.
+// LifeSetting sets the time to live, [Mailbox.TTL]: how long a message may wait, 1 minute to 400 days. Only the owner
+// can set more than 14 days: it signs that, and senders and receivers take nobody else's word for it.
 func LifeSetting(d time.Duration) Setting { return millisSetting(wire.SettingLife, d) }
 
 // LeaseSetting sets how long messages belong to a receiver that does not say so itself; see [Lease].
@@ -50,10 +50,17 @@ func PauseSetting(sending, receiving bool) Setting {
 }
 
 // BackOffSetting sets how long a message is put aside whose handler failed: first for a while, then twice as long each
-// time, up to most. It holds for [Client.Subscribe] and the like, not for programs that name a delay.
+// time, up to most. It holds for [Client.Subscribe] and the like, not for programs that name a delay. In a list of
+// settings, write [FirstBackOffSetting] and [MaxBackOffSetting].
 func BackOffSetting(first, most time.Duration) []Setting {
-	return []Setting{millisSetting(wire.SettingBackOff, first), millisSetting(wire.SettingBackOffMost, most)}
+	return []Setting{FirstBackOffSetting(first), MaxBackOffSetting(most)}
 }
+
+// FirstBackOffSetting sets the delay after a message's first failure; see [BackOffSetting].
+func FirstBackOffSetting(d time.Duration) Setting { return millisSetting(wire.SettingBackOff, d) }
+
+// MaxBackOffSetting sets the longest delay after a failure; see [BackOffSetting].
+func MaxBackOffSetting(d time.Duration) Setting { return millisSetting(wire.SettingBackOffMost, d) }
 
 // DeadKeepSetting sets how long a dead message is kept, from 1 minute on.
 func DeadKeepSetting(d time.Duration) Setting { return millisSetting(wire.SettingDeadKeep, d) }
@@ -138,7 +145,7 @@ func checkSettings(settings []Setting) error {
 	first, most := valueOf(settings, wire.SettingBackOff), valueOf(settings, wire.SettingBackOffMost)
 	if most != 0 && first > most {
 		return definite(CodeBadRequest, nil, "a message would wait for longer at first (%v) than at most (%v)",
-			time.Duration(first)*time.Millisecond, time.Duration(most)*time.Millisecond)
+			Setting{Setting: wire.SettingBackOff, Value: first}, Setting{Setting: wire.SettingBackOffMost, Value: most})
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ type Condition = wire.MailboxCondition
 // ExplainMailbox returns what keeps the messages of a mailbox waiting. It takes the right to stat the mailbox.
 func (c *Client) ExplainMailbox(ctx context.Context, name string) (Condition, error) {
 	if err := wire.CheckName(name); err != nil {
-		return Condition{}, definite(CodeBadRequest, err, "the mailbox %q", name)
+		return Condition{}, badName(name)
 	}
 	ctx, stop := withDeadline(ctx)
 	defer stop()

@@ -74,7 +74,7 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 
 func (s *MailboxSpec) check() error {
 	if err := wire.CheckName(s.Name); err != nil {
-		return definite(CodeBadRequest, err, "the mailbox")
+		return badName(s.Name)
 	}
 	if s.Policy&^(envelope.PolicySealed|envelope.PolicySigned|envelope.PolicyPadded) != 0 {
 		return definite(CodeBadRequest, nil, "the policy %#x is not known", uint16(s.Policy))

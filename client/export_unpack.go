@@ -105,7 +105,7 @@ func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
 	session, err := known.open(r.known.ref.ID, r.box.name, r.known.record.Owner().Key, r.keys)
 	switch {
 	case errors.Is(err, envelope.ErrNoKey):
-		return missingKeys(r.known)
+		return r.missingKeys()
 	case errors.Is(err, envelope.ErrUnsupported):
 		return tooNew(err)
 	case err != nil:

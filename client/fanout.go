@@ -20,6 +20,14 @@ type FanoutResult struct {
 	Shared bool
 	// Err is the *[Error] that [Client.Send] would have returned, nil if the message is stored.
 	Err error
+	// Repeated says that the list names the mailbox earlier too. This is a copy of that result, not a second message.
+	Repeated bool
+}
+
+// OnResult has [Client.Fanout] call f as soon as a mailbox has its result, once for each different name. The calls
+// come one at a time, all before Fanout returns, and hold up sending while they run. Other ways to send have [Then].
+func OnResult(f func(FanoutResult)) SendOption {
+	return func(p *Pending) { p.options().onResult = f }
 }
 
 // Fanout sends the same message to up to 1,000 mailboxes. For those whose owners have set [OpensShared], the body is
@@ -29,20 +37,26 @@ type FanoutResult struct {
 // There is always a result for each mailbox, in the same order; one that is named twice gets the message once. The
 // error is nil if all are stored, and wraps the first failure otherwise. Each mailbox is tried as by [Client.Send] and
 // holds up no other, but Fanout returns only when all have their result: with one that stays full, that is when ctx
-// ends. Calling it again with the same [Key] stores the message where it is missing, and nowhere twice.
+// ends, unless [FailFast] is given. Calling it again with the same [Key] stores the message where it is missing, and
+// nowhere twice.
 //
-// The function of [Then] is called for each mailbox, just before Fanout returns.
+// The function of [Then] is called for each mailbox in the order of the list, just before Fanout returns. That of
+// [OnResult] is called as results come.
 func (c *Client) Fanout(ctx context.Context, mailboxes []string, body []byte, opts ...SendOption,
 ) ([]FanoutResult, error) {
-	f := &fanout{c: c, message: Pending{body: body}}
+	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
 	f.message.setOptions(opts)
 	to, err := f.run(ctx, mailboxes)
 	results := make([]FanoutResult, len(mailboxes))
+	seen := make(map[string]bool, len(to))
 	for i, name := range mailboxes {
 		results[i] = FanoutResult{Mailbox: name, Err: err}
 		if r := to[name]; r != nil {
-			results[i] = FanoutResult{name, r.sent, r.shared, r.err}
+			results[i] = r.result(name)
+		} else if !seen[name] {
+			f.tell(results[i])
 		}
+		results[i].Repeated, seen[name] = seen[name], true
 		if f.message.then != nil {
 			f.message.then(results[i].Sent, results[i].Err)
 		}
@@ -63,6 +77,16 @@ type fanout struct {
 	message Pending // what every recipient begins with
 	content envelope.Message
 	share   func() (*envelope.Shared, error) // seals content, once
+	turn    chan struct{}                    // full while the function of OnResult runs
+}
+
+// tell calls the function of [OnResult], if there is one.
+func (f *fanout) tell(r FanoutResult) {
+	if o := f.message.extra; o != nil && o.onResult != nil {
+		f.turn <- struct{}{}
+		defer func() { <-f.turn }()
+		o.onResult(r)
+	}
 }
 
 // check refuses what is wrong for every mailbox.

@@ -14,17 +14,20 @@ import (
 // under the same id.
 type recipient struct {
 	Pending
+	of     *fanout
 	box    *mailbox
 	sealer *sealer  // its own until it has ended
 	named  [16]byte // the mailbox that a keyed id was made for
 	shared bool
+	plain  bool      // the content is compressed, and the mailbox does not open that
 	again  time.Time // no attempt before then
 }
 
 func (f *fanout) newRecipient(name string) *recipient {
-	r := &recipient{Pending: f.message}
+	r := &recipient{Pending: f.message, of: f}
 	if r.box, r.err = f.c.mailbox(name); r.err != nil {
 		r.ended = true
+		f.tell(r.result(name))
 		return r
 	}
 	if r.extra != nil {
@@ -54,8 +57,13 @@ func (r *recipient) hasEnded() bool { return r.ended }
 func (r *recipient) end(err error) {
 	r.ended, r.err = true, r.box.c.lacksOn(r.box.name, wire.ActionSend, err)
 	r.box.mu.Lock()
-	defer r.box.mu.Unlock()
 	r.box.sealers = append(r.box.sealers, r.sealer)
+	r.box.mu.Unlock()
+	r.of.tell(r.result(r.box.name))
+}
+
+func (r *recipient) result(name string) FanoutResult {
+	return FanoutResult{Mailbox: name, Sent: r.sent, Shared: r.shared, Err: r.err}
 }
 
 // prepare finds the session to seal in, and whether the mailbox takes a shared body.
@@ -96,12 +104,8 @@ func (r *recipient) resolve(ctx context.Context) (err error) {
 			b.lighten(known)
 		}
 	}
-	if r.extra != nil && r.extra.compress {
-		if known, err = b.admits(ctx, OpensCompressed); err != nil {
-			return err
-		}
-	}
-	r.session, r.shared = s, known.forms&OpensShared != 0
+	r.plain = r.of.content.CompressedFrom != 0 && known.forms&OpensCompressed == 0
+	r.session, r.shared = s, known.forms&OpensShared != 0 && !r.plain
 	return nil
 }
 
@@ -117,6 +121,9 @@ func (r *recipient) seal(content envelope.Message, shared *envelope.Shared) erro
 	if r.keyed && r.named != session.mailbox.ID {
 		r.named = session.mailbox.ID
 		r.sealer.nameKeyed(&r.Pending, session, now)
+	}
+	if r.plain {
+		content.Body, content.CompressedFrom = r.body, 0
 	}
 	if r.header.Options = nil; shared != nil {
 		r.header.SetSharedBytes(len(shared.Sealed()))
@@ -185,6 +192,8 @@ func (r *recipient) fail(err error) {
 		r.fixed++
 	case e.failure != nil && e.failure.Code == wire.CodeSessionLimit:
 		r.again = time.Now().Add(askForRoomEvery)
+	case r.extra.failsFast(e):
+		r.end(e.withOutcome(r.unknown))
 	case e.Retryable:
 		r.again = time.Now().Add(min(e.RetryAfter, waitMost))
 	case e.failure != nil && r.extra != nil && r.extra.due > 0:

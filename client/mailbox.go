@@ -98,7 +98,7 @@ func (c *Client) mailbox(name string) (*mailbox, error) {
 		return b, nil
 	}
 	if err := wire.CheckName(name); err != nil {
-		return nil, definite(CodeBadRequest, err, "the mailbox")
+		return nil, badName(name)
 	}
 	if len(c.boxes) >= maxMailboxes {
 		c.dropIdleMailboxLocked()
@@ -106,6 +106,17 @@ func (c *Client) mailbox(name string) (*mailbox, error) {
 	b := &mailbox{c: c, name: name, slot: wire.SlotOf(name)}
 	c.boxes[name] = b
 	return b, nil
+}
+
+// badName returns the error for what is not the name of a mailbox.
+func badName(name string) *Error {
+	e := definite(CodeBadRequest, wire.ErrName, "the mailbox")
+	e.Hint = fmt.Sprintf("Correct %.64q: a name has parts of a-z, 0-9, - and _ with dots between them, such as "+
+		"team.orders. Each part begins with a letter or digit, and all have %d bytes at most", name, wire.NameBytes)
+	if IsPattern(name) {
+		e.Hint = fmt.Sprintf("Name one mailbox: %.64q is a pattern, which this call does not take", name)
+	}
+	return e
 }
 
 // dropIdleMailboxLocked forgets some mailbox to make room. Senders and receivers that use the mailbox keep it.

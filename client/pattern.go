@@ -19,11 +19,15 @@ func IsPattern(text string) bool { return strings.ContainsAny(text, "*>") }
 // checkPattern returns an error unless the client can receive by a pattern.
 func (c *Client) checkPattern(pattern string) error {
 	if wire.CheckPattern(pattern) != nil {
-		e := definite(CodeBadRequest, nil, "not a pattern of mailbox names")
-		e.Hint = "Write * for one whole part of a name, or > for all the rest: billing.*.eu, billing.>"
-		return e
+		return badPattern()
 	}
 	return c.canReceive()
+}
+
+func badPattern() error {
+	e := definite(CodeBadRequest, nil, "not a pattern of mailbox names")
+	e.Hint = "Write * for one whole part of a name, or > for all the rest: billing.*.eu, billing.>"
+	return e
 }
 
 // patternState is what a client keeps between calls that have a pattern.

@@ -134,7 +134,7 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 	var why Empty
 	attempt := newID()
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		if r, err = b.reader(ctx); err != nil {
+		if r, err = b.receiving(ctx); err != nil {
 			return err
 		}
 		r.expired, r.large = o.expired, o.large

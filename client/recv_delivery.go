@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -182,8 +183,44 @@ func missingKeys(known *resolved) *Error {
 	if known.record != nil {
 		owner = known.record.Owner().Subject
 	}
-	e.Hint = "Receive as the owner, " + owner + ", or give this receiver the owner's keyring directory"
+	e.Hint = onlyOwnerOpens(owner)
 	return e
+}
+
+// missingKeys returns the error for a message that none of the reader's keys opens.
+func (r *reader) missingKeys() *Error {
+	e := missingKeys(r.known)
+	if self := r.c.opts.Identity; self != nil && self.PublicKey() == r.owner {
+		e.Hint = "Receive on the host that has made the key, or bring the keyring directory from there"
+	}
+	return e
+}
+
+func onlyOwnerOpens(owner string) string {
+	return "The mailbox belongs to " + owner + ", and only its owner can open its messages. " +
+		"Check the mailbox's name, or receive as the owner"
+}
+
+// receiving is reader for a call that receives from the mailbox by its name. Whoever lacks both the keys and the right
+// to receive is told of the right, which a pull for a key epoch that no message has finds out.
+func (b *mailbox) receiving(ctx context.Context) (*reader, error) {
+	r, err := b.reader(ctx)
+	known := b.current()
+	if !isCode(err, CodeNoKey) || known == nil || known.owner == b.c.Principal() {
+		return r, err
+	}
+	ctx, stop := withDeadline(ctx)
+	defer stop()
+	probe := &wire.Pull{
+		Mailbox: known.ref, Attempt: newID(), Receiver: newID(), EpochLow: math.MaxUint32, EpochHigh: math.MaxUint32,
+		MaxMessages: 1, MaxBytes: 1,
+	}
+	if _, _, denied := b.pullOnce(ctx, known, probe); isCode(denied, CodePermissionDenied) {
+		e := *asError(b.c.lacksOn(b.name, wire.ActionReceive, denied))
+		e.Hint = onlyOwnerOpens(known.owner) // a grant would not help
+		return nil, &e
+	}
+	return nil, err
 }
 
 // refresh returns a reader with the keys that are in the key store now. Another process may have added some.
@@ -263,7 +300,7 @@ func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverIte
 	case err == nil:
 		return known, nil
 	case errors.Is(err, envelope.ErrNoKey):
-		return nil, refuse(missingKeys(r.known), wire.NackNoKey, 0)
+		return nil, refuse(r.missingKeys(), wire.NackNoKey, 0)
 	case errors.Is(err, envelope.ErrUnsupported):
 		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
 	}

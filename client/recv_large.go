@@ -42,6 +42,9 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 	if m.large == nil {
 		return io.NopCloser(bytes.NewReader(m.Body))
 	}
+	if m.c.recorder != nil {
+		return io.NopCloser(bytes.NewReader(m.c.recorder.large))
+	}
 	d := &download{m: m}
 	d.ctx, d.stop = context.WithCancel(ctx)
 	d.pieces = m.large.read(d.fetch)

@@ -28,7 +28,7 @@ var _ waiter = (*stream)(nil)
 func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	var r *reader
 	var err error
-	if !returnsBefore(ctx, func() { r, err = s.box.reader(ctx) }) { // a Storage does not end with ctx
+	if !returnsBefore(ctx, func() { r, err = s.box.receiving(ctx) }) { // a Storage does not end with ctx
 		return nil, ended(context.Cause(ctx), nil, false)
 	}
 	if err != nil {

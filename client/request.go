@@ -16,7 +16,7 @@ import (
 //
 // [ReplyTo] must name a mailbox of this identity that is only for answers. Any number of calls and processes may share
 // it, but processes pass each other's answers around: one for each process is quickest. Later calls remove answers that
-// came too late. [Key] and [Correlation] cannot be used.
+// came too late. [Key] and [Correlation] cannot be used, and an answer has 1 MiB at most.
 func (c *Client) Request(ctx context.Context, mailbox string, body []byte, opts ...SendOption) (*Message, error) {
 	if err := c.usable(ctx); err != nil {
 		return nil, err
@@ -132,7 +132,9 @@ func (a *answers) none(cause error) error {
 	e.Hint = "Check that its receiver runs, and may send to the mailbox for answers"
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.troubled != nil {
+	if isCode(a.troubled, CodeTooLarge) {
+		e.Hint = "A large message has come. " + noLargeAnswers
+	} else if a.troubled != nil {
 		e.Hint = "Receiving answers has failed with " + a.troubled.Error()
 	}
 	return e

@@ -16,6 +16,7 @@ func init() { rig.Record = recordAll }
 type recorder struct {
 	mu sync.Mutex
 	rig.Handled
+	large []byte // the body, if a real message would have it in pieces
 }
 
 // recorderLease is the lease of a mailbox that is set to no other.
@@ -41,7 +42,13 @@ func record(m *Message) func(error) rig.Handled {
 	m.counted = m.Failures > 0
 	m.lease.Store(new(lease))
 	m.lease.Load().extended(recorderLease)
+	if len(m.Body) > wire.BodyBytes {
+		r.large, m.Body, m.large = m.Body, nil, &largeBody{size: int64(len(m.Body))}
+	}
 	return func(err error) rig.Handled {
+		if r.large != nil { // the test may use its message again
+			m.Body, m.large = r.large, nil
+		}
 		if err == nil {
 			r.settle(m, verdict{kind: verdictAck})
 		} else {
@@ -74,9 +81,12 @@ func (r *recorder) settle(m *Message, v verdict) error {
 	return nil
 }
 
-func (r *recorder) reply(to *Message, body []byte, opts []SendOption) Sent {
+func (r *recorder) reply(to *Message, body []byte, opts []SendOption) (Sent, error) {
+	if len(body) > wire.BodyBytes {
+		return Sent{}, answerTooLarge(len(body), wire.BodyBytes)
+	}
 	var p Pending
-	p.setOptions(append([]SendOption{Correlation(to.Correlation)}, opts...))
+	p.setOptions(opts)
 	o := p.options()
 	m := &Message{
 		ID: newID(), Mailbox: to.ReplyTo, Body: bytes.Clone(body), ContentType: o.contentType, ReplyTo: o.replyTo,
@@ -85,5 +95,5 @@ func (r *recorder) reply(to *Message, body []byte, opts []SendOption) Sent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Replies = append(r.Replies, m)
-	return Sent{ID: m.ID}
+	return Sent{ID: m.ID}, nil
 }

@@ -37,6 +37,9 @@ type sendOptions struct {
 	compressedFrom, largeBytes uint64 // see envelope.Options
 	piece                      bool   // its id is given
 	stepTimeout                time.Duration
+
+	failFast bool
+	onResult func(FanoutResult)
 }
 
 // own reports whether the message has demands of its own, so that it may be impossible to seal when others can be.
@@ -83,11 +86,15 @@ func TraceContext(b []byte) SendOption {
 // TTL ends the message's life after a time of its own, from 1 minute on. If nobody has acknowledged the message by
 // then, it is removed, and does not become a dead letter. Nodes round up to whole minutes. If the TTL of the mailbox is
 // shorter, that one holds, and an [EventWarning] says so.
+// The mailbox's is [Mailbox.TTL], which [LifeSetting] sets.
 func TTL(d time.Duration) SendOption {
 	return func(p *Pending) { p.options().life = max(d, 1) }
 }
 
-// After keeps the message from receivers for a time. It counts from the call of Send, and by the cluster's clock. The
+// After sends a delayed message, as `sealmq send --delay` does; [Delay] is the same for a message that is given back,
+// and [Mailbox.Parked] counts both.
+//
+// It keeps the message from receivers for a time. It counts from the call of Send, and by the cluster's clock. The
 // message must not end before it is due; see [TTL]. Zero and less mean at once. Until the message is due, the sender
 // can take it back: see [Client.CancelSent]. The TTL counts from the send, not from the due time: see
 // [Sent.ExpiresSoon].
@@ -98,6 +105,16 @@ func After(d time.Duration) SendOption {
 // At keeps the message from receivers until t, like [After]. A time that has passed means at once.
 func At(t time.Time) SendOption {
 	return func(p *Pending) { p.options().delay, p.options().at = 0, t }
+}
+
+// FailFast returns [CodeFull] and [CodePaused] at once, where a send would try again until its deadline. It is for
+// programs that must answer quickly, and for a [Client.Fanout] that one mailbox must not hold up. A message still waits
+// behind earlier ones of the same [Sender] that are being tried again.
+func FailFast() SendOption { return func(p *Pending) { p.options().failFast = true } }
+
+// failsFast reports whether an error ends a message only because of [FailFast]. o may be nil.
+func (o *sendOptions) failsFast(e *Error) bool {
+	return o != nil && o.failFast && (e.Code == CodeFull || e.Code == CodePaused)
 }
 
 // Then calls f exactly once with the message's result, even if nobody waits for it. It is for programs that keep many

@@ -22,7 +22,8 @@ func Answering(m *Message) SendOption {
 	return func(p *Pending) { p.options().owner = m.asker() }
 }
 
-// Reply sends an answer to the mailbox in ReplyTo, with [Answering] and the Correlation of the message.
+// Reply sends an answer to the mailbox in ReplyTo, with [Answering]. Its Correlation is that of the message, or the
+// message's ID if it has none. An answer has 1 MiB at most.
 func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (Sent, error) {
 	if err := m.usable(ctx); err != nil {
 		return Sent{}, err
@@ -30,10 +31,28 @@ func (m *Message) Reply(ctx context.Context, body []byte, opts ...SendOption) (S
 	if m.ReplyTo == "" {
 		return Sent{}, definite(CodeBadRequest, nil, "the message names no mailbox for answers")
 	}
-	if m.c.recorder != nil {
-		return m.c.recorder.reply(m, body, opts), nil
+	correlation := m.Correlation
+	if len(correlation) == 0 {
+		correlation = m.ID[:]
 	}
-	return m.c.Send(ctx, m.ReplyTo, body, append([]SendOption{Answering(m), Correlation(m.Correlation)}, opts...)...)
+	opts = append([]SendOption{Answering(m), Correlation(correlation)}, opts...)
+	if m.c.recorder != nil {
+		return m.c.recorder.reply(m, body, opts)
+	}
+	sent, err := m.c.Send(ctx, m.ReplyTo, body, opts...)
+	if limit := int(m.c.limits().BodyBytes); isCode(err, CodeTooLarge) && len(body) > limit {
+		err = answerTooLarge(len(body), limit)
+	}
+	return sent, err
+}
+
+const noLargeAnswers = "Client.Request takes no answer in pieces. Send a large body with Client.SendReader to " +
+	"another mailbox, and reply with its id"
+
+func answerTooLarge(size, limit int) error {
+	e := definite(CodeTooLarge, nil, "the answer has %d bytes; the cluster accepts %d", size, limit)
+	e.Hint = noLargeAnswers
+	return e
 }
 
 func (m *Message) asker() *expected {

@@ -6,18 +6,19 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 )
 
-// Compress compresses the body with zstd before it is sealed, if that makes it shorter. Receivers get it as it was. The
-// mailbox must be set to [OpensCompressed].
+// Compress compresses the body with zstd before it is sealed, if that makes it shorter. Receivers get it as it was. A
+// mailbox that is not set to [OpensCompressed] gets the body uncompressed.
 //
 // Nodes and the network then learn from the length how well the body compresses. Whoever can put text beside a secret
 // in a body, and watch lengths, can find out the secret: do not compress such bodies.
 func Compress() SendOption { return func(p *Pending) { p.options().compress = true } }
 
-// compress replaces the body of a message by its compressed form.
+// compress replaces the body of a message by its compressed form, if the mailbox opens that.
 func (s *Sender) compress(ctx context.Context, p *Pending) error {
 	ctx, stop := context.WithDeadline(ctx, p.deadline)
 	defer stop()
-	if _, err := s.box.admitsFor(ctx, OpensCompressed, p.extra.owner); err != nil {
+	known, err := s.box.admitsFor(ctx, 0, p.extra.owner)
+	if err != nil || known.forms&OpensCompressed == 0 {
 		return err
 	}
 	if packed := envelope.Compress(p.body); packed != nil {

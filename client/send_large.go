@@ -173,16 +173,15 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	}
 	ctx, stop := u.step(ctx)
 	defer stop()
-	forms := OpensLarge
-	if o.compress {
-		forms, size = forms|OpensCompressed, size/envelope.MaxCompression
-	}
-	known, err := u.sender.box.admitsFor(ctx, forms, o.owner)
+	known, err := u.sender.box.admitsFor(ctx, OpensLarge, o.owner)
 	if err == nil {
 		err = u.rehearse(ctx)
 	}
 	if err != nil {
 		return err
+	}
+	if o.compress && known.forms&OpensCompressed != 0 {
+		size /= envelope.MaxCompression
 	}
 	u.ids, u.next = self.DedupAt(u.c.now()), wire.Link{Upload: newID(), Previous: newID()}
 	u.show = wire.UploadShow{Mailbox: known.ref, Bytes: uint64(max(size, 0))}
@@ -280,6 +279,7 @@ func (u *upload) sendPiece(ctx context.Context, content []byte) error {
 		return err
 	}
 	o := &sendOptions{piece: true, life: uploadWaits, owner: u.asked.extra.owner, compress: u.asked.extra.compress}
+	o.failFast = u.asked.extra.failFast
 	if o.piecesTo = u.owner; u.asked.keyed {
 		o.life = keyedUploadWaits
 	}

@@ -164,7 +164,7 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 		e = noOwnLife() // an older node goes by the mailbox's life only
 	}
 	switch {
-	case mended && p.fixed > fixesMost, !mended && !e.Retryable:
+	case mended && p.fixed > fixesMost, !mended && !e.Retryable, p.extra.failsFast(e):
 		s.endLocked(p, e.withOutcome(p.unknown))
 		return false
 	case p.unknown:

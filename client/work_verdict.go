@@ -83,6 +83,8 @@ const DelayMost = wire.NackDelayMillis * time.Millisecond
 
 // Delay has the message delivered again after d, or after [DelayMost] if d is longer; an [EventWarning] then says so.
 // By itself it is no failure.
+//
+// It is to a nack what [After] is to a send: the command line has --delay for both.
 func Delay(d time.Duration) NackOption {
 	return func(v *verdict) {
 		v.nack = cmp.Or(v.nack, wire.NackRetryAfter)

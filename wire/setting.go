@@ -1,7 +1,10 @@
 package wire
 
 import (
+	"math"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -76,6 +79,57 @@ func Settings() (all []Setting) {
 type SettingValue struct {
 	Setting Setting
 	Value   uint64
+}
+
+// String returns the setting as the command line takes it, such as "life=14d".
+func (v SettingValue) String() string { return v.Setting.String() + "=" + v.Text() }
+
+// settingWords are the values of settings that have names.
+var settingWords = map[Setting][]string{
+	SettingOverflow:    {OverflowReject: "reject", OverflowDropOldest: "drop-oldest"},
+	SettingPause:       {0: "none", PauseSending: "send", PauseReceiving: "receive", 3: "both"},
+	SettingKeys:        {KeysUnset: "local", KeysCluster: "cluster", KeysLocal: "local"},
+	SettingMaxMessages: {"none"},
+	SettingMaxBytes:    {"none"},
+}
+
+// Text returns the value as the command line takes it, such as "14d" or "drop-oldest".
+func (v SettingValue) Text() string {
+	if words := settingWords[v.Setting]; v.Value < uint64(len(words)) {
+		return words[v.Value]
+	}
+	if d, ok := v.Duration(); ok {
+		return durationText(d)
+	}
+	if v.Setting == SettingOpens {
+		return Opens(v.Value).String()
+	}
+	return strconv.FormatUint(v.Value, 10)
+}
+
+// Duration returns the value of a setting that is a time. ok is false for any other.
+func (v SettingValue) Duration() (d time.Duration, ok bool) {
+	switch v.Setting {
+	case SettingLife, SettingLease, SettingBackOff, SettingBackOffMost, SettingDedupWindow, SettingDeadKeep,
+		SettingTargetAge:
+		return time.Duration(min(v.Value, math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond, true
+	}
+	return 0, false
+}
+
+func durationText(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d >= day && d%day == 0 {
+		return strconv.FormatInt(int64(d/day), 10) + "d"
+	}
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
 }
 
 func (v SettingValue) append(dst []byte) []byte {

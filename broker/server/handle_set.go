@@ -77,7 +77,7 @@ func (c *conn) proposeSet(g *mailGroup, mb *storage.Mailbox, settings []wire.Set
 		var value any = v.Value
 		if v.Value == 0 {
 			value = "default"
-		} else if slices.Contains(durations, v.Setting) {
+		} else if _, ok := v.Duration(); ok {
 			value = millis(v.Value)
 		} else if isOpens(v) {
 			value = wire.Opens(v.Value)
@@ -108,8 +108,7 @@ func isOpens(v wire.SettingValue) bool { return v.Setting == wire.SettingOpens }
 // signedLifeMost bounds the owner's signed word for a life, which only clients read.
 const signedLifeMost = 255
 
-var errSignedLife = refusal(wire.CodeBadRequest, "a life above %v, and no other one, needs the owner's signature",
-	timeToLive)
+var errSignedLife = refusal(wire.CodeBadRequest, "a life above 14d, and no other one, needs the owner's signature")
 
 func needsSignature(v wire.SettingValue) bool {
 	return v.Setting == wire.SettingLife && v.Value > uint64(timeToLive.Milliseconds())
@@ -135,16 +134,13 @@ func checkSetting(v wire.SettingValue) error {
 		return refusal(wire.CodeUnsupported, "this node does not know the setting %d", v.Setting)
 	case v.Value == 0 || least <= v.Value && v.Value <= most:
 		return nil
-	case slices.Contains(durations, v.Setting):
-		return refusal(wire.CodeBadRequest, "%s must be from %v to %v", v.Setting, millis(least), millis(most))
+	}
+	if _, ok := v.Duration(); ok {
+		from, to := v, v
+		from.Value, to.Value = least, most
+		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", v.Setting, from.Text(), to.Text())
 	}
 	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", v.Setting, least, most)
-}
-
-// durations are the settings whose values are times.
-var durations = []wire.Setting{
-	wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-	wire.SettingDeadKeep, wire.SettingTargetAge,
 }
 
 func millis(n uint64) time.Duration { return time.Duration(n) * time.Millisecond }

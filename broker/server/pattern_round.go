@@ -168,7 +168,8 @@ func (r *patternRound) decide() error {
 		case p.conn.allowed(grants, machine.ActionReceive|machine.ActionAck, b.name, b.owner):
 			c.workers, c.blame = p.workers, p.blame
 		case p.still(grants, c.match):
-			c.workers, c.blame = storage.NoneAtWork, storage.BlameUnknown // or it could kill messages by letting leases end
+			c.workers = storage.NoneAtWork // or it could kill messages by letting leases end
+			c.blame = storage.BlameUnknown
 		default:
 			p.group.patterns.leased(c.match, c.messages, nil)
 			continue

@@ -78,10 +78,10 @@ func TestMailboxSet(t *testing.T) {
 		t.Errorf("messages live for %d ms", info.TTLMillis)
 	}
 	for want, m := range map[string]*wire.MailboxSet{
-		"bad_request: life must be from 1m0s to 9600h0m0s": set(short),
-		"bad_request: pause must be from 1 to 3":           set(odd),
-		"bad_request: no setting is named":                 set(),
-		"bad_request: a life above 336h0m0s, and no other one, needs the owner's signature": {Name: "a.box",
+		"bad_request: life must be from 1m to 400d": set(short),
+		"bad_request: pause must be from 1 to 3":    set(odd),
+		"bad_request: no setting is named":          set(),
+		"bad_request: a life above 14d, and no other one, needs the owner's signature": {Name: "a.box",
 			ID: id, Settings: []wire.SettingValue{long}},
 		"unsupported: this node does not know the setting 99": set(wire.SettingValue{Setting: 99, Value: 1}),
 		"mailbox_gone: the mailbox of this name has another id": {Name: "a.box", ID: [16]byte{9},

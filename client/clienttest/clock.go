@@ -48,13 +48,34 @@ func (c *Cluster) Advance(d time.Duration) {
 
 // WaitIdle waits until receivers have done all that they can: no message of the mailbox is ready or leased. It returns
 // the mailbox, in which messages may still be delayed or dead.
+//
+// With a pattern it waits for all matching mailboxes, of which there must be one. The result has the sums of their
+// counts of messages and bytes.
 func (c *Cluster) WaitIdle(mailbox string) (m client.Mailbox) {
 	c.t.Helper()
 	c.await("waiting for the receivers of "+mailbox, func(ctx context.Context) (err error) {
-		if m, err = c.admin.ShowMailbox(ctx, mailbox); err == nil && m.Ready+m.Leased > 0 {
+		if m, err = c.counts(ctx, mailbox); err == nil && m.Ready+m.Leased > 0 {
 			return notYet(fmt.Sprintf("%d messages are still ready, and %d leased", m.Ready, m.Leased))
 		}
 		return err
 	})
 	return m
+}
+
+// counts returns a mailbox, or the sums of those that match a pattern.
+func (c *Cluster) counts(ctx context.Context, mailbox string) (client.Mailbox, error) {
+	if !client.IsPattern(mailbox) {
+		return c.admin.ShowMailbox(ctx, mailbox)
+	}
+	sum := client.Mailbox{Name: mailbox}
+	all, err := client.Collect(c.admin.Mailboxes(ctx, client.MailboxFilter{Pattern: mailbox}))
+	if err == nil && len(all) == 0 {
+		err = notYet("no mailbox matches")
+	}
+	for _, m := range all {
+		sum.Ready, sum.Leased, sum.Parked = sum.Ready+m.Ready, sum.Leased+m.Leased, sum.Parked+m.Parked
+		sum.Dead, sum.Expired, sum.Dropped = sum.Dead+m.Dead, sum.Expired+m.Expired, sum.Dropped+m.Dropped
+		sum.Bytes += m.Bytes
+	}
+	return sum, err
 }

@@ -24,8 +24,9 @@ type Result struct {
 }
 
 // Handle calls a handler with a message that you have made, and needs no cluster. The message's methods work, and are
-// recorded. Empty fields that every real message has are filled in: it is a first attempt, just sent by "test". A panic
-// of the handler is not caught.
+// recorded. Empty fields that every real message has are filled in: it is a first attempt, just sent by "test". A Body
+// above 1 MiB makes a large message: the handler finds Body nil, and must use [client.Message.Open]. A panic of the
+// handler is not caught.
 func Handle(ctx context.Context, handler client.Handler, m *client.Message) Result {
 	return HandleBatch(ctx, func(ctx context.Context, _ []*client.Message) error { return handler(ctx, m) }, m)[0]
 }

@@ -85,6 +85,10 @@ func newDeadShow(a *app) *cobra.Command {
 // deadPage returns dead messages, and the number that the next page comes after: 0 if there is none.
 func deadPage(ctx context.Context, c *client.Client, mailbox string, after uint64, limit int,
 ) (page []client.DeadMessage, next uint64, err error) {
+	if client.IsPattern(mailbox) {
+		return nil, 0, usage("%q is a pattern: name one mailbox. `sealmq mailbox ls` counts the dead messages of each",
+			mailbox)
+	}
 	page, more, err := pageOf(c.DeadMessages(ctx, client.DeadFilter{Mailbox: mailbox, After: after}), limit)
 	if more {
 		next = page[limit-1].Seq

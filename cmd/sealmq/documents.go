@@ -161,7 +161,7 @@ func (d shownDoc) render(p *page) {
 	}
 	var all []string
 	for _, s := range d.settings {
-		all = append(all, s.Setting.String()+"="+valueText(s))
+		all = append(all, s.String())
 	}
 	if len(all) > 0 {
 		p.line("%s", strings.Join(all, " "))

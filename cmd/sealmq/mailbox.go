@@ -287,7 +287,7 @@ func mailboxOf(kind string, m client.Mailbox) mailboxDoc {
 		if settings == nil {
 			settings = map[string]string{}
 		}
-		settings[s.Setting.String()] = valueText(s)
+		settings[s.Setting.String()] = s.Text()
 	}
 	return mailboxDoc{
 		Kind: kind, Name: m.Name, ID: hex.EncodeToString(m.ID[:]), Owner: m.Owner, Group: m.Group,

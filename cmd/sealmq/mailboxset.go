@@ -213,33 +213,3 @@ func parseDays(text string) (time.Duration, error) {
 	}
 	return total, nil
 }
-
-// valueText writes a value as parseValue reads it.
-func valueText(v client.Setting) string {
-	if all := words[v.Setting]; v.Value < uint64(len(all)) {
-		return all[v.Value]
-	}
-	switch v.Setting {
-	case wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-		wire.SettingDeadKeep, wire.SettingTargetAge:
-		d := time.Duration(v.Value) * time.Millisecond
-		if d >= day && d%day == 0 {
-			return fmt.Sprintf("%dd", d/day)
-		}
-		text := d.String()
-		if strings.HasSuffix(text, "m0s") {
-			text = strings.TrimSuffix(text, "0s")
-		}
-		if strings.HasSuffix(text, "h0m") {
-			text = strings.TrimSuffix(text, "0m")
-		}
-		return text
-	case wire.SettingOpens:
-		return wire.Opens(v.Value).String()
-	case wire.SettingMaxMessages, wire.SettingMaxBytes:
-		if v.Value == 0 {
-			return "none"
-		}
-	}
-	return strconv.FormatUint(v.Value, 10)
-}

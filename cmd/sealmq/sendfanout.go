@@ -18,7 +18,11 @@ func (s *send) mailboxList(arg string) (names []string, err error) {
 		return nil, nil
 	}
 	for name := range strings.SplitSeq(arg, ",") {
-		if name = strings.TrimSpace(name); name == "" || slices.Contains(names, name) {
+		if name = strings.TrimSpace(name); name == "" {
+			continue
+		}
+		if slices.Contains(names, name) {
+			s.out.say("%s is in the list more than once, and gets the message once", name)
 			continue
 		}
 		if err := wire.CheckName(name); err != nil {

@@ -157,7 +157,8 @@ export class Inbox {
     const hint = this.box.owns(known)
       ? 'Bring the keyring directory from the host that has it. If none has it, make new keys: ' +
         `sealmq mailbox set ${this.box.name} keys=cluster`
-      : `Receive as the owner, ${known.principal}, or give this receiver the owner's keyring directory`
+      : `The mailbox belongs to ${known.principal}, and only its owner can open its messages. ` +
+        "Check the mailbox's name, or receive as the owner"
     return new SealMQError('no_key', 'the key store has no key of the mailbox', { hint })
   }
 
