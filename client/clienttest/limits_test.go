@@ -1,6 +1,7 @@
 package clienttest_test
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"testing"
@@ -45,12 +46,12 @@ func TestRateCountsAMessageOnce(t *testing.T) {
 	full := newBox(t, cluster, "b.full", client.MaxMessagesSetting(1), client.OpensSetting(client.OpensAll))
 	newBox(t, cluster, "b.paused", client.PauseSetting(true, false), client.OpensSetting(client.OpensAll))
 	full.send()
-	limits := client.GrantLimits{Messages: client.Rate{Count: 12, PerSeconds: 86400}}
+	limits := client.GrantLimits{Messages: client.Rate{Count: 20, PerSeconds: 86400}}
 	spec := client.GrantSpec{Subject: "shop", Actions: "send", Resource: "b.*", Limits: &limits}
 	if _, _, err := admin.EnsureGrant(t.Context(), spec); err != nil {
 		t.Fatal(err)
 	}
-	body := make([]byte, 8<<10)
+	body, large := make([]byte, 8<<10), make([]byte, 1<<20+1) // two pieces
 	// The application's repetitions under a key stand in for as many of the client's own as a test has no time for.
 	for range 3 {
 		ctx, cancel := context.WithTimeout(t.Context(), 400*time.Millisecond)
@@ -59,6 +60,14 @@ func TestRateCountsAMessageOnce(t *testing.T) {
 			calls.Go(func() { shop.Send(ctx, name, body, client.Key("alone")) })
 		}
 		calls.Go(func() { shop.Fanout(ctx, []string{"b.full", "b.paused"}, body, client.Key("shared")) })
+		calls.Go(func() { shop.SendReader(ctx, "b.paused", bytes.NewReader(large), client.Key("pieces")) })
+		calls.Go(func() {
+			batch := shop.Sender("b.full")
+			for _, key := range []string{"1", "2", "3", "4", "5", "6"} {
+				batch.Send(ctx, body, client.Key(key))
+			}
+			batch.Flush(ctx)
+		})
 		calls.Wait()
 		cancel()
 	}
@@ -67,12 +76,12 @@ func TestRateCountsAMessageOnce(t *testing.T) {
 	if lost := end(); lost != 3 {
 		t.Fatalf("%d answers were lost", lost)
 	}
-	for range 12 - 5 {
+	for range 20 - 13 {
 		fine.send()
 	}
-	// At most four more can go: on a busy machine, some of the refused messages have never reached the node.
+	// At most twelve more can go: on a busy machine, some of the refused messages have never reached the node.
 	var err error
-	for i := 0; i < 5 && err == nil; i++ {
+	for i := 0; i < 13 && err == nil; i++ {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		_, err = shop.Send(ctx, "b.fine", body)
 		cancel()
