@@ -127,7 +127,7 @@ func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
 	o.left = o.life - max(here.Sub(o.began), here.Round(0).Sub(o.began.Round(0)), 0)
 	switch {
 	case o.life < lifeLeast:
-		return definite(CodeBadRequest, nil, "a message cannot live for less than a minute")
+		return definite(CodeBadRequest, nil, "a message cannot live for less than 1m")
 	case o.left <= 0:
 		return definite(CodeExpired, nil, "the message's own time is over")
 	case s.c.hello.Load().Capabilities&wire.CapLife == 0:
