@@ -12,8 +12,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-const oneDay = 24 * time.Hour
-
 func mailboxWith(t *testing.T, c *client.Client, name string, settings ...client.Setting) {
 	t.Helper()
 	results, err := c.EnsureMailboxes(t.Context(), client.MailboxSpec{Name: name, Settings: settings})
