@@ -138,11 +138,11 @@ func TestFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	if s.takes("to.signed", body); later[2].Due.IsZero() {
 		t.Error("the message had no delay")
 	}
-	try(s.owner.SetMailbox(ctx, "to.late", client.OpensSetting(client.OpensAll))).in(t)
+	try(s.owner.CreateMailbox(ctx, "to.packed", client.With(client.OpensSetting(client.OpensAll)))).in(t)
 	text := bytes.Repeat(body[:1000], 10)
-	r, _ = shop.Fanout(ctx, []string{"to.late", "to.signed"}, text, client.Compress())
+	r, _ = shop.Fanout(ctx, []string{"to.packed", "to.signed"}, text, client.Compress())
 	s.takes("to.signed", text)
-	if s.takes("to.late", text); !r[0].Shared || r[0].SealedBytes > 2000 || r[1].SealedBytes < len(text) {
+	if s.takes("to.packed", text); !r[0].Shared || r[0].SealedBytes > 2000 || r[1].SealedBytes < len(text) {
 		t.Errorf("compressed: %+v", r)
 	}
 	over, cancel := context.WithCancel(ctx)
