@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -194,10 +195,12 @@ var ofRestarts = []string{
 func (c *cluster) warnings() (lines []string) {
 	for _, n := range c.Nodes {
 		for line := range strings.Lines(string(read(n.LogFile()))) {
-			var said struct{ Level, Msg string }
+			var said struct{ Level, Msg, Error string }
 			err := json.Unmarshal([]byte(line), &said)
 			begins := func(text string) bool { return strings.HasPrefix(said.Msg, text) }
-			if err == nil && (said.Level == "INFO" || slices.ContainsFunc(ofRestarts, begins)) {
+			// A node that stops closes the connections whose handshake is not finished.
+			stops := said.Msg == "peer connection refused" && strings.HasSuffix(said.Error, net.ErrClosed.Error())
+			if err == nil && (said.Level == "INFO" || stops || slices.ContainsFunc(ofRestarts, begins)) {
 				continue
 			}
 			lines = append(lines, n.Name+": "+strings.TrimSpace(line))
