@@ -171,7 +171,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		it.Dead &^= ImportSenderTTL
 	}
 	notAfter := s.importedUntil(it)
-	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.now &&
+	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
 		rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, &storage.Address{SenderTTL: senderTTL}) {
 		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
 	}

@@ -64,7 +64,7 @@ func (mb *mailbox) giveWay(rows mailboxRows, needed, own uint64) bool {
 	var idle []uint64
 	var freed uint64
 	for _, u := range mb.uploads(rows) {
-		if freed < needed && u.seq != own && rows.now-u.storedMillis >= UploadIdleMillis {
+		if freed < needed && u.seq != own && rows.confirmed()-u.storedMillis >= UploadIdleMillis {
 			idle, freed = append(idle, u.seq), freed+u.bytes
 		}
 	}
