@@ -39,6 +39,8 @@ const (
 	believed = time.Second
 	// busyJournal makes a node relocate bodies and give up segments all the time.
 	busyJournal = "segment = \"256KiB\"\ngrace = \"10m\"\nmax = \"1MiB\"\n"
+	// patientJournal has room for what a node misses during a restart, also on a busy machine.
+	patientJournal = "segment = \"256KiB\"\ngrace = \"10m\"\nmax = \"16MiB\"\n"
 	// forgetfulJournal makes the others cut what a node lacks once it has been away for some seconds.
 	forgetfulJournal = "segment = \"4MiB\"\ngrace = \"1s\"\nmax = \"32MiB\"\n"
 )

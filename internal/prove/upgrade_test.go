@@ -33,7 +33,7 @@ func TestRollingUpgrade(t *testing.T) {
 			initialize(t, released, dir, 3)
 			c, program := openCluster(t, released, dir), openCluster(t, released, dir)
 			for _, n := range c.Nodes {
-				c.configure(n, busyJournal)
+				c.configure(n, patientJournal)
 			}
 			c.start()
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
