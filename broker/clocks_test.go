@@ -135,6 +135,9 @@ func TestClocksAheadAtAStart(t *testing.T) {
 	w := newWallClocks(t, 0, time.Millisecond) // the third clock disagrees, so no time is long enough
 	ctx := t.Context()
 	w.create("box")
+	try(w.owner.SetMailbox(ctx, "box", client.DeadKeepSetting(time.Hour))).in(t)
+	try(w.owner.Send(ctx, "box", []byte("dead"))).in(t)
+	check(t, try(w.owner.Receive(ctx, "box", client.Wait(patience))).in(t)[0].Nack(ctx, client.Final()))
 	try(w.owner.Send(ctx, "box", []byte("leased"))).in(t)
 	leased := try(w.owner.Receive(ctx, "box", client.Lease(time.Hour), client.Wait(patience))).in(t)
 	try(w.owner.Send(ctx, "box", []byte("short"), client.TTL(time.Hour), client.Key("k"))).in(t)
@@ -153,6 +156,14 @@ func TestClocksAheadAtAStart(t *testing.T) {
 		t.Errorf("confirming a time that the operator's clock contradicts: %v", err)
 	}
 	w.counts("box", 1, 1, 1)
+	dead := 0
+	for _, err := range w.owner.DeadMessages(ctx, client.DeadFilter{Mailbox: "box"}) {
+		check(t, err)
+		dead++
+	}
+	if dead != 1 {
+		t.Errorf("%d dead letters are listed", dead)
+	}
 
 	w.set(0, "n1", "n2")
 	w.awaitStatus("the right time", timeIsRight)

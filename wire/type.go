@@ -110,7 +110,7 @@ const (
 	TypeSlotMapReply       Type = 97
 	TypeClusterStatus      Type = 98
 	TypeClusterStatusReply Type = 99
-	TypeClockConfirm       Type = 200
+	TypeClockConfirm       Type = 201
 	TypeUpgradeFinish      Type = 100
 	TypeBackupInit         Type = 101
 	TypeBackupSchedule     Type = 102

@@ -124,6 +124,9 @@ func (m *Mail) keepNeeded(day uint32, budget int) (all bool) {
 		m.headers.moved = at
 		m.batch.DeleteDaySession(at)
 		mb, rows := m.mailboxNumbered(at.Mailbox), m.rows(at.Mailbox)
+		if mb != nil {
+			mb.sessions.forget(at.ID) // it is remembered under its day
+		}
 		use := storage.HeaderUse{First: 1, Since: now}
 		if mb != nil && mb.needs(rows, &use) {
 			m.pending.seen = true

@@ -143,7 +143,7 @@ func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
 }
 
 // setRetriesBack moves back when messages are due that wait for another attempt, from a time on. A time that a sender
-// has asked for stays: such a message has an id, or was imported and never delivered.
+// has asked for stays: such a message was never delivered.
 func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) {
 	for next := uint64(1); mb.counts.aside.Delayed > 0 && next < mb.line.next && rows.err == nil; {
 		some := mb.aside.between(rows, next, mb.line.next-1, asideAhead)
@@ -153,7 +153,7 @@ func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) 
 		for _, m := range some {
 			next = m.seq() + 1
 			to := *m.span()
-			scheduled := m.id != [16]byte{} || to.Attempts == 0 && mb.row.Imported != storage.Imported{}
+			scheduled := to.Attempts == 0 && m.wait.SinceMillis == 0
 			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !scheduled {
 				to.Due -= byMillis
 				mb.move(rows, &m.page, *m.span(), to)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,11 +107,17 @@ func (n *Node) TimeState() (worst TimeState) {
 func (g *Group) Clock() *storage.Clock { return g.rules.Clock() }
 
 // ConfirmTime sets the time of a group that this node leads to the node's clock, and ends a hold.
-func (g *Group) ConfirmTime(ctx context.Context) error {
+func (g *Group) ConfirmTime() error {
 	g.time.confirming.Add(1)
 	defer g.time.confirming.Add(-1)
 	for range 2 { // the first tick may join an entry that was begun before
-		if _, err := g.await(ctx, new(machine.Tick).Append); err != nil {
+		// Nothing may end the wait early: once no operator confirms, an entry gets an ordinary stamp, which would undo
+		// a command that is not applied yet.
+		done := make(awaited, 1)
+		if err := g.ProposeNow(Command{new(machine.Tick).Append, done}); err != nil {
+			return err
+		}
+		if err := (<-done).err; err != nil {
 			return err
 		}
 	}

@@ -136,11 +136,11 @@ func newFakeGroup(n *fakeNode, id uint16, rules interface {
 	return g
 }
 
-func (g *fakeGroup) ID() uint16                        { return g.id }
-func (g *fakeGroup) Leader() string                    { return "n1" }
-func (g *fakeGroup) Clock() *storage.Clock             { return new(storage.Clock) }
-func (g *fakeGroup) TimeState() node.TimeState         { return node.TimeState{} }
-func (g *fakeGroup) ConfirmTime(context.Context) error { return nil }
+func (g *fakeGroup) ID() uint16                { return g.id }
+func (g *fakeGroup) Leader() string            { return "n1" }
+func (g *fakeGroup) Clock() *storage.Clock     { return new(storage.Clock) }
+func (g *fakeGroup) TimeState() node.TimeState { return node.TimeState{} }
+func (g *fakeGroup) ConfirmTime() error        { return nil }
 
 func (g *fakeGroup) Level() uint8         { return g.rules.Level() }
 func (g *fakeGroup) Rows() storage.Reader { return g.rows }

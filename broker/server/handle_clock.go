@@ -41,7 +41,7 @@ func (c *conn) handleClockConfirm(request uint32, payload []byte) error {
 	act := c.act(audit.ClockConfirm, "", "group=%d from=%s to=%s", g.ID(), moment(g.Clock().Confirmed(g.NowMillis())),
 		moment(now))
 	go func() {
-		if err := c.audited(act, func() error { return g.ConfirmTime(context.Background()) }); err != nil {
+		if err := c.audited(act, g.ConfirmTime); err != nil {
 			c.failIn(request, g, err)
 			return
 		}

@@ -18,7 +18,7 @@ func (c *conn) handleDeadList(request uint32, payload []byte) error {
 	}
 	defer c.listingPace().rest()
 	reply := &wire.DeadListReply{}
-	now, numbers := c.server.node.NowMillis(), c.server.numbers
+	now, numbers := c.server.confirmedMillis(m.Name), c.server.numbers
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		found, err := rows.Dead(mb.Number, numbers.after(m.After), int(m.Limit)+1)
 		if len(found) > int(m.Limit) {

@@ -79,7 +79,7 @@ func (c *conn) upload(g *mailGroup, m *wire.UploadShow) (*wire.UploadInfo, error
 	}
 	defer closer.Close()
 	name := machine.UploadName(c.principal, m.Upload)
-	ids, err := rows.Uploaded(mb.Number, name, g.NowMillis(), m.From, wire.PageItems)
+	ids, err := rows.Uploaded(mb.Number, name, g.Clock().Confirmed(g.NowMillis()), m.From, wire.PageItems)
 	return &wire.UploadInfo{IDs: ids}, err
 }
 
@@ -91,7 +91,7 @@ func (c *conn) handleUploadList(request uint32, payload []byte) error {
 	}
 	defer c.listingPace().rest()
 	var items []wire.UploadItem
-	now := c.server.node.NowMillis()
+	now := c.server.confirmedMillis(m.Name)
 	g, err := c.list(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
 		state, err := rows.MailboxState(mb.Number)
 		left := state.Aside.UploadBytes
@@ -190,7 +190,7 @@ func (c *conn) piece(g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, error) {
 func (c *conn) pieceIn(g *mailGroup, rows storage.Reader, mb *storage.Mailbox, m *wire.PieceGet,
 ) (*wire.PeekReply, error) {
 	a, err := rows.Aside(mb.Number, c.server.numbers.after(m.Seq))
-	if errors.Is(err, storage.ErrNotFound) || err == nil && !c.holds(&a, m.Lease, g.NowMillis()) {
+	if errors.Is(err, storage.ErrNotFound) || err == nil && !c.holds(g, &a, m.Lease) {
 		return nil, refusal(wire.CodeLeaseLost, "the lease holds no such large message")
 	}
 	if err == nil {
@@ -206,11 +206,12 @@ func (c *conn) pieceIn(g *mailGroup, rows storage.Reader, mb *storage.Mailbox, m
 }
 
 // holds reports whether the connection's principal has a message under a lease.
-func (c *conn) holds(a *storage.Aside, lease [8]byte, nowMillis int64) bool {
+func (c *conn) holds(g Group, a *storage.Aside, lease [8]byte) bool {
 	span := &a.Page.Spans[0]
 	if span.State != storage.SpanLeased {
 		return false
 	}
 	l := &a.Page.Leases[span.Ref]
-	return l.ID == lease && l.Principal == storage.Hash16(c.principal) && l.DeadlineMillis > nowMillis
+	return l.ID == lease && l.Principal == storage.Hash16(c.principal) &&
+		g.Clock().LeaseEnd(l.DeadlineMillis) > g.NowMillis()
 }

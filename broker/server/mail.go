@@ -42,6 +42,12 @@ func (g *mailGroup) deleted(id [16]byte) {
 // slotGroup returns the mail group of a slot. Each group has one run of slots, and all runs are about equally long.
 func slotGroup(slot uint16, groups int) uint16 { return 1 + uint16(int(slot)*groups/wire.Slots) }
 
+// confirmedMillis returns the time by which the messages of a mailbox expire.
+func (s *Server) confirmedMillis(mailbox string) int64 {
+	g := s.mail[slotGroup(wire.SlotOf(mailbox), len(s.mail))-1]
+	return g.Clock().Confirmed(g.NowMillis())
+}
+
 // follow is told whether this node leads the group. When it begins to lead, receivers may wait here, and the deadlines
 // of leases are read from the rows while the node serves already. When it ceases to lead, all receivers are sent to the
 // new leader.

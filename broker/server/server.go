@@ -75,7 +75,7 @@ type Group interface {
 	NowMillis() int64
 	Clock() *storage.Clock
 	TimeState() node.TimeState
-	ConfirmTime(context.Context) error
+	ConfirmTime() error
 	Rows() storage.Reader
 	Propose(stands func() bool, commands ...node.Command) error
 	ProposeRelief(stands func() bool, commands ...node.Command) error

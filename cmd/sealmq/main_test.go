@@ -131,9 +131,9 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 	signAgain(ts, args[1], args[2], func(leaf *x509.Certificate) {
 		leaf.NotBefore, leaf.NotAfter = leaf.NotBefore.AddDate(0, 0, -days), leaf.NotAfter.AddDate(0, 0, -days)
 		const form = "20060102150405Z"
-		issued, err := time.Parse(form, leaf.Subject.SerialNumber)
-		ts.Check(err)
-		leaf.RawSubject, leaf.Subject.SerialNumber = nil, issued.AddDate(0, 0, -days).Format(form)
+		if issued, err := time.Parse(form, leaf.Subject.SerialNumber); err == nil { // an authority has none
+			leaf.RawSubject, leaf.Subject.SerialNumber = nil, issued.AddDate(0, 0, -days).Format(form)
+		}
 	})
 }
 

@@ -448,7 +448,7 @@ export const MESSAGES = {
   slot_map_reply: [97, slotMapReply],
   cluster_status: [98, nothing],
   cluster_status_reply: [99, clusterStatusReply],
-  clock_confirm: [200, message({ group, time_millis: i64 })],
+  clock_confirm: [201, message({ group, time_millis: i64 })],
   upgrade_finish: [100, message({ group, level: u8(1) })],
   backup_init: [101, message({ destination: text(), recipients: list(text(4096), 32) })],
   backup_schedule: [102, message({ every_millis: u64(), rate_bytes: u64() })],
