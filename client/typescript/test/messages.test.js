@@ -392,7 +392,7 @@ test('mistakes fail alone, and say what to do', async () => {
     [ann.ensureMailbox(box), /exists/],
     [bob.ensureMailbox(box, { signed: true }), /signatures/],
     [ann.showMailbox(box), /grant add ann stat box/],
-    [ann.receive(box), /no_key.*as the owner, bob/],
+    [ann.receive(box), /no_key.*belongs to bob, and only its owner/],
     [bob.work(box, assert.fail, { lease: 30 }), /lease must be/],
     [bob.work(box, assert.fail, { signal: new AbortController() }), /must be an AbortSignal/],
     [bob.subscribe('box.*').next(), /bad_request/],
