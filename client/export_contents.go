@@ -44,7 +44,8 @@ func (x *exportContents) add(page *wire.PeekReply) error {
 			continue
 		}
 		pieces := x.uploads[link.Upload]
-		follows := link.Index == 0 || int64(link.Index) <= int64(len(pieces)) && pieces[link.Index-1].id == link.Previous
+		follows := link.Index == 0 ||
+			int64(link.Index) <= int64(len(pieces)) && pieces[link.Index-1].id == link.Previous
 		switch {
 		case follows && link.Piece:
 			x.uploads[link.Upload] = append(pieces[:link.Index], exportedPiece{it.Seq, header.ID})

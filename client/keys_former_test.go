@@ -96,7 +96,8 @@ func TestFormerKeyCannotLengthenATTL(t *testing.T) {
 		f.wantTTL(t, defaultTTL, true)
 
 		// The program's own word is enough.
-		_, err := bob.EnsureMailboxes(t.Context(), MailboxSpec{Name: "box", Settings: []Setting{LifeSetting(400 * day)}})
+		_, err := bob.EnsureMailboxes(t.Context(),
+			MailboxSpec{Name: "box", Settings: []Setting{LifeSetting(400 * day)}})
 		succeeds(t, err)
 		f.wantTTL(t, 400*day, false)
 	})

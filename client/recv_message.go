@@ -37,7 +37,7 @@ type Message struct {
 	Correlation  []byte
 	TraceContext []byte
 	Headers      Headers   // nil if there are none
-	Expires      time.Time // its sealed expiry time, or an earlier one if the nodes say that its mailbox has a short TTL
+	Expires      time.Time // its sealed expiry time, or an earlier one if the nodes say that the mailbox's TTL is short
 
 	// These fields come from the nodes, and nothing proves them.
 	Seq     uint64

@@ -20,7 +20,9 @@ type upload struct {
 
 // note takes in the state of a message aside.
 func (us *uploads) note(m *asideMessage) {
-	i, listed := slices.BinarySearchFunc(*us, m.seq(), func(u upload, seq uint64) int { return cmp.Compare(u.seq, seq) })
+	i, listed := slices.BinarySearchFunc(*us, m.seq(), func(u upload, seq uint64) int {
+		return cmp.Compare(u.seq, seq)
+	})
 	switch newest := m.isPiece() && !m.bound() && m.link.Pieces > 0; {
 	case newest && !listed:
 		*us = slices.Insert(*us, i, upload{m.seq(), m.link.First, m.link.Bytes, m.address[0].StoredMillis})

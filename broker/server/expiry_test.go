@@ -195,7 +195,8 @@ func TestImportKnowsTTLOfSender(t *testing.T) {
 		sealed, stored uint32
 		want           bool
 	}{{60, 60, true}, {12 * day, 12 * day, true}, {14 * day, 14 * day, false}, {2 * day, day, false}} {
-		header := wire.AppendClearHeader(nil, &wire.ClearHeader{Type: wire.BodySealed, NotAfterMinutes: sent + c.sealed})
+		header := wire.AppendClearHeader(nil,
+			&wire.ClearHeader{Type: wire.BodySealed, NotAfterMinutes: sent + c.sealed})
 		item := &wire.StoredItem{NotAfterMinutes: sent + c.stored, Body: header}
 		if got := hadSenderTTL(item, sessions); got != c.want {
 			t.Errorf("%+v: %v", c, got)

@@ -25,7 +25,8 @@ func (c *conn) handleMailboxEnsure(request uint32, payload []byte) error {
 	g, err := c.leading(wire.SlotOf(e.Items[0].Name))
 	switch {
 	case err != nil:
-	case g.Level() < machine.LevelSettings: // clients then create step by step, so they need not wait even for a new cluster
+	case g.Level() < machine.LevelSettings:
+		// Clients then create step by step, so they need not wait even for a new cluster.
 		err = refusal(wire.CodeUnsupported, "the cluster is new, or its upgrade is not finished")
 	case len(e.Lineage) > lineage.MaxBytes:
 		err = errLongLineage

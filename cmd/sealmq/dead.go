@@ -189,8 +189,9 @@ func (d *deadMove) run(ctx context.Context, mailbox string, numbers []string) er
 		doc.Missing = len(seqs) - doc.Messages
 	}
 	if doc.Expired, doc.Shortened = d.expired, d.shortened; d.uncounted {
-		d.out.say("warning: a node of version 0.2.0 has answered. It removes the messages at the end of dead-keep, and "+
-			"does not count those that have expired. If receivers hand some back: sealmq recv %s --expired", mailbox)
+		d.out.say("warning: a node of version 0.2.0 has answered. It removes the messages at the end of dead-keep, "+
+			"and does not count those that have expired. If receivers hand some back: sealmq recv %s --expired",
+			mailbox)
 	}
 	if err != nil && doc.Messages > 0 {
 		d.out.say("%s before that: %d", doc.what(), doc.Messages)

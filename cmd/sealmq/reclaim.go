@@ -61,7 +61,8 @@ bring the keys if another host may have them.`,
 				}
 				if left := int64(n) - int64(removed); left > 0 {
 					a.out.say("%s more are dead, delayed or held by a receiver, or are pieces of large messages. For "+
-						"dead ones: sealmq dead discard %s --all. For unfinished uploads: sealmq upload ls %[2]s", humanCount(left), args[0])
+						"dead ones: sealmq dead discard %s --all. For unfinished uploads: sealmq upload ls %[2]s",
+						humanCount(left), args[0])
 				}
 				return a.out.document(discardedDoc{Kind: "Discarded", Mailbox: args[0], Messages: removed})
 			})
