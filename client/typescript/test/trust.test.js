@@ -182,7 +182,7 @@ test('with a passphrase, keyrings are sealed for both languages', async () => {
 test('a renewed certificate is fetched, before and after the old one ends', async (t) => {
   await cluster.go('id new max --lifetime 3d')
   const old = readFileSync(file('max/client.crt'))
-  await cluster.go('renew max')
+  await cluster.go('renew max --lifetime 365d')
   for (const days of [2.5, 4]) {
     const as = cluster.host('max', `max${days}`)
     writeFileSync(file(`${as}/client.crt`), old)
