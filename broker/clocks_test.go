@@ -147,7 +147,7 @@ func TestClocksAheadAtAStart(t *testing.T) {
 	w.set(48*time.Hour, "n1", "n2")
 	check(t, w.start("n3", "n1", "n2"))
 	w.awaitStep()
-	w.finds("time_held .*2 d.*sealmq clock confirm", "clock_wrong n3")
+	w.finds("time_held .*2 d.*sealmq clock confirm", "clock_wrong n1", "clock_wrong n2")
 	if _, err := w.admin.CreateBackup(ctx, client.BackupOptions{}); err == nil ||
 		!strings.Contains(err.Error(), "clock confirm") {
 		t.Errorf("a backup while the time is in doubt: %v", err)

@@ -138,6 +138,7 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 		// case it is not sent again.
 		s.box.letGo(p.session)
 		s.why.reseal = true
+		e.Hint = "Its TTL has passed by the cluster's time. If that time is wrong, sealmq status says so"
 	case wire.CodeClockSkew:
 		s.why.reseal = true
 	case wire.CodePreconditionFailed:

@@ -45,14 +45,10 @@ func TestUnfinishedUploads(t *testing.T) {
 	if err := send(func() {}, io.ErrUnexpectedEOF); err == nil || len(list()) != 1 {
 		t.Fatalf("an interrupted send: %v, and %+v", err, list())
 	}
-	for { // on a busy machine, the time may be over before the first answer
-		_, err = ann.SendReader(ctx, "box", bytes.NewReader(body[:1<<20]), client.PieceTimeout(time.Second))
-		if e, _ := errors.AsType[*client.Error](err); errors.Is(err, client.CodeFull) || e == nil || !e.Retryable {
-			if e == nil || !strings.Contains(e.Hint, "sealmq upload ls box") {
-				t.Fatalf("a send that lacks the room: %v", err)
-			}
-			break
-		}
+	// A send that timed out instead could still be on its way, and take the room below.
+	_, err = ann.SendReader(ctx, "box", bytes.NewReader(body[:1<<20]), client.FailFast())
+	if e, ok := errors.AsType[*client.Error](err); !ok || !strings.Contains(e.Hint, "sealmq upload ls box") {
+		t.Fatalf("a send that lacks the room: %v", err)
 	}
 	cluster.Advance(5 * time.Minute)
 	sure(ann.Send(ctx, "box", body[:1<<20]))

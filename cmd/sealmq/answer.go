@@ -17,6 +17,9 @@ import (
 // answerMailbox returns where the answer to m goes: the mailbox that m names, else the one with its sender's name.
 func answerMailbox(m *client.Message) string { return cmp.Or(m.ReplyTo, m.Sender) }
 
+// isAnswer reports whether m answers another message. Two services that answered answers would never stop.
+func isAnswer(m *client.Message) bool { return len(m.Correlation) > 0 && m.ReplyTo == "" }
+
 // sendAnswer answers m. If m is delivered again within the deduplication window, the first answer stands.
 func sendAnswer(ctx context.Context, c *client.Client, m *client.Message, body []byte) error {
 	correlation := m.Correlation

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -13,7 +14,7 @@ const clockConfirmHelp = `Tells the cluster that the clocks of its nodes are rig
 is needed:
 
 After a large step forward, as after an outage of more than 5 minutes, the cluster serves
-clients, but nothing expires or becomes due because of the step, and no backup begins. It
+clients, but messages expire and become due by its old time, and no backup begins. It
 cannot tell an outage from a wrong clock. The hold ends when all clocks have agreed for 5
 minutes, or with this command. Messages whose TTL has passed are then removed.
 
@@ -31,11 +32,8 @@ func newClock(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				s, err := c.Status(ctx)
-				if err != nil {
-					return err
-				}
-				if err := c.ConfirmClock(ctx); err != nil {
-					return err
+				if refused := c.ConfirmClock(ctx); refused != nil || err != nil {
+					return cmp.Or(refused, err) // the first names the permission that is missing
 				}
 				return a.out.document(clockDoc{"ClockConfirmed", timeStateOf(s)})
 			})
@@ -55,8 +53,8 @@ func timeStateOf(s *client.Status) timeState {
 
 func (t timeState) warn(p *page) {
 	if t.AheadSeconds > 0 {
-		p.line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, set it back with: "+
-			"sealmq clock confirm", spanText(t.AheadSeconds))
+		p.line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
+			"set it back with: sealmq clock confirm", spanText(t.AheadSeconds))
 	} else if t.HeldSeconds > 0 {
 		p.line("the clocks have stepped forward by %s: expiry, delayed messages and backups wait until the clocks "+
 			"have agreed for 5 minutes. If they are right, end the wait with: sealmq clock confirm",

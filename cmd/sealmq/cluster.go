@@ -105,7 +105,7 @@ func grantAll(ctx context.Context, contextFile string, services []service) error
 	}
 	defer c.Close()
 	// A cluster for development is stopped for hours all the time, and its nodes have the clock of its user.
-	if s, err := c.Status(ctx); err == nil && s.TimeHeld > 0 {
+	if s, err := c.Status(ctx); err == nil && (s.TimeHeld > 0 || s.TimeAhead > 0 && s.Upgraded()) {
 		if err := c.ConfirmClock(ctx); err != nil {
 			return fmt.Errorf("confirming the time: %w", err)
 		}

@@ -340,7 +340,8 @@ func (d deadMovedDoc) what() string {
 func (d deadMovedDoc) notes() (lines []string) {
 	if d.Expired > 0 {
 		lines = append(lines, "past their sealed expiry time: "+humanCount(int64(d.Expired)),
-			"  Ordinary receivers hand these back. Receive them with: sealmq recv "+d.Mailbox+" --expired",
+			"  Ordinary receivers hand these back for a minute each time. Stop those, and receive the messages with:",
+			"  sealmq recv "+d.Mailbox+" --expired --wait 2m",
 			"  In a Go program, use the option client.Expired.")
 	}
 	if d.Shortened > 0 {

@@ -118,7 +118,7 @@ var emptyTexts = map[client.Empty]string{
 	wire.EmptyNoKey:   "what waits is sealed for keys that are not in this identity's keyring",
 	wire.EmptyLeased:  "other receivers have the messages that are there",
 	wire.EmptyDelayed: "the messages that are there are not due yet, or were given back and come again later",
-	wire.EmptyDead:    "the messages that are there are dead: they failed too often",
+	wire.EmptyDead:    "the messages that are there are dead: sealmq dead ls says why",
 }
 
 // followPoll is how long one request of --follow waits for messages. Nodes answer at once when a message comes.

@@ -41,7 +41,8 @@ Then they are terminated, and their messages go back without a failure. If PROGR
 be started, its message goes back in the same way and the command ends with an error.
 
 With --reply, the standard output of a program that exits with 0 is sent as the answer,
-up to 1 MiB, before the message is acknowledged.`
+up to 1 MiB, before the message is acknowledged. A message that is an answer itself, with a
+correlation and no reply-to mailbox, is handled and not answered.`
 
 const workExample = `  sealmq work jobs -- ./handle-job
   sealmq work 'billing.>' --concurrency 8 -- python3 bill.py
@@ -164,7 +165,8 @@ var errRelease = client.NackWith(nil, client.Release())
 
 // handle runs the program for one message, and returns the verdict.
 func (w *work) handle(ctx context.Context, m *client.Message) error {
-	if w.reply {
+	reply := w.reply && !isAnswer(m)
+	if reply {
 		// A program whose answer cannot be delivered would be run again for every failure that the message is allowed.
 		look, cancel := w.request(ctx)
 		_, _, err := w.client.KeysUntil(look, answerMailbox(m))
@@ -179,7 +181,7 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 		Stdout: w.out.stdout, Stderr: w.out.stderr,
 	}
 	var output answerBuffer
-	if w.reply {
+	if reply {
 		cmd.Stdout = &output
 	}
 	p, err := startProgram(w.guard, cmd)
@@ -196,7 +198,7 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 		return errors.New("the program's answer is larger than 1 MiB: have it write less, or send the result itself")
 	case exit != nil:
 		return w.verdictOf(exit)
-	case !w.reply:
+	case !reply:
 		return nil
 	}
 	send, cancel := w.request(ctx)

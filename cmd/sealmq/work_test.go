@@ -191,6 +191,19 @@ func TestWorkReply(t *testing.T) {
 	}
 }
 
+// An answer is handled, and not answered: two workers would go on for ever.
+func TestWorkAnswersNoAnswer(t *testing.T) {
+	j := startJobs(t)
+	j.create("test")
+	j.send("an answer", client.Correlation([]byte("of a request")))
+	j.work(`touch ran`, "--reply")
+	j.WaitIdle("jobs")
+	answers, err := j.owner.ShowMailbox(t.Context(), "test")
+	if j.must(err); !j.has("ran") || answers.Ready != 0 {
+		t.Errorf("ran: %v; %d answers", j.has("ran"), answers.Ready)
+	}
+}
+
 // A message that is handled again, with another result, is answered once and does not fail.
 func TestWorkRepliesOnce(t *testing.T) {
 	j := startJobs(t)

@@ -211,6 +211,10 @@ func (d *diagnosis) clocks() {
 		}
 		d.add(clockWrong, subject, "it is %s the cluster's", by).next("on %s: timedatectl set-ntp true", subject)
 	}
+	if s := d.Status; s.ClockAhead < -hostClockTolerance && (s.ClockAhead+s.TimeHeld).Abs() < s.TimeHeld/2 {
+		d.wrongMajority()
+		return
+	}
 	for _, n := range d.described() {
 		if n.Info.AheadMillis != 0 {
 			wrong(n.Node, n.Info.AheadMillis)
@@ -232,4 +236,18 @@ func (d *diagnosis) clocks() {
 	if d.Status.ClockAhead.Abs() > hostClockTolerance {
 		wrong("this host", d.Status.ClockAhead.Milliseconds())
 	}
+}
+
+// wrongMajority blames the nodes that have stepped forward when this host has not. The cluster goes by their clocks, so
+// it takes the right ones for wrong.
+func (d *diagnosis) wrongMajority() {
+	for _, n := range d.described() {
+		if n.Info.AheadMillis == 0 {
+			d.add(clockWrong, n.Node, "it is %s ahead of this host's", span(-d.Status.ClockAhead.Milliseconds())).
+				next("on %s: timedatectl set-ntp true", n.Node)
+		}
+	}
+	d.add(timeHeld, "", "the clocks of most nodes have stepped forward by %s, and that of this host has not",
+		span(d.Status.TimeHeld.Milliseconds())).
+		next("set the clocks that are wrong. If that is this host's, then: sealmq clock confirm")
 }
