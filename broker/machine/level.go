@@ -38,17 +38,14 @@ const (
 	LevelSettings      = 3 // mailboxes have settings
 	LevelWorkers       = 3 // a lease says how many messages its receiver handles at once
 
+	LevelAges        = 4 // a message aside records since when it waits, and whether a receiver has handed it back
+	LevelBlame       = 4 // a lease that runs out is a failure only of a message that was handled alone
+	LevelDeadExpiry  = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
+	LevelRequeueTTL  = 4 // a requeued message stays until its sealed expiry time at least
+	LevelSetTime     = 4 // a large step of time is held until it is confirmed, and time can be set back
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones give way
 	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
 	LevelWholeSend   = 4 // only a message that is stored drops others
-
-	LevelBlame = 4 // a lease that runs out is a failure only of a message that was handled alone
-
-	LevelSetTime = 4 // a large step of time is held until it is confirmed, and time can be set back
-
-	LevelAges       = 4 // a message aside records since when it waits, and whether a receiver has handed it back
-	LevelDeadExpiry = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
-	LevelRequeueTTL = 4 // a requeued message stays until its sealed expiry time at least
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -74,16 +71,15 @@ var kindLevels = [256]uint8{
 	KindMove:            LevelDeadLetters,
 	KindOpen:            LevelBackups,
 	KindPoint:           LevelBackups,
-	KindRequeue:         LevelRequeueTTL,
 	KindRestored:        LevelBackups,
 	KindSendWithRules:   LevelDelays,
 	KindUnblock:         LevelBlocks,
-	KindUploadDiscard:   LevelUploads,
 
-	KindExtendAlone: LevelBlame,
-	KindLeaseBlame:  LevelBlame,
-
-	KindSetTime: LevelSetTime,
+	KindExtendAlone:   LevelBlame,
+	KindLeaseBlame:    LevelBlame,
+	KindRequeue:       LevelRequeueTTL,
+	KindSetTime:       LevelSetTime,
+	KindUploadDiscard: LevelUploads,
 }
 
 // ErrLevel means that the group has been raised to a level that this program does not know. The program would refuse
