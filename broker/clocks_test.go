@@ -2,8 +2,8 @@ package broker_test
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -148,10 +148,6 @@ func TestClocksAheadAtAStart(t *testing.T) {
 	check(t, w.start("n3", "n1", "n2"))
 	w.awaitStep()
 	w.finds("time_held .*2 d.*sealmq clock confirm", "clock_wrong n1", "clock_wrong n2")
-	if _, err := w.admin.CreateBackup(ctx, client.BackupOptions{}); err == nil ||
-		!strings.Contains(err.Error(), "clock confirm") {
-		t.Errorf("a backup while the time is in doubt: %v", err)
-	}
 	if err := w.admin.ConfirmClock(ctx); !errors.Is(err, client.CodePreconditionFailed) {
 		t.Errorf("confirming a time that the operator's clock contradicts: %v", err)
 	}
@@ -174,6 +170,21 @@ func TestClocksAheadAtAStart(t *testing.T) {
 	w.counts("box", 2, 1, 1)
 	check(t, leased[0].Ack(ctx))
 	w.takes("box", []byte("short"), []byte("new"))
+}
+
+// A backup that an operator asks for during a hold is made, and deletes no secrets that only the step has made old.
+func TestBackupDuringAHold(t *testing.T) {
+	w := newWallClocks(t, 0, time.Hour)
+	w.create("box")
+	secrets := func() []string { return try(filepath.Glob(filepath.Join(w.offsite, "*/*/secrets/*"))).in(t) }
+	w.backUp()
+	before := secrets()
+	w.restart(30*24*time.Hour, w.names...)
+	w.awaitStep()
+	w.backUp()
+	if after := secrets(); len(before) == 0 || len(after) != 2*len(before) {
+		t.Errorf("secrets before: %v; after: %v", before, after)
+	}
 }
 
 // After an outage of an hour the cluster serves at once, and a delayed message waits for the operator's word.

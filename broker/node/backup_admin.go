@@ -20,9 +20,6 @@ func (r BackupRefusal) Error() string { return string(r) }
 
 const errNoDestination = BackupRefusal("backups are not set up: begin with sealmq backup init")
 
-const errTimeInDoubt = BackupRefusal("no backup begins while the cluster's time is in doubt. If the clocks of the " +
-	"nodes are right, run: sealmq clock confirm")
-
 // BackupStatus is how backups stand.
 type BackupStatus struct {
 	*machine.Backups
@@ -102,9 +99,6 @@ func (b *Backups) Schedule(ctx context.Context, everyMillis, rateBytes int64) er
 
 // Ask asks for a backup that begins after this call. With full, it builds on no earlier one.
 func (b *Backups) Ask(ctx context.Context, full bool, rateBytes int64) error {
-	if b.node.control.TimeState() != (TimeState{}) {
-		return errTimeInDoubt
-	}
 	return b.changeSetUp(ctx, func(row *storage.Backups) {
 		row.AskedMillis, row.AskedRateBytes = max(b.node.control.NowMillis(), row.StartedMillis+1), rateBytes
 		if full {

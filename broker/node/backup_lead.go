@@ -108,7 +108,8 @@ func (b *Backups) lead(ctx context.Context) {
 			b.hear(runReport{})
 		case seen.Run.Node != "":
 			b.watch(ctx, seen.Run)
-		case control.TimeState() != TimeState{}: // a backup deletes secrets by their age, and is dated for good
+		case seen.AskedMillis <= seen.StartedMillis && control.TimeState() != TimeState{}:
+			// The schedule waits while the time is in doubt, because a backup keeps its date.
 		case next != 0 && next <= control.NowMillis():
 			b.change(ctx, func(row *storage.Backups) error {
 				if row.Version != seen.Version {

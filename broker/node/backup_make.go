@@ -87,7 +87,7 @@ func (m *making) make(ctx context.Context) (end runReport, err error) {
 		Number: list.Number, TimeMillis: list.Time().UnixMilli(), Messages: m.messages, Lost: list.Lost(),
 	}
 	end.made.Bytes, end.made.ShippedBytes = list.Bytes()
-	oldest, err := m.run.EndSecrets(ctx)
+	oldest, err := m.run.EndSecrets(ctx, time.UnixMilli(n.control.Clock().Confirmed(n.NowMillis())))
 	if err != nil {
 		n.log.Info("old secrets stay at the destination until sealmq backup prune runs", "err", err)
 	}

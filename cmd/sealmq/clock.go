@@ -14,9 +14,9 @@ const clockConfirmHelp = `Tells the cluster that the clocks of its nodes are rig
 is needed:
 
 After a large step forward, as after an outage of more than 5 minutes, the cluster serves
-clients, but messages expire and become due by its old time, and no backup begins. It
-cannot tell an outage from a wrong clock. The hold ends when all clocks have agreed for 5
-minutes, or with this command. Messages whose TTL has passed are then removed.
+clients, but messages expire and become due by its old time, and scheduled backups wait.
+It cannot tell an outage from a wrong clock. The hold ends when all clocks have agreed for
+5 minutes, or with this command. Messages whose TTL has passed are then removed.
 
 If the clocks were ahead for longer than that and are right again, the cluster's time is
 still ahead of them. This command sets it back. That restores no message and no lease, lifts
@@ -56,7 +56,7 @@ func (t timeState) warn(p *page) {
 		p.line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
 			"set it back with: sealmq clock confirm", spanText(t.AheadSeconds))
 	} else if t.HeldSeconds > 0 {
-		p.line("the clocks have stepped forward by %s: expiry, delayed messages and backups wait until the clocks "+
+		p.line("the clocks have stepped forward by %s: expiry, delays and scheduled backups wait until the clocks "+
 			"have agreed for 5 minutes. If they are right, end the wait with: sealmq clock confirm",
 			spanText(t.HeldSeconds))
 	}

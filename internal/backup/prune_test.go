@@ -98,11 +98,11 @@ func TestRunEndsOldSecrets(t *testing.T) {
 		}
 		return nil
 	}
-	if oldest, err := r.EndSecrets(t.Context()); err == nil || time.Since(oldest) < 8*day {
+	if oldest, err := r.EndSecrets(t.Context(), time.Now()); err == nil || time.Since(oldest) < 8*day {
 		t.Errorf("without the right to delete: %v, %v", oldest, err)
 	}
 	s.fault = nil
-	if oldest := must(r.EndSecrets(t.Context())); time.Since(oldest) > SecretsLife || len(s.with(secretsDir)) != 7 {
+	if oldest := must(r.EndSecrets(t.Context(), time.Now())); time.Since(oldest) > SecretsLife || len(s.with(secretsDir)) != 7 {
 		t.Errorf("%d are left, from %v on", len(s.with(secretsDir)), oldest)
 	}
 	for name, until := range s.locks {
