@@ -96,7 +96,7 @@ func TestAdvance(t *testing.T) {
 		cluster.Advance(62 * time.Minute)
 		b.receive(1)
 		cluster.Advance(15 * day)
-		if m, err := b.owner.ShowMailbox(t.Context(), b.name); m.Expired != 2 {
+		if m, err := b.owner.ShowMailbox(t.Context(), b.name); m.Expired != 1 || m.Dead != 1 { // one was delivered
 			t.Errorf("%+v, %v", m, err)
 		}
 	})
