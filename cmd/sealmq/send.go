@@ -110,7 +110,8 @@ func newSend(a *app) *cobra.Command {
 	c.Flags().Var(&s.delimiter, "delimiter", "send many messages: each ends with `TEXT`, such as '\\n' or '\\0'")
 	c.Flags().BoolVar(&s.compress, "compress", false,
 		"compress before sealing; the length then tells something about the content")
-	c.Flags().BoolVar(&s.reply, "reply", false, "wait for the answer in your own mailbox, and show it; -q prints its body")
+	c.Flags().BoolVar(&s.reply, "reply", false,
+		"wait for the answer in your own mailbox, and show it; -q prints its body")
 	c.Flags().StringVar(&s.replyTo, "reply-to", "", "ask for the answer in `MAILBOX`, which must be your own")
 	c.Flags().BytesHexVar(&s.correlation, "correlation", nil,
 		"mark the message with the bytes `HEX`, which its answer repeats")

@@ -102,7 +102,8 @@ func TestRunEndsOldSecrets(t *testing.T) {
 		t.Errorf("without the right to delete: %v, %v", oldest, err)
 	}
 	s.fault = nil
-	if oldest := must(r.EndSecrets(t.Context(), time.Now())); time.Since(oldest) > SecretsLife || len(s.with(secretsDir)) != 7 {
+	oldest := must(r.EndSecrets(t.Context(), time.Now()))
+	if time.Since(oldest) > SecretsLife || len(s.with(secretsDir)) != 7 {
 		t.Errorf("%d are left, from %v on", len(s.with(secretsDir)), oldest)
 	}
 	for name, until := range s.locks {
