@@ -83,7 +83,7 @@ func newUploadDiscard(a *app) *cobra.Command {
 		case all == (len(seqs) > 0):
 			return usage("give either the numbers of uploads, or --all")
 		case !a.yes:
-			return usage("this removes the pieces for good: add --yes to confirm")
+			return usage("this removes the pieces permanently: add --yes to confirm")
 		}
 		return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 			if all {
