@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -221,4 +222,80 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	d, tree := r.describe("BackupRestore", o.From, restored), describeInit(cluster, local.ContextFile(cluster.Dir))
 	d.Cluster = &tree
 	return r.out.document(d)
+}
+
+// restoredDoc is the result of a drill or a restore.
+type restoredDoc struct {
+	Kind      string            `json:"kind"`
+	DryRun    bool              `json:"dry_run"`
+	Number    uint64            `json:"number,string"`
+	Time      stamp             `json:"time"` // the recovery point
+	AgeS      int64             `json:"age_s"`
+	TookMS    float64           `json:"took_ms"`
+	Node      string            `json:"node"`
+	Witness   string            `json:"witness"`
+	SecretsOf uint64            `json:"secrets_of,string"`
+	Messages  int64             `json:"messages"`
+	Expired   int64             `json:"expired"`
+	Released  int64             `json:"released"`
+	LeftOut   int64             `json:"left_out"`
+	Lost      int64             `json:"lost"`
+	Erased    []string          `json:"erased"`
+	Deleted   []string          `json:"deleted"`
+	Mailboxes []restoredMailbox `json:"mailboxes"`
+	rightsDoc
+	Removed []grantDoc `json:"removed_grants"`
+	Cluster *initDoc   `json:"cluster,omitempty"`
+}
+
+type restoredMailbox struct {
+	Name    string `json:"name"`
+	Owner   string `json:"owner"`
+	Ready   uint64 `json:"ready"`
+	Delayed uint64 `json:"delayed"`
+	Dead    uint64 `json:"dead"`
+}
+
+func (d restoredDoc) render(p *page) {
+	var rows [][]string
+	add := func(shown bool, name, format string, args ...any) {
+		if shown {
+			rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
+		}
+	}
+	add(d.Witness != "", "backup", "%d, made by %s; %s had the same rows", d.Number, d.Node, d.Witness)
+	add(d.Witness == "", "backup", "%d, made by %s, which had no other node to compare with", d.Number, d.Node)
+	add(true, "recovery point", "%s, %s ago", d.Time, spanText(d.AgeS))
+	add(!d.DryRun, "recovery time", "%.1f s; all digests agree", d.TookMS/1000)
+	add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", humanCount(d.Messages-d.Expired),
+		humanCount(d.Messages), len(d.Mailboxes))
+	add(d.Released > 0, "leases", "of %s messages end without a failure", humanCount(d.Released))
+	add(d.LeftOut > d.Lost, "left out", "%s messages that were done with during the backup",
+		humanCount(d.LeftOut-d.Lost))
+	add(d.Lost > 0, "lost", "%s messages that no node could read", humanCount(d.Lost))
+	add(d.SecretsOf != d.Number, "secrets", "of backup %d: messages whose keys were destroyed by then do not open",
+		d.SecretsOf)
+	add(len(d.Erased) > 0, "stay erased", "%s", strings.Join(d.Erased, " "))
+	add(len(d.Deleted) > 0, "stay deleted", "%s", strings.Join(d.Deleted, " "))
+	for _, g := range d.Removed {
+		add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
+	}
+	p.table(nil, rows)
+	if d.DryRun {
+		d.renderDryRun(p)
+	}
+	if d.Cluster != nil {
+		d.Cluster.render(p)
+		p.line("and:   sealmq --context %s backup open", d.Cluster.Context)
+	}
+}
+
+func (d restoredDoc) renderDryRun(p *page) {
+	p.line("\nThese come back, also if they were deleted or acknowledged after the recovery point:")
+	var rows [][]string
+	for _, m := range d.Mailboxes {
+		rows = append(rows, []string{m.Name, m.Owner, fmt.Sprint(m.Ready), fmt.Sprint(m.Delayed), fmt.Sprint(m.Dead)})
+	}
+	p.table([]string{"MAILBOX", "OWNER", "READY", "DELAYED", "DEAD"}, rows)
+	d.rightsDoc.render(p)
 }
