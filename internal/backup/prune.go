@@ -9,24 +9,6 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 )
 
-// SecretsLife is how long a run's secrets stay, unless they are the newest. With a backup or a prune each day, an
-// erased mailbox is then unreadable in all backups within 7 days.
-const SecretsLife = 6 * 24 * time.Hour
-
-func secretsEnded(run ID, now time.Time) bool { return now.Sub(run.Time()) > SecretsLife }
-
-// endedSecrets returns the names of secrets that have to go. Those of the newest backup stay whatever their age, and if
-// they cannot be read, all stay: without secrets no backup is of any use.
-func (s *Series) endedSecrets(ctx context.Context, newest *List, now time.Time) ([]string, error) {
-	if faults := s.check(ctx, newest.of(KindSecrets, 0), new(Progress)); len(faults) > 0 {
-		return nil, faults[0]
-	}
-	return slices.DeleteFunc(s.names(secretsDir), func(name string) bool {
-		run, ok := runOf(name)
-		return !ok || run.compare(newest.Run) >= 0 || !secretsEnded(run, now)
-	}), nil
-}
-
 // Pruned is what Prune has deleted, or would.
 type Pruned struct {
 	Kept, Backups int

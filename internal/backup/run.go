@@ -295,29 +295,3 @@ func (r *Run) Finish(ctx context.Context, s *Summary) (*List, error) {
 	}
 	return r.series.readList(ctx, r.list.name())
 }
-
-// EndSecrets deletes the secrets that have expired, after Finish: by the time of the run, or by sure if that is
-// earlier. It returns the start of the oldest run whose secrets are left, also with an error: nodes need not have the
-// right to delete.
-func (r *Run) EndSecrets(ctx context.Context, sure time.Time) (oldest time.Time, err error) {
-	if r.list.Time().Before(sure) {
-		sure = r.list.Time()
-	}
-	ended, err := r.series.endedSecrets(ctx, &r.list, sure)
-	for _, name := range ended {
-		if err = r.series.store.Delete(ctx, r.series.prefix+name); err != nil {
-			break
-		}
-		delete(r.series.sizes, name)
-	}
-	oldest = r.list.Time()
-	for _, name := range r.series.names(secretsDir) {
-		switch run, ok := runOf(name); {
-		case ok && r.misdated(run): // nobody knows which erasures came after it
-			return time.UnixMilli(1), err
-		case ok && run.Time().Before(oldest):
-			oldest = run.Time()
-		}
-	}
-	return oldest, err
-}
