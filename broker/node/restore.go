@@ -38,6 +38,7 @@ type Restoration struct {
 // Restored is what a restore brings back, and what it does not.
 type Restored struct {
 	Mailboxes []RestoredMailbox
+	Erasures  []RestoredErasure
 	Erased    []string // mailboxes that the ledger keeps from coming back
 	Deleted   []string // mailboxes whose secrets the backup lacks, because they were deleted before those were read
 	Released  int64    // messages whose leases have ended

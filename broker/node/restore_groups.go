@@ -84,7 +84,9 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 		a.entry = machine.AppendEntryHeader(nil, min(e.TimeMillis, r.now.UnixMilli()), 0)
 		switch e.Kind {
 		case storage.LedgerErasure:
-			a.add((&machine.Erase{Principal: e.Principal, Group: e.Group, Mailbox: e.Mailbox}).Append)
+			if err := r.eraseAgain(a, &e); err != nil {
+				return end, nil, err
+			}
 		case storage.LedgerGrant:
 			a.add((&machine.GrantRemove{Principal: e.Principal, ID: e.Grant}).Append)
 		case storage.LedgerBlock:
@@ -116,6 +118,30 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	}
 	r.result.Blocks, err = a.rows.Blocks()
 	return end, erased, err
+}
+
+// RestoredErasure is an erasure that a restore has taken from the ledger, because it came after the backup.
+type RestoredErasure struct {
+	Name string // empty if the backup does not have the mailbox
+	ID   [16]byte
+}
+
+// eraseAgain applies an erasure of the ledger. That has only the mailbox's id, so the name comes from the backup.
+func (r *restoring) eraseAgain(a *amending, e *storage.LedgerEntry) error {
+	erase := machine.Erase{Principal: e.Principal, Group: e.Group, Mailbox: e.Mailbox}
+	mb, err := r.stores.Reader(e.Group).MailboxByID(e.Mailbox)
+	switch {
+	case errors.Is(err, storage.ErrNotFound):
+		a.add(erase.Append)
+	case err != nil:
+		return err
+	default:
+		a.add((&machine.EraseNamed{
+			Erase: erase, NameHash: storage.ErasedNameOf(mb.ID, mb.Name), Audited: audit.NameHash(mb.Name),
+		}).Append)
+	}
+	r.result.Erasures = append(r.result.Erasures, RestoredErasure{mb.Name, e.Mailbox})
+	return nil
 }
 
 // laterEntries returns the entries at the destination that the rows do not have, each once, the oldest first. Numbers

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/durable"
 )
@@ -116,6 +117,9 @@ func (e *erasure) show(ctx context.Context, name string) error {
 	if err == nil {
 		err = e.out.document(erasureDocOf(signed))
 	}
+	if err == nil && e.file != "" && !e.out.json {
+		e.out.say("wrote the certificate to %s", e.file)
+	}
 	if err == nil && len(signed.Outstanding()) > 0 && !e.out.json {
 		e.out.say("ask again later with: sealmq erasure show %s --out FILE", name)
 	}
@@ -136,7 +140,8 @@ func newErasureShow(a *app) *cobra.Command {
 				return err
 			}
 			return hintOn(client.CodeNotFound, e.show(cmd.Context(), args[0]),
-				"a restored cluster may know it only by its id: add --id from an earlier certificate")
+				"if the cluster was restored from a backup that lacks the mailbox, it knows only the id: add --id "+
+					"from the output of the restore, or from an earlier certificate")
 		},
 	}
 	c.Flags().StringVar(&id, "id", "", "the mailbox with this `ID`, and not the last one of that name")
@@ -260,8 +265,33 @@ func (d erasureDoc) render(p *page) {
 		rows = append(rows, []string{"outstanding", left})
 	}
 	rows = append(rows, []string{"not covered", "copies, exports, and destinations that backups went to formerly"})
+	if d.Backups {
+		rows = append(rows, []string{"not covered", "the store's own soft deletion, replicas and snapshots"})
+	}
 	if d.Restored {
 		rows = append(rows, []string{"not covered", "disks and backups of the cluster that this one was restored from"})
 	}
 	p.table(nil, rows)
+}
+
+// erasedDoc is an erasure that a restore has taken from the ledger.
+type erasedDoc struct {
+	Name string `json:"name"` // empty if the backup does not have the mailbox
+	ID   string `json:"id"`
+}
+
+func erasedDocs(erasures []node.RestoredErasure) []erasedDoc {
+	docs := []erasedDoc{}
+	for _, e := range erasures {
+		docs = append(docs, erasedDoc{e.Name, hex.EncodeToString(e.ID[:])})
+	}
+	return docs
+}
+
+func erasedRows(erasures []erasedDoc) (rows [][]string) {
+	for _, e := range erasures {
+		name := cmp.Or(e.Name, "a mailbox that is not in this backup")
+		rows = append(rows, []string{"erased since", fmt.Sprintf("%s, id %s", name, e.ID)})
+	}
+	return rows
 }
