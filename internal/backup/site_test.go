@@ -73,6 +73,10 @@ func (m *memory) List(_ context.Context, prefix string) (all []destination.Objec
 	return all, err
 }
 
+func (m *memory) ListVersions(context.Context, string) ([]destination.History, error) {
+	return nil, destination.ErrNoVersions
+}
+
 func (m *memory) Delete(_ context.Context, name string) error {
 	return m.do("delete", name, func() error { delete(m.files, name); return nil })
 }

@@ -12,7 +12,6 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +29,6 @@ type bucket struct {
 	patience      time.Duration // for how long a call may keep failing
 	firstPatience time.Duration // the same while the store has never answered: the address may be wrong
 
-	reached  atomic.Bool // the store has answered
 	worked   atomic.Bool // a call has succeeded
 	hasClock atomic.Bool
 	ahead    atomic.Int64 // the store's clock less ours
@@ -74,7 +72,7 @@ func (b *bucket) put(ctx context.Context, name string, data []byte, lockUntil ti
 	})
 	switch {
 	case errors.Is(err, ErrRefused) && options.Mode != "":
-		err = fmt.Errorf("%w; it takes the rights s3:PutObject and s3:PutObjectRetention", err)
+		err = fmt.Errorf("%w; it takes the permissions s3:PutObject and s3:PutObjectRetention", err)
 	case err != nil:
 	case options.Mode != "":
 		err = b.checkLock(ctx, name, written.VersionID, options.RetainUntilDate)
@@ -111,89 +109,6 @@ func (b *bucket) Get(ctx context.Context, name string, limit int64) ([]byte, err
 		return nil, err
 	}
 	return data, nil
-}
-
-func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
-	if err := checkPrefix(prefix); err != nil {
-		return nil, err
-	}
-	var objects []Object
-	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, FetchOwner: new(false)}
-	if err := b.retry(ctx, "listing", prefix, func(ctx context.Context) error {
-		for o := range b.client.Load().ListObjectsIter(ctx, b.name, options) {
-			if o.Err != nil {
-				return o.Err
-			}
-			options.StartAfter = o.Key // a long listing goes on where it failed
-			name := strings.TrimPrefix(o.Key, b.prefix)
-			if strings.HasPrefix(o.Key, options.Prefix) && checkName(name) == nil {
-				objects = append(objects, Object{name, o.Size, o.LastModified})
-			}
-		}
-		return nil
-	}); err != nil {
-		return nil, err
-	}
-	sortByName(objects)
-	return slices.CompactFunc(objects, func(a, b Object) bool { return a.Name == b.Name }), nil
-}
-
-// Delete names each version. In a bucket that keeps versions a plain delete would succeed, even under a lock, and only
-// hide the object.
-func (b *bucket) Delete(ctx context.Context, name string) error {
-	if err := checkName(name); err != nil {
-		return err
-	}
-	return b.retry(ctx, "deleting", name, func(ctx context.Context) error {
-		versions, err := b.versions(ctx, b.prefix+name)
-		if err != nil {
-			return err
-		}
-		for _, version := range slices.Backward(versions) { // the newest last, so that no older one comes to light
-			err := b.client.Load().RemoveObject(ctx, b.name, b.prefix+name,
-				minio.RemoveObjectOptions{VersionID: version})
-			if a := answerOf(err); err != nil && !(a.fromS3() && (a.Code == "NoSuchKey" || a.Code == "NoSuchVersion")) {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// versions returns the ids of an object's versions, the newest first. "" stands for an object without versions.
-func (b *bucket) versions(ctx context.Context, key string) (ids []string, err error) {
-	c := b.client.Load()
-	options := minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}
-	for o := range c.ListObjectsIter(ctx, b.name, options) {
-		if err = o.Err; err != nil {
-			break
-		} else if o.Key == key {
-			ids = append(ids, o.VersionID)
-		}
-	}
-	switch a := answerOf(err); {
-	case a.unsupported():
-		return []string{""}, nil
-	case a.Code == "AccessDenied": // where there are no versions, nobody needs the right to list them
-		o, failed := c.StatObject(ctx, b.name, key, minio.StatObjectOptions{})
-		switch {
-		case o.IsDeleteMarker || o.VersionID != "":
-		case answerOf(failed).StatusCode == http.StatusNotFound:
-			return nil, nil
-		default:
-			return []string{""}, failed
-		}
-	}
-	return ids, err
-}
-
-// touch makes the smallest request that every user of a destination has the right to.
-func (b *bucket) touch(ctx context.Context, name string) error {
-	options := minio.ListObjectsOptions{Prefix: b.prefix + name, MaxKeys: 1, FetchOwner: new(false)}
-	for o := range b.client.Load().ListObjectsIter(ctx, b.name, options) {
-		return o.Err
-	}
-	return nil
 }
 
 func (b *bucket) Now(ctx context.Context) (time.Time, error) {

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -21,14 +22,18 @@ import (
 // usualRegion is what stores without regions expect.
 const usualRegion = "us-east-1"
 
+// answering holds the endpoints that have answered this process and have not been given up since. It outlives a bucket,
+// because a node opens the destination anew for each backup.
+var answering sync.Map
+
 // A client signs for one region.
 type client struct {
 	*minio.Core
 	region string
 }
 
-func openBucket(a address) (*bucket, error) {
-	roots, err := authorities(cmp.Or(a.ca, os.Getenv("AWS_CA_BUNDLE")))
+func openBucket(a address, ca []byte) (*bucket, error) {
+	roots, err := authorities(a, ca)
 	if err != nil {
 		return nil, err
 	}
@@ -55,18 +60,28 @@ func openBucket(a address) (*bucket, error) {
 		os.Getenv("AWS_DEFAULT_REGION"), usualRegion))
 }
 
-// authorities returns the certificates in a file, or nil, which stands for the system's, if there is no file.
-func authorities(path string) (*x509.CertPool, error) {
-	if path == "" {
-		return nil, nil
-	}
-	pem, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("the store's certificate authority: %w", err)
+// authorities returns the certificates in pem, or else in the file that is named for the store. Without either it
+// returns nil, which stands for the system's.
+func authorities(a address, pem []byte) (_ *x509.CertPool, err error) {
+	path, cure := a.ca, "the address names it with ca=: put the file there on this machine, or give an address "+
+		"with another path"
+	switch {
+	case pem != nil:
+		path, cure = "the copy that was given", "name a file with ca= in the address"
+	case path == "":
+		if path, cure = os.Getenv("AWS_CA_BUNDLE"), "AWS_CA_BUNDLE names it"; path == "" {
+			return nil, nil
+		}
+		fallthrough
+	default:
+		pem, err = readSettings(path)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // as editors on Windows save it
-		return nil, fmt.Errorf("%s holds no certificate in PEM form", path)
+	if err == nil && !pool.AppendCertsFromPEM(bytes.TrimPrefix(pem, []byte("\ufeff"))) { // as Windows editors save it
+		err = fmt.Errorf("%s holds no certificate in PEM form", path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %v; %s", ErrAuthority, err, cure)
 	}
 	return pool, nil
 }
@@ -96,7 +111,7 @@ func (b *bucket) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.reached.Store(true)
+	answering.Store(b.endpoint.String(), true)
 	if now, err := http.ParseTime(answer.Header.Get("Date")); err == nil {
 		b.ahead.Store(int64(time.Until(now)))
 		b.hasClock.Store(true)

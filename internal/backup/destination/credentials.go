@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -77,6 +75,10 @@ func (k *accessKeys) find(cc *credentials.CredContext) (v credentials.Value, sou
 	container := os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "" ||
 		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != ""
 	role := func(source, endpoint string) (credentials.Value, string, error) {
+		if err := cmp.Or(checkTokenFile("AWS_WEB_IDENTITY_TOKEN_FILE"),
+			checkTokenFile("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")); err != nil {
+			return credentials.Value{}, source, err
+		}
 		v, err := (&credentials.IAM{Endpoint: endpoint, Region: k.address.region}).RetrieveWithCredContext(cc)
 		return v, source, err
 	}
@@ -99,34 +101,14 @@ func (k *accessKeys) find(cc *credentials.CredContext) (v credentials.Value, sou
 		}
 	}
 	named := cmp.Or(k.address.profile, os.Getenv("AWS_PROFILE"))
-	v, err = (&credentials.FileAWSCredentials{Profile: named}).RetrieveWithCredContext(cc)
 	source = fmt.Sprintf("the profile %q", cmp.Or(named, "default"))
-	switch {
-	case err == nil && whole(v):
-		return v, source, nil
-	case errors.Is(err, fs.ErrPermission):
-		return v, source, err
-	case named == "" && container:
+	switch v, err = fromProfile(cc, cmp.Or(named, "default")); {
+	case !errors.Is(err, errNoProfile) || named != "":
+	case container:
 		return role("the container's role", "")
-	case named == "" && sharedFiles() == "":
+	case sharedFiles() == "":
 		return v, "the environment or ~/.aws/credentials", errors.New("set AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, or add credentials=instance to the address")
 	}
-	// Not the library's error, which quotes lines of the file.
-	return v, source, errors.New("it is missing or malformed; it needs aws_access_key_id and " +
-		"aws_secret_access_key, a credential_process that succeeds, or a current SSO login")
-}
-
-// sharedFiles returns something that changes when the shared files do, and "" if there are none.
-func sharedFiles() (state string) {
-	home, _ := os.UserHomeDir()
-	for _, path := range []string{
-		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(home, ".aws", "credentials")),
-		cmp.Or(os.Getenv("AWS_CONFIG_FILE"), filepath.Join(home, ".aws", "config")),
-	} {
-		if info, err := os.Stat(path); err == nil {
-			state += fmt.Sprintln(info.Size(), info.ModTime().UnixNano())
-		}
-	}
-	return state
+	return v, source, err
 }

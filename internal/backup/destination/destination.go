@@ -26,8 +26,19 @@ var (
 	ErrNotFound = errors.New("no such object")
 	// ErrTooLarge says that an object is larger than the caller allowed.
 	ErrTooLarge = errors.New("the object is too large")
-	// ErrRefused says that a right is missing or that an object is locked.
+	// ErrAuthority is about a file with the store's certificate authorities that cannot be used on this machine.
+	ErrAuthority = errors.New("the store's certificate authority")
+	// ErrNoVersions says that the destination keeps no versions, so that List shows all that it holds.
+	ErrNoVersions = errors.New("the destination keeps no versions")
+	// ErrRefused says that a permission is missing or that an object is locked. It may come with one of the errors
+	// below. Without one, a permission is missing.
 	ErrRefused = errors.New("refused by the destination")
+	// ErrLocked says that an object lock, a legal hold or a retention rule of the bucket explains a refusal.
+	ErrLocked = errors.New("the object is locked")
+	// ErrLockUnknown says that the store does not tell whether a lock explains a refusal.
+	ErrLockUnknown = errors.New("the object's lock cannot be read")
+	// ErrVersionsUnknown says that the bucket may keep versions and does not list them.
+	ErrVersionsUnknown = errors.New("the bucket's versions cannot be listed")
 )
 
 // A Store is an open destination. It is safe for concurrent use. Names are paths with "/" between their parts, none of
@@ -40,7 +51,11 @@ type Store interface {
 	Get(ctx context.Context, name string, limit int64) ([]byte, error)
 	// List returns all objects below prefix, sorted by their whole names. The prefix is "" or ends in "/".
 	List(ctx context.Context, prefix string) ([]Object, error)
-	// Delete removes every version of an object. It is no error if there is none.
+	// ListVersions is List with the objects that are hidden or have older versions. It fails with ErrNoVersions if
+	// there can be none, and with ErrVersionsUnknown if there may be some that the caller cannot see.
+	ListVersions(ctx context.Context, prefix string) ([]History, error)
+	// Delete removes every version and delete marker of an object, also of a hidden one. It is no error if there is
+	// none.
 	Delete(ctx context.Context, name string) error
 	// Now returns the time by the destination's clock. A directory has none, and returns zero.
 	Now(ctx context.Context) (time.Time, error)
@@ -54,6 +69,14 @@ type Object struct {
 	Name    string
 	Size    int64
 	Written time.Time
+}
+
+// A History is what a bucket holds under one name.
+type History struct {
+	Name     string
+	Versions int   // those with data; 0 if only delete markers are left
+	Size     int64 // of all versions together
+	Hidden   bool  // List and Get do not see the name
 }
 
 // Shown returns an address in a form that may be kept and shown, or "" for one that is wrong and may hold a secret.
@@ -71,7 +94,17 @@ func Shown(address string) string {
 // Open returns the store at address: an absolute directory, or s3://BUCKET/PREFIX with the options of
 // docs/DESTINATIONS.md. It does not touch the destination. A missing directory is never made, since it may be a share
 // that is not mounted.
-func Open(address string) (Store, error) {
+func Open(address string) (Store, error) { return OpenTrusting(address, nil) }
+
+// CAFile returns the path that the option ca of an address names, or "".
+func CAFile(address string) string {
+	a, _ := parseAddress(address)
+	return a.ca
+}
+
+// OpenTrusting is Open with certificates in PEM form in place of the file that ca or AWS_CA_BUNDLE names, unless ca is
+// nil.
+func OpenTrusting(address string, ca []byte) (Store, error) {
 	if filepath.IsAbs(address) {
 		return openDirectory(address), nil
 	}
@@ -79,8 +112,10 @@ func Open(address string) (Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
 	}
-	b, err := openBucket(a)
-	if err != nil {
+	b, err := openBucket(a, ca)
+	if errors.Is(err, ErrAuthority) {
+		return nil, err
+	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrAddress, err)
 	}
 	return b, nil

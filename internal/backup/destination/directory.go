@@ -23,8 +23,9 @@ const (
 	unfinished = ".unfinished"
 	// staleAfter is when an unfinished file that nobody writes to counts as left behind.
 	staleAfter = time.Hour
-	// The group has its part, as far as the umask allows: other users may verify and prune.
-	fileMode, dirMode = 0o660, 0o770
+	// The modes are set whatever the umask is, and directories hand their group down: the other nodes, and whoever
+	// verifies and prunes, may have other user ids.
+	fileMode, dirMode = 0o660, 0o770 | fs.ModeSetgid
 )
 
 // A directory keeps each object in a file.
@@ -103,7 +104,7 @@ func (d *directory) write(ctx context.Context, root *os.Root, name string, r io.
 	if err != nil {
 		return err
 	}
-	durable.Adopt(f) // a share may not let root give files away
+	share(f, fileMode)
 	if _, err = io.CopyBuffer(newUncached(f), watched{ctx, io.NopCloser(r)}, make([]byte, piece)); err == nil {
 		err = d.sync(f)
 	}
@@ -130,15 +131,42 @@ func makeDirs(root *os.Root, dir string) error {
 	if err := makeDirs(root, path.Dir(dir)); err != nil {
 		return err
 	}
-	if err := root.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := root.Mkdir(dir, dirMode.Perm()); errors.Is(err, fs.ErrExist) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	f, err := root.Open(dir)
 	if err != nil {
 		return err
 	}
-	durable.Adopt(f) // as in write
+	share(f, dirMode)
 	return f.Close()
+}
+
+// share gives a new file or directory its owner and mode. A share may refuse both: it may not let root give files away,
+// or take modes from its mount options alone.
+func share(f *os.File, mode fs.FileMode) {
+	durable.Adopt(f)
+	f.Chmod(mode)
+}
+
+// makeTop makes the directory itself, with the missing ones above it.
+func (d *directory) makeTop() error {
+	above := d.path
+	for _, err := os.Stat(above); errors.Is(err, fs.ErrNotExist); _, err = os.Stat(above) {
+		if above == filepath.Dir(above) {
+			return err
+		}
+		above = filepath.Dir(above)
+	}
+	if err := durable.MakeDir(d.path); err != nil {
+		return err
+	}
+	for dir := d.path; dir != above; dir = filepath.Dir(dir) {
+		os.Chmod(dir, dirMode) // as in share
+	}
+	return nil
 }
 
 // sweep removes, once in a while, the unfinished files of writers that have died. What it cannot remove does no harm.
@@ -244,6 +272,10 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 		}
 		return nil
 	})
+}
+
+func (d *directory) ListVersions(context.Context, string) ([]History, error) {
+	return nil, ErrNoVersions
 }
 
 func (d *directory) Now(context.Context) (time.Time, error)      { return time.Time{}, nil }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -15,6 +16,8 @@ const (
 	day = 24 * time.Hour
 	// shortestLock keeps the end of a lock in the future, as stores demand.
 	shortestLock = time.Minute
+	// lockSlack is for a lock that ends between a refusal and the question about it.
+	lockSlack = 5 * time.Second
 )
 
 // An objectLock is what a bucket does to new objects by default.
@@ -50,9 +53,9 @@ func (b *bucket) defaultLock(ctx context.Context) (lock objectLock, err error) {
 				days = min(days, 100) * 365
 			}
 			lock = objectLock{period: time.Duration(days) * day, mode: *mode}
-		case a.Code == "ObjectLockConfigurationNotFoundError", a.Code == "NoSuchObjectLockConfiguration":
+		case a.noLock():
 		case a.Code == "AccessDenied":
-			lock.unknown = "the right s3:GetBucketObjectLockConfiguration is missing"
+			lock.unknown = "the permission s3:GetBucketObjectLockConfiguration is missing"
 		case lacksCall(err):
 			lock.unknown = "the store lacks the call"
 		default:
@@ -63,11 +66,12 @@ func (b *bucket) defaultLock(ctx context.Context) (lock objectLock, err error) {
 	return lock, err
 }
 
-// lacksCall reports whether a store has not understood a question about locks. Some answer another question instead.
+// lacksCall reports whether a store has not understood a question. Some answer another question instead.
 func lacksCall(err error) bool {
 	_, other := errors.AsType[xml.UnmarshalError](err)
 	a := answerOf(err)
-	return other || a.unsupported() || a.Code == "InvalidRequest" || a.Code == "InvalidArgument"
+	return other || errors.Is(err, errNotS3) || a.unsupported() ||
+		a.Code == "InvalidRequest" || a.Code == "InvalidArgument"
 }
 
 // checkLock reads back a lock that was asked for. A store that keeps secrets for longer would undo erasures unseen.
@@ -79,7 +83,7 @@ func (b *bucket) checkLock(ctx context.Context, name, version string, want time.
 	})
 	switch {
 	case errors.Is(err, ErrRefused):
-		return fmt.Errorf("%w; it takes the right s3:GetObjectRetention", err)
+		return fmt.Errorf("%w; it takes the permission s3:GetObjectRetention", err)
 	case err != nil:
 		return err
 	case got == nil:
@@ -103,8 +107,47 @@ func (b *bucket) checkNoLongerLock(ctx context.Context, name string, limit time.
 		return err
 	}
 	if got, _ := time.Parse(time.RFC3339, header.Get("X-Amz-Object-Lock-Retain-Until-Date")); got.After(limit) {
-		return fmt.Errorf("the bucket has locked %s until %s; a shorter lock takes the right "+
+		return fmt.Errorf("the bucket has locked %s until %s; a shorter lock takes the permission "+
 			"s3:GetBucketObjectLockConfiguration", name, got.UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+// explainRefusal says whether a lock is why a version was not deleted. Many stores answer AccessDenied either way.
+func (b *bucket) explainRefusal(ctx context.Context, e entry, refusal answer) error {
+	var state struct {
+		RetainUntilDate string
+		Status          string // of a legal hold
+	}
+	ask := func(what string) error {
+		query := e.query()
+		query.Set(what, "")
+		_, err := b.request(ctx, http.MethodGet, e.Key, query, &state)
+		return err
+	}
+	denied := fmt.Errorf("%w: these credentials may not delete it, which takes the permissions s3:DeleteObject and "+
+		"s3:DeleteObjectVersion: %v", ErrRefused, refusal)
+	if e.marker && !refusal.locked() { // a delete marker has no lock
+		return denied
+	}
+	err := ask("retention")
+	until, _ := time.Parse(time.RFC3339, state.RetainUntilDate)
+	switch a := answerOf(err); {
+	case until.After(b.now().Add(-lockSlack)):
+		return fmt.Errorf("%w: %w until %s: %v", ErrRefused, ErrLocked, until.UTC().Format(time.RFC3339), refusal)
+	case refusal.locked():
+		return fmt.Errorf("%w: %w: %v", ErrRefused, ErrLocked, refusal)
+	case a.Code == "AccessDenied":
+		_, err := b.request(ctx, http.MethodGet, "", url.Values{"object-lock": {""}}, nil)
+		if answerOf(err).noLock() || len(e.query()) == 0 || e.VersionID == "null" { // object lock needs versions
+			return denied
+		}
+		return fmt.Errorf("%w: either these credentials may not delete it, or it is locked, and %w without the "+
+			"permission s3:GetObjectRetention: %v", ErrRefused, ErrLockUnknown, refusal)
+	case err != nil && a.StatusCode != http.StatusNotFound && !a.noLock() && !lacksCall(err):
+		return err
+	case ask("legal-hold") == nil && state.Status == "ON":
+		return fmt.Errorf("%w: %w by a legal hold: %v", ErrRefused, ErrLocked, refusal)
+	}
+	return denied
 }

@@ -15,14 +15,13 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-
-	"github.com/sealmq/sealmq/internal/durable"
 )
 
 // Findings are what Probe has learned of a destination.
 type Findings struct {
-	Address string   // for Open: the address with the options that were found to be needed
-	Notes   []string // sentences for the operator
+	Address string        // for Open: the address with the options that were found to be needed
+	Notes   []string      // sentences for the operator
+	Lock    time.Duration // the bucket's default retention, 0 if it has none
 }
 
 func (f *Findings) note(format string, args ...any) {
@@ -58,7 +57,7 @@ func (d *directory) probe(ctx context.Context, name string, data []byte) (Findin
 			return err
 		}
 		f.note("The directory %s was made. If it belongs on a share, check that this is mounted.", d.path)
-		return durable.MakeDir(d.path)
+		return d.makeTop()
 	}); err != nil {
 		return Findings{}, fmt.Errorf("the directory %s: %w", d.path, err)
 	}
@@ -108,7 +107,7 @@ func (b *bucket) probe(ctx context.Context, name string, data []byte) (Findings,
 		f.note("The endpoint has no TLS. Backups are sealed, but names of objects and session tokens can be overheard.")
 	}
 	f.note("Credentials come from %s.", b.keys.current.Load().source)
-	f.Address = b.address.String()
+	f.Address, f.Lock = b.address.String(), lock.period
 	return f, nil
 }
 
@@ -141,7 +140,7 @@ func (b *bucket) findWay(ctx context.Context, f *Findings, name string) error {
 func mayBeStyle(err error) bool {
 	_, noName := errors.AsType[*net.DNSError](err)
 	status := answerOf(err).StatusCode
-	return noName || status >= 300 && status < 500
+	return noName || errors.Is(err, errNotS3) || status >= 300 && status < 500
 }
 
 // readBack reads, lists and deletes an object that was just written.

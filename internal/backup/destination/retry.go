@@ -3,6 +3,7 @@ package destination
 import (
 	"context"
 	"crypto/tls"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -19,6 +20,7 @@ const firstPause, longestPause = 100 * time.Millisecond, 15 * time.Second
 func (b *bucket) retry(ctx context.Context, doing, name string, try func(context.Context) error) error {
 	fail := func(err error) error { return fmt.Errorf("%s s3://%s/%s%s: %w", doing, b.name, b.prefix, name, err) }
 	var since time.Time
+	patience := min(b.firstPatience, b.patience)
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		region := b.client.Load().region
 		err := b.once(ctx, try)
@@ -36,7 +38,11 @@ func (b *bucket) retry(ctx context.Context, doing, name string, try func(context
 		if !passing {
 			return fail(err)
 		}
-		if failing := time.Since(since); failing >= b.patience || !b.reached.Load() && failing >= b.firstPatience {
+		if _, known := answering.Load(b.endpoint.String()); known {
+			patience = b.patience
+		}
+		if failing := time.Since(since); failing >= patience {
+			answering.Delete(b.endpoint.String())
 			return fail(fmt.Errorf("gave up after %v: %w", failing.Round(time.Second), err))
 		}
 		select {
@@ -54,7 +60,7 @@ func (b *bucket) once(ctx context.Context, try func(context.Context) error) erro
 	if err == nil {
 		err = try(ctx)
 	}
-	if ctx.Err() != nil { // also without an error: the library ends a listing early and says nothing
+	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err
@@ -85,12 +91,34 @@ func (a answer) unsupported() bool {
 		a.Code == "NotImplemented"
 }
 
+// noLock reports whether the bucket or the object has no object lock.
+func (a answer) noLock() bool {
+	return strings.HasPrefix(a.Code, "ObjectLockConfigurationNotFound") || a.Code == "NoSuchObjectLockConfiguration"
+}
+
+// locked reports whether the store gives a lock as its reason.
+func (a answer) locked() bool {
+	switch strings.ToLower(a.Code) {
+	case "objectlocked", "objectlockedbybucketpolicy", "retentionpolicynotmet", "objectunderactivehold", "fileimmutable":
+		return true
+	}
+	return strings.Contains(a.Message, "WORM protected") || strings.Contains(a.Message, "protected by object lock")
+}
+
+// malformed reports whether the library has failed to parse an answer that was not cut short.
+func malformed(err error) bool {
+	_, other := errors.AsType[xml.UnmarshalError](err)
+	syntax, bad := errors.AsType[*xml.SyntaxError](err)
+	return other || bad && syntax.Msg != "unexpected EOF"
+}
+
 // judge says whether an error of a request that was signed for region may pass, and what it means.
 func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
 	a := answerOf(err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	switch {
-	case errors.Is(err, ErrTooLarge):
+	case errors.Is(err, ErrTooLarge), errors.Is(err, ErrRefused), errors.Is(err, ErrNoVersions),
+		errors.Is(err, errNotS3):
 		return false, err
 	case errors.Is(err, errCredentials):
 		return b.worked.Load(), err
@@ -98,34 +126,44 @@ func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
 		return false, fmt.Errorf("%w; if the store has an authority of its own, add ca=FILE to the address", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return false, errors.New("the endpoint speaks no TLS; if that is meant, write it with http://")
+	case malformed(err):
+		return false, b.notS3("its answer is not the expected XML: %.100q", err.Error())
 	case a.StatusCode == 0:
 		return true, err
 	case a.Region != "" && a.Region != region && a.StatusCode < 500:
 		return b.region == "" && b.connect(a.Region) == nil,
 			fmt.Errorf("the bucket is in the region %.40q, not %q: put that into the address", a.Region, region)
 	}
-	switch a.Code {
-	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch":
+	code := a.Code
+	if a.StatusCode == http.StatusUnauthorized {
+		code = "Unauthorized"
+	}
+	switch code {
+	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch",
+		"InvalidSecurity", "Unauthorized":
 		// Those that have worked are being replaced, perhaps. The store's words are left out: they may quote a token.
 		b.keys.doubted.Store(true)
 		return b.worked.Load(), fmt.Errorf("the credentials from %s are wrong or have expired (%s)",
-			b.keys.current.Load().source, a.Code)
+			b.keys.current.Load().source, code)
 	case "RequestTimeTooSkewed":
 		return false, fmt.Errorf("%s, which therefore takes no request: set the clock", b.clocks())
-	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch":
+	case "RequestTimeout", "SlowDown", "OperationAborted", "BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch",
+		"ClientDisconnect":
 		return true, fmt.Errorf("the store is busy or the link is bad: %w", a)
 	case "InvalidObjectState":
 		return false, fmt.Errorf("the object is archived, and has to be brought back with the store's tools: %w", a)
 	case "NoSuchKey", "NoSuchBucket":
 		if !a.fromS3() {
-			return b.worked.Load(), fmt.Errorf("%s does not answer as an S3 store does: %w", b.endpoint, a)
+			return b.worked.Load(), fmt.Errorf("%s %w: %w", b.endpoint, errNotS3, a)
 		} else if a.Code == "NoSuchKey" {
 			return false, ErrNotFound
 		}
 		return false, fmt.Errorf("%s has no such bucket; make it with the store's tools: %w", b.endpoint, a)
 	}
 	switch status := a.StatusCode; {
-	case status == http.StatusForbidden, a.Code == "ObjectLocked", strings.Contains(a.Message, "WORM protected"):
+	case a.locked():
+		return false, fmt.Errorf("%w: %w: %w", ErrRefused, ErrLocked, a)
+	case status == http.StatusForbidden:
 		return false, fmt.Errorf("%w: %w", ErrRefused, a)
 	case status == http.StatusInsufficientStorage:
 		return false, fmt.Errorf("the store is full: %w", a)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -75,6 +76,20 @@ func (s *Store) LockedUntil(key string) time.Time {
 	defer s.mu.Unlock()
 	until, _ := time.Parse(time.RFC3339, s.locks["/"+Bucket+"/"+key])
 	return until
+}
+
+// Hide puts a delete marker on a key, as a plain delete does in a bucket that keeps versions.
+func (s *Store) Hide(key string) { s.Backend.DeleteObject(Bucket, key) }
+
+// Keys returns the keys that have data in any version.
+func (s *Store) Keys() (keys []string) {
+	all, _ := s.Backend.ListBucketVersions(Bucket, nil, nil)
+	for _, item := range all.Versions {
+		if v, ok := item.(*gofakes3.Version); ok {
+			keys = append(keys, v.Key)
+		}
+	}
+	return slices.Compact(keys)
 }
 
 // Refuse answers with an error of S3.

@@ -1,0 +1,57 @@
+package destination
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"syscall"
+	"time"
+)
+
+const (
+	// maxSettings bounds a file of certificates or credentials. A system's whole bundle of authorities has 250 kB.
+	maxSettings = 2 << 20
+	// pipeWait is for how long the writer of a pipe, as a shell makes for <(command), is waited for.
+	pipeWait = 5 * time.Second
+)
+
+// readSettings reads a file that the address or the environment names, whatever kind of file that turns out to be.
+func readSettings(path string) ([]byte, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for a writer
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	f.SetReadDeadline(time.Now().Add(pipeWait)) // only pipes and terminals take one
+	data, err := io.ReadAll(io.LimitReader(f, maxSettings+1))
+	info, _ := f.Stat()
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return nil, fmt.Errorf("%s is not a regular file, and has not ended after %v", path, pipeWait)
+	case err != nil:
+		return nil, err
+	case len(data) > maxSettings:
+		return nil, fmt.Errorf("%s is larger than %d MiB", path, maxSettings>>20)
+	case len(data) == 0 && info != nil && info.Mode().Type() == fs.ModeNamedPipe:
+		return nil, fmt.Errorf("%s is a pipe that nothing writes to", path)
+	}
+	return data, nil
+}
+
+// checkTokenFile refuses a file that the library, which reads tokens itself, would never finish reading.
+func checkTokenFile(variable string) error {
+	path := os.Getenv(variable)
+	if path == "" {
+		return nil
+	}
+	info, err := os.Stat(path)
+	if err == nil && (!info.Mode().IsRegular() || info.Size() > maxSettings) {
+		err = fmt.Errorf("%s is not a regular file of at most %d MiB", path, maxSettings>>20)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", variable, err)
+	}
+	return nil
+}

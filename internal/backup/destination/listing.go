@@ -1,0 +1,149 @@
+package destination
+
+import (
+	"context"
+	"encoding/xml"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A page is one answer to a listing of objects or of versions, in Amazon's form or in Google's.
+type page struct {
+	XMLName      xml.Name
+	EncodingType string
+	IsTruncated  bool
+
+	Contents []entry
+	Versions []entry `xml:"Version"`
+	Markers  []entry `xml:"DeleteMarker"`
+
+	NextContinuationToken            string
+	NextKeyMarker                    string
+	NextVersionIDMarker              string `xml:"NextVersionIdMarker"`
+	NextMarker, NextGenerationMarker string // Google's
+}
+
+// An entry is an object, one of its versions, or a delete marker.
+type entry struct {
+	Key          string
+	Size         int64
+	LastModified time.Time
+	IsLatest     bool
+	VersionID    string `xml:"VersionId"`
+	Generation   string // Google's id of a version
+
+	marker bool
+}
+
+// listingRoots are how the root elements of listings begin.
+var listingRoots = []string{"ListBucket", "ListObject", "ListVersions"}
+
+func (b *bucket) page(ctx context.Context, query url.Values) (*page, error) {
+	p := new(page)
+	query.Set("encoding-type", "url")
+	_, err := b.request(ctx, http.MethodGet, "", query, p)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(listingRoots, func(root string) bool { return strings.HasPrefix(p.XMLName.Local, root) }) {
+		return nil, b.notS3("it answers a listing with the element %.40q", p.XMLName.Local)
+	}
+	if p.EncodingType != "url" {
+		return p, nil
+	}
+	keys := []*string{&p.NextKeyMarker, &p.NextMarker}
+	for _, entries := range [][]entry{p.Contents, p.Versions, p.Markers} {
+		for i := range entries {
+			keys = append(keys, &entries[i].Key)
+		}
+	}
+	for _, key := range keys {
+		if *key, err = url.QueryUnescape(*key); err != nil {
+			return nil, b.notS3("a key in its listing is not encoded as the listing says")
+		}
+	}
+	return p, nil
+}
+
+// next returns what the query for the following page has to add.
+func (p *page) next() url.Values {
+	next := url.Values{
+		"continuation-token": {p.NextContinuationToken},
+		"key-marker":         {p.NextKeyMarker}, "version-id-marker": {p.NextVersionIDMarker},
+		"marker": {p.NextMarker}, "generation-marker": {p.NextGenerationMarker},
+	}
+	if p.NextContinuationToken+p.NextKeyMarker != "" {
+		next.Del("marker")
+	}
+	maps.DeleteFunc(next, func(_ string, values []string) bool { return values[0] == "" })
+	return next
+}
+
+// pages calls fn with each page of a listing.
+func (b *bucket) pages(ctx context.Context, first url.Values, fn func(*page) error) error {
+	asked := map[string]bool{"": true}
+	for query := maps.Clone(first); ; {
+		p, err := b.page(ctx, query)
+		if err == nil {
+			err = fn(p)
+		}
+		if err != nil || !p.IsTruncated {
+			return err
+		}
+		if query = p.next(); asked[query.Encode()] {
+			return b.notS3("its listing is incomplete and does not go on")
+		}
+		asked[query.Encode()] = true
+		maps.Copy(query, first)
+	}
+}
+
+// objectsQuery asks for the objects whose names begin with prefix.
+func (b *bucket) objectsQuery(prefix string) url.Values {
+	return url.Values{"list-type": {"2"}, "prefix": {b.prefix + prefix}}
+}
+
+// nameOf returns the name of a key below prefix. Other tools may have left keys that are no names.
+func (b *bucket) nameOf(key, prefix string) (name string, ok bool) {
+	name, ok = strings.CutPrefix(key, b.prefix)
+	return name, ok && strings.HasPrefix(name, prefix) && checkName(name) == nil
+}
+
+func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
+	if err := checkPrefix(prefix); err != nil {
+		return nil, err
+	}
+	var objects []Object
+	var last string
+	if err := b.retry(ctx, "listing", prefix, func(ctx context.Context) error {
+		query := b.objectsQuery(prefix)
+		if last != "" { // a long listing goes on where it failed
+			query.Set("start-after", last)
+		}
+		return b.pages(ctx, query, func(p *page) error {
+			for _, e := range p.Contents {
+				last = e.Key
+				if name, ok := b.nameOf(e.Key, prefix); ok {
+					objects = append(objects, Object{name, e.Size, e.LastModified})
+				}
+			}
+			return nil
+		})
+	}); err != nil {
+		return nil, err
+	}
+	sortByName(objects)
+	return slices.CompactFunc(objects, func(a, b Object) bool { return a.Name == b.Name }), nil
+}
+
+// touch makes the smallest request that every user of a destination has the permission for.
+func (b *bucket) touch(ctx context.Context, name string) error {
+	query := b.objectsQuery(name)
+	query.Set("max-keys", "1")
+	_, err := b.page(ctx, query)
+	return err
+}

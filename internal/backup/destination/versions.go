@@ -1,0 +1,166 @@
+package destination
+
+import (
+	"cmp"
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+)
+
+func (b *bucket) ListVersions(ctx context.Context, prefix string) ([]History, error) {
+	if err := checkPrefix(prefix); err != nil {
+		return nil, err
+	}
+	var entries []entry
+	if err := b.retry(ctx, "listing the versions of", prefix, func(ctx context.Context) (err error) {
+		entries, err = b.versions(ctx, prefix)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	all := map[string]History{}
+	for _, e := range entries {
+		name, ok := b.nameOf(e.Key, prefix)
+		if !ok {
+			continue
+		}
+		h := cmp.Or(all[name], History{Name: name, Hidden: true})
+		if !e.marker {
+			h.Versions, h.Size, h.Hidden = h.Versions+1, h.Size+e.Size, h.Hidden && !e.IsLatest
+		}
+		all[name] = h
+	}
+	return slices.SortedFunc(maps.Values(all), func(a, b History) int { return strings.Compare(a.Name, b.Name) }), nil
+}
+
+// versions returns the versions and delete markers of the names that begin with prefix. If the store does not list
+// them, the error says whether there can be any.
+func (b *bucket) versions(ctx context.Context, prefix string) (entries []entry, err error) {
+	err = b.pages(ctx, url.Values{"versions": {""}, "prefix": {b.prefix + prefix}}, func(p *page) error {
+		if len(p.Contents) > 0 {
+			return b.notS3("it answers a listing of versions with a listing of objects")
+		}
+		for i := range p.Markers {
+			p.Markers[i].marker = true
+		}
+		entries = append(append(entries, p.Versions...), p.Markers...)
+		return nil
+	})
+	a := answerOf(err)
+	if a.Code != "AccessDenied" && !a.unsupported() && !errors.Is(err, errNotS3) {
+		return entries, err
+	}
+	switch keeps, failed := b.keepsVersions(ctx, prefix, a.unsupported()); {
+	case failed != nil:
+		return nil, failed
+	case !keeps:
+		return nil, ErrNoVersions
+	case a.Code == "AccessDenied":
+		return nil, fmt.Errorf("%w: %w without the permission s3:ListBucketVersions: %v",
+			ErrRefused, ErrVersionsUnknown, a)
+	case a.unsupported():
+		return nil, fmt.Errorf("%w: %w, because the store lacks the call: %v", ErrRefused, ErrVersionsUnknown, a)
+	}
+	return nil, err
+}
+
+// keepsVersions reports whether the bucket may keep versions of the names that begin with prefix. It asks the bucket,
+// and if that does not tell, the newest of those objects. lacksListing says that the store cannot list versions at all.
+func (b *bucket) keepsVersions(ctx context.Context, prefix string, lacksListing bool) (bool, error) {
+	var versioning struct {
+		XMLName xml.Name `xml:"VersioningConfiguration"`
+		Status  string
+	}
+	_, err := b.request(ctx, http.MethodGet, "", url.Values{"versioning": {""}}, &versioning)
+	switch a := answerOf(err); {
+	case err == nil:
+		return versioning.Status == "Enabled" || versioning.Status == "Suspended", nil
+	case a.Code != "AccessDenied" && !lacksCall(err):
+		return false, err
+	case lacksListing || a.unsupported():
+		return false, nil
+	}
+	newest := entry{Key: b.prefix + prefix}
+	if checkName(prefix) != nil { // a prefix, not one name
+		newest.Key = ""
+		if err := b.pages(ctx, b.objectsQuery(prefix), func(p *page) error {
+			for _, e := range p.Contents {
+				if !e.LastModified.Before(newest.LastModified) {
+					newest = e
+				}
+			}
+			return nil
+		}); err != nil || newest.Key == "" {
+			return true, err
+		}
+	}
+	header, err := b.request(ctx, http.MethodHead, newest.Key, nil, nil)
+	switch status := answerOf(err).StatusCode; {
+	case status == http.StatusForbidden:
+		return true, nil
+	case err != nil && status != http.StatusNotFound:
+		return false, err
+	}
+	return header.Get("X-Amz-Version-Id") != "" || header.Get(markerHeader) == "true", nil
+}
+
+const markerHeader = "X-Amz-Delete-Marker"
+
+// Delete names each version. In a bucket that keeps versions a plain delete would succeed, even under a lock, and only
+// hide the object.
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	return b.retry(ctx, "deleting", name, func(ctx context.Context) error {
+		entries, err := b.versions(ctx, name)
+		if errors.Is(err, ErrNoVersions) {
+			entries = []entry{{Key: b.prefix + name}}
+		} else if err != nil {
+			return err
+		}
+		// The latest goes last, so that no older one comes to light.
+		for _, latest := range []bool{false, true} {
+			for _, e := range entries {
+				if e.Key != b.prefix+name || e.IsLatest != latest {
+					continue
+				}
+				if err := b.remove(ctx, e); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// query names the version in a request for its key.
+func (e entry) query() url.Values {
+	switch {
+	case e.VersionID != "":
+		return url.Values{"versionId": {e.VersionID}}
+	case e.Generation != "":
+		return url.Values{"generation": {e.Generation}}
+	}
+	return url.Values{}
+}
+
+func (b *bucket) remove(ctx context.Context, e entry) error {
+	header, err := b.request(ctx, http.MethodDelete, e.Key, e.query(), nil)
+	switch a := answerOf(err); {
+	case err == nil && len(e.query()) == 0 && header.Get(markerHeader) == "true":
+		return fmt.Errorf("%w: the store has only hidden the object, and %w; that takes the permission "+
+			"s3:ListBucketVersions", ErrRefused, ErrVersionsUnknown)
+	case a.fromS3() && (a.Code == "NoSuchKey" || a.Code == "NoSuchVersion"):
+		return nil
+	case a.Code == "AccessDenied" || a.locked():
+		return b.explainRefusal(ctx, e, a)
+	}
+	return err
+}
