@@ -23,6 +23,14 @@ type Backups struct {
 	Newest   Backup
 	Verified Backup // the newest one that was verified; only its number and time are known
 
+	Damage BackupDamage
+	// Nodes says which nodes can use the destination. It is empty if the node that answered is of version 0.2.0.
+	Nodes []BackupNode
+	// OldestSecrets is the start of the oldest run whose secrets may be at the destination, as the last backup found
+	// it. It is zero if there is none, or the node that answered is of version 0.2.0.
+	OldestSecrets time.Time
+	Kit           BackupKit // the newest one that the cluster was told of
+
 	// The ledger has the erasures, blocks and removed grants that a restore must not undo.
 	LedgerEntries, LedgerShipped uint64
 
@@ -30,6 +38,8 @@ type Backups struct {
 	// Closed says that no operator has opened it since. Copies of its Members then have all of it.
 	Closed          bool
 	Copies, Members int
+	// ToDo lists what the restore could not carry over, until [Client.NoteDone] takes it off.
+	ToDo []string
 
 	asked, ended int64
 }
@@ -56,6 +66,29 @@ type Backup struct {
 	Bytes, Shipped int64 // of all its objects, and of those that were new
 }
 
+// BackupDamage describes files at the destination that are damaged or missing. The cluster remembers it until a backup
+// that needs none of them is verified.
+type BackupDamage struct {
+	Found   time.Time // zero if no damage is known
+	Backup  uint64    // the newest backup that needs one of the files; 0 if none is known to
+	Whole   uint64    // a newer backup that needs none of them; 0 if there is none
+	Objects int       // files that are not replaced yet
+	Names   []string  // up to 32 of these, without the directories of cluster and signer
+}
+
+// BackupNode says whether a node can read and write at the destination.
+type BackupNode struct {
+	Node   string
+	Tested bool
+	Reason string // why it cannot, or why it was not tested; empty if it can
+}
+
+// BackupKit identifies a recovery kit. Made is zero if there is none.
+type BackupKit struct {
+	Made   time.Time
+	Digest [32]byte // of what makes a kit outdated when it changes; the cluster only keeps it
+}
+
 func backupsOf(r *wire.BackupStatusReply) *Backups {
 	b := &Backups{
 		Destination: r.Destination, Recipients: r.Fingerprints, Notes: r.Notes, Failure: r.Failure,
@@ -72,6 +105,23 @@ func backupsOf(r *wire.BackupStatusReply) *Backups {
 	}
 	if r.Node != "" {
 		b.Run = BackupRun{r.Node, timeOf(r.StartedMillis), r.DoneBytes, r.TotalBytes}
+	}
+	if d, ok := r.Damage(); ok {
+		b.Damage = BackupDamage{timeOf(d.FoundMillis), d.Backup, d.Whole, int(d.Objects), d.Names}
+	}
+	if millis, ok := r.OldestSecrets(); ok {
+		b.OldestSecrets = timeOf(millis)
+	}
+	if kit, ok := r.Kit(); ok {
+		b.Kit = BackupKit{timeOf(kit.MadeMillis), kit.Digest}
+	}
+	if texts, ok := r.ToDo(); ok {
+		b.ToDo = texts
+	}
+	if nodes, ok := r.Nodes(); ok {
+		for _, n := range nodes {
+			b.Nodes = append(b.Nodes, BackupNode(n))
+		}
 	}
 	return b
 }
@@ -154,6 +204,20 @@ func (c *Client) CancelBackup(ctx context.Context) (*Backups, error) {
 // NoteVerified tells the cluster that the backup with a number and time was verified.
 func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
 	return c.aboutBackups(ctx, &wire.BackupVerified{Number: b.Number, TimeMillis: b.Time.UnixMilli()})
+}
+
+// NoteKit tells the cluster that a recovery kit was made. It fails with [CodeUnsupported] below feature level 4.
+func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
+	var m wire.BackupVerified
+	m.SetKit(wire.BackupKit{MadeMillis: kit.Made.UnixMilli(), Digest: kit.Digest})
+	return c.aboutBackups(ctx, &m)
+}
+
+// NoteDone takes texts off the list [Backups.ToDo]. It fails with [CodeUnsupported] below feature level 4.
+func (c *Client) NoteDone(ctx context.Context, texts ...string) (*Backups, error) {
+	var m wire.BackupVerified
+	m.SetDone(texts)
+	return c.aboutBackups(ctx, &m)
 }
 
 // OpenRestored lets clients into a restored cluster. It fails with [CodePreconditionFailed] until a majority of the

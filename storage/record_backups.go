@@ -33,6 +33,31 @@ type Backups struct {
 	LedgerShipped uint64 // entries of the ledger that the destination is known to have
 	// OldestSecretsMillis is the start of the oldest run whose secrets may be at the destination, 0 if there is none.
 	OldestSecretsMillis int64
+
+	// The rest is zero below feature level 4: see [Backups.Extended].
+
+	Damage    BackupDamage
+	KitMillis int64    // when an operator last made a recovery kit
+	KitDigest [32]byte // of that kit; it means nothing to the cluster
+	ToDo      []string // what the restore that made this cluster could not carry over
+}
+
+// BackupDamage is what was last found damaged or missing at the destination. It is zero once a backup without these
+// files has been verified.
+type BackupDamage struct {
+	FoundMillis int64
+	Backup      uint64   // the newest backup that is known to need one of the files
+	Whole       uint64   // a newer backup that needs none of them; 0 until there is one
+	Objects     uint64   // files that are not replaced yet
+	Names       []string // some or all of these, below the signer's directory
+}
+
+// extendedBackups is the version of a row about backups that has the fields of feature level 4.
+const extendedBackups = 2
+
+// Extended reports whether the row has something that only programs of feature level 4 can read.
+func (b *Backups) Extended() bool {
+	return b.Damage.FoundMillis != 0 || b.KitMillis != 0 || len(b.ToDo) > 0
 }
 
 // BackupRun says which node is making a backup. It is zero while none is.
@@ -65,28 +90,31 @@ func (b *Backup) Read(r *codec.Reader) {
 
 // Append appends the row. A command carries it in the same form.
 func (b *Backups) Append(dst []byte) []byte {
-	dst = codec.AppendUvarint(append(dst, rowVersion), b.Version)
-	dst = append(codec.AppendBytes(dst, []byte(b.Destination)), byte(len(b.Recipients)))
-	for _, recipient := range b.Recipients {
-		dst = codec.AppendBytes(dst, []byte(recipient))
+	version := byte(rowVersion)
+	if b.Extended() {
+		version = extendedBackups
 	}
+	dst = codec.AppendUvarint(append(dst, version), b.Version)
+	dst = appendTexts(codec.AppendBytes(dst, []byte(b.Destination)), b.Recipients)
 	dst = appendInts(append(dst, b.Secret[:]...), b.EveryMillis, b.RateBytes, b.FreshMillis, b.AskedMillis,
 		b.AskedRateBytes, b.StartedMillis, b.EndedMillis)
 	dst = codec.AppendBytes8(append(dst, b.Run.Point[:]...), []byte(b.Run.Node))
 	dst = append(appendInts(dst, b.Run.RateBytes), b.Run.Failures)
 	dst = b.Newest.Append(codec.AppendBytes(dst, []byte(b.Failure)))
 	dst = codec.AppendUvarint(codec.AppendUvarint(dst, b.Verified), b.LedgerShipped)
-	return appendInts(dst, b.VerifiedMillis, b.OldestSecretsMillis)
+	if dst = appendInts(dst, b.VerifiedMillis, b.OldestSecretsMillis); version == rowVersion {
+		return dst
+	}
+	d := &b.Damage
+	dst = appendTexts(appendInts(dst, d.FoundMillis, int64(d.Backup), int64(d.Whole), int64(d.Objects)), d.Names)
+	return appendTexts(append(appendInts(dst, b.KitMillis), b.KitDigest[:]...), b.ToDo)
 }
 
 // Decode reads what Append wrote.
 func (b *Backups) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
-	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row)))}
-	for n := r.U8(); n > 0 && r.Err() == nil; n-- {
-		b.Recipients = append(b.Recipients, string(r.Bytes(len(row))))
-	}
+	version := versionIn(&r, rowVersion, extendedBackups)
+	*b = Backups{Version: r.Uvarint(), Destination: string(r.Bytes(len(row))), Recipients: readTexts(&r)}
 	b.Secret = r.Array32()
 	readInts(&r, &b.EveryMillis, &b.RateBytes, &b.FreshMillis, &b.AskedMillis, &b.AskedRateBytes, &b.StartedMillis,
 		&b.EndedMillis)
@@ -95,7 +123,30 @@ func (b *Backups) Decode(row []byte) error {
 	b.Newest.Read(&r)
 	b.Verified, b.LedgerShipped = r.Uvarint(), r.Uvarint()
 	readInts(&r, &b.VerifiedMillis, &b.OldestSecretsMillis)
+	if version == extendedBackups {
+		b.Damage = BackupDamage{int64(r.Uvarint()), r.Uvarint(), r.Uvarint(), r.Uvarint(), readTexts(&r)}
+		b.KitMillis, b.KitDigest, b.ToDo = int64(r.Uvarint()), r.Array32(), readTexts(&r)
+		if !b.Extended() {
+			r.Fail(errValue)
+		}
+	}
 	return damaged("backups", r.Done())
+}
+
+// appendTexts appends up to 255 texts.
+func appendTexts(dst []byte, texts []string) []byte {
+	dst = append(dst, byte(len(texts)))
+	for _, text := range texts {
+		dst = codec.AppendBytes(dst, []byte(text))
+	}
+	return dst
+}
+
+func readTexts(r *codec.Reader) (texts []string) {
+	for n := r.U8(); n > 0 && r.Err() == nil; n-- {
+		texts = append(texts, string(r.Bytes(r.Len())))
+	}
+	return texts
 }
 
 func appendInts(dst []byte, values ...int64) []byte {

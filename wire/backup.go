@@ -103,7 +103,7 @@ func (m *BackupCancel) Decode(payload []byte) error {
 	return finish(&r, TypeBackupCancel)
 }
 
-// BackupVerified says that an operator has verified a backup.
+// BackupVerified says that an operator has verified a backup. With the number 0 it says only what its options do.
 type BackupVerified struct {
 	Number     uint64
 	TimeMillis int64 // of the backup
@@ -125,7 +125,7 @@ func (m *BackupVerified) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Number = r.U64()
 	m.TimeMillis = int64(r.U64())
-	m.Options = readOptions(&r, m.Options)
+	m.Options = readOptions(&r, m.Options, verifiedKit, verifiedDone)
 	return finish(&r, TypeBackupVerified)
 }
 

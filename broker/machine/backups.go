@@ -40,6 +40,10 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 }
 
 func (c *Control) backupsPut(cmd *BackupsPut, o *Outcome) {
+	if cmd.Row.Extended() && c.level < LevelBackupNotes {
+		o.Code = codeOf(errRange) // as on a replica that cannot read the row
+		return
+	}
 	if cmd.Row.Version != c.backups.Version+1 {
 		o.Code = CodePrecondition
 		return

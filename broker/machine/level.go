@@ -39,6 +39,7 @@ const (
 	LevelWorkers       = 3 // a lease says how many messages its receiver handles at once
 
 	LevelAges        = 4 // a message aside records since when it waits, and whether a receiver has handed it back
+	LevelBackupNotes = 4 // the row about backups has damage, the recovery kit and what a restore left to do
 	LevelBlame       = 4 // a lease that runs out is a failure only of a message that was handled alone
 	LevelDeadExpiry  = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
 	LevelRequeueTTL  = 4 // a requeued message stays until its sealed expiry time at least

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"slices"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -123,6 +124,22 @@ func (b *Backups) Verified(ctx context.Context, number uint64, timeMillis int64)
 		if timeMillis > row.VerifiedMillis && timeMillis <= row.StartedMillis {
 			row.Verified, row.VerifiedMillis = number, timeMillis
 		}
+	})
+}
+
+// NoteKit notes that an operator has made a recovery kit.
+func (b *Backups) NoteKit(ctx context.Context, madeMillis int64, digest [32]byte) error {
+	return b.change(ctx, func(row *storage.Backups) error {
+		row.KitMillis, row.KitDigest = madeMillis, digest
+		return nil
+	})
+}
+
+// NoteDone takes texts off the list of what a restore could not carry over.
+func (b *Backups) NoteDone(ctx context.Context, texts []string) error {
+	return b.change(ctx, func(row *storage.Backups) error {
+		row.ToDo = slices.DeleteFunc(slices.Clone(row.ToDo), func(t string) bool { return slices.Contains(texts, t) })
+		return nil
 	})
 }
 

@@ -25,6 +25,8 @@ type Backups interface {
 	Ask(ctx context.Context, full bool, rateBytes int64) error
 	Cancel(ctx context.Context) error
 	Verified(ctx context.Context, number uint64, timeMillis int64) error
+	NoteKit(ctx context.Context, madeMillis int64, digest [32]byte) error
+	NoteDone(ctx context.Context, texts []string) error
 	Open(ctx context.Context, principal string) error
 }
 
@@ -143,13 +145,31 @@ func (c *conn) changeBackups(ctx context.Context, m wire.Message) (notes []strin
 	case *wire.BackupCancel:
 		err = backups.Cancel(ctx)
 	case *wire.BackupVerified:
-		err = backups.Verified(ctx, m.Number, m.TimeMillis)
+		err = c.noteOnBackups(ctx, m)
 	case *wire.BackupOpen:
 		if err = backups.Open(ctx, c.principal); err == nil {
 			c.propagation().wait(addWait, false)
 		}
 	}
 	return nil, err
+}
+
+// noteOnBackups notes one thing that an operator has done: verified a backup, made a kit, or finished a restore's work.
+func (c *conn) noteOnBackups(ctx context.Context, m *wire.BackupVerified) error {
+	backups := c.server.o.Backups
+	if m.Number != 0 || len(m.Options) == 0 {
+		return backups.Verified(ctx, m.Number, m.TimeMillis)
+	}
+	if err := needsLevel(c.server.control, machine.LevelBackupNotes); err != nil {
+		return err
+	}
+	if kit, ok := m.Kit(); ok && kit.MadeMillis > 0 {
+		return backups.NoteKit(ctx, kit.MadeMillis, kit.Digest)
+	}
+	if texts, ok := m.Done(); ok {
+		return backups.NoteDone(ctx, texts)
+	}
+	return refusal(wire.CodeBadRequest, "the request names no backup, no kit and nothing that is done")
 }
 
 func checkRate(bytes int64) error {
@@ -174,7 +194,7 @@ func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupSta
 	if c.isOperator() {
 		reply.Destination, reply.Failure = plainText(s.Destination), plainText(s.Failure)
 	} else if s.Failure != "" {
-		reply.Failure = "operators can see why"
+		reply.Failure = operatorsSee
 	}
 	for _, recipient := range s.Recipients {
 		reply.Fingerprints = append(reply.Fingerprints, backup.FingerprintOf(recipient).String())
@@ -185,11 +205,32 @@ func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupSta
 	if at := wire.RestoredAt(c.server.node.Incarnation()); !at.IsZero() {
 		reply.RestoredMillis = at.UnixMilli()
 	}
+	c.addBackupOptions(reply, &s)
 	if s.Closed {
 		reply.Copies = uint64(c.server.o.Backups.Copies(ctx))
 	}
 	return reply
 }
+
+func (c *conn) addBackupOptions(reply *wire.BackupStatusReply, s *node.BackupStatus) {
+	if s.Damage.FoundMillis != 0 {
+		reply.SetDamage(wire.BackupDamage(s.Damage))
+	}
+	if s.OldestSecretsMillis != 0 {
+		reply.SetOldestSecrets(s.OldestSecretsMillis)
+	}
+	if s.KitMillis != 0 {
+		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
+	}
+	if len(s.ToDo) > 0 && c.isOperator() {
+		reply.SetToDo(s.ToDo)
+	} else if len(s.ToDo) > 0 {
+		reply.SetToDo([]string{operatorsSee})
+	}
+}
+
+// operatorsSee stands for a text that may name paths, addresses or principals.
+const operatorsSee = "operators can see why"
 
 // plainText makes what a destination has said fit for a text of the protocol.
 func plainText(s string) string {

@@ -12,8 +12,6 @@ const (
 	fillingDays  = 14
 	fillingTrend = time.Hour
 	slowFsync    = 800 * time.Millisecond
-	// backupLate is what a backup may take beyond two periods of its schedule.
-	backupLate = 10 * time.Minute
 )
 
 // DaysLeft returns after how many days the cluster refuses sends because of a disk, if that is filling.
@@ -67,20 +65,5 @@ func (d *diagnosis) disk(node string, disk wire.DiskInfo) {
 		d.add(journalLarge, node, "it has %s, with %s of live messages and a journal.max of %s",
 			human.Bytes(disk.Journal), human.Bytes(disk.Live), human.Bytes(disk.JournalMost)).
 			next("it keeps what another node lacks; find that one: sealmq status")
-	}
-}
-
-func (d *diagnosis) backups() {
-	switch b := d.Status.Backups; {
-	case b == nil:
-	case b.Signer == "":
-		d.add(noBackups, "", "backups are not set up").next("sealmq backup init")
-	case b.Failure != "":
-		d.add(backupFailing, "", "%s", b.Failure).next("sealmq backup status")
-	case b.Newest.Time.IsZero():
-		d.add(noBackups, "", "no backup was made yet").next("sealmq backup create")
-	case b.Schedule.Every > 0 && d.Now.Sub(b.Newest.Time) > 2*b.Schedule.Every+backupLate:
-		d.add(backupFailing, "", "the newest one is from %s", moment(b.Newest.Time.UnixMilli())).
-			next("sealmq backup status")
 	}
 }
