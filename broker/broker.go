@@ -7,6 +7,7 @@
 //
 //   - broker.go: a node from its start to its end; offline.go: what can be done to a node that is not running
 //   - bind.go, rehearse.go: its addresses, and whether it would start
+//   - setup.go: what backups carry of its configuration
 //   - descriptors.go: how many connections its limit of open files allows
 //   - options.go, memory.go, errors.go: the configuration of a node, and the errors that end it
 //   - identity.go, certificates.go, peer_admission.go, peerconn.go: certificates, what becomes of them over the years,
@@ -95,7 +96,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 // take a seed, and for that long it can do nothing else.
 func (b *Broker) startNode(ctx context.Context) (err error) {
 	o := b.o.node()
-	o.Metrics = b.metrics.labelled
+	o.Metrics, o.Setup = b.metrics.labelled, b.setup
 	o.Listener = peerListener{b.unused["peer"], b.identities.peer.ServerAnyDate(b.admitPeer(""), peerProtocol)}
 	o.Dial, o.Lobby, o.OpenTables = b.dialPeer, b.descriptors.peerLobby, b.descriptors.tables
 	if b.node, err = node.Open(o); err != nil {

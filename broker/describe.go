@@ -19,17 +19,13 @@ func (o *Options) alike() []node.Setting {
 		members = append(members, fmt.Sprintf("%s=%s/%s", m.Node, m.Peer, m.Client))
 	}
 	slices.Sort(members)
-	share := "auto"
-	if o.SharePercent != 0 {
-		share = strconv.Itoa(o.SharePercent) + "%"
-	}
 	return []node.Setting{
 		{Key: "cluster.members", Value: strings.Join(members, ",")},
 		{Key: "raft.timeout", Value: o.RaftTimeout.String()},
 		{Key: "journal.grace", Value: o.JournalGrace.String()},
 		{Key: "limits.body", Value: strconv.Itoa(o.BodyBytes) + "B"},
 		{Key: "limits.mailboxes", Value: strconv.Itoa(o.Mailboxes)},
-		{Key: "limits.share", Value: share},
+		{Key: "limits.share", Value: o.shareText()},
 	}
 }
 

@@ -79,6 +79,9 @@ type Options struct {
 	// operator listener too, which many scrapers and versions of curl cannot do.
 	ClassicalClients, HybridOperators bool
 
+	// LogFormat is for backups only: text or json, if Logger was told to write that whatever it writes to.
+	LogFormat string
+
 	LogNames bool         // whether log lines may carry mailbox and principal names
 	Logger   *slog.Logger // slog.Default unless set
 	Version  string       // of the program, shown in the log and in the status of the cluster

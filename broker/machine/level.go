@@ -43,6 +43,7 @@ const (
 	LevelBlame       = 4 // a lease that runs out is a failure only of a message that was handled alone
 	LevelDeadExpiry  = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
 	LevelRequeueTTL  = 4 // a requeued message stays until its sealed expiry time at least
+	LevelSetup       = 4 // backups carry authorities, settings and their schedule, and a restore lists the rest
 	LevelSetTime     = 4 // a large step of time is held until it is confirmed, and time can be set back
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones give way
 	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces

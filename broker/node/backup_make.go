@@ -71,7 +71,7 @@ func (m *making) make(ctx context.Context) (end runReport, err error) {
 	if m.run != nil {
 		defer m.run.Close()
 	}
-	for _, step := range []func(context.Context) error{m.findWitness, m.writeBodies, m.writeSecrets} {
+	for _, step := range []func(context.Context) error{m.findWitness, m.askSetups, m.writeBodies, m.writeSecrets} {
 		if err == nil {
 			err = step(ctx)
 		}
@@ -155,6 +155,9 @@ func (m *making) writeRows(groups []storage.Reader) (err error) {
 		Format: storage.Format, Level: n.control.Level(), Incarnation: n.Incarnation(), Node: n.o.Node,
 	}
 	if m.summary.StoreRows, err = groups[controlGroup].StoreRows(); err != nil {
+		return err
+	}
+	if m.summary.Setup, err = m.beginSetup(groups[controlGroup]); err != nil {
 		return err
 	}
 	toWrite := int64(0)

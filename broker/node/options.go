@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -50,6 +51,8 @@ type Options struct {
 	JournalGrace        time.Duration
 	Memory              Memory
 	Alike               []Setting // what all nodes must have alike
+	// Setup, if set, returns what backups carry of the node's configuration. root is the id of its root key.
+	Setup func(root string) backup.NodeSetup
 
 	// Listener accepts connections of other nodes. Each connection must have a method PeerNode that says which node it
 	// comes from. After a successful Open, the node closes the listener. Dial connects to a node, and checks that it

@@ -58,6 +58,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.backups.runner.answer(q.id)
 	case seedAudit:
 		return d.node.answerAudit(&q.audit)
+	case seedSetup:
+		return d.node.answerSetup()
 	case seedComplete:
 		return d.node.answerComplete()
 	}

@@ -18,6 +18,7 @@ import (
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
 //	page        u8 version 1, u8 last, SHA-256 of the question, last and the rows; rows (see package storage)
 //	digest      u8 version 1, digest[32]
+//	setup       u8 version 1, the setup of a node as a backup has it
 
 const seedVersion = 1
 
@@ -34,6 +35,8 @@ const (
 	seedComplete = 6
 	// seedAudit asks the leader of the control group to write to the audit log.
 	seedAudit = 7
+	// seedSetup asks how a node is configured, for a backup.
+	seedSetup = 10
 )
 
 type seedQuestion struct {
@@ -77,7 +80,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedAudit {
+	if !known || q.what < seedBegin || q.what > seedAudit && q.what != seedSetup {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -534,6 +534,9 @@ func (c *config) options() broker.Options {
 	} else {
 		o.JournalBytes = size("journal.max")
 	}
+	if format := c.text("log.format"); format != "auto" {
+		o.LogFormat = format
+	}
 	o.Mailboxes, _ = parseCount(c.text("limits.mailboxes"))
 	o.SharePercent, _ = parsePercent(c.text("limits.share"))
 	o.Client.TLS.OperatorCA = c.path("operator.ca")

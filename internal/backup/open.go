@@ -56,7 +56,9 @@ func (s *Series) Open(ctx context.Context, l *List, keys []*Key) (b *Opened, err
 		}
 	}
 	return b, b.each(ctx, l.of(KindSummary, 0), func(r *codec.Reader) (err error) {
-		b.Summary, err = parseSummary(r.Rest())
+		if b.Summary, err = parseSummary(r.Rest()); err != nil && !errors.Is(err, ErrVersion) {
+			r.Fail(err) // which makes it damage of this object
+		}
 		return err
 	})
 }

@@ -11,12 +11,21 @@ type Summary struct {
 	LedgerKey     [32]byte
 	StoreRows     []byte     // rows that belong to no group
 	Digests       [][32]byte // of each group's rows, the control group first: SHA-256 of its objects' contents
+	Setup         *Setup     // nil below feature level 4
 }
+
+// setupMark begins the field with the store's rows if the setup stands in front of them. No row begins with it, because
+// no key is empty. With a field of its own, version 0.2.0 would fail to parse the summary before it sees the level.
+const setupMark = 0
 
 func (s *Summary) append(dst []byte) []byte {
 	dst = codec.AppendU64(append(dst, s.Format, s.Level), s.Incarnation)
 	dst = codec.AppendBytes8(codec.AppendBytes8(dst, []byte(s.Node)), []byte(s.Witness))
-	dst = codec.AppendBytes(append(dst, s.LedgerKey[:]...), s.StoreRows)
+	rows := s.StoreRows
+	if s.Setup != nil {
+		rows = append(codec.AppendBytes([]byte{setupMark}, s.Setup.append(nil)), rows...)
+	}
+	dst = codec.AppendBytes(append(dst, s.LedgerKey[:]...), rows)
 	dst = codec.AppendUvarint(dst, uint64(len(s.Digests)))
 	for _, d := range s.Digests {
 		dst = append(dst, d[:]...)
@@ -24,14 +33,20 @@ func (s *Summary) append(dst []byte) []byte {
 	return dst
 }
 
-func parseSummary(b []byte) (Summary, error) {
+func parseSummary(b []byte) (s Summary, err error) {
 	r := codec.NewReader(b)
-	s := Summary{
+	s = Summary{
 		Format: r.U8(), Level: r.U8(), Incarnation: r.U64(), Node: string(r.Bytes8()), Witness: string(r.Bytes8()),
 		LedgerKey: r.Array32(), StoreRows: r.Bytes(len(b)),
 	}
 	for range r.Count(len(b), 32) {
 		s.Digests = append(s.Digests, r.Array32())
 	}
-	return s, r.Done()
+	if err := r.Done(); err != nil || len(s.StoreRows) == 0 || s.StoreRows[0] != setupMark {
+		return s, err
+	}
+	r = codec.NewReader(s.StoreRows[1:])
+	s.Setup, err = parseSetup(r.Bytes(len(b)))
+	s.StoreRows = r.Rest()
+	return s, err
 }

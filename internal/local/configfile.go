@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/durable"
 )
 
 // configText returns a node's config.toml. The defaults are written out, so that whoever opens the file sees what can
@@ -77,4 +80,30 @@ func configText(o broker.Options, dir string) string {
 	text("format", "auto")
 	b.WriteString("names = false\n")
 	return b.String()
+}
+
+// Configure writes the config.toml of every node again, with other values for some keys such as limits.share. Values
+// are in TOML. The nodes' Options stay as they are.
+func (c *Cluster) Configure(values map[string]string) error {
+	for _, n := range c.Nodes {
+		lines := strings.SplitAfter(configText(n.Options, n.Dir), "\n")
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			section, name, _ := strings.Cut(key, ".")
+			at := slices.Index(lines, "["+section+"]\n")
+			if at < 0 {
+				return fmt.Errorf("a configuration has no section for %s", key)
+			}
+			for strings.TrimSpace(lines[at]) != "" && !strings.HasPrefix(lines[at], name+" = ") {
+				at++
+			}
+			if strings.TrimSpace(lines[at]) == "" { // the end of the section
+				lines = slices.Insert(lines, at, "")
+			}
+			lines[at] = name + " = " + values[key] + "\n"
+		}
+		if err := durable.Replace(n.ConfigFile(), []byte(strings.Join(lines, ""))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
