@@ -39,6 +39,9 @@ func Init(ctx context.Context, address string, cluster [16]byte, signer Signer) 
 	if err != nil {
 		return found, 0, err
 	}
+	if found.Lock > 0 {
+		found.Notes = append(found.Notes, ProtectionNote(found.Lock))
+	}
 	store, err := destination.Open(found.Address)
 	if err != nil {
 		return found, 0, err

@@ -30,6 +30,7 @@ type bucket struct {
 	firstPatience time.Duration // the same while the store has never answered: the address may be wrong
 
 	worked   atomic.Bool // a call has succeeded
+	google   atomic.Bool // the answers are those of Google Cloud Storage
 	hasClock atomic.Bool
 	ahead    atomic.Int64 // the store's clock less ours
 }

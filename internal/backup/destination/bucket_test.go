@@ -55,6 +55,7 @@ func simulated(t *testing.T, test func(*testing.T, *s3test.Store, *bucket)) {
 			listener <- theirs
 			return ours, nil
 		}
+		defer answering.Clear()
 		defer time.Sleep(time.Hour) // for handlers that stall
 		defer server.Close()
 		test(t, s, b)
@@ -311,6 +312,34 @@ func TestProbeFindsTheStyle(t *testing.T) {
 		found, err := b.probe(t.Context(), "a", []byte("x"))
 		if check(t, err); !strings.HasSuffix(found.Address, "&style=host") {
 			t.Errorf("found %s", found.Address)
+		}
+	})
+}
+
+func TestUploadThatWasCutIsRepeated(t *testing.T) {
+	simulated(t, func(t *testing.T, s *s3test.Store, b *bucket) {
+		var requests atomic.Int64
+		s.SetFault(refusing(400, "ClientDisconnect", func(*http.Request) bool { return requests.Add(1) == 1 }))
+		roundTrip(t, b, "a", 1)
+	})
+}
+
+// A node opens the destination anew for each backup.
+func TestStoreThatHasAnsweredIsWaitedFor(t *testing.T) {
+	simulated(t, func(t *testing.T, _ *s3test.Store, b *bucket) {
+		down := func() time.Duration {
+			again, began := open(t, b.address.String()).(*bucket), time.Now()
+			again.transport.Proxy = nil
+			again.transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+				return nil, net.ErrClosed
+			}
+			says(t, failure(again.List(t.Context(), "")), "gave up")
+			return time.Since(began)
+		}
+		never := down()
+		lists(t, b, "")
+		if known, givenUp := down(), down(); never > time.Minute || known < 10*time.Minute || givenUp > time.Minute {
+			t.Errorf("waited %v before its first answer, %v after it, and then %v", never, known, givenUp)
 		}
 	})
 }

@@ -112,6 +112,7 @@ func (b *bucket) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	answering.Store(b.endpoint.String(), true)
+	b.google.Store(answer.Header.Get("X-Guploader-Uploadid") != "")
 	if now, err := http.ParseTime(answer.Header.Get("Date")); err == nil {
 		b.ahead.Store(int64(time.Until(now)))
 		b.hasClock.Store(true)

@@ -104,3 +104,21 @@ func TestRoles(t *testing.T) {
 	takesOnly(s, "web")
 	notes(t, address, "web identity")
 }
+
+func TestFormsOfAProfile(t *testing.T) {
+	s, address := fake(t)
+	noKeysInEnvironment(t)
+	takesOnly(s, "key")
+	config, keys := sharedPaths()
+	for _, files := range [][2]string{
+		{"", "[default]\nAWS_ACCESS_KEY_ID=key\nAws_Secret_Access_Key=s"},
+		{"", "[default]\naws_access_key_id = \"key\" # old\naws_secret_access_key = 's'"},
+		{"[default]\naws_access_key_id=key\naws_secret_access_key=s", "[default]\naws_access_key_id=half"},
+		{"[profile default]\naws_access_key_id=old\naws_secret_access_key=s\ns3 =\n  use_dualstack_endpoint = true",
+			"[default]\naws_access_key_id=key\naws_secret_access_key=s"},
+	} {
+		check(t, os.WriteFile(config, []byte(files[0]), 0o600))
+		check(t, os.WriteFile(keys, []byte(files[1]), 0o600))
+		notes(t, address)
+	}
+}

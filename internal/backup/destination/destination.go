@@ -26,6 +26,8 @@ var (
 	ErrNotFound = errors.New("no such object")
 	// ErrTooLarge says that an object is larger than the caller allowed.
 	ErrTooLarge = errors.New("the object is too large")
+	// ErrFull says that the destination's disk or quota has no room for an object.
+	ErrFull = errors.New("the destination is full")
 	// ErrAuthority is about a file with the store's certificate authorities that cannot be used on this machine.
 	ErrAuthority = errors.New("the store's certificate authority")
 	// ErrNoVersions says that the destination keeps no versions, so that List shows all that it holds.

@@ -97,8 +97,8 @@ func behaves(t *testing.T, s Store) {
 	check(t, err)
 	check(t, s.Put(ctx, top+"secret", []byte("x"), time.Now().Add(time.Hour)))
 	if lock > 0 {
-		is(t, s.Delete(ctx, top+"a/b"), ErrRefused)
-		is(t, s.Delete(ctx, top+"secret"), ErrRefused)
+		is(t, s.Delete(ctx, top+"a/b"), ErrLocked)
+		is(t, s.Delete(ctx, top+"secret"), ErrLocked)
 		check(t, failure(s.Get(ctx, top+"a/b", 10)))
 		return
 	}
@@ -118,6 +118,12 @@ func behaves(t *testing.T, s Store) {
 	}
 	all.Wait()
 	lists(t, s, top, "a-b", "a/bc", "a/c/é d", "secret")
+	if left, err := s.ListVersions(ctx, top+"a/"); !errors.Is(err, ErrNoVersions) {
+		check(t, err)
+		if want := []History{{top + "a/bc", 1, 0, false}, {top + "a/c/é d", 1, 1, false}}; !slices.Equal(left, want) {
+			t.Errorf("the versions are %v", left)
+		}
+	}
 }
 
 // TestRealStore leaves some objects at the address.

@@ -66,6 +66,8 @@ func (d *directory) within(ctx context.Context, doing, name string, fn func(cont
 	}
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		err = fmt.Errorf("%w: %w", ErrRefused, err)
+	} else if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		err = fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return fmt.Errorf("%s %s: %w", doing, filepath.Join(d.path, name), err)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,7 +62,7 @@ func TestUnfinishedFilesAreHiddenAndSwept(t *testing.T) {
 func TestFullDiskAndPowerCut(t *testing.T) {
 	disk := testkit.NewDisk(t, 8<<20)
 	s := open(t, disk.Dir)
-	is(t, s.Put(t.Context(), "a/large", make([]byte, 9<<20), never), syscall.ENOSPC)
+	is(t, s.Put(t.Context(), "a/large", make([]byte, 9<<20), never), ErrFull)
 	holds(t, filepath.Join(disk.Dir, unfinished), 0)
 	check(t, s.Put(t.Context(), "a/b/small", []byte("kept"), never))
 	disk.CutPower()

@@ -67,6 +67,9 @@ func (d *directory) probe(ctx context.Context, name string, data []byte) (Findin
 	if err := f.readBack(ctx, d, name, data); err != nil {
 		return Findings{}, err
 	}
+	if err := f.noteDelete(name, d.Delete(ctx, name)); err != nil {
+		return Findings{}, err
+	}
 	f.note("A directory has no object lock: whoever can write backups there can destroy them.")
 	return f, nil
 }
@@ -88,14 +91,37 @@ func (b *bucket) probe(ctx context.Context, name string, data []byte) (Findings,
 	if err := f.readBack(ctx, b, name, data); err != nil {
 		return Findings{}, err
 	}
+	prefix, _ := path.Split(name)
+	_, unlisted := b.ListVersions(ctx, prefix)
+	deleted := b.Delete(ctx, name)
+	if err := f.noteDelete(name, deleted); err != nil {
+		return Findings{}, err
+	}
 	switch {
+	case errors.Is(unlisted, ErrVersionsUnknown):
+		f.note("The bucket may keep versions, and this node cannot list them. Give the nodes the permission " +
+			"s3:ListBucketVersions: without it no erasure is ever certified as gone from the backups.")
+	case unlisted != nil && !errors.Is(unlisted, ErrNoVersions):
+		return Findings{}, unlisted
+	}
+	switch {
+	case lock.period == 0 && errors.Is(deleted, ErrLocked):
+		f.note("A retention rule of the bucket locks objects. SealMQ can neither read it nor shorten it for mailbox " +
+			"secrets: if it is longer than 6 days, an erased mailbox stays in the backups until it ends.")
 	case lock.unknown != "":
 		f.note("Whether the bucket locks objects is not known: %s. It is treated as one that does not.", lock.unknown)
+	case lock.period == 0 && deleted != nil: // a rule of the bucket would not have shown
+		f.note("The bucket has no default object lock: unless a retention rule of the store's own protects them, " +
+			"whoever may delete there can destroy the backups.")
 	case lock.period == 0:
 		f.note("The bucket has no default object lock: whoever may delete there can destroy the backups.")
 	default:
 		f.note("The bucket locks objects for %d days, in %s mode. A shorter lock, as secrets get, works.",
 			lock.period/day, strings.ToLower(string(lock.mode)))
+	}
+	if b.google.Load() {
+		f.note("Google Cloud Storage keeps deleted objects restorable for 7 more days by default, where SealMQ " +
+			"cannot see them. Turn soft delete off for this bucket, or an erasure takes that much longer.")
 	}
 	if !written.Expiration.IsZero() {
 		f.note("A lifecycle rule deletes objects here by age. Remove it: the newest backup needs old objects too.")
@@ -143,7 +169,7 @@ func mayBeStyle(err error) bool {
 	return noName || errors.Is(err, errNotS3) || status >= 300 && status < 500
 }
 
-// readBack reads, lists and deletes an object that was just written.
+// readBack reads and lists an object that was just written.
 func (f *Findings) readBack(ctx context.Context, s Store, name string, data []byte) error {
 	got, err := s.Get(ctx, name, int64(len(data)))
 	if err != nil {
@@ -161,13 +187,23 @@ func (f *Findings) readBack(ctx context.Context, s Store, name string, data []by
 		return fmt.Errorf("the destination does not list %s, which was just written", name)
 	}
 	f.note("Writing, reading and listing work.")
-	switch err := s.Delete(ctx, name); {
-	case errors.Is(err, ErrRefused):
-		f.note("Deleting is refused, by a lock or for want of the right, so %s stays. Backups work without it.", name)
-	case err != nil:
-		return err
-	default:
+	return nil
+}
+
+// noteDelete notes how the delete of an object has ended. It returns an error that is more than a refusal.
+func (f *Findings) noteDelete(name string, err error) error {
+	why := "for lack of a permission"
+	switch {
+	case err == nil:
 		f.note("Deleting is allowed.")
+		return nil
+	case !errors.Is(err, ErrRefused):
+		return err
+	case errors.Is(err, ErrLocked):
+		why = "by a lock"
+	case errors.Is(err, ErrLockUnknown):
+		why = "by a lock or for lack of a permission"
 	}
+	f.note("Deleting is refused %s, so %s stays. Backups work without it.", why, name)
 	return nil
 }

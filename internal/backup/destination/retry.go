@@ -8,10 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"strings"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 )
 
 const firstPause, longestPause = 100 * time.Millisecond, 15 * time.Second
@@ -64,45 +61,6 @@ func (b *bucket) once(ctx context.Context, try func(context.Context) error) erro
 		return context.Cause(ctx)
 	}
 	return err
-}
-
-// An answer is a store's error, fit for a terminal and a log.
-type answer struct{ minio.ErrorResponse }
-
-func answerOf(err error) answer {
-	e, _ := errors.AsType[minio.ErrorResponse](err)
-	return answer{e}
-}
-
-// fromS3 reports whether the code is the store's own. The library makes one up for any web server's 404.
-func (a answer) fromS3() bool  { return a.XMLName.Local != "" }
-func (a answer) Unwrap() error { return a.ErrorResponse }
-
-func (a answer) Error() string {
-	if !a.fromS3() {
-		return fmt.Sprintf("HTTP %d %s", a.StatusCode, http.StatusText(a.StatusCode))
-	}
-	return fmt.Sprintf("HTTP %d %.200q", a.StatusCode, a.Code+": "+a.Message)
-}
-
-// unsupported reports whether the store lacks the call.
-func (a answer) unsupported() bool {
-	return a.StatusCode == http.StatusNotImplemented || a.StatusCode == http.StatusMethodNotAllowed ||
-		a.Code == "NotImplemented"
-}
-
-// noLock reports whether the bucket or the object has no object lock.
-func (a answer) noLock() bool {
-	return strings.HasPrefix(a.Code, "ObjectLockConfigurationNotFound") || a.Code == "NoSuchObjectLockConfiguration"
-}
-
-// locked reports whether the store gives a lock as its reason.
-func (a answer) locked() bool {
-	switch strings.ToLower(a.Code) {
-	case "objectlocked", "objectlockedbybucketpolicy", "retentionpolicynotmet", "objectunderactivehold", "fileimmutable":
-		return true
-	}
-	return strings.Contains(a.Message, "WORM protected") || strings.Contains(a.Message, "protected by object lock")
 }
 
 // malformed reports whether the library has failed to parse an answer that was not cut short.
@@ -161,12 +119,12 @@ func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
 		return false, fmt.Errorf("%s has no such bucket; make it with the store's tools: %w", b.endpoint, a)
 	}
 	switch status := a.StatusCode; {
+	case a.full():
+		return false, fmt.Errorf("%w: %w", ErrFull, a)
 	case a.locked():
 		return false, fmt.Errorf("%w: %w: %w", ErrRefused, ErrLocked, a)
 	case status == http.StatusForbidden:
 		return false, fmt.Errorf("%w: %w", ErrRefused, a)
-	case status == http.StatusInsufficientStorage:
-		return false, fmt.Errorf("the store is full: %w", a)
 	case status >= 500 && !a.unsupported(), status == http.StatusTooManyRequests, status == http.StatusRequestTimeout:
 		return true, fmt.Errorf("the store is busy or down: %w", a)
 	}

@@ -159,7 +159,7 @@ func (b *bucket) remove(ctx context.Context, e entry) error {
 			"s3:ListBucketVersions", ErrRefused, ErrVersionsUnknown)
 	case a.fromS3() && (a.Code == "NoSuchKey" || a.Code == "NoSuchVersion"):
 		return nil
-	case a.Code == "AccessDenied" || a.locked():
+	case a.Code == "AccessDenied" || a.locked() && !a.bucketRule():
 		return b.explainRefusal(ctx, e, a)
 	}
 	return err

@@ -4,7 +4,6 @@ package s3test
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -29,13 +28,15 @@ type Store struct {
 	Backend *s3mem.Backend
 	fake    http.Handler
 
-	mu    sync.Mutex
-	fault Fault
-	days  int
-	locks map[string]string // until when, by path
+	mu      sync.Mutex
+	fault   Fault
+	dialect Dialect
+	days    int
+	locks   map[string]time.Time // until when, by path
 }
 
-// New returns an empty store. For the rest of the test, the environment has credentials for it and for nothing else.
+// New returns an empty store in Amazon's dialect. For the rest of the test, the environment has credentials for it and
+// for nothing else.
 func New(t testing.TB) *Store {
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
@@ -46,7 +47,7 @@ func New(t testing.TB) *Store {
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "config"))
 	t.Setenv("AWS_ACCESS_KEY_ID", "test-key")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-	s := &Store{Backend: s3mem.New(), locks: map[string]string{}}
+	s := &Store{Backend: s3mem.New(), dialect: Amazon, locks: map[string]time.Time{}}
 	if err := s.Backend.CreateBucket(Bucket); err != nil {
 		t.Fatal(err)
 	}
@@ -61,21 +62,42 @@ func (s *Store) SetFault(f Fault) {
 	s.fault = f
 }
 
-// Lock makes the bucket keep versions and lock new objects for some days. Earlier locks end.
+// Speak makes the store answer in a dialect.
+func (s *Store) Speak(d Dialect) {
+	s.mu.Lock()
+	s.dialect = d
+	s.mu.Unlock()
+	if d.AlwaysVersions {
+		s.Lock(0)
+	}
+}
+
+// Lock makes the bucket keep versions, if its dialect has any, and lock new objects for some days. Earlier locks end.
 func (s *Store) Lock(days int) {
-	s.Backend.SetVersioningConfiguration(Bucket, gofakes3.VersioningConfiguration{Status: gofakes3.VersioningEnabled})
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.dialect.NoVersions {
+		s.Backend.SetVersioningConfiguration(Bucket,
+			gofakes3.VersioningConfiguration{Status: gofakes3.VersioningEnabled})
+	}
 	s.days = days
 	clear(s.locks)
+}
+
+// Pass makes all locks end sooner, as if some time had passed.
+func (s *Store) Pass(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for path, until := range s.locks {
+		s.locks[path] = until.Add(-d)
+	}
 }
 
 // LockedUntil returns when the lock of an object ends, or zero.
 func (s *Store) LockedUntil(key string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	until, _ := time.Parse(time.RFC3339, s.locks["/"+Bucket+"/"+key])
-	return until
+	return s.locks["/"+Bucket+"/"+key]
 }
 
 // Hide puts a delete marker on a key, as a plain delete does in a bucket that keeps versions.
@@ -94,20 +116,20 @@ func (s *Store) Keys() (keys []string) {
 
 // Refuse answers with an error of S3.
 func Refuse(w http.ResponseWriter, r *http.Request, status int, code string) {
-	io.Copy(io.Discard, r.Body)
-	w.WriteHeader(status)
-	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", code)
+	Answer{status, code, "no"}.ServeHTTP(w, r)
 }
 
 func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
-	fault := s.fault
+	faults := []Fault{s.dialect.front, s.fault}
 	s.mu.Unlock()
-	if fault == nil {
-		s.serve(w, r)
-		return
+	var h http.Handler = http.HandlerFunc(s.serve)
+	for _, fault := range faults {
+		if next := h; fault != nil {
+			h = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fault(w, r, next) })
+		}
 	}
-	fault(w, r, http.HandlerFunc(s.serve))
+	h.ServeHTTP(w, r)
 }
 
 // LockHeader says until when an object is locked.
@@ -118,27 +140,34 @@ func (s *Store) serve(w http.ResponseWriter, r *http.Request) {
 	put, query := r.Method == http.MethodPut, r.URL.Query()
 	s.mu.Lock()
 	if put && s.days > 0 {
-		s.locks[r.URL.Path] = cmp.Or(r.Header.Get(LockHeader), time.Now().AddDate(0, 0, s.days).Format(time.RFC3339))
+		asked, _ := time.Parse(time.RFC3339, r.Header.Get(LockHeader))
+		s.locks[r.URL.Path] = cmp.Or(asked, time.Now().AddDate(0, 0, s.days).Truncate(time.Second))
 	}
-	days, until := s.days, s.locks[r.URL.Path]
+	d, days, until := s.dialect, s.days, s.locks[r.URL.Path]
 	s.mu.Unlock()
+	objectLock := days > 0 && !d.BucketRule
 	switch {
-	case put && (r.Header.Get("Content-Md5") == "" || days == 0 && r.Header.Get(LockHeader) != ""):
+	case put && (r.Header.Get("Content-Md5") == "" || !objectLock && r.Header.Get(LockHeader) != ""):
 		Refuse(w, r, http.StatusBadRequest, "InvalidRequest")
 	case r.Header.Get("X-Amz-Trailer") != "", strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING"):
 		Refuse(w, r, http.StatusNotImplemented, "NotImplemented")
-	case query.Has("object-lock") && days == 0:
-		Refuse(w, r, http.StatusNotFound, "ObjectLockConfigurationNotFoundError")
+	case query.Has("object-lock") && !objectLock:
+		d.NoLock.ServeHTTP(w, r)
 	case query.Has("object-lock"):
 		fmt.Fprintf(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>"+
 			"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>%d</Days></DefaultRetention></Rule>"+
 			"</ObjectLockConfiguration>", days)
-	case query.Has("retention"):
-		fmt.Fprintf(w, "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>%s</RetainUntilDate></Retention>", until)
-	case r.Method == http.MethodDelete && query.Has("versionId") && until != "":
-		Refuse(w, r, http.StatusForbidden, "AccessDenied")
+	case query.Has("retention") && objectLock && !until.IsZero():
+		fmt.Fprintf(w, "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>%s</RetainUntilDate></Retention>",
+			until.Format(time.RFC3339))
+	case query.Has("retention"), query.Has("legal-hold"):
+		Refuse(w, r, http.StatusNotFound, "NoSuchObjectLockConfiguration")
+	case r.Method == http.MethodDelete && (query.Has("versionId") || d.NoVersions) && until.After(time.Now()):
+		d.Locked.ServeHTTP(w, r)
 	default:
-		w.Header().Set(LockHeader, until)
+		if objectLock && !until.IsZero() {
+			w.Header().Set(LockHeader, until.Format(time.RFC3339))
+		}
 		s.fake.ServeHTTP(w, r)
 	}
 }
