@@ -21,8 +21,11 @@ type Rehearsal struct {
 	Late    []*ListenError // addresses that this host does not have
 }
 
+// ErrBusy means that a process which does not look like a node has locked the data directory.
+var ErrBusy = errors.New("is locked, and no node listens at its addresses")
+
 // Rehearse tries what [Open] does and returns the error that it would, or one of [Options.Check]. It changes nothing,
-// and speaks to no other node.
+// and speaks to no other node. With [ErrBusy], all that can be tried beside a running node is right.
 func Rehearse(o Options) (r Rehearsal, err error) {
 	o.Logger = slog.New(slog.DiscardHandler)
 	if err := o.fill(); err != nil {
@@ -36,6 +39,7 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 		node.CorrectCure(err, len(o.Members))
 		return r, err
 	}
+	listens := false
 	for _, at := range []struct{ section, address string }{
 		{"client", o.Client.Address}, {"peer", o.Peer.Address}, {"operator", o.Operator.Address},
 	} {
@@ -50,7 +54,12 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 			r.Late = append(r.Late, refused)
 		case !refused.Taken || !r.Running:
 			return r, err
+		default:
+			listens = true
 		}
+	}
+	if r.Running && !listens && !node.MarkedRunning(o.DataDir) {
+		return r, fmt.Errorf("%s %w", o.DataDir, ErrBusy)
 	}
 	return r, nil
 }

@@ -100,6 +100,7 @@ var nodeStore = atrest.StoreID{5}
 type dataDir struct {
 	path  string
 	lock  *os.File
+	runs  *os.File // the directory itself: see markRunning
 	rings *atrest.Rings
 	node  *nodeRecord
 
@@ -278,7 +279,28 @@ func newStoreID(kind byte) (id atrest.StoreID) {
 	return id
 }
 
+// markRunning locks the directory itself, which tells a running node from a command that only has LOCK. Not every
+// system can do that, and nothing but [MarkedRunning] depends on it.
+func (d *dataDir) markRunning() {
+	if d.runs, _ = os.Open(d.path); d.runs != nil {
+		filelock.TryLock(d.runs)
+	}
+}
+
+// MarkedRunning reports whether a node has marked a data directory as its own. Nodes of 0.2.0 run without a mark.
+func MarkedRunning(dataDir string) bool {
+	dir, err := os.Open(dataDir)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	return errors.Is(filelock.TryLock(dir), filelock.ErrLocked)
+}
+
 func (d *dataDir) close() {
+	if d.runs != nil {
+		d.runs.Close()
+	}
 	if d.lock != nil {
 		d.lock.Close()
 	}

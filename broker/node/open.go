@@ -66,6 +66,7 @@ func Open(o Options) (*Node, error) {
 	if n.dir, err = openDataDir(&n.o); err != nil {
 		return nil, err
 	}
+	n.dir.markRunning()
 	if n.peers, err = openPeerKeys(n.dir); err != nil {
 		n.dir.close()
 		return nil, err

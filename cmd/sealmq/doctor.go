@@ -131,6 +131,7 @@ func (e *examination) lookAtNode(f *doctor.Facts) (err error) {
 	}
 	o := c.options()
 	h.Node, h.Cluster, h.Zone, h.Settings = o.Node, fmt.Sprintf("%x", o.Cluster), o.Zone, o.Alike()
+	h.Paths = c.startPaths()
 	f.ReadOwners(o.DataDir, h.Unit.Last("User"), e.config)
 	for _, name := range c.publicFiles() {
 		f.ReadCertificates(c.path(name))
@@ -146,6 +147,21 @@ func (e *examination) lookAtNode(f *doctor.Facts) (err error) {
 		h.Advice = explain(err).hint
 	}
 	return nil
+}
+
+// startPaths returns the files that the node needs to start. It reads the root keys' settings again, which
+// [examination.lookAtNode] has left out.
+func (c *config) startPaths() []string {
+	if whole, err := readConfig(c.file, os.Environ(), nil); err == nil {
+		c = whole
+	}
+	paths := []string{c.file}
+	for _, k := range keys {
+		if (k.kind == kindPath || k.kind == kindSecret) && c.text(k.name) != "" {
+			paths = append(paths, c.path(k.name))
+		}
+	}
+	return paths
 }
 
 func (e *examination) rehearse(h *doctor.Host) error {

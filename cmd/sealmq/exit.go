@@ -188,6 +188,9 @@ func explain(err error) problem {
 	case errors.Is(err, broker.ErrInUse):
 		p.exit, p.code = exitConflict, "in_use"
 		p.hint = "another sealmq server is using it: stop that one first. Nothing was changed"
+	case errors.Is(err, broker.ErrBusy):
+		p.exit, p.code = exitConflict, "in_use"
+		p.hint = "a command such as reseed or recover is using it: try again when that has ended"
 	case errors.As(err, &data):
 		p.exit, p.code, p.hint = exitIntegrity, "data", cures[data.Cure]
 	case errors.As(err, &rootKey):

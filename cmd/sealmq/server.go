@@ -26,13 +26,18 @@ anything wrong with them, the log says so and nothing changes.
 If this host does not have an address to listen on yet, the node waits for it. Started
 as root, it runs as the owner of its data.
 
+--hold-file is for a supervisor that starts a program again whatever its exit code, as
+Kubernetes does. A node that ends with 7 writes the reason into that file. While the
+file exists, the node does not start, and exits with 6.
+
 Each setting of the configuration file can also be given as a flag or as a variable:
 see "sealmq help configuration".`
 
 func newServer(a *app) *cobra.Command {
-	var file string
+	var file, hold string
 	c := &cobra.Command{Use: "server --config FILE", Short: "Run a node", Long: serverHelp, Args: cobra.NoArgs}
 	c.Flags().StringVar(&file, "config", "", "configuration `FILE` of the node")
+	c.Flags().StringVar(&hold, "hold-file", "", "do not start while `FILE` exists, and create it on exit code 7")
 	for _, k := range keys {
 		c.Flags().String(k.flag(), "", k.help)
 	}
@@ -41,6 +46,9 @@ func newServer(a *app) *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
 		if file == "" {
 			return errNoConfig
+		}
+		if err := holdFile(hold).check(); err != nil {
+			return err
 		}
 		given := map[string]string{}
 		for _, k := range keys {
@@ -53,7 +61,11 @@ func newServer(a *app) *cobra.Command {
 			return s.rehearse(*level)
 		}
 		s.program = installedProgram{process.Program(), make(chan struct{}, 1)}
-		return s.run(cmd.Context())
+		err := s.run(cmd.Context())
+		if failed := holdFile(hold).leaveAfter(err); failed != nil {
+			a.out.say("--hold-file: %v", failed)
+		}
+		return err
 	}
 	return c
 }

@@ -65,6 +65,23 @@ func newUnitHost(t *testing.T, nodes string) *unitHost {
 
 func (h *unitHost) file(name string) string { return filepath.Join(h.dir, "nodes", "n1", name) }
 
+func (h *unitHost) read(path string) string {
+	h.Helper()
+	b, err := os.ReadFile(path)
+	h.ok(err)
+	return string(b)
+}
+
+// find returns what the first group of a pattern matches.
+func (h *unitHost) find(text, pattern string) string {
+	h.Helper()
+	m := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if m == nil {
+		h.Fatalf("nothing matches %s", pattern)
+	}
+	return m[1]
+}
+
 func (h *unitHost) edit(old, new string) {
 	b, err := os.ReadFile(h.config)
 	h.ok(err)
@@ -140,6 +157,15 @@ func (h *unitHost) stop() {
 	h.ends(0, false)
 }
 
+// reload runs the unit's command on a system that has nothing but a shell.
+func (h *unitHost) reload() {
+	h.Helper()
+	script := h.find(h.read(unitFile), `\nExecReload=/bin/sh -c '(.*)'\n`)
+	c := exec.Command("/bin/sh", "-c", strings.ReplaceAll(script, "$$", "$"))
+	c.Env = []string{"PATH=" + h.dir, "MAINPID=" + strconv.Itoa(h.server.Process.Pid)}
+	h.ok(c.Run())
+}
+
 func (h *unitHost) comesUp(environment ...string) {
 	h.Helper()
 	h.start(environment...)
@@ -201,8 +227,13 @@ func TestUnitAfterRefusals(t *testing.T) {
 	second.ends(exitConflict, true)
 	h.exits(exitConflict, "is using it", "debug", "pebble", "--config", h.config, "db", "check", "STORE")
 	h.exits(0, "because the node runs", "config", "check", h.config)
+	h.edit(`listen = "127.0.0.1:`, `listen = "127.0.0.2:`) // a node that is about to move still runs
+	h.edit(`listen = "127.0.0.1:`, `listen = "127.0.0.2:`)
+	h.exits(0, "because the node runs", "config", "check", h.config)
+	h.edit(`listen = "127.0.0.2:`, `listen = "127.0.0.1:`)
+	h.edit(`listen = "127.0.0.2:`, `listen = "127.0.0.1:`)
 	h.edit("connections = ", "connections = 1")
-	h.ok(h.server.Process.Signal(syscall.SIGHUP))
+	h.reload()
 	h.says(`restarted","settings":["limits.connections"]`)
 	h.edit("members = [", member)
 	h.exits(exitUsage, "was made for a cluster of [n1]", "config", "check", h.config)

@@ -30,7 +30,8 @@ spec:
   replicas: 3 # the members that sealmq init was given: a cluster cannot be scaled
   serviceName: sealmq
   podManagementPolicy: Parallel
-  minReadySeconds: 30
+  # A rolling update would take a pod down while another one is away. Delete the pods yourself: see INSTALL.md.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: sealmq}
   template:
@@ -54,8 +55,8 @@ spec:
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: sealmq}
       initContainers:
-        # Waits while the volume is empty or its data is damaged, so that an operator can get in. Nothing fills a volume
-        # by itself: a node that began anew after it has lost its data could vote twice.
+        # Waits while the node would not start or the file "hold" is on the volume, so that an operator can get in.
+        # Nothing fills a volume by itself: a node that began anew after it has lost its data could vote twice.
         - name: files
           image: &image sealmq
           imagePullPolicy: IfNotPresent
@@ -66,7 +67,11 @@ spec:
               trap 'exit 1' TERM
               until [ -d node ]; do echo "waiting for the files of this node"; sleep 5; done
               chmod -R go-rwx node # some volumes are opened to fsGroup at every mount
-              while sealmq config check node/config.toml; [ $? = 7 ]; do sleep 5; done
+              case " $HOLD " in *" $SEALMQ_NODE "*) echo "the variable HOLD names this pod" >>hold ;; esac
+              until [ ! -e hold ] && sealmq config check node/config.toml && [ ! -e hold ]; do
+                if [ -e hold ]; then echo "waiting until the file hold is removed"; cat hold; fi
+                sleep 5
+              done
           env: &env
             - name: SEALMQ_NODE
               valueFrom:
@@ -87,7 +92,10 @@ spec:
         - name: sealmq
           image: *image
           imagePullPolicy: IfNotPresent
+          args: [server, --config, node/config.toml, --hold-file, hold]
           env: *env
+          envFrom: # credentials that write backups. The node starts without them
+            - secretRef: {name: sealmq-node-store, optional: true}
           volumeMounts: *mounts
           resources: *resources
           securityContext: *confined
@@ -105,6 +113,7 @@ spec:
             exec:
               command: [curl, -fsSk, "https://127.0.0.1:7422/readyz?for=connections"]
             timeoutSeconds: 5
+      # Add no volume for a backup share: a pod does not start while one of its volumes cannot be mounted.
       volumes:
         - name: root-keys
           secret:

@@ -24,6 +24,7 @@ type Host struct {
 	// These are zero if the configuration cannot be read.
 	Node, Cluster, Zone string
 	Settings            []wire.NodeSetting
+	Paths               []string // of its data, keys and certificates
 	Stopped             bool
 	Late                []error // addresses to listen on that the host does not have
 }

@@ -36,6 +36,7 @@ func (d *diagnosis) thisHost() {
 	if h.Unit != nil {
 		unit = h.Unit.Name
 		d.unit(h.Unit)
+		d.shares(h)
 	}
 	if h.Refusal != nil {
 		d.add(wouldNotStart, h.Config, "%v", h.Refusal).

@@ -74,6 +74,7 @@ var (
 	authorityEndsSoon   = kind(Warning, "authority_ends_soon", "an authority ends soon")
 	unitGivesUp         = kind(Warning, "unit_gives_up", "the unit does not always start the node again")
 	unitStartsEarly     = kind(Warning, "unit_starts_early", "the unit does not wait for the network")
+	unitNeedsShare      = kind(Warning, "unit_needs_share", "the unit requires a path that the node can run without")
 	backupFailing       = kind(Warning, "backup_failing", "backups fail or are late")
 	scraperIsOperator   = kind(Warning, "scraper_is_operator", "whoever reads the metrics may change the cluster")
 	mailboxesInTrouble  = kind(Warning, "mailboxes_in_trouble", "mailboxes are in trouble")

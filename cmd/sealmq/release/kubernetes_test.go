@@ -62,17 +62,22 @@ func TestManifests(t *testing.T) {
 	holds(set.Spec.ServiceName == service.Name && service.Spec.PublishNotReadyAddresses &&
 		set.Spec.PodManagementPolicy == apps.ParallelPodManagement, "nodes find each other before one is ready")
 	holds(2*budget.Spec.MaxUnavailable.IntVal < *set.Spec.Replicas, "evictions leave a majority")
+	holds(set.Spec.UpdateStrategy.Type == apps.OnDeleteStatefulSetStrategyType, "a change deletes no pod")
 
 	pod := set.Spec.Template.Spec
 	user, group := *pod.SecurityContext.RunAsUser, *pod.SecurityContext.FSGroup
 	holds(user != 0 && strings.Contains(read("deploy/Containerfile"), fmt.Sprintf("\nUSER %d:%d\n", user, group)),
 		"image and pod have the same user, who is not root")
 	holds(*pod.Volumes[0].Secret.DefaultMode == 0o440, "a node accepts the mode of its root key")
+	holds(len(pod.Volumes) == 1, "no share can keep a pod from starting")
 	volumes := []string{pod.Volumes[0].Name, set.Spec.VolumeClaimTemplates[0].Name}
 	settings := strings.ToUpper(strings.ReplaceAll(read("CLI.md"), ".", "_"))
 	for _, c := range slices.Concat(pod.InitContainers, pod.Containers) {
 		for _, m := range c.VolumeMounts {
 			holds(slices.Contains(volumes, m.Name), "there is a volume "+m.Name)
+		}
+		for _, from := range c.EnvFrom {
+			holds(from.SecretRef.Optional != nil && *from.SecretRef.Optional, "a node starts without backups")
 		}
 		for _, v := range c.Env {
 			holds(strings.Contains(settings, "| `"+strings.TrimPrefix(v.Name, "SEALMQ_")+"` |"), v.Name+" is a setting")
