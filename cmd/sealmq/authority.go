@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,23 +46,23 @@ type succession struct {
 	offline bool
 }
 
-// directory returns where the authorities are.
-func (s *succession) directory() (string, error) {
-	if s.ca != "" {
-		return s.ca, nil
+// caDir returns the directory of the authorities: the one that a flag names, or else the one beside the context.
+func (a *app) caDir(named string) (string, error) {
+	if named != "" {
+		return named, nil
 	}
-	c, err := s.loadContext()
+	c, err := a.loadContext()
 	if err != nil {
 		return "", withHint(err, "or name the directory of the authorities with --ca DIR")
 	}
-	return filepath.Dir(c.CAFile()), nil
+	return local.CABeside(c.CAFile()), nil
 }
 
 func (s *succession) list() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List the authorities: what they do, and when they end", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			ca, err := s.directory()
+			ca, err := s.caDir(s.ca)
 			if err != nil {
 				return err
 			}
@@ -114,7 +113,7 @@ func (s *succession) step(use, short, risk string, do func(ca string) error) *co
 	return &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			ca, err := s.directory()
+			ca, err := s.caDir(s.ca)
 			if err != nil {
 				return err
 			}

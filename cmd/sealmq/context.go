@@ -84,6 +84,26 @@ func (a *app) identityDir() (string, error) {
 	return dir, nil
 }
 
+// checkTrustFile explains how to get the file that the context trusts, if that is missing.
+func (a *app) checkTrustFile() error {
+	c, err := a.loadContext()
+	if err != nil {
+		return err
+	}
+	if _, err := os.Stat(c.CAFile()); !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	hint := "it is public: copy ca/client.crt from the machine of the authorities to " + c.CAFile()
+	if filepath.Base(filepath.Dir(c.CAFile())) == "ca" {
+		hint = "to work without ca/, copy the public file ca/client.crt to client-ca.crt beside the context,\n" +
+			"and set ca = \"client-ca.crt\" in " + c.Path()
+	}
+	return &failure{
+		exit: exitUsage, code: "context", hint: hint,
+		message: "the context trusts " + c.CAFile() + ", which does not exist",
+	}
+}
+
 // connect opens the client that this invocation works with.
 func (a *app) connect(ctx context.Context) (*client.Client, error) {
 	path, err := a.contextFile()
@@ -91,6 +111,9 @@ func (a *app) connect(ctx context.Context) (*client.Client, error) {
 		return nil, err
 	}
 	if _, err := a.identityDir(); err != nil {
+		return nil, err
+	}
+	if err := a.checkTrustFile(); err != nil {
 		return nil, err
 	}
 	o := client.FromContext(path).As(a.as)

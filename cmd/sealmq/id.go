@@ -192,7 +192,7 @@ func (i *idCommand) authorityDir(ctx *client.Context) string {
 	if i.ca != "" || ctx == nil {
 		return i.ca
 	}
-	beside := filepath.Dir(ctx.CAFile())
+	beside := local.CABeside(ctx.CAFile())
 	if _, err := os.Stat(pki.KeyFile(beside, pki.Client)); err != nil {
 		return ""
 	}
@@ -291,12 +291,8 @@ for the new one. It can then run "sealmq mailbox reclaim".`,
 			if err != nil {
 				return err
 			}
-			if ca == "" {
-				ctx, err := i.loadContext()
-				if err != nil {
-					return withHint(err, "or name the directory of the authorities with --ca DIR")
-				}
-				ca = filepath.Dir(ctx.CAFile())
+			if ca, err = i.caDir(ca); err != nil {
+				return err
 			}
 			authority, err := pki.LoadAuthority(ca, pki.Client)
 			if err := noAuthority(ca, local.Service, err); err != nil {

@@ -17,11 +17,13 @@ import (
 
 const initHelp = `Creates all files of a new cluster in DIR:
 
-  ca/            the certificate authorities. Their keys can make any identity: keep
-                 them off the nodes
-  nodes/NAME/    configuration, root key, certificates and data directory of a node
-  id/admin/      the identity of an operator, who grants rights
-  context.toml   the context for commands, as admin
+  ca/              the certificate authorities. Their keys can make any identity: keep
+                   them off the nodes and off workstations
+  nodes/NAME/      configuration, root key, certificates and data directory of a node
+  id/admin/        the identity of an operator, who grants rights
+  context.toml     the context for commands, as admin
+  client-ca.crt    the public certificate that the context trusts
+  operator-ca.crt  the public certificate that Prometheus and curl trust
 
 With --nodes, all nodes run on this machine. With --member, given once for each node,
 each runs on its own host: copy nodes/NAME there, and start "sealmq server" with its
@@ -98,7 +100,10 @@ func addAdmin(c *local.Cluster) error {
 	if err := makeLocalIdentity(c.Dir, admin.name, admin.role); err != nil {
 		return err
 	}
-	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), admin.name, c)
+	if err := local.WriteTrustFiles(c.Dir); err != nil {
+		return err
+	}
+	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), admin.name, local.TrustFile("", pki.Client), c)
 }
 
 // fewGroups refuses a number of groups below one.

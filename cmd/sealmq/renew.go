@@ -68,12 +68,9 @@ func (r *renewCommand) run(ctx context.Context, args []string) error {
 	if r.newKeys && len(args) == 0 {
 		return usage("--new-keys needs to know whose: add a NAME")
 	}
-	if r.ca == "" {
-		c, err := r.loadContext()
-		if err != nil {
-			return withHint(err, "or name the directory of the authorities with --ca DIR")
-		}
-		r.ca = filepath.Dir(c.CAFile())
+	var err error
+	if r.ca, err = r.caDir(r.ca); err != nil {
+		return err
 	}
 	if _, err := os.Stat(pki.KeyFile(r.ca, pki.Client)); err != nil {
 		return noAuthority(r.ca, local.Service, err)

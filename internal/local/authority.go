@@ -14,6 +14,37 @@ import (
 // CADir returns the directory of a tree's authorities.
 func CADir(dir string) string { return filepath.Join(dir, "ca") }
 
+// TrustFile returns where a tree has the public certificate of an authority for its contexts and for other clients. The
+// file is outside of [CADir], which may be on another machine.
+func TrustFile(dir string, kind pki.Kind) string { return filepath.Join(dir, string(kind)+"-ca.crt") }
+
+// WriteTrustFiles writes the [TrustFile] of each authority that clients meet.
+func WriteTrustFiles(dir string) error {
+	for _, kind := range []pki.Kind{pki.Client, pki.Operator} {
+		trusted, err := os.ReadFile(pki.CertFile(CADir(dir), kind))
+		if err != nil {
+			return err
+		}
+		if err := durable.Replace(TrustFile(dir, kind), trusted); err != nil {
+			return err
+		}
+		if err := os.Chmod(TrustFile(dir, kind), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CABeside returns where the authorities would be on this machine, given the file that a context trusts. That is a
+// [TrustFile], or the certificate in [CADir] itself.
+func CABeside(trusted string) string {
+	dir := filepath.Dir(trusted)
+	if filepath.Clean(trusted) == TrustFile(dir, pki.Client) {
+		return CADir(dir)
+	}
+	return dir
+}
+
 // ContextFile returns the path of a tree's context.
 func ContextFile(dir string) string { return filepath.Join(dir, "context.toml") }
 

@@ -112,7 +112,7 @@ func succeed(ca string, step func(ca string, kind pki.Kind) error,
 	return nil
 }
 
-// spread copies the certificates of an authority to the nodes of its tree.
+// spread copies the certificates of an authority to the nodes and the contexts of its tree.
 func spread(ca string, kind pki.Kind) error {
 	trusted, err := os.ReadFile(pki.CertFile(ca, kind))
 	if err != nil {
@@ -120,6 +120,9 @@ func spread(ca string, kind pki.Kind) error {
 	}
 	tree := filepath.Dir(filepath.Clean(ca))
 	files, err := filepath.Glob(filepath.Join(tree, "nodes", "*", "tls", string(kind)+"-ca.crt"))
+	if _, missing := os.Stat(TrustFile(tree, kind)); missing == nil {
+		files = append(files, TrustFile(tree, kind))
+	}
 	for _, file := range files {
 		err = errors.Join(err, durable.Renew(file, trusted))
 	}
