@@ -61,6 +61,9 @@ func (b *Broker) describe() *wire.NodeInfo {
 			}
 		}
 	}
+	if omitted := b.node.Setup().Omitted; len(omitted) > 0 {
+		info.SetOmitted(omitted)
+	}
 	return info
 }
 

@@ -38,7 +38,8 @@ type Backups struct {
 	// Closed says that no operator has opened it since. Copies of its Members then have all of it.
 	Closed          bool
 	Copies, Members int
-	// ToDo lists what the restore could not carry over, until [Client.NoteDone] takes it off.
+	// ToDo names what the restore could not carry over: "backups", and settings such as "operator.listen". A name stays
+	// when that is set up again, until [Client.NoteDone] takes it off.
 	ToDo []string
 
 	asked, ended int64
@@ -146,7 +147,8 @@ func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 }
 
 // InitBackups has a node try a destination out, and makes it the one for backups. They are sealed for two or more
-// recipients, which are public keys of age. It may be called again to change either.
+// recipients, which are public keys of age. It may be called again to change either. Without recipients, it keeps
+// those in [Backups.Recipients], which a restored cluster has from the former one.
 func (c *Client) InitBackups(ctx context.Context, destination string, recipients []string) (*Backups, error) {
 	return c.aboutBackups(ctx, &wire.BackupInit{Destination: destination, Recipients: recipients})
 }

@@ -35,9 +35,12 @@ func (b *Backups) Closed() bool { return b.node.control.Backups().Closed }
 
 // Status returns how backups stand.
 func (b *Backups) Status() BackupStatus {
-	s := BackupStatus{Backups: b.node.control.Backups()}
-	if s.Destination != "" {
+	shown := *b.node.control.Backups()
+	s := BackupStatus{Backups: &shown}
+	if s.ToDo = b.toDo(&shown.Backups); s.Destination != "" {
 		s.Signer = backup.SignerOf(s.Secret)
+	} else { // a schedule that was restored is not in force yet
+		s.EveryMillis, s.RateBytes = 0, 0
 	}
 	if next := nextBackup(&s.Backups.Backups); next != 0 {
 		s.NextMillis = max(next, b.node.NowMillis())
@@ -67,7 +70,7 @@ func (b *Backups) Init(ctx context.Context, address string, recipients []string)
 		if err != nil {
 			return BackupRefusal(fmt.Sprintf("node %s cannot use the destination: %v", b.node.o.Node, err))
 		}
-		if notes = found.Notes; newest < row.Newest.Number { // addresses do not tell: one place has many
+		if notes = append(found.Notes, formerSchedule(row)...); newest < row.Newest.Number { // addresses do not tell: one place has many
 			notes = append(notes, "The newest backup is not here. If it lies in another place, that hears of no "+
 				"erasure any more and keeps its secrets: empty it once there is a verified backup here.")
 			row.Newest, row.Verified, row.VerifiedMillis = storage.Backup{Number: row.Newest.Number}, 0, 0
@@ -196,7 +199,7 @@ func (b *Backups) observe() {
 	gauge("verified_age_seconds", "Age of the newest backup that was verified; decades if there is none.",
 		func(s *machine.Backups) int64 { return (n.NowMillis() - s.VerifiedMillis) / 1000 })
 	gauge("every_seconds", "How often the schedule makes a backup; 0 without a schedule.",
-		func(s *machine.Backups) int64 { return s.EveryMillis / 1000 })
+		func(*machine.Backups) int64 { return b.Status().EveryMillis / 1000 })
 	gauge("number", "Number of the newest backup: the first half of the head.",
 		func(s *machine.Backups) int64 { return int64(s.Newest.Number) })
 	gauge("ledger_shipped", "Entries of the ledger at the destination: the second half of the head.",

@@ -136,7 +136,7 @@ func nextBackup(row *storage.Backups) (atMillis int64) {
 	switch {
 	case row.AskedMillis > row.StartedMillis:
 		return row.AskedMillis
-	case row.EveryMillis == 0:
+	case row.EveryMillis == 0 || row.Destination == "":
 		return 0
 	case row.Failure != "":
 		return row.StartedMillis + min(row.EveryMillis, backupRetry.Milliseconds())

@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -40,7 +42,7 @@ func (m *making) beginSetup(control storage.Reader) (*backup.Setup, error) {
 	}
 	return &backup.Setup{
 		Nodes: []backup.NodeSetup{m.node.Setup()}, Recipients: m.row.Recipients,
-		EveryMillis: m.row.EveryMillis, RateBytes: m.row.RateBytes,
+		EveryMillis: m.row.EveryMillis, RateBytes: m.row.RateBytes, Inherited: m.row.ToDo,
 	}, nil
 }
 
@@ -70,4 +72,40 @@ func (m *making) askSetups(ctx context.Context) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// plantSetup writes the row about backups, with what is left to set up. The row has no destination and no secret, so
+// its recipients and its schedule have no effect until an operator names a destination.
+func (r *restoring) plantSetup() error {
+	s := r.Backup.Summary.Setup
+	if s == nil {
+		return nil
+	}
+	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) {
+		b.PutBackups(&storage.Backups{
+			Version: 1, Recipients: s.Recipients, EveryMillis: s.EveryMillis, RateBytes: s.RateBytes,
+			ToDo: s.Unfinished(),
+		})
+	})
+}
+
+// toDo returns what a restore could not carry over. A restore of a backup without a setup writes no list, and still
+// leaves the backups to set up.
+func (b *Backups) toDo(row *storage.Backups) []string {
+	if b.node.Incarnation() > 1 && (row.Version == 0 || b.node.control.Level() < machine.LevelSetup) {
+		return []string{backup.UnfinishedBackups}
+	}
+	return row.ToDo
+}
+
+// formerSchedule returns a note if the row has a schedule from a restore, which its first destination puts in force.
+func formerSchedule(row *storage.Backups) []string {
+	if row.Destination != "" || row.EveryMillis == 0 && row.RateBytes == 0 {
+		return nil
+	}
+	if row.EveryMillis == 0 {
+		return []string{"The rate limit of the former cluster is in force again. That cluster had no schedule."}
+	}
+	every := time.Duration(row.EveryMillis) * time.Millisecond
+	return []string{fmt.Sprintf("The schedule of the former cluster is in force again: a backup every %v.", every)}
 }

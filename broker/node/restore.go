@@ -206,6 +206,9 @@ func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error
 			return nil, fmt.Errorf("the rows of group %d are %w: their digest differs", group, backup.ErrDamaged)
 		}
 	}
+	if err := r.plantSetup(); err != nil {
+		return nil, err
+	}
 	end, erased, err := r.restoreControl()
 	if err != nil {
 		return nil, err

@@ -109,6 +109,9 @@ func (c *conn) auditBackups(ctx context.Context, m wire.Message) (notes []string
 	}
 	switch m := m.(type) {
 	case *wire.BackupInit:
+		if len(m.Recipients) == 0 {
+			m.Recipients = c.server.o.Backups.Status().Recipients
+		}
 		var recipients []string
 		for _, r := range m.Recipients {
 			recipients = append(recipients, backup.FingerprintOf(r).String())
@@ -222,10 +225,8 @@ func (c *conn) addBackupOptions(reply *wire.BackupStatusReply, s *node.BackupSta
 	if s.KitMillis != 0 {
 		reply.SetKit(wire.BackupKit{MadeMillis: s.KitMillis, Digest: s.KitDigest})
 	}
-	if len(s.ToDo) > 0 && c.isOperator() {
+	if len(s.ToDo) > 0 {
 		reply.SetToDo(s.ToDo)
-	} else if len(s.ToDo) > 0 {
-		reply.SetToDo([]string{operatorsSee})
 	}
 }
 

@@ -33,7 +33,7 @@ func newBackup(a *app) *cobra.Command {
 		a.backupRequest("cancel", "End the backup that is being made", (*client.Client).CancelBackup),
 		a.backupRequest("status", "Show how backups stand", (*client.Client).Backups),
 		newBackupList(a), newBackupShow(a), newBackupVerify(a), newBackupDrill(a), newBackupRestore(a),
-		newBackupOpen(a), newBackupPrune(a))
+		newBackupOpen(a), newBackupDismiss(a), newBackupPrune(a))
 	c.Long = backupHelp
 	return c
 }
@@ -68,21 +68,34 @@ Amazon's HOST is s3.REGION.amazonaws.com. Nodes take credentials from their own
 environment or ~/.aws/credentials.
 
 A RECIPIENT is a public key of age, or a file with such keys. After a change of
-recipients the next backup ships everything again.`
+recipients the next backup ships everything again. Without --recipient they stay as they
+are. A restored cluster has the former ones, and this command brings the former
+schedule back.`
 
 func newBackupInit(a *app) *cobra.Command {
 	var to string
 	var recipients []string
+	var scheduled bool
 	c := a.backupRequest("init --to DESTINATION --recipient A --recipient B", "Set backups up",
 		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
-			return c.InitBackups(ctx, to, recipients)
+			if len(recipients) == 0 {
+				if b, err := c.Backups(ctx); err != nil {
+					return nil, err
+				} else if len(b.Recipients) == 0 {
+					return nil, withHint(usage("missing --recipient: backups need two or more"),
+						"each operator makes a key with: sealmq backup key new FILE, and hands over FILE.pub")
+				}
+			}
+			b, err := c.InitBackups(ctx, to, recipients)
+			scheduled = err == nil && b.Schedule.Every > 0
+			return b, err
 		})
 	c.Long = backupInitHelp
 	c.PreRunE = func(*cobra.Command, []string) (err error) {
 		if to == "" {
 			return usage("missing --to DESTINATION: a directory, or s3://BUCKET/PREFIX")
 		}
-		if to, err = destinationAddress(to); err == nil {
+		if to, err = destinationAddress(to); err == nil && len(recipients) > 0 {
 			recipients, err = readRecipients(recipients)
 		}
 		return err
@@ -90,8 +103,10 @@ func newBackupInit(a *app) *cobra.Command {
 	c.PostRun = func(*cobra.Command, []string) {
 		a.out.say("\nA restore needs these, and no backup has them. Keep them off the site:\n" +
 			"  the destination and the signer above, an operator's key,\n" +
-			"  the directory ca/ with the authorities, and each service's identity\n" +
-			"next:  sealmq backup schedule --every 5m")
+			"  the directory ca/ with the authorities, and each service's identity")
+		if !scheduled {
+			a.out.say("next:  sealmq backup schedule --every 5m")
+		}
 	}
 	c.Flags().StringVar(&to, "to", "", "`DESTINATION` of the backups")
 	c.Flags().StringArrayVar(&recipients, "recipient", nil, "`RECIPIENT` that can open them; give two or more")
@@ -223,7 +238,11 @@ func newBackupOpen(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.out.document(backupOpenDoc{"BackupOpen", !b.Closed, rights, b.Signer != ""})
+				left, err := leftToSetUp(ctx, c, b)
+				if err != nil {
+					return err
+				}
+				return a.out.document(backupOpenDoc{"BackupOpen", !b.Closed, rights, left, b.Signer != ""})
 			})
 		},
 	}

@@ -188,13 +188,17 @@ type backupOpenDoc struct {
 	Kind string `json:"kind"`
 	Open bool   `json:"open"`
 	rightsDoc
-	backups bool // are set up
+	Unfinished []unfinishedDoc `json:"unfinished"` // what is left to set up
+	backups    bool            // are set up
 }
 
 func (d backupOpenDoc) render(p *page) {
 	switch d.rightsDoc.render(p); {
 	case !d.Open:
 		p.line("the cluster is closed. If these rights are as they should be: sealmq backup open --yes")
+	case len(d.Unfinished) > 0:
+		p.line("the cluster is open. This is left to set up; sealmq doctor warns until it is done:")
+		renderUnfinished(p, d.Unfinished)
 	case d.backups:
 		p.line("the cluster is open")
 	default:

@@ -17,7 +17,7 @@ const (
 	maxRecipientBytes = 4096
 
 	// MaxUnfinished is how many things a restored cluster can have left to set up.
-	MaxUnfinished = 32
+	MaxUnfinished = 16
 	// UnfinishedBackups is the name under which a restored cluster lists its backups as something to set up. All other
 	// names in that list are those of settings.
 	UnfinishedBackups = "backups"

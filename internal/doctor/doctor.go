@@ -75,6 +75,7 @@ func Diagnose(f *Facts) []Finding {
 		d.resources()
 		d.nodeCertificates()
 		d.backups()
+		d.restored()
 		d.access()
 	}
 	d.mailboxes()

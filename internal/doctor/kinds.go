@@ -76,6 +76,7 @@ var (
 	unitStartsEarly     = kind(Warning, "unit_starts_early", "the unit does not wait for the network")
 	unitNeedsShare      = kind(Warning, "unit_needs_share", "the unit requires a path that the node can run without")
 	backupFailing       = kind(Warning, "backup_failing", "backups fail or are late")
+	restoreUnfinished   = kind(Warning, "restore_unfinished", "something was not set up again after a restore")
 	scraperIsOperator   = kind(Warning, "scraper_is_operator", "whoever reads the metrics may change the cluster")
 	mailboxesInTrouble  = kind(Warning, "mailboxes_in_trouble", "mailboxes are in trouble")
 

@@ -1,10 +1,50 @@
 package doctor
 
-import "github.com/sealmq/sealmq/internal/human"
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/human"
+)
+
+// unfinishedBackups is the one name in [client.Backups.ToDo] that is not that of a setting.
+const unfinishedBackups = "backups"
+
+func (d *diagnosis) restored() {
+	if b := d.Status.Backups; b != nil {
+		d.findings = append(d.findings, Unfinished(b, d.Status.Nodes)...)
+	}
+}
+
+// Unfinished returns a finding for each thing that a restore could not carry over, and that is not set up again.
+func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
+	var all findings
+	for _, name := range b.ToDo {
+		why, next := SetUpAgain(name)
+		var lacking []string
+		for _, n := range nodes {
+			if n.Info != nil && !slices.Contains(n.Info.Omitted(), name) {
+				lacking = append(lacking, n.Node)
+			}
+		}
+		switch {
+		case name != unfinishedBackups && lacking != nil:
+			why += "; not done on " + list(lacking)
+		case name != unfinishedBackups, b.Signer != "" && b.Schedule.Every > 0:
+			continue
+		case b.Signer != "":
+			why, next = "the restored cluster has no schedule for backups", "sealmq backup schedule --every 5m"
+		case len(b.Recipients) == 0:
+			next += WithRecipients
+		}
+		all.add(restoreUnfinished, name, "%s. To do without: sealmq backup dismiss %s", why, name).next("%s", next)
+	}
+	return all
+}
 
 // setUpAgain has what a restore cannot carry over: what the former cluster had, and how to set it up again.
 var setUpAgain = map[string]struct{ was, next string }{
-	"backups": {"the restored cluster has no destination for backups", "sealmq backup init --to DESTINATION"},
+	unfinishedBackups: {"the restored cluster has no destination for backups", "sealmq backup init --to DESTINATION"},
 	"root_key": {"a passphrase or a key service protected the root keys; the new ones are plain files",
 		"on each node set root_key, and old_root_key to the file; then: sealmq key rotate --root"},
 	"operator.listen":  {"the nodes served metrics and health checks", ""},
