@@ -11,22 +11,44 @@
 #     VAULT_TRANSIT_KEY     the name of the key
 #     VAULT_TRANSIT_MOUNT   optional: where the engine is mounted, "transit" unless set
 #     VAULT_CACERT          optional: the authority of Vault's certificate
+#
+# A node calls Vault only when it starts or rotates its root key, so its token can expire unnoticed. Give it a periodic
+# token, and run this daily with the same variables. It fails if the key does not work, or the token has less than two
+# days left afterwards:
+#
+#     vault-transit.sh renew
 set -eu
 : "${VAULT_ADDR:?}" "${VAULT_TOKEN_FILE:?}" "${VAULT_TRANSIT_KEY:?}"
 
-case ${1-} in
-wrap) verb=encrypt give=plaintext take=ciphertext ;;
-unwrap) verb=decrypt give=ciphertext take=plaintext ;;
-*) echo "usage: $0 wrap|unwrap" >&2; exit 2 ;;
-esac
-
+# ask PATH FIELD posts stdin, and prints a field of the answer.
 # Neither the token nor the key is ever an argument: every user of the host can read those.
-token=$(tr -d '\r\n' <"$VAULT_TOKEN_FILE")
-answer=$(
-	jq -R "{$give: .}" | curl -q --silent --show-error --max-time 15 ${VAULT_CACERT:+--cacert "$VAULT_CACERT"} \
-		--header @/dev/fd/3 --header 'Content-Type: application/json' --data-binary @- \
-		"${VAULT_ADDR%/}/v1/${VAULT_TRANSIT_MOUNT:-transit}/$verb/$VAULT_TRANSIT_KEY" 3<<EOF
+ask() {
+	token=$(tr -d '\r\n' <"$VAULT_TOKEN_FILE")
+	answer=$(
+		curl -q --silent --show-error --max-time 15 ${VAULT_CACERT:+--cacert "$VAULT_CACERT"} \
+			--header @/dev/fd/3 --header 'Content-Type: application/json' --data-binary @- \
+			"${VAULT_ADDR%/}/v1/$1" 3<<EOF
 X-Vault-Token: $token
 EOF
-)
-printf '%s' "$answer" | jq -er ".data.$take // error(\"Vault says \" + (.errors | tojson))"
+	)
+	printf '%s' "$answer" | jq -ner "input | $2 // error(\"Vault says \" + (.errors | tojson))"
+}
+
+wrap() { jq -R '{plaintext: .}' | ask "${VAULT_TRANSIT_MOUNT:-transit}/encrypt/$VAULT_TRANSIT_KEY" .data.ciphertext; }
+unwrap() { jq -R '{ciphertext: .}' | ask "${VAULT_TRANSIT_MOUNT:-transit}/decrypt/$VAULT_TRANSIT_KEY" .data.plaintext; }
+
+renew() {
+	seconds=$(echo '{}' | ask auth/token/renew-self .auth.lease_duration)
+	if ! [ "$seconds" -ge 172800 ]; then
+		echo "the token expires in $seconds seconds even so: replace it with one whose period is some weeks" >&2
+		exit 1
+	fi
+	wrapped=$(echo dGVzdA== | wrap)
+	printf '%s\n' "$wrapped" | unwrap >/dev/null
+	echo "the token works, and expires in $((seconds / 86400)) days"
+}
+
+case ${1-} in
+wrap | unwrap | renew) "$1" ;;
+*) echo "usage: $0 wrap|unwrap|renew" >&2; exit 2 ;;
+esac

@@ -22,7 +22,7 @@ type pod struct {
 
 func newPod(t *testing.T) *pod {
 	p := &pod{unitHost: newUnitHost(t, "2"), volume: t.TempDir()}
-	p.manifest = p.read("../../docs/deploy/kubernetes.yaml")
+	p.manifest = p.read(deployDir + "kubernetes.yaml")
 	bin := t.TempDir()
 	for name, script := range map[string]string{
 		"sleep":   "echo asleep; read -r _", // until the test goes on

@@ -25,7 +25,10 @@ import (
 	"github.com/sealmq/sealmq/internal/process"
 )
 
-const unitFile = "../../docs/deploy/sealmq.service"
+const (
+	deployDir = "../../docs/deploy/"
+	unitFile  = deployDir + "sealmq.service"
+)
 
 // With this variable, the program that the tests run panics when its stdin ends.
 const panicVariable = "TEST_PANIC"
@@ -177,19 +180,34 @@ func TestUnitFile(t *testing.T) {
 		t.Skip(err)
 	}
 	h := &unitHost{T: t, dir: t.TempDir()}
-	unit, err := os.ReadFile(unitFile)
-	h.ok(err)
 	program, err := exec.LookPath("sealmq")
 	h.ok(err)
-	path := filepath.Join(h.dir, "sealmq.service")
-	h.ok(os.WriteFile(path, bytes.ReplaceAll(unit, []byte("/usr/bin/sealmq"), []byte(program)), 0o644))
-	out, err := exec.Command("systemd-analyze", "verify", "--man=no", path).CombinedOutput()
-	if err != nil || bytes.Contains(out, []byte("sealmq.service")) {
-		t.Errorf("verify: %v\n%s", err, out)
+	verify := []string{"verify", "--man=no"}
+	for _, name := range []string{
+		"sealmq.service", "sealmq-verify.service", "sealmq-prune.service", "sealmq-renew.service",
+		"sealmq-verify.timer", "sealmq-prune.timer", "sealmq-renew.timer",
+	} {
+		unit, path := h.read(deployDir+name), filepath.Join(h.dir, name)
+		h.ok(os.WriteFile(path, []byte(strings.ReplaceAll(unit, "/usr/bin/sealmq", program)), 0o644))
+		verify = append(verify, path)
+		user, isService := strings.CutSuffix(name, ".service")
+		if !isService {
+			continue
+		}
+		if h.find(unit, `\nUser=(.*)`) != user || !strings.Contains(h.read(deployDir+"sealmq.sysusers"), "u "+user+" ") {
+			t.Errorf("%s has no user of its own", name)
+		}
+		most := "--threshold=10"
+		if !strings.Contains(unit, "\nIPAddressDeny=any") { // a store may have any address
+			most = "--threshold=12"
+		}
+		if out, err := exec.Command("systemd-analyze", "security", "--offline=true", most, path).Output(); err != nil {
+			t.Errorf("%s is exposed: %v\n%s", name, err, out)
+		}
 	}
-	out, err = exec.Command("systemd-analyze", "security", "--offline=true", "--threshold=10", path).CombinedOutput()
-	if err != nil {
-		t.Errorf("the exposure is above 1.0: %v\n%s", err, out)
+	out, err := exec.Command("systemd-analyze", verify...).CombinedOutput()
+	if err != nil || bytes.Contains(out, []byte("sealmq")) {
+		t.Errorf("verify: %v\n%s", err, out)
 	}
 }
 

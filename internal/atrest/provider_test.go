@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -146,8 +147,11 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 	}
 }
 
-// fakeTransit answers encrypt and decrypt as Vault's transit engine is documented to. It is not Vault.
-type fakeTransit struct{ plaintexts sync.Map }
+// fakeTransit answers encrypt, decrypt and the renewal of a token as Vault is documented to. It is not Vault.
+type fakeTransit struct {
+	plaintexts sync.Map
+	lease      atomic.Int64 // the seconds that a renewal gives
+}
 
 func (f *fakeTransit) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer := func(status int, format string, args ...any) {
@@ -161,6 +165,8 @@ func (f *fakeTransit) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch route := r.Method + " " + r.URL.Path; {
 	case r.Header.Get("X-Vault-Token") != "good":
 		answer(http.StatusForbidden, `{"errors":["permission denied"]}`)
+	case route == "POST /v1/auth/token/renew-self" && err == nil:
+		answer(http.StatusOK, `{"auth":{"client_token":"good","lease_duration":%d}}`, f.lease.Load())
 	case route == "POST /v1/transit/encrypt/n1" && err == nil && notBase64 == nil:
 		ciphertext := "vault:v1:" + rand.Text()
 		f.plaintexts.Store(ciphertext, in["plaintext"])
@@ -182,7 +188,8 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	vault := httptest.NewTLSServer(&fakeTransit{})
+	fake := new(fakeTransit)
+	vault := httptest.NewTLSServer(fake)
 	defer vault.Close()
 	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw})
 	for name, value := range map[string]string{
@@ -196,7 +203,20 @@ func TestVaultExampleAgainstAFake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	renews := func(days int64, works bool, says string, variables ...string) {
+		t.Helper()
+		fake.lease.Store(days * 86400)
+		c := exec.Command("sh", "../../docs/vault-transit.sh", "renew")
+		c.Env = append(os.Environ(), variables...)
+		if out, err := c.CombinedOutput(); (err == nil) != works || !strings.Contains(string(out), says) {
+			t.Errorf("renew: %v, without %q:\n%s", err, says, out)
+		}
+	}
+	renews(30, true, "expires in 30 days")
+	renews(1, false, "expires in 86400 seconds") // its maximum TTL is near
+	renews(30, false, "invalid request", "VAULT_TRANSIT_KEY=deleted")
 	t.Setenv("VAULT_TOKEN_FILE", fileWith(t, "expired", 0o600))
+	renews(30, false, "denied")
 	if _, err := OpenRings(file, root); !errors.Is(err, ErrProvider) || !strings.Contains(err.Error(), "denied") {
 		t.Errorf("with a token that has expired: %v", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	apps "k8s.io/api/apps/v1"
+	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
 	"sigs.k8s.io/json"
@@ -26,18 +27,25 @@ func decodeStrictly(document string, into any) error {
 	return errors.Join(append(strict, err)...)
 }
 
-func TestManifests(t *testing.T) {
-	read := func(name string) string {
+func documentReader(t *testing.T) func(name string) string {
+	return func(name string) string {
 		b, err := os.ReadFile(repository + "/docs/" + name)
 		must(t, err)
 		return string(b)
 	}
-	holds := func(ok bool, what string) {
+}
+
+func asserter(t *testing.T) func(ok bool, what string) {
+	return func(ok bool, what string) {
 		t.Helper()
 		if !ok {
 			t.Error("not true:", what)
 		}
 	}
+}
+
+func TestManifests(t *testing.T) {
+	read, holds := documentReader(t), asserter(t)
 	var (
 		service core.Service
 		budget  policy.PodDisruptionBudget
@@ -81,6 +89,30 @@ func TestManifests(t *testing.T) {
 		}
 		for _, v := range c.Env {
 			holds(strings.Contains(settings, "| `"+strings.TrimPrefix(v.Name, "SEALMQ_")+"` |"), v.Name+" is a setting")
+		}
+	}
+}
+
+func TestCronJobs(t *testing.T) {
+	read, holds := documentReader(t), asserter(t)
+	nodes, documents := read("deploy/kubernetes.yaml"), strings.Split(read("deploy/kubernetes-jobs.yaml"), "\n---\n")
+	holds(len(documents) == 2, "there are two jobs")
+	for i, document := range documents {
+		var job batch.CronJob
+		must(t, decodeStrictly(document, &job))
+		holds(job.GroupVersionKind() == batch.SchemeGroupVersion.WithKind("CronJob"), "the kind is right")
+		holds(job.Spec.ConcurrencyPolicy == batch.ForbidConcurrent &&
+			job.Spec.JobTemplate.Spec.ActiveDeadlineSeconds != nil, "runs neither overlap nor hang")
+		pod := job.Spec.JobTemplate.Spec.Template
+		holds(pod.Labels["app.kubernetes.io/name"] != "sealmq", "the service and the budget take no job for a node")
+		secrets := []string{pod.Spec.Containers[0].EnvFrom[0].SecretRef.Name}
+		for _, v := range pod.Spec.Volumes {
+			secrets = append(secrets, v.Secret.SecretName)
+			holds(*v.Secret.DefaultMode == 0o440 && pod.Spec.SecurityContext.FSGroup != nil, "the key is accepted")
+		}
+		for _, name := range secrets {
+			holds(!strings.Contains(nodes+documents[1-i], name), "no other pod has "+name)
+			holds(strings.Contains(read("INSTALL.md"), "create secret generic "+name+" "), "INSTALL.md makes "+name)
 		}
 	}
 }

@@ -14,7 +14,8 @@ depends: [systemd]
 recommends: [ca-certificates]
 contents:
   - {src: sealmq, dst: /usr/bin/sealmq}
-  - {src: docs/deploy/sealmq.service, dst: /usr/lib/systemd/system/sealmq.service}
+  - {src: docs/deploy/*.service, dst: /usr/lib/systemd/system/}
+  - {src: docs/deploy/*.timer, dst: /usr/lib/systemd/system/}
   - {src: docs/deploy/sealmq.sysusers, dst: /usr/lib/sysusers.d/sealmq.conf}
   - {src: docs/deploy/sealmq.tmpfiles, dst: /usr/lib/tmpfiles.d/sealmq.conf}
   - {src: man1/*, dst: /usr/share/man/man1/}

@@ -1,11 +1,12 @@
 #!/bin/sh
-# Stops the node, unless this is an upgrade. Keys, data and the user are never removed.
+# Stops the node and the timers, unless this is an upgrade. Keys, data and the users are never removed.
 set -e
+units="sealmq.service sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer"
 case "$1" in
 remove | 0) # dpkg, rpm
 	if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
-		systemctl stop sealmq || true
+		systemctl stop $units || true
 	fi
-	systemctl ${DPKG_ROOT:+"--root=$DPKG_ROOT"} disable sealmq || true
+	systemctl ${DPKG_ROOT:+"--root=$DPKG_ROOT"} disable $units || true
 	;;
 esac

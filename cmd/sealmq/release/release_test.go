@@ -113,10 +113,18 @@ func TestDeb(t *testing.T) {
 		[ -s usr/share/doc/sealmq/deploy/kubernetes.yaml ]
 		enabled=etc/systemd/system/multi-user.target.wants/sealmq.service
 		[ ! -L $enabled ]
+		[ "$(stat -c %g:%a etc/sealmq-verify)" = "$(grep ^sealmq-verify: etc/group | cut -d: -f3):750" ]
+		timers=etc/systemd/system/timers.target.wants
+		[ ! -e $timers ]
+		for job in verify prune renew; do
+			[ -s usr/lib/systemd/system/sealmq-$job.service ]
+			systemctl --root="$PWD" enable sealmq-$job.timer
+		done
 		systemctl --root="$PWD" enable sealmq
 		here -i "$1"
 		[ -L $enabled ]
 		here --purge sealmq
+		[ -z "$(ls $timers)" ]
 		[ ! -L $enabled ]
 		[ ! -e usr/bin/sealmq ]
 		[ -s etc/sealmq/root.key ]`, built(t, ".deb"))
@@ -129,5 +137,5 @@ func TestRPM(t *testing.T) {
 		rpm --root="$PWD" -i --nodeps --noscripts "$1"
 		rpm --root="$PWD" -q --scripts sealmq | grep systemd-sysusers
 		usr/bin/sealmq version
-		systemctl --root="$PWD" enable sealmq`, built(t, ".rpm"))
+		systemctl --root="$PWD" enable sealmq sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer`, built(t, ".rpm"))
 }

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestRoutineJobs sets the jobs up as INSTALL.md says, and runs the commands of their units and CronJobs.
+func TestRoutineJobs(t *testing.T) {
+	h := newUnitHost(t, "1")
+	h.comesUp()
+	root := filepath.Dir(h.dir)
+	shell := func(script string) string {
+		t.Helper()
+		c := exec.Command("sh", "-ec", script)
+		c.Dir = root
+		out, err := c.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", script, err, out)
+		}
+		return string(out)
+	}
+	const admin = "sealmq --context cluster/context.toml --timeout 60s "
+	destination := filepath.Join(root, "back ups")
+	shell("ln -s c cluster; sealmq backup key new a.key; sealmq backup key new b.key")
+	signer := h.find(shell(admin+"backup init --to 'back ups' --recipient a.key.pub --recipient b.key.pub -o json"),
+		`"signer":"(\w+)"`)
+	shell("for i in 1 2 3; do " + admin + "backup create; done")
+	shell(h.find(h.read("../../docs/INSTALL.md"), "(?s)### Verify\n.*?```sh\n(.*?)```"))
+
+	variables := map[string]string{"DESTINATION": destination, "SIGNER": signer}
+	places := strings.NewReplacer("/etc/sealmq-verify", root+"/verify", "/var/lib/sealmq-renew", root)
+	// arguments expands ${NAME} and $(NAME) to one argument, and $OPTIONS to its words.
+	arguments := func(words []string, options ...string) (all []string) {
+		for _, word := range words {
+			if name := strings.Trim(word, "${}()"); word == "$OPTIONS" {
+				all = append(all, options...)
+			} else if word == "${"+name+"}" || word == "$("+name+")" {
+				all = append(all, variables[name])
+			} else {
+				all = append(all, places.Replace(word))
+			}
+		}
+		return all
+	}
+	unit := func(job string, options ...string) []string {
+		line := h.find(h.read(deployDir+"sealmq-"+job+".service"), `\nExecStart=/usr/bin/sealmq (.*)`)
+		return arguments(strings.Fields(line), options...)
+	}
+	cronJob := func(job string) []string {
+		line := h.find(h.read(deployDir+"kubernetes-jobs.yaml"), `- name: `+job+`\n(?s:.*?)args: \[(.*)\]`)
+		return arguments(strings.Split(line, ", "))
+	}
+
+	h.exits(0, "is whole", unit("verify")...)
+	if status := shell(admin + "backup status"); !regexp.MustCompile(`newest verified +3,`).MatchString(status) {
+		t.Errorf("the cluster does not know the result:\n%s", status)
+	}
+	h.exits(0, "is whole", cronJob("verify")...)
+	h.exits(0, "deleted 0 backup", cronJob("prune")...)
+	h.exits(0, "deleted 1 backup", unit("prune", "--keep", "1ms")...)
+	h.exits(0, "node/n1", unit("renew")...)
+
+	// A job that cannot do its work fails.
+	h.ok(os.Rename(destination, destination+" away"))
+	h.exits(exitUnreachable, "", unit("verify")...)
+	h.exits(exitUnreachable, "", unit("prune")...)
+	h.stop()
+	h.exits(exitUnreachable, "", unit("renew", "--timeout", "1ms")...)
+}
