@@ -29,7 +29,7 @@ the cluster where that is, unless they are given --from and --signer.`
 func newBackup(a *app) *cobra.Command {
 	c := group("backup", "Make, verify and restore off-site backups",
 		group("key", "Make an operator's key for backups", newBackupKeyNew(a)),
-		newBackupInit(a), newBackupCreate(a), newBackupSchedule(a),
+		newBackupInit(a), newBackupCreate(a), newBackupSchedule(a), newBackupKit(a),
 		a.backupRequest("cancel", "End the backup that is being made", (*client.Client).CancelBackup),
 		a.backupRequest("status", "Show how backups stand", (*client.Client).Backups),
 		newBackupList(a), newBackupShow(a), newBackupVerify(a), newBackupDrill(a), newBackupRestore(a),

@@ -20,7 +20,12 @@ import (
 
 // offsite is the destination that a command reads, with what it is checked against.
 type offsite struct {
-	from, signer, head string // flags
+	from, signer, head      string // flags
+	kitFile, passphraseFile string
+
+	kit        *backup.Kit // nil without --kit
+	storeCA    []byte      // from the kit
+	lowerBound bool        // the head is no more than the kit's, which may be far behind
 
 	asked  bool // the cluster has named the signer
 	expect backup.Head
@@ -37,15 +42,22 @@ func (a *app) readsBackups(c *cobra.Command, needsHead bool, run func(context.Co
 	if needsHead {
 		c.Flags().StringVar(&o.head, "expect", "", "`HEAD` that the destination must have reached, such as 17.4")
 	}
+	c.Flags().StringVar(&o.kitFile, "kit", "", "`FILE` of \"backup kit\", which names destination, signer and head")
+	c.Flags().StringVar(&o.passphraseFile, "passphrase-file", "", kitPassphraseFlag)
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if len(args) > 0 {
 			if o.number, err = strconv.ParseUint(args[0], 10, 64); err != nil || o.number == 0 {
 				return usage("%q is not the number of a backup: sealmq backup ls lists them", args[0])
 			}
 		}
+		if err := o.takeKit(a, cmd); err != nil {
+			return err
+		}
 		ctx, stop := untilSignal(cmd.Context())
 		defer stop()
 		switch {
+		case o.kit != nil:
+			err = o.askAboutKit(ctx, a, cmd)
 		case o.signer == "":
 			err = o.askCluster(ctx, a)
 		case o.from == "":
@@ -60,6 +72,9 @@ func (a *app) readsBackups(c *cobra.Command, needsHead bool, run func(context.Co
 		if err != nil && ctx.Err() != nil {
 			return context.Canceled
 		}
+		if err == nil && needsHead && o.lowerBound {
+			a.out.say("%s. To rule that out, give a recent head with --expect", o.rollback())
+		}
 		return backupFailure(err)
 	}
 	return c
@@ -71,7 +86,7 @@ func (o *offsite) askCluster(ctx context.Context, a *app) error {
 		b, err = c.Backups(ctx)
 		return err
 	})
-	const hint = "without the cluster, name the backups with --from DESTINATION --signer KEY"
+	const hint = "without the cluster, name the backups with --kit FILE, or --from DESTINATION --signer KEY"
 	switch {
 	case err != nil:
 		return advise(err, "act as an operator; "+hint)
@@ -103,13 +118,16 @@ func (o *offsite) with(ctx context.Context, run func(context.Context, *offsite) 
 	if o.from, err = destinationAddress(o.from); err != nil {
 		return err
 	}
-	if o.store, err = destination.Open(o.from); errors.Is(err, destination.ErrAddress) {
+	if o.store, err = destination.OpenTrusting(o.from, o.storeCA); errors.Is(err, destination.ErrAddress) {
 		return usage("--from: %v", err)
 	} else if err != nil {
 		return &backup.Fault{Name: "the destination", State: backup.ErrUnread, Cause: err}
 	}
 	defer o.store.Close()
-	if o.series, err = backup.Find(ctx, o.store, signer); err != nil {
+	if o.series, err = backup.Find(ctx, o.store, signer); o.kit != nil {
+		err = o.checkKitFits(err)
+	}
+	if err != nil {
 		return err
 	}
 	return run(ctx, o)
@@ -118,8 +136,15 @@ func (o *offsite) with(ctx context.Context, run func(context.Context, *offsite) 
 const damageHint = "if the cluster runs, make a whole backup with: sealmq backup create --full\n" +
 	"if not, try an older one: sealmq backup ls lists their numbers"
 
+const kitHint = "use another copy of the kit. If the cluster runs, make a new one with: sealmq backup kit"
+
 // backupFailures are the exit codes and the advice for what can be wrong with backups. The first that fits counts.
 var backupFailures = []failure{
+	{err: backup.ErrKitPassphrase, exit: exitLocked, code: "passphrase",
+		hint: "give the passphrase that the kit was made with. If this is it, the start of the file is damaged"},
+	{err: backup.ErrNoKit, exit: exitIntegrity, code: "kit_damaged", hint: kitHint},
+	{err: backup.ErrKitDamaged, exit: exitIntegrity, code: "kit_damaged", hint: kitHint},
+	{err: backup.ErrKitVersion, exit: exitIntegrity, code: "kit_version", hint: "use the version that made it"},
 	{err: backup.ErrLedger, exit: exitIntegrity, code: "ledger", hint: "erased mailboxes, blocked services or " +
 		"removed grants might come back. To restore all the same, add --despite-ledger"},
 	{err: backup.ErrDamaged, exit: exitIntegrity, code: "damaged", hint: damageHint},

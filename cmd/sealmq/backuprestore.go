@@ -26,13 +26,16 @@ type restorer struct {
 	keys, ignored []string
 	ca, scratch   string
 	despiteLedger bool
-	began         time.Time
+	newCA         bool
+
+	opening []*backup.Key // those of keys
+	began   time.Time
 }
 
 func newRestorer(a *app, c *cobra.Command) *restorer {
 	r := &restorer{app: a}
 	c.Flags().StringArrayVar(&r.keys, "key", nil, "`FILE` with an operator's key for backups, or - for stdin")
-	c.Flags().StringVar(&r.ca, "ca", "", "`DIR` with the cluster's authorities and their keys")
+	c.Flags().StringVar(&r.ca, "ca", "", "`DIR` with the cluster's authorities and their keys (else the kit's)")
 	c.Flags().StringVar(&r.scratch, "scratch", "", "`DIR` for what is deleted again (else the system's temporary one)")
 	c.Flags().BoolVar(&r.despiteLedger, "despite-ledger", false,
 		"go on if entries of the ledger are missing or damaged")
@@ -42,15 +45,14 @@ func newRestorer(a *app, c *cobra.Command) *restorer {
 
 func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration, err error) {
 	r.began = time.Now()
-	keys, err := r.readBackupKeys(r.keys)
-	if err != nil {
+	if r.opening, err = r.readBackupKeys(r.keys); err != nil {
 		return from, err
 	}
 	l, err := o.series.Backup(ctx, o.number, o.expect)
 	if err != nil {
 		return from, err
 	}
-	if from.Backup, err = o.series.Open(ctx, l, keys); err != nil {
+	if from.Backup, err = o.series.Open(ctx, l, r.opening); err != nil {
 		return from, err
 	}
 	ignored := make([]backup.Signer, len(r.ignored))
@@ -71,11 +73,6 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 
 // rehearse restores into scratch space, and prints the result as a document of that kind.
 func (r *restorer) rehearse(ctx context.Context, from node.Restoration, kind string) error {
-	if r.ca != "" {
-		if err := local.CheckAuthorities(r.ca, from.Backup.Series.Cluster); err != nil {
-			return flagError(err, "")
-		}
-	}
 	stop := r.showProgress("reading", &from.Backup.Progress)
 	restored, err := local.Rehearse(ctx, cmp.Or(r.scratch, os.TempDir()), from)
 	if stop(); err != nil {
@@ -91,8 +88,9 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		TookMS: millis(time.Since(r.began)), Node: from.Backup.Summary.Node, Witness: from.Backup.Summary.Witness,
 		SecretsOf: from.Backup.Secrets.Number, Released: got.Released, Expired: got.Expired, LeftOut: got.Done,
 		Lost: l.Lost(), Erased: append([]string{}, got.Erased...), Deleted: append([]string{}, got.Deleted...),
-		Mailboxes: []restoredMailbox{},
+		Mailboxes: []restoredMailbox{}, Setup: carriedOf(from.Backup.Summary.Setup),
 		rightsDoc: rightsDoc{storedGrants(got.Grants), []blockItem{}}, Removed: storedGrants(got.Removed),
+		Erasures: erasedDocs(got.Erasures),
 	}
 	for _, m := range got.Mailboxes {
 		d.Mailboxes = append(d.Mailboxes, restoredMailbox(m))
@@ -121,30 +119,47 @@ func storedGrants(grants []storage.Grant) []grantDoc {
 const backupDrillHelp = `Restores a backup, else the newest, into scratch space and deletes it again: every object
 is opened with one operator's key, and rows and bodies are compared with their digests.
 It prints the recovery point and the time that it took. It opens no port and writes
-nothing to the destination, so it can run on a machine that never saw the cluster.`
+nothing to the destination, so it can run on a machine that never saw the cluster.
+
+With --kit it proves the kit as well: its authorities must be those that the nodes
+trusted. If this machine has a context of the cluster, the drill also compares the kit
+with the running cluster, and tells it the result. An outdated kit fails with code 7.`
 
 func newBackupDrill(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "drill [NUMBER] --key FILE", Short: "Prove that a backup can be restored", Long: backupDrillHelp,
-		Args: cobra.MaximumNArgs(1),
+		Args: cobra.MaximumNArgs(1), Annotations: map[string]string{provesKit: "yes"},
 	}
 	r := newRestorer(a, c)
-	return a.readsBackups(c, true, func(ctx context.Context, o *offsite) error {
-		from, err := r.open(ctx, o)
-		if err == nil {
-			err = r.rehearse(ctx, from, "BackupDrill")
-		}
-		if err != nil {
-			return err
-		}
-		if r.ca == "" {
-			a.out.say("a restore also needs the cluster's authorities: check your copy of them with --ca DIR")
-		}
-		if !r.despiteLedger {
-			o.noteVerified(ctx, a, from.Backup.List)
-		}
-		return nil
-	})
+	return a.readsBackups(c, true, r.drill)
+}
+
+func (r *restorer) drill(ctx context.Context, o *offsite) error {
+	from, err := r.open(ctx, o)
+	if err != nil {
+		return err
+	}
+	if newer := newerSigner(o); newer != "" && o.ownSigner() && !o.asked {
+		return o.outdatedKit(newer, newerSignerHint)
+	} else if newer != "" {
+		r.out.line("warning: " + newer)
+	}
+	if err := r.checkAuthorities(ctx, o, from.Backup); err != nil {
+		return err
+	}
+	if err := r.rehearse(ctx, from, "BackupDrill"); err != nil {
+		return err
+	}
+	if r.ca == "" && o.kit == nil {
+		r.out.say("a restore also needs the cluster's authorities: check your copy of them with --kit or --ca")
+	}
+	if !r.despiteLedger {
+		o.noteVerified(ctx, r.app, from.Backup.List)
+	}
+	if o.kit != nil && o.asked {
+		r.noteKit(ctx, o.kit)
+	}
+	return nil
 }
 
 const backupRestoreHelp = `Makes all files of a cluster in DIR from a backup, else the newest, as "sealmq init" does
@@ -154,32 +169,33 @@ data, and the others copy it from there when they start. Then run "sealmq backup
 Messages that were acknowledged after the backup come again, and those that were sent
 after it are lost. Erasures, blocks and removed grants hold. --dry-run lists all this.
 
+With --kit, destination, signer, authorities and the nodes' names and addresses are the
+kit's, unless other flags name them. A kit's head is only a lower bound, so the restore
+needs --expect with a recent head, or --yes.
+
 Nothing is written before the whole backup is verified. After an interruption, run the
 same command again: it goes on where it was.`
 
-// doubtedAge is the age of a backup from which on a restore asks whether the clock is right, if it has no other to
-// compare it with.
-const doubtedAge = 24 * time.Hour
-
 func newBackupRestore(a *app) *cobra.Command {
 	c := &cobra.Command{
-		Use: "restore [NUMBER] --key FILE --ca DIR --out DIR", Short: "Make a cluster from a backup",
+		Use: "restore [NUMBER] --kit FILE --key FILE --out DIR", Short: "Make a cluster from a backup",
 		Long: backupRestoreHelp, Args: cobra.MaximumNArgs(1),
 	}
 	r := newRestorer(a, c)
 	var tree treeFlags
-	var dry, newCA, onePass bool
+	var dry, onePass bool
 	tree.add(c)
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list what would come back")
-	c.Flags().BoolVar(&newCA, "new-ca", false,
+	c.Flags().BoolVar(&r.newCA, "new-ca", false,
 		"the authorities are lost: make new ones; services need new certificates")
 	c.Flags().BoolVar(&onePass, "one-pass", false, "verify objects only as they are restored, which reads them once")
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if dry {
 			return nil
 		}
-		if (r.ca != "") == newCA {
-			return usage("give either --ca DIR, the directory ca/ of the old cluster, or --new-ca if that is lost")
+		if kit := c.Flag("kit").Value.String(); r.ca != "" && r.newCA || r.ca == "" && !r.newCA && kit == "" {
+			return usage("give --kit FILE, or either --ca DIR, the directory ca/ of the old cluster, or --new-ca if " +
+				"that is lost")
 		}
 		return tree.check(c)
 	}
@@ -191,23 +207,35 @@ func newBackupRestore(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := r.checkAuthorities(ctx, o, from.Backup); err != nil {
+			return err
+		}
 		if from.Dry = dry; dry {
+			if newer := newerSigner(o); newer != "" {
+				r.out.line("warning: " + newer)
+			}
 			return r.rehearse(ctx, from, "BackupRestore")
 		}
-		made := from.Backup.List.Time()
-		if compared, err := o.checkClock(ctx, made); err != nil {
-			return err
-		} else if !compared && time.Since(made) > doubtedAge && !a.yes {
-			return withHint(usage("by this machine's clock the backup is %s old, and messages whose life is over by "+
-				"then are removed", spanText(secondsSince(made, time.Now()))), "if the clock is right, add --yes")
+		options := local.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}
+		if o.kit != nil && !r.newCA {
+			options.CAFiles = o.kit.CA
 		}
-		return r.restore(ctx, local.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}, onePass)
+		if o.kit != nil && options.Members == nil && !c.Flags().Changed("nodes") && !c.Flags().Changed("port") {
+			if options.Members, err = parseMemberFlags(o.kit.Members); err != nil {
+				return withHint(usage("the nodes of the kit cannot be used: %v", err), "name the nodes with --member")
+			}
+		}
+		if err := r.confirm(ctx, o, from.Backup.List); err != nil {
+			return err
+		}
+		return r.restore(ctx, options, onePass)
 	})
 }
 
 func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass bool) error {
 	b := o.From.Backup
-	o.Inhabit, o.Shared = addAdmin, true
+	o.Shared = true
+	o.Inhabit = func(c *local.Cluster) error { return cmp.Or(carriedOf(b.Summary.Setup).configure(c), addAdmin(c)) }
 	if !onePass {
 		o.Check = func() error { return b.Check(ctx) }
 	}
@@ -244,8 +272,10 @@ type restoredDoc struct {
 	Deleted   []string          `json:"deleted"`
 	Mailboxes []restoredMailbox `json:"mailboxes"`
 	rightsDoc
-	Removed []grantDoc `json:"removed_grants"`
-	Cluster *initDoc   `json:"cluster,omitempty"`
+	Removed  []grantDoc  `json:"removed_grants"`
+	Cluster  *initDoc    `json:"cluster,omitempty"`
+	Setup    *carriedDoc `json:"setup"`
+	Erasures []erasedDoc `json:"erasures"`
 }
 
 type restoredMailbox struct {
@@ -276,11 +306,13 @@ func (d restoredDoc) render(p *page) {
 	add(d.SecretsOf != d.Number, "secrets", "of backup %d: messages whose keys were destroyed by then do not open",
 		d.SecretsOf)
 	add(len(d.Erased) > 0, "stay erased", "%s", strings.Join(d.Erased, " "))
+	rows = append(rows, erasedRows(d.Erasures)...)
 	add(len(d.Deleted) > 0, "stay deleted", "%s", strings.Join(d.Deleted, " "))
 	for _, g := range d.Removed {
 		add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
 	}
 	p.table(nil, rows)
+	d.Setup.render(p)
 	if d.DryRun {
 		d.renderDryRun(p)
 	}

@@ -138,7 +138,9 @@ func TestDocuments(t *testing.T) {
 		restoredDoc{"BackupRestore", true, 17, at, 600, 1500, "n2", "n3", 20, 9, 2, 3, 2, 1, []string{"gone"},
 			[]string{"old"},
 			[]restoredMailbox{{"m", "hr", 6, 2, 1}}, rightsDoc{[]grantDoc{}, []blockItem{}},
-			[]grantDoc{{"", "17", "billing", []string{"send"}, "m", rateDoc{}, rateDoc{}}}, nil},
+			[]grantDoc{{"", "17", "billing", []string{"send"}, "m", rateDoc{}, rateDoc{}}}, nil, carriedOf(nil),
+			[]erasedDoc{}},
+		backupKitDoc{"BackupKit", "prod.kit", at, "0a0b", "/mnt/vault", "0c0d", "17.4", []string{"n1=a:7420"}, 3},
 		upgradeDoc{"Upgrade", "ready", 2, 3, []upgradeNode{{"n1", "ok", "v0.2.0", 3}}},
 		upgradeDoc{"Upgrade", "waiting", 2, 3, []upgradeNode{
 			{"n1", "ok", "v0.2.0", 3}, {"n2", "ok", "v0.1.0", 2}, {"n3", "unreachable", "", 0},

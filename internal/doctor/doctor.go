@@ -76,6 +76,7 @@ func Diagnose(f *Facts) []Finding {
 		d.nodeCertificates()
 		d.backups()
 		d.restored()
+		d.kit()
 		d.access()
 	}
 	d.mailboxes()

@@ -77,6 +77,8 @@ var (
 	unitNeedsShare      = kind(Warning, "unit_needs_share", "the unit requires a path that the node can run without")
 	backupFailing       = kind(Warning, "backup_failing", "backups fail or are late")
 	restoreUnfinished   = kind(Warning, "restore_unfinished", "something was not set up again after a restore")
+	noKit               = kind(Warning, "no_kit", "there is no recovery kit")
+	kitOutdated         = kind(Warning, "kit_outdated", "the recovery kit is outdated")
 	scraperIsOperator   = kind(Warning, "scraper_is_operator", "whoever reads the metrics may change the cluster")
 	mailboxesInTrouble  = kind(Warning, "mailboxes_in_trouble", "mailboxes are in trouble")
 

@@ -44,8 +44,10 @@ var ErrRunning = errors.New("something is running there")
 type RestoreOptions struct {
 	Options
 	From node.Restoration
-	// CA is the directory of the cluster's authorities, which are copied. If it is empty, new ones are made.
-	CA string
+	// CA is the directory of the cluster's authorities, which are copied. If it is empty, they are those of CAFiles,
+	// and without these new ones are made.
+	CA      string
+	CAFiles CAFiles
 	// Check, if set, is the last thing before the first write.
 	Check func() error
 	// Inhabit, if set, adds identities and a context to the tree. It may be called again after an interruption.
@@ -100,7 +102,11 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 		return err
 	}
 	if o.CA != "" {
-		if err := CheckAuthorities(o.CA, o.From.Backup.Series.Cluster); err != nil {
+		if _, err := loadAuthorities(o.CA, o.From.Backup.Series.Cluster); err != nil {
+			return err
+		}
+	} else if o.CAFiles != nil {
+		if _, err := o.CAFiles.Authorities(o.From.Backup.Series.Cluster); err != nil {
 			return err
 		}
 	}
@@ -194,10 +200,23 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 
 // authorities copies the authorities into the tree, without the certificates of the lost nodes, or makes new ones.
 func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
-	if o.CA == "" {
+	var err error
+	switch {
+	case o.CA != "":
+		err = o.copyAuthorities()
+	case o.CAFiles != nil:
+		err = o.CAFiles.write(CADir(o.Dir))
+	default:
 		return newAuthorities(CADir(o.Dir), cluster)
 	}
-	err := fs.WalkDir(os.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
+	if err != nil {
+		return nil, err
+	}
+	return loadAuthorities(CADir(o.Dir), cluster)
+}
+
+func (o *RestoreOptions) copyAuthorities() error {
+	return fs.WalkDir(os.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(entry) {
 			return fs.SkipDir
 		}
@@ -214,16 +233,6 @@ func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
 		}
 		return durable.Create(to, content, 0o600)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return loadAuthorities(CADir(o.Dir), cluster)
-}
-
-// CheckAuthorities returns an error unless a directory has the authorities of a cluster, with their keys.
-func CheckAuthorities(dir string, cluster [16]byte) error {
-	_, err := loadAuthorities(dir, cluster)
-	return err
 }
 
 func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {

@@ -1,0 +1,149 @@
+package backup
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Kit has all that a restore needs to know of a cluster, besides an operator's key and the credentials of the store.
+// Its file is a tar archive under age, so that those two tools open it as well: see docs/FORMATS.md.
+type Kit struct {
+	Made        time.Time
+	Cluster     [16]byte
+	Destination string
+	StoreCA     []byte // the certificates that the store is trusted by, if the system's do not do
+	Signer      Signer
+	Head        Head              // when the kit was made, so only a lower bound
+	Members     []string          // NAME=HOST:PORT
+	CA          map[string][]byte // the files of the directory of the authorities, by their names with "/"
+}
+
+const (
+	kitVersion = 1
+
+	kitIndexFile = "kit.json"
+	kitStoreFile = "store-ca.crt"
+	kitCADir     = "ca/"
+
+	maxKitFileBytes = 1 << 20
+	maxKitNameBytes = 200
+)
+
+// kitCAFile matches the names that a kit may have below ca/. None of them leads out of that directory.
+var kitCAFile = regexp.MustCompile(`^(?:(?:client|peer|operator)(?:\.crt|\.key|-next\.key)|` +
+	`issued/(?:\w[\w.-]*/)?(?:client|operator)-[a-z0-9._-]+\.crt)$`)
+
+// kitIndex is the first file of the archive.
+type kitIndex struct {
+	Version     int       `json:"sealmq_kit"`
+	Made        time.Time `json:"made"`
+	Cluster     string    `json:"cluster"`
+	Destination string    `json:"destination"`
+	Signer      string    `json:"signer"`
+	Head        string    `json:"head"`
+	Members     []string  `json:"members"`
+}
+
+func (k *Kit) archive(to io.Writer) error {
+	index, err := json.MarshalIndent(kitIndex{
+		kitVersion, k.Made.UTC(), hex.EncodeToString(k.Cluster[:]), k.Destination, k.Signer.String(), k.Head.String(),
+		k.Members,
+	}, "", "  ")
+	w := tar.NewWriter(to)
+	add := func(name string, content []byte) {
+		if err == nil {
+			err = w.WriteHeader(&tar.Header{Name: name, Size: int64(len(content)), Mode: 0o600, ModTime: k.Made})
+		}
+		if err == nil {
+			_, err = w.Write(content)
+		}
+	}
+	add(kitIndexFile, append(index, '\n'))
+	if k.StoreCA != nil {
+		add(kitStoreFile, k.StoreCA)
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.CA)) {
+		add(kitCADir+name, k.CA[name])
+	}
+	return cmp.Or(err, w.Close())
+}
+
+// parseKit reads an archive. The version comes first, because it says which files may follow.
+func parseKit(archive []byte) (*Kit, error) {
+	k := &Kit{CA: map[string][]byte{}}
+	r, left := tar.NewReader(bytes.NewReader(archive)), int64(len(archive))
+	for first := true; ; first = false {
+		h, err := r.Next()
+		switch {
+		case first && (err != nil || h.Name != kitIndexFile):
+			return nil, ErrNoKit
+		case err == io.EOF:
+			return k, nil
+		case err != nil:
+			return nil, kitDamage("its archive does not parse")
+		case h.Typeflag != tar.TypeReg || h.Size > min(left, maxKitFileBytes): // a sparse file may claim any size
+			return nil, kitDamage("%.100q in it is too large, or not a regular file", h.Name)
+		}
+		left -= h.Size
+		content := make([]byte, h.Size)
+		if _, err := io.ReadFull(r, content); err != nil {
+			return nil, kitDamage("its archive does not parse")
+		}
+		switch name, below := strings.CutPrefix(h.Name, kitCADir); {
+		case first:
+			if err := k.parseIndex(content); err != nil {
+				return nil, err
+			}
+		case h.Name == kitStoreFile && k.StoreCA == nil:
+			k.StoreCA = content
+		case below && len(name) <= maxKitNameBytes && kitCAFile.MatchString(name) && k.CA[name] == nil:
+			k.CA[name] = content
+		default:
+			return nil, kitDamage("%.100q does not belong in it", h.Name)
+		}
+	}
+}
+
+func (k *Kit) parseIndex(text []byte) (err error) {
+	var index kitIndex
+	err = json.Unmarshal(text, &index) // fills in the version even if another field has a new type
+	switch {
+	case index.Version > kitVersion:
+		return fmt.Errorf("%w: it has version %d", ErrKitVersion, index.Version)
+	case err != nil || index.Version != kitVersion:
+		return kitDamage("%s does not parse", kitIndexFile)
+	case !fromHex(k.Cluster[:], index.Cluster) || index.Destination == "" || index.Made.IsZero():
+		return kitDamage("%s lacks the cluster, the destination or the time", kitIndexFile)
+	}
+	k.Made, k.Destination, k.Members = index.Made, index.Destination, index.Members
+	if k.Signer, err = ParseSigner(index.Signer); err == nil {
+		k.Head, err = ParseHead(index.Head)
+	}
+	if err != nil {
+		return kitDamage("%v", err)
+	}
+	return nil
+}
+
+// What can be wrong with the file of a kit.
+var (
+	ErrNoKit         = errors.New("not a recovery kit")
+	ErrKitDamaged    = errors.New("the kit is damaged")
+	ErrKitVersion    = errors.New("only a newer version of SealMQ reads this kit")
+	ErrKitPassphrase = errors.New("the passphrase does not open this kit")
+)
+
+func kitDamage(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrKitDamaged, fmt.Sprintf(format, args...))
+}

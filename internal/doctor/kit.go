@@ -1,0 +1,96 @@
+package doctor
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// The digest of a recovery kit has a short hash of each thing that outdates the kit, so that it tells which one has
+// changed: the signer, the destination, and the authorities of each kind. It guards against oversights, not attacks.
+const (
+	kitDigestVersion = 1
+	kitPartBytes     = 6
+	// kitLevel is the feature level from which on a cluster keeps the digest.
+	kitLevel = 4
+)
+
+var kitAuthorities = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
+
+// KitDigest returns what a cluster is told of a recovery kit.
+func KitDigest(signer, destination string, authorities []pki.Life) [32]byte {
+	digest := slices.Concat([]byte{kitDigestVersion, 0}, kitHash(signer), kitHash(destination))
+	var all []wire.CertificateInfo
+	for _, a := range authorities {
+		all = append(all, wire.CertificateInfo(a))
+	}
+	for _, kind := range kitAuthorities {
+		digest = append(digest, kitHash(authorityIDs(all, kind))...)
+	}
+	return [32]byte(digest)
+}
+
+func kitHash(text string) []byte {
+	sum := sha256.Sum256([]byte(text))
+	return sum[:kitPartBytes]
+}
+
+func authorityIDs(certificates []wire.CertificateInfo, kind pki.Kind) string {
+	var ids []string
+	for _, c := range certificates {
+		if c.Authority && c.Kind == string(kind) {
+			ids = append(ids, fmt.Sprintf("%x", c.Signer))
+		}
+	}
+	slices.Sort(ids)
+	return strings.Join(slices.Compact(ids), " ")
+}
+
+// KitOutdated returns why the kit with a digest does not fit a cluster with backups, or "" if it does. What the cluster
+// has not told this client does not count.
+func KitOutdated(digest [32]byte, s *client.Status) string {
+	differs := func(part int, now string) bool {
+		return now != "" && !bytes.Equal(digest[2+part*kitPartBytes:][:kitPartBytes], kitHash(now))
+	}
+	var reasons, nodes []string
+	if differs(0, s.Backups.Signer) {
+		reasons = append(reasons, "the cluster has another signer")
+	}
+	if differs(1, s.Backups.Destination) {
+		reasons = append(reasons, "backups go to another destination")
+	}
+	for _, n := range s.Nodes {
+		for i, kind := range kitAuthorities {
+			if n.Info != nil && differs(2+i, authorityIDs(n.Info.Certificates, kind)) {
+				nodes = append(nodes, n.Node)
+				break
+			}
+		}
+	}
+	if nodes != nil {
+		reasons = append(reasons, "other authorities are trusted by "+list(nodes))
+	}
+	return strings.Join(reasons, ", and ")
+}
+
+func (d *diagnosis) kit() {
+	const there = "where the authorities are: sealmq backup kit --out FILE"
+	switch b := d.Status.Backups; {
+	case b == nil || b.Signer == "" || len(d.Status.Groups) == 0 || d.Status.Groups[0].Level < kitLevel:
+	case b.Kit.Made.IsZero():
+		d.add(noKit, "", "the cluster was told of no kit").next(there)
+	case b.Kit.Digest[0] != kitDigestVersion:
+		d.add(notChecked, "recovery kit", "a newer version has made it").next("run the doctor of that version")
+	default:
+		if because := KitOutdated(b.Kit.Digest, d.Status); because != "" {
+			d.add(kitOutdated, "", "the kit of %s is outdated, because %s", moment(b.Kit.Made.UnixMilli()), because).
+				next(there + " --yes")
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package doctor
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func TestKitIsMissingOrOutdated(t *testing.T) {
+	authority := func(kind string, id byte) wire.CertificateInfo {
+		return wire.CertificateInfo{Kind: kind, Authority: true, Signer: [8]byte{id}}
+	}
+	trusted := []wire.CertificateInfo{
+		authority("client", 1), authority("client", 2), authority("peer", 3), authority("operator", 4),
+	}
+	var lives []pki.Life
+	for _, c := range slices.Backward(trusted) {
+		lives = append(lives, pki.Life(c))
+	}
+	var s *client.Status
+	var n2 *wire.NodeInfo
+	for i, test := range []struct {
+		want, evidence string
+		change         func()
+	}{
+		{"", "", func() {}},
+		{"", "", func() { s.Backups.Destination = "" }}, // only operators are told
+		{"", "", func() { s.Nodes[1].Info = nil }},
+		{"", "", func() { n2.Certificates = append(n2.Certificates, wire.CertificateInfo{Kind: "peer"}) }},
+		{"", "", func() { s.Backups.Kit, s.Groups[0].Level = client.BackupKit{}, 3 }},
+		{"", "", func() { s.Backups = &client.Backups{} }},
+		{"no_kit", "", func() { s.Backups.Kit = client.BackupKit{} }},
+		{"not_checked", "", func() { s.Backups.Kit.Digest[0]++ }},
+		{"kit_outdated", "because the cluster has another signer", func() { s.Backups.Signer = "0b" }},
+		{"kit_outdated", "because backups go to another destination", func() { s.Backups.Destination = "/b" }},
+		{"kit_outdated", "authorities are trusted by n2", func() { n2.Certificates = n2.Certificates[1:] }},
+		{"kit_outdated", "by n2", func() { n2.Certificates = append(n2.Certificates, authority("operator", 5)) }},
+	} {
+		d := &diagnosis{Facts: healthy()}
+		s, n2 = d.Status, d.Status.Nodes[1].Info
+		s.Groups[0].Level, s.Backups.Signer, s.Backups.Destination = kitLevel, "0a", "/a"
+		s.Backups.Kit = client.BackupKit{Made: d.Now, Digest: KitDigest("0a", "/a", lives)}
+		for _, n := range s.Nodes {
+			n.Info.Certificates = slices.Clone(trusted)
+		}
+		test.change()
+		d.kit()
+		if ids(d.findings) != test.want ||
+			test.want != "" && !strings.HasSuffix(d.findings[0].Evidence, test.evidence) {
+			t.Errorf("%d: found %+v, not %q with %q", i, d.findings, test.want, test.evidence)
+		}
+	}
+}

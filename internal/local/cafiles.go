@@ -1,0 +1,99 @@
+package local
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// CAFiles is a copy of a directory of authorities in memory: the contents of its files, by their names with "/".
+type CAFiles map[string][]byte
+
+// ReadCAFiles reads the certificates and keys of the authorities in a directory.
+func ReadCAFiles(dir string) (CAFiles, error) {
+	files := CAFiles{}
+	for _, kind := range authorityKinds {
+		if _, err := pki.AuthoritiesIn(dir, kind); err != nil { // refuses devices, huge files and exposed keys
+			return nil, &OptionError{"ca", dir, err.Error()}
+		}
+		for _, name := range pki.AuthorityFiles(kind) {
+			if content, err := os.ReadFile(filepath.Join(dir, name)); err == nil {
+				files[name] = content
+			} else if !errors.Is(err, fs.ErrNotExist) {
+				return nil, &OptionError{"ca", dir, err.Error()}
+			}
+		}
+	}
+	return files, nil
+}
+
+// AddIssued adds the copies of certificates that the authorities in a directory keep, each in its place, and makes a
+// copy of those that only their tree has. It leaves out those of nodes: a restore makes new nodes. It returns how many
+// it has added, and an error for each file that cannot be read.
+func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
+	kept := map[string]bool{}
+	add := func(below string, c *Certificate) {
+		if name := filepath.Base(issuedFile("", c)); c.Name.Role != pki.Node && (below != "" || !kept[name]) {
+			f[path.Join("issued", below, name)], kept[name] = c.PEM(), true
+		}
+	}
+	before := len(f)
+	for _, pattern := range []string{"*.crt", "*/*.crt"} {
+		names, _ := fs.Glob(os.DirFS(issuedDir(dir)), pattern)
+		for _, name := range names {
+			if c, err := ReadCertificate(filepath.Join(issuedDir(dir), name)); err == nil {
+				add(path.Dir(name), &c)
+			}
+		}
+	}
+	all, unread := Certificates(dir)
+	for _, c := range all {
+		add("", &c)
+	}
+	return len(f) - before, unread
+}
+
+// Authorities returns the authorities of all kinds. It fails unless they belong to a cluster, and can sign.
+func (f CAFiles) Authorities(cluster [16]byte) (all []pki.Held, err error) {
+	for _, kind := range authorityKinds {
+		held, err := pki.HeldIn(f, kind)
+		if err != nil {
+			return nil, err
+		}
+		for _, a := range held {
+			if a.Cluster != cluster {
+				return nil, fmt.Errorf("belongs to cluster %x, not to %x", a.Cluster, cluster)
+			}
+		}
+		all = append(all, held...)
+	}
+	return all, nil
+}
+
+// write makes the directory.
+func (f CAFiles) write(dir string) error {
+	byDir := map[string]map[string][]byte{}
+	for name, content := range f {
+		if !filepath.IsLocal(name) {
+			return fmt.Errorf("%.100q is not a name below the directory of the authorities", name)
+		}
+		parent, base := filepath.Split(filepath.Join(dir, name))
+		if byDir[parent] == nil {
+			byDir[parent] = map[string][]byte{}
+		}
+		byDir[parent][base] = content
+	}
+	for parent, files := range byDir {
+		if err := cmp.Or(os.MkdirAll(parent, 0o700), durable.CreateAll(parent, files)); err != nil {
+			return err
+		}
+	}
+	return durable.SyncDir(dir)
+}

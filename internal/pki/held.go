@@ -1,0 +1,69 @@
+package pki
+
+import (
+	"crypto/ecdsa"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"time"
+)
+
+// Held is one of the authorities in a copy of their directory.
+type Held struct {
+	Life
+	Cluster [16]byte
+	State   AuthorityState
+}
+
+// AuthorityFiles returns the names of the files that the authorities of a kind have in their directory. The last one is
+// there only while a successor waits.
+func AuthorityFiles(kind Kind) [3]string {
+	return [...]string{CertFile("", kind), KeyFile("", kind), nextKeyFile("", kind)}
+}
+
+// HeldIn returns the authorities of a kind in a copy of their directory that is in memory, so that their keys need not
+// be written to a disk to be checked. It fails unless one of them can sign.
+func HeldIn(files map[string][]byte, kind Kind) (all []Held, err error) {
+	names := AuthorityFiles(kind)
+	certs, err := parseCerts(files[names[0]])
+	if err != nil {
+		return nil, &FileError{names[0], err.Error()}
+	}
+	states := map[*x509.Certificate]AuthorityState{}
+	for name, state := range map[string]AuthorityState{names[1]: Signs, names[2]: Next} {
+		if state == Next && files[name] == nil {
+			continue
+		}
+		var parsed any
+		if block, _ := pem.Decode(files[name]); block != nil {
+			parsed, _ = x509.ParsePKCS8PrivateKey(block.Bytes)
+		}
+		key, ok := parsed.(*ecdsa.PrivateKey)
+		if !ok {
+			return nil, &FileError{name, "is missing, or is not an ECDSA key in PEM"}
+		}
+		// A successor without a certificate is what an interrupted "authority new" leaves. Nobody trusts it.
+		switch cert, _ := splitByKey(certs, key); {
+		case cert != nil && states[cert] != Signs:
+			states[cert] = state
+		case state == Signs:
+			return nil, &FileError{names[0], "does not belong to the key in " + name}
+		}
+	}
+	for _, cert := range certs {
+		domain, err := authorityOf(cert)
+		state, hasKey := states[cert]
+		switch {
+		case err != nil:
+			return nil, &FileError{names[0], err.Error()}
+		case domain.Kind != kind:
+			return nil, &FileError{names[0], fmt.Sprintf("has the %s authority, not the %s one", domain.Kind, kind)}
+		case state == Signs && time.Now().After(cert.NotAfter):
+			return nil, &FileError{names[0], "expired on " + cert.NotAfter.UTC().Format(time.RFC3339)}
+		case !hasKey:
+			state = Old
+		}
+		all = append(all, Held{lifeOf(cert), domain.Cluster, state})
+	}
+	return all, nil
+}
