@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -173,9 +175,34 @@ func parseAuditEvent(line []byte) (e client.AuditEvent, ok bool) {
 	return e, err == nil && hashed == said && isLineOf(line, auditEventOf(auditEventKind, &e))
 }
 
+// isLineOf reports whether a line has exactly the members of d, in any order and with any escapes.
 func isLineOf(line []byte, d any) bool {
-	var compact bytes.Buffer
-	return json.Compact(&compact, line) == nil && compact.String()+"\n" == string(marshal(d))
+	written := marshal(d)
+	if bytes.Equal(line, bytes.TrimSpace(written)) {
+		return true
+	}
+	got := membersOf(line)
+	return got != nil && utf8.Valid(line) && maps.Equal(got, membersOf(written))
+}
+
+// membersOf returns the members of an object of strings and numbers, or nil for anything else, and if a name repeats.
+func membersOf(object []byte) map[string]json.Token {
+	tokens := json.NewDecoder(bytes.NewReader(object))
+	tokens.UseNumber()
+	if first, _ := tokens.Token(); first != json.Delim('{') {
+		return nil
+	}
+	members := map[string]json.Token{}
+	for tokens.More() {
+		token, _ := tokens.Token()
+		name, isName := token.(string)
+		value, err := tokens.Token()
+		if _, nested := value.(json.Delim); !isName || err != nil || value == nil || nested || members[name] != nil {
+			return nil
+		}
+		members[name] = value
+	}
+	return members
 }
 
 // read checks an export, or several that were joined.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -42,7 +43,17 @@ func TestChangedAuditLogIsFoundOut(t *testing.T) {
 		return exitDone
 	}
 	wide, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(whole)
+	var sorted []string // as another program writes them again: keys in order, and ">" escaped
+	for _, line := range lines {
+		var members map[string]any
+		if err := json.Unmarshal([]byte(line), &members); err != nil {
+			t.Fatal(err)
+		}
+		again, _ := json.Marshal(members)
+		sorted = append(sorted, string(again)+"\n")
+	}
 	for i, good := range [][]string{
+		sorted,
 		lines, later, empty, slices.Concat(lines, empty, later, latest), {wide}, {"\ufeff", whole, "\n"},
 		{strings.ReplaceAll(whole, "\n", "\r\n")}, {strings.TrimSpace(whole)},
 	} {
@@ -54,7 +65,7 @@ func TestChangedAuditLogIsFoundOut(t *testing.T) {
 		nil, rewritten, shortened, latest, slices.Concat(lines, latest), slices.Concat(lines, lines),
 		{lines[1], lines[0], lines[2], lines[3]}, {lines[0], rewritten[1], lines[2], lines[3]},
 		{strings.Replace(whole, `"by":"eve"`, `"by":"ada","BY":"eve"`, 1)}, {strings.Replace(whole, "?", `\n`, 1)},
-		{whole, strings.Repeat("x", 1<<17)},
+		{whole, strings.Repeat("x", 1<<17)}, {strings.Replace(whole, `"by":"eve"`, `"by":"ada","by":"eve"`, 1)},
 	}
 	for i := range lines {
 		bad = append(bad, slices.Concat(lines[:i], lines[i+1:]))
