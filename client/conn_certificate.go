@@ -141,7 +141,7 @@ func (o *ownCertificate) read() (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	cert, err := os.ReadFile(o.certPath)
+	cert, _, err := readFile(o.certPath, maxPEMBytes)
 	if err != nil {
 		return nil, err
 	}

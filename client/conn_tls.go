@@ -169,11 +169,7 @@ func (a *authorityFile) get() *x509.CertPool {
 }
 
 func (a *authorityFile) read() error {
-	seen, err := os.Stat(a.path)
-	if err != nil {
-		return err
-	}
-	b, err := os.ReadFile(a.path)
+	b, seen, err := readFile(a.path, maxPEMBytes)
 	if err != nil {
 		return err
 	}

@@ -197,6 +197,12 @@ func fromFailure(f *wire.Failure) *Error {
 	if hint := f.Hint(); hint != "" {
 		e.Hint = hint
 	}
+	// A node can name only by its number what it does not know.
+	var unknown wire.Type
+	if _, err := fmt.Sscanf(f.Detail, "this node does not serve type_%d", &unknown); err == nil {
+		e.Detail = fmt.Sprintf("the node runs an older version, which does not know the request %v", unknown)
+		e.Hint = "Upgrade the nodes, and finish the upgrade. See how far it is with: sealmq upgrade status"
+	}
 	return e
 }
 

@@ -375,3 +375,24 @@ func TestRefusedIsGivenBackFirst(t *testing.T) {
 		t.Errorf("state %d", state)
 	}
 }
+
+func TestRequestThatAnOlderNodeDoesNotKnow(t *testing.T) {
+	e := fromFailure(&wire.Failure{Code: wire.CodeUnsupported, Detail: "this node does not serve type_107"})
+	if text := e.Error(); !strings.Contains(text, "older version") || !strings.Contains(text, "backup_status") ||
+		!strings.Contains(e.Hint, "sealmq upgrade status") {
+		t.Error(text)
+	}
+}
+
+// A path that names a device is refused before anything is read from it.
+func TestCertificateFileThatIsNone(t *testing.T) {
+	huge := filepath.Join(t.TempDir(), "huge")
+	if err := errors.Join(os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 2*maxPEMBytes)); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{os.DevNull: "not a regular file", huge: "larger than"} {
+		if err := (&authorityFile{path: path}).read(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+}

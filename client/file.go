@@ -33,8 +33,21 @@ func isReadOnly(err error) bool {
 	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)
 }
 
-// readSecret reads a file of up to limit bytes. It refuses a file that other users may read.
+// readSecret is like readFile, and refuses a file that other users may read.
 func readSecret(path string, limit int64) ([]byte, os.FileInfo, error) {
+	b, info, err := readFile(path, limit)
+	if err == nil && durable.Exposed(path, info) {
+		clear(b)
+		return nil, nil, fmt.Errorf("%s can be read by others; %s", path, durable.HowToProtect(path, 0o600))
+	}
+	return b, info, err
+}
+
+// readFile reads a regular file of up to limit bytes.
+func readFile(path string, limit int64) ([]byte, os.FileInfo, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would wait for its writer
+		return nil, nil, fmt.Errorf("%s is not a regular file", path)
+	}
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, nil, err
@@ -44,12 +57,7 @@ func readSecret(path string, limit int64) ([]byte, os.FileInfo, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	switch {
-	case !info.Mode().IsRegular():
-		return nil, nil, fmt.Errorf("%s is not a regular file", path)
-	case durable.Exposed(path, info):
-		return nil, nil, fmt.Errorf("%s can be read by others; %s", path, durable.HowToProtect(path, 0o600))
-	case info.Size() > limit:
+	if info.Size() > limit {
 		return nil, nil, fmt.Errorf("%s is larger than %d bytes", path, limit)
 	}
 	b := make([]byte, info.Size())

@@ -77,7 +77,10 @@ func readIdentityKey(path string, ask func() ([]byte, error)) (*envelope.Identit
 	}
 	defer clear(passphrase)
 	id, err := envelope.ParseSealedIdentity(b, passphrase)
-	if err != nil {
+	if errors.Is(err, envelope.ErrPassphrase) {
+		return nil, fmt.Errorf("identity: %s: %w (every byte counts: also a space at its end, and whether a letter "+
+			"and its accent are one character or two)", path, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("identity: %s: %w", path, err)
 	}
 	return id, nil

@@ -247,6 +247,10 @@ func (c *config) notes() (notes []string) {
 // readConfigFile turns the file into settings. Unknown keys and values of the wrong type are returned in wrong, each
 // with its line. err means that the file is not valid TOML.
 func readConfigFile(file, data string) (found []setting, wrong configErrors, err error) {
+	if tomlMarks(data) > tomlMostMarks {
+		return nil, nil, configErrors{{file: file,
+			reason: "has far more keys, or nests them far deeper, than a configuration does: is it the right file?"}}
+	}
 	var tree map[string]any
 	if _, err := toml.Decode(data, &tree); err != nil {
 		var perr toml.ParseError

@@ -2,9 +2,12 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -424,5 +427,39 @@ func TestKeyHelp(t *testing.T) {
 		if strings.Contains(k.help, "`") {
 			t.Errorf("%s: %s", k.name, k.help)
 		}
+	}
+}
+
+func TestConfigThatIsNestedOrHuge(t *testing.T) {
+	var many strings.Builder
+	for i := range 100_000 {
+		fmt.Fprintf(&many, "k%d=1\n", i)
+	}
+	deep := func(n int) string { return strings.Repeat("a.", n) + "a" }
+	for name, text := range map[string]string{
+		"dots":            deep(20_000) + " = 1",
+		"brackets":        "a = " + strings.Repeat("[", 20_000) + strings.Repeat("]", 20_000),
+		"tables":          "a = " + strings.Repeat("{a=", 10_000) + "1" + strings.Repeat("}", 10_000),
+		"behind a string": "a = ['''\n# ''', " + strings.Repeat("[", 20_000),
+		"keys":            many.String(),
+		"just allowed":    deep(tomlMostMarks-1) + " = 1",
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, wrong, err := readConfigFile("config.toml", text)
+		runtime.ReadMemStats(&after)
+		if took := after.TotalAlloc - before.TotalAlloc; took > 300<<20 || len(wrong) > 1 || len(wrong) == 0 && err == nil {
+			t.Errorf("%s: %d MiB, %d problems, %v", name, took>>20, len(wrong), err)
+		}
+	}
+	if _, _, err := readConfigFile("config.toml", strings.Repeat("# A. B. [C] = D.\n", 10_000)); err != nil {
+		t.Errorf("comments: %v", err)
+	}
+}
+
+func TestLogLevelInCapitals(t *testing.T) {
+	k, _ := keyNamed("log.level")
+	if err := k.check("WARN"); err != nil || logLevel("WARN") != slog.LevelWarn {
+		t.Errorf("WARN is %v: %v", logLevel("WARN"), err)
 	}
 }

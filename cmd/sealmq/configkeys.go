@@ -170,7 +170,7 @@ func (k key) check(text string) error {
 	case kindMembers:
 		_, err = parseMembers(text)
 	case kindLevel:
-		err = oneOf(text, "debug", "info", "warn", "error")
+		err = oneOf(strings.ToLower(text), "debug", "info", "warn", "error")
 	case kindFormat:
 		err = oneOf(text, "auto", "text", "json")
 	}

@@ -59,3 +59,21 @@ func dotted(text string) string {
 	}
 	return strings.Join(parts, ".")
 }
+
+// tomlMostMarks bounds [tomlMarks] for a configuration. That of five nodes has fewer than 200.
+const tomlMostMarks = 2500
+
+// tomlMarks counts the characters that can begin a key or a level of nesting, but for those in lines of comment. The
+// TOML library takes memory by the square of that number.
+func tomlMarks(data string) (marks int) {
+	for line := range strings.Lines(data) {
+		if strings.HasPrefix(strings.TrimSpace(line), "#") && !strings.Contains(line, `"""`) &&
+			!strings.Contains(line, "'''") { // there a string may end
+			continue
+		}
+		for _, mark := range []string{".", "[", "{", "="} {
+			marks += strings.Count(line, mark)
+		}
+	}
+	return marks
+}

@@ -63,7 +63,7 @@ func localZone() (*time.Location, error) {
 	name = strings.TrimPrefix(name, ":")
 	zone, err := time.LoadLocation(name)
 	if filepath.IsAbs(name) {
-		data, _ := os.ReadFile(name) // a file that cannot be read is no zone either
+		data, _ := readSmallFile(name) // a file that cannot be read is no zone either
 		zone, err = time.LoadLocationFromTZData(name, data)
 	}
 	if err != nil {

@@ -56,6 +56,9 @@ func TestPassphraseRoot(t *testing.T) {
 	if _, err := OpenRings(file, rootWith(t, FromPassphrase, "\ufeff"+testPassphrase+"\r\n\r\n")); err != nil {
 		t.Errorf("as Notepad saves it: %v", err)
 	}
+	if _, err := OpenRings(file, rootWith(t, FromPassphrase, "seven gro\u0308ßer otters")); err != nil {
+		t.Errorf("with a decomposed letter: %v", err)
+	}
 	if _, err := OpenRings(file, rootWith(t, FromPassphrase, testPassphrase+"!")); !errors.Is(err, ErrWrongKey) {
 		t.Errorf("another passphrase: %v", err)
 	}

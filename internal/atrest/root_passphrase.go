@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"crypto/cipher"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"golang.org/x/crypto/argon2"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -59,7 +61,7 @@ func (p *passphrase) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "Root(%s)", p.
 func (p *passphrase) Wrap(key, aad []byte) ([]byte, error) {
 	parameters := append(codec.AppendU32(codec.AppendU32(nil, argonKiB), argonPasses), argonThreads)
 	parameters = append(parameters, randomBytes(saltSize)...)
-	aead, info, err := p.derive(parameters, aad)
+	aead, info, err := p.derive(*p.text, parameters, aad)
 	if err != nil {
 		return nil, err
 	}
@@ -71,25 +73,29 @@ func (p *passphrase) Unwrap(wrapped, aad []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	aead, info, err := p.derive(parameters, aad)
-	if err != nil {
-		return nil, err
+	// A passphrase is used as it was written. Systems write a letter with an accent as one code point, or as two.
+	forms := [][]byte{*p.text, norm.NFC.Bytes(*p.text), norm.NFD.Bytes(*p.text)}
+	for _, text := range slices.CompactFunc(forms, bytes.Equal) {
+		aead, info, err := p.derive(text, parameters, aad)
+		if err != nil {
+			return nil, err
+		}
+		if key, err := aead.Open(nil, nil, sealed, info); err == nil {
+			return key, nil
+		}
 	}
-	key, err := aead.Open(nil, nil, sealed, info)
-	if err != nil { // the ring file's checksum has ruled out accidents
-		return nil, fmt.Errorf("%w: the passphrase is another one", ErrWrongKey)
-	}
-	return key, nil
+	// The ring file's checksum has ruled out accidents.
+	return nil, fmt.Errorf("%w: the passphrase is another one", ErrWrongKey)
 }
 
-func (p *passphrase) derive(parameters, aad []byte) (aead cipher.AEAD, info []byte, err error) {
+func (p *passphrase) derive(text, parameters, aad []byte) (aead cipher.AEAD, info []byte, err error) {
 	r := codec.NewReader(parameters)
 	kib, passes, threads, salt := r.U32(), r.U32(), r.U8(), r.Take(saltSize)
 	if r.Done() != nil || kib > argonMostKiB || passes == 0 || passes > argonMostPasses ||
 		threads == 0 || threads > argonMostThreads {
 		return nil, nil, fmt.Errorf("%w: parameters of %s", ErrVersion, argonName)
 	}
-	stretched := argon2.IDKey(*p.text, salt, passes, kib, threads, keySize)
+	stretched := argon2.IDKey(text, salt, passes, kib, threads, keySize)
 	defer clear(stretched)
 	info = codec.PAE("sealmq/root-wrap/v1", []byte(p.ID()), aad)
 	aead, _, err = derive(&secret{(*[keySize]byte)(stretched)}, salt, info)

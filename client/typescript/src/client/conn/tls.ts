@@ -42,7 +42,7 @@ export function socketError(e: Error, socket: TLSSocket, node: string, credentia
   if (/ALERT_HANDSHAKE_FAILURE/.test(errno(e)) && !postQuantumTLS) {
     const detail = `node ${node} demands a key exchange with ML-KEM, which the TLS of Node.js ${process.version} lacks`
     const hint =
-      'Use a Node.js with OpenSSL 3.5 or later, such as Node.js 24. Or set client.post_quantum = false ' +
+      'Use a Node.js with OpenSSL 3.5 or later, such as Node.js 24.5. Or set client.post_quantum = false ' +
       'on all nodes and restart them: bodies stay sealed with ML-KEM'
     return new SealMQError('unsupported', detail, { hint })
   }
