@@ -8,7 +8,9 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -142,7 +144,10 @@ func TestDoctorOddNode(t *testing.T) {
 	o.Members = append([]broker.Member(nil), o.Members...)
 	o.Members[0].Peer = p.node("n1").OperatorAddress().String()
 	defer try(broker.Open(t.Context(), o)).in(t).Close()
-	p.finds(`settings_differ cluster.members: "n1=[^,]* on n3; n1=`, "link_down n3.*to n1")
+	s := p.finds(`settings_differ cluster.members: "n1=[^,]* on n3; n1=`, "link_down n3.*to n1")
+	if s.Health == client.HealthOK || s.CanLose != 0 {
+		t.Errorf("without a link, the cluster is %s and can lose %d", s.Health, s.CanLose)
+	}
 }
 
 func TestDoctorCertificates(t *testing.T) {
@@ -251,7 +256,9 @@ func TestDoctorNodeThatIsStuck(t *testing.T) {
 	for i := range 10_001 { // an entry each
 		s.send("box", i, i+1, 1)
 	}
-	s.finds("node_behind " + node + ".*of group 1.*stop no other node")
+	if got := s.finds("node_behind " + node + ".*of group 1.*stop no other node"); got.Health == client.HealthOK {
+		t.Error("the cluster is OK")
+	}
 }
 
 // What `capacity` says of messages and mailboxes is within a quarter of what a node writes and keeps for them.
@@ -281,4 +288,56 @@ func TestCostsOfCapacity(t *testing.T) {
 		near(fmt.Sprint("a message of ", size), doctor.MessageBytes(int64(size)), 10_000,
 			func() float64 { return float64(b.WrittenBytes()) }, func() { p.send("box0", 0, 10_000, size) })
 	}
+}
+
+// hungDisk is a disk whose fsyncs do not return while a test holds its lock.
+type hungDisk struct {
+	journal.FS
+	hang *sync.RWMutex
+}
+
+type hungFile struct {
+	journal.File
+	hang *sync.RWMutex
+}
+
+func (d hungDisk) OpenWrite(name string) (journal.File, error) {
+	f, err := d.FS.OpenWrite(name)
+	return hungFile{f, d.hang}, err
+}
+
+func (f hungFile) SyncData() error {
+	f.hang.RLock()
+	defer f.hang.RUnlock()
+	return f.File.SyncData()
+}
+
+// A node whose disk hangs still answers everybody, and stores nothing.
+func TestDoctorDiskThatHangs(t *testing.T) {
+	testkit.NotUnderRace(t)
+	hang := map[string]*sync.RWMutex{"n1": {}, "n2": {}, "n3": {}}
+	p := newPatient(t, 3, func(o *broker.Options) {
+		own := hang[o.Node]
+		o.JournalFS = func(disk journal.FS) journal.FS { return hungDisk{disk, own} }
+	})
+	p.grant(t, siteOwner, wire.ActionManage, ">")
+	p.owner = p.connect(siteOwner, local.Service)
+	p.create("box")
+	p.finds(nothingFound)
+	hung := p.others(t)[0]
+	func() {
+		hang[hung].Lock()
+		defer hang[hung].Unlock()
+		p.send("box", 0, 1, 1)
+		if s := p.finds("disk_stalled "+hung, "no_node_to_spare"); s.Health != client.HealthDegraded {
+			t.Errorf("the cluster is %s", s.Health)
+		}
+		p.probes(hung, "/readyz?for=connections", 503, "disk")
+		other := slices.DeleteFunc([]string{"n1", "n2", "n3"}, func(n string) bool { return n == hung })[0]
+		eventually(t, "a restart to be refused", func() bool {
+			_, err := p.admin.CheckNode(t.Context(), other)
+			return err != nil && strings.Contains(err.Error(), "the disk of node "+hung+" does not answer")
+		})
+	}()
+	p.finds(nothingFound)
 }

@@ -51,9 +51,9 @@ type Options struct {
 	Incarnation uint64
 
 	// OldRootKey, if set, is tried when RootKey does not open the data directory. NextRootKey returns the root key to
-	// go over to when an operator asks for that: RootKey unless set.
+	// go over to when an operator asks for that, and the one to leave: RootKey and OldRootKey unless set.
 	OldRootKey  string
-	NextRootKey func() (string, error)
+	NextRootKey func() (root, old string, err error)
 
 	// Program, if set, lets operators restart the node.
 	Program server.Program

@@ -15,6 +15,8 @@ func (b *Broker) obstacle(storing bool) string {
 		return "the node is stopping"
 	case !b.identities.good(b.now()):
 		return "a certificate of this node has ended"
+	case b.node.Stalled():
+		return "a write to the node's disk does not return"
 	case !b.node.Ready():
 		return "the node knows no leader of a group, or has not heard from the others for too long"
 	case storing && b.node.FullMember() != "":

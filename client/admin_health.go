@@ -2,6 +2,7 @@ package client
 
 import (
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -30,6 +31,7 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 			led[g.Group] = led[g.Group] || g.Leader == a.Node
 		}
 	}
+	s.discount()
 	switch {
 	case !s.Stores():
 	case slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return !led[g.Group] }):
@@ -41,6 +43,36 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 	case s.TimeAhead > skewMost:
 		s.Health = HealthTimeAhead
 	case s.TimeAhead > 0:
+		s.Health = HealthDegraded
+	}
+}
+
+// behindEntries is more than a group commits between the answers of two nodes.
+const behindEntries = 10_000
+
+// Behind reports whether a node is so far behind in the group that the cluster should not count on it.
+func (g GroupStatus) Behind(node string) bool {
+	applied, known := g.Applied[node]
+	return known && applied+behindEntries < g.Commit
+}
+
+// discount corrects the health for nodes that call themselves ok, and would not keep a majority at work: one that is
+// far behind, and one of each two that do not reach each other.
+func (s *Status) discount() {
+	sound := map[string]bool{}
+	for _, n := range s.Nodes {
+		sound[n.Node] = n.State == wire.NodeOK.String()
+	}
+	apart := func(p wire.PeerInfo) bool { return sound[p.Node] && !p.Connected }
+	degraded := false
+	for _, n := range s.Nodes {
+		behind := slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return g.Behind(n.Node) })
+		if sound[n.Node] && (behind || n.Info != nil && slices.ContainsFunc(n.Info.Peers, apart)) {
+			sound[n.Node], s.CanLose, degraded = false, max(s.CanLose-1, 0), true
+		}
+		degraded = degraded || !n.CertificateEnds.IsZero() && n.CertificateEnds.Before(time.Now().Add(-s.ClockAhead))
+	}
+	if degraded && s.Health == HealthOK {
 		s.Health = HealthDegraded
 	}
 }
@@ -79,9 +111,15 @@ func (s *Status) Zones() (all []Zone) {
 func (s *Status) majorityOutside(zone string) bool {
 	left := 0
 	for _, n := range s.Nodes {
-		if i := n.Info; i != nil && i.Votes && i.Zone != "" && i.Zone != zone && n.State != wire.NodeStarting.String() {
+		if i := n.Info; i != nil && i.Votes && i.Zone != "" && i.Zone != zone && !idle(n.State) {
 			left++
 		}
 	}
 	return left > len(s.Nodes)/2
+}
+
+// idle reports whether a node in a state does nothing for a majority.
+func idle(state string) bool {
+	return state == wire.NodeUnreachable.String() || state == wire.NodeStarting.String() ||
+		state == wire.NodeStalled.String()
 }

@@ -30,7 +30,7 @@ type Status struct {
 // NodeStatus is the state of a node.
 type NodeStatus struct {
 	Node, Address string
-	State         string // ok, starting, unreachable, quarantined, locked, full or seeding
+	State         string // ok, starting, unreachable, quarantined, locked, full, seeding or stalled
 	Version       string // version of the node's software
 	Level         int    // the highest feature level that it knows, 0 if no node can say
 	// CertificateEnds is when a certificate of the node ends, or the zero time if it need not be renewed yet.
@@ -170,8 +170,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 				}
 			}
 		}
-		gone := []string{wire.NodeUnreachable.String(), wire.NodeStarting.String()}
-		if n.State == wire.NodeOK && slices.Contains(gone, state.State) {
+		if n.State == wire.NodeOK && idle(state.State) {
 			lost++
 		}
 		s.Nodes = append(s.Nodes, state)

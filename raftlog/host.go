@@ -337,13 +337,14 @@ func (h *Host) silence(ch channel) time.Duration {
 
 // stalled reports whether a write to any group's log has been pending for so long that this node should not pass for
 // a healthy leader. The groups of a node share a disk.
-func (h *Host) stalled() bool {
+func (h *Host) stalled() bool { return h.WritePending() > 2*h.o.Timeout }
+
+// WritePending returns for how long the oldest unfinished write to any group's log has been pending, 0 if none is.
+func (h *Host) WritePending() (longest time.Duration) {
 	for _, g := range *h.running.Load() {
-		if max(g.logs.busy.pending(), g.logs.unsynced.pending()) > 2*h.o.Timeout {
-			return true
-		}
+		longest = max(longest, g.logs.busy.pending(), g.logs.unsynced.pending())
 	}
-	return false
+	return longest
 }
 
 // closeWith closes the connection when the host closes.

@@ -172,11 +172,13 @@ const (
 	NodeLocked      NodeState = 5
 	NodeFull        NodeState = 6 // its disk is nearly full, so the cluster accepts no sends
 	NodeSeeding     NodeState = 7 // it is fetching state or messages that it lacks from other nodes
+	NodeStalled     NodeState = 8 // a write to its disk does not return
 )
 
 // String returns the name of the state.
 func (s NodeState) String() string {
-	return nameOf("state_", uint8(s), "", "ok", "starting", "unreachable", "quarantined", "locked", "full", "seeding")
+	return nameOf("state_", uint8(s), "", "ok", "starting", "unreachable", "quarantined", "locked", "full", "seeding",
+		"stalled")
 }
 
 func nameOf(unknown string, v uint8, names ...string) string {

@@ -14,6 +14,9 @@ type Keys struct {
 	node    *Node
 	turn    sync.Mutex    // held while the rings change
 	rotated chan struct{} // has room for one signal, that there are new data keys
+	// left is what old_root_key named at the last rotation of the root key, at leftAt. turn guards both.
+	left   string
+	leftAt time.Time
 	// outdated is the newest segment that has an old data key, 0 if none has. The relocator gives such segments up.
 	outdated atomic.Uint64
 

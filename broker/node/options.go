@@ -42,7 +42,7 @@ type Options struct {
 	Incarnation uint64 // 1 unless set
 
 	OldRootKey  string
-	NextRootKey func() (string, error)
+	NextRootKey func() (root, old string, err error)
 
 	RaftTimeout         time.Duration
 	JournalSegmentBytes int64

@@ -20,6 +20,10 @@ const (
 
 	// Reports of reportOldest end behind the level.
 	reportOldest, reportVersion = 3, 4
+	flagNoVote, flagStalled     = 1, 2
+
+	// stalledAfter is how long a write to the journal may be pending before the node counts as not at work.
+	stalledAfter = 5 * time.Second
 )
 
 // report is what every node tells every other one each second: what its wall clock says, how much room it has, what it
@@ -30,6 +34,7 @@ type report struct {
 	lacks      Lack
 	level      uint8 // highest level that it knows
 	noVote     bool
+	stalled    bool
 	settings   digests
 }
 
@@ -48,7 +53,10 @@ func (r *report) append(dst []byte) []byte {
 	dst = codec.AppendU64(codec.AppendU64(dst, uint64(r.disk.total)), uint64(r.disk.free))
 	flags := byte(0)
 	if r.noVote {
-		flags = 1
+		flags |= flagNoVote
+	}
+	if r.stalled {
+		flags |= flagStalled
 	}
 	dst = append(dst, byte(r.lacks), r.level, flags)
 	for _, d := range r.settings {
@@ -66,7 +74,8 @@ func parseReport(b []byte) (report, bool) {
 		wallMillis: int64(r.U64()), disk: disk{int64(r.U64()), int64(r.U64())}, lacks: Lack(r.U8()), level: r.U8(),
 	}
 	if version >= reportVersion {
-		said.noVote = r.U8()&1 != 0
+		flags := r.U8()
+		said.noVote, said.stalled = flags&flagNoVote != 0, flags&flagStalled != 0
 		for i := range said.settings {
 			said.settings[i] = r.U32()
 		}
@@ -76,9 +85,14 @@ func parseReport(b []byte) (report, bool) {
 
 // report returns this node's report.
 func (n *Node) report() []byte {
-	r := report{n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.alike.own}
+	r := report{
+		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.alike.own,
+	}
 	return r.append(nil)
 }
+
+// Stalled reports whether a write to this node's journal does not return. The node still answers from its memory.
+func (n *Node) Stalled() bool { return n.joined.Load() != nil && n.host.WritePending() > stalledAfter }
 
 // noVote reports whether this node is a new replica that a group has not given a vote yet.
 func (n *Node) noVote() bool {
@@ -126,6 +140,7 @@ type MemberStatus struct {
 	Lacks     Lack
 	Level     uint8 // the highest feature level that it knows, 0 if it has not said so lately
 	NoVote    bool  // it is a new replica that a group has not given a vote yet
+	Stalled   bool  // see [Node.Stalled]
 	// HeardMillis is when its last report came, 0 if none has.
 	HeardMillis int64
 }
@@ -133,7 +148,7 @@ type MemberStatus struct {
 // Members returns what this node knows of all members, itself among them.
 func (n *Node) Members() []MemberStatus {
 	reports := n.reports()
-	reports[n.o.Node] = report{lacks: n.Lacks(), level: machine.Level, noVote: n.noVote()}
+	reports[n.o.Node] = report{lacks: n.Lacks(), level: machine.Level, noVote: n.noVote(), stalled: n.Stalled()}
 	all := make([]MemberStatus, 0, len(n.o.Members))
 	for _, m := range n.o.Members {
 		heard := int64(0)
@@ -143,7 +158,7 @@ func (n *Node) Members() []MemberStatus {
 		all = append(all, MemberStatus{
 			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
 			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
-			HeardMillis: heard,
+			Stalled: reports[m.Node].stalled, HeardMillis: heard,
 		})
 	}
 	return all

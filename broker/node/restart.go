@@ -23,6 +23,8 @@ func (n *Node) Whole(ctx context.Context) error {
 		switch {
 		case !m.Reachable:
 			return fmt.Errorf("it does not reach node %s", m.Node)
+		case m.Stalled:
+			return fmt.Errorf("the disk of node %s does not answer", m.Node)
 		case m.Full:
 			return fmt.Errorf("the disk of node %s is nearly full", m.Node)
 		}

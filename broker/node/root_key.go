@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 )
@@ -46,13 +47,17 @@ func (d *dataDir) openRingsWith(source string) error {
 	return nil
 }
 
+// repeatedWithin is how long a node takes a rotation of the root key for the one that it has done, as when another node
+// has failed. Later it is more likely that the operator has forgotten to configure a new key.
+const repeatedWithin = 24 * time.Hour
+
 // RotateRoot seals the data keys for the root key that the node's configuration names now, and for no other. It may
 // have to wait for a key service.
 func (k *Keys) RotateRoot() (err error) {
 	n := k.node
-	source := n.o.RootKey
+	source, old := n.o.RootKey, n.o.OldRootKey
 	if n.o.NextRootKey != nil {
-		if source, err = n.o.NextRootKey(); err != nil {
+		if source, old, err = n.o.NextRootKey(); err != nil {
 			return err
 		}
 	}
@@ -64,11 +69,15 @@ func (k *Keys) RotateRoot() (err error) {
 	defer k.turn.Unlock()
 	// Success would tell the operator to destroy this very key. A key service may have a new key behind the same name.
 	if prefix, _ := atrest.SplitSource(source); prefix != atrest.FromProgram && n.dir.rings.SealedFor(root) {
+		if old != "" && old != source && old == k.left && passed(k.leftAt) < repeatedWithin {
+			return nil
+		}
 		return errors.New("root_key is the key that the node has already; see: sealmq help key rotate")
 	}
 	if err := n.dir.rings.RotateRoot(root, k.writeRings); err != nil {
 		return err
 	}
+	k.left, k.leftAt = old, time.Now()
 	k.note(func(s *KeyStatus) { s.Root, s.OldRoot = root.ID(), false })
 	n.log.Info("the data keys are sealed for this root key alone", "root", root.ID())
 	return nil

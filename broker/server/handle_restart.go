@@ -81,10 +81,8 @@ func (s *Server) rehearse(ctx context.Context) (version string, err error) {
 	if s.o.Program == nil {
 		return "", errors.New("it cannot restart itself: only a process of \"sealmq server\" can, and not on Windows")
 	}
-	if s.rehearsing.Swap(true) {
-		return "", errors.New("somebody else is about to restart it")
-	}
-	defer s.rehearsing.Store(false)
+	s.rehearsing.Lock() // a rehearsal may take the memory of a passphrase's key derivation
+	defer s.rehearsing.Unlock()
 	var level uint8
 	for _, g := range s.groups() {
 		level = max(level, g.Level())

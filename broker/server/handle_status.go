@@ -69,13 +69,16 @@ func (c *conn) handleClusterStatus(request uint32, payload []byte) error {
 		case m.Reachable, m.Lacks == node.LacksState: // it hangs up while it puts a seed in place
 			n.State = wire.NodeOK
 		}
+		if n.State != wire.NodeUnreachable && m.Stalled {
+			n.State = wire.NodeStalled
+		}
 		if n.State == wire.NodeOK && m.Full {
 			n.State, reply.Health = wire.NodeFull, wire.HealthDegraded
 		}
 		if n.State == wire.NodeOK && (m.Lacks != node.LacksNothing || m.NoVote) {
 			n.State, reply.Health = wire.NodeSeeding, wire.HealthDegraded
 		}
-		if n.State != wire.NodeUnreachable && m.Lacks != node.LacksState && !m.NoVote {
+		if n.State != wire.NodeUnreachable && m.Lacks != node.LacksState && !m.NoVote && !m.Stalled {
 			reachable++
 		} else {
 			reply.Health = wire.HealthDegraded

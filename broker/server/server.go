@@ -41,7 +41,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -185,7 +184,7 @@ type Server struct {
 	sightings sightings
 
 	start      [16]byte // tells this start of the node from all others
-	rehearsing atomic.Bool
+	rehearsing sync.Mutex
 
 	stopUpkeep func()
 	unfollow   []func()

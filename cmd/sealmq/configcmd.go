@@ -44,6 +44,7 @@ func newConfigCheck(a *app) *cobra.Command {
 					"package shuts out: add them to its IPAddressAllow=").Error())
 			}
 			if found.Running {
+				d.Unchecked = []string{"journal", "stores", "ports"}
 				a.out.say("not checked, because the node runs: its journal, its stores, and who has its ports")
 			}
 			return a.out.document(d)
@@ -78,6 +79,10 @@ func newConfigShow(a *app) *cobra.Command {
 
 // wouldNotStart adds advice to the errors of a configuration that is only checked or shown.
 func wouldNotStart(err error) error {
+	if explain(err).code == "key_service" {
+		return advise(err, "the key service may be down, or this shell lacks variables that the node's unit sets.\n"+
+			"A node that runs tries with its own: sealmq node restart-all --dry-run")
+	}
 	if explain(err).exit != exitUsage {
 		return err
 	}

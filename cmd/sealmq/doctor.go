@@ -18,7 +18,8 @@ import (
 )
 
 const doctorHelp = `Looks at nodes, disks, clocks, certificates, settings, backups and mailboxes, and says what
-is wrong, how it knows, and what to do next. It needs no quorum, and repairs nothing.
+is wrong, how it knows, and what to do next. It needs no quorum, and repairs nothing. For an
+operator, each node also rehearses its next start, as for "node restart-all --dry-run".
 
 On the host of a node, add --config: it then also looks at the node's files, their owners
 and its unit of systemd. That works without a context, and while the node is down.
@@ -141,7 +142,7 @@ func (e *examination) lookAtNode(f *doctor.Facts) (err error) {
 		return nil
 	}
 	h.Stopped = !broker.InUse(o.DataDir)
-	if err := e.rehearse(h); err != nil && strings.Contains(err.Error(), "$CREDENTIALS_DIRECTORY") {
+	if err := e.rehearse(h); err != nil && needsUnit(err, h.Unit) {
 		f.Unchecked["start"] = err.Error()
 	} else if h.Refusal = err; err != nil && explain(err).code != "config" {
 		h.Advice = explain(err).hint
@@ -162,6 +163,12 @@ func (c *config) startPaths() []string {
 		}
 	}
 	return paths
+}
+
+// needsUnit reports whether a start may have failed only because it lacks what the unit gives the node.
+func needsUnit(err error, u *doctor.Unit) bool {
+	return strings.Contains(err.Error(), "$CREDENTIALS_DIRECTORY") ||
+		explain(err).code == "key_service" && u.Last("Environment")+u.Last("EnvironmentFile") != ""
 }
 
 func (e *examination) rehearse(h *doctor.Host) error {

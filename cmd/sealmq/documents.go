@@ -473,6 +473,8 @@ func (d statusDoc) render(p *page) {
 	p.line("cluster %s   %s   %s", d.Cluster, strings.ToUpper(d.Health), lose)
 	if d.Time != nil {
 		d.Time.warn(p)
+	} else if d.Health == client.HealthDegraded {
+		p.line("sealmq doctor says why")
 	}
 	leads := map[string][]string{}
 	for _, g := range d.Groups {
@@ -528,6 +530,8 @@ type configDoc struct {
 	File  string       `json:"file"`
 	Items []configItem `json:"items,omitempty"` // `config show` only
 	Notes []string     `json:"notes,omitempty"` // `config check` only: settings that are valid but unwise
+	// Unchecked is what `config check` could not try, because the node runs.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 type configItem struct {

@@ -44,7 +44,8 @@ With --root, nodes go over to another root key instead, which takes a moment:
   1. Make a key on each node:     sealmq key new /etc/sealmq/root-2.key
   2. In its configuration, rename root_key to old_root_key, and name the new key as
      root_key. The node now starts with either.
-  3. sealmq key rotate --root     The nodes read their configuration again.
+  3. sealmq key rotate --root     The nodes read their configuration again. If one fails,
+                                  correct that and run the command again.
   4. Remove old_root_key, and destroy that key.
 
 If the old root key was stolen, rotate the data keys afterwards, too.`

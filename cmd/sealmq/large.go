@@ -104,11 +104,11 @@ func interruptible(ctx context.Context, stream io.Reader) io.Reader {
 }
 
 // resumable adds to an error that may pass how to go on with a large body.
-func (s *send) resumable(sent client.Uploaded, err error) error {
+func (s *send) resumable(mailbox string, sent client.Uploaded, err error) error {
 	p := explain(err)
 	switch {
 	case sent.Pieces == 0 || p.exit != exitUnreachable && p.code != "interrupted":
-		return s.maybeStored(err)
+		return s.maybeStored(mailbox, err)
 	case s.key != "":
 		p.hint += "\nrun the same command again within a day: it goes on where it was"
 	default:

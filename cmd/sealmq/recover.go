@@ -13,7 +13,7 @@ nodes that are left cannot go on by themselves: they may lack messages that were
 acknowledged, and nobody can tell.
 
 1. Stop all nodes. Run "sealmq recover" on each that still has data. It changes
-   nothing, and shows how far the node is in each group.
+   no entry, and shows how far the node is in each group.
 2. Choose the node that is furthest: the highest term counts first, then the last
    entry. Run "sealmq recover --yes" there, and start it. It goes on alone with what it
    has. Messages that only the others had are lost.
@@ -83,5 +83,6 @@ func (d recoverDoc) render(p *page) {
 			d.Node)
 		return
 	}
-	p.line("nothing was changed. If %s is the furthest node, add --yes: it then goes on alone with this", d.Node)
+	p.line("no entry was changed; the journal was opened as at a start, which begins a new segment")
+	p.line("if %s is the furthest node, add --yes: it then goes on alone with this", d.Node)
 }

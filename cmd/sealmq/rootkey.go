@@ -40,12 +40,12 @@ func (c *config) isProgram(name string) bool {
 
 // nextRootKey reads the configuration again for a rotation of the root key. It refuses one that the node would not
 // start with.
-func (s *server) nextRootKey() (string, error) {
+func (s *server) nextRootKey() (root, old string, err error) {
 	c, err := s.load()
 	if err != nil {
-		return "", err
+		return "", "", err
 	}
-	return c.rootKey("root_key"), c.check()
+	return c.rootKey("root_key"), c.rootKey("old_root_key"), c.check()
 }
 
 // followRootKey prepares the options of a node that this process opens again: its root key may have been rotated.

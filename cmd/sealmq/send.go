@@ -231,7 +231,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		began := time.Now()
 		sent, err := c.SendReader(ctx, mailbox, body, append(options, client.PieceTimeout(s.timeout))...)
 		if err != nil {
-			return needs(wire.ActionSend, mailbox, c, s.resumable(sent, err))
+			return needs(wire.ActionSend, mailbox, c, s.resumable(mailbox, sent, err))
 		}
 		doc := sentOf(mailbox, sent.Sent, 0, began)
 		doc.BodyBytes, doc.Pieces, doc.ResumedBytes = sent.Bytes, sent.Pieces, sent.Resumed
@@ -255,15 +255,27 @@ func sentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) se
 	}
 }
 
-// maybeStored adds advice to an error after which the message may be stored or not. That a mailbox takes no compressed
-// messages is the fault of the arguments.
-func (s *send) maybeStored(err error) error {
+// maybeStored adds advice to an error after which the message may be stored or not, and names a mailbox that is full.
+// That a mailbox takes no compressed messages is the fault of the arguments.
+func (s *send) maybeStored(mailbox string, err error) error {
 	var e *client.Error
 	switch {
 	case s.compress && errors.Is(err, client.CodeUnsupported):
 		p := explain(err)
 		return &failure{exit: exitUsage, code: p.code, message: p.message, hint: p.hint, err: err}
-	case !errors.As(err, &e) || e.Outcome != client.Unknown:
+	case !errors.As(err, &e):
+		return err
+	case e.Outcome != client.Unknown && e.Code == client.CodeFull:
+		message := "full: " + mailbox + " has no room for the message"
+		if e.Detail != "" {
+			message += ": " + e.Detail
+		}
+		return &failure{
+			exit: exitUnreachable, code: string(e.Code), message: message, err: err,
+			hint: "the mailbox is at its max-messages or max-bytes, or its owner or the cluster is out of room.\n" +
+				"Its owner or an operator sees which with: sealmq mailbox explain " + mailbox,
+		}
+	case e.Outcome != client.Unknown:
 		return err
 	case s.key != "":
 		return advise(err, "it may be stored. Send it again with the same --dedup-key: it is stored once")

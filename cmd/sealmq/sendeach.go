@@ -56,7 +56,7 @@ func (e *sendEach) run(ctx context.Context, input io.Reader) error {
 		}
 	}
 	if e.failed != nil {
-		return e.failure(needs(wire.ActionSend, e.mailbox, c, e.maybeStored(e.failed)))
+		return e.failure(needs(wire.ActionSend, e.mailbox, c, e.maybeStored(e.mailbox, e.failed)))
 	}
 	if e.duplicates > 0 {
 		e.out.say("%d message(s) are stored, %d of them from before: nothing was sent twice", e.stored, e.duplicates)

@@ -72,7 +72,7 @@ func (s *send) fanout(ctx context.Context, c *client.Client, names []string, bod
 			item.Result, unknown = "unknown", e
 		}
 		doc.Items = append(doc.Items, item)
-		all.note(r.Mailbox, needs(wire.ActionSend, r.Mailbox, c, s.maybeStored(r.Err)))
+		all.note(r.Mailbox, needs(wire.ActionSend, r.Mailbox, c, s.maybeStored(r.Mailbox, r.Err)))
 	}
 	if !s.out.quiet || s.out.json || len(all.failed) > 0 {
 		if err := s.out.document(doc); err != nil {
@@ -83,7 +83,7 @@ func (s *send) fanout(ctx context.Context, c *client.Client, names []string, bod
 	if f, ok := err.(*failure); ok {
 		switch {
 		case unknown != nil:
-			p := explain(s.maybeStored(unknown))
+			p := explain(s.maybeStored("", unknown))
 			f.exit, f.code, f.hint, f.err = p.exit, p.code, p.hint, unknown
 		case all.done > 0 && s.key != "":
 			f.hint = "run the same command again: it stores the message where it is missing, and nowhere twice"

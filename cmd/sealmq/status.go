@@ -27,12 +27,13 @@ RESERVE is the part of FREE that a node holds as a file, for when its disk is fu
   starting      running, and not ready yet
   unreachable   not running, or cut off from the others
   full          nearly out of disk space: the cluster takes no messages
-  seeding       copying what it lacks from the other nodes`
+  seeding       copying what it lacks from the other nodes
+  stalled       running, but a write to its disk does not return`
 
 // cannotStore has the error for each health in which a cluster takes no messages.
 var cannotStore = map[string]*failure{
 	client.HealthNoQuorum: unhealthy("no_quorum",
-		"a group has no leader: it stores no messages until a majority of the nodes is back"),
+		"fewer than a majority of the nodes are at work: the cluster stores no messages until they are"),
 	client.HealthNoLeader: unhealthy("no_leader", "a group has no leader that answers: it stores no messages"),
 	client.HealthFull:     unhealthy("full", "the disk of a node is nearly full: the cluster takes no messages"),
 	client.HealthClosed:   unhealthy("closed", "the cluster was restored, and is closed to services"),

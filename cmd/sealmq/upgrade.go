@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
 )
@@ -24,9 +25,10 @@ func newUpgrade(a *app) *cobra.Command {
 
 const upgradeStatusHelp = `Shows which version each node runs, and whether the upgrade can be finished. The state is
 
-  finished   the cluster uses everything that its nodes know
+  finished   all nodes run one version, and the cluster uses everything that it knows
   ready      all nodes know more than the cluster uses: finish the upgrade when you like
-  waiting    some nodes run an older version, or do not answer`
+  waiting    some nodes run an older version than other nodes or than this program,
+             or do not answer`
 
 func newUpgradeStatus(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -37,7 +39,7 @@ func newUpgradeStatus(a *app) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.out.document(upgradeOf(s))
+				return a.out.document(upgradeOf(s).doubted())
 			})
 		},
 	}
@@ -107,6 +109,15 @@ func upgradeOf(s *client.Status) upgradeDoc {
 	return d
 }
 
+// doubted takes "finished" back if there is nothing to finish only because nodes have not been upgraded yet.
+func (d upgradeDoc) doubted() upgradeDoc {
+	differs := func(n upgradeNode) bool { return n.Version != d.Nodes[0].Version || n.Level < machine.Level }
+	if d.State == "finished" && slices.ContainsFunc(d.Nodes, differs) {
+		d.State = "waiting"
+	}
+	return d
+}
+
 func (d upgradeDoc) render(p *page) {
 	switch d.State {
 	case "finished":
@@ -122,7 +133,7 @@ func (d upgradeDoc) render(p *page) {
 		if n.Level > 0 {
 			level = strconv.Itoa(n.Level)
 		}
-		rows[i] = []string{n.Node, n.State, n.Version, fmt.Sprintf("%s of %d", level, d.Newest)}
+		rows[i] = []string{n.Node, n.State, n.Version, fmt.Sprintf("%s of %d", level, max(d.Newest, machine.Level))}
 	}
 	p.table([]string{"NODE", "STATE", "VERSION", "KNOWS LEVEL"}, rows)
 }

@@ -29,13 +29,16 @@ type Facts struct {
 	Unreachable error // why there is no status
 	Troubled    *client.Survey
 	Blocks      []client.Block
+	Keys        []client.NodeKeys
+	Starts      map[string]string // why it would not start again, by node
 
 	Context      error // why the context file cannot be used
 	Host         *Host
 	Certificates map[string][]pki.Life // by their files on this host
 	Foreign      []ForeignFiles
 
-	Unchecked map[string]string // why, by what could not be looked at
+	Unchecked map[string]string // why, by what cannot be looked at from here
+	Failed    map[string]string // why, by what the cluster should have told
 }
 
 // Finding is one thing that is wrong, or worth knowing.
@@ -71,6 +74,7 @@ func Diagnose(f *Facts) []Finding {
 		d.zones()
 		d.settings()
 		d.versions()
+		d.starts()
 		d.clocks()
 		d.resources()
 		d.nodeCertificates()
@@ -83,6 +87,9 @@ func Diagnose(f *Facts) []Finding {
 	d.thisHost()
 	for what, why := range f.Unchecked {
 		d.add(notChecked, what, "%s", why).next("when that has changed: sealmq doctor")
+	}
+	for what, why := range f.Failed {
+		d.add(checkFailed, what, "%s", why).next("this says nothing about it; try again: sealmq doctor")
 	}
 	slices.SortStableFunc(d.findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.Subject, b.Subject))

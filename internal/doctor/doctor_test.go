@@ -60,6 +60,12 @@ func TestDiagnose(t *testing.T) {
 		{"", func() { n.Info.Disk.Growth, n.Info.Disk.TrendMillis = 1e10, 900_000 }},
 		{"backup_failing", func() { f.Status.Backups.Failure = "why" }},
 		{"backup_failing", func() { f.Status.Backups.Schedule.Every, f.Now = time.Hour, f.Now.Add(3*time.Hour) }},
+		{"disk_stalled", func() { n.State = "stalled" }},
+		{"would_not_start", func() { f.Starts["n2"] = "the token has expired" }},
+		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", OldRoot: true}} }},
+		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", Obstacle: "why"}} }},
+		{"check_failed", func() { f.failed("mailboxes", &client.Error{Code: client.CodeTimeout}) }},
+		{"not_checked", func() { f.failed("mailboxes", &client.Error{Code: client.CodePermissionDenied}) }},
 		{"address_missing", func() { f.Host = &Host{Late: []error{errors.New("not here")}} }},
 		{"not_a_member", func() { f.Host = &Host{Node: "n4"} }},
 	} {
@@ -115,5 +121,16 @@ func TestPageHasTheKinds(t *testing.T) {
 		if !strings.Contains(string(page), "| `"+k.ID+"` | "+string(k.Severity)+" |") {
 			t.Errorf("the page lacks %s (%v)", k.ID, err)
 		}
+	}
+}
+
+func TestMailboxWithTwoTroublesIsNamedOnce(t *testing.T) {
+	f := healthy()
+	f.Troubled = &client.Survey{
+		Counts: map[wire.Troubles]uint64{wire.TroubleNoReceiver: 1, wire.TroubleTooOld: 1, wire.TroubleFull: 1},
+		First:  []client.Condition{{Name: "box", Troubles: wire.TroubleNoReceiver | wire.TroubleTooOld | wire.TroubleFull}},
+	}
+	if all := Diagnose(f); len(all) != 1 || all[0].Subject != "no_receiver" || !strings.Contains(all[0].Evidence, "full") {
+		t.Errorf("found %+v", all)
 	}
 }

@@ -3,6 +3,8 @@ package doctor
 import (
 	"context"
 	"errors"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -12,8 +14,14 @@ import (
 
 // NewFacts returns facts to which nothing was added yet.
 func NewFacts() *Facts {
-	return &Facts{Now: time.Now(), Certificates: map[string][]pki.Life{}, Unchecked: map[string]string{}}
+	return &Facts{
+		Now: time.Now(), Certificates: map[string][]pki.Life{}, Starts: map[string]string{},
+		Unchecked: map[string]string{}, Failed: map[string]string{},
+	}
 }
+
+// levelBackups is the feature level from which on nodes tell about backups.
+const levelBackups = 3
 
 // electionWait is how long a group may be without a leader before that is worth telling.
 const electionWait = 2 * time.Second
@@ -47,8 +55,12 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 		f.Unchecked["mailboxes"] = "a group has no leader"
 		return
 	default:
+		if f.Status.Backups == nil && len(f.Status.Groups) > 0 && f.Status.Groups[0].Level >= levelBackups {
+			f.Failed["backups"] = "no node has said how they stand"
+		}
 		f.Blocks, err = client.Collect(c.Blocks(ctx))
 		f.failed("blocks", err)
+		defer f.askNodes(ctx, c) // last, because a key service may use up the time
 	}
 	f.Troubled, err = c.SurveyMailboxes(ctx, client.SurveyOptions{
 		Troubles: wire.KnownTroubles, By: wire.OrderAge, Limit: 100,
@@ -56,9 +68,46 @@ func (f *Facts) AskCluster(ctx context.Context, c *client.Client) {
 	f.failed("mailboxes", err)
 }
 
+// wouldNotStartAgain begins the answer of a node whose rehearsal has failed.
+const wouldNotStartAgain = "it would not start again: "
+
+// askNodes asks each node about its keys, and has it rehearse its next start with its own files and environment.
+func (f *Facts) askNodes(ctx context.Context, c *client.Client) {
+	var err error
+	f.Keys, err = c.KeyStatus(ctx)
+	f.failed("keys", err)
+	errs := make([]error, len(f.Status.Nodes))
+	var asked sync.WaitGroup
+	for i, n := range f.Status.Nodes {
+		if n.Info != nil {
+			asked.Go(func() { _, errs[i] = c.RehearseRestart(ctx, n.Node) })
+		}
+	}
+	asked.Wait()
+	for i, err := range errs {
+		node := f.Status.Nodes[i].Node
+		e, _ := errors.AsType[*client.Error](err)
+		switch {
+		case e != nil && strings.HasPrefix(e.Detail, wouldNotStartAgain):
+			f.Starts[node] = strings.TrimPrefix(e.Detail, wouldNotStartAgain)
+		case e != nil && strings.Contains(e.Detail, "cannot restart itself"): // it has no configuration file
+		case e != nil && e.Code == client.CodePreconditionFailed:
+			f.Unchecked["next start of "+node] = e.Detail
+		default:
+			f.failed("next start of "+node, err)
+		}
+	}
+}
+
+// failed notes a question without an answer. That is a warning, unless asking again would not help.
 func (f *Facts) failed(what string, err error) {
-	if err != nil {
+	_, remote := errors.AsType[*client.Error](err)
+	switch {
+	case err == nil:
+	case !remote, errors.Is(err, client.CodePermissionDenied), errors.Is(err, client.CodeUnsupported):
 		f.Unchecked[what] = reason(err)
+	default:
+		f.Failed[what] = reason(err)
 	}
 }
 

@@ -41,6 +41,7 @@ var (
 	certificateEarly    = kind(Problem, "certificate_not_valid_yet", "a certificate is not valid yet")
 	authorityEnded      = kind(Problem, "authority_ended", "an authority has ended")
 	authorityNotTrusted = kind(Problem, "authority_not_trusted", "a node does not trust another one's authority")
+	diskStalled         = kind(Problem, "disk_stalled", "a disk does not answer")
 	noQuorum            = kind(Problem, "no_quorum", "no majority of the nodes works together")
 	timeAhead           = kind(Problem, "time_ahead", "the cluster's time is ahead of the clocks of its nodes")
 	majorityLost        = kind(Problem, "majority_lost", "most nodes have lost their data")
@@ -70,6 +71,7 @@ var (
 	diskSlow            = kind(Warning, "disk_slow", "a disk is slow")
 	journalLarge        = kind(Warning, "journal_large", "a journal is larger than it should be")
 	memoryHigh          = kind(Warning, "memory_high", "a node holds more memory than its settings allow for")
+	keyRotationStuck    = kind(Warning, "key_rotation_stuck", "a rotation of keys is not finished")
 	certificateEndsSoon = kind(Warning, "certificate_ends_soon", "a certificate ends soon")
 	authorityEndsSoon   = kind(Warning, "authority_ends_soon", "an authority ends soon")
 	unitGivesUp         = kind(Warning, "unit_gives_up", "the unit does not always start the node again")
@@ -81,6 +83,7 @@ var (
 	kitOutdated         = kind(Warning, "kit_outdated", "the recovery kit is outdated")
 	scraperIsOperator   = kind(Warning, "scraper_is_operator", "whoever reads the metrics may change the cluster")
 	mailboxesInTrouble  = kind(Warning, "mailboxes_in_trouble", "mailboxes are in trouble")
+	checkFailed         = kind(Warning, "check_failed", "the cluster did not answer a question")
 
 	upgradeUnfinished   = kind(Note, "upgrade_unfinished", "an upgrade is not finished")
 	authoritySuccession = kind(Note, "authority_succession", "a change of authorities is not finished")

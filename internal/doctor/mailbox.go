@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -17,14 +18,23 @@ func (d *diagnosis) mailboxes() {
 	}
 	counts := d.Troubled.Counts
 	explained := counts[wire.TroubleNoReceiver] + counts[wire.TroubleNoProgress] + counts[wire.TroubleNoKey]
-	for trouble, n := range counts {
+	described := map[string]int{} // the finding that is about one mailbox alone, by its name
+	for _, trouble := range slices.Sorted(maps.Keys(counts)) {
+		n := counts[trouble]
 		if n == 0 || trouble == wire.TroubleTooOld && (n == explained || n == counts[wire.TroubleHandedBack]) {
 			continue
 		}
 		name := trouble.Names()[0]
+		i := slices.IndexFunc(d.Troubled.First, func(c client.Condition) bool { return c.Troubles&trouble != 0 })
+		if n == 1 && i >= 0 {
+			if at, again := described[d.Troubled.First[i].Name]; again {
+				d.findings[at].Evidence += "; its other trouble is " + name
+				continue
+			}
+			described[d.Troubled.First[i].Name] = len(d.findings)
+		}
 		f := d.add(mailboxesInTrouble, name, "%s mailbox(es)", count(n))
 		f.next("sealmq mailbox ls --trouble %s --sort age", name)
-		i := slices.IndexFunc(d.Troubled.First, func(c client.Condition) bool { return c.Troubles&trouble != 0 })
 		if i < 0 {
 			continue
 		}

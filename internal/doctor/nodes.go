@@ -12,13 +12,10 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// behindEntries is more than a group commits between the answers of two nodes.
-const behindEntries = 10_000
-
 // quorum finds the nodes that are not at work, and what that means for the cluster.
 func (d *diagnosis) quorum() {
 	s := d.Status
-	var missing, empty []string
+	var missing, empty, stalled []string
 	for _, n := range s.Nodes {
 		switch {
 		case n.Info != nil && !n.Info.Votes, n.Err != nil && n.State == wire.NodeSeeding.String():
@@ -28,6 +25,10 @@ func (d *diagnosis) quorum() {
 		case n.Err != nil:
 			missing = append(missing, n.Node)
 			d.silent(n)
+		case n.State == wire.NodeStalled.String():
+			stalled = append(stalled, n.Node)
+			d.add(diskStalled, n.Node, "a write to its journal has not returned for seconds, so it stores nothing").
+				next("on its host, look for errors of the disk: journalctl -k -p warning")
 		case n.State == wire.NodeSeeding.String():
 			d.add(nodeSeeding, n.Node, "it fetches the bodies of messages from the others").
 				next("stop no other node until it is ok in: sealmq status")
@@ -46,6 +47,9 @@ func (d *diagnosis) quorum() {
 	case s.Health == client.HealthNoQuorum && len(missing) > 0:
 		d.add(noQuorum, "", "it takes %d of %d nodes; missing: %s", majority, nodes, list(append(missing, empty...))).
 			next("on their hosts: systemctl start sealmq. Only if their data is lost: sealmq recover")
+	case s.Health == client.HealthNoQuorum && len(stalled) > 0:
+		d.add(noQuorum, "", "it takes %d of %d nodes; stalled: %s", majority, nodes, list(stalled)).
+			next("bring their disks back, then: sealmq status")
 	case s.Health == client.HealthNoQuorum:
 		d.add(noQuorum, "", "all nodes run, and none reaches enough others to be %d", majority).
 			next("open the peer ports between them, then: sealmq status")
@@ -108,8 +112,8 @@ func (d *diagnosis) silent(n client.NodeStatus) {
 
 func (d *diagnosis) lag(node string) {
 	for _, g := range d.Status.Groups {
-		if applied, ok := g.Applied[node]; ok && applied+behindEntries < g.Commit {
-			d.add(nodeBehind, node, "it has applied %d of %d entries of group %d", applied, g.Commit, g.Group).
+		if g.Behind(node) {
+			d.add(nodeBehind, node, "it has applied %d of %d entries of group %d", g.Applied[node], g.Commit, g.Group).
 				next("stop no other node until it has caught up in: sealmq status")
 			return
 		}
@@ -197,6 +201,23 @@ func (d *diagnosis) versions() {
 	} else if slices.ContainsFunc(d.Status.Groups, func(g client.GroupStatus) bool { return g.Level < oldest }) {
 		d.add(upgradeUnfinished, "", "all nodes know level %d, which is not in use: each can still go back", oldest).
 			next("when you do not want to go back, and before the next upgrade: sealmq upgrade finish")
+	}
+}
+
+// starts finds the nodes that run, and would not come back as they are.
+func (d *diagnosis) starts() {
+	for node, why := range d.Starts {
+		d.add(wouldNotStart, node, "%s", why).
+			next("do not stop it; correct that on its host, then: sealmq node restart-all --dry-run")
+	}
+	for _, k := range d.Keys {
+		switch {
+		case k.OldRoot:
+			d.add(keyRotationStuck, k.Node, "only its old_root_key opens its data").
+				next("keep that key until: sealmq key rotate --root %s", k.Node)
+		case k.Obstacle != "":
+			d.add(keyRotationStuck, k.Node, "old data keys are in use: %s", k.Obstacle).next("sealmq key status")
+		}
 	}
 }
 
