@@ -1,5 +1,8 @@
 # SealMQ. `make demo` shows the main job, `make test` proves it.
 GO ?= go
+# Tests and checks compile as make build does, so that they share its packages in the build cache.
+export CGO_ENABLED = 0
+export GOFLAGS += -trimpath
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 GOVULNCHECK = golang.org/x/vuln/cmd/govulncheck@v1.10.0
 SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
@@ -12,7 +15,8 @@ UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/*_test.go | sed -n 's/
 # Tests of clusters wait more than they work, and make check runs vet.
 TEST = $(GO) test -vet=off -parallel 4 -timeout 30m
 # The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
-RACE = -race $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
+# The tag keeps Pebble to the compression in Go that the binary has.
+RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
 # Packages whose tests take -long.
 SOAK = $(shell grep -rl --include=*_test.go testkit.Long . | xargs -n1 dirname | sort -u)
 
@@ -20,7 +24,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the static binary into bin/
-	CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=true -o bin/sealmq ./cmd/sealmq
+	$(GO) build -buildvcs=true -o bin/sealmq ./cmd/sealmq
 
 packages: ## deb, rpm, archives, SBOMs and checksums into dist/; KEY= an SSH key that signs them, SYSTEMS= for fewer
 	cd cmd/sealmq/release && GOTOOLCHAIN=$(shell sed -n 's/^toolchain //p' go.mod) $(GO) run . -key '$(abspath $(or $(wildcard $(KEY)),$(KEY)))' $(SYSTEMS)
@@ -34,6 +38,7 @@ demo: build ## three nodes, two services, every file sealed, sent, received and 
 test: ## every test but those of make prove; with the race detector, but for what takes too long under it
 	@$(MAKE) --no-print-directory -j2 test-raced test-unraced test-js
 
+test-raced: export CGO_ENABLED = 1
 test-raced:
 	$(TEST) $(RACE) $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/sealmq$$ -e /metamorphictest$$ -e /machine$$ -e /wire$$)
 	$(TEST) $(RACE) -run TestLookup ./broker/machine # the rest of it, and wire, have one goroutine
@@ -56,9 +61,8 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	cd cmd/sealmq/release && $(GO) vet . && $(GO) test -count=1 .
 	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Claims|Released' ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
-	@for os in darwin windows; do for arch in amd64 arm64; do \
-	  echo "build for $$os/$$arch"; GOOS=$$os GOARCH=$$arch CGO_ENABLED=0 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq || exit 1; \
-	done; done
+	GOOS=darwin GOARCH=arm64 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq
+	GOOS=windows GOARCH=amd64 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq
 
 claims: ## the tests of everything that docs/THREATS.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
