@@ -1,6 +1,9 @@
 package main
 
 import (
+	"encoding/pem"
+	"errors"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 )
 
 func TestKitPassphraseAsPeopleSaveIt(t *testing.T) {
@@ -48,7 +52,8 @@ func TestKitHeadIsALowerBound(t *testing.T) {
 }
 
 func TestKitReachesItsStoreFromABareMachine(t *testing.T) {
-	t.Setenv("AWS_ACCESS_KEY_ID", "here")
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 	const store = "s3://vault/mq?endpoint=https://127.0.0.1:1"
 	kit := &backup.Kit{Destination: store + "&ca=/etc/ca.pem&profile=nodes", StoreCA: []byte("PEM")}
 	for from, trusted := range map[string]bool{
@@ -60,7 +65,25 @@ func TestKitReachesItsStoreFromABareMachine(t *testing.T) {
 			t.Errorf("--from %q: %s with %q", from, o.from, o.storeCA)
 		}
 	}
+
+	server := httptest.NewTLSServer(s3test.New(t))
+	defer server.Close()
 	stray := filepath.Join(t.TempDir(), "ca.pem")
+	kit.Destination = "s3://" + s3test.Bucket + "/mq?endpoint=" + server.URL + "&ca=" + stray
+	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	err := os.WriteFile(stray, authority, 0o600)
+	if err == nil {
+		kit.StoreCA, err = readStoreCA("", kit.Destination)
+	}
+	if err = errors.Join(err, os.Remove(stray)); err != nil {
+		t.Fatal(err)
+	}
+	o := offsite{kit: kit}
+	o.followKit()
+	if err := o.with(t.Context(), nil); explain(err).code != "kit_foreign" { // it has listed the empty bucket
+		t.Errorf("without the file of ca=: %v", err)
+	}
+
 	if err := os.WriteFile(stray, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
