@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -106,6 +104,5 @@ func formerSchedule(row *storage.Backups) []string {
 	if row.EveryMillis == 0 {
 		return []string{"The rate limit of the former cluster is in force again. That cluster had no schedule."}
 	}
-	every := time.Duration(row.EveryMillis) * time.Millisecond
-	return []string{fmt.Sprintf("The schedule of the former cluster is in force again: a backup every %v.", every)}
+	return []string{"The schedule of the former cluster is in force again."}
 }

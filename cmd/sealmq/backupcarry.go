@@ -161,6 +161,6 @@ func (d *carriedDoc) renderSettings(p *page) {
 
 func renderUnfinished(p *page, all []unfinishedDoc) {
 	for _, u := range all {
-		p.line("  %s: %s\n    next: %s", u.Name, u.Why, u.Next)
+		p.line("  %s: %s\n    next: %s", u.Name, strings.ReplaceAll(u.Why, "\n", "\n    "), u.Next)
 	}
 }

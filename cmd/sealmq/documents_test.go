@@ -134,6 +134,7 @@ func TestDocuments(t *testing.T) {
 			[]string{"b"}},
 		backupPrunedDoc{"BackupPruned", false, 2, 3, 12, 9000, 1},
 		backupOpenDoc{"BackupOpen", false, rightsDoc{[]grantDoc{}, []blockItem{}}, []unfinishedDoc{}, false},
+		restoredDoc{Kind: "BackupDrill", Setup: carriedOf(differingSetup())},
 		backupOpenDoc{"BackupOpen", true, rightsDoc{[]grantDoc{}, []blockItem{}}, carriedOf(nil).NotCarried, false},
 		restoredDoc{"BackupRestore", true, 17, at, 600, 1500, "n2", "n3", 20, 9, 2, 3, 2, 1, []string{"gone"},
 			[]string{"old"},

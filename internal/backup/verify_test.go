@@ -123,6 +123,8 @@ func TestLedgerOfLaterBackupsAndSigners(t *testing.T) {
 func FuzzList(f *testing.F) {
 	f.Add((&List{Recipients: make([]Fingerprint, 2), Objects: []Object{{Kind: KindBodies, To: 7}}}).append(nil))
 	f.Add((&Summary{Node: "n1", Digests: make([][32]byte, 2)}).append(nil))
+	withSetup := sampleSummary()
+	f.Add(withSetup.append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if l, err := parseList(b); err == nil && !bytes.Equal(l.append(nil), b) {
 			t.Error("a list has two forms")

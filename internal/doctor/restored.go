@@ -37,7 +37,7 @@ func Unfinished(b *client.Backups, nodes []client.NodeStatus) []Finding {
 		case len(b.Recipients) == 0:
 			next += WithRecipients
 		}
-		all.add(restoreUnfinished, name, "%s. To do without: sealmq backup dismiss %s", why, name).next("%s", next)
+		all.add(restoreUnfinished, name, "%s.\nTo do without it: sealmq backup dismiss %s", why, name).next("%s", next)
 	}
 	return all
 }

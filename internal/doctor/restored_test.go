@@ -1,0 +1,42 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+func TestRestoreIsUnfinishedUntilItIsDone(t *testing.T) {
+	f := healthy()
+	b := &client.Backups{ToDo: []string{"backups", "operator.listen"}}
+	f.Status.Backups = b
+	has := func(node int) func() {
+		return func() { f.Status.Nodes[node].Info.SetOmitted([]string{"zone", "operator.listen"}) }
+	}
+	for i, step := range []struct {
+		change   func()
+		warnings int
+		says     string
+	}{
+		{func() {}, 2, "init --to DESTINATION --recipient A"},
+		{func() { b.Recipients = []string{"a", "b"} }, 2, "init --to DESTINATION\n"},
+		{func() { b.Signer = "0a" }, 2, "sealmq backup schedule"},
+		{func() { b.Schedule.Every = time.Hour }, 1, "not done on n1, n2, n3."},
+		{has(0), 1, "not done on n2, n3."},
+		{func() { f.Status.Nodes[2].Info = nil }, 1, "not done on n2."},
+		{has(1), 0, ""},
+	} {
+		step.change()
+		warnings, text := 0, ""
+		for _, found := range Diagnose(f) {
+			if found.ID == "restore_unfinished" && found.Severity == Warning {
+				warnings, text = warnings+1, text+found.Evidence+"\n"+found.Next+"\n"
+			}
+		}
+		if warnings != step.warnings || !strings.Contains(text, step.says) {
+			t.Errorf("%d: %s", i, text)
+		}
+	}
+}
