@@ -214,7 +214,7 @@ func TestOperatorListener(t *testing.T) {
 		`sealmq_sends_total{node="n1"} 3`, `sealmq_deliveries_total{node="n1"} 3`, `sealmq_acks_total{node="n1"} 2`,
 		`sealmq_errors_total{code="clock_skew",node="n1"} 1`, `sealmq_group_leading{group="1",node="n1"} 1`,
 		`sealmq_commit_seconds_count{node="n1"}`, `sealmq_fsync_seconds_count{node="n1"}`,
-		`sealmq_connections{node="n1"} 1`,
+		`sealmq_connections{node="n1"} 1`, `sealmq_cluster_nodes{node="n1"} 1`, `process_start_time_seconds{node="n1"}`,
 		`sealmq_journal_bytes{node="n1"}`, `sealmq_state_bytes{node="n1"}`, `sealmq_memory_entries_bytes{node="n1"}`,
 		`sealmq_memory_outboxes_bytes{node="n1"}`, `sealmq_certificate_expiry_seconds{listener="client",node="n1"}`,
 		`sealmq_certificate_expiry_seconds{listener="peer",node="n1"}`,

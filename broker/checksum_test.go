@@ -40,6 +40,9 @@ func TestChecksums(t *testing.T) {
 	if err := c.start(odd); err != nil {
 		t.Fatal(err)
 	}
+	if c.node(odd).Metric("sealmq_checksums_total", "differs") == 0 {
+		t.Error("the node has forgotten that it differed, so no alert fires")
+	}
 	same("equal states again", c.up()...)
 	if strings.Contains(c.logs.String(), "nobody knows which is right") {
 		t.Error("a majority was not believed")

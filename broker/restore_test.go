@@ -122,7 +122,12 @@ func TestRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 		refused(t, newTestConn(t, next.handshake(t, name, next.certificate(t, "new"))).call(hello),
 			wire.CodeUnavailable)
 	}
+	closed := func() float64 { return next.node("west0").Metric("sealmq_cluster_closed", "") }
+	if closed() != 1 {
+		t.Error("the metrics do not say that the cluster is closed")
+	}
 	next.open()
+	eventually(t, "an open cluster in the metrics", func() bool { return closed() == 0 })
 	check(t, next.start("west3"))
 	next.kill("west0")
 	next.has("box", 0, 20)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -214,11 +213,8 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 	case differsThere:
 		n.log.Warn("the state of another node is not that of this one: it takes the state anew", "group", group,
 			"index", own.index)
-	case differsUnknown:
-		if len(said) > 1 && !allEqual(said) {
-			n.log.Error("the states of nodes differ, and nobody knows which is right", "group", group,
-				"index", own.index)
-		}
+	case differsDisputed:
+		n.log.Error("the states of nodes differ, and nobody knows which is right", "group", group, "index", own.index)
 	}
 }
 
@@ -226,14 +222,15 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 type differing int
 
 const (
-	differsUnknown differing = iota // no digest is known to be that of a majority
+	differsUnknown differing = iota // too few nodes have answered, and those agree
 	differsNobody
 	differsHere
 	differsThere
+	differsDisputed // digests differ, and none is known to be that of a majority
 )
 
 func (d differing) String() string {
-	return [...]string{"unknown", "same", "differs", "other_differs"}[d]
+	return [...]string{"unknown", "same", "differs", "other_differs", "disputed"}[d]
 }
 
 // whoDiffers compares the digests that nodes of a cluster with so many members have given. The right one is that of a
@@ -254,13 +251,8 @@ func whoDiffers(own [32]byte, said map[string][32]byte, members int) differing {
 			return differsThere
 		}
 	}
-	return differsUnknown
-}
-
-func allEqual(said map[string][32]byte) bool {
-	var all [][32]byte
-	for _, digest := range said {
-		all = append(all, digest)
+	if len(count) > 1 {
+		return differsDisputed
 	}
-	return !slices.ContainsFunc(all, func(d [32]byte) bool { return d != all[0] })
+	return differsUnknown
 }

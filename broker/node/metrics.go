@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,12 +18,16 @@ type metrics struct {
 	commit    prometheus.Histogram
 }
 
-func newMetrics(to prometheus.Registerer) *metrics {
-	m := &metrics{to: to}
-	m.checksums = prometheus.NewCounterVec(prometheus.CounterOpts{
+// checksumCounts has the counters of comparisons by data directory, for as long as the process runs. A node whose state
+// differs is opened anew at once, and a new counter would forget that before anybody has read it.
+var checksumCounts sync.Map
+
+func newMetrics(to prometheus.Registerer, dataDir string) *metrics {
+	counts, _ := checksumCounts.LoadOrStore(dataDir, prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "sealmq_checksums_total", Help: "Comparisons of this node's state with that of the others, by result.",
-	}, []string{"result"})
-	for result := differsUnknown; result <= differsThere; result++ {
+	}, []string{"result"}))
+	m := &metrics{to: to, checksums: counts.(*prometheus.CounterVec)}
+	for result := differsUnknown; result <= differsDisputed; result++ {
 		m.checksums.WithLabelValues(result.String())
 	}
 	m.commit = prometheus.NewHistogram(prometheus.HistogramOpts{
@@ -69,6 +74,12 @@ func (n *Node) observe() {
 		func() float64 { return n.TimeState().Held.Seconds() })
 	m.gauge(nil, "time_ahead_seconds", "What the cluster's time is ahead of the nodes' clocks, if it is much.",
 		func() float64 { return n.TimeState().Ahead.Seconds() })
+	m.gauge(nil, "cluster_closed", "1 while a restored cluster waits for: sealmq backup open.", func() float64 {
+		if n.backups.Closed() {
+			return 1
+		}
+		return 0
+	})
 	m.gauge(nil, "data_key_age_seconds", "Age of the oldest data key that is not retired.",
 		func() float64 { return time.Since(n.keys.Status().Oldest).Seconds() })
 	m.gauge(nil, "erasures_pending", "Erased mailboxes whose keys are not off this node's disk yet.", func() float64 {

@@ -58,7 +58,7 @@ const repeatedEvery = time.Second
 func Open(o Options) (*Node, error) {
 	n := &Node{
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, repeatedEvery), opened: time.Now(),
-		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics),
+		clock: newClock(o.Testing.Wall, rig.OfCluster(o.Cluster)), metrics: newMetrics(o.Metrics, o.DataDir),
 		alike: alike{own: digestsOf(o.Alike), differing: map[string][]string{}},
 	}
 	n.clock.confirmAfter = cmp.Or(o.Testing.ConfirmAfter, confirmAfter)

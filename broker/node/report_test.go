@@ -67,9 +67,9 @@ func TestWhoDiffers(t *testing.T) {
 	}{
 		{[][32]byte{own, own}, 3, differsNobody}, {[][32]byte{own}, 3, differsNobody},
 		{[][32]byte{own, other}, 3, differsThere},
-		{[][32]byte{other, other}, 3, differsHere}, {[][32]byte{other}, 3, differsUnknown},
-		{[][32]byte{other, third}, 3, differsUnknown},
-		{nil, 3, differsUnknown}, {[][32]byte{other, other, third}, 5, differsUnknown}, {nil, 1, differsNobody},
+		{[][32]byte{other, other}, 3, differsHere}, {[][32]byte{other}, 3, differsDisputed},
+		{[][32]byte{other, third}, 3, differsDisputed}, {[][32]byte{own}, 5, differsUnknown},
+		{nil, 3, differsUnknown}, {[][32]byte{other, other, third}, 5, differsDisputed}, {nil, 1, differsNobody},
 	} {
 		said := map[string][32]byte{"own": own}
 		for i, digest := range test.others {

@@ -1,4 +1,5 @@
 # Alerts for Prometheus. A job is a cluster. Each alert names the command to run first.
+# Every alert has a firing and a quiet case: promtool test rules alerts_test.yml
 groups:
   - name: sealmq
     rules:
@@ -18,6 +19,38 @@ groups:
           summary: "No node answers Prometheus"
           command: sealmq doctor
 
+      # No job has the right name, or one has lost its targets within the last day.
+      - alert: SealMQClusterNotScraped
+        expr: absent(up{job=~"sealmq.*"})
+          or (max by (job) (max_over_time(up{job=~"sealmq.*"}[1d])) unless max by (job) (up{job=~"sealmq.*"}))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no targets for a cluster, so its other alerts cannot fire"
+          command: sealmq status
+
+      # Targets that are down have their own alert. Two targets that lead to one node count once.
+      - alert: SealMQNodeNotScraped
+        expr: max by (job) (sealmq_cluster_nodes)
+          > count by (job) (count by (job, node) (sealmq_node_info)) + sum by (job) (1 - up{job=~"sealmq.*"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node is not among the targets of Prometheus"
+          command: sealmq status
+
+      # Failures that are each too short for another alert. A rolling restart stays below these numbers.
+      - alert: SealMQNodeFlaps
+        expr: max by (job, instance) (changes(process_start_time_seconds{job=~"sealmq.*"}[1h]) > 3
+          or changes(up{job=~"sealmq.*"}[1h]) > 6
+          or changes(sealmq_ready[1h]) > 10
+          or changes(sealmq_peers_missing[1h]) > 20)
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting, or losing its readiness or its peers"
+          command: sealmq doctor
+
       - alert: SealMQCannotStore
         expr: max by (job) (sealmq_ready) == 0
         for: 1m
@@ -25,6 +58,14 @@ groups:
         annotations:
           summary: "The cluster cannot store messages"
           command: sealmq doctor
+
+      - alert: SealMQClusterClosed
+        expr: max by (job) (sealmq_cluster_closed) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The restored cluster is still closed to services"
+          command: sealmq backup open
 
       - alert: SealMQNodeNotReady
         expr: sealmq_ready == 0 and on (job) max by (job) (sealmq_ready) == 1
@@ -67,24 +108,30 @@ groups:
           summary: "Nodes are configured differently"
           command: sealmq doctor
 
+      # A restart or a missed scrape does not begin the day anew.
       - alert: SealMQVersionsDiffer
-        expr: count by (job) (count by (job, version) (sealmq_node_info)) > 1
+        expr: count by (job) (count by (job, version) (last_over_time(sealmq_node_info[15m]))) > 1
         for: 1d
         labels: {severity: warning}
         annotations:
           summary: "Nodes run different versions"
           command: sealmq upgrade status
 
+      # increase() misses what a node has counted between its start and the first scrape.
       - alert: SealMQStatesDiffered
         expr: increase(sealmq_checksums_total{result!~"same|unknown"}[2h]) > 0
+          or (sealmq_checksums_total{result!~"same|unknown"} > 0
+          and on (job, instance) time() - process_start_time_seconds < 7200)
         for: 0m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} found that states differ; please report it"
           command: sealmq status
 
+      # Nodes compare their clocks only with each other. If all are wrong alike, that of Prometheus shows it.
       - alert: SealMQClockWrong
         expr: sealmq_clock_offset_seconds != 0
+          or abs(sealmq_clock_timestamp_seconds - timestamp(sealmq_clock_timestamp_seconds)) > 120
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -123,8 +170,10 @@ groups:
           summary: "The disk of {{ $labels.node }} has little room left"
           command: sealmq mailbox ls --sort bytes
 
+      # An fsync that never returns is in no bucket.
       - alert: SealMQDiskSlow
         expr: histogram_quantile(0.99, rate(sealmq_fsync_seconds_bucket[10m])) > 0.8
+          or (increase(sealmq_fsync_seconds_count[2m]) == 0 and sealmq_memory_proposals_bytes > 0)
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -187,17 +236,19 @@ groups:
           summary: "{{ $value }} mailbox(es) have messages that receivers cannot open or keep putting off"
           command: sealmq mailbox ls --trouble handed_back
 
+      # The range bridges a change of leaders, and moments in which the receivers have caught up.
       - alert: SealMQMailboxTooOld
-        expr: sum by (job) (sealmq_mailboxes{trouble="too_old"}) > 0
+        expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="too_old"}[5m]))) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} mailbox(es) have messages that wait for longer than their target-age"
           command: sealmq mailbox ls --trouble too_old
 
+      # A mailbox whose receivers are too slow is full only at some scrapes.
       - alert: SealMQMailboxFull
-        expr: sum by (job) (sealmq_mailboxes{trouble="full"}) > 0
-        for: 2m
+        expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="full"}[3m]))) > 0
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} mailbox(es) refuse messages"
@@ -211,8 +262,20 @@ groups:
           summary: "{{ $value }} mailbox(es) have new dead messages"
           command: sealmq mailbox ls --trouble dead_growing
 
+      # Only the leader of a group counts its mailboxes. Group 0 has none.
+      - alert: SealMQMailboxesNotCounted
+        expr: max by (job, group) (sealmq_group_leading{group!="0"})
+          unless max by (job, group) (sealmq_census_age_seconds < 7200)
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The mailboxes of group {{ $labels.group }} are not counted, so their alerts cannot fire"
+          command: sealmq mailbox ls --trouble any
+
+      # After an outage, messages can expire before the first scrape.
       - alert: SealMQMessagesExpire
-        expr: max by (job) (increase(sealmq_messages_expired_total[1h])) > 0
+        expr: max by (job) (increase(sealmq_messages_expired_total[1h]) > 0
+          or (sealmq_messages_expired_total > 0 and on (job, instance) time() - process_start_time_seconds < 3600))
         for: 0m
         labels: {severity: warning}
         annotations:
@@ -227,36 +290,51 @@ groups:
           summary: "{{ $value }} dead message(s) are removed within a day"
           command: sealmq mailbox ls --sort dead
 
+      # One mistake is quiet. A job that is denied every quarter of an hour is not.
       - alert: SealMQRequestsDenied
-        expr: sum by (job) (rate(sealmq_errors_total{code="permission_denied"}[5m])) > 0
-        for: 30m
+        expr: sum by (job) (increase(sealmq_errors_total{code="permission_denied"}[30m])) > 0
+        for: 1h
         labels: {severity: warning}
         annotations:
           summary: "A service lacks a grant, or tries what it should not"
           command: sealmq grant ls
 
+      # A restart does not begin the six hours anew.
       - alert: SealMQErasureStuck
-        expr: sealmq_erasures_pending > 0
+        expr: last_over_time(sealmq_erasures_pending[30m]) > 0
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} has not finished an erasure"
           command: sealmq erasure show NAME
 
+      # A new or restored cluster has neither. To do without, give its targets the label backups: none.
+      - alert: SealMQNoBackups
+        expr: max by (job) (sealmq_backup_number{backups!="none"}) == 0
+          or max by (job) (sealmq_backup_every_seconds{backups!="none"}) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has no backup, or no schedule for backups"
+          command: sealmq backup status
+
+      # A backup that was made while the clocks were ahead has a negative age.
       - alert: SealMQBackupLate
-        expr: max by (job) (sealmq_backup_age_seconds > 2 * (sealmq_backup_every_seconds > 0) + 600)
+        expr: max by (job) (abs(sealmq_backup_age_seconds) > 2 * (sealmq_backup_every_seconds > 0) + 600)
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "Scheduled backups have stopped"
           command: sealmq backup status
 
+      # The age is that of the backup, so the time between two backups comes on top.
       - alert: SealMQBackupNotVerified
-        expr: max by (job) (sealmq_backup_verified_age_seconds and sealmq_backup_number > 0) > 2 * 86400
+        expr: max by (job) (abs(sealmq_backup_verified_age_seconds) > 2 * 86400 + sealmq_backup_every_seconds
+          and sealmq_backup_number > 0)
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "No backup of the last two days was verified"
+          summary: "No recent backup was verified"
           command: sealmq backup verify
 
       - alert: SealMQBackupLacksMessages

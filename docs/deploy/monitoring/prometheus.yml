@@ -5,7 +5,7 @@ rule_files:
 scrape_configs:
   # One job for each cluster. The alerts need names that begin with sealmq.
   - job_name: sealmq
-    scrape_interval: 30s
+    scrape_interval: 15s # as Grafana assumes. For another one, up to 1m, set it in the data source too
     scheme: https
     tls_config:
       ca_file: sealmq/operator.crt
@@ -13,3 +13,4 @@ scrape_configs:
       key_file: sealmq/client.key
     static_configs:
       - targets: ["10.0.0.1:7422", "10.0.0.2:7422", "10.0.0.3:7422"]
+        # labels: {backups: none} # for a cluster that needs no backups: switches SealMQNoBackups off

@@ -1,0 +1,685 @@
+# Cases for alerts.yml: promtool test rules alerts_test.yml
+# Series have a sample a minute: "1x4" is 1 from minute 0 to 4, "_x3" is three missing samples, and "stale" is a failed
+# scrape. A check without exp_alerts expects the alert to be quiet.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: One node stops answering, and then all
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1x2 0x12'}
+      - {series: 'up{job="sealmq", instance="b"}', values: '1x9 0x5'}
+    alert_rule_test:
+      - {alertname: SealMQNodeDown, eval_time: 4m}
+      - alertname: SealMQNodeDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, instance: a}
+            exp_annotations:
+              summary: "a does not answer Prometheus"
+              command: sealmq doctor
+      - {alertname: SealMQClusterDown, eval_time: 9m}
+      - alertname: SealMQClusterDown
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "No node answers Prometheus"
+              command: sealmq doctor
+      - {alertname: SealMQClusterNotScraped, eval_time: 11m}
+
+  - name: The job has a name that the alerts do not match
+    interval: 1m
+    input_series:
+      - {series: 'up{job="queue"}', values: '1x6'}
+    alert_rule_test:
+      - alertname: SealMQClusterNotScraped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "Prometheus has no targets for a cluster, so its other alerts cannot fire"
+              command: sealmq status
+
+  - name: One of two clusters loses its targets
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1x2 stale'}
+      - {series: 'up{job="sealmq-test"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: SealMQClusterNotScraped, eval_time: 7m}
+      - alertname: SealMQClusterNotScraped
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "Prometheus has no targets for a cluster, so its other alerts cannot fire"
+              command: sealmq status
+
+  - name: A node of two is no target
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1x10'}
+      - {series: 'sealmq_node_info{job="sealmq", node="n1"}', values: '1x10'}
+      - {series: 'sealmq_cluster_nodes{job="sealmq", node="n1"}', values: '2x10'}
+    alert_rule_test:
+      - alertname: SealMQNodeNotScraped
+        eval_time: 10m
+        exp_alerts: &NodeNotScraped
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "A node is not among the targets of Prometheus"
+              command: sealmq status
+
+  - name: A target is down, and later leads to the same node as the other
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1x25'}
+      - {series: 'up{job="sealmq", instance="b"}', values: '0x11 1x13'}
+      - {series: 'sealmq_node_info{job="sealmq", instance="a", node="n1"}', values: '1x25'}
+      - {series: 'sealmq_node_info{job="sealmq", instance="b", node="n1"}', values: '_x12 1x13'}
+      - {series: 'sealmq_cluster_nodes{job="sealmq", node="n1"}', values: '2x25'}
+    alert_rule_test:
+      - {alertname: SealMQNodeNotScraped, eval_time: 11m}
+      - {alertname: SealMQNodeNotScraped, eval_time: 22m, exp_alerts: *NodeNotScraped}
+
+  - name: A node restarts between scrapes, again and again
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1x12'}
+      - {series: 'process_start_time_seconds{job="sealmq", instance="a"}', values: '0x2 170x2 350x2 530x2 710'}
+    alert_rule_test:
+      - {alertname: SealMQNodeFlaps, eval_time: 11m}
+      - alertname: SealMQNodeFlaps
+        eval_time: 12m
+        exp_alerts: &NodeFlaps
+          - exp_labels: {severity: warning, job: sealmq, instance: a}
+            exp_annotations:
+              summary: "a keeps restarting, or losing its readiness or its peers"
+              command: sealmq doctor
+
+  - name: A node answers every other scrape
+    interval: 1m
+    input_series:
+      - {series: 'up{job="sealmq", instance="a"}', values: '1 0 1 0 1 0 1 0'}
+    alert_rule_test:
+      - {alertname: SealMQNodeFlaps, eval_time: 6m}
+      - {alertname: SealMQNodeFlaps, eval_time: 7m, exp_alerts: *NodeFlaps}
+      - {alertname: SealMQNodeDown, eval_time: 7m}
+
+  - name: A node is ready at every other scrape
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_ready{job="sealmq", instance="a"}', values: '1 0 1 0 1 0 1 0 1 0 1 0'}
+    alert_rule_test:
+      - {alertname: SealMQNodeFlaps, eval_time: 10m}
+      - {alertname: SealMQNodeFlaps, eval_time: 11m, exp_alerts: *NodeFlaps}
+
+  - name: A link comes and goes
+    interval: 1m
+    input_series:
+      - series: 'sealmq_peers_missing{job="sealmq", instance="a"}'
+        values: '0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1'
+    alert_rule_test:
+      - {alertname: SealMQNodeFlaps, eval_time: 20m}
+      - {alertname: SealMQNodeFlaps, eval_time: 21m, exp_alerts: *NodeFlaps}
+      - {alertname: SealMQCopyMissing, eval_time: 21m}
+
+  - name: One node is not ready, and then none is
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_ready{job="sealmq", node="n1"}', values: '1 0x12'}
+      - {series: 'sealmq_ready{job="sealmq", node="n2"}', values: '1x8 0x4'}
+    alert_rule_test:
+      - {alertname: SealMQNodeNotReady, eval_time: 5m}
+      - alertname: SealMQNodeNotReady
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "n1 is not ready"
+              command: sealmq doctor
+      - {alertname: SealMQCannotStore, eval_time: 8m}
+      - alertname: SealMQCannotStore
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "The cluster cannot store messages"
+              command: sealmq doctor
+      - {alertname: SealMQNodeNotReady, eval_time: 10m}
+
+  - name: A restored cluster is opened late
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_cluster_closed{job="sealmq", node="n1"}', values: '1x30 0'}
+    alert_rule_test:
+      - {alertname: SealMQClusterClosed, eval_time: 29m}
+      - alertname: SealMQClusterClosed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The restored cluster is still closed to services"
+              command: sealmq backup open
+      - {alertname: SealMQClusterClosed, eval_time: 31m}
+
+  - name: A node is cut off
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_peers_missing{job="sealmq", node="n1"}', values: '0x15 1x15'}
+      - {series: 'sealmq_peers_missing{job="sealmq", node="n2"}', values: '0x31'}
+    alert_rule_test:
+      - {alertname: SealMQCopyMissing, eval_time: 30m}
+      - alertname: SealMQCopyMissing
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "A node is cut off, or lacks data"
+              command: sealmq status
+
+  - name: A node follows closely, and then stops applying
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_group_commit_index{job="sealmq", group="1", node="n1"}', values: '100+100x20'}
+      - {series: 'sealmq_group_applied_index{job="sealmq", group="1", node="n2"}', values: '90+100x10 1090x9'}
+    alert_rule_test:
+      - {alertname: SealMQNodeBehind, eval_time: 10m}
+      - alertname: SealMQNodeBehind
+        eval_time: 18m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, group: "1", node: n2}
+            exp_annotations:
+              summary: "n2 is minutes behind in group 1"
+              command: sealmq status
+
+  - name: A few elections, and then one a minute
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_group_term{job="sealmq", group="1", node="n1"}', values: '1+1x3 4x9 5+1x15'}
+    alert_rule_test:
+      - {alertname: SealMQLeadersChange, eval_time: 13m}
+      - alertname: SealMQLeadersChange
+        eval_time: 28m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, group: "1"}
+            exp_annotations:
+              summary: "Group 1 keeps electing leaders"
+              command: sealmq doctor
+
+  - name: Settings differ for more than an hour
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_peers_differing{job="sealmq", node="n1"}', values: '0 1x61'}
+    alert_rule_test:
+      - {alertname: SealMQSettingsDiffer, eval_time: 60m}
+      - alertname: SealMQSettingsDiffer
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "Nodes are configured differently"
+              command: sealmq doctor
+
+  - name: An upgrade and an erasure stand still, with a restart in between
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_node_info{job="sealmq", node="n1", version="v1"}', values: '1x200 stale _x5 1x1240'}
+      - {series: 'sealmq_node_info{job="sealmq", node="n2", version="v2"}', values: '1x1445'}
+      - {series: 'sealmq_node_info{job="sealmq-test", node="n1", version="v1"}', values: '1x1445'}
+      - {series: 'sealmq_erasures_pending{job="sealmq", node="n1"}', values: '1x200 stale _x5 1x160 0x1079'}
+      - {series: 'sealmq_erasures_pending{job="sealmq", node="n2"}', values: '0x1445'}
+    alert_rule_test:
+      - {alertname: SealMQErasureStuck, eval_time: 359m}
+      - alertname: SealMQErasureStuck
+        eval_time: 6h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "n1 has not finished an erasure"
+              command: sealmq erasure show NAME
+      - {alertname: SealMQVersionsDiffer, eval_time: 23h}
+      - alertname: SealMQVersionsDiffer
+        eval_time: 24h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "Nodes run different versions"
+              command: sealmq upgrade status
+
+  - name: States are the same or not compared, and then differ
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_checksums_total{job="sealmq", instance="a", node="n1", result="same"}', values: '0+1x5'}
+      - {series: 'sealmq_checksums_total{job="sealmq", instance="a", node="n1", result="unknown"}', values: '0+1x5'}
+      - {series: 'sealmq_checksums_total{job="sealmq", instance="a", node="n1", result="differs"}', values: '0x4 1'}
+    alert_rule_test:
+      - {alertname: SealMQStatesDiffered, eval_time: 4m}
+      - alertname: SealMQStatesDiffered
+        eval_time: 5m
+        exp_alerts: &StatesDiffered
+          - exp_labels: {severity: warning, job: sealmq, instance: a, node: n1, result: differs}
+            exp_annotations:
+              summary: "n1 found that states differ; please report it"
+              command: sealmq status
+
+  - name: States differ and messages expire before the first scrape
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="sealmq", instance="a"}', values: '0x120'}
+      - {series: 'sealmq_checksums_total{job="sealmq", instance="a", node="n1", result="differs"}', values: '1x120'}
+      - {series: 'sealmq_messages_expired_total{job="sealmq", instance="a"}', values: '500x120'}
+    alert_rule_test:
+      - {alertname: SealMQStatesDiffered, eval_time: 1m, exp_alerts: *StatesDiffered}
+      - alertname: SealMQMessagesExpire
+        eval_time: 1m
+        exp_alerts: &MessagesExpire
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "Messages reach the end of their life unread"
+              command: sealmq mailbox ls --output json
+      - {alertname: SealMQMessagesExpire, eval_time: 1h}
+      - {alertname: SealMQStatesDiffered, eval_time: 2h}
+
+  - name: One clock is behind the others
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_clock_offset_seconds{job="sealmq", node="n1"}', values: '0x5 -30x5'}
+      - {series: 'sealmq_clock_timestamp_seconds{job="sealmq", node="n1"}', values: '1+60x11'}
+    alert_rule_test:
+      - {alertname: SealMQClockWrong, eval_time: 10m}
+      - alertname: SealMQClockWrong
+        eval_time: 11m
+        exp_alerts: &ClockWrong
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The clock of n1 is wrong"
+              command: sealmq doctor
+
+  - name: All clocks are behind alike
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_clock_offset_seconds{job="sealmq", node="n1"}', values: '0x5'}
+      - {series: 'sealmq_clock_timestamp_seconds{job="sealmq", node="n1"}', values: '-600+60x5'}
+    alert_rule_test:
+      - {alertname: SealMQClockWrong, eval_time: 5m, exp_alerts: *ClockWrong}
+
+  - name: A step is held for 5 minutes, and another for longer
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_time_held_seconds{job="sealmq", node="n1"}', values: '900x5 0x5 900x10'}
+    alert_rule_test:
+      - {alertname: SealMQTimeHeld, eval_time: 11m}
+      - alertname: SealMQTimeHeld
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The clocks have stepped and do not agree: expiry, delayed messages and backups wait"
+              command: sealmq doctor
+
+  - name: The cluster's time is ahead
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_time_ahead_seconds{job="sealmq", node="n1"}', values: '0x2 900x1'}
+    alert_rule_test:
+      - {alertname: SealMQTimeAhead, eval_time: 2m}
+      - alertname: SealMQTimeAhead
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "The cluster's time is ahead of the clocks of its nodes"
+              command: sealmq doctor
+
+  - name: One disk is full in a day, and one in a month
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_disk_room_bytes{job="sealmq", node="n1"}', values: '1440-1x62'}
+      - {series: 'sealmq_disk_room_bytes{job="sealmq", node="n2"}', values: '43200-1x62'}
+    alert_rule_test:
+      - {alertname: SealMQDiskFilling, eval_time: 60m}
+      - alertname: SealMQDiskFilling
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The disk of n1 is full within four days"
+              command: sealmq capacity
+
+  - name: A disk has no room left
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_disk_room_bytes{job="sealmq", node="n1"}', values: '60x5 0x5'}
+      - {series: 'sealmq_disk_size_bytes{job="sealmq", node="n1"}', values: '1000x11'}
+    alert_rule_test:
+      - {alertname: SealMQDiskNearlyFull, eval_time: 10m}
+      - alertname: SealMQDiskNearlyFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The disk of n1 has little room left"
+              command: sealmq mailbox ls --sort bytes
+
+  - name: Every fsync is fast, and then one in ten takes over a second
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_fsync_seconds_bucket{job="sealmq", node="n1", le="0.4096"}', values: '0+100x12 1290+90x15'}
+      - {series: 'sealmq_fsync_seconds_bucket{job="sealmq", node="n1", le="1.6384"}', values: '0+100x28'}
+      - {series: 'sealmq_fsync_seconds_bucket{job="sealmq", node="n1", le="+Inf"}', values: '0+100x28'}
+    alert_rule_test:
+      - {alertname: SealMQDiskSlow, eval_time: 12m}
+      - alertname: SealMQDiskSlow
+        eval_time: 28m
+        exp_alerts: &DiskSlow
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "The disk of n1 is slow"
+              command: sealmq doctor
+
+  - name: An fsync never returns, while another node is idle
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_fsync_seconds_count{job="sealmq", node="n1"}', values: '0+100x12 1200x12'}
+      - {series: 'sealmq_memory_proposals_bytes{job="sealmq", node="n1"}', values: '4096x25'}
+      - {series: 'sealmq_fsync_seconds_count{job="sealmq", node="n2"}', values: '7x25'}
+      - {series: 'sealmq_memory_proposals_bytes{job="sealmq", node="n2"}', values: '0x25'}
+    alert_rule_test:
+      - {alertname: SealMQDiskSlow, eval_time: 12m}
+      - {alertname: SealMQDiskSlow, eval_time: 25m, exp_alerts: *DiskSlow}
+
+  - name: A node's certificate has 31, 29 and 6 days left
+    interval: 1m
+    input_series:
+      - series: 'sealmq_certificate_expiry_timestamp_seconds{job="sealmq", node="n1"}'
+        values: '2678400x5 2505600x5 518400x5'
+    alert_rule_test:
+      - {alertname: SealMQCertificateEndsSoon, eval_time: 5m}
+      - alertname: SealMQCertificateEndsSoon
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "A certificate of n1 ends within 30 days"
+              command: sealmq renew
+      - {alertname: SealMQCertificateEnds, eval_time: 11m}
+      - alertname: SealMQCertificateEnds
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "A certificate of n1 ends within 7 days"
+              command: sealmq renew
+
+  - name: An authority has 181 and 179 days left
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_authority_expiry_timestamp_seconds{job="sealmq", node="n1"}', values: '15638400x5 15465600x60'}
+    alert_rule_test:
+      - {alertname: SealMQAuthorityEnds, eval_time: 65m}
+      - alertname: SealMQAuthorityEnds
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "An authority ends within 180 days"
+              command: sealmq authority ls
+
+  - name: Mailboxes get into each kind of trouble
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="no_receiver"}', values: '0x2 1x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="no_progress"}', values: '0x2 2x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="no_key"}', values: '0x2 3x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="handed_back"}', values: '0x2 4x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="dead_growing"}', values: '0x2 5x2'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxNoReceiver, eval_time: 4m}
+      - alertname: SealMQMailboxNoReceiver
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "1 mailbox(es) have no receiver"
+              command: sealmq mailbox ls --trouble no_receiver
+      - {alertname: SealMQMailboxNoProgress, eval_time: 4m}
+      - alertname: SealMQMailboxNoProgress
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "2 mailbox(es) have receivers that acknowledge nothing"
+              command: sealmq mailbox ls --trouble no_progress
+      - {alertname: SealMQMailboxNoKey, eval_time: 4m}
+      - alertname: SealMQMailboxNoKey
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "3 mailbox(es) have messages that no receiver can open"
+              command: sealmq mailbox ls --trouble no_key
+      - {alertname: SealMQMailboxHandedBack, eval_time: 4m}
+      - alertname: SealMQMailboxHandedBack
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "4 mailbox(es) have messages that receivers cannot open or keep putting off"
+              command: sealmq mailbox ls --trouble handed_back
+      - {alertname: SealMQMailboxDeadGrowing, eval_time: 4m}
+      - alertname: SealMQMailboxDeadGrowing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "5 mailbox(es) have new dead messages"
+              command: sealmq mailbox ls --trouble dead_growing
+
+  - name: Messages stay too old through a change of leaders
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n1", trouble="too_old"}', values: '0 1x14 stale'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n2", trouble="too_old"}', values: '_x18 1x13'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxTooOld, eval_time: 30m}
+      - alertname: SealMQMailboxTooOld
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "1 mailbox(es) have messages that wait for longer than their target-age"
+              command: sealmq mailbox ls --trouble too_old
+
+  - name: A mailbox is full once, and later at every other scrape
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="full"}', values: '1 0x8 1 0 1 0 1 0'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxFull, eval_time: 5m}
+      - alertname: SealMQMailboxFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "1 mailbox(es) refuse messages"
+              command: sealmq mailbox ls --trouble full
+
+  - name: The leader of a group stops counting
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_group_leading{job="sealmq", group="0"}', values: '1x66'}
+      - {series: 'sealmq_group_leading{job="sealmq", group="1"}', values: '1x66'}
+      - {series: 'sealmq_census_age_seconds{job="sealmq", group="1"}', values: '5x5 stale'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxesNotCounted, eval_time: 65m}
+      - alertname: SealMQMailboxesNotCounted
+        eval_time: 66m
+        exp_alerts: &MailboxesNotCounted
+          - exp_labels: {severity: warning, job: sealmq, group: "1"}
+            exp_annotations:
+              summary: "The mailboxes of group 1 are not counted, so their alerts cannot fire"
+              command: sealmq mailbox ls --trouble any
+
+  - name: A count never ends
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_group_leading{job="sealmq", group="1"}', values: '1x60'}
+      - {series: 'sealmq_census_age_seconds{job="sealmq", group="1"}', values: '7200+60x60'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxesNotCounted, eval_time: 60m, exp_alerts: *MailboxesNotCounted}
+
+  - name: A message expires on a node that has run for long
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="sealmq", instance="a"}', values: '-86400x5'}
+      - {series: 'sealmq_messages_expired_total{job="sealmq", instance="a"}', values: '7x4 8'}
+    alert_rule_test:
+      - {alertname: SealMQMessagesExpire, eval_time: 4m}
+      - {alertname: SealMQMessagesExpire, eval_time: 5m, exp_alerts: *MessagesExpire}
+
+  - name: Dead messages are about to be removed
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_dead_messages_ending{job="sealmq", node="n1"}', values: '0 3'}
+      - {series: 'sealmq_dead_messages_ending{job="sealmq", node="n2"}', values: '0 3'}
+    alert_rule_test:
+      - {alertname: SealMQDeadMessagesEnd, eval_time: 0m}
+      - alertname: SealMQDeadMessagesEnd
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "3 dead message(s) are removed within a day"
+              command: sealmq mailbox ls --sort dead
+
+  - name: A request is denied once in one cluster, and every 15 minutes in another
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_errors_total{job="sealmq-test", code="permission_denied"}', values: '0 1x61'}
+      - {series: 'sealmq_errors_total{job="sealmq", code="permission_denied"}', values: '0 1x14 2x14 3x14 4x14 5x1'}
+    alert_rule_test:
+      - {alertname: SealMQRequestsDenied, eval_time: 60m}
+      - alertname: SealMQRequestsDenied
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "A service lacks a grant, or tries what it should not"
+              command: sealmq grant ls
+
+  - name: A restored cluster is never given backups again
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '0x60'}
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '0x60'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '1800000000x60'}
+      - {series: 'sealmq_backup_verified_age_seconds{job="sealmq", node="n1"}', values: '1800000000x60'}
+      - {series: 'sealmq_backup_ledger_entries{job="sealmq", node="n1"}', values: '4x60'}
+      - {series: 'sealmq_backup_ledger_shipped{job="sealmq", node="n1"}', values: '0x60'}
+    alert_rule_test:
+      - {alertname: SealMQNoBackups, eval_time: 59m}
+      - alertname: SealMQNoBackups
+        eval_time: 60m
+        exp_alerts: &NoBackups
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The cluster has no backup, or no schedule for backups"
+              command: sealmq backup status
+      - {alertname: SealMQBackupLate, eval_time: 60m}
+      - {alertname: SealMQBackupNotVerified, eval_time: 60m}
+      - {alertname: SealMQLedgerNotShipped, eval_time: 60m}
+
+  - name: The schedule is switched off, beside a cluster that wants no backups
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x5 0x60'}
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '9x66'}
+      - {series: 'sealmq_backup_every_seconds{job="sealmq-test", backups="none"}', values: '0x66'}
+      - {series: 'sealmq_backup_number{job="sealmq-test", backups="none"}', values: '0x66'}
+    alert_rule_test:
+      - {alertname: SealMQNoBackups, eval_time: 65m}
+      - {alertname: SealMQNoBackups, eval_time: 66m, exp_alerts: *NoBackups}
+
+  - name: A schedule never makes its first backup
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x60'}
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '0x60'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '1800000000x60'}
+    alert_rule_test:
+      - alertname: SealMQBackupLate
+        eval_time: 15m
+        exp_alerts: &BackupLate
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "Scheduled backups have stopped"
+              command: sealmq backup status
+      - {alertname: SealMQNoBackups, eval_time: 60m, exp_alerts: *NoBackups}
+
+  - name: Scheduled backups stop
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x36'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '0+60x36'}
+    alert_rule_test:
+      - {alertname: SealMQBackupLate, eval_time: 35m}
+      - {alertname: SealMQBackupLate, eval_time: 36m, exp_alerts: *BackupLate}
+
+  - name: The newest backup is dated in the future, and no other follows
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x15'}
+      - {series: 'sealmq_backup_age_seconds{job="sealmq", node="n1"}', values: '-86400+60x15'}
+    alert_rule_test:
+      - {alertname: SealMQBackupLate, eval_time: 15m, exp_alerts: *BackupLate}
+
+  - name: Verification stops, beside a cluster with weekly backups
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '9x66'}
+      - {series: 'sealmq_backup_every_seconds{job="sealmq", node="n1"}', values: '300x66'}
+      - {series: 'sealmq_backup_verified_age_seconds{job="sealmq", node="n1"}', values: '172800+60x66'}
+      - {series: 'sealmq_backup_number{job="sealmq-weekly"}', values: '9x66'}
+      - {series: 'sealmq_backup_every_seconds{job="sealmq-weekly"}', values: '604800x66'}
+      - {series: 'sealmq_backup_verified_age_seconds{job="sealmq-weekly"}', values: '518400+60x66'}
+    alert_rule_test:
+      - {alertname: SealMQBackupNotVerified, eval_time: 65m}
+      - alertname: SealMQBackupNotVerified
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "No recent backup was verified"
+              command: sealmq backup verify
+
+  - name: A backup lacks messages
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_lost_messages{job="sealmq", node="n1"}', values: '0 3'}
+    alert_rule_test:
+      - {alertname: SealMQBackupLacksMessages, eval_time: 0m}
+      - alertname: SealMQBackupLacksMessages
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "The newest backup lacks messages that no node could read"
+              command: sealmq backup status
+
+  - name: An entry of the ledger is shipped, and the next one is not
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_number{job="sealmq", node="n1"}', values: '9x12'}
+      - {series: 'sealmq_backup_ledger_entries{job="sealmq", node="n1"}', values: '1x6 2x5'}
+      - {series: 'sealmq_backup_ledger_shipped{job="sealmq", node="n1"}', values: '0 1x11'}
+    alert_rule_test:
+      - {alertname: SealMQLedgerNotShipped, eval_time: 11m}
+      - alertname: SealMQLedgerNotShipped
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "A restore would undo an erasure, a block or a removed grant"
+              command: sealmq backup status
