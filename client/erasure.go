@@ -17,7 +17,7 @@ import (
 type Erasure struct {
 	Cluster  string // its id in hexadecimal digits
 	Restored bool   // the cluster came from a backup: its nodes cannot speak for the disks and backups of before
-	Name     string // empty if the nodes know only the id, as after a restore
+	Name     string // empty if the nodes know only the id, as after a restore from a backup that lacks it
 	ID       [16]byte
 	Asked    time.Time
 	Nodes    []NodeErasure // all of the cluster
@@ -25,6 +25,7 @@ type Erasure struct {
 	Backups bool // the cluster has a destination for backups
 	Shipped bool // whose ledger has the erasure, so that no restore brings the mailbox back
 	// SecretsUntil is when the last copy of the mailbox's keys is due to leave the destination, zero if none is there.
+	// It is in the year 9999 if the nodes cannot tell.
 	SecretsUntil time.Time
 
 	// Certificate has the signed statements, as text for [VerifyErasure].
@@ -49,9 +50,17 @@ func (e *Erasure) Outstanding() (left []string) {
 	if e.Backups && !e.Shipped {
 		left = append(left, "ledger: not at the destination yet, so a restore would bring the mailbox back")
 	}
-	if !e.SecretsUntil.IsZero() {
-		left = append(left, fmt.Sprintf("backups: have its keys until %s, or longer if no backup succeeds by then",
-			e.SecretsUntil.UTC().Format(time.DateOnly)))
+	day := e.SecretsUntil.UTC().Format(time.DateOnly)
+	switch {
+	case e.SecretsUntil.IsZero():
+	case e.SecretsUntil.UnixMilli() == wire.SecretsUnknownMillis:
+		left = append(left, "backups: may have its keys. The nodes cannot tell: no backup has checked the destination "+
+			"yet, they may not list versions there, another signer was in use, or the time was set back")
+	case slices.ContainsFunc(e.Nodes, func(n NodeErasure) bool { return n.Signed.After(e.SecretsUntil) }):
+		left = append(left, "backups: still have its keys, which were due to go by "+day)
+	default:
+		left = append(left, fmt.Sprintf("backups: have its keys until %s, or longer if backups or prunes fail, or a "+
+			"former signer's backups stay", day))
 	}
 	return left
 }

@@ -68,6 +68,10 @@ type ErasureStatement struct {
 	Options     Options
 }
 
+// SecretsUnknownMillis, the last day of the year 9999, is the SecretsUntilMillis of a node that cannot tell whether the
+// destination has the secret, or until when.
+const SecretsUnknownMillis = 253_402_214_400_000
+
 const (
 	signerBytes    = 16 << 10
 	signatureBytes = 256

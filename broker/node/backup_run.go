@@ -140,7 +140,7 @@ func (r *runner) start(ctx context.Context, row storage.Backups) *making {
 	r.mu.Unlock()
 	n.upkeep.Go(func() {
 		end, err := m.make(ctx)
-		if err == nil {
+		if err = m.makeRoom(ctx, err); err == nil {
 			n.log.Info("a backup is made", "number", end.made.Number, "messages", end.made.Messages,
 				"shipped_bytes", end.made.ShippedBytes, "took", time.Since(m.began).Round(time.Millisecond))
 		} else {

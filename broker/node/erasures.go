@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -97,6 +98,7 @@ type ErasureStatus struct {
 	// SecretsUntilMillis is when the last secrets that may have the mailbox's are due to leave the destination, 0 if
 	// there are none.
 	SecretsUntilMillis int64
+	SecretsUnknown     bool // the destination may have such secrets, for nobody knows how long
 }
 
 // erasedFromBackups is when backups have lost what was erased, with a backup or a prune each day.
@@ -104,17 +106,32 @@ const erasedFromBackups = 7 * 24 * time.Hour
 
 // Status returns what is left of an erasure.
 func (e *Erasures) Status(of Erasure) ErasureStatus {
-	s := backupsOf(of, &e.node.control.Backups().Backups)
+	s := backupsOf(of, &e.node.control.Backups().Backups, e.node.Incarnation() != 1)
 	if s.Erased = of.Number <= e.through.Load(); !s.Erased {
 		s.Doing = *e.doing.Load()
 	}
 	return s
 }
 
-func backupsOf(of Erasure, b *storage.Backups) ErasureStatus {
+func backupsOf(of Erasure, b *storage.Backups, restored bool) ErasureStatus {
 	s := ErasureStatus{Backups: b.Destination != "", Shipped: b.LedgerShipped >= of.Number}
+	// Only a backup looks at what a destination has. Before the first one there, it may have the secrets of the signer
+	// before a restore, or those of an earlier time as the destination.
+	unseen := s.Backups && b.Newest.TimeMillis == 0 && (restored || b.Newest.Number > 0)
+	if s.SecretsUnknown = unseen || b.OldestSecretsMillis == backup.SecretsUnknownMillis; s.SecretsUnknown {
+		return s
+	}
 	if b.OldestSecretsMillis != 0 && b.OldestSecretsMillis <= of.TimeMillis {
 		s.SecretsUntilMillis = of.TimeMillis + erasedFromBackups.Milliseconds()
 	}
 	return s
+}
+
+// oldestSecretsAge returns the age in seconds of the oldest secrets at the destination, 0 if there are none.
+func (e *Erasures) oldestSecretsAge() float64 {
+	oldest := e.node.control.Backups().OldestSecretsMillis
+	if oldest == 0 {
+		return 0
+	}
+	return float64(max(e.node.NowMillis()-oldest, 0) / 1000)
 }

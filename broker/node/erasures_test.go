@@ -16,9 +16,17 @@ func TestWhatBackupsHaveOfAnErasure(t *testing.T) {
 		{storage.Backups{Destination: "d", LedgerShipped: 4}, ErasureStatus{Backups: true}},
 		{storage.Backups{LedgerShipped: 5, OldestSecretsMillis: 101}, ErasureStatus{Shipped: true}},
 		{storage.Backups{OldestSecretsMillis: 100}, ErasureStatus{SecretsUntilMillis: until}},
+		{storage.Backups{OldestSecretsMillis: 1}, ErasureStatus{SecretsUnknown: true}},
+		{
+			storage.Backups{Destination: "another", Newest: storage.Backup{Number: 3}, OldestSecretsMillis: 101},
+			ErasureStatus{Backups: true, SecretsUnknown: true},
+		},
 	} {
-		if got := backupsOf(Erasure{Number: 5, TimeMillis: 100}, &c.row); got != c.want {
+		if got := backupsOf(Erasure{Number: 5, TimeMillis: 100}, &c.row, false); got != c.want {
 			t.Errorf("%d: %+v", i, got)
 		}
+	}
+	if !backupsOf(Erasure{}, &storage.Backups{Destination: "d"}, true).SecretsUnknown {
+		t.Error("a restored cluster speaks for a destination that no backup has looked at")
 	}
 }

@@ -86,6 +86,9 @@ func (n *Node) observe() {
 		pending, _ := n.erasures.pending()
 		return float64(len(pending))
 	})
+	m.gauge(nil, "backup_oldest_secrets_age_seconds",
+		"Age of the oldest secrets that the last backup found at the destination; 0 if none, decades if unknown.",
+		n.erasures.oldestSecretsAge)
 	m.gauge(nil, "live_bytes", "Bytes of messages that are not done with.", func() float64 {
 		sum := uint64(0)
 		for _, g := range n.mail {

@@ -142,6 +142,9 @@ func (c *conn) handleErasureGet(request uint32, payload []byte) error {
 		Node: s.o.Node, TimeMillis: s.node.NowMillis(), Erased: status.Erased, Doing: printable(status.Doing),
 		Backups: status.Backups, Shipped: status.Shipped, SecretsUntilMillis: status.SecretsUntilMillis,
 	}
+	if status.SecretsUnknown {
+		reply.SecretsUntilMillis = wire.SecretsUnknownMillis
+	}
 	if e.Name != (storage.ErasedName{}) {
 		reply.Name = m.Name
 	}

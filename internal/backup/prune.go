@@ -2,25 +2,24 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
-
-	"github.com/sealmq/sealmq/internal/backup/destination"
 )
 
 // Pruned is what Prune has deleted, or would.
 type Pruned struct {
-	Kept, Backups int
-	Files         int // lists included
-	Bytes         int64
-	Refused       int // files that stay for an object lock, or for lack of a right
+	Removed
+	Backups int
+	Kept    []Restorable // the oldest first
 }
 
-// Prune deletes the backups that are older than keep, but never the two newest. Then it deletes the objects that no
-// backup needs any more, and secrets that have ended. It may be interrupted, and may run beside a backup: a list goes
-// before its objects, and a run builds only on the newest backup and on the runs after it.
+// Prune deletes secrets that have ended, and the backups that are older than keep, but never the two newest. Then it
+// deletes the objects that no backup needs any more. It may be interrupted, and may run beside a backup: a list goes
+// before its objects, and a run builds only on the newest backup and on the runs after it. What those have left is for
+// [Series.RemoveLeftovers].
 func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, dry bool) (p Pruned, err error) {
+	r := &removal{series: s, dry: dry}
+	defer func() { p.Removed = r.Removed }()
 	newest, err := s.Backup(ctx, 0, Head{})
 	if err != nil {
 		return p, err
@@ -30,46 +29,25 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 			return p, err
 		}
 	}
-	ended, err := s.endedSecrets(ctx, newest, now)
-	if err != nil {
+	if err := r.endSecrets(ctx, newest, now); err != nil { // first, because erasures wait for it
 		return p, err
 	}
-	remove := func(name string) (err error) {
-		if !dry {
-			err = s.store.Delete(ctx, s.prefix+name)
-		}
-		if errors.Is(err, destination.ErrRefused) {
-			p.Refused++
-		} else if err == nil {
-			p.Files, p.Bytes = p.Files+1, p.Bytes+s.sizes[name]
-		}
-		return err
-	}
-	removeAll := func(names []string) error {
-		for _, name := range names {
-			if err := remove(name); err != nil && !errors.Is(err, destination.ErrRefused) {
-				return err
-			}
-		}
-		return nil
-	}
-	if err := removeAll(ended); err != nil { // first, because erasures wait for it
-		return p, err
-	}
-	needed, recent := map[string]bool{}, newest.Run
+	needed, recent, dates := map[string]bool{}, newest.Run, s.dates()
 	err = s.Each(ctx, func(l *List, err error) error {
 		switch {
 		case err != nil:
 			return err
 		case l.Number+1 >= newest.Number:
 			recent = slices.MinFunc([]ID{recent, l.Run}, ID.compare)
-		case now.Sub(l.Time()) > keep:
-			if err := remove(l.name()); !errors.Is(err, destination.ErrRefused) {
-				p.Backups++
+		case now.Sub(dates[l.Run]) > keep:
+			if gone, err := r.remove(ctx, l.name(), s.sizes[l.name()]); err != nil {
 				return err
+			} else if gone {
+				p.Backups++
+				return nil
 			}
 		}
-		p.Kept++
+		p.Kept = append(p.Kept, s.Restorable(l))
 		for i := range l.Objects {
 			needed[l.Objects[i].name()] = true
 		}
@@ -78,10 +56,59 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 	if err != nil {
 		return p, err
 	}
-	err = removeAll(slices.DeleteFunc(s.names(""), func(name string) bool {
+	LendSecrets(p.Kept, now)
+	_, err = r.removeAll(ctx, slices.DeleteFunc(s.names(""), func(name string) bool {
 		run, ok := runOf(name)
-		_, dealtWith := slices.BinarySearch(ended, name)
-		return !ok || dealtWith || needed[name] || run.compare(recent) >= 0
+		_, finished := dates[run]
+		return !ok || needed[name] || run.compare(recent) >= 0 && !(finished && dates[run].Before(run.Time()))
 	}))
-	return p, err
+	if err != nil {
+		return p, err
+	}
+	return p, r.confirm(ctx)
+}
+
+// Restorable is what a restore of a backup would find, as far as a listing of the destination tells.
+type Restorable struct {
+	Number  uint64
+	Time    time.Time
+	Missing int // objects, other than secrets, that are not listed with their size
+	// SecretsOf is the backup whose secrets a restore takes, 0 if there is none. If it is a later one, the mailboxes
+	// that were deleted before SecretsTime do not come back.
+	SecretsOf   uint64
+	SecretsTime time.Time
+}
+
+// Broken reports whether a restore would fail.
+func (r Restorable) Broken() bool { return r.Missing > 0 || r.SecretsOf == 0 }
+
+// Restorable returns what a backup has by itself. See [LendSecrets].
+func (s *Series) Restorable(l *List) Restorable {
+	r, own := Restorable{Number: l.Number, Time: l.Time()}, s.HasSecrets(l)
+	if own {
+		r.SecretsOf, r.SecretsTime = r.Number, r.Time
+	}
+	for i := range l.Objects {
+		if o := &l.Objects[i]; (own || o.Kind != KindSecrets) && s.present(o) != nil {
+			r.Missing++
+		}
+	}
+	return r
+}
+
+// LendSecrets gives each of all backups, the oldest first, whose secrets have ended those of the next that has some, as
+// a restore does.
+func LendSecrets(all []Restorable, now time.Time) {
+	var next Restorable
+	date := now
+	for i, r := range slices.Backward(all) {
+		if r.Time.Before(date) { // see [Series.dates]
+			date = r.Time
+		}
+		if r.SecretsOf != 0 {
+			next = r
+		} else if now.Sub(date) > SecretsLife {
+			all[i].SecretsOf, all[i].SecretsTime = next.SecretsOf, next.SecretsTime
+		}
+	}
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"maps"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -49,7 +50,7 @@ func TestPrune(t *testing.T) {
 	}
 	s.files, s.fault = maps.Clone(before), nil
 	p := must(s.find().Prune(t.Context(), 8*day, time.Now(), false))
-	if p != dry || p.Backups != 4 || p.Kept != 8 || len(before)-len(s.files) != p.Files ||
+	if !reflect.DeepEqual(p, dry) || p.Backups != 4 || len(p.Kept) != 8 || len(before)-len(s.files) != p.Files ||
 		len(s.with("/bodies-")) != 9 {
 		t.Errorf("%+v, a dry run %+v, %d objects of bodies", p, dry, len(s.with("/bodies-")))
 	}
@@ -57,7 +58,7 @@ func TestPrune(t *testing.T) {
 		t.Errorf("backup 5 has %d bodies, and the secrets of %d", len(c.bodies), c.secretsOf)
 	}
 	// Backups stop, nobody notices, and pruning goes on.
-	if p := must(s.find().Prune(t.Context(), day, time.Now().Add(400*day), false)); p.Kept != 2 {
+	if p := must(s.find().Prune(t.Context(), day, time.Now().Add(400*day), false)); len(p.Kept) != 2 {
 		t.Errorf("%+v", p)
 	}
 	s.whole()
@@ -71,7 +72,7 @@ func TestPruneKeepsWhatALockedListNeeds(t *testing.T) {
 		}
 		return nil
 	}
-	if p := must(s.find().Prune(t.Context(), time.Hour, time.Now(), false)); p.Refused != 4 || p.Kept != 6 {
+	if p := must(s.find().Prune(t.Context(), time.Hour, time.Now(), false)); p.Refused != 4 || len(p.Kept) != 6 {
 		t.Errorf("%+v", p)
 	}
 	s.allWhole()

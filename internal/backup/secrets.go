@@ -2,50 +2,144 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
 )
 
 // SecretsLife is how long a run's secrets stay, unless they are the newest. With a backup or a prune each day, an
 // erased mailbox is then unreadable in all backups within 7 days.
 const SecretsLife = 6 * 24 * time.Hour
 
-func secretsEnded(run ID, now time.Time) bool { return now.Sub(run.Time()) > SecretsLife }
+// secretsEnded reports whether the secrets of a backup are past their life.
+func (s *Series) secretsEnded(l *List) bool { return time.Since(s.dates()[l.Run]) > SecretsLife }
 
-// endedSecrets returns the names of secrets that have to go. Those of the newest backup stay whatever their age, and if
-// they cannot be read, all stay: without secrets no backup is of any use.
-func (s *Series) endedSecrets(ctx context.Context, newest *List, now time.Time) ([]string, error) {
-	if faults := s.check(ctx, newest.of(KindSecrets, 0), new(Progress)); len(faults) > 0 {
-		return nil, faults[0]
+// dates returns, for the run of each backup, the time by which it had begun. That is its own time, unless a later
+// backup has an earlier one: a clock that was ahead must not make secrets last longer.
+func (s *Series) dates() map[ID]time.Time {
+	dates := map[ID]time.Time{}
+	var earliest time.Time
+	for _, name := range slices.Backward(s.numbered(listDir)) {
+		run := runOfList(name)
+		if earliest.IsZero() || run.Time().Before(earliest) {
+			earliest = run.Time()
+		}
+		dates[run] = earliest
 	}
-	return slices.DeleteFunc(s.names(secretsDir), func(name string) bool {
-		run, ok := runOf(name)
-		return !ok || run.compare(newest.Run) >= 0 || !secretsEnded(run, now)
-	}), nil
+	return dates
 }
 
+// withHidden lists the objects below a prefix, and those that a bucket still keeps behind delete markers. If the bucket
+// does not tell of these, it returns the others with [destination.ErrVersionsUnknown].
+func withHidden(ctx context.Context, store destination.Store, prefix string) ([]destination.Object, error) {
+	objects, err := store.List(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	histories, err := store.ListVersions(ctx, prefix)
+	if errors.Is(err, destination.ErrNoVersions) {
+		return objects, nil
+	}
+	for _, h := range histories {
+		if h.Versions > 0 { // hidden or not: it may have been hidden between the two listings, or shown again
+			objects = append(objects, destination.Object{Name: h.Name, Size: h.Size})
+		}
+	}
+	slices.SortStableFunc(objects, func(a, b destination.Object) int { return strings.Compare(a.Name, b.Name) })
+	return slices.CompactFunc(objects, func(a, b destination.Object) bool { return a.Name == b.Name }), err
+}
+
+// endSecrets deletes the secrets that have ended, hidden ones too. Those of the newest backup stay whatever their age,
+// and if they cannot be read, all stay: without secrets no backup is of any use.
+func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) error {
+	s := r.series
+	if faults := s.check(ctx, newest.of(KindSecrets, 0), new(Progress)); len(faults) > 0 {
+		return faults[0]
+	}
+	objects, err := r.list(ctx, secretsDir)
+	if err != nil {
+		return err
+	}
+	dates, stayed := s.dates(), r.Refused
+	for _, o := range objects {
+		run, ok := runOf(o.Name)
+		date, finished := dates[run]
+		if !finished {
+			date = run.Time()
+		}
+		mayBeAtWork := !finished && run.compare(newest.Run) > 0
+		if ok && run != newest.Run && !mayBeAtWork && now.Sub(date) > SecretsLife {
+			if _, err := r.remove(ctx, o.Name, o.Size); err != nil {
+				return err
+			}
+		}
+		if r.untilRefused && r.Refused > r.Locked {
+			break
+		}
+	}
+	r.Secrets += r.Refused - stayed
+	return nil
+}
+
+// SecretsUnknownMillis stands for the time of the oldest secrets if they may be of any age, or have the mailbox of any
+// erasure.
+const SecretsUnknownMillis = 1
+
 // EndSecrets deletes the secrets that have expired, after Finish: by the time of the run, or by sure if that is
-// earlier. It returns the start of the oldest run whose secrets are left, also with an error: nodes need not have the
-// right to delete.
+// earlier. It returns the start of the oldest run whose secrets the destination still has, under any signer of the
+// cluster. It does so also with an error: nodes need not have the right to delete.
 func (r *Run) EndSecrets(ctx context.Context, sure time.Time) (oldest time.Time, err error) {
 	if r.list.Time().Before(sure) {
 		sure = r.list.Time()
 	}
-	ended, err := r.series.endedSecrets(ctx, &r.list, sure)
-	for _, name := range ended {
-		if err = r.series.store.Delete(ctx, r.series.prefix+name); err != nil {
-			break
-		}
-		delete(r.series.sizes, name)
+	ending := &removal{series: r.series, untilRefused: true}
+	err = ending.endSecrets(ctx, &r.list, sure)
+	oldest, unknown := r.oldestSecrets(ctx)
+	if unknown != nil {
+		return time.UnixMilli(SecretsUnknownMillis), fmt.Errorf("the age of the oldest secrets is unknown: %w", unknown)
 	}
-	oldest = r.list.Time()
-	for _, name := range r.series.names(secretsDir) {
-		switch run, ok := runOf(name); {
-		case ok && r.misdated(run): // nobody knows which erasures came after it
-			return time.UnixMilli(1), err
-		case ok && run.Time().Before(oldest):
-			oldest = run.Time()
+	return oldest, errors.Join(err, ending.Failure)
+}
+
+// oldestSecrets goes by a listing of its own: a delete that has succeeded does not prove that the object is gone.
+func (r *Run) oldestSecrets(ctx context.Context) (time.Time, error) {
+	objects, err := withHidden(ctx, r.series.store, fmt.Sprintf("%x/", r.series.Cluster))
+	if err != nil {
+		return time.Time{}, err
+	}
+	oldest, all := r.list.Time(), allSeries(r.series.store, objects)
+	for _, s := range all {
+		secrets := s.secretRuns()
+		if len(secrets) == 0 {
+			continue
+		}
+		// A cluster does not hear of what another one erases, so its later secrets have those mailboxes too.
+		life := lifeOf(s, objects)
+		if s.Signer != r.series.Signer && slices.ContainsFunc(all, func(other *Series) bool {
+			return other != s && life.overlaps(lifeOf(other, objects))
+		}) {
+			return time.Time{}, fmt.Errorf("signer %s has secrets here, and was in use beside another", s.Signer)
+		}
+		if r.misdated(secrets[len(secrets)-1]) { // nobody knows which erasures came after it
+			return time.Time{}, errors.New("some are dated in the future, because the time was set back")
+		}
+		if secrets[0].Time().Before(oldest) {
+			oldest = secrets[0].Time()
 		}
 	}
-	return oldest, err
+	return oldest, nil
+}
+
+// secretRuns returns the runs that have secrets, the oldest first.
+func (s *Series) secretRuns() (runs []ID) {
+	for _, name := range s.names(secretsDir) {
+		if run, ok := runOf(name); ok {
+			runs = append(runs, run)
+		}
+	}
+	return slices.Compact(runs)
 }

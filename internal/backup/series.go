@@ -63,18 +63,7 @@ func Find(ctx context.Context, store destination.Store, signer Signer) (*Series,
 	if err != nil {
 		return nil, &Fault{"the destination", ErrUnread, err}
 	}
-	var all []*Series
-	for _, o := range objects {
-		if len(all) == 0 || !strings.HasPrefix(o.Name, all[len(all)-1].prefix) {
-			var s Series
-			parts := strings.SplitN(o.Name, "/", 3)
-			if len(parts) < 3 || !fromHex(s.Cluster[:], parts[0]) || !fromHex(s.Signer[:], parts[1]) {
-				continue
-			}
-			all = append(all, newSeries(store, s.Cluster, s.Signer))
-		}
-		all[len(all)-1].note(o)
-	}
+	all := allSeries(store, objects)
 	i := slices.IndexFunc(all, func(s *Series) bool { return s.Signer == signer })
 	if i < 0 {
 		return nil, ErrForeign
@@ -249,7 +238,7 @@ func (s *Series) HasSecrets(l *List) bool {
 
 // secretsFor returns the backup whose secrets go with l: l itself or, once its own have ended, the next that has them.
 func (s *Series) secretsFor(ctx context.Context, l *List) (*List, error) {
-	if s.HasSecrets(l) || !secretsEnded(l.Run, time.Now()) {
+	if s.HasSecrets(l) || !s.secretsEnded(l) {
 		return l, nil
 	}
 	for _, name := range s.numbered(listDir) {

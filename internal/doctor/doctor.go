@@ -81,6 +81,7 @@ func Diagnose(f *Facts) []Finding {
 		d.backups()
 		d.restored()
 		d.kit()
+		d.oldSecrets()
 		d.access()
 	}
 	d.mailboxes()

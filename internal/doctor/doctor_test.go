@@ -66,6 +66,12 @@ func TestDiagnose(t *testing.T) {
 		{"key_rotation_stuck", func() { f.Keys = []client.NodeKeys{{Node: "n2", Obstacle: "why"}} }},
 		{"check_failed", func() { f.failed("mailboxes", &client.Error{Code: client.CodeTimeout}) }},
 		{"not_checked", func() { f.failed("mailboxes", &client.Error{Code: client.CodePermissionDenied}) }},
+		{"", func() { f.Status.Backups.OldestSecrets = f.Now.Add(-secretsOverdue) }},
+		{"old_secrets", func() { f.Status.Backups.OldestSecrets = f.Now.Add(-secretsOverdue - time.Hour) }},
+		{"old_secrets", func() { f.Status.Backups.OldestSecrets = time.UnixMilli(1) }},
+		{"old_secrets", func() {
+			f.Status.Backups.OldestSecrets, f.Status.Backups.Restored = f.Now.Add(-time.Hour), f.Now
+		}},
 		{"address_missing", func() { f.Host = &Host{Late: []error{errors.New("not here")}} }},
 		{"not_a_member", func() { f.Host = &Host{Node: "n4"} }},
 	} {

@@ -81,6 +81,7 @@ var (
 	restoreUnfinished   = kind(Warning, "restore_unfinished", "something was not set up again after a restore")
 	noKit               = kind(Warning, "no_kit", "there is no recovery kit")
 	kitOutdated         = kind(Warning, "kit_outdated", "the recovery kit is outdated")
+	oldSecrets          = kind(Warning, "old_secrets", "backups keep secrets that should be gone")
 	scraperIsOperator   = kind(Warning, "scraper_is_operator", "whoever reads the metrics may change the cluster")
 	mailboxesInTrouble  = kind(Warning, "mailboxes_in_trouble", "mailboxes are in trouble")
 	checkFailed         = kind(Warning, "check_failed", "the cluster did not answer a question")

@@ -1,0 +1,35 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// makeRoom takes the error that a run has ended with. If the destination is full, it deletes what failed runs have left
+// there, so that the ledger and a smaller backup fit again, and adds the way out to the error.
+func (m *making) makeRoom(ctx context.Context, failure error) error {
+	if !errors.Is(failure, destination.ErrFull) {
+		return failure
+	}
+	n := m.node
+	store, err := n.openDestination(m.row.Destination)
+	var left backup.Leftovers
+	if err == nil {
+		defer store.Close()
+		newest := m.row.Newest.Number
+		if m.row.Newest.TimeMillis == 0 { // it is at a former destination
+			newest = 0
+		}
+		o := backup.Options{Cluster: n.o.Cluster, Secret: m.row.Secret, Point: m.row.Run.Point}
+		left, err = backup.MakeRoom(ctx, store, o, newest)
+	}
+	if err = errors.Join(err, left.Failure); err != nil || left.Refused > 0 || left.Spared > 0 {
+		n.log.Info("what failed backups have left stays at the destination", "files", left.Refused, "err", err)
+		return fmt.Errorf("%w; sealmq backup prune deletes what failed backups have left", failure)
+	}
+	return fmt.Errorf("%w; give it more room, or keep fewer backups with sealmq backup prune --keep", failure)
+}

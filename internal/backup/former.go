@@ -1,0 +1,155 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// life is from when to when a signer has written to a destination.
+type life struct{ first, last time.Time }
+
+// lifeOf takes the beginning from names where it can, because a copy of the destination has new dates. It takes the end
+// from the destination's dates, because a name may be dated in the future.
+func lifeOf(s *Series, objects []destination.Object) (l life) {
+	var named, written []time.Time
+	for _, o := range objects {
+		name, own := strings.CutPrefix(o.Name, s.prefix)
+		if !own {
+			continue
+		}
+		id, ok := runOf(name)
+		if ok || strings.HasPrefix(name, initPrefix) && fromHex(id[:], strings.TrimPrefix(name, initPrefix)) {
+			named = append(named, id.Time())
+		}
+		if !o.Written.IsZero() { // a hidden object has no date
+			written = append(written, o.Written)
+		}
+	}
+	if len(named) == 0 {
+		named = written
+	} else if len(written) == 0 {
+		written = named
+	}
+	if len(named) > 0 {
+		l = life{slices.MinFunc(named, time.Time.Compare), slices.MaxFunc(written, time.Time.Compare)}
+	}
+	return l
+}
+
+func (l life) overlaps(other life) bool {
+	return l.last.After(other.first) && other.last.After(l.first)
+}
+
+// FormerRefusal says why a signer's backups are not deleted, and what to do.
+type FormerRefusal string
+
+func (r FormerRefusal) Error() string { return string(r) }
+
+// formerSilence is for how long a signer that was in use beside the present one must have written nothing.
+const formerSilence = 48 * time.Hour
+
+// Former says whose backups [Series.RemoveFormer] deletes.
+type Former struct {
+	Signer Signer
+	// Rehearsal deletes the ledger too. Otherwise it stays for restores to apply: without a key, nobody can tell
+	// whether the present cluster has all its entries.
+	Rehearsal bool
+	Verified  uint64 // the newest backup of the present signer that was verified, 0 if none was
+}
+
+// RemoveFormer deletes the backups and secrets of another signer of the cluster, hidden versions included. s must be
+// the series of the present signer. It may be interrupted, and run again.
+func (s *Series) RemoveFormer(ctx context.Context, f Former, now time.Time, dry bool) (p Pruned, err error) {
+	r := &removal{series: newSeries(s.store, s.Cluster, f.Signer), dry: dry}
+	defer func() { p.Removed = r.Removed }()
+	if err := s.mayRemove(ctx, f, now); err != nil {
+		return p, err
+	}
+	objects, err := r.list(ctx, "")
+	if err != nil {
+		return p, err
+	} else if len(objects) == 0 && r.Failure == nil {
+		return p, fmt.Errorf("%w: %s", ErrForeign, f.Signer)
+	}
+	for _, o := range objects {
+		r.series.sizes[o.Name] = o.Size
+	}
+	// Without its init files, a cluster that still runs with that signer writes no more, and says so.
+	if _, err := r.removeAll(ctx, r.series.names(initPrefix)); err != nil {
+		return p, err
+	}
+	refused := r.Refused
+	if _, err := r.removeAll(ctx, r.series.names(secretsDir)); err != nil {
+		return p, err
+	}
+	r.Secrets = r.Refused - refused
+	lists := len(r.series.numbered(listDir))
+	_, err = r.removeAll(ctx, r.series.names(listDir))
+	if p.Backups = lists - len(r.series.numbered(listDir)); err != nil {
+		return p, err
+	}
+	_, err = r.removeAll(ctx, only(r.series.names(""), func(name string) bool {
+		return f.Rehearsal || !strings.HasPrefix(name, ledgerDir)
+	}))
+	if err != nil {
+		return p, err
+	}
+	return p, r.confirm(ctx)
+}
+
+// mayRemove makes sure that the present signer has a backup in place of the former one's, and that the cluster which
+// asks is not a rehearsal that takes the real one for its predecessor.
+func (s *Series) mayRemove(ctx context.Context, f Former, now time.Time) error {
+	const verify = "run sealmq backup create, and sealmq backup verify"
+	if f.Signer == s.Signer {
+		return FormerRefusal("that is the cluster's present signer")
+	} else if f.Verified == 0 {
+		return FormerRefusal("the present signer has no verified backup: " + verify)
+	}
+	verified, err := s.Backup(ctx, f.Verified, Head{})
+	if err != nil && !errors.Is(err, ErrNoBackup) {
+		return err
+	} else if err != nil || s.Restorable(verified).Broken() {
+		return FormerRefusal(fmt.Sprintf("backup %d, the last that was verified, is no longer whole at this "+
+			"destination: %s", f.Verified, verify))
+	}
+	objects, err := s.store.List(ctx, fmt.Sprintf("%x/", s.Cluster))
+	if err != nil {
+		return &Fault{"the destination", ErrUnread, err}
+	}
+	present, former := lifeOf(s, objects), lifeOf(newSeries(s.store, s.Cluster, f.Signer), objects)
+	wrote := "that signer last wrote at " + former.last.UTC().Format(time.RFC3339)
+	older := former.first.Before(present.first)
+	switch {
+	case former.last.After(verified.Time()):
+		return FormerRefusal(fmt.Sprintf("%s, after the newest verified backup: stop its cluster, then %s", wrote,
+			verify))
+	case !former.last.After(present.first), now.Sub(former.last) > formerSilence, f.Rehearsal && !older:
+		return nil
+	case older:
+		return FormerRefusal(wrote + ", when the present one was in use already, so it may be the real cluster and " +
+			"this one a rehearsal. If not, stop its cluster, and try again 48 hours after that time")
+	}
+	return FormerRefusal(wrote + ", and began after the present one, so it may be the cluster that has replaced " +
+		"this one. If it was a rehearsal, add --rehearsal")
+}
+
+// FormerSecrets returns the other signers of the cluster that have secrets at the destination.
+func (s *Series) FormerSecrets(ctx context.Context) (signers []Signer, err error) {
+	objects, err := withHidden(ctx, s.store, fmt.Sprintf("%x/", s.Cluster))
+	if err != nil && !errors.Is(err, destination.ErrVersionsUnknown) { // Prune reports that
+		return nil, &Fault{"the destination", ErrUnread, err}
+	}
+	for _, other := range allSeries(s.store, objects) {
+		if other.Signer != s.Signer && len(other.secretRuns()) > 0 {
+			signers = append(signers, other.Signer)
+		}
+	}
+	return signers, nil
+}

@@ -1,0 +1,126 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// runSilence is for how long a run must have written nothing to count as failed, if its cluster cannot be asked.
+const runSilence = time.Hour
+
+// Leftovers is what became of the files of unfinished runs.
+type Leftovers struct {
+	Removed
+	Spared int64 // bytes that stay, because a run may be at work
+}
+
+// RemoveLeftovers deletes what failed runs have written and no backup needs, unless a run may be at work: that may
+// build on it. With idle, the cluster has said since the series was listed that none is, and that it knows of no newer
+// backup than the series has. Without, no run must have written anything for an hour.
+func (s *Series) RemoveLeftovers(ctx context.Context, idle bool, now time.Time, dry bool) (Leftovers, error) {
+	r, dates, newest := &removal{series: s, dry: dry}, s.dates(), s.info().Time
+	spared, err := r.leftovers(ctx, func(run ID, o destination.Object) bool {
+		// A run writes its summary last. So it may have finished, and somebody may yet bring its list back.
+		_, finished := dates[run]
+		lacksList := !finished && run.Time().After(newest) && strings.Contains(o.Name, "/summary-")
+		return idle || now.Sub(o.Written) > runSilence && !lacksList
+	})
+	if err == nil {
+		err = r.confirm(ctx)
+	}
+	return Leftovers{r.Removed, spared}, err
+}
+
+// MakeRoom deletes what the run of o, which has failed, and failed runs before it have left. It does nothing if a later
+// run has begun. newest is the number of the newest backup that the destination is known to have had.
+func MakeRoom(ctx context.Context, store destination.Store, o Options, newest uint64) (Leftovers, error) {
+	r := &removal{series: newSeries(store, o.Cluster, SignerOf(o.Secret))}
+	if err := r.series.look(ctx); err != nil {
+		return Leftovers{}, err
+	}
+	if r.series.info().Newest < newest { // the objects of backups whose lists are lost would pass for leftovers
+		return Leftovers{}, ErrOlder
+	}
+	dates := r.series.dates()
+	spared, err := r.leftovers(ctx, func(run ID, _ destination.Object) bool {
+		_, finished := dates[run]
+		return finished || !run.Time().After(o.Point.Time())
+	})
+	return Leftovers{r.Removed, spared}, err
+}
+
+// leftovers deletes the files of unfinished runs that no list names, if over holds for every file of every run.
+// Otherwise it returns their size.
+func (r *removal) leftovers(ctx context.Context, over func(ID, destination.Object) bool) (spared int64, err error) {
+	s := r.series
+	names, err := s.unneeded(ctx)
+	if err != nil || len(names) == 0 {
+		return 0, err
+	}
+	unfinished := map[ID]bool{}
+	for _, name := range names {
+		run, _ := runOf(name)
+		unfinished[run], spared = true, spared+s.sizes[name]
+	}
+	atWork := func(o destination.Object) bool {
+		name := strings.TrimPrefix(o.Name, s.prefix)
+		if run, ok := runOf(name); ok {
+			_, known := s.sizes[name]
+			return !known && !r.dry || !over(run, o) // in a dry run, the series forgets files that are there
+		}
+		return numberOf(listDir, name) > 0 && unfinished[runOfList(name)]
+	}
+	// A run finds leftovers by their parts, so none that begins after those are gone builds on any. One that began
+	// before shows in the second listing, or misses the rings before it writes its list.
+	rings := only(names, func(name string) bool { return strings.Contains(name, "/ring-") })
+	for _, step := range [][]string{only(names, isPart), append(rings, names...)} {
+		if objects, err := s.store.List(ctx, s.prefix); err != nil {
+			return 0, &Fault{"the destination", ErrUnread, err}
+		} else if slices.ContainsFunc(objects, atWork) {
+			return spared - r.Bytes, nil
+		}
+		if all, err := r.removeAll(ctx, step); !all {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+func only(names []string, wanted func(string) bool) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !wanted(name) })
+}
+
+// unneeded returns the files that no list names of those unfinished runs that [Series.Prune] spares.
+func (s *Series) unneeded(ctx context.Context) ([]string, error) {
+	lists, dates := s.numbered(listDir), s.dates()
+	var recent ID
+	if len(lists) > 1 {
+		recent = slices.MinFunc([]ID{runOfList(lists[len(lists)-2]), runOfList(lists[len(lists)-1])}, ID.compare)
+	}
+	names := only(s.names(""), func(name string) bool {
+		run, ok := runOf(name)
+		_, finished := dates[run]
+		return ok && !finished && run.compare(recent) >= 0
+	})
+	needed := map[string]bool{}
+	for _, name := range lists {
+		if len(names) == 0 || runOfList(name).Time().Before(recent.Time()) {
+			continue // a run builds on no later one
+		}
+		l, err := s.readList(ctx, name)
+		if errors.Is(err, ErrMissing) {
+			continue // pruned just now
+		} else if err != nil {
+			return nil, err
+		}
+		for i := range l.Objects {
+			needed[l.Objects[i].name()] = true
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return needed[name] }), nil
+}

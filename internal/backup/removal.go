@@ -1,0 +1,113 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/sealmq/sealmq/internal/backup/destination"
+)
+
+// Removed is what was deleted, or would be, and what the destination has kept.
+type Removed struct {
+	Files int // lists included
+	Bytes int64
+
+	Refused int // files that should go and stay
+	Locked  int // those of them that an object lock explains
+	Secrets int // those of them that are secrets which have ended
+	// Failure is the first reason, other than an object lock, why something that should go stays or may stay.
+	Failure error
+}
+
+// Add adds the counts of another removal.
+func (r *Removed) Add(other Removed) {
+	r.Files, r.Bytes, r.Secrets = r.Files+other.Files, r.Bytes+other.Bytes, r.Secrets+other.Secrets
+	r.Refused, r.Locked = r.Refused+other.Refused, r.Locked+other.Locked
+	r.Failure = cmp.Or(r.Failure, other.Failure)
+}
+
+// removal deletes files of a series. A refusal is counted and does not end it, so that all goes that can.
+type removal struct {
+	Removed
+	series       *Series
+	dry          bool
+	untilRefused bool             // for nodes, which often may delete nothing
+	gone         map[string]int64 // sizes by name
+	refused      map[string]bool
+}
+
+// list is [withHidden] with names below the series' prefix. It notes it as a failure if hidden objects cannot be seen.
+func (r *removal) list(ctx context.Context, dir string) ([]destination.Object, error) {
+	objects, err := withHidden(ctx, r.series.store, r.series.prefix+dir)
+	if errors.Is(err, destination.ErrVersionsUnknown) {
+		r.Failure = cmp.Or(r.Failure, err)
+	} else if err != nil {
+		return nil, &Fault{"the destination", ErrUnread, err}
+	}
+	for i := range objects {
+		objects[i].Name = strings.TrimPrefix(objects[i].Name, r.series.prefix)
+	}
+	return objects, nil
+}
+
+// remove deletes a file, and reports whether it is gone. The series forgets it, also in a dry run.
+func (r *removal) remove(ctx context.Context, name string, size int64) (gone bool, err error) {
+	if _, gone := r.gone[name]; gone || r.refused[name] {
+		return gone, nil
+	}
+	if r.gone == nil {
+		r.gone, r.refused = map[string]int64{}, map[string]bool{}
+	}
+	if !r.dry {
+		err = r.series.store.Delete(ctx, r.series.prefix+name)
+	}
+	switch {
+	case err == nil:
+		r.Files, r.Bytes, r.gone[name] = r.Files+1, r.Bytes+size, size
+		delete(r.series.sizes, name)
+		return true, nil
+	case errors.Is(err, destination.ErrLocked):
+		r.Locked++
+	case errors.Is(err, destination.ErrRefused):
+		r.Failure = cmp.Or(r.Failure, err)
+	default:
+		return false, err
+	}
+	r.Refused, r.refused[name] = r.Refused+1, true
+	return false, nil
+}
+
+// removeAll deletes files that the series lists, and reports whether all are gone.
+func (r *removal) removeAll(ctx context.Context, names []string) (all bool, err error) {
+	all = true
+	for _, name := range names {
+		gone, err := r.remove(ctx, name, r.series.sizes[name])
+		if err != nil {
+			return false, err
+		}
+		all = all && gone
+	}
+	return all, nil
+}
+
+// confirm looks whether what was deleted is gone. Some stores answer a delete with success, and only hide the object.
+func (r *removal) confirm(ctx context.Context) error {
+	if r.dry || len(r.gone) == 0 {
+		return nil
+	}
+	objects, err := r.list(ctx, "")
+	for _, o := range objects {
+		if size, deleted := r.gone[o.Name]; deleted {
+			r.Files, r.Bytes, r.Refused = r.Files-1, r.Bytes-size, r.Refused+1
+			if strings.HasPrefix(o.Name, secretsDir) {
+				r.Secrets++
+			}
+			r.Failure = cmp.Or(r.Failure,
+				fmt.Errorf("the destination has accepted the deletion of %s, and still has it", r.series.prefix+o.Name))
+		}
+	}
+	return err
+}
