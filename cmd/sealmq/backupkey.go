@@ -16,8 +16,9 @@ import (
 )
 
 const backupKeyHelp = `Makes a post-quantum key of age in FILE, and its public half in FILE.pub, which is for
-"sealmq backup init --recipient". Keep FILE off the nodes and off the site. Keys that
-age-keygen has made work as well.`
+"sealmq backup init --recipient". Keep FILE off the nodes and off the site. Keys of
+"age-keygen -pq" work as well. Classic keys of age-keygen work only if all recipients are
+classic, because the weakest key decides. SSH keys and age plugins are not taken.`
 
 func newBackupKeyNew(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -49,7 +50,11 @@ const keyFileBytes = 1 << 20
 
 // keyLines returns the lines of a file of keys, without comments. PowerShell saves such files as UTF-16.
 func keyLines(r io.Reader) (lines []string, err error) {
-	text, err := io.ReadAll(transform.NewReader(io.LimitReader(r, keyFileBytes), unicode.BOMOverride(transform.Nop)))
+	limited := &io.LimitedReader{R: r, N: keyFileBytes + 1}
+	text, err := io.ReadAll(transform.NewReader(limited, unicode.BOMOverride(transform.Nop)))
+	if limited.N == 0 {
+		return nil, errors.New("is larger than 1 MiB, so it is not a file of keys")
+	}
 	for line := range strings.FieldsFuncSeq(string(text), func(r rune) bool { return r == '\n' || r == '\r' }) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			lines = append(lines, line)
@@ -62,7 +67,8 @@ func keyLines(r io.Reader) (lines []string, err error) {
 }
 
 func keyFileLines(flag, path string) ([]string, error) {
-	if strings.Contains(strings.ToUpper(path), "AGE-SECRET-KEY-") {
+	if upper := strings.ToUpper(path); strings.Contains(upper, "AGE-SECRET-KEY-") ||
+		strings.HasPrefix(upper, "AGE-PLUGIN-") {
 		return nil, usage("%s: a private key must not stand on a command line, where others can see it", flag)
 	}
 	f, err := os.Open(path)
@@ -81,7 +87,8 @@ func keyFileLines(flag, path string) ([]string, error) {
 func readRecipients(values []string) (recipients []string, err error) {
 	for _, value := range values {
 		lines := []string{value}
-		if _, missing := os.Stat(value); missing == nil || !strings.HasPrefix(value, "age1") {
+		isKey := strings.HasPrefix(value, "age1") || strings.HasPrefix(value, "ssh-") && strings.Contains(value, " ")
+		if _, missing := os.Stat(value); missing == nil || !isKey {
 			if lines, err = keyFileLines("--recipient", value); err != nil {
 				return nil, err
 			}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -57,8 +58,28 @@ func ParseKey(line string) (*Key, error) {
 	if id, err := age.ParseX25519Identity(line); err == nil {
 		return &Key{id.Recipient().String(), id.Recipient(), id}, nil
 	}
+	if kind := otherKind(line); kind != "" {
+		return nil, fmt.Errorf("%s, %s", kind, onlyNative)
+	}
 	return nil, errors.New("not a private key of age, which begins with AGE-SECRET-KEY-")
 }
+
+const onlyNative = "which backups do not take: they need a key of sealmq backup key new or of age-keygen"
+
+// otherKind names a public or private key that the age program takes and backups do not, or returns "".
+func otherKind(text string) string {
+	switch {
+	case strings.HasPrefix(text, "ssh-"), strings.HasPrefix(text, "sk-"), strings.HasPrefix(text, "ecdsa-"),
+		strings.Contains(text, "BEGIN OPENSSH PRIVATE KEY"):
+		return "an SSH key"
+	case strings.HasPrefix(text, "AGE-PLUGIN-"), pluginRecipient.MatchString(text) && !strings.HasPrefix(text, "age1pq1"):
+		return "a key of an age plugin"
+	}
+	return ""
+}
+
+// pluginRecipient matches age1NAME1DATA. The data of a recipient never has the digit 1.
+var pluginRecipient = regexp.MustCompile(`^age1[a-z0-9.+_-]+1[a-z0-9]+$`)
 
 // CheckRecipients refuses recipients that backups cannot be sealed for. Its error never repeats one: it might be a
 // private key.
@@ -80,6 +101,8 @@ func parseRecipients(texts []string) (roots []atrest.Root, prints []Fingerprint,
 		switch {
 		case strings.HasPrefix(text, "AGE-SECRET-KEY-"):
 			return nil, nil, fmt.Errorf("recipient %d is a private key: the cluster must get the public one only", i+1)
+		case otherKind(text) != "":
+			return nil, nil, fmt.Errorf("recipient %d is %s, %s", i+1, otherKind(text), onlyNative)
 		case err != nil:
 			return nil, nil, fmt.Errorf("recipient %d is not a public key of age, which begins with age1", i+1)
 		case slices.Contains(prints, FingerprintOf(text)):
@@ -92,7 +115,8 @@ func parseRecipients(texts []string) (roots []atrest.Root, prints []Fingerprint,
 		return nil, nil, fmt.Errorf("backups need %d to %d recipients, so that one lost key does not lose them all",
 			LeastRecipients, MaxRecipients)
 	case hybrid != 0 && hybrid != len(texts):
-		return nil, nil, errors.New("all recipients must be post-quantum (age1pq1), or none: the weakest one counts")
+		return nil, nil, errors.New("all recipients must be post-quantum (age1pq1), or none: any one key opens a " +
+			"backup, so a classic key would undo the others' protection. Replace it with one of age-keygen -pq")
 	}
 	slices.SortFunc(prints, func(a, b Fingerprint) int { return bytes.Compare(a[:], b[:]) })
 	return roots, prints, nil
