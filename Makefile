@@ -87,6 +87,9 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
+stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
+	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq -stores '$(or $(STORES),weed)'
+
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long
 
@@ -97,5 +100,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove soak fuzz
+.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove stores soak fuzz
 .DEFAULT_GOAL := help
