@@ -22,6 +22,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 )
 
 var realStores = flag.String("stores", "", "run the cycle of backups against these programs: weed, minio, or their "+
@@ -40,8 +41,36 @@ func TestRealStores(t *testing.T) {
 			for _, kind := range []string{"plain", "versioned", "locked"} {
 				t.Run(kind, func(t *testing.T) { realBucket{t.Context(), client, kind, limits}.run(t) })
 			}
+			t.Run("dialect", func(t *testing.T) {
+				compareDialect(t, client, map[bool]s3test.Dialect{true: s3test.MinIO, false: s3test.SeaweedFS}[limits])
+			})
 		})
 	}
+}
+
+// compareDialect checks that the fake of a store answers as the store does.
+func compareDialect(t *testing.T, c *minio.Client, d s3test.Dialect) {
+	ctx := t.Context()
+	stranger, err := connectStore(c.EndpointURL().Host, "unknown-key")
+	locked, failed := c.StatObject(ctx, "locked", "first", minio.StatObjectOptions{})
+	if err := cmp.Or(err, failed); err != nil {
+		t.Fatal(err)
+	}
+	_, _, _, _, noLock := c.GetObjectLockConfig(ctx, "plain")
+	_, wrongKey := stranger.GetBucketVersioning(ctx, "plain")
+	for want, err := range map[s3test.Answer]error{
+		d.NoLock: noLock, d.WrongKey: wrongKey,
+		d.Locked: c.RemoveObject(ctx, "locked", "first", minio.RemoveObjectOptions{VersionID: locked.VersionID}),
+	} {
+		got := minio.ToErrorResponse(err)
+		if got.StatusCode != want.Status || got.Code != want.Code || want == d.Locked && got.Message != want.Message {
+			t.Errorf("the store answers %d %s %q, and its fake %v", got.StatusCode, got.Code, got.Message, want)
+		}
+	}
+}
+
+func connectStore(host, key string) (*minio.Client, error) {
+	return minio.New(host, &minio.Options{Creds: credentials.NewStaticV4(key, storeSecret, ""), Region: "us-east-1"})
 }
 
 // startStore starts SeaweedFS or MinIO until the test ends, with every port on loopback and nothing that calls home.
@@ -85,8 +114,7 @@ func startStore(t *testing.T, program string) *minio.Client {
 			t.Logf("%s ended with:\n%s", program, log.Bytes()[max(0, log.Len()-2000):])
 		}
 	})
-	client, err := minio.New("127.0.0.1:"+ports[0],
-		&minio.Options{Creds: credentials.NewStaticV4(storeKey, storeSecret, ""), Region: "us-east-1"})
+	client, err := connectStore("127.0.0.1:"+ports[0], storeKey)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,8 @@ func otherKind(text string) string {
 	case strings.HasPrefix(text, "ssh-"), strings.HasPrefix(text, "sk-"), strings.HasPrefix(text, "ecdsa-"),
 		strings.Contains(text, "BEGIN OPENSSH PRIVATE KEY"):
 		return "an SSH key"
-	case strings.HasPrefix(text, "AGE-PLUGIN-"), pluginRecipient.MatchString(text) && !strings.HasPrefix(text, "age1pq1"):
+	case strings.HasPrefix(text, "AGE-PLUGIN-"),
+		pluginRecipient.MatchString(text) && !strings.HasPrefix(text, "age1pq1"):
 		return "a key of an age plugin"
 	}
 	return ""

@@ -23,7 +23,8 @@ func TestRefusedKeysAreNamed(t *testing.T) {
 			}
 		}
 	}
-	if err := CheckRecipients([]string{hybrid, classic}); err == nil || !strings.Contains(err.Error(), "age-keygen -pq") {
+	err := CheckRecipients([]string{hybrid, classic})
+	if err == nil || !strings.Contains(err.Error(), "age-keygen -pq") {
 		t.Errorf("a classic key beside a post-quantum one: %v", err)
 	}
 }

@@ -110,7 +110,8 @@ func TestHiddenVersions(t *testing.T) {
 		})
 		lists(t, b, "s/", "b", "c")
 		got, err := b.ListVersions(ctx, "s/")
-		if check(t, err); !slices.Equal(got, []History{{"s/a", 2, 6, true}, {"s/b", 1, 3, false}, {"s/c", 1, 3, false}}) {
+		check(t, err)
+		if !slices.Equal(got, []History{{"s/a", 2, 6, true}, {"s/b", 1, 3, false}, {"s/c", 1, 3, false}}) {
 			t.Errorf("%s: %v", d.Name, got)
 		}
 		if check(t, b.Delete(ctx, "s/a")); slices.Contains(s.Keys(), "site/s/a") {
@@ -164,6 +165,9 @@ func TestAnswersThatAreNoListing(t *testing.T) {
 			err := failure(b.List(t.Context(), ""))
 			if is(t, err, errNotS3); strings.Contains(err.Error(), "gave up") {
 				t.Errorf("%.40q was asked for again", body)
+			}
+			if lock, err := b.defaultLock(t.Context()); err != nil || lock.unknown == "" {
+				t.Errorf("%.40q as an object lock: %v, %v", body, lock, err)
 			}
 		}
 		// A store that does not know the question lists its objects. That will do if it has no versions.

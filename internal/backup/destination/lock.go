@@ -1,6 +1,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -45,14 +46,18 @@ func (b *bucket) Lock(ctx context.Context) (time.Duration, error) {
 
 func (b *bucket) defaultLock(ctx context.Context) (lock objectLock, err error) {
 	err = b.retry(ctx, "asking for the object lock of", "", func(ctx context.Context) error {
-		_, mode, count, unit, err := b.client.Load().GetObjectLockConfig(ctx, b.name)
+		var config struct {
+			XMLName xml.Name `xml:"ObjectLockConfiguration"`
+			Default struct {
+				Mode        minio.RetentionMode
+				Days, Years uint
+			} `xml:"Rule>DefaultRetention"`
+		}
+		_, err := b.request(ctx, http.MethodGet, "", url.Values{"object-lock": {""}}, &config)
 		switch a := answerOf(err); {
-		case err == nil && count != nil:
-			days := min(*count, 36500)
-			if *unit == minio.Years {
-				days = min(days, 100) * 365
-			}
-			lock = objectLock{period: time.Duration(days) * day, mode: *mode}
+		case err == nil:
+			days := cmp.Or(min(config.Default.Days, 36500), min(config.Default.Years, 100)*365)
+			lock = objectLock{period: time.Duration(days) * day, mode: config.Default.Mode}
 		case a.noLock():
 		case a.Code == "AccessDenied":
 			lock.unknown = "the permission s3:GetBucketObjectLockConfiguration is missing"
@@ -68,17 +73,30 @@ func (b *bucket) defaultLock(ctx context.Context) (lock objectLock, err error) {
 
 // lacksCall reports whether a store has not understood a question. Some answer another question instead.
 func lacksCall(err error) bool {
-	_, other := errors.AsType[xml.UnmarshalError](err)
 	a := answerOf(err)
-	return other || errors.Is(err, errNotS3) || a.unsupported() ||
-		a.Code == "InvalidRequest" || a.Code == "InvalidArgument"
+	return errors.Is(err, errNotS3) || a.unsupported() || a.Code == "InvalidRequest" || a.Code == "InvalidArgument"
+}
+
+// retention returns when the lock of a version ends, or zero.
+func (b *bucket) retention(ctx context.Context, e entry) (time.Time, error) {
+	var retention struct{ RetainUntilDate string }
+	err := b.askAbout(ctx, e, "retention", &retention)
+	until, _ := time.Parse(time.RFC3339, retention.RetainUntilDate)
+	return until, err
+}
+
+func (b *bucket) askAbout(ctx context.Context, e entry, what string, result any) error {
+	query := e.query()
+	query.Set(what, "")
+	_, err := b.request(ctx, http.MethodGet, e.Key, query, result)
+	return err
 }
 
 // checkLock reads back a lock that was asked for. A store that keeps secrets for longer would undo erasures unseen.
 func (b *bucket) checkLock(ctx context.Context, name, version string, want time.Time) error {
-	var got *time.Time
+	var got time.Time
 	err := b.retry(ctx, "reading the lock of", name, func(ctx context.Context) (err error) {
-		_, got, err = b.client.Load().GetObjectRetention(ctx, b.name, b.prefix+name, version)
+		got, err = b.retention(ctx, entry{Key: b.prefix + name, VersionID: version})
 		return err
 	})
 	switch {
@@ -86,7 +104,7 @@ func (b *bucket) checkLock(ctx context.Context, name, version string, want time.
 		return fmt.Errorf("%w; it takes the permission s3:GetObjectRetention", err)
 	case err != nil:
 		return err
-	case got == nil:
+	case got.IsZero():
 		return fmt.Errorf("the store was asked to lock %s and has not", name)
 	case got.Sub(want).Abs() > time.Second:
 		return fmt.Errorf("the store has locked %s until %s, not until %s as it was asked: use a bucket whose "+
@@ -115,23 +133,13 @@ func (b *bucket) checkNoLongerLock(ctx context.Context, name string, limit time.
 
 // explainRefusal says whether a lock is why a version was not deleted. Many stores answer AccessDenied either way.
 func (b *bucket) explainRefusal(ctx context.Context, e entry, refusal answer) error {
-	var state struct {
-		RetainUntilDate string
-		Status          string // of a legal hold
-	}
-	ask := func(what string) error {
-		query := e.query()
-		query.Set(what, "")
-		_, err := b.request(ctx, http.MethodGet, e.Key, query, &state)
-		return err
-	}
 	denied := fmt.Errorf("%w: these credentials may not delete it, which takes the permissions s3:DeleteObject and "+
 		"s3:DeleteObjectVersion: %v", ErrRefused, refusal)
 	if e.marker && !refusal.locked() { // a delete marker has no lock
 		return denied
 	}
-	err := ask("retention")
-	until, _ := time.Parse(time.RFC3339, state.RetainUntilDate)
+	var hold struct{ Status string }
+	until, err := b.retention(ctx, e)
 	switch a := answerOf(err); {
 	case until.After(b.now().Add(-lockSlack)):
 		return fmt.Errorf("%w: %w until %s: %v", ErrRefused, ErrLocked, until.UTC().Format(time.RFC3339), refusal)
@@ -146,7 +154,7 @@ func (b *bucket) explainRefusal(ctx context.Context, e entry, refusal answer) er
 			"permission s3:GetObjectRetention: %v", ErrRefused, ErrLockUnknown, refusal)
 	case err != nil && a.StatusCode != http.StatusNotFound && !a.noLock() && !lacksCall(err):
 		return err
-	case ask("legal-hold") == nil && state.Status == "ON":
+	case b.askAbout(ctx, e, "legal-hold", &hold) == nil && hold.Status == "ON":
 		return fmt.Errorf("%w: %w by a legal hold: %v", ErrRefused, ErrLocked, refusal)
 	}
 	return denied

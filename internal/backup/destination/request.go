@@ -26,8 +26,8 @@ const (
 )
 
 // request sends one request without a body, for a key or, if that is "", for the bucket. It decodes the answer into
-// result unless that is nil. Listing and deleting go through it, because the library takes any XML for an empty
-// listing, refuses elements that Amazon does not send, and does not say whether a delete has only hidden the object.
+// result unless that is nil. Deletes and all answers in XML go through it, because the library takes any XML for an
+// empty listing, refuses elements that Amazon does not send, and does not say whether a delete has only hidden.
 func (b *bucket) request(ctx context.Context, method, key string, query url.Values, result any) (http.Header, error) {
 	c, keys := b.client.Load(), b.keys.current.Load()
 	u, err := c.Presign(ctx, method, b.name, key, time.Minute, nil) // for its host and path only

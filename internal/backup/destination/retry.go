@@ -3,7 +3,6 @@ package destination
 import (
 	"context"
 	"crypto/tls"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -63,13 +62,6 @@ func (b *bucket) once(ctx context.Context, try func(context.Context) error) erro
 	return err
 }
 
-// malformed reports whether the library has failed to parse an answer that was not cut short.
-func malformed(err error) bool {
-	_, other := errors.AsType[xml.UnmarshalError](err)
-	syntax, bad := errors.AsType[*xml.SyntaxError](err)
-	return other || bad && syntax.Msg != "unexpected EOF"
-}
-
 // judge says whether an error of a request that was signed for region may pass, and what it means.
 func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
 	a := answerOf(err)
@@ -84,8 +76,6 @@ func (b *bucket) judge(err error, region string) (passing bool, meaning error) {
 		return false, fmt.Errorf("%w; if the store has an authority of its own, add ca=FILE to the address", err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return false, errors.New("the endpoint speaks no TLS; if that is meant, write it with http://")
-	case malformed(err):
-		return false, b.notS3("its answer is not the expected XML: %.100q", err.Error())
 	case a.StatusCode == 0:
 		return true, err
 	case a.Region != "" && a.Region != region && a.StatusCode < 500:

@@ -22,8 +22,8 @@ func (a Answer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", a.Code, a.Message)
 }
 
-// A Dialect is where one maker's store answers in its own way. Those of MinIO and SeaweedFS were seen on real servers,
-// but for Full. The others follow the makers' documentation and their users' reports.
+// A Dialect is where one maker's store answers in its own way. For MinIO and SeaweedFS, make stores compares
+// WrongKey, Locked and NoLock with the real servers. The rest follows documentation and users' reports.
 type Dialect struct {
 	Name string
 
@@ -87,8 +87,9 @@ func r2(w http.ResponseWriter, r *http.Request, next http.Handler) {
 func google(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	w.Header().Set("X-Guploader-Uploadid", "id")
 	query, amazons := r.URL.Query(), url.Values{}
-	names := map[string]string{"generation": "versionId", "marker": "key-marker", "generation-marker": "version-id-marker"}
-	for own, amazon := range names {
+	for own, amazon := range map[string]string{
+		"generation": "versionId", "marker": "key-marker", "generation-marker": "version-id-marker",
+	} {
 		if query.Del(amazon); query.Has(own) {
 			amazons[amazon] = query[own]
 		}
@@ -112,13 +113,14 @@ func google(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	if err := xml.Unmarshal(answer.Body.Bytes(), &listing); err != nil {
 		panic(err)
 	}
-	fmt.Fprintf(w, "<ListBucketResult><Marker></Marker><GenerationMarker></GenerationMarker><NextMarker>%s</NextMarker>"+
-		"<NextGenerationMarker>%s</NextGenerationMarker><IsTruncated>%v</IsTruncated><EncodingType>url</EncodingType>",
+	fmt.Fprintf(w, "<ListBucketResult><Marker></Marker><GenerationMarker></GenerationMarker>"+
+		"<NextMarker>%s</NextMarker><NextGenerationMarker>%s</NextGenerationMarker>"+
+		"<IsTruncated>%v</IsTruncated><EncodingType>url</EncodingType>",
 		url.QueryEscape(listing.NextKeyMarker), listing.NextVersionIDMarker, listing.IsTruncated)
 	for _, v := range listing.Version {
 		fmt.Fprintf(w, "<Version><Key>%s</Key><Generation>%s</Generation><MetaGeneration>1</MetaGeneration>"+
-			"<IsLatest>%s</IsLatest><LastModified>%s</LastModified><DeletedTime></DeletedTime><Size>%s</Size></Version>",
-			url.QueryEscape(v.Key), v.ID, v.IsLatest, v.LastModified, v.Size)
+			"<IsLatest>%s</IsLatest><LastModified>%s</LastModified><DeletedTime></DeletedTime><Size>%s</Size>"+
+			"</Version>", url.QueryEscape(v.Key), v.ID, v.IsLatest, v.LastModified, v.Size)
 	}
 	fmt.Fprint(w, "</ListBucketResult>")
 }
