@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
@@ -242,4 +244,103 @@ func TestDestinationLearnsNothing(t *testing.T) {
 	if try(deputy.CancelBackup(ctx)).err == nil || try(deputy.Backups(ctx)).in(t).Destination != "" {
 		t.Error("a service may look after backups")
 	}
+}
+
+func TestBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
+	testkit.NotUnderRace(t)
+	s, ctx := newSite(t, 1, 1), t.Context()
+	s.create("box")
+	s.send("box", 0, 10, 1000)
+	_, _, err := s.admin.Block(ctx, "thief")
+	check(t, err)
+	try(s.admin.NoteVerified(ctx, s.backUp())).in(t)
+	var names []string
+	for _, pattern := range []string{"ledger/*", "run/*/bodies-*"} {
+		path := try(filepath.Glob(filepath.Join(s.offsite, "*/*", pattern))).in(t)[0]
+		file := try(os.ReadFile(path)).in(t)
+		file[len(file)/2] ^= 1
+		check(t, os.WriteFile(path, file, 0o600))
+		_, name, _ := strings.Cut(filepath.ToSlash(path), s.signer.String()+"/")
+		names = append(names, name)
+	}
+	damaged := func() float64 { return s.node("n1").Metric("sealmq_backup_damaged_objects", "") }
+
+	_, goOn := s.stalled() // this run would build on the damage
+	fail := func(context.Context, string, string) error { return destination.ErrRefused }
+	s.onPut.Store(&fail)
+	b := try(s.admin.NoteDamage(ctx, client.BackupDamage{Backup: 1, Names: names})).in(t)
+	if goOn() == nil || b.Verified.Number != 0 || damaged() != 2 {
+		t.Errorf("no repair has worked, and %v files count as damaged: %+v", damaged(), b)
+	}
+	s.finds("backup_damaged .*2 files", "destination_unusable n1", "ledger_unshipped")
+	if s.node("n1").Metric("sealmq_backup_destination_usable", "") != 0 {
+		t.Error("the metric says that the node can write")
+	}
+
+	// The node that leads would wait before it tries the ledger again.
+	s.onPut.Store(nil)
+	check(t, errors.Join(s.stop(), s.start("n1")))
+	s.backUp()
+	eventually(t, "the repair", func() bool { return damaged() == 0 })
+	s.finds("backup_was_damaged")
+	opened := s.newest().Backup
+	v := try(opened.Series.Verify(ctx, opened.List, backup.Head{Ledger: 1}, false, new(backup.Progress))).in(t)
+	if len(v.Faults) > 0 {
+		t.Error(v.Faults[0])
+	}
+}
+
+// elsewhere is a destination that one node does not share with the others.
+type elsewhere struct {
+	destination.Store
+	own   destination.Store
+	reads bool // also from its own
+}
+
+func (e elsewhere) Put(ctx context.Context, name string, data []byte, lock time.Time) error {
+	return e.own.Put(ctx, name, data, lock)
+}
+
+func (e elsewhere) Get(ctx context.Context, name string, limit int64) ([]byte, error) {
+	if e.reads {
+		return e.own.Get(ctx, name, limit)
+	}
+	return e.Store.Get(ctx, name, limit)
+}
+
+func TestBackupInitTestsEveryNode(t *testing.T) {
+	testkit.NotUnderRace(t)
+	var reads atomic.Bool
+	var odd atomic.Value
+	own := try(destination.Open(t.TempDir())).in(t)
+	s := newSite(t, 2, 1, func(o *broker.Options) {
+		node := o.Node
+		broker.Testing(o).Destination = func(to destination.Store) destination.Store {
+			if odd.Load() != node {
+				return to
+			}
+			return elsewhere{to, own, reads.Load()}
+		}
+	})
+	follower := map[string]string{"n1": "n2", "n2": "n1"}[s.leaderOf(t, 0)]
+	odd.Store(follower)
+	recipients := s.node("n1").Control().Backups().Recipients
+	for _, why := range []string{"cannot read what it writes", "does not see the file"} {
+		to := t.TempDir()
+		_, err := s.admin.InitBackups(t.Context(), to, recipients)
+		if err == nil || !strings.Contains(err.Error(), follower+" fails") || !strings.Contains(err.Error(), why) {
+			t.Errorf("%s %s: %v", follower, why, err)
+		}
+		if left := try(os.ReadDir(to)).in(t); len(left) > 1 {
+			t.Errorf("the trial has left %v", left)
+		}
+		reads.Store(true)
+	}
+	if b := try(s.admin.Backups(t.Context())).in(t); b.Destination != s.offsite {
+		t.Errorf("the destination is %s", b.Destination)
+	}
+	if try(s.admin.InitBackups(t.Context(), s.offsite, recipients)).err == nil {
+		t.Error("the present destination passes")
+	}
+	s.finds("destination_unusable " + follower)
 }

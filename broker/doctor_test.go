@@ -60,7 +60,7 @@ func (s *site) finds(patterns ...string) *client.Status {
 		facts.AskCluster(s.t.Context(), s.admin)
 		for _, f := range doctor.Diagnose(facts) {
 			usual := f.ID == "memory_high" || f.ID == "disk_slow" || f.ID == "no_backups" // tests share the machine
-			if !usual || patterns[0] != nothingFound {
+			if usual = usual || f.ID == "no_schedule"; !usual || patterns[0] != nothingFound {
 				text += fmt.Sprintf("%s %s: %q -> %s\n", f.ID, f.Subject, f.Evidence, f.Next)
 			}
 		}

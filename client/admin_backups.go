@@ -208,6 +208,21 @@ func (c *Client) NoteVerified(ctx context.Context, b Backup) (*Backups, error) {
 	return c.aboutBackups(ctx, &wire.BackupVerified{Number: b.Number, TimeMillis: b.Time.UnixMilli()})
 }
 
+// NoteDamage tells the cluster of files at the destination that are damaged or missing. The cluster takes back that a
+// backup is verified, and makes a backup that needs none of these files. That is a full one if d has more Objects than
+// Names, of which the first 32 count, and below feature level 4, where [Backups.Damage] stays zero.
+func (c *Client) NoteDamage(ctx context.Context, d BackupDamage) (*Backups, error) {
+	m := wire.BackupCreate{Full: d.Whole == 0} // for nodes that skip the option
+	m.SetDamage(wire.BackupDamage{
+		Backup: d.Backup, Whole: d.Whole, Objects: uint64(max(d.Objects, len(d.Names))),
+		Names: d.Names[:min(len(d.Names), wire.DamageNames)],
+	})
+	if _, ok := m.Damage(); !ok {
+		return nil, definite(CodeBadRequest, nil, "the name of a damaged file is too long, or is no text")
+	}
+	return c.aboutBackups(ctx, &m)
+}
+
 // NoteKit tells the cluster that a recovery kit was made. It fails with [CodeUnsupported] below feature level 4.
 func (c *Client) NoteKit(ctx context.Context, kit BackupKit) (*Backups, error) {
 	var m wire.BackupVerified

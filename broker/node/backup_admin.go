@@ -28,6 +28,7 @@ type BackupStatus struct {
 	NextMillis int64 // when the next run is due, 0 if none is
 	// How far the present run is, as far as this node knows. The total is 0 until the rows are written.
 	DoneBytes, TotalBytes int64
+	Nodes                 []BackupNode // this node and, on the leader of the control group, the others
 }
 
 // Closed reports whether the cluster was restored, and no operator has opened it yet.
@@ -38,7 +39,7 @@ func (b *Backups) Status() BackupStatus {
 	shown := *b.node.control.Backups()
 	s := BackupStatus{Backups: &shown}
 	if s.ToDo = b.toDo(&shown.Backups); s.Destination != "" {
-		s.Signer = backup.SignerOf(s.Secret)
+		s.Signer, s.Nodes = backup.SignerOf(s.Secret), b.checker.nodes(s.Destination)
 	} else { // a schedule that was restored is not in force yet
 		s.EveryMillis, s.RateBytes = 0, 0
 	}
@@ -56,26 +57,35 @@ func newSecret() (secret [32]byte) {
 	return secret
 }
 
-// Init tries a destination out, and makes it the one for backups to these recipients. It returns what it has found.
-// The signer stays what it was, and a run that is going on begins anew.
+// Init tries a destination out from all nodes, and makes it the one for backups to these recipients. It returns what it
+// has found. The signer stays what it was, and a run that is going on begins anew.
 func (b *Backups) Init(ctx context.Context, address string, recipients []string) (notes []string, err error) {
 	if err := backup.CheckRecipients(recipients); err != nil {
 		return nil, BackupRefusal(err.Error())
 	}
+	b.setUp.Lock()
+	defer b.setUp.Unlock()
+	before := b.node.control.Backups().Backups
+	if before.Destination == "" {
+		before.Secret = newSecret()
+	}
+	found, newest, err := b.tryEverywhere(ctx, address, backup.SignerOf(before.Secret))
+	if err != nil {
+		return nil, err
+	}
 	err = b.change(ctx, func(row *storage.Backups) error {
-		if row.Destination == "" {
-			row.Secret = newSecret()
+		if row.Destination != "" && row.Secret != before.Secret {
+			return BackupRefusal("somebody else has just set backups up: see sealmq backup status")
 		}
-		found, newest, err := backup.Init(ctx, address, b.node.o.Cluster, backup.SignerOf(row.Secret))
-		if err != nil {
-			return BackupRefusal(fmt.Sprintf("node %s cannot use the destination: %v", b.node.o.Node, err))
-		}
-		if notes = append(found.Notes, formerSchedule(row)...); newest < row.Newest.Number { // addresses do not tell: one place has many
+		// Addresses do not tell: one place has many. And a backup may have ended there since the trial began.
+		moved := newest < before.Newest.Number || found.Address != row.Destination && newest < row.Newest.Number
+		if notes = append(found.Notes, formerSchedule(row)...); moved {
 			notes = append(notes, "The newest backup is not here. If it lies in another place, that hears of no "+
 				"erasure any more and keeps its secrets: empty it once there is a verified backup here.")
 			row.Newest, row.Verified, row.VerifiedMillis = storage.Backup{Number: row.Newest.Number}, 0, 0
+			row.Damage = storage.BackupDamage{}
 		}
-		row.Destination, row.Recipients, row.LedgerShipped = found.Address, recipients, 0
+		row.Secret, row.Destination, row.Recipients, row.LedgerShipped = before.Secret, found.Address, recipients, 0
 		if row.Run.Node != "" {
 			b.begin(row, row.Run)
 		}
@@ -123,11 +133,7 @@ func (b *Backups) Cancel(ctx context.Context) error {
 
 // Verified notes that an operator has verified a backup.
 func (b *Backups) Verified(ctx context.Context, number uint64, timeMillis int64) error {
-	return b.changeSetUp(ctx, func(row *storage.Backups) {
-		if timeMillis > row.VerifiedMillis && timeMillis <= row.StartedMillis {
-			row.Verified, row.VerifiedMillis = number, timeMillis
-		}
-	})
+	return b.changeSetUp(ctx, func(row *storage.Backups) { noteVerified(row, number, timeMillis) })
 }
 
 // NoteKit notes that an operator has made a recovery kit.
@@ -188,7 +194,7 @@ func (b *Backups) Open(ctx context.Context, principal string) error {
 	return err
 }
 
-// observe registers the metrics about backups. All nodes have the same values.
+// observe registers the metrics about backups. All nodes have the same values, but for the last.
 func (b *Backups) observe() {
 	n := b.node
 	gauge := func(name, help string, value func(*machine.Backups) int64) {
@@ -207,4 +213,15 @@ func (b *Backups) observe() {
 	gauge("ledger_entries", "Entries of the ledger.", func(s *machine.Backups) int64 { return int64(s.Ledger.Entries) })
 	gauge("lost_messages", "Messages that the newest backup lacks, because no node could read them.",
 		func(s *machine.Backups) int64 { return s.Newest.Lost })
+	gauge("damaged_objects", "Files at the destination that were found damaged or missing, and are not replaced yet.",
+		func(s *machine.Backups) int64 { return int64(s.Damage.Objects) })
+	gauge("damage_found_timestamp_seconds", "When damage was last found; 0 once a backup without it is verified.",
+		func(s *machine.Backups) int64 { return s.Damage.FoundMillis / 1000 })
+	gauge("destination_usable", "0 if this node's last check of the destination has failed, else 1.",
+		func(s *machine.Backups) int64 {
+			if b.checker.own(s.Destination).fails() {
+				return 0
+			}
+			return 1
+		})
 }

@@ -33,8 +33,10 @@ const (
 
 // Backups is the node's part in the cluster's backups.
 type Backups struct {
-	node   *Node
-	runner runner
+	node    *Node
+	runner  runner
+	checker checker
+	setUp   sync.Mutex // held by Init
 
 	mu    sync.Mutex
 	said  runReport // the last answer of the node that runs
@@ -166,6 +168,13 @@ func (b *Backups) runners() (nodes []string) {
 			nodes = append(nodes, m.Node)
 		}
 	}
+	usable := slices.Clone(nodes)
+	for _, checked := range b.checker.nodes(n.control.Backups().Destination) {
+		usable = slices.DeleteFunc(usable, func(node string) bool { return node == checked.Node && checked.fails() })
+	}
+	if len(usable) > 0 {
+		nodes = usable
+	}
 	slices.SortStableFunc(nodes, func(a, b string) int { return leads[a] - leads[b] })
 	return nodes
 }
@@ -193,6 +202,7 @@ func (b *Backups) watch(ctx context.Context, run storage.BackupRun) {
 			return errOvertaken
 		case said.failure == "":
 			row.Newest, row.OldestSecretsMillis = said.made, said.oldestSecretsMillis
+			noteRepaired(row)
 			endRun(row, "")
 		case run.Failures+1 < backupTries:
 			row.Run.Failures++
@@ -241,12 +251,27 @@ func (b *Backups) keepLedger(ctx context.Context) {
 		if seen.Destination == "" || seen.LedgerShipped >= seen.Ledger.Entries || control.MustLead() != nil {
 			continue
 		}
-		if err := b.shipLedger(ctx, &seen.Backups); err != nil && ctx.Err() == nil {
+		at, stop := b.whileAt(ctx, seen.Destination)
+		if err := b.shipLedger(at, &seen.Backups); err != nil && at.Err() == nil {
 			b.node.log.Warn("the destination of backups lacks entries of the ledger: a restore would undo them",
 				"err", err)
-			pause(ctx, ledgerRetry)
+			pause(at, ledgerRetry)
 		}
+		stop()
 	}
+}
+
+// whileAt returns a context that ends when backups get another destination. A store that is down is waited for long.
+func (b *Backups) whileAt(ctx context.Context, address string) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	b.node.upkeep.Go(func() {
+		for nextLook(ctx, backupLook) == nil {
+			if b.node.control.Backups().Destination != address {
+				cancel(errOvertaken)
+			}
+		}
+	})
+	return ctx, func() { cancel(nil) }
 }
 
 func (b *Backups) shipLedger(ctx context.Context, seen *storage.Backups) error {
@@ -263,7 +288,8 @@ func (b *Backups) shipLedger(ctx context.Context, seen *storage.Backups) error {
 		return err
 	}
 	b.change(ctx, func(row *storage.Backups) error {
-		if row.Destination != seen.Destination {
+		if row.Destination != seen.Destination || row.LedgerShipped != seen.LedgerShipped ||
+			row.Damage.FoundMillis != seen.Damage.FoundMillis {
 			return errOvertaken
 		}
 		row.LedgerShipped = uint64(len(ledger.Entries))

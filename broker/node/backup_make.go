@@ -62,6 +62,7 @@ func (m *making) make(ctx context.Context) (end runReport, err error) {
 		m.run, err = backup.Begin(ctx, store, backup.Options{
 			Cluster: n.o.Cluster, Secret: m.row.Secret, Recipients: m.row.Recipients, Point: m.row.Run.Point,
 			After: m.row.Newest.Number, Fresh: time.UnixMilli(m.row.FreshMillis), Ledger: ledger, Pace: m.pace,
+			Damaged: m.row.Damage.Names,
 		})
 		if err != nil {
 			return err

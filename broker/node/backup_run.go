@@ -149,6 +149,7 @@ func (r *runner) start(ctx context.Context, row storage.Backups) *making {
 			}
 			if end.failure = err.Error(); !errors.Is(err, errOvertaken) && !n.Stopping() {
 				n.log.Warn("a backup has failed on this node", "err", err)
+				n.backups.checker.doubt(err)
 			}
 		}
 		m.end.Store(&end)

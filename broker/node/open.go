@@ -74,6 +74,7 @@ func Open(o Options) (*Node, error) {
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
 	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
+	n.backups.checker.node, n.backups.checker.trials = n, make(chan *trial, 1)
 	n.keys.prepare(n)
 	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
 		n.dir.close()
@@ -215,6 +216,7 @@ func (n *Node) keepUp() {
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
+		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle,
 	} {

@@ -56,6 +56,10 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.checksums.answer(&q)
 	case seedBackup:
 		return d.node.backups.runner.answer(q.id)
+	case seedTrial:
+		return d.node.backups.checker.answerTrial(&q), nil
+	case seedChecked:
+		return d.node.backups.checker.answerChecked(q.address), nil
 	case seedAudit:
 		return d.node.answerAudit(&q.audit)
 	case seedSetup:

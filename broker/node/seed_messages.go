@@ -15,6 +15,8 @@ import (
 //
 //	question    u8 version 1, u8 what, id[16]; for a page also u8 store, bytes16 key behind which it begins;
 //	            for a digest not the id, but u16 group, u64 index
+//	            for a trial or a check also signer[32], bytes16 address of the destination
+//	verdict     u8 version 1, u8 tested, why the node cannot use the destination
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
 //	page        u8 version 1, u8 last, SHA-256 of the question, last and the rows; rows (see package storage)
 //	digest      u8 version 1, digest[32]
@@ -35,18 +37,24 @@ const (
 	seedComplete = 6
 	// seedAudit asks the leader of the control group to write to the audit log.
 	seedAudit = 7
+	// seedTrial asks a node to take part in the trial of a destination for backups, and seedChecked what its last check
+	// of a destination has found.
+	seedTrial   = 8
+	seedChecked = 9
 	// seedSetup asks how a node is configured, for a backup.
 	seedSetup = 10
 )
 
 type seedQuestion struct {
-	what   uint8
-	id     [16]byte
-	store  storage.Kind
-	behind []byte
-	group  uint16 // for seedDigest, with index
-	index  uint64
-	audit  machine.Audit // for seedAudit
+	what    uint8
+	id      [16]byte
+	store   storage.Kind
+	behind  []byte
+	group   uint16 // for seedDigest, with index
+	index   uint64
+	audit   machine.Audit // for seedAudit
+	signer  [32]byte      // for seedTrial and seedChecked, with address
+	address string
 }
 
 func (q *seedQuestion) append(dst []byte) []byte {
@@ -58,6 +66,9 @@ func (q *seedQuestion) append(dst []byte) []byte {
 		return q.audit.AppendFields(dst)
 	}
 	dst = append(dst, q.id[:]...)
+	if q.what == seedTrial || q.what == seedChecked {
+		dst = codec.AppendBytes16(append(dst, q.signer[:]...), []byte(q.address))
+	}
 	if q.what == seedPage {
 		dst = codec.AppendBytes16(append(dst, byte(q.store)), q.behind)
 	}
@@ -77,10 +88,13 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	default:
 		q.id = r.Array16()
 	}
+	if q.what == seedTrial || q.what == seedChecked {
+		q.signer, q.address = r.Array32(), string(r.Bytes16(1<<16-1))
+	}
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedAudit && q.what != seedSetup {
+	if !known || q.what < seedBegin || q.what > seedChecked && q.what != seedSetup {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -25,6 +26,7 @@ type Backups interface {
 	Ask(ctx context.Context, full bool, rateBytes int64) error
 	Cancel(ctx context.Context) error
 	Verified(ctx context.Context, number uint64, timeMillis int64) error
+	Damaged(ctx context.Context, found storage.BackupDamage) error
 	NoteKit(ctx context.Context, madeMillis int64, digest [32]byte) error
 	NoteDone(ctx context.Context, texts []string) error
 	Open(ctx context.Context, principal string) error
@@ -36,6 +38,7 @@ const (
 
 	leastEveryMillis = 1000
 	mostEveryMillis  = 30 * 24 * 3600 * 1000
+	mostNotes        = 32 // in a reply
 	leastRateBytes   = 10_000
 )
 
@@ -142,6 +145,9 @@ func (c *conn) changeBackups(ctx context.Context, m wire.Message) (notes []strin
 			err = backups.Schedule(ctx, m.EveryMillis, m.RateBytes)
 		}
 	case *wire.BackupCreate:
+		if found, ok := m.Damage(); ok {
+			return nil, backups.Damaged(ctx, storage.BackupDamage(found))
+		}
 		if err = checkRate(m.RateBytes); err == nil {
 			err = backups.Ask(ctx, m.Full, m.RateBytes)
 		}
@@ -202,7 +208,7 @@ func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupSta
 	for _, recipient := range s.Recipients {
 		reply.Fingerprints = append(reply.Fingerprints, backup.FingerprintOf(recipient).String())
 	}
-	for _, note := range notes {
+	for _, note := range notes[:min(len(notes), mostNotes)] {
 		reply.Notes = append(reply.Notes, plainText(note))
 	}
 	if at := wire.RestoredAt(c.server.node.Incarnation()); !at.IsZero() {
@@ -216,6 +222,16 @@ func (c *conn) backupStatus(ctx context.Context, notes []string) *wire.BackupSta
 }
 
 func (c *conn) addBackupOptions(reply *wire.BackupStatusReply, s *node.BackupStatus) {
+	var nodes []wire.BackupNode
+	for _, n := range s.Nodes {
+		if n.Reason = plainText(n.Reason); n.Tested && n.Reason != "" && !c.isOperator() {
+			n.Reason = operatorsSee
+		}
+		nodes = append(nodes, wire.BackupNode(n))
+	}
+	if len(nodes) > 0 {
+		reply.SetNodes(nodes)
+	}
 	if s.Damage.FoundMillis != 0 {
 		reply.SetDamage(wire.BackupDamage(s.Damage))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/doctor"
 )
 
 // This file has the commands about backups that ask the cluster. Those that read a destination are in backupread.go and
@@ -21,17 +23,18 @@ operators. The cluster has none of these keys. Each backup ships what is new.
   sealmq backup key new bob.key
   sealmq backup init --to /mnt/vault/mq --recipient ann.key.pub --recipient bob.key.pub
   sealmq backup schedule --every 5m
-  sealmq backup drill --key ann.key
+  sealmq backup kit --out prod.kit
+  sealmq backup drill --kit prod.kit --key ann.key
 
 ls, show, verify, drill, restore and prune read the destination themselves. They ask
-the cluster where that is, unless they are given --from and --signer.`
+the cluster where that is, unless they are given --kit, or --from and --signer.`
 
 func newBackup(a *app) *cobra.Command {
 	c := group("backup", "Make, verify and restore off-site backups",
 		group("key", "Make an operator's key for backups", newBackupKeyNew(a)),
 		newBackupInit(a), newBackupCreate(a), newBackupSchedule(a), newBackupKit(a),
 		a.backupRequest("cancel", "End the backup that is being made", (*client.Client).CancelBackup),
-		a.backupRequest("status", "Show how backups stand", (*client.Client).Backups),
+		newBackupStatus(a),
 		newBackupList(a), newBackupShow(a), newBackupVerify(a), newBackupDrill(a), newBackupRestore(a),
 		newBackupOpen(a), newBackupDismiss(a), newBackupPrune(a))
 	c.Long = backupHelp
@@ -56,12 +59,39 @@ func (a *app) backupRequest(
 	}
 }
 
+const backupStatusHelp = `Shows where backups go, when they are made, and what became of the last ones. The line
+"state" says OK only if there is a schedule, the newest backup is recent and has every
+message, the last run worked, no damage is known, the destination has the whole ledger,
+and every node can use it. With --strict, any other state is exit code 11.`
+
+func newBackupStatus(a *app) *cobra.Command {
+	var strict, ok bool
+	c := a.backupRequest("status", "Show how backups stand",
+		func(c *client.Client, ctx context.Context) (*client.Backups, error) {
+			b, err := c.Backups(ctx)
+			ok = err == nil && len(doctor.Backups(b, time.Now())) == 0
+			return b, err
+		})
+	c.Long = backupStatusHelp
+	c.PostRunE = func(*cobra.Command, []string) error {
+		if strict && !ok {
+			return &failure{exit: exitFindings, silent: true, message: "something is wrong"}
+		}
+		return nil
+	}
+	c.Flags().BoolVar(&strict, "strict", false, "fail unless the state is OK")
+	return c
+}
+
 func operatorsOnly(err error) error {
 	return hintOn(client.CodePermissionDenied, err, "act as an operator: sealmq --as admin ...")
 }
 
-const backupInitHelp = `Says where backups go and who can open them. A node tries the destination out with one
-small object, and the command prints what it found. Run it again to change either.
+const backupInitHelp = `Says where backups go and who can open them. Run it again to change either.
+
+Every node reads and writes a small file there, and the command prints a line for each.
+It changes nothing if a running node cannot use the destination. A node that is down, or
+of version 0.2.0, is named as not tested.
 
 DESTINATION is a directory that all nodes see, or s3://BUCKET/PREFIX?endpoint=HOST.
 Amazon's HOST is s3.REGION.amazonaws.com. Nodes take credentials from their own
@@ -88,6 +118,11 @@ func newBackupInit(a *app) *cobra.Command {
 			}
 			b, err := c.InitBackups(ctx, to, recipients)
 			scheduled = err == nil && b.Schedule.Every > 0
+			if err != nil && strings.Contains(err.Error(), "cannot use the destination") {
+				err = advise(err, "%s", doctor.DestinationAdvice(err.Error()))
+			} else if err == nil && len(b.Nodes) == 0 {
+				b.Notes = append(b.Notes, "Only one node is tested: the control group's leader runs an older version.")
+			}
 			return b, err
 		})
 	c.Long = backupInitHelp
@@ -102,11 +137,11 @@ func newBackupInit(a *app) *cobra.Command {
 	}
 	c.PostRun = func(*cobra.Command, []string) {
 		a.out.say("\nA restore needs these, and no backup has them. Keep them off the site:\n" +
-			"  the destination and the signer above, an operator's key,\n" +
-			"  the directory ca/ with the authorities, and each service's identity")
+			"  a recovery kit, an operator's key, the store's credentials, and each service's identity")
 		if !scheduled {
 			a.out.say("next:  sealmq backup schedule --every 5m")
 		}
+		a.out.say("next:  sealmq backup kit --out FILE")
 	}
 	c.Flags().StringVar(&to, "to", "", "`DESTINATION` of the backups")
 	c.Flags().StringArrayVar(&recipients, "recipient", nil, "`RECIPIENT` that can open them; give two or more")
@@ -153,7 +188,7 @@ func newBackupCreate(a *app) *cobra.Command {
 				return advise(context.Canceled,
 					"the cluster goes on: see sealmq backup status, or sealmq backup cancel")
 			} else if err != nil {
-				return operatorsOnly(hintOn("unavailable", err, "mend that and try again: what was written is used"))
+				return operatorsOnly(hintOn("unavailable", err, createAdvice(err)))
 			}
 			made := backupMadeDoc{"BackupMade", *backupOf(b.Newest, began), headOf(b).String(),
 				millis(time.Since(began))}
@@ -166,9 +201,28 @@ func newBackupCreate(a *app) *cobra.Command {
 			}
 		},
 	}
-	c.Flags().BoolVar(&o.Full, "full", false, "ship everything again, as after verify has found damage")
+	c.Flags().BoolVar(&o.Full, "full", false, "ship everything again, and build on no earlier backup")
 	c.Flags().StringVar(&rate, "rate", "", "write at most `SIZE` a second, such as 20MiB (else as the schedule says)")
 	return c
+}
+
+// createAdvice names the way out of a failed backup.
+func createAdvice(err error) string {
+	if text := err.Error(); strings.Contains(text, "read-only file system") {
+		return doctor.DestinationAdvice(text)
+	}
+	return "fix that and try again: the next backup uses what this one has written.\n" +
+		"sealmq backup status names the nodes that cannot use the destination"
+}
+
+// rateText shows a rate in the unit that it was given in.
+func rateText(bytes int64) string {
+	for i, unit := range []string{"TiB", "GiB", "MiB", "KiB"} {
+		if size := int64(1) << (40 - 10*i); bytes%size == 0 {
+			return fmt.Sprintf("%d %s/s", bytes/size, unit)
+		}
+	}
+	return humanBytes(bytes) + "/s"
 }
 
 func parseRate(text string) (int64, error) {

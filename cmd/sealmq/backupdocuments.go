@@ -2,10 +2,12 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/doctor"
 )
 
 func secondsSince(at, now time.Time) int64 { return max(int64(now.Sub(at).Seconds()), 0) }
@@ -65,24 +67,44 @@ func (d backupMadeDoc) render(p *page) {
 }
 
 type backupStatusDoc struct {
-	Kind        string      `json:"kind"`
-	Destination string      `json:"destination"`
-	Signer      string      `json:"signer"` // empty if backups are not set up
-	Head        string      `json:"head"`
-	Recipients  []string    `json:"recipients"`
-	Notes       []string    `json:"notes,omitempty"`
-	EveryS      int64       `json:"every_s"`
-	Rate        int64       `json:"rate_bytes"`
-	Next        stamp       `json:"next"`
-	Run         *backupRun  `json:"run"`
-	Failure     string      `json:"failure"`
-	Newest      *madeBackup `json:"newest"`
-	Verified    *backupAge  `json:"verified"`
-	Unshipped   uint64      `json:"ledger_unshipped"`
-	Restored    stamp       `json:"restored"`
-	Closed      bool        `json:"closed"`
-	Copies      int         `json:"copies,omitempty"` // while it is closed
+	Kind        string        `json:"kind"`
+	Destination string        `json:"destination"`
+	Signer      string        `json:"signer"` // empty if backups are not set up
+	Head        string        `json:"head"`
+	Recipients  []string      `json:"recipients"`
+	Notes       []string      `json:"notes,omitempty"`
+	EveryS      int64         `json:"every_s"`
+	Rate        int64         `json:"rate_bytes"`
+	Next        stamp         `json:"next"`
+	Run         *backupRun    `json:"run"`
+	Failure     string        `json:"failure"`
+	Newest      *madeBackup   `json:"newest"`
+	Verified    *backupAge    `json:"verified"`
+	Unshipped   uint64        `json:"ledger_unshipped"`
+	Restored    stamp         `json:"restored"`
+	Closed      bool          `json:"closed"`
+	Copies      int           `json:"copies,omitempty"` // while it is closed
+	OK          bool          `json:"ok"`
+	Troubles    []string      `json:"troubles"` // the ids of doctor's findings; empty if OK
+	Damage      *backupDamage `json:"damage"`
+	Nodes       []backupNode  `json:"nodes"`
 	members     int
+	findings    []doctor.Finding
+}
+
+type backupDamage struct {
+	Found   stamp    `json:"found"`
+	Backup  uint64   `json:"backup,string"`
+	Whole   uint64   `json:"whole_backup,string"` // needs none of the files; 0 until there is one
+	Objects int      `json:"objects"`             // not replaced yet
+	Names   []string `json:"names"`
+}
+
+type backupNode struct {
+	Node   string `json:"node"`
+	Tested bool   `json:"tested"`
+	Usable bool   `json:"usable"`
+	Reason string `json:"reason"`
 }
 
 type backupRun struct {
@@ -98,7 +120,17 @@ func backupStatusOf(b *client.Backups, now time.Time) *backupStatusDoc {
 		Recipients: append([]string{}, b.Recipients...), Notes: b.Notes, EveryS: int64(b.Schedule.Every.Seconds()),
 		Rate: b.Schedule.Rate, Next: stamp(b.Next), Failure: b.Failure, Newest: backupOf(b.Newest, now),
 		Unshipped: b.LedgerEntries - b.LedgerShipped, Restored: stamp(b.Restored), Closed: b.Closed, Copies: b.Copies,
-		members: b.Members,
+		members: b.Members, findings: doctor.Backups(b, now), Troubles: []string{}, Nodes: []backupNode{},
+	}
+	for _, f := range d.findings {
+		d.Troubles = append(d.Troubles, f.ID)
+	}
+	d.OK, d.Troubles = len(d.findings) == 0, slices.Compact(d.Troubles)
+	if at := b.Damage; !at.Found.IsZero() {
+		d.Damage = &backupDamage{stamp(at.Found), at.Backup, at.Whole, at.Objects, append([]string{}, at.Names...)}
+	}
+	for _, n := range b.Nodes {
+		d.Nodes = append(d.Nodes, backupNode{n.Node, n.Tested, n.Tested && n.Reason == "", n.Reason})
 	}
 	if verified := backupOf(b.Verified, now); verified != nil {
 		d.Verified = &verified.backupAge
@@ -120,7 +152,7 @@ func (d *backupStatusDoc) render(p *page) {
 			schedule = fmt.Sprintf("every %s, next at %s", spanText(d.EveryS), d.Next)
 		}
 		if d.Rate > 0 {
-			schedule += fmt.Sprintf("; at most %s/s", humanBytes(d.Rate))
+			schedule += "; at most " + rateText(d.Rate)
 		}
 		rows = [][]string{
 			{"destination", d.Destination}, {"signer", d.Signer}, {"head", d.Head},
@@ -131,7 +163,14 @@ func (d *backupStatusDoc) render(p *page) {
 		rows = append(rows, []string{"running", "on " + r.Node + ": " +
 			progressText(r.Done, r.Total, time.Duration(max(r.ForS, 1))*time.Second)})
 	}
-	p.table(nil, append(rows, d.essentials()...))
+	rows = append(rows, d.essentials()...)
+	if d.OK {
+		rows = append(rows, []string{"state", "OK"})
+	} else {
+		rows = append(rows, []string{"state", "NOT OK: " + strings.Join(d.Troubles, ", ")},
+			[]string{"next", d.findings[0].Next})
+	}
+	p.table(nil, rows)
 }
 
 // essentials returns the rows that "sealmq status" shows, too.
@@ -161,6 +200,16 @@ func (d *backupStatusDoc) essentials() (rows [][]string) {
 		add("newest verified", "none")
 	} else {
 		add("newest verified", "%s", d.Verified.text())
+	}
+	for _, f := range d.findings {
+		switch f.ID {
+		case "backup_damaged":
+			add("backup DAMAGED", "%s", f.Evidence)
+		case "backup_was_damaged":
+			add("damage", "%s", f.Evidence)
+		case "destination_unusable":
+			add("node "+f.Subject, "cannot use the destination: %s", f.Evidence)
+		}
 	}
 	if d.Failure != "" {
 		add("last run failed", "%s", d.Failure)

@@ -137,7 +137,7 @@ func newBackupDrill(a *app) *cobra.Command {
 func (r *restorer) drill(ctx context.Context, o *offsite) error {
 	from, err := r.open(ctx, o)
 	if err != nil {
-		return err
+		return o.report(ctx, r.app, nil, err)
 	}
 	if newer := newerSigner(o); newer != "" && o.ownSigner() && !o.asked {
 		return o.outdatedKit(newer, newerSignerHint)
@@ -148,18 +148,18 @@ func (r *restorer) drill(ctx context.Context, o *offsite) error {
 		return err
 	}
 	if err := r.rehearse(ctx, from, "BackupDrill"); err != nil {
-		return err
+		return o.report(ctx, r.app, from.Backup.List, err)
 	}
 	if r.ca == "" && o.kit == nil {
 		r.out.say("a restore also needs the cluster's authorities: check your copy of them with --kit or --ca")
 	}
 	if !r.despiteLedger {
-		o.noteVerified(ctx, r.app, from.Backup.List)
+		err = o.report(ctx, r.app, from.Backup.List, nil)
 	}
 	if o.kit != nil && o.asked {
 		r.noteKit(ctx, o.kit)
 	}
-	return nil
+	return err
 }
 
 const backupRestoreHelp = `Makes all files of a cluster in DIR from a backup, else the newest, as "sealmq init" does

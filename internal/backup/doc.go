@@ -5,6 +5,8 @@
 //
 //   - name.go, list.go, object.go, summary.go, recipient.go, ledger.go: the formats
 //   - run.go, run_writers.go: making a backup
+//   - trial.go, watch.go: whether nodes can use a destination
+//   - stray.go, damage.go: files that SealMQ did not write, and files that are no longer what it wrote
 //   - series.go, verify.go, prune.go: what needs no secret
 //   - open.go: reading a backup with an operator's key
 //

@@ -43,6 +43,7 @@ func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) erro
 		return err
 	}
 	signer, id := atrest.NewSigner(secret), atrest.NewKeyedHash(secret, "ledger")
+	var failed []error
 	for i, entry := range l.Entries {
 		// After "sealmq recover" a number may come again for another entry. Both then stay, and both count.
 		id.Reset()
@@ -56,14 +57,38 @@ func (s *Series) shipLedger(ctx context.Context, secret [32]byte, l Ledger) erro
 			}
 		}
 		file := signer.Sign(s.prefix+name, key.Seal([]byte{formatVersion}, pad(entry), nil))
-		if err := s.store.Put(ctx, s.prefix+name, file, time.Time{}); err != nil {
-			return err
+		err := s.store.Put(ctx, s.prefix+name, file, time.Time{})
+		if err == nil {
+			_, err = s.readSigned(ctx, name, maxEntryBytes)
 		}
-		if _, err := s.readSigned(ctx, name, maxEntryBytes); err != nil {
-			return err
+		if err == nil {
+			continue
+		}
+		// An old entry that cannot be replaced does not hold back the new ones.
+		if failed = append(failed, err); len(failed) == inFlight {
+			break
 		}
 	}
-	return nil
+	return errors.Join(failed...)
+}
+
+// LedgerDamage reads the ledger at a destination, which should have so many entries. It returns the names of what is
+// damaged or missing, as in a [Damage].
+func LedgerDamage(ctx context.Context, store destination.Store, cluster [16]byte, signer Signer, entries uint64) (
+	[]string, error) {
+	s := newSeries(store, cluster, signer)
+	if err := s.look(ctx); err != nil {
+		return nil, err
+	}
+	var v Verified
+	_, _, faults := s.readLedger(ctx, 0, entries)
+	for _, err := range faults {
+		if !spoilt(err) {
+			return nil, err
+		}
+		v.note(err)
+	}
+	return s.Damage(ctx, 0, v.Faults).Names, nil
 }
 
 // paddedBytes is the size of every entry in its seal, so that sizes tell neither kinds nor names.
@@ -72,6 +97,17 @@ const paddedBytes = 640
 func pad(entry []byte) []byte {
 	padded := codec.AppendBytes(nil, entry)
 	return append(padded, make([]byte, max(paddedBytes-len(padded), 0))...)
+}
+
+// ledgerFaults is how many damaged entries are named.
+const ledgerFaults = 100
+
+// readEntry spares the request for a file whose size shows that it is no entry.
+func (s *Series) readEntry(ctx context.Context, name string) ([]byte, error) {
+	if size := s.sizes[name]; size < paddedBytes || size > maxEntryBytes {
+		return nil, &Fault{s.prefix + name, ErrDamaged, fmt.Errorf("no entry has %d bytes", size)}
+	}
+	return s.readSigned(ctx, name, maxEntryBytes)
 }
 
 // readLedger returns the sealed entries and the highest of their numbers. faults has what is wrong with those above
@@ -87,16 +123,21 @@ func (s *Series) readLedger(ctx context.Context, known, least uint64) (sealed []
 	}
 	for _, name := range s.numbered(ledgerDir) {
 		number := numberOf(ledgerDir, name)
-		reach(number)
-		switch content, err := s.readSigned(ctx, name, maxEntryBytes); {
+		switch content, err := s.readEntry(ctx, name); {
 		case err == nil && (len(content) == 0 || content[0] != formatVersion):
 			return nil, 0, []error{ErrVersion}
 		case err == nil:
+			reach(number)
 			sealed, last = append(sealed, content[1:]), number
 		case !spoilt(err):
 			return nil, 0, []error{err}
 		case number > known:
-			faults = append(faults, err)
+			if number <= max(next, least) { // a higher number that nobody has signed says nothing of those below it
+				reach(number)
+			}
+			if len(faults) < ledgerFaults {
+				faults = append(faults, err)
+			}
 		}
 	}
 	reach(least + 1)

@@ -29,6 +29,7 @@ type Options struct {
 	Point      ID
 	After      uint64    // the backup gets a higher number, whatever the destination has
 	Fresh      time.Time // nothing that earlier runs wrote is used
+	Damaged    []string  // nor is any of these files, named as in a [Damage]
 	Ledger     Ledger    // as it was at the point
 	// Pace is called before an object is written, and may wait.
 	Pace func(ctx context.Context, bytes int) error
@@ -80,12 +81,12 @@ func Begin(ctx context.Context, store destination.Store, o Options) (*Run, error
 	if err := r.readEarlier(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.series.shipLedger(ctx, o.Secret, o.Ledger); err != nil {
-		return nil, err
-	}
 	if err := r.writeRing(ctx, roots); err != nil {
 		return nil, err
 	}
+	// The rows of the backup have the ledger too. An entry that cannot be written is reported by whoever calls
+	// ShipLedger, and is no reason to go without a backup.
+	r.series.shipLedger(ctx, o.Secret, o.Ledger)
 	ctx, r.cancel = context.WithCancel(ctx)
 	r.writes, r.ctx = errgroup.WithContext(ctx)
 	r.writes.SetLimit(inFlight)
@@ -116,33 +117,54 @@ func (r *Run) readEarlier(ctx context.Context) error {
 		return err
 	}
 	r.list.Number = max(newest.Number, r.o.After) + 1
+	r.buildOnParts(ctx)
+	// An older backup may need files that were damaged and have been replaced since, which nobody remembers.
+	if newest.Number >= r.o.After {
+		r.buildOn(newest)
+	}
+	return context.Cause(ctx)
+}
+
+// buildOnParts takes in what unfinished runs have written since the last backup. A part that cannot be read costs only
+// the time to write its objects again.
+func (r *Run) buildOnParts(ctx context.Context) {
+	var last ID
+	finished := map[ID]bool{}
+	for _, name := range r.series.numbered(listDir) {
+		last = runOfList(name)
+		finished[last] = true
+	}
+	useless := 0
 	for _, name := range slices.Backward(r.series.names(runDir)) {
-		if run, ok := runOf(name); !ok || !isPart(name) || run.compare(newest.Run) <= 0 {
+		if run, ok := runOf(name); !ok || !isPart(name) || run.compare(last) <= 0 || finished[run] || r.misdated(run) {
 			continue
 		}
 		if part, err := r.series.readList(ctx, name); err == nil {
 			r.buildOn(part)
-		} else if !spoilt(err) {
-			return err
+		} else if useless++; useless == strayReads {
+			return
 		}
 	}
-	r.buildOn(newest)
-	return nil
 }
 
-// buildOn takes in the objects of a list that are still there, and that exactly the present recipients can open.
+// sound reports whether an object is still there, and was not found damaged.
+func (r *Run) sound(o *Object) bool {
+	return r.series.present(o) == nil && !slices.Contains(r.o.Damaged, o.name())
+}
+
+// buildOn takes in the objects of a list that are sound, and that exactly the present recipients can open.
 func (r *Run) buildOn(l *List) {
 	if !slices.Equal(l.Recipients, r.list.Recipients) {
 		return
 	}
 	for _, o := range l.of(KindRing, 0) {
-		if r.series.present(&o) == nil && !o.Run.Time().Before(r.o.Fresh) && !r.misdated(o.Run) {
+		if r.sound(&o) && !o.Run.Time().Before(r.o.Fresh) && !r.misdated(o.Run) {
 			r.earlierRings[o.Run] = o
 		}
 	}
 	l.Objects = slices.DeleteFunc(l.Objects, func(o Object) bool {
 		_, opens := r.earlierRings[o.Run]
-		return !opens || o.Lost > 0 || r.series.present(&o) != nil
+		return !opens || o.Lost > 0 || !r.sound(&o)
 	})
 	for _, o := range l.Objects {
 		if o.Kind == KindRows {

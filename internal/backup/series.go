@@ -21,6 +21,7 @@ type Series struct {
 	store  destination.Store
 	prefix string
 	sizes  map[string]int64 // by name below the prefix
+	strays []string         // files that only have the name of a list: see sift
 	others []*Series        // of the same cluster, before and after restores
 }
 
@@ -28,33 +29,6 @@ func newSeries(store destination.Store, cluster [16]byte, signer Signer) *Series
 	return &Series{
 		Cluster: cluster, Signer: signer, store: store, prefix: prefixOf(cluster, signer), sizes: map[string]int64{},
 	}
-}
-
-// Init tries a destination out, and leaves a file there. A node that does not see that file is not looking at the
-// destination, as when a share is not mounted on its host. newest is the number of the newest backup that is there.
-func Init(ctx context.Context, address string, cluster [16]byte, signer Signer) (
-	found destination.Findings, newest uint64, err error) {
-	name := func() string { return prefixOf(cluster, signer) + initPrefix + NewID(time.Now()).String() }
-	found, err = destination.Probe(ctx, address, name())
-	if err != nil {
-		return found, 0, err
-	}
-	if found.Lock > 0 {
-		found.Notes = append(found.Notes, ProtectionNote(found.Lock))
-	}
-	store, err := destination.Open(found.Address)
-	if err != nil {
-		return found, 0, err
-	}
-	defer store.Close()
-	s := newSeries(store, cluster, signer)
-	if err = store.Put(ctx, name(), []byte{formatVersion}, time.Time{}); err == nil {
-		err = s.look(ctx)
-	}
-	for _, list := range s.numbered(listDir) {
-		newest = numberOf(listDir, list)
-	}
-	return found, newest, err
 }
 
 // Find returns the series of a signer.
@@ -70,6 +44,14 @@ func Find(ctx context.Context, store destination.Store, signer Signer) (*Series,
 	}
 	found := all[i]
 	found.others = slices.DeleteFunc(all, func(s *Series) bool { return s == found || s.Cluster != found.Cluster })
+	for _, some := range [][]*Series{{found}, found.others} {
+		reads := strayReads
+		for _, s := range some {
+			if err := s.sift(ctx, &reads); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return found, nil
 }
 
@@ -85,8 +67,8 @@ func (s *Series) Others(ignore []Signer) (others []Signer) {
 
 func (s *Series) note(o destination.Object) { s.sizes[strings.TrimPrefix(o.Name, s.prefix)] = o.Size }
 
-// look lists the series anew, for a node that is going to write to it.
-func (s *Series) look(ctx context.Context) error {
+// list lists the series anew.
+func (s *Series) list(ctx context.Context) error {
 	objects, err := s.store.List(ctx, s.prefix)
 	if err != nil {
 		return err
@@ -95,9 +77,20 @@ func (s *Series) look(ctx context.Context) error {
 	for _, o := range objects {
 		s.note(o)
 	}
+	reads := strayReads
+	return s.sift(ctx, &reads)
+}
+
+var errNoMarker = errors.New(`the destination lacks what "sealmq backup init" wrote. A directory must be the same ` +
+	"one on all nodes; if it was emptied, run that command again")
+
+// look is list for a node that is going to write to the series.
+func (s *Series) look(ctx context.Context) error {
+	if err := s.list(ctx); err != nil {
+		return err
+	}
 	if len(s.names(initPrefix)) == 0 {
-		return errors.New(`the destination lacks what "sealmq backup init" wrote. A directory must be the same one ` +
-			"on all nodes; if it was emptied, run that command again")
+		return errNoMarker
 	}
 	return nil
 }
@@ -173,7 +166,7 @@ func (s *Series) readSigned(ctx context.Context, name string, limit int64) ([]by
 }
 
 func (s *Series) readList(ctx context.Context, name string) (*List, error) {
-	content, err := s.readSigned(ctx, name, maxListBytes)
+	content, err := s.readSigned(ctx, name, s.listLimit())
 	if err != nil {
 		return nil, err
 	}

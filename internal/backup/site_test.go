@@ -28,6 +28,7 @@ type memory struct {
 	locks map[string]time.Time
 	lock  time.Duration
 	fault func(verb, name string) error // is called with the lock held
+	got   func(data []byte)             // too, with what Get returns
 }
 
 func (m *memory) do(verb, name string, f func() error) error {
@@ -53,11 +54,15 @@ func (m *memory) Put(_ context.Context, name string, data []byte, lock time.Time
 
 func (m *memory) Get(_ context.Context, name string, limit int64) (data []byte, err error) {
 	err = m.do("get", name, func() error {
-		if data = bytes.Clone(m.files[name]); data == nil {
+		if m.got != nil {
+			defer func() { m.got(data) }()
+		}
+		if m.files[name] == nil {
 			return destination.ErrNotFound
-		} else if int64(len(data)) > limit {
+		} else if int64(len(m.files[name])) > limit {
 			return destination.ErrTooLarge
 		}
+		data = bytes.Clone(m.files[name])
 		return nil
 	})
 	return data, err

@@ -3,10 +3,12 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -19,58 +21,154 @@ type Progress struct{ Done, Total atomic.Int64 }
 
 // Verified is what Verify has found.
 type Verified struct {
-	Head    Head // the backup that was verified, and the entries of the ledger
+	List    *List // the backup that was asked for or, with all, the newest if that one was pruned meanwhile
+	Head    Head  // that backup, and the entries of the ledger
+	Backups []VerifiedBackup
 	Objects int
 	Bytes   int64
 	Faults  []*Fault
 	// Extra are files among the signer's that SealMQ would not have written. No restore reads them.
 	Extra []string
+
+	needed   map[string]bool // by name
+	finished map[ID]bool     // by run
+}
+
+// VerifiedBackup is what Verify has found of one backup.
+type VerifiedBackup struct {
+	Number  uint64
+	Time    time.Time
+	Objects int
+	Bytes   int64
+	State   error // nil if it is whole; else ErrDamaged, ErrMissing or, if nothing worse was found, ErrUnread
+}
+
+// NewestDamaged returns the number of the newest backup that was found damaged or incomplete, 0 if none was.
+func (v *Verified) NewestDamaged() (number uint64) {
+	for _, b := range v.Backups {
+		if spoilt(b.State) {
+			number = max(number, b.Number)
+		}
+	}
+	return number
 }
 
 // Verify reads the ledger and all that a restore of a backup needs, and checks it against what the signer has signed.
-// With all, it does so for every other backup, too. It writes nothing.
+// With all, it does so for the other backups that are there when it begins. It writes nothing.
+//
+// It may run beside a prune, which deletes a list before its objects: when a file is missing, Verify looks again which
+// backups there are, and which secrets go with them.
 func (s *Series) Verify(ctx context.Context, l *List, expect Head, all bool, p *Progress) (*Verified, error) {
-	v := &Verified{Head: Head{Backup: l.Number}}
-	var objects []Object
-	seen, finished := map[string]bool{}, map[ID]bool{}
-	add := func(l *List, err error) error {
-		var needed []Object
-		if err == nil {
-			expect.Ledger, finished[l.Run] = max(expect.Ledger, l.Ledger), true
-			needed, _, err = s.needs(ctx, l)
+	lists := []string{l.name()}
+	if all {
+		lists = s.numbered(listDir)
+	}
+	read := map[string]*Fault{} // by name; nil for an object that is whole
+	for {
+		v, unread, err := s.survey(ctx, l, lists, read)
+		if err != nil {
+			return nil, err
 		}
-		for _, o := range needed {
-			if !seen[o.name()] {
-				seen[o.name()], objects = true, append(objects, o)
-				v.Objects, v.Bytes = v.Objects+1, v.Bytes+o.Size
+		for i := range unread {
+			read[unread[i].name()] = nil
+		}
+		var found Verified
+		for _, err := range s.check(ctx, unread, p) {
+			if err := found.note(err); err != nil {
+				return nil, err
 			}
 		}
-		return v.note(err)
-	}
-	err := add(l, nil)
-	if err == nil && all {
-		err = s.Each(ctx, add)
-	}
-	if err != nil {
-		return nil, err
-	}
-	var faults []error
-	_, v.Head.Ledger, faults = s.readLedger(ctx, 0, expect.Ledger)
-	for _, err := range append(faults, s.check(ctx, objects, p)...) {
-		if err := v.note(err); err != nil {
+		if len(found.Faults) == 0 {
+			return v, s.verifyRest(ctx, v, expect)
+		}
+		for _, f := range found.Faults {
+			read[strings.TrimPrefix(f.Name, s.prefix)] = f
+		}
+		if !slices.ContainsFunc(found.Faults, func(f *Fault) bool { return f.State == ErrMissing }) {
+			continue
+		}
+		if err := s.list(ctx); err != nil {
+			return nil, &Fault{"the destination", ErrUnread, err}
+		}
+		if _, there := s.sizes[l.name()]; there || s.info().Newest <= l.Number {
+			continue
+		}
+		if !all {
+			return nil, fmt.Errorf("%w: backup %d was pruned while it was read", ErrNoBackup, l.Number)
+		}
+		if l, err = s.Backup(ctx, 0, expect); err != nil {
 			return nil, err
+		}
+		lists = append(lists, l.name())
+	}
+}
+
+// survey says how the backups with these lists stand, by the objects that were read so far. It also returns the objects
+// that they need and that were not read yet. A list that has gone was pruned, unless it is that of l.
+func (s *Series) survey(ctx context.Context, l *List, lists []string, read map[string]*Fault) (
+	v *Verified, unread []Object, err error) {
+	v = &Verified{List: l, Head: Head{Backup: l.Number}, needed: map[string]bool{}, finished: map[ID]bool{}}
+	for _, name := range lists {
+		one, needed := l, []Object(nil)
+		if err = nil; name != l.name() {
+			if one, err = s.readList(ctx, name); errors.Is(err, ErrMissing) {
+				continue
+			}
+		}
+		b := VerifiedBackup{Number: numberOf(listDir, name), Time: runOfList(name).Time()}
+		if err == nil {
+			v.Head.Ledger, v.finished[one.Run] = max(v.Head.Ledger, one.Ledger), true
+			needed, _, err = s.needs(ctx, one)
+		}
+		if fault, ok := errors.AsType[*Fault](err); ok {
+			v.Faults, b.State = append(v.Faults, fault), fault.State
+		} else if err != nil {
+			return nil, nil, err
+		}
+		for _, o := range needed {
+			name := o.name()
+			fault, was := read[name]
+			if b.Objects, b.Bytes = b.Objects+1, b.Bytes+o.Size; fault != nil && !spoilt(b.State) {
+				b.State = fault.State
+			}
+			if v.needed[name] {
+				continue
+			}
+			v.needed[name], v.Objects, v.Bytes = true, v.Objects+1, v.Bytes+o.Size
+			if !was {
+				unread = append(unread, o)
+			} else if fault != nil {
+				v.Faults = append(v.Faults, fault)
+			}
+		}
+		v.Backups = append(v.Backups, b)
+	}
+	return v, unread, nil
+}
+
+// verifyRest adds the ledger, and the files that nothing needs.
+func (s *Series) verifyRest(ctx context.Context, v *Verified, expect Head) error {
+	var faults []error
+	_, v.Head.Ledger, faults = s.readLedger(ctx, 0, max(expect.Ledger, v.Head.Ledger))
+	for _, err := range faults {
+		if err := v.note(err); err != nil {
+			return err
 		}
 	}
 	slices.SortFunc(v.Faults, func(a, b *Fault) int { return strings.Compare(a.Name, b.Name) })
 	for _, name := range s.names("") {
 		run, ofRun := runOf(name)
-		known := ofRun && (!finished[run] || seen[name] || isPart(name)) || strings.HasPrefix(name, initPrefix) ||
+		known := ofRun && (!v.finished[run] || v.needed[name] || isPart(name)) || strings.HasPrefix(name, initPrefix) ||
 			numberOf(listDir, name) > 0 || numberOf(ledgerDir, name) > 0
 		if !known {
 			v.Extra = append(v.Extra, s.prefix+name)
 		}
 	}
-	return v, nil
+	for _, name := range s.strays {
+		v.Extra = append(v.Extra, s.prefix+name)
+	}
+	slices.Sort(v.Extra)
+	return nil
 }
 
 // note takes in a fault, and returns any other error.
@@ -81,6 +179,8 @@ func (v *Verified) note(err error) error {
 	}
 	return err
 }
+
+var errGivenUp = errors.New("it was not tried, because several other files could not be read")
 
 // check reads objects, and returns what is wrong with them. It gives up when several could not be read: the destination
 // was asked for minutes about each.
@@ -94,10 +194,10 @@ func (s *Series) check(ctx context.Context, objects []Object, p *Progress) (faul
 	work.SetLimit(inFlight)
 	for i := range objects {
 		work.Go(func() error {
-			if unread.Load() >= inFlight {
-				return nil
+			var err error = &Fault{s.prefix + objects[i].name(), ErrUnread, errGivenUp}
+			if unread.Load() < inFlight {
+				_, err = s.readObject(ctx, &objects[i])
 			}
-			_, err := s.readObject(ctx, &objects[i])
 			if p.Done.Add(objects[i].Size); err == nil {
 				return nil
 			}

@@ -23,7 +23,7 @@ func ids(all []Finding) string {
 func healthy() *Facts {
 	f := NewFacts()
 	f.Status = &client.Status{
-		Health: client.HealthOK, CanLose: 1, Backups: &client.Backups{Signer: "0a", Newest: client.Backup{Time: f.Now}},
+		Health: client.HealthOK, CanLose: 1, Backups: soundBackups(f.Now),
 		Groups: []client.GroupStatus{{Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6}}},
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {

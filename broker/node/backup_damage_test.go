@@ -1,0 +1,96 @@
+package node
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// verifiedRow has backup 5, which was made at time 50 and is verified.
+func verifiedRow() *storage.Backups {
+	return &storage.Backups{
+		StartedMillis: 50, Newest: storage.Backup{Number: 5, TimeMillis: 50}, Verified: 5, VerifiedMillis: 50,
+		LedgerShipped: 3,
+	}
+}
+
+func damageOf(backup, whole uint64, names ...string) storage.BackupDamage {
+	return storage.BackupDamage{
+		FoundMillis: 60, Backup: backup, Whole: whole, Objects: uint64(len(names)), Names: names,
+	}
+}
+
+func TestDamageStaysUntilItIsRepairedAndVerified(t *testing.T) {
+	row := verifiedRow()
+	row.Run.Node = "n1"
+	if !noteDamage(row, damageOf(5, 0, "ledger/1", "run/a"), true) || row.Verified != 0 || row.LedgerShipped != 0 ||
+		row.FreshMillis != 0 || nextBackup(row) == 0 {
+		t.Fatalf("after the report: %+v", row)
+	}
+	if noteDamage(row, damageOf(5, 0, "run/a"), true) || row.Damage.Objects != 2 {
+		t.Errorf("the same report begins the repair anew: %+v", row.Damage)
+	}
+	var back storage.Backups
+	if err := back.Decode(row.Append(nil)); err != nil || !reflect.DeepEqual(&back, row) {
+		t.Errorf("the row comes back as %+v: %v", back, err)
+	}
+	row.StartedMillis, row.Newest = 70, storage.Backup{Number: 6, TimeMillis: 70}
+	noteRepaired(row)
+	noteLedger(row, []string{"ledger/1"})
+	if noteVerified(row, 6, 70); row.Damage.Objects != 1 || row.Verified != 0 {
+		t.Errorf("the ledger is still damaged: %+v", row)
+	}
+	noteLedger(row, nil)
+	if noteVerified(row, 5, 50); row.Damage.Objects != 0 || row.Verified != 0 {
+		t.Errorf("a verify that began before the damage counts: %+v", row)
+	}
+	if noteVerified(row, 6, 70); row.Verified != 6 || row.Extended() {
+		t.Errorf("at the end: %+v", row)
+	}
+}
+
+func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
+	var many []string
+	for i := range 32 {
+		many = append(many, fmt.Sprint("run/", i))
+	}
+	more := damageOf(5, 0, many...)
+	more.Objects++
+	for name, test := range map[string]struct {
+		reports  []storage.BackupDamage
+		extended bool
+	}{
+		"too many at once": {[]storage.BackupDamage{more}, true},
+		"too many in all":  {[]storage.BackupDamage{damageOf(5, 0, many...), damageOf(5, 0, "run/x")}, true},
+		"below level 4":    {[]storage.BackupDamage{damageOf(5, 0, "run/x")}, false},
+	} {
+		row := verifiedRow()
+		for _, found := range test.reports {
+			noteDamage(row, found, test.extended)
+		}
+		if row.FreshMillis <= 50 || row.Extended() != test.extended || len(row.Damage.Names) > 32 ||
+			!test.extended && row.Failure == "" {
+			t.Errorf("%s: %+v", name, row)
+		}
+		row.StartedMillis, row.Run.Node = row.AskedMillis, "n1"
+		if noteDamage(row, more, test.extended) {
+			t.Errorf("%s: a daily verify keeps a long backup from ending", name)
+		}
+		if !noteDamage(row, storage.BackupDamage{Backup: 6, Objects: 1}, test.extended) {
+			t.Errorf("%s: damage in the full backup itself is passed over", name)
+		}
+	}
+}
+
+func TestDamageOfAnOlderBackup(t *testing.T) {
+	row := verifiedRow()
+	if noteDamage(row, damageOf(2, 5, "run/a"), true); row.Verified != 5 || row.Damage.Objects != 0 ||
+		row.Damage.Backup != 2 || nextBackup(row) != 0 {
+		t.Errorf("the newest backup is whole: %+v", row)
+	}
+	if noteDamage(row, damageOf(2, 4, "run/a"), true); row.Verified != 0 || row.Damage.Objects != 1 {
+		t.Errorf("nobody has looked at the newest backup: %+v", row)
+	}
+}

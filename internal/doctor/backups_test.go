@@ -1,0 +1,49 @@
+package doctor
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+func soundBackups(now time.Time) *client.Backups {
+	return &client.Backups{
+		Signer: "0a", Newest: client.Backup{Time: now}, Schedule: client.BackupSchedule{Every: 24 * time.Hour},
+		Nodes: []client.BackupNode{{Node: "n1", Tested: true}, {Node: "n2", Reason: "it is down"}},
+	}
+}
+
+func TestBackupFindings(t *testing.T) {
+	var b *client.Backups
+	now := time.Now()
+	for i, test := range []struct {
+		want   string
+		change func()
+	}{
+		{"", func() {}},
+		{"problem backup_damaged", func() { b.Damage = client.BackupDamage{Found: now, Objects: 1} }},
+		{"problem backup_damaged", func() { b.Damage = client.BackupDamage{Found: now, Objects: 1, Whole: 2} }},
+		{"warning backup_was_damaged", func() { b.Damage = client.BackupDamage{Found: now, Backup: 1, Whole: 2} }},
+		{"warning destination_unusable", func() { b.Nodes[1].Tested = true }},
+		{"warning backup_incomplete", func() { b.Newest.Lost = 1 }},
+		{"warning ledger_unshipped", func() { b.LedgerEntries = 1 }},
+		{"note no_schedule", func() { b.Schedule.Every = 0 }},
+		{"warning no_schedule", func() { b.Schedule.Every, b.Restored = 0, now }},
+		{"note no_backups", func() { b.Signer = "" }},
+		{"warning no_backups", func() { b.Signer, b.Restored = "", now }},
+		{"warning no_backups", func() { b.Newest, b.Restored = client.Backup{}, now }},
+		{"note no_backups", func() { b.Signer, b.Restored, b.ToDo = "", now, nil }},
+	} {
+		b = soundBackups(now)
+		b.ToDo = []string{unfinishedBackups}
+		test.change()
+		got := ""
+		for _, f := range Backups(b, now) {
+			got += string(f.Severity) + " " + f.ID
+		}
+		if got != test.want {
+			t.Errorf("%d: found %q, not %q", i, got, test.want)
+		}
+	}
+}
