@@ -14,8 +14,13 @@ depends: [systemd]
 recommends: [ca-certificates]
 contents:
   - {src: sealmq, dst: /usr/bin/sealmq}
-  - {src: docs/deploy/*.service, dst: /usr/lib/systemd/system/}
-  - {src: docs/deploy/*.timer, dst: /usr/lib/systemd/system/}
+  - {src: docs/deploy/sealmq.service, dst: /usr/lib/systemd/system/sealmq.service}
+  - {src: docs/deploy/sealmq-verify.service, dst: /usr/lib/systemd/system/sealmq-verify.service}
+  - {src: docs/deploy/sealmq-verify.timer, dst: /usr/lib/systemd/system/sealmq-verify.timer}
+  - {src: docs/deploy/sealmq-prune.service, dst: /usr/lib/systemd/system/sealmq-prune.service}
+  - {src: docs/deploy/sealmq-prune.timer, dst: /usr/lib/systemd/system/sealmq-prune.timer}
+  - {src: docs/deploy/sealmq-renew.service, dst: /usr/lib/systemd/system/sealmq-renew.service}
+  - {src: docs/deploy/sealmq-renew.timer, dst: /usr/lib/systemd/system/sealmq-renew.timer}
   - {src: docs/deploy/sealmq.sysusers, dst: /usr/lib/sysusers.d/sealmq.conf}
   - {src: docs/deploy/sealmq.tmpfiles, dst: /usr/lib/tmpfiles.d/sealmq.conf}
   - {src: man1/*, dst: /usr/share/man/man1/}

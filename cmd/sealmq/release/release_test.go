@@ -85,6 +85,15 @@ func TestPackageVersionsSort(t *testing.T) {
 	}
 }
 
+func TestPackagesHaveEveryUnit(t *testing.T) {
+	shell(t, "", `
+		for path in "$1"/docs/deploy/*.service "$1"/docs/deploy/*.timer; do
+			unit=${path##*/}
+			grep -F "{src: docs/deploy/$unit, dst: /usr/lib/systemd/system/$unit}" nfpm.yaml
+			case $unit in *.timer) grep -F "$unit" preremove.sh ;; esac
+		done`, repository)
+}
+
 // built returns the package for this machine.
 func built(t *testing.T, suffix string) string {
 	if !*tryDist || os.Geteuid() != 0 {
