@@ -345,6 +345,14 @@ groups:
           summary: "The newest backup lacks messages that no node could read"
           command: sealmq backup status
 
+      - alert: SealMQBackupSecretsOld
+        expr: max by (job) (sealmq_backup_oldest_secrets_age_seconds) > 8 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups have, or may have, secrets older than 8 days: erasures do not reach them in time"
+          command: sealmq backup prune --dry-run
+
       - alert: SealMQLedgerNotShipped
         expr: max by (job) (sealmq_backup_ledger_entries > sealmq_backup_ledger_shipped
           and sealmq_backup_number > 0)

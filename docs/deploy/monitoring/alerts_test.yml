@@ -668,6 +668,20 @@ tests:
               summary: "The newest backup lacks messages that no node could read"
               command: sealmq backup status
 
+  - name: Nobody prunes
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_oldest_secrets_age_seconds{job="sealmq", node="n1"}', values: '0 604800x4 777600x60'}
+    alert_rule_test:
+      - {alertname: SealMQBackupSecretsOld, eval_time: 65m}
+      - alertname: SealMQBackupSecretsOld
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The backups have, or may have, secrets older than 8 days: erasures do not reach them in time"
+              command: sealmq backup prune --dry-run
+
   - name: An entry of the ledger is shipped, and the next one is not
     interval: 1m
     input_series:
