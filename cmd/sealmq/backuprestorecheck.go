@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,10 +36,14 @@ func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.O
 		return usage("--ca %s: %v", r.ca, err)
 	}
 	outdated := func(because string) error {
-		if r.ca == "" {
-			return o.outdatedKit(because, authoritiesHint)
+		hint := authoritiesHint
+		if slices.ContainsFunc(held, func(a pki.Held) bool { return a.State != pki.Signs }) {
+			hint += midwayHint
 		}
-		return &failure{exit: exitIntegrity, code: "authorities", hint: authoritiesHint,
+		if r.ca == "" {
+			return o.outdatedKit(because, hint)
+		}
+		return &failure{exit: exitIntegrity, code: "authorities", hint: hint,
 			message: fmt.Sprintf("the authorities in %s are outdated, because %s", r.ca, because)}
 	}
 	if o.asked { // the running cluster knows better than any backup
@@ -70,6 +75,9 @@ func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.O
 const authoritiesHint = "if the cluster runs, make a new kit. If not, use a kit or a copy of ca/ (--ca DIR) from " +
 	"after the change of authorities\n" +
 	"if there is none, restore with --new-ca: every service then needs a new certificate"
+
+const midwayHint = "\nthese are from the middle of a change, and may have the new keys: BACKUPS.md, \"The recovery " +
+	"kit\", says how to bring them up to date"
 
 func livesOf(held []pki.Held) (lives []pki.Life) {
 	for _, a := range held {

@@ -1,0 +1,65 @@
+package local
+
+import (
+	"cmp"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// A copy in memory has the keys of waiting successors, and keeps each certificate where it lay: a retired one must not
+// come back among those that are renewed.
+func TestCAFilesKeepTheirPlaces(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	tree, cluster := t.TempDir(), [16]byte{1}
+	ca, copied := CADir(tree), filepath.Join(t.TempDir(), "ca")
+	_, err := newAuthorities(ca, cluster)
+	must(cmp.Or(err, AddAuthorities(ca)))
+	copies := map[string]string{}
+	for _, name := range []string{"kept", "retired", "early"} {
+		must(Issue(ca, IdentityDir(tree, name), name, Service, 0))
+		c, err := ReadCertificate(filepath.Join(IdentityDir(tree, name), "client.crt"))
+		must(err)
+		copies[name] = filepath.Base(issuedFile(ca, &c))
+	}
+	retired := filepath.Join(issuedDir(ca), "retired")
+	must(os.MkdirAll(retired, 0o700))
+	must(os.Rename(filepath.Join(issuedDir(ca), copies["retired"]), filepath.Join(retired, copies["retired"])))
+	must(os.Remove(filepath.Join(issuedDir(ca), copies["early"]))) // 0.1.0 kept no copies
+
+	files, err := ReadCAFiles(ca)
+	must(err)
+	if added, unread := files.AddIssued(ca); added != 3 || unread != nil {
+		t.Errorf("added %d: %v, %v", added, slices.Sorted(maps.Keys(files)), unread)
+	}
+	must(files.write(copied))
+	for _, name := range []string{copies["kept"], copies["early"], "retired/" + copies["retired"]} {
+		_, err := ReadCertificate(filepath.Join(issuedDir(copied), name))
+		must(err)
+	}
+	must(SwitchAuthorities(copied))
+
+	held, err := files.Authorities(cluster)
+	if err != nil || len(held) != 6 || held[0].State != pki.Signs || held[1].State != pki.Next {
+		t.Errorf("%+v, %v", held, err)
+	}
+	if _, err := files.Authorities([16]byte{2}); err == nil {
+		t.Error("the authorities passed for another cluster")
+	}
+	files["peer.key"] = files["client.key"]
+	if _, err := files.Authorities(cluster); err == nil {
+		t.Error("an authority passed with another one's key")
+	}
+	if err := (CAFiles{"../outside": nil}).write(copied); err == nil {
+		t.Error("a name has left the directory")
+	}
+}
