@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -16,7 +16,8 @@ import (
 type TransferOptions struct {
 	// Mailboxes chooses some by name. Without it, all are taken.
 	Mailboxes []string
-	// Signer is the fingerprint of the identity that an export must be from, if that is not the one that reads it.
+	// Signer is the fingerprint of the identity that an export must be from, if that is not the one that reads it, or
+	// the fingerprint that "sealmq backup export" has printed.
 	Signer string
 	// Timeout limits each request to the cluster, 30 seconds by default. The context limits the whole.
 	Timeout time.Duration
@@ -67,9 +68,9 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 		return nil, err
 	}
 	cluster, _ := hex.DecodeString(c.Cluster())
-	out, incarnation := newBlockWriter(w, c.opts.Identity), c.Incarnation()
-	if err := out.block(blockOrigin, codec.AppendU64(cluster, incarnation)); err != nil {
-		return nil, err
+	out, incarnation := export.NewWriter(w, c.opts.Identity), c.Incarnation()
+	if err := out.Block(export.BlockOrigin, export.Origin(cluster, incarnation)); err != nil {
+		return nil, writeError(err)
 	}
 	var all []Transfer
 	for _, name := range names {
@@ -89,7 +90,7 @@ func (c *Client) Export(ctx context.Context, w io.Writer, o TransferOptions) ([]
 	if c.Incarnation() != incarnation {
 		return nil, unreachable(errRestored, "")
 	}
-	return all, out.block(blockEnd, nil)
+	return all, writeError(cmp.Or(out.Block(export.BlockEnd, nil), out.Close()))
 }
 
 func (c *Client) exportNames(ctx context.Context, o *TransferOptions) (names []string, err error) {
@@ -156,11 +157,11 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	return m, err
 }
 
-func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *blockWriter, m *exportedMailbox,
+func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *export.Writer, m *exportedMailbox,
 ) (Transfer, error) {
 	t := Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0}
-	if err := out.block(blockMailbox, m.marshal()); err != nil {
-		return t, err
+	if err := out.Block(export.BlockMailbox, export.Mailbox(&m.info, m.rawRecord, m.signedLife, m.keys)); err != nil {
+		return t, writeError(err)
 	}
 	var page wire.PeekReply
 	var payload []byte
@@ -174,8 +175,8 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *blo
 			return t, definite(CodeInternal, err, "the node's answer")
 		}
 		payload = page.Append(payload[:0])
-		if err := out.block(blockMessages, payload); err != nil {
-			return t, err
+		if err := out.Block(export.BlockMessages, payload); err != nil {
+			return t, writeError(err)
 		}
 		t.Messages += uint64(countMessages(page.Items))
 	}

@@ -5,12 +5,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"io"
 	"slices"
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -21,20 +23,14 @@ type exportedMailbox struct {
 	rawRecord, signedLife, keys []byte // each may be empty; keys is a sealed keyring
 
 	// A reader adds these.
-	record *envelope.KeyRecord
-	source [16]byte // stands for the run of sequence numbers that the messages are of
-	closed bool     // ring has found that keys is sealed to a former identity key, which no file has
+	record  *envelope.KeyRecord
+	cluster string   // that it was exported from, as in [Client.Cluster]
+	source  [16]byte // stands for the run of sequence numbers that the messages are of
+	closed  bool     // ring has found that keys is sealed to a former identity key, which no file has
 }
 
 func (m *exportedMailbox) ref() wire.MailboxRef {
 	return wire.MailboxRef{Slot: wire.SlotOf(m.info.Name), ID: m.info.ID}
-}
-
-func (m *exportedMailbox) marshal() (b []byte) {
-	for _, field := range [][]byte{m.info.Append(nil), m.rawRecord, m.signedLife, m.keys} {
-		b = codec.AppendBytes(b, field)
-	}
-	return b
 }
 
 // originBytes is the size of a cluster's id and incarnation.
@@ -50,6 +46,7 @@ func parseExportedMailbox(origin, payload []byte) (m *exportedMailbox, err error
 	if err := m.info.Decode(info); err != nil {
 		return nil, err
 	}
+	m.cluster = hex.EncodeToString(origin[:16])
 	created := codec.AppendU64(nil, uint64(m.info.CreatedMillis))
 	sum := sha256.Sum256(codec.PAE("sealmq/export-source/v1", origin, created))
 	if m.source = [16]byte(sum[:]); len(m.rawRecord) == 0 {
@@ -78,6 +75,9 @@ func (m *exportedMailbox) ring(o *Options) (*keyring, error) {
 		}
 	} else if m.ofOtherKey(o.Identity) && len(m.keys) > 0 { // else they are another identity's
 		former, err := o.openFormer(m.record.Owner().Key, m.info.ID, m.keys)
+		if former == nil && err == nil { // the keyring in a backup may be newer than the key record
+			former, err = o.openAnyFormer(m.info.ID, m.keys)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -147,16 +147,16 @@ func walkExport(ctx context.Context, file io.ReadSeeker, self *envelope.Identity
 		kind, payload, err := r.block()
 		switch {
 		case err != nil:
-		case kind == blockOrigin && origin == nil && len(payload) == originBytes:
+		case kind == export.BlockOrigin && origin == nil && len(payload) == originBytes:
 			origin, err = bytes.Clone(payload), o.checkSigner(r.signer, self)
-		case kind == blockMailbox && origin != nil:
+		case kind == export.BlockMailbox && origin != nil:
 			if box, err = parseExportedMailbox(origin, payload); err != nil {
 				return damagedExport(err)
 			}
 			if last, pages = 0, skipPages; len(o.Mailboxes) == 0 || slices.Contains(o.Mailboxes, box.info.Name) {
 				pages, err = visit(box)
 			}
-		case kind == blockMessages && box != nil:
+		case kind == export.BlockMessages && box != nil:
 			if err = page.Decode(payload); err == nil {
 				last, err = checkPage(&page, last)
 			}
@@ -164,7 +164,7 @@ func walkExport(ctx context.Context, file io.ReadSeeker, self *envelope.Identity
 				return damagedExport(err)
 			}
 			err = pages(&page)
-		case kind == blockEnd && origin != nil && len(payload) == 0:
+		case kind == export.BlockEnd && origin != nil && len(payload) == 0:
 			return nil
 		default:
 			err = damagedExport(errors.New("a block is out of place"))
@@ -200,8 +200,8 @@ func (o *TransferOptions) checkSigner(signer [32]byte, self *envelope.Identity) 
 		return nil
 	}
 	e := definite(CodeBadSeal, nil, "the export is signed by the identity %s, not by %s", got, want)
-	e.Hint = "For a move, bring identity.key from the old cluster. If somebody else has exported it, ask them for " +
-		"their fingerprint (sealmq id show), and give that with --signer"
+	e.Hint = "If somebody else has made the file, ask them for the fingerprint that sealmq backup export has printed, " +
+		"or else sealmq id show, and give that with --signer. For a move, bring identity.key from the old cluster"
 	if l, _ := lineage.Verify(self.Lineage(), self.PublicKey()); l.Since(signer) != nil {
 		e.Hint = "That is a former key of this identity, and whoever has stolen it can sign exports too. If the file " +
 			"is your own, add: --signer " + got

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -35,7 +37,7 @@ func loadExport(t testing.TB) *storedExport {
 	s.as = Options{Identity: surely(envelope.ParseIdentity(key)), KeyStore: surely(OpenKeyStore(t.TempDir() + "/k"))}
 	for r := surely(newBlockReader(bytes.NewReader(s.file))); ; {
 		kind, payload, err := r.block()
-		if s.blocks = append(s.blocks, append([]byte{kind}, surely(payload, err)...)); kind == blockEnd {
+		if s.blocks = append(s.blocks, append([]byte{kind}, surely(payload, err)...)); kind == export.BlockEnd {
 			return s
 		}
 	}
@@ -55,11 +57,11 @@ func (s *storedExport) unpack(t *testing.T, file []byte) (got string, err error)
 
 func signedExport(by *envelope.Identity, blocks ...[]byte) []byte {
 	var file bytes.Buffer
-	w := newBlockWriter(&file, by)
+	w := export.NewWriter(&file, by)
 	for _, b := range blocks {
-		w.block(b[0], b[1:])
+		w.Block(b[0], b[1:])
 	}
-	w.z.Close()
+	w.Close()
 	return file.Bytes()
 }
 
@@ -134,7 +136,24 @@ func FuzzExport(f *testing.F) {
 	f.Add(s.file, s.blocks[1][1:], s.blocks[2][1:])
 	f.Fuzz(func(t *testing.T, file, mailbox, page []byte) {
 		s.unpack(t, file)
-		s.unpack(t, signedExport(s.as.Identity, s.blocks[0], append([]byte{blockMailbox}, mailbox...),
-			append([]byte{blockMessages}, page...), s.blocks[3]))
+		s.unpack(t, signedExport(s.as.Identity, s.blocks[0], append([]byte{export.BlockMailbox}, mailbox...),
+			append([]byte{export.BlockMessages}, page...), s.blocks[3]))
 	})
+}
+
+// An old backup is read with the secrets of a later one, whose keyring may be sealed to a later identity key.
+func TestKeyringNewerThanKeyRecord(t *testing.T) {
+	s := loadExport(t)
+	m := surely(parseExportedMailbox(s.blocks[0][1:], s.blocks[1][1:]))
+	first := s.as.Identity
+	second, third := surely(envelope.NewIdentity(first.Name())), surely(envelope.NewIdentity(first.Name()))
+	surely(0, errors.Join(second.Succeed(first, time.Now()), third.Succeed(second, time.Now())))
+	ring := surely(m.ring(&s.as)).formerly(first.PublicKey())
+	keys := surely(second.SealKeyring(m.info.ID, ring.marshal()))
+	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.info, m.rawRecord, m.signedLife, keys)...)
+	s.as.Identity, s.as.FormerKeyFiles = third, []string{t.TempDir() + "/second.key"}
+	surely(0, WriteIdentity(s.as.FormerKeyFiles[0], second))
+	if got, err := s.unpack(t, signedExport(third, s.blocks...)); got != "one;two;" || err != nil {
+		t.Fatalf("%q, %v", got, err)
+	}
 }

@@ -126,8 +126,8 @@ func (in *importer) prepare(ctx context.Context) error {
 
 func inTheWay(why string) error {
 	e := definite(CodeExists, nil, "%s", why)
-	e.Hint = "Check that the context names the new cluster. If it does, receive what waits in the mailbox there, " +
-		"delete it, and import again"
+	e.Hint = "Check that the context names the right cluster. If it does, read the messages with sealmq unpack, or " +
+		"receive what waits in the mailbox there, delete it, and import again"
 	return e
 }
 
@@ -149,6 +149,8 @@ func (in *importer) create(ctx context.Context) error {
 		e := definite(CodeMailboxGone, nil, "the mailbox was erased in this cluster, and cannot come back")
 		e.Hint = "Name the other mailboxes of the export, if it has any"
 		return e
+	case reply.Items[0].Code == wire.CodeExists:
+		return inTheWay("a mailbox of this name is there already, and messages are sealed to the one that they were in")
 	}
 	return in.c.notMade(in.info.Name, reply.Items[0].Code)
 }
@@ -179,6 +181,9 @@ const importSkipsEpochs = keyringMax
 
 // bringKeys stores the private keys, and then publishes the key record as it was. A record of a former identity key is
 // not published: the mailbox gets new epoch keys instead.
+//
+// In the cluster that the export is from, senders may have seen later records, of this mailbox or of another with its
+// name, and take no older one. So a new record follows there, as after a restore.
 func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
 	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
@@ -211,6 +216,11 @@ func (in *importer) bringKeys(ctx context.Context, ring *keyring) error {
 		first := *known
 		first.skipEpochs = importSkipsEpochs
 		known, err = box.rotate(ctx, &first, in.record.Policy)
+	}
+	if err == nil && in.cluster == in.c.Cluster() && known.record != nil && known.record.Hash() == in.record.Hash() {
+		old := *known
+		old.behind, old.skipEpochs = true, importSkipsEpochs
+		known, err = box.rotate(ctx, &old, in.record.Policy)
 	}
 	if err == nil {
 		_, err = box.renewTTL(ctx, known)

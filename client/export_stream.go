@@ -12,59 +12,19 @@ import (
 
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/export"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// An export is one zstd stream of blocks; docs/FORMATS.md has the bytes. Each block is signed together with all before
-// it, so a reader never acts on a byte that was changed, and needs the memory of one block only.
-const (
-	exportMagic   = "sealmq export\n"
-	exportVersion = 1
-	exportWindow  = 8 << 20
-
-	blockOrigin   = 1
-	blockMailbox  = 2
-	blockMessages = 3
-	blockEnd      = 4
-)
-
-// A blockWriter keeps its first error, and writes nothing after it.
-type blockWriter struct {
-	z      *zstd.Encoder
-	sum    hash.Hash
-	signer *envelope.Identity
-	err    error
-}
-
-func newBlockWriter(to io.Writer, signer *envelope.Identity) *blockWriter {
-	w := &blockWriter{sum: sha256.New(), signer: signer}
-	w.z, w.err = zstd.NewWriter(to, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithWindowSize(exportWindow/2))
-	key := signer.PublicKey()
-	w.write(slices.Concat([]byte(exportMagic), []byte{exportVersion}, key[:]))
-	return w
-}
-
-func (w *blockWriter) write(b []byte) {
-	if w.err == nil {
-		w.sum.Write(b)
-		_, w.err = w.z.Write(b)
+// writeError returns the error for a failed write of an export, or nil.
+func writeError(err error) error {
+	if err == nil {
+		return nil
 	}
+	return definite(CodeConfig, err, "writing the export")
 }
 
-func (w *blockWriter) block(kind uint8, payload []byte) error {
-	w.write(codec.AppendU32([]byte{kind}, uint32(len(payload))))
-	w.write(payload)
-	signature := w.signer.SignExport([32]byte(w.sum.Sum(nil)))
-	if w.write(signature[:]); kind == blockEnd && w.err == nil {
-		w.err = w.z.Close()
-	}
-	if w.err != nil {
-		return definite(CodeConfig, w.err, "writing the export")
-	}
-	return nil
-}
-
+// A blockReader reads what an [export.Writer] wrote, and returns no block before it has checked its signature.
 type blockReader struct {
 	from    io.Reader
 	failed  error // of from, which says nothing about the export
@@ -77,20 +37,20 @@ type blockReader struct {
 func newBlockReader(from io.Reader) (r *blockReader, err error) {
 	r = &blockReader{from: from, sum: sha256.New()}
 	// Without concurrency a decoder has no goroutine, and need not be closed.
-	if r.z, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(exportWindow),
-		zstd.WithDecoderMaxMemory(exportWindow)); err != nil {
+	if r.z, err = zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(export.Window),
+		zstd.WithDecoderMaxMemory(export.Window)); err != nil {
 		return nil, definite(CodeInternal, err, "")
 	}
-	var head [len(exportMagic) + 1]byte
+	var head [len(export.Magic) + 1]byte
 	switch err := r.read(head[:]); {
-	case errors.Is(err, zstd.ErrMagicMismatch), err == nil && string(head[:len(exportMagic)]) != exportMagic:
+	case errors.Is(err, zstd.ErrMagicMismatch), err == nil && string(head[:len(export.Magic)]) != export.Magic:
 		e := definite(CodeBadSeal, nil, "this is not an export")
 		e.Hint = "Give the file as sealmq export wrote it, still compressed"
 		return nil, e
 	case err != nil:
 		return nil, err
-	case head[len(exportMagic)] != exportVersion:
-		e := definite(CodeBadSeal, nil, "the export has the unknown version %d", head[len(exportMagic)])
+	case head[len(export.Magic)] != export.Version:
+		e := definite(CodeBadSeal, nil, "the export has the unknown version %d", head[len(export.Magic)])
 		e.Hint = "Update this program"
 		return nil, e
 	}
@@ -153,7 +113,7 @@ func (r *blockReader) block() (kind uint8, payload []byte, err error) {
 	if envelope.VerifyExport(r.signer, digest, signature) != nil {
 		return 0, nil, damagedExport(envelope.ErrSignature)
 	}
-	if kind == blockEnd {
+	if kind == export.BlockEnd {
 		if _, err := io.ReadFull(r.z, head[:1]); err != io.EOF {
 			return 0, nil, r.explain(err)
 		}

@@ -38,6 +38,11 @@ func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 		return wire.MailboxInfo{}, err
 	}
 	defer closer.Close()
+	return mailboxInfo(snapshot, mb, g.ID(), g.server.numbers)
+}
+
+func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, numbers numbering,
+) (wire.MailboxInfo, error) {
 	state, err := snapshot.MailboxState(mb.Number)
 	if err != nil {
 		return wire.MailboxInfo{}, err
@@ -47,10 +52,10 @@ func (g *mailGroup) info(mb *storage.Mailbox) (wire.MailboxInfo, error) {
 		return wire.MailboxInfo{}, err
 	}
 	info := wire.MailboxInfo{
-		Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Owner: mb.Owner, Policy: defaultPolicy,
+		Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: group, Owner: mb.Owner, Policy: defaultPolicy,
 		Ready: state.Ready(), Leased: state.Leased, Parked: state.Delayed, Dead: state.Dead, Bytes: state.Bytes,
 		CreatedMillis: mb.CreatedMillis, OldestMillis: oldest, RecordVersion: mb.KeyVersion,
-		NextSeq: g.server.numbers.out(state.Next),
+		NextSeq: numbers.out(state.Next),
 	}
 	settings := machine.SettingsOf(mb)
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]

@@ -36,7 +36,7 @@ func newBackup(a *app) *cobra.Command {
 		a.backupRequest("cancel", "End the backup that is being made", (*client.Client).CancelBackup),
 		newBackupStatus(a),
 		newBackupList(a), newBackupShow(a), newBackupVerify(a), newBackupDrill(a), newBackupRestore(a),
-		newBackupOpen(a), newBackupDismiss(a), newBackupPrune(a))
+		newBackupOpen(a), newBackupDismiss(a), newBackupExport(a), newBackupPrune(a))
 	c.Long = backupHelp
 	return c
 }

@@ -173,6 +173,11 @@ func TestDocuments(t *testing.T) {
 		journalItemDoc{"JournalItem", journal.Item{
 			File: "1.seg", Offset: 128, What: "entry", Group: 1, Index: large, Term: 2, Bytes: 300,
 		}},
+		backupExportedDoc{Kind: "BackupExported", File: "m.zst", Signer: "fp", Number: 7, Time: at, SecretsOf: 9,
+			Mailbox: "m", ID: "0a0b", Owner: "hr", CreatedAt: at, Keys: true, Messages: 1234, Delayed: 1, Dead: 2,
+			Expired: 3, LeftOut: 4, Earlier: 5, UndoDays: 6},
+		backupExportedDoc{Kind: "BackupExported", File: "m.zst", Signer: "fp", Number: 7, Time: at, SecretsOf: 7,
+			Mailbox: "m", ID: "0a0b", Owner: "hr", CreatedAt: at, Unsearched: true, UndoDays: 6},
 		frameDoc{"Frame", "send", 7, 1234},
 		initDoc{"Init", "0a0b", "prod", "prod/context.toml", []initNode{
 			{"n1", "n1:7420", "n1:7421", "prod/nodes/n1/config.toml"},

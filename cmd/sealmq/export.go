@@ -30,13 +30,11 @@ func newExport(a *app) *cobra.Command {
 	c.Flags().BoolVar(&all, "all", false, "export all mailboxes that you may read")
 	c.Flags().StringVar(&to, "to", "", "write the new `FILE`; - is stdout")
 	c.RunE = func(cmd *cobra.Command, names []string) error {
-		switch {
-		case all == (len(names) > 0):
+		if all == (len(names) > 0) {
 			return usage("name the mailboxes, or give --all")
-		case to == "":
-			return usage("missing --to FILE: where to write the export")
-		case to == "-" && (a.out.stdoutTerminal || a.out.json):
-			return usage("--to - writes binary data to stdout: pipe that somewhere, and leave out -o json")
+		}
+		if err := a.checkExportTo(to); err != nil {
+			return err
 		}
 		var done []client.Transfer
 		if err := a.writeExport(to, func(w io.Writer) error {
@@ -87,6 +85,17 @@ func (a *app) transfer(ctx context.Context, do func(context.Context, *client.Cli
 	}
 	p := explain(err)
 	return &failure{exit: p.exit, code: p.code, message: at + ": " + p.message, hint: p.hint, err: err}
+}
+
+// checkExportTo checks the flag --to.
+func (a *app) checkExportTo(to string) error {
+	switch {
+	case to == "":
+		return usage("missing --to FILE: where to write the export")
+	case to == "-" && (a.out.stdoutTerminal || a.out.json):
+		return usage("--to - writes binary data to stdout: pipe that somewhere, and leave out -o json")
+	}
+	return nil
 }
 
 // writeExport gives a file its name only when it is whole.

@@ -19,9 +19,11 @@ FILE may be - for stdin. A file that is cut or changed is refused before anythin
 
 Run it again after an interruption, or with a later export from the same cluster: no
 message is stored twice. Grants do not come along. An import drops no message: it stops
-at a full mailbox, even one with overflow=drop-oldest.`
+at a full mailbox, even one with overflow=drop-oldest.
 
-const signerUsage = "expect an export by the identity with this `FINGERPRINT` (else your own)"
+A file from "sealmq backup export" needs --signer with the fingerprint that was printed.`
+
+const signerUsage = "expect an export signed by the key with this `FINGERPRINT` (else your own)"
 
 func newImport(a *app) *cobra.Command {
 	var signer string
@@ -51,6 +53,10 @@ func newImport(a *app) *cobra.Command {
 		d := importedDoc{Kind: "Imported", Items: []importedItem{}}
 		for _, t := range done {
 			d.Items = append(d.Items, importedItem{t.Mailbox, t.Messages, t.Present, t.Expired, unmatched[t.Mailbox]})
+			if signer != "" && t.Messages == 0 && t.Present > 0 { // the file may be from an older backup than the last
+				a.out.say("%s: nothing was stored, because an earlier import has got past these messages, whether its "+
+					"file had them or not. sealmq unpack reads them", t.Mailbox)
+			}
 		}
 		if failed := a.out.document(d); err == nil {
 			return failed

@@ -16,7 +16,9 @@ import (
 
 const unpackHelp = `Opens the messages of an export as the owner of their mailboxes, however old they are, and
 lists them. With --out each body goes into a file; with -o json each message is a line with
-its body. No cluster is needed. FILE may be - for stdin.`
+its body. No cluster is needed. FILE may be - for stdin.
+
+A file from "sealmq backup export" needs --signer with the fingerprint that was printed.`
 
 func newUnpack(a *app) *cobra.Command {
 	var signer, dir string

@@ -51,7 +51,7 @@ func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 // import. Any other import inside the module is refused. docs/ARCHITECTURE.md explains the arrows.
 var arrows = map[string][]string{
 	"cmd/sealmq": {"broker", "client", "envelope", "bench", "internal/local", "internal/pki", "internal/doctor",
-		"storage", "raftlog/journal", "internal/atrest", "internal/durable", "internal/process"},
+		"storage", "raftlog/journal", "internal/atrest", "internal/durable", "internal/process", "internal/undo"},
 	"bench":          {"client", "internal/local", "internal/process"},
 	"internal/local": {"broker", "internal/pki"},
 	"broker":         {"broker/server", "broker/node", "internal/loopback"},
@@ -66,7 +66,7 @@ var arrows = map[string][]string{
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
 	"client": {"wire", "envelope", "internal/loopback", "internal/durable",
-		"internal/audit", "internal/filelock", "internal/rig", "internal/idmap"},
+		"internal/audit", "internal/filelock", "internal/rig", "internal/idmap", "internal/export"},
 	"client/clienttest": {"client", "internal/local"},
 	"envelope":          {"internal/lineage", "internal/prefetch"},
 	"internal/lineage":  {"internal/codec"},
@@ -90,6 +90,9 @@ var arrows = map[string][]string{
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
 	"internal/backup/destination": {"internal/durable"},
+
+	"internal/export": {"wire", "envelope"},
+	"internal/undo":   {"broker/server", "internal/export"},
 
 	"internal/doctor": {"client", "internal/pki", "internal/process", "internal/human"},
 	"internal/human":  {},

@@ -1,0 +1,190 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// An Extract is one mailbox of a backup, read without a node. Only the rows of that mailbox go to a disk. Its secret
+// stays in memory, and its bodies come from the destination as they are needed.
+type Extract struct {
+	Backup  *backup.Opened
+	Mailbox storage.Mailbox
+	Secret  backup.Secret // of the mailbox; it names the group
+	Rows    storage.Reader
+}
+
+// ExtractedMessage is a message or a piece of an [Extract].
+type ExtractedMessage struct {
+	storage.Peeked
+	// Record is the body record. It is nil if the message was done with while the backup was written, or if no node
+	// could read it then.
+	Record []byte
+}
+
+// Use sets Rows and calls fn. It makes stores in the empty directory dir, which the caller removes. They are sealed
+// under keys that are never written, so nothing opens them once the process has ended; root only wraps these in memory.
+func (x *Extract) Use(ctx context.Context, dir string, root atrest.Root, fn func() error) error {
+	rings, err := atrest.NewRings(root)
+	if err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	end := func(err error) {
+		select {
+		case ended <- err:
+		default:
+		}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	d := &dataDir{path: dir, rings: rings, node: &nodeRecord{
+		state: newStoreID(2), bodies: newStoreID(3), keys: newStoreID(4),
+	}}
+	go func() { // when a disk is full, Pebble tells Fatal and does not return
+		end(x.use(ctx, d.storeOptions(&Options{}, end), fn))
+	}()
+	return <-ended
+}
+
+func (x *Extract) use(ctx context.Context, o storage.Options, fn func() error) error {
+	if err := x.plant(ctx, o); err != nil {
+		return err
+	}
+	stores, err := storage.Open(o)
+	if err != nil {
+		return err
+	}
+	x.Rows = stores.Reader(x.Secret.Group)
+	return cmp.Or(fn(), stores.Close())
+}
+
+func (x *Extract) plant(ctx context.Context, o storage.Options) error {
+	planting, err := storage.Plant(o, int(x.Secret.Group)+1, true)
+	if err != nil {
+		return err
+	}
+	defer planting.Close()
+	var own []byte
+	err = x.Backup.ReadRows(ctx, x.Secret.Group, func(page []byte) (err error) {
+		own, err = storage.AppendMailboxRows(own[:0], page, x.Mailbox.Number)
+		return cmp.Or(planting.Add(storage.State, own), err)
+	})
+	if err != nil && !errors.Is(err, storage.ErrStop) {
+		return err
+	}
+	return planting.Finish(nil)
+}
+
+// Each calls fn with the messages and pieces of the mailbox in their order.
+func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) error {
+	bodies := entryBodies{records: map[uint32][]byte{}}
+	next, stop := iter.Pull(x.bodies(ctx, &bodies.err))
+	defer stop()
+	bodies.next = next
+	for after := uint64(0); ; {
+		found, err := x.Rows.Peek(x.Mailbox.Number, after, storage.PageSeqs)
+		if err = cmp.Or(err, context.Cause(ctx)); err != nil || len(found) == 0 {
+			return err
+		}
+		for i := range found {
+			m := ExtractedMessage{Peeked: found[i]}
+			if m.Record, err = bodies.record(&m.Address); err != nil {
+				return err
+			}
+			if err := fn(&m); err != nil {
+				return err
+			}
+			after = m.Seq
+		}
+	}
+}
+
+// bodies returns the bodies in those objects that have any of the mailbox. failed says why they have ended early.
+func (x *Extract) bodies(ctx context.Context, failed *error) iter.Seq[backup.Body] {
+	needed := func(from, to uint64) (some bool, err error) {
+		err = x.Rows.EachLive(from, to, func(*storage.Placed) { some = true })
+		return some, err
+	}
+	return func(yield func(backup.Body) bool) {
+		*failed = x.Backup.ReadSomeBodies(ctx, x.Secret.Group, needed, func(b backup.Body) error {
+			if !yield(b) {
+				return storage.ErrStop
+			}
+			return nil
+		})
+	}
+}
+
+// Header returns the header of a message's session as it was stored, nil if the backup does not have it.
+func (x *Extract) Header(m *ExtractedMessage, session [16]byte) ([]byte, error) {
+	sealer := newHeaderSealer(extractedSecret{x.Rows, x.Secret.Key})
+	found, err := sealer.fetch(&x.Mailbox, [][16]byte{session}, m.StoredMillis)
+	return found[session], err
+}
+
+type extractedSecret struct {
+	storage.Reader
+	key [32]byte
+}
+
+func (s extractedSecret) MailboxKey([16]byte, uint32) ([32]byte, error) { return s.key, nil }
+
+// entryBodies holds the bodies of one entry of the log at a time. That is enough for a mailbox: later messages never
+// came in earlier entries, and a shared body is in the entry of its messages.
+type entryBodies struct {
+	next func() (backup.Body, bool)
+	err  error // of next
+
+	index   uint64
+	records map[uint32][]byte // of that entry, by offset
+	ahead   backup.Body       // the first that is not in records
+}
+
+// record returns the body record at an address, nil if the backup does not have it.
+func (e *entryBodies) record(a *storage.Address) ([]byte, error) {
+	if a.Shared.Length > 0 {
+		ownAt, sharedAt := a.Parts()
+		own, err := e.record(&ownAt)
+		if own == nil {
+			return nil, err
+		}
+		shared, err := e.record(&sharedAt)
+		if shared == nil {
+			return nil, err
+		}
+		return slices.Concat(own, shared), nil
+	}
+	if err := e.reach(a.Index); err != nil {
+		return nil, err
+	}
+	record, found := e.records[a.Offset]
+	if found && checkBody(record, a) != nil {
+		return nil, fmt.Errorf("a body is %w: it is not the one that its row names", backup.ErrDamaged)
+	}
+	return record, nil
+}
+
+func (e *entryBodies) reach(index uint64) error {
+	if index < e.index {
+		return fmt.Errorf("the rows of the mailbox are %w: its messages are out of order", backup.ErrDamaged)
+	}
+	if index > e.index {
+		e.index = index
+		clear(e.records)
+	}
+	for more := true; more && e.ahead.Index <= index; e.ahead, more = e.next() {
+		if e.ahead.Index == index {
+			e.records[e.ahead.Offset] = e.ahead.Record
+		}
+	}
+	return e.err
+}

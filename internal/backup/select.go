@@ -1,0 +1,64 @@
+package backup
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// This file has what it takes to search backups, and to read only a part of one.
+
+// Before returns the backups whose recovery point is before a time, the newest first. The zero time stands for all.
+// It reads only the lists that it returns, and a list that cannot be read comes as an error.
+func (s *Series) Before(ctx context.Context, t time.Time) iter.Seq2[*List, error] {
+	return func(yield func(*List, error) bool) {
+		for _, name := range slices.Backward(s.numbered(listDir)) {
+			var run ID
+			_, text, _ := strings.Cut(name, "-")
+			if fromHex(run[:], text) && !t.IsZero() && !run.Time().Before(t) {
+				continue
+			}
+			if !yield(s.readList(ctx, name)) {
+				return
+			}
+		}
+	}
+}
+
+// Only returns the list of a part of the backup: the objects that keep accepts, the summary, and the rings of these.
+// [Series.Open] then neither reads nor misses any other object.
+func (l *List) Only(keep func(*Object) bool) *List {
+	kept := func(o *Object) bool { return o.Kind == KindSummary || o.Kind != KindRing && keep(o) }
+	runs := map[ID]bool{}
+	for i := range l.Objects {
+		if o := &l.Objects[i]; kept(o) {
+			runs[o.Run] = true
+		}
+	}
+	part := *l
+	part.Objects = nil
+	for i := range l.Objects {
+		if o := &l.Objects[i]; kept(o) || o.Kind == KindRing && runs[o.Run] {
+			part.Objects = append(part.Objects, *o)
+		}
+	}
+	return &part
+}
+
+// ReadSomeBodies is [Opened.ReadBodies] for the objects that needed asks for. It is told their entries, [from, to).
+func (b *Opened) ReadSomeBodies(ctx context.Context, group uint16, needed func(from, to uint64) (bool, error),
+	fn func(Body) error) error {
+	var objects []Object
+	for _, o := range b.List.of(KindBodies, group) {
+		if wanted, err := needed(o.From, o.To); err != nil {
+			return err
+		} else if wanted {
+			objects = append(objects, o)
+		}
+	}
+	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(readBody(r)) })
+}

@@ -1,0 +1,172 @@
+package undo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/storage"
+)
+
+const controlGroup = 0
+
+// search looks for a mailbox in backups.
+type search struct {
+	Options
+	group  uint16
+	erased map[[16]byte]bool // the erased mailboxes of the group, once the ledgers are read
+}
+
+// find returns the mailbox in the backup that the options choose, unless a ledger forbids that.
+func (s *search) find(ctx context.Context) (*node.Extract, error) {
+	first, err := s.Series.Backup(ctx, s.Number, s.Expect)
+	if err != nil {
+		return nil, err
+	}
+	if s.Number != 0 {
+		x, err := s.in(ctx, first)
+		if x == nil && err == nil {
+			err = fmt.Errorf("%w: backup %d does not have %s", ErrNoMailbox, s.Number, s.Mailbox)
+		}
+		return x, err
+	}
+	var newest, oldest *backup.List
+	var noSecret error
+	for l, err := range s.Series.Before(ctx, s.Before) {
+		if err != nil {
+			return nil, err
+		}
+		if oldest = l; newest == nil {
+			newest = l
+		}
+		// A backup that ran while the mailbox was removed has its rows and not its secret. The one before has both.
+		if x, err := s.in(ctx, l); errors.Is(err, ErrNoSecret) {
+			noSecret = err
+		} else if x != nil || err != nil {
+			return x, err
+		}
+		if s.pastUndoing(l) {
+			break
+		}
+	}
+	switch {
+	case noSecret != nil:
+		return nil, noSecret
+	case newest == nil:
+		return nil, fmt.Errorf("%w: none is that old", backup.ErrNoBackup)
+	}
+	return nil, fmt.Errorf("%w: %s is in none of the backups %d to %d, which go back to %s", ErrNoMailbox, s.Mailbox,
+		oldest.Number, newest.Number, oldest.Time().UTC().Format(time.RFC3339))
+}
+
+// pastUndoing reports whether the secrets of a backup have expired and are gone. Those of older backups are too, so no
+// mailbox can be read that was removed before it.
+func (s *search) pastUndoing(l *backup.List) bool {
+	return !s.Series.HasSecrets(l) && time.Since(l.Time()) > backup.SecretsLife
+}
+
+// in returns the mailbox in one backup, nil if that does not have it.
+func (s *search) in(ctx context.Context, l *backup.List) (*node.Extract, error) {
+	mb, err := s.mailboxIn(ctx, l)
+	if mb == nil || err != nil {
+		return nil, err
+	}
+	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool {
+		return o.Group == controlGroup || o.Group == s.group // secrets have no group
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkLedgers(ctx, b, mb); err != nil {
+		return nil, err
+	}
+	x := &node.Extract{Backup: b, Mailbox: *mb}
+	err = b.ReadSecrets(ctx, func(secret backup.Secret) error {
+		if secret.Group == s.group && secret.Mailbox == mb.ID && secret.Number == mb.Number {
+			x.Secret = secret
+			return storage.ErrStop
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, storage.ErrStop):
+		return x, nil
+	case err != nil:
+		return nil, err
+	case b.Secrets.Number == l.Number:
+		return nil, fmt.Errorf("backup %d has %s, but %w: the mailbox was removed while the backup was made", l.Number,
+			s.Mailbox, ErrNoSecret)
+	}
+	return nil, fmt.Errorf("backup %d has %s, but %w: the backup's secrets have expired, and the mailbox was removed "+
+		"before those of backup %d", l.Number, s.Mailbox, ErrNoSecret, b.Secrets.Number)
+}
+
+// mailboxIn returns the row of the mailbox in a backup, or nil. It reads no further than to that row.
+func (s *search) mailboxIn(ctx context.Context, l *backup.List) (*storage.Mailbox, error) {
+	s.Progress(l.Number, 0)
+	if s.group == controlGroup {
+		b, err := s.open(ctx, s.Series, l, func(*backup.Object) bool { return false })
+		if err != nil {
+			return nil, err
+		}
+		s.group = server.GroupOf(s.Mailbox, len(b.Summary.Digests)-1)
+	}
+	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool {
+		return o.Kind == backup.KindRows && o.Group == s.group
+	})
+	if err != nil {
+		return nil, err
+	}
+	named := storage.MailboxSearch{Name: s.Mailbox}
+	err = readRows(ctx, b, s.group, named.Add)
+	return named.Found, err
+}
+
+// open opens a part of a backup.
+func (s *search) open(ctx context.Context, series *backup.Series, l *backup.List, keep func(*backup.Object) bool,
+) (*backup.Opened, error) {
+	b, err := series.Open(ctx, l.Only(keep), s.Keys)
+	if err != nil {
+		return nil, err
+	}
+	return b, node.CheckRestore(b, s.Scratch, 0)
+}
+
+func readRows(ctx context.Context, b *backup.Opened, group uint16, fn func(page []byte) error) error {
+	if err := b.ReadRows(ctx, group, fn); !errors.Is(err, storage.ErrStop) {
+		return err
+	}
+	return nil
+}
+
+// earlierBackups is how many backups are searched for an earlier mailbox of the name. There may be thousands, and
+// programs usually create a missing mailbox again at once.
+const earlierBackups = 12
+
+// earlier returns the newest backup that has a mailbox which had the name before mb, or 0. unsearched reports that it
+// gave up. This is only advice, so what cannot be read is no error.
+func (s *search) earlier(ctx context.Context, mb *storage.Mailbox) (number uint64, unsearched bool) {
+	searched := 0
+	for l, err := range s.Series.Before(ctx, time.UnixMilli(mb.CreatedMillis)) {
+		if err == nil && s.pastUndoing(l) {
+			break
+		}
+		if searched++; err != nil || searched > earlierBackups {
+			return 0, true
+		}
+		switch other, err := s.mailboxIn(ctx, l); {
+		case err != nil:
+			return 0, true
+		case other == nil || other.Number == mb.Number:
+		case s.erased[other.ID]:
+			return 0, false
+		default:
+			return l.Number, false
+		}
+	}
+	return 0, false
+}

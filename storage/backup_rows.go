@@ -1,0 +1,113 @@
+package storage
+
+import (
+	"encoding/binary"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// What can be read from the rows of a backup without planting all of them. They come in pages like those of a [Seed],
+// one group at a time. Each function returns [ErrStop] when later pages have nothing for it.
+
+// eachRow calls fn with the rows of a page up to those of the table last. rest is the key without group and table.
+func eachRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) error) error {
+	for r := codec.NewReader(page); r.Len() > 0; {
+		k := r.Bytes(r.Len())
+		row := r.Bytes(r.Len())
+		if len(k) < 3 {
+			r.Fail(errValue)
+		}
+		if err := r.Err(); err != nil {
+			return damaged("a backup", err)
+		}
+		if k[2] > last {
+			return ErrStop
+		}
+		if err := fn(k[2], k[3:], k, row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// MailboxesIn calls fn with the mailboxes in a page of a mail group.
+func MailboxesIn(page []byte, fn func(*Mailbox)) error {
+	return eachRow(page, tableMailbox, func(table byte, rest, _, row []byte) error {
+		if table != tableMailbox || len(rest) != 8 {
+			return nil
+		}
+		m := Mailbox{Number: binary.BigEndian.Uint64(rest)}
+		err := m.decode(row)
+		if err == nil {
+			fn(&m)
+		}
+		return err
+	})
+}
+
+// ErasuresIn calls fn with the erased mailboxes in a page of the control group. It is called with the zero name for the
+// entry of the ledger, and once more if the rows have the name.
+func ErasuresIn(page []byte, fn func(group uint16, mailbox [16]byte, name ErasedName)) error {
+	return eachRow(page, tableErasedName, func(table byte, rest, _, row []byte) (err error) {
+		switch {
+		case table == tableLedger && len(rest) == 8:
+			var e LedgerEntry
+			if err = e.Decode(row); err == nil && e.Kind == LedgerErasure {
+				fn(e.Group, e.Mailbox, ErasedName{})
+			}
+		case table == tableErasedName && len(rest) == 2+16:
+			var name ErasedName
+			if err = name.decode(row); err == nil {
+				fn(binary.BigEndian.Uint16(rest), [16]byte(rest[2:]), name)
+			}
+		}
+		return err
+	})
+}
+
+// A MailboxSearch finds a mailbox by its name in the pages of its group.
+type MailboxSearch struct {
+	Name  string
+	Found *Mailbox // nil if the group has none
+
+	number uint64
+	named  bool
+}
+
+// Add takes the next page.
+func (s *MailboxSearch) Add(page []byte) error {
+	return eachRow(page, tableMailbox, func(table byte, rest, _, row []byte) (err error) {
+		switch {
+		case table == tableName && string(rest) == s.Name:
+			s.number, err = decodeNumber(row)
+			s.named = true
+		case !s.named && (table > tableName || table == tableName && string(rest) > s.Name):
+			return ErrStop
+		case table == tableMailbox && beginsWith(rest, s.number):
+			s.Found = &Mailbox{Number: s.number}
+			if err = s.Found.decode(row); err == nil {
+				return ErrStop
+			}
+		}
+		return err
+	})
+}
+
+func beginsWith(rest []byte, number uint64) bool {
+	return len(rest) >= 8 && binary.BigEndian.Uint64(rest) == number
+}
+
+// AppendMailboxRows appends those rows of a page to dst that it takes to read a mailbox, its key records, its messages
+// and their session headers.
+func AppendMailboxRows(dst, page []byte, number uint64) ([]byte, error) {
+	err := eachRow(page, tableHeader, func(table byte, rest, k, row []byte) error {
+		if table == tableSession && len(rest) >= 4 {
+			rest = rest[4:] // the day
+		}
+		if table >= tableMailbox && beginsWith(rest, number) {
+			dst = codec.AppendBytes(codec.AppendBytes(dst, k), row)
+		}
+		return nil
+	})
+	return dst, err
+}
