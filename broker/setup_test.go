@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
 )
 
 func TestBackupHasTheSetupOfEveryNode(t *testing.T) {
@@ -18,7 +19,10 @@ func TestBackupHasTheSetupOfEveryNode(t *testing.T) {
 		}
 	})
 	ca := local.CADir(s.dir)
-	copied := try(local.AuthorityLives(ca)).in(t)
+	var copied []pki.Life
+	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
+		copied = append(copied, try(pki.LivesIn(pki.CertFile(ca, kind))).in(t)...)
+	}
 	s.backUp()
 	if m := local.CompareAuthorities(s.newest().Backup.Summary.Setup, copied); m != (local.AuthorityMatch{}) {
 		t.Errorf("the present authorities: %+v", m)

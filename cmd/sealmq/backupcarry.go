@@ -149,6 +149,9 @@ func (d *carriedDoc) renderSettings(p *page) {
 	for _, node := range d.Silent {
 		notes = append(notes, "node "+node+" did not answer during the backup, so its settings are not known")
 	}
+	if len(d.Recipients) == 0 {
+		notes = append(notes, "the recipients were changed after this backup, so they do not come back")
+	}
 	for _, line := range lines {
 		p.line("%s", line)
 	}

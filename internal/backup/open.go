@@ -55,12 +55,26 @@ func (s *Series) Open(ctx context.Context, l *List, keys []*Key) (b *Opened, err
 			return nil, err
 		}
 	}
-	return b, b.each(ctx, l.of(KindSummary, 0), func(r *codec.Reader) (err error) {
+	return b, b.readSummary(ctx)
+}
+
+// readSummary reads the summary. It leaves recipients out of the setup that later backups no longer have: their keys
+// may have been stolen.
+func (b *Opened) readSummary(ctx context.Context) error {
+	err := b.each(ctx, b.List.of(KindSummary, 0), func(r *codec.Reader) (err error) {
 		if b.Summary, err = parseSummary(r.Rest()); err != nil && !errors.Is(err, ErrVersion) {
 			r.Fail(err) // which makes it damage of this object
 		}
 		return err
 	})
+	if err != nil || b.Summary.Setup == nil {
+		return err
+	}
+	newest, err := b.Series.newest(ctx)
+	if err == nil && !slices.Equal(newest.Recipients, b.List.Recipients) {
+		b.Summary.Setup.Recipients = nil
+	}
+	return err
 }
 
 func keyFor(l *List, keys []*Key) (*Key, error) {

@@ -34,7 +34,8 @@ func TestFormsOfASummary(t *testing.T) {
 		"01 047a6f6e65 01 026e32 0000000000000100 0000000000000002 01 0461676531 01 08726f6f745f6b6579"
 	plain := sampleSummary()
 	plain.Setup = nil
-	for text, s := range map[string]Summary{head + "04" + tail: plain, head + "5b 00 55" + setup + tail: sampleSummary()} {
+	forms := map[string]Summary{head + "04" + tail: plain, head + "5b 00 55" + setup + tail: sampleSummary()}
+	for text, s := range forms {
 		want := must(hex.DecodeString(strings.ReplaceAll(text, " ", "")))
 		if got := s.append(nil); !bytes.Equal(got, want) {
 			t.Errorf("wrote %x, not\n%x", got, want)
@@ -91,5 +92,25 @@ func TestUnfinished(t *testing.T) {
 	}
 	if got := s.Unfinished(); len(got) != MaxUnfinished || got[0] != UnfinishedBackups {
 		t.Error(got)
+	}
+}
+
+// A recipient may have been replaced because its key was stolen.
+func TestOlderBackupBringsNoReplacedRecipientBack(t *testing.T) {
+	s := newSite(t)
+	backUp := func() *List {
+		r := must(s.begin())
+		defer r.Close()
+		return must(r.Finish(t.Context(), &Summary{Setup: &Setup{Recipients: s.o.Recipients}}))
+	}
+	first, keys := backUp(), s.keys
+	carried := func() int { return len(must(s.find().Open(t.Context(), first, keys)).Summary.Setup.Recipients) }
+	if backUp(); carried() != 2 {
+		t.Error("recipients that still hold are left out")
+	}
+	s.newRecipients()
+	keys = append(keys, s.keys...)
+	if backUp(); carried() != 0 {
+		t.Error("replaced recipients come back")
 	}
 }

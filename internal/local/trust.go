@@ -18,18 +18,6 @@ type AuthorityMatch struct {
 	Newer bool
 }
 
-// AuthorityLives describes the authorities in a directory.
-func AuthorityLives(dir string) (all []pki.Life, err error) {
-	for _, kind := range authorityKinds {
-		lives, err := pki.LivesIn(pki.CertFile(dir, kind))
-		if err != nil {
-			return nil, &OptionError{"ca", dir, err.Error()}
-		}
-		all = append(all, lives...)
-	}
-	return all, nil
-}
-
 // CompareAuthorities compares a copy of the authorities with those of a backup. Backups without a setup match any copy.
 //
 // A succession adds an authority that is newer than all others, and later removes those that are older. A copy is good
@@ -49,7 +37,8 @@ func CompareAuthorities(setup *backup.Setup, have []pki.Life) (m AuthorityMatch)
 		}
 		for _, life := range have {
 			if life.Authority && life.Kind == string(kind) {
-				copied = append(copied, backup.Authority{Kind: life.Kind, Key: life.Signer, FromMillis: life.FromMillis})
+				a := backup.Authority{Kind: life.Kind, Key: life.Signer, FromMillis: life.FromMillis}
+				copied = append(copied, a)
 			}
 		}
 		for _, a := range trusted {
