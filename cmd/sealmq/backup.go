@@ -190,6 +190,9 @@ func newBackupCreate(a *app) *cobra.Command {
 			} else if err != nil {
 				return operatorsOnly(hintOn("unavailable", err, createAdvice(err)))
 			}
+			if b.LedgerShipped < b.LedgerEntries {
+				a.out.say("the destination is not known to have the whole ledger yet: see sealmq backup status")
+			}
 			made := backupMadeDoc{"BackupMade", *backupOf(b.Newest, began), headOf(b).String(),
 				millis(time.Since(began))}
 			if err := a.out.document(made); err != nil || made.Lost == 0 {

@@ -23,6 +23,9 @@ type Trial struct {
 // maxMarkerBytes limits the files whose names begin with initPrefix.
 const maxMarkerBytes = 4 << 10
 
+// trialListing is for how long a node lists the backups in a trial. It is no failure if there are more.
+const trialListing = 4 * time.Second
+
 func (t Trial) marker() string { return prefixOf(t.Cluster, t.Signer) + initPrefix + t.ID.String() }
 
 // nodeSuffix stands for a node in the name of a file.
@@ -60,7 +63,9 @@ func (t Trial) Join(ctx context.Context, store destination.Store, node string) e
 	} else if err != nil {
 		return err
 	}
-	if err := newSeries(store, t.Cluster, t.Signer).look(ctx); err != nil {
+	some, cancel := context.WithTimeout(ctx, trialListing)
+	defer cancel()
+	if err := newSeries(store, t.Cluster, t.Signer).look(some); err != nil && some.Err() == nil {
 		return err
 	}
 	return store.Put(ctx, t.marker()+nodeSuffix(node), t.ID[:], time.Now())
