@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -108,6 +109,11 @@ func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups,
 	d := prunedDocOf(pruned, p.dry)
 	d.Leftovers, d.Spared = left.Bytes, left.Spared
 	others, err := o.series.FormerSecrets(ctx)
+	if newer, found := o.series.NewerSigner(); found && cluster == nil {
+		p.out.line(fmt.Sprintf("warning: signer %s has newer backups, which were not pruned. If the cluster was "+
+			"restored, give this command the new signer", newer.Signer))
+		others = slices.DeleteFunc(others, func(s backup.Signer) bool { return s == newer.Signer })
+	}
 	for _, signer := range others {
 		d.FormerSigners = append(d.FormerSigners, signer.String())
 	}

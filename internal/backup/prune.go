@@ -32,7 +32,7 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 	if err := r.endSecrets(ctx, newest, now); err != nil { // first, because erasures wait for it
 		return p, err
 	}
-	needed, recent, dates := map[string]bool{}, newest.Run, s.dates()
+	needed, recent, dates := map[string]bool{}, newest.Run, s.deletionDates(now)
 	err = s.Each(ctx, func(l *List, err error) error {
 		switch {
 		case err != nil:

@@ -327,3 +327,14 @@ func TestRehearsalBesideTheRealCluster(t *testing.T) {
 		t.Errorf("%q stay: %v", left, err)
 	}
 }
+
+// Whoever can sign a list, but may not delete, must not get a prune to delete for them.
+func TestBackdatedBackupsEndNoOthers(t *testing.T) {
+	s := daily(t, 3)
+	s.now = s.now.Add(-365 * day)
+	s.backUp()
+	s.backUp()
+	if p := must(s.find().Prune(t.Context(), 15*day, time.Now(), false)); len(p.Kept) != 5 || p.Kept[0].SecretsOf != 1 {
+		t.Errorf("%+v", p)
+	}
+}

@@ -33,6 +33,18 @@ func (s *Series) dates() map[ID]time.Time {
 	return dates
 }
 
+// deletionDates is [Series.dates] for what is deleted by age. It corrects only times that are still in the future, so
+// that a backup with too early a time does not end all those before it.
+func (s *Series) deletionDates(now time.Time) map[ID]time.Time {
+	dates := s.dates()
+	for run := range dates {
+		if !run.Time().After(now) {
+			dates[run] = run.Time()
+		}
+	}
+	return dates
+}
+
 // withHidden lists the objects below a prefix, and those that a bucket still keeps behind delete markers. If the bucket
 // does not tell of these, it returns the others with [destination.ErrVersionsUnknown].
 func withHidden(ctx context.Context, store destination.Store, prefix string) ([]destination.Object, error) {
@@ -64,7 +76,7 @@ func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) e
 	if err != nil {
 		return err
 	}
-	dates, stayed := s.dates(), r.Refused
+	dates, stayed := s.deletionDates(now), r.Refused
 	for _, o := range objects {
 		run, ok := runOf(o.Name)
 		date, finished := dates[run]
