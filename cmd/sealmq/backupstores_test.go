@@ -250,13 +250,13 @@ func (b realBucket) damage(ts *testscript.TestScript, _ bool, args []string) {
 
 // oldsecrets VARIABLE: stands for a week that passes, which a real store cannot be told. It writes secrets under the
 // name of a run of 7 days ago, and sets VARIABLE to that run. In a bucket with versions it hides them behind a delete
-// marker, and in one that locks they are locked for another half a minute.
+// marker, and in one that locks they are locked for another 15 seconds.
 func (b realBucket) oldSecrets(ts *testscript.TestScript, _ bool, args []string) {
 	series, _, _ := strings.Cut(b.versions(ts, "/secrets/")[0].Key, "/secrets/")
 	run := backup.NewID(time.Now().Add(-7 * day))
 	key, options := fmt.Sprintf("%s/secrets/%s/%[2]s", series, run), minio.PutObjectOptions{}
 	if b.name == "locked" {
-		options.Mode, options.RetainUntilDate = minio.Compliance, time.Now().Add(30*time.Second)
+		options.Mode, options.RetainUntilDate = minio.Compliance, time.Now().Add(15*time.Second)
 	}
 	if ts.Check(b.put(key, 100, options)); b.name != "plain" {
 		ts.Check(b.RemoveObject(b.ctx, b.name, key, minio.RemoveObjectOptions{}))
