@@ -6,8 +6,6 @@ import (
 	"os"
 	"strings"
 	"time"
-
-	"github.com/sealmq/sealmq/storage"
 )
 
 const (
@@ -92,11 +90,11 @@ func (b *Broker) watchCertificates(ctx context.Context) {
 
 // fetchRenewal takes the renewed certificate that the cluster keeps for an identity, if there is one.
 func (b *Broker) fetchRenewal(id *identity) {
-	kept, ok := b.node.Control().Renewals()[storage.Hash16(string(id.PublicKey()))]
-	if !ok || kept.UntilMillis <= id.NotAfter().UnixMilli() {
+	renewal := b.node.Control().Renewals().Waiting(id.PublicKey(), id.NotAfter().UnixMilli())
+	if renewal == nil {
 		return
 	}
-	unwritten, err := id.Renew(kept.DER)
+	unwritten, err := id.Renew(renewal)
 	if err != nil {
 		b.log.Warn("the node cannot use its renewed certificate", "listener", id.section, "err", err)
 		return

@@ -122,6 +122,18 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 		o := c.nodes[name]
 		eventually(t, "the files of "+name+" to be new, too", func() bool { return o.Check() == nil })
 	}
+
+	t.Run("EveryNodeReportsItsClients", func(t *testing.T) {
+		for _, node := range c.names {
+			service := strings.Repeat("s", 62) + node // the longest name makes the largest certificate
+			c.dial(t, node, service)
+			operator := c.dial(t, c.names[0], "operator/admin")
+			eventually(t, "the cluster to keep the certificate that "+node+" has seen", func() bool {
+				list := retry[*wire.PrincipalListReply](t, operator, &wire.PrincipalList{Only: service, Limit: 9})
+				return len(list.Items) == 1 && list.Items[0].Kept == wire.KeptSeen
+			})
+		}
+	})
 }
 
 // A node that shows a key that the others have not seen needs a good certificate, and one that is newer than that for

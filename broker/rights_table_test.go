@@ -76,6 +76,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.BlockAdd{Subject: "Nobody"}, onAll(admin)},
 		{&wire.BlockRemove{Subject: "nobody"}, onAll(admin)},
 		{&wire.BlockList{Limit: 1}, onAll(admin)},
+		{&wire.PrincipalList{Limit: 1}, onAll(admin)},
 		{&wire.AuditList{Limit: 1}, onAll(admin)},
 		{&wire.CertificatePut{Certificate: []byte{1}}, operatorsOnly},
 		{&wire.CertificateGet{}, everybody},

@@ -292,13 +292,13 @@ func (b *Batch) blockKey(subject string) key {
 	return b.key(tableBlock).bytes(hash[:])
 }
 
-// PutCertificate writes a renewed certificate.
+// PutCertificate writes a certificate.
 func (b *Batch) PutCertificate(c *Certificate) {
 	b.v = c.append(b.v[:0])
 	b.set(b.key(tableRenewal).bytes(c.Key[:]))
 }
 
-// DeleteCertificate deletes the renewed certificate for a public key.
+// DeleteCertificate deletes the certificate for a public key.
 func (b *Batch) DeleteCertificate(key [16]byte) { b.delete(b.key(tableRenewal).bytes(key[:])) }
 
 // PutSecret writes a generation of a mailbox's secret, into keys/.

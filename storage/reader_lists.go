@@ -133,7 +133,7 @@ func (r Reader) Blocks() ([]Block, error) {
 	return out, err
 }
 
-// Certificates returns every renewed certificate.
+// Certificates returns every certificate.
 func (r Reader) Certificates() ([]Certificate, error) {
 	var out []Certificate
 	table := r.key(nil, tableRenewal)

@@ -16,10 +16,10 @@ type Index struct {
 func AllNames() Index { return Index{table: tableName} }
 
 // OwnedBy has the mailboxes of an owner.
-func OwnedBy(principal string) Index {
-	owner := Hash16(principal)
-	return Index{tableOwner, owner[:]}
-}
+func OwnedBy(principal string) Index { return OwnedByHash(Hash16(principal)) }
+
+// OwnedByHash is [OwnedBy] for the [Hash16] of a principal.
+func OwnedByHash(owner [16]byte) Index { return Index{tableOwner, owner[:]} }
 
 // SignedBy has the mailboxes whose key record names an identity key.
 func SignedBy(identity [32]byte) Index { return Index{tableIdentity, identity[:]} }

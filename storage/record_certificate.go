@@ -6,22 +6,45 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Certificate is a renewed certificate that waits for its holder.
+// Certificate is the newest certificate that the cluster knows for a public key.
 type Certificate struct {
 	Key         [16]byte // [Hash16] of its public key, which stands in the row's key
-	UntilMillis int64    // when it ends
+	State       CertificateState
+	UntilMillis int64 // when it ends
 	DER         []byte
 }
 
+// CertificateState says why the cluster keeps a certificate.
+type CertificateState uint8
+
+// The states of a certificate. All but the first belong to feature level 4.
+const (
+	CertificateRenewal CertificateState = iota // it waits for its holder
+	CertificateSeen                            // its holder has connected with it
+	CertificateRetired                         // an operator has said that it is not to be renewed
+)
+
+// certificateWithState is the version of the row of a certificate that is not a renewal.
+const certificateWithState = 2
+
 func (c *Certificate) append(dst []byte) []byte {
-	dst = append(dst, rowVersion)
+	if c.State == CertificateRenewal {
+		dst = append(dst, rowVersion)
+	} else {
+		dst = append(dst, certificateWithState, byte(c.State))
+	}
 	dst = codec.AppendUvarint(dst, uint64(c.UntilMillis))
 	return append(dst, c.DER...)
 }
 
 func (c *Certificate) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	c.State = CertificateRenewal
+	if versionIn(&r, rowVersion, certificateWithState) == certificateWithState {
+		if c.State = CertificateState(r.U8()); c.State != CertificateSeen && c.State != CertificateRetired {
+			r.Fail(errValue)
+		}
+	}
 	c.UntilMillis, c.DER = int64(r.Uvarint()), bytes.Clone(r.Rest())
 	return damaged("certificate", r.Done())
 }

@@ -30,8 +30,20 @@ func (m *CertificatePut) Decode(payload []byte) error {
 	r := codec.NewReader(payload)
 	m.Certificate = r.Bytes(CertificateBytes)
 	m.ReplacedMillis = int64(r.U64())
-	m.Options = readOptions(&r, m.Options)
+	m.Options = readOptions(&r, m.Options, putRetires)
 	return finish(&r, TypeCertificatePut)
+}
+
+// putRetires is a critical option of a CertificatePut, without a value.
+const putRetires = 1
+
+// SetRetire makes the request say that the certificate for this key is not to be renewed, and bring no renewal.
+func (m *CertificatePut) SetRetire() { m.Options = m.Options.Set(OptionCritical|putRetires, nil) }
+
+// Retires reports whether SetRetire was called.
+func (m *CertificatePut) Retires() bool {
+	_, ok := m.Options.Get(putRetires)
+	return ok
 }
 
 // CertificateGet asks for the renewal of the certificate that the client has shown in its handshake.
@@ -90,4 +102,36 @@ func (n *NodeStatus) CertificateEnds() int64 {
 		return at
 	}
 	return 0
+}
+
+// ExpiringCertificate is the first of some certificates of clients to expire without a renewal.
+type ExpiringCertificate struct {
+	Principal                string
+	RenewMillis, UntilMillis int64  // from when it should be renewed, and when it ends
+	Due                      uint64 // how many of the certificates should be renewed by now
+}
+
+// infoExpiring and infoExpiringTemporary are the options of a NodeInfo that have an ExpiringCertificate.
+const infoExpiring, infoExpiringTemporary = 30, 31
+
+func expiringOption(temporary bool) uint8 {
+	if temporary {
+		return infoExpiringTemporary
+	}
+	return infoExpiring
+}
+
+// SetExpiring names the first certificate to expire: among those that last for less than a year, or among the others.
+func (m *NodeInfo) SetExpiring(temporary bool, c ExpiringCertificate) {
+	value := codec.AppendU64(appendString(nil, c.Principal), uint64(c.RenewMillis))
+	value = codec.AppendUvarint(codec.AppendU64(value, uint64(c.UntilMillis)), c.Due)
+	m.Options = m.Options.Set(expiringOption(temporary), value)
+}
+
+// Expiring returns what SetExpiring has set.
+func (m *NodeInfo) Expiring(temporary bool) (c ExpiringCertificate, ok bool) {
+	value, ok := m.Options.Get(expiringOption(temporary))
+	r := codec.NewReader(value)
+	c = ExpiringCertificate{readToken(&r, "principal"), int64(r.U64()), int64(r.U64()), r.Uvarint()}
+	return c, ok && r.Done() == nil
 }

@@ -109,6 +109,8 @@ func FuzzBlockListReply(f *testing.F)      { fuzzMessage(f, TypeBlockListReply) 
 func FuzzCertificatePut(f *testing.F)      { fuzzMessage(f, TypeCertificatePut) }
 func FuzzCertificateGet(f *testing.F)      { fuzzMessage(f, TypeCertificateGet) }
 func FuzzCertificateGetReply(f *testing.F) { fuzzMessage(f, TypeCertificateGetReply) }
+func FuzzPrincipalList(f *testing.F)       { fuzzMessage(f, TypePrincipalList) }
+func FuzzPrincipalListReply(f *testing.F)  { fuzzMessage(f, TypePrincipalListReply) }
 func FuzzSlotMap(f *testing.F)             { fuzzMessage(f, TypeSlotMap) }
 func FuzzSlotMapReply(f *testing.F)        { fuzzMessage(f, TypeSlotMapReply) }
 func FuzzClusterStatus(f *testing.F)       { fuzzMessage(f, TypeClusterStatus) }

@@ -105,6 +105,8 @@ const (
 	TypeCertificatePut      Type = 92
 	TypeCertificateGet      Type = 93
 	TypeCertificateGetReply Type = 94
+	TypePrincipalList       Type = 220
+	TypePrincipalListReply  Type = 221
 
 	TypeSlotMap            Type = 96
 	TypeSlotMapReply       Type = 97
@@ -267,6 +269,8 @@ var types = [...]typeInfo{
 	TypeCertificatePut:      message[CertificatePut]("certificate_put", fromClient),
 	TypeCertificateGet:      message[CertificateGet]("certificate_get", fromClient),
 	TypeCertificateGetReply: message[CertificateGetReply]("certificate_get_reply", fromServer),
+	TypePrincipalList:       message[PrincipalList]("principal_list", fromClient),
+	TypePrincipalListReply:  message[PrincipalListReply]("principal_list_reply", fromServer),
 
 	TypeSlotMap:            message[SlotMap]("slot_map", fromClient),
 	TypeSlotMapReply:       message[SlotMapReply]("slot_map_reply", fromServer),

@@ -36,11 +36,65 @@ func (c *CertificatePut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-// Renewals holds the renewed certificates of the cluster, by the hash of their public key. It is never changed, only
-// replaced.
+// CertificateSeen keeps the certificate that a client has connected with, unless the cluster has one for the same key
+// that lasts as long. Backups then tell who needs a renewal.
+type CertificateSeen struct {
+	Key         [16]byte
+	UntilMillis int64 // when the certificate ends
+	Certificate []byte
+}
+
+// Append appends the command to an entry.
+func (c *CertificateSeen) Append(dst []byte) []byte {
+	return frame(c.AppendFields(begin(dst, KindCertificateSeen)), len(dst))
+}
+
+// AppendFields appends the fields alone, as one node sends them to another.
+func (c *CertificateSeen) AppendFields(dst []byte) []byte {
+	return codec.AppendBytes(codec.AppendU64(append(dst, c.Key[:]...), uint64(c.UntilMillis)), c.Certificate)
+}
+
+// ReadFields reads what AppendFields has written.
+func (c *CertificateSeen) ReadFields(r *codec.Reader) {
+	c.Key, c.UntilMillis, c.Certificate = r.Array16(), int64(r.U64()), r.Bytes(MaxCertificateBytes)
+	if c.UntilMillis <= 0 || len(c.Certificate) == 0 {
+		r.Fail(errRange)
+	}
+}
+
+func (c *CertificateSeen) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
+
+// Retire notes that the certificate for a key is not to be renewed. A renewal, or a certificate that ends later, undoes
+// that.
+type Retire struct{ Key [16]byte }
+
+// Append appends the command to an entry.
+func (c *Retire) Append(dst []byte) []byte {
+	return frame(append(begin(dst, KindRetire), c.Key[:]...), len(dst))
+}
+
+func (c *Retire) decode(r *codec.Reader, _ *names) { c.Key = r.Array16() }
+
+// ExpiredKeptMillis is how long a certificate is kept after its end, from [LevelClientCerts] on and while there is
+// room. Otherwise the warning about a certificate would stop at the moment when its holder is locked out.
+const ExpiredKeptMillis = 30 * 24 * 60 * minuteMillis
+
+// Renewals holds the certificates of the cluster, by the hash of their public key. It is never changed, only replaced.
 type Renewals map[[16]byte]storage.Certificate
 
-// Renewals returns the renewed certificates after all that was applied.
+// Waiting returns the renewal that waits for the holder of a public key, if it ends after the holder's own certificate.
+func (r Renewals) Waiting(publicKey []byte, ownUntilMillis int64) (der []byte) {
+	kept := r[storage.Hash16(string(publicKey))]
+	if kept.State != storage.CertificateRenewal || kept.UntilMillis <= ownUntilMillis {
+		return nil
+	}
+	return kept.DER
+}
+
+// Has reports whether a command would tell the cluster nothing new.
+func (r Renewals) Has(c *CertificateSeen) bool { return r[c.Key].UntilMillis >= c.UntilMillis }
+
+// Renewals returns the certificates after all that was applied.
 func (c *Control) Renewals() Renewals { return *c.renewals.Load() }
 
 func (c *Control) publishRenewals() {
@@ -49,21 +103,53 @@ func (c *Control) publishRenewals() {
 }
 
 func (c *Control) certificatePut(cmd *CertificatePut, o *Outcome) {
-	for key, row := range c.certificates {
-		if row.UntilMillis <= c.confirmed() {
+	row := storage.Certificate{Key: cmd.Key, UntilMillis: cmd.UntilMillis, DER: cmd.Certificate}
+	c.keepCertificate(row, MaxCertificates, o)
+}
+
+func (c *Control) certificateSeen(cmd *CertificateSeen, o *Outcome) {
+	if Renewals(c.certificates).Has(cmd) {
+		return
+	}
+	row := storage.Certificate{
+		Key: cmd.Key, State: storage.CertificateSeen, UntilMillis: cmd.UntilMillis, DER: cmd.Certificate,
+	}
+	c.keepCertificate(row, MaxCertificatesSeen, o)
+}
+
+func (c *Control) retire(cmd *Retire, o *Outcome) {
+	row, known := c.certificates[cmd.Key]
+	if !known {
+		o.Code = CodeNotFound
+		return
+	}
+	row.State = storage.CertificateRetired
+	c.writeCertificate(row)
+}
+
+// keepCertificate removes expired certificates, and writes a row unless that makes more than most.
+func (c *Control) keepCertificate(row storage.Certificate, most int, o *Outcome) {
+	ended := c.confirmed()
+	if c.level >= LevelClientCerts && len(c.certificates) < most {
+		ended -= ExpiredKeptMillis
+	}
+	for key, kept := range c.certificates {
+		if kept.UntilMillis <= ended {
 			delete(c.certificates, key)
 			c.batch.DeleteCertificate(key)
 			c.renewed = true
 		}
 	}
-	if _, replaces := c.certificates[cmd.Key]; !replaces && len(c.certificates) >= MaxCertificates {
+	if _, replaces := c.certificates[row.Key]; !replaces && len(c.certificates) >= most {
 		o.Code = CodeFull
 		return
 	}
-	row := storage.Certificate{
-		Key: cmd.Key, UntilMillis: cmd.UntilMillis, DER: bytes.Clone(cmd.Certificate),
-	}
-	c.certificates[cmd.Key] = row
+	row.DER = bytes.Clone(row.DER)
+	c.writeCertificate(row)
+}
+
+func (c *Control) writeCertificate(row storage.Certificate) {
+	c.certificates[row.Key] = row
 	c.renewed = true
 	c.batch.PutCertificate(&row)
 }

@@ -51,6 +51,8 @@ const (
 	KindBlock            Kind = 42
 	KindUnblock          Kind = 43
 	KindCertificatePut   Kind = 44
+	KindCertificateSeen  Kind = 131
+	KindRetire           Kind = 132
 	KindBackupsPut       Kind = 45
 	KindErase            Kind = 46
 	KindAudit            Kind = 69

@@ -11,7 +11,7 @@ import (
 // controlGroup is the number of the control group.
 const controlGroup = 0
 
-// Control is the machine of the control group, which has the grants, the blocks and the renewed certificates. Only one
+// Control is the machine of the control group, which has the grants, the blocks and the certificates. Only one
 // goroutine may call Apply. All other exported methods may be called from any goroutine, but OnChecksum only before the
 // first Apply.
 type Control struct {
@@ -119,6 +119,14 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	case KindCertificatePut:
 		if cmd := &c.commands.certificate; c.decode(cmd, r, o) {
 			c.certificatePut(cmd, o)
+		}
+	case KindCertificateSeen:
+		if cmd := new(CertificateSeen); c.decode(cmd, r, o) {
+			c.certificateSeen(cmd, o)
+		}
+	case KindRetire:
+		if cmd := new(Retire); c.decode(cmd, r, o) {
+			c.retire(cmd, o)
 		}
 	case KindBackupsPut:
 		if cmd := new(BackupsPut); c.decode(cmd, r, o) {

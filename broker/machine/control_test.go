@@ -66,7 +66,7 @@ func (h *controlHistory) run(t *testing.T, td *datadriven.TestData) string {
 	case "remove":
 		return h.apply(&GrantRemove{by, id})
 	case "raise":
-		return h.apply(&Raise{Level})
+		return h.apply(&Raise{uint8(a.num("level", Level))})
 	case "block":
 		return h.apply(&Block{by, a.str("subject", "ada"), int64(a.num("before", 5_000))})
 	case "unblock":
@@ -74,11 +74,17 @@ func (h *controlHistory) run(t *testing.T, td *datadriven.TestData) string {
 	case "certificate":
 		key := id16(byte(a.num("key", 1)))
 		return h.apply(&CertificatePut{by, key, int64(a.num("until", 0)), []byte(a.str("text", "certificate"))})
+	case "seen":
+		key := id16(byte(a.num("key", 1)))
+		return h.apply(&CertificateSeen{key, int64(a.num("until", 0)), []byte(a.str("text", "certificate"))})
+	case "retire":
+		return h.apply(&Retire{id16(byte(a.num("key", 1)))})
 	case "certificates":
 		var out strings.Builder
 		for i := range byte(9) {
 			if row, ok := h.c.Renewals()[id16(i)]; ok {
-				fmt.Fprintf(&out, "%d until %d: %s\n", i, row.UntilMillis, row.DER)
+				fmt.Fprintf(&out, "%d until %d: %s%s\n", i, row.UntilMillis, row.DER,
+					[]string{"", " (seen)", " (retired)"}[row.State])
 			}
 		}
 		return out.String()
@@ -191,5 +197,29 @@ func TestCodeNames(t *testing.T) {
 	}
 	if got := Code(200).String(); got != "code_200" {
 		t.Errorf("an unknown code is called %q", got)
+	}
+}
+
+// Certificates that clients show fill no more than their part, and expired ones make room at once.
+func TestSeenCertificatesLeaveRoomForRenewals(t *testing.T) {
+	h := newControlHistory(t)
+	h.apply(&Raise{Level})
+	const until = 2 * testNow
+	for i := range MaxCertificatesSeen - 1 {
+		key := [16]byte{0xff, byte(i), byte(i >> 8)}
+		h.c.certificates[key] = storage.Certificate{Key: key, State: storage.CertificateSeen, UntilMillis: until}
+	}
+	for i, step := range []struct {
+		command command
+		want    string
+	}{
+		{&CertificateSeen{id16(1), testNow - 1000, []byte("expired")}, "ok"},
+		{&CertificateSeen{id16(2), until, []byte("takes its place")}, "ok"},
+		{&CertificateSeen{id16(3), until, []byte("one too many")}, "full"},
+		{&CertificatePut{"operator/root", id16(4), until, []byte("renewal")}, "ok"},
+	} {
+		if got := strings.TrimSpace(h.apply(step.command)); got != step.want {
+			t.Errorf("step %d: %s, want %s", i, got, step.want)
+		}
 	}
 }

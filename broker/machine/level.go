@@ -41,6 +41,7 @@ const (
 	LevelAges        = 4 // a message aside records since when it waits, and whether a receiver has handed it back
 	LevelBackupNotes = 4 // the row about backups has damage, the recovery kit and what a restore left to do
 	LevelBlame       = 4 // a lease that runs out is a failure only of a message that was handled alone
+	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a message that expires after it was handed back is dead, unless its sender set the TTL
 	LevelRequeueTTL  = 4 // a requeued message stays until its sealed expiry time at least
 	LevelSetup       = 4 // backups carry authorities, settings and their schedule, and a restore lists the rest
@@ -76,6 +77,9 @@ var kindLevels = [256]uint8{
 	KindRestored:        LevelBackups,
 	KindSendWithRules:   LevelDelays,
 	KindUnblock:         LevelBlocks,
+
+	KindCertificateSeen: LevelClientCerts,
+	KindRetire:          LevelClientCerts,
 
 	KindExtendAlone:   LevelBlame,
 	KindLeaseBlame:    LevelBlame,

@@ -42,8 +42,10 @@ const (
 	MaxGrants = 65_536
 	// MaxBlocks bounds the blocked principals of a cluster.
 	MaxBlocks = 65_536
-	// MaxCertificates bounds the renewed certificates that a cluster keeps.
+	// MaxCertificates bounds the certificates that a cluster keeps. With MaxCertificatesSeen or more it takes only
+	// renewals, so that these always find room.
 	MaxCertificates     = 65_536
+	MaxCertificatesSeen = MaxCertificates * 3 / 4
 	MaxCertificateBytes = 4_096
 
 	// MaxSessionMinutes is how many minutes the live sessions of a sender on a mailbox may have left in total. None of

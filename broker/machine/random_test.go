@@ -970,6 +970,10 @@ func newCommand(k Kind) command {
 		return &EraseNamed{}
 	case KindCertificatePut:
 		return &CertificatePut{}
+	case KindCertificateSeen:
+		return &CertificateSeen{}
+	case KindRetire:
+		return &Retire{}
 	}
 	return nil
 }

@@ -108,6 +108,8 @@ func samples() []command {
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},
 		&Audit{Act: audit.Act{Principal: "ada", Kind: audit.DeadDiscard, Mailbox: id16(8), Count: 2}, Routine: true},
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},
+		&CertificateSeen{id16(1), 1_800_000_001_000, []byte("certificate")},
+		&Retire{id16(1)},
 	}
 }
 

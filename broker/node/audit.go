@@ -28,25 +28,7 @@ func (c *Control) Audits(ctx context.Context) (bool, error) {
 // Record writes to the audit log, through whichever node leads the control group. After an error, it may or may not
 // have been written.
 func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
-	answer, err := c.node.askNode(ctx, c.Leader(), &seedQuestion{what: seedAudit, audit: *command})
-	if err != nil {
-		return 0, err
-	}
-	if len(answer) != 2 || answer[0] != seedVersion {
-		return 0, errSeedMessage
-	}
-	return machine.Code(answer[1]), nil
-}
-
-// answerAudit answers seedAudit.
-func (n *Node) answerAudit(command *machine.Audit) ([]byte, error) {
-	if n.joined.Load() == nil || n.control.MustLead() != nil {
-		return nil, raftlog.ErrNotFound
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
-	defer cancel()
-	code, err := n.control.await(ctx, command.Append)
-	return []byte{seedVersion, byte(code)}, err
+	return c.askLeader(ctx, &seedQuestion{what: seedAudit, audit: *command})
 }
 
 // recordAdmission writes to the audit log that a node has asked for a place in a group. A node that has used up its

@@ -53,8 +53,36 @@ func signal(c chan struct{}) {
 // Grants returns the grants that this node decides by, which it may do only while [Control.Fresh].
 func (c *Control) Grants() *machine.Grants { return c.machine.Grants() }
 
-// Renewals returns the renewed certificates that the cluster keeps for their holders.
+// Renewals returns the certificates that the cluster keeps.
 func (c *Control) Renewals() machine.Renewals { return c.machine.Renewals() }
+
+// KeepCertificate has the cluster keep the certificate of a client, through whichever node leads the control group.
+func (c *Control) KeepCertificate(ctx context.Context, command *machine.CertificateSeen) (machine.Code, error) {
+	return c.askLeader(ctx, &seedQuestion{what: seedCertificate, certificate: *command})
+}
+
+// askLeader has the leader propose the command in a question. After an error, it may or may not have been applied.
+func (c *Control) askLeader(ctx context.Context, q *seedQuestion) (machine.Code, error) {
+	answer, err := c.node.askNode(ctx, c.Leader(), q)
+	if err != nil {
+		return 0, err
+	}
+	if len(answer) != 2 || answer[0] != seedVersion {
+		return 0, errSeedMessage
+	}
+	return machine.Code(answer[1]), nil
+}
+
+// answerCommand answers askLeader.
+func (n *Node) answerCommand(command func([]byte) []byte) ([]byte, error) {
+	if n.joined.Load() == nil || n.control.MustLead() != nil {
+		return nil, raftlog.ErrNotFound
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
+	defer cancel()
+	code, err := n.control.await(ctx, command)
+	return []byte{seedVersion, byte(code)}, err
+}
 
 // Backups returns what the cluster knows of its backups.
 func (c *Control) Backups() *machine.Backups { return c.machine.Backups() }

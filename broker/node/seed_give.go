@@ -61,7 +61,9 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 	case seedChecked:
 		return d.node.backups.checker.answerChecked(q.address), nil
 	case seedAudit:
-		return d.node.answerAudit(&q.audit)
+		return d.node.answerCommand(q.audit.Append)
+	case seedCertificate:
+		return d.node.answerCommand(q.certificate.Append)
 	case seedSetup:
 		return d.node.answerSetup()
 	case seedComplete:

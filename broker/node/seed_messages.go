@@ -43,6 +43,8 @@ const (
 	seedChecked = 9
 	// seedSetup asks how a node is configured, for a backup.
 	seedSetup = 10
+	// seedCertificate asks the leader of the control group to keep the certificate of a client.
+	seedCertificate = 12
 )
 
 type seedQuestion struct {
@@ -55,6 +57,8 @@ type seedQuestion struct {
 	audit   machine.Audit // for seedAudit
 	signer  [32]byte      // for seedTrial and seedChecked, with address
 	address string
+
+	certificate machine.CertificateSeen // for seedCertificate
 }
 
 func (q *seedQuestion) append(dst []byte) []byte {
@@ -64,6 +68,9 @@ func (q *seedQuestion) append(dst []byte) []byte {
 	}
 	if q.what == seedAudit {
 		return q.audit.AppendFields(dst)
+	}
+	if q.what == seedCertificate {
+		return q.certificate.AppendFields(dst)
 	}
 	dst = append(dst, q.id[:]...)
 	if q.what == seedTrial || q.what == seedChecked {
@@ -85,6 +92,8 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 		q.group, q.index = r.U16(), r.U64()
 	case seedAudit:
 		q.audit.ReadFields(&r)
+	case seedCertificate:
+		q.certificate.ReadFields(&r)
 	default:
 		q.id = r.Array16()
 	}
@@ -94,7 +103,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedChecked && q.what != seedSetup {
+	if !known || q.what < seedBegin || q.what > seedChecked && q.what != seedSetup && q.what != seedCertificate {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -43,6 +44,7 @@ type conn struct {
 
 	limited map[senderKey]firstRefused // used by the reading goroutine only
 
+	certificate  *x509.Certificate // of the client
 	principal    string
 	issuedMillis int64 // when the client's certificate was issued
 	replacement  pki.Replacement
@@ -88,7 +90,7 @@ func (c *conn) shake() error {
 		state := c.tls.ConnectionState()
 		certificate := state.PeerCertificates[0]
 		c.issuedMillis, c.expires = pki.IssuedAt(certificate).UnixMilli(), certificate.NotAfter
-		c.replacement = pki.ReplacementOf(certificate)
+		c.certificate, c.replacement = certificate, pki.ReplacementOf(certificate)
 		c.principal, err = principalOf(state)
 	}
 	if err == nil {

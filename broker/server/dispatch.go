@@ -153,6 +153,8 @@ func (c *conn) handle(t wire.Type, request uint32, payload []byte) error {
 		return c.handleBlockRemove(request, payload)
 	case wire.TypeBlockList:
 		return c.handleBlockList(request, payload)
+	case wire.TypePrincipalList:
+		return c.handlePrincipalList(request, payload)
 	case wire.TypeNodeRestart:
 		return c.handleNodeRestart(request, payload)
 	case wire.TypeAuditList:

@@ -84,6 +84,7 @@ func (n *fakeNode) server() *Server {
 		OutboxBytes: 1 << 20, LargeFrames: 1, Logger: slog.New(slog.DiscardHandler),
 		Metrics: NewMetrics(prometheus.NewRegistry()), Erasures: noErasures{}, Backups: opened{},
 		Describe: func() *wire.NodeInfo { return new(wire.NodeInfo) },
+		Trusted:  func() []pki.Life { return nil },
 	}, n, n.control, []Mail{n.mail})
 }
 
@@ -203,6 +204,13 @@ func (c *fakeControl) Renewals() machine.Renewals                        { retur
 func (c *fakeControl) Fresh() bool                                       { return !c.node.stale.Load() }
 func (c *fakeControl) Changed() <-chan struct{}                          { return c.changed }
 func (c *fakeControl) Behind(uint64, map[string]bool) (_, away []string) { return nil, nil }
+
+func (c *fakeControl) KeepCertificate(_ context.Context, command *machine.CertificateSeen) (machine.Code, error) {
+	if err := c.MustLead(); err != nil {
+		return 0, err
+	}
+	return machine.CodeOK, c.Propose(nil, node.NewCommand(command.Append, node.Nobody{}))
+}
 
 func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
 

@@ -32,7 +32,7 @@ func (c *conn) handleBlockAdd(request uint32, payload []byte) error {
 	}
 	command := machine.Block{Principal: c.principal, Subject: m.Subject, BeforeMillis: c.issuedMillis}
 	if m.Subject != c.principal {
-		command.BeforeMillis = (control.NowMillis()/1000 + 1) * 1000
+		command.BeforeMillis = c.server.blockBefore(m.Subject)
 	}
 	return c.proposeControl(request, ">", command.Append, func(*machine.Outcome) {
 		late, known := c.propagation().wait(removeWait, true)
@@ -41,8 +41,26 @@ func (c *conn) handleBlockAdd(request uint32, payload []byte) error {
 			return
 		}
 		time.Sleep(min(time.Duration(command.BeforeMillis-control.NowMillis())*time.Millisecond, 2*time.Second))
-		c.answer(request, &wire.BlockAddReply{BeforeMillis: command.BeforeMillis, Late: late})
+		block, _ := control.Grants().BlockOf(machine.Caller{Principal: m.Subject}) // an earlier one may reach further
+		c.answer(request, &wire.BlockAddReply{BeforeMillis: max(command.BeforeMillis, block.BeforeMillis), Late: late})
 	})
+}
+
+// signerAheadMillis is how far the clock of the machine that signs can be ahead while its new certificates are
+// accepted: they are dated back by a day at most.
+const signerAheadMillis = 24 * 60 * 60 * 1000
+
+// blockBefore returns the time before which a block that is made now refuses certificates. That is the next second, or
+// later if the principal is known to have a certificate from a machine whose clock is ahead.
+func (s *Server) blockBefore(principal string) int64 {
+	now := s.control.NowMillis()
+	latest := now
+	for _, c := range s.certificates.keptAndConnected() {
+		if c.principal == principal && c.issuedMillis <= now+signerAheadMillis {
+			latest = max(latest, c.issuedMillis)
+		}
+	}
+	return (latest/1000 + 1) * 1000
 }
 
 // mayBlock returns an error unless this node leads the control group, and the client may block and unblock principals.

@@ -116,7 +116,9 @@ func (c *conn) handleNodeShow(request uint32, payload []byte) error {
 	if err := c.mayAll(wire.ActionStat, ">"); err != nil {
 		return c.failControl(request, err)
 	}
-	c.answer(request, c.server.o.Describe())
+	info := c.server.o.Describe()
+	c.server.certificates.describe(info)
+	c.answer(request, info)
 	return nil
 }
 

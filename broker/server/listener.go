@@ -105,6 +105,7 @@ func (l *listener) handle(c *conn) {
 		c.run(err)
 		return
 	}
+	l.server.certificates.note(c.certificate)
 	account, disconnect, err := l.server.shares.connect(c.principal)
 	if err == nil {
 		defer disconnect()

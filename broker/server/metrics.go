@@ -54,7 +54,7 @@ func (m *Metrics) failures(code wire.Code) prometheus.Counter {
 
 // observe registers the metrics that are read from a running server.
 func (m *Metrics) observe(s *Server) {
-	m.to.MustRegister(&s.census)
+	m.to.MustRegister(&s.census, &s.certificates)
 	for _, g := range []struct {
 		name, help string
 		value      func() float64

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"bytes"
+	"cmp"
 	"strings"
 	"time"
 
@@ -50,6 +52,15 @@ func (c *conn) renewal(t wire.Type, payload []byte) (wire.Message, error) {
 			return nil, decodeError(err)
 		}
 		return &wire.Done{}, c.certificatePut(&m)
+	case wire.TypePrincipalList:
+		var m wire.PrincipalList
+		if err := m.Decode(payload); err != nil {
+			return nil, decodeError(err)
+		}
+		if err := cmp.Or(c.mayBring(), c.closedOut()); err != nil {
+			return nil, err
+		}
+		return c.server.listPrincipals(&m)
 	}
 	return nil, refusal(wire.CodeUnsupported, "this connection is for renewed certificates only")
 }
@@ -67,23 +78,14 @@ func (c *conn) certificateGet() (wire.Message, error) {
 	if err := c.blocked(); err != nil {
 		return nil, err
 	}
-	shown := c.tls.ConnectionState().PeerCertificates[0]
-	reply := &wire.CertificateGetReply{}
-	kept, ok := c.server.control.Renewals()[storage.Hash16(string(shown.RawSubjectPublicKeyInfo))]
-	if ok && kept.UntilMillis > shown.NotAfter.UnixMilli() {
-		reply.Certificate = kept.DER
-	}
-	return reply, nil
+	shown := c.certificate
+	renewal := c.server.control.Renewals().Waiting(shown.RawSubjectPublicKeyInfo, shown.NotAfter.UnixMilli())
+	return &wire.CertificateGetReply{Certificate: renewal}, nil
 }
 
-// certificatePut keeps a renewed certificate for its holder. Only an operator may bring one, though it would be worth
-// nothing to anybody unless an authority of the cluster had signed it.
-func (c *conn) certificatePut(m *wire.CertificatePut) error {
-	control := c.server.control
-	if err := control.MustLead(); err != nil {
-		return err
-	}
-	if !control.Fresh() {
+// mayBring returns an error unless the client is an operator whose certificate is good.
+func (c *conn) mayBring() error {
+	if !c.server.control.Fresh() {
 		return errStale
 	}
 	if err := c.blocked(); err != nil {
@@ -93,6 +95,19 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 		c.server.node.NowMillis() > c.expires.UnixMilli() {
 		return notOperator("only an operator may bring certificates, with a good one")
 	}
+	return nil
+}
+
+// certificatePut keeps a renewed certificate for its holder. Only an operator may bring one, though it would be worth
+// nothing to anybody unless an authority of the cluster had signed it.
+func (c *conn) certificatePut(m *wire.CertificatePut) error {
+	control := c.server.control
+	if err := cmp.Or(control.MustLead(), c.mayBring()); err != nil {
+		return err
+	}
+	if m.Retires() {
+		return c.retire(m.Certificate)
+	}
 	if err := needsLevel(control, machine.LevelRenewals); err != nil {
 		return err
 	}
@@ -101,7 +116,7 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 		return refusal(wire.CodeBadRequest, "the certificate is not from an authority of this cluster: %s", err)
 	}
 	if renewed.Name.Role != pki.Node {
-		holder := machine.Caller{Principal: principalNamed(renewed.Name), IssuedMillis: m.ReplacedMillis}
+		holder := machine.Caller{Principal: renewed.Name.Principal(), IssuedMillis: m.ReplacedMillis}
 		if _, blocked := control.Grants().BlockOf(holder); blocked {
 			return refusal(wire.CodePreconditionFailed, "%s is blocked", holder.Principal)
 		}
@@ -110,10 +125,32 @@ func (c *conn) certificatePut(m *wire.CertificatePut) error {
 		Principal: c.principal, Key: storage.Hash16(string(renewed.PublicKey())),
 		UntilMillis: renewed.Until.UnixMilli(), Certificate: m.Certificate,
 	}
-	act := c.act(audit.Renew, principalNamed(renewed.Name), "until=%s", moment(command.UntilMillis))
+	act := c.act(audit.Renew, renewed.Name.Principal(), "until=%s", moment(command.UntilMillis))
+	return c.awaitAudited(act, command.Append)
+}
+
+// retire notes that the certificate that the cluster keeps for a key is not to be renewed.
+func (c *conn) retire(der []byte) error {
+	if err := needsLevel(c.server.control, machine.LevelClientCerts); err != nil {
+		return err
+	}
+	retired, err := pki.ParseCertificateDER(der)
+	if err != nil {
+		return refusal(wire.CodeBadRequest, "this is not the certificate of a service or an operator")
+	}
+	command := machine.Retire{Key: storage.Hash16(string(retired.PublicKey()))}
+	if !bytes.Equal(c.server.control.Renewals()[command.Key].DER, der) {
+		return refusal(wire.CodeNotFound, "the cluster does not keep this certificate")
+	}
+	act := c.act(audit.Retire, retired.Name.Principal(), "until=%s", moment(retired.Until.UnixMilli()))
+	return c.awaitAudited(act, command.Append)
+}
+
+// awaitAudited writes an act to the audit log, and then waits for a command of the control group.
+func (c *conn) awaitAudited(act *machine.Audit, command func([]byte) []byte) error {
 	return c.audited(act, func() error {
 		done := make(awaited, 1)
-		if err := control.ProposeNow(node.NewCommand(command.Append, done)); err != nil {
+		if err := c.server.control.ProposeNow(node.NewCommand(command, done)); err != nil {
 			return err
 		}
 		return <-done

@@ -21,18 +21,7 @@ var _ = [1]struct{}{}[wire.AllActions-wire.Actions(machine.AllActions)]
 // principalOf returns the principal that the certificate of a connection names.
 func principalOf(s tls.ConnectionState) (string, error) {
 	name, err := pki.PeerName(s)
-	return principalNamed(name), err
-}
-
-// principalNamed returns the principal with a name.
-func principalNamed(name pki.Name) string {
-	switch name.Role {
-	case pki.Human:
-		return machine.OperatorPrefix + name.ID
-	case pki.Monitor, pki.Node:
-		return string(name.Role) + "/" + name.ID
-	}
-	return name.ID
+	return name.Principal(), err
 }
 
 // monitorPrefix begins the principals that only read metrics. They never reach this server, but can be blocked.

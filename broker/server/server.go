@@ -15,6 +15,7 @@
 //     grants, and what a block ends
 //   - audit.go: what goes into the audit log before it is done, and counts of refusals
 //   - renewal.go: connections on which renewed certificates are brought and fetched
+//   - client_certificates.go: the certificates that clients connect with, and which of them expires first
 //   - waitlist.go, receiver.go, takeover.go, key_epochs.go: waiting pulls and subscriptions, and which of them gets a
 //     message
 //   - patterns.go, pattern_*.go: subscriptions by pattern, which lease from many mailboxes at once
@@ -86,6 +87,7 @@ type Control interface {
 	Group
 	Grants() *machine.Grants
 	Renewals() machine.Renewals
+	KeepCertificate(context.Context, *machine.CertificateSeen) (machine.Code, error)
 	Audit() *machine.AuditState
 	Audits(context.Context) (bool, error)
 	Record(context.Context, *machine.Audit) (machine.Code, error)
@@ -130,6 +132,8 @@ type Options struct {
 	Describe func() *wire.NodeInfo
 	// CheckRenewal parses a certificate, and refuses it unless an authority of the cluster has signed it.
 	CheckRenewal func(der []byte) (*pki.Certificate, error)
+	// Trusted describes the authorities whose certificates clients may show, among other certificates.
+	Trusted func() []pki.Life
 
 	Backups  Backups
 	Keys     Keys
@@ -183,6 +187,8 @@ type Server struct {
 	census    census
 	sightings sightings
 
+	certificates clientCertificates
+
 	start      [16]byte // tells this start of the node from all others
 	rehearsing sync.Mutex
 
@@ -209,6 +215,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.recording = make(chan struct{}, recordsOfNode)
 	rand.Read(s.start[:])
 	s.census.server, s.census.asked = s, make(chan chan struct{})
+	s.certificates.server, s.certificates.noted = s, make(chan struct{}, 1)
 	s.metrics.observe(s)
 	for _, g := range mail {
 		s.mail = append(s.mail, newMailGroup(s, g))
@@ -225,6 +232,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
+	s.upkeep.Go(func() { s.certificates.run(ctx) })
 	for _, g := range s.mail {
 		s.unfollow = append(s.unfollow, g.Follow(g.follow), s.rig.Watch(rig.Nodes, g.catchUp))
 		s.upkeep.Go(func() { g.expire(ctx) })
@@ -284,7 +292,7 @@ func (s *Server) watchGrants(ctx context.Context) {
 const certificatesLook = time.Minute
 
 // watchCertificates ends the connections of clients whose certificates expire while they are connected. It also
-// forgets principals that have left.
+// forgets principals that have left, and notes the certificates that had no room to wait when their clients came.
 func (s *Server) watchCertificates(ctx context.Context) {
 	look := time.NewTicker(certificatesLook)
 	defer look.Stop()
@@ -295,6 +303,10 @@ func (s *Server) watchCertificates(ctx context.Context) {
 		case <-look.C:
 			s.clients.outdated(time.UnixMilli(s.node.NowMillis()))
 			s.shares.tidy(s.rig.Now())
+			clients, _ := s.clients.all()
+			for _, c := range clients {
+				s.certificates.note(c.certificate)
+			}
 		}
 	}
 }

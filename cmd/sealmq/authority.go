@@ -15,13 +15,16 @@ import (
 const authorityHelp = `The authorities of a cluster sign its certificates. They last for ten years. To replace them
 while the cluster runs, because they end or a key of theirs was stolen:
 
-  sealmq authority new       makes successors. Copy ca/*.crt to where the old files are: the
-                             nodes' tls/*-ca.crt, and ca/client.crt of every service
+  sealmq authority new       makes successors. Copy ca/KIND.crt over every KIND-ca.crt: on the
+                             nodes, and beside the context of every service and operator
   sealmq authority switch    when all have the new files: from now on the successors sign
   sealmq renew               renews every certificate. Wait until all are fetched
   sealmq authority finish    ends the trust in the old ones. Copy ca/*.crt again
 
-Nodes take new files within a minute, and services at their next connection.`
+Nodes take new files within a minute, and services at their next connection. Blocked and
+retired certificates are not renewed, and do not hold up the last step.
+
+Each step outdates the recovery kit and every other copy of ca/: make them again.`
 
 func newAuthority(a *app) *cobra.Command {
 	s := &succession{app: a}
@@ -85,27 +88,79 @@ func (s *succession) show(ca string) error {
 	return s.out.document(d)
 }
 
-// finish ends the trust in the old authorities, unless a node is known to need them.
-func (s *succession) finish(ca string) error {
-	if err := local.CheckRenewed(ca); err != nil {
+// finish ends the trust in the old authorities, unless a node or a client is known to need them.
+func (s *succession) finish(ca string) (err error) {
+	ctx := context.Background()
+	r := &renewCommand{app: s.app, ca: ca, register: local.OpenRegister(ca)}
+	if !s.offline {
+		if r.cluster, err = r.reachCluster(); err != nil {
+			return err
+		}
+		defer r.cluster.close()
+		if r.cluster.answers(ctx) {
+			if r.surveyed, err = r.survey(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	left, err := local.NotRenewed(r.register)
+	if err != nil {
+		return err
+	}
+	if len(left) > 0 {
+		return withHint(usage("the old authorities have signed certificates that are not renewed yet: %s",
+			strings.Join(left, ", ")), "run sealmq renew, which also learns who is blocked. To leave a certificate "+
+			"behind: sealmq renew --retire NAME")
+	}
+	if s.offline {
+		return local.RetireAuthorities(ca)
+	}
+	if err := s.checkHandedOver(r); err != nil {
 		return err
 	}
 	authority, err := pki.LoadAuthority(ca, pki.Client)
 	if err != nil {
 		return err
 	}
-	if s.offline {
-		return local.RetireAuthorities(ca)
-	}
-	cluster, err := (&renewCommand{app: s.app, ca: ca}).reachCluster()
-	if err != nil {
-		return err
-	}
-	if behind := cluster.behind(context.Background(), authority); len(behind) > 0 {
+	if behind := r.cluster.behind(ctx, authority); len(behind) > 0 {
 		return usage("nodes that do not answer, or still have a certificate of the old authority: %s. Start them, and "+
 			"wait a minute. To end the trust without looking at the nodes: --offline", strings.Join(behind, ", "))
 	}
 	return local.RetireAuthorities(ca)
+}
+
+// checkHandedOver returns an error if a service has a renewal here, but cannot fetch it. It names the operators who
+// have not connected with theirs.
+func (s *succession) checkHandedOver(r *renewCommand) error {
+	if r.surveyed == nil {
+		return nil
+	}
+	var services, operators []string
+	for _, c := range r.register.All() {
+		kept, ok := r.surveyed.kept[string(c.PublicKey())]
+		if !ok || c.Blocked || c.Retired {
+			continue
+		}
+		renewed, _ := c.Current(r.ca)
+		if arrived, _ := (&local.Certificate{Certificate: kept.Certificate}).Current(r.ca); arrived || !renewed {
+			continue
+		}
+		switch c.Name.Role {
+		case pki.Service:
+			services = append(services, c.Name.Principal())
+		case pki.Human:
+			operators = append(operators, c.Name.Principal())
+		}
+	}
+	if len(services) > 0 {
+		return withHint(usage("the cluster does not have the renewed certificates of: %s",
+			strings.Join(services, ", ")), "hand them over with: sealmq renew")
+	}
+	if len(operators) > 0 {
+		s.out.say("not seen with their new certificates yet, which have to be copied to them: %s",
+			strings.Join(operators, ", "))
+	}
+	return nil
 }
 
 // step returns a command for one step of the succession. If it has a risk, it asks to confirm that.
@@ -130,6 +185,8 @@ func (s *succession) step(use, short, risk string, do func(ca string) error) *co
 			if err != nil {
 				return err
 			}
+			s.out.say("the recovery kit and every off-site copy of ca/ are outdated now. Replace them: "+
+				"sealmq backup kit --ca %s --out FILE", ca)
 			return s.show(ca)
 		},
 	}

@@ -1,12 +1,21 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -20,6 +29,9 @@ with a new certificate: see "sealmq renew --new-keys NAME". To end a stolen cert
 of your own as an operator, renew it first, and then block your own name: that ends all
 older ones.
 
+A name that has no grant, mailbox, connection or certificate is probably mistyped, and
+needs --yes. Grants to a pattern do not count for that.
+
 "sealmq unblock NAME" gives the access back, with the old certificates.`
 
 func newBlock(a *app) *cobra.Command {
@@ -29,20 +41,137 @@ func newBlock(a *app) *cobra.Command {
   sealmq --as admin block ls`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				before, late, err := c.Block(ctx, args[0])
-				if err != nil {
-					return needsAdmin(c, err)
-				}
-				if len(late) > 0 {
-					a.out.say("%s did not answer, and will serve nobody until they know of this",
-						strings.Join(late, ", "))
-				}
-				return a.out.document(blockedDoc{Kind: "Blocked", Name: args[0], Before: stamp(before)})
+				return a.block(ctx, c, args[0])
 			})
 		},
 	}
 	c.AddCommand(newBlockList(a))
 	return c
+}
+
+func (a *app) block(ctx context.Context, c *client.Client, name string) error {
+	// A block may be urgent, so it goes on if the nodes cannot tell what they know of the name.
+	known, unchecked := c.Principals(ctx, name)
+	p, issuedHere := &client.Principal{}, a.issuedHere()
+	if unchecked == nil {
+		p = cmp.Or(known.ByName[name], p)
+	}
+	certified := len(p.Certificates) > 0 || !issuedHere[name].IsZero() || name == c.Principal()
+	unknown := !certified && p.Grants+p.Granted+p.Mailboxes == 0
+	var near []string
+	if !certified {
+		names := slices.Collect(maps.Keys(issuedHere))
+		if unchecked == nil {
+			if all, err := c.Principals(ctx, ""); err == nil {
+				names = slices.AppendSeq(names, maps.Keys(all.ByName))
+			}
+		}
+		near = nearPrincipals(name, names)
+	}
+	nothing := fmt.Sprintf("%s has no grant, mailbox, connection or certificate here%s", name, didYouMean(near))
+	if unknown && unchecked == nil && known.Complete && !a.yes {
+		return &failure{
+			exit: exitUsage, code: "usage", message: nothing,
+			hint: "nobody was blocked. To block this name all the same, add --yes",
+		}
+	}
+	before, late, err := c.Block(ctx, name)
+	if err != nil {
+		return needsAdmin(c, err)
+	}
+	d, newest := blockedDoc{Kind: "Blocked", Name: name, Before: stamp(before)}, issuedHere[name]
+	switch {
+	case unchecked != nil:
+		a.out.say("the nodes did not tell whether %s exists, and how many connections it had: they may be of an "+
+			"earlier version%s", name, didYouMean(near))
+	case unknown && !known.Complete:
+		a.out.say("%s\nbefore \"sealmq upgrade finish\", nodes know only the certificates of open connections", nothing)
+	case unknown:
+		a.out.say("%s", nothing)
+	case !certified:
+		a.out.say("no certificate of %s is known here%s", name, didYouMean(near))
+	}
+	if unchecked == nil {
+		d.Connections = new(0)
+		if len(known.Unanswered) > 0 {
+			a.out.say("the connections to %s are not counted", strings.Join(known.Unanswered, ", "))
+		}
+	}
+	for _, certificate := range p.Certificates {
+		if certificate.Issued.Before(before) {
+			*d.Connections += certificate.Connections
+		} else if certificate.Issued.After(newest) {
+			newest = certificate.Issued
+		}
+	}
+	a.sayWhatStays(p, name, before, late)
+	if err := a.out.document(d); err != nil {
+		return err
+	}
+	if name == c.Principal() {
+		a.out.say("the certificate that you are using, and newer ones, are not blocked. If it was stolen, first run: "+
+			"sealmq renew --new-keys %s", name)
+	} else if !newest.Before(before) {
+		return &failure{
+			exit: exitPartial, code: "partial",
+			message: fmt.Sprintf("a certificate of %s is dated %s, and is not blocked", name, stamp(newest)),
+			hint: "the clock of the machine that signed it was ahead of the cluster's. Remove its grants, and block " +
+				"it again once it has connected, or after that time",
+		}
+	}
+	return nil
+}
+
+// sayWhatStays says what a block has not ended, or has ended beyond what was asked for.
+func (a *app) sayWhatStays(p *client.Principal, name string, before time.Time, late []string) {
+	if nodes := strings.Join(late, ", "); len(late) > 0 {
+		a.out.say("%s did not answer, and will serve nobody until they know of this", nodes)
+		if strings.Contains(name, "/") {
+			a.out.say("until then, %s can still read the status and the metrics of %s", name, nodes)
+		}
+	}
+	if p.Granted > 0 {
+		a.out.say("%s has made %d grant(s), which stay. See them with: sealmq audit ls --by %[1]s", name, p.Granted)
+	}
+	if time.Until(before) > time.Minute {
+		a.out.say("the block reaches into the future, because a clock is or was ahead: a new certificate works only "+
+			"if it is dated %s or later", stamp(before))
+	}
+}
+
+// issuedHere returns when the newest certificate on this machine was issued, for each service, operator and monitor.
+func (a *app) issuedHere() map[string]time.Time {
+	newest := map[string]time.Time{}
+	c, err := a.loadContext()
+	if err != nil {
+		return newest
+	}
+	all, _ := local.Certificates(local.CABeside(c.CAFile())) // a file that cannot be read proves no name
+	for _, certificate := range all {
+		name := certificate.Name
+		if hex.EncodeToString(name.Cluster[:]) == c.Cluster && certificate.Issued.After(newest[name.Principal()]) {
+			newest[name.Principal()] = certificate.Issued
+		}
+	}
+	return newest
+}
+
+// nearPrincipals returns the principals that may have been meant: the same name in another role, or else similar ones.
+func nearPrincipals(typed string, names []string) (near []string) {
+	names = slices.DeleteFunc(names, func(name string) bool { return name == typed || strings.HasPrefix(name, "node/") })
+	slices.Sort(names)
+	names = slices.Compact(names)
+	byID := map[string][]string{}
+	for _, name := range names {
+		byID[path.Base(name)] = append(byID[path.Base(name)], name)
+	}
+	if same := byID[path.Base(typed)]; same != nil {
+		return same
+	}
+	for _, id := range nearest(path.Base(typed), slices.Sorted(maps.Keys(byID))) {
+		near = append(near, byID[id]...)
+	}
+	return near
 }
 
 func newBlockList(a *app) *cobra.Command {
@@ -73,7 +202,8 @@ a new certificate instead: the thief would get in again, too.`,
 			return a.with(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				late, err := c.Unblock(ctx, args[0])
 				if err != nil {
-					err = hintOn(client.CodeNotFound, err, "sealmq block ls lists who is blocked")
+					err = hintOn(client.CodeNotFound, err, "sealmq block ls lists who is blocked%s",
+						didYouMean(nearBlocked(ctx, c, args[0], err)))
 					return needsAdmin(c, err)
 				}
 				if len(late) > 0 {
@@ -83,6 +213,21 @@ a new certificate instead: the thief would get in again, too.`,
 			})
 		},
 	}
+}
+
+// nearBlocked returns the blocked principals that may have been meant, if err says that a name is not blocked.
+func nearBlocked(ctx context.Context, c *client.Client, typed string, err error) []string {
+	if refusal, ok := errors.AsType[*client.Error](err); !ok || refusal.Code != client.CodeNotFound {
+		return nil
+	}
+	var names []string
+	for b, err := range c.Blocks(ctx) {
+		if err != nil {
+			return nil
+		}
+		names = append(names, b.Principal)
+	}
+	return nearPrincipals(typed, names)
 }
 
 // needsAdmin adds to a refusal who may do what was asked.

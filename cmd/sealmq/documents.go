@@ -341,10 +341,15 @@ type blockedDoc struct {
 	Kind   string `json:"kind"`
 	Name   string `json:"name"`
 	Before stamp  `json:"before"` // certificates that were issued before are refused
+	// Connections is how many the nodes that answered had with these certificates. It is nil if no node can tell.
+	Connections *int `json:"connections,omitempty"`
 }
 
 func (d blockedDoc) render(p *page) {
 	p.line("blocked %s: its certificates issued before %s are refused", d.Name, d.Before)
+	if d.Connections != nil {
+		p.line("connections ended: %d", *d.Connections)
+	}
 }
 
 type blockListDoc struct {
@@ -399,20 +404,32 @@ type certificateItem struct {
 	Blocked bool     `json:"blocked,omitempty"`
 	// Temporary is set if it was left alone because it was made for less than a year.
 	Temporary bool `json:"temporary,omitempty"`
+	Retired   bool `json:"retired,omitempty"`
+	// Unconfirmed is set if only the cluster had it, and it is not renewed before an operator has named it.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Missing is set if the name has grants or mailboxes, but no certificate that is known.
+	Missing bool `json:"missing,omitempty"`
 }
 
 func (d certificateListDoc) render(p *page) {
 	rows := make([][]string, len(d.Items))
 	for i, c := range d.Items {
-		state := "kept"
-		if c.Renewed {
+		state, until := "kept", time.Time(c.Until).UTC().Format(time.DateOnly)
+		switch {
+		case c.Renewed:
 			state = "renewed"
-		} else if c.Blocked {
+		case c.Blocked:
 			state = "blocked"
-		} else if c.Temporary {
+		case c.Temporary:
 			state = "temporary"
+		case c.Retired:
+			state = "retired"
+		case c.Unconfirmed:
+			state = "unconfirmed"
+		case c.Missing:
+			state, until = "missing", "-"
 		}
-		rows[i] = []string{c.Name, time.Time(c.Until).UTC().Format(time.DateOnly), state, strings.Join(c.Files, " ")}
+		rows[i] = []string{c.Name, until, state, strings.Join(c.Files, " ")}
 	}
 	p.table([]string{"NAME", "GOOD UNTIL", "", "FILES"}, rows)
 }

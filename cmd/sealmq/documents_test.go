@@ -89,7 +89,7 @@ func TestDocuments(t *testing.T) {
 				{Node: "n1", Signed: time.Time(at), Erased: true}, {Node: "n2", Doing: "working"}, {Node: "n3"},
 			},
 		}),
-		blockedDoc{"Blocked", "billing", at},
+		blockedDoc{"Blocked", "billing", at, new(2)},
 		blockListDoc{"BlockList", []blockItem{{"billing", at, "operator/admin", at}}},
 		auditListDoc{"AuditList", []auditEventDoc{
 			{"", 7, at.String(), "hr", "dead_discard", "", "", "0123456789", 2, "id=0a", "06", "07"},
@@ -99,9 +99,12 @@ func TestDocuments(t *testing.T) {
 		restartDoc{"Restart", []restartItem{{"n1", "restarted", "v1", "v2"}}},
 		authorityListDoc{"AuthorityList", []authorityItem{{"client", "signs", at}, {"client", "old", at}}},
 		certificateListDoc{"CertificateList", []certificateItem{
-			{"billing", []string{"id/billing/client.crt"}, at, true, false, false},
-			{"node/n1", []string{"nodes/n1/tls/peer.crt"}, at, false, false, false},
-			{"shop", nil, at, false, true, false},
+			{Name: "billing", Files: []string{"id/billing/client.crt"}, Until: at, Renewed: true},
+			{Name: "node/n1", Files: []string{"nodes/n1/tls/peer.crt"}, Until: at},
+			{Name: "shop", Until: at, Blocked: true},
+			{Name: "legacy", Until: at, Retired: true},
+			{Name: "mallory", Until: at, Unconfirmed: true},
+			{Name: "ghost", Missing: true},
 		}},
 		statusDoc{"Status", "0a0b", "ok", 1,
 			[]statusNode{

@@ -90,7 +90,7 @@ func (a *app) warnNoService(name string) {
 	c, err := local.ReadCertificate(filepath.Join(ctx.IdentityDir(name), "client.crt"))
 	if err == nil && c.Name.Role != pki.Service {
 		a.out.say("this grant is for a service called %s, and does nothing for %s. Make a service with: "+
-			"sealmq id new NAME", name, holder(c.Name))
+			"sealmq id new NAME", name, c.Name.Principal())
 	}
 }
 

@@ -133,7 +133,7 @@ func (i *idCommand) create() *cobra.Command {
 				filepath.Join(dir, "client.crt"))
 		}
 		if replace {
-			if err := before.Forget(); err != nil {
+			if err := before.Retire(ca); err != nil {
 				return err
 			}
 			if d.Reclaimed, err = i.reclaim(cmd.Context(), name); err != nil {

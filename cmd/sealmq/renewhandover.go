@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// handOver gives renewed certificates to the cluster, where their holders fetch them. Only the node that leads the
-// control group takes them.
+// handOver gives renewed certificates to the cluster, where their holders fetch them, and asks which certificates it
+// keeps. Only the node that leads the control group takes them.
 type handOver struct {
 	signer *pki.Credentials
 	nodes  map[string]string // addresses by node
@@ -35,10 +36,49 @@ var errAway = errors.New("the cluster does not answer")
 // errBlocked means that the holder of a certificate was blocked since it was issued.
 var errBlocked = errors.New("blocked")
 
-// put gives the cluster a certificate that replaces one that was issued at a time. It tries all nodes again and again
-// until ctx ends.
+// errNotServed means that the node is of a version, or at a feature level, that does not know a request.
+var errNotServed = errors.New("the cluster does not serve this request")
+
+// put gives the cluster a certificate that replaces one that was issued at a time.
 func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.Time) error {
-	m := &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}
+	return h.call(ctx, &wire.CertificatePut{Certificate: c.DER(), ReplacedMillis: replaced.UnixMilli()}, &wire.Done{})
+}
+
+// retire tells the cluster that a certificate that it keeps is not to be renewed.
+func (h *handOver) retire(ctx context.Context, c *pki.Certificate) error {
+	m := &wire.CertificatePut{Certificate: c.DER()}
+	m.SetRetire()
+	return h.call(ctx, m, &wire.Done{})
+}
+
+// principalsMost is more items than the list of an honest node has.
+const principalsMost = 1 << 19
+
+// principals returns all pages of the cluster's principals as one, with their certificates.
+func (h *handOver) principals(ctx context.Context) (*wire.PrincipalListReply, error) {
+	all, size := &wire.PrincipalListReply{}, 0
+	for m := (wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
+		var page wire.PrincipalListReply
+		if err := h.call(ctx, &m, &page); err != nil {
+			return nil, err
+		}
+		for _, item := range page.Items {
+			size += len(item.Certificate)
+			item.Certificate, item.Options = bytes.Clone(item.Certificate), nil
+			all.Items = append(all.Items, item)
+		}
+		if all.Complete = page.Complete; page.Next == "" {
+			return all, nil
+		}
+		if page.Next <= m.After || len(page.Items) == 0 || len(all.Items) > principalsMost || size > 128<<20 {
+			return nil, fmt.Errorf("the list of principals of node %s does not end", h.node)
+		}
+		m.After = page.Next
+	}
+}
+
+// call has a request answered. It tries all nodes again and again until ctx ends.
+func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
 	for {
 		var failed error
 		nodes := slices.Sorted(maps.Keys(h.nodes))
@@ -46,7 +86,7 @@ func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.
 			nodes[0], nodes[i] = nodes[i], nodes[0]
 		}
 		for _, node := range nodes {
-			refused, err := h.ask(ctx, node, m)
+			refused, err := h.ask(ctx, node, m, reply)
 			switch {
 			case err != nil:
 				h.close()
@@ -58,6 +98,10 @@ func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.
 			case refused.Code == wire.CodeNotLeader, refused.Code == wire.CodeLeadershipLost,
 				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
 				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
+			case refused.Code == wire.CodeUnsupported:
+				return &failure{
+					exit: exitDenied, code: refused.Code.String(), message: refused.Detail, err: errNotServed,
+				}
 			default:
 				return &failure{exit: exitDenied, code: refused.Code.String(), message: refused.Detail}
 			}
@@ -66,7 +110,7 @@ func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.
 		case <-ctx.Done():
 			return &failure{
 				exit: exitUnreachable, code: "unreachable", again: true, err: errAway,
-				message: "the cluster did not take the certificate: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
+				message: "the cluster does not answer: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				hint:    "run this again when the cluster runs. To only write files here: --offline",
 			}
 		case <-time.After(200 * time.Millisecond):
@@ -74,8 +118,8 @@ func (h *handOver) put(ctx context.Context, c *local.Certificate, replaced time.
 	}
 }
 
-// ask sends a certificate to one node. refused is the node's answer if it did not take the certificate.
-func (h *handOver) ask(ctx context.Context, node string, m wire.Message) (refused *wire.Failure, err error) {
+// ask sends a request to one node. refused is the node's answer if that is a failure.
+func (h *handOver) ask(ctx context.Context, node string, m, reply wire.Message) (refused *wire.Failure, err error) {
 	if h.conn == nil || h.node != node {
 		h.close()
 		if err := h.dial(ctx, node); err != nil {
@@ -90,8 +134,8 @@ func (h *handOver) ask(ctx context.Context, node string, m wire.Message) (refuse
 	switch {
 	case err != nil:
 		return nil, err
-	case typ == wire.TypeDone:
-		return nil, nil
+	case typ == reply.Type():
+		return nil, reply.Decode(payload)
 	case typ != wire.TypeFailure:
 		return nil, fmt.Errorf("the node answered with %v", typ)
 	}
@@ -115,11 +159,21 @@ func (h *handOver) dial(ctx context.Context, node string) error {
 	}
 	h.conn, h.node = conn.(*tls.Conn), node
 	h.frames = wire.NewFrameReader(h.conn)
+	h.frames.SetLimit(wire.FrameBytes)
 	return nil
+}
+
+// answers reports whether any node answers at present.
+func (h *handOver) answers(ctx context.Context) bool {
+	h.close()
+	return slices.ContainsFunc(slices.Sorted(maps.Keys(h.nodes)), func(node string) bool {
+		return h.dial(ctx, node) == nil
+	})
 }
 
 // behind returns the nodes that do not answer, or do so with a certificate that the present authority has not signed.
 func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes []string) {
+	h.close()
 	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
 		if h.dial(ctx, node) != nil {
 			nodes = append(nodes, node)

@@ -18,6 +18,7 @@ const (
 	Block           = "block"
 	Unblock         = "unblock"
 	Renew           = "renew"
+	Retire          = "retire"
 	MailboxSet      = "mailbox_set"
 	MailboxDelete   = "mailbox_delete"
 	MailboxErase    = "mailbox_erase"
@@ -46,7 +47,7 @@ const (
 var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
-	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm,
+	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

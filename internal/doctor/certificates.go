@@ -1,8 +1,10 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/wire"
@@ -29,6 +31,48 @@ func (d *diagnosis) dates(subject string, c wire.CertificateInfo) {
 	default:
 		d.add(certificateEndsSoon, subject, "the %s certificate ends at %s, in %s", c.Kind, until,
 			span(c.UntilMillis-now)).next(there + "sealmq renew")
+	}
+}
+
+// expiring returns the first certificate of a client to expire without a renewal, if it is time to renew it. A node
+// that lags may not know of a renewal yet, so the node that has applied the most of the control group's log counts.
+func (d *diagnosis) expiring(temporary bool) (first wire.ExpiringCertificate, due bool) {
+	nodes := d.described()
+	if len(nodes) == 0 {
+		return first, false
+	}
+	var applied map[string]uint64
+	if len(d.Status.Groups) > 0 {
+		applied = d.Status.Groups[0].Applied
+	}
+	best := slices.MaxFunc(nodes, func(a, b client.NodeStatus) int {
+		return cmp.Compare(applied[a.Node], applied[b.Node])
+	})
+	first, ok := best.Info.Expiring(temporary)
+	return first, ok && first.RenewMillis <= d.Now.UnixMilli()
+}
+
+// clientCertificates judges the certificates of services and operators that the cluster keeps.
+func (d *diagnosis) clientCertificates() {
+	for _, temporary := range []bool{false, true} {
+		c, due := d.expiring(temporary)
+		if !due {
+			continue
+		}
+		kind, ends, renew, more := clientEndsSoon, "ends", "sealmq renew", ""
+		if temporary {
+			kind, renew = temporaryEndsSoon, "sealmq renew "+c.Principal
+		} else if c.UntilMillis < d.Now.UnixMilli() {
+			kind, ends = clientEnded, "ended"
+		}
+		if c.Due > 1 {
+			more = fmt.Sprintf("; %s certificates are due in all", count(c.Due))
+		}
+		if strings.HasPrefix(c.Principal, "operator/") {
+			renew += ", then connect with the new file"
+		}
+		d.add(kind, c.Principal, "it %s at %s, and the cluster knows no renewal%s", ends, moment(c.UntilMillis), more).
+			next("where the authorities are: %s. If it is out of use: sealmq renew --retire %s", renew, c.Principal)
 	}
 }
 

@@ -78,6 +78,7 @@ func Diagnose(f *Facts) []Finding {
 		d.clocks()
 		d.resources()
 		d.nodeCertificates()
+		d.clientCertificates()
 		d.backups()
 		d.restored()
 		d.kit()

@@ -39,6 +39,11 @@ func healthy() *Facts {
 func TestDiagnose(t *testing.T) {
 	var f *Facts
 	var n *client.NodeStatus
+	expiring := func(temporary bool, renew, until time.Duration) {
+		n.Info.SetExpiring(temporary, wire.ExpiringCertificate{
+			Principal: "shop", RenewMillis: f.Now.Add(renew).UnixMilli(), UntilMillis: f.Now.Add(until).UnixMilli(),
+		})
+	}
 	for i, test := range []struct {
 		want   string
 		change func()
@@ -52,6 +57,10 @@ func TestDiagnose(t *testing.T) {
 		{"clock_wrong", func() { f.Status.ClockAhead = -time.Hour }},
 		{"time_held", func() { f.Status.TimeHeld = time.Hour }},
 		{"time_ahead", func() { f.Status.TimeAhead, f.Status.ClockAhead = time.Hour, -time.Hour }},
+		{"", func() { expiring(false, time.Hour, 2*time.Hour) }},
+		{"client_certificate_ends_soon", func() { expiring(false, -time.Hour, time.Hour) }},
+		{"client_certificate_ended", func() { expiring(false, -2*time.Hour, -time.Hour) }},
+		{"temporary_certificate_ends_soon", func() { expiring(true, -time.Hour, time.Hour) }},
 		{"disk_slow", func() { n.Info.FsyncMicros = 1e6 }},
 		{"memory_high", func() { n.Info.MemoryBytes = 2e9 }},
 		{"journal_large", func() { n.Info.Disk.Journal = 2e9 }},

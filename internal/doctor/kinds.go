@@ -39,6 +39,7 @@ var (
 	notAMember          = kind(Problem, "not_a_member", "the node is not one of the cluster")
 	certificateEnded    = kind(Problem, "certificate_ended", "a certificate has ended")
 	certificateEarly    = kind(Problem, "certificate_not_valid_yet", "a certificate is not valid yet")
+	clientEnded         = kind(Problem, "client_certificate_ended", "the certificate of a client has ended")
 	authorityEnded      = kind(Problem, "authority_ended", "an authority has ended")
 	authorityNotTrusted = kind(Problem, "authority_not_trusted", "a node does not trust another one's authority")
 	diskStalled         = kind(Problem, "disk_stalled", "a disk does not answer")
@@ -74,6 +75,7 @@ var (
 	memoryHigh          = kind(Warning, "memory_high", "a node holds more memory than its settings allow for")
 	keyRotationStuck    = kind(Warning, "key_rotation_stuck", "a rotation of keys is not finished")
 	certificateEndsSoon = kind(Warning, "certificate_ends_soon", "a certificate ends soon")
+	clientEndsSoon      = kind(Warning, "client_certificate_ends_soon", "the certificate of a client ends soon")
 	authorityEndsSoon   = kind(Warning, "authority_ends_soon", "an authority ends soon")
 	unitGivesUp         = kind(Warning, "unit_gives_up", "the unit does not always start the node again")
 	unitStartsEarly     = kind(Warning, "unit_starts_early", "the unit does not wait for the network")
@@ -92,6 +94,7 @@ var (
 	checkFailed         = kind(Warning, "check_failed", "the cluster did not answer a question")
 
 	upgradeUnfinished   = kind(Note, "upgrade_unfinished", "an upgrade is not finished")
+	temporaryEndsSoon   = kind(Note, "temporary_certificate_ends_soon", "a temporary certificate ends soon")
 	authoritySuccession = kind(Note, "authority_succession", "a change of authorities is not finished")
 	principalBlocked    = kind(Note, "principal_blocked", "somebody was blocked")
 	noBackups           = kind(Note, "no_backups", "the nodes have the only copies")

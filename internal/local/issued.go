@@ -14,30 +14,101 @@ import (
 )
 
 // issuedDir returns the directory beside the authorities that has a copy of every certificate that they have signed.
-// Renewals go by these copies: which name a key has is never taken from the cluster.
+// Renewals go by these copies: which name a key has is never taken from the cluster without the authority's signature.
 func issuedDir(ca string) string { return filepath.Join(ca, "issued") }
 
-// issuedFile returns where the copy of a certificate lies. Two keys of one name have a file each.
+// shelf is where in the issuedDir a copy lies. That says whether it is renewed.
+type shelf string
+
+const (
+	signedHere shelf = ""        // it was signed here, or an operator has confirmed it
+	found      shelf = "found"   // it came from the cluster: whoever has stolen an authority's key can sign, too
+	retired    shelf = "retired" // its key was replaced, or its holder is out of use
+	blocked    shelf = "blocked" // a second copy of one that was blocked when the cluster was last asked
+)
+
+// issuedFile returns where the copy of a certificate lies that was signed here. Two keys of one name have a file each.
 func issuedFile(ca string, c *Certificate) string {
 	key := c.Key()
 	return filepath.Join(issuedDir(ca), fmt.Sprintf("%s-%s-%x.crt", c.Name.Kind, c.Name.ID, key[:4]))
 }
 
+func (s shelf) file(ca string, c *Certificate) string {
+	return filepath.Join(issuedDir(ca), string(s), filepath.Base(issuedFile(ca, c)))
+}
+
+func (s shelf) put(ca string, c *Certificate) error {
+	if err := os.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
+		return err
+	}
+	return durable.Replace(s.file(ca, c), c.PEM())
+}
+
+func (s shelf) remove(ca string, c *Certificate) error {
+	if err := os.Remove(s.file(ca, c)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// shelve makes the copy on a shelf the only one of a certificate's key.
+func (c *Certificate) shelve(ca string, on shelf) error {
+	if err := on.put(ca, c); err != nil {
+		return err
+	}
+	c.Copy = on.file(ca, c)
+	for _, other := range []shelf{signedHere, found, retired, blocked} {
+		if other == on {
+			continue
+		}
+		if err := other.remove(ca, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepCopy keeps a copy of a certificate that is to be renewed.
+func (c *Certificate) keepCopy(ca string) error {
+	if c.Found {
+		return unlessLocked(c.shelve(ca, found))
+	}
+	return unlessLocked(c.shelve(ca, signedHere))
+}
+
+// unlessLocked drops the error of a medium on which nothing can be written.
+func unlessLocked(err error) error {
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
+		return nil
+	}
+	return err
+}
+
+// Retire notes that a certificate's key is not to be renewed, even if a cluster still has the certificate.
+func (c *Certificate) Retire(ca string) error {
+	c.Retired = true
+	return c.shelve(ca, retired)
+}
+
+// SetBlocked notes whether a certificate is blocked, for commands that cannot ask the cluster.
+func (c *Certificate) SetBlocked(ca string, is bool) error {
+	if c.Blocked = is; !is {
+		return unlessLocked(blocked.remove(ca, c))
+	}
+	if _, err := os.Stat(blocked.file(ca, c)); err == nil {
+		return nil
+	}
+	return unlessLocked(blocked.put(ca, c))
+}
+
 // KeepIssued keeps a copy of a certificate that the authorities in a directory have signed. If nothing can be written
-// there, as on a locked medium, there is no copy, and "sealmq renew" has to be given the certificate's own file.
+// there, as on a locked medium, there is no copy until "sealmq renew" finds one.
 func KeepIssued(ca string, certPEM []byte) error {
 	parsed, err := pki.ParseCertificate(certPEM)
 	if err != nil {
 		return err
 	}
-	c := Certificate{Certificate: parsed}
-	if err = os.MkdirAll(issuedDir(ca), 0o700); err == nil {
-		err = durable.Replace(issuedFile(ca, &c), certPEM)
-	}
-	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
-		return nil
-	}
-	return err
+	return (&Certificate{Certificate: parsed}).keepCopy(ca)
 }
 
 // Copies are files with copies of certificates.
@@ -45,14 +116,16 @@ type Copies []string
 
 // IssuedFor returns the copies of the certificates that the authorities in a directory have signed for a name.
 func IssuedFor(ca string, role Role, name string) (Copies, error) {
-	files, err := filepath.Glob(filepath.Join(issuedDir(ca), "*.crt"))
-	if err != nil {
-		return nil, err
-	}
 	var all Copies
-	for _, file := range files {
-		if c, err := ReadCertificate(file); err == nil && c.Name.Role == role && c.Name.ID == name {
-			all = append(all, file)
+	for _, s := range []shelf{signedHere, found} {
+		files, err := filepath.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))
+		if err != nil {
+			return nil, err
+		}
+		for _, file := range files {
+			if c, err := ReadCertificate(file); err == nil && c.Name.Role == role && c.Name.ID == name {
+				all = append(all, file)
+			}
 		}
 	}
 	return all, nil
@@ -67,10 +140,17 @@ func (c Copies) Lack(certPEM []byte) bool {
 	})
 }
 
-// Forget deletes the copies, so that these certificates are not renewed any more.
-func (c Copies) Forget() error {
+// Retire retires the certificates, so that they are not renewed any more.
+func (c Copies) Retire(ca string) error {
 	for _, file := range c {
-		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		old, err := ReadCertificate(file)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := old.Retire(ca); err != nil {
 			return err
 		}
 	}

@@ -3,9 +3,7 @@ package local
 import (
 	"cmp"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,6 +20,10 @@ type Certificate struct {
 	Files  []string // where it lies, apart from the copy beside the authorities
 	Copy   string   // that copy, if there is one
 	Behind bool     // one of the files has an older certificate for the same key
+
+	Found   bool // only the cluster had it, and no operator has confirmed it
+	Retired bool // it is not to be renewed
+	Blocked bool // it was blocked when the cluster was last asked
 }
 
 // Key returns the hash of the public key.
@@ -51,6 +53,8 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 	tree := filepath.Dir(filepath.Clean(ca))
 	newest := map[[sha256.Size]byte]Certificate{}
 	for place, isCopy := range map[string]bool{
+		filepath.Join(issuedDir(ca), string(found), "*.crt"):                true,
+		filepath.Join(issuedDir(ca), string(retired), "*.crt"):              true,
 		filepath.Join(issuedDir(ca), "*.crt"):                               true,
 		filepath.Join(tree, filepath.FromSlash("id/*/client.crt")):          false,
 		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/client.crt")):   false,
@@ -68,21 +72,26 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 				continue
 			}
 			if isCopy {
-				c.Files, c.Copy = nil, file
+				on := shelf(filepath.Base(filepath.Dir(file)))
+				c.Files, c.Copy, c.Found, c.Retired = nil, file, on == found, on == retired
 			}
 			if other, ok := newest[c.Key()]; ok {
 				files := append(other.Files, c.Files...)
 				behind, copied := other.Behind || !other.Until.Equal(c.Until), c.Copy
+				onlyFound, everRetired := other.Found && c.Found, other.Retired || c.Retired
 				if cmp.Or(other.Issued.Compare(c.Issued), other.Until.Compare(c.Until)) > 0 {
 					c = other
 				}
 				c.Files, c.Copy, c.Behind = files, cmp.Or(c.Copy, other.Copy, copied), behind
+				c.Found, c.Retired = onlyFound, everRetired
 			}
 			newest[c.Key()] = c
 		}
 	}
 	for _, c := range newest {
 		slices.Sort(c.Files)
+		_, err := os.Stat(blocked.file(ca, &c))
+		c.Blocked = err == nil
 		all = append(all, c)
 	}
 	slices.SortFunc(all, func(a, b Certificate) int {
@@ -93,13 +102,9 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 
 // ReadCertificate reads a certificate, which may have expired.
 func ReadCertificate(file string) (Certificate, error) {
-	text, err := os.ReadFile(file)
+	c, err := pki.ReadCertificate(file)
 	if err != nil {
 		return Certificate{}, err
-	}
-	c, err := pki.ParseCertificate(text)
-	if err != nil {
-		return Certificate{}, &pki.FileError{Path: file, Reason: err.Error()}
 	}
 	return Certificate{Certificate: c, Files: []string{file}}, nil
 }
@@ -134,7 +139,7 @@ func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Re
 	if err != nil {
 		return nil, err
 	}
-	r := &Renewal{Certificate: Certificate{Files: c.Files}, old: c}
+	r := &Renewal{Certificate: Certificate{Files: c.Files, Found: c.Found}, old: c}
 	if r.leaf, err = authority.Renew(c.Certificate, newKey, lifetime); err != nil {
 		return nil, fmt.Errorf("the certificate of %s %w", c.Name.ID, err)
 	}
@@ -156,15 +161,9 @@ func (r *Renewal) Write(ca string) error {
 			return err
 		}
 	}
-	if err := KeepIssued(ca, r.leaf.CertPEM); err != nil {
+	if err := r.keepCopy(ca); err != nil || r.leaf.KeyPEM == nil {
 		return err
-	}
-	if r.leaf.KeyPEM == nil {
-		return nil
 	}
 	// A key that was replaced, perhaps because it was stolen, is never renewed again.
-	if err := os.Remove(issuedFile(ca, r.old)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return unlessLocked(r.old.Retire(ca))
 }

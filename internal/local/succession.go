@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
@@ -43,32 +42,30 @@ func RetireAuthorities(ca string) error {
 
 func waits(a pki.AuthorityInfo) bool { return a.State == pki.Next }
 
-// CheckRenewed returns an error if there are certificates that a predecessor has signed, and that are not renewed yet.
-// Temporary ones that have ended do not count.
-func CheckRenewed(ca string) error {
-	all, unread := Certificates(ca)
-	if len(unread) > 0 {
-		return unread[0]
+// NotRenewed returns the principals with a certificate that a predecessor has signed, and that is not renewed yet.
+// Blocked and retired ones do not count, nor do temporary ones that have ended.
+func NotRenewed(r *Register) (left []string, err error) {
+	if len(r.Unread) > 0 {
+		return nil, r.Unread[0]
 	}
-	var left []string
-	for _, c := range all {
-		current, err := c.Current(ca)
-		if err != nil {
-			return err
+	for _, c := range r.All() {
+		if c.Blocked || c.Retired {
+			continue
 		}
-		_, temporary, err := c.Lifetime(ca)
+		current, err := c.Current(r.ca)
 		if err != nil {
-			return err
+			return nil, err
+		}
+		_, temporary, err := c.Lifetime(r.ca)
+		if err != nil {
+			return nil, err
 		}
 		if !current && (!temporary || time.Now().Before(c.Until)) {
-			left = append(left, c.Name.ID)
+			left = append(left, c.Name.Principal())
 		}
 	}
-	if len(left) > 0 {
-		return &pki.FileError{Path: ca, Reason: "the old authorities have signed certificates that are not renewed " +
-			"yet: " + strings.Join(left, ", ")}
-	}
-	return nil
+	slices.Sort(left)
+	return slices.Compact(left), nil
 }
 
 // Current reports whether the authority that signs now has signed the certificate, and not its predecessor.

@@ -36,6 +36,9 @@ func renewFrom(c *x509.Certificate, ahead time.Duration) time.Time {
 	return c.NotAfter.Add(-min(ahead, c.NotAfter.Sub(c.NotBefore)/3))
 }
 
+// Life describes the certificate.
+func (c *Certificate) Life() Life { return lifeOf(c.parsed) }
+
 // Lives describes the certificate in use, and the authorities that are trusted.
 func (c *Credentials) Lives() []Life {
 	l := c.loaded.Load()

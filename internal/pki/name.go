@@ -90,6 +90,14 @@ func (n Name) check() error {
 	return fmt.Errorf("the %s authority does not sign a %s", n.Kind, n.Role)
 }
 
+// Principal returns how grants, blocks and commands name the holder: "shop", "operator/ann" or "node/n1".
+func (n Name) Principal() string {
+	if n.Role == Service || n.Role == "" {
+		return n.ID
+	}
+	return string(n.Role) + "/" + n.ID
+}
+
 // URL returns the name as a certificate carries it.
 func (n Name) URL() *url.URL {
 	return &url.URL{Scheme: "spiffe", Host: string(n.Kind) + "." + hex.EncodeToString(n.Cluster[:]),

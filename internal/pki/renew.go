@@ -27,6 +27,19 @@ func ParseCertificate(text []byte) (*Certificate, error) {
 	return newCertificate(certs[0])
 }
 
+// ReadCertificate reads the first certificate of a file. It refuses devices and huge files.
+func ReadCertificate(path string) (*Certificate, error) {
+	certs, err := readCerts(path)
+	if err != nil {
+		return nil, err
+	}
+	c, err := newCertificate(certs[0])
+	if err != nil {
+		return nil, &FileError{path, err.Error()}
+	}
+	return c, nil
+}
+
 // ParseCertificateDER reads a certificate as it comes over a connection.
 func ParseCertificateDER(der []byte) (*Certificate, error) {
 	cert, err := x509.ParseCertificate(der)
@@ -69,16 +82,24 @@ func (a *Authority) Lifetime(c *Certificate) time.Duration {
 	return lifetime
 }
 
+// Check returns an error unless this authority or its predecessor has signed a certificate, for a name of its own.
+func (a *Authority) Check(c *Certificate) error {
+	known := slices.ContainsFunc(append(slices.Clone(a.others), a.cert), func(authority *x509.Certificate) bool {
+		return c.parsed.CheckSignatureFrom(authority) == nil
+	})
+	if !known || c.Name.Kind != a.kind || c.Name.Cluster != a.cluster {
+		return errors.New("was not signed by this cluster's " + string(a.kind) + " authority")
+	}
+	return nil
+}
+
 // Renew signs a certificate again that this authority or its predecessor has signed, also one that has expired. The new
 // one has the same name and hosts. It is for the same key, unless newKey is set; only then does the result have a
 // private key.
 func (a *Authority) Renew(c *Certificate, newKey bool, lifetime time.Duration) (Leaf, error) {
 	old, name := c.parsed, c.Name
-	known := slices.ContainsFunc(append(slices.Clone(a.others), a.cert), func(authority *x509.Certificate) bool {
-		return old.CheckSignatureFrom(authority) == nil
-	})
-	if !known || name.Kind != a.kind || name.Cluster != a.cluster {
-		return Leaf{}, errors.New("was not signed by this cluster's " + string(a.kind) + " authority")
+	if err := a.Check(c); err != nil {
+		return Leaf{}, err
 	}
 	a = a.Replacing(ReplacementOf(old))
 	hosts := append([]string(nil), old.DNSNames...)

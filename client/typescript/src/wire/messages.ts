@@ -343,6 +343,15 @@ const erasureStatement = message({
   signature: bytes(0, 256),
 })
 
+const principalItem = message({
+  principal: token(1),
+  ...each(varint(), 'grants', 'granted', 'mailboxes'),
+  ...each(i64, 'blocked_millis', 'issued_millis'),
+  kept: u8(),
+  connections: varint(),
+  certificate: bytes(0, 4096),
+})
+
 const nodeInfo = message({
   zone: token(),
   votes: bool,
@@ -444,6 +453,8 @@ export const MESSAGES = {
   certificate_put: [92, message({ certificate: bytes(0, 4096), replaced_millis: u64() })],
   certificate_get: [93, nothing],
   certificate_get_reply: [94, message({ certificate: bytes(0, 4096) })],
+  principal_list: [220, message({ only: token(), after: token(), limit, certificates: bool })],
+  principal_list_reply: [221, message({ complete: bool, items: list(principalItem), next: token() })],
   slot_map: [96, nothing],
   slot_map_reply: [97, slotMapReply],
   cluster_status: [98, nothing],

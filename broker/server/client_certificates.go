@@ -1,0 +1,236 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// certificatesWaiting bounds the certificates that a node has seen and the cluster does not keep yet.
+	certificatesWaiting = 4096
+	// seenBytesMost lets a certificate fit into the 1 KiB that one node may ask of another. Those that SealMQ signs for
+	// clients are smaller.
+	seenBytesMost = 960
+	// keepRetry is how long a node waits when the cluster cannot keep them at present, and fullRetry when it has no
+	// room.
+	keepRetry, fullRetry = time.Second, time.Hour
+)
+
+// clientCertificates has the control group keep the certificates that clients connect with, and reads those that it
+// keeps. A connection costs a look into a map: only a certificate that is new to the cluster causes a write.
+type clientCertificates struct {
+	server *Server
+	noted  chan struct{} // has room for one signal, that a certificate waits
+
+	mu      sync.Mutex
+	waiting map[[16]byte]machine.CertificateSeen
+
+	parsing sync.Mutex
+	parsed  map[[16]byte]knownCertificate // the rows of the control group, as of the last look
+}
+
+// knownCertificate is a certificate that the cluster keeps, or that a client of this node is connected with.
+type knownCertificate struct {
+	pki.Life
+	der          []byte
+	principal    string
+	node         bool
+	issuedMillis int64
+	kept         wire.Kept
+	connections  uint64
+}
+
+// temporary reports whether the certificate lasts for less than a year. Early versions recorded the time of issue to
+// within an hour.
+func (c *knownCertificate) temporary() bool {
+	return c.UntilMillis-c.issuedMillis < (pki.LeafLifetime - time.Hour).Milliseconds()
+}
+
+// note makes sure that the cluster will keep a certificate. It never waits.
+func (k *clientCertificates) note(shown *x509.Certificate) {
+	command := machine.CertificateSeen{
+		Key: storage.Hash16(string(shown.RawSubjectPublicKeyInfo)), UntilMillis: shown.NotAfter.UnixMilli(),
+		Certificate: shown.Raw,
+	}
+	if k.server.control.Renewals().Has(&command) || len(shown.Raw) > seenBytesMost {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.waiting == nil {
+		k.waiting = map[[16]byte]machine.CertificateSeen{}
+	}
+	if len(k.waiting) < certificatesWaiting && k.waiting[command.Key].UntilMillis < command.UntilMillis {
+		k.waiting[command.Key] = command
+	}
+	select {
+	case k.noted <- struct{}{}:
+	default:
+	}
+}
+
+// run gives the waiting certificates to the control group until ctx ends.
+func (k *clientCertificates) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-k.noted:
+		}
+		for retry := k.keep(ctx); retry > 0 && ctx.Err() == nil; retry = k.keep(ctx) {
+			idle(ctx, retry)
+		}
+	}
+}
+
+// keep gives the waiting certificates to the control group. If some have to wait longer, it returns for how long.
+func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
+	control := k.server.control
+	if control.Level() < machine.LevelClientCerts {
+		return keepRetry
+	}
+	k.mu.Lock()
+	waiting := slices.Collect(maps.Values(k.waiting))
+	k.mu.Unlock()
+	for _, command := range waiting {
+		if !control.Renewals().Has(&command) {
+			switch code, err := control.KeepCertificate(ctx, &command); {
+			case err == nil && code == machine.CodeFull:
+				k.server.log.Warn("the cluster has no room for more certificates of clients: backups lack the new " +
+					"ones, so keep a current copy of ca/issued")
+				return fullRetry
+			case err != nil || code != machine.CodeOK:
+				retry = keepRetry
+				if ctx.Err() != nil || control.Leader() == "" {
+					return retry
+				}
+				continue
+			}
+		}
+		k.mu.Lock()
+		if k.waiting[command.Key].UntilMillis == command.UntilMillis {
+			delete(k.waiting, command.Key)
+		}
+		k.mu.Unlock()
+	}
+	return retry
+}
+
+func parseKnown(der []byte) (knownCertificate, bool) {
+	c, err := pki.ParseCertificateDER(der)
+	if err != nil {
+		return knownCertificate{}, false
+	}
+	return knownCertificate{
+		Life: c.Life(), der: der, principal: c.Name.Principal(), node: c.Name.Role == pki.Node,
+		issuedMillis: c.Issued.UnixMilli(),
+	}, true
+}
+
+var keptAs = [...]wire.Kept{
+	storage.CertificateRenewal: wire.KeptRenewal, storage.CertificateSeen: wire.KeptSeen,
+	storage.CertificateRetired: wire.KeptRetired,
+}
+
+// kept returns the certificates that the cluster keeps, without those that have expired long ago and those of
+// authorities that this node does not trust any more.
+func (k *clientCertificates) kept() (all []knownCertificate) {
+	trusted := map[[8]byte]bool{}
+	for _, life := range k.server.o.Trusted() {
+		trusted[life.Signer] = trusted[life.Signer] || life.Authority
+	}
+	ended := k.server.node.NowMillis() - machine.ExpiredKeptMillis
+	k.parsing.Lock()
+	defer k.parsing.Unlock()
+	rows := k.server.control.Renewals()
+	parsed := make(map[[16]byte]knownCertificate, len(rows))
+	for key, row := range rows {
+		c, ok := k.parsed[key]
+		if !ok || !bytes.Equal(c.der, row.DER) {
+			if c, ok = parseKnown(row.DER); !ok {
+				continue
+			}
+		}
+		c.kept = keptAs[row.State]
+		if parsed[key] = c; c.UntilMillis > ended && (c.node || trusted[c.Signer]) {
+			all = append(all, c)
+		}
+	}
+	k.parsed = parsed
+	return all
+}
+
+// keptAndConnected is kept with the connections of this node, and with the other certificates that these have.
+func (k *clientCertificates) keptAndConnected() []knownCertificate {
+	all := k.kept()
+	clients, _ := k.server.clients.all()
+	connected := map[string]uint64{}
+	for _, c := range clients {
+		connected[string(c.certificate.Raw)]++
+	}
+	for i := range all {
+		all[i].connections = connected[string(all[i].der)]
+		delete(connected, string(all[i].der))
+	}
+	for der, n := range connected {
+		if c, ok := parseKnown([]byte(der)); ok {
+			c.connections = n
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// expiring returns the first certificate of a client to expire without a renewal, by whether it is temporary. Blocked
+// and retired ones are meant to expire.
+func (k *clientCertificates) expiring() map[bool]wire.ExpiringCertificate {
+	all := map[bool]wire.ExpiringCertificate{}
+	grants, now := k.server.control.Grants(), k.server.node.NowMillis()
+	for _, c := range k.kept() {
+		_, blocked := grants.BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
+		if blocked || c.node || c.kept == wire.KeptRetired || c.temporary() && c.UntilMillis < now {
+			continue
+		}
+		first, found := all[c.temporary()]
+		if !found || c.UntilMillis < first.UntilMillis {
+			first.Principal, first.RenewMillis, first.UntilMillis = c.principal, c.RenewMillis, c.UntilMillis
+		}
+		if c.RenewMillis <= now {
+			first.Due++
+		}
+		all[c.temporary()] = first
+	}
+	return all
+}
+
+// describe adds the first certificates to expire to what a node says of itself.
+func (k *clientCertificates) describe(info *wire.NodeInfo) {
+	for temporary, first := range k.expiring() {
+		info.SetExpiring(temporary, first)
+	}
+}
+
+var expiryMetric = prometheus.NewDesc("sealmq_client_certificate_expiry_timestamp_seconds",
+	"When the first certificate of a client ends that has no renewal, unix time.", []string{"temporary"}, nil)
+
+func (k *clientCertificates) Describe(to chan<- *prometheus.Desc) { to <- expiryMetric }
+
+func (k *clientCertificates) Collect(to chan<- prometheus.Metric) {
+	for temporary, first := range k.expiring() {
+		to <- prometheus.MustNewConstMetric(expiryMetric, prometheus.GaugeValue, float64(first.UntilMillis/1000),
+			strconv.FormatBool(temporary))
+	}
+}

@@ -1,0 +1,149 @@
+package local
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// Register has the certificates of the authorities in a directory: those in files, and those that a cluster reports.
+// A node or a backup may lie, so a report counts only as far as an authority has signed it, and never undoes what an
+// operator has decided here.
+type Register struct {
+	Unread []error // for each file that cannot be read
+
+	ca          string
+	byKey       map[[sha256.Size]byte]*Certificate
+	byPrincipal map[string][]*Certificate
+}
+
+// OpenRegister reads the [Certificates] of the authorities in a directory.
+func OpenRegister(ca string) *Register {
+	all, unread := Certificates(ca)
+	r := &Register{
+		Unread: unread, ca: ca, byKey: map[[sha256.Size]byte]*Certificate{}, byPrincipal: map[string][]*Certificate{},
+	}
+	for i := range all {
+		r.add(&all[i])
+	}
+	return r
+}
+
+func (r *Register) add(c *Certificate) {
+	r.byKey[c.Key()] = c
+	r.byPrincipal[c.Name.Principal()] = append(r.byPrincipal[c.Name.Principal()], c)
+}
+
+// All returns the certificates in the order of their names.
+func (r *Register) All() (all []*Certificate) {
+	for _, some := range r.byPrincipal {
+		all = append(all, some...)
+	}
+	slices.SortStableFunc(all, func(a, b *Certificate) int {
+		return cmp.Or(strings.Compare(a.Name.String(), b.Name.String()), a.Issued.Compare(b.Issued))
+	})
+	return all
+}
+
+// Of returns the certificates of a principal, including those that are retired.
+func (r *Register) Of(principal string) []*Certificate { return r.byPrincipal[principal] }
+
+// ForKey returns the certificate for the key of another one, or nil.
+func (r *Register) ForKey(c *pki.Certificate) *Certificate {
+	return r.byKey[sha256.Sum256(c.PublicKey())]
+}
+
+// Check returns an error unless the authority that signs, or its predecessor, has signed a certificate.
+func (r *Register) Check(c *pki.Certificate) error {
+	authority, err := pki.LoadAuthority(r.ca, c.Name.Kind)
+	if err != nil {
+		return err
+	}
+	return authority.Check(c)
+}
+
+// CopyAll makes the copies that are missing, so that the directory of the authorities alone knows whom to renew.
+func (r *Register) CopyAll() error {
+	for _, c := range r.byKey {
+		if c.Copy != "" || r.Check(c.Certificate) != nil {
+			continue
+		}
+		if err := unlessLocked(signedHere.put(r.ca, c)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Learn takes the certificate of a service or an operator that a cluster keeps, and keeps a copy if it is new here.
+// isRetired is the cluster's word that it is not to be renewed. An error says why the certificate is not taken.
+func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
+	if role := reported.Name.Role; role != Service && role != Operator {
+		return nil // the certificates of nodes that a restore has replaced must end
+	}
+	known := r.ForKey(reported)
+	if known != nil && (known.Retired || known.Name != reported.Name) {
+		return nil
+	}
+	err := r.Check(reported)
+	if err == nil && time.Until(reported.Issued) > time.Minute {
+		err = fmt.Errorf("is dated %s: check the clock of this host", reported.Issued.UTC().Format(time.RFC3339))
+	}
+	if err != nil {
+		if known != nil || isRetired {
+			return nil
+		}
+		return err
+	}
+	c := &Certificate{Certificate: reported, Found: true}
+	current, err := c.Current(r.ca)
+	switch {
+	case err != nil:
+		return err
+	case known == nil:
+		r.add(c)
+		known, err = c, c.keepCopy(r.ca)
+	case reported.Issued.After(known.Issued) && (current || known.Found):
+		known.Certificate, known.Behind = reported, len(known.Files) > 0
+		err = known.keepCopy(r.ca)
+	}
+	if err == nil && isRetired && !known.Issued.After(reported.Issued) {
+		err = unlessLocked(known.Retire(r.ca))
+	}
+	return err
+}
+
+// HasRival reports whether the principal of a certificate has another key in use. One of them may have replaced the
+// other.
+func (r *Register) HasRival(c *Certificate) bool {
+	return slices.ContainsFunc(r.Of(c.Name.Principal()), func(other *Certificate) bool {
+		if other.Key() == c.Key() || other.Retired || other.Blocked {
+			return false
+		}
+		_, temporary, _ := other.Lifetime(r.ca)
+		return !temporary || time.Now().Before(other.Until)
+	})
+}
+
+// Doubt says why a certificate is not renewed before an operator has confirmed it, or returns "".
+func (r *Register) Doubt(c *Certificate) string {
+	if !c.Found {
+		return ""
+	}
+	switch current, _ := c.Current(r.ca); {
+	case r.HasRival(c):
+		return "its name has another key, too"
+	case !current:
+		return "a former authority has signed it, whose key may have been stolen"
+	case c.Name.Role == Operator:
+		return "it is an operator's"
+	case time.Now().After(c.Until):
+		return "it has ended"
+	}
+	return ""
+}
