@@ -97,6 +97,9 @@ func only(names []string, wanted func(string) bool) []string {
 
 // unneeded returns the files that no list names of those unfinished runs that [Series.Prune] spares.
 func (s *Series) unneeded(ctx context.Context) ([]string, error) {
+	if err := s.checkStrays(); err != nil {
+		return nil, err
+	}
 	lists, dates := s.numbered(listDir), s.dates()
 	var recent ID
 	if len(lists) > 1 {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 )
@@ -30,6 +31,9 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 		}
 	}
 	if err := r.endSecrets(ctx, newest, now); err != nil { // first, because erasures wait for it
+		return p, err
+	}
+	if err := s.checkStrays(); err != nil {
 		return p, err
 	}
 	needed, recent, dates := map[string]bool{}, newest.Run, s.deletionDates(now)
@@ -66,6 +70,25 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 		return p, err
 	}
 	return p, r.confirm(ctx)
+}
+
+// checkStrays fails if a file that was set aside as a stray may be the list of a backup, whose objects would then pass
+// for unneeded.
+func (s *Series) checkStrays() error {
+	unfinished, dates := map[ID]bool{}, s.dates()
+	for name := range s.sizes {
+		if run, ok := runOf(name); ok {
+			_, finished := dates[run]
+			unfinished[run] = !finished
+		}
+	}
+	for _, name := range s.strays {
+		if unfinished[runOfList(name)] {
+			cause := errors.New("several files claim to be the list of its run, and no signed one was found")
+			return &Fault{s.prefix + name, ErrDamaged, cause}
+		}
+	}
+	return nil
 }
 
 // Restorable is what a restore of a backup would find, as far as a listing of the destination tells.

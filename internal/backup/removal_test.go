@@ -338,3 +338,18 @@ func TestBackdatedBackupsEndNoOthers(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+// Stray files can keep a real list from being read. What it names is not unneeded for that.
+func TestStraysMakeNoBackupPassForLeftovers(t *testing.T) {
+	s := daily(t, 5)
+	fourth := runOfList(strings.TrimPrefix(s.with(listDir)[3], s.prefix()))
+	for i := range uint64(strayReads + 1) {
+		s.files[s.prefix()+numberedName(listDir, 10+i, fourth)] = []byte("x")
+	}
+	files := len(s.files)
+	_, err := s.find().Prune(t.Context(), 30*day, time.Now(), false)
+	_, leftErr := s.find().RemoveLeftovers(t.Context(), true, time.Now(), false)
+	if !errors.Is(err, ErrDamaged) || !errors.Is(leftErr, ErrDamaged) || len(s.files) != files {
+		t.Errorf("%d files of %d are left: %v, %v", len(s.files), files, err, leftErr)
+	}
+}
