@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
@@ -17,9 +16,7 @@ import (
 func (s *Series) Before(ctx context.Context, t time.Time) iter.Seq2[*List, error] {
 	return func(yield func(*List, error) bool) {
 		for _, name := range slices.Backward(s.numbered(listDir)) {
-			var run ID
-			_, text, _ := strings.Cut(name, "-")
-			if fromHex(run[:], text) && !t.IsZero() && !run.Time().Before(t) {
+			if !t.IsZero() && !runOfList(name).Time().Before(t) {
 				continue
 			}
 			if !yield(s.readList(ctx, name)) {
@@ -28,6 +25,10 @@ func (s *Series) Before(ctx context.Context, t time.Time) iter.Seq2[*List, error
 		}
 	}
 }
+
+// SecretsGone reports whether the secrets of a backup have expired and were deleted. Those of older backups go first,
+// so no mailbox can be read that was removed before it.
+func (s *Series) SecretsGone(l *List) bool { return !s.HasSecrets(l) && s.secretsEnded(l) }
 
 // Only returns the list of a part of the backup: the objects that keep accepts, the summary, and the rings of these.
 // [Series.Open] then neither reads nor misses any other object.

@@ -49,7 +49,7 @@ func (s *search) find(ctx context.Context) (*node.Extract, error) {
 		} else if x != nil || err != nil {
 			return x, err
 		}
-		if s.pastUndoing(l) {
+		if s.Series.SecretsGone(l) {
 			break
 		}
 	}
@@ -61,12 +61,6 @@ func (s *search) find(ctx context.Context) (*node.Extract, error) {
 	}
 	return nil, fmt.Errorf("%w: %s is in none of the backups %d to %d, which go back to %s", ErrNoMailbox, s.Mailbox,
 		oldest.Number, newest.Number, oldest.Time().UTC().Format(time.RFC3339))
-}
-
-// pastUndoing reports whether the secrets of a backup have expired and are gone. Those of older backups are too, so no
-// mailbox can be read that was removed before it.
-func (s *search) pastUndoing(l *backup.List) bool {
-	return !s.Series.HasSecrets(l) && time.Since(l.Time()) > backup.SecretsLife
 }
 
 // in returns the mailbox in one backup, nil if that does not have it.
@@ -152,7 +146,7 @@ const earlierBackups = 12
 func (s *search) earlier(ctx context.Context, mb *storage.Mailbox) (number uint64, unsearched bool) {
 	searched := 0
 	for l, err := range s.Series.Before(ctx, time.UnixMilli(mb.CreatedMillis)) {
-		if err == nil && s.pastUndoing(l) {
+		if err == nil && s.Series.SecretsGone(l) {
 			break
 		}
 		if searched++; err != nil || searched > earlierBackups {

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const day = 24 * time.Hour
@@ -199,5 +200,22 @@ func TestInterruptionLeavesNothing(t *testing.T) {
 	}})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestCounts(t *testing.T) {
+	now := time.Unix(6000, 0)
+	var r Result
+	for _, it := range []wire.StoredItem{
+		{NotAfterMinutes: 101},
+		{NotAfterMinutes: 100},
+		{NotAfterMinutes: 101, DueMillis: now.UnixMilli() + 1},
+		{NotAfterMinutes: 101, DueMillis: now.UnixMilli()}, // its delay has ended since the backup
+		{NotAfterMinutes: 99, Dead: 1},
+	} {
+		r.count(&it, now)
+	}
+	if want := (Result{Messages: 5, Delayed: 1, Dead: 1, Expired: 2}); r != want {
+		t.Errorf("got %+v, want %+v", r, want)
 	}
 }
