@@ -90,7 +90,8 @@ func (p *pod) shell(script string) {
 // printed runs the command of INSTALL.md that has a text, with the lines that continue it.
 func (p *pod) printed(text string) {
 	p.Helper()
-	line := p.find(p.read("../../docs/INSTALL.md"), `(?m)^ *((?:tar|kubectl) .*`+regexp.QuoteMeta(text)+`(?:.*\|\n)?.*)`)
+	pattern := `(?m)^ *((?:tar|kubectl) .*` + regexp.QuoteMeta(text) + `(?:.*\|\n)?.*)`
+	line := p.find(p.read("../../docs/INSTALL.md"), pattern)
 	p.shell("p=n1; " + strings.ReplaceAll(line, "cluster/", ""))
 }
 
@@ -107,7 +108,7 @@ func TestKubernetesDayTwo(t *testing.T) {
 	p.exitsWith(0)
 	p.startNode()
 	p.says("ready n1")
-	p.exits(0, "", "--context", filepath.Join(p.dir, "context.toml"), "--timeout", "60s", "grant", "add", "a", "send", "b")
+	p.shell("sealmq --context context.toml --timeout 60s grant add a send b")
 
 	// The data is sound, and the operator wants the node to stay down.
 	p.printed("-c sealmq -- touch hold")

@@ -70,7 +70,7 @@ func (s *server) rehearse(level uint8) error {
 		return err
 	}
 	switch found, err := broker.Rehearse(c.options()); {
-	case err != nil && !errors.Is(err, broker.ErrBusy): // the caller is the node, whose addresses may be about to change
+	case err != nil && !errors.Is(err, broker.ErrBusy): // the caller is the node, which may get other addresses
 		return c.place(err)
 	case len(found.Late) > 0:
 		return c.problem(found.Late[0].Option, found.Late[0].Reason)

@@ -194,7 +194,8 @@ func TestUnitFile(t *testing.T) {
 		if !isService {
 			continue
 		}
-		if h.find(unit, `\nUser=(.*)`) != user || !strings.Contains(h.read(deployDir+"sealmq.sysusers"), "u "+user+" ") {
+		made := strings.Contains(h.read(deployDir+"sealmq.sysusers"), "u "+user+" ")
+		if !made || h.find(unit, `\nUser=(.*)`) != user {
 			t.Errorf("%s has no user of its own", name)
 		}
 		most := "--threshold=10"

@@ -146,5 +146,6 @@ func TestRPM(t *testing.T) {
 		rpm --root="$PWD" -i --nodeps --noscripts "$1"
 		rpm --root="$PWD" -q --scripts sealmq | grep systemd-sysusers
 		usr/bin/sealmq version
-		systemctl --root="$PWD" enable sealmq sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer`, built(t, ".rpm"))
+		systemctl --root="$PWD" enable sealmq-verify.timer sealmq-prune.timer sealmq-renew.timer
+		systemctl --root="$PWD" enable sealmq`, built(t, ".rpm"))
 }

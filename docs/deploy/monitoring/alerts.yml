@@ -327,6 +327,15 @@ groups:
           summary: "Scheduled backups have stopped"
           command: sealmq backup status
 
+      # The range bridges a restart, after which a node says 1 until it has tried.
+      - alert: SealMQBackupDestinationUnusable
+        expr: min_over_time(sealmq_backup_destination_usable[10m]) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} cannot use the destination of backups"
+          command: sealmq backup status
+
       # The age is that of the backup, so the time between two backups comes on top.
       - alert: SealMQBackupNotVerified
         expr: max by (job) (abs(sealmq_backup_verified_age_seconds) > 2 * 86400 + sealmq_backup_every_seconds
@@ -335,6 +344,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No recent backup was verified"
+          command: sealmq backup verify
+
+      - alert: SealMQBackupDamaged
+        expr: max by (job) (sealmq_backup_damaged_objects) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} file(s) of the backups are damaged or missing"
+          command: sealmq backup status
+
+      # The next backup can replace the files between two scrapes.
+      - alert: SealMQBackupWasDamaged
+        expr: max by (job) (sealmq_backup_damage_found_timestamp_seconds) > 0
+          unless max by (job) (sealmq_backup_damaged_objects) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups were damaged, and no later backup is verified yet"
           command: sealmq backup verify
 
       - alert: SealMQBackupLacksMessages

@@ -654,6 +654,46 @@ tests:
               summary: "No recent backup was verified"
               command: sealmq backup verify
 
+  - name: Damage is found and repaired, and a later backup is verified
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_damaged_objects{job="sealmq", node="n1"}', values: '0 2 0 0'}
+      - {series: 'sealmq_backup_damage_found_timestamp_seconds{job="sealmq", node="n1"}', values: '0 50 50 0'}
+    alert_rule_test:
+      - {alertname: SealMQBackupDamaged, eval_time: 0m}
+      - alertname: SealMQBackupDamaged
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "2 file(s) of the backups are damaged or missing"
+              command: sealmq backup status
+      - {alertname: SealMQBackupWasDamaged, eval_time: 1m}
+      - {alertname: SealMQBackupDamaged, eval_time: 2m}
+      - alertname: SealMQBackupWasDamaged
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The backups were damaged, and no later backup is verified yet"
+              command: sealmq backup verify
+      - {alertname: SealMQBackupWasDamaged, eval_time: 3m}
+
+  - name: One node cannot use the destination and restarts, and another fails once
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_backup_destination_usable{job="sealmq", node="n1"}', values: '1 0x6 stale 1 0x6'}
+      - {series: 'sealmq_backup_destination_usable{job="sealmq", node="n2"}', values: '1 0 1x14'}
+    alert_rule_test:
+      - {alertname: SealMQBackupDestinationUnusable, eval_time: 15m}
+      - alertname: SealMQBackupDestinationUnusable
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq, node: n1}
+            exp_annotations:
+              summary: "n1 cannot use the destination of backups"
+              command: sealmq backup status
+
   - name: A backup lacks messages
     interval: 1m
     input_series:
