@@ -82,7 +82,8 @@ func cycle(t *testing.T, d s3test.Dialect, kind string) {
 	}
 	endsFrom(5*day, 2)
 	fake.Pass(31 * day)
-	if p := prune(time.Now().Add(2 * day)); len(p.Kept) != 2 || p.Backups != 2 || p.Refused != 0 || len(secrets()) != 1 {
+	p := prune(time.Now().Add(2 * day))
+	if len(p.Kept) != 2 || p.Backups != 2 || p.Refused != 0 || len(secrets()) != 1 {
 		t.Errorf("%+v, and %d secrets are left", p, len(secrets()))
 	}
 	series := must(Find(ctx, store, signer))
