@@ -9,12 +9,14 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // An operator's verify or drill reports the files that it finds damaged or missing, and the row about backups keeps
 // their names. A run that was going on begins anew, so every run that ends has known them all, and has used none.
 // Entries of the ledger are written again under their names, and stay in the row until they have been read back.
+
+// damageNames is how many names the row keeps. A status reply has room for no more.
+const damageNames = 32
 
 // ledgerRecheck is how soon the ledger is read again while it has damage that writing does not remove.
 const ledgerRecheck = 30 * time.Second
@@ -64,8 +66,8 @@ func noteDamage(row *storage.Backups, found storage.BackupDamage, extended bool)
 		}
 	}
 	objects := max(known.Objects, found.Objects, uint64(len(names)))
-	if len(names) > wire.DamageNames {
-		names, unnamed = names[:wire.DamageNames], true
+	if len(names) > damageNames {
+		names, unnamed = names[:damageNames], true
 	}
 	asked := max(found.FoundMillis, row.StartedMillis+1)
 	full := row.Newest.TimeMillis != 0 && row.Newest.TimeMillis < row.FreshMillis

@@ -53,7 +53,7 @@ func TestDamageStaysUntilItIsRepairedAndVerified(t *testing.T) {
 
 func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 	var many []string
-	for i := range 32 {
+	for i := range damageNames {
 		many = append(many, fmt.Sprint("run/", i))
 	}
 	more := damageOf(5, 0, many...)
@@ -70,7 +70,7 @@ func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 		for _, found := range test.reports {
 			noteDamage(row, found, test.extended)
 		}
-		if row.FreshMillis <= 50 || row.Extended() != test.extended || len(row.Damage.Names) > 32 ||
+		if row.FreshMillis <= 50 || row.Extended() != test.extended || len(row.Damage.Names) > damageNames ||
 			!test.extended && row.Failure == "" {
 			t.Errorf("%s: %+v", name, row)
 		}
