@@ -86,6 +86,9 @@ func withOwnCredentials(address string) string {
 		return address
 	}
 	options := u.Query()
+	if !options.Has("profile") && !options.Has("credentials") {
+		return address
+	}
 	options.Del("profile")
 	options.Del("credentials")
 	u.RawQuery = options.Encode()

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -28,8 +29,9 @@ type restorer struct {
 	despiteLedger bool
 	newCA         bool
 
-	opening []*backup.Key // those of keys
-	began   time.Time
+	opening     []*backup.Key // those of keys
+	began       time.Time
+	destination string // as "backup init" would take it again
 }
 
 func newRestorer(a *app, c *cobra.Command) *restorer {
@@ -44,7 +46,10 @@ func newRestorer(a *app, c *cobra.Command) *restorer {
 }
 
 func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration, err error) {
-	r.began = time.Now()
+	r.began, r.destination = time.Now(), destination.Shown(o.from)
+	if o.kit != nil && o.from == withOwnCredentials(o.kit.Destination) {
+		r.destination = destination.Shown(o.kit.Destination)
+	}
 	if r.opening, err = r.readBackupKeys(r.keys); err != nil {
 		return from, err
 	}
@@ -90,7 +95,7 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		Lost: l.Lost(), Erased: append([]string{}, got.Erased...), Deleted: append([]string{}, got.Deleted...),
 		Mailboxes: []restoredMailbox{}, Setup: carriedOf(from.Backup.Summary.Setup),
 		rightsDoc: rightsDoc{storedGrants(got.Grants), []blockItem{}}, Removed: storedGrants(got.Removed),
-		Erasures: erasedDocs(got.Erasures),
+		Erasures: erasedDocs(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
 	}
 	for _, m := range got.Mailboxes {
 		d.Mailboxes = append(d.Mailboxes, restoredMailbox(m))
@@ -276,6 +281,9 @@ type restoredDoc struct {
 	Cluster  *initDoc    `json:"cluster,omitempty"`
 	Setup    *carriedDoc `json:"setup"`
 	Erasures []erasedDoc `json:"erasures"`
+
+	Destination string `json:"destination"`
+	Signer      string `json:"signer"`
 }
 
 type restoredMailbox struct {
@@ -295,6 +303,8 @@ func (d restoredDoc) render(p *page) {
 	}
 	add(d.Witness != "", "backup", "%d, made by %s; %s had the same rows", d.Number, d.Node, d.Witness)
 	add(d.Witness == "", "backup", "%d, made by %s, which had no other node to compare with", d.Number, d.Node)
+	add(d.Destination != "", "destination", "%s", d.Destination)
+	add(d.Signer != "", "signer", "%s", d.Signer)
 	add(true, "recovery point", "%s, %s ago", d.Time, spanText(d.AgeS))
 	add(!d.DryRun, "recovery time", "%.1f s; all digests agree", d.TookMS/1000)
 	add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", humanCount(d.Messages-d.Expired),

@@ -149,7 +149,7 @@ func TestDocuments(t *testing.T) {
 			[]string{"old"},
 			[]restoredMailbox{{"m", "hr", 6, 2, 1}}, rightsDoc{[]grantDoc{}, []blockItem{}},
 			[]grantDoc{{"", "17", "billing", []string{"send"}, "m", rateDoc{}, rateDoc{}}}, nil, carriedOf(nil),
-			[]erasedDoc{}},
+			[]erasedDoc{}, "/mnt/vault", "0c0d"},
 		backupKitDoc{"BackupKit", "prod.kit", at, "0a0b", "/mnt/vault", "0c0d", "17.4", []string{"n1=a:7420"}, 3},
 		upgradeDoc{"Upgrade", "ready", 2, 3, []upgradeNode{{"n1", "ok", "v0.2.0", 3}}},
 		upgradeDoc{"Upgrade", "waiting", 2, 3, []upgradeNode{
