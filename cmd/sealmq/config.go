@@ -236,6 +236,10 @@ func (c *config) notes() (notes []string) {
 		notes = append(notes, c.problem("journal.grace",
 			"is short: after a reboot, a node may have to copy the whole state from another node").Error())
 	}
+	if c.text("peer.advertise") != "" {
+		notes = append(notes, c.problem("peer.advertise",
+			"has no effect: other nodes connect to the address in cluster.members").Error())
+	}
 	if old := c.rootKey("old_root_key"); old != "" {
 		if _, err := atrest.OpenRoot(old); err != nil {
 			notes = append(notes, c.problem("old_root_key", "is of no use: "+err.Error()).Error())

@@ -55,7 +55,7 @@ var keys = []key{
 	{"client.ca", kindPath, "tls/client-ca.crt", "authority that signs the certificates of clients"},
 
 	{"peer.listen", kindAddress, "127.0.0.1:7421", "address to listen on for the other nodes"},
-	{"peer.advertise", kindOptional, "", "address that the other nodes connect to, if it is another one"},
+	{"peer.advertise", kindOptional, "", "has no effect: other nodes connect to the address in cluster.members"},
 	{"peer.cert", kindPath, "tls/peer.crt", "certificate to show to the other nodes"},
 	{"peer.key", kindPath, "tls/peer.key", "private key of peer.cert"},
 	{"peer.ca", kindPath, "tls/peer-ca.crt", "authority that signs the certificates of nodes"},

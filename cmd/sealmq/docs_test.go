@@ -3,9 +3,13 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/rogpeppe/go-internal/testscript"
 )
 
 // TestDocumentsRun checks that the commands of the documents are run. For every command line in a "sh" block, the
@@ -45,16 +49,55 @@ func TestDocumentsRun(t *testing.T) {
 	}
 }
 
+// shellBlocks returns the sh blocks of a Markdown text.
+func shellBlocks(text string) (blocks []string) {
+	for _, m := range regexp.MustCompile("(?ms)^ *```sh\n(.*?)^ *```").FindAllStringSubmatch(text, -1) {
+		blocks = append(blocks, m[1])
+	}
+	return blocks
+}
+
 // shellLines returns the command lines of the sh blocks of a Markdown text.
 func shellLines(text string) (lines []string) {
-	inside := false
-	for line := range strings.Lines(text) {
-		switch line = strings.TrimSpace(line); {
-		case strings.HasPrefix(line, "```"):
-			inside = !inside && line == "```sh"
-		case inside && line != "":
+	for line := range strings.Lines(strings.Join(shellBlocks(text), "")) {
+		if line = strings.TrimSpace(line); line != "" {
 			lines = append(lines, line)
 		}
 	}
 	return lines
+}
+
+// printed TEXT: runs the first sh block of docs/RECOVERY.md that has the text and has not run yet, unchanged. Without a
+// text, it checks that all blocks have run.
+func printed(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) > 1 {
+		ts.Fatalf("usage: printed [TEXT]")
+	}
+	for i, block := range shellBlocks(ts.ReadFile(filepath.Join(ts.Getenv("DOCS"), "RECOVERY.md"))) {
+		ran := "PRINTED_" + strconv.Itoa(i)
+		switch {
+		case ts.Getenv(ran) != "":
+		case len(args) == 0:
+			ts.Fatalf("this block has not run:\n%s", block)
+		case strings.Contains(block, args[0]):
+			ts.Setenv(ran, "yes")
+			ts.Check(ts.Exec("sh", "-euc", block))
+			return
+		}
+	}
+	if len(args) > 0 {
+		ts.Fatalf("no block has %q", args[0])
+	}
+}
+
+// capture VARIABLE PATTERN: copies the pattern's first group from the last command's output into a variable.
+func capture(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture VARIABLE PATTERN")
+	}
+	m := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout") + ts.ReadFile("stderr"))
+	if len(m) < 2 {
+		ts.Fatalf("no match for %#q", args[1])
+	}
+	ts.Setenv(args[0], m[1])
 }

@@ -51,7 +51,7 @@ func TestScripts(t *testing.T) {
 			return os.MkdirAll(filepath.Join(e.WorkDir, "home"), 0o700)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"lasts": lasts, "aged": aged, "ended": endedCertificate,
+			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed, "capture": capture,
 			"exits": exits, "await": await, "field": field, "noprocess": noProcess, "until": until, "signal": signalTo,
 		},
 	})
