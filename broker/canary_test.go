@@ -209,6 +209,9 @@ func TestOperatorListener(t *testing.T) {
 	if status, _ := get("metricowner", "/metrics"); status != http.StatusForbidden {
 		t.Errorf("a service gets in: %d", status)
 	}
+	eventually(t, "the cluster to keep a client's certificate", func() bool {
+		return c.node("n1").Metric("sealmq_client_certificate_expiry_timestamp_seconds", "false") > 0
+	})
 	_, metrics := get("operator/admin", "/metrics")
 	for _, line := range []string{
 		`sealmq_sends_total{node="n1"} 3`, `sealmq_deliveries_total{node="n1"} 3`, `sealmq_acks_total{node="n1"} 2`,

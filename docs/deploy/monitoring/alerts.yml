@@ -196,6 +196,14 @@ groups:
           summary: "A certificate of {{ $labels.node }} ends within 7 days"
           command: sealmq renew
 
+      - alert: SealMQClientCertificateEndsSoon
+        expr: min by (job) (sealmq_client_certificate_expiry_timestamp_seconds{temporary="false"}) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of a service or an operator ends within 30 days, and has no renewal"
+          command: sealmq doctor
+
       - alert: SealMQAuthorityEnds
         expr: min by (job) (sealmq_authority_expiry_timestamp_seconds) - time() < 180 * 86400
         for: 1h

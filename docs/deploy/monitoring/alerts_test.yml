@@ -413,6 +413,23 @@ tests:
               summary: "A certificate of n1 ends within 7 days"
               command: sealmq renew
 
+  - name: A service's certificate has 31 and 29 days left, beside a temporary one
+    interval: 1m
+    input_series:
+      - series: 'sealmq_client_certificate_expiry_timestamp_seconds{job="sealmq", temporary="false"}'
+        values: '2678400x5 2505600x60'
+      - series: 'sealmq_client_certificate_expiry_timestamp_seconds{job="sealmq", temporary="true"}'
+        values: '86400x66'
+    alert_rule_test:
+      - {alertname: SealMQClientCertificateEndsSoon, eval_time: 65m}
+      - alertname: SealMQClientCertificateEndsSoon
+        eval_time: 66m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "The certificate of a service or an operator ends within 30 days, and has no renewal"
+              command: sealmq doctor
+
   - name: An authority has 181 and 179 days left
     interval: 1m
     input_series:
