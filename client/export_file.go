@@ -200,8 +200,9 @@ func (o *TransferOptions) checkSigner(signer [32]byte, self *envelope.Identity) 
 		return nil
 	}
 	e := definite(CodeBadSeal, nil, "the export is signed by the identity %s, not by %s", got, want)
-	e.Hint = "If somebody else has made the file, ask them for the fingerprint that sealmq backup export has printed, " +
-		"or else sealmq id show, and give that with --signer. For a move, bring identity.key from the old cluster"
+	e.Hint = "If somebody else has made the file, ask them for the fingerprint that sealmq backup export has " +
+		"printed, or else sealmq id show, and give that with --signer. For a move, bring identity.key from the old " +
+		"cluster"
 	if l, _ := lineage.Verify(self.Lineage(), self.PublicKey()); l.Since(signer) != nil {
 		e.Hint = "That is a former key of this identity, and whoever has stolen it can sign exports too. If the file " +
 			"is your own, add: --signer " + got
