@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"context"
-	"crypto/x509"
 	"maps"
 	"slices"
 	"strconv"
@@ -60,12 +59,12 @@ func (c *knownCertificate) temporary() bool {
 }
 
 // note makes sure that the cluster will keep a certificate. It never waits.
-func (k *clientCertificates) note(shown *x509.Certificate) {
+func (k *clientCertificates) note(shown *pki.Certificate) {
 	command := machine.CertificateSeen{
-		Key: storage.Hash16(string(shown.RawSubjectPublicKeyInfo)), UntilMillis: shown.NotAfter.UnixMilli(),
-		Certificate: shown.Raw,
+		Key: storage.Hash16(string(shown.PublicKey())), UntilMillis: shown.Until.UnixMilli(),
+		Certificate: shown.DER(),
 	}
-	if k.server.control.Renewals().Has(&command) || len(shown.Raw) > seenBytesMost {
+	if k.server.control.Renewals().Has(&command) || len(shown.DER()) > seenBytesMost {
 		return
 	}
 	k.mu.Lock()
@@ -179,7 +178,7 @@ func (k *clientCertificates) keptAndConnected() []knownCertificate {
 	clients, _ := k.server.clients.all()
 	connected := map[string]uint64{}
 	for _, c := range clients {
-		connected[string(c.certificate.Raw)]++
+		connected[string(c.certificate.DER())]++
 	}
 	for i := range all {
 		all[i].connections = connected[string(all[i].der)]

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"crypto/x509"
 	"slices"
 	"strings"
 	"testing"
@@ -42,17 +41,13 @@ func newCertifying(t *testing.T, level uint8) *certifying {
 }
 
 // connects has a service with a new certificate come, and returns that certificate.
-func (n *certifying) connects(t *testing.T, name string, lifetime time.Duration) *x509.Certificate {
+func (n *certifying) connects(t *testing.T, name string, lifetime time.Duration) *pki.Certificate {
 	t.Helper()
 	leaf, err := n.authority.IssueService(name, lifetime)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := pki.ParseCertificate(leaf.CertPEM)
-	if err != nil {
-		t.Fatal(err)
-	}
-	shown, err := x509.ParseCertificate(c.DER())
+	shown, err := pki.ParseCertificate(leaf.CertPEM)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +75,7 @@ func TestOneWriteForEachNewCertificate(t *testing.T) {
 	writes(2, 1)
 	n.s.certificates.note(shown)
 	writes(2, 1)
-	if n.control.Renewals().Waiting(shown.RawSubjectPublicKeyInfo, 0) != nil {
+	if n.control.Renewals().Waiting(shown.PublicKey(), 0) != nil {
 		t.Error("a certificate that nobody has handed over can be fetched")
 	}
 }
@@ -109,7 +104,7 @@ func TestFirstCertificateToExpire(t *testing.T) {
 	first(false, "thief", 3)
 	n.control.apply(t, &machine.Block{Principal: "operator/eve", Subject: "thief", BeforeMillis: n.NowMillis()})
 	first(false, "former", 2)
-	n.control.apply(t, &machine.Retire{Key: storage.Hash16(string(former.RawSubjectPublicKeyInfo))})
+	n.control.apply(t, &machine.Retire{Key: storage.Hash16(string(former.PublicKey()))})
 	n.millis.Add((40 * day).Milliseconds())
 	first(false, "shop", 1) // the warning outlasts the certificate
 	n.millis.Add((30 * day).Milliseconds())
@@ -119,7 +114,7 @@ func TestFirstCertificateToExpire(t *testing.T) {
 // A certificate from a machine whose clock is ahead is accepted before the time at which it says it was issued.
 func TestBlockReachesACertificateFromTheFuture(t *testing.T) {
 	n := newCertifying(t, machine.Level)
-	issued := pki.IssuedAt(n.connects(t, "shop", 0)).UnixMilli()
+	issued := n.connects(t, "shop", 0).Issued.UnixMilli()
 	n.control.fakeGroup.rules = lagging{n.control.rules}
 	n.millis.Add(-time.Hour.Milliseconds())
 	if before := n.s.blockBefore("shop"); before <= issued {

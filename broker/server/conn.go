@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -44,7 +43,7 @@ type conn struct {
 
 	limited map[senderKey]firstRefused // used by the reading goroutine only
 
-	certificate  *x509.Certificate // of the client
+	certificate  *pki.Certificate // of the client
 	principal    string
 	issuedMillis int64 // when the client's certificate was issued
 	replacement  pki.Replacement
@@ -90,8 +89,10 @@ func (c *conn) shake() error {
 		state := c.tls.ConnectionState()
 		certificate := state.PeerCertificates[0]
 		c.issuedMillis, c.expires = pki.IssuedAt(certificate).UnixMilli(), certificate.NotAfter
-		c.certificate, c.replacement = certificate, pki.ReplacementOf(certificate)
-		c.principal, err = principalOf(state)
+		c.replacement = pki.ReplacementOf(certificate)
+		if c.certificate, err = pki.PeerCertificate(state); err == nil {
+			c.principal = c.certificate.Name.Principal()
+		}
 	}
 	if err == nil {
 		return nil

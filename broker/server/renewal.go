@@ -79,7 +79,7 @@ func (c *conn) certificateGet() (wire.Message, error) {
 		return nil, err
 	}
 	shown := c.certificate
-	renewal := c.server.control.Renewals().Waiting(shown.RawSubjectPublicKeyInfo, shown.NotAfter.UnixMilli())
+	renewal := c.server.control.Renewals().Waiting(shown.PublicKey(), shown.Until.UnixMilli())
 	return &wire.CertificateGetReply{Certificate: renewal}, nil
 }
 

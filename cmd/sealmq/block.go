@@ -158,7 +158,9 @@ func (a *app) issuedHere() map[string]time.Time {
 
 // nearPrincipals returns the principals that may have been meant: the same name in another role, or else similar ones.
 func nearPrincipals(typed string, names []string) (near []string) {
-	names = slices.DeleteFunc(names, func(name string) bool { return name == typed || strings.HasPrefix(name, "node/") })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return name == typed || strings.HasPrefix(name, "node/")
+	})
 	slices.Sort(names)
 	names = slices.Compact(names)
 	byID := map[string][]string{}

@@ -2,6 +2,7 @@ package pki
 
 import (
 	"crypto/ecdsa"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -47,6 +48,14 @@ func ParseCertificateDER(der []byte) (*Certificate, error) {
 		return nil, err
 	}
 	return newCertificate(cert)
+}
+
+// PeerCertificate returns the certificate that the other side of a connection has shown.
+func PeerCertificate(s tls.ConnectionState) (*Certificate, error) {
+	if len(s.PeerCertificates) == 0 {
+		return nil, errors.New("no certificate was shown")
+	}
+	return newCertificate(s.PeerCertificates[0])
 }
 
 func newCertificate(cert *x509.Certificate) (*Certificate, error) {
