@@ -59,7 +59,7 @@ func (r *renewCommand) survey(ctx context.Context) (*certificateSurvey, error) {
 				s.kept[string(c.PublicKey())] = keptCertificate{c, item.Kept}
 			}
 			if s.complete {
-				err = r.register.Learn(c, item.Kept == wire.KeptRetired)
+				err = r.learn(c, item.Kept == wire.KeptRetired)
 			}
 		}
 		if err != nil && item.IssuedMillis >= item.BlockedMillis {
@@ -77,6 +77,19 @@ func (r *renewCommand) survey(ctx context.Context) (*certificateSurvey, error) {
 		}
 	}
 	return s, nil
+}
+
+// learn gives the register a certificate of the cluster. A retired one is not listed any more, so learn says when that
+// is news here.
+func (r *renewCommand) learn(c *pki.Certificate, retired bool) error {
+	known := r.register.ForKey(c)
+	news := known == nil || !known.Retired
+	err := r.register.Learn(c, retired)
+	if known = r.register.ForKey(c); news && known != nil && known.Retired {
+		r.out.say("the cluster says that a certificate of %s is retired. If that is wrong: sealmq renew %s",
+			c.Name.Principal(), known.Copy)
+	}
+	return err
 }
 
 func (s *certificateSurvey) isBlocked(c *local.Certificate) bool {
