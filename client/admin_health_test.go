@@ -18,7 +18,9 @@ func TestHealthOfNodesThatAllAnswer(t *testing.T) {
 		"a little behind":     {func(s *Status) { s.Groups[0].Applied["n3"] -= 100 }, HealthOK, 1},
 		"far behind":          {func(s *Status) { s.Groups[0].Applied["n3"] = 5 }, HealthDegraded, 0},
 		"followers are apart": {func(s *Status) { s.Nodes[1].Info.Peers[2].Connected = false }, HealthDegraded, 0},
-		"certificate ends":    {func(s *Status) { s.Nodes[1].CertificateEnds = time.Now().Add(time.Hour) }, HealthOK, 1},
+		"certificate is due": {
+			func(s *Status) { s.Nodes[1].CertificateEnds = time.Now().Add(time.Hour) }, HealthOK, 1,
+		},
 		"certificate expired": {
 			func(s *Status) { s.Nodes[1].CertificateEnds = time.Now().Add(-time.Hour) }, HealthDegraded, 1,
 		},

@@ -448,7 +448,8 @@ func TestConfigThatIsNestedOrHuge(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		_, wrong, err := readConfigFile("config.toml", text)
 		runtime.ReadMemStats(&after)
-		if took := after.TotalAlloc - before.TotalAlloc; took > 300<<20 || len(wrong) > 1 || len(wrong) == 0 && err == nil {
+		took := after.TotalAlloc - before.TotalAlloc
+		if took > 300<<20 || len(wrong) > 1 || len(wrong) == 0 && err == nil {
 			t.Errorf("%s: %d MiB, %d problems, %v", name, took>>20, len(wrong), err)
 		}
 	}

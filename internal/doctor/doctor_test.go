@@ -143,9 +143,12 @@ func TestMailboxWithTwoTroublesIsNamedOnce(t *testing.T) {
 	f := healthy()
 	f.Troubled = &client.Survey{
 		Counts: map[wire.Troubles]uint64{wire.TroubleNoReceiver: 1, wire.TroubleTooOld: 1, wire.TroubleFull: 1},
-		First:  []client.Condition{{Name: "box", Troubles: wire.TroubleNoReceiver | wire.TroubleTooOld | wire.TroubleFull}},
+		First: []client.Condition{
+			{Name: "box", Troubles: wire.TroubleNoReceiver | wire.TroubleTooOld | wire.TroubleFull},
+		},
 	}
-	if all := Diagnose(f); len(all) != 1 || all[0].Subject != "no_receiver" || !strings.Contains(all[0].Evidence, "full") {
+	all := Diagnose(f)
+	if len(all) != 1 || all[0].Subject != "no_receiver" || !strings.Contains(all[0].Evidence, "full") {
 		t.Errorf("found %+v", all)
 	}
 }
