@@ -58,6 +58,9 @@ func (r *renewCommand) survey(ctx context.Context) (*certificateSurvey, error) {
 			if item.Kept != 0 {
 				s.kept[string(c.PublicKey())] = keptCertificate{c, item.Kept}
 			}
+			if known := r.register.ForKey(c); known != nil {
+				known.Blocked = s.isBlocked(known)
+			}
 			if s.complete {
 				err = r.learn(c, item.Kept == wire.KeptRetired)
 			}

@@ -109,6 +109,10 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 		r.add(c)
 		known, err = c, c.keepCopy(r.ca)
 	case reported.Issued.After(known.Issued) && (current || known.Found):
+		if more := r.givesMore(c, known); more != "" && !known.Found && !isRetired {
+			return fmt.Errorf("the one that was signed here for its key is %s. If you know the newer one, bring its "+
+				"client.crt: sealmq renew FILE. If not: sealmq renew --retire %s", more, known.Name.Principal())
+		}
 		known.Certificate, known.Behind = reported, len(known.Files) > 0
 		err = known.keepCopy(r.ca)
 	}
@@ -116,6 +120,19 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 		err = unlessLocked(known.Retire(r.ca))
 	}
 	return err
+}
+
+// givesMore says which limit of a known certificate a newer one for its key would lift, or returns "". Whoever has
+// stolen an authority's key can sign such a one, and a renewal would carry it over to the next authority.
+func (r *Register) givesMore(newer, known *Certificate) string {
+	_, was, _ := known.Lifetime(r.ca)
+	switch _, is, _ := newer.Lifetime(r.ca); {
+	case known.Blocked:
+		return "blocked"
+	case was && !is:
+		return "temporary"
+	}
+	return ""
 }
 
 // HasRival reports whether the principal of a certificate has another key in use. One of them may have replaced the
@@ -135,8 +152,9 @@ func (r *Register) Doubt(c *Certificate) string {
 	if !c.Found {
 		return ""
 	}
+	newer := func(other *Certificate) bool { return other.Issued.After(c.Issued) } // even if that is out of use
 	switch current, _ := c.Current(r.ca); {
-	case r.HasRival(c):
+	case r.HasRival(c), slices.ContainsFunc(r.Of(c.Name.Principal()), newer):
 		return "its name has another key, too"
 	case !current:
 		return "a former authority has signed it, whose key may have been stolen"

@@ -2,6 +2,7 @@ package local
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -79,4 +80,66 @@ func TestRegisterDistrustsTheCluster(t *testing.T) {
 	must(SwitchAuthorities(ca))
 	r = OpenRegister(ca)
 	doubt(later, "former authority")
+}
+
+// What the cluster reports gives no key more than this machine has given it, unless an operator confirms that.
+func TestReportsExtendNoAccess(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ca := CADir(t.TempDir())
+	own, err := newAuthorities(ca, [16]byte{1})
+	must(err)
+	// elsewhere signs without a copy here, as a thief does, or a machine that was lost.
+	elsewhere := func(leaf pki.Leaf, err error) *pki.Certificate {
+		t.Helper()
+		must(err)
+		c, err := pki.ParseCertificate(leaf.CertPEM)
+		must(err)
+		return c
+	}
+	here := func(name string, lifetime time.Duration) *pki.Certificate {
+		c := elsewhere(own[pki.Client].IssueService(name, lifetime))
+		must(KeepIssued(ca, c.PEM()))
+		return c
+	}
+	const month = 30 * 24 * time.Hour
+	for _, c := range []struct {
+		name           string
+		had, gets      time.Duration
+		blocked, taken bool
+	}{
+		{"renewed", pki.LeafLifetime, pki.LeafLifetime, false, true},
+		{"monthly", month, month, false, true},
+		{"blocked", pki.LeafLifetime, pki.LeafLifetime, true, false},
+		{"guest", month, pki.LeafLifetime, false, false},
+	} {
+		first := here(c.name, c.had)
+		reported := elsewhere(own[pki.Client].Renew(first, false, c.gets))
+		r := OpenRegister(ca)
+		known := r.ForKey(first)
+		known.Issued, known.Until = known.Issued.Add(-time.Hour), known.Until.Add(-time.Hour)
+		must(known.SetBlocked(ca, c.blocked))
+		err := r.Learn(reported, false)
+		kept := OpenRegister(ca).ForKey(first)
+		if taken := slices.Equal(kept.DER(), reported.DER()); taken != c.taken || taken != (err == nil) {
+			t.Errorf("%s: taken is %v, want %v; the error is %v", c.name, taken, c.taken, err)
+		}
+		if kept.Blocked != c.blocked {
+			t.Errorf("%s: blocked is %v, want %v", c.name, kept.Blocked, c.blocked)
+		}
+	}
+
+	// Version 0.2.0 kept no note of a key that was replaced, and a node can claim that the new key is retired.
+	replaced, successor := elsewhere(own[pki.Client].IssueService("robbed", 0)), here("robbed", 0)
+	replaced.Issued = replaced.Issued.Add(-time.Hour)
+	r := OpenRegister(ca)
+	must(r.Learn(successor, true))
+	must(r.Learn(replaced, false))
+	if r.Doubt(r.ForKey(replaced)) == "" {
+		t.Error("a key that a newer one may have replaced would be renewed")
+	}
 }
