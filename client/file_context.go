@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -169,8 +170,17 @@ func (c *Context) marshal() []byte {
 // Path returns the path that the context was loaded from or saved to.
 func (c *Context) Path() string { return c.path }
 
-// CAFile returns the path of the authority's certificates.
-func (c *Context) CAFile() string { return c.resolve(c.CA) }
+// CAFile returns the path of the authority's certificates. The context that "sealmq init" writes names ca/client.crt.
+// Where ca/ has been taken away with its keys, the copy client-ca.crt beside the context takes the place of that file.
+func (c *Context) CAFile() string {
+	named, beside := c.resolve(c.CA), c.resolve("client-ca.crt")
+	if _, err := os.Stat(named); filepath.ToSlash(c.CA) == "ca/client.crt" && errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Stat(beside); err == nil {
+			return beside
+		}
+	}
+	return named
+}
 
 // IdentityDir returns the directory of the context's identity. If as is not empty, it returns the directory with that
 // name beside it, which belongs to another identity.

@@ -11,7 +11,6 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/pki"
 )
 
 // A service is an identity of a cluster on this machine, with its rights. It may have a mailbox of the same name.
@@ -67,7 +66,7 @@ func inhabit(ctx context.Context, c *local.Cluster, name string, services []serv
 		return nil, err
 	}
 	draft := filepath.Join(c.Dir, ".context.toml")
-	if err := saveContext(draft, name, services[0].name, pki.CertFile(local.CADir(""), pki.Client), c); err != nil {
+	if err := saveContext(draft, name, services[0].name, c); err != nil {
 		return nil, err
 	}
 	if err := grantAll(ctx, draft, services); err != nil {
@@ -86,11 +85,11 @@ func inhabit(ctx context.Context, c *local.Cluster, name string, services []serv
 }
 
 // saveContext writes a context for a cluster. path must be in the cluster's directory, because the context has relative
-// paths, such as that of the file that it trusts.
-func saveContext(path, name, identity, trusted string, c *local.Cluster) error {
+// paths. Scripts count on ca/client.crt: see [client.Context.CAFile].
+func saveContext(path, name, identity string, c *local.Cluster) error {
 	ctx := &client.Context{
 		Name: name, Cluster: hex.EncodeToString(c.Nodes[0].Options.Cluster[:]),
-		CA: trusted, Identity: filepath.Join("id", identity), Nodes: map[string]string{},
+		CA: filepath.Join("ca", "client.crt"), Identity: filepath.Join("id", identity), Nodes: map[string]string{},
 	}
 	for _, m := range c.Nodes[0].Options.Members {
 		ctx.Nodes[m.Node] = m.Client

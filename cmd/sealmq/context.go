@@ -95,8 +95,7 @@ func (a *app) checkTrustFile() error {
 	}
 	hint := "it is public: copy ca/client.crt from the machine of the authorities to " + c.CAFile()
 	if filepath.Base(filepath.Dir(c.CAFile())) == "ca" {
-		hint = "to work without ca/, copy the public file ca/client.crt to client-ca.crt beside the context,\n" +
-			"and set ca = \"client-ca.crt\" in " + c.Path()
+		hint = "to work without ca/, copy the public file ca/client.crt to client-ca.crt beside " + c.Path()
 	}
 	return &failure{
 		exit: exitUsage, code: "context", hint: hint,

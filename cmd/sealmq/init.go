@@ -22,7 +22,7 @@ const initHelp = `Creates all files of a new cluster in DIR:
   nodes/NAME/      configuration, root key, certificates and data directory of a node
   id/admin/        the identity of an operator, who grants rights
   context.toml     the context for commands, as admin
-  client-ca.crt    the public certificate that the context trusts
+  client-ca.crt    the public certificate that the context trusts where ca/ is absent
   operator-ca.crt  the public certificate that Prometheus and curl trust
 
 With --nodes, all nodes run on this machine. With --member, given once for each node,
@@ -103,7 +103,7 @@ func addAdmin(c *local.Cluster) error {
 	if err := local.WriteTrustFiles(c.Dir); err != nil {
 		return err
 	}
-	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), admin.name, local.TrustFile("", pki.Client), c)
+	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), admin.name, c)
 }
 
 // fewGroups refuses a number of groups below one.

@@ -227,7 +227,7 @@ test('another node, cluster or authority is refused, and so is a blocked service
   for (const [from, to] of [
     ['"n1"', '"n2"'],
     [/[0-9a-f]{32}/, '1'.repeat(32)],
-    ['client-ca.crt', 'ca/peer.crt'],
+    ['ca/client.crt', 'ca/peer.crt'],
   ]) {
     await assert.rejects(
       connect(cluster.otherContext((text) => text.replace(from, to))),
