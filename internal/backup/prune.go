@@ -37,11 +37,17 @@ func (s *Series) Prune(ctx context.Context, keep time.Duration, now time.Time, d
 		return p, err
 	}
 	needed, recent, dates := map[string]bool{}, newest.Run, s.deletionDates(now)
+	var second uint64 // the number of the backup before the newest: numbers may have gaps
+	for _, name := range s.numbered(listDir) {
+		if number := numberOf(listDir, name); number < newest.Number {
+			second = number
+		}
+	}
 	err = s.Each(ctx, func(l *List, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case l.Number+1 >= newest.Number:
+		case l.Number >= second:
 			recent = slices.MinFunc([]ID{recent, l.Run}, ID.compare)
 		case now.Sub(dates[l.Run]) > keep:
 			if gone, err := r.remove(ctx, l.name(), s.sizes[l.name()]); err != nil {

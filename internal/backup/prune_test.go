@@ -89,6 +89,28 @@ func TestPruneDeletesNothingForABrokenBackup(t *testing.T) {
 	}
 }
 
+// The newest secrets are sealed under the ring of their run, and are of no use without it.
+func TestOldSecretsStayWhileTheNewestRingIsDamaged(t *testing.T) {
+	s := daily(t, 2)
+	newest := must(s.find().newest(t.Context()))
+	s.files[s.with(runDir + newest.Run.String() + "/ring-")[0]][9] ^= 1
+	if _, err := s.find().Prune(t.Context(), 15*day, time.Now().Add(7*day), false); !spoilt(err) {
+		t.Errorf("prune passes over the ring: %v", err)
+	}
+	if _, err := s.restore(1, Head{}, s.keys...); err != nil {
+		t.Errorf("no backup can be restored any more: %v", err)
+	}
+}
+
+func TestPruneKeepsTwoBackupsWhenANumberIsMissing(t *testing.T) {
+	s := daily(t, 5)
+	delete(s.files, s.with(listDir)[3]) // as an operator does with a damaged list
+	if p := must(s.find().Prune(t.Context(), time.Hour, time.Now(), false)); len(p.Kept) != 2 {
+		t.Errorf("%+v", p)
+	}
+	s.allWhole()
+}
+
 func TestRunEndsOldSecrets(t *testing.T) {
 	s := daily(t, 9)
 	r := must(s.begin())

@@ -66,10 +66,11 @@ func withHidden(ctx context.Context, store destination.Store, prefix string) ([]
 }
 
 // endSecrets deletes the secrets that have ended, hidden ones too. Those of the newest backup stay whatever their age,
-// and if they cannot be read, all stay: without secrets no backup is of any use.
+// and if they or their ring cannot be read, all stay: without secrets no backup is of any use.
 func (r *removal) endSecrets(ctx context.Context, newest *List, now time.Time) error {
 	s := r.series
-	if faults := s.check(ctx, newest.of(KindSecrets, 0), new(Progress)); len(faults) > 0 {
+	ring := slices.DeleteFunc(newest.of(KindRing, 0), func(o Object) bool { return o.Run != newest.Run })
+	if faults := s.check(ctx, append(ring, newest.of(KindSecrets, 0)...), new(Progress)); len(faults) > 0 {
 		return faults[0]
 	}
 	objects, err := r.list(ctx, secretsDir)
