@@ -76,9 +76,10 @@ func newBackupPrune(a *app) *cobra.Command {
 	})
 }
 
-// newestDamaged reports whether a cluster knows that its newest backup cannot be restored.
+// newestDamaged reports whether a cluster knows of damaged files, and of no backup that is free of them. They may have
+// been found in an older backup, on which the newest builds. Damage to the ledger alone names no backup.
 func newestDamaged(b *client.Backups) bool {
-	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup >= b.Newest.Number
+	return b != nil && b.Damage.Objects > 0 && b.Damage.Backup != 0 && b.Damage.Whole == 0
 }
 
 func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups, keep time.Duration) error {
