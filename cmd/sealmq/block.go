@@ -50,8 +50,14 @@ func newBlock(a *app) *cobra.Command {
 }
 
 func (a *app) block(ctx context.Context, c *client.Client, name string) error {
-	// A block may be urgent, so it goes on if the nodes cannot tell what they know of the name.
-	known, unchecked := c.Principals(ctx, name)
+	// A block may be urgent, so it goes on if the nodes cannot tell what they know of the name in half its time.
+	asking := ctx
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		asking, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
+	}
+	known, unchecked := c.Principals(asking, name)
 	p, issuedHere := &client.Principal{}, a.issuedHere()
 	if unchecked == nil {
 		p = cmp.Or(known.ByName[name], p)
@@ -62,7 +68,7 @@ func (a *app) block(ctx context.Context, c *client.Client, name string) error {
 	if !certified {
 		names := slices.Collect(maps.Keys(issuedHere))
 		if unchecked == nil {
-			if all, err := c.Principals(ctx, ""); err == nil {
+			if all, err := c.Principals(asking, ""); err == nil {
 				names = slices.AppendSeq(names, maps.Keys(all.ByName))
 			}
 		}
