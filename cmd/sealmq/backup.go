@@ -188,7 +188,7 @@ func newBackupCreate(a *app) *cobra.Command {
 				return advise(context.Canceled,
 					"the cluster goes on: see sealmq backup status, or sealmq backup cancel")
 			} else if err != nil {
-				return operatorsOnly(hintOn("unavailable", err, createAdvice(err)))
+				return operatorsOnly(hintOn("unavailable", err, "%s", createAdvice(err)))
 			}
 			if b.LedgerShipped < b.LedgerEntries {
 				a.out.say("the destination is not known to have the whole ledger yet: see sealmq backup status")
@@ -214,7 +214,7 @@ func createAdvice(err error) string {
 	if text := err.Error(); strings.Contains(text, "read-only file system") {
 		return doctor.DestinationAdvice(text)
 	}
-	return "fix that and try again: the next backup uses what this one has written.\n" +
+	return "fix that and try again: the next backup uses what is left of this one.\n" +
 		"sealmq backup status names the nodes that cannot use the destination"
 }
 

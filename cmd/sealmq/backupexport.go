@@ -120,7 +120,10 @@ func (e *backupExport) run(ctx context.Context, o *offsite) (err error) {
 		r, err = undo.Export(ctx, w, *u)
 		return err
 	}); err != nil {
-		return e.explain(err)
+		if err = e.explain(err); errors.Is(err, backup.ErrDamaged) || errors.Is(err, backup.ErrMissing) {
+			return o.report(ctx, e.app, nil, err)
+		}
+		return err
 	}
 	d := backupExportedDoc{
 		Kind: "BackupExported", File: e.to, Signer: r.Signer, Number: r.Backup.Number, Time: stamp(r.Backup.Time()),

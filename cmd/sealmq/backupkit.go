@@ -33,7 +33,7 @@ the nodes and the destination. The cluster learns only a digest and the time.
 
 A kit does not age. It is outdated by another destination, by a change of authorities and
 by a restore; "sealmq doctor" and "sealmq backup drill --kit" then say so. With --yes,
-the new kit replaces an older one in FILE.`
+the new kit replaces an older one in FILE that has the same cluster and passphrase.`
 
 type kitCommand struct {
 	*app
@@ -75,6 +75,13 @@ func (k *kitCommand) run(ctx context.Context) error {
 	passphrase, err := k.kitPassphrase(k.passphraseFile, true)
 	if err != nil {
 		return err
+	}
+	if replace {
+		old, err := readKit(k.file, func() (string, error) { return passphrase, nil })
+		if err != nil || old.Cluster != kit.Cluster {
+			return &failure{exit: exitConflict, code: "exists", hint: "choose another name: it may be the only copy",
+				message: k.file + " is not a kit of this cluster under this passphrase"}
+		}
 	}
 	if err := writeKit(k.file, kit, passphrase, replace); err != nil {
 		return err

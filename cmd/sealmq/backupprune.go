@@ -26,8 +26,9 @@ Files under an object lock stay, and are counted. If anything else stays that sh
 or if hidden versions cannot be listed, the exit code is 9.
 
 After a restore, --former-signer deletes the backups and secrets of the cluster that was
-lost, once the present signer has a verified backup. The former ledger stays, because
-restores apply it. For the signer of a rehearsal, --rehearsal deletes the ledger too.`
+lost, once the present signer has a verified backup and the former one has written nothing
+for 48 hours. No mailbox can be brought back from them afterwards. Their ledger stays,
+because restores apply it. For the signer of a rehearsal, --rehearsal deletes it too.`
 
 // pruner has the flags of "backup prune".
 type pruner struct {

@@ -130,7 +130,13 @@ func (o *offsite) with(ctx context.Context, run func(context.Context, *offsite) 
 	if err != nil {
 		return err
 	}
-	return run(ctx, o)
+	err = run(ctx, o)
+	if newer := newerSigner(o); newer != "" && !o.asked &&
+		(errors.Is(err, backup.ErrOlder) || errors.Is(err, backup.ErrNoBackup) && o.number == 0) {
+		p := explain(backupFailure(err)) // the backups of a former signer are deleted in the end
+		return &failure{exit: p.exit, code: p.code, message: p.message + "; " + newer, hint: newerSignerHint}
+	}
+	return err
 }
 
 const damageHint = "if the cluster runs, make a whole backup with: sealmq backup create --full\n" +
@@ -150,9 +156,10 @@ var backupFailures = []failure{
 	{err: backup.ErrDamaged, exit: exitIntegrity, code: "damaged", hint: damageHint},
 	{err: backup.ErrMissing, exit: exitIntegrity, code: "missing", hint: damageHint},
 	{err: backup.ErrForeign, exit: exitIntegrity, code: "foreign",
-		hint: "check --from and --signer. A cluster has another signer after each restore"},
+		hint: "check the address and the mount, and --signer if given: a cluster has another after each restore"},
 	{err: backup.ErrOlder, exit: exitIntegrity, code: "older",
-		hint: "backups were removed, or this is an old copy of the destination. To accept that, lower --expect"},
+		hint: "backups were removed, or this is an old copy of the destination. To accept that, give a lower " +
+			"head with --expect"},
 	{err: backup.ErrVersion, exit: exitIntegrity, code: "version", hint: "use the version that the cluster ran"},
 	{err: backup.ErrUnread, exit: exitUnreachable, code: "unread", again: true,
 		hint: "this says nothing about the backup: check the address and the credentials, and try again"},

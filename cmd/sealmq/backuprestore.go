@@ -67,7 +67,8 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 		}
 	}
 	for _, other := range o.series.Others(ignored) {
-		r.out.say("the ledger of another incarnation counts, too. If that was a rehearsal: --ignore-signer %s", other)
+		r.out.say("the ledger of another incarnation counts, too. Only if that was a rehearsal, and never served "+
+			"clients: --ignore-signer %s", other)
 	}
 	if from.Ledger, err = from.Backup.Ledger(ctx, o.expect); errors.Is(err, backup.ErrLedger) && r.despiteLedger {
 		r.out.line("warning: " + err.Error())
@@ -220,6 +221,11 @@ func newBackupRestore(a *app) *cobra.Command {
 				r.out.line("warning: " + newer)
 			}
 			return r.rehearse(ctx, from, "BackupRestore")
+		}
+		// A kit alone always needs --yes, so that cannot also stand for this.
+		if newer := newerSigner(o); newer != "" && !c.Flags().Changed("signer") && o.kit != nil {
+			return o.outdatedKit(newer, newerSignerHint+"\nto restore the older backup all the same, add --signer "+
+				o.series.Signer.String())
 		}
 		options := local.RestoreOptions{Options: tree.Options, From: from, CA: r.ca}
 		if o.kit != nil && !r.newCA {

@@ -51,7 +51,8 @@ type FormerRefusal string
 
 func (r FormerRefusal) Error() string { return string(r) }
 
-// formerSilence is for how long a signer that was in use beside the present one must have written nothing.
+// formerSilence is for how long an earlier signer must have written nothing. A rehearsal can fit between two of
+// its backups, and then looks like its successor.
 const formerSilence = 48 * time.Hour
 
 // Former says whose backups [Series.RemoveFormer] deletes.
@@ -130,11 +131,11 @@ func (s *Series) mayRemove(ctx context.Context, f Former, now time.Time) error {
 	case former.last.After(verified.Time()):
 		return FormerRefusal(fmt.Sprintf("%s, after the newest verified backup: stop its cluster, then %s", wrote,
 			verify))
-	case !former.last.After(present.first), now.Sub(former.last) > formerSilence, f.Rehearsal && !older:
+	case now.Sub(former.last) > formerSilence, f.Rehearsal && !older:
 		return nil
 	case older:
-		return FormerRefusal(wrote + ", when the present one was in use already, so it may be the real cluster and " +
-			"this one a rehearsal. If not, stop its cluster, and try again 48 hours after that time")
+		return FormerRefusal(wrote + ", so it may be the real cluster and this one a rehearsal. If not, try " +
+			"again 48 hours after that time")
 	}
 	return FormerRefusal(wrote + ", and began after the present one, so it may be the cluster that has replaced " +
 		"this one. If it was a rehearsal, add --rehearsal")

@@ -292,7 +292,9 @@ func TestFormerSignerCountsUntilItIsRemoved(t *testing.T) {
 	b.refuses(Former{Signer: former}, "no verified backup")
 	b.refuses(Former{Signer: former, Verified: 9}, "no longer whole")
 	b.refuses(Former{Signer: Signer{9}, Verified: 1}, ErrForeign.Error())
-	if err := b.remove(Former{Signer: former, Verified: 1}); err != nil || !b.oldest().After(formerTime) {
+	b.refuses(Former{Signer: former, Verified: 1}, "may be the real cluster") // between two of its backups
+	_, err := b.find().RemoveFormer(t.Context(), Former{Signer: former, Verified: 1}, b.now.Add(formerSilence), false)
+	if err != nil || !b.oldest().After(formerTime) {
 		t.Errorf("its secrets still count: %v", err)
 	}
 	if c := must(b.restore(0, Head{}, b.keys...)); len(c.ledger) != 1 || len(b.with(former.String())) != 1 {
