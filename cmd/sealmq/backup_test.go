@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 )
 
@@ -38,6 +40,19 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 	for _, text := range []string{"a\nb", "# mine\r\n a \r\n\r\nb\r\n", "\ufeffa\rb", "\xff\xfea\x00\n\x00b\x00"} {
 		if lines, err := keyLines(strings.NewReader(text)); err != nil || !slices.Equal(lines, []string{"a", "b"}) {
 			t.Errorf("%q: %q, %v", text, lines, err)
+		}
+	}
+}
+
+func TestDamageThatNamesNoFile(t *testing.T) {
+	for outcome, want := range map[error]bool{
+		fmt.Errorf("the rows of group 1 are %w: their digest differs", backup.ErrDamaged): true,
+		&backup.Fault{Name: "run/a/rows-b", State: backup.ErrDamaged}:                     false,
+		fmt.Errorf("%w: %w", backup.ErrLedger, backup.ErrDamaged):                         false,
+		backup.ErrUnread: false,
+	} {
+		if contradictsItself(outcome) != want {
+			t.Errorf("%v: not %v", outcome, want)
 		}
 	}
 }

@@ -43,7 +43,16 @@ func (o *offsite) report(ctx context.Context, a *app, l *backup.List, outcome er
 			number = l.Number
 		}
 	}
+	if len(faults) == 0 && l != nil && contradictsItself(outcome) {
+		return o.reportDamage(ctx, a, backup.MissingBackup(l.Number), outcome) // nothing may build on it
+	}
 	return o.reportDamage(ctx, a, o.series.Damage(ctx, number, faults), outcome)
+}
+
+// contradictsItself reports whether a drill has failed on what the files of a backup say, and can blame none of them.
+func contradictsItself(outcome error) bool {
+	_, named := errors.AsType[*backup.Fault](outcome)
+	return !named && errors.Is(outcome, backup.ErrDamaged) && !errors.Is(outcome, backup.ErrLedger)
 }
 
 // tells reports whether there is a cluster to tell. A default context does not count when the command line names the
