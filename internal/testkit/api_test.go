@@ -67,6 +67,7 @@ func exported(t *testing.T) []string {
 		args = append(args, module+"/"+name)
 	}
 	command := exec.Command("go", args...)
+	command.Env = append(os.Environ(), "CGO_ENABLED=0") // as make builds, so the cache has the packages
 	var stderr bytes.Buffer
 	command.Stderr = &stderr
 	out, err := command.Output()
