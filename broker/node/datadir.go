@@ -293,16 +293,16 @@ func MarkedRunning(dataDir string) bool {
 	if err != nil {
 		return false
 	}
-	defer dir.Close()
+	defer filelock.Release(dir)
 	return errors.Is(filelock.TryLock(dir), filelock.ErrLocked)
 }
 
 func (d *dataDir) close() {
 	if d.runs != nil {
-		d.runs.Close()
+		filelock.Release(d.runs)
 	}
 	if d.lock != nil {
-		d.lock.Close()
+		filelock.Release(d.lock)
 	}
 }
 
@@ -313,6 +313,6 @@ func InUse(dataDir string) bool {
 	if err != nil {
 		return false
 	}
-	defer lock.Close() // releases the lock too
+	defer filelock.Release(lock)
 	return errors.Is(filelock.TryLock(lock), filelock.ErrLocked)
 }

@@ -23,3 +23,6 @@ func lock(f *os.File, how uint32) error {
 	return windows.LockFileEx(windows.Handle(f.Fd()), windows.LOCKFILE_EXCLUSIVE_LOCK|how, 0, 1, 0,
 		new(windows.Overlapped))
 }
+
+// Release ends the lock on a file, and closes it.
+func Release(f *os.File) error { return f.Close() }
