@@ -272,7 +272,7 @@ func TestBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
 	if goOn() == nil || b.Verified.Number != 0 || damaged() != 2 {
 		t.Errorf("no repair has worked, and %v files count as damaged: %+v", damaged(), b)
 	}
-	s.finds("backup_damaged .*2 files", "destination_unusable n1", "ledger_unshipped")
+	s.finds("backup_damaged .*2 file", "destination_unusable n1", "ledger_unshipped")
 	if s.node("n1").Metric("sealmq_backup_destination_usable", "") != 0 {
 		t.Error("the metric says that the node can write")
 	}
