@@ -1,12 +1,11 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"net"
 	"syscall"
 
-	"github.com/sealmq/sealmq/internal/loopback"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // ListenError reports that the operating system does not let the node listen on an address. Unlike other configuration
@@ -21,8 +20,7 @@ func (e *ListenError) Unwrap() error { return &e.ConfigError }
 
 // bind listens on the address of a section of the configuration. Its error is a *ListenError.
 func bind(section, address string) (net.Listener, error) {
-	config := net.ListenConfig{Control: loopback.Unpaced}
-	l, err := config.Listen(context.Background(), "tcp", address)
+	l, err := network.Listen(address)
 	if err == nil {
 		return l, nil
 	}

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/loopback"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -69,8 +69,7 @@ func (c *acceptedPeer) PeerNode() (string, error) {
 
 // dialPeer connects to a node and checks that it reached that very node.
 func (b *Broker) dialPeer(ctx context.Context, node, address string) (net.Conn, error) {
-	d := net.Dialer{Control: loopback.Unpaced}
-	raw, err := d.DialContext(ctx, "tcp", address)
+	raw, err := network.DialFrom(ctx, b.o.Peer.Address, address)
 	if err != nil {
 		return nil, err
 	}

@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -77,6 +77,8 @@ func CheckMember(ctx context.Context, o Options) error {
 	}
 	var asking errgroup.Group
 	deadline := time.Now().Add(askWithin)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	for _, m := range o.Members {
 		if m.Node == o.Node {
 			continue
@@ -88,13 +90,13 @@ func CheckMember(ctx context.Context, o Options) error {
 			return nil
 		}
 		asking.Go(func() error {
-			d := tls.Dialer{NetDialer: &net.Dialer{Deadline: deadline}, Config: ids.peer.Client(admit, peerProtocol)}
-			c, err := d.DialContext(ctx, "tcp", m.Peer)
+			raw, err := network.DialFrom(ctx, o.Peer.Address, m.Peer)
 			if err != nil {
 				return nil
 			}
+			c := tls.Client(raw, ids.peer.Client(admit, peerProtocol))
 			defer c.Close()
-			if c.SetDeadline(deadline) != nil || !node.Disowned(o.node(), m.Node, c) {
+			if c.HandshakeContext(ctx) != nil || c.SetDeadline(deadline) != nil || !node.Disowned(o.node(), m.Node, c) {
 				return nil
 			}
 			return &ConfigError{Option: "node", Reason: fmt.Sprintf("%s reports that %s is not a member of its "+

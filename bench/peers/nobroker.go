@@ -19,7 +19,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/internal/loopback"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // No-broker does what SealMQ promises, and nothing else. Bodies are sealed and sent over TLS to one of three processes,
@@ -234,8 +234,7 @@ const (
 )
 
 func dial(address string, config *tls.Config, as byte) (*link, error) {
-	d := net.Dialer{Control: loopback.Unpaced} // as SealMQ does
-	c, err := d.Dial("tcp", address)
+	c, err := network.Dial(context.Background(), address) // as SealMQ does
 	if err != nil {
 		return nil, err
 	}

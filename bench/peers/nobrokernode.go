@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -16,7 +15,7 @@ import (
 	"syscall"
 	"unsafe"
 
-	"github.com/sealmq/sealmq/internal/loopback"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // runNode runs a node of no-broker: `peers node DIR ADDRESS OTHER OTHER`.
@@ -37,8 +36,7 @@ func runNode(args []string) error {
 	if err := n.open(filepath.Join(dir, port)); err != nil {
 		return err
 	}
-	listening := net.ListenConfig{Control: loopback.Unpaced}
-	listener, err := listening.Listen(context.Background(), "tcp", address)
+	listener, err := network.Listen(address)
 	if err != nil {
 		return err
 	}

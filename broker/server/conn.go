@@ -418,7 +418,7 @@ func (c *conn) cut() {
 func (c *conn) linger() {
 	raw := socketOf(c.tls).Conn
 	c.tls.CloseWrite()
-	if tcp, ok := raw.(*net.TCPConn); ok {
+	if tcp, ok := raw.(interface{ CloseWrite() error }); ok {
 		tcp.CloseWrite()
 	}
 	raw.SetReadDeadline(time.Now().Add(lingerTime))

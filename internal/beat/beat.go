@@ -11,7 +11,11 @@ var origin = time.Now()
 func Until(period time.Duration) time.Duration { return after(time.Now(), period) }
 
 func after(t time.Time, period time.Duration) time.Duration {
-	return period - (t.Sub(origin)%period+period)%period // virtual time may lie before the origin
+	from := origin
+	if t == t.Round(0) { // Virtual time has no monotonic reading. Its beats must not depend on when the process began.
+		from = time.Unix(0, 0)
+	}
+	return period - (t.Sub(from)%period+period)%period
 }
 
 // Once lets a loop that wakes more often than Period run a task once per period. Measuring the time since the last run

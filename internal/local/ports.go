@@ -1,14 +1,19 @@
 package local
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // The ports of nodes on one machine. BasePort is the default client port of n1. The client ports of further nodes
@@ -28,6 +33,22 @@ type PortError struct {
 
 func (e *PortError) Error() string {
 	return fmt.Sprintf("port %d, the %s port of %s, is in use by another program", e.Port, e.What, e.Node)
+}
+
+// chooseAddresses returns the client address of each node. Its peer port is peerOffset above its client port.
+func chooseAddresses(base, nodes int) ([]netip.AddrPort, error) {
+	var addresses []netip.AddrPort
+	if simulated := network.Simulated(); simulated != nil && base == 0 {
+		for range nodes {
+			addresses = append(addresses, netip.MustParseAddrPort(simulated.NodeAddress()))
+		}
+		return addresses, nil
+	}
+	ports, err := choosePorts(base, nodes)
+	for _, port := range ports {
+		addresses = append(addresses, netip.MustParseAddrPort(loopback(port)))
+	}
+	return addresses, err
 }
 
 // choosePorts returns the client port of each node; its peer port is peerOffset above that.
@@ -107,7 +128,7 @@ func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.It
 
 // checkFree returns an error if nobody can listen on an address now: a PortError if the port is taken.
 func checkFree(address, what, node string) error {
-	l, err := net.Listen("tcp", address)
+	l, err := network.Listen(address)
 	if err == nil {
 		return l.Close()
 	}
@@ -116,4 +137,15 @@ func checkFree(address, what, node string) error {
 		return &PortError{Port: port, What: what, Node: node}
 	}
 	return fmt.Errorf("%s port of %s: %w", what, node, err)
+}
+
+// listening reports whether an address accepts a connection within a second.
+func listening(ctx context.Context, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	conn, err := network.Dial(ctx, address)
+	if err == nil {
+		conn.Close()
+	}
+	return err == nil
 }

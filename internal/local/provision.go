@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -192,13 +193,14 @@ func membersHere(n, port int) ([]broker.Member, error) {
 	if n < 1 || n > mostNodes {
 		return nil, &OptionError{"nodes", n, fmt.Sprintf("a cluster on one machine must have 1 to %d nodes", mostNodes)}
 	}
-	ports, err := choosePorts(port, n)
+	addresses, err := chooseAddresses(port, n)
 	if err != nil {
 		return nil, err
 	}
 	members := make([]broker.Member, n)
-	for i, p := range ports {
-		members[i] = broker.Member{Node: "n" + strconv.Itoa(i+1), Client: loopback(p), Peer: loopback(p + peerOffset)}
+	for i, client := range addresses {
+		peer := netip.AddrPortFrom(client.Addr(), client.Port()+peerOffset)
+		members[i] = broker.Member{Node: "n" + strconv.Itoa(i+1), Client: client.String(), Peer: peer.String()}
 	}
 	return members, nil
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -110,10 +109,8 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 			return err
 		}
 	}
-	dialer := net.Dialer{Timeout: time.Second}
 	for _, m := range o.Members {
-		if conn, err := dialer.DialContext(ctx, "tcp", m.Client); err == nil {
-			conn.Close()
+		if listening(ctx, m.Client) {
 			return fmt.Errorf("%s, the address of %s: %w", m.Client, m.Node, ErrRunning)
 		}
 	}

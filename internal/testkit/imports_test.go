@@ -70,7 +70,7 @@ var arrows = map[string][]string{
 
 	"bench":          {"client", "internal/local", "internal/process"},
 	"internal/local": {"broker", "internal/pki"},
-	"broker":         {"broker/server", "broker/node", "internal/loopback"},
+	"broker":         {"broker/server", "broker/node", "internal/network"},
 	"broker/server":  {"broker/node", "wire", "internal/pki"},
 	"broker/node": {"broker/machine", "raftlog", "internal/backup", "internal/throttle", "internal/filelock",
 		"internal/rig"},
@@ -84,7 +84,7 @@ var arrows = map[string][]string{
 	"client": {"client/admin", "client/internal/keystore", "client/internal/pinstore", "internal/idmap",
 		"internal/export"},
 	"client/admin":              {"client/internal/transport", "internal/audit"},
-	"client/internal/transport": {"client/internal/store", "internal/loopback", "internal/rig"},
+	"client/internal/transport": {"client/internal/store", "internal/network", "internal/rig"},
 	"client/internal/pinstore":  {"client/internal/store", "client/internal/minitoml", "envelope"},
 	"client/internal/keystore":  {"client/internal/store", "envelope"},
 	"client/internal/store": {"client/internal/errs", "client/internal/pace", "internal/durable",
@@ -111,14 +111,17 @@ var arrows = map[string][]string{
 	"internal/beat":     {},
 	"internal/rig":      {},
 	"internal/share":    {},
-	"internal/loopback": {},
+	"internal/network":  {},
 	"internal/testkit":  {"raftlog/journal"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
-	"internal/backup/destination": {"internal/durable"},
+	"internal/backup/destination": {"internal/network", "internal/durable"},
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
+
+	"internal/sim/bubble": {"envelope"},
+	"internal/sim/simnet": {"internal/sim/bubble", "internal/network"},
 
 	"wire/internal/codecgen": {},
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sealmq/sealmq/internal/loopback"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -24,8 +24,7 @@ const maxPEMBytes = 1 << 20
 
 // DialTCP connects without TLS.
 func DialTCP(ctx context.Context, address string) (net.Conn, error) {
-	d := net.Dialer{KeepAlive: 15 * time.Second, Control: loopback.Unpaced}
-	return d.DialContext(ctx, "tcp", address)
+	return network.Dial(ctx, address)
 }
 
 // connect dials an address and returns a connection whose other end has proved that it is the node.

@@ -7,12 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -153,12 +155,18 @@ func (h *handOver) dial(ctx context.Context, node string) error {
 		}
 		return nil
 	}
-	dialer := tls.Dialer{Config: h.signer.ClientAnyDate(admit, wire.RenewalALPN)}
-	conn, err := dialer.DialContext(ctx, "tcp", h.nodes[node])
+	raw, err := network.Dial(ctx, h.nodes[node])
 	if err != nil {
 		return err
 	}
-	h.conn, h.node = conn.(*tls.Conn), node
+	config := h.signer.ClientAnyDate(admit, wire.RenewalALPN)
+	config.ServerName, _, _ = net.SplitHostPort(h.nodes[node])
+	conn := tls.Client(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		return err
+	}
+	h.conn, h.node = conn, node
 	h.frames = wire.NewFrameReader(h.conn)
 	h.frames.SetLimit(wire.FrameBytes)
 	return nil

@@ -3,6 +3,7 @@ package destination
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // usualRegion is what stores without regions expect.
@@ -32,6 +35,15 @@ type client struct {
 	region string
 }
 
+// dialTimeout limits how long connecting to a service takes.
+const dialTimeout = 30 * time.Second
+
+func dial(ctx context.Context, _, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return network.Dial(ctx, address)
+}
+
 func openBucket(a address, ca []byte) (*bucket, error) {
 	roots, err := authorities(a, ca)
 	if err != nil {
@@ -40,7 +52,7 @@ func openBucket(a address, ca []byte) (*bucket, error) {
 	b := &bucket{address: a, stall: 2 * time.Minute, patience: 10 * time.Minute, firstPatience: 5 * time.Second}
 	b.transport = &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
+		DialContext:         dial,
 		TLSClientConfig:     &tls.Config{RootCAs: roots},
 		TLSHandshakeTimeout: 30 * time.Second,
 		MaxIdleConnsPerHost: 16,

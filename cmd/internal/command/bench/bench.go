@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -569,7 +570,7 @@ func (n *benchNode) change(o *broker.Options) (err error) {
 }
 
 func listenAgain(address string) (net.Listener, error) {
-	l, err := net.Listen("tcp", address)
+	l, err := network.Listen(address)
 	if err != nil {
 		return nil, err
 	}

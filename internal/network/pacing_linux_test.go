@@ -1,4 +1,4 @@
-package loopback
+package network
 
 import (
 	"context"
@@ -48,7 +48,7 @@ func pair(t *testing.T, address string, listen net.ListenConfig, dial net.Dialer
 func TestUnpaced(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		t.Run(address, func(t *testing.T) {
-			dialled, accepted := pair(t, address, net.ListenConfig{Control: Unpaced}, net.Dialer{Control: Unpaced})
+			dialled, accepted := pair(t, address, net.ListenConfig{Control: unpaced}, net.Dialer{Control: unpaced})
 			if got := congestionOf(t, dialled); got != congestion {
 				t.Errorf("the end that dialled has %s, want %s", got, congestion)
 			}
@@ -59,10 +59,10 @@ func TestUnpaced(t *testing.T) {
 	}
 }
 
-// Unpaced does not touch connections that may leave the machine.
+// unpaced does not touch connections that may leave the machine.
 func TestOtherAddressesAreLeftAlone(t *testing.T) {
 	for _, address := range []string{"192.0.2.1:4222", "[2001:db8::1]:4222", "0.0.0.0:0", ":0", "[::]:0", "nothing"} {
-		if err := Unpaced("tcp", address, nil); err != nil { // with a nil connection, any call on it would panic
+		if err := unpaced("tcp", address, nil); err != nil { // with a nil connection, any call on it would panic
 			t.Errorf("%s: %v", address, err)
 		}
 	}

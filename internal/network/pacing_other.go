@@ -1,5 +1,5 @@
 //go:build !linux
 
-package loopback
+package network
 
 func dontPace(uintptr) {}
