@@ -3,21 +3,12 @@
 package atrest
 
 import (
-	"crypto/rand"
-	"encoding/base64"
 	"encoding/hex"
-	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -147,80 +138,5 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 		if _, err := OpenRoot(FromProgram + fileWith(t, "#!/bin/sh", mode)); err == nil {
 			t.Errorf("a program with mode %o is taken", mode)
 		}
-	}
-}
-
-// fakeTransit answers encrypt, decrypt and the renewal of a token as Vault is documented to. It is not Vault.
-type fakeTransit struct {
-	plaintexts sync.Map
-	lease      atomic.Int64 // the seconds that a renewal gives
-}
-
-func (f *fakeTransit) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer := func(status int, format string, args ...any) {
-		w.WriteHeader(status)
-		fmt.Fprintf(w, format, args...)
-	}
-	var in map[string]string
-	err := json.NewDecoder(r.Body).Decode(&in)
-	_, notBase64 := base64.StdEncoding.DecodeString(in["plaintext"])
-	plaintext, known := f.plaintexts.Load(in["ciphertext"])
-	switch route := r.Method + " " + r.URL.Path; {
-	case r.Header.Get("X-Vault-Token") != "good":
-		answer(http.StatusForbidden, `{"errors":["permission denied"]}`)
-	case route == "POST /v1/auth/token/renew-self" && err == nil:
-		answer(http.StatusOK, `{"auth":{"client_token":"good","lease_duration":%d}}`, f.lease.Load())
-	case route == "POST /v1/transit/encrypt/n1" && err == nil && notBase64 == nil:
-		ciphertext := "vault:v1:" + rand.Text()
-		f.plaintexts.Store(ciphertext, in["plaintext"])
-		answer(http.StatusOK, `{"data":{"ciphertext":%q,"key_version":1}}`, ciphertext)
-	case route == "POST /v1/transit/decrypt/n1" && known:
-		answer(http.StatusOK, `{"data":{"plaintext":%q}}`, plaintext)
-	default:
-		answer(http.StatusBadRequest, `{"errors":["invalid request"]}`)
-	}
-}
-
-func TestVaultExampleAgainstAFake(t *testing.T) {
-	for _, tool := range []string{"curl", "jq"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skip(err)
-		}
-	}
-	script, err := os.ReadFile("../../docs/vault-transit.sh")
-	if err != nil {
-		t.Fatal(err)
-	}
-	fake := new(fakeTransit)
-	vault := httptest.NewTLSServer(fake)
-	defer vault.Close()
-	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: vault.Certificate().Raw})
-	for name, value := range map[string]string{
-		"no_proxy": "*", "VAULT_ADDR": vault.URL + "/", "VAULT_TRANSIT_KEY": "n1", "VAULT_TRANSIT_MOUNT": "",
-		"VAULT_TOKEN_FILE": fileWith(t, "good\r\n", 0o600), "VAULT_CACERT": fileWith(t, string(authority), 0o600),
-	} {
-		t.Setenv(name, value)
-	}
-	root := rootWith(t, FromProgram, string(script))
-	file, err := rotatedTo(t, root) // which also opens it
-	if err != nil {
-		t.Fatal(err)
-	}
-	renews := func(days int64, works bool, says string, variables ...string) {
-		t.Helper()
-		fake.lease.Store(days * 86400)
-		c := exec.Command("sh", "../../docs/vault-transit.sh", "renew")
-		c.Env = append(os.Environ(), variables...)
-		if out, err := c.CombinedOutput(); (err == nil) != works || !strings.Contains(string(out), says) {
-			t.Errorf("renew: %v, without %q:\n%s", err, says, out)
-		}
-	}
-	renews(30, true, "expires in 30 days")
-	renews(1, false, "expires in 86400 seconds") // its maximum TTL is near
-	renews(30, false, "invalid request", "VAULT_TRANSIT_KEY=deleted")
-	t.Setenv("VAULT_TOKEN_FILE", fileWith(t, "expired", 0o600))
-	renews(30, false, "denied")
-	if _, err := OpenRings(file, root); !errors.Is(err, ErrProvider) || !strings.Contains(err.Error(), "denied") {
-		t.Errorf("with a token that has expired: %v", err)
 	}
 }

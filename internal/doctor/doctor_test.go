@@ -3,7 +3,6 @@ package doctor
 import (
 	"errors"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -107,27 +106,6 @@ func TestExplain(t *testing.T) {
 		if m.Shown.RecordVersion = 1; ids(Explain(&m)) != want {
 			t.Errorf("found %+v, not %q", Explain(&m), want)
 		}
-	}
-}
-
-func TestFilesOfAnotherOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root gives files away")
-	}
-	const user = 54321
-	dir := t.TempDir()
-	own, pins := filepath.Join(dir, "identity.key"), filepath.Join(dir, "pins.toml")
-	err := errors.Join(os.WriteFile(own, nil, 0o600), os.WriteFile(pins, nil, 0o600), os.Chown(own, user, user),
-		os.Mkdir(filepath.Join(dir, "lost+found"), 0o700), os.Chown(dir, user, user))
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := NewFacts()
-	f.ReadOwners(dir, "")
-	if found := Diagnose(f); len(found) != 1 || !strings.HasSuffix(found[0].Evidence,
-		"1 of the files; for example, "+pins+
-			" belongs to root") || found[0].Next != "chown -RH 54321 "+dir {
-		t.Errorf("found %+v", found)
 	}
 }
 

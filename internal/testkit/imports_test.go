@@ -195,7 +195,7 @@ func TestImportDirection(t *testing.T) {
 	for path, p := range all {
 		name := strings.TrimPrefix(path, module+"/")
 		allowed, known := arrows[name]
-		if !known {
+		if !known && !strings.HasSuffix(name, "/toolstest") { // these have only tests, and may import nothing else
 			t.Errorf("%s has no import rule: add one here and to docs/internals/architecture.md", name)
 			continue
 		}

@@ -9,11 +9,12 @@ import (
 
 var long = flag.Bool("long", false, "run the tests that take minutes or hours (make soak)")
 
-// Long reports whether the tests run with -long. A test whose default size is small uses it to choose a larger one.
+// Long reports whether the tests run with -long, as in make soak. A test that is small in make test and make test-race
+// uses it to choose its full size.
 func Long(testing.TB) bool { return *long }
 
-// NotUnderRace skips a test that takes long under the race detector and cannot be made smaller. make test runs it
-// without the race detector if the test is in package broker and this call is its first line.
+// NotUnderRace skips a test under the race detector. It is for tests that would take long there and cannot be made
+// smaller. make test runs every test without the race detector, and make test-race runs chosen packages with it.
 func NotUnderRace(t testing.TB) {
 	t.Helper()
 	if Race {

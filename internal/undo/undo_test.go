@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -48,12 +48,8 @@ func keyIn(file []byte) *backup.Key {
 }
 
 func newSite(t *testing.T) *site {
-	tar, err := exec.LookPath("tar")
-	if err != nil {
-		t.Skip("needs tar")
-	}
 	ctx, stored := t.Context(), t.TempDir()
-	must(exec.Command(tar, "-xzf", "../../cmd/sealmq/testdata/backups/1.tar.gz", "-C", stored).Output())
+	testkit.Untar(t, "../../cmd/sealmq/testdata/backups/1.tar.gz", stored)
 	signer := must(backup.ParseSigner("55d8b52168faef95da6e20d0dc227a48b43b41a9c916c59958f67bd363c002d8"))
 	store := must(destination.Open(filepath.Join(stored, "off")))
 	series := must(backup.Find(ctx, store, signer))

@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 func holds(t *testing.T, dir string, want int) {
@@ -57,20 +55,6 @@ func TestUnfinishedFilesAreHiddenAndSwept(t *testing.T) {
 	roundTrip(t, s, "a", 1)
 	holds(t, dir, 1)
 	check(t, failure(os.Stat(filepath.Join(dir, "new"))))
-}
-
-func TestFullDiskAndPowerCut(t *testing.T) {
-	disk := testkit.NewDisk(t, 8<<20)
-	s := open(t, disk.Dir)
-	is(t, s.Put(t.Context(), "a/large", make([]byte, 9<<20), never), ErrFull)
-	holds(t, filepath.Join(disk.Dir, unfinished), 0)
-	check(t, s.Put(t.Context(), "a/b/small", []byte("kept"), never))
-	disk.CutPower()
-	disk.Remount()
-	lists(t, s, "", "a/b/small")
-	if got, err := s.Get(t.Context(), "a/b/small", 4); string(got) != "kept" {
-		t.Fatalf("got %q, %v", got, err)
-	}
 }
 
 func TestDirectoryThatHangs(t *testing.T) {

@@ -1,0 +1,2 @@
+// Package toolstest has the tests of package atrest that need other programs. make test-tools runs them.
+package toolstest
