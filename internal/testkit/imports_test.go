@@ -120,6 +120,9 @@ var arrows = map[string][]string{
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 
+	"internal/sim/exact":   {"internal/sim/overlay"},
+	"internal/sim/overlay": {},
+
 	"internal/sim/bubble": {"envelope"},
 	"internal/sim/simnet": {"internal/sim/bubble", "internal/network"},
 
