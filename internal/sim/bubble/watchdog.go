@@ -52,6 +52,7 @@ func stall(all []goroutine, bubble uint64) string {
 	var blocked, waiting []goroutine
 	for _, g := range all {
 		switch {
+		case strings.Contains(g.frames, "(*watchdog).watch("): // The watchdogs of parallel tests wake up together.
 		case g.active():
 			return "" // Even a goroutine of another test may own the mutex, if the mutex is global.
 		case g.bubble != bubble || bubble == 0:

@@ -1,0 +1,136 @@
+package testkit
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// A program whose clock could be moved would remove messages before their time.
+func TestOnlyTestClustersHaveARig(t *testing.T) {
+	installs := regexp.MustCompile(`\.Install\b`)
+	var found []string
+	for path, p := range goList(t, false, module+"/...") {
+		if slices.Contains(p.Imports, module+"/client/clienttest") {
+			t.Errorf("%s imports clienttest outside of its tests", path)
+		}
+		if !slices.Contains(p.Imports, module+"/internal/rig") {
+			continue
+		}
+		files, _ := filepath.Glob(filepath.Join("..", "..", strings.TrimPrefix(path, module), "*.go"))
+		for _, file := range files {
+			if text, _ := os.ReadFile(file); installs.Match(text) {
+				found = append(found, filepath.Base(file))
+			}
+		}
+	}
+	if !slices.Equal(found, []string{"clienttest.go"}) {
+		t.Errorf("a rig is installed in %v", found)
+	}
+}
+
+// simulatedBy names, for each seam, the function that replaces the real thing and the only file that may call it.
+var simulatedBy = []struct{ seam, function, file string }{
+	{"internal/network", "Install", "internal/sim/simnet/registry.go"},
+}
+
+// A released program must always use the real network and the real disk.
+func TestOnlyTheSimulatorReachesTheSeams(t *testing.T) {
+	all := goList(t, false, module+"/...")
+	for _, s := range simulatedBy {
+		var found []string
+		for file, syntax := range sourcesImporting(t, all, module+"/"+s.seam) {
+			if len(uses(syntax, module+"/"+s.seam, s.function)) > 0 {
+				found = append(found, file)
+			}
+		}
+		if !slices.Equal(found, []string{s.file}) {
+			t.Errorf("%s.%s is used in %v", s.seam, s.function, found)
+		}
+	}
+	for path := range all {
+		name := strings.TrimPrefix(path, module+"/")
+		if within(name, "internal/sim") || name == "internal/testkit" {
+			continue
+		}
+		for _, to := range reached(all, path) {
+			if within(to, module+"/internal/sim") {
+				t.Errorf("%s reaches %s outside of its tests", name, to)
+			}
+		}
+	}
+}
+
+// Code that opened a socket itself would leave a simulated network without notice.
+func TestSocketsComeFromPackageNetwork(t *testing.T) {
+	all := goList(t, true, module+"/cmd/sealmq", module+"/client/clienttest")
+	delete(all, module+"/internal/network")
+	delete(all, module+"/bench") // It measures real sockets.
+	for library, names := range map[string][]string{
+		"net":        {"Dial", "DialTimeout", "DialTCP", "Dialer", "Listen", "ListenTCP", "ListenConfig"},
+		"crypto/tls": {"Dial", "DialWithDialer", "Dialer", "Listen"},
+	} {
+		for file, syntax := range sourcesImporting(t, all, library) {
+			if found := uses(syntax, library, names...); len(found) > 0 {
+				t.Errorf("%s uses %v of package %s instead of package network", file, found, library)
+			}
+		}
+	}
+}
+
+// sourcesImporting parses the packages of this module that import a package, without their tests.
+func sourcesImporting(t *testing.T, all map[string]pkg, imported string) map[string]*ast.File {
+	t.Helper()
+	sources := map[string]*ast.File{}
+	for path, p := range all {
+		dir, inside := strings.CutPrefix(path, module+"/")
+		if !inside || !slices.Contains(p.Imports, imported) {
+			continue
+		}
+		files, _ := fs.Glob(os.DirFS("../.."), dir+"/*.go")
+		for _, file := range files {
+			if strings.HasSuffix(file, "_test.go") {
+				continue
+			}
+			syntax, err := parser.ParseFile(token.NewFileSet(), "../../"+file, nil, parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sources[file] = syntax
+		}
+	}
+	if len(sources) == 0 {
+		t.Fatalf("no package imports %s", imported)
+	}
+	return sources
+}
+
+// uses returns those of the names of an imported package that a file refers to.
+func uses(file *ast.File, imported string, names ...string) (found []string) {
+	for _, spec := range file.Imports {
+		if spec.Path.Value != strconv.Quote(imported) {
+			continue
+		}
+		local := path.Base(imported)
+		if spec.Name != nil {
+			local = spec.Name.Name
+		}
+		for node := range ast.Preorder(file) {
+			s, ok := node.(*ast.SelectorExpr)
+			if ok && types.ExprString(s.X) == local && slices.Contains(names, s.Sel.Name) {
+				found = append(found, s.Sel.Name)
+			}
+		}
+	}
+	return found
+}
