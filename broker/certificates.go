@@ -3,9 +3,10 @@ package broker
 import (
 	"cmp"
 	"context"
-	"os"
 	"strings"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -121,7 +122,7 @@ func (b *Broker) take(id *identity) {
 func (id *identity) version() string {
 	var all strings.Builder
 	for _, path := range append([]string{id.files.Cert, id.files.Key}, id.files.CAs...) {
-		if info, err := os.Stat(path); err == nil {
+		if info, err := files.Stat(path); err == nil {
 			all.WriteString(info.ModTime().String())
 		}
 		all.WriteByte('\n')

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const contextVersion = 1
@@ -34,7 +35,7 @@ type Context struct {
 
 // LoadContext reads a context file.
 func LoadContext(path string) (*Context, error) {
-	f, err := os.Open(path)
+	f, err := files.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("context: %w", err)
 	}
@@ -178,8 +179,8 @@ func (c *Context) Path() string { return c.path }
 // context's directory.
 func (c *Context) CAFile() string {
 	named, beside := c.resolve(c.CA), c.resolve("client-ca.crt")
-	if _, err := os.Stat(named); filepath.ToSlash(c.CA) == "ca/client.crt" && errors.Is(err, os.ErrNotExist) {
-		if _, err := os.Stat(beside); err == nil {
+	if _, err := files.Stat(named); filepath.ToSlash(c.CA) == "ca/client.crt" && errors.Is(err, os.ErrNotExist) {
+		if _, err := files.Stat(beside); err == nil {
 			return beside
 		}
 	}
@@ -204,12 +205,12 @@ func (c *Context) resolve(path string) string {
 	file := c.path
 	// sealmq dev puts a symbolic link to its context where the command line looks for one. Relative paths in the
 	// context start from the real file's directory, not from the link's.
-	if real, err := filepath.EvalSymlinks(file); err == nil {
+	if real, err := files.EvalSymlinks(file); err == nil {
 		file = real
 	}
 	whole := filepath.Join(filepath.Dir(file), path)
 	if strings.Contains(path, `\`) {
-		if _, err := os.Lstat(whole); err != nil { // the context was written on Windows
+		if _, err := files.Lstat(whole); err != nil { // the context was written on Windows
 			return filepath.Join(filepath.Dir(file), strings.ReplaceAll(path, `\`, "/"))
 		}
 	}

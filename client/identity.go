@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -242,12 +243,12 @@ func formerKeyFile(key [32]byte) string {
 // readFormerKeys returns the saved keys in an identity's directory by their paths. An interrupted change of the
 // passphrase may have left some under the next one, which is nil if there is none.
 func readFormerKeys(dir string, present func() ([]byte, error), next []byte) (map[string]*envelope.Identity, error) {
-	files, err := os.ReadDir(dir)
+	entries, err := files.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	all := map[string]*envelope.Identity{}
-	for _, f := range files {
+	for _, f := range entries {
 		if !strings.HasPrefix(f.Name(), formerKeyPrefix) || !strings.HasSuffix(f.Name(), formerKeySuffix) {
 			continue
 		}

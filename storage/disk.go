@@ -6,12 +6,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/storage/diskfs"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
 
 // DiskBytes returns the size of the disk that holds a directory, and how much of it this process may still use.
 func DiskBytes(dir string) (total, free int64, err error) {
-	usage, err := vfs.Default.GetDiskUsage(dir)
+	usage, err := diskfs.Default.GetDiskUsage(dir)
 	return int64(usage.TotalBytes), int64(usage.AvailBytes), err
 }
 
@@ -20,7 +21,7 @@ func DiskBytes(dir string) (total, free int64, err error) {
 func OnDisk(key func(Kind) (*atrest.Ring, atrest.StoreID)) func(Kind) vfs.FS {
 	return func(k Kind) vfs.FS {
 		ring, store := key(k)
-		disk := vfs.Default
+		disk := diskfs.Default
 		if k == Bodies {
 			disk = bodyDisk{disk}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // The files of a data directory. NODE is written last, so a directory that has it is complete.
@@ -99,8 +100,8 @@ var nodeStore = atrest.StoreID{5}
 // dataDir is an open, locked data directory.
 type dataDir struct {
 	path  string
-	lock  *os.File
-	runs  *os.File // the directory itself: see markRunning
+	lock  files.File
+	runs  files.File // the directory itself: see markRunning
 	rings *atrest.Rings
 	node  *nodeRecord
 
@@ -135,7 +136,7 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 	if _, err := atrest.OpenRings(sealed, root); err != nil { // a key service may let a node wrap and not unwrap
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
-	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
+	if err := files.MkdirAll(o.DataDir, 0o700); err != nil {
 		return nil, &SystemError{Path: o.DataDir, Err: err,
 			Advice: "create this directory, leave it empty, and make the user that runs the node its owner"}
 	}
@@ -167,14 +168,14 @@ func (d *dataDir) discard() {
 	d.close()
 	entries, _ := durable.ReadDir(d.path)
 	for _, e := range entries {
-		os.RemoveAll(filepath.Join(d.path, e.Name()))
+		files.RemoveAll(filepath.Join(d.path, e.Name()))
 	}
 }
 
 // readDataDir checks that a directory is this node's. It does not lock it.
 func readDataDir(o *Options) (*dataDir, error) {
 	path := filepath.Join(o.DataDir, nodeFile)
-	sealed, err := os.ReadFile(path)
+	sealed, err := files.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, noNode(o.DataDir)
@@ -196,7 +197,7 @@ func openDataDir(o *Options) (*dataDir, error) {
 		return nil, err
 	}
 	// The process that had the lock until now may have rotated a key since the rings were read.
-	if now, err := os.ReadFile(filepath.Join(d.path, ringsFile)); err == nil && !bytes.Equal(now, d.ringsRead) {
+	if now, err := files.ReadFile(filepath.Join(d.path, ringsFile)); err == nil && !bytes.Equal(now, d.ringsRead) {
 		d.close()
 		return openDataDir(o)
 	}
@@ -228,7 +229,7 @@ func noNode(dir string) error {
 
 // takeLock locks the directory for as long as this process uses it.
 func (d *dataDir) takeLock(flags int) error {
-	lock, err := os.OpenFile(filepath.Join(d.path, lockName), os.O_RDWR|os.O_CREATE|flags, 0o600)
+	lock, err := files.OpenFile(filepath.Join(d.path, lockName), os.O_RDWR|os.O_CREATE|flags, 0o600)
 	if err != nil {
 		return unusable(d.path, err, false)
 	}
@@ -283,7 +284,7 @@ func newStoreID(kind byte) (id atrest.StoreID) {
 // markRunning locks the directory itself, which tells a running node from a command that only has LOCK. Not every
 // system can do that, and nothing but [MarkedRunning] depends on it.
 func (d *dataDir) markRunning() {
-	if d.runs, _ = os.Open(d.path); d.runs != nil {
+	if d.runs, _ = files.Open(d.path); d.runs != nil {
 		filelock.TryLock(d.runs)
 	}
 }
@@ -291,7 +292,7 @@ func (d *dataDir) markRunning() {
 // MarkedRunning reports whether a node has marked a data directory as in use. Nodes of version 0.2.0 do not set the
 // mark.
 func MarkedRunning(dataDir string) bool {
-	dir, err := os.Open(dataDir)
+	dir, err := files.Open(dataDir)
 	if err != nil {
 		return false
 	}
@@ -311,7 +312,7 @@ func (d *dataDir) close() {
 // InUse reports whether a process is using a data directory. It changes nothing. The result may be out of date
 // immediately; only [Open] takes the lock.
 func InUse(dataDir string) bool {
-	lock, err := os.OpenFile(filepath.Join(dataDir, lockName), os.O_RDWR, 0)
+	lock, err := files.OpenFile(filepath.Join(dataDir, lockName), os.O_RDWR, 0)
 	if err != nil {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -81,7 +82,7 @@ func (s *diskSpace) measure() error {
 		return fmt.Errorf("reading the free disk space: %w", err)
 	}
 	held := int64(0)
-	if info, err := os.Lstat(s.reservePath()); err == nil {
+	if info, err := files.Lstat(s.reservePath()); err == nil {
 		held = info.Size()
 	}
 	s.mu.Lock()
@@ -177,7 +178,7 @@ func (s *diskSpace) needsReserve() bool {
 
 // spend deletes the reserve, which sets its space free.
 func (s *diskSpace) spend() {
-	if err := os.Remove(s.reservePath()); err != nil && !os.IsNotExist(err) {
+	if err := files.Remove(s.reservePath()); err != nil && !os.IsNotExist(err) {
 		s.node.repeated.Error("cannot release the reserved disk space", "err", err)
 	}
 	s.mu.Lock()
@@ -187,7 +188,7 @@ func (s *diskSpace) spend() {
 
 // makeReserve reserves disk space, without writing to it if the system can do that.
 func makeReserve(path string, sizeBytes int64) error {
-	if err := os.Remove(path); err != nil && !os.IsNotExist(err) { // a crash may have left a part
+	if err := files.Remove(path); err != nil && !os.IsNotExist(err) { // a crash may have left a part
 		return err
 	}
 	f, err := journal.OSFS().Create(path, sizeBytes)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:
@@ -43,7 +43,7 @@ func (e *Erasures) prepare(n *Node) error {
 	e.known.Store(&erasureList{})
 	e.say("about to start")
 	path := filepath.Join(n.dir.path, erasedFile)
-	record, err := os.ReadFile(path)
+	record, err := files.ReadFile(path)
 	if err != nil {
 		return nil
 	}

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -87,18 +87,18 @@ func (k *Keys) retire(ctx context.Context) error {
 		return err
 	}
 	k.outdated.Store(old.Through)
-	files := map[storage.Kind]map[string]int64{}
+	outdated := map[storage.Kind]map[string]int64{}
 	for _, kind := range storage.Kinds() {
-		if files[kind], err = n.stores.Outdated(kind); err != nil {
+		if outdated[kind], err = n.stores.Outdated(kind); err != nil {
 			return err
 		}
-		for _, size := range files[kind] {
+		for _, size := range outdated[kind] {
 			old.Files, old.Bytes = old.Files+1, old.Bytes+size
 		}
 	}
 	k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = old.Files, old.Bytes })
 	if old.Files > 0 {
-		return k.resealStores(ctx, files)
+		return k.resealStores(ctx, outdated)
 	}
 	if err := k.resealRecords(); err != nil {
 		return err
@@ -115,9 +115,9 @@ func (k *Keys) retire(ctx context.Context) error {
 }
 
 // resealStores goes on after a file that is damaged, and returns the first error.
-func (k *Keys) resealStores(ctx context.Context, files map[storage.Kind]map[string]int64) (first error) {
+func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[string]int64) (first error) {
 	n, pace := k.node, newPace(resealPart)
-	for kind, sizes := range files {
+	for kind, sizes := range outdated {
 		for path, size := range sizes {
 			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.disk().free/2 {
 				return cmp.Or(ctx.Err(), errNoRoom)
@@ -139,7 +139,7 @@ func (k *Keys) resealRecords() error {
 	defer k.node.peers.mu.Unlock()
 	k.writing.Lock()
 	defer k.writing.Unlock()
-	entries, err := os.ReadDir(d.path)
+	entries, err := files.ReadDir(d.path)
 	for _, e := range entries {
 		// A dot in the name is what a crash or an operator has left: NODE.bak opens under no key.
 		if err == nil && e.Type().IsRegular() && e.Name() != lockName && !strings.Contains(e.Name(), ".") {
@@ -151,7 +151,7 @@ func (k *Keys) resealRecords() error {
 
 func (d *dataDir) resealRecord(name string) error {
 	ring, path := d.rings.Ring(atrest.RingMessages), filepath.Join(d.path, name)
-	f, err := os.Open(path)
+	f, err := files.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -162,7 +162,7 @@ func (d *dataDir) resealRecord(name string) error {
 		return err
 	}
 	header, _ := atrest.ParseHeader(front)
-	file, err := os.ReadFile(path)
+	file, err := files.ReadFile(path)
 	if err == nil {
 		file, err = ring.OpenRecord(header.Store, name, file)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -41,7 +41,7 @@ type PeerKeys struct {
 func openPeerKeys(d *dataDir) (*PeerKeys, error) {
 	p := &PeerKeys{dir: d, keys: map[string]PeerKey{}}
 	path := filepath.Join(d.path, peersFile)
-	sealed, err := os.ReadFile(path)
+	sealed, err := files.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}

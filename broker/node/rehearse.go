@@ -4,10 +4,10 @@ import (
 	"errors"
 	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/process"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -51,7 +51,7 @@ func Rehearse(o Options) error {
 
 // checkAccess finds a file that this user may not read and write.
 func (d *dataDir) checkAccess() error {
-	return fs.WalkDir(os.DirFS(d.path), ".", func(name string, e fs.DirEntry, err error) error {
+	return fs.WalkDir(files.DirFS(d.path), ".", func(name string, e fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(e) {
 			return fs.SkipDir
 		}

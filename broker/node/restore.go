@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -77,7 +77,7 @@ var ErrNoRoom = errors.New("the disk is too small")
 
 // Formatted reports whether a data directory is complete.
 func Formatted(dataDir string) bool {
-	_, err := os.Lstat(filepath.Join(dataDir, nodeFile))
+	_, err := files.Lstat(filepath.Join(dataDir, nodeFile))
 	return err == nil
 }
 
@@ -118,7 +118,7 @@ func untilFatal(ctx context.Context, run func(ctx context.Context, fatal func(er
 // restoringDir makes the directory for a restore, or opens the one that it has made before.
 func restoringDir(o *Options) (*dataDir, error) {
 	path := filepath.Join(o.DataDir, restoringFile)
-	if sealed, err := os.ReadFile(path); err == nil {
+	if sealed, err := files.ReadFile(path); err == nil {
 		d := &dataDir{path: o.DataDir}
 		if err := d.unseal(o, path, sealed); err != nil {
 			return nil, err
@@ -141,7 +141,7 @@ func restoringDir(o *Options) (*dataDir, error) {
 
 // Restoring reports whether a data directory contains an interrupted restore.
 func Restoring(dataDir string) bool {
-	_, err := os.Lstat(filepath.Join(dataDir, restoringFile))
+	_, err := files.Lstat(filepath.Join(dataDir, restoringFile))
 	return err == nil
 }
 
@@ -181,7 +181,7 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 
 // plant makes state/ with the rows of the backup, and an empty keys/.
 func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
-	_, noBodies := os.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
+	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
 	beside.Dir = r.dir.seedPath()
 	planting, err := storage.Plant(beside, r.o.Groups+1, errors.Is(noBodies, fs.ErrNotExist))
@@ -254,7 +254,7 @@ func (r *restoring) plantSecrets(ctx context.Context, erased map[mailboxOf]bool)
 
 func (r *restoring) beginLogs(ends []storage.Applied, fatal func(error)) error {
 	o := r.dir.journalOptions(r.o, fatal)
-	if err := os.RemoveAll(o.Dir); err != nil {
+	if err := files.RemoveAll(o.Dir); err != nil {
 		return err
 	}
 	if err := journal.Create(o); err != nil {

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // ReadRings decrypts the key rings of a data directory with the root key, or else with the old root key. It changes
@@ -33,7 +33,7 @@ func (d *dataDir) openRingsWith(source string) error {
 		return &KeyError{Path: source, Err: err}
 	}
 	path := filepath.Join(d.path, ringsFile)
-	if d.ringsRead, err = os.ReadFile(path); errors.Is(err, fs.ErrNotExist) {
+	if d.ringsRead, err = files.ReadFile(path); errors.Is(err, fs.ErrNotExist) {
 		return &DataError{Path: path, Reason: "is missing", Err: err, Cure: CureReplace}
 	} else if err != nil {
 		return unusable(path, err, false)

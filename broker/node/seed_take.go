@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -51,7 +52,7 @@ func (d *dataDir) seedPath() string { return filepath.Join(d.path, seedDir) }
 
 // seedHas reports whether a file is in seed/ or, if name is "", whether seed/ exists.
 func (d *dataDir) seedHas(name string) bool {
-	_, err := os.Lstat(filepath.Join(d.seedPath(), name))
+	_, err := files.Lstat(filepath.Join(d.seedPath(), name))
 	return err == nil
 }
 
@@ -66,7 +67,7 @@ func (d *dataDir) wantSeed(everything bool) error {
 	if err := d.endSeed(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	if err := os.MkdirAll(d.seedPath(), 0o700); err != nil {
+	if err := files.MkdirAll(d.seedPath(), 0o700); err != nil {
 		return err
 	}
 	if everything {
@@ -80,13 +81,13 @@ func (d *dataDir) wantSeed(everything bool) error {
 // endSeed removes seed/ in one step, because a part of what it notes would mean something else.
 func (d *dataDir) endSeed() error {
 	done := d.seedPath() + ".done"
-	if err := os.RemoveAll(done); err != nil {
+	if err := files.RemoveAll(done); err != nil {
 		return err
 	}
-	if err := errors.Join(os.Rename(d.seedPath(), done), durable.SyncDir(d.path)); err != nil {
+	if err := errors.Join(files.Rename(d.seedPath(), done), durable.SyncDir(d.path)); err != nil {
 		return err
 	}
-	return os.RemoveAll(done)
+	return files.RemoveAll(done)
 }
 
 // Reseed marks a stopped node so that it copies a snapshot from another node at its next start. The snapshot replaces
@@ -196,7 +197,7 @@ func (n *Node) salvage(ctx context.Context) error {
 				"second copy of them, and start the node again"})
 	}
 	if err == nil {
-		err = errors.Join(os.Remove(filepath.Join(n.dir.seedPath(), seedAll)), durable.SyncDir(n.dir.seedPath()))
+		err = errors.Join(files.Remove(filepath.Join(n.dir.seedPath(), seedAll)), durable.SyncDir(n.dir.seedPath()))
 	}
 	if err != nil {
 		return unusable(n.dir.seedPath(), err, false)
@@ -247,7 +248,7 @@ func (s *seeding) run(ctx context.Context) (err error) {
 	defer s.host.Close()
 	for {
 		for _, k := range storage.Kinds() { // what an earlier attempt has left takes the room for this one
-			if err := os.RemoveAll(filepath.Join(n.dir.seedPath(), k.String())); err != nil {
+			if err := files.RemoveAll(filepath.Join(n.dir.seedPath(), k.String())); err != nil {
 				return errors.Join(errPlant, err)
 			}
 		}

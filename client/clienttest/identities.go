@@ -3,12 +3,12 @@ package clienttest
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 )
@@ -110,7 +110,7 @@ func (c *Cluster) writeIdentity(name string, role local.Role) error {
 		return err
 	}
 	dir := local.IdentityDir(c.tree.Dir, name)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if err := client.WriteIdentity(filepath.Join(dir, "identity.key"), id); err != nil {

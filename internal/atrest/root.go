@@ -8,10 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // Root is a root key, which decrypts a ring file. The result of Wrap starts with the name and parameters of the key
@@ -83,14 +83,14 @@ func readKeyFile(path string) (*secret, error) {
 // readSecretFile reads up to limit bytes of a file that only its owner may access.
 func readSecretFile(path string, limit int) ([]byte, error) {
 	// Stat comes first because opening a pipe would wait for its writer.
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if err != nil {
 		return nil, &KeyFileError{Path: path, Reason: "cannot be read", Err: err}
 	}
 	if !info.Mode().IsRegular() {
 		return nil, &KeyFileError{Path: path, Reason: "is not a regular file"}
 	}
-	f, err := os.Open(path)
+	f, err := files.Open(path)
 	if err != nil {
 		return nil, &KeyFileError{Path: path, Reason: "cannot be read", Err: err}
 	}

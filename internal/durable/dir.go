@@ -4,16 +4,17 @@ package durable
 
 import (
 	"errors"
-	"os"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // SyncDir makes the entries of a directory durable: files created, renamed or removed in it.
 func SyncDir(dir string) error {
-	d, err := os.Open(dir)
+	d, err := files.Open(dir)
 	if err != nil {
 		return err
 	}
 	return errors.Join(d.Sync(), d.Close())
 }
 
-func rename(from, to string) error { return os.Rename(from, to) }
+func rename(from, to string) error { return files.Rename(from, to) }

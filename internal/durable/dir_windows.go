@@ -2,10 +2,11 @@ package durable
 
 import (
 	"errors"
-	"os"
 	"time"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // SyncDir does nothing: Windows has no call for it, and NTFS journals its directories.
@@ -15,7 +16,7 @@ func SyncDir(string) error { return nil }
 func rename(from, to string) (err error) {
 	const tries, pause = 100, 10 * time.Millisecond
 	for range tries {
-		err = os.Rename(from, to)
+		err = files.Rename(from, to)
 		if !errors.Is(err, windows.ERROR_ACCESS_DENIED) && !errors.Is(err, windows.ERROR_SHARING_VIOLATION) {
 			return err
 		}

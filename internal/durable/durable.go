@@ -14,11 +14,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // Create creates a file that contains b, and fails if path exists. On error, it leaves no file behind.
 func Create(path string, b []byte, mode fs.FileMode) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	f, err := files.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
@@ -26,7 +28,7 @@ func Create(path string, b []byte, mode fs.FileMode) error {
 		err = SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
-		os.Remove(path)
+		files.Remove(path)
 	}
 	return err
 }
@@ -41,11 +43,11 @@ func ReplaceFrom(path string, r io.Reader) error { return replace(path, r, 0o600
 // Renew is like Replace for an existing file, and preserves its permissions. If path is a symbolic link, Renew replaces
 // the link's target.
 func Renew(path string, b []byte) error {
-	path, err := filepath.EvalSymlinks(path)
+	path, err := files.EvalSymlinks(path)
 	if err != nil {
 		return err
 	}
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if err != nil {
 		return err
 	}
@@ -53,18 +55,18 @@ func Renew(path string, b []byte) error {
 }
 
 func replace(path string, r io.Reader, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600
+	f, err := files.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*") // mode 0600
 	if err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	if err = write(f, r, path); err == nil && mode != 0o600 {
-		err = os.Chmod(f.Name(), mode)
+		err = files.Chmod(f.Name(), mode)
 	}
 	if err == nil {
 		err = Rename(f.Name(), path)
 	}
 	if err != nil {
-		os.Remove(f.Name())
+		files.Remove(f.Name())
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
@@ -84,7 +86,7 @@ func ReplaceAlone(path string, b []byte) error {
 	if err := remove(unfinished(path)); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(unfinished(path), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := files.OpenFile(unfinished(path), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
@@ -92,7 +94,7 @@ func ReplaceAlone(path string, b []byte) error {
 		err = Rename(f.Name(), path)
 	}
 	if err != nil {
-		os.Remove(f.Name())
+		files.Remove(f.Name())
 	}
 	return err
 }
@@ -112,7 +114,7 @@ func unfinished(path string) string {
 }
 
 func remove(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+	if err := files.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -132,7 +134,7 @@ func IsLostAndFound(e fs.DirEntry) bool { return e != nil && e.IsDir() && e.Name
 
 // ReadDir is [os.ReadDir] without lost+found, so that a new volume is empty.
 func ReadDir(dir string) ([]fs.DirEntry, error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := files.ReadDir(dir)
 	return slices.DeleteFunc(entries, IsLostAndFound), err
 }
 
@@ -140,12 +142,12 @@ func ReadDir(dir string) ([]fs.DirEntry, error) {
 func MakeDir(dir string) error {
 	var missing []string // the innermost first
 	for d := dir; ; d = filepath.Dir(d) {
-		if _, err := os.Stat(d); !errors.Is(err, fs.ErrNotExist) || filepath.Dir(d) == d {
+		if _, err := files.Stat(d); !errors.Is(err, fs.ErrNotExist) || filepath.Dir(d) == d {
 			break
 		}
 		missing = append(missing, d)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	for _, made := range slices.Backward(missing) {
@@ -162,7 +164,7 @@ func MakeDir(dir string) error {
 
 // Adopt changes the owner of an open file to the owner of its directory, if this process is root. Use it for files that
 // are not written with this package, such as lock files.
-func Adopt(f *os.File) error { return giveTo(filepath.Dir(f.Name()), f.Chown) }
+func Adopt(f files.File) error { return giveTo(filepath.Dir(f.Name()), f.Chown) }
 
 // giveTo calls chown with the owner of what is at path, or else of its directory, if this process is root and the owner
 // is not.
@@ -170,9 +172,9 @@ func giveTo(path string, chown func(user, group int) error) error {
 	if !isRoot() {
 		return nil
 	}
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		info, err = os.Stat(filepath.Dir(path))
+		info, err = files.Stat(filepath.Dir(path))
 	}
 	if err != nil {
 		return err
@@ -184,7 +186,7 @@ func giveTo(path string, chown func(user, group int) error) error {
 }
 
 // write copies r to a new file, syncs it and closes it. The file belongs to the owner of what is at like.
-func write(f *os.File, r io.Reader, like string) error {
+func write(f files.File, r io.Reader, like string) error {
 	err := giveTo(like, f.Chown)
 	if err == nil {
 		_, err = io.Copy(f, r)

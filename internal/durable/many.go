@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // syncAllFrom is from how many files on one sync of their file system is better than one for each. It also waits for
@@ -12,21 +14,22 @@ const syncAllFrom = 16
 
 // CreateAll creates the given files in a directory, readable by their owner only. On error, it leaves none of them
 // behind. A crash during the call may leave empty files.
-func CreateAll(dir string, files map[string][]byte) (err error) {
+func CreateAll(dir string, contents map[string][]byte) (err error) {
 	var made []string
 	defer func() {
 		for i := 0; err != nil && i < len(made); i++ {
-			os.Remove(made[i])
+			files.Remove(made[i])
 		}
 	}()
-	d, err := os.Open(dir) // now, because syncAll reports what has failed since
+	d, err := files.Open(dir) // now, because syncAll reports what has failed since
 	if err != nil {
 		return err
 	}
 	defer d.Close()
-	together := canSyncAll && len(files) >= syncAllFrom
-	for name, b := range files {
-		f, err := os.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	real, isReal := d.(*os.File)
+	together := canSyncAll && isReal && len(contents) >= syncAllFrom
+	for name, b := range contents {
+		f, err := files.OpenFile(filepath.Join(dir, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 		if err != nil {
 			return err
 		}
@@ -42,7 +45,7 @@ func CreateAll(dir string, files map[string][]byte) (err error) {
 		}
 	}
 	if together {
-		return syncAll(d)
+		return syncAll(real)
 	}
 	return SyncDir(dir)
 }

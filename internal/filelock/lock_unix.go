@@ -8,11 +8,9 @@ import (
 	"syscall"
 )
 
-// Lock waits for the lock on a file, and takes it.
-func Lock(f *os.File) error { return lock(f, syscall.LOCK_EX) }
+func waitForLock(f *os.File) error { return lock(f, syscall.LOCK_EX) }
 
-// TryLock takes the lock on a file, or returns [ErrLocked] at once.
-func TryLock(f *os.File) error {
+func tryLock(f *os.File) error {
 	err := lock(f, syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return ErrLocked
@@ -29,6 +27,6 @@ func lock(f *os.File, how int) error {
 	}
 }
 
-// Release unlocks and closes a file. Closing alone is not enough while this process is starting a child, because the
+// release unlocks and closes a file. Closing alone is not enough while this process is starting a child, because the
 // child shares all open files and their locks until it calls exec.
-func Release(f *os.File) error { return errors.Join(lock(f, syscall.LOCK_UN), f.Close()) }
+func release(f *os.File) error { return errors.Join(lock(f, syscall.LOCK_UN), f.Close()) }

@@ -2,12 +2,12 @@ package local
 
 import (
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -21,14 +21,14 @@ func TrustFile(dir string, kind pki.Kind) string { return filepath.Join(dir, str
 // WriteTrustFiles writes the [TrustFile] of the client CA and the operator CA.
 func WriteTrustFiles(dir string) error {
 	for _, kind := range []pki.Kind{pki.Client, pki.Operator} {
-		trusted, err := os.ReadFile(pki.CertFile(CADir(dir), kind))
+		trusted, err := files.ReadFile(pki.CertFile(CADir(dir), kind))
 		if err != nil {
 			return err
 		}
 		if err := durable.Replace(TrustFile(dir, kind), trusted); err != nil {
 			return err
 		}
-		if err := os.Chmod(TrustFile(dir, kind), 0o644); err != nil {
+		if err := files.Chmod(TrustFile(dir, kind), 0o644); err != nil {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func (a authorities) issueNode(ca string, o broker.Options, m broker.Member) err
 		if err := KeepIssued(ca, leaf.CertPEM); err != nil {
 			return err
 		}
-		authority, err := os.ReadFile(pki.CertFile(ca, kind))
+		authority, err := files.ReadFile(pki.CertFile(ca, kind))
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func IssueReplacing(ca, dir, name string, role Role, lifetime time.Duration, r p
 		return err
 	}
 	// Only the owner may read the files of an identity: who the identity is to the cluster is nobody else's business.
-	if err := os.Chmod(certificate, 0o600); err != nil {
+	if err := files.Chmod(certificate, 0o600); err != nil {
 		return err
 	}
 	return KeepIssued(ca, leaf.CertPEM)

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -18,20 +18,20 @@ type CAFiles map[string][]byte
 
 // ReadCAFiles reads the certificates and keys of the CAs in a directory.
 func ReadCAFiles(dir string) (CAFiles, error) {
-	files := CAFiles{}
+	all := CAFiles{}
 	for _, kind := range authorityKinds {
 		if _, err := pki.AuthoritiesIn(dir, kind); err != nil { // refuses devices, huge files and exposed keys
 			return nil, &OptionError{"ca", dir, err.Error()}
 		}
 		for _, name := range pki.AuthorityFiles(kind) {
-			if content, err := os.ReadFile(filepath.Join(dir, name)); err == nil {
-				files[name] = content
+			if content, err := files.ReadFile(filepath.Join(dir, name)); err == nil {
+				all[name] = content
 			} else if !errors.Is(err, fs.ErrNotExist) {
 				return nil, &OptionError{"ca", dir, err.Error()}
 			}
 		}
 	}
-	return files, nil
+	return all, nil
 }
 
 // AddIssued adds the CA directory's copies of issued certificates under their existing paths, and copies of the
@@ -46,7 +46,7 @@ func (f CAFiles) AddIssued(dir string) (added int, unread []error) {
 	}
 	before := len(f)
 	for _, pattern := range []string{"*.crt", "*/*.crt"} {
-		names, _ := fs.Glob(os.DirFS(issuedDir(dir)), pattern)
+		names, _ := fs.Glob(files.DirFS(issuedDir(dir)), pattern)
 		for _, name := range names {
 			if c, err := ReadCertificate(filepath.Join(issuedDir(dir), name)); err == nil {
 				add(path.Dir(name), &c)
@@ -90,8 +90,8 @@ func (f CAFiles) write(dir string) error {
 		}
 		byDir[parent][base] = content
 	}
-	for parent, files := range byDir {
-		if err := cmp.Or(os.MkdirAll(parent, 0o700), durable.CreateAll(parent, files)); err != nil {
+	for parent, contents := range byDir {
+		if err := cmp.Or(files.MkdirAll(parent, 0o700), durable.CreateAll(parent, contents)); err != nil {
 			return err
 		}
 	}

@@ -4,12 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -38,14 +38,14 @@ func (s shelf) file(ca string, c *Certificate) string {
 }
 
 func (s shelf) put(ca string, c *Certificate) error {
-	if err := os.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
+	if err := files.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
 		return err
 	}
 	return durable.Replace(s.file(ca, c), c.PEM())
 }
 
 func (s shelf) remove(ca string, c *Certificate) error {
-	if err := os.Remove(s.file(ca, c)); !errors.Is(err, fs.ErrNotExist) {
+	if err := files.Remove(s.file(ca, c)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -95,7 +95,7 @@ func (c *Certificate) SetBlocked(ca string, is bool) error {
 	if c.Blocked = is; !is {
 		return unlessLocked(blocked.remove(ca, c))
 	}
-	if _, err := os.Stat(blocked.file(ca, c)); err == nil {
+	if _, err := files.Stat(blocked.file(ca, c)); err == nil {
 		return nil
 	}
 	return unlessLocked(blocked.put(ca, c))
@@ -118,11 +118,11 @@ type Copies []string
 func IssuedFor(ca string, role Role, name string) (Copies, error) {
 	var all Copies
 	for _, s := range []shelf{signedHere, found} {
-		files, err := filepath.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))
+		paths, err := files.Glob(filepath.Join(issuedDir(ca), string(s), "*.crt"))
 		if err != nil {
 			return nil, err
 		}
-		for _, file := range files {
+		for _, file := range paths {
 			if c, err := ReadCertificate(file); err == nil && c.Name.Role == role && c.Name.ID == name {
 				all = append(all, file)
 			}

@@ -30,11 +30,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // Cluster is a directory tree and the nodes that run from it. Its methods are safe for concurrent use.
@@ -197,7 +197,7 @@ func (c *Cluster) Close() {
 // Remove kills all nodes and deletes the tree.
 func (c *Cluster) Remove() error {
 	c.Close()
-	return os.RemoveAll(c.Dir)
+	return files.RemoveAll(c.Dir)
 }
 
 // PIDs returns the process ids of the running nodes. It is empty if they run inside this process.

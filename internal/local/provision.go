@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // Options describes the cluster that Provision creates.
@@ -78,20 +78,20 @@ func Provision(o Options) (c *Cluster, err error) {
 	}
 	// A directory that exists may be a mount point, which cannot be replaced. The tree is then made inside it.
 	parent, prefix := o.Dir, makingPrefix
-	_, missing := os.Stat(o.Dir)
+	_, missing := files.Stat(o.Dir)
 	if missing != nil {
 		parent, prefix = filepath.Dir(filepath.Clean(o.Dir)), "."+filepath.Base(o.Dir)+makingPrefix
 	}
-	if err := os.MkdirAll(parent, 0o777); err != nil {
+	if err := files.MkdirAll(parent, 0o777); err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
-	making, err := os.MkdirTemp(parent, prefix+"*") // mode 0700
+	making, err := files.MkdirTemp(parent, prefix+"*") // mode 0700
 	if err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
 	defer func() {
 		if err != nil {
-			os.RemoveAll(making)
+			files.RemoveAll(making)
 		}
 	}()
 	var cluster [16]byte
@@ -100,7 +100,7 @@ func Provision(o Options) (c *Cluster, err error) {
 		return nil, fmt.Errorf("creating %s: %w", o.Dir, err)
 	}
 	if missing != nil {
-		err = os.Rename(making, o.Dir)
+		err = files.Rename(making, o.Dir)
 	} else {
 		err = moveUp(making)
 	}
@@ -116,17 +116,17 @@ const makingPrefix = ".making-"
 // moveUp moves all that a directory holds into its parent, and removes it.
 func moveUp(dir string) error {
 	parent := filepath.Dir(dir)
-	os.Chmod(parent, 0o700) // fails on a volume of another user; the directories with keys are private in any case
-	entries, err := os.ReadDir(dir)
+	files.Chmod(parent, 0o700) // fails on a volume of another user; the directories with keys are private in any case
+	entries, err := files.ReadDir(dir)
 	for _, e := range entries {
 		if err == nil {
-			err = os.Rename(filepath.Join(dir, e.Name()), filepath.Join(parent, e.Name()))
+			err = files.Rename(filepath.Join(dir, e.Name()), filepath.Join(parent, e.Name()))
 		}
 	}
 	if err != nil {
 		return err
 	}
-	return os.Remove(dir)
+	return files.Remove(dir)
 }
 
 // fill sets defaults.
@@ -226,11 +226,11 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 
 func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {
 	// A tree has private keys, and is often made in a checkout.
-	if err := os.WriteFile(filepath.Join(tree, ".gitignore"), []byte("*\n"), 0o600); err != nil {
+	if err := files.WriteFile(filepath.Join(tree, ".gitignore"), []byte("*\n"), 0o600); err != nil {
 		return err
 	}
 	dir := NodeDir(tree, m.Node)
-	if err := os.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
+	if err := files.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
 		return err
 	}
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {
@@ -245,7 +245,7 @@ func makeNode(o broker.Options, tree string, m broker.Member, a authorities) err
 // nodeOptions returns the options of a node in the tree at dir. The node's config.toml says the same.
 func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broker.Options {
 	dir = NodeDir(dir, m.Node)
-	files := func(name string) broker.TLSFiles {
+	tlsFiles := func(name string) broker.TLSFiles {
 		return broker.TLSFiles{
 			Cert: filepath.Join(dir, "tls", name+".crt"), Key: filepath.Join(dir, "tls", name+".key"),
 			CA: filepath.Join(dir, "tls", name+"-ca.crt"),
@@ -255,9 +255,9 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 		Node: m.Node, DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
 		Cluster: cluster, Members: o.Members, Groups: o.Groups, RaftTimeout: o.RaftTimeout, Version: o.Version,
 		JournalBytes: o.JournalBytes, Incarnation: max(o.incarnation, 1),
-		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: files("client")},
-		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: files("peer")},
-		Operator: broker.Listen{TLS: files("operator")},
+		Client:   broker.Listen{Address: listenAddress(m.Client), TLS: tlsFiles("client")},
+		Peer:     broker.Listen{Address: listenAddress(m.Peer), TLS: tlsFiles("peer")},
+		Operator: broker.Listen{TLS: tlsFiles("operator")},
 	}
 	n.ClassicalClients = !o.Shared
 	if o.Shared {

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -60,11 +60,11 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/peer.crt")):     false,
 		filepath.Join(tree, filepath.FromSlash("nodes/*/tls/operator.crt")): false,
 	} {
-		files, err := filepath.Glob(place)
+		paths, err := files.Glob(place)
 		if err != nil {
 			unread = append(unread, err)
 		}
-		for _, file := range files {
+		for _, file := range paths {
 			c, err := ReadCertificate(file)
 			if err != nil {
 				unread = append(unread, err)
@@ -75,13 +75,13 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 				c.Files, c.Copy, c.Found, c.Retired = nil, file, on == found, on == retired
 			}
 			if other, ok := newest[c.Key()]; ok {
-				files := append(other.Files, c.Files...)
+				merged := append(other.Files, c.Files...)
 				behind, copied := other.Behind || !other.Until.Equal(c.Until), c.Copy
 				onlyFound, everRetired := other.Found && c.Found, other.Retired || c.Retired
 				if cmp.Or(other.Issued.Compare(c.Issued), other.Until.Compare(c.Until)) > 0 {
 					c = other
 				}
-				c.Files, c.Copy, c.Behind = files, cmp.Or(c.Copy, other.Copy, copied), behind
+				c.Files, c.Copy, c.Behind = merged, cmp.Or(c.Copy, other.Copy, copied), behind
 				c.Found, c.Retired = onlyFound, everRetired
 			}
 			newest[c.Key()] = c
@@ -89,7 +89,7 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 	}
 	for _, c := range newest {
 		slices.Sort(c.Files)
-		_, err := os.Stat(blocked.file(ca, &c))
+		_, err := files.Stat(blocked.file(ca, &c))
 		c.Blocked = err == nil
 		all = append(all, c)
 	}
@@ -130,7 +130,7 @@ func (c *Certificate) Again() *Renewal {
 
 // Renew reissues a certificate with the CA in the directory ca. If newKey is set, it also generates a new key.
 func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Renewal, error) {
-	if _, err := os.Stat(c.keyFile()); newKey && err != nil {
+	if _, err := files.Stat(c.keyFile()); newKey && err != nil {
 		return nil, fmt.Errorf("the private key of %s is on another host; create a new identity there and sign its "+
 			"request", c.Name.ID)
 	}

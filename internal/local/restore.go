@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -56,7 +57,7 @@ type RestoreOptions struct {
 // Interrupted returns the number of the backup whose restore into dir is unfinished, or 0 if there is none.
 func Interrupted(dir string) uint64 {
 	var p plan
-	text, _ := os.ReadFile(filepath.Join(dir, planFile))
+	text, _ := files.ReadFile(filepath.Join(dir, planFile))
 	json.Unmarshal(text, &p) // a plan that is not whole was never acted on
 	return p.Backup
 }
@@ -89,12 +90,12 @@ func Restore(ctx context.Context, o RestoreOptions) (*Cluster, *node.Restored, e
 	if err != nil {
 		return nil, nil, err
 	}
-	return c, restored, cmp.Or(file.Close(), os.Remove(file.Name()), durable.SyncDir(o.Dir))
+	return c, restored, cmp.Or(file.Close(), files.Remove(file.Name()), durable.SyncDir(o.Dir))
 }
 
 func (o *RestoreOptions) refuse(ctx context.Context) error {
 	bytes, _ := o.From.Backup.List.Bytes()
-	_, noPlan := os.Stat(filepath.Join(o.Dir, planFile))
+	_, noPlan := files.Stat(filepath.Join(o.Dir, planFile))
 	if noPlan == nil {
 		bytes, o.Check = 0, nil
 	} else if err := CheckEmpty(o.Dir); err != nil {
@@ -121,11 +122,11 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 }
 
 // takePlan locks the plan, writes it if there is none, and makes the options follow it.
-func (o *RestoreOptions) takePlan(anyPorts bool) (_ *os.File, err error) {
-	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
+func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
+	if err := files.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
-	file, err := os.OpenFile(filepath.Join(o.Dir, planFile), os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := files.OpenFile(filepath.Join(o.Dir, planFile), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
@@ -172,7 +173,7 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 		return nil
 	}
 	for _, dir := range []string{CADir(o.Dir), NodeDir(o.Dir, ""), IdentityDir(o.Dir, "")} {
-		if err := os.RemoveAll(dir); err != nil {
+		if err := files.RemoveAll(dir); err != nil {
 			return err
 		}
 	}
@@ -213,18 +214,18 @@ func (o *RestoreOptions) authorities(cluster [16]byte) (authorities, error) {
 }
 
 func (o *RestoreOptions) copyAuthorities() error {
-	return fs.WalkDir(os.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
+	return fs.WalkDir(files.DirFS(o.CA), ".", func(name string, entry fs.DirEntry, err error) error {
 		if durable.IsLostAndFound(entry) {
 			return fs.SkipDir
 		}
 		from, to := filepath.Join(o.CA, name), filepath.Join(CADir(o.Dir), name)
 		if err != nil || entry.IsDir() {
-			return cmp.Or(err, os.MkdirAll(to, 0o700))
+			return cmp.Or(err, files.MkdirAll(to, 0o700))
 		}
 		if c, err := ReadCertificate(from); err == nil && c.Name.Role == pki.Node {
 			return nil
 		}
-		content, err := os.ReadFile(from)
+		content, err := files.ReadFile(from)
 		if err != nil {
 			return err
 		}
@@ -256,11 +257,11 @@ func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node
 	if err := node.CheckRestore(from.Backup, scratch, bytes); err != nil {
 		return nil, err
 	}
-	dir, err := os.MkdirTemp(scratch, "sealmq-drill-*")
+	dir, err := files.MkdirTemp(scratch, "sealmq-drill-*")
 	if err != nil {
 		return nil, cannotMake(scratch, err)
 	}
-	defer os.RemoveAll(dir)
+	defer files.RemoveAll(dir)
 	o := broker.Options{
 		Node: "drill", DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
 		Cluster: from.Backup.Series.Cluster, Groups: len(from.Backup.Summary.Digests) - 1,

@@ -2,12 +2,12 @@ package local
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -111,16 +111,16 @@ func succeed(ca string, step func(ca string, kind pki.Kind) error,
 
 // spread copies the certificates of an authority to the nodes and the contexts of its tree.
 func spread(ca string, kind pki.Kind) error {
-	trusted, err := os.ReadFile(pki.CertFile(ca, kind))
+	trusted, err := files.ReadFile(pki.CertFile(ca, kind))
 	if err != nil {
 		return err
 	}
 	tree := filepath.Dir(filepath.Clean(ca))
-	files, err := filepath.Glob(filepath.Join(tree, "nodes", "*", "tls", string(kind)+"-ca.crt"))
-	if _, missing := os.Stat(TrustFile(tree, kind)); missing == nil {
-		files = append(files, TrustFile(tree, kind))
+	paths, err := files.Glob(filepath.Join(tree, "nodes", "*", "tls", string(kind)+"-ca.crt"))
+	if _, missing := files.Stat(TrustFile(tree, kind)); missing == nil {
+		paths = append(paths, TrustFile(tree, kind))
 	}
-	for _, file := range files {
+	for _, file := range paths {
 		err = errors.Join(err, durable.Renew(file, trusted))
 	}
 	return err

@@ -7,9 +7,9 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // maxFileBytes bounds what is read as a certificate or key.
@@ -24,7 +24,7 @@ type FileError struct {
 func (e *FileError) Error() string { return e.Path + ": " + e.Reason }
 
 func readFile(path string) ([]byte, error) {
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if err != nil {
 		return nil, err
 	}
@@ -34,12 +34,12 @@ func readFile(path string) ([]byte, error) {
 	if info.Size() > maxFileBytes {
 		return nil, &FileError{path, "is too large for a certificate or key"}
 	}
-	return os.ReadFile(path)
+	return files.ReadFile(path)
 }
 
 // readKey reads a private key, and refuses one that others may read.
 func readKey(path string) (*ecdsa.PrivateKey, error) {
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if err != nil {
 		return nil, err
 	}

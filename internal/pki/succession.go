@@ -6,11 +6,11 @@ import (
 	"encoding/pem"
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // An authority gets a successor while its cluster runs. For a time, the file with its certificate has both, and whoever
@@ -117,7 +117,7 @@ func Succeed(dir string, kind Kind) error {
 
 // Retire removes all CAs of one kind from the trusted certificates, except the signing CA.
 func Retire(dir string, kind Kind) error {
-	if _, err := os.Stat(nextKeyFile(dir, kind)); err == nil {
+	if _, err := files.Stat(nextKeyFile(dir, kind)); err == nil {
 		return &FileError{CertFile(dir, kind), "has a successor that does not sign yet"}
 	}
 	a, err := LoadAuthority(dir, kind)

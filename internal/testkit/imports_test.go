@@ -77,7 +77,8 @@ var arrows = map[string][]string{
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
-	"storage":          {"storage/sealedfs", "internal/codec"},
+	"storage":          {"storage/sealedfs", "storage/diskfs", "internal/codec"},
+	"storage/diskfs":   {"internal/files"},
 	"storage/sealedfs": {"internal/atrest"},
 
 	"storage/sealedfs/metamorphictest": {"storage/sealedfs"}, // tests only: Pebble's own test runner on our files
@@ -102,8 +103,9 @@ var arrows = map[string][]string{
 	"internal/pki":      {"internal/durable"},
 	"internal/audit":    {"internal/codec"},
 	"internal/codec":    {},
-	"internal/durable":  {},
-	"internal/filelock": {},
+	"internal/durable":  {"internal/files"},
+	"internal/filelock": {"internal/files"},
+	"internal/files":    {},
 	"internal/process":  {},
 	"internal/throttle": {},
 	"internal/idmap":    {"internal/prefetch"},
@@ -127,6 +129,8 @@ var arrows = map[string][]string{
 	"internal/sim/simnet": {"internal/sim/bubble", "internal/network"},
 
 	"wire/internal/codecgen": {},
+
+	"internal/sim/simdisk": {"internal/files"},
 
 	"internal/export": {"wire", "envelope"},
 	"internal/undo":   {"broker/server", "internal/export"},
@@ -162,7 +166,7 @@ var owners = []struct {
 	library string
 	owners  []string
 }{
-	{"github.com/cockroachdb/pebble", []string{"storage", "storage/sealedfs", "internal/testkit",
+	{"github.com/cockroachdb/pebble", []string{"storage", "storage/sealedfs", "storage/diskfs", "internal/testkit",
 		"cmd/internal/command/node"}},
 	{"github.com/hashicorp/raft", []string{"raftlog"}},
 	// What clients see is built on package node, which has the log. The others know the files of the journal.

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -20,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/export"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -80,11 +80,11 @@ type Result struct {
 
 // Export writes an export with one mailbox to w. After an error, the output is incomplete and readers reject it.
 func Export(ctx context.Context, w io.Writer, o Options) (*Result, error) {
-	dir, err := os.MkdirTemp(o.Scratch, "sealmq-export-*")
+	dir, err := files.MkdirTemp(o.Scratch, "sealmq-export-*")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrScratch, err)
 	}
-	defer os.RemoveAll(dir)
+	defer files.RemoveAll(dir)
 	s := &search{Options: o}
 	x, err := s.find(ctx)
 	if err != nil {

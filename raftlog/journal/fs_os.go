@@ -7,9 +7,12 @@ import (
 	"os"
 	"syscall"
 	"unsafe"
+
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
-// OSFS returns the operating system's file system.
+// OSFS returns the operating system's file system, including the simulated disks that a test has mounted.
 func OSFS() FS { return osFS{} }
 
 type osFS struct{}
@@ -17,41 +20,56 @@ type osFS struct{}
 var _ FS = osFS{}
 
 func (osFS) Create(name string, sizeBytes int64) (File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := files.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	if err := reserve(f, sizeBytes); err != nil {
+	if simulated, ok := f.(files.SimulatedFile); ok {
+		err = simulated.Allocate(sizeBytes)
+	} else {
+		err = reserve(f.(*os.File), sizeBytes)
+	}
+	if err != nil {
 		f.Close()
-		os.Remove(name)
+		files.Remove(name)
 		return nil, fmt.Errorf("reserving %d bytes: %w", sizeBytes, err)
 	}
-	return &osFile{File: f}, nil
+	return fileOf(f), nil
 }
 
 func (osFS) Open(name string) (File, error) {
-	f, err := os.Open(name)
+	f, err := files.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return &osFile{File: f}, nil
+	return fileOf(f), nil
 }
 
 func (osFS) OpenWrite(name string) (File, error) {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	f, err := files.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
 	}
-	return &osFile{File: f, direct: openDirect(name)}, nil
+	if real, ok := f.(*os.File); ok {
+		return &osFile{File: real, direct: openDirect(name)}, nil
+	}
+	return simulatedFile{f}, nil
 }
 
-func (osFS) Rename(from, to string) error { return os.Rename(from, to) }
-func (osFS) Remove(name string) error     { return os.Remove(name) }
-func (osFS) MkdirAll(dir string) error    { return os.MkdirAll(dir, 0o700) }
-func (osFS) SyncDir(dir string) error     { return syncDir(dir) }
+func fileOf(f files.File) File {
+	if real, ok := f.(*os.File); ok {
+		return &osFile{File: real}
+	}
+	return simulatedFile{f}
+}
+
+func (osFS) Rename(from, to string) error { return files.Rename(from, to) }
+func (osFS) Remove(name string) error     { return files.Remove(name) }
+func (osFS) MkdirAll(dir string) error    { return files.MkdirAll(dir, 0o700) }
+func (osFS) SyncDir(dir string) error     { return durable.SyncDir(dir) }
 
 func (osFS) List(dir string) ([]string, error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := files.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +136,9 @@ func growAligned(b []byte, n int) []byte {
 	return raw[start:start]
 }
 
-func (f *osFile) Size() (int64, error) {
+func (f *osFile) Size() (int64, error) { return sizeOf(f.File) }
+
+func sizeOf(f files.File) (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err

@@ -29,6 +29,3 @@ func busy(err error) bool {
 }
 
 func openDirect(string) directFile { return nil }
-
-// syncDir does nothing: Windows has no call for it, and NTFS journals its directories.
-func syncDir(string) error { return nil }

@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // CacheFor is how old a keyring in memory may be before the client looks at its file again.
@@ -54,7 +55,7 @@ func (s *Store) Open(dir string) error {
 	}
 	var info os.FileInfo
 	if err == nil {
-		info, err = os.Stat(dir)
+		info, err = files.Stat(dir)
 	}
 	if err != nil {
 		return fmt.Errorf("key store: %w", err)
@@ -207,13 +208,13 @@ func (s *Store) AddCopies(rings []*Ring) error {
 		return s.unmade
 	}
 	return s.lock.with(filepath.Join(s.dir, "LOCK"), rings[0].Mailbox, func() (err error) {
-		files := make(map[string][]byte, len(rings))
+		contents := make(map[string][]byte, len(rings))
 		for _, ring := range rings {
-			if files[filepath.Base(s.File(ring.Mailbox))], err = s.marshal(ring); err != nil {
+			if contents[filepath.Base(s.File(ring.Mailbox))], err = s.marshal(ring); err != nil {
 				return err
 			}
 		}
-		return durable.CreateAll(s.dir, files)
+		return durable.CreateAll(s.dir, contents)
 	})
 }
 
@@ -294,11 +295,11 @@ func (s *Store) Reseal(sealed bool) error {
 		if err != nil {
 			return err
 		}
-		files, err := os.ReadDir(s.dir)
+		entries, err := files.ReadDir(s.dir)
 		if err != nil {
 			return err
 		}
-		for _, f := range files {
+		for _, f := range entries {
 			name, is := strings.CutSuffix(f.Name(), ".keys")
 			id, err := hex.DecodeString(name)
 			if !is || err != nil || len(id) != 16 {

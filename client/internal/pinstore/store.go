@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -184,7 +185,7 @@ func (p *Store) write(w *pinWrite) error {
 	if w.whole || n+len(p.all.held) <= fewPins || p.seen == nil || p.seen.Size() != p.end {
 		return p.replace(p.all)
 	}
-	f, err := os.OpenFile(p.beside(seenSuffix), os.O_WRONLY|os.O_APPEND, 0)
+	f, err := files.OpenFile(p.beside(seenSuffix), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		return err
 	}
@@ -246,13 +247,13 @@ func (p *Store) refresh() error {
 
 // catchUp reads what was appended to pins.seen. It returns false if more than that has happened.
 func (p *Store) catchUp() bool {
-	f, err := os.Open(p.beside(seenSuffix))
+	f, err := files.Open(p.beside(seenSuffix))
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || !os.SameFile(info, p.seen) || info.Size() <= p.end || info.Size() > seenBytes {
+	if err != nil || !files.SameFile(info, p.seen) || info.Size() <= p.end || info.Size() > seenBytes {
 		return false
 	}
 	b, err := io.ReadAll(io.NewSectionReader(f, p.end, info.Size()-p.end))

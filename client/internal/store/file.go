@@ -12,11 +12,12 @@ import (
 
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // WithLock runs change while no other process holds the lock file.
 func WithLock(path string, change func() error) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := files.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
@@ -47,10 +48,11 @@ func ReadSecret(path string, limit int64) ([]byte, os.FileInfo, error) {
 
 // Read reads a regular file of up to limit bytes.
 func Read(path string, limit int64) ([]byte, os.FileInfo, error) {
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() { // opening a pipe would wait for its writer
+	// Opening a pipe would wait for its writer.
+	if info, err := files.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, nil, fmt.Errorf("%s is not a regular file", path)
 	}
-	f, err := os.Open(path)
+	f, err := files.Open(path)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -75,12 +77,12 @@ func Same(a, b os.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == nil && b == nil
 	}
-	return os.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
+	return files.SameFile(a, b) && a.ModTime().Equal(b.ModTime()) && a.Size() == b.Size()
 }
 
 // Stat is like os.Stat, but returns nil and no error for a file that does not exist.
 func Stat(path string) (os.FileInfo, error) {
-	info, err := os.Stat(path)
+	info, err := files.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // outOfDate returns the error for a certificate that has expired or is not valid yet, and nil for any other.
@@ -76,8 +77,8 @@ func (o *Certificate) Get() (*tls.Certificate, error) {
 	if o.certPath == "" {
 		return o.current, nil
 	}
-	certInfo, _ := os.Stat(o.certPath)
-	keyInfo, _ := os.Stat(o.keyPath)
+	certInfo, _ := files.Stat(o.certPath)
+	keyInfo, _ := files.Stat(o.keyPath)
 	if o.current != nil && store.Same(certInfo, o.certSeen) && store.Same(keyInfo, o.keySeen) {
 		return o.current, nil
 	}
@@ -153,20 +154,20 @@ func (o *Certificate) renew(renewed *x509.Certificate) (unwritten error) {
 	}
 	err := durable.Renew(o.certPath, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: renewed.Raw}))
 	if err == nil {
-		o.certSeen, err = os.Stat(o.certPath)
+		o.certSeen, err = files.Stat(o.certPath)
 	}
 	return err
 }
 
 // certificateFileError says what to do about a missing certificate: somebody who has the authority must sign it.
 func certificateFileError(certPath, keyPath string, err error) error {
-	if _, missing := os.Stat(certPath); !errors.Is(missing, os.ErrNotExist) {
+	if _, missing := files.Stat(certPath); !errors.Is(missing, os.ErrNotExist) {
 		return fmt.Errorf("client certificate %s: %w", certPath, err)
 	}
 	e := errs.New(errs.CodeConfig, nil, "the client certificate %s does not exist", certPath)
 	e.Hint = "Ask the holder of the cluster's CA to sign the request that sealmq id new printed: " +
 		"sealmq id sign. Then save the certificate at that path"
-	if _, missing := os.Stat(keyPath); errors.Is(missing, os.ErrNotExist) {
+	if _, missing := files.Stat(keyPath); errors.Is(missing, os.ErrNotExist) {
 		e.Hint = "Its key is missing, too. Create an identity with: sealmq id new"
 	}
 	return e
@@ -197,7 +198,7 @@ type authorityFile struct {
 func (a *authorityFile) get() *x509.CertPool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if now, err := os.Stat(a.path); err == nil && !store.Same(now, a.seen) {
+	if now, err := files.Stat(a.path); err == nil && !store.Same(now, a.seen) {
 		a.read()
 	}
 	return a.pool

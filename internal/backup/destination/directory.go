@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -34,12 +35,12 @@ type directory struct {
 	stall time.Duration
 	calls chan struct{} // bounds the threads that a hanging share can hold
 	swept atomic.Int64  // when stale files were last looked for, in Unix seconds
-	sync  func(*os.File) error
+	sync  func(files.File) error
 }
 
 func openDirectory(dir string) *directory {
 	return &directory{path: filepath.Clean(dir), stall: 5 * time.Minute, calls: make(chan struct{}, 32),
-		sync: (*os.File).Sync}
+		sync: files.File.Sync}
 }
 
 // aside waits for fn as long as that makes progress.
@@ -50,9 +51,9 @@ func (d *directory) aside(ctx context.Context, fn func(context.Context) error) e
 }
 
 // within runs fn aside, confined to the directory. That is opened anew each time: a share may have been mounted again.
-func (d *directory) within(ctx context.Context, doing, name string, fn func(context.Context, *os.Root) error) error {
+func (d *directory) within(ctx context.Context, doing, name string, fn func(context.Context, files.Root) error) error {
 	err := d.aside(ctx, func(ctx context.Context) error {
-		root, err := os.OpenRoot(d.path)
+		root, err := files.OpenRoot(d.path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("the directory %s does not exist; if it is on a network share, mount the share", d.path)
 		} else if err != nil {
@@ -78,7 +79,7 @@ func (d *directory) Put(ctx context.Context, name string, data []byte, _ time.Ti
 	}
 	r, end := lend(data)
 	defer end()
-	return d.within(ctx, "writing", name, func(ctx context.Context, root *os.Root) error {
+	return d.within(ctx, "writing", name, func(ctx context.Context, root files.Root) error {
 		d.sweep(root)
 		temp := path.Join(unfinished, rand.Text())
 		err := d.write(ctx, root, temp, r)
@@ -98,7 +99,7 @@ func (d *directory) Put(ctx context.Context, name string, data []byte, _ time.Ti
 	})
 }
 
-func (d *directory) write(ctx context.Context, root *os.Root, name string, r io.Reader) error {
+func (d *directory) write(ctx context.Context, root files.Root, name string, r io.Reader) error {
 	if err := makeDirs(root, path.Dir(name)); err != nil {
 		return err
 	}
@@ -114,7 +115,7 @@ func (d *directory) write(ctx context.Context, root *os.Root, name string, r io.
 }
 
 // place gives a finished file its name. It tries again if a Delete takes an empty directory away under it.
-func place(root *os.Root, temp, name string) (err error) {
+func place(root files.Root, temp, name string) (err error) {
 	for range 100 {
 		if err = makeDirs(root, path.Dir(name)); err == nil {
 			err = root.Rename(temp, name)
@@ -126,7 +127,7 @@ func place(root *os.Root, temp, name string) (err error) {
 	return err
 }
 
-func makeDirs(root *os.Root, dir string) error {
+func makeDirs(root files.Root, dir string) error {
 	if _, err := root.Stat(dir); dir == "." || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -138,7 +139,7 @@ func makeDirs(root *os.Root, dir string) error {
 	} else if err != nil {
 		return err
 	}
-	f, err := root.Open(dir)
+	f, err := root.OpenFile(dir, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -148,7 +149,7 @@ func makeDirs(root *os.Root, dir string) error {
 
 // share gives a new file or directory its owner and mode. A share may refuse both: it may not let root give files away,
 // or take modes from its mount options alone.
-func share(f *os.File, mode fs.FileMode) {
+func share(f files.File, mode fs.FileMode) {
 	durable.Adopt(f)
 	f.Chmod(mode)
 }
@@ -156,7 +157,7 @@ func share(f *os.File, mode fs.FileMode) {
 // makeTop makes the directory itself, with the missing ones above it.
 func (d *directory) makeTop() error {
 	above := d.path
-	for _, err := os.Stat(above); errors.Is(err, fs.ErrNotExist); _, err = os.Stat(above) {
+	for _, err := files.Stat(above); errors.Is(err, fs.ErrNotExist); _, err = files.Stat(above) {
 		if above == filepath.Dir(above) {
 			return err
 		}
@@ -166,13 +167,13 @@ func (d *directory) makeTop() error {
 		return err
 	}
 	for dir := d.path; dir != above; dir = filepath.Dir(dir) {
-		os.Chmod(dir, dirMode) // as in share
+		files.Chmod(dir, dirMode) // as in share
 	}
 	return nil
 }
 
 // sweep removes, once in a while, the unfinished files of writers that have died. What it cannot remove does no harm.
-func (d *directory) sweep(root *os.Root) {
+func (d *directory) sweep(root files.Root) {
 	last := d.swept.Load()
 	if time.Since(time.Unix(last, 0)) < staleAfter || !d.swept.CompareAndSwap(last, time.Now().Unix()) {
 		return
@@ -193,7 +194,7 @@ func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, 
 		return nil, err
 	}
 	var data []byte
-	if err := d.within(ctx, "reading", name, func(ctx context.Context, root *os.Root) error {
+	if err := d.within(ctx, "reading", name, func(ctx context.Context, root files.Root) error {
 		f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for a writer
 		if absent(err) {
 			return ErrNotFound
@@ -226,7 +227,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		return nil, err
 	}
 	var objects []Object
-	if err := d.within(ctx, "listing", prefix, func(ctx context.Context, root *os.Root) error {
+	if err := d.within(ctx, "listing", prefix, func(ctx context.Context, root files.Root) error {
 		return fs.WalkDir(root.FS(), path.Clean(prefix), func(name string, e fs.DirEntry, err error) error {
 			progress(ctx)
 			switch {
@@ -257,7 +258,7 @@ func (d *directory) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	return d.within(ctx, "deleting", name, func(_ context.Context, root *os.Root) error {
+	return d.within(ctx, "deleting", name, func(_ context.Context, root files.Root) error {
 		d.sweep(root)
 		if err := root.Remove(name); absent(err) {
 			return nil

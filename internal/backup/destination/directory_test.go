@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 func holds(t *testing.T, dir string, want int) {
@@ -60,7 +62,7 @@ func TestUnfinishedFilesAreHiddenAndSwept(t *testing.T) {
 func TestDirectoryThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, back := openDirectory(t.TempDir()), make(chan struct{})
-		d.sync = func(*os.File) error { <-back; return nil }
+		d.sync = func(files.File) error { <-back; return nil }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		is(t, d.Put(ctx, "a", []byte("x"), never), context.DeadlineExceeded)

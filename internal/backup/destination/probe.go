@@ -8,13 +8,14 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"path"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/sealmq/sealmq/internal/files"
 )
 
 // Findings are the results of [Probe].
@@ -53,7 +54,7 @@ func (d *directory) probe(ctx context.Context, name string, data []byte) (Findin
 	d.stall = probeStall
 	f := Findings{Address: d.path}
 	if err := d.aside(ctx, func(context.Context) error {
-		if _, err := os.Stat(d.path); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := files.Stat(d.path); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		f.note("Created the directory %s. If it should be on a network share, check that the share is mounted.", d.path)

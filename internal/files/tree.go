@@ -1,0 +1,58 @@
+package files
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// DirFS is [os.DirFS].
+func DirFS(dir string) fs.FS {
+	if Simulated(dir) {
+		return dirFS(dir)
+	}
+	return os.DirFS(dir)
+}
+
+// dirFS is a directory of a simulated disk, including the disks that are mounted below it.
+type dirFS string
+
+func (d dirFS) path(name string) string                    { return filepath.Join(string(d), name) }
+func (d dirFS) Open(name string) (fs.File, error)          { return Open(d.path(name)) }
+func (d dirFS) Stat(name string) (fs.FileInfo, error)      { return Stat(d.path(name)) }
+func (d dirFS) ReadDir(name string) ([]fs.DirEntry, error) { return ReadDir(d.path(name)) }
+
+// WalkDir is [filepath.WalkDir].
+func WalkDir(root string, visit fs.WalkDirFunc) error {
+	if !Simulated(root) {
+		return filepath.WalkDir(root, visit)
+	}
+	return fs.WalkDir(dirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		return visit(filepath.Join(root, name), entry, err)
+	})
+}
+
+// Glob is [filepath.Glob].
+func Glob(pattern string) ([]string, error) {
+	if !Simulated(pattern) {
+		return filepath.Glob(pattern)
+	}
+	pattern = filepath.Clean(pattern)
+	top := pattern[:len(filepath.VolumeName(pattern))+1]
+	names, err := fs.Glob(dirFS(top), filepath.ToSlash(pattern[len(top):]))
+	for i, name := range names {
+		names[i] = filepath.Join(top, name)
+	}
+	return names, err
+}
+
+// EvalSymlinks is [filepath.EvalSymlinks].
+func EvalSymlinks(path string) (string, error) {
+	if !Simulated(path) {
+		return filepath.EvalSymlinks(path)
+	}
+	if _, err := Stat(path); err != nil {
+		return "", err
+	}
+	return filepath.Clean(path), nil
+}
