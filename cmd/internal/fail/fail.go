@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/renewal"
 )
 
 // Exit codes. Scripts depend on them, so their meanings never change.
@@ -147,6 +148,8 @@ func Explain(err error) Problem {
 		port    *local.PortError
 		remote  *client.Error
 		changed *client.KeyChangedError
+		noCA    *local.NoAuthorityError
+		renew   *renewal.Error
 	)
 	switch {
 	case errors.As(err, &own):
@@ -154,6 +157,12 @@ func Explain(err error) Problem {
 		if errors.As(err, &remote) {
 			p.Outcome, p.Retryable = remote.Outcome.String(), remote.Retryable
 		}
+	case errors.As(err, &noCA):
+		p.Exit, p.Code = ExitNotFound, "not_found"
+		p.Hint = "pass the CA directory that `sealmq init` created: --ca DIR"
+	case errors.As(err, &renew):
+		p.Exit, p.Code = classifyRenewal(renew)
+		p.Hint, p.Retryable = renew.Hint, renew.Kind == renewal.Unreachable
 	case errors.As(err, &config) && config.locked():
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint
 	case errors.As(err, &config):
@@ -198,6 +207,21 @@ func Explain(err error) Problem {
 		p.Exit, p.Code = ExitNotFound, "not_found"
 	}
 	return p
+}
+
+// classifyRenewal returns the exit code and the error code for a failed renewal.
+func classifyRenewal(e *renewal.Error) (exit int, code string) {
+	switch e.Kind {
+	case renewal.NotFound:
+		return ExitNotFound, "not_found"
+	case renewal.Unconfirmed:
+		return ExitPartial, "unconfirmed"
+	case renewal.Unreachable:
+		return ExitUnreachable, "unreachable"
+	case renewal.Denied:
+		return ExitDenied, e.Code.String()
+	}
+	return ExitUsage, "usage"
 }
 
 // FileReason returns the reason of a file error, without the path if the reason is a common one.

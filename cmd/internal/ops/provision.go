@@ -246,17 +246,3 @@ func Identities(dir string) ([]api.Identity, error) {
 	}
 	return items, nil
 }
-
-// NoAuthority converts a file-not-found error to an error that names the missing CA. Other errors are returned
-// unchanged.
-func NoAuthority(ca string, role local.Role, err error) error {
-	if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	kind := pki.Client
-	if role != local.Service {
-		kind = pki.Operator
-	}
-	return fail.NotFound("pass the CA directory that `sealmq init` created: --ca DIR",
-		"no %s CA in %s", kind, ca)
-}

@@ -8,12 +8,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/renewal"
 )
 
 const renewHelp = `Renews TLS certificates, which expire after a year by default. Run it at least twice a
@@ -58,7 +60,7 @@ After a theft, first revoke the stolen certificate with "sealmq block". Then use
 
 // NewRenewCommand returns the command "sealmq renew".
 func NewRenewCommand(a *cli.App) *cobra.Command {
-	r := &ops.Renewal{LoadContext: a.LoadContext}
+	r := new(renewal.Renewal)
 	c := &cobra.Command{
 		Use: "renew [NAME|FILE ...]", Short: "Renew TLS certificates", Long: renewHelp,
 		Example: `  sealmq renew --ca cluster/ca
@@ -76,8 +78,7 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 			if r.CA, err = a.CADir(r.CA); err != nil {
 				return err
 			}
-			r.Env = a.Env()
-			d, err := r.Run(cmd.Context(), args)
+			d, err := ops.Renew(cmd.Context(), withApp(r, a), args)
 			if d != nil {
 				return cmp.Or(a.Out.Document(d), err)
 			}
@@ -91,6 +92,18 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&r.Offline, "offline", false, "only write local files; do not contact the cluster")
 	c.Flags().BoolVar(&r.Retire, "retire", false, "stop renewing the named certificates")
 	return c
+}
+
+// withApp gives a renewal the timeout, the output and the context of this invocation, and returns it.
+func withApp(r *renewal.Renewal, a *cli.App) *renewal.Renewal {
+	env := a.Env()
+	r.Timeout, r.Say = env.Timeout, env.Say
+	r.LoadContext = func() (*client.Context, error) {
+		c, err := a.LoadContext()
+		return c, fail.WithHint(err,
+			"a context is required to find the nodes. To write local files only, add --offline")
+	}
+	return r
 }
 
 const authorityHelp = `The certificate authorities (CAs) of a cluster issue its TLS certificates and are valid
@@ -150,7 +163,7 @@ func (s *succession) show(ca string) error {
 	for _, kind := range []pki.Kind{pki.Client, pki.Peer, pki.Operator} {
 		all, err := pki.AuthoritiesIn(ca, kind)
 		if err != nil {
-			return ops.NoAuthority(ca, local.Service, err)
+			return local.NoAuthority(ca, local.Service, err)
 		}
 		for _, a := range all {
 			d.Items = append(d.Items,
@@ -161,8 +174,7 @@ func (s *succession) show(ca string) error {
 }
 
 func (s *succession) finish(ca string) error {
-	r := &ops.Renewal{Env: s.Env(), CA: ca, Offline: s.offline, LoadContext: s.LoadContext}
-	return r.RetireAuthorities(context.Background())
+	return withApp(&renewal.Renewal{CA: ca, Offline: s.offline}, s.App).RetireAuthorities(context.Background())
 }
 
 // step returns a command for one step of the succession. If it has a risk, it asks to confirm that.
@@ -178,7 +190,7 @@ func (s *succession) step(use, short, risk string, do func(ca string) error) *co
 				return fail.Usage("%s: add --yes to confirm", risk)
 			}
 			if _, err := os.Stat(pki.KeyFile(ca, pki.Client)); err != nil {
-				return ops.NoAuthority(ca, local.Service, err)
+				return local.NoAuthority(ca, local.Service, err)
 			}
 			err = do(ca)
 			if errors.As(err, new(*pki.FileError)) { // it is not the time for this step

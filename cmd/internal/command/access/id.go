@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -19,9 +18,9 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/rekey"
 )
 
 // NewIDCommand returns the command "sealmq id".
@@ -122,7 +121,7 @@ func (i *idCommand) create() *cobra.Command {
 						return err
 					}
 				}
-				return ops.NoAuthority(ca, role, local.IssueReplacing(ca, dir, name, role, time.Duration(life), r))
+				return local.NoAuthority(ca, role, local.IssueReplacing(ca, dir, name, role, time.Duration(life), r))
 			}
 			var key []byte
 			if request, key, err = pki.NewRequest(name); err != nil {
@@ -288,7 +287,7 @@ If the service has lost its identity, pass the new identity's public key to --re
 				return err
 			}
 			authority, err := pki.LoadAuthority(ca, pki.Client)
-			if err := ops.NoAuthority(ca, local.Service, err); err != nil {
+			if err := local.NoAuthority(ca, local.Service, err); err != nil {
 				return err
 			}
 			if replace != "" {
@@ -409,9 +408,6 @@ Anyone who has the old key can still open messages that were sealed earlier or a
 sealed during the next day. If the certificate may also have been stolen, block NAME and
 renew the certificate with --new-keys.`
 
-// nextIdentity is the file with the new key until all mailboxes have gone over to it.
-const nextIdentity = "identity.next"
-
 func (i *idCommand) rekey() *cobra.Command {
 	return &cobra.Command{
 		Use: "rekey [NAME]", Short: "Rotate the end-to-end key of an identity", Long: idRekeyHelp,
@@ -432,13 +428,7 @@ func (i *idCommand) rekey() *cobra.Command {
 			if !i.Yes {
 				return fail.Usage("every host of the service will need the new key: add --yes to confirm")
 			}
-			path := filepath.Join(dir, nextIdentity)
-			id, err := client.ReadIdentity(path) // from an attempt that was interrupted
-			if errors.Is(err, fs.ErrNotExist) {
-				if id, err = envelope.NewIdentity(old.Name); err == nil {
-					err = client.WriteIdentity(path, id)
-				}
-			}
+			id, err := rekey.Begin(dir, old.Name)
 			if err != nil {
 				return err
 			}
@@ -447,13 +437,7 @@ func (i *idCommand) rekey() *cobra.Command {
 				return fail.WithHint(err,
 					"the old key remains in use until the rekey completes: run this command again")
 			}
-			if err := client.WriteFormer(dir, id); err != nil {
-				return err
-			}
-			if d.FormerKeyFile, err = client.SaveFormerKey(dir); err != nil {
-				return err
-			}
-			if err := durable.Rename(path, filepath.Join(dir, "identity.key")); err != nil {
+			if d.FormerKeyFile, err = rekey.Finish(dir, id); err != nil {
 				return err
 			}
 			i.Out.Say("earlier backups and exports can be opened only with the former key, %s, which is saved in %s",
@@ -474,14 +458,7 @@ func (i *idCommand) handOver(ctx context.Context, name string, next *envelope.Id
 		return nil, err
 	}
 	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		o := client.FromContext(file).As(name)
-		o.Identity = next
-		to, err := client.Connect(ctx, o)
-		if err != nil {
-			return err
-		}
-		defer to.Close()
-		names, err = c.HandOver(ctx, to)
+		names, err = rekey.HandOver(ctx, c, client.FromContext(file).As(name), next)
 		return err
 	})
 	return names, err

@@ -1,4 +1,4 @@
-package ops
+package renewal
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -102,17 +101,15 @@ func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
 				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
 				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
 			case refused.Code == wire.CodeUnsupported:
-				return &fail.Error{
-					Exit: fail.ExitDenied, Code: refused.Code.String(), Message: refused.Detail, Err: errNotServed,
-				}
+				return &Error{Kind: Denied, Code: refused.Code, Message: refused.Detail, cause: errNotServed}
 			default:
-				return &fail.Error{Exit: fail.ExitDenied, Code: refused.Code.String(), Message: refused.Detail}
+				return &Error{Kind: Denied, Code: refused.Code, Message: refused.Detail}
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return &fail.Error{
-				Exit: fail.ExitUnreachable, Code: "unreachable", Again: true, Err: errAway,
+			return &Error{
+				Kind: Unreachable, cause: errAway,
 				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
 			}
@@ -210,7 +207,7 @@ type certificateSurvey struct {
 	kept     map[string]keptCertificate // by public key
 	blocks   map[string]int64           // by principal: certificates that were issued before are refused
 	entitled []string                   // principals that have grants or mailboxes, and are not blocked
-	refused  []fail.Item                // certificates that the register has not taken
+	refused  []Failure                  // certificates that the register has not taken
 }
 
 type keptCertificate struct {
