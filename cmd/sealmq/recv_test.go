@@ -243,13 +243,13 @@ func TestRecvLetsSkippedMessagesComeAgain(t *testing.T) {
 	}
 }
 
-var largeBody = strings.Repeat("0123456789abcdef", wire.BodyBytes/16*6)
+func largeBody() string { return strings.Repeat("0123456789abcdef", wire.BodyBytes/16*6) }
 
 func TestRecvSetsUnreadableBodyAside(t *testing.T) {
 	for _, mode := range []string{"stdout", "json", "out", "alone"} {
 		t.Run(mode, func(t *testing.T) {
 			j := startJobs(t, "failures=1")
-			j.send(largeBody[:wire.BodyBytes+1])
+			j.send(largeBody()[:wire.BodyBytes+1])
 			j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
 			if mode == "alone" {
 				j.exits(j.start(io.Discard, "recv", "jobs"), fail.ExitConflict)
@@ -276,7 +276,7 @@ func TestRecvSetsUnreadableBodyAside(t *testing.T) {
 // Nothing may follow a body that is cut short on stdout, but the next run gets the messages behind it.
 func TestRecvEndsAfterHalfABody(t *testing.T) {
 	j := startJobs(t)
-	j.send(largeBody)
+	j.send(largeBody())
 	j.send("behind")
 	r, w := j.blockingPipe()
 	recv := j.start(w, "recv", "jobs", "--follow")

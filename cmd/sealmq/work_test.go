@@ -95,10 +95,10 @@ func TestWorkVerdicts(t *testing.T) {
 func TestWorkBodiesByPattern(t *testing.T) {
 	j := startJobs(t, "failures=1")
 	bodies := map[string]string{}
-	for _, body := range []string{"", "a\x00$(b)\n", largeBody[:500_000], largeBody} {
+	for _, body := range []string{"", "a\x00$(b)\n", largeBody()[:500_000], largeBody()} {
 		bodies[j.send(body, client.Compress()).ID.String()] = body
 	}
-	j.send(largeBody, client.Header("unread", "yes"))
+	j.send(largeBody(), client.Header("unread", "yes"))
 	args := j.workArgs(`[ "$SEALMQ_HEADER_UNREAD" ] || cat >$SEALMQ_MESSAGE_ID`)
 	args[1] = "*"
 	j.start(j.null(), args...)
@@ -134,7 +134,7 @@ func TestWorkNeverAcknowledgesHalfABody(t *testing.T) {
 	for name, rest := range map[string]string{"read": "cat >/dev/null; touch whole", "unread": "true"} {
 		t.Run(name, func(t *testing.T) {
 			j := startJobs(t, "failures=1")
-			j.send(largeBody)
+			j.send(largeBody())
 			j.work(`head -c 1 >/dev/null; ` + awaitGo + "; " + rest)
 			j.await("begun")
 			j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
