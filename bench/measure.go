@@ -102,17 +102,21 @@ func (o *Options) measuring() (stop func() error, err error) {
 	return o.Measuring()
 }
 
-// watch returns after d, or when done is closed. perSecond is how many messages counted in each whole second of the
-// run.
+// watch returns after d, or when done is closed. A run in which no message has counted yet has no latency to report,
+// so it continues until one does, for at most patience. perSecond is how many messages counted in each whole second of
+// the run.
 func (l *load) watch(
 	ctx context.Context, run int, d time.Duration, done <-chan struct{},
 ) (perSecond []int64, err error) {
 	begun, before := time.Now(), int64(0)
-	note := func() {
-		count := int64(0)
+	counted := func() (count int64) {
 		for _, m := range l.meters {
 			count += m.count(run)
 		}
+		return count
+	}
+	note := func() {
+		count := counted()
 		perSecond = append(perSecond, count-before)
 		before = count
 	}
@@ -125,6 +129,10 @@ func (l *load) watch(
 		case <-second.C:
 			note()
 		case <-end.C:
+			if counted() == 0 && time.Since(begun)-d < patience {
+				end.Reset(10 * time.Millisecond)
+				continue
+			}
 			if len(perSecond) < int(time.Since(begun)/time.Second) { // the last second ended together with the run
 				note()
 			}

@@ -155,14 +155,16 @@ func (l *load) recoverOnce(ctx context.Context, operator *client.Client, number 
 	return err
 }
 
-// onTime returns when messages are answered quickly again.
+// onTime returns when messages are answered quickly again. On a slow machine they never are, so the limit grows with
+// the time that has passed. A message that is stalled ages faster than the limit grows.
 func (l *load) onTime(ctx context.Context) error {
 	const long = 100 * time.Millisecond
+	began := time.Now()
 	for quiet := 0; quiet < 5; quiet++ { // once is not enough: a message that is about to be sent has no place yet
 		if err := sleep(ctx, long); err != nil {
 			return err
 		}
-		if l.oldest() > long {
+		if l.oldest() > max(long, time.Since(began)/8) {
 			quiet = 0
 		}
 	}
