@@ -9,13 +9,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -126,7 +126,7 @@ func (r *Renewal) checkHandedOver() error {
 // Run renews the certificates that args name by principal or file, or all that are due if args is empty. The report
 // lists the failures of single certificates, so they do not make Run fail.
 func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error) {
-	if _, err := os.Stat(pki.KeyFile(r.CA, pki.Client)); err != nil {
+	if _, err := files.Stat(pki.KeyFile(r.CA, pki.Client)); err != nil {
 		return nil, local.NoAuthority(r.CA, local.Service, err)
 	}
 	r.register = local.OpenRegister(r.CA)
@@ -522,10 +522,10 @@ func placesOf(c *local.Certificate) []string {
 }
 
 func isSameFile(a, b string) bool {
-	one, err := os.Stat(a)
+	one, err := files.Stat(a)
 	if err != nil {
 		return false
 	}
-	other, err := os.Stat(b)
-	return err == nil && os.SameFile(one, other)
+	other, err := files.Stat(b)
+	return err == nil && files.SameFile(one, other)
 }

@@ -61,8 +61,9 @@ func (d *Disk) PowerCut(rng *rand.Rand, keptPercent int) *Disk {
 	return left
 }
 
-// Load replaces the contents of the disk by a copy of another disk's contents. The mount points, the hook and the
-// capacity stay. Files that were open lose their locks, and their calls fail with [ErrStale].
+// Load replaces the contents of the disk by a copy of another disk's contents. The mount points, the hook, the
+// capacity and the space of other programs stay. Files that were open lose their locks, and their calls fail with
+// [ErrStale].
 func (d *Disk) Load(from *Disk) {
 	from = from.Clone()
 	d.mu.Lock()

@@ -49,6 +49,7 @@ type Disk struct {
 	used     int64    // bytes in files
 	capacity int64
 	foreign  int64     // bytes that other programs use
+	refused  int       // calls that failed for lack of space
 	modified time.Time // the latest modification time
 	mounted  []string  // the mount points
 }
@@ -67,11 +68,17 @@ func New() *Disk {
 func (d *Disk) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.capacity, d.foreign = bytes, 0
+	d.capacity = bytes
 }
 
-// SetFree simulates other programs that take or release space, so that the given number of bytes is free now. The size
-// of the disk does not change, and limits how much can be free.
+// SetForeign sets how much space other programs use. It reduces the free space, but not the size of the disk.
+func (d *Disk) SetForeign(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.foreign = bytes
+}
+
+// SetFree is like SetForeign, with the amount that leaves the given number of bytes free now, or as many as possible.
 func (d *Disk) SetFree(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -83,6 +90,13 @@ func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.used
+}
+
+// Refused returns the number of calls that have failed because the disk was full.
+func (d *Disk) Refused() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.refused
 }
 
 // Space returns the size of the disk and its free space, in bytes.
@@ -101,6 +115,7 @@ func (d *Disk) largestSize(n *inode) int64 {
 
 func (d *Disk) resize(n *inode, size int64) error {
 	if size > d.largestSize(n) {
+		d.refused++
 		return syscall.ENOSPC
 	}
 	if size != n.data.size {

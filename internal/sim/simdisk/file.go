@@ -110,6 +110,7 @@ func (f *file) write(b []byte, off *int64) (int, error) {
 		*off = n.data.size
 	}
 	if room := max(0, d.largestSize(n)-*off); int64(len(b)) > room {
+		d.refused++
 		b, err = b[:room], syscall.ENOSPC
 	}
 	if len(b) > 0 {
