@@ -135,6 +135,8 @@ var arrows = map[string][]string{
 
 	"internal/sim/simdisk": {"internal/files"},
 
+	"internal/sim/world": {"client", "internal/local", "internal/sim/simdisk", "internal/sim/simnet"},
+
 	"internal/export": {"wire", "envelope"},
 	"internal/undo":   {"broker/server", "internal/export"},
 
