@@ -1,0 +1,32 @@
+package model
+
+import "fmt"
+
+func checkStoredOrder(x *message) string {
+	b := x.box
+	for _, n := range x.numbers() {
+		for _, y := range b.messages {
+			if !y.storedBefore(x) || b.removedBetween(y.sent(), x.lastSend().end) {
+				continue
+			}
+			if seq, known := y.seqAt(n.to); known && seq >= n.seq && !b.rewoundBetween(n.from, n.to) {
+				return fmt.Sprintf("it has the number %d, and the earlier message %s has %d", n.seq, y.Label, seq)
+			}
+		}
+	}
+	return ""
+}
+
+func checkDeliveryOrder(x *message) string {
+	for _, d := range x.deliveries {
+		if d.receiver.blind() {
+			continue
+		}
+		for _, y := range x.box.messages {
+			if y.Delay == 0 && y.storedBefore(x) && y.untouched(d.call.begin, d.call.end) {
+				return fmt.Sprintf("attempt %d overtook %v\nthe later message", d.Attempt, y)
+			}
+		}
+	}
+	return ""
+}

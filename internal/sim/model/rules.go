@@ -1,0 +1,79 @@
+package model
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A Rule is a promise of the documentation.
+type Rule struct {
+	Promise string
+	Source  string // a page below docs/, and its section
+
+	// message checks one message, and returns what is wrong or "". It is nil for a rule that is applied when an
+	// observation is recorded.
+	message func(*message) string
+}
+
+// These rules are applied when an observation is recorded.
+var (
+	lost    = &Rule{"a stored message is not lost", "concepts/guarantees.md#durability", nil}
+	foreign = &Rule{"a receiver gets only messages that were sent to its mailboxes",
+		"guides/wildcards.md#which-mailboxes-are-included", nil}
+	counts  = &Rule{"the counts of a mailbox agree with its history", "guides/mailboxes.md#inspect-a-mailbox", nil}
+	exports = &Rule{"an export contains the messages of its mailbox", "operating/export-import.md", nil}
+)
+
+var deadLetters = &Rule{"a message is a dead letter only for a documented reason",
+	"guides/retries.md#dead-letter-queue", checkDeadLetters}
+
+// rules are all the rules of the model.
+var rules = []*Rule{
+	lost, foreign, counts, exports, deadLetters,
+	{"a message arrives as it was sent", "concepts/encryption.md#end-to-end-encryption", checkContent},
+	{"a refused message is not stored", "concepts/guarantees.md#idempotent-sends-and-deduplication",
+		neverAfter(NotStored)},
+	{"an acknowledged message is not delivered again", "concepts/guarantees.md#at-least-once-delivery", checkAcked},
+	{"a cancelled or discarded message is not delivered", "guides/sending.md#list-and-cancel-delayed-messages",
+		neverAfter(Cancelled, Discarded)},
+	{"a deleted or erased message is not delivered", "operating/erasure.md#erasing-compared-with-deleting",
+		neverAfter(Removed)},
+	{"a restore or import brings back only what its snapshot contains", "operating/restore.md#clients-after-a-restore",
+		neverAfter(Undone)},
+	{"a message is stored once, and keeps its id and number", "concepts/guarantees.md#idempotency-keys", checkOneCopy},
+	{"an idempotency key stands for one body", "guides/sending.md#idempotency-keys", checkKey},
+	{"messages are stored in order", "concepts/guarantees.md#stored-order", checkStoredOrder},
+	{"ready messages are delivered in stored order", "concepts/guarantees.md#delivery-and-processing-order",
+		checkDeliveryOrder},
+	{"a message is hidden during its lease and its retry delay", "guides/retries.md#leases-visibility-timeout",
+		checkHidden},
+	{"a delayed message is not delivered before it is due", "guides/sending.md#delayed-and-scheduled-messages",
+		checkDelay},
+	{"an expired message is not delivered", "guides/retries.md#message-expiry", checkTTL},
+	{"a message gets its whole TTL", "guides/mailboxes.md#message-retention-ttl", checkExpiryTime},
+	{"attempts count deliveries", "guides/retries.md#attempts-and-failures", checkAttempts},
+	{"failures count rejects, and only the expired leases of suspects", "guides/retries.md#poison-messages",
+		checkFailures},
+	{"a dead letter is not delivered until it is requeued", "guides/retries.md#dead-letter-queue", checkStaysDead},
+	{"a mailbox stays within its size limits", "guides/mailboxes.md#size-limits-and-full-mailboxes", checkSize},
+	{"a sender stays within its rate limit", "operating/quotas.md#bursts", checkRate},
+}
+
+// Check applies the rules to the history of a mailbox. It also returns the violations that were found when
+// observations were recorded, in any mailbox.
+func (m *Model) Check(mailbox string) []Violation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := slices.Clone(m.found)
+	for _, x := range m.mailboxes[mailbox].messages {
+		for _, r := range rules {
+			if r.message == nil {
+				continue
+			}
+			if wrong := r.message(x); wrong != "" {
+				all = append(all, Violation{r, mailbox, fmt.Sprintf("%s: %v", wrong, x)})
+			}
+		}
+	}
+	return all
+}
