@@ -137,6 +137,9 @@ var arrows = map[string][]string{
 
 	"internal/sim/world": {"client", "internal/local", "internal/sim/simdisk", "internal/sim/simnet"},
 
+	"internal/sim/model":    {}, // it must not share a mistake with the product
+	"internal/sim/workload": {"internal/sim/model", "internal/sim/world"},
+
 	"internal/export": {"wire", "envelope"},
 	"internal/undo":   {"broker/server", "internal/export"},
 

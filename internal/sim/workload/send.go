@@ -1,0 +1,124 @@
+package workload
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sim/model"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+var (
+	sendConfirmed  = world.Declare("send confirmed")
+	sendRefused    = world.Declare("send definitely refused")
+	sendUnknown    = world.Declare("send with an unknown outcome")
+	sendFull       = world.Declare("send refused by a full mailbox")
+	sendCompressed = world.Declare("body stored compressed")
+	sendDuplicate  = world.Declare("duplicate send recognized")
+	uploadResumed  = world.Declare("upload resumed")
+)
+
+// send sends a message with a random combination of features, and reports whether it is confirmed.
+func (t *turn) send(from *service, b *mailbox) bool {
+	features := t.someFeatures()
+	if t.config.Large && !b.plain && t.chance(4) {
+		features = append(features, large())
+	}
+	return t.sendPlain(from, b, features...)
+}
+
+// sendPlain sends a message with only the given features, and reports whether it is confirmed.
+func (t *turn) sendPlain(from *service, b *mailbox, features ...feature) bool {
+	return t.post(t.write(from, features...), b) == nil
+}
+
+// post sends a letter, or repeats one that has an idempotency key.
+func (t *turn) post(l *letter, b *mailbox) error {
+	if l.Size > world.BodyBytes {
+		var body io.Reader = bytes.NewReader(l.body)
+		if t.chance(50) {
+			body = io.MultiReader(body) // a stream, whose length the client cannot know
+		}
+		return t.upload(l, b, body)
+	}
+	ctx, cancel := t.deadline()
+	defer cancel()
+	end := t.beginSend(l, b)
+	sent, err := l.from.client().Send(ctx, b.name, l.body, l.sendOptions()...)
+	end(sent, err)
+	return err
+}
+
+// upload sends a large letter from a reader.
+func (t *turn) upload(l *letter, b *mailbox, body io.Reader) error {
+	ctx, cancel := t.deadline()
+	defer cancel()
+	end := t.beginSend(l, b)
+	up, err := l.from.client().SendReader(ctx, b.name, body, l.sendOptions()...)
+	if err == nil && up.Resumed > 0 {
+		t.world.Count(uploadResumed)
+		up.SealedBytes = 0
+	}
+	end(up.Sent, err)
+	return err
+}
+
+// stream sends letters of one service through a Sender, without waiting for each result. pause is called between
+// them. It returns how many are confirmed.
+func (t *turn) stream(ctx context.Context, letters []*letter, b *mailbox, ordered bool, pause func()) int {
+	var options []client.SenderOption
+	if ordered {
+		options = append(options, client.InFlight(1))
+	}
+	sender := letters[0].from.client().Sender(b.name, options...)
+	var results sync.WaitGroup
+	confirmed := make(chan struct{}, len(letters))
+	for _, l := range letters {
+		if ordered {
+			l.Stream = letters[0].Label
+		}
+		results.Add(1)
+		end := t.beginSend(l, b)
+		sender.Send(ctx, l.body, append(l.sendOptions(), client.Then(func(sent client.Sent, err error) {
+			defer results.Done()
+			if end(sent, err); err == nil {
+				confirmed <- struct{}{}
+			}
+		}))...)
+		pause()
+	}
+	results.Wait()
+	return len(confirmed)
+}
+
+// errBrokenSource interrupts an upload.
+var errBrokenSource = errors.New("the source of the body broke")
+
+// beginSend records that a send begins, and returns the function that records its result.
+func (t *turn) beginSend(l *letter, b *mailbox) (end func(client.Sent, error)) {
+	call := t.model.Send(b.name, l.Message)
+	return func(sent client.Sent, err error) {
+		receipt := model.Receipt{Seq: sent.Seq, Duplicate: sent.Duplicate, SealedBytes: sent.SealedBytes}
+		if sent.ID != (client.MessageID{}) {
+			receipt.ID = sent.ID.String()
+		}
+		call.End(outcome(err), receipt)
+		t.world.Count([]world.Event{model.Succeeded: sendConfirmed, model.Refused: sendRefused,
+			model.Unknown: sendUnknown}[outcome(err)])
+		switch {
+		case errors.Is(err, errBrokenSource), l.conflicts && errors.Is(err, client.CodeIDConflict):
+		case t.failed(err, "send %s to %s", l.Label, b.name):
+			if b.limited() && errors.Is(err, client.CodeFull) {
+				t.world.Count(sendFull)
+			}
+		case sent.Duplicate:
+			t.world.Count(sendDuplicate)
+		case l.compress && sent.SealedBytes > 0 && sent.SealedBytes < l.Size/2:
+			t.world.Count(sendCompressed)
+		}
+	}
+}

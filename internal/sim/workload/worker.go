@@ -1,0 +1,162 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/sim/model"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+var (
+	workerHandled = world.Declare("message handled by a worker")
+	batchHandled  = world.Declare("batch handled by a worker")
+)
+
+// A worker is a call of Work or WorkBatch.
+type worker struct {
+	owner  *service
+	client func() *client.Client
+	from   string // a mailbox name or a pattern
+	batch  bool
+	// handle treats a message and returns the handler's result.
+	handle func(t *turn, ctx context.Context, d *delivery) error
+}
+
+// startWorkers starts the workers of the standing mailboxes, and returns the function that stops them. A worker
+// starts again only after its process was killed, so it has to get through faults and restores by itself.
+func (t *turn) startWorkers() (stop func()) {
+	billing := t.jobs.owner
+	ctx, cancel := context.WithCancel(t.ctx)
+	var running sync.WaitGroup
+	for _, w := range []worker{
+		{billing, billing.client, t.jobs.name, false, (*turn).handle},
+		{billing, billing.replica, t.jobs.name, true, (*turn).handle},
+		{billing, billing.client, feedPattern, false, (*turn).handle},
+	} {
+		t := t.fork()
+		running.Go(func() {
+			for {
+				err := t.work(ctx, w)
+				if err != nil && ctx.Err() == nil && !errors.Is(err, client.CodeClosed) {
+					t.world.Failf("the worker of %s gave up: %v", w.from, err)
+				}
+				if !world.Sleep(ctx, time.Second) {
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// work runs w until ctx ends or its client is closed.
+func (t *turn) work(ctx context.Context, w worker) (err error) {
+	c := w.client()
+	r := t.model.Receive(model.Request{Principal: w.owner.name, From: w.from, Worker: true})
+	defer r.End(model.Unknown)
+	var forking sync.Mutex
+	handle := func(ctx context.Context, m *client.Message) error {
+		forking.Lock()
+		t := t.fork()
+		forking.Unlock()
+		d := t.got(ctx, r, m)
+		if d == nil {
+			return client.NotNow(time.Second)
+		}
+		t.world.Count(workerHandled)
+		return w.handle(t, ctx, d)
+	}
+	if !w.batch {
+		err = c.Work(ctx, w.from, handle, client.Large(), client.Concurrency(4))
+	} else {
+		err = c.WorkBatch(ctx, w.from, func(ctx context.Context, batch []*client.Message) error {
+			t.world.Count(batchHandled)
+			return handleBatch(ctx, batch, handle)
+		}, client.Large(), client.Batch(4, 200*time.Millisecond))
+	}
+	t.failed(err, "work on %s", w.from)
+	return err
+}
+
+// handleBatch handles all messages of a batch at once.
+func handleBatch(ctx context.Context, batch []*client.Message, handle client.Handler) error {
+	results := make([]error, len(batch))
+	var all sync.WaitGroup
+	for i, m := range batch {
+		all.Go(func() { results[i] = handle(ctx, m) })
+	}
+	all.Wait()
+	failed := client.BatchError{}
+	for i, m := range batch {
+		failed[m] = results[i]
+	}
+	return failed
+}
+
+var errHandler = errors.New("the handler failed")
+
+// handle is the handler of the standing workers.
+func (t *turn) handle(ctx context.Context, d *delivery) error {
+	if t.chance(8) { // the worker has to extend the lease
+		world.Sleep(ctx, t.between(time.Second, 8*time.Second))
+	}
+	t.answer(d)
+	v, delay := t.verdict(d)
+	result := client.NackWith(errHandler, nackOptions(v, delay)...)
+	direct := t.chance(70)
+	switch {
+	case v == model.Ack:
+		result = nil
+	case v == model.Reject && delay == 0 && !direct:
+		result, delay = errHandler, t.jobs.backoff()
+	case v == model.Nack:
+		delay = max(delay, time.Second)
+		result = client.NotNow(delay)
+	case v == model.Final:
+		result = client.NeverAgain(errHandler)
+	}
+	// Only a direct call tells the handler that its verdict has arrived. Otherwise the worker sends the result, and
+	// the application never learns the outcome.
+	call := d.record.Settle(v, delay)
+	if direct && t.sendVerdict(d, v, delay) == nil {
+		call.End(model.Succeeded)
+	} else {
+		call.End(model.Unknown)
+	}
+	return result
+}
+
+// probeWorkers checks that the workers, which have run through all faults, get a new message once the faults are over.
+func (t *turn) probeWorkers() {
+	release, ok := t.world.Exclude(t.ctx, world.AllFaults)
+	if !ok {
+		return
+	}
+	defer release()
+	if !t.world.AwaitHealthy(t.ctx) {
+		return
+	}
+	each(t, []*mailbox{t.jobs, t.feeds[0]}, func(t *turn, b *mailbox) {
+		l := t.write(pick(t, t.senders), keyed())
+		if !t.insist("send to "+b.name, func(context.Context) error { return t.post(l, b) }) {
+			return
+		}
+		select {
+		case <-l.arrived:
+		case <-t.ctx.Done():
+		case <-time.After(workerPatience):
+			t.judge(b)
+			t.world.Failf("no progress: the workers of %s did not get %s within %v", b.name, l.Label, workerPatience)
+		}
+	})
+}
+
+// workerPatience covers a connection that a fault has left dead without a reset.
+const workerPatience = 3 * time.Minute
