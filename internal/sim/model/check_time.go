@@ -54,7 +54,7 @@ func checkTTL(x *message) string {
 // checkExpiryTime finds a TTL that is too short without waiting for it to pass.
 func checkExpiryTime(x *message) string {
 	for _, d := range x.deliveries {
-		if d.Expires.Sub(x.sent())+d.skew.Behind+expiryRounding+precision < x.ttl() {
+		if d.Expires.Sub(x.sent())+d.skew.Behind+precision < x.leastTTL() {
 			return fmt.Sprintf("it expires at %s, although its TTL is %v", stamp(d.Expires), x.ttl())
 		}
 	}

@@ -80,6 +80,10 @@ func (x *message) lastSend() *Send { return x.sends[len(x.sends)-1] }
 // ttl returns the time after which the nodes expire x.
 func (x *message) ttl() time.Duration { return min(cmp.Or(x.TTL, x.box.TTL), x.box.TTL) }
 
+// leastTTL is like ttl, but allows for the sealed expiry time that comes from the mailbox, which is rounded down
+// (docs/reference/protocol.md, not_after_minutes).
+func (x *message) leastTTL() time.Duration { return min(x.ttl(), max(x.box.TTL, defaultTTL)-expiryRounding) }
+
 // sealedTTL returns the time after which receivers refuse x (docs/guides/retries.md, "Requeue a message after its
 // TTL").
 func (x *message) sealedTTL() time.Duration { return cmp.Or(x.TTL, max(x.box.TTL, defaultTTL)) }

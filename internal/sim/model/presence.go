@@ -107,13 +107,13 @@ func (x *message) present(t time.Time, crowded []*Send) (truth, Reason) {
 
 // mayHaveExpired reports whether the TTL of x may have passed at t.
 func (x *message) mayHaveExpired(t time.Time, skew Skew) bool {
-	return t.Sub(x.sent())+skew.Expiry+skew.Behind+precision >= x.ttl()
+	return t.Sub(x.sent())+skew.Expiry+skew.Behind+precision >= x.leastTTL()
 }
 
 // deletedByTTL returns the earliest time at which its TTL can delete x. A message that was delivered first becomes a
 // dead letter, unless its sender set the TTL (docs/guides/retries.md, "Message expiry").
 func (x *message) deletedByTTL(t time.Time) time.Time {
-	expiry := x.sent().Add(x.ttl())
+	expiry := x.sent().Add(x.leastTTL())
 	delivered := slices.ContainsFunc(x.deliveries, func(d *Delivery) bool {
 		return d.ended(Nack, Reject) == yes && x.effect(d.settled, t) == yes
 	})
