@@ -137,7 +137,7 @@ func (s *sealer) limitLife(p *Pending, now, here time.Time) error {
 	case s.c.transport.Hello().Capabilities&wire.CapLife == 0:
 		return noOwnLife()
 	}
-	end := uint32((now.Add(o.left).Unix() + 59) / 60)
+	end := uint32((now.Add(o.left).UnixMilli() + 59_999) / 60_000)
 	p.header.NotAfterMinutes = min(p.header.NotAfterMinutes, end)
 	return nil
 }

@@ -86,7 +86,7 @@ func TestTTL(t *testing.T) {
 		alice, _ := pair(t, f)
 		for _, tt := range []struct{ ttl, life time.Duration }{
 			{time.Minute, time.Minute}, {90 * time.Second, 90 * time.Second}, {7 * 24 * time.Hour, 7 * 24 * time.Hour},
-			{400 * 24 * time.Hour, f.ttl},
+			{time.Minute + time.Second/2, time.Minute + time.Second/2}, {400 * 24 * time.Hour, f.ttl},
 		} {
 			sent := time.Now()
 			if _, err := alice.Send(t.Context(), "box", []byte("x"), TTL(tt.ttl)); err != nil {
