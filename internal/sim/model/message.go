@@ -82,7 +82,9 @@ func (x *message) ttl() time.Duration { return min(cmp.Or(x.TTL, x.box.TTL), x.b
 
 // leastTTL is like ttl, but allows for the sealed expiry time that comes from the mailbox, which is rounded down
 // (docs/reference/protocol.md, not_after_minutes).
-func (x *message) leastTTL() time.Duration { return min(x.ttl(), max(x.box.TTL, defaultTTL)-expiryRounding) }
+func (x *message) leastTTL() time.Duration {
+	return min(x.ttl(), max(x.box.TTL, defaultTTL)-expiryRounding)
+}
 
 // sealedTTL returns the time after which receivers refuse x (docs/guides/retries.md, "Requeue a message after its
 // TTL").

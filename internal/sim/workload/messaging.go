@@ -270,8 +270,7 @@ func (t *turn) workUntilCrash(b *mailbox) bool {
 					}
 				}
 				time.Sleep(time.Second)
-				t.conclude(d, model.Ack, 0)
-				return nil
+				return t.result(d, model.Ack, 0, true, nil)
 			}})
 	}()
 	select {

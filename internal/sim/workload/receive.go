@@ -28,8 +28,9 @@ var (
 // A delivery is a message that the application holds, with its record in the model.
 type delivery struct {
 	*client.Message
-	label  string
-	record *model.Delivery
+	label     string
+	record    *model.Delivery
+	confirmed bool // the cluster has confirmed a verdict
 }
 
 // got reads the body of m and records its delivery. It returns nil if the body is large and cannot be read now.
@@ -183,6 +184,7 @@ func (t *turn) sendVerdict(d *delivery, v model.Verdict, delay time.Duration) (e
 
 func (t *turn) concluded(d *delivery, v model.Verdict, err error) {
 	if !t.failed(err, "%v %s of %s", v, d.label, d.Mailbox) {
+		d.confirmed = true
 		t.world.Count(settledAs[v])
 	} else if errors.Is(err, client.CodeLeaseLost) {
 		t.world.Count(leaseLost)

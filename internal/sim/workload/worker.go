@@ -62,16 +62,31 @@ func (t *turn) work(ctx context.Context, w worker) (err error) {
 	r := t.model.Receive(model.Request{Principal: w.owner.name, From: w.from, Worker: true})
 	defer r.End(model.Unknown)
 	var forking sync.Mutex
-	handle := func(ctx context.Context, m *client.Message) error {
+	first := func(ctx context.Context, m *client.Message) (confirmed bool, result error) {
 		forking.Lock()
 		t := t.fork()
 		forking.Unlock()
 		d := t.got(ctx, r, m)
 		if d == nil {
-			return client.NotNow(time.Second)
+			return false, client.NotNow(time.Second)
 		}
 		t.world.Count(workerHandled)
-		return w.handle(t, ctx, d)
+		result = w.handle(t, ctx, d)
+		return d.confirmed, result
+	}
+	// After a reconnection, a node repeats the leases whose verdicts it lacks (docs/reference/protocol.md, "Attempt ids
+	// and receiver ids"). That is not a new delivery, so the handler repeats its result.
+	var unconfirmed sync.Map
+	handle := func(ctx context.Context, m *client.Message) error {
+		if result, repeated := unconfirmed.Load(m.Handle()); repeated {
+			err, _ := result.(error)
+			return err
+		}
+		confirmed, result := first(ctx, m)
+		if !confirmed {
+			unconfirmed.Store(m.Handle(), result)
+		}
+		return result
 	}
 	if !w.batch {
 		err = c.Work(ctx, w.from, handle, client.Large(), client.Concurrency(4))
@@ -122,8 +137,12 @@ func (t *turn) handle(ctx context.Context, d *delivery) error {
 	case v == model.Final:
 		result = client.NeverAgain(errHandler)
 	}
-	// Only a direct call tells the handler that its verdict has arrived. Otherwise the worker sends the result, and
-	// the application never learns the outcome.
+	return t.result(d, v, delay, direct, result)
+}
+
+// result records the verdict that a handler's result stands for, and returns the result. If direct is set, it first
+// sends the verdict itself, because otherwise the application never learns whether the verdict has arrived.
+func (t *turn) result(d *delivery, v model.Verdict, delay time.Duration, direct bool, result error) error {
 	call := d.record.Settle(v, delay)
 	if direct && t.sendVerdict(d, v, delay) == nil {
 		call.End(model.Succeeded)
