@@ -42,6 +42,7 @@ func TestOnlyTestClustersHaveARig(t *testing.T) {
 // simulatedBy names, for each seam, the function that replaces the real thing and the only file that may call it.
 var simulatedBy = []struct{ seam, function, file string }{
 	{"internal/network", "Install", "internal/sim/simnet/registry.go"},
+	{"internal/files", "Mount", "internal/sim/simdisk/mount.go"},
 }
 
 // A released program must always use the real network and the real disk.
@@ -84,6 +85,49 @@ func TestSocketsComeFromPackageNetwork(t *testing.T) {
 			if found := uses(syntax, library, names...); len(found) > 0 {
 				t.Errorf("%s uses %v of package %s instead of package network", file, found, library)
 			}
+		}
+	}
+}
+
+// realFiles lists the only calls, file by file, that use the real disk directly.
+var realFiles = map[string][]string{
+	"client/export_file.go":                  {"CreateTemp", "Remove", "Remove"}, // the system's temporary directory
+	"internal/atrest/root_program.go":        {"Stat"},                           // a program to execute
+	"internal/backup/destination/files.go":   {"OpenFile", "Stat"},               // S3 credentials, possibly a pipe
+	"internal/backup/destination/profile.go": {"Stat"},                           // the AWS configuration
+	"internal/durable/durable.go":            {"Lchown"},                         // Only real files have owners.
+	"internal/local/process.go":              {"OpenFile", "Open"},               // the logs of child processes
+	"raftlog/journal/fs_linux.go":            {"OpenFile"},                       // direct writes to a real file
+}
+
+// A file that a node or a client opened directly would be missing from a simulated disk, and never lose power.
+func TestFilesComeFromPackageFiles(t *testing.T) {
+	all := goList(t, true, module+"/client/clienttest", module+"/internal/undo", module+"/internal/renewal")
+	delete(all, module+"/internal/files")
+	delete(all, module+"/internal/process") // It reads /proc and the running executable.
+	delete(all, module+"/storage/diskfs")
+	needed := map[string]bool{}
+	for library, names := range map[string][]string{
+		"os": {"Chmod", "Chown", "Chtimes", "CopyFS", "Create", "CreateTemp", "DirFS", "Lchown", "Link", "Lstat",
+			"Mkdir", "MkdirAll", "MkdirTemp", "Open", "OpenFile", "OpenInRoot", "OpenRoot", "ReadDir", "ReadFile",
+			"Readlink", "Remove", "RemoveAll", "Rename", "SameFile", "Stat", "Symlink", "Truncate", "WriteFile"},
+		"path/filepath":                        {"EvalSymlinks", "Glob", "Walk", "WalkDir"},
+		"crypto/tls":                           {"LoadX509KeyPair"},
+		"github.com/cockroachdb/pebble/v2/vfs": {"Default"},
+	} {
+		for file, syntax := range sourcesImporting(t, all, library) {
+			found := uses(syntax, library, names...)
+			if len(found) > 0 {
+				needed[file] = true
+			}
+			if len(found) > 0 && !slices.Equal(found, realFiles[file]) {
+				t.Errorf("%s uses %v of package %s instead of package files", file, found, library)
+			}
+		}
+	}
+	for file := range realFiles {
+		if !needed[file] {
+			t.Errorf("%s no longer needs its exception", file)
 		}
 	}
 }

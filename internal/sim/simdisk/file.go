@@ -84,8 +84,14 @@ func (f *file) read(b []byte, off *int64) (n int, err error) {
 	return n, err
 }
 
-func (f *file) Write(b []byte) (int, error)              { return f.write(b, &f.offset) }
-func (f *file) WriteAt(b []byte, off int64) (int, error) { return f.write(b, &off) }
+func (f *file) Write(b []byte) (int, error) { return f.write(b, &f.offset) }
+
+func (f *file) WriteAt(b []byte, off int64) (int, error) {
+	if f.flag&os.O_APPEND != 0 {
+		return 0, pathError(OpWrite, f.name, syscall.EINVAL)
+	}
+	return f.write(b, &off)
+}
 
 // write writes at *off and advances it. If the disk fills up, it writes the part that fits.
 func (f *file) write(b []byte, off *int64) (int, error) {

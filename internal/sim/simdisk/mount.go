@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/files"
@@ -45,35 +46,48 @@ func TempDir(t testing.TB) (dir string, d *Disk) {
 }
 
 // Import copies the tree at dir, from the disk on which package files finds it now, to the same path on d. The copy is
-// durable. It ignores the hook and the capacity of d.
+// durable. Import ignores the hook and the capacity of d.
 func (d *Disk) Import(dir string) error {
 	return files.WalkDir(dir, func(path string, source fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
 		info, err := source.Info()
-		var data []byte
-		if err == nil && !source.IsDir() {
-			data, err = files.ReadFile(path)
-		}
 		if err != nil {
 			return err
 		}
-		d.mu.Lock()
-		defer d.mu.Unlock()
 		if source.IsDir() {
+			d.mu.Lock()
+			defer d.mu.Unlock()
 			d.makeDurableDir(path).chmod(info.Mode())
 			return nil
 		}
-		e := entry{d.makeDurableDir(filepath.Dir(path)), source.Name()}
-		n := d.create(e, 0)
-		n.chmod(info.Mode())
-		n.write(data, 0)
-		n.syncData()
-		d.used += wholePages(n.data.size)
-		d.syncDir(e.dir)
-		return nil
+		data, err := files.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return d.Put(path, data, info.Mode())
 	})
+}
+
+// Put durably creates or replaces a file in an existing directory. It ignores the hook and the capacity.
+func (d *Disk) Put(path string, data []byte, mode fs.FileMode) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	e, old, err := d.find(path)
+	if old != nil && old.isDir() {
+		err = syscall.EISDIR
+	}
+	if err != nil {
+		return pathError(OpCreate, path, err)
+	}
+	n := d.create(e, 0)
+	n.chmod(mode)
+	n.write(data, 0)
+	n.syncData()
+	d.used += wholePages(n.data.size)
+	d.syncDir(e.dir)
+	return nil
 }
 
 // makeDurableDir returns the directory at a path. It creates and syncs the directories that are missing.

@@ -1,6 +1,7 @@
 package simdisk
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -35,15 +36,6 @@ func (d *Disk) find(path string) (e entry, n *inode, err error) {
 	return e, n, nil
 }
 
-// existing is like find, but fails if the path does not exist.
-func (d *Disk) existing(path string) (entry, *inode, error) {
-	e, n, err := d.find(path)
-	if err == nil && n == nil {
-		err = syscall.ENOENT
-	}
-	return e, n, err
-}
-
 func pathError(op Op, path string, err error) error {
 	if err == nil {
 		return nil
@@ -54,9 +46,9 @@ func pathError(op Op, path string, err error) error {
 // onExisting runs a call on a path that must exist.
 func (d *Disk) onExisting(op Op, path string, run func(entry, *inode) error) error {
 	return pathError(op, path, d.do(Call{Op: op, Path: path}, func() error {
-		e, n, err := d.existing(path)
-		if err != nil {
-			return err
+		e, n, err := d.find(path)
+		if n == nil {
+			return cmp.Or(err, error(syscall.ENOENT))
 		}
 		return run(e, n)
 	}))
@@ -223,13 +215,15 @@ func (d *Disk) RemoveAll(name string) error {
 // onPair runs a call on an old name, which must exist, and a new name, which may.
 func (d *Disk) onPair(op Op, from, to string, run func(c change, replaced *inode) error) error {
 	if err := d.do(Call{Op: op, Path: from}, func() error {
-		source, n, err := d.existing(from)
-		if err != nil {
-			return err
-		}
-		target, replaced, err := d.find(to)
-		if err != nil {
-			return err
+		source, n, sourceErr := d.find(from)
+		target, replaced, targetErr := d.find(to)
+		switch { // The errors have the precedence that they have on Linux.
+		case sourceErr != nil:
+			return sourceErr
+		case n == nil && (op == OpLink || targetErr == nil):
+			return syscall.ENOENT
+		case targetErr != nil:
+			return targetErr
 		}
 		return run(change{n, source, target}, replaced)
 	}); err != nil {

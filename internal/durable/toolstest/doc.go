@@ -1,0 +1,2 @@
+// Package toolstest contains the tests of package durable that need root.
+package toolstest
