@@ -412,11 +412,11 @@ func TestCrashesWhileSeeding(t *testing.T) {
 // TestMarkerComesAfterItsManifest: a power cut may keep any of the names that were created in a directory since its
 // last sync. It must never keep the marker that names the newest manifest without that manifest.
 func TestMarkerComesAfterItsManifest(t *testing.T) {
-	mem, sealed, rng := vfs.NewCrashableMem(), seals(t), rand.New(rand.NewPCG(1, 1))
+	mem, sealed, rng := testkit.NewStoreFS(), seals(t), rand.New(rand.NewPCG(1, 1))
 	closeStores(t, openOn(t, sealed(mem), true))
 	closeStores(t, openOn(t, sealed(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		for i := 0; i < 20 && op.Kind == errorfs.OpFileSync && op.Path == "data/state" && !t.Failed(); i++ {
-			left := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rng})
+			left := mem.PowerCut(rng, 50)
 			if _, err := Inspect(optionsOn(t, sealed(left)), 0); err != nil {
 				t.Error(err)
 			}

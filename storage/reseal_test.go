@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
 
@@ -73,11 +74,11 @@ func TestResealThroughPowerCuts(t *testing.T) {
 	sealed := func(fs vfs.FS) vfs.FS { return sealedfs.New(fs, ring, atrest.StoreID{}, sealedfs.Options{}) }
 
 	var durable atomic.Uint64
-	mem, random := vfs.NewCrashableMem(), rand.New(rand.NewPCG(1, 2))
-	cuts := map[*vfs.MemFS]uint64{} // with the mailboxes that were durable
+	mem, random := testkit.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
+	cuts := map[*testkit.StoreFS]uint64{} // with the mailboxes that were durable
 	cut := func() {
 		n := durable.Load()
-		cuts[mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * random.IntN(3), RNG: random})] = n
+		cuts[mem.PowerCut(random, 50*random.IntN(3))] = n
 	}
 	check := func() {
 		for disk, n := range cuts {

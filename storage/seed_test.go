@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // fillGroups writes rows of several kinds to two groups.
@@ -79,7 +81,7 @@ func TestSeed(t *testing.T) {
 			for group := range want {
 				want[group], _ = donor.Reader(uint16(group)).Digest()
 			}
-			fs := vfs.NewCrashableMem()
+			fs := testkit.NewStoreFS()
 			var left atomic.Int64
 			left.Store(1 << 40)
 			breaks := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -96,9 +98,7 @@ func TestSeed(t *testing.T) {
 			closeStores(t, donor)
 			left.Store(at)
 			err := Transplant(optionsOn(t, breaks), "data/seed")
-			crashed := fs.CrashClone(vfs.CrashCloneCfg{
-				UnsyncedDataPercent: int(at*37) % 101, RNG: rand.New(rand.NewPCG(1, uint64(at))),
-			})
+			crashed := fs.PowerCut(rand.New(rand.NewPCG(1, uint64(at))), int(at*37)%101)
 			if err != nil {
 				fs, calls = crashed, calls+1
 				if err := Transplant(optionsOn(t, fs), "data/seed"); err != nil {

@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.uber.org/goleak"
+
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 func TestMain(m *testing.M) {
@@ -90,14 +92,14 @@ func TestCreateAndOpen(t *testing.T) {
 
 // TestCreateIsDurable: a store that was created must be there after a power cut.
 func TestCreateIsDurable(t *testing.T) {
-	fs := vfs.NewCrashableMem()
+	fs := testkit.NewStoreFS()
 	if err := fs.MkdirAll("data", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := Create(optionsOn(t, fs)); err != nil {
 		t.Fatal(err)
 	}
-	closeStores(t, openOn(t, fs.CrashClone(vfs.CrashCloneCfg{}), false))
+	closeStores(t, openOn(t, fs.PowerCut(nil, 0), false))
 }
 
 // TestForeignStore: a store must be refused if it is in the place of another, has another format, or lacks its format
@@ -177,7 +179,7 @@ func mark(index uint64) *Marks {
 // TestDurableApplied: a crash must keep a whole number of batches, and DurableApplied must return how many. The lower
 // of the two stores counts.
 func TestDurableApplied(t *testing.T) {
-	fs := vfs.NewCrashableMem()
+	fs := testkit.NewStoreFS()
 	s := openOn(t, fs, true)
 	b := s.NewBatch(1)
 	commit := func(index uint64, key bool) {
@@ -218,7 +220,7 @@ func TestDurableApplied(t *testing.T) {
 	check(20)
 
 	// The crash loses only what was not flushed. Rows of keys/ may then be ahead of state/.
-	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
+	crashed := fs.PowerCut(nil, 0)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +254,7 @@ func TestDurableApplied(t *testing.T) {
 // TestFlushDuringReplay: after a crash that kept more of state/ than of keys/, the log is applied again. A flush
 // meanwhile must claim for keys/ only what was applied to it.
 func TestFlushDuringReplay(t *testing.T) {
-	fs := vfs.NewCrashableMem()
+	fs := testkit.NewStoreFS()
 	s := openOn(t, fs, true)
 	b := s.NewBatch(1)
 	for index := uint64(1); index <= 9; index++ {
@@ -264,7 +266,7 @@ func TestFlushDuringReplay(t *testing.T) {
 	if err := errors.Join(s.FlushOne(State), b.Close()); err != nil {
 		t.Fatal(err)
 	}
-	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
+	crashed := fs.PowerCut(nil, 0)
 	closeStores(t, s)
 	s = openOn(t, crashed, false)
 	defer closeStores(t, s)

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/datadriven"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -22,7 +22,7 @@ func TestControl(t *testing.T) {
 
 type controlHistory struct {
 	t      *testing.T
-	fs     *vfs.MemFS
+	fs     *testkit.StoreFS
 	stores *storage.Stores
 	c      *Control
 	log    testLog
@@ -30,7 +30,7 @@ type controlHistory struct {
 }
 
 func newControlHistory(t *testing.T) *controlHistory {
-	h := &controlHistory{t: t, fs: vfs.NewCrashableMem(), log: testLog{now: testNow}}
+	h := &controlHistory{t: t, fs: testkit.NewStoreFS(), log: testLog{now: testNow}}
 	h.stores = storesOn(t, h.fs, true)
 	h.open()
 	t.Cleanup(func() { h.stores.Close() })
@@ -119,7 +119,7 @@ func (h *controlHistory) run(t *testing.T, td *datadriven.TestData) string {
 		}
 		return out.String()
 	case "restart":
-		crashed := h.fs.CrashClone(vfs.CrashCloneCfg{})
+		crashed := h.fs.PowerCut(nil, 0)
 		if err := h.stores.Close(); err != nil {
 			td.Fatalf(t, "%v", err)
 		}

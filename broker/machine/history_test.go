@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/datadriven"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
@@ -71,7 +70,7 @@ func applyAnew(t *testing.T, entries []Entry, size int, reopen bool) map[string]
 
 type history struct {
 	t      *testing.T
-	fs     *vfs.MemFS
+	fs     *testkit.StoreFS
 	stores *storage.Stores
 	m      *Mail
 	log    testLog
@@ -79,7 +78,7 @@ type history struct {
 }
 
 func newHistory(t *testing.T) *history {
-	h := &history{t: t, fs: vfs.NewCrashableMem(), log: testLog{now: testNow}}
+	h := &history{t: t, fs: testkit.NewStoreFS(), log: testLog{now: testNow}}
 	h.stores = storesOn(t, h.fs, true)
 	h.open()
 	return h
@@ -487,7 +486,7 @@ func (h *history) restart(td *datadriven.TestData) string {
 			td.Fatalf(h.t, "%v", err)
 		}
 	}
-	crashed := h.fs.CrashClone(vfs.CrashCloneCfg{})
+	crashed := h.fs.PowerCut(nil, 0)
 	if err := h.stores.Close(); err != nil {
 		td.Fatalf(h.t, "%v", err)
 	}

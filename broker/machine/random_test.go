@@ -12,8 +12,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
@@ -982,7 +980,7 @@ func newCommand(k Kind) command {
 // memory. With crashes, it also flushes one store or all, restarts, or loses power. It then continues from what was
 // durable, as Raft would.
 func replay(t *testing.T, log recorded, r *rand.Rand, longest int, crashes bool) {
-	fs := vfs.NewCrashableMem()
+	fs := testkit.NewStoreFS()
 	stores := storesOn(t, fs, true)
 	defer func() { stores.Close() }()
 	open := func() *Mail {
@@ -1051,7 +1049,7 @@ func replay(t *testing.T, log recorded, r *rand.Rand, longest int, crashes bool)
 			stores = storesOn(t, fs, false)
 			m, at = restart()
 		case 3:
-			crashed := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: r.IntN(101), RNG: r})
+			crashed := fs.PowerCut(r, r.IntN(101))
 			if err := stores.Close(); err != nil {
 				t.Fatal(err)
 			}

@@ -117,7 +117,7 @@ var arrows = map[string][]string{
 	"internal/rig":      {},
 	"internal/share":    {},
 	"internal/network":  {},
-	"internal/testkit":  {"raftlog/journal"},
+	"internal/testkit":  {"raftlog/journal", "storage/diskfs", "internal/sim/simdisk"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},

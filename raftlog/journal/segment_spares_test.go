@@ -56,10 +56,11 @@ func TestSparesAreFilledForShortFlushes(t *testing.T) {
 func TestSparesShrinkWithTheJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := options(t, testkit.NewCrashFS())
+		o.SegmentBytes = 256 << 10 // Smaller segments are trimmed when they are closed, and never become spares.
 		j := openNew(t, o)
 		defer j.Close()
 		for index := uint64(1); len(j.Closed()) < 48; index++ {
-			appendOne(t, j, index, make([]byte, 30<<10))
+			appendOne(t, j, index, make([]byte, 10<<10))
 		}
 		for _, tt := range []struct{ left, extra int }{{40, 5}, {1, 0}} {
 			closed := j.Closed()

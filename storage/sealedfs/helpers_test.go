@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
 
@@ -39,19 +40,19 @@ func newRing(t testing.TB) *atrest.Ring {
 // several.
 type sealedMem struct {
 	vfs.FS
-	mem   *vfs.MemFS
+	mem   *testkit.StoreFS
 	ring  *atrest.Ring
 	store atrest.StoreID
 	torn  map[string]int64
 }
 
 func newSealedMem(t testing.TB) *sealedMem {
-	s := &sealedMem{mem: vfs.NewCrashableMem(), ring: newRing(t), store: atrest.NewStoreID(atrest.StoreState)}
+	s := &sealedMem{mem: testkit.NewStoreFS(), ring: newRing(t), store: atrest.NewStoreID(atrest.StoreState)}
 	return s.over(s.mem)
 }
 
 // over returns a sealed file system with the same keys over another one in memory.
-func (s *sealedMem) over(mem *vfs.MemFS) *sealedMem {
+func (s *sealedMem) over(mem *testkit.StoreFS) *sealedMem {
 	c := &sealedMem{mem: mem, ring: s.ring, store: s.store, torn: map[string]int64{}}
 	c.FS = sealedfs.New(mem, s.ring, s.store, sealedfs.Options{
 		ChunkLog2: 9,

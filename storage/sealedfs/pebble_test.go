@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 func key(i int) []byte { return fmt.Appendf(nil, "mailbox/%06d", i) }
@@ -67,7 +69,7 @@ func crashOften(t *testing.T, wal bool, percent int) {
 			t.Fatalf("round %d: opening after a crash: %v", round, err)
 		}
 		written = checkPrefix(t, db, durable)
-		var crashed *vfs.MemFS
+		var crashed *testkit.StoreFS
 		steps := 20 + rng.IntN(200)
 		crashAt := rng.IntN(steps)
 		for step := range steps {
@@ -90,7 +92,7 @@ func crashOften(t *testing.T, wal bool, percent int) {
 				durable = written
 			}
 			if step == crashAt {
-				crashed = fs.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng})
+				crashed = fs.mem.PowerCut(rng, percent)
 			}
 		}
 		if err := db.Close(); err != nil {
@@ -134,7 +136,7 @@ func buildStore(t *testing.T) (*sealedMem, map[string][]byte) {
 			}
 		}
 	}
-	killed := fs.over(fs.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))}))
+	killed := fs.over(fs.mem.PowerCut(nil, 100))
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -107,7 +107,7 @@ func TestEmptyFilesAreDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	crashed := fs.over(fs.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: newRand(1)}))
+	crashed := fs.over(fs.mem.PowerCut(nil, 100))
 	f.Close()
 	if _, err := crashed.Open("/MANIFEST-000001"); !pebble.IsCorruptionError(err) {
 		t.Errorf("an empty manifest: %v", err)
@@ -133,9 +133,9 @@ func TestTornLogsShow(t *testing.T) {
 		t.Fatal(err)
 	}
 	syncDir(t, fs, "/")
-	synced := fs.over(fs.mem.CrashClone(vfs.CrashCloneCfg{}))
+	synced := fs.over(fs.mem.PowerCut(nil, 0))
 	write(500)
-	torn := fs.over(fs.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: newRand(2)}))
+	torn := fs.over(fs.mem.PowerCut(nil, 100))
 	f.Close()
 
 	cut := snapshot(t, torn.mem, "/")["/000002.log"]
@@ -172,7 +172,7 @@ func TestLogsAreBornWhole(t *testing.T) {
 			if _, err := f.Write(pattern(1000)); err != nil {
 				t.Fatal(err)
 			}
-			crashed := fs.over(fs.mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng}))
+			crashed := fs.over(fs.mem.PowerCut(rng, percent))
 			if _, err := read(crashed.FS, "/000002.log"); err != nil && !errors.Is(err, os.ErrNotExist) {
 				t.Fatalf("%d%%: %v", percent, err)
 			}

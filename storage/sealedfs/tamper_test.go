@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
 
@@ -51,7 +52,7 @@ func tampered(t *testing.T, s *sealedMem, files map[string][]byte, edit func(map
 	t.Helper()
 	changed := maps.Clone(files)
 	edit(changed)
-	mem := vfs.NewCrashableMem()
+	mem := testkit.NewStoreFS()
 	restore(t, mem, changed)
 	fs := s.over(mem)
 	for name, content := range files {
