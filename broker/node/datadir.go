@@ -136,7 +136,7 @@ func createDataDir(o *Options, replica string) (d *dataDir, err error) {
 	if _, err := atrest.OpenRings(sealed, root); err != nil { // a key service may let a node wrap and not unwrap
 		return nil, &KeyError{Path: o.RootKey, Err: err}
 	}
-	if err := files.MkdirAll(o.DataDir, 0o700); err != nil {
+	if err := durable.MkdirAll(o.DataDir, 0o700); err != nil {
 		return nil, &SystemError{Path: o.DataDir, Err: err,
 			Advice: "create this directory, leave it empty, and make the user that runs the node its owner"}
 	}

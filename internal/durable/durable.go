@@ -140,6 +140,18 @@ func ReadDir(dir string) ([]fs.DirEntry, error) {
 
 // MakeDir creates a directory and any missing parents, accessible by the owner only.
 func MakeDir(dir string) error {
+	return makeDirs(dir, 0o700, func(made string) error {
+		return giveTo(filepath.Dir(made), func(user, group int) error { return os.Lchown(made, user, group) })
+	})
+}
+
+// MkdirAll is like [os.MkdirAll], but durable. Unlike [MakeDir], it changes no owners.
+func MkdirAll(dir string, mode fs.FileMode) error {
+	return makeDirs(dir, mode, func(string) error { return nil })
+}
+
+// makeDirs creates a directory and its missing parents. It calls prepare on each new one, and then syncs its name.
+func makeDirs(dir string, mode fs.FileMode, prepare func(made string) error) error {
 	var missing []string // the innermost first
 	for d := dir; ; d = filepath.Dir(d) {
 		if _, err := files.Stat(d); !errors.Is(err, fs.ErrNotExist) || filepath.Dir(d) == d {
@@ -147,17 +159,24 @@ func MakeDir(dir string) error {
 		}
 		missing = append(missing, d)
 	}
-	if err := files.MkdirAll(dir, 0o700); err != nil {
+	if err := files.MkdirAll(dir, mode); err != nil {
 		return err
 	}
 	for _, made := range slices.Backward(missing) {
-		parent := filepath.Dir(made)
-		if err := giveTo(parent, func(user, group int) error { return os.Lchown(made, user, group) }); err != nil {
+		if err := prepare(made); err != nil {
 			return err
 		}
-		if err := SyncDir(parent); err != nil && !errors.Is(err, fs.ErrPermission) { // it may be entered, not read
+		if err := SyncName(made); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// SyncName makes the name of a new file or directory durable, unless this process may not read the parent directory.
+func SyncName(path string) error {
+	if err := SyncDir(filepath.Dir(filepath.Clean(path))); !errors.Is(err, fs.ErrPermission) {
+		return err
 	}
 	return nil
 }

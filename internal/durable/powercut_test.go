@@ -134,13 +134,15 @@ func TestFailureAtEveryCall(t *testing.T) {
 	}
 }
 
-func TestMakeDirSurvivesAPowerCut(t *testing.T) {
+func TestNewDirectoriesSurviveAPowerCut(t *testing.T) {
 	dir, disk := simdisk.TempDir(t)
-	deep := filepath.Join(dir, "a", "b", "c")
-	if err := MakeDir(deep); err != nil {
+	one, other := filepath.Join(dir, "a", "b", "c"), filepath.Join(dir, "a", "d", "e")
+	if err := errors.Join(MakeDir(one), MkdirAll(other, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := disk.PowerCut(nil, 0).Stat(deep); err != nil {
-		t.Error(err)
+	for _, made := range []string{one, other} {
+		if _, err := disk.PowerCut(nil, 0).Stat(made); err != nil {
+			t.Error(err)
+		}
 	}
 }

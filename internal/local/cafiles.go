@@ -91,7 +91,7 @@ func (f CAFiles) write(dir string) error {
 		byDir[parent][base] = content
 	}
 	for parent, contents := range byDir {
-		if err := cmp.Or(files.MkdirAll(parent, 0o700), durable.CreateAll(parent, contents)); err != nil {
+		if err := cmp.Or(durable.MkdirAll(parent, 0o700), durable.CreateAll(parent, contents)); err != nil {
 			return err
 		}
 	}

@@ -38,17 +38,19 @@ func (s shelf) file(ca string, c *Certificate) string {
 }
 
 func (s shelf) put(ca string, c *Certificate) error {
-	if err := files.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Dir(s.file(ca, c)), 0o700); err != nil {
 		return err
 	}
 	return durable.Replace(s.file(ca, c), c.PEM())
 }
 
 func (s shelf) remove(ca string, c *Certificate) error {
-	if err := files.Remove(s.file(ca, c)); !errors.Is(err, fs.ErrNotExist) {
+	if err := files.Remove(s.file(ca, c)); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
 		return err
 	}
-	return nil
+	return durable.SyncDir(filepath.Dir(s.file(ca, c)))
 }
 
 // shelve makes the copy on a shelf the only one of a certificate's key.

@@ -82,7 +82,7 @@ func Provision(o Options) (c *Cluster, err error) {
 	if missing != nil {
 		parent, prefix = filepath.Dir(filepath.Clean(o.Dir)), "."+filepath.Base(o.Dir)+makingPrefix
 	}
-	if err := files.MkdirAll(parent, 0o777); err != nil {
+	if err := durable.MkdirAll(parent, 0o777); err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
 	making, err := files.MkdirTemp(parent, prefix+"*") // mode 0700
@@ -103,6 +103,9 @@ func Provision(o Options) (c *Cluster, err error) {
 		err = files.Rename(making, o.Dir)
 	} else {
 		err = moveUp(making)
+	}
+	if err == nil {
+		err = durable.SyncName(making) // The rename or the moves changed the directory that contained it.
 	}
 	if err != nil {
 		return nil, err
@@ -226,11 +229,11 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 
 func makeNode(o broker.Options, tree string, m broker.Member, a authorities) error {
 	// A tree has private keys, and is often made in a checkout.
-	if err := files.WriteFile(filepath.Join(tree, ".gitignore"), []byte("*\n"), 0o600); err != nil {
+	if err := durable.ReplaceAlone(filepath.Join(tree, ".gitignore"), []byte("*\n")); err != nil {
 		return err
 	}
 	dir := NodeDir(tree, m.Node)
-	if err := files.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
+	if err := durable.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
 		return err
 	}
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {

@@ -123,7 +123,7 @@ func (o *RestoreOptions) refuse(ctx context.Context) error {
 
 // takePlan locks the plan, writes it if there is none, and makes the options follow it.
 func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
-	if err := files.MkdirAll(o.Dir, 0o700); err != nil {
+	if err := durable.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, cannotMake(o.Dir, err)
 	}
 	file, err := files.OpenFile(filepath.Join(o.Dir, planFile), os.O_RDWR|os.O_CREATE, 0o600)
@@ -220,7 +220,7 @@ func (o *RestoreOptions) copyAuthorities() error {
 		}
 		from, to := filepath.Join(o.CA, name), filepath.Join(CADir(o.Dir), name)
 		if err != nil || entry.IsDir() {
-			return cmp.Or(err, files.MkdirAll(to, 0o700))
+			return cmp.Or(err, durable.MkdirAll(to, 0o700))
 		}
 		if c, err := ReadCertificate(from); err == nil && c.Name.Role == pki.Node {
 			return nil

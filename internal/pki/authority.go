@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/files"
 )
 
 const (
@@ -90,7 +89,7 @@ func KeyFile(dir string, kind Kind) string { return filepath.Join(dir, string(ki
 
 // Save writes the CA to dir, creating the directory if necessary. It does not overwrite an existing CA.
 func (a *Authority) Save(dir string) error {
-	if err := files.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	leaf, err := a.leaf(a.cert.Raw, a.key)
@@ -149,7 +148,7 @@ func (l Leaf) Save(certPath, keyPath string) error {
 		if len(f.data) == 0 {
 			continue
 		}
-		if err := files.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
+		if err := durable.MkdirAll(filepath.Dir(f.path), 0o700); err != nil {
 			return err
 		}
 		if err := durable.Create(f.path, f.data, f.mode); err != nil {
