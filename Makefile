@@ -87,6 +87,12 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
+sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED= repeats one; SEEDS=, FOR= or CUTS= for more
+	$(GO) test -vet=off -c -o bin/sim.test ./internal/sim
+	@bin/sim.test $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
+	  -test.run '^TestSchedules$$' -sim -failures bin $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS)) \
+	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
+
 stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq -stores '$(or $(STORES),weed)'
 
@@ -100,5 +106,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove stores soak fuzz
+.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove sim stores soak fuzz
 .DEFAULT_GOAL := help

@@ -135,6 +135,7 @@ var arrows = map[string][]string{
 
 	"internal/sim/simdisk": {"internal/files"},
 
+	"internal/sim":       {"internal/sim/workload"},
 	"internal/sim/world": {"client", "internal/local", "internal/sim/simdisk", "internal/sim/simnet"},
 
 	"internal/sim/model":    {}, // it must not share a mistake with the product

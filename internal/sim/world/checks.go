@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -137,11 +136,12 @@ var replicasCompared = Declare("replicas compared and found equal")
 // AwaitFloor checks a cluster from which all mailboxes were deleted. It fails the run unless no mailbox and no live
 // byte is left, and each node shrinks to the size that docs/operating/deploy.md gives for an idle node.
 func (w *World) AwaitFloor(ctx context.Context) bool {
-	for m, err := range w.Admin().Mailboxes(ctx, client.MailboxFilter{}) {
-		w.Failf("a mailbox is left, or cannot be listed: %q: %v", m.Name, err)
-		return false
-	}
 	return w.awaitAll(ctx, floorWithin, "empty", func(p *process) string {
+		for _, g := range p.inner.Mail() {
+			if left := g.Mailboxes(); left != 0 {
+				return fmt.Sprintf("counts %d mailboxes in group %d", left, g.ID())
+			}
+		}
 		if live := p.inner.Disk().Live; live != 0 {
 			return fmt.Sprintf("counts %d live bytes", live)
 		}
@@ -187,7 +187,7 @@ func (n *Node) aboveFloor() string {
 func (w *World) Finish() {
 	for _, n := range w.Nodes {
 		w.Add(hitNoSpace, n.disk.Refused())
-		for _, name := range []string{"NODE", "LOCK", "RINGS", "PEERS", "reserve", "journal", "state", "bodies", "keys"} {
+		for _, name := range strings.Fields("NODE LOCK RINGS PEERS reserve journal state bodies keys") {
 			path := filepath.Join(n.Options().DataDir, name)
 			if _, err := files.Stat(path); err != nil || !files.Simulated(path) {
 				w.Failf("%s of %s is not on its simulated disk: %v", name, n.Name, err)

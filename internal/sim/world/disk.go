@@ -10,6 +10,7 @@ import (
 
 const (
 	diskBytes = 256 << 20
+	pageBytes = 4096
 	// An fsync of the journal takes between minSync and maxSync on a healthy disk. Other calls take no time, because
 	// Pebble makes some of them under a mutex.
 	minSync, maxSync = 200 * time.Microsecond, 3 * time.Millisecond
@@ -72,8 +73,12 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 	}
 	part, starting := n.partOf(path), p.broker == nil
 	slowBy, delay := n.faults.slowBy, minSync+time.Duration(n.rng.Int64N(int64(maxSync-minSync)))
-	fails := n.faults.failIn == 1
-	n.faults.failIn = max(n.faults.failIn-1, 0)
+	fails := false
+	if !mustSucceed(c, part) {
+		fails, n.faults.failIn = n.faults.failIn == 1, max(n.faults.failIn-1, 0)
+	} else if _, free := n.disk.Space(); free < int64(c.Bytes)+pageBytes {
+		n.disk.SetFree(int64(c.Bytes) + pageBytes)
+	}
 	n.mu.Unlock()
 
 	w := n.world
@@ -94,6 +99,13 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 		w.Count(relocated)
 	}
 	return fault
+}
+
+// mustSucceed reports whether a call updates the manifest of a store. After such a call has failed, Pebble can only be
+// ended together with its process, which a simulation cannot do. The tests of package storage cover those failures.
+func mustSucceed(c simdisk.Call, part *Part) bool {
+	return (part == State || part == Bodies || part == Keys || part == Seed) &&
+		(c.Op == simdisk.OpSyncDir || strings.Contains(c.Path, "MANIFEST") || strings.Contains(c.Path, "marker"))
 }
 
 // partOf returns the part that a path below the data directory belongs to. It must be called with the mutex held.

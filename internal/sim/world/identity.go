@@ -106,8 +106,9 @@ func (w *World) Admin() *client.Client {
 
 // Grant ensures that a grant exists. It retries until ctx is done.
 func (w *World) Grant(ctx context.Context, subject, actions, resource string) error {
+	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
 	for {
-		_, _, err := w.Admin().EnsureGrant(ctx, client.GrantSpec{Subject: subject, Actions: actions, Resource: resource})
+		_, _, err := w.Admin().EnsureGrant(ctx, spec)
 		if err == nil || errors.Is(err, client.CodeBadRequest) || !Sleep(ctx, time.Second) {
 			return err
 		}

@@ -1,0 +1,140 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+// These faults take a copy of the data away. Each starts in a healthy cluster and lasts until the cluster is healthy
+// again, because the loss of a second copy during a repair is not promised to be survived.
+
+var (
+	diskReplaced    = world.Declare("lost disk replaced")
+	promotionMissed = world.Declare("promotion of a replica missed by a member")
+	damageRepaired  = world.Declare("damage: node repaired")
+	bodiesSalvaged  = world.Declare("reseed kept the node's own bodies")
+)
+
+func lostDisk(in *injection) {
+	n := in.anyNode()
+	n.CutPower()
+	in.repair(n, broker.CureReplace)
+	for range in.rng.IntN(3) {
+		in.cutAtStart(world.Ambush{Skip: in.rng.IntN(300)}, n, 3*time.Second)
+	}
+	in.startLater(n)
+	if in.awaitRepair() {
+		in.world.Count(diskReplaced)
+	}
+}
+
+// lostDiskUnseen replaces a disk while a minority misses that the new replica becomes a voter. Then the nodes that know
+// it fail, and the new replica must form a quorum with that minority.
+func lostDiskUnseen(in *injection) {
+	nodes := in.shuffled()
+	half := len(nodes) / 2
+	n, unaware, aware := nodes[0], nodes[1:1+half], nodes[1+half:]
+	n.CutPower()
+	in.repair(n, broker.CureReplace)
+	each(unaware[1:], (*world.Node).Kill) // The last one is needed for a quorum until the old replica is removed.
+	n.Start()
+	in.awaitLog(world.LogReplacing, 30*time.Second)
+	in.pause(100*time.Millisecond, 800*time.Millisecond)
+	unaware[0].Kill()
+	if missed := !n.Votes(); world.Poll(in.ctx, 10*time.Second, n.Votes) && in.checkProgress() {
+		world.CutPower(aware...)
+		each(unaware, (*world.Node).Start)
+		if in.checkProgress() && missed {
+			in.world.Count(promotionMissed)
+		}
+		unaware = aware
+	}
+	each(unaware, (*world.Node).Start)
+	in.awaitRepair()
+}
+
+// reseedAlone reseeds a node whose stores are intact, and takes all other nodes away as soon as it has their snapshot.
+// It must still have every body that it had before.
+func reseedAlone(in *injection) {
+	ctx, cancel := context.WithTimeout(in.ctx, 20*time.Second)
+	defer cancel()
+	in.probe.churn(ctx, world.JournalBytes*3/2)
+	world.Sleep(in.ctx, 3*time.Second) // The nodes relocate bodies meanwhile.
+	n := in.anyNode()
+	had := n.Applied()
+	n.Stop()
+	in.repair(n, broker.CureReseed)
+	n.Start()
+	in.awaitLog(world.LogSnapshotInstalled, 30*time.Second)
+	others := in.others(n)
+	world.CutPower(others...)
+	world.Sleep(in.ctx, time.Second)
+	if n.CheckBodiesUpTo(had) > 0 {
+		in.world.Count(bodiesSalvaged)
+	}
+	in.startLater(others...)
+	in.awaitRepair()
+}
+
+// damageable are the files of a node, as patterns below its data directory.
+var damageable = []string{
+	"journal/*.seg", "journal/*.seg", "journal/mark", "RINGS", "NODE",
+	"state/*.sst", "state/MANIFEST-*", "keys/*.sst", "keys/MANIFEST-*", "bodies/*.sst", "bodies/MANIFEST-*",
+}
+
+// damages change the contents of a file from an offset on. They return nil to delete the file.
+var damages = []func(content []byte, at int) []byte{
+	func(content []byte, at int) []byte { content[at] ^= 1; return content },
+	func(content []byte, at int) []byte { clear(content[at:min(at+4096, len(content))]); return content },
+	func(content []byte, at int) []byte { return content[:at] },
+	func([]byte, int) []byte { return nil },
+}
+
+// damagedFile damages one file of a stopped node and starts the node, which may refuse its data at once or later. The
+// node is then repaired as its error prescribes. If it has not noticed the damage, it is repaired all the same.
+func damagedFile(in *injection) {
+	n := in.anyNode()
+	pattern, damage := damageable[in.rng.IntN(len(damageable))], damages[in.rng.IntN(len(damages))]
+	where := in.rng.Float64() * in.rng.Float64() // The end of a segment is often unused.
+	n.CutPower()
+	found, err := n.Damage(pattern, in.rng.IntN(100), func(b []byte) []byte {
+		return damage(b, int(where*float64(len(b))))
+	})
+	n.Start()
+	if err != nil {
+		in.world.Failf("cannot damage %s of %s: %v", pattern, n, err)
+	}
+	if !found {
+		return
+	}
+	world.Poll(in.ctx, 8*time.Second, func() bool { return n.Refusal() != nil })
+	n.Kill()
+	cure := broker.CureReplace
+	if data, ok := errors.AsType[*broker.DataError](n.Refusal()); ok && data.Cure != broker.CureNone {
+		cure = data.Cure
+	} else if store, _, _ := strings.Cut(pattern, "/"); slices.Contains([]string{"state", "keys", "bodies"}, store) {
+		cure = broker.CureReseed
+	}
+	in.repair(n, cure)
+	n.Start()
+	if in.awaitRepair() {
+		in.world.Count(damageRepaired)
+	}
+}
+
+func (in *injection) repair(n *world.Node, cure broker.Cure) {
+	if err := n.Repair(cure); err != nil {
+		in.world.Failf("%v", err)
+	}
+}
+
+// awaitRepair waits until every node has all data again.
+func (in *injection) awaitRepair() bool {
+	return in.world.AwaitHealthy(in.ctx) && in.world.CheckBodies(in.ctx)
+}

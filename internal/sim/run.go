@@ -1,0 +1,140 @@
+package sim
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/sim/workload"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+const (
+	// progressWithin is how soon after the last fault any majority of the nodes must serve clients.
+	progressWithin = 30 * time.Second
+	// A fault or a schedule that takes this much simulated time counts as stuck.
+	faultWithin, scheduleWithin = 10 * time.Minute, time.Hour
+)
+
+var (
+	faultInjected    = world.Declare("fault")
+	faultsOverlapped = world.Declare("fault that overlapped another")
+)
+
+// run injects faults into a world.
+type run struct {
+	world           *world.World
+	probe           *probe
+	longestDowntime time.Duration
+	active          atomic.Int32 // the number of active faults
+	// slowestProgress is the longest time that checkProgress has had to wait.
+	slowestProgress time.Duration
+}
+
+// newRun prepares a healthy world for faults.
+func newRun(w *world.World, p profile) (*run, error) {
+	probe, err := newProbe(w)
+	return &run{world: w, probe: probe, longestDowntime: p.longestPause()}, err
+}
+
+// play runs a whole schedule. The world has its failure, if there is one.
+func (r *run) play(steps []step, c workload.Config) {
+	w, ctx := r.world, r.world.Context()
+	stuck := time.AfterFunc(scheduleWithin, func() { w.Failf("the schedule has not ended after %v", scheduleWithin) })
+	defer stuck.Stop()
+	load, err := workload.Start(w, c)
+	if err != nil {
+		w.Failf("cannot start the workload: %v", err)
+		return
+	}
+	if !r.stress(load, steps) {
+		return
+	}
+	load.Drain()
+	if err := r.probe.remove(ctx); err != nil {
+		w.Failf("%v", err)
+	}
+	w.Logf("all mailboxes are deleted")
+	if w.AwaitFloor(ctx) {
+		w.Finish()
+	}
+}
+
+// stress runs a workload for as long as the faults of a schedule last. It reports whether the cluster has recovered,
+// with every body on every node.
+func (r *run) stress(load *workload.Workload, steps []step) bool {
+	w, ctx := r.world, r.world.Context()
+	stop := r.background(load.Run)
+	r.inflict(steps)
+	w.Logf("the faults have stopped")
+	stop()
+	if !w.AwaitHealthy(ctx) || !r.checkProgress() || !w.CheckBodies(ctx) {
+		return false
+	}
+	if err := r.probe.settle(ctx); err != nil {
+		w.Failf("%v", err)
+	}
+	return w.Err() == nil
+}
+
+// background runs f in a goroutine. stop cancels its context and waits for it.
+func (r *run) background(f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(r.world.Context())
+	var running sync.WaitGroup
+	running.Go(func() { f(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// inflict injects the faults of a schedule, and returns when the last one has ended.
+func (r *run) inflict(steps []step) {
+	w, ctx := r.world, r.world.Context()
+	var active sync.WaitGroup
+	defer active.Wait()
+	var classes world.Class // of the faults since the last time that none was active
+	for _, s := range steps {
+		if !s.overlaps || s.conflicts(classes) {
+			active.Wait()
+			classes = 0
+		}
+		world.Sleep(ctx, s.gap)
+		end, ok := w.Inject(ctx, s.class)
+		if !ok {
+			return
+		}
+		if s.takesCopy() && !w.AwaitHealthy(ctx) {
+			end()
+			return
+		}
+		w.Count(faultInjected)
+		if r.active.Add(1) > 1 {
+			w.Count(faultsOverlapped)
+		}
+		classes |= s.class
+		active.Go(func() {
+			defer end()
+			defer r.active.Add(-1)
+			stuck := time.AfterFunc(faultWithin, func() { w.Failf("%s has not ended after %v", s.name, faultWithin) })
+			defer stuck.Stop()
+			w.Logf("begin: %s", s.name)
+			s.inject(&injection{run: r, ctx: ctx, rng: w.Rand(s.stream)})
+			w.Logf("end: %s", s.name)
+		})
+	}
+}
+
+// checkProgress fails the run unless all groups serve clients within the bound.
+func (r *run) checkProgress() bool {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(r.world.Context(), progressWithin)
+	defer cancel()
+	err := r.probe.progress(ctx)
+	if err != nil {
+		r.world.Failf("no progress within %v after the faults: %v", progressWithin, err)
+	}
+	r.slowestProgress = max(r.slowestProgress, time.Since(began))
+	return err == nil
+}

@@ -1,0 +1,96 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/sim/workload"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+// profile is the shape of a schedule.
+type profile struct {
+	name          string
+	nodes, groups int
+	load          workload.Config
+	// dealt is the number of faults that come from the shuffled table. drawn is the number of further faults, which are
+	// drawn by their weights for dense schedules.
+	dealt, drawn int
+	hasty        bool // faults are short and follow each other quickly
+}
+
+// rotation has the profiles that seeds take in turn. Together they are dealt at least the whole table of faults.
+var rotation = []profile{
+	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, load: workload.Config{Operator: true, Large: true}},
+	{name: "groups", nodes: 3, groups: 3, dealt: 8, drawn: 3, load: workload.Config{Operator: true}},
+	{name: "five", nodes: 5, groups: 1, dealt: 7, drawn: 3},
+	{name: "restore", nodes: 3, groups: 2, dealt: 7, drawn: 3, load: workload.Config{Operator: true, Restore: true}},
+	{name: "cuts", nodes: 3, groups: 1, drawn: 50, hasty: true, load: workload.Config{Pace: 3 * time.Second}},
+}
+
+// smokeProfile is short enough for "make test".
+var smokeProfile = profile{
+	name: "smoke", nodes: 3, groups: 1, drawn: 4, hasty: true, load: workload.Config{Pace: 3 * time.Second},
+}
+
+// longestPause bounds the pause before a fault, and the time for which a node stays down.
+func (p profile) longestPause() time.Duration {
+	if p.hasty {
+		return 2 * time.Second
+	}
+	return 8 * time.Second
+}
+
+// profileOf returns the profile with a name or, if name is empty, the profile of a seed.
+func profileOf(name string, seed uint64) (profile, error) {
+	if name == "" {
+		return rotation[seed%uint64(len(rotation))], nil
+	}
+	var names []string
+	for _, p := range append(slices.Clone(rotation), smokeProfile) {
+		if p.name == name {
+			return p, nil
+		}
+		names = append(names, p.name)
+	}
+	return profile{}, fmt.Errorf("there is no profile %q; the profiles are %v", name, names)
+}
+
+// step is one fault of a schedule.
+type step struct {
+	fault
+	gap      time.Duration // the pause before it
+	overlaps bool          // it does not wait for earlier faults to end
+	stream   string        // names its generator
+}
+
+// deal returns the faults of a schedule. The seeds of one turn of the rotation share one shuffled table, and each takes
+// the next faults from it, so every turn has every kind of fault.
+func deal(seed uint64, p profile) (steps []step) {
+	turn, place := seed/uint64(len(rotation)), int(seed%uint64(len(rotation)))
+	deck, first := world.NewRand(turn, "deck").Perm(len(faults)), 0
+	for _, earlier := range rotation[:place] {
+		first += earlier.dealt
+	}
+	var hand, weighted []fault
+	for i := range p.dealt {
+		hand = append(hand, faults[deck[(first+i)%len(deck)]])
+	}
+	for _, f := range faults {
+		weighted = append(weighted, slices.Repeat([]fault{f}, f.dense)...)
+	}
+	rng := world.NewRand(seed, "schedule")
+	for range p.drawn {
+		hand = append(hand, weighted[rng.IntN(len(weighted))])
+	}
+	for i, at := range rng.Perm(len(hand)) {
+		s := step{fault: hand[at], overlaps: rng.IntN(3) == 0, stream: fmt.Sprint("fault ", seed, " ", i)}
+		if s.gap = between(rng, p.longestPause()/8, p.longestPause()); s.overlaps {
+			s.gap /= 4
+		}
+		steps = append(steps, s)
+	}
+	// When the faults stop, a bare majority must get by at once.
+	return append(steps, step{fault: bareMajorityFault, stream: fmt.Sprint("last fault ", seed)})
+}
