@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -120,30 +121,29 @@ var errFake = errors.New("fake failure")
 // TestOneIsNotAnswered: a message without an answer must take only one of the places in flight. Those after it must not
 // have to wait.
 func TestOneIsNotAnswered(t *testing.T) {
-	o := Options{Size: 1, Senders: 1, InFlight: 2, Mailboxes: 1, Duration: 20 * time.Millisecond, Runs: 1}
-	f := &fake{holds: 2, held: make(chan func(), 1)} // the first one opens a session
-	var before int64
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		release := <-f.held
-		// This waits only until 100 messages have been sent. The time limit is only for the case that they are not.
-		for begun := time.Now(); f.sent.Load() < 100 && time.Since(begun) < 5*time.Second; {
-			time.Sleep(time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		o := Options{Size: 1, Senders: 1, InFlight: 2, Mailboxes: 1, Rate: 1000, Duration: time.Second, Runs: 1}
+		f := &fake{holds: 2, held: make(chan func(), 1)} // the first one opens a session
+		var before int64
+		answered := make(chan struct{})
+		go func() {
+			defer close(answered)
+			release := <-f.held
+			time.Sleep(o.Duration / 2)
+			before = f.sent.Load()
+			release()
+		}()
+		if _, err := Send(t.Context(), f, o); err != nil {
+			t.Fatal(err)
 		}
-		before = f.sent.Load()
-		release()
-	}()
-	if _, err := Send(t.Context(), f, o); err != nil {
-		t.Fatal(err)
-	}
-	<-answered
-	if before < 100 {
-		t.Errorf("%d messages were sent beside one without an answer", before)
-	}
-	if n := f.inFlight.Load(); n != 0 {
-		t.Errorf("%d messages have no answer at the end", n)
-	}
+		<-answered
+		if before < 100 {
+			t.Errorf("%d messages were sent beside one without an answer", before)
+		}
+		if n := f.inFlight.Load(); n != 0 {
+			t.Errorf("%d messages have no answer at the end", n)
+		}
+	})
 }
 
 // TestSendEndsWithItsContext: when the context ends, Send must not wait for answers that never come.

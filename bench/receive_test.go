@@ -3,6 +3,7 @@ package bench
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -64,23 +65,25 @@ func TestDrain(t *testing.T) {
 
 // TestFixedRate: every message is due at a fixed time, so one that a stall delays must be late by the whole delay.
 func TestFixedRate(t *testing.T) {
-	const stall = 300 * time.Millisecond
-	f := &fake{holds: 30, held: make(chan func(), 1)}
-	go func() { release := <-f.held; time.Sleep(stall); release() }()
-	o := Options{Size: 1, Senders: 1, InFlight: 1, Mailboxes: 1, Rate: 1000, Duration: 600 * time.Millisecond, Runs: 1}
-	r, err := FixedRate(t.Context(), f, o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	run := r.Runs[0]
-	if run.Messages > 700 {
-		t.Errorf("%d messages at 1,000 a second in %v", run.Messages, o.Duration)
-	}
-	// Half of the messages that were due during the stall waited for at least half of it, though only one was in
-	// flight.
-	if run.LatencyUS.Max < stall.Microseconds() || run.LatencyUS.P99 < stall.Microseconds()/2 {
-		t.Errorf("latency %+v after a stall of %v", run.LatencyUS, stall)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const stall = 300 * time.Millisecond
+		f := &fake{holds: 30, held: make(chan func(), 1)}
+		go func() { release := <-f.held; time.Sleep(stall); release() }()
+		o := Options{Size: 1, Senders: 1, InFlight: 1, Mailboxes: 1, Rate: 1000, Duration: 2 * stall, Runs: 1}
+		r, err := FixedRate(t.Context(), f, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := r.Runs[0]
+		if run.Messages > 700 {
+			t.Errorf("%d messages at 1,000 a second in %v", run.Messages, o.Duration)
+		}
+		// Half of the messages that were due during the stall waited for at least half of it, though only one was in
+		// flight.
+		if run.LatencyUS.Max < stall.Microseconds() || run.LatencyUS.P99 < stall.Microseconds()/2 {
+			t.Errorf("latency %+v after a stall of %v", run.LatencyUS, stall)
+		}
+	})
 }
 
 func TestReceivedBodiesNeedRoomForAChecksum(t *testing.T) {

@@ -17,6 +17,8 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -110,33 +112,36 @@ func TestHintedAddressMustProveItself(t *testing.T) {
 }
 
 func TestNotANode(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
-			c.Close()
+	synctest.Test(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{})
+		l, err := network.Listen("127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
 		}
-	}()
-	f := newFake(t, 1)
-	o := f.options(t, "alice")
-	o.Nodes, o.Dial = map[string]string{"n1": l.Addr().String()}, nil
-	ctx, stop := context.WithTimeout(context.Background(), 300*time.Millisecond)
-	defer stop()
-	_, err = Connect(ctx, o)
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no connection to node n1") {
-		t.Errorf("%v", err)
-	}
-	l.Close()
-	<-done
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			for {
+				c, err := l.Accept()
+				if err != nil {
+					return
+				}
+				c.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
+				c.Close()
+			}
+		}()
+		f := newFake(t, 1)
+		o := f.options(t, "alice")
+		o.Nodes, o.Dial = map[string]string{"n1": l.Addr().String()}, nil
+		ctx, stop := context.WithTimeout(context.Background(), 300*time.Millisecond)
+		defer stop()
+		_, err = Connect(ctx, o)
+		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no connection to node n1") {
+			t.Errorf("%v", err)
+		}
+		l.Close()
+		<-done
+	})
 }
 
 // A node that sends a GoAway answers the requests that it has. The rest goes to another node.
@@ -248,38 +253,41 @@ func TestNodeAsks(t *testing.T) {
 
 // The requests and bytes under way stay within what a node allows.
 func TestInFlightLimits(t *testing.T) {
-	f := newFake(t, 1)
-	f.limits.InFlightRequests = transport.SpareRequests + 4
-	alice, bob := f.client(t, "alice"), f.client(t, "bob")
-	var names []string
-	for i := range 20 {
-		names = append(names, strings.Repeat("x", i+1))
-		mustCreate(t, bob, names[i])
-	}
-	node, _ := alice.transport.AnyNode(t.Context())
-	var most atomic.Int32
-	var noting sync.Mutex
-	f.onRequest(func(r *fakeRequest) fault {
-		noting.Lock()
-		defer noting.Unlock()
-		most.Store(max(most.Load(), int32(node.Pending())))
-		return fault{}
-	})
-	for round := range 20 {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		f.limits.InFlightRequests = transport.SpareRequests + 4
+		alice, bob := f.client(t, "alice"), f.client(t, "bob")
+		var names []string
+		for i := range 20 {
+			names = append(names, strings.Repeat("x", i+1))
+			mustCreate(t, bob, names[i])
+		}
+		node, _ := alice.transport.AnyNode(t.Context())
+		var most atomic.Int32
+		var noting sync.Mutex
+		f.onRequest(func(r *fakeRequest) fault {
+			time.Sleep(time.Millisecond) // The client sends all that it may meanwhile.
+			noting.Lock()
+			defer noting.Unlock()
+			most.Store(max(most.Load(), int32(node.Pending())))
+			return fault{}
+		})
+		for round := range 20 {
+			for _, name := range names {
+				box, _ := alice.mailbox(name)
+				box.ownSender().Send(t.Context(), []byte{byte(round)})
+			}
+		}
 		for _, name := range names {
 			box, _ := alice.mailbox(name)
-			box.ownSender().Send(t.Context(), []byte{byte(round)})
+			if err := box.ownSender().Flush(t.Context()); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	for _, name := range names {
-		box, _ := alice.mailbox(name)
-		if err := box.ownSender().Flush(t.Context()); err != nil {
-			t.Fatal(err)
+		if n := most.Load(); n > 5 || n < 2 {
+			t.Errorf("%d requests were under way, with room for 4 and one more", n)
 		}
-	}
-	if n := most.Load(); n > 5 || n < 2 {
-		t.Errorf("%d requests were under way, with room for 4 and one more", n)
-	}
+	})
 }
 
 // A leader whose host hangs is left within four seconds, whether the client is connected to it or tries to connect.

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -276,7 +276,7 @@ func TestManyMailboxesTakeFewRequests(t *testing.T) {
 	if local, _ := store.store.Look(results[0].ID); local.Keys[0] != box.kept.Load().Keys[0] {
 		t.Error("a key is in memory twice")
 	}
-	if err := os.WriteFile(store.store.File(newID()), nil, 0o600); err != nil {
+	if err := files.WriteFile(store.store.File(newID()), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := store.store.Reseal(true); err != nil {
@@ -306,8 +306,8 @@ func TestEnsureInOlderClusters(t *testing.T) {
 				mustSend(t, alice, r.Name, "x")
 			}
 		}
-		if files, _ := filepath.Glob(filepath.Join(dirOf(bob.opts.KeyStore), "*.keys")); len(files) != 4 {
-			t.Errorf("%d keyrings", len(files))
+		if rings, _ := files.Glob(filepath.Join(dirOf(bob.opts.KeyStore), "*.keys")); len(rings) != 4 {
+			t.Errorf("%d keyrings", len(rings))
 		}
 	}
 }

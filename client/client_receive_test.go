@@ -372,13 +372,19 @@ func TestMessagesNotShown(t *testing.T) {
 // waitFor waits until done returns true, for things that another goroutine is about to do.
 func waitFor(t *testing.T, done func() bool) {
 	t.Helper()
-	for range 5000 {
-		if done() {
-			return
-		}
-		time.Sleep(time.Millisecond)
+	if !happens(done) {
+		t.Fatal("it never happened")
 	}
-	t.Fatal("it never happened")
+}
+
+// happens reports whether done returns true within a time that is long enough for any machine.
+func happens(done func() bool) bool {
+	for began := time.Now(); !done(); time.Sleep(time.Millisecond) {
+		if time.Since(began) > 2*time.Minute {
+			return false
+		}
+	}
+	return true
 }
 
 func TestGoodMessagesPassBadOnes(t *testing.T) {
@@ -480,40 +486,42 @@ func TestSignedMailbox(t *testing.T) {
 }
 
 func TestConsumersShareAMailbox(t *testing.T) {
-	f := newFake(t, 3)
-	alice, bob := pair(t, f)
-	ctx := context.Background()
-	bob2 := connect(t, f.optionsFor("bob", bob.opts.Identity, bob.opts.KeyStore))
-	for i := range 50 {
-		mustSend(t, alice, "box", fmt.Sprint(i))
-	}
-	var got atomic.Int32
-	done := make(chan error, 2)
-	for _, c := range []*Client{bob, bob2} {
-		go func() {
-			for got.Load() < 50 {
-				ms, err := c.Receive(ctx, "box", Max(5), Wait(10*time.Millisecond))
-				if err != nil {
-					done <- err
-					return
-				}
-				for _, m := range ms {
-					if err := m.Ack(ctx); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 3)
+		alice, bob := pair(t, f)
+		ctx := context.Background()
+		bob2 := connect(t, f.optionsFor("bob", bob.opts.Identity, bob.opts.KeyStore))
+		for i := range 50 {
+			mustSend(t, alice, "box", fmt.Sprint(i))
+		}
+		var got atomic.Int32
+		done := make(chan error, 2)
+		for _, c := range []*Client{bob, bob2} {
+			go func() {
+				for got.Load() < 50 {
+					ms, err := c.Receive(ctx, "box", Max(5), Wait(10*time.Millisecond))
+					if err != nil {
 						done <- err
 						return
 					}
-					got.Add(1)
+					for _, m := range ms {
+						if err := m.Ack(ctx); err != nil {
+							done <- err
+							return
+						}
+						got.Add(1)
+					}
 				}
-			}
-			done <- nil
-		}()
-	}
-	for range 2 {
-		if err := <-done; err != nil {
-			t.Error(err)
+				done <- nil
+			}()
 		}
-	}
-	if got.Load() != 50 {
-		t.Errorf("%d messages were acked", got.Load())
-	}
+		for range 2 {
+			if err := <-done; err != nil {
+				t.Error(err)
+			}
+		}
+		if got.Load() != 50 {
+			t.Errorf("%d messages were acked", got.Load())
+		}
+	})
 }

@@ -195,7 +195,7 @@ func TestMailboxWithoutRightToKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,25 +341,27 @@ func TestAdvice(t *testing.T) {
 // Messages that Receive refuses are back in the mailbox before it returns, because its caller may close the client
 // then.
 func TestRefusedIsGivenBackFirst(t *testing.T) {
-	f := newFake(t, 1)
-	alice, bob := pair(t, f)
-	mustSend(t, alice, "box", "1")
-	wantTrust(t, bob, TrustNew)
-	again := f.client(t, "alice")
-	mustSend(t, again, "box", "2")
-	f.onRequest(func(r *fakeRequest) fault {
-		if r.t == wire.TypeNack {
-			time.Sleep(50 * time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, bob := pair(t, f)
+		mustSend(t, alice, "box", "1")
+		wantTrust(t, bob, TrustNew)
+		again := f.client(t, "alice")
+		mustSend(t, again, "box", "2")
+		f.onRequest(func(r *fakeRequest) fault {
+			if r.t == wire.TypeNack {
+				time.Sleep(50 * time.Millisecond)
+			}
+			return fault{}
+		})
+		_, err := bob.Receive(t.Context(), "box")
+		if !errs.Is(err, CodeKeyChanged) {
+			t.Fatal(err)
 		}
-		return fault{}
+		if state, _, _ := f.state("box", 2); state != stateDelayed {
+			t.Errorf("state %d", state)
+		}
 	})
-	_, err := bob.Receive(t.Context(), "box")
-	if !errs.Is(err, CodeKeyChanged) {
-		t.Fatal(err)
-	}
-	if state, _, _ := f.state("box", 2); state != stateDelayed {
-		t.Errorf("state %d", state)
-	}
 }
 
 func TestRequestThatAnOlderNodeDoesNotKnow(t *testing.T) {

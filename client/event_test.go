@@ -68,25 +68,29 @@ func TestHealthAndEventsFollowTheCluster(t *testing.T) {
 }
 
 func TestSlowOnEventHoldsNothingUp(t *testing.T) {
-	f := newFake(t, 1)
-	o, stuck := f.options(t, "bob"), make(chan struct{})
-	var got []Event
-	o.OnEvent = func(e Event) {
-		<-stuck
-		got = append(got, e)
-	}
-	c := connect(t, o)
-	m := &Message{Body: make([]byte, 1<<20)}
-	for range 100 {
-		c.emit(Event{Kind: EventError, Message: m})
-	}
-	c.emit(Event{Kind: EventRestored})
-	mustCreate(t, c, "box")
-	close(stuck)
-	c.Close()
-	if len(got) != 18 || got[0].String() != "connected n1" || got[16].Missed != 84 || got[17].Kind != EventRestored {
-		t.Error(got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		o, stuck := f.options(t, "bob"), make(chan struct{})
+		var got []Event
+		o.OnEvent = func(e Event) {
+			<-stuck
+			got = append(got, e)
+		}
+		c := connect(t, o)
+		synctest.Wait() // OnEvent is stuck in the first event.
+		m := &Message{Body: make([]byte, 1<<20)}
+		for range 100 {
+			c.emit(Event{Kind: EventError, Message: m})
+		}
+		c.emit(Event{Kind: EventRestored})
+		mustCreate(t, c, "box")
+		close(stuck)
+		c.Close()
+		if len(got) != 18 || got[0].String() != "connected n1" || got[16].Missed != 84 ||
+			got[17].Kind != EventRestored {
+			t.Error(got)
+		}
+	})
 }
 
 func TestStartWithoutACluster(t *testing.T) {

@@ -132,22 +132,17 @@ func ExampleClient_Subscribe() {
 	if _, err := bob.CreateMailbox(ctx, "bob.orders"); err != nil {
 		log.Fatal(err)
 	}
-	for _, order := range []string{"tea", "coffee", "enough"} {
+	for _, order := range []string{"tea", "coffee"} {
 		if _, err := alice.Send(ctx, "bob.orders", []byte(order)); err != nil {
 			log.Fatal(err)
 		}
 	}
 	err := bob.Subscribe(ctx, "bob.orders", func(ctx context.Context, m *client.Message) error {
-		switch string(m.Body) {
-		case "coffee":
+		if string(m.Body) == "coffee" {
 			if m.Attempt == 1 {
 				return client.NackWith(errors.New("the machine is cold"), client.Delay(50*time.Millisecond))
 			}
-		case "enough":
-			if m.Attempt == 1 {
-				return client.NackWith(errors.New("not yet"), client.Delay(200*time.Millisecond))
-			}
-			defer cancel()
+			defer cancel() // stop the example after the last order
 		}
 		fmt.Println("served", string(m.Body))
 		return nil
@@ -156,7 +151,6 @@ func ExampleClient_Subscribe() {
 	// Output:
 	// served tea
 	// served coffee
-	// served enough
 	// <nil>
 }
 

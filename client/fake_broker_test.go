@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/sim/simdisk"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -416,13 +418,19 @@ func (c *fakeConn) handle(request uint32, m wire.Message) bool {
 
 func refuseWith(code wire.Code) *wire.Failure { return &wire.Failure{Code: code} }
 
+// keysInMemory returns a path for a key store on a new disk in memory.
+func keysInMemory(t testing.TB) string {
+	dir, _ := simdisk.TempDir(t)
+	return filepath.Join(dir, "keyring")
+}
+
 // options returns the options of a service that has its own files.
 func (f *fakeCluster) options(t testing.TB, name string) Options {
 	id, err := envelope.NewIdentity(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"math"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,13 +15,14 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // host connects as an identity from a host of its own, which has nothing but the identity.
 func (f *fakeCluster) host(t *testing.T, id *envelope.Identity) *Client {
 	t.Helper()
-	keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestLostHostTakesNoMessagesAlong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newSlowFake(t)
 		alice, bob := pair(t, f)
-		keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+		keys, err := OpenKeyStore(keysInMemory(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,7 +122,7 @@ func TestCopyOfAnIdentityStaysGood(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		copied, err := OpenKeyStore(t.TempDir() + "/keyring")
+		copied, err := OpenKeyStore(keysInMemory(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestOneGoodCopyOfTheKeysIsEnough(t *testing.T) {
 	}
 	reads(connect(t, f.optionsFor("bob", bob.opts.Identity, again)), "the file is good")
 	reads(f.host(t, bob.opts.Identity), "the cluster has the keys again")
-	if err := os.WriteFile(again.store.File(id), []byte("damaged"), 0o600); err != nil {
+	if err := files.WriteFile(again.store.File(id), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if again, err = OpenKeyStore(dir); err != nil {

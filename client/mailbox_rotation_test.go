@@ -235,7 +235,7 @@ func twoKeepers(t *testing.T, shared bool) {
 		t.Fatal(err)
 	}
 	if !shared {
-		if keys, err = OpenKeyStore(t.TempDir() + "/keyring"); err != nil {
+		if keys, err = OpenKeyStore(keysInMemory(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -488,7 +488,7 @@ func TestKeyStoreLost(t *testing.T) {
 		f.keepsKeys = false
 		alice, bob := pair(t, f)
 		mustSend(t, alice, "box", "lost")
-		empty, err := OpenKeyStore(t.TempDir() + "/keyring")
+		empty, err := OpenKeyStore(keysInMemory(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -539,7 +539,7 @@ func TestSubscriptionSeesNewKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The worker's key store holds the first epoch only.
-		keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+		keys, err := OpenKeyStore(keysInMemory(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -605,7 +605,7 @@ func TestEpochMissing(t *testing.T) {
 	box, _ := bob.mailbox("box")
 	known := box.current()
 	all, _ := bob.opts.KeyStore.store.Ring(known.ref.ID)
-	keys, err := OpenKeyStore(t.TempDir() + "/keyring")
+	keys, err := OpenKeyStore(keysInMemory(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -234,15 +234,9 @@ func (t *told) lockless(tt *testing.T, n int, s *Sender) SendOption {
 			for _, lock := range []*sync.Mutex{&s.mu, &s.sealing} {
 				// Another goroutine may hold the lock for a moment, but a caller of this function that holds it would
 				// never release it.
-				free := false
-				for range 2000 {
-					if free = lock.TryLock(); free {
-						lock.Unlock()
-						break
-					}
-					time.Sleep(time.Millisecond)
-				}
-				if !free {
+				if happens(lock.TryLock) {
+					lock.Unlock()
+				} else {
 					tt.Error("a lock of the sender is held")
 				}
 			}

@@ -10,7 +10,8 @@ import (
 // The cluster also works over real sockets and TLS, in real time.
 func TestClusterOverTLS(t *testing.T) {
 	logs := make(map[[2]int]*memLog)
-	all := tcpCluster(t, 2, maxEntriesPerAppend, func(node, group int) Log {
+	const timeout = time.Minute // The preferred nodes lead at once, and a busy machine must not cause an election.
+	all := tcpCluster(t, timeout, 2, maxEntriesPerAppend, func(node, group int) Log {
 		l := &memLog{}
 		logs[[2]int{node, group}] = l
 		return l

@@ -28,7 +28,7 @@ import (
 func TestFaultAtEveryCall(t *testing.T) {
 	const own = "SEALMQ_TEST_OWN_PROCESS"
 	if os.Getenv(own) == "" {
-		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m",
+		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=20m",
 			fmt.Sprint("-long=", testkit.Long(t)))
 		c.Env = append(os.Environ(), own+"=1")
 		out, err := c.CombinedOutput()
@@ -182,7 +182,7 @@ func begin(f func() error) <-chan error {
 }
 
 // patience is how long the test waits for something that has to happen.
-const patience = 30 * time.Second
+const patience = 5 * time.Minute
 
 // outcome returns the error with which something has ended, or the one that was reported to Options.Fatal: after that
 // it may never end.

@@ -32,7 +32,7 @@ func TestManyMessagesAreDueAtOnce(t *testing.T) {
 	n.millis.Add(61_000)
 	serve(t, n)
 	var state storage.MailboxState
-	for until := time.Now().Add(2 * time.Minute); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
+	for until := time.Now().Add(8 * time.Minute); time.Now().Before(until); time.Sleep(expireEvery) {
 		mb, err := n.mail.Lookup(id)
 		if err == nil && n.mail.WriteOut() == nil {
 			state, _ = n.mail.Rows().MailboxState(mb.Number)

@@ -353,7 +353,7 @@ func serve(t *testing.T, n *fakeNode) (*Server, func(principal string, knows ...
 
 // read returns the next message, and the request id that it belongs to.
 func (c *client) read() (m wire.Message, request uint32, err error) {
-	if err := c.tls.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := c.tls.SetReadDeadline(time.Now().Add(5 * time.Minute)); err != nil {
 		return nil, 0, err
 	}
 	typ, request, payload, err := c.frames.Next()

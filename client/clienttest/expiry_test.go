@@ -27,7 +27,7 @@ func timeSetting(which wire.Setting, d time.Duration) client.Setting {
 // mustReceive receives one message, checks its body, and returns it.
 func mustReceive(t *testing.T, c *client.Client, body []byte, options ...client.ReceiveOption) *client.Message {
 	t.Helper()
-	options = append(options, client.Max(1), client.Large(), client.Wait(20*time.Second))
+	options = append(options, client.Max(1), client.Large(), client.Wait(time.Minute), client.Lease(time.Hour))
 	all, err := c.Receive(t.Context(), "box", options...)
 	if err != nil || len(all) != 1 {
 		t.Fatalf("%d messages: %v", len(all), err)

@@ -119,7 +119,7 @@ type move struct {
 }
 
 func newMove(t *testing.T, settings ...client.Setting) *move {
-	m := &move{ctx: t.Context(), old: clienttest.Start(t), fresh: clienttest.Start(t)}
+	m := &move{ctx: t.Context(), old: startInMemory(t), fresh: startInMemory(t)}
 	m.from = m.old.Client("ann")
 	sure(m.from.CreateMailbox(m.ctx, "box", client.With(settings...)))
 	o, dir := m.fresh.Identity("ann"), sure(client.LoadContext(m.old.Context)).IdentityDir("ann")

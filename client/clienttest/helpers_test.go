@@ -7,7 +7,37 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/simdisk"
+	"github.com/sealmq/sealmq/internal/sim/simnet"
 )
+
+// Most tests start their clusters as applications do, on real sockets and disks and in real time. The two functions
+// below are for tests whose subject is the client.
+
+// startInMemory starts a cluster whose files are in memory, so that it needs no fsync. The test must use package files
+// to reach them.
+func startInMemory(t *testing.T) *clienttest.Cluster {
+	t.Helper()
+	return clienttest.Start(inMemory{t})
+}
+
+type inMemory struct{ testing.TB }
+
+func (t inMemory) TempDir() string {
+	dir, _ := simdisk.TempDir(t)
+	return dir
+}
+
+// inVirtualTime runs a test that depends on short times, so that a busy machine cannot change its result.
+func inVirtualTime(t *testing.T, test func(*testing.T, *clienttest.Cluster)) {
+	t.Helper()
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{})
+		test(t, startInMemory(t))
+	})
+}
 
 // box is a mailbox with its owner and a sender.
 type box struct {

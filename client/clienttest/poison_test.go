@@ -86,45 +86,45 @@ func TestPoisonKillsNoOtherMessage(t *testing.T) {
 		"two calls":         {2, 1, 1, single("shop.0", "shop.1")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			cluster := clienttest.Start(t)
-			var boxes []box
-			for i := range tc.mailboxes {
-				boxes = append(boxes, newBox(t, cluster, fmt.Sprint("shop.", i),
-					client.FailuresSetting(uint64(tc.failures)), client.LeaseSetting(time.Second)))
-			}
-			for i, body := range []string{"a", "b", "poison", "c", "d", "e"} {
-				if _, err := boxes[0].sender.Send(t.Context(), boxes[i%len(boxes)].name, []byte(body)); err != nil {
-					t.Fatal(err)
+			inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+				var boxes []box
+				for i := range tc.mailboxes {
+					boxes = append(boxes, newBox(t, cluster, fmt.Sprint("shop.", i),
+						client.FailuresSetting(uint64(tc.failures)), client.LeaseSetting(time.Second)))
 				}
-			}
-			p := &crashing{work: tc.work, handled: map[string]int{}}
-			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-			var processes sync.WaitGroup
-			defer processes.Wait()
-			defer stop()
-			for range tc.processes {
-				identity := cluster.Identity("billing")
-				processes.Go(func() { p.run(ctx, identity) })
-			}
-			var dead uint64
-			for _, b := range boxes {
-				m := cluster.WaitIdle(b.name)
-				for ; m.Parked > 0 && ctx.Err() == nil; m = cluster.WaitIdle(b.name) {
-					time.Sleep(20 * time.Millisecond)
+				for i, body := range []string{"a", "b", "poison", "c", "d", "e"} {
+					if _, err := boxes[0].sender.Send(t.Context(), boxes[i%len(boxes)].name, []byte(body)); err != nil {
+						t.Fatal(err)
+					}
 				}
-				dead += m.Dead
-			}
-			p.mu.Lock()
-			defer p.mu.Unlock()
-			if dead != 1 || len(p.handled) != 5 || p.crashes > tc.failures+2 {
-				t.Errorf("%d are dead after %d crashes, and these were handled: %v", dead, p.crashes, p.handled)
-			}
-			for body, failures := range p.handled {
-				if failures > 0 {
-					t.Errorf("%s has paid for %d failures", body, failures)
+				p := &crashing{work: tc.work, handled: map[string]int{}}
+				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+				var processes sync.WaitGroup
+				defer processes.Wait()
+				defer stop()
+				for range tc.processes {
+					identity := cluster.Identity("billing")
+					processes.Go(func() { p.run(ctx, identity) })
 				}
-			}
+				var dead uint64
+				for _, b := range boxes {
+					m := cluster.WaitIdle(b.name)
+					for ; m.Parked > 0 && ctx.Err() == nil; m = cluster.WaitIdle(b.name) {
+						time.Sleep(20 * time.Millisecond)
+					}
+					dead += m.Dead
+				}
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				if dead != 1 || len(p.handled) != 5 || p.crashes > tc.failures+2 {
+					t.Errorf("%d are dead after %d crashes, and these were handled: %v", dead, p.crashes, p.handled)
+				}
+				for body, failures := range p.handled {
+					if failures > 0 {
+						t.Errorf("%s has paid for %d failures", body, failures)
+					}
+				}
+			})
 		})
 	}
 }

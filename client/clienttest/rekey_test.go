@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 )
@@ -41,7 +41,7 @@ func serviceOf(t *testing.T, cluster *clienttest.Cluster, name string) *service 
 // annAndSam starts a cluster in which ann owns the mailbox "box".
 func annAndSam(t *testing.T, settings ...client.Setting) (ann, sam *service) {
 	t.Parallel()
-	cluster := clienttest.Start(t)
+	cluster := startInMemory(t)
 	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
 	sure(ann.CreateMailbox(t.Context(), "box", client.With(append(settings, client.OpensSetting(client.OpensAll))...)))
 	return ann, sam
@@ -60,7 +60,7 @@ func (s *service) restart() {
 
 func (s *service) remove(names ...string) {
 	for _, name := range names {
-		sure(0, os.RemoveAll(s.file(name)))
+		sure(0, files.RemoveAll(s.file(name)))
 	}
 }
 
@@ -108,8 +108,8 @@ var keyChanges = map[string]func(owner, sender *service){
 func (s *service) in(cluster *clienttest.Cluster) *service {
 	moved := serviceOf(s.t, cluster, s.name)
 	s.restart() // writes the pins
-	for _, path := range append(sure(filepath.Glob(s.file("identity.*"))), sure(filepath.Glob(s.file("pins.*")))...) {
-		sure(0, os.WriteFile(moved.file(filepath.Base(path)), sure(os.ReadFile(path)), 0o600))
+	for _, path := range append(sure(files.Glob(s.file("identity.*"))), sure(files.Glob(s.file("pins.*")))...) {
+		sure(0, files.WriteFile(moved.file(filepath.Base(path)), sure(files.ReadFile(path)), 0o600))
 	}
 	moved.remove("keyring")
 	moved.restart()
@@ -123,7 +123,7 @@ func (s *service) send(body string, opts ...client.SendOption) {
 // gets receives and acknowledges these bodies, and no others.
 func (s *service) gets(want ...string) []*client.Message {
 	s.t.Helper()
-	messages, err := s.Receive(s.t.Context(), "box", client.Max(100), client.Large())
+	messages, err := s.Receive(s.t.Context(), "box", client.Max(100), client.Large(), client.Lease(time.Hour))
 	var got []string
 	for _, m := range messages {
 		body := m.Open(s.t.Context())
@@ -195,7 +195,7 @@ func TestExportFromBeforeRekey(t *testing.T) {
 		t.Errorf("unpacked %q: %v", got, err)
 	}
 
-	fresh := clienttest.Start(t)
+	fresh := startInMemory(t)
 	moved := ann.in(fresh)
 	for range 2 {
 		if err := moved.imports(export, old.Fingerprint()); err != nil {
@@ -210,8 +210,8 @@ func TestExportFromBeforeRekey(t *testing.T) {
 	moved.gets("archived", "new")
 	givesTTL(moved, sender, longTTL)
 
-	away := filepath.Join(t.TempDir(), "away.key")
-	sure(0, os.Rename(former, away))
+	away := ann.file("../away.key")
+	sure(0, files.Rename(former, away))
 	ann.remove("keyring")
 	_, err = ann.unpack(export, old.Fingerprint())
 	wantCode(t, err, client.CodeNoKey)
@@ -231,7 +231,7 @@ func TestExportFromBeforeReplace(t *testing.T) {
 	sam.send("archived")
 	export, old := ann.export(), ann.id()
 	ann.replace("keyring")
-	moved := ann.in(clienttest.Start(t))
+	moved := ann.in(startInMemory(t))
 	wantCode(t, moved.imports(export, old.Fingerprint()), client.CodePermissionDenied)
 
 	o := moved.cluster.Identity("ann")
@@ -249,8 +249,8 @@ func TestImportNeedsTheFormerKey(t *testing.T) {
 	ann, sam := annAndSam(t)
 	sam.send("archived")
 	export, old := ann.export(), ann.id()
-	sure(0, os.Remove(ann.rekey()))
-	moved := ann.in(clienttest.Start(t))
+	sure(0, files.Remove(ann.rekey()))
+	moved := ann.in(startInMemory(t))
 	wantCode(t, moved.imports(export, old.Fingerprint()), client.CodeNoKey)
 }
 
@@ -259,7 +259,7 @@ func TestRekeyBetweenTwoExports(t *testing.T) {
 		t.Run(firstImport, func(t *testing.T) {
 			ann, sam := annAndSam(t, client.LifeSetting(longTTL))
 			sam.send("one")
-			first, old, fresh := ann.export(), ann.id(), clienttest.Start(t)
+			first, old, fresh := ann.export(), ann.id(), startInMemory(t)
 			if firstImport == "before the rekey" {
 				sure(0, ann.in(fresh).imports(first, ""))
 			}
@@ -290,7 +290,7 @@ func TestLineageOfSendersMovesWithMessages(t *testing.T) {
 	sam.rekey()
 	sam.send("new")
 	export := ann.export()
-	second, third := ann.in(clienttest.Start(t)), ann.in(clienttest.Start(t))
+	second, third := ann.in(startInMemory(t)), ann.in(startInMemory(t))
 	if got, err := ann.unpack(export, ""); err != nil || len(got) != 2 {
 		t.Errorf("unpacked %q: %v", got, err)
 	}
@@ -320,7 +320,7 @@ func TestMoveAcceptsNoOtherKeyOfASender(t *testing.T) {
 			ann.gets("first")
 			otherKey(sam)
 			sam.send("second")
-			export, moved := ann.export(), ann.in(clienttest.Start(t))
+			export, moved := ann.export(), ann.in(startInMemory(t))
 			_, err := ann.unpack(export, "")
 			wantCode(t, err, client.CodeKeyChanged)
 			sure(0, moved.imports(export, ""))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -133,19 +134,21 @@ func TestFailedChangeKeepsOwners(t *testing.T) {
 
 // New owners are written to pins.toml soon, even if nothing else happens: older programs look nowhere else.
 func TestOwnersAreWrittenSoon(t *testing.T) {
-	p := twoOwners(t)
-	for until := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		other, _, err := readPins(p.path)
-		if err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		p := twoOwners(t)
+		for until := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+			other, _, err := readPins(p.path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, there := other.owners["second"]; there {
+				return
+			}
+			if time.Now().After(until) {
+				t.Fatal("the second owner is not in the file")
+			}
 		}
-		if _, there := other.owners["second"]; there {
-			return
-		}
-		if time.Now().After(until) {
-			t.Fatal("the second owner is not in the file")
-		}
-	}
+	})
 }
 
 func TestStoredPins(t *testing.T) {
