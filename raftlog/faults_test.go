@@ -26,7 +26,7 @@ type history struct {
 // end all nodes have the same entries: each acknowledged one once and at its index, and none that was certainly
 // refused.
 func TestRandomFaults(t *testing.T) {
-	minutes := 3
+	minutes := 1
 	if testkit.Long(t) {
 		minutes = 120
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // listed returns the relocations of a group.
@@ -42,7 +44,11 @@ func TestRelocationsDoNotOverlap(t *testing.T) {
 		}
 	}
 	record := func(n uint64) []byte { return bytes.Repeat([]byte{byte(n)}, 50) }
-	for seed := range uint64(200) {
+	seeds := uint64(50)
+	if testkit.Long(t) {
+		seeds = 2000
+	}
+	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := openOn(t, vfs.NewMem(), true)
 		b := s.NewBatch(group)

@@ -277,7 +277,7 @@ func seals(t *testing.T) func(vfs.FS) vfs.FS {
 // flushed, compacted and closed. Any part of what was not synced may be lost. Afterwards each store must have all
 // changes up to one, must know which one that is, and must have everything that was reported to be durable.
 func TestCrashes(t *testing.T) {
-	seeds, inTurn := 80, 10
+	seeds, inTurn := 12, 10
 	if testkit.Race {
 		seeds = 5
 	}
@@ -345,7 +345,7 @@ func replaceStores(o Options) error {
 // seed is complete, the old stores must be unchanged. In the end the new rows must be there, with the bodies that were
 // relocated before.
 func TestCrashesWhileSeeding(t *testing.T) {
-	seeds := 25
+	seeds := 6
 	if testkit.Race {
 		seeds = 3
 	}

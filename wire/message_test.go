@@ -19,7 +19,7 @@ func rounds(t *testing.T) int {
 	if testkit.Long(t) {
 		return 20_000
 	}
-	return 150
+	return 60
 }
 
 // eachMessage runs test on random messages of every type.

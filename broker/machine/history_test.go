@@ -3,6 +3,7 @@ package machine
 import (
 	"encoding/hex"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,7 +34,18 @@ func TestHistories(t *testing.T) {
 // raisedAnywhere applies entries with the feature level raised before each of them in turn, because an upgrade may do
 // that at any moment. Even then, it must make no difference how the log is divided into runs.
 func raisedAnywhere(t *testing.T, entries []Entry) {
+	// Opening and flushing stores costs more than applying entries. Several cases therefore share their stores, each in
+	// its own group, and only the first of them opens the machine again after each entry.
+	groups := 16
+	if testkit.Long(t) {
+		groups = 1
+	}
+	var singly, together *storage.Stores
 	for at := range entries {
+		group, reopenFrom := uint16(1+at%groups), noReopen
+		if group == 1 {
+			singly, together, reopenFrom = newStores(t), newStores(t), at
+		}
 		log := testLog{now: testNow}
 		with := slices.Clone(entries[:at])
 		log.index = uint64(at)
@@ -43,7 +55,7 @@ func raisedAnywhere(t *testing.T, entries []Entry) {
 			with = append(with, e)
 		}
 		mustEqual(t, fmt.Sprintf("rows with the level raised before entry %d", at+1),
-			applyAnew(t, with, 1, at%8 == 0), applyAnew(t, with, len(with), false))
+			applyIn(t, singly, group, with, 1, reopenFrom), applyIn(t, together, group, with, len(with), noReopen))
 	}
 }
 
@@ -51,14 +63,28 @@ func raisedAnywhere(t *testing.T, entries []Entry) {
 // opened again after each run.
 func applyAnew(t *testing.T, entries []Entry, size int, reopen bool) map[string]string {
 	t.Helper()
-	stores := newStores(t)
-	m, err := OpenMail(stores, 1, 0)
+	reopenFrom := noReopen
+	if reopen {
+		reopenFrom = 0
+	}
+	return applyIn(t, newStores(t), 1, entries, size, reopenFrom)
+}
+
+// noReopen is a number of entries that no log reaches.
+const noReopen = math.MaxInt
+
+// applyIn applies entries to an empty group, in runs of size entries, and returns the rows. Once reopenFrom entries are
+// applied, the machine is opened again after each run.
+func applyIn(t *testing.T, s *storage.Stores, group uint16, entries []Entry, size, reopenFrom int) map[string]string {
+	t.Helper()
+	m, err := OpenMail(s, group, 0)
 	for at := 0; at < len(entries) && err == nil; at += size {
-		if _, err = m.Apply(entries[at:min(at+size, len(entries))], nil, false); err == nil && reopen {
+		end := min(at+size, len(entries))
+		if _, err = m.Apply(entries[at:end], nil, false); err == nil && end >= reopenFrom {
 			written(t, m)
-			err = stores.Flush(t.Context()) // otherwise the applied index of keys/ would be behind
+			err = s.Flush(t.Context()) // otherwise the applied index of keys/ would be behind
 			if err == nil {
-				m, err = OpenMail(stores, 1, 0)
+				m, err = OpenMail(s, group, 0)
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -113,7 +114,11 @@ func (g *trickle) note(c command, o *Outcome) {
 }
 
 func TestShortcuts(t *testing.T) {
-	for seed := range uint64(6) {
+	seeds := uint64(2) // One seed runs at each of the last two feature levels.
+	if testkit.Long(t) {
+		seeds = 60
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := &trickle{generator: newGenerator(2 * seed)}
 			short, long := newMail(t), newMail(t)

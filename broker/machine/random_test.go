@@ -747,7 +747,7 @@ func digest(t *testing.T, m *Mail) [32]byte {
 // same log again, in other runs, with a cache that holds nothing, and through restarts and power cuts. The rows must
 // come out the same to the byte.
 func TestTwin(t *testing.T) {
-	seeds, size, ways := 6, 500, 1
+	seeds, replayed, size, ways := 6, 2, 500, 1 // Even and odd seeds generate different kinds of logs.
 	before := farBehind
 	t.Cleanup(func() { farBehind = before })
 	farBehind = 1 // so that few messages are enough
@@ -755,12 +755,15 @@ func TestTwin(t *testing.T) {
 		seeds = 2
 	}
 	if testkit.Long(t) {
-		seeds, size, ways = 100, 2_000, 4
+		seeds, replayed, size, ways = 100, 100, 2_000, 4
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			log := compareWithTwin(t, uint64(seed), size)
+			if seed >= replayed {
+				return
+			}
 			for way := range ways {
 				for _, longest := range []int{200, 30, 4, 1} {
 					r := rand.New(rand.NewPCG(uint64(seed), uint64(way*1000+longest)))

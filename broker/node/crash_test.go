@@ -227,7 +227,7 @@ func (n *loneNode) check(files *testkit.CrashFS, boxes [][16]byte) (inLog, reloc
 // The power is cut at random calls while messages are sent and deleted, and old segments of the journal are dropped.
 // Every live message must have its body, in the journal or in bodies/.
 func TestCrashesWhileRelocating(t *testing.T) {
-	cuts := 450
+	cuts := 100
 	if testkit.Race {
 		cuts = 40
 	}

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -19,6 +20,15 @@ type pkg struct {
 	Standard   bool
 }
 
+// goOutputs has the results of goOutput by their arguments.
+var goOutputs sync.Map
+
+// goOutput runs the go command, unless another test has run it with the same arguments.
+func goOutput(args []string) ([]byte, error) {
+	output, _ := goOutputs.LoadOrStore(strings.Join(args, " "), sync.OnceValues(exec.Command("go", args...).Output))
+	return output.(func() ([]byte, error))()
+}
+
 // goList returns the packages that match patterns. With deps it adds all packages that they need.
 func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 	t.Helper()
@@ -26,8 +36,7 @@ func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 	if deps {
 		args = append(args, "-deps")
 	}
-	cmd := exec.Command("go", append(args, patterns...)...)
-	out, err := cmd.Output()
+	out, err := goOutput(append(args, patterns...))
 	if err != nil {
 		var exit *exec.ExitError
 		if errors.As(err, &exit) {

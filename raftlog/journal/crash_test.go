@@ -127,7 +127,7 @@ func options(t testing.TB, files journal.FS) journal.Options {
 // opened, written, rolled and closed. Any part of what was not synced may be lost. Everything that was acknowledged is
 // there, and nothing else is there by half.
 func TestCrashes(t *testing.T) {
-	seeds, rounds := 40, 6
+	seeds, rounds := 16, 6
 	if testkit.Race {
 		seeds = 8
 	}

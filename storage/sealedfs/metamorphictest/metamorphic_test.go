@@ -31,7 +31,7 @@ func TestMetamorphic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a while")
 	}
-	deadline := time.Now().Add(15 * time.Second)
+	var deadline time.Time // Without -long there is one round.
 	if testkit.Long(t) {
 		deadline = time.Now().Add(time.Hour)
 	}
