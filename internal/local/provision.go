@@ -145,8 +145,22 @@ func (o *Options) fill() (err error) {
 		o.Groups = defaultTo(o.Groups, GroupsHere)
 	}
 	o.RaftTimeout = defaultTo(o.RaftTimeout, TimeoutAcross)
-	if o.Groups = defaultTo(o.Groups, GroupsAcross); o.Groups < 1 || o.Groups > broker.MaxGroups {
-		return &OptionError{"groups", o.Groups, fmt.Sprintf("a cluster must have 1 to %d groups", broker.MaxGroups)}
+	o.Groups = defaultTo(o.Groups, GroupsAcross)
+	return CheckGroups(o.Groups)
+}
+
+// CheckNodes returns an [OptionError] unless a cluster on one machine can have n nodes.
+func CheckNodes(n int) error {
+	if n < 1 || n > mostNodes {
+		return &OptionError{"nodes", n, fmt.Sprintf("a cluster on one machine must have 1 to %d nodes", mostNodes)}
+	}
+	return nil
+}
+
+// CheckGroups returns an [OptionError] unless a cluster can have n mail groups.
+func CheckGroups(n int) error {
+	if n < 1 || n > broker.MaxGroups {
+		return &OptionError{"groups", n, fmt.Sprintf("a cluster must have 1 to %d groups", broker.MaxGroups)}
 	}
 	return nil
 }
@@ -193,8 +207,8 @@ func CheckEmpty(dir string) error {
 
 // membersHere returns n members on this machine, with their names and addresses.
 func membersHere(n, port int) ([]broker.Member, error) {
-	if n < 1 || n > mostNodes {
-		return nil, &OptionError{"nodes", n, fmt.Sprintf("a cluster on one machine must have 1 to %d nodes", mostNodes)}
+	if err := CheckNodes(n); err != nil {
+		return nil, err
 	}
 	addresses, err := chooseAddresses(port, n)
 	if err != nil {

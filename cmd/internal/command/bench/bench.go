@@ -2,6 +2,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -223,7 +224,7 @@ func (b *benchRun) check() (err error) {
 	if err := errors.Join(b.workload.Check(&b.o), b.o.CheckFailovers(b.nodes)); err != nil {
 		return fail.Usage("%v", err)
 	}
-	return nil
+	return ops.FlagError(cmp.Or(local.CheckNodes(b.nodes), local.CheckGroups(b.groups)), "dir")
 }
 
 // profileDir makes the directory for profiles.
