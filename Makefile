@@ -94,7 +94,7 @@ sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED=
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
 
 stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
-	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq -stores '$(or $(STORES),weed)'
+	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest -stores '$(or $(STORES),weed)'
 
 soak: ## the tests that take minutes or hours, at their full size
 	$(GO) test -timeout 0 $(SOAK) -long

@@ -13,13 +13,15 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
 )
 
 // TestBackupsInABucket runs testdata/bucket.txtar against a store that locks objects, and fails every sixth request in
 // one way or another. "store MOOD" in the script makes it worse.
 func TestBackupsInABucket(t *testing.T) {
-	store := s3test.New(t)
+	t.Parallel()
+	store := s3test.NewForChildren(t)
 	store.Lock(30)
 	server := httptest.NewServer(store)
 	t.Cleanup(server.Close)
@@ -36,7 +38,9 @@ func TestBackupsInABucket(t *testing.T) {
 		case n == 12:
 			io.CopyN(io.Discard, r.Body, r.ContentLength/2)
 			panic(http.ErrAbortHandler)
-		case mood == "refuses" && bodies:
+		case mood == "refuses" && bodies,
+			// Later backups may share the bodies of a backup, but never its summary.
+			mood == "keeps" && r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/summary"):
 			s3test.Refuse(w, r, http.StatusForbidden, "AccessDenied")
 		case mood == "forgets" && bodies:
 			s3test.Refuse(w, r, http.StatusNotFound, "NoSuchKey")
@@ -53,14 +57,13 @@ func TestBackupsInABucket(t *testing.T) {
 			next.ServeHTTP(w, r)
 		}
 	})
-	testscript.Run(t, testscript.Params{
-		Files: []string{"testdata/bucket.txtar"}, RequireExplicitExec: true,
+	clitest.RunScripts(t, testscript.Params{
+		Files: []string{"testdata/bucket.txtar"},
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("BUCKET", "s3://"+s3test.Bucket+"/mq?endpoint="+server.URL)
 			return nil
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exits, "field": field, "signal": signalTo, "until": until,
+		Cmds: clitest.Commands{
 			"store": func(_ *testscript.TestScript, _ bool, args []string) { mood.Store(args[0]) },
 			// unlock ends all locks, after a look at them.
 			"unlock": func(ts *testscript.TestScript, _ bool, _ []string) {

@@ -10,47 +10,46 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 )
 
-// TestDocumentsRun checks that the commands of the documents are run. For every command line in a "sh" block, the
-// document's script must have a line "# doc: ..." with it, followed by what runs in its place. Ports, hosts and paths
+// TestDocumentsRun checks that the commands of the documents are run. For every command line in a "sh" block, one of
+// the two scripts must have a line "# doc: ..." with it, followed by what runs in its place. Ports, hosts and paths
 // may differ. So a script proves that the command exists, takes these arguments and does what the text says.
 func TestDocumentsRun(t *testing.T) {
-	for script, documents := range map[string][]string{
-		"doc_operating.txtar": {
-			"operating/deploy.md", "operating/access-control.md", "operating/certificates.md", "operating/upgrade.md",
-			"operating/node-repair.md", "operating/clocks.md", "operating/monitoring.md",
-		},
-	} {
-		ran, err := os.ReadFile(filepath.Join("testdata", "script", script))
+	read := func(name string) string {
+		text, err := os.ReadFile(clitest.Path(name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		lines := strings.Split(string(ran), "\n")
-		var said []string
-		for _, document := range documents {
-			text, err := os.ReadFile(filepath.Join("..", "..", "docs", filepath.FromSlash(document)))
-			if err != nil {
-				t.Fatal(err)
-			}
-			commands := shellLines(string(text))
-			if len(commands) == 0 {
-				t.Errorf("%s has no sh block", document)
-			}
-			for _, command := range commands {
-				i := slices.Index(lines, "# doc: "+command)
-				if i < 0 {
-					t.Errorf("%s says %q, which %s does not run", document, command, script)
-				} else if i+1 == len(lines) || lines[i+1] == "" || strings.HasPrefix(lines[i+1], "#") {
-					t.Errorf("%s: nothing runs behind %q", script, lines[i])
-				}
-			}
-			said = append(said, commands...)
+		return string(text)
+	}
+	lines := strings.Split(read("cmd/sealmq/testdata/script/doc_operating.txtar")+"\n"+
+		read("cmd/sealmq/toolstest/testdata/doc_operating.txtar"), "\n")
+	documents := []string{
+		"deploy.md", "access-control.md", "certificates.md", "upgrade.md", "node-repair.md", "clocks.md",
+		"monitoring.md",
+	}
+	var said []string
+	for _, document := range documents {
+		commands := shellLines(read("docs/operating/" + document))
+		if len(commands) == 0 {
+			t.Errorf("%s has no sh block", document)
 		}
-		for _, line := range lines {
-			if command, ok := strings.CutPrefix(line, "# doc: "); ok && !slices.Contains(said, command) {
-				t.Errorf("%s runs %q, which is in none of %s", script, command, documents)
+		for _, command := range commands {
+			i := slices.Index(lines, "# doc: "+command)
+			if i < 0 {
+				t.Errorf("%s says %q, which no doc_operating.txtar runs", document, command)
+			} else if i+1 == len(lines) || lines[i+1] == "" || strings.HasPrefix(lines[i+1], "#") {
+				t.Errorf("doc_operating.txtar runs nothing after %q", lines[i])
 			}
+		}
+		said = append(said, commands...)
+	}
+	for _, line := range lines {
+		if command, ok := strings.CutPrefix(line, "# doc: "); ok && !slices.Contains(said, command) {
+			t.Errorf("doc_operating.txtar runs %q, which is in none of %s", command, documents)
 		}
 	}
 }

@@ -8,15 +8,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 )
 
 // TestRoutineJobs sets the jobs up as docs/operating/install.md says, and runs the commands of their units and
 // CronJobs.
 func TestRoutineJobs(t *testing.T) {
-	h := newUnitHost(t, "1")
-	h.comesUp()
-	root := filepath.Dir(h.dir)
+	h := clitest.NewHost(t, "1")
+	h.ComesUp()
+	root := filepath.Dir(h.Dir)
 	shell := func(script string) string {
 		t.Helper()
 		c := exec.Command("sh", "-ec", script)
@@ -27,13 +28,13 @@ func TestRoutineJobs(t *testing.T) {
 		}
 		return string(out)
 	}
-	const admin = "sealmq --context cluster/context.toml --timeout 60s "
+	const admin = "sealmq --context cluster/context.toml --timeout 5m "
 	destination := filepath.Join(root, "back ups")
 	shell("ln -s c cluster; sealmq backup key new a.key; sealmq backup key new b.key")
-	signer := h.find(shell(admin+"backup init --to 'back ups' --recipient a.key.pub --recipient b.key.pub -o json"),
+	signer := h.Find(shell(admin+"backup init --to 'back ups' --recipient a.key.pub --recipient b.key.pub -o json"),
 		`"signer":"(\w+)"`)
 	shell("for i in 1 2 3; do " + admin + "backup create; done")
-	shell(h.find(h.read("../../docs/operating/install.md"), "(?s)### Verify\n.*?```sh\n(.*?)```"))
+	shell(h.Find(h.Read(clitest.Path("docs/operating/install.md")), "(?s)### Verify\n.*?```sh\n(.*?)```"))
 
 	variables := map[string]string{"DESTINATION": destination, "SIGNER": signer}
 	places := strings.NewReplacer("/etc/sealmq-verify", root+"/verify", "/var/lib/sealmq-renew", root)
@@ -51,27 +52,28 @@ func TestRoutineJobs(t *testing.T) {
 		return all
 	}
 	unit := func(job string, options ...string) []string {
-		line := h.find(h.read(deployDir+"sealmq-"+job+".service"), `\nExecStart=/usr/bin/sealmq (.*)`)
+		line := h.Find(h.Read(clitest.Path("docs/deploy/sealmq-"+job+".service")), `\nExecStart=/usr/bin/sealmq (.*)`)
 		return arguments(strings.Fields(line), options...)
 	}
 	cronJob := func(job string) []string {
-		line := h.find(h.read(deployDir+"kubernetes-jobs.yaml"), `- name: `+job+`\n(?s:.*?)args: \[(.*)\]`)
+		manifest := h.Read(clitest.Path("docs/deploy/kubernetes-jobs.yaml"))
+		line := h.Find(manifest, `- name: `+job+`\n(?s:.*?)args: \[(.*)\]`)
 		return arguments(strings.Split(line, ", "))
 	}
 
-	h.exits(0, "is intact", unit("verify")...)
+	h.Exits(0, "is intact", unit("verify")...)
 	if status := shell(admin + "backup status"); !regexp.MustCompile(`newest verified +3,`).MatchString(status) {
 		t.Errorf("the cluster does not know the result:\n%s", status)
 	}
-	h.exits(0, "is intact", cronJob("verify")...)
-	h.exits(0, "deleted 0 backup", cronJob("prune")...)
-	h.exits(0, "deleted 1 backup", unit("prune", "--keep", "1ms")...)
-	h.exits(0, "node/n1", unit("renew")...)
+	h.Exits(0, "is intact", cronJob("verify")...)
+	h.Exits(0, "deleted 0 backup", cronJob("prune")...)
+	h.Exits(0, "deleted 1 backup", unit("prune", "--keep", "1ms")...)
+	h.Exits(0, "node/n1", unit("renew")...)
 
 	// A job that cannot do its work fails.
-	h.ok(os.Rename(destination, destination+" away"))
-	h.exits(fail.ExitUnreachable, "", unit("verify")...)
-	h.exits(fail.ExitUnreachable, "", unit("prune")...)
-	h.stop()
-	h.exits(fail.ExitUnreachable, "", unit("renew", "--timeout", "1ms")...)
+	h.OK(os.Rename(destination, destination+" away"))
+	h.Exits(fail.ExitUnreachable, "", unit("verify")...)
+	h.Exits(fail.ExitUnreachable, "", unit("prune")...)
+	h.Stop()
+	h.Exits(fail.ExitUnreachable, "", unit("renew", "--timeout", "1ms")...)
 }

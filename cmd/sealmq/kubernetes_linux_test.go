@@ -10,29 +10,30 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/filelock"
 )
 
 // pod plays Kubernetes for the node n1: it runs the commands of the manifest in a directory that stands for the volume.
 type pod struct {
-	*unitHost
+	*clitest.Host
 	volume, manifest string
 	environment      []string
 }
 
 func newPod(t *testing.T) *pod {
-	p := &pod{unitHost: newUnitHost(t, "2"), volume: t.TempDir()}
-	p.manifest = p.read(deployDir + "kubernetes.yaml")
+	p := &pod{Host: clitest.NewHost(t, "2"), volume: t.TempDir()}
+	p.manifest = p.Read(clitest.Path("docs/deploy/kubernetes.yaml"))
 	bin := t.TempDir()
 	for name, script := range map[string]string{
 		"sleep":   "echo asleep; read -r _", // until the test goes on
 		"kubectl": `while [ "$1" != -- ]; do shift; done; shift; cd "$VOLUME" && exec "$@"`,
 	} {
-		p.ok(os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o700))
+		p.OK(os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o700))
 	}
 	p.environment = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "VOLUME="+p.volume, "HOLD=",
-		"SEALMQ_NODE=n1", "SEALMQ_ROOT_KEY=file:"+p.file("root.key"))
+		"SEALMQ_NODE=n1", "SEALMQ_ROOT_KEY=file:"+p.File("root.key"))
 	return p
 }
 
@@ -40,49 +41,49 @@ func newPod(t *testing.T) *pod {
 func (p *pod) container(line ...string) {
 	c := exec.CommandContext(p.Context(), line[0], line[1:]...)
 	out, err := c.StdoutPipe()
-	p.ok(err)
-	p.stdin, err = c.StdinPipe()
-	p.ok(err)
+	p.OK(err)
+	p.Stdin, err = c.StdinPipe()
+	p.OK(err)
 	c.Stderr, c.Dir, c.Env = c.Stdout, p.volume, p.environment
-	p.ok(c.Start())
-	p.server, p.lines = c, bufio.NewScanner(out)
+	p.OK(c.Start())
+	p.Server, p.Lines = c, bufio.NewScanner(out)
 	p.Cleanup(func() { c.Wait() })
 }
 
-func (p *pod) startInit() { p.container("sh", "-c", p.find(p.manifest, `- \|\n((?: {14}.*\n)+)`)) }
+func (p *pod) startInit() { p.container("sh", "-c", p.Find(p.manifest, `- \|\n((?: {14}.*\n)+)`)) }
 
 func (p *pod) startNode() {
-	p.container(strings.Split("sealmq, "+p.find(p.manifest, `args: \[(.*)\]`), ", ")...)
+	p.container(strings.Split("sealmq, "+p.Find(p.manifest, `args: \[(.*)\]`), ", ")...)
 }
 
 // waits checks that the init container gives a reason and sleeps.
 func (p *pod) waits(reason string) {
 	p.Helper()
-	p.says(reason)
-	p.says("asleep")
+	p.Says(reason)
+	p.Says("asleep")
 }
 
 func (p *pod) wake() {
-	_, err := io.WriteString(p.stdin.(io.Writer), "\n")
-	p.ok(err)
+	_, err := io.WriteString(p.Stdin, "\n")
+	p.OK(err)
 }
 
 func (p *pod) exitsWith(code int) {
 	p.Helper()
-	for p.lines.Scan() {
-		if p.Log(p.lines.Text()); p.lines.Text() == "asleep" {
+	for p.Lines.Scan() {
+		if p.Log(p.Lines.Text()); p.Lines.Text() == "asleep" {
 			p.Fatal("the init container still waits")
 		}
 	}
-	if p.server.Wait(); p.server.ProcessState.ExitCode() != code {
-		p.Fatalf("%v, not %d", p.server.ProcessState, code)
+	if p.Server.Wait(); p.Server.ProcessState.ExitCode() != code {
+		p.Fatalf("%v, not %d", p.Server.ProcessState, code)
 	}
 }
 
 func (p *pod) shell(script string) {
 	p.Helper()
 	c := exec.Command("sh", "-ec", script)
-	c.Dir, c.Env = p.dir, p.environment
+	c.Dir, c.Env = p.Dir, p.environment
 	if out, err := c.CombinedOutput(); err != nil {
 		p.Fatalf("%s: %v\n%s", script, err, out)
 	}
@@ -92,15 +93,15 @@ func (p *pod) shell(script string) {
 func (p *pod) printed(text string) {
 	p.Helper()
 	pattern := `(?m)^ *((?:tar|kubectl) .*` + regexp.QuoteMeta(text) + `(?:.*\|\n)?.*)`
-	line := p.find(p.read("../../docs/operating/install.md"), pattern)
+	line := p.Find(p.Read(clitest.Path("docs/operating/install.md")), pattern)
 	p.shell("p=n1; " + strings.ReplaceAll(line, "cluster/", ""))
 }
 
 func TestKubernetesDayTwo(t *testing.T) {
 	p := newPod(t)
-	peer := *p.unitHost
-	peer.config = filepath.Join(p.dir, "nodes", "n2", "config.toml")
-	peer.start()
+	peer := *p.Host
+	peer.Config = filepath.Join(p.Dir, "nodes", "n2", "config.toml")
+	peer.Start()
 
 	p.startInit()
 	p.waits("waiting for the files")
@@ -108,12 +109,12 @@ func TestKubernetesDayTwo(t *testing.T) {
 	p.wake()
 	p.exitsWith(0)
 	p.startNode()
-	p.says("ready n1")
-	p.shell("sealmq --context context.toml --timeout 60s grant add a send b")
+	p.Says("ready n1")
+	p.shell("sealmq --context context.toml --timeout 5m grant add a send b")
 
 	// The data is sound, and the operator wants the node to stay down.
 	p.printed("-c sealmq -- touch hold")
-	p.stop()
+	p.Stop()
 	p.startInit()
 	p.waits("until the file hold is removed")
 	p.printed("sealmq recover")
@@ -128,7 +129,7 @@ func TestKubernetesDayTwo(t *testing.T) {
 	p.startNode()
 	p.exitsWith(fail.ExitIntegrity)
 	p.startNode() // as the kubelet does
-	p.says("the node is on hold")
+	p.Says("the node is on hold")
 	p.exitsWith(fail.ExitConflict)
 	p.startInit()
 	p.waits("is an outdated copy of this node's data")
@@ -138,11 +139,11 @@ func TestKubernetesDayTwo(t *testing.T) {
 
 	// Neither a repair that still runs nor a wrong setting lets the init container end.
 	lock, err := os.OpenFile(filepath.Join(p.volume, "node", "data", "LOCK"), os.O_RDWR, 0)
-	p.ok(err)
-	p.ok(filelock.Lock(lock))
+	p.OK(err)
+	p.OK(filelock.Lock(lock))
 	p.wake()
 	p.waits("reseed or recover")
-	p.ok(lock.Close())
+	p.OK(lock.Close())
 	p.shell(`sed -i '1i typo = 1' "$VOLUME/node/config.toml"`)
 	p.wake()
 	p.waits("typo")
@@ -156,6 +157,6 @@ func TestKubernetesDayTwo(t *testing.T) {
 	p.printed("rm hold")
 	p.wake()
 	p.exitsWith(0)
-	peer.stop()
-	p.exits(fail.ExitUsage, "--hold-file", "server", "--config", p.config, "--hold-file", p.file("none/hold"))
+	peer.Stop()
+	p.Exits(fail.ExitUsage, "--hold-file", "server", "--config", p.Config, "--hold-file", p.File("none/hold"))
 }

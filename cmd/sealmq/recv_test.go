@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -17,8 +18,11 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -30,8 +34,22 @@ type jobs struct {
 	dir   string
 }
 
+// startJobs starts a cluster in real time, for commands that start programs.
 func startJobs(t *testing.T, settings ...string) *jobs {
 	t.Parallel()
+	return newJobs(t, settings)
+}
+
+// simulateJobs calls test with a cluster in virtual time, in which a busy machine cannot make a lease expire.
+func simulateJobs(t *testing.T, settings []string, test func(*testing.T, *jobs)) {
+	t.Parallel()
+	bubble.Run(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{})
+		test(t, newJobs(t, settings))
+	})
+}
+
+func newJobs(t *testing.T, settings []string) *jobs {
 	j := &jobs{Cluster: clienttest.Start(t), t: t, dir: t.TempDir()}
 	j.owner = j.Client("test")
 	j.create("jobs", settings...)
@@ -70,21 +88,9 @@ func (j *jobs) show() client.Mailbox {
 func (j *jobs) until(what string, holds func() bool) {
 	j.t.Helper()
 	for began := time.Now(); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
+		if time.Since(began) > clitest.Patience {
 			j.t.Fatalf("waited in vain until %s: %+v", what, j.show())
 		}
-	}
-}
-
-// outlast returns when a lease that begins now, and that nobody extends, has ended.
-func (j *jobs) outlast(lease time.Duration) {
-	j.t.Helper()
-	j.create("timer")
-	_, err := j.owner.Send(j.t.Context(), "timer", nil)
-	j.must(err)
-	for range 2 {
-		_, err := j.owner.Receive(j.t.Context(), "timer", client.Lease(lease), client.Wait(time.Minute))
-		j.must(err)
 	}
 }
 
@@ -105,7 +111,7 @@ func (j *jobs) start(stdout io.Writer, args ...string) running {
 		code := -1
 		select {
 		case code = <-exit:
-		case <-time.After(time.Minute):
+		case <-time.After(clitest.Patience):
 		}
 		text, _ := os.ReadFile(stderr.Name())
 		return code, string(text)
@@ -139,49 +145,52 @@ func TestRecvExtendsWhileOutputBlocks(t *testing.T) {
 		"follow": {"jobs", "--follow"}, "once": {"jobs"}, "pattern": {"*", "--follow"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			j := startJobs(t, "lease=3s", "failures=1")
-			for _, body := range []string{"a", "b", "c"} {
-				j.send(body)
-			}
-			r, w := j.blockingPipe()
-			recv := j.start(w, append([]string{"recv", "--max", "3"}, args...)...)
-			j.until("all are leased", func() bool { return j.show().Leased == 3 })
-			j.outlast(4 * time.Second)
-			if box := j.show(); box.Leased != 3 {
-				t.Fatalf("leases have ended: %+v", box)
-			}
-			go io.Copy(io.Discard, r)
-			j.exits(recv, 0)
-			if box := j.show(); box.Leased+box.Ready+box.Dead != 0 {
-				t.Errorf("messages are left: %+v", box)
-			}
+			simulateJobs(t, []string{"lease=3s", "failures=1"}, func(t *testing.T, j *jobs) {
+				for _, body := range []string{"a", "b", "c"} {
+					j.send(body)
+				}
+				r, w := j.blockingPipe()
+				recv := j.start(w, append([]string{"recv", "--max", "3"}, args...)...)
+				j.until("all are leased", func() bool { return j.show().Leased == 3 })
+				time.Sleep(10 * time.Second)
+				if box := j.show(); box.Leased != 3 {
+					t.Fatalf("leases have ended: %+v", box)
+				}
+				go io.Copy(io.Discard, r)
+				j.exits(recv, 0)
+				if box := j.show(); box.Leased+box.Ready+box.Dead != 0 {
+					t.Errorf("messages are left: %+v", box)
+				}
+			})
 		})
 	}
 }
 
 func TestRecvFollowsAfterLostLease(t *testing.T) {
-	j := startJobs(t)
-	j.send("a")
-	j.send("b")
-	j.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeLeaseLost, Times: 1})
-	var stdout bytes.Buffer
-	stderr := j.exits(j.start(&stdout, "recv", "jobs", "--follow", "--max", "2"), 0)
-	if stdout.String() != "ab" || !strings.Contains(stderr, "may be redelivered") {
-		t.Errorf("stdout %q", &stdout)
-	}
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.send("a")
+		j.send("b")
+		j.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeLeaseLost, Times: 1})
+		var stdout bytes.Buffer
+		stderr := j.exits(j.start(&stdout, "recv", "jobs", "--follow", "--max", "2"), 0)
+		if stdout.String() != "ab" || !strings.Contains(stderr, "may be redelivered") {
+			t.Errorf("stdout %q", &stdout)
+		}
+	})
 }
 
 func TestRecvInterruptedWhileOutputBlocks(t *testing.T) {
-	j := startJobs(t)
-	j.send("aa")
-	j.send("bb")
-	r, w := j.blockingPipe()
-	recv := j.start(w, "recv", "jobs", "--follow")
-	_, err := r.Read(make([]byte, 1))
-	j.must(err)
-	recv.interrupt()
-	j.exits(recv, fail.ExitFailure)
-	j.until("both are back", func() bool { return j.show().Ready == 2 })
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.send("aa")
+		j.send("bb")
+		r, w := j.blockingPipe()
+		recv := j.start(w, "recv", "jobs", "--follow")
+		_, err := r.Read(make([]byte, 1))
+		j.must(err)
+		recv.interrupt()
+		j.exits(recv, fail.ExitFailure)
+		j.until("both are back", func() bool { return j.show().Ready == 2 })
+	})
 }
 
 // documents runs recv --follow --ack=false into a pipe of any size, and returns what it prints.
@@ -215,32 +224,34 @@ type messageDocRead struct {
 
 // A reader that needs longer for the backlog than a lease lasts gets each message once.
 func TestRecvBoundsUnacknowledged(t *testing.T) {
-	j := startJobs(t, "lease=3s", "failures=1")
-	const window = 16 // the default of --max-unacked
-	const messages = 2 * window
-	for i := range messages {
-		j.send(fmt.Sprint(i))
-	}
-	printed := j.documents()
-	for i := range messages {
-		d := j.next(printed)
-		if i < 4 {
-			time.Sleep(time.Second) // the job
+	simulateJobs(t, []string{"lease=3s", "failures=1"}, func(t *testing.T, j *jobs) {
+		const window = 16 // the default of --max-unacked
+		const messages = 2 * window
+		for i := range messages {
+			j.send(fmt.Sprint(i))
 		}
-		if box := j.show(); box.Leased > window || string(d.Body) != fmt.Sprint(i) {
-			t.Fatalf("message %d is %q, with %d leased", i, d.Body, box.Leased)
+		printed := j.documents()
+		for i := range messages {
+			d := j.next(printed)
+			if i < 4 {
+				time.Sleep(time.Second) // the job
+			}
+			if box := j.show(); box.Leased > window || string(d.Body) != fmt.Sprint(i) {
+				t.Fatalf("message %d is %q, with %d leased", i, d.Body, box.Leased)
+			}
+			j.must(j.owner.Handles(d.Handle).Ack(t.Context())[0])
 		}
-		j.must(j.owner.Handles(d.Handle).Ack(t.Context())[0])
-	}
+	})
 }
 
 func TestRecvLetsSkippedMessagesComeAgain(t *testing.T) {
-	j := startJobs(t, "lease=1s")
-	j.send("skipped")
-	printed := j.documents("--max-unacked", "1")
-	if first, second := j.next(printed), j.next(printed); first.Attempt != 1 || second.Attempt != 2 {
-		t.Errorf("%+v, then %+v", first, second)
-	}
+	simulateJobs(t, []string{"lease=1s"}, func(t *testing.T, j *jobs) {
+		j.send("skipped")
+		printed := j.documents("--max-unacked", "1")
+		if first, second := j.next(printed), j.next(printed); first.Attempt != 1 || second.Attempt != 2 {
+			t.Errorf("%+v, then %+v", first, second)
+		}
+	})
 }
 
 func largeBody() string { return strings.Repeat("0123456789abcdef", wire.BodyBytes/16*6) }
@@ -248,84 +259,109 @@ func largeBody() string { return strings.Repeat("0123456789abcdef", wire.BodyByt
 func TestRecvSetsUnreadableBodyAside(t *testing.T) {
 	for _, mode := range []string{"stdout", "json", "out", "alone"} {
 		t.Run(mode, func(t *testing.T) {
-			j := startJobs(t, "failures=1")
-			j.send(largeBody()[:wire.BodyBytes+1])
-			j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
-			if mode == "alone" {
-				j.exits(j.start(io.Discard, "recv", "jobs"), fail.ExitConflict)
-				return
-			}
-			j.send("behind")
-			var stdout bytes.Buffer
-			flags := map[string][]string{"json": {"-o", "json"}, "out": {"--out", filepath.Join(j.dir, "out")}}
-			stderr := j.exits(j.start(&stdout, append([]string{"recv", "jobs", "-q"}, flags[mode]...)...), 0)
-			var d messageDocRead
-			if json.Unmarshal(stdout.Bytes(), &d) != nil {
-				d.Body = stdout.Bytes()
-			}
-			if files, _ := filepath.Glob(filepath.Join(j.dir, "out", "*")); len(files) == 1 {
-				d.Body, _ = os.ReadFile(files[0])
-			}
-			if box := j.show(); string(d.Body) != "behind" || box.Dead != 1 || !strings.Contains(stderr, "no_key") {
-				t.Errorf("got %q, and %+v is left", d.Body, box)
-			}
+			simulateJobs(t, []string{"failures=1"}, func(t *testing.T, j *jobs) {
+				j.send(largeBody()[:wire.BodyBytes+1])
+				j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
+				if mode == "alone" {
+					j.exits(j.start(io.Discard, "recv", "jobs"), fail.ExitConflict)
+					return
+				}
+				j.send("behind")
+				var stdout bytes.Buffer
+				flags := map[string][]string{"json": {"-o", "json"}, "out": {"--out", filepath.Join(j.dir, "out")}}
+				stderr := j.exits(j.start(&stdout, append([]string{"recv", "jobs", "-q"}, flags[mode]...)...), 0)
+				var d messageDocRead
+				if json.Unmarshal(stdout.Bytes(), &d) != nil {
+					d.Body = stdout.Bytes()
+				}
+				if files, _ := filepath.Glob(filepath.Join(j.dir, "out", "*")); len(files) == 1 {
+					d.Body, _ = os.ReadFile(files[0])
+				}
+				if box := j.show(); string(d.Body) != "behind" || box.Dead != 1 || !strings.Contains(stderr, "no_key") {
+					t.Errorf("got %q, and %+v is left", d.Body, box)
+				}
+			})
 		})
 	}
 }
 
 // Nothing may follow a body that is cut short on stdout, but the next run gets the messages behind it.
 func TestRecvEndsAfterHalfABody(t *testing.T) {
-	j := startJobs(t)
-	j.send(largeBody())
-	j.send("behind")
-	r, w := j.blockingPipe()
-	recv := j.start(w, "recv", "jobs", "--follow")
-	_, err := r.Read(make([]byte, 1))
-	j.must(err)
-	j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
-	go io.Copy(io.Discard, r)
-	j.exits(recv, fail.ExitConflict)
-	var stdout bytes.Buffer
-	if j.exits(j.start(&stdout, "recv", "jobs"), 0); stdout.String() != "behind" {
-		t.Errorf("got %d bytes", stdout.Len())
-	}
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.send(largeBody())
+		j.send("behind")
+		r, w := j.blockingPipe()
+		recv := j.start(w, "recv", "jobs", "--follow")
+		_, err := r.Read(make([]byte, 1))
+		j.must(err)
+		j.Inject(clienttest.Fault{On: clienttest.Piece, Code: client.CodeNoKey})
+		go io.Copy(io.Discard, r)
+		j.exits(recv, fail.ExitConflict)
+		var stdout bytes.Buffer
+		if j.exits(j.start(&stdout, "recv", "jobs"), 0); stdout.String() != "behind" {
+			t.Errorf("got %d bytes", stdout.Len())
+		}
+	})
 }
 
 func TestScriptAnswersARequest(t *testing.T) {
-	j := startJobs(t)
-	j.create("answers")
-	var stdout bytes.Buffer
-	ask := j.start(&stdout, "-q", "send", "jobs", "?", "--reply", "--reply-to", "answers")
-	d := j.next(j.documents())
-	if correlation, err := hex.DecodeString(d.Correlation); d.ReplyTo != "answers" || len(correlation) != 16 {
-		t.Fatalf("%+v, %v", d, err)
-	}
-	j.exits(j.start(io.Discard, "send", d.ReplyTo, "!", "--correlation", d.Correlation), 0)
-	if j.exits(ask, 0); stdout.String() != "!" {
-		t.Errorf("the answer is %q", &stdout)
-	}
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.create("answers")
+		var stdout bytes.Buffer
+		ask := j.start(&stdout, "-q", "send", "jobs", "?", "--reply", "--reply-to", "answers")
+		d := j.next(j.documents())
+		if correlation, err := hex.DecodeString(d.Correlation); d.ReplyTo != "answers" || len(correlation) != 16 {
+			t.Fatalf("%+v, %v", d, err)
+		}
+		j.exits(j.start(io.Discard, "send", d.ReplyTo, "!", "--correlation", d.Correlation), 0)
+		if j.exits(ask, 0); stdout.String() != "!" {
+			t.Errorf("the answer is %q", &stdout)
+		}
+	})
 }
 
 func TestReplyLooksBeforeSending(t *testing.T) {
-	j := startJobs(t)
-	stderr := j.exits(j.start(io.Discard, "send", "jobs", "?", "--reply"), fail.ExitNotFound)
-	if box := j.show(); box.Ready != 0 || !strings.Contains(stderr, "nothing was sent") {
-		t.Errorf("%d messages are stored", box.Ready)
-	}
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		stderr := j.exits(j.start(io.Discard, "send", "jobs", "?", "--reply"), fail.ExitNotFound)
+		if box := j.show(); box.Ready != 0 || !strings.Contains(stderr, "nothing was sent") {
+			t.Errorf("%d messages are stored", box.Ready)
+		}
+	})
 }
 
 // Other messages in the mailbox for answers do not fail because an answer takes long.
 func TestReplyKeepsOtherMessages(t *testing.T) {
-	j := startJobs(t)
-	j.create("test", "lease=3s", "failures=1")
-	_, err := j.owner.Send(t.Context(), "test", []byte("other"))
-	j.must(err)
-	ask := j.start(io.Discard, "send", "jobs", "?", "--reply", "--timeout", "5m")
-	j.until("it is sent", func() bool { return j.show().Ready == 1 })
-	j.outlast(4 * time.Second)
-	ask.interrupt()
-	ask.wait()
-	if box, err := j.owner.ShowMailbox(t.Context(), "test"); err != nil || box.Dead != 0 {
-		t.Errorf("%+v, %v", box, err)
-	}
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.create("test", "lease=3s", "failures=1")
+		_, err := j.owner.Send(t.Context(), "test", []byte("other"))
+		j.must(err)
+		ask := j.start(io.Discard, "send", "jobs", "?", "--reply", "--timeout", "5m")
+		j.until("it is sent", func() bool { return j.show().Ready == 1 })
+		time.Sleep(10 * time.Second)
+		ask.interrupt()
+		ask.wait()
+		if box, err := j.owner.ShowMailbox(t.Context(), "test"); err != nil || box.Dead != 0 {
+			t.Errorf("%+v, %v", box, err)
+		}
+	})
+}
+
+// A reply that does not come leaves the message stored, so the command must not suggest sending it again.
+func TestReplyThatDoesNotCome(t *testing.T) {
+	simulateJobs(t, nil, func(t *testing.T, j *jobs) {
+		j.create("test")
+		for _, tt := range []struct{ format, stdout, stderr string }{
+			{"table", `(?m)^stored +seq 1 `,
+				`(?s)the message is stored, but no reply arrived in time.*do not send it again`},
+			{"json", `"kind":"Sent".*"seq":"2"`, `"code":"no_answer".*"outcome":"definite","retryable":false`},
+		} {
+			var stdout bytes.Buffer
+			ask := j.start(&stdout, "--timeout", "1s", "-o", tt.format, "send", "jobs", "hello", "--reply")
+			stderr := j.exits(ask, fail.ExitPartial)
+			if !regexp.MustCompile(tt.stdout).Match(stdout.Bytes()) ||
+				!regexp.MustCompile(tt.stderr).MatchString(stderr) {
+				t.Errorf("stdout %q, stderr %q", &stdout, stderr)
+			}
+		}
+	})
 }

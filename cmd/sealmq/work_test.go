@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 )
 
@@ -113,14 +114,17 @@ func TestWorkBodiesByPattern(t *testing.T) {
 }
 
 func TestWorkRunsConcurrentlyAndExtends(t *testing.T) {
-	j := startJobs(t, "lease=3s", "failures=1")
+	j := startJobs(t, "lease=1h", "failures=1")
 	for _, body := range []string{"a", "b", "c"} {
 		j.send(body)
 	}
 	j.work(`touch $(cat); `+awaitGo, "--concurrency", "2")
 	j.await("a")
 	j.await("b")
-	j.outlast(4 * time.Second)
+	for range 3 {
+		j.Advance(25 * time.Minute)
+	}
+	time.Sleep(200 * time.Millisecond) // gives a third program the chance to start
 	if j.has("c") {
 		t.Error("three programs run at once")
 	}
@@ -248,7 +252,7 @@ func (j *jobs) awaitGone(w worker) {
 	j.t.Helper()
 	select {
 	case <-w.gone:
-	case <-time.After(time.Minute):
+	case <-time.After(clitest.Patience):
 		j.t.Fatal("a process of the worker is still running")
 	}
 }
@@ -292,7 +296,7 @@ func TestWorkStops(t *testing.T) {
 			t.Errorf("%+v", box)
 		}
 	})
-	for name, trap := range map[string]string{"obeys": `trap "touch asked; exit 0" TERM`, "ignores": `trap "" TERM`} {
+	for name, trap := range map[string]string{"obeys": `trap ": >asked; exit 0" TERM`, "ignores": `trap "" TERM`} {
 		t.Run("after the grace time a program "+name+" SIGTERM", func(t *testing.T) {
 			j := startJobs(t, "failures=1")
 			j.send("a")

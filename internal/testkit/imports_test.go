@@ -70,6 +70,7 @@ var arrows = map[string][]string{
 	"cmd/internal/command/mailbox": {"cmd/internal/cli"},
 	"cmd/internal/command/message": {"cmd/internal/cli"},
 	"cmd/internal/command/node":    {"cmd/internal/cli"},
+	"cmd/internal/clitest":         {}, // only tests import it
 	"cmd/internal/cli":             {"cmd/internal/ops"},
 	"cmd/internal/ops":             {"cmd/internal/nodeconfig"},
 	"cmd/internal/nodeconfig":      {"cmd/internal/api", "cmd/internal/parse"},

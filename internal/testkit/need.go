@@ -12,7 +12,7 @@ func NeedPrograms(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, program := range programs {
 		if _, err := exec.LookPath(program); err != nil {
-			cannotRun(t, "this test needs "+program)
+			CannotRun(t, "this test needs "+program)
 		}
 	}
 }
@@ -21,11 +21,12 @@ func NeedPrograms(t testing.TB, programs ...string) {
 func NeedRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		cannotRun(t, "this test needs root")
+		CannotRun(t, "this test needs root")
 	}
 }
 
-func cannotRun(t testing.TB, why string) {
+// CannotRun ends a test that lacks something else, in the same way as [NeedPrograms].
+func CannotRun(t testing.TB, why string) {
 	t.Helper()
 	if os.Getenv("CI") != "" {
 		t.Fatal(why)

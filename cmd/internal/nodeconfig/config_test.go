@@ -20,7 +20,7 @@ import (
 
 func provisioned(t *testing.T) *local.Cluster {
 	t.Helper()
-	c, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "tree"), Nodes: 2})
+	c, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "tree"), Nodes: 2, Unformatted: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,6 +47,12 @@ func New(t testing.TB) *Store {
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "config"))
 	t.Setenv("AWS_ACCESS_KEY_ID", "test-key")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+	return NewForChildren(t)
+}
+
+// NewForChildren is like [New], but leaves the environment unchanged, so that the test can run in parallel. It is for
+// tests in which only child processes with an environment of their own use the store.
+func NewForChildren(t testing.TB) *Store {
 	s := &Store{Backend: s3mem.New(), dialect: Amazon, locks: map[string]time.Time{}}
 	if err := s.Backend.CreateBucket(Bucket); err != nil {
 		t.Fatal(err)

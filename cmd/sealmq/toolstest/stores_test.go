@@ -1,4 +1,4 @@
-package main
+package toolstest
 
 import (
 	"bytes"
@@ -21,6 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/sealmq/sealmq/cmd/internal/clitest"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination/s3test"
@@ -199,8 +200,8 @@ func (b realBucket) run(t *testing.T) {
 	if err := cmp.Or(err, b.put("first", 1, minio.PutObjectOptions{})); err != nil { // SeaweedFS makes volumes for it
 		t.Fatal(err)
 	}
-	testscript.Run(t, testscript.Params{
-		Files: []string{"testdata/stores.txtar"}, RequireExplicitExec: true,
+	clitest.RunScripts(t, testscript.Params{
+		Files:     []string{"testdata/stores.txtar"},
 		Condition: func(is string) (bool, error) { return is == b.name || is == "limits" && b.limits, nil },
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("BUCKET", fmt.Sprintf("s3://%s/mq?endpoint=%s", b.name, b.EndpointURL()))
@@ -208,10 +209,7 @@ func (b realBucket) run(t *testing.T) {
 			file, err := b.profiles()
 			return cmp.Or(err, os.WriteFile(e.Getenv("AWS_SHARED_CREDENTIALS_FILE"), file, 0o600))
 		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exits, "field": field, "signal": signalTo, "until": until,
-			"damage": b.damage, "oldsecrets": b.oldSecrets, "versions": b.printVersions,
-		},
+		Cmds: clitest.Commands{"damage": b.damage, "oldsecrets": b.oldSecrets, "versions": b.printVersions},
 	})
 }
 

@@ -1,4 +1,4 @@
-package main
+package toolstest
 
 import (
 	"io/fs"
@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // A tree can be made on a mount point. If that is then read-only, as a pod's secrets are, the group may read its keys,
@@ -21,7 +22,7 @@ import (
 func TestKeysOnAMount(t *testing.T) {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
-		t.Skip("cannot mount:", err)
+		testkit.CannotRun(t, "this test needs to mount a tmpfs: "+err.Error())
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
 	check := func(err error) {
