@@ -90,7 +90,7 @@ func (p *PeerKeys) Remember(node string, key PeerKey) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(filepath.Join(p.dir.path, peersFile), sealed)
+	return durable.ReplaceAlone(filepath.Join(p.dir.path, peersFile), sealed)
 }
 
 // PeerKeys returns the stored keys of the other nodes.

@@ -1,0 +1,46 @@
+package node
+
+import (
+	"path/filepath"
+	"testing"
+
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sim/simdisk"
+)
+
+// A crash while PEERS is written must not leave a file that stays for ever.
+func TestPeerKeysLeaveNoTemporaryFile(t *testing.T) {
+	dir, disk := simdisk.TempDir(t)
+	o := &Options{Node: "n1", DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key")}
+	if err := atrest.NewKeyFile(o.RootKey); err != nil {
+		t.Fatal(err)
+	}
+	d, err := createDataDir(o, o.Node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.close()
+	remember := func() {
+		p, err := openPeerKeys(d)
+		if err == nil {
+			err = p.Remember("n2", PeerKey{Issued: 1})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	var crashed *simdisk.Disk
+	disk.SetHook(func(c simdisk.Call) (none simdisk.Fault) {
+		if c.Op == simdisk.OpRename {
+			crashed = disk.Clone()
+		}
+		return none
+	})
+	remember()
+	disk.Load(crashed)
+	remember()
+	if left, err := files.ReadDir(d.path); len(left) != 3 {
+		t.Errorf("the directory has %v, want only LOCK, PEERS and RINGS: %v", left, err)
+	}
+}
