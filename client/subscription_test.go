@@ -39,47 +39,55 @@ func emptied(t *testing.T, c *Client) bool {
 func TestSubscribe(t *testing.T) {
 	for _, concurrency := range []int{1, 8} {
 		t.Run(fmt.Sprint(concurrency), func(t *testing.T) {
-			f := newFake(t, 3)
-			alice, bob := pair(t, f)
-			const n = 600
-			var mu sync.Mutex
-			var got []string
-			stop := subscribe(t, bob, func(_ context.Context, m *Message) error {
-				mu.Lock()
-				defer mu.Unlock()
-				got = append(got, string(m.Body))
-				return nil
-			}, Concurrency(concurrency), Prefetch(50, 1<<20))
-			s := alice.Sender("box")
-			var want []string
-			for i := range n {
-				want = append(want, fmt.Sprint(i))
-				s.Send(t.Context(), []byte(want[i]))
-			}
-			if err := s.Flush(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			waitFor(t, func() bool { return emptied(t, bob) })
-			if err := stop(); err != nil {
-				t.Error(err)
-			}
-			if concurrency > 1 {
-				slices.Sort(got)
-				slices.Sort(want)
-			}
-			if !slices.Equal(got, want) {
-				t.Errorf("%d messages, not in order or not all", len(got))
-			}
-			credit := 0
-			for _, m := range taken[*wire.Credit](f) {
-				credit += int(m.Messages)
-			}
-			if credit > n || credit < n-100 {
-				t.Errorf("credit for %d messages was given back", credit)
-			}
-			if acks := len(taken[*wire.Ack](f)); acks > n/2 {
-				t.Errorf("%d frames acked %d messages", acks, n)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 3)
+				alice, bob := pair(t, f)
+				f.onRequest(func(r *fakeRequest) fault {
+					if r.t == wire.TypeAck {
+						time.Sleep(time.Millisecond) // A real node needs a commit, and more acks gather meanwhile.
+					}
+					return fault{}
+				})
+				const n = 600
+				var mu sync.Mutex
+				var got []string
+				stop := subscribe(t, bob, func(_ context.Context, m *Message) error {
+					mu.Lock()
+					defer mu.Unlock()
+					got = append(got, string(m.Body))
+					return nil
+				}, Concurrency(concurrency), Prefetch(50, 1<<20))
+				s := alice.Sender("box")
+				var want []string
+				for i := range n {
+					want = append(want, fmt.Sprint(i))
+					s.Send(t.Context(), []byte(want[i]))
+				}
+				if err := s.Flush(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				waitFor(t, func() bool { return emptied(t, bob) })
+				if err := stop(); err != nil {
+					t.Error(err)
+				}
+				if concurrency > 1 {
+					slices.Sort(got)
+					slices.Sort(want)
+				}
+				if !slices.Equal(got, want) {
+					t.Errorf("%d messages, not in order or not all", len(got))
+				}
+				credit := 0
+				for _, m := range taken[*wire.Credit](f) {
+					credit += int(m.Messages)
+				}
+				if credit > n || credit < n-100 {
+					t.Errorf("credit for %d messages was given back", credit)
+				}
+				if acks := len(taken[*wire.Ack](f)); acks > n/2 {
+					t.Errorf("%d frames acked %d messages", acks, n)
+				}
+			})
 		})
 	}
 }

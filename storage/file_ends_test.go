@@ -2,8 +2,8 @@ package storage
 
 import (
 	"bytes"
-	"runtime"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -115,7 +115,7 @@ func TestCompactionsLeaveWhatStaysAlone(t *testing.T) {
 		hot()
 	}
 	// Compactions run in the background. With so many overlapping files there must be one.
-	for done := false; !done; runtime.Gosched() {
+	for done := false; !done; time.Sleep(time.Millisecond) {
 		m := s.dbs[State].Metrics()
 		done = m.Compact.Count > before && m.Compact.NumInProgress == 0
 	}
