@@ -120,7 +120,7 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 	}
 	s.why.reseal = s.why.reseal || d.repair >= repairReseal
 	if d.retry == retryNever {
-		s.held = e // d.err may be specific to this message
+		s.holdLocked(e) // d.err may be specific to this message
 		s.endLocked(p, d.err)
 		return false
 	}
@@ -130,6 +130,13 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 	}
 	s.why.note(d.err, d.retry == retryNow)
 	return true
+}
+
+// holdLocked notes why a message was not stored. A permanent error ends its messages, so no other one waits for it.
+func (s *Sender) holdLocked(e *Error) {
+	if s.held = e; !e.Retryable {
+		s.held = nil
+	}
 }
 
 // finishLocked frees the memory of the messages in a batch that have their result, and forgets the batch once all of
@@ -308,7 +315,7 @@ func (s *Sender) resume(c *transport.Conn) {
 func (s *Sender) postpone(why trouble, e *Error, hopeless bool) {
 	s.mu.Lock()
 	defer s.unlock()
-	s.held = e
+	s.holdLocked(e)
 	s.why = trouble{reseal: why.reseal, err: e, waiting: e.RetryAfter}
 	for _, b := range slices.Clone(s.batches) {
 		for _, p := range b.items {

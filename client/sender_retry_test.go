@@ -120,6 +120,36 @@ func TestOutcomeAtTheDeadline(t *testing.T) {
 	}
 }
 
+// A send that times out must not report the permanent error of an earlier message. The hint of id_conflict, for
+// example, would make the program store the message a second time.
+func TestTimeoutIsNotAnEarlierRefusal(t *testing.T) {
+	for name, refusals := range map[string]map[wire.Type]wire.Code{
+		"of the message": {wire.TypeSend: wire.CodeIDConflict},
+		"of a repair":    {wire.TypeSend: wire.CodeMailboxGone, wire.TypeResolve: wire.CodeNotFound},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 1)
+			alice, _ := pair(t, f)
+			mustSend(t, alice, "box", "first")
+			f.onRequest(func(r *fakeRequest) fault {
+				if code, refused := refusals[r.t]; refused {
+					return fault{failure: refuseWith(code)}
+				}
+				return fault{}
+			})
+			if _, err := alice.Send(t.Context(), "box", []byte("refused")); err == nil || errs.As(err).Retryable {
+				t.Fatalf("the refusal %s: %v", name, err)
+			}
+			f.onRequest(nth(wire.TypeSend, 1, fault{mute: true}))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if _, err := alice.Send(ctx, "box", []byte("unanswered")); !errs.Is(err, CodeTimeout) {
+				t.Errorf("after a refusal %s: %v", name, err)
+			}
+		})
+	}
+}
+
 // If the answer to the first attempt was lost and a later one is refused for good, the outcome stays unknown.
 func TestUnknownStaysUnknown(t *testing.T) {
 	f := newFake(t, 1)
