@@ -26,7 +26,7 @@ var operations = []operation{
 	{name: "add to the backlog", weight: 6, run: addToBacklog},
 	{name: "repeat a key", weight: 6, run: repeatKey},
 	{name: "fan out", weight: 6, run: fanOut},
-	{name: "resume an upload", weight: 2, when: withLarge, run: resumeUpload},
+	{name: "resume an upload", weight: 4, when: withLarge, run: resumeUpload},
 	{name: "schedule and cancel", weight: 2, run: scheduleAndCancel},
 	{name: "exceed the rate limit", weight: 1, run: exceedRate},
 	{name: "request", weight: 2, run: request},

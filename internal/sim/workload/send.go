@@ -25,7 +25,7 @@ var (
 // send sends a message with a random combination of features, and reports whether it is confirmed.
 func (t *turn) send(from *service, b *mailbox) bool {
 	features := t.someFeatures()
-	if t.config.Large && !b.plain && t.chance(4) {
+	if t.config.Large && !b.plain && t.chance(15) {
 		features = append(features, large())
 	}
 	return t.sendPlain(from, b, features...)
