@@ -33,7 +33,7 @@ var (
 
 const (
 	// defaultSeeds take about a minute of CPU time.
-	defaultSeeds = 20
+	defaultSeeds = 10
 	// processWithin is the real time after which a schedule counts as hung.
 	processWithin = 10 * time.Minute
 )

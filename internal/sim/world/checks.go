@@ -141,6 +141,10 @@ func (w *World) AwaitFloor(ctx context.Context) bool {
 			if left := g.Mailboxes(); left != 0 {
 				return fmt.Sprintf("counts %d mailboxes in group %d", left, g.ID())
 			}
+			// A node does not sweep for less than an eighth of a segment.
+			if left, err := p.opened.Stores.RelocatedBytes(g.ID()); err != nil || left > SegmentBytes/4 {
+				return fmt.Sprintf("keeps %d bytes of relocated bodies in group %d: %v", left, g.ID(), err)
+			}
 		}
 		if live := p.inner.Disk().Live; live != 0 {
 			return fmt.Sprintf("counts %d live bytes", live)
@@ -152,12 +156,11 @@ func (w *World) AwaitFloor(ctx context.Context) bool {
 // aboveFloor names what takes more space on the node's disk than an empty, idle node needs. It returns "" if nothing
 // does.
 func (n *Node) aboveFloor() string {
-	// Beside its open segment, the journal keeps four spares if segments are this small, and its durability mark.
-	// The stores keep their manifests and options, the audit log, the grants, and deleted rows that are too few to be
-	// worth a compaction. The size of bodies/ is that of its tables alone.
+	// Beside its open segment and its durability mark, the journal keeps four spares if segments are this small. The
+	// stores keep the audit log, the grants, and deleted rows that are too few to be worth a compaction.
 	floor := map[string]int64{
-		"journal": 5*SegmentBytes + 16<<10, "reserve": 8 * SegmentBytes, "bodies": SegmentBytes / 4,
-		"state": 1 << 20, "keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
+		"journal": 5*SegmentBytes + 16<<10, "reserve": 8 * SegmentBytes, "bodies": 320 << 10, "state": 1 << 20,
+		"keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
 	}
 	data := n.Options().DataDir
 	used := map[string]int64{}
@@ -166,7 +169,7 @@ func (n *Node) aboveFloor() string {
 			return nil // The node may have deleted it meanwhile.
 		}
 		top, _, _ := strings.Cut(path[len(data)+1:], "/")
-		if info, err := e.Info(); err == nil && (top != "bodies" || filepath.Ext(path) == ".sst") {
+		if info, err := e.Info(); err == nil {
 			used[top] += info.Size()
 		}
 		return nil

@@ -33,6 +33,7 @@ type process struct {
 
 	// These are set before broker is.
 	inner   *node.Node
+	opened  node.Opened
 	metrics prometheus.Gatherer
 
 	// The node's mutex guards these.
@@ -62,6 +63,7 @@ func (p *process) run() {
 	n, o := p.node, p.node.Options()
 	o.Logger, o.Fatal, o.Program = n.world.logger(n.Name, p), p.fatal, p
 	o.Testing.Inspect = func(inner *node.Node, metrics prometheus.Gatherer) { p.inner, p.metrics = inner, metrics }
+	o.Testing.Opened = &p.opened
 	b, err := broker.Open(p.wanted, o)
 	if err != nil {
 		if p.wanted.Err() == nil {
