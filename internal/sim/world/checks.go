@@ -163,7 +163,7 @@ func (n *Node) aboveFloor() string {
 		"keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
 	}
 	data := n.Options().DataDir
-	used := map[string]int64{}
+	used, names := map[string]int64{}, map[string][]string{}
 	files.WalkDir(data, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil // The node may have deleted it meanwhile.
@@ -171,13 +171,14 @@ func (n *Node) aboveFloor() string {
 		top, _, _ := strings.Cut(path[len(data)+1:], "/")
 		if info, err := e.Info(); err == nil {
 			used[top] += info.Size()
+			names[top] = append(names[top], fmt.Sprint(e.Name(), ":", info.Size()))
 		}
 		return nil
 	})
 	var above []string
 	for top, bytes := range used {
 		if bytes > floor[top] {
-			above = append(above, fmt.Sprintf("keeps %d bytes in %s", bytes, top))
+			above = append(above, fmt.Sprintf("keeps %d bytes in %s %v", bytes, top, names[top]))
 		}
 	}
 	slices.Sort(above)

@@ -67,7 +67,7 @@ func TestFloorNoticesLeftovers(t *testing.T) {
 		if err := files.WriteFile(n.Dir+"/data/leftover", []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := n.aboveFloor(); got != "keeps 1 bytes in leftover" {
+		if got := n.aboveFloor(); got != "keeps 1 bytes in leftover [leftover:1]" {
 			t.Errorf("got %q", got)
 		}
 	})
