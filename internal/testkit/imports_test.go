@@ -148,8 +148,9 @@ var arrows = map[string][]string{
 	"internal/sim":       {"internal/sim/workload"},
 	"internal/sim/world": {"client", "internal/local", "internal/sim/simdisk", "internal/sim/simnet"},
 
-	"internal/sim/model":    {}, // it must not share a mistake with the product
-	"internal/sim/workload": {"internal/sim/model", "internal/sim/world"},
+	"internal/sim/model": {}, // it must not share a mistake with the product
+	"internal/sim/workload": {"internal/sim/model", "internal/sim/world", "internal/rekey", "internal/renewal",
+		"internal/undo"},
 
 	"internal/export": {"wire", "envelope"},
 	"internal/undo":   {"broker/server", "internal/export"},
@@ -197,7 +198,8 @@ var owners = []struct {
 	{"crypto/mlkem", []string{"envelope"}},
 	{"golang.org/x/crypto/chacha20poly1305", []string{"envelope", "internal/atrest"}},
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
-		"broker/server", "internal/local", "internal/renewal", "bench", "internal/backup/destination"}},
+		"broker/server", "internal/local", "internal/renewal", "internal/sim/workload",
+		"bench", "internal/backup/destination"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
 		"internal/backup/destination"}},

@@ -29,7 +29,7 @@ var (
 )
 
 // finalChecks run when all mailboxes are empty, before they are deleted.
-var finalChecks = []func(*turn){}
+var finalChecks = []func(*turn){(*turn).awaitEffects, (*turn).verifyAudit}
 
 // Settle receives all messages from a healthy cluster, and fails the world if the model finds a violation. Afterwards
 // all mailboxes are empty. Run must have returned.

@@ -19,6 +19,8 @@ const (
 
 func withLarge(c Config) bool { return c.Large }
 
+func withRestore(c Config) bool { return c.Restore }
+
 // operations is everything that the workload does.
 var operations = []operation{
 	{name: "send", weight: 22, run: sendOne},
@@ -38,4 +40,35 @@ var operations = []operation{
 	{name: "poison a worker", weight: 1, run: poisonWorker},
 	{name: "use a temporary mailbox", weight: 2, run: useTemporaryMailbox},
 	{name: "restart a service", weight: 1, run: restartService},
+
+	{name: "back up", weight: 5, lane: operatorLane, run: func(t *turn) { t.backUp() }},
+	{name: "prune", weight: 3, lane: operatorLane, run: (*turn).prune},
+	{name: "drill", weight: 1, lane: operatorLane, run: (*turn).drill},
+	{name: "restore", weight: 8, lane: operatorLane, when: withRestore, run: (*turn).restore},
+	{name: "rotate the data keys", weight: 3, lane: operatorLane, run: (*turn).rotateDataKeys},
+	{name: "rotate the root key", weight: 3, lane: operatorLane, run: (*turn).rotateRootKey},
+	{name: "renew by name", weight: 4, lane: operatorLane, run: (*turn).renewByName},
+	{name: "replace the CAs", weight: 4, lane: operatorLane, run: (*turn).replaceCAs},
+	{name: "rekey an owner", weight: 3, lane: operatorLane, run: (*turn).rekeyOwner},
+	{name: "rekey a sender", weight: 2, lane: operatorLane, run: (*turn).rekeySender},
+	{name: "erase", weight: 3, lane: operatorLane, run: (*turn).erase},
+	{name: "export during traffic", weight: 1, lane: operatorLane, run: (*turn).exportStanding},
+	{name: "reimport", weight: 3, lane: operatorLane, run: (*turn).reimport},
+	{name: "import in stages", weight: 2, lane: operatorLane, run: (*turn).importInStages},
+	{name: "recover a mailbox", weight: 2, lane: operatorLane, run: (*turn).recoverMailbox},
+	{name: "change access", weight: 4, lane: operatorLane, run: (*turn).changeAccess},
+	{name: "verify the audit log", weight: 2, lane: operatorLane, run: (*turn).verifyAudit},
+	{name: "look at background work", weight: 4, lane: operatorLane, run: func(t *turn) { t.pollEffects() }},
+
+	// These need days or months to pass, so only [Workload.Perform] runs them.
+	{name: "renew what is due", lane: operatorLane, run: (*turn).renewDue},
+	{name: "prune a former signer", lane: operatorLane, run: (*turn).pruneFormer},
+	{name: "close erasures", lane: operatorLane, run: (*turn).closeErasures},
+	{name: "check the key epochs", lane: operatorLane, run: (*turn).checkEpochs},
+	{name: "fill the backlog", lane: operatorLane, run: (*turn).fillBacklog},
+	{name: "read the backlog", lane: operatorLane, run: (*turn).readBacklog},
+	{name: "prepare a hop", lane: operatorLane, run: (*turn).prepareHop},
+	{name: "check the clock hold", lane: operatorLane, run: (*turn).checkHold},
+	{name: "confirm the clock hold", lane: operatorLane, run: (*turn).confirmHold},
+	{name: "outwait the clock hold", lane: operatorLane, run: (*turn).outwaitHold},
 }

@@ -39,6 +39,7 @@ type Workload struct {
 	senders, owners []*service
 	fragile         *service // the service whose workers crash
 	standing
+	operator operator
 
 	serial   atomic.Uint64 // makes labels and names unique
 	turns    atomic.Uint64 // numbers the random streams outside the lanes
