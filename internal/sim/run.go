@@ -48,7 +48,7 @@ func (r *run) play(steps []step, c workload.Config) {
 		w.Failf("cannot start the workload: %v", err)
 		return
 	}
-	if !r.stress(load, steps) {
+	if !r.stress(load.Run, steps) {
 		return
 	}
 	load.Drain()
@@ -63,9 +63,9 @@ func (r *run) play(steps []step, c workload.Config) {
 
 // stress runs a workload for as long as the faults of a schedule last. It reports whether the cluster has recovered,
 // with every body on every node.
-func (r *run) stress(load *workload.Workload, steps []step) bool {
+func (r *run) stress(load func(context.Context), steps []step) bool {
 	w, ctx := r.world, r.world.Context()
-	stop := r.background(load.Run)
+	stop := r.background(load)
 	r.inflict(steps)
 	w.Logf("the faults have stopped")
 	stop()

@@ -1,0 +1,268 @@
+package sim
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/workload"
+	"github.com/sealmq/sealmq/internal/sim/world"
+)
+
+var (
+	yearsFlag = flag.Int("years", 10, "TestYears: the number of calendar years")
+	hopsFlag  = flag.Int("hops", 3, "TestYears: the number of hops in each year, at least 3")
+)
+
+const day = 24 * time.Hour
+
+// yearsMustReach are the events without which the years prove too little.
+var yearsMustReach = []string{
+	"power cut", "message checked", "message received after more than a year", "message expired",
+	"expiry and delay held after a hop", "clock hold ended by itself", "clock hold ended by the operator",
+	"renewed certificate served by a node", "renewed certificate fetched by a node",
+	"renewed certificate presented by a service", "CAs replaced",
+	"data keys rotated and retired", "root key rotated and destroyed", "owner rekeyed", "sender rekeyed",
+	"key of a new epoch published", "key of an old epoch kept for a waiting message", "key of an old epoch destroyed",
+	"full backup verified", "incremental backup verified", "old backups pruned", "backup drill passed",
+	"cluster restored from a backup", "client carried on through a restore", "backups of a former signer pruned",
+	"erasure certified by all nodes", "erasure certified for the backups", "mailbox imported",
+	"audit chain verified against a saved head",
+}
+
+// TestYears lets a cluster outlive its first CAs. It crosses the years in hops, during which all nodes and clients are
+// down. Between two hops there are traffic, faults and an operator's routine.
+func TestYears(t *testing.T) {
+	if !*simFlag {
+		t.Skip("make sim runs this test")
+	}
+	if *yearsFlag < 10 || *hopsFlag < 3 {
+		t.Fatal("the test needs at least 10 years with 3 hops each")
+	}
+	seed := uint64(max(*seedFlag, 0))
+	c := world.Config{Seed: seed, Nodes: 3, Groups: 1, Trace: openTrace(t)}
+	bubble.Run(t, func(t *testing.T) {
+		w := world.New(t, c)
+		y, err := newYears(w)
+		if err != nil {
+			t.Fatal(err)
+		}
+		y.live(bubble.Start.AddDate(*yearsFlag, 0, 1))
+		counts := w.Counts()
+		for _, name := range yearsMustReach {
+			if counts[name] == 0 {
+				w.Failf("this event never happened: %s", name)
+			}
+		}
+		if err := w.Err(); err != nil {
+			t.Fatalf("on %s: %v\n\nThe trace before the failure:\n%s\nTo repeat this, run: make sim-years SEED=%d",
+				time.Now().Format(time.DateOnly), err, world.Tail(w.TraceText()), seed)
+		}
+		for _, name := range yearsMustReach {
+			fmt.Printf("%9d  %s\n", counts[name], name)
+		}
+		fmt.Printf("\nSeed %d crossed %s to %s in %d hops, and the cluster ran for %v between them, with %d faults.\n",
+			seed, bubble.Start.Format(time.DateOnly), time.Now().Format(time.DateOnly), y.hops,
+			(time.Since(bubble.Start) - y.slept).Round(time.Second), counts[faultInjected.Name])
+		fmt.Printf("KiB on the largest node after each year: %v\nKiB of backups after each year: %v\n",
+			y.nodeKiB, y.backupKiB)
+	})
+}
+
+// years is the life of one cluster.
+type years struct {
+	*run
+	load *workload.Workload
+	rng  *rand.Rand
+
+	replaceCAsAt time.Duration // the age at which the CAs are replaced
+	chores       []string      // the operations that the next visits take in turn
+
+	hops               int
+	slept              time.Duration
+	nodeKiB, backupKiB []int64
+}
+
+func newYears(w *world.World) (y *years, err error) {
+	y = &years{rng: w.Rand("years")}
+	y.replaceCAsAt = between(y.rng, 6*365*day, 8*365*day)
+	if y.run, err = newRun(w, profile{hasty: true}); err == nil {
+		y.load, err = workload.Start(w, workload.Config{Pace: 500 * time.Millisecond, Large: true})
+	}
+	return y, err
+}
+
+// live returns at the first turn of a year after end, or when the world has failed.
+func (y *years) live(end time.Time) {
+	w, ctx := y.world, y.world.Context()
+	lapse, overdue := 1+y.rng.IntN(3), 4+y.rng.IntN(2)
+	for year := 0; time.Now().Before(end) && ctx.Err() == nil; year++ {
+		// A year is a little longer than a calendar year, so that the oldest messages come close to the maximum TTL.
+		hops := y.split(between(y.rng, 370*day, 399*day))
+		switch year {
+		case lapse: // Nobody renews the certificates in time.
+			hops = []time.Duration{between(y.rng, 367*day, 399*day)}
+		case overdue: // The oldest messages expire.
+			hops = append(hops, between(y.rng, 35*day, 60*day))
+		}
+		for _, d := range hops {
+			if ctx.Err() != nil {
+				return
+			}
+			y.visit()
+			y.hop(d, year == lapse)
+		}
+		y.load.Perform("read the backlog")
+		y.load.Settle()
+		y.load.Perform("back up", "prune a former signer", "prune", "back up", "close erasures", "verify the audit log")
+		y.measure()
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	y.load.Drain()
+	if err := y.probe.remove(ctx); err != nil {
+		w.Failf("%v", err)
+	}
+	if w.AwaitFloor(ctx) {
+		w.Finish()
+	}
+}
+
+// split divides a year into hops. One lasts a few key epochs at most, and none lets a certificate expire that was not
+// due for renewal before it.
+func (y *years) split(year time.Duration) []time.Duration {
+	hops := []time.Duration{between(y.rng, 3*time.Hour, 25*day)}
+	for len(hops) < *hopsFlag-2 {
+		hops = append(hops, between(y.rng, 3*time.Hour, 3*time.Hour+200*day/time.Duration(*hopsFlag)))
+	}
+	for _, d := range hops {
+		year -= d
+	}
+	long := between(y.rng, year/2, min(year*3/4, 235*day))
+	hops = append(hops, long, year-long)
+	y.rng.Shuffle(len(hops), func(i, j int) { hops[i], hops[j] = hops[j], hops[i] })
+	return hops
+}
+
+// visit is the time between two hops. The operator does its routine while traffic runs and a fault or two strike.
+func (y *years) visit() {
+	routine := y.routine()
+	y.stress(func(faults context.Context) {
+		defer y.background(y.load.Run)()
+		y.load.Perform(routine...)
+		<-faults.Done()
+	}, y.someFaults())
+}
+
+// chores are the operations that an operator does now and then.
+var chores = []string{
+	"rotate the data keys", "rotate the root key", "rekey an owner", "rekey a sender", "erase", "reimport",
+	"recover a mailbox", "change access", "renew by name", "drill", "restore", "back up",
+}
+
+// routine returns the operations of the next visit.
+func (y *years) routine() []string {
+	if len(y.chores) == 0 {
+		y.chores = slices.Clone(chores)
+		y.rng.Shuffle(len(y.chores), func(i, j int) { y.chores[i], y.chores[j] = y.chores[j], y.chores[i] })
+	}
+	routine := []string{"renew what is due", "fill the backlog", y.chores[0]}
+	y.chores = y.chores[1:]
+	cas, err := pki.LivesIn(pki.CertFile(local.CADir(y.world.Dir), pki.Client))
+	if err != nil {
+		y.world.Failf("%v", err)
+	} else if len(cas) > 1 || time.Since(time.UnixMilli(cas[0].FromMillis)) > y.replaceCAsAt {
+		routine = append(routine, "replace the CAs")
+	}
+	return routine
+}
+
+// someFaults draws the faults of one visit. Most are those of the schedules that are dense in power cuts.
+func (y *years) someFaults() (steps []step) {
+	for i := range 1 + y.rng.IntN(2) {
+		f := faults[y.rng.IntN(len(faults))]
+		for cheap := y.rng.IntN(4) > 0; cheap && y.rng.IntN(20) >= f.dense; {
+			f = faults[y.rng.IntN(len(faults))]
+		}
+		gap := between(y.rng, 10*time.Millisecond, 3*time.Second)
+		steps = append(steps, step{fault: f, gap: gap, stream: fmt.Sprint("fault ", y.hops, " ", i)})
+	}
+	return steps
+}
+
+// hop lets d pass while the cluster is down, and checks how the cluster takes that. If lapsed is true, all certificates
+// expire meanwhile, and the operator renews them once the nodes run again.
+func (y *years) hop(d time.Duration, lapsed bool) {
+	w, ctx := y.world, y.world.Context()
+	if y.load.Perform("prepare a hop"); ctx.Err() != nil {
+		return
+	}
+	var operator sync.WaitGroup
+	if lapsed {
+		operator.Go(func() {
+			if world.Sleep(ctx, d+20*time.Second) && slices.ContainsFunc(w.Nodes, (*world.Node).Ready) {
+				w.Failf("a node is ready although its certificates have expired")
+			}
+			y.load.Perform("renew what is due")
+		})
+	}
+	err := w.Hop(ctx, d)
+	if operator.Wait(); err != nil {
+		return
+	}
+	y.hops, y.slept = y.hops+1, y.slept+d
+	y.load.Reconnect()
+	if err := y.probe.connect(); err != nil {
+		w.Failf("the probe cannot connect after a hop: %v", err)
+	}
+	end := "confirm the clock hold"
+	if y.hops%16 == 2 { // Waiting is expensive.
+		end = "outwait the clock hold"
+	}
+	y.load.Perform("check the clock hold", end, "check the key epochs", "look at background work")
+}
+
+// measure records the disk use of an idle cluster with empty mailboxes, and fails if that has grown since the first
+// years. The ledger and the certificates grow by design, but only by a few KiB in a year.
+func (y *years) measure() {
+	const slackKiB = 256
+	largest := func() (kib int64) {
+		for _, n := range y.world.Nodes {
+			kib = max(kib, kibBelow(n.Options().DataDir))
+		}
+		return kib
+	}
+	// A node needs some idle time to give space back.
+	if len(y.nodeKiB) == 0 {
+		world.Sleep(y.world.Context(), 30*time.Second)
+	} else {
+		y.world.Await(y.world.Context(), 2*time.Minute, fmt.Sprint("nodes to shrink; KiB so far: ", y.nodeKiB),
+			func() bool { return largest() <= y.nodeKiB[0]+slackKiB })
+	}
+	y.nodeKiB, y.backupKiB = append(y.nodeKiB, largest()), append(y.backupKiB, kibBelow(y.world.Scratch))
+}
+
+// kibBelow returns the size of the files below a directory.
+func kibBelow(dir string) int64 {
+	var bytes int64
+	files.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			if info, err := e.Info(); err == nil { // A node may have deleted the file meanwhile.
+				bytes += info.Size()
+			}
+		}
+		return nil
+	})
+	return bytes >> 10
+}
