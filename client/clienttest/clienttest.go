@@ -98,7 +98,7 @@ func StartWith(t testing.TB, o Options) *Cluster {
 		names = append(names, n.Options.Client.Address)
 	}
 	c.rig.Fault = c.faults.take
-	t.Cleanup(c.rig.Install(names...))
+	t.Cleanup(rig.Install(&c.rig, names...))
 	level := slog.LevelWarn
 	if len(tree.Nodes) > 1 {
 		level = slog.LevelError // nodes warn whenever another one starts or ends

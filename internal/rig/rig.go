@@ -29,8 +29,9 @@ type Rig struct {
 // rigs has the rigs of this process, by the client addresses of their nodes and by the ids of their clusters.
 var rigs sync.Map
 
-// Install makes [Of] return r for each of the names, until remove is called.
-func (r *Rig) Install(names ...string) (remove func()) {
+// Install makes [Of] return r for each of the names, until remove is called. It is not a method, because the linker
+// keeps exported methods even in a program that never calls them.
+func Install(r *Rig, names ...string) (remove func()) {
 	for _, name := range names {
 		rigs.Store(name, r)
 	}
