@@ -62,12 +62,8 @@ type benchMachine struct{ memMachine }
 
 func (m *benchMachine) Apply(entries []Entry, config *Applied) []any { return nil }
 
-const benchTimeout = 2 * time.Second
-
 // tcpCluster starts three hosts on loopback TCP. The side that dials sends its name first.
-func tcpCluster(
-	tb testing.TB, timeout time.Duration, groups, perAppend int, log func(node, group int) Log, secure bool,
-) [][]*Group {
+func tcpCluster(tb testing.TB, groups int, perAppend int, log func(node, group int) Log, secure bool) [][]*Group {
 	serverTLS, clientTLS := benchTLS(tb)
 	var members []Member
 	var listeners []net.Listener
@@ -101,7 +97,7 @@ func tcpCluster(
 				_, err = c.Write(append([]byte{byte(len(name))}, name...))
 				return c, err
 			},
-			Timeout: timeout,
+			Timeout: 2 * time.Second,
 		})
 		must(tb, err)
 		h.entriesPerAppend = perAppend
@@ -188,8 +184,7 @@ func BenchmarkPropose(b *testing.B) {
 		name := fmt.Sprintf("entry=%dKiB/groups=%d/append=%d/seal=%v/tls=%v",
 			bb.kib, bb.groups, bb.perAppend, bb.seal, bb.secure)
 		b.Run(name, func(b *testing.B) {
-			log := func(int, int) Log { return newBenchLog(bb.seal) }
-			all := tcpCluster(b, benchTimeout, bb.groups, bb.perAppend, log, bb.secure)
+			all := tcpCluster(b, bb.groups, bb.perAppend, func(int, int) Log { return newBenchLog(bb.seal) }, bb.secure)
 			benchPropose(b, all, bb.groups, bb.kib)
 		})
 	}
@@ -257,7 +252,7 @@ func BenchmarkProposeJournal(b *testing.B) {
 					journals = append(journals, j)
 				}
 				log := func(node, group int) Log { return journals[node].Group(uint16(group)) }
-				benchPropose(b, tcpCluster(b, benchTimeout, groups, maxEntriesPerAppend, log, true), groups, kib)
+				benchPropose(b, tcpCluster(b, groups, maxEntriesPerAppend, log, true), groups, kib)
 			})
 		}
 	}
