@@ -149,7 +149,10 @@ func (w *World) AwaitFloor(ctx context.Context) bool {
 		if live := p.inner.Disk().Live; live != 0 {
 			return fmt.Sprintf("counts %d live bytes", live)
 		}
-		return p.node.aboveFloor()
+		if above := p.node.aboveFloor(); above != "" {
+			return fmt.Sprintf("%s; its closed segments are %+v", above, p.opened.Journal.Closed())
+		}
+		return ""
 	})
 }
 
@@ -170,7 +173,11 @@ func (n *Node) aboveFloor() string {
 		}
 		top, _, _ := strings.Cut(path[len(data)+1:], "/")
 		if info, err := e.Info(); err == nil {
-			used[top] += info.Size()
+			size := info.Size()
+			if top == "journal" {
+				size = min(size, SegmentBytes) // A segment grows to fit an entry that is larger than it.
+			}
+			used[top] += size
 			names[top] = append(names[top], fmt.Sprint(e.Name(), ":", info.Size()))
 		}
 		return nil
