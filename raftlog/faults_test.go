@@ -26,10 +26,7 @@ type history struct {
 // end all nodes have the same entries: each acknowledged one once and at its index, and none that was certainly
 // refused.
 func TestRandomFaults(t *testing.T) {
-	minutes := 1
-	if testkit.Long(t) {
-		minutes = 120
-	}
+	minutes := testkit.Size(t, 1, 3, 120)
 	inBubble(t, func(t *testing.T) {
 		c := newTestNet(t, 0, 1)
 		c.start(testNodes...)

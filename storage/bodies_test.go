@@ -44,10 +44,7 @@ func TestRelocationsDoNotOverlap(t *testing.T) {
 		}
 	}
 	record := func(n uint64) []byte { return bytes.Repeat([]byte{byte(n)}, 50) }
-	seeds := uint64(50)
-	if testkit.Long(t) {
-		seeds = 2000
-	}
+	seeds := testkit.Size[uint64](t, 50, 200, 2000)
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := openOn(t, vfs.NewMem(), true)

@@ -277,12 +277,9 @@ func seals(t *testing.T) func(vfs.FS) vfs.FS {
 // flushed, compacted and closed. Any part of what was not synced may be lost. Afterwards each store must have all
 // changes up to one, must know which one that is, and must have everything that was reported to be durable.
 func TestCrashes(t *testing.T) {
-	seeds, inTurn := 12, 10
+	seeds, inTurn := testkit.Size(t, 12, 80, 2000), 10
 	if testkit.Race {
 		seeds = 5
-	}
-	if testkit.Long(t) {
-		seeds = 2000
 	}
 	sealed, cuts := seals(t), 0
 	for seed := range seeds {
@@ -345,12 +342,9 @@ func replaceStores(o Options) error {
 // seed is complete, the old stores must be unchanged. In the end the new rows must be there, with the bodies that were
 // relocated before.
 func TestCrashesWhileSeeding(t *testing.T) {
-	seeds := 6
+	seeds := testkit.Size(t, 6, 25, 2000)
 	if testkit.Race {
 		seeds = 3
-	}
-	if testkit.Long(t) {
-		seeds = 2000
 	}
 	sealed, cuts := seals(t), 0
 	for seed := range seeds {

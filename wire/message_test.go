@@ -15,12 +15,7 @@ import (
 func seeded(seed uint64) random { return random{rand.New(rand.NewPCG(seed, 0x5ea1))} }
 
 // rounds returns how many random messages of each type a test tries.
-func rounds(t *testing.T) int {
-	if testkit.Long(t) {
-		return 20_000
-	}
-	return 60
-}
+func rounds(t *testing.T) int { return testkit.Size(t, 60, 150, 20_000) }
 
 // eachMessage runs test on random messages of every type.
 func eachMessage(t *testing.T, test func(t *testing.T, g random, m Message)) {

@@ -36,10 +36,7 @@ func TestHistories(t *testing.T) {
 func raisedAnywhere(t *testing.T, entries []Entry) {
 	// Opening and flushing stores costs more than applying entries. Several cases therefore share their stores, each in
 	// its own group, and only the first of them opens the machine again after each entry.
-	groups := 16
-	if testkit.Long(t) {
-		groups = 1
-	}
+	groups := testkit.Size(t, 16, 8, 1)
 	var singly, together *storage.Stores
 	for at := range entries {
 		group, reopenFrom := uint16(1+at%groups), noReopen

@@ -114,10 +114,7 @@ func (g *trickle) note(c command, o *Outcome) {
 }
 
 func TestShortcuts(t *testing.T) {
-	seeds := uint64(2) // One seed runs at each of the last two feature levels.
-	if testkit.Long(t) {
-		seeds = 60
-	}
+	seeds := testkit.Size[uint64](t, 2, 6, 60) // The seeds alternate between the last two feature levels.
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := &trickle{generator: newGenerator(2 * seed)}

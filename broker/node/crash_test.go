@@ -227,12 +227,9 @@ func (n *loneNode) check(files *testkit.CrashFS, boxes [][16]byte) (inLog, reloc
 // The power is cut at random calls while messages are sent and deleted, and old segments of the journal are dropped.
 // Every live message must have its body, in the journal or in bodies/.
 func TestCrashesWhileRelocating(t *testing.T) {
-	cuts := 100
+	cuts := testkit.Size(t, 100, 450, 20_000)
 	if testkit.Race {
 		cuts = 40
-	}
-	if testkit.Long(t) {
-		cuts = 20_000
 	}
 	rng, files := rand.New(rand.NewPCG(1, 1)), testkit.NewCrashFS()
 	n := startLoneNode(t, files)

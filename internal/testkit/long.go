@@ -9,9 +9,20 @@ import (
 
 var long = flag.Bool("long", false, "run the tests that take minutes or hours (make soak)")
 
-// Long reports whether the tests run with -long, as in make soak. A test that is small in make test and make test-race
-// uses it to choose its full size.
+// Long reports whether the tests run with -long, as in make soak.
 func Long(testing.TB) bool { return *long }
+
+// Size chooses how much a randomized test does, such as its number of seeds. It returns short with -short (make test),
+// long with -long (make soak), and usual otherwise (make test-random).
+func Size[T any](t testing.TB, short, usual, long T) T {
+	switch {
+	case Long(t):
+		return long
+	case testing.Short():
+		return short
+	}
+	return usual
+}
 
 // NotUnderRace skips a test under the race detector. It is for tests that would take long there and cannot be made
 // smaller. make test runs every test without the race detector, and make test-race runs chosen packages with it.

@@ -127,12 +127,9 @@ func options(t testing.TB, files journal.FS) journal.Options {
 // opened, written, rolled and closed. Any part of what was not synced may be lost. Everything that was acknowledged is
 // there, and nothing else is there by half.
 func TestCrashes(t *testing.T) {
-	seeds, rounds := 16, 6
+	seeds, rounds := testkit.Size(t, 16, 40, 2000), 6
 	if testkit.Race {
 		seeds = 8
-	}
-	if testkit.Long(t) {
-		seeds = 2000
 	}
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(uint64(seed), 1))

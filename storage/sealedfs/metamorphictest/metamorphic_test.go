@@ -28,13 +28,7 @@ const (
 )
 
 func TestMetamorphic(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes a while")
-	}
-	var deadline time.Time // Without -long there is one round.
-	if testkit.Long(t) {
-		deadline = time.Now().Add(time.Hour)
-	}
+	deadline := time.Now().Add(testkit.Size(t, 0, 15*time.Second, time.Hour)) // At least one round runs.
 	seed := *firstSeed
 	if seed == 0 {
 		seed = rand.Uint64()
