@@ -3,6 +3,7 @@ package bubble
 import (
 	"fmt"
 	"os"
+	"runtime/metrics"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -37,6 +38,9 @@ func (w *watchdog) watch() {
 			return
 		case <-time.After(inspectEvery):
 		}
+		if busy() {
+			continue
+		}
 		// A goroutine outside of the bubble may hold a mutex while it waits briefly, so one sighting is not enough.
 		report := stall(allGoroutines(), w.bubble.Load())
 		if report != "" && report == previous {
@@ -45,6 +49,15 @@ func (w *watchdog) watch() {
 		}
 		previous = report
 	}
+}
+
+// busy reports whether other goroutines are at work. Asking is far cheaper than an inspection.
+func busy() bool {
+	counts := []metrics.Sample{
+		{Name: "/sched/goroutines/running:goroutines"}, {Name: "/sched/goroutines/runnable:goroutines"},
+	}
+	metrics.Read(counts)
+	return counts[0].Value.Uint64() > 1 || counts[1].Value.Uint64() > 0
 }
 
 // stall describes why the clock of a bubble is stuck. It returns "" if the bubble may still make progress.
