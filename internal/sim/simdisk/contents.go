@@ -10,6 +10,9 @@ const (
 // A page is never modified once it is part of a file.
 type page [pageBytes]byte
 
+// zeroPage is shared by all writes of a whole page of zeros, with which the journal fills its spare segments.
+var zeroPage page
+
 func wholePages(bytes int64) int64 { return (bytes + pageBytes - 1) / pageBytes * pageBytes }
 
 // contents are the bytes of a file. Missing pages, and all bytes beyond the size, are zero.

@@ -1,6 +1,7 @@
 package simdisk
 
 import (
+	"bytes"
 	"io/fs"
 	"maps"
 	"slices"
@@ -53,11 +54,14 @@ func (n *inode) chmod(mode fs.FileMode) { n.mode = n.mode.Type() | mode&^fs.Mode
 // write stores b at an offset.
 func (n *inode) write(b []byte, off int64) {
 	for len(b) > 0 {
-		e := edit{page: new(page), from: off}
-		if old := n.data.page(off); old != nil {
-			*e.page = *old
+		e, copied := edit{page: &zeroPage, from: off}, pageBytes
+		if off%pageBytes != 0 || !bytes.HasPrefix(b, zeroPage[:]) {
+			e.page = new(page)
+			if old := n.data.page(off); old != nil {
+				*e.page = *old
+			}
+			copied = copy(e.page[off%pageBytes:], b)
 		}
-		copied := copy(e.page[off%pageBytes:], b)
 		b, off = b[copied:], off+int64(copied)
 		e.to, e.size = off, max(off, n.data.size)
 		n.data.apply(e)
