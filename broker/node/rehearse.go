@@ -55,7 +55,7 @@ func (d *dataDir) checkAccess() error {
 		if durable.IsLostAndFound(e) {
 			return fs.SkipDir
 		}
-		if err == nil {
+		if err == nil && !files.Simulated(d.path) { // A simulated disk does not enforce permissions.
 			err = process.MayChange(filepath.Join(d.path, name))
 		}
 		if errors.Is(err, fs.ErrNotExist) { // a node that runs has removed it
