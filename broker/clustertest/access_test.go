@@ -12,8 +12,10 @@ import (
 
 // A block ends what a stolen certificate can do, also on mailboxes that its principal owns: connections, what it has
 // leased, and new connections to any node. The owner goes on with a newer certificate.
-func TestBlockShutsAnOwnerOut(t *testing.T) {
-	c := common.get(t)
+func TestBlockShutsAnOwnerOut(t *testing.T) { simulate(t, testBlockShutsAnOwnerOut) }
+
+func testBlockShutsAnOwnerOut(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "leaver", "leaver.box")
 	c.grant(t, "helper", wire.ActionReceive|wire.ActionAck, "leaver.box")
 	thief, helper := c.leading(t, "leaver", "leaver.box"), c.leading(t, "helper", "leaver.box")
@@ -62,7 +64,11 @@ func TestBlockShutsAnOwnerOut(t *testing.T) {
 
 // An operator whose certificate was stolen makes a new one, and ends all older ones with that.
 func TestOperatorEndsItsOwnOlderCertificates(t *testing.T) {
-	c := common.get(t)
+	simulate(t, testOperatorEndsItsOwnOlderCertificates)
+}
+
+func testOperatorEndsItsOwnOlderCertificates(t *testing.T) {
+	c := startCommon(t)
 	old := c.leader(t, "operator/robbed", 0)
 	other := c.leader(t, "operator/admin", 0)
 	time.Sleep(time.Second) // certificates have whole seconds
@@ -105,8 +111,10 @@ func TestMailboxKeepsItsIdentityKey(t *testing.T) {
 }
 
 // A receiver that may not ack a message cannot make it dead by letting its lease end.
-func TestReceivingAloneKillsNoMessage(t *testing.T) {
-	c := common.get(t)
+func TestReceivingAloneKillsNoMessage(t *testing.T) { simulate(t, testReceivingAloneKillsNoMessage) }
+
+func testReceivingAloneKillsNoMessage(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "patient", "patient.box")
 	c.grant(t, "idler", wire.ActionReceive, "patient.box")
 	owner, reader := c.leading(t, "patient", "patient.box"), c.leading(t, "idler", "patient.box")

@@ -3,18 +3,18 @@ package clustertest
 import (
 	"net"
 	"slices"
-	"sync"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
-// valve holds up what the connections of a listener read, for as long as it is locked.
+// valve holds up what the connections of a listener read, for as long as its barrier is closed.
 type valve struct {
 	net.Listener
-	sync.RWMutex
+	barrier
 }
 
 func (v *valve) Accept() (net.Conn, error) {
@@ -29,20 +29,22 @@ type valveConn struct {
 
 func (c valveConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.valve.RLock()
-	defer c.valve.RUnlock()
+	c.valve.pass()
 	return n, err
 }
 
 // The audit log begins while a follower gets no entries. Its grants are still fresh, so it takes requests, but it
 // confirms none that the log lacks.
 func TestNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
-	t.Parallel()
-	c := try(provision(t.TempDir(), 3, 1, nil)).in(t)
+	simulate(t, testNodeThatMissedTheStartOfTheAuditLog)
+}
+
+func testNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
+	c := try(provision(tempDir(t), 3, 1, nil)).in(t)
 	t.Cleanup(func() { c.kill() })
 	valves := map[string]*valve{}
 	for name, o := range c.nodes {
-		valves[name] = &valve{Listener: try(net.Listen("tcp", o.Peer.Address)).in(t)}
+		valves[name] = &valve{Listener: try(network.Listen(o.Peer.Address)).in(t)}
 		o.PeerListener = valves[name]
 		c.nodes[name] = o
 	}
@@ -51,8 +53,7 @@ func TestNodeThatMissedTheStartOfTheAuditLog(t *testing.T) {
 	if c.leaderOf(t, 0) == late {
 		late = "n1"
 	}
-	valves[late].Lock()
-	open := sync.OnceFunc(valves[late].Unlock)
+	open := valves[late].close()
 	defer open()
 	check(t, c.start("n3"))
 	eventually(t, "an audit log", func() bool { return c.node("n3").Control().Level() >= machine.LevelAudit })

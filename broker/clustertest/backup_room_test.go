@@ -3,16 +3,20 @@ package clustertest
 import (
 	"context"
 	"io/fs"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 func TestBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
+	simulate(t, testBackupThatFillsTheDestinationLeavesNothing)
+}
+
+func testBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
 	const age = "sealmq_backup_oldest_secrets_age_seconds"
@@ -21,8 +25,8 @@ func TestBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
 	}
 	s.create("box")
 	s.backUp()
-	files := func() (n int) {
-		check(t, filepath.WalkDir(s.offsite, func(_ string, e fs.DirEntry, err error) error {
+	count := func() (n int) {
+		check(t, files.WalkDir(s.offsite, func(_ string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() {
 				n++
 			}
@@ -30,7 +34,7 @@ func TestBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
 		}))
 		return n
 	}
-	before := files()
+	before := count()
 	full := func(_ context.Context, _, name string) error {
 		if strings.Contains(name, "/summary-") {
 			return destination.ErrFull
@@ -40,8 +44,8 @@ func TestBackupThatFillsTheDestinationLeavesNothing(t *testing.T) {
 	s.onPut.Store(&full)
 	s.send("box", 0, 10, 1000)
 	_, err := s.admin.CreateBackup(t.Context(), client.BackupOptions{})
-	if err == nil || !strings.Contains(err.Error(), "add space to") || files() != before {
-		t.Errorf("%d files have become %d: %v", before, files(), err)
+	if err == nil || !strings.Contains(err.Error(), "add space to") || count() != before {
+		t.Errorf("%d files have become %d: %v", before, count(), err)
 	}
 	eventually(t, "the secrets to age", func() bool { return s.node("n1").Metric(age, "") > 0 })
 }

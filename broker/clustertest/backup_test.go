@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,13 +16,17 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // Between the rows and the bodies of a backup, messages are acknowledged, others are relocated, and a mailbox goes.
 func TestBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
-	testkit.NotUnderRace(t)
+	simulate(t, testBackupLeavesOutWhatWentMeanwhile)
+}
+
+func testBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
 	s := newSite(t, 1, 1)
 	s.create("stays", "goes")
 	for n := 0; n < 40; n += 2 {
@@ -56,7 +59,9 @@ func TestBackupLeavesOutWhatWentMeanwhile(t *testing.T) {
 	next.has("stays", 10, 40)
 }
 
-func TestBackupGoesOnWhenNodesFail(t *testing.T) {
+func TestBackupGoesOnWhenNodesFail(t *testing.T) { simulate(t, testBackupGoesOnWhenNodesFail) }
+
+func testBackupGoesOnWhenNodesFail(t *testing.T) {
 	s := newSite(t, 3, 1)
 	s.create("box")
 	s.send("box", 0, 40, 10_000)
@@ -95,7 +100,9 @@ func TestBackupGoesOnWhenNodesFail(t *testing.T) {
 	next.has("box", 30, 50)
 }
 
-func TestBackupLeavesANodeThatIsBehind(t *testing.T) {
+func TestBackupLeavesANodeThatIsBehind(t *testing.T) { simulate(t, testBackupLeavesANodeThatIsBehind) }
+
+func testBackupLeavesANodeThatIsBehind(t *testing.T) {
 	testkit.NotUnderRace(t)
 	var behind atomic.Value
 	s := newSite(t, 3, 1, func(o *broker.Options) {
@@ -116,22 +123,24 @@ func TestBackupLeavesANodeThatIsBehind(t *testing.T) {
 		t.Errorf("got %+v", made)
 	}
 	if !strings.Contains(s.logs.String(), "the node is lagging") {
-		t.Skip("leaders have changed, and another node was asked first")
+		t.Error("the backup did not have to leave the node")
 	}
 }
 
 // The cluster goes on from an earlier state, so other messages come to lie in the entries that a backup has.
-func TestBackupAfterTheLogWasReplaced(t *testing.T) {
+func TestBackupAfterTheLogWasReplaced(t *testing.T) { simulate(t, testBackupAfterTheLogWasReplaced) }
+
+func testBackupAfterTheLogWasReplaced(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
 	s.create("box")
 	data := s.nodes["n1"].DataDir
-	check(t, errors.Join(s.stop(), os.CopyFS(data+".old", os.DirFS(data)), s.start("n1")))
+	check(t, errors.Join(s.stop(), copyDir(data+".old", data), s.start("n1")))
 	for n := range 20 {
 		s.send("box", n, n+1, 1000)
 	}
 	s.backUp()
-	check(t, errors.Join(s.stop(), os.RemoveAll(data), os.Rename(data+".old", data), s.start("n1")))
+	check(t, errors.Join(s.stop(), files.RemoveAll(data), files.Rename(data+".old", data), s.start("n1")))
 	for n := 100; n < 120; n++ {
 		s.send("box", n, n+1, 1000)
 	}
@@ -142,7 +151,9 @@ func TestBackupAfterTheLogWasReplaced(t *testing.T) {
 	next.has("box", 100, 120)
 }
 
-func TestNoBackupWithoutAWitness(t *testing.T) {
+func TestNoBackupWithoutAWitness(t *testing.T) { simulate(t, testNoBackupWithoutAWitness) }
+
+func testNoBackupWithoutAWitness(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 2, 1)
 	s.create("box")
@@ -154,7 +165,9 @@ func TestNoBackupWithoutAWitness(t *testing.T) {
 	}
 }
 
-func TestDestinationThatStallsOrFails(t *testing.T) {
+func TestDestinationThatStallsOrFails(t *testing.T) { simulate(t, testDestinationThatStallsOrFails) }
+
+func testDestinationThatStallsOrFails(t *testing.T) {
 	testkit.NotUnderRace(t)
 	var free atomic.Int64
 	free.Store(1 << 40)
@@ -188,7 +201,9 @@ func TestDestinationThatStallsOrFails(t *testing.T) {
 	check(t, goOn())
 }
 
-func TestBackupKeepsToItsRate(t *testing.T) {
+func TestBackupKeepsToItsRate(t *testing.T) { simulate(t, testBackupKeepsToItsRate) }
+
+func testBackupKeepsToItsRate(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
 	s.create("box")
@@ -202,7 +217,9 @@ func TestBackupKeepsToItsRate(t *testing.T) {
 	}
 }
 
-func TestDestinationLearnsNothing(t *testing.T) {
+func TestDestinationLearnsNothing(t *testing.T) { simulate(t, testDestinationLearnsNothing) }
+
+func testDestinationLearnsNothing(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	box := try(s.owner.CreateMailbox(ctx, "canary.mailbox")).in(t)
@@ -248,6 +265,10 @@ func TestDestinationLearnsNothing(t *testing.T) {
 }
 
 func TestBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
+	simulate(t, testBackupRepairsDamageThatIsReportedDuringARun)
+}
+
+func testBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	s.create("box")
@@ -257,10 +278,10 @@ func TestBackupRepairsDamageThatIsReportedDuringARun(t *testing.T) {
 	try(s.admin.NoteVerified(ctx, s.backUp())).in(t)
 	var names []string
 	for _, pattern := range []string{"ledger/*", "run/*/bodies-*"} {
-		path := try(filepath.Glob(filepath.Join(s.offsite, "*/*", pattern))).in(t)[0]
-		file := try(os.ReadFile(path)).in(t)
+		path := try(files.Glob(filepath.Join(s.offsite, "*/*", pattern))).in(t)[0]
+		file := try(files.ReadFile(path)).in(t)
 		file[len(file)/2] ^= 1
-		check(t, os.WriteFile(path, file, 0o600))
+		check(t, files.WriteFile(path, file, 0o600))
 		_, name, _ := strings.Cut(filepath.ToSlash(path), s.signer.String()+"/")
 		names = append(names, name)
 	}
@@ -309,11 +330,13 @@ func (e elsewhere) Get(ctx context.Context, name string, limit int64) ([]byte, e
 	return e.Store.Get(ctx, name, limit)
 }
 
-func TestBackupInitTestsEveryNode(t *testing.T) {
+func TestBackupInitTestsEveryNode(t *testing.T) { simulate(t, testBackupInitTestsEveryNode) }
+
+func testBackupInitTestsEveryNode(t *testing.T) {
 	testkit.NotUnderRace(t)
 	var reads atomic.Bool
 	var odd atomic.Value
-	own := try(destination.Open(t.TempDir())).in(t)
+	own := try(destination.Open(tempDir(t))).in(t)
 	s := newSite(t, 2, 1, func(o *broker.Options) {
 		node := o.Node
 		o.Testing.Destination = func(to destination.Store) destination.Store {
@@ -327,12 +350,12 @@ func TestBackupInitTestsEveryNode(t *testing.T) {
 	odd.Store(follower)
 	recipients := s.node("n1").Control().Backups().Recipients
 	for _, why := range []string{"cannot read the file that this node wrote", "cannot see a file"} {
-		to := t.TempDir()
+		to := tempDir(t)
 		_, err := s.admin.InitBackups(t.Context(), to, recipients)
 		if err == nil || !strings.Contains(err.Error(), follower+" fails") || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s %s: %v", follower, why, err)
 		}
-		if left := try(os.ReadDir(to)).in(t); len(left) > 1 {
+		if left := try(files.ReadDir(to)).in(t); len(left) > 1 {
 			t.Errorf("the trial has left %v", left)
 		}
 		reads.Store(true)

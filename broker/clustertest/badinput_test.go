@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"io"
@@ -14,7 +13,11 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/simnet"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -39,7 +42,7 @@ func TestPlainText(t *testing.T) {
 		"POST /send HTTP/1.1\r\nHost: x\r\n\r\n": "HTTP/1.0 400 Bad Request\r\n",
 		"PROXY TCP4 1.2.3.4 1.2.3.4 1 2\r\n":     "", "SSH-2.0-x\r\n": "", "\x00\x00\x00\x05\x04\x00\x00\x00\x01": "",
 	} {
-		raw, err := net.Dial("tcp", c.nodes["n1"].Client.Address)
+		raw, err := network.Dial(t.Context(), c.nodes["n1"].Client.Address)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,13 +84,9 @@ func stranger(t *testing.T, kind pki.Kind, cluster [16]byte, node bool) tls.Cert
 }
 
 // certificateOf returns the certificate that a node presents on one of its listeners.
-func certificateOf(t *testing.T, files broker.TLSFiles) tls.Certificate {
+func certificateOf(t *testing.T, of broker.TLSFiles) tls.Certificate {
 	t.Helper()
-	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cert
+	return try(tls.X509KeyPair(try(files.ReadFile(of.Cert)).in(t), try(files.ReadFile(of.Key)).in(t))).in(t)
 }
 
 // TestClientPortAdmits checks that the client listener admits only services and operators of this cluster, with valid
@@ -177,10 +176,7 @@ func refusesHandshake(t *testing.T, name, address string, config *tls.Config, al
 
 // firstError dials, sends a hello and returns the first error.
 func firstError(address string, config *tls.Config) error {
-	d := tls.Dialer{Config: config}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	raw, err := d.DialContext(ctx, "tcp", address)
+	raw, err := dialTLS(address, config)
 	if err != nil {
 		return err
 	}
@@ -287,9 +283,10 @@ func TestFramesThatEndTheConnection(t *testing.T) {
 
 // TestGarbage sends every type of message with bytes that are no such message. Each must be refused with a code, and
 // nothing may break.
-func TestGarbage(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestGarbage(t *testing.T) { simulate(t, testGarbage) }
+
+func testGarbage(t *testing.T) {
+	c := startCommon(t)
 	unharmed := bystander(t, c)
 	random := rand.New(rand.NewPCG(1, 2))
 	payloads := [][]byte{nil, {0}, {255}, make([]byte, 40), make([]byte, 2000)}
@@ -334,9 +331,10 @@ func TestGarbage(t *testing.T) {
 	unharmed()
 }
 
-func TestSilentStrangersAreClosed(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestSilentStrangersAreClosed(t *testing.T) { simulate(t, testSilentStrangersAreClosed) }
+
+func testSilentStrangersAreClosed(t *testing.T) {
+	c := startCommon(t)
 	address := c.nodes["n1"].Client.Address
 	closed := make(chan string)
 	began := time.Now()
@@ -352,13 +350,13 @@ func TestSilentStrangersAreClosed(t *testing.T) {
 		closed <- name
 	}
 	for range 100 {
-		raw, err := net.Dial("tcp", address)
+		raw, err := network.Dial(t.Context(), address)
 		if err != nil {
 			t.Fatal(err)
 		}
 		go watch("a connection without a handshake", raw)
 	}
-	raw, err := net.Dial("tcp", address)
+	raw, err := network.Dial(t.Context(), address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -386,8 +384,17 @@ func TestSilentStrangersAreClosed(t *testing.T) {
 func TestPipelineWithoutReading(t *testing.T) {
 	testkit.NotUnderRace(t)
 	t.Parallel()
-	c := common.get(t)
-	const requests = 100_000
+	if testkit.Long(t) {
+		pipelineWithoutReading(t, common.get(t), 100_000) // The buffers of real sockets hold many megabytes.
+		return
+	}
+	bubble.Run(t, func(t *testing.T) {
+		simnet.New(t, simnet.Options{Buffer: 64 << 10})
+		pipelineWithoutReading(t, startCommon(t), 25_000)
+	})
+}
+
+func pipelineWithoutReading(t *testing.T, c *cluster, requests int) {
 	conn := c.dial(t, "n1", "greedy")
 	// Long enough that the buffers of the sockets cannot hold all requests.
 	request := &wire.SlotMap{Options: wire.Options{{Tag: 99, Value: make([]byte, 250)}}}
@@ -416,7 +423,7 @@ func TestPipelineWithoutReading(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 		return stalled
 	})
-	if last == requests {
+	if last == int64(requests) {
 		t.Error("the node took everything in")
 	}
 	seen := make([]bool, requests)
@@ -435,9 +442,10 @@ func TestPipelineWithoutReading(t *testing.T) {
 	<-done
 }
 
-func TestTooManyRequestsInFlight(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestTooManyRequestsInFlight(t *testing.T) { simulate(t, testTooManyRequestsInFlight) }
+
+func testTooManyRequestsInFlight(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "flight", "flight.box")
 	eventually(t, "a leader that stays for a while", func() bool {
 		conn := c.leading(t, "flight", "flight.box")
@@ -469,8 +477,9 @@ func TestTooManyRequestsInFlight(t *testing.T) {
 	})
 }
 
-func TestConnectionsAreLimited(t *testing.T) {
-	t.Parallel()
+func TestConnectionsAreLimited(t *testing.T) { simulate(t, testConnectionsAreLimited) }
+
+func testConnectionsAreLimited(t *testing.T) {
 	c := startCluster(t, 1, 1, func(o *broker.Options) { o.Connections = 2 })
 	first, second := c.dial(t, "n1", "a"), c.dial(t, "n1", "b")
 	third := newTestConn(t, c.handshake(t, "n1", c.certificate(t, "c")))

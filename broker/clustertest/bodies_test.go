@@ -22,9 +22,10 @@ func TestBodyIsTheOneOfItsRow(t *testing.T) {
 
 // A relocated body that has rotted is noticed, and its receiver gets the copy of another node. The node does not end
 // because of it, unless it has to write the damaged file again.
-func TestRelocatedBodiesThatRot(t *testing.T) {
+func TestRelocatedBodiesThatRot(t *testing.T) { simulate(t, testRelocatedBodiesThatRot) }
+
+func testRelocatedBodiesThatRot(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		withSmallJournal(o)
 		fail := o.Fatal
@@ -47,7 +48,9 @@ func TestRelocatedBodiesThatRot(t *testing.T) {
 
 // A check finds bodies that have rotted on a node's disk even if the node has them in memory, and the node takes them
 // from other nodes.
-func TestCheckReadsTheDisk(t *testing.T) {
+func TestCheckReadsTheDisk(t *testing.T) { simulate(t, testCheckReadsTheDisk) }
+
+func testCheckReadsTheDisk(t *testing.T) {
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 	})

@@ -8,12 +8,12 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -39,7 +39,7 @@ func canaries(names map[string][]byte) map[string][]byte {
 // scan reads every byte of a directory, and reports the canaries that it finds.
 func scan(t *testing.T, dir string, all map[string][]byte) (bytesRead int) {
 	t.Helper()
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	err := files.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func scan(t *testing.T, dir string, all map[string][]byte) (bytesRead int) {
 		if !d.Type().IsRegular() {
 			return nil
 		}
-		b, err := os.ReadFile(path)
+		b, err := files.ReadFile(path)
 		if err != nil {
 			return err
 		}
@@ -71,7 +71,9 @@ func scan(t *testing.T, dir string, all map[string][]byte) (bytesRead int) {
 
 // TestNothingReadableOnDisk puts known bytes wherever clients can put any. It then looks for them on the disks: in the
 // log, in the stores after a flush, and again after a restart.
-func TestNothingReadableOnDisk(t *testing.T) {
+func TestNothingReadableOnDisk(t *testing.T) { simulate(t, testNothingReadableOnDisk) }
+
+func testNothingReadableOnDisk(t *testing.T) {
 	c := startCluster(t, 3, 2, nil)
 	owner, mailbox := "canaryowner", "canary.mailbox-name"
 	box := c.owned(t, owner, mailbox)
@@ -97,7 +99,7 @@ func TestNothingReadableOnDisk(t *testing.T) {
 	conn.call(m)
 	conn.call(ack(d, 5, 6, 7))
 
-	key, err := os.ReadFile(c.nodes["n1"].RootKey)
+	key, err := files.ReadFile(c.nodes["n1"].RootKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,11 +110,11 @@ func TestNothingReadableOnDisk(t *testing.T) {
 		"the root key": key[:32], "a mailbox id": box.ID[:],
 	})
 	// The scanner must find bytes that are there.
-	probe := t.TempDir()
+	probe := tempDir(t)
 	write(t, filepath.Join(probe, "x"), []byte("..."+base64.StdEncoding.EncodeToString([]byte("12"+owner))+"..."))
 	found := false
 	for _, canary := range all {
-		b, _ := os.ReadFile(filepath.Join(probe, "x"))
+		b, _ := files.ReadFile(filepath.Join(probe, "x"))
 		found = found || bytes.Contains(b, canary)
 	}
 	if !found {
@@ -148,18 +150,18 @@ func TestNothingReadableOnDisk(t *testing.T) {
 }
 
 // reissue gives a listener of a node another certificate until the test ends.
-func reissue(t *testing.T, c *cluster, kind, node string, files broker.TLSFiles) {
+func reissue(t *testing.T, c *cluster, kind, node string, to broker.TLSFiles) {
 	t.Helper()
 	a, err := pki.LoadAuthority(local.CADir(c.dir), pki.Kind(kind))
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := a.IssueNode(node, []string{"127.0.0.1"}, 0)
+	leaf, err := a.IssueNode(node, []string{c.host("n1")}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for path, b := range map[string][]byte{files.Cert: leaf.CertPEM, files.Key: leaf.KeyPEM} {
-		before, err := os.ReadFile(path)
+	for path, b := range map[string][]byte{to.Cert: leaf.CertPEM, to.Key: leaf.KeyPEM} {
+		before, err := files.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -169,9 +171,10 @@ func reissue(t *testing.T, c *cluster, kind, node string, files broker.TLSFiles)
 }
 
 // TestOperatorListener checks that only operators get the probes and the metrics, and that these have no names in them.
-func TestOperatorListener(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 1, 1, func(o *broker.Options) { o.Operator.Address = "127.0.0.1:0" })
+func TestOperatorListener(t *testing.T) { simulate(t, testOperatorListener) }
+
+func testOperatorListener(t *testing.T) {
+	c := startCluster(t, 1, 1, withOperatorListener)
 	box := c.owned(t, "metricowner", "metric.box")
 	conn := c.leading(t, "metricowner", "metric.box")
 	s := newSender(box)
@@ -185,9 +188,7 @@ func TestOperatorListener(t *testing.T) {
 	address := c.node("n1").OperatorAddress().String()
 	get := func(who, path string) (int, string) {
 		t.Helper()
-		config := c.tlsConfig(c.certificate(t, who))
-		config.NextProtos = nil
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
+		client := webClient(c.tlsConfig(c.certificate(t, who)))
 		defer client.CloseIdleConnections()
 		response, err := client.Get("https://" + address + path)
 		if err != nil {
@@ -236,9 +237,7 @@ func TestOperatorListener(t *testing.T) {
 	checkMetricsNamed(t, metrics)
 	random := make([]byte, 1<<20)
 	rand.Read(random)
-	config := c.tlsConfig(c.certificate(t, "operator/admin"))
-	config.NextProtos = nil
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
+	client := webClient(c.tlsConfig(c.certificate(t, "operator/admin")))
 	defer client.CloseIdleConnections()
 	if response, err := client.Post("https://"+address+"/livez", "text/plain", bytes.NewReader(random)); err == nil {
 		response.Body.Close()
@@ -255,8 +254,9 @@ func TestOperatorListener(t *testing.T) {
 
 // TestReload checks that new certificates are used without a restart, and that the error names bad ones, which change
 // nothing.
-func TestReload(t *testing.T) {
-	t.Parallel()
+func TestReload(t *testing.T) { simulate(t, testReload) }
+
+func testReload(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	b, files := c.node("n1"), c.nodes["n1"].Client.TLS
 	shown := func() string {

@@ -13,13 +13,16 @@ import (
 
 // A node whose certificate has expired can serve no client. It is not ready, and its log says why.
 func TestNodeIsNotReadyWithoutACertificate(t *testing.T) {
-	t.Parallel()
+	simulate(t, testNodeIsNotReadyWithoutACertificate)
+}
+
+func testNodeIsNotReadyWithoutACertificate(t *testing.T) {
 	c := startCluster(t, 1, 1, func(o *broker.Options) { o.Testing.CertificatesLook = 100 * time.Millisecond })
 	a, err := pki.LoadAuthority(local.CADir(c.dir), pki.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := a.IssueNode("n1", []string{"127.0.0.1"}, 2*time.Second)
+	leaf, err := a.IssueNode("n1", []string{c.host("n1")}, 2*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +38,7 @@ func TestNodeIsNotReadyWithoutACertificate(t *testing.T) {
 		return strings.Contains(c.logs.String()[before:], "certificate has expired")
 	})
 	// A new certificate helps at once, and the node finds it by itself.
-	if leaf, err = a.IssueNode("n1", []string{"127.0.0.1"}, 0); err != nil {
+	if leaf, err = a.IssueNode("n1", []string{c.host("n1")}, 0); err != nil {
 		t.Fatal(err)
 	}
 	write(t, files.Cert, leaf.CertPEM)
@@ -44,8 +47,9 @@ func TestNodeIsNotReadyWithoutACertificate(t *testing.T) {
 }
 
 // Everybody who asks a node how it is hears that its certificate ends soon.
-func TestCertificateEndIsAnnounced(t *testing.T) {
-	t.Parallel()
+func TestCertificateEndIsAnnounced(t *testing.T) { simulate(t, testCertificateEndIsAnnounced) }
+
+func testCertificateEndIsAnnounced(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	looker := c.dial(t, "n1", "operator/looker")
 	ends := func() int64 {

@@ -10,8 +10,9 @@ import (
 
 // The rows of all nodes are compared under load, and are the same. Then one node gets a row that the others lack. It
 // notices that and takes a seed, and the rows are the same again.
-func TestChecksums(t *testing.T) {
-	t.Parallel()
+func TestChecksums(t *testing.T) { simulate(t, testChecksums) }
+
+func testChecksums(t *testing.T) {
 	c, needs := seeded(t, func(o *broker.Options) { o.Testing.ChecksumEvery = 100 * time.Millisecond })
 	b := newBoxes(t, c)
 	b.fill(t, 400, 8)

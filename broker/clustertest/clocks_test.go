@@ -11,6 +11,8 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/sim/bubble"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -18,7 +20,8 @@ import (
 // when it began to lead, it may have gone by the earlier one until it knew the third. Until then, messages may be
 // refused, and leases may then end at once.
 func TestWrongClockOfALeader(t *testing.T) {
-	frozen := time.Now().Add(-time.Minute)
+	t.Parallel()
+	frozen := bubble.Start.Add(-time.Minute)
 	for name, wall := range map[string]func() time.Time{
 		"an hour ahead":  func() time.Time { return time.Now().Add(time.Hour) },
 		"an hour behind": func() time.Time { return time.Now().Add(-time.Hour) },
@@ -26,14 +29,14 @@ func TestWrongClockOfALeader(t *testing.T) {
 		"a year behind":  func() time.Time { return time.Now().AddDate(-1, 0, 0) },
 		"frozen":         func() time.Time { return frozen },
 	} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			c := startCluster(t, 3, 1, func(o *broker.Options) {
 				if o.Node == "n2" { // leads the group first
 					o.Testing.Wall = wall
 				}
 			})
 			box := c.owned(t, "late", "late.box")
-			conn := c.leading(t, "late", "late.box") // still n2, unless the machine is very busy
+			conn := c.leading(t, "late", "late.box")
 			s := newSender(box)
 			eventually(t, "a right stamp", func() bool {
 				if r := expect[*wire.SendReply](t, conn.call(s.batch(sealed(100)))); r.Runs[0].Code != wire.CodeOK {
@@ -132,7 +135,9 @@ func (w wallClocks) counts(mailbox string, ready, leased, delayed uint64) {
 
 // Two of three nodes start with clocks that are two days ahead. That removes nothing, and once the clocks are set, the
 // cluster goes on without an operator.
-func TestClocksAheadAtAStart(t *testing.T) {
+func TestClocksAheadAtAStart(t *testing.T) { simulate(t, testClocksAheadAtAStart) }
+
+func testClocksAheadAtAStart(t *testing.T) {
 	w := newWallClocks(t, 0, time.Millisecond) // the third clock disagrees, so no time is long enough
 	ctx := t.Context()
 	w.create("box")
@@ -174,10 +179,12 @@ func TestClocksAheadAtAStart(t *testing.T) {
 }
 
 // A backup that an operator asks for during a hold is made, and deletes no secrets that only the step has made old.
-func TestBackupDuringAHold(t *testing.T) {
+func TestBackupDuringAHold(t *testing.T) { simulate(t, testBackupDuringAHold) }
+
+func testBackupDuringAHold(t *testing.T) {
 	w := newWallClocks(t, 0, time.Hour)
 	w.create("box")
-	secrets := func() []string { return try(filepath.Glob(filepath.Join(w.offsite, "*/*/secrets/*"))).in(t) }
+	secrets := func() []string { return try(files.Glob(filepath.Join(w.offsite, "*/*/secrets/*"))).in(t) }
 	w.backUp()
 	before := secrets()
 	w.restart(30*24*time.Hour, w.names...)
@@ -189,7 +196,9 @@ func TestBackupDuringAHold(t *testing.T) {
 }
 
 // After an outage of an hour the cluster serves at once, and a delayed message waits for the operator's word.
-func TestOutageIsConfirmed(t *testing.T) {
+func TestOutageIsConfirmed(t *testing.T) { simulate(t, testOutageIsConfirmed) }
+
+func testOutageIsConfirmed(t *testing.T) {
 	w := newWallClocks(t, -time.Hour, time.Hour)
 	ctx := t.Context()
 	w.create("box")
@@ -213,7 +222,9 @@ func TestOutageIsConfirmed(t *testing.T) {
 
 // All clocks are two days ahead for so long that the cluster believes them. When they are right again, status and
 // doctor say what to do, and one command brings everything back to work.
-func TestTimeIsSetBack(t *testing.T) {
+func TestTimeIsSetBack(t *testing.T) { simulate(t, testTimeIsSetBack) }
+
+func testTimeIsSetBack(t *testing.T) {
 	w := newWallClocks(t, 0, time.Second)
 	ctx := t.Context()
 	w.create("box")

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -99,7 +101,9 @@ func portTaken(err error) bool {
 }
 
 func provision(dir string, nodes, groups int, change func(*broker.Options)) (*cluster, error) {
-	tree, err := local.Provision(local.Options{Dir: dir, Nodes: nodes, Groups: groups, Version: "test"})
+	tree, err := local.Provision(local.Options{
+		Dir: dir, Nodes: nodes, Groups: groups, Version: "test", Unformatted: true,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +112,7 @@ func provision(dir string, nodes, groups int, change func(*broker.Options)) (*cl
 		return nil, err
 	}
 	for _, o := range c.nodes {
-		if err := errors.Join(os.RemoveAll(o.DataDir), broker.Format(o)); err != nil {
+		if err := broker.Format(o); err != nil {
 			return nil, err
 		}
 	}
@@ -122,7 +126,7 @@ func adopt(tree *local.Cluster, change func(*broker.Options)) (*cluster, error) 
 		running: map[string]*testNode{}, certs: map[string]tls.Certificate{},
 	}
 	for _, kind := range []pki.Kind{pki.Client, pki.Operator} {
-		pem, err := os.ReadFile(pki.CertFile(local.CADir(c.dir), kind))
+		pem, err := files.ReadFile(pki.CertFile(local.CADir(c.dir), kind))
 		if err != nil {
 			return nil, err
 		}
@@ -163,10 +167,8 @@ func (c *cluster) start(names ...string) error {
 		c.mu.Unlock()
 	}
 	for _, name := range names {
-		for until := time.Now().Add(patience); !c.node(name).Ready(); time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(until) {
-				return fmt.Errorf("%s is not ready", name)
-			}
+		if !poll(c.node(name).Ready) {
+			return fmt.Errorf("%s is not ready", name)
 		}
 	}
 	return nil
@@ -232,7 +234,13 @@ func (c *cluster) up() (names []string) {
 // startCluster starts a cluster for one test.
 func startCluster(t *testing.T, nodes, groups int, change func(*broker.Options)) *cluster {
 	t.Helper()
-	c, err := newCluster(t.TempDir(), nodes, groups, change)
+	return startClusterIn(t, tempDir(t), nodes, groups, change)
+}
+
+// startClusterIn is startCluster with a directory.
+func startClusterIn(t *testing.T, dir string, nodes, groups int, change func(*broker.Options)) *cluster {
+	t.Helper()
+	c, err := newCluster(dir, nodes, groups, change)
 	if c != nil {
 		t.Cleanup(func() { c.kill() })
 	}
@@ -242,7 +250,16 @@ func startCluster(t *testing.T, nodes, groups int, change func(*broker.Options))
 	return c
 }
 
-// common is a cluster of three nodes, shared by all tests that do not stop nodes.
+// startCommon starts a cluster like [common] for one simulated test.
+func startCommon(t *testing.T) *cluster {
+	t.Helper()
+	c := startCluster(t, 3, 2, nil)
+	t.Cleanup(func() { c.logs.errors(t) })
+	return c
+}
+
+// common is a cluster of three nodes on real sockets and the real disk. The tests that neither stop nodes nor wait for
+// time to pass share it.
 var common sharedCluster
 
 type sharedCluster struct {
@@ -273,7 +290,7 @@ func (s *sharedCluster) close() error {
 	if s.c == nil {
 		return s.err
 	}
-	return errors.Join(s.c.stop(), os.RemoveAll(s.dir))
+	return errors.Join(s.c.stop(), files.RemoveAll(s.dir))
 }
 
 // certificate returns the certificate of a principal. "operator/NAME" is an operator.
@@ -330,7 +347,6 @@ func (c *cluster) issue(principal string, lifetime time.Duration) (tls.Certifica
 func (c *cluster) tlsConfig(certs ...tls.Certificate) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{wire.ALPN}, Certificates: certs, RootCAs: c.roots,
-		ServerName: "127.0.0.1",
 	}
 }
 
@@ -354,16 +370,22 @@ func (c *cluster) dial(t testing.TB, node, principal string, options ...func(*wi
 
 func (c *cluster) handshake(t testing.TB, node string, certs ...tls.Certificate) *tls.Conn {
 	t.Helper()
-	d := tls.Dialer{Config: c.tlsConfig(certs...)}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	raw, err := d.DialContext(ctx, "tcp", c.nodes[node].Client.Address)
+	raw, err := dialTLS(c.nodes[node].Client.Address, c.tlsConfig(certs...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { raw.Close() })
-	return raw.(*tls.Conn)
+	return raw
 }
+
+// host returns the IP address of a node.
+func (c *cluster) host(node string) string { return hostOf(c.nodes[node]) }
+
+func hostOf(o broker.Options) string {
+	return netip.MustParseAddrPort(o.Client.Address).Addr().String()
+}
+
+func withOperatorListener(o *broker.Options) { o.Operator.Address = hostOf(*o) + ":0" }
 
 // groupOf returns the group of a mailbox name.
 func (c *cluster) groupOf(name string) uint16 {
@@ -377,14 +399,9 @@ func (c *cluster) leaderOf(t testing.TB, group uint16) string {
 	found := ""
 	eventually(t, "a leader", func() bool {
 		for _, node := range c.up() {
-			conn := c.dial(t, node, "operator/looker")
-			m := conn.call(&wire.SlotMap{}).(*wire.SlotMapReply)
-			conn.close()
-			for _, l := range m.Leaders {
-				if l.Group == group && l.Node == node {
-					found = node
-					return true
-				}
+			if b := c.node(node); b != nil && b.Leader(group) == node {
+				found = node
+				return true
 			}
 		}
 		return false
@@ -458,16 +475,6 @@ func (c *cluster) owned(t testing.TB, owner, name string) wire.MailboxRef {
 	return c.mailbox(t, owner, name)
 }
 
-// eventually calls ask until it returns true, and fails the test after a while.
-func eventually(t testing.TB, what string, ask func() bool) {
-	t.Helper()
-	for until := time.Now().Add(patience); !ask(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("waited for %s in vain", what)
-		}
-	}
-}
-
 // tryDial connects to a node as a principal. It returns nil if that fails.
 func (c *cluster) tryDial(principal, node string) *testConn {
 	c.mu.Lock()
@@ -476,14 +483,11 @@ func (c *cluster) tryDial(principal, node string) *testConn {
 	if !ok {
 		return nil
 	}
-	d := tls.Dialer{Config: c.tlsConfig(cert)}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	raw, err := d.DialContext(ctx, "tcp", c.nodes[node].Client.Address)
+	raw, err := dialTLS(c.nodes[node].Client.Address, c.tlsConfig(cert))
 	if err != nil {
 		return nil
 	}
-	conn := newTestConn(nil, raw.(*tls.Conn))
+	conn := newTestConn(nil, raw)
 	if _, err := conn.tryCall(&wire.Hello{MinVersion: 1, MaxVersion: 1}); err != nil {
 		raw.Close()
 		return nil

@@ -70,8 +70,8 @@ func TestWhatAMessageCosts(t *testing.T) {
 		nodes              int
 		sending, receiving float64 // allocations of all nodes for a message
 	}{{1, 1, 4}, {3, 2, 12}} {
-		t.Run(fmt.Sprint(most.nodes, " nodes"), func(t *testing.T) {
-			c := startCluster(t, most.nodes, 1, func(o *broker.Options) {
+		test := func(t *testing.T) {
+			c := startClusterIn(t, t.TempDir(), most.nodes, 1, func(o *broker.Options) {
 				o.JournalSegmentBytes = 0
 				o.RaftTimeout = 5 * time.Second // an election would be counted as the cost of a message
 			})
@@ -100,7 +100,8 @@ func TestWhatAMessageCosts(t *testing.T) {
 			atMost(t, "pieces of memory for a message received", receiving.allocs, most.receiving)
 			atMost(t, "bytes written for a byte of a body", sending.writtenBytes/costBodyBytes, diskBytesMost)
 			atMost(t, "bytes written for an ack", receiving.writtenBytes, ackBytesMost)
-		})
+		}
+		t.Run(fmt.Sprint(most.nodes, " nodes"), func(t *testing.T) { simulateAlone(t, test) })
 	}
 }
 

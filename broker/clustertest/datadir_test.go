@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,14 +14,16 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // fingerprint describes the files in a directory: their names, modes and contents.
 func fingerprint(t *testing.T, dir string) string {
 	t.Helper()
 	var all []string
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	err := files.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -32,7 +33,7 @@ func fingerprint(t *testing.T, dir string) string {
 		}
 		sum := ""
 		if d.Type().IsRegular() {
-			b, err := os.ReadFile(path)
+			b, err := files.ReadFile(path)
 			if err != nil {
 				return err
 			}
@@ -90,15 +91,15 @@ func keyError() any    { return new(*broker.KeyError) }
 // directory.
 func TestOpenRefusesOptions(t *testing.T) {
 	c, right := stopped(t)
-	otherKey := filepath.Join(t.TempDir(), "root.key")
+	otherKey := filepath.Join(tempDir(t), "root.key")
 	if err := atrest.NewKeyFile(otherKey); err != nil {
 		t.Fatal(err)
 	}
-	link := filepath.Join(t.TempDir(), "link")
+	link := filepath.Join(tempDir(t), "link")
 	if err := os.Symlink(right.DataDir, link); err != nil {
 		t.Skip(err)
 	}
-	none, empty := filepath.Join(t.TempDir(), "none"), t.TempDir()
+	none, empty := filepath.Join(tempDir(t), "none"), tempDir(t)
 	for _, x := range []struct {
 		name    string
 		change  func(*broker.Options)
@@ -161,7 +162,7 @@ func TestOpenRefusesData(t *testing.T) {
 	change := func(name string, to func([]byte) []byte) func(t *testing.T) {
 		return func(t *testing.T) {
 			path := filepath.Join(data, name)
-			b, err := os.ReadFile(path)
+			b, err := files.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -173,10 +174,10 @@ func TestOpenRefusesData(t *testing.T) {
 	move := func(name string) func(t *testing.T) {
 		return func(t *testing.T) {
 			path := filepath.Join(data, name)
-			if err := os.Rename(path, path+".away"); err != nil {
+			if err := files.Rename(path, path+".away"); err != nil {
 				t.Fatal(err)
 			}
-			t.Cleanup(func() { os.Rename(path+".away", path) })
+			t.Cleanup(func() { files.Rename(path+".away", path) })
 		}
 	}
 	open := func(path string) func(t *testing.T) {
@@ -236,7 +237,7 @@ func withPorts(o broker.Options) broker.Options {
 }
 
 func occupied(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := network.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -246,13 +247,13 @@ func occupied(t *testing.T) string {
 
 func write(t *testing.T, path string, b []byte) {
 	t.Helper()
-	if err := os.WriteFile(path, b, 0o600); err != nil {
+	if err := files.WriteFile(path, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func TestFormatRefusesWhatIsThere(t *testing.T) {
-	tree, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "tree"), Nodes: 1, Groups: 1})
+	tree, err := local.Provision(local.Options{Dir: filepath.Join(tempDir(t), "tree"), Nodes: 1, Groups: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,24 +265,26 @@ func TestFormatRefusesWhatIsThere(t *testing.T) {
 	if after := fingerprint(t, tree.Dir); after != before {
 		t.Error("something was changed")
 	}
-	o.DataDir = t.TempDir()
+	o.DataDir = tempDir(t)
 	write(t, filepath.Join(o.DataDir, "something"), nil)
 	if err := broker.Format(o); !errors.As(err, new(*broker.DataError)) {
 		t.Errorf("a directory with something in it: %v", err)
 	}
 	// A directory that Format cannot finish is removed.
-	o.DataDir, o.RootKey = filepath.Join(t.TempDir(), "data"), "/none"
+	o.DataDir, o.RootKey = filepath.Join(tempDir(t), "data"), "/none"
 	if err := broker.Format(o); !errors.As(err, new(*broker.KeyError)) {
 		t.Errorf("without a root key: %v", err)
 	}
-	if _, err := os.Stat(o.DataDir); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := files.Stat(o.DataDir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the directory: %v", err)
 	}
 }
 
 // TestDamagedStoreIsRefused checks that a node does not start if any file of a store, or the part of the journal before
 // its mark, is damaged.
-func TestDamagedStoreIsRefused(t *testing.T) {
+func TestDamagedStoreIsRefused(t *testing.T) { simulate(t, testDamagedStoreIsRefused) }
+
+func testDamagedStoreIsRefused(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	box := c.owned(t, "damage", "damage.box")
 	newSender(box).put(c.leading(t, "damage", "damage.box"), 100)
@@ -292,12 +295,12 @@ func TestDamagedStoreIsRefused(t *testing.T) {
 	for _, pattern := range []string{"journal/mark", "journal/*.seg", "state/MANIFEST-*", "keys/MANIFEST-*",
 		"bodies/MANIFEST-*", "bodies/OPTIONS-*", "keys/OPTIONS-*", "state/marker.manifest.*", "state/*.sst",
 		"keys/*.sst"} {
-		paths, err := filepath.Glob(filepath.Join(data, pattern))
+		paths, err := files.Glob(filepath.Join(data, pattern))
 		if err != nil || len(paths) == 0 {
 			t.Fatalf("%s: %v, %v", pattern, paths, err)
 		}
 		path := paths[len(paths)-1]
-		b, err := os.ReadFile(path)
+		b, err := files.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -319,11 +322,13 @@ func TestDamagedStoreIsRefused(t *testing.T) {
 
 // TestOlderJournalIsRefused checks that a journal that ends before what a store has applied is noticed before anything
 // is changed.
-func TestOlderJournalIsRefused(t *testing.T) {
+func TestOlderJournalIsRefused(t *testing.T) { simulate(t, testOlderJournalIsRefused) }
+
+func testOlderJournalIsRefused(t *testing.T) {
 	c, o := stopped(t)
 	dir := filepath.Join(o.DataDir, "journal")
-	yesterday := filepath.Join(t.TempDir(), "journal")
-	if err := os.CopyFS(yesterday, os.DirFS(dir)); err != nil {
+	yesterday := filepath.Join(tempDir(t), "journal")
+	if err := copyDir(yesterday, dir); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.start("n1"); err != nil {
@@ -334,7 +339,7 @@ func TestOlderJournalIsRefused(t *testing.T) {
 	if err := c.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(yesterday))); err != nil {
+	if err := errors.Join(files.RemoveAll(dir), copyDir(dir, yesterday)); err != nil {
 		t.Fatal(err)
 	}
 	c.refusesToStart(t, o, dataError(), "has applied")

@@ -4,13 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
 	"regexp"
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/doctor"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/testkit"
@@ -36,10 +34,9 @@ type patient struct {
 }
 
 func newPatient(t *testing.T, nodes int, change func(*broker.Options)) *patient {
-	t.Parallel()
-	p := &patient{site: &site{t: t, ids: t.TempDir()}}
+	p := &patient{site: &site{t: t, ids: tempDir(t)}}
 	p.cluster = startCluster(t, nodes, 1, func(o *broker.Options) {
-		o.Operator.Address = "127.0.0.1:0"
+		withOperatorListener(o)
 		o.Testing.DiskBytes = func(string) (total, free int64, err error) {
 			if free = 32 << 30; o.Node == "n1" {
 				free -= p.taken.Load()
@@ -55,7 +52,7 @@ func newPatient(t *testing.T, nodes int, change func(*broker.Options)) *patient 
 // finds waits until the findings, each as "id subject: evidence -> next", match all patterns.
 func (s *site) finds(patterns ...string) *client.Status {
 	s.t.Helper()
-	for until := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for until := time.Now().Add(patience); ; time.Sleep(500 * time.Millisecond) {
 		facts, text, all := doctor.NewFacts(), "", true
 		facts.AskCluster(s.t.Context(), s.admin)
 		for _, f := range doctor.Diagnose(facts) {
@@ -81,9 +78,7 @@ const nothingFound = "^$"
 // probes waits until the operator listener of a node answers with a status and a text.
 func (p *patient) probes(node, path string, status int, text string) {
 	p.t.Helper()
-	config := p.tlsConfig(p.certificate(p.t, "operator/admin"))
-	config.NextProtos = nil
-	web := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
+	web := webClient(p.tlsConfig(p.certificate(p.t, "operator/admin")))
 	defer web.CloseIdleConnections()
 	eventually(p.t, path+" to say "+text, func() bool {
 		response := try(web.Get("https://" + p.node(node).OperatorAddress().String() + path)).in(p.t)
@@ -92,7 +87,9 @@ func (p *patient) probes(node, path string, status int, text string) {
 	})
 }
 
-func TestDoctorFullDiskAndLostNodes(t *testing.T) {
+func TestDoctorFullDiskAndLostNodes(t *testing.T) { simulate(t, testDoctorFullDiskAndLostNodes) }
+
+func testDoctorFullDiskAndLostNodes(t *testing.T) {
 	p := newPatient(t, 3, func(o *broker.Options) { o.Zone = "zone-" + o.Node })
 	if s := p.finds(nothingFound); fmt.Sprint(s.Zones()[1]) != "{zone-n2 [n2] true}" {
 		t.Errorf("zones: %v", s.Zones())
@@ -120,7 +117,9 @@ func TestDoctorFullDiskAndLostNodes(t *testing.T) {
 	p.finds("scraper_is_operator n1")
 }
 
-func TestDoctorOddNode(t *testing.T) {
+func TestDoctorOddNode(t *testing.T) { simulate(t, testDoctorOddNode) }
+
+func testDoctorOddNode(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 3, func(o *broker.Options) {
 		if o.Zone = "west"; o.Node == "n3" {
@@ -150,12 +149,14 @@ func TestDoctorOddNode(t *testing.T) {
 	}
 }
 
-func TestDoctorCertificates(t *testing.T) {
+func TestDoctorCertificates(t *testing.T) { simulate(t, testDoctorCertificates) }
+
+func testDoctorCertificates(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 2, func(*broker.Options) {})
 	ca, o := local.CADir(p.dir), p.nodes["n2"]
 	issue := func(kind pki.Kind, to broker.TLSFiles, life time.Duration) {
-		leaf := try(try(pki.LoadAuthority(ca, kind)).in(t).IssueNode("n2", []string{"127.0.0.1"}, life)).in(t)
+		leaf := try(try(pki.LoadAuthority(ca, kind)).in(t).IssueNode("n2", []string{p.host("n2")}, life)).in(t)
 		write(t, to.Cert, leaf.CertPEM)
 		write(t, to.Key, leaf.KeyPEM)
 		check(t, p.node("n2").Reload())
@@ -167,7 +168,7 @@ func TestDoctorCertificates(t *testing.T) {
 	// The successor of an authority signs before n1 has heard of it.
 	check(t, pki.AddSuccessor(ca, pki.Peer))
 	check(t, pki.Succeed(ca, pki.Peer))
-	write(t, o.Peer.TLS.CA, try(os.ReadFile(pki.CertFile(ca, pki.Peer))).in(t))
+	write(t, o.Peer.TLS.CA, try(files.ReadFile(pki.CertFile(ca, pki.Peer))).in(t))
 	issue(pki.Peer, o.Peer.TLS, 0)
 	p.finds("authority_succession peer.*trusted by n2 and used by n2", "authority_not_trusted n1.*peer-ca.crt")
 
@@ -177,7 +178,9 @@ func TestDoctorCertificates(t *testing.T) {
 	p.finds("node_hidden n2.*connected to n1.*expired")
 }
 
-func TestDoctorFillingDisk(t *testing.T) {
+func TestDoctorFillingDisk(t *testing.T) { simulate(t, testDoctorFillingDisk) }
+
+func testDoctorFillingDisk(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 1, func(o *broker.Options) {
 		var free atomic.Int64
@@ -211,7 +214,9 @@ func (f slowFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-func TestDoctorSlowDiskAndHighMemory(t *testing.T) {
+func TestDoctorSlowDiskAndHighMemory(t *testing.T) { simulate(t, testDoctorSlowDiskAndHighMemory) }
+
+func testDoctorSlowDiskAndHighMemory(t *testing.T) {
 	testkit.NotUnderRace(t)
 	var slow atomic.Bool
 	s := newSite(t, 1, 1, func(o *broker.Options) {
@@ -232,7 +237,9 @@ func TestDoctorSlowDiskAndHighMemory(t *testing.T) {
 }
 
 // A node answers and applies nothing, so the others keep their journals for it.
-func TestDoctorNodeThatIsStuck(t *testing.T) {
+func TestDoctorNodeThatIsStuck(t *testing.T) { simulate(t, testDoctorNodeThatIsStuck) }
+
+func testDoctorNodeThatIsStuck(t *testing.T) {
 	testkit.NotUnderRace(t)
 	var stuck atomic.Value
 	held, goOn := context.WithCancel(t.Context())
@@ -262,7 +269,9 @@ func TestDoctorNodeThatIsStuck(t *testing.T) {
 }
 
 // What `capacity` says of messages and mailboxes is within a quarter of what a node writes and keeps for them.
-func TestCostsOfCapacity(t *testing.T) {
+func TestCostsOfCapacity(t *testing.T) { simulate(t, testCostsOfCapacity) }
+
+func testCostsOfCapacity(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 1, func(*broker.Options) {})
 	p.grant(t, siteOwner, wire.ActionManage, ">")
@@ -290,15 +299,15 @@ func TestCostsOfCapacity(t *testing.T) {
 	}
 }
 
-// hungDisk is a disk whose fsyncs do not return while a test holds its lock.
+// hungDisk is a disk whose fsyncs do not return while its barrier is closed.
 type hungDisk struct {
 	journal.FS
-	hang *sync.RWMutex
+	hang *barrier
 }
 
 type hungFile struct {
 	journal.File
-	hang *sync.RWMutex
+	hang *barrier
 }
 
 func (d hungDisk) OpenWrite(name string) (journal.File, error) {
@@ -307,15 +316,16 @@ func (d hungDisk) OpenWrite(name string) (journal.File, error) {
 }
 
 func (f hungFile) SyncData() error {
-	f.hang.RLock()
-	defer f.hang.RUnlock()
+	f.hang.pass()
 	return f.File.SyncData()
 }
 
 // A node whose disk hangs still answers everybody, and stores nothing.
-func TestDoctorDiskThatHangs(t *testing.T) {
+func TestDoctorDiskThatHangs(t *testing.T) { simulate(t, testDoctorDiskThatHangs) }
+
+func testDoctorDiskThatHangs(t *testing.T) {
 	testkit.NotUnderRace(t)
-	hang := map[string]*sync.RWMutex{"n1": {}, "n2": {}, "n3": {}}
+	hang := map[string]*barrier{"n1": {}, "n2": {}, "n3": {}}
 	p := newPatient(t, 3, func(o *broker.Options) {
 		own := hang[o.Node]
 		o.JournalFS = func(disk journal.FS) journal.FS { return hungDisk{disk, own} }
@@ -326,8 +336,7 @@ func TestDoctorDiskThatHangs(t *testing.T) {
 	p.finds(nothingFound)
 	hung := p.others(t)[0]
 	func() {
-		hang[hung].Lock()
-		defer hang[hung].Unlock()
+		defer hang[hung].close()()
 		p.send("box", 0, 1, 1)
 		if s := p.finds("disk_stalled "+hung, "no_node_to_spare"); s.Health != client.HealthDegraded {
 			t.Errorf("the cluster is %s", s.Health)

@@ -6,21 +6,20 @@ import (
 	"encoding/pem"
 	"io"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/storage/diskfs"
 	"github.com/sealmq/sealmq/storage/sealedfs"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -37,7 +36,7 @@ func (c *cluster) traces(t *testing.T, name string, index uint64, secrets ...[]b
 	rings, err := broker.ReadRings(c.nodes[name])
 	must(err)
 	keyOf := func(path string) (*atrest.Ring, atrest.StoreID) {
-		file, _ := os.ReadFile(path)
+		file, _ := files.ReadFile(path)
 		h, err := atrest.ParseHeader(file)
 		must(err)
 		return rings.Ring(atrest.RingKind(h.Key[0])), h.Store
@@ -50,10 +49,10 @@ func (c *cluster) traces(t *testing.T, name string, index uint64, secrets ...[]b
 		}
 		return nil
 	}))
-	tables, _ := filepath.Glob(filepath.Join(c.nodes[name].DataDir, "*", "*.sst"))
+	tables, _ := files.Glob(filepath.Join(c.nodes[name].DataDir, "*", "*.sst"))
 	for _, path := range tables {
 		ring, store := keyOf(path)
-		f, err := sealedfs.New(vfs.Default, ring, store, sealedfs.Options{}).Open(path)
+		f, err := sealedfs.New(diskfs.Default, ring, store, sealedfs.Options{}).Open(path)
 		must(err)
 		plain, err := io.ReadAll(f)
 		f.Close()
@@ -72,8 +71,9 @@ func (lameMail) Propose(func() bool, ...node.Command) error { return node.ErrBus
 
 // The cluster is idle. One node has never heard of the mailbox, and the others crash between the ledger's entry and the
 // deletion.
-func TestEraseMailbox(t *testing.T) {
-	t.Parallel()
+func TestEraseMailbox(t *testing.T) { simulate(t, testEraseMailbox) }
+
+func testEraseMailbox(t *testing.T) {
 	c := startCluster(t, 3, 1, func(o *broker.Options) { o.RaftTimeout = 500 * time.Millisecond })
 	must := func(err error) {
 		if t.Helper(); err != nil {

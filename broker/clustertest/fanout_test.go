@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -86,6 +87,10 @@ func fanoutCodes(results []client.FanoutResult) (all []client.Code) {
 }
 
 func TestFanoutHasAResultForEachAndCompletes(t *testing.T) {
+	simulate(t, testFanoutHasAResultForEachAndCompletes)
+}
+
+func testFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	s, ctx := newSite(t, 1, 2), t.Context()
 	opens := client.OpensSetting(client.OpensShared)
 	s.sharing("to.new", "to.again", "private")
@@ -161,8 +166,9 @@ func TestFanoutHasAResultForEachAndCompletes(t *testing.T) {
 	s.takes("to.signed")
 }
 
-func TestFanoutOnTheWire(t *testing.T) {
-	t.Parallel()
+func TestFanoutOnTheWire(t *testing.T) { simulate(t, testFanoutOnTheWire) }
+
+func testFanoutOnTheWire(t *testing.T) {
 	c := startCluster(t, 1, 2, func(o *broker.Options) { o.BodyBytes = 4096 })
 	c.awaitLevel(t)
 	c.grant(t, "ada", wire.ActionManage, "ada.>")
@@ -207,9 +213,12 @@ func TestFanoutOnTheWire(t *testing.T) {
 
 // The first message of a new sender has more session headers than a frame holds. The largest body leaves room for the
 // own parts of only half of the mailboxes.
-func TestFanoutToAThousand(t *testing.T) {
+func TestFanoutToAThousand(t *testing.T) { simulate(t, testFanoutToAThousand) }
+
+func testFanoutToAThousand(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
+	time.Sleep(2 * time.Second) // Until a node has first measured its shared bodies, it counts one for each mailbox.
 	var names []string
 	for i := range wire.FanoutMailboxes {
 		names = append(names, fmt.Sprint("to.", i))
@@ -219,9 +228,8 @@ func TestFanoutToAThousand(t *testing.T) {
 	shop, before := s.connect("shop", local.Service), int64(0)
 	var bodies [][]byte
 	for _, step := range []struct{ size, times int64 }{{800 << 10, 1}, {800 << 10, 1}, {1 << 20, 2}} {
-		body, began := sealed(int(step.size)), time.Now()
+		body := sealed(int(step.size))
 		try(shop.Fanout(t.Context(), names, body)).in(t)
-		t.Logf("%d bytes to %d mailboxes: %v", len(body), len(names), time.Since(began))
 		found := try(s.node("n1").CheckBodies(t.Context())).in(t)
 		if (found.Bytes-before)/step.size != step.times || found.Missing > 0 {
 			t.Errorf("%d bytes were stored, and %d bodies are missing", found.Bytes-before, found.Missing)
@@ -252,7 +260,9 @@ func (s *site) outlastSegments() {
 }
 
 // A shared body that no node can read is found, and a restore brings back no own part without it.
-func TestDamagedSharedBody(t *testing.T) {
+func TestDamagedSharedBody(t *testing.T) { simulate(t, testDamagedSharedBody) }
+
+func testDamagedSharedBody(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1, withBriefSegments)
 	names := s.sharing("a", "b")
@@ -273,6 +283,10 @@ func TestDamagedSharedBody(t *testing.T) {
 
 // The node itself relocates and sweeps. The first recipients are done before the bodies are relocated, and after.
 func TestSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
+	simulate(t, testSharedBodyOutlivesRelocationAndSweep)
+}
+
+func testSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1, withBriefSegments)
 	names := s.sharing("a", "b", "c", "d", "e")
@@ -304,6 +318,10 @@ func TestSharedBodyOutlivesRelocationAndSweep(t *testing.T) {
 
 // The leader is lost in the middle of fan-outs, and comes back without its data.
 func TestSharedBodyOutlivesLeaderAndSeed(t *testing.T) {
+	simulate(t, testSharedBodyOutlivesLeaderAndSeed)
+}
+
+func testSharedBodyOutlivesLeaderAndSeed(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 3, 1)
 	names, lost := s.sharing("a", "b", "c"), s.leaderOf(t, 1)
@@ -317,7 +335,7 @@ func TestSharedBodyOutlivesLeaderAndSeed(t *testing.T) {
 	killing.Wait()
 	s.takes("a", bodies...)
 	check(t, s.owner.DeleteMailbox(t.Context(), "c"))
-	check(t, os.RemoveAll(s.nodes[lost].DataDir))
+	check(t, files.RemoveAll(s.nodes[lost].DataDir))
 	try(broker.Reseed(s.nodes[lost])).in(t)
 	check(t, s.start(lost))
 	eventually(t, "all bodies", func() bool { return s.node(lost).Missing() == 0 && s.node(lost).HasVotes() })
@@ -329,6 +347,10 @@ func TestSharedBodyOutlivesLeaderAndSeed(t *testing.T) {
 }
 
 func TestSharedBodyOutlivesBackupAndExport(t *testing.T) {
+	simulate(t, testSharedBodyOutlivesBackupAndExport)
+}
+
+func testSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	names := s.sharing("acked", "erased", "dead", "moved")
@@ -344,9 +366,9 @@ func TestSharedBodyOutlivesBackupAndExport(t *testing.T) {
 	try(s.admin.EraseMailbox(ctx, "erased")).in(t)
 	eventually(t, "the ledger", func() bool { return try(s.admin.Backups(ctx)).in(t).LedgerShipped == 1 })
 	size := int64(0)
-	check(t, filepath.Walk(s.offsite, func(_ string, info os.FileInfo, err error) error {
-		if err == nil && !info.IsDir() {
-			size += info.Size()
+	check(t, files.WalkDir(s.offsite, func(_ string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() {
+			size += try(e.Info()).in(t).Size()
 		}
 		return nil
 	}))

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -18,13 +17,15 @@ import (
 // by three.
 //
 //	go test ./broker/clustertest -run MailboxFootprint -v -long
-func TestMailboxFootprint(t *testing.T) {
+func TestMailboxFootprint(t *testing.T) { simulateAlone(t, testMailboxFootprint) }
+
+func testMailboxFootprint(t *testing.T) {
 	counts := []int{3_000}
 	if testkit.Long(t) {
 		counts = []int{10_000, 100_000}
 	}
 	for _, count := range counts {
-		c := startCluster(t, 3, 4, nil)
+		c := startClusterIn(t, t.TempDir(), 3, 4, nil) // A simulated disk would count as heap.
 		c.grant(t, "maker", wire.ActionManage, "many.>")
 		conns := map[uint16]*testConn{}
 		for i := 0; len(conns) < 4; i++ {
@@ -34,7 +35,6 @@ func TestMailboxFootprint(t *testing.T) {
 			}
 		}
 		before := measure()
-		began := time.Now()
 		batches := map[uint16][]wire.MailboxNew{}
 		for i := range count {
 			name := fmt.Sprint("many.", i)
@@ -51,12 +51,11 @@ func TestMailboxFootprint(t *testing.T) {
 				}
 			}
 		}
-		took := time.Since(began)
 		clear(batches)
 		after := measure()
 		heap := (after.heap - before.heap) / 3 / int64(count)
-		t.Logf("%d mailboxes made in %v; each takes on a node: heap %d bytes, resident %d bytes", count,
-			took.Round(time.Millisecond), heap, (after.resident-before.resident)/3/int64(count))
+		t.Logf("%d mailboxes; each takes on a node: heap %d bytes, resident %d bytes", count,
+			heap, (after.resident-before.resident)/3/int64(count))
 		if heap > 4<<10 {
 			t.Errorf("an idle mailbox takes %d bytes of heap", heap)
 		}

@@ -6,13 +6,15 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // Idle nodes give up a journal that is far below its size, keep the few messages that live, and let go of those later.
-func TestIdleNodesShrink(t *testing.T) {
+func TestIdleNodesShrink(t *testing.T) { simulate(t, testIdleNodesShrink) }
+
+func testIdleNodesShrink(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 1<<30
 		o.JournalGrace = time.Second
@@ -36,7 +38,9 @@ func TestIdleNodesShrink(t *testing.T) {
 	c.logs.errors(t)
 }
 
-func TestIdleNodeKeepsOneSpare(t *testing.T) {
+func TestIdleNodeKeepsOneSpare(t *testing.T) { simulate(t, testIdleNodeKeepsOneSpare) }
+
+func testIdleNodeKeepsOneSpare(t *testing.T) {
 	testkit.NotUnderRace(t)
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes = 0
@@ -44,7 +48,7 @@ func TestIdleNodeKeepsOneSpare(t *testing.T) {
 	})
 	newBoxes(t, c)
 	eventually(t, "one spare segment", func() bool {
-		spares, _ := filepath.Glob(filepath.Join(c.nodes["n1"].DataDir, "journal", "*.spare"))
+		spares, _ := files.Glob(filepath.Join(c.nodes["n1"].DataDir, "journal", "*.spare"))
 		return len(spares) == 1
 	})
 }

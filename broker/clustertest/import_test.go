@@ -43,7 +43,9 @@ func (b largeBox) exportAround(body []byte) (first, second *bytes.Reader) {
 }
 
 // A cluster at level 3 would lose messages in each of these imports, and report success.
-func TestImportAtLevel3(t *testing.T) {
+func TestImportAtLevel3(t *testing.T) { simulate(t, testImportAtLevel3) }
+
+func testImportAtLevel3(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1, withSmallPieces, func(o *broker.Options) { o.Testing.Level = 3 })
 	one, two, three, large := []byte("1"), []byte("2"), []byte("3"), sealed(6*smallPiece)

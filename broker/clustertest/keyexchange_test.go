@@ -8,16 +8,18 @@ import (
 )
 
 // By default only the operator listener takes a classical key exchange. The options turn that round.
-func TestKeyExchangeOfEachListener(t *testing.T) {
-	t.Parallel()
+func TestKeyExchangeOfEachListener(t *testing.T) { simulate(t, testKeyExchangeOfEachListener) }
+
+func testKeyExchangeOfEachListener(t *testing.T) {
 	for _, set := range []bool{false, true} {
 		c := startCluster(t, 1, 1, func(o *broker.Options) {
-			o.Operator.Address, o.ClassicalClients, o.HybridOperators = "127.0.0.1:0", set, set
+			withOperatorListener(o)
+			o.ClassicalClients, o.HybridOperators = set, set
 		})
 		config := c.tlsConfig(c.certificate(t, "operator/looker"))
 		config.CurvePreferences, config.NextProtos = []tls.CurveID{tls.X25519}, nil
 		agrees := func(address string) bool {
-			conn, err := tls.Dial("tcp", address, config)
+			conn, err := dialTLS(address, config)
 			if err == nil {
 				conn.Close()
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
@@ -85,9 +86,13 @@ func (do midway) Read([]byte) (int, error) { do(); return 0, io.EOF }
 
 func TestLargeBodies(t *testing.T) {
 	testkit.NotUnderRace(t)
-	s, ctx, body := newSite(t, 1, 1, withSmallPieces), t.Context(), sealed(20*smallPiece)
+	t.Parallel()
+	body := sealed(20 * smallPiece)
+	run := func(name string, test func(*testing.T, context.Context, *site)) {
+		simulateSubtest(t, name, func(t *testing.T) { test(t, t.Context(), newSite(t, 1, 1, withSmallPieces)) })
+	}
 
-	t.Run("every length, in order", func(t *testing.T) {
+	run("every length, in order", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "lengths")
 		bodies := [][]byte{body, nil, body[:smallPiece+1], body[:smallPiece], body[:3*smallPiece-1]}
 		for _, body := range bodies {
@@ -95,7 +100,7 @@ func TestLargeBodies(t *testing.T) {
 		}
 		b.drain(bodies...)
 	})
-	t.Run("a sender that fails leaves nothing", func(t *testing.T) {
+	run("a sender that fails leaves nothing", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "failing", client.MaxBytesSetting(15*smallPiece))
 		b.send(body[:9*smallPiece], io.ErrUnexpectedEOF).fails(t, client.CodeBadRequest)
 		b.send(body, io.EOF, client.Key("k")).fails(t, client.CodeTooLarge)
@@ -106,7 +111,7 @@ func TestLargeBodies(t *testing.T) {
 			t.Error("pieces were sent of what could not be stored")
 		}
 	})
-	t.Run("resumed", func(t *testing.T) {
+	run("resumed", func(t *testing.T, ctx context.Context, s *site) {
 		b, changed := s.largeBox(t, "resumed"), slices.Clone(body)
 		changed[5*smallPiece+9]++
 		for key, c := range map[string]struct {
@@ -128,7 +133,7 @@ func TestLargeBodies(t *testing.T) {
 			b.drain(c.body)
 		}
 	})
-	t.Run("two senders with one key do not mix", func(t *testing.T) {
+	run("two senders with one key do not mix", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "rivals")
 		rival := midway(func() { b.send(body[1:], os.ErrClosed, client.Key("k")) })
 		stream := io.MultiReader(bytes.NewReader(body), rival, bytes.NewReader(body))
@@ -136,7 +141,7 @@ func TestLargeBodies(t *testing.T) {
 		b.send(body[1:], io.EOF, client.Key("k")).in(t)
 		b.drain(body[1:])
 	})
-	t.Run("delayed, released, dead and requeued", func(t *testing.T) {
+	run("delayed, released, dead and requeued", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "again", client.FailuresSetting(1))
 		b.send(body, io.EOF, client.After(100*time.Millisecond), client.ContentType("a/b")).in(t)
 		first := b.next()
@@ -153,14 +158,14 @@ func TestLargeBodies(t *testing.T) {
 		try(b.c.RequeueDead(ctx, b.name, m.Seq)).in(t)
 		b.drain(body)
 	})
-	t.Run("only for receivers that ask", func(t *testing.T) {
+	run("only for receivers that ask", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "unasked")
 		b.send(body, io.EOF).in(t)
 		if try(b.c.Receive(ctx, b.name)).fails(t, client.CodeTooLarge); b.show().Parked != 1 {
 			t.Errorf("%+v", b.show())
 		}
 	})
-	t.Run("competing receivers of a full mailbox", func(t *testing.T) {
+	run("competing receivers of a full mailbox", func(t *testing.T, ctx context.Context, s *site) {
 		b, came := s.largeBox(t, "full.a", client.MaxBytesSetting(30*smallPiece)), make(chan []byte, 99)
 		b.send(body, io.EOF).in(t)
 		b.send(body[1:], io.EOF, client.Key("k"), client.PieceTimeout(time.Second))
@@ -178,7 +183,7 @@ func TestLargeBodies(t *testing.T) {
 			}
 		}
 	})
-	t.Run("short pieces wait for room as long as the first one", func(t *testing.T) {
+	run("short pieces wait for room as long as the first one", func(t *testing.T, ctx context.Context, s *site) {
 		b := s.largeBox(t, "waiting", client.MaxMessagesSetting(1))
 		b.send(nil, io.EOF).in(t)
 		refusals := func() float64 { return s.node("n1").Metric("sealmq_errors_total", "full") }
@@ -189,7 +194,7 @@ func TestLargeBodies(t *testing.T) {
 		check(t, <-ended)
 		b.drain(body)
 	})
-	t.Run("compressed", func(t *testing.T) {
+	run("compressed", func(t *testing.T, ctx context.Context, s *site) {
 		b, text := s.largeBox(t, "compressed"), bytes.Repeat([]byte("order 17, "), 4000)
 		for key, body := range map[string][]byte{"small": text[:4000], "large": text} {
 			if sent := b.send(body, io.EOF, client.Compress(), client.Key(key)).in(t); sent.SealedBytes > len(body)/10 {
@@ -206,7 +211,7 @@ func TestLargeBodies(t *testing.T) {
 		}
 		b.send(body, io.EOF).fails(t, client.CodeTooLarge)
 	})
-	t.Run("export and import", func(t *testing.T) {
+	run("export and import", func(t *testing.T, ctx context.Context, s *site) {
 		b, o := s.largeBox(t, "moved"), client.TransferOptions{Mailboxes: []string{"moved"}}
 		between := midway(func() { b.send(body[1:], io.EOF).in(t) })
 		stream := io.MultiReader(bytes.NewReader(body[:50_000]), between, bytes.NewReader(body[50_000:]))
@@ -222,7 +227,9 @@ func TestLargeBodies(t *testing.T) {
 }
 
 // Pieces outlast the leader while they are sent and while they are read, their segment of the journal, and the cluster.
-func TestPiecesSurvive(t *testing.T) {
+func TestPiecesSurvive(t *testing.T) { simulate(t, testPiecesSurvive) }
+
+func testPiecesSurvive(t *testing.T) {
 	testkit.NotUnderRace(t)
 	relocating := func(o *broker.Options) { o.Testing.SegmentAge = 3 * time.Second }
 	s := newSite(t, 3, 1, withSmallPieces, withSmallJournal, relocating)
@@ -265,8 +272,9 @@ func TestPiecesSurvive(t *testing.T) {
 }
 
 // A node that has lost its disk gets the pieces of messages and of uploads, and an erasure takes them away again.
-func TestPiecesInSeedAndErasure(t *testing.T) {
-	testkit.NotUnderRace(t)
+func TestPiecesInSeedAndErasure(t *testing.T) { simulate(t, testPiecesInSeedAndErasure) }
+
+func testPiecesInSeedAndErasure(t *testing.T) {
 	s, ctx, body := newSite(t, 3, 1, withSmallPieces), t.Context(), sealed(10*smallPiece)
 	kept, erased := s.largeBox(t, "kept"), s.largeBox(t, "erased")
 	for _, b := range []largeBox{kept, erased} {
@@ -275,7 +283,7 @@ func TestPiecesInSeedAndErasure(t *testing.T) {
 	}
 	lost := s.leaderOf(t, 1)
 	s.kill(lost)
-	check(t, os.RemoveAll(s.nodes[lost].DataDir))
+	check(t, files.RemoveAll(s.nodes[lost].DataDir))
 	try(broker.Reseed(s.nodes[lost])).in(t)
 	check(t, s.start(lost))
 	seeded := s.node(lost)
@@ -303,7 +311,7 @@ func TestPiecesInSeedAndErasure(t *testing.T) {
 func TestLargeBodyTakesNoMoreMemory(t *testing.T) {
 	testkit.NotUnderRace(t)
 	const first, more = 24 << 20, 72 << 20
-	s := &site{t: t, ids: t.TempDir()}
+	s := &site{t: t, ids: tempDir(t)}
 	s.cluster = startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes = 32 << 20 })
 	s.grant(t, siteOwner, wire.ActionManage|wire.ActionSend, ">")
 	s.owner = s.connect(siteOwner, local.Service)

@@ -85,7 +85,9 @@ func (c *cluster) tryLeading(principal string, group uint16) *testConn {
 
 // TestTransferInMidSend moves the leadership while messages are sent. Each message must be stored once, and nothing
 // acknowledged may be lost.
-func TestTransferInMidSend(t *testing.T) {
+func TestTransferInMidSend(t *testing.T) { simulate(t, testTransferInMidSend) }
+
+func testTransferInMidSend(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	box := c.owned(t, "mover", "move.box")
 	var stop atomic.Bool
@@ -97,6 +99,7 @@ func TestTransferInMidSend(t *testing.T) {
 	}
 	group := c.groupOf("move.box")
 	for range 3 {
+		time.Sleep(200 * time.Millisecond) // The senders get up to speed.
 		leader := c.leaderOf(t, group)
 		// A node that is shut down first hands its leaderships over, and tells its clients.
 		if err := c.stop(leader); err != nil {
@@ -113,7 +116,9 @@ func TestTransferInMidSend(t *testing.T) {
 }
 
 // TestKillsInMidSend kills the leader again and again while messages are sent.
-func TestKillsInMidSend(t *testing.T) {
+func TestKillsInMidSend(t *testing.T) { simulate(t, testKillsInMidSend) }
+
+func testKillsInMidSend(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	box := c.owned(t, "killer", "kill.box")
 	var stop atomic.Bool
@@ -125,6 +130,7 @@ func TestKillsInMidSend(t *testing.T) {
 	}
 	group := c.groupOf("kill.box")
 	for range 2 {
+		time.Sleep(200 * time.Millisecond) // The senders get up to speed.
 		leader := c.leaderOf(t, group)
 		c.kill(leader)
 		eventually(t, "another leader", func() bool { return c.leaderOf(t, group) != leader })
@@ -181,8 +187,9 @@ func (c *cluster) checkAll(t *testing.T, principal, mailbox string, box wire.Mai
 
 // TestWaitersLearnOfANewLeader checks that a node that no longer leads ends the pulls and subscriptions that wait
 // there, with a hint to the new leader.
-func TestWaitersLearnOfANewLeader(t *testing.T) {
-	t.Parallel()
+func TestWaitersLearnOfANewLeader(t *testing.T) { simulate(t, testWaitersLearnOfANewLeader) }
+
+func testWaitersLearnOfANewLeader(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	box := c.owned(t, "waiter", "wait.box")
 	group := c.groupOf("wait.box")
@@ -234,8 +241,9 @@ func TestWaitersLearnOfANewLeader(t *testing.T) {
 
 // TestLeaseRunsOutUnderANewLeader checks that a node that begins to lead knows all leases, even those that it has only
 // in memory.
-func TestLeaseRunsOutUnderANewLeader(t *testing.T) {
-	t.Parallel()
+func TestLeaseRunsOutUnderANewLeader(t *testing.T) { simulate(t, testLeaseRunsOutUnderANewLeader) }
+
+func testLeaseRunsOutUnderANewLeader(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	box := c.owned(t, "heir", "heir.box")
 	conn := c.leading(t, "heir", "heir.box")
@@ -256,8 +264,9 @@ func TestLeaseRunsOutUnderANewLeader(t *testing.T) {
 
 // TestDelayOutlivesItsLeader checks that a message with a delay comes when it is due, and not before, although its
 // leader was lost and nothing else happens in the cluster.
-func TestDelayOutlivesItsLeader(t *testing.T) {
-	t.Parallel()
+func TestDelayOutlivesItsLeader(t *testing.T) { simulate(t, testDelayOutlivesItsLeader) }
+
+func testDelayOutlivesItsLeader(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	box := c.owned(t, "later", "later.box")
 	conn := c.leading(t, "later", "later.box")
@@ -281,7 +290,9 @@ func TestDelayOutlivesItsLeader(t *testing.T) {
 
 // TestRestartOfAll ends all nodes at once and starts them again. Acknowledged messages must be there, and messages that
 // were acked must not come again.
-func TestRestartOfAll(t *testing.T) {
+func TestRestartOfAll(t *testing.T) { simulate(t, testRestartOfAll) }
+
+func testRestartOfAll(t *testing.T) {
 	c := startCluster(t, 3, 2, nil)
 	boxes := map[string]wire.MailboxRef{}
 	for i := range 4 {
@@ -330,8 +341,9 @@ func TestRestartOfAll(t *testing.T) {
 }
 
 // TestLeadershipGoesHome checks that a node that was away leads its groups again.
-func TestLeadershipGoesHome(t *testing.T) {
-	t.Parallel()
+func TestLeadershipGoesHome(t *testing.T) { simulate(t, testLeadershipGoesHome) }
+
+func testLeadershipGoesHome(t *testing.T) {
 	c := startCluster(t, 3, 2, func(o *broker.Options) {
 		o.Testing.LeadAfter = time.Second
 		if o.Node == "n2" {
@@ -365,8 +377,9 @@ func TestLeadershipGoesHome(t *testing.T) {
 }
 
 // TestTimeMovesByItself checks that a tick moves the time by which messages expire when nothing else does.
-func TestTimeMovesByItself(t *testing.T) {
-	t.Parallel()
+func TestTimeMovesByItself(t *testing.T) { simulate(t, testTimeMovesByItself) }
+
+func testTimeMovesByItself(t *testing.T) {
 	c := startCluster(t, 1, 1, func(o *broker.Options) { o.Testing.TickEvery = 200 * time.Millisecond })
 	for range 3 {
 		before := c.node("n1").Mail(1).TimeMillis()
@@ -376,8 +389,9 @@ func TestTimeMovesByItself(t *testing.T) {
 
 // Whichever node is asked, and however often leaders change, a term has only one leader. Clients rely on that: they
 // believe the latest term.
-func TestOneLeaderOfATerm(t *testing.T) {
-	t.Parallel()
+func TestOneLeaderOfATerm(t *testing.T) { simulate(t, testOneLeaderOfATerm) }
+
+func testOneLeaderOfATerm(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	var mu sync.Mutex
 	leaders, stop := map[uint64]map[string]bool{}, make(chan struct{})

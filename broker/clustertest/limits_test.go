@@ -14,14 +14,16 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // While a disk is nearly full, a node stores nothing new for clients, so no keys, sessions or mailboxes either.
-func TestFullDiskTakesNothingIn(t *testing.T) {
-	t.Parallel()
+func TestFullDiskTakesNothingIn(t *testing.T) { simulate(t, testFullDiskTakesNothingIn) }
+
+func testFullDiskTakesNothingIn(t *testing.T) {
 	var full atomic.Bool
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.Testing.DiskBytes = func(string) (total, free int64, err error) {
@@ -54,8 +56,9 @@ func TestFullDiskTakesNothingIn(t *testing.T) {
 }
 
 // One client cannot take every connection of a node: other clients still get in, and operators even when these do not.
-func TestOneClientLeavesPlacesToOthers(t *testing.T) {
-	t.Parallel()
+func TestOneClientLeavesPlacesToOthers(t *testing.T) { simulate(t, testOneClientLeavesPlacesToOthers) }
+
+func testOneClientLeavesPlacesToOthers(t *testing.T) {
 	for percent, want := range map[int][]int{25: {1, 1, 1, 1, 0, 5}, 0: {4, 1, 1, 1, 0, 5}} {
 		c := startCluster(t, 1, 1, func(o *broker.Options) { o.Connections, o.SharePercent = 4, percent })
 		hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Client: "test", Cluster: c.id}
@@ -76,8 +79,9 @@ func TestOneClientLeavesPlacesToOthers(t *testing.T) {
 }
 
 // One principal has a share of the mailboxes and keyed ids of all groups, before and after a restart.
-func TestSharesOfMailboxesAndIDs(t *testing.T) {
-	t.Parallel()
+func TestSharesOfMailboxesAndIDs(t *testing.T) { simulate(t, testSharesOfMailboxesAndIDs) }
+
+func testSharesOfMailboxesAndIDs(t *testing.T) {
 	c := startCluster(t, 1, 2, func(o *broker.Options) {
 		o.Mailboxes, o.SharePercent = 40, 25
 		o.Testing.KeyedBytes = 8 * 400
@@ -127,19 +131,28 @@ func TestSharesOfMailboxesAndIDs(t *testing.T) {
 
 // The subscriptions of one client are bounded for all of its connections together.
 func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
+	simulate(t, testSubscriptionsOfOneClientAreBounded)
+}
+
+func testSubscriptionsOfOneClientAreBounded(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	const most = 16 << 10 // allowed for one connection
 	c := startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes, o.SharePercent = 128<<20, 25 })
-	m := subscribe(c.owned(t, "waiter", "waiter.box"))
+	c.grant(t, "waiter", wire.ActionManage, "waiter.*")
+	var boxes []wire.MailboxRef // Ending the subscriptions of one mailbox takes quadratic time.
+	for i := range 16 {
+		boxes = append(boxes, c.mailbox(t, "waiter", fmt.Sprint("waiter.", i)))
+	}
+	m := subscribe(boxes[0])
 	m.CreditMessages, m.CreditBytes = 0, 0
 	refusals := 0
 	var conn *testConn
 	for _, n := range []int{most - 100, 1000} {
 		conn = c.dial(t, "n1", "waiter")
 		var frames []byte
-		for range n {
+		for i := range n {
 			conn.last++
+			m.Mailbox = boxes[i%len(boxes)]
 			frames = wire.AppendFrame(frames, conn.last, m)
 		}
 		conn.write(frames)
@@ -165,12 +178,13 @@ func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
 
 // A node follows its limit of open files while it runs: it closes connections of all listeners that the limit has no
 // room for, says why, and admits clients again when the limit is raised.
-func TestConnectionsFollowTheFileLimit(t *testing.T) {
-	t.Parallel()
+func TestConnectionsFollowTheFileLimit(t *testing.T) { simulate(t, testConnectionsFollowTheFileLimit) }
+
+func testConnectionsFollowTheFileLimit(t *testing.T) {
 	var limit atomic.Int64
 	limit.Store(1 << 20)
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
-		o.Operator.Address = "127.0.0.1:0"
+		withOperatorListener(o)
 		o.Testing.FileLimit = func() int { return int(limit.Load()) }
 	})
 	b := c.node("n1")
@@ -204,7 +218,7 @@ func TestConnectionsFollowTheFileLimit(t *testing.T) {
 	limit.Store(45)
 	eventually(t, "no clients", func() bool { return open.Load() == 0 })
 	for _, address := range []net.Addr{b.ClientAddress(), b.OperatorAddress()} {
-		raw, err := net.Dial("tcp", address.String())
+		raw, err := network.Dial(t.Context(), address.String())
 		if err == nil {
 			err = tls.Client(raw, &tls.Config{InsecureSkipVerify: true}).HandshakeContext(t.Context())
 			raw.Close()
@@ -214,7 +228,7 @@ func TestConnectionsFollowTheFileLimit(t *testing.T) {
 		}
 	}
 	for range 40 { // fewer than the peer listener takes otherwise
-		conn, err := net.Dial("tcp", b.PeerAddress().String())
+		conn, err := network.Dial(t.Context(), b.PeerAddress().String())
 		check(t, err)
 		defer conn.Close()
 	}

@@ -109,9 +109,10 @@ func TestMailboxListIsMergedAndPaged(t *testing.T) {
 
 // TestKeyRecords checks that only the owner can publish a key record, that this is a compare-and-set, and that a lookup
 // of many records comes in pages that fit into frames.
-func TestKeyRecords(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestKeyRecords(t *testing.T) { simulate(t, testKeyRecords) }
+
+func testKeyRecords(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "keyowner", "keys.box")
 	c.grant(t, "keyhelper", wire.ActionKeys, "keys.>")
 	conn, helper := c.leading(t, "keyowner", "keys.box"), c.leading(t, "keyhelper", "keys.box")

@@ -2,12 +2,14 @@ package clustertest
 
 import (
 	"os"
+	"runtime/debug"
 	"testing"
 
 	"go.uber.org/goleak"
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(300) // Simulated disks and networks make much garbage.
 	code := m.Run()
 	if err := common.close(); err != nil {
 		println(err.Error())

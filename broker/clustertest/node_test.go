@@ -37,6 +37,14 @@ func (b *testNode) Mail(group uint16) *node.Mail { return b.node.Mail()[group-1]
 // Control returns the control group.
 func (b *testNode) Control() *node.Control { return b.node.Control() }
 
+// Leader returns the leader of a group as this node knows it, or "".
+func (b *testNode) Leader(group uint16) string {
+	if group == 0 {
+		return b.Control().Leader()
+	}
+	return b.Mail(group).Leader()
+}
+
 // GiveAway gives the leaderships of this node to other nodes.
 func (b *testNode) GiveAway() { b.node.HandOver(context.Background()) }
 

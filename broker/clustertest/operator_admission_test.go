@@ -2,11 +2,11 @@ package clustertest
 
 import (
 	"net"
-	"net/http"
 	"sync/atomic"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -28,12 +28,13 @@ type farConn struct{ net.Conn }
 
 func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1)} }
 
-func TestMonitorsOnlyReadMetrics(t *testing.T) {
-	t.Parallel()
+func TestMonitorsOnlyReadMetrics(t *testing.T) { simulate(t, testMonitorsOnlyReadMetrics) }
+
+func testMonitorsOnlyReadMetrics(t *testing.T) {
 	var l farListener
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		var err error
-		if l.Listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		if l.Listener, err = network.Listen(hostOf(*o) + ":0"); err != nil {
 			t.Fatal(err)
 		}
 		o.OperatorListener = &l
@@ -44,8 +45,7 @@ func TestMonitorsOnlyReadMetrics(t *testing.T) {
 		if who != "" {
 			config = c.tlsConfig(c.certificate(t, who))
 		}
-		config.NextProtos = nil
-		client := &http.Client{Transport: &http.Transport{TLSClientConfig: config}, Timeout: patience}
+		client := webClient(config)
 		defer client.CloseIdleConnections()
 		var got [4]int
 		for i, path := range []string{"/livez", "/readyz", "/metrics", "/bodies"} {

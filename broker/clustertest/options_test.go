@@ -1,9 +1,7 @@
 package clustertest
 
 import (
-	"crypto/tls"
 	"errors"
-	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,13 +9,15 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // TestAdvertiseAndLogNames checks that a node tells clients the address that it was configured to advertise, and that
 // its log names refused clients if LogNames is set.
-func TestAdvertiseAndLogNames(t *testing.T) {
-	t.Parallel()
+func TestAdvertiseAndLogNames(t *testing.T) { simulate(t, testAdvertiseAndLogNames) }
+
+func testAdvertiseAndLogNames(t *testing.T) {
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.LogNames, o.Client.Advertise = true, "queue.example:7420"
 	})
@@ -28,11 +28,7 @@ func TestAdvertiseAndLogNames(t *testing.T) {
 		status.Nodes[0].Version != "test" {
 		t.Errorf("the node says %+v, %+v", slots.Nodes, status.Nodes)
 	}
-	files := c.nodes["n1"].Client.TLS
-	node, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	node := certificateOf(t, c.nodes["n1"].Client.TLS)
 	if err := firstError(c.nodes["n1"].Client.Address, c.tlsConfig(node)); err == nil {
 		t.Error("a node is let in where clients are")
 	}
@@ -40,8 +36,9 @@ func TestAdvertiseAndLogNames(t *testing.T) {
 }
 
 // TestMostGroups checks that a node starts with as many groups as its options allow.
-func TestMostGroups(t *testing.T) {
-	t.Parallel()
+func TestMostGroups(t *testing.T) { simulate(t, testMostGroups) }
+
+func testMostGroups(t *testing.T) {
 	c := startCluster(t, 1, 63, nil)
 	c.mailbox(t, "operator/admin", "most.box")
 	o := c.nodes["n1"]
@@ -52,12 +49,13 @@ func TestMostGroups(t *testing.T) {
 }
 
 // TestRefusalsDoNotFillTheLog checks that hundreds of refused connections cost only a line or two.
-func TestRefusalsDoNotFillTheLog(t *testing.T) {
-	t.Parallel()
+func TestRefusalsDoNotFillTheLog(t *testing.T) { simulate(t, testRefusalsDoNotFillTheLog) }
+
+func testRefusalsDoNotFillTheLog(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	began := time.Now()
 	for range 300 {
-		raw, err := net.Dial("tcp", c.nodes["n1"].Client.Address)
+		raw, err := network.Dial(t.Context(), c.nodes["n1"].Client.Address)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +73,7 @@ func TestRefusalsDoNotFillTheLog(t *testing.T) {
 // refuses the same options.
 func TestCheck(t *testing.T) {
 	t.Parallel()
-	tree, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "tree"), Nodes: 2, Groups: 1})
+	tree, err := local.Provision(local.Options{Dir: filepath.Join(tempDir(t), "tree"), Nodes: 2, Groups: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +81,7 @@ func TestCheck(t *testing.T) {
 	if err := good.Check(); err != nil {
 		t.Fatal(err)
 	}
-	short := filepath.Join(t.TempDir(), "short.key")
+	short := filepath.Join(tempDir(t), "short.key")
 	write(t, short, []byte("too short"))
 	for name, c := range map[string]struct {
 		change func(o *broker.Options)
@@ -97,7 +95,7 @@ func TestCheck(t *testing.T) {
 			func(o *broker.Options) { o.Client.TLS.Key = other.Client.TLS.Key }, []string{"client.cert: "},
 		},
 		"no key": {
-			func(o *broker.Options) { o.Client.TLS.Key = filepath.Join(t.TempDir(), "none") }, []string{"client.key: "},
+			func(o *broker.Options) { o.Client.TLS.Key = filepath.Join(tempDir(t), "none") }, []string{"client.key: "},
 		},
 		"another authority": {
 			func(o *broker.Options) { o.Client.TLS.CA = o.Peer.TLS.CA },
@@ -133,8 +131,9 @@ func TestCheck(t *testing.T) {
 }
 
 // TestInUse checks that InUse tells whether a node is running, and that a second node on the same directory is refused.
-func TestInUse(t *testing.T) {
-	t.Parallel()
+func TestInUse(t *testing.T) { simulate(t, testInUse) }
+
+func testInUse(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	o := c.nodes["n1"]
 	if !broker.InUse(o.DataDir) {
@@ -145,7 +144,7 @@ func TestInUse(t *testing.T) {
 		t.Errorf("a second node: %v", err)
 	}
 	c.kill("n1")
-	if broker.InUse(o.DataDir) || broker.InUse(t.TempDir()) {
+	if broker.InUse(o.DataDir) || broker.InUse(tempDir(t)) {
 		t.Error("a directory that nobody uses is in use")
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
@@ -88,13 +88,9 @@ func (s *site) totals(names []string) (ready, leased uint64) {
 }
 
 func TestReceivingByPattern(t *testing.T) {
-	whole := newSite(t, 1, 3)
+	t.Parallel()
 	run := func(name string, test func(*testing.T, *site)) {
-		t.Run(name, func(t *testing.T) {
-			s := *whole
-			s.t = t
-			test(t, &s)
-		})
+		simulateSubtest(t, name, func(t *testing.T) { test(t, newSite(t, 1, 3)) })
 	}
 	run("OneCreditForAllGroups", func(t *testing.T, s *site) {
 		names := s.filled("one", 2, 2, 2, 2, 2)
@@ -174,15 +170,17 @@ func TestReceivingByPattern(t *testing.T) {
 		}
 		printsAs(t, "1 0", fmt.Sprint(s.totals(bad)))
 		try(s.owner.Receive(t.Context(), "mixed.0")).in(t)[0].Nack(t.Context(), client.Release())
-		for _, file := range try(filepath.Glob(filepath.Join(s.ids, siteOwner, "keyring", "*.keys"))).in(t) {
-			check(t, os.Link(file, filepath.Join(s.ids, "guest", "keyring", filepath.Base(file))))
+		for _, file := range try(files.Glob(filepath.Join(s.ids, siteOwner, "keyring", "*.keys"))).in(t) {
+			check(t, files.Link(file, filepath.Join(s.ids, "guest", "keyring", filepath.Base(file))))
 		}
 		printsAs(t, "mixed.0", nextOf(t, l.messages).Mailbox)
 		l.stop()
 	})
 }
 
-func TestPatternOutlastsItsLeader(t *testing.T) {
+func TestPatternOutlastsItsLeader(t *testing.T) { simulate(t, testPatternOutlastsItsLeader) }
+
+func testPatternOutlastsItsLeader(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 3, 2)
 	names := s.filled("last", 20, 20, 20, 20)

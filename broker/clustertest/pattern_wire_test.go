@@ -79,12 +79,18 @@ func itemCounts(m *wire.DeliverMany) (counts []int) {
 func TestPatternsOnTheWire(t *testing.T) {
 	testkit.NotUnderRace(t)
 	t.Parallel()
-	c := startCluster(t, 1, 1, nil)
-	c.grant(t, "owner", wire.ActionManage, ">")
-	c.awaitLevel(t)
+	run := func(name string, test func(*testing.T, *cluster)) {
+		simulateSubtest(t, name, func(t *testing.T) {
+			c := startCluster(t, 1, 1, nil)
+			c.grant(t, "owner", wire.ActionManage, ">")
+			c.awaitLevel(t)
+			test(t, c)
+		})
+	}
 	// fill makes mailboxes, and puts so many messages into the first ones.
-	fill := func(t *testing.T, prefix string, n int, messages ...int) (conn *testConn, boxes []wire.MailboxRef) {
-		conn = c.leader(t, "owner", 1)
+	fill := func(t *testing.T, c *cluster, prefix string, n int, messages ...int) (*testConn, []wire.MailboxRef) {
+		conn := c.leader(t, "owner", 1)
+		var boxes []wire.MailboxRef
 		var items []wire.MailboxNew
 		for i := range n {
 			item := wire.MailboxNew{Name: fmt.Sprint(prefix, ".", i), ID: random16()}
@@ -100,13 +106,13 @@ func TestPatternsOnTheWire(t *testing.T) {
 		return conn, boxes
 	}
 
-	t.Run("SearchAmongManyNames", func(t *testing.T) {
-		conn, boxes := fill(t, "wide", 1030, 1)
+	run("SearchAmongManyNames", func(t *testing.T, c *cluster) {
+		conn, boxes := fill(t, c, "wide", 1030, 1)
 		newSender(boxes[999]).put(conn, 1) // the last name
 		printsAs(t, "[wide.0 wide.999]", conn.byPattern("wide.*", 1).join(0))
 	})
-	t.Run("OneRoundAndOneAckForAll", func(t *testing.T) {
-		conn, _ := fill(t, "round", 3, 50, 2, 2)
+	run("OneRoundAndOneAckForAll", func(t *testing.T, c *cluster) {
+		conn, _ := fill(t, c, "round", 3, 50, 2, 2)
 		s := conn.byPattern("round.>", 1)
 		printsAs(t, "[round.0 round.1 round.2]", s.join(0))
 		first := s.get(6)
@@ -123,8 +129,8 @@ func TestPatternsOnTheWire(t *testing.T) {
 		rest := s.ask(wire.PatternCredit{Messages: 100, Keep: 2})
 		printsAs(t, "[48] 0 50", itemCounts(rest), rest.Waiting, rest.Returned)
 	})
-	t.Run("BytesBoundARound", func(t *testing.T) {
-		conn, _ := fill(t, "bytes", 4, 1, 1, 1, 1)
+	run("BytesBoundARound", func(t *testing.T, c *cluster) {
+		conn, _ := fill(t, c, "bytes", 4, 1, 1, 1, 1)
 		s := conn.byPattern("bytes.*", 1)
 		s.join(0)
 		printsAs(t, "[1 1]", itemCounts(s.ask(wire.PatternCredit{Messages: 9, Bytes: 150})))
@@ -137,8 +143,8 @@ func TestPatternsOnTheWire(t *testing.T) {
 		})
 		printsAs(t, "[1 1]", attempts)
 	})
-	t.Run("RightsOfEachMailbox", func(t *testing.T) {
-		conn, boxes := fill(t, "rights", 3, 2, 2, 2)
+	run("RightsOfEachMailbox", func(t *testing.T, c *cluster) {
+		conn, boxes := fill(t, c, "rights", 3, 2, 2, 2)
 		s := c.leader(t, "guest", 1).byPattern(">", 1)
 		printsAs(t, "[]", s.join(0))
 		id := c.grant(t, "guest", wire.ActionReceive, "rights.0")
@@ -154,8 +160,8 @@ func TestPatternsOnTheWire(t *testing.T) {
 		retry[*wire.Done](t, conn, &wire.MailboxDelete{Name: "rights.1", ID: boxes[1].ID})
 		eventually(t, "the deleted one to leave", func() bool { s.get(0); return len(s.Left) == 2 })
 	})
-	t.Run("OtherEpochsAreAskedFor", func(t *testing.T) {
-		conn, _ := fill(t, "epochs", 1, 1)
+	run("OtherEpochsAreAskedFor", func(t *testing.T, c *cluster) {
+		conn, _ := fill(t, c, "epochs", 1, 1)
 		s := conn.byPattern("epochs.*", 1)
 		s.join(900)
 		printsAs(t, "[]", itemCounts(s.get(1)))
@@ -163,8 +169,8 @@ func TestPatternsOnTheWire(t *testing.T) {
 		printsAs(t, "1 1", condition.Receivers, condition.Keyless)
 		printsAs(t, "[epochs.0] [1]", s.join(0), itemCounts(s.get(1)))
 	})
-	t.Run("ComingBack", func(t *testing.T) {
-		conn, _ := fill(t, "back", 1, 2)
+	run("ComingBack", func(t *testing.T, c *cluster) {
+		conn, _ := fill(t, c, "back", 1, 2)
 		old := conn.byPattern("back.*", 1)
 		old.join(0)
 		d := old.get(2).Deliveries[0]

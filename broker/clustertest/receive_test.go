@@ -76,9 +76,10 @@ func TestFinalNackAndDelayedRelease(t *testing.T) {
 	}
 }
 
-func TestNackAfterADelay(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestNackAfterADelay(t *testing.T) { simulate(t, testNackAfterADelay) }
+
+func testNackAfterADelay(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "later", "later.box")
 	conn := c.leading(t, "later", "later.box")
 	newSender(box).put(conn, 1)
@@ -100,9 +101,10 @@ func TestNackAfterADelay(t *testing.T) {
 	}
 }
 
-func TestLeaseRunsOut(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestLeaseRunsOut(t *testing.T) { simulate(t, testLeaseRunsOut) }
+
+func testLeaseRunsOut(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "expire", "expire.box")
 	conn := c.leading(t, "expire", "expire.box")
 	newSender(box).put(conn, 3)
@@ -174,9 +176,10 @@ func TestPullAgainUnderTheSameAttempt(t *testing.T) {
 	}
 }
 
-func TestPullWaits(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestPullWaits(t *testing.T) { simulate(t, testPullWaits) }
+
+func testPullWaits(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "waits", "waits.box")
 	conn, sending := c.leading(t, "waits", "waits.box"), c.leading(t, "waits", "waits.box")
 	m := pull(box)
@@ -209,9 +212,10 @@ func TestPullWaits(t *testing.T) {
 
 // TestWakeGoesOn checks that other receivers get a message at once if the receiver that it was offered to cannot take
 // it.
-func TestWakeGoesOn(t *testing.T) {
-	t.Parallel()
-	c := common.get(t)
+func TestWakeGoesOn(t *testing.T) { simulate(t, testWakeGoesOn) }
+
+func testWakeGoesOn(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "goeson", "goeson.box")
 	conn, sending := c.leading(t, "goeson", "goeson.box"), c.leading(t, "goeson", "goeson.box")
 	s := newSender(box)
@@ -251,8 +255,10 @@ func TestWakeGoesOn(t *testing.T) {
 
 // TestPullIsAnsweredByOneFrame checks that a pull gets one frame, and that messages that do not fit into it are left to
 // other pulls.
-func TestPullIsAnsweredByOneFrame(t *testing.T) {
-	c := common.get(t)
+func TestPullIsAnsweredByOneFrame(t *testing.T) { simulate(t, testPullIsAnsweredByOneFrame) }
+
+func testPullIsAnsweredByOneFrame(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "frames", "frames.box")
 	c.grant(t, "frames2", wire.ActionSend, "frames.box")
 	conn := c.leading(t, "frames", "frames.box")

@@ -2,20 +2,21 @@ package clustertest
 
 import (
 	"errors"
-	"os"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // Two of three disks are lost. The remaining node goes on alone when it is told to, with all that it has, and the
 // others take a seed from it. Later one of the lost disks turns up again, and is refused.
-func TestRecover(t *testing.T) {
+func TestRecover(t *testing.T) { simulate(t, testRecover) }
+
+func testRecover(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c, told := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 200, 8)
@@ -28,7 +29,7 @@ func TestRecover(t *testing.T) {
 		c.kill(node)
 	}
 	for _, node := range lost {
-		if err := os.Rename(c.nodes[node].DataDir, c.nodes[node].DataDir+".old"); err != nil {
+		if err := files.Rename(c.nodes[node].DataDir, c.nodes[node].DataDir+".old"); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,7 +57,7 @@ func TestRecover(t *testing.T) {
 	node := lost[1]
 	c.kill(node)
 	data := c.nodes[node].DataDir
-	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)); err != nil {
+	if err := errors.Join(files.RemoveAll(data), files.Rename(data+".old", data)); err != nil {
 		t.Fatal(err)
 	}
 	old, err := openNode(t.Context(), c.nodes[node])

@@ -10,9 +10,10 @@ import (
 )
 
 // n3 has certificates of the cluster, but n1 was made without it.
-func TestCheckMember(t *testing.T) {
-	t.Parallel()
-	c, err := local.Provision(local.Options{Dir: t.TempDir(), Nodes: 3, Unformatted: true})
+func TestCheckMember(t *testing.T) { simulate(t, testCheckMember) }
+
+func testCheckMember(t *testing.T) {
+	c, err := local.Provision(local.Options{Dir: tempDir(t), Nodes: 3, Unformatted: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -27,7 +28,7 @@ func withSmallJournal(o *broker.Options) {
 func (c *cluster) segmentBytes(t *testing.T, node string) (sum int64) {
 	t.Helper()
 	dir := filepath.Join(c.nodes[node].DataDir, "journal")
-	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
+	err := files.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".seg") {
 			return nil // the file may be gone by now
 		}
@@ -45,7 +46,7 @@ func (c *cluster) segmentBytes(t *testing.T, node string) (sum int64) {
 // segments returns the files of a node's journal, the oldest first.
 func (c *cluster) segments(t *testing.T, node string) []string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(c.nodes[node].DataDir, "journal", "*.seg"))
+	paths, err := files.Glob(filepath.Join(c.nodes[node].DataDir, "journal", "*.seg"))
 	if err != nil || len(paths) == 0 {
 		t.Fatal(paths, err)
 	}
@@ -138,12 +139,12 @@ func (b *boxes) take(t *testing.T, messages int) {
 // bodiesBytes returns how much disk space the relocated bodies of a node take.
 func (c *cluster) bodiesBytes(t *testing.T, node string) (sum int64) {
 	t.Helper()
-	tables, err := filepath.Glob(filepath.Join(c.nodes[node].DataDir, "bodies", "*.sst"))
+	tables, err := files.Glob(filepath.Join(c.nodes[node].DataDir, "bodies", "*.sst"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range tables {
-		if info, err := os.Stat(path); err == nil {
+		if info, err := files.Stat(path); err == nil {
 			sum += info.Size()
 		}
 	}
@@ -152,9 +153,10 @@ func (c *cluster) bodiesBytes(t *testing.T, node string) (sum int64) {
 
 // However much is sent, the journal of every node keeps its size. Messages outlive the segments that they came in: on
 // the leader, on the next leader and after a restart.
-func TestJournalKeepsItsSize(t *testing.T) {
+func TestJournalKeepsItsSize(t *testing.T) { simulate(t, testJournalKeepsItsSize) }
+
+func testJournalKeepsItsSize(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)
 	b.fill(t, 800, 8)
@@ -185,9 +187,10 @@ func TestJournalKeepsItsSize(t *testing.T) {
 
 // Segments that are full of messages that nobody has received yet stay as they are. They are dropped when the messages
 // are consumed.
-func TestBacklogIsNotWrittenAgain(t *testing.T) {
+func TestBacklogIsNotWrittenAgain(t *testing.T) { simulate(t, testBacklogIsNotWrittenAgain) }
+
+func testBacklogIsNotWrittenAgain(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c := startCluster(t, 3, 1, withSmallJournal)
 	b := newBoxes(t, c)
 	b.fill(t, 300, 1)
@@ -205,8 +208,9 @@ func TestBacklogIsNotWrittenAgain(t *testing.T) {
 
 // However many live messages a segment has, it is dropped when it is too old, because its data key must not be kept for
 // ever.
-func TestOldSegmentsGo(t *testing.T) {
-	t.Parallel()
+func TestOldSegmentsGo(t *testing.T) { simulate(t, testOldSegmentsGo) }
+
+func testOldSegmentsGo(t *testing.T) {
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 		o.Testing.SegmentAge = 3 * time.Second
@@ -222,9 +226,10 @@ func TestOldSegmentsGo(t *testing.T) {
 
 // The others keep entries for a node that is away, up to the journal's size on top of it, and drop them when it has
 // come back.
-func TestJournalWaitsForANode(t *testing.T) {
+func TestJournalWaitsForANode(t *testing.T) { simulate(t, testJournalWaitsForANode) }
+
+func testJournalWaitsForANode(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	const sizeBytes, messages = 64 * smallSegment, 720
 	const largeSegment = 10 << 20 // a segment whose entries came together may be this large
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
@@ -258,7 +263,10 @@ func TestJournalWaitsForANode(t *testing.T) {
 // Segments of the leader's journal rot. Receivers still get the bodies, from other nodes, and when the segments are
 // old, their live bodies are relocated from there.
 func TestDamagedBodiesComeFromOtherNodes(t *testing.T) {
-	t.Parallel()
+	simulate(t, testDamagedBodiesComeFromOtherNodes)
+}
+
+func testDamagedBodiesComeFromOtherNodes(t *testing.T) {
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 		o.MemoryBytes = 32 << 20 // the entry cache gets 8 MiB of it
@@ -275,10 +283,10 @@ func TestDamagedBodiesComeFromOtherNodes(t *testing.T) {
 }
 
 // rot overwrites a part in the middle of each file.
-func (c *cluster) rot(t *testing.T, files []string) {
+func (c *cluster) rot(t *testing.T, paths []string) {
 	t.Helper()
-	for _, path := range files {
-		f, err := os.OpenFile(path, os.O_RDWR, 0)
+	for _, path := range paths {
+		f, err := files.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

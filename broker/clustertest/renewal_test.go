@@ -23,7 +23,7 @@ type renewals struct {
 
 func (c *cluster) renewals(node string, credentials *pki.Credentials) (*renewals, error) {
 	config := credentials.ClientAnyDate(func(pki.Holder) error { return nil }, wire.RenewalALPN)
-	conn, err := tls.Dial("tcp", c.nodes[node].Client.Address, config)
+	conn, err := dialTLS(c.nodes[node].Client.Address, config)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,10 @@ func (c *cluster) hand(t *testing.T, signer *pki.Credentials, m *wire.Certificat
 // All certificates of a cluster end on the same day. Its nodes go on with each other, also after a restart, and fetch
 // what ends that as soon as somebody has signed it.
 func TestClusterOutlivesItsCertificates(t *testing.T) {
-	t.Parallel()
+	simulate(t, testClusterOutlivesItsCertificates)
+}
+
+func testClusterOutlivesItsCertificates(t *testing.T) {
 	c := startCluster(t, 3, 1, func(o *broker.Options) { o.Testing.CertificatesLook = 100 * time.Millisecond })
 	ca := local.CADir(c.dir)
 	all, unread := local.Certificates(ca)
@@ -123,23 +126,23 @@ func TestClusterOutlivesItsCertificates(t *testing.T) {
 		eventually(t, "the files of "+name+" to be new, too", func() bool { return o.Check() == nil })
 	}
 
-	t.Run("EveryNodeReportsItsClients", func(t *testing.T) {
-		for _, node := range c.names {
-			service := strings.Repeat("s", 62) + node // the longest name makes the largest certificate
-			c.dial(t, node, service)
-			operator := c.dial(t, c.names[0], "operator/admin")
-			eventually(t, "the cluster to keep the certificate that "+node+" has seen", func() bool {
-				list := retry[*wire.PrincipalListReply](t, operator, &wire.PrincipalList{Only: service, Limit: 9})
-				return len(list.Items) == 1 && list.Items[0].Kept == wire.KeptSeen
-			})
-		}
-	})
+	// Every node reports the certificates of its clients.
+	for _, node := range c.names {
+		service := strings.Repeat("s", 62) + node // the longest name makes the largest certificate
+		c.dial(t, node, service)
+		operator := c.dial(t, c.names[0], "operator/admin")
+		eventually(t, "the cluster to keep the certificate that "+node+" has seen", func() bool {
+			list := retry[*wire.PrincipalListReply](t, operator, &wire.PrincipalList{Only: service, Limit: 9})
+			return len(list.Items) == 1 && list.Items[0].Kept == wire.KeptSeen
+		})
+	}
 }
 
 // A node that shows a key that the others have not seen needs a good certificate, and one that is newer than that for
 // its last key: an older key may have been stolen.
-func TestNewKeyOfANode(t *testing.T) {
-	t.Parallel()
+func TestNewKeyOfANode(t *testing.T) { simulate(t, testNewKeyOfANode) }
+
+func testNewKeyOfANode(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	a, err := pki.LoadAuthority(local.CADir(c.dir), pki.Peer)
 	if err != nil {
@@ -188,8 +191,9 @@ func TestNewKeyOfANode(t *testing.T) {
 
 // Only an operator brings certificates, only what an authority of the cluster has signed is taken, and nothing for
 // somebody who is blocked.
-func TestWhichRenewalsAreTaken(t *testing.T) {
-	t.Parallel()
+func TestWhichRenewalsAreTaken(t *testing.T) { simulate(t, testWhichRenewalsAreTaken) }
+
+func testWhichRenewalsAreTaken(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	ca := local.CADir(c.dir)
 	signer, err := pki.Signer(ca)
@@ -203,7 +207,7 @@ func TestWhichRenewalsAreTaken(t *testing.T) {
 	service := func(name string, lifetime time.Duration) (*pki.Credentials, *local.Certificate) {
 		t.Helper()
 		files := pki.Files{
-			Cert: t.TempDir() + "/crt", Key: t.TempDir() + "/key", CAs: []string{pki.CertFile(ca, pki.Client)},
+			Cert: tempDir(t) + "/crt", Key: tempDir(t) + "/key", CAs: []string{pki.CertFile(ca, pki.Client)},
 		}
 		leaf, err := authority.IssueService(name, lifetime)
 		if err == nil {

@@ -16,8 +16,9 @@ func (*slowProgram) Rehearse(context.Context, uint8) (string, error) { return "n
 func (p *slowProgram) Restart()                                      { p.restarts.Add(1) }
 
 // However many operators ask at once, one node restarts at a time.
-func TestOneNodeRestartsAtATime(t *testing.T) {
-	t.Parallel()
+func TestOneNodeRestartsAtATime(t *testing.T) { simulate(t, testOneNodeRestartsAtATime) }
+
+func testOneNodeRestartsAtATime(t *testing.T) {
 	var program slowProgram
 	c := startCluster(t, 3, 1, func(o *broker.Options) { o.Program = &program })
 	starts := map[*testConn][16]byte{}

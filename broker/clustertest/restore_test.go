@@ -3,8 +3,6 @@ package clustertest
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -13,12 +11,17 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
 func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
+	simulate(t, testRestoreKeepsTheStateOfEveryMessage)
+}
+
+func testRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 	s, ctx := newSite(t, 1, 2), t.Context()
 	try(s.owner.CreateMailbox(ctx, "box", client.With(client.FailuresSetting(1)))).in(t) // a lost lease would kill
 	s.send("box", 0, 100, 0)
@@ -58,7 +61,10 @@ func TestRestoreKeepsTheStateOfEveryMessage(t *testing.T) {
 }
 
 func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
-	testkit.NotUnderRace(t)
+	simulate(t, testRestoreUndoesNoErasureBlockOrRemoval)
+}
+
+func testRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 	s, ctx := newSite(t, 1, 2), t.Context()
 	s.create("erased", "deleted")
 	erased := try(s.owner.ShowMailbox(ctx, "erased")).in(t)
@@ -88,6 +94,10 @@ func TestRestoreUndoesNoErasureBlockOrRemoval(t *testing.T) {
 }
 
 func TestRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
+	simulate(t, testRestoredClusterWaitsForAMajorityAndAnOperator)
+}
+
+func testRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 1), t.Context()
 	s.create("box")
@@ -97,7 +107,7 @@ func TestRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 	time.Sleep(time.Second) // certificates count seconds
 	s.kill()
 	o := s.restoreOptions(0)
-	o.Members = try(local.Provision(local.Options{Dir: t.TempDir(), Nodes: 5, Unformatted: true})).in(t).
+	o.Members = try(local.Provision(local.Options{Dir: tempDir(t), Nodes: 5, Unformatted: true})).in(t).
 		Nodes[0].Options.Members
 	for i := range o.Members {
 		o.Members[i].Node = fmt.Sprint("west", i)
@@ -134,7 +144,9 @@ func TestRestoredClusterWaitsForAMajorityAndAnOperator(t *testing.T) {
 }
 
 // A node of the lost cluster comes back at its address, with a longer log and a good certificate.
-func TestOldNodeMeetsRestoredOnes(t *testing.T) {
+func TestOldNodeMeetsRestoredOnes(t *testing.T) { simulate(t, testOldNodeMeetsRestoredOnes) }
+
+func testOldNodeMeetsRestoredOnes(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 3, 1)
 	s.create("box")
@@ -146,7 +158,7 @@ func TestOldNodeMeetsRestoredOnes(t *testing.T) {
 	o := s.restoreOptions(0)
 	o.Members = s.nodes["n1"].Members
 	if _, _, err := local.Restore(t.Context(), o); !errors.Is(err, local.ErrRunning) ||
-		len(try(os.ReadDir(o.Dir)).in(t)) > 0 {
+		len(try(files.ReadDir(o.Dir)).in(t)) > 0 {
 		t.Errorf("onto a running cluster: %v", err)
 	}
 	s.owner.Close()
@@ -164,7 +176,9 @@ func TestOldNodeMeetsRestoredOnes(t *testing.T) {
 	}
 }
 
-func TestRestoreGoesOnWhereItWas(t *testing.T) {
+func TestRestoreGoesOnWhereItWas(t *testing.T) { simulate(t, testRestoreGoesOnWhereItWas) }
+
+func testRestoreGoesOnWhereItWas(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s := newSite(t, 1, 1)
 	s.create("box")
@@ -174,15 +188,15 @@ func TestRestoreGoesOnWhereItWas(t *testing.T) {
 	}
 	s.kill()
 	flip := func(path string) {
-		file := try(os.ReadFile(path)).in(t)
+		file := try(files.ReadFile(path)).in(t)
 		file[200] ^= 1
-		check(t, os.WriteFile(path, file, 0o600))
+		check(t, files.WriteFile(path, file, 0o600))
 	}
-	objects := try(filepath.Glob(s.offsite + "/*/*/run/*/bodies-*")).in(t)
+	objects := try(files.Glob(s.offsite + "/*/*/run/*/bodies-*")).in(t)
 	flip(objects[2])
 	o := s.restoreOptions(1)
 	_, _, err := local.Restore(t.Context(), o)
-	if _, noNode := os.Stat(o.Dir + "/nodes/n1/data/NODE"); !errors.Is(err, backup.ErrDamaged) || noNode == nil {
+	if _, noNode := files.Stat(o.Dir + "/nodes/n1/data/NODE"); !errors.Is(err, backup.ErrDamaged) || noNode == nil {
 		t.Fatalf("with a damaged object: %v, %v", err, noNode)
 	}
 	flip(objects[2])
@@ -199,6 +213,10 @@ func TestRestoreGoesOnWhereItWas(t *testing.T) {
 
 // Clients choose the ids of mailboxes. One may come again in another group, or later in the same one.
 func TestRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
+	simulate(t, testRestoreTellsMailboxesOfOneIDApart)
+}
+
+func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	testkit.NotUnderRace(t)
 	s, ctx := newSite(t, 1, 2), t.Context()
 	createAs := func(name string, id [16]byte) {
@@ -220,7 +238,7 @@ func TestRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 	check(t, s.owner.DeleteMailbox(ctx, "again"))
 	createAs("again", again) // with another secret
 	check(t, goOn())
-	if r := try(local.Rehearse(ctx, t.TempDir(), s.newest())).in(t); len(r.Mailboxes) != 1 ||
+	if r := try(local.Rehearse(ctx, tempDir(t), s.newest())).in(t); len(r.Mailboxes) != 1 ||
 		r.Mailboxes[0].Name != "victim" {
 		t.Errorf("%+v", r)
 	}

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"crypto/tls"
 	"reflect"
 	"slices"
 	"strings"
@@ -254,7 +253,7 @@ func (c *cluster) asker(t *testing.T, principal string) func(wire.Message) wire.
 		case wire.TypeCertificatePut, wire.TypeCertificateGet:
 			config := c.tlsConfig(c.certificate(t, principal))
 			config.NextProtos = []string{wire.RenewalALPN}
-			raw, err := tls.Dial("tcp", c.nodes["n1"].Client.Address, config)
+			raw, err := dialTLS(c.nodes["n1"].Client.Address, config)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -57,8 +57,10 @@ func TestDeniedByDefault(t *testing.T) {
 
 // TestOperatorsDoNotSeeMail checks that an operator may manage mailboxes and see counts, but that no grant lets it send
 // or receive.
-func TestOperatorsDoNotSeeMail(t *testing.T) {
-	c := common.get(t)
+func TestOperatorsDoNotSeeMail(t *testing.T) { simulate(t, testOperatorsDoNotSeeMail) }
+
+func testOperatorsDoNotSeeMail(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "opowner", "op.box")
 	c.grant(t, "*", wire.ActionSend|wire.ActionReceive|wire.ActionAck, "op.box")
 	conn := c.leading(t, "operator/admin", "op.box")
@@ -197,8 +199,9 @@ func TestGrantsAreListedByAnyNode(t *testing.T) {
 
 // TestRightsNeedAQuorum checks that a node that has not heard from a leader decides no rights: its grants may have been
 // removed.
-func TestRightsNeedAQuorum(t *testing.T) {
-	t.Parallel()
+func TestRightsNeedAQuorum(t *testing.T) { simulate(t, testRightsNeedAQuorum) }
+
+func testRightsNeedAQuorum(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	c.grant(t, "lonely", wire.ActionManage, "lonely.>")
 	c.mailbox(t, "lonely", "lonely.box")
@@ -243,8 +246,10 @@ func TestRightsNeedAQuorum(t *testing.T) {
 
 // TestRevocationHoldsEverywhere checks that every node honours a grant once it was answered, unless the answer names
 // the node as late, and that no node does once its removal was answered.
-func TestRevocationHoldsEverywhere(t *testing.T) {
-	c := common.get(t)
+func TestRevocationHoldsEverywhere(t *testing.T) { simulate(t, testRevocationHoldsEverywhere) }
+
+func testRevocationHoldsEverywhere(t *testing.T) {
+	c := startCommon(t)
 	control := c.leader(t, "operator/admin", 0)
 	conns := map[string]*testConn{}
 	for name := range c.nodes {
@@ -297,8 +302,9 @@ func TestSameGrantIsOne(t *testing.T) {
 
 // TestRepeatedRemovalWaits checks that nobody is told that a grant is gone before that holds on every node, not even a
 // client that repeats the removal.
-func TestRepeatedRemovalWaits(t *testing.T) {
-	t.Parallel()
+func TestRepeatedRemovalWaits(t *testing.T) { simulate(t, testRepeatedRemovalWaits) }
+
+func testRepeatedRemovalWaits(t *testing.T) {
 	c := startCluster(t, 3, 1, nil)
 	id := c.grant(t, "someone", wire.ActionManage, "x.>")
 	leader := c.leaderOf(t, 0)
@@ -333,7 +339,10 @@ func TestRepeatedRemovalWaits(t *testing.T) {
 // TestRightTakenBackWhileACommandWaits checks that a command has no effect if it was allowed, but its right was removed
 // while it waited for room.
 func TestRightTakenBackWhileACommandWaits(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRightTakenBackWhileACommandWaits)
+}
+
+func testRightTakenBackWhileACommandWaits(t *testing.T) {
 	room := new(gate)
 	c := startCluster(t, 1, 1, func(o *broker.Options) {
 		o.Testing.WrapMail = func(g server.Mail) server.Mail { return &gatedMail{g, room} }
@@ -429,7 +438,10 @@ func (g *gatedMail) ProposeRelief(stands func() bool, commands ...node.Command) 
 // TestRightTakenBackWhileADeliveryIsMade checks that messages are not sent if the right to receive them was removed
 // while their bodies were being read.
 func TestRightTakenBackWhileADeliveryIsMade(t *testing.T) {
-	t.Parallel()
+	simulate(t, testRightTakenBackWhileADeliveryIsMade)
+}
+
+func testRightTakenBackWhileADeliveryIsMade(t *testing.T) {
 	for name, m := range map[string]func(wire.MailboxRef) wire.Message{
 		"pull":         func(box wire.MailboxRef) wire.Message { return pull(box) },
 		"subscription": func(box wire.MailboxRef) wire.Message { return subscribe(box) },

@@ -2,13 +2,12 @@ package clustertest
 
 import (
 	"io/fs"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -25,8 +24,8 @@ func (c *cluster) dataKeys(t *testing.T, node string) map[atrest.KeyID]string {
 			found[k.ID] = "RINGS"
 		}
 	}
-	filepath.WalkDir(c.nodes[node].DataDir, func(path string, _ fs.DirEntry, _ error) error {
-		if f, err := os.Open(path); err == nil {
+	files.WalkDir(c.nodes[node].DataDir, func(path string, _ fs.DirEntry, _ error) error {
+		if f, err := files.Open(path); err == nil {
 			defer f.Close()
 			front := make([]byte, atrest.HeaderSize)
 			f.Read(front)
@@ -49,8 +48,9 @@ func (c *cluster) keysAreGone(t *testing.T, node string, old map[atrest.KeyID]st
 }
 
 // Rotations run under traffic, one on top of the other and through a crash. Bodies are in the journal and in bodies/.
-func TestRotateDataKeys(t *testing.T) {
-	t.Parallel()
+func TestRotateDataKeys(t *testing.T) { simulate(t, testRotateDataKeys) }
+
+func testRotateDataKeys(t *testing.T) {
 	c := startCluster(t, 1, 1, withSmallJournal)
 	b := newBoxes(t, c)
 	b.fill(t, 80, 8)

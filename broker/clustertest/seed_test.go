@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -49,11 +50,13 @@ func (c *cluster) others(t *testing.T) []string {
 func (c *cluster) whole(t *testing.T, node string, b *boxes) {
 	t.Helper()
 	eventually(t, "no missing body on "+node, func() bool { return c.node(node).Missing() == 0 })
-	for c.leaderOf(t, 1) != node {
-		leader := c.leaderOf(t, 1)
-		if err := errors.Join(c.stop(leader), c.start(leader)); err != nil {
-			t.Fatal(err)
-		}
+	eventually(t, "a vote in every group", c.node(node).HasVotes)
+	for leader := c.leaderOf(t, 1); leader != node; leader = c.leaderOf(t, 1) {
+		// The third node misses a message, so it cannot succeed the leader.
+		third := slices.DeleteFunc(c.up(), func(name string) bool { return name == node || name == leader })[0]
+		check(t, c.stop(third))
+		b.fill(t, 1, 1)
+		check(t, errors.Join(c.stop(leader), c.start(third), c.start(leader)))
 	}
 	b.take(t, len(b.left))
 	if strings.Contains(c.logs.String(), "fetched from another node") {
@@ -73,9 +76,10 @@ func (c *cluster) absent(t *testing.T, node string) int64 {
 }
 
 // A node comes back after the others have cut their logs. It takes a seed from one of them, and then the bodies.
-func TestSeedOfANodeThatWasAway(t *testing.T) {
+func TestSeedOfANodeThatWasAway(t *testing.T) { simulate(t, testSeedOfANodeThatWasAway) }
+
+func testSeedOfANodeThatWasAway(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c, needs := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 80, 8)
@@ -101,7 +105,7 @@ func TestSeedOfANodeThatWasAway(t *testing.T) {
 	if err := c.start(away); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(filepath.Join(c.nodes[away].DataDir, "seed")); !errors.Is(err, os.ErrNotExist) {
+	if _, err := files.Stat(filepath.Join(c.nodes[away].DataDir, "seed")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("its directory is left: %v", err)
 	}
 	c.whole(t, away, b)
@@ -109,9 +113,10 @@ func TestSeedOfANodeThatWasAway(t *testing.T) {
 
 // The stores of a node are damaged, and it refuses to start. After a reseed it takes everything from the others, bodies
 // included.
-func TestReseed(t *testing.T) {
+func TestReseed(t *testing.T) { simulate(t, testReseed) }
+
+func testReseed(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	// The answer to each question is lost once. If the node began a new seed each time, it would never finish one.
 	var mu sync.Mutex
 	lost := map[string]bool{}
@@ -144,7 +149,7 @@ func TestReseed(t *testing.T) {
 		t.Fatal(err)
 	}
 	// What a crash has left of a seed is not used.
-	if err := os.Mkdir(filepath.Join(c.nodes[node].DataDir, "seed", "state"), 0o700); err != nil {
+	if err := files.Mkdir(filepath.Join(c.nodes[node].DataDir, "seed", "state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	b.fill(t, 80, 8)
@@ -159,15 +164,15 @@ func TestReseed(t *testing.T) {
 
 // A node whose disk has no room for a seed says so, and goes on by itself when there is some. What an earlier attempt
 // has left is no reason to wait.
-func TestSeedOntoAFullDisk(t *testing.T) {
-	testkit.NotUnderRace(t)
-	t.Parallel()
+func TestSeedOntoAFullDisk(t *testing.T) { simulate(t, testSeedOntoAFullDisk) }
+
+func testSeedOntoAFullDisk(t *testing.T) {
 	var full atomic.Bool
 	leftover := func(dir string) string { return filepath.Join(dir, "seed", "state", "leftover") }
 	c, _ := seeded(t, func(o *broker.Options) {
 		node := o.Node
 		o.Testing.DiskBytes = func(dir string) (total, free int64, err error) {
-			if _, err := os.Stat(leftover(dir)); err == nil || node == "n3" && full.Load() {
+			if _, err := files.Stat(leftover(dir)); err == nil || node == "n3" && full.Load() {
 				return 64 << 30, 0, nil
 			}
 			return 64 << 30, 32 << 30, nil
@@ -178,12 +183,12 @@ func TestSeedOntoAFullDisk(t *testing.T) {
 	check(t, c.stop("n3"))
 	try(broker.Reseed(c.nodes["n3"])).in(t)
 	left := leftover(c.nodes["n3"].DataDir)
-	check(t, os.MkdirAll(left, 0o700))
+	check(t, files.MkdirAll(left, 0o700))
 	full.Store(true)
 	started := make(chan error, 1)
 	go func() { started <- c.start("n3") }()
 	eventually(t, "n3 to lack room", func() bool { return strings.Contains(c.logs.String(), "but only 0 are free") })
-	if os.Remove(left) == nil {
+	if files.Remove(left) == nil {
 		t.Error("it waits for room that its own earlier attempt takes")
 	}
 	if !strings.Contains(c.logs.String(), "free some space") {
@@ -198,8 +203,10 @@ func TestSeedOntoAFullDisk(t *testing.T) {
 // A node takes a seed, hangs up to put it in place, connects again and starts its groups. At no step do the others
 // count on it, or call it down.
 func TestSeedingLastsUntilTheGroupsStart(t *testing.T) {
-	testkit.NotUnderRace(t)
-	t.Parallel()
+	simulate(t, testSeedingLastsUntilTheGroupsStart)
+}
+
+func testSeedingLastsUntilTheGroupsStart(t *testing.T) {
 	c, _ := seeded(t)
 	check(t, c.stop("n3"))
 	try(broker.Reseed(c.nodes["n3"])).in(t)
@@ -209,7 +216,7 @@ func TestSeedingLastsUntilTheGroupsStart(t *testing.T) {
 	o := c.nodes["n3"]
 	o.Testing.LosesPage = func([]byte) bool { taking(); return false }
 	o.Testing.DiskBytes = func(dir string) (total, free int64, err error) {
-		if _, err := os.Stat(filepath.Join(dir, "seed", "whole")); err == nil {
+		if _, err := files.Stat(filepath.Join(dir, "seed", "whole")); err == nil {
 			planting()
 		}
 		return 64 << 30, 32 << 30, nil
@@ -246,16 +253,17 @@ func TestSeedingLastsUntilTheGroupsStart(t *testing.T) {
 
 // The disk of a node is lost. The node comes back with an empty one, as another replica, and gets its votes again. When
 // the old disk turns up, it is refused.
-func TestReseedOfALostNode(t *testing.T) {
+func TestReseedOfALostNode(t *testing.T) { simulate(t, testReseedOfALostNode) }
+
+func testReseedOfALostNode(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c, told := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 400, 8)
 	node := c.others(t)[0]
 	c.kill(node)
 	data := c.nodes[node].DataDir
-	if err := os.Rename(data, data+".old"); err != nil {
+	if err := files.Rename(data, data+".old"); err != nil {
 		t.Fatal(err)
 	}
 	b.fill(t, 80, 8)
@@ -270,7 +278,7 @@ func TestReseedOfALostNode(t *testing.T) {
 	c.whole(t, node, b)
 
 	c.kill(node)
-	if err := errors.Join(os.Rename(data, data+".new"), os.Rename(data+".old", data)); err != nil {
+	if err := errors.Join(files.Rename(data, data+".new"), files.Rename(data+".old", data)); err != nil {
 		t.Fatal(err)
 	}
 	old, err := openNode(t.Context(), c.nodes[node])
@@ -287,8 +295,9 @@ func TestReseedOfALostNode(t *testing.T) {
 
 // A node is started with an older copy of its data directory. Every part of the copy fits the others, so only the other
 // nodes can tell.
-func TestOlderCopyOfANode(t *testing.T) {
-	t.Parallel()
+func TestOlderCopyOfANode(t *testing.T) { simulate(t, testOlderCopyOfANode) }
+
+func testOlderCopyOfANode(t *testing.T) {
 	c, told := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 40, 8)
@@ -297,7 +306,7 @@ func TestOlderCopyOfANode(t *testing.T) {
 	if err := c.stop(node); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(data+".old", os.DirFS(data)); err != nil {
+	if err := copyDir(data+".old", data); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.start(node); err != nil {
@@ -306,7 +315,7 @@ func TestOlderCopyOfANode(t *testing.T) {
 	b.fill(t, 40, 8)
 	time.Sleep(2 * time.Second) // nodes tell each other every second how far they are
 	c.kill(node)
-	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".old", data)); err != nil {
+	if err := errors.Join(files.RemoveAll(data), files.Rename(data+".old", data)); err != nil {
 		t.Fatal(err)
 	}
 	old, err := openNode(t.Context(), c.nodes[node])
@@ -324,13 +333,13 @@ func TestOlderCopyOfANode(t *testing.T) {
 // largest returns the largest file of a kind in a node's data directory.
 func (c *cluster) largest(t *testing.T, node, pattern string) (path string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(c.nodes[node].DataDir, pattern))
-	if err != nil || len(files) == 0 {
-		t.Fatal(files, err)
+	paths, err := files.Glob(filepath.Join(c.nodes[node].DataDir, pattern))
+	if err != nil || len(paths) == 0 {
+		t.Fatal(paths, err)
 	}
 	size := int64(-1)
-	for _, file := range files {
-		if info, err := os.Stat(file); err == nil && info.Size() > size {
+	for _, file := range paths {
+		if info, err := files.Stat(file); err == nil && info.Size() > size {
 			path, size = file, info.Size()
 		}
 	}
@@ -340,7 +349,7 @@ func (c *cluster) largest(t *testing.T, node, pattern string) (path string) {
 // loseManifest damages a store of a node so that it cannot be opened.
 func (c *cluster) loseManifest(t *testing.T, node, store string) {
 	t.Helper()
-	if err := os.Truncate(c.largest(t, node, store+"/MANIFEST-*"), 0); err != nil {
+	if err := files.WriteFile(c.largest(t, node, store+"/MANIFEST-*"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -351,7 +360,7 @@ func TestReseedKeepsBodies(t *testing.T) {
 	testkit.NotUnderRace(t)
 	t.Parallel()
 	for _, name := range []string{"whole", "damaged", "about to be put in place"} {
-		t.Run(name, func(t *testing.T) {
+		simulateSubtest(t, name, func(t *testing.T) {
 			c, _ := seeded(t)
 			b := newBoxes(t, c)
 			node := c.others(t)[0]
@@ -366,8 +375,9 @@ func TestReseedKeepsBodies(t *testing.T) {
 			case "damaged":
 				c.rot(t, []string{c.largest(t, node, "bodies/*.sst")})
 			case "about to be put in place": // by an earlier seed
-				if err := errors.Join(os.Mkdir(seed, 0o700), os.WriteFile(filepath.Join(seed, "whole"), nil, 0o600),
-					os.Rename(filepath.Join(o.DataDir, "bodies"), filepath.Join(seed, "bodies"))); err != nil {
+				if err := errors.Join(files.Mkdir(seed, 0o700),
+					files.WriteFile(filepath.Join(seed, "whole"), nil, 0o600),
+					files.Rename(filepath.Join(o.DataDir, "bodies"), filepath.Join(seed, "bodies"))); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -390,9 +400,10 @@ func TestReseedKeepsBodies(t *testing.T) {
 
 // Some bodies cannot be fetched at first, because nodes are away. The node gets them after a restart, and keeps them
 // when messages around them are consumed.
-func TestBodiesThatComeLater(t *testing.T) {
+func TestBodiesThatComeLater(t *testing.T) { simulate(t, testBodiesThatComeLater) }
+
+func testBodiesThatComeLater(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	c, _ := seeded(t)
 	b := newBoxes(t, c)
 	b.fill(t, 480, 8)
@@ -448,8 +459,11 @@ func TestBodiesThatComeLater(t *testing.T) {
 // After a seed, the log of a node begins with an entry whose bodies are only in bodies/. They must stay there when the
 // segment of that entry is dropped, because the other nodes may be lost by then.
 func TestRelocatedBodiesStayWhenTheirSegmentGoes(t *testing.T) {
+	simulate(t, testRelocatedBodiesStayWhenTheirSegmentGoes)
+}
+
+func testRelocatedBodiesStayWhenTheirSegmentGoes(t *testing.T) {
 	testkit.NotUnderRace(t)
-	t.Parallel()
 	// The journal is so large that no segment becomes old before the bodies are there.
 	c, _ := seeded(t, func(o *broker.Options) { o.JournalBytes = 64 * smallSegment })
 	b := newBoxes(t, c)

@@ -222,8 +222,9 @@ func TestFollowersPointToTheLeader(t *testing.T) {
 
 // TestKeyedIDsAreBounded checks that keyed ids take only their share of a node's memory. Beyond it, messages with new
 // keyed ids are refused for a while, and other messages are not.
-func TestKeyedIDsAreBounded(t *testing.T) {
-	t.Parallel()
+func TestKeyedIDsAreBounded(t *testing.T) { simulate(t, testKeyedIDsAreBounded) }
+
+func testKeyedIDsAreBounded(t *testing.T) {
 	const most, idBytes = 12, 8
 	var looks atomic.Int64 // a node counts its ids after each look at its disk
 	c := startCluster(t, 1, 1, func(o *broker.Options) {

@@ -27,7 +27,10 @@ func answersOf(t testing.TB, m wire.Message) (all []wire.Message) {
 }
 
 func TestEachOfManySendsHasItsOwnAnswer(t *testing.T) {
-	t.Parallel()
+	simulate(t, testEachOfManySendsHasItsOwnAnswer)
+}
+
+func testEachOfManySendsHasItsOwnAnswer(t *testing.T) {
 	c := startCluster(t, 1, 2, nil)
 	c.grant(t, "alice", wire.ActionManage, "alice.>")
 	c.grant(t, "bob", wire.ActionManage, "bob.>")

@@ -13,7 +13,9 @@ import (
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
-func TestBackupHasTheSetupOfEveryNode(t *testing.T) {
+func TestBackupHasTheSetupOfEveryNode(t *testing.T) { simulate(t, testBackupHasTheSetupOfEveryNode) }
+
+func testBackupHasTheSetupOfEveryNode(t *testing.T) {
 	s := newSite(t, 3, 1, func(o *broker.Options) {
 		if o.Node == "n2" {
 			o.Zone, o.Connections = "west", 77
@@ -49,7 +51,9 @@ func TestBackupHasTheSetupOfEveryNode(t *testing.T) {
 }
 
 // What was not set up again outlasts a second restore, and a schedule has no effect without a destination.
-func TestRestoreOfARestoredCluster(t *testing.T) {
+func TestRestoreOfARestoredCluster(t *testing.T) { simulate(t, testRestoreOfARestoredCluster) }
+
+func testRestoreOfARestoredCluster(t *testing.T) {
 	s, ctx := newSite(t, 1, 1, func(o *broker.Options) { o.Zone, o.Peer.Advertise = "west", "mq:1" }), t.Context()
 	schedule := client.BackupSchedule{Every: time.Hour, Rate: 1e9}
 	try(s.admin.ScheduleBackups(ctx, schedule)).in(t)
@@ -59,7 +63,7 @@ func TestRestoreOfARestoredCluster(t *testing.T) {
 	if b.Schedule != (client.BackupSchedule{}) || !b.Next.IsZero() || b.Signer != "" || b.Failure != "" {
 		t.Errorf("without a destination: %+v", b)
 	}
-	next.offsite = t.TempDir()
+	next.offsite = tempDir(t)
 	if b = try(next.admin.InitBackups(ctx, next.offsite, nil)).in(t); b.Schedule != schedule {
 		t.Errorf("with a destination: %+v", b)
 	}
@@ -71,7 +75,9 @@ func TestRestoreOfARestoredCluster(t *testing.T) {
 	}
 }
 
-func TestBackupHasNoSetupBelowLevel4(t *testing.T) {
+func TestBackupHasNoSetupBelowLevel4(t *testing.T) { simulate(t, testBackupHasNoSetupBelowLevel4) }
+
+func testBackupHasNoSetupBelowLevel4(t *testing.T) {
 	s := newSite(t, 1, 1, func(o *broker.Options) { o.Testing.Level = 3 })
 	s.backUp()
 	if summary := s.newest().Backup.Summary; summary.Level != 3 || summary.Setup != nil {

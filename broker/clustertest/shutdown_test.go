@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -11,12 +13,15 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // TestShutdownAnswersWhatIsInFlight checks that a node that shuts down answers every request that it has taken and
 // refuses new ones before it closes the connection.
-func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
+func TestShutdownAnswersWhatIsInFlight(t *testing.T) { simulate(t, testShutdownAnswersWhatIsInFlight) }
+
+func testShutdownAnswersWhatIsInFlight(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	box := c.owned(t, "inflight", "inflight.box")
 	conn := c.leading(t, "inflight", "inflight.box")
@@ -90,7 +95,6 @@ func TestShutdownAnswersWhatIsInFlight(t *testing.T) {
 // TestShutdownEndsWithItsContext checks that a shutdown ends with its context although a client does not read, and that
 // closing again does nothing.
 func TestShutdownEndsWithItsContext(t *testing.T) {
-	t.Parallel()
 	b := withStubbornClient(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -111,7 +115,6 @@ func TestShutdownEndsWithItsContext(t *testing.T) {
 
 // TestCloseEndsAShutdown checks that Close does not wait for the clients that a shutdown waits for.
 func TestCloseEndsAShutdown(t *testing.T) {
-	t.Parallel()
 	b := withStubbornClient(t)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
@@ -124,7 +127,22 @@ func TestCloseEndsAShutdown(t *testing.T) {
 	down.Wait()
 }
 
-// withStubbornClient returns a node with a client that does not read the messages that it has subscribed to.
+// awaitCall waits until a goroutine of this process is in a call of a function.
+func awaitCall(t testing.TB, function string) {
+	t.Helper()
+	stacks := make([]byte, 1<<20)
+	eventually(t, function+" to be called", func() bool {
+		n := runtime.Stack(stacks, true)
+		for n == len(stacks) {
+			stacks = make([]byte, 2*len(stacks))
+			n = runtime.Stack(stacks, true)
+		}
+		return strings.Contains(string(stacks[:n]), function)
+	})
+}
+
+// withStubbornClient returns a node with a client that does not read the messages that it has subscribed to. It needs
+// the buffers of real sockets, and looks at all goroutines of the process, so its callers do not run in parallel.
 func withStubbornClient(t *testing.T) *testNode {
 	t.Helper()
 	c := startCluster(t, 1, 1, nil)
@@ -147,7 +165,9 @@ func withStubbornClient(t *testing.T) *testNode {
 
 // TestOpenHalfwayLeavesNothing checks that nothing runs on and that every port is free after Open has failed, for
 // whatever reason.
-func TestOpenHalfwayLeavesNothing(t *testing.T) {
+func TestOpenHalfwayLeavesNothing(t *testing.T) { simulateAlone(t, testOpenHalfwayLeavesNothing) }
+
+func testOpenHalfwayLeavesNothing(t *testing.T) {
 	c := startCluster(t, 1, 1, nil)
 	if err := c.stop(); err != nil {
 		t.Fatal(err)
@@ -156,7 +176,7 @@ func TestOpenHalfwayLeavesNothing(t *testing.T) {
 	listeners := func() (o broker.Options, all []net.Listener) {
 		o = c.nodes["n1"]
 		for _, to := range []*net.Listener{&o.ClientListener, &o.PeerListener, &o.OperatorListener} {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
+			l, err := network.Listen("127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -169,7 +189,7 @@ func TestOpenHalfwayLeavesNothing(t *testing.T) {
 		"options":        func(o *broker.Options) { o.Groups = 0 },
 		"certificates":   func(o *broker.Options) { o.Client.TLS.Cert = "none" },
 		"a listener":     func(o *broker.Options) { o.OperatorListener, o.Operator.Address = nil, taken },
-		"the data":       func(o *broker.Options) { o.DataDir = t.TempDir() },
+		"the data":       func(o *broker.Options) { o.DataDir = tempDir(t) },
 		"the groups":     func(o *broker.Options) { o.Groups = 2 },
 		"the root key":   func(o *broker.Options) { o.RootKey = "none" },
 		"the membership": func(o *broker.Options) { o.Node = "n2" },
@@ -191,7 +211,7 @@ func TestOpenHalfwayLeavesNothing(t *testing.T) {
 					l.Close() // change has replaced it, so it is still the test's
 					continue
 				}
-				again, err := net.Listen("tcp", l.Addr().String())
+				again, err := network.Listen(l.Addr().String())
 				if err != nil {
 					t.Errorf("%s: %v", name, err)
 					continue

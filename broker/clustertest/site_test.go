@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 )
 
@@ -72,8 +72,7 @@ func (w watchedStore) Put(ctx context.Context, name string, data []byte, lock ti
 }
 
 func newSite(t *testing.T, nodes, groups int, changes ...func(*broker.Options)) *site {
-	t.Parallel()
-	s := &site{t: t, ids: t.TempDir(), offsite: t.TempDir()}
+	s := &site{t: t, ids: tempDir(t), offsite: tempDir(t)}
 	s.onPut = new(atomic.Pointer[func(context.Context, string, string) error])
 	s.cluster = startCluster(t, nodes, groups, func(o *broker.Options) {
 		o.Testing.Destination = func(to destination.Store) destination.Store {
@@ -102,10 +101,10 @@ func newSite(t *testing.T, nodes, groups int, changes ...func(*broker.Options)) 
 // connect connects an identity with a new certificate.
 func (s *site) connect(name string, role local.Role) *client.Client {
 	t, dir := s.t, filepath.Join(s.ids, name)
-	if os.Mkdir(dir, 0o700) == nil {
+	if files.Mkdir(dir, 0o700) == nil {
 		check(t, client.WriteIdentity(filepath.Join(dir, "identity.key"), try(envelope.NewIdentity(name)).in(t)))
 	}
-	check(t, errors.Join(os.RemoveAll(dir+"/client.key"), os.RemoveAll(dir+"/client.crt")))
+	check(t, errors.Join(files.RemoveAll(dir+"/client.key"), files.RemoveAll(dir+"/client.crt")))
 	check(t, local.Issue(local.CADir(s.dir), dir, name, role, 0))
 	file := client.Context{
 		Name: "site", Cluster: hex.EncodeToString(s.id[:]), CA: filepath.Join(local.CADir(s.dir), "client.crt"),
@@ -211,7 +210,7 @@ func (s *site) newest() node.Restoration {
 
 func (s *site) restoreOptions(nodes int) local.RestoreOptions {
 	return local.RestoreOptions{
-		Options: local.Options{Dir: s.t.TempDir(), Nodes: nodes}, From: s.newest(), CA: local.CADir(s.dir),
+		Options: local.Options{Dir: tempDir(s.t), Nodes: nodes}, From: s.newest(), CA: local.CADir(s.dir),
 	}
 }
 

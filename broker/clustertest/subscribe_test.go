@@ -71,8 +71,10 @@ func TestCreditBoundsDeliveries(t *testing.T) {
 
 // TestNothingFollowsTheEnd checks that the end of a subscription is its last frame, and that messages that were leased
 // by then come free.
-func TestNothingFollowsTheEnd(t *testing.T) {
-	c := common.get(t)
+func TestNothingFollowsTheEnd(t *testing.T) { simulate(t, testNothingFollowsTheEnd) }
+
+func testNothingFollowsTheEnd(t *testing.T) {
+	c := startCommon(t)
 	box := c.owned(t, "last", "last.box")
 	conn, sending := c.leading(t, "last", "last.box"), c.leading(t, "last", "last.box")
 	s := newSender(box)

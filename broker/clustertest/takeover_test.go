@@ -1,11 +1,10 @@
 package clustertest
 
 import (
-	"runtime"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/server"
@@ -43,20 +42,6 @@ type headersHeld struct {
 func (g *headersHeld) Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error) {
 	g.by.stop()
 	return g.Mail.Headers(mb, sessions)
-}
-
-// awaitCall waits until a goroutine of this process is in a call of a function.
-func awaitCall(t testing.TB, function string) {
-	t.Helper()
-	stacks := make([]byte, 1<<20)
-	eventually(t, function+" to be called", func() bool {
-		n := runtime.Stack(stacks, true)
-		for n == len(stacks) {
-			stacks = make([]byte, 2*len(stacks))
-			n = runtime.Stack(stacks, true)
-		}
-		return strings.Contains(string(stacks[:n]), function)
-	})
 }
 
 // awaitLeased waits until n messages of a mailbox are leased.
@@ -106,7 +91,10 @@ func TestAckedMessagesAreNotBroughtAgain(t *testing.T) {
 // TestWhatIsAckedMeanwhileIsNotBroughtAgain checks that a message is not delivered again if its ack was answered while
 // the delivery was being made.
 func TestWhatIsAckedMeanwhileIsNotBroughtAgain(t *testing.T) {
-	t.Parallel()
+	simulate(t, testWhatIsAckedMeanwhileIsNotBroughtAgain)
+}
+
+func testWhatIsAckedMeanwhileIsNotBroughtAgain(t *testing.T) {
 	h := newHeld()
 	c := startCluster(t, 1, 1, h.inFrontOfHeaders)
 	box := c.owned(t, "meanwhile", "meanwhile.box")
@@ -136,8 +124,9 @@ func TestWhatIsAckedMeanwhileIsNotBroughtAgain(t *testing.T) {
 
 // TestOldConnectionTakesNothingBack checks that messages that wait for a connection that is about to end go to the
 // connection on which the receiver has come back, and that the old connection does not give them back.
-func TestOldConnectionTakesNothingBack(t *testing.T) {
-	t.Parallel()
+func TestOldConnectionTakesNothingBack(t *testing.T) { simulate(t, testOldConnectionTakesNothingBack) }
+
+func testOldConnectionTakesNothingBack(t *testing.T) {
 	h := newHeld()
 	c := startCluster(t, 1, 1, h.inFrontOfHeaders)
 	connections := func() float64 { return c.node("n1").Metric("sealmq_connections", "") }
@@ -173,7 +162,7 @@ func TestOldConnectionTakesNothingBack(t *testing.T) {
 	}
 	before := connections()
 	old.close()
-	awaitCall(t, "(*deliveryQueue).close") // the old connection is ending
+	time.Sleep(10 * latency) // The node has begun to end the old connection by now.
 	close(h.goOn)
 	eventually(t, "the old connection to be gone", func() bool { return connections() == before-1 })
 	for _, d := range []*wire.Deliver{subscribed, pulled} {

@@ -1,0 +1,170 @@
+package toolstest
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
+)
+
+// patience is how long a test waits for something that has to happen, even on a busy machine.
+const patience = 2 * time.Minute
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func eventually(t *testing.T, what string, ask func() bool) {
+	t.Helper()
+	for until := time.Now().Add(patience); !ask(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(until) {
+			t.Fatalf("waited for %s in vain", what)
+		}
+	}
+}
+
+// smallNode is a cluster of one node, whose data directory is on a small file system. Its mailbox has a backlog.
+type smallNode struct {
+	*local.Cluster
+	t     *testing.T
+	ctx   context.Context
+	disk  string
+	owner *client.Client
+}
+
+const mailbox, backlog = "box", 20
+
+func body(n int) string { return fmt.Sprintf("%-40000d", n) }
+
+func startSmallNode(t *testing.T) *smallNode {
+	testkit.NeedPrograms(t, "dd")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	t.Cleanup(cancel)
+	n := &smallNode{t: t, ctx: ctx, disk: testkit.NewDisk(t, 256<<20).Dir}
+	var err error
+	n.Cluster, err = local.Provision(local.Options{Dir: t.TempDir(), Nodes: 1, Unformatted: true})
+	check(t, err)
+	n.Fatal = func(_ string, err error) { t.Errorf("the node failed: %v", err) }
+	o := &n.Nodes[0].Options
+	o.DataDir, o.JournalSegmentBytes = filepath.Join(n.disk, "data"), 1<<20
+	check(t, broker.Format(*o))
+	t.Cleanup(n.Close)
+	check(t, n.Start(ctx))
+
+	grant := client.GrantSpec{Subject: "owner", Actions: "manage", Resource: mailbox}
+	_, _, err = n.connect("admin", local.Operator).EnsureGrant(ctx, grant)
+	check(t, err)
+	n.owner = n.connect("owner", local.Service)
+	_, err = n.owner.CreateMailbox(ctx, mailbox)
+	check(t, err)
+	for i := range backlog {
+		check(t, n.send(body(i)))
+	}
+	return n
+}
+
+func (n *smallNode) connect(name string, role local.Role) *client.Client {
+	t, dir, o := n.t, n.t.TempDir(), n.Nodes[0].Options
+	identity, err := envelope.NewIdentity(name)
+	check(t, err)
+	check(t, client.WriteIdentity(filepath.Join(dir, "identity.key"), identity))
+	check(t, local.Issue(local.CADir(n.Dir), dir, name, role, 0))
+	file := client.Context{
+		Name: "small", Cluster: hex.EncodeToString(o.Cluster[:]), CA: filepath.Join(local.CADir(n.Dir), "client.crt"),
+		Identity: dir, Nodes: map[string]string{o.Node: o.Client.Address},
+	}
+	check(t, file.Save(dir+".toml"))
+	c, err := client.Connect(n.ctx, client.FromContext(dir+".toml"))
+	check(t, err)
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func (n *smallNode) send(body string) error {
+	_, err := n.owner.Send(n.ctx, mailbox, []byte(body), client.FailFast())
+	return err
+}
+
+// fill takes all free space, as another program might.
+func (n *smallNode) fill() {
+	// The command fails when the disk is full.
+	exec.Command("dd", "if=/dev/zero", "of="+filepath.Join(n.disk, "filler"), "bs=64k").Run()
+}
+
+func (n *smallNode) hasReserve() bool {
+	_, err := os.Stat(filepath.Join(n.disk, "data", "reserve"))
+	return err == nil
+}
+
+// deliversButRefuses checks that the backlog can be received and acknowledged, and that a send is refused.
+func (n *smallNode) deliversButRefuses() {
+	n.t.Helper()
+	for i := range backlog {
+		got, err := n.owner.Receive(n.ctx, mailbox, client.Max(1), client.Wait(patience))
+		if err != nil || len(got) != 1 || string(got[0].Body) != body(i) {
+			n.t.Fatalf("message %d is missing or differs: %v", i, err)
+		}
+		check(n.t, got[0].Ack(n.ctx))
+	}
+	if err := n.send("more"); !errors.Is(err, client.CodeFull) {
+		n.t.Errorf("a send to a full disk returned %v", err)
+	}
+}
+
+// Another program fills the file system of a running node. The node releases its reserve and keeps delivering. When
+// there is space again, it accepts sends without a restart.
+func TestFullFileSystem(t *testing.T) {
+	n := startSmallNode(t)
+	eventually(t, "a reserve", n.hasReserve)
+	n.fill()
+	eventually(t, "the reserve to be released", func() bool { return !n.hasReserve() })
+	n.deliversButRefuses()
+	check(t, os.Remove(filepath.Join(n.disk, "filler")))
+	eventually(t, "a send to be accepted", func() bool { return n.send("more") == nil })
+	eventually(t, "a new reserve", n.hasReserve)
+}
+
+// A node does not start on a disk that it cannot write to, and says what helps. On a full disk it releases its reserve,
+// starts, and delivers the messages that it has.
+func TestStartOnABadDisk(t *testing.T) {
+	n := startSmallNode(t)
+	remount := func(mode string) {
+		t.Helper()
+		if out, err := exec.Command("mount", "-o", "remount,"+mode, n.disk).CombinedOutput(); err != nil {
+			t.Fatalf("remounting: %v %s", err, out)
+		}
+	}
+	check(t, n.Stop(n.ctx))
+	remount("ro")
+	err := n.Start(n.ctx)
+	if e, ok := errors.AsType[*broker.SystemError](err); !ok ||
+		!strings.Contains(e.Advice, "remount that file system read-write") {
+		t.Errorf("on a disk that cannot be written: %T %v", err, err)
+	}
+	remount("rw")
+
+	if !n.hasReserve() {
+		t.Fatal("a node that stopped has left no reserve")
+	}
+	n.fill()
+	check(t, n.Start(n.ctx))
+	if n.hasReserve() {
+		t.Error("the reserve was not released for the start")
+	}
+	n.deliversButRefuses()
+}
