@@ -42,6 +42,8 @@ const (
 	day     = 24 * time.Hour
 	longTTL = 400 * day
 
+	smallLimit = 4 // max-messages of the mailboxes that overflow
+
 	feedPattern   = "billing.feed.*"
 	replyMailbox  = "shop.replies" // unknown to the model, because Request settles replies out of sight
 	meteredCount  = 4
@@ -64,8 +66,8 @@ func (l *Workload) declareStanding() {
 	l.feeds[0].plain = true
 	l.pulled = []*mailbox{
 		add(depot, "orders", model.Settings{TTL: longTTL, Failures: 2}),
-		add(depot, "tight", model.Settings{Failures: 2, MaxMessages: 4, MaxBytes: 3 * world.BodyBytes}),
-		add(depot, "latest", model.Settings{Failures: 2, MaxMessages: 4, DropOldest: true}),
+		add(depot, "tight", model.Settings{Failures: 2, MaxMessages: smallLimit, MaxBytes: 3 * world.BodyBytes}),
+		add(depot, "latest", model.Settings{Failures: 2, MaxMessages: smallLimit, DropOldest: true}),
 	}
 	l.backlog = add(depot, "backlog", model.Settings{TTL: longTTL})
 	l.metered = add(billing, "feed.metered", model.Settings{})

@@ -97,6 +97,15 @@ func (t *turn) fanOut(l *letter, to []*mailbox) bool {
 	return err == nil
 }
 
+// overflow fills a limited mailbox, and then fans out to it and to the backlog.
+func overflow(t *turn) {
+	b := pick(t, slices.DeleteFunc(t.served(), func(b *mailbox) bool { return b.settings.MaxMessages != smallLimit }))
+	from, failFast := t.anySender(), option(client.FailFast())
+	for i := 0; i < smallLimit && t.sendPlain(from, b, failFast); i++ {
+	}
+	t.fanOut(t.write(from, append(t.someFeatures(), failFast)...), []*mailbox{b, t.backlog})
+}
+
 // resumeUpload breaks off a large message after some pieces, and then resumes or abandons it.
 func resumeUpload(t *turn) {
 	b := t.anyMailbox()
@@ -106,7 +115,7 @@ func resumeUpload(t *turn) {
 	l := t.write(t.anySender(), append(t.someFeatures(), keyed(), sized(2*world.BodyBytes+world.BodyBytes/4))...)
 	stall := readerFunc(func([]byte) (int, error) { t.pause(time.Second, time.Second); return 0, io.EOF })
 	t.upload(l, b, io.MultiReader(bytes.NewReader(l.body[:l.Size-1]), stall, iotest.ErrReader(errBrokenSource)))
-	if t.chance(70) && t.pause(0, 10*time.Second) {
+	if t.chance(60) && t.pause(0, 10*time.Second) {
 		t.post(l, b)
 	}
 }
