@@ -102,19 +102,15 @@ func (p *probe) pass(ctx context.Context, mailbox string, size int) error {
 	})
 }
 
-// progress returns nil when the control group has answered, and a message has passed through every mail group.
+// progress returns nil when the control group has stored a grant, and a message has passed through every mail group.
 func (p *probe) progress(ctx context.Context) error {
 	err := retry(ctx, func() error {
 		spec := client.GrantSpec{Subject: probeName, Actions: "stat", Resource: fmt.Sprint(probeName, ".", p.number())}
-		operator := admin.New(p.world.Admin())
-		grant, _, err := operator.EnsureGrant(ctx, spec)
-		if err == nil {
-			_, err = operator.RemoveGrant(ctx, grant.ID)
-		}
+		_, _, err := p.world.Admin().EnsureGrant(ctx, spec)
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("adding and removing a grant: %w", err)
+		return fmt.Errorf("adding a grant: %w", err)
 	}
 	for _, mailbox := range p.passing {
 		if err := p.pass(ctx, mailbox, 0); err != nil {

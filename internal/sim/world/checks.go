@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -136,14 +137,17 @@ var replicasCompared = Declare("replicas compared and found equal")
 // AwaitFloor checks a cluster from which all mailboxes were deleted. It fails the run unless no mailbox and no live
 // byte is left, and each node shrinks to the size that docs/operating/deploy.md gives for an idle node.
 func (w *World) AwaitFloor(ctx context.Context) bool {
+	began := time.Now()
 	return w.awaitAll(ctx, floorWithin, "empty", func(p *process) string {
 		for _, g := range p.inner.Mail() {
 			if left := g.Mailboxes(); left != 0 {
 				return fmt.Sprintf("counts %d mailboxes in group %d", left, g.ID())
 			}
-			// A node does not sweep for less than an eighth of a segment.
-			if left, err := p.opened.Stores.RelocatedBytes(g.ID()); err != nil || left > SegmentBytes/4 {
-				return fmt.Sprintf("keeps %d bytes of relocated bodies in group %d: %v", left, g.ID(), err)
+			if has, _ := p.opened.Stores.HasRelocated(g.ID(), 0, math.MaxUint64); has {
+				if time.Since(began) < floorWithin/2 {
+					return "keeps relocated bodies"
+				}
+				p.checkUnswept(ctx, g.ID())
 			}
 		}
 		if live := p.inner.Disk().Live; live != 0 {
@@ -154,6 +158,17 @@ func (w *World) AwaitFloor(ctx context.Context) bool {
 		}
 		return ""
 	})
+}
+
+// checkUnswept fails the run if an idle node has left more dead bodies in bodies/ than are too few for a sweep. The
+// size of the files cannot show that, because a store is not compacted for so little.
+func (p *process) checkUnswept(ctx context.Context, group uint16) {
+	stores := p.opened.Stores
+	before := stores.SweptBytes()
+	_, err := stores.Sweep(ctx, group)
+	if dead := stores.SweptBytes() - before; dead > SegmentBytes/4 || err != nil {
+		p.node.world.Failf("%s has not swept %d bytes of dead bodies in group %d: %v", p.node.Name, dead, group, err)
+	}
 }
 
 // aboveFloor names what takes more space on the node's disk than an empty, idle node needs. It returns "" if nothing
