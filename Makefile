@@ -10,18 +10,25 @@ SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
 PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
-# Tests that begin with testkit.NotUnderRace.
-UNRACED = $(shell grep -h -B1 testkit.NotUnderRace broker/clustertest/*_test.go | sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd'|')
+# CI replaces GOTEST with a program that also records the time of each test.
+GOTEST = $(GO) test
 # Tests of clusters wait more than they work, and make check runs vet.
-TEST = $(GO) test -vet=off -parallel 4 -timeout 30m
+TEST = $(GOTEST) -count=1 -vet=off -p 4 -parallel 8 -timeout 30m
 # The race detector, but not inside the arithmetic of libraries, which it makes many times slower.
 # The tag keeps Pebble to the compression in Go that the binary has.
 RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost golang.org/x/crypto,-gcflags='$p/...=-race=false')
-# Packages whose tests take -long.
-SOAK = $(shell grep -rl --include=*_test.go testkit.Long . | xargs -n1 dirname | sort -u)
+
+# The packages of each test target. Tests that need root or another program than Go are in packages named toolstest.
+PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
+TOOLS = $(filter %/toolstest,$(PACKAGES))
+PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
+RACED = $(filter-out ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
+# Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
+RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/metamorphictest ./wire
+SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-8s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build the static binary into bin/
 	$(GO) build -buildvcs=true -o bin/sealmq ./cmd/sealmq
@@ -35,20 +42,22 @@ vulns: build ## known vulnerabilities in the binary; asks Go's database, or VULN
 demo: build ## three nodes, two services; seals, sends and verifies every file up to the message size limit
 	bin/sealmq demo .
 
-test: ## every test but those of make prove; with the race detector, but for what takes too long under it
-	@$(MAKE) --no-print-directory -j2 test-raced test-unraced test-js
+test: ## the tests that need only Go, in under four minutes
+	$(TEST) -short $(PLAIN)
 
-test-raced: export CGO_ENABLED = 1
-test-raced:
-	$(TEST) $(RACE) $$($(GO) list ./... | grep -v -e /internal/prove$$ -e /cmd/ -e /metamorphictest$$ -e /machine$$ -e /wire)
-	$(TEST) $(RACE) -run TestLookup ./broker/machine # the rest of it, and wire, have one goroutine
+test-race: export CGO_ENABLED = 1
+test-race: ## the packages with concurrent code under the race detector; needs a C compiler
+	$(TEST) -p 2 -parallel 4 $(RACE) $(RACED)
 
-test-unraced: # beside the others, which wait more than they work
-	$(TEST) ./cmd/... ./storage/sealedfs/metamorphictest ./broker/machine ./wire/...
-	$(TEST) -run '^($(UNRACED))$$' ./broker/clustertest
+test-random: ## the randomized tests with more seeds than in make test
+	$(TEST) $(RANDOM)
 
-test-js: client/typescript/node_modules/.package-lock.json # needs Node.js 20.19 or later
-	cd client/typescript && npm test
+test-tools: ## the tests that need root, systemd, curl, jq or promtool
+	$(TEST) $(TOOLS)
+	$(GO) test -C cmd/sealmq/release -count=1 .
+
+test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
+	cd client/typescript && npm test && npm run test:package
 
 client/typescript/node_modules/.package-lock.json: client/typescript/package-lock.json
 	cd client/typescript && npm ci --include=dev --ignore-scripts
@@ -58,8 +67,8 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) vet ./...
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
-	cd cmd/sealmq/release && $(GO) vet . && $(GO) test -count=1 .
-	$(GO) test -count=1 -run 'Import|Light|Width|Links|Promises|Claims|Released' ./internal/testkit
+	cd cmd/sealmq/release && $(GO) vet .
+	$(GO) test -count=1 -vet=off ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 	GOOS=darwin GOARCH=arm64 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq
 	GOOS=windows GOARCH=amd64 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq
@@ -106,5 +115,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-raced test-unraced test-js check claims bench bench-peers prove sim stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim stores soak fuzz
 .DEFAULT_GOAL := help

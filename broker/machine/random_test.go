@@ -747,14 +747,12 @@ func digest(t *testing.T, m *Mail) [32]byte {
 // same log again, in other runs, with a cache that holds nothing, and through restarts and power cuts. The rows must
 // come out the same to the byte.
 func TestTwin(t *testing.T) {
+	testkit.NotUnderRace(t)
 	seeds, size, ways := 6, 500, 1
 	replayed := testkit.Size(t, 2, 6, 100) // Even and odd seeds generate different kinds of logs.
 	before := farBehind
 	t.Cleanup(func() { farBehind = before })
 	farBehind = 1 // so that few messages are enough
-	if testkit.Race {
-		seeds = 2
-	}
 	if testkit.Long(t) {
 		seeds, size, ways = 100, 2_000, 4
 	}
