@@ -27,7 +27,8 @@ func (m *Model) Census(mailbox string, c Counts) {
 		if x.mayRepeat() {
 			copies = len(x.sends)
 		}
-		if x.mayHaveExpired(now, m.skew(x.sent())) {
+		// A dead letter also counts as expired when its retention ends.
+		if x.mayHaveExpired(now, m.skew(x.sent())) || now.Sub(x.sent()) >= b.DeadKeep && x.mayBeDead(now) {
 			most.Expired += copies
 		}
 		if present != no {
