@@ -179,17 +179,18 @@ func (g *Group) HasVote() bool {
 	return false
 }
 
-// join asks to be admitted until this replica has a vote.
+// join asks to be admitted until this replica has a vote. It asks all nodes of the cluster, because the configuration
+// in its snapshot may lack the leader: that of a restored cluster has only the restored node.
 func (g *Group) join() {
 	tick := time.NewTicker(g.host.o.Timeout / 2)
 	defer tick.Stop()
 	for !g.HasVote() {
-		for _, s := range g.raft.GetConfiguration().Configuration().Servers {
-			if nodeOf(s.ID) == g.host.o.Node || !g.host.Reachable(nodeOf(s.ID)) {
+		for _, m := range g.host.o.Members {
+			if m.Node == g.host.o.Node || !g.host.Reachable(m.Node) {
 				continue
 			}
 			// A node that does not lead refuses at once.
-			_, err := g.transport.callNode(nodeOf(s.ID), s.Address, channelControl,
+			_, err := g.transport.callNode(m.Node, raft.ServerAddress(m.Address), channelControl,
 				request{typ: frameAdmit, timeout: 12 * g.host.o.Timeout})
 			if err == nil {
 				break

@@ -109,6 +109,35 @@ func TestAnotherReplicaTakesThePlace(t *testing.T) {
 	})
 }
 
+// The first configuration of a restored cluster has only the restored node, and a snapshot may still contain it after
+// the others have joined. A new replica of that node must find the leader all the same.
+func TestReplicaAsksNodesThatItsSnapshotLacks(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newTestNet(t, 0)
+		replicas := map[string]string{}
+		c.tune = func(o *Options) { o.Replica = replicas[o.Node] }
+		c.start(testNodes...)
+		defer func() { c.stop(testNodes...) }()
+		c.propose(0, "a")
+		c.agree(0)
+		lost := c.nodes[c.others(c.leader(0).name)[0]]
+		c.crash(lost.name)
+
+		donor := c.leader(0).machines[0]
+		at := donor.Applied()
+		at.Config = Configuration([]Member{{Node: lost.name, Address: lost.name, Voter: true}})
+		lost.machines[0] = &memMachine{applied: at, durable: at, entries: slices.Clone(donor.entries)}
+		lost.logs[0], replicas[lost.name] = &memLog{}, Replica(lost.name, 7)
+		must(t, GoOnBehind(lost.logs[0], at.Index, at.Term))
+		c.start(lost.name)
+		c.until("the new replica has a vote", lost.groups[0].HasVote)
+		c.propose(0, "b")
+		if got := c.agree(0); !slices.Equal(got, []string{"a", "b"}) {
+			t.Errorf("the applied entries are %q", got)
+		}
+	})
+}
+
 // One node goes on alone. A lost node comes back with its old disk, and is refused.
 func TestOldDiskAfterRecover(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
