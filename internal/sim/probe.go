@@ -112,6 +112,14 @@ func (p *probe) progress(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("adding a grant: %w", err)
 	}
+	// If a restored backup is older than a key epoch, sends fail until the owner has published new keys.
+	err = retry(ctx, func() error {
+		_, err := p.client.RenewKeys(ctx, probeName+".>")
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("renewing keys: %w", err)
+	}
 	for _, mailbox := range p.passing {
 		if err := p.pass(ctx, mailbox, 0); err != nil {
 			return err
