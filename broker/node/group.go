@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +31,7 @@ type Group struct {
 	log      *raftlog.Group
 	proposer *proposer
 	time     *groupTime
-	cutting  sync.Mutex
+	cutting  chan struct{} // holds a token during a cut; unlike a mutex, it lets virtual time pass while the cut syncs
 	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
 	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
 	ready    chan struct{} // closed when log and proposer are set, because events may come before
@@ -69,8 +68,8 @@ func (n *Node) controlIndex() uint64 { return n.control.machine.Applied().Index 
 
 // cut removes the entries below first from the log. The relocator and erasures both do that.
 func (g *Group) cut(first uint64) error {
-	g.cutting.Lock()
-	defer g.cutting.Unlock()
+	g.cutting <- struct{}{}
+	defer func() { <-g.cutting }()
 	return g.log.Cut(first)
 }
 

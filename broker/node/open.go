@@ -198,7 +198,7 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		}
 		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
 	})
-	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id),
+	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), cutting: make(chan struct{}, 1),
 		time: &groupTime{clock: n.clock, rules: rules, seen: rules.Clock()}}
 }
 
