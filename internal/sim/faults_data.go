@@ -43,8 +43,10 @@ func lostDiskUnseen(in *injection) {
 	n.CutPower()
 	in.repair(n, broker.CureReplace)
 	each(unaware[1:], (*world.Node).Kill) // The last one is needed for a quorum until the old replica is removed.
+	replaced, stop := in.world.UntilLogged(in.ctx, world.LogReplacing, in.world.Groups+1)
+	defer stop()
 	n.Start()
-	in.awaitLog(world.LogReplacing, 30*time.Second)
+	world.Sleep(replaced, 30*time.Second)
 	in.pause(100*time.Millisecond, 800*time.Millisecond)
 	unaware[0].Kill()
 	if missed := !n.Votes(); world.Poll(in.ctx, 10*time.Second, n.Votes) && in.checkProgress() {

@@ -36,18 +36,18 @@ func oneWayLoss(in *injection) {
 	in.cut(world.Links(world.Hosts(from...), world.Hosts(to...)), lostOneWay)
 }
 
-// clientLoss loses the replies of nodes, so that clients repeat requests that were executed, or loses the requests.
+// clientLoss loses the replies of nodes, so that clients repeat requests that were executed. Sometimes it loses
+// requests afterwards.
 func clientLoss(in *injection) {
-	nodes, clients := in.some(), in.world.ClientHosts()
+	nodes, clients := in.majorityOrAll(), in.world.ClientHosts()
 	_, stop := in.probe.burst()
 	defer stop()
 	in.pause(time.Millisecond, 20*time.Millisecond)
-	if in.oneIn(4) {
+	in.world.Logf("nothing gets from %v to the clients", nodes)
+	in.cut(world.Links(world.Hosts(nodes...), clients), repliesLost)
+	if in.oneIn(3) {
 		in.world.Logf("nothing gets from the clients to %v", nodes)
 		in.cut(world.Links(clients, world.Hosts(nodes...)), requestsLost)
-	} else {
-		in.world.Logf("nothing gets from %v to the clients", nodes)
-		in.cut(world.Links(world.Hosts(nodes...), clients), repliesLost)
 	}
 }
 

@@ -72,7 +72,11 @@ func cutRecoveries(in *injection) {
 	world.CutPower(nodes...)
 	for _, n := range nodes {
 		for range 1 + in.rng.IntN(3) {
-			in.cutAtStart(world.Ambush{Starting: true, Skip: in.rng.IntN(60)}, n, time.Second)
+			a := world.Ambush{Starting: true, Skip: in.rng.IntN(60)}
+			if parts := []*world.Part{world.Journal, world.Mark, world.State, world.Bodies, world.Keys}; in.oneIn(2) {
+				a.Parts, a.Skip = []*world.Part{parts[in.rng.IntN(len(parts))]}, in.rng.IntN(8)
+			}
+			in.cutAtStart(a, n, 200*time.Millisecond)
 		}
 	}
 	in.startLater(nodes...)
@@ -90,7 +94,7 @@ func (in *injection) cutAtStart(a world.Ambush, n *world.Node, limit time.Durati
 // at once, so that it could vote again in the same term.
 func cutElection(in *injection) {
 	leader := in.anyLeader()
-	elected, stop := in.world.UntilLogged(in.ctx, world.LogLeaderChanged)
+	elected, stop := in.world.UntilLogged(in.ctx, world.LogLeaderChanged, 1)
 	defer stop()
 	leader.Kill()
 	victims := in.world.Arm(world.Ambush{
@@ -191,7 +195,7 @@ func (in *injection) leaveBehind(n *world.Node) {
 
 // awaitLog waits until any node logs a message, but no longer than limit.
 func (in *injection) awaitLog(message string, limit time.Duration) {
-	logged, stop := in.world.UntilLogged(in.ctx, message)
+	logged, stop := in.world.UntilLogged(in.ctx, message, 1)
 	defer stop()
 	world.Sleep(logged, limit)
 }

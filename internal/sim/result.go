@@ -69,7 +69,11 @@ func (s *summary) missing() (names []string) {
 func (s *summary) print(out io.Writer) {
 	fmt.Fprintln(out)
 	for _, e := range world.Declared() {
-		fmt.Fprintf(out, "%9d  %s\n", s.Events[e.Name], e.Name)
+		if n := s.Events[e.Name]; n == 0 && e.Rare {
+			fmt.Fprintf(out, "%9s  %s\n", "(rare)", e.Name)
+		} else {
+			fmt.Fprintf(out, "%9d  %s\n", n, e.Name)
+		}
 	}
 	minutes := max(s.CPU.Minutes(), 1e-9)
 	fmt.Fprintf(out, "\n%d schedules, of which %d failed, simulated %v in %v of CPU time.\n",

@@ -174,11 +174,13 @@ func (p *process) checkUnswept(ctx context.Context, group uint16) {
 // aboveFloor names what takes more space on the node's disk than an empty, idle node needs. It returns "" if nothing
 // does.
 func (n *Node) aboveFloor() string {
-	// Beside its open segment and its durability mark, the journal keeps four spares if segments are this small. The
-	// stores keep the audit log, the grants, and deleted rows that are too few to be worth a compaction.
+	// The journal keeps its open segment, its durability mark, a few nearly empty segments, and four spares if segments
+	// are this small. The stores keep the audit log, the grants, and deleted rows that are too few to be worth a
+	// compaction.
 	floor := map[string]int64{
-		"journal": 5*SegmentBytes + 16<<10, "reserve": 8 * SegmentBytes, "bodies": 320 << 10, "state": 1 << 20,
+		"journal": 5*SegmentBytes + 32<<10, "reserve": 8 * SegmentBytes, "bodies": 320 << 10, "state": 1 << 20,
 		"keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
+		".RINGS.new": 4 << 10, ".PEERS.new": 4 << 10, ".ERASED.new": 4 << 10, // The next write removes these.
 	}
 	data := n.Options().DataDir
 	used, names := map[string]int64{}, map[string][]string{}

@@ -1,6 +1,8 @@
 package world
 
 import (
+	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -101,11 +103,13 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 	return fault
 }
 
-// mustSucceed reports whether a call updates the manifest of a store. After such a call has failed, Pebble can only be
-// ended together with its process, which a simulation cannot do. The tests of package storage cover those failures.
+// mustSucceed reports whether a call updates the manifest or the options of a store. After such a call has failed, some
+// goroutines of Pebble end only with their process, which a simulation cannot end. The tests of package storage cover
+// those failures.
 func mustSucceed(c simdisk.Call, part *Part) bool {
+	named := func(text string) bool { return strings.Contains(filepath.Base(c.Path), text) }
 	return (part == State || part == Bodies || part == Keys || part == Seed) &&
-		(c.Op == simdisk.OpSyncDir || strings.Contains(c.Path, "MANIFEST") || strings.Contains(c.Path, "marker"))
+		(c.Op == simdisk.OpSyncDir || slices.ContainsFunc([]string{"MANIFEST", "marker", "dbtmp"}, named))
 }
 
 // partOf returns the part that a path below the data directory belongs to. It must be called with the mutex held.

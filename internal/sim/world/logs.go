@@ -149,15 +149,17 @@ func (p *process) mayLog(message string) bool {
 // watch waits for a message in the log of any node.
 type watch struct {
 	message string
+	times   int
 	seen    context.CancelFunc
 }
 
-// UntilLogged returns a context that is done when any node logs the message, when ctx is done, or when stop is called.
-func (w *World) UntilLogged(ctx context.Context, message string) (_ context.Context, stop context.CancelFunc) {
-	ctx, stop = context.WithCancel(ctx)
+// UntilLogged returns a context that is done when the nodes have logged a message so many times, when ctx is
+// done, or when it is cancelled.
+func (w *World) UntilLogged(ctx context.Context, message string, times int) (context.Context, context.CancelFunc) {
+	ctx, stop := context.WithCancel(ctx)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.watches = append(w.watches, &watch{message, stop})
+	w.watches = append(w.watches, &watch{message, times, stop})
 	return ctx, stop
 }
 
@@ -166,8 +168,11 @@ func (w *World) notifyWatches(message string) {
 	defer w.mu.Unlock()
 	w.watches = slices.DeleteFunc(w.watches, func(each *watch) bool {
 		if each.message == message {
+			each.times--
+		}
+		if each.times == 0 {
 			each.seen()
 		}
-		return each.message == message
+		return each.times == 0
 	})
 }

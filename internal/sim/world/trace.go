@@ -42,10 +42,10 @@ func (w *World) TraceText() string {
 	return string(w.trace.text)
 }
 
-// Tail returns the lines of a trace that most likely explain its failure: the last lines before the failure, and some
-// earlier lines of the simulator itself.
+// Tail returns the lines of a trace that most likely explain its failure: the last lines before the failure, and the
+// beginnings and ends of the faults before those.
 func Tail(text string) string {
-	const lastLines, ownLines = 25, 25
+	const lastLines, ownLines = 30, 16
 	if at := strings.Index(text, failureMark); at >= 0 {
 		text = text[:strings.LastIndexByte(text[:at], '\n')+1]
 	}
@@ -53,7 +53,7 @@ func Tail(text string) string {
 	split := max(len(lines)-lastLines, 0)
 	own := slices.DeleteFunc(slices.Clone(lines[:split]), func(line string) bool {
 		fields := strings.Fields(line)
-		return len(fields) < 2 || fields[1] != ownSource
+		return len(fields) < 3 || fields[1] != ownSource || fields[2] != "begin:" && fields[2] != "end:"
 	})
 	return strings.Join(slices.Concat(own[max(len(own)-ownLines, 0):], lines[split:]), "")
 }
