@@ -14,6 +14,7 @@ import (
 
 // A large answer is too much for --reply, which says so. It stays ready for recv.
 func TestLargeAnswer(t *testing.T) {
+	t.Parallel()
 	cluster := clienttest.Start(t)
 	asker, service := cluster.Client("test"), cluster.Client("service")
 	_, err := asker.CreateMailbox(t.Context(), "test", client.With(client.OpensSetting(client.OpensLarge)))
