@@ -76,10 +76,10 @@ func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int
 		failed := d.ended(Reject, Final)
 		switch d.ended() {
 		case no:
-			failed = d.expiryFails(crashes)
+			failed = d.expiryFails(x.box, crashes, t)
 			crashes++
 		case maybe:
-			failed = max(failed, min(d.expiryFails(crashes), maybe))
+			failed = max(failed, min(d.expiryFails(x.box, crashes, t), maybe))
 			crashes++
 		}
 		least, most = d.Failures, d.Failures

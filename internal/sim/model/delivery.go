@@ -216,9 +216,9 @@ func (d *Delivery) hiddenUntil(b *mailbox, granted time.Time) time.Time {
 	return expiry
 }
 
-// expiryFails reports whether the expiry of this lease counts as a failure, if the message has had at most the given
-// number of crashes before (docs/guides/retries.md, "Poison messages").
-func (d *Delivery) expiryFails(crashes int) truth {
+// expiryFails reports whether the expiry of this lease before t counts as a failure, if the message has had at most
+// the given number of crashes before (docs/guides/retries.md, "Poison messages").
+func (d *Delivery) expiryFails(b *mailbox, crashes int, t time.Time) truth {
 	r := d.receiver
 	others := slices.ContainsFunc(r.batch, func(o *Delivery) bool { return o != d && o.ended() == no })
 	switch {
@@ -226,12 +226,23 @@ func (d *Delivery) expiryFails(crashes int) truth {
 		return no
 	case r.Worker:
 		return maybe
-	case r.Max == 1 && !r.wildcard():
+	case r.Max == 1 && !r.wildcard() && !d.mayHaveCompany(b, t):
 		return yes
 	case crashes < freeCrashes && (others || r.wildcard()):
 		return no
 	}
 	return maybe
+}
+
+// mayHaveCompany reports whether the receiver may have held another message of b between this delivery and t. All
+// calls of one client count as one receiver.
+func (d *Delivery) mayHaveCompany(b *mailbox, t time.Time) bool {
+	held := func(o *Delivery) bool {
+		return o.Label != d.Label && (o.ended() != yes || o.settled.end.After(d.call.begin))
+	}
+	return slices.ContainsFunc(b.receivers, func(r *Receiver) bool {
+		return r.begin.Before(t) && (r.blind() || slices.ContainsFunc(r.batch, held))
+	})
 }
 
 // A DeadLetter is an entry of a mailbox's dead-letter queue.

@@ -370,6 +370,15 @@ var histories = []struct {
 		h.act(Requeue, "a")
 		h.get("a", 2, either(broken, 0, 1))
 	}},
+	{"expired lease of a single message is not counted", "failures count", Settings{}, func(h *script, broken bool) {
+		h.send("a")
+		h.send("b")
+		if h.get("a", 1, 0); !broken {
+			h.get("b", 1, 0)
+		}
+		h.wait(time.Minute)
+		h.get("a", 2, 0)
+	}},
 	{"first crash is a failure", "failures count", Settings{}, func(h *script, broken bool) {
 		h.send("a")
 		h.worker().Got(h.received("a", 1, 0))
