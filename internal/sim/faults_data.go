@@ -39,16 +39,19 @@ func lostDisk(in *injection) {
 func lostDiskUnseen(in *injection) {
 	nodes := in.shuffled()
 	half := len(nodes) / 2
-	n, unaware, aware := nodes[0], nodes[1:1+half], nodes[1+half:]
+	n, unaware, rest := nodes[0], slices.Clone(nodes[1:half]), nodes[half:]
 	n.CutPower()
 	in.repair(n, broker.CureReplace)
-	each(unaware[1:], (*world.Node).Kill) // The last one is needed for a quorum until the old replica is removed.
+	each(unaware, (*world.Node).Kill) // The rest is needed for a quorum until the old replica is removed.
 	replaced, stop := in.world.UntilLogged(in.ctx, world.LogReplacing, in.world.Groups+1)
 	defer stop()
 	n.Start()
 	world.Sleep(replaced, 30*time.Second)
 	in.pause(100*time.Millisecond, 800*time.Millisecond)
-	unaware[0].Kill()
+	// Only a leader that stays can promote the replica now, because too few voters remain for an election.
+	slices.SortStableFunc(rest, func(a, b *world.Node) int { return in.groupsLedBy(a) - in.groupsLedBy(b) })
+	rest[0].Kill()
+	unaware, aware := append(unaware, rest[0]), rest[1:]
 	if missed := !n.Votes(); world.Poll(in.ctx, 10*time.Second, n.Votes) && in.checkProgress() {
 		world.CutPower(aware...)
 		each(unaware, (*world.Node).Start)
@@ -59,6 +62,15 @@ func lostDiskUnseen(in *injection) {
 	}
 	each(unaware, (*world.Node).Start)
 	in.awaitRepair()
+}
+
+func (in *injection) groupsLedBy(n *world.Node) (groups int) {
+	for group := range in.world.Groups + 1 {
+		if in.world.Leader(group) == n {
+			groups++
+		}
+	}
+	return groups
 }
 
 // reseedAlone reseeds a node whose stores are intact, and takes all other nodes away as soon as it has their snapshot.

@@ -135,6 +135,7 @@ func (r *run) checkProgress() bool {
 	if err != nil {
 		r.world.Failf("no progress within %v after the faults: %v", progressWithin, err)
 	}
+	r.world.Logf("the check for progress took %v", time.Since(began))
 	r.slowestProgress = max(r.slowestProgress, time.Since(began))
 	return err == nil
 }

@@ -104,8 +104,9 @@ func (b *batch) runSchedule(seed uint64) {
 	defer b.mu.Unlock()
 	b.add(res, cpu)
 	if res.Failure == "" {
-		fmt.Printf("ok    seed %-5d %-8s %4.0f s simulated, %4.1f s of CPU, %3d power cuts\n",
-			seed, p.name, res.Simulated.Seconds(), cpu.Seconds(), res.Events[world.PowerCuts.Name])
+		fmt.Printf("ok    seed %-5d %-8s %4.0f s simulated, %4.1f s of CPU, %3d power cuts, progress in %4.1f s\n",
+			seed, p.name, res.Simulated.Seconds(), cpu.Seconds(), res.Events[world.PowerCuts.Name],
+			res.SlowestProgress.Seconds())
 		return
 	}
 	trace, _ := os.ReadFile(filepath.Join(dir, "trace"))
