@@ -91,11 +91,17 @@ func (s *summary) print(out io.Writer) {
 	}
 }
 
+// exact is true if the simulator was built with the overlay of package exact.
+var exact bool
+
 // repeatCommand returns the command that repeats a schedule.
 func repeatCommand(seed uint64, profile string) string {
 	command := fmt.Sprint("make sim SEED=", seed)
 	if own, _ := profileOf("", seed); own.name != profile {
 		command += " PROFILE=" + profile
+	}
+	if exact {
+		command += " EXACT=1"
 	}
 	return command
 }

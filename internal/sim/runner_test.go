@@ -131,6 +131,7 @@ func runProcess(dir string, seed uint64, profile string) (res result, output []b
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self, "-test.run=^TestSchedule$", fmt.Sprint("-seed=", seed), "-profile="+profile,
 		"-trace="+filepath.Join(dir, "trace"), "-result="+filepath.Join(dir, "result"))
+	cmd.Args = append(cmd.Args, fmt.Sprint("-exact=", exact), fmt.Sprint("-hash=", *hashFlag))
 	// With one thread, a schedule needs the least CPU time.
 	cmd.Dir, cmd.Env = home, append(os.Environ(), "GOMAXPROCS=1", "HOME="+home, "TMPDIR="+home)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // It prints all goroutines.

@@ -58,7 +58,14 @@ var edits = []overlay.Edit{
 		"for i := range hashkey { hashkey[i] = uintptr(bootstrapRand()) }; if true { return }"),
 	after("runtime/hash64.go", "func memhash64Fallback(p unsafe.Pointer, seed uintptr) uintptr {",
 		"if exactIsAddress(uint64(r8(p))) { return seed }"),
+	after("runtime/hash64.go", "func memhashFallback(p unsafe.Pointer, seed, s uintptr) uintptr {",
+		"for i := uintptr(8); i <= s; i += 8 { if exactIsAddress(uint64(r8(add(p, i-8)))) { return seed } }"),
 	after("runtime/rand.go", "func maps_rand() uint64 {", "if getg().bubble == nil { return 1 }"),
+
+	// A select visits its channels by age instead of by address. That order decides between timers that fire together.
+	after("runtime/chan.go", "bubble   *synctestBubble", "; serial uintptr"),
+	before("runtime/chan.go", "c.dataqsiz = uint(size)", "exact.channels++; c.serial = exact.channels"),
+	after("runtime/select.go", "func (c *hchan) sortkey() uintptr {", "if true { return c.serial }"),
 
 	// Real time does not reach a bubble, through a mutex's starvation mode or through a package's record of its start.
 	after("runtime/sema.go", "func internal_sync_nanotime() int64 {",
