@@ -27,6 +27,12 @@ RACED = $(filter-out ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamor
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/metamorphictest ./wire
 SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
 
+# SIM builds the simulator and starts it. With EXACT, it stops after a message if the Go release is not supported.
+SIM_BUILD = $(GO) test -vet=off -c ./internal/sim
+SIM_EXACT = overlay=$$($(GO) run ./internal/sim/exact bin/exact) || exit; test -n "$$overlay" || exit 0; \
+  $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test -exact
+SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
+
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
@@ -96,11 +102,17 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
-sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED= repeats one; SEEDS=, FOR= or CUTS= for more
-	$(GO) test -vet=off -c -o bin/sim.test ./internal/sim
-	@bin/sim.test $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
+sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
+	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
 	  -test.run '^TestSchedules$$' -sim -failures bin $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS)) \
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
+
+sim-exact: override EXACT = 1
+sim-exact: ## check that schedules replay exactly; the first run rebuilds all packages
+	@$(SIM) -test.run '^TestReplay$$' -test.v $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS))
+
+sim-planted: ## put known bugs back, one at a time, and report how soon the simulator finds each; FAULT= for one; CPU= for the limit
+	$(GO) run ./internal/sim/planted $(if $(CPU),-cpu $(CPU)) $(FAULT)
 
 stores: ## the cycle of backups against real stores on loopback; STORES= for other programs than weed, such as minio
 	$(GO) test -count=1 -timeout 30m -v -run '^TestRealStores$$' ./cmd/sealmq/toolstest -stores '$(or $(STORES),weed)'
@@ -115,5 +127,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -136,6 +136,7 @@ var arrows = map[string][]string{
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 
 	"internal/sim/exact":   {"internal/sim/overlay"},
+	"internal/sim/planted": {"internal/sim/overlay"},
 	"internal/sim/overlay": {},
 
 	"internal/sim/bubble": {"envelope"},
