@@ -47,6 +47,18 @@ func writeFull(f File, b []byte, off int64) error {
 	return err
 }
 
+func fileSize(o *Options, name string) (int64, error) {
+	f, err := o.FS.Open(o.path(name))
+	if err != nil {
+		return 0, err
+	}
+	size, err := f.Size()
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	return size, err
+}
+
 // writeNew writes b to a new file and syncs it. If a crash has left a file with that name, writeNew removes it first.
 func writeNew(o *Options, name string, b []byte) error {
 	if err := o.FS.Remove(o.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {

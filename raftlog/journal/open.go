@@ -154,6 +154,9 @@ func (j *Journal) restart(r *replay, tail []record, files listing, file *markFil
 	if err := trim(&j.o, last.number, int64(r.confirmed)); err != nil {
 		return fmt.Errorf("opening the journal: %w", err)
 	}
+	if err := j.trimAgain(); err != nil {
+		return fmt.Errorf("opening the journal: %w", err)
+	}
 	// Segments that were given up before may still be in the directory.
 	used := j.state.used(j.active)
 	j.giveUp(slices.DeleteFunc(files.segments, func(number uint64) bool { return used[number] }))
@@ -201,6 +204,29 @@ func (s *logState) checkApplied(path string, applied map[uint16]uint64) error {
 	}
 	return nil
 }
+
+// trimAgain trims the closed segments whose trim a crash has prevented or undone. Their unused ends would take space
+// that nothing counts.
+func (j *Journal) trimAgain() error {
+	used := j.state.used(j.active)
+	for _, c := range j.closed {
+		end := int64(c.end)
+		if !used[c.number] || j.o.SegmentBytes-end <= j.o.SegmentBytes/trimShare {
+			continue
+		}
+		size, err := fileSize(&j.o, segmentName(c.number))
+		if err == nil && size > end {
+			err = trim(&j.o, c.number, end)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// trimShare says that a segment is trimmed if more than 1/trimShare of it is unused.
+const trimShare = 8
 
 // trim frees the space that a closed segment reserved and did not use. Nothing reads that space.
 func trim(o *Options, number uint64, end int64) error {

@@ -74,7 +74,7 @@ func (w *writer) roll(size int) error {
 	w.markDue = time.Time{}
 	w.j.stats.marked()
 	// A segment that was nearly full has little space to free, and its file can become a spare as it is.
-	if waste := old.reserved - int64(c.end); waste > w.j.o.SegmentBytes/8 {
+	if waste := old.reserved - int64(c.end); waste > w.j.o.SegmentBytes/trimShare {
 		return trim(&w.j.o, c.number, int64(c.end))
 	}
 	return nil

@@ -174,14 +174,7 @@ func (s *spares) takeOne(segment string) error {
 
 // whole reports whether a segment's file still has all of its space: some had their unused end trimmed.
 func (s *spares) whole(segment string) (bool, error) {
-	f, err := s.o.FS.Open(s.o.path(segment))
-	if err != nil {
-		return false, err
-	}
-	size, err := f.Size()
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
+	size, err := fileSize(s.o, segment)
 	return size >= s.o.SegmentBytes, err
 }
 
