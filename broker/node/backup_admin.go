@@ -64,8 +64,8 @@ func (b *Backups) Init(ctx context.Context, address string, recipients []string)
 	if err := backup.CheckRecipients(recipients); err != nil {
 		return nil, BackupRefusal(err.Error())
 	}
-	b.setUp.Lock()
-	defer b.setUp.Unlock()
+	b.setUp <- struct{}{}
+	defer func() { <-b.setUp }()
 	before := b.node.control.Backups().Backups
 	if before.Destination == "" {
 		before.Secret = newSecret()

@@ -36,7 +36,7 @@ type Backups struct {
 	node    *Node
 	runner  runner
 	checker checker
-	setUp   sync.Mutex // held by Init
+	setUp   chan struct{} // holds a token during Init, which waits for other nodes
 
 	mu    sync.Mutex
 	said  runReport // the last answer of the node that runs

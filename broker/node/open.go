@@ -75,6 +75,7 @@ func Open(o Options) (*Node, error) {
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
 	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
+	n.backups.setUp = make(chan struct{}, 1)
 	n.backups.checker.node, n.backups.checker.trials = n, make(chan *trial, 1)
 	n.keys.prepare(n)
 	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
