@@ -41,7 +41,9 @@ func (t *turn) startWorkers() (stop func()) {
 		running.Go(func() {
 			for {
 				err := t.work(ctx, w)
-				if err != nil && ctx.Err() == nil && !errors.Is(err, client.CodeClosed) {
+				// A certificate is valid from a day before it was issued, and its refusal is not retried.
+				tooEarly := errors.Is(err, client.CodeUnauthenticated) && t.world.Skew(time.Now()).Behind > 23*time.Hour
+				if err != nil && ctx.Err() == nil && !errors.Is(err, client.CodeClosed) && !tooEarly {
 					t.world.Failf("the worker of %s gave up: %v", w.from, err)
 				}
 				if !world.Sleep(ctx, time.Second) {
