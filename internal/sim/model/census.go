@@ -28,7 +28,8 @@ func (m *Model) Census(mailbox string, c Counts) {
 			copies = len(x.sends)
 		}
 		// A dead letter also counts as expired when its retention ends.
-		if x.mayHaveExpired(now, m.skew(x.sent())) || now.Sub(x.sent()) >= b.DeadKeep && x.mayBeDead(now) {
+		skew := m.skew(x.sent())
+		if x.mayHaveExpired(now, skew) || now.Sub(x.sent())+skew.Expiry+skew.Behind >= b.DeadKeep && x.mayBeDead(now) {
 			most.Expired += copies
 		}
 		if present != no {

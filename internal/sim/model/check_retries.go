@@ -51,7 +51,8 @@ func (b *mailbox) mayHideLeases(before, d *Delivery) bool {
 // failureBounds returns the least and the most failures that x can have after the given number of attempts in an era,
 // as far as the deliveries that began before t show.
 func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int) {
-	// A lease that nobody saw is a failure if a call of Receive held it, or if the message was a suspect.
+	// A lease that nobody saw is a failure if a call of Receive held it, or if the message was a suspect. A snapshot
+	// can also contain a reject that was in progress.
 	pulled := slices.ContainsFunc(x.box.receivers, func(r *Receiver) bool {
 		return !r.Worker && !r.wildcard() && r.begin.Before(t)
 	})
@@ -62,12 +63,13 @@ func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int
 	for attempt := 1; attempt <= attempts; attempt++ {
 		var d *Delivery
 		for _, o := range x.deliveries {
-			if o.era == era && o.Attempt == attempt && o.ended(Release) != yes && o.call.begin.Before(t) {
+			kept := o.era == era || o.era < era && o.settled != nil && x.effect(o.settled, t) == yes
+			if kept && o.Attempt == attempt && o.ended(Release) != yes && o.call.begin.Before(t) {
 				d = o
 			}
 		}
 		if d == nil || d.ended(Release) == maybe {
-			if pulled || crashes >= workerCrashes {
+			if pulled || crashes >= workerCrashes || era > 0 {
 				most++
 			}
 			crashes++

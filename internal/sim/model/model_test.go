@@ -379,6 +379,12 @@ var histories = []struct {
 		h.wait(time.Minute)
 		h.get("a", 2, 0)
 	}},
+	{"restore forgets a failure", "failures count", Settings{}, func(h *script, broken bool) {
+		h.send("a")
+		h.settle(h.worker().Got(h.received("a", 1, 0)), Reject)
+		h.restore(h.snapshot())
+		h.worker().Got(h.received("a", 2, either(broken, 1, 0)))
+	}},
 	{"first crash is a failure", "failures count", Settings{}, func(h *script, broken bool) {
 		h.send("a")
 		h.worker().Got(h.received("a", 1, 0))
