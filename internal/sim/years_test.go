@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -21,7 +22,7 @@ import (
 
 var (
 	yearsFlag = flag.Int("years", 10, "TestYears: the number of calendar years")
-	hopsFlag  = flag.Int("hops", 3, "TestYears: the number of hops in each year, at least 3")
+	hopsFlag  = flag.Int("hops", 0, "TestYears: the number of additional short hops in each year")
 )
 
 const day = 24 * time.Hour
@@ -46,8 +47,8 @@ func TestYears(t *testing.T) {
 	if !*simFlag {
 		t.Skip("make sim runs this test")
 	}
-	if *yearsFlag < 10 || *hopsFlag < 3 {
-		t.Fatal("the test needs at least 10 years with 3 hops each")
+	if *yearsFlag < 10 {
+		t.Fatal("the CAs are valid for 10 years, so the test needs at least that many")
 	}
 	seed := uint64(max(*seedFlag, 0))
 	c := world.Config{Seed: seed, Nodes: 3, Groups: 1, Trace: openTrace(t)}
@@ -74,8 +75,9 @@ func TestYears(t *testing.T) {
 		fmt.Printf("\nSeed %d crossed %s to %s in %d hops, and the cluster ran for %v between them, with %d faults.\n",
 			seed, bubble.Start.Format(time.DateOnly), time.Now().Format(time.DateOnly), y.hops,
 			(time.Since(bubble.Start) - y.slept).Round(time.Second), counts[faultInjected.Name])
-		fmt.Printf("KiB on the largest node after each year: %v\nKiB of backups after each year: %v\n",
-			y.nodeKiB, y.backupKiB)
+		for i, u := range y.usages {
+			fmt.Printf("KiB after year %2d: %+v\n", i+1, u)
+		}
 	})
 }
 
@@ -88,16 +90,16 @@ type years struct {
 	replaceCAsAt time.Duration // the age at which the CAs are replaced
 	chores       []string      // the operations that the next visits take in turn
 
-	hops               int
-	slept              time.Duration
-	nodeKiB, backupKiB []int64
+	hops   int
+	slept  time.Duration
+	usages []usage // after each year
 }
 
 func newYears(w *world.World) (y *years, err error) {
 	y = &years{rng: w.Rand("years")}
 	y.replaceCAsAt = between(y.rng, 6*365*day, 8*365*day)
 	if y.run, err = newRun(w, profile{hasty: true}); err == nil {
-		y.load, err = workload.Start(w, workload.Config{Pace: 500 * time.Millisecond, Large: true})
+		y.load, err = workload.Start(w, workload.Config{Large: true})
 	}
 	return y, err
 }
@@ -108,7 +110,7 @@ func (y *years) live(end time.Time) {
 	lapse, overdue := 1+y.rng.IntN(3), 4+y.rng.IntN(2)
 	for year := 0; time.Now().Before(end) && ctx.Err() == nil; year++ {
 		// A year is a little longer than a calendar year, so that the oldest messages come close to the maximum TTL.
-		hops := y.split(between(y.rng, 370*day, 399*day))
+		hops := y.split(between(y.rng, 370*day, 399*day), *hopsFlag+year%2)
 		switch year {
 		case lapse: // Nobody renews the certificates in time.
 			hops = []time.Duration{between(y.rng, 367*day, 399*day)}
@@ -124,7 +126,8 @@ func (y *years) live(end time.Time) {
 		}
 		y.load.Perform("read the backlog")
 		y.load.Settle()
-		y.load.Perform("back up", "prune a former signer", "prune", "back up", "close erasures", "verify the audit log")
+		y.load.Perform("delete leftover mailboxes", "back up", "prune a former signer", "prune", "back up",
+			"close erasures", "verify the audit log")
 		y.measure()
 	}
 	if ctx.Err() != nil {
@@ -139,12 +142,11 @@ func (y *years) live(end time.Time) {
 	}
 }
 
-// split divides a year into hops. One lasts a few key epochs at most, and none lets a certificate expire that was not
-// due for renewal before it.
-func (y *years) split(year time.Duration) []time.Duration {
-	hops := []time.Duration{between(y.rng, 3*time.Hour, 25*day)}
-	for len(hops) < *hopsFlag-2 {
-		hops = append(hops, between(y.rng, 3*time.Hour, 3*time.Hour+200*day/time.Duration(*hopsFlag)))
+// split divides a year into two long hops and some short ones, which last a few key epochs at most. No hop lets a
+// certificate expire that was not due for renewal before it.
+func (y *years) split(year time.Duration, short int) (hops []time.Duration) {
+	for range short {
+		hops = append(hops, 2*time.Hour+between(y.rng, time.Hour, min(25*day, time.Hour+300*day/time.Duration(short))))
 	}
 	for _, d := range hops {
 		year -= d
@@ -177,7 +179,8 @@ func (y *years) routine() []string {
 		y.chores = slices.Clone(chores)
 		y.rng.Shuffle(len(y.chores), func(i, j int) { y.chores[i], y.chores[j] = y.chores[j], y.chores[i] })
 	}
-	routine := []string{"renew what is due", "fill the backlog", y.chores[0]}
+	routine := []string{"renew what is due", "fill the backlog", "back up"}
+	routine = slices.Insert(routine, 2+y.rng.IntN(2), y.chores[0]) // A restore may need a backup from before the hop.
 	y.chores = y.chores[1:]
 	cas, err := pki.LivesIn(pki.CertFile(local.CADir(y.world.Dir), pki.Client))
 	if err != nil {
@@ -227,31 +230,63 @@ func (y *years) hop(d time.Duration, lapsed bool) {
 		w.Failf("the probe cannot connect after a hop: %v", err)
 	}
 	end := "confirm the clock hold"
-	if y.hops%16 == 2 { // Waiting is expensive.
+	if y.hops%50 == 2 { // Waiting is expensive.
 		end = "outwait the clock hold"
 	}
 	y.load.Perform("check the clock hold", end, "check the key epochs", "look at background work")
 }
 
-// measure records the disk use of an idle cluster with empty mailboxes, and fails if that has grown since the first
-// years. The ledger and the certificates grow by design, but only by a few KiB in a year.
+// usage is the disk use after a year, when all mailboxes are empty, in KiB.
+type usage struct {
+	rows    int64 // the size of a backup, which holds every row and no garbage
+	backups int64 // all that is at the destination
+	stores  int64 // state/ and keys/ of the node on which they are largest
+	others  int64 // the same for the other files of the data directory
+}
+
+// measure fails if the disk use has grown since the first years. It may vary by the following amounts.
 func (y *years) measure() {
-	const slackKiB = 256
-	largest := func() (kib int64) {
-		for _, n := range y.world.Nodes {
-			kib = max(kib, kibBelow(n.Options().DataDir))
+	const (
+		firstYears = 2 // The keyrings hold more than one year.
+		// Each standing mailbox keeps up to 8 key records. Audit events and idempotency keys expire only as the cluster
+		// runs, so those of each visit stay.
+		rowsSlack, rowsPerHop = 250, 6
+		// A node does not compact a store for less than 4 MiB of garbage, and keeps some spare journal segments.
+		storesSlack, othersSlack = 2 * 4 << 10, 5 * world.SegmentBytes >> 10
+	)
+	w, ctx := y.world, y.world.Context()
+	status, err := w.Admin().Backups(ctx)
+	if err != nil {
+		w.Failf("backup status: %v", err)
+		return
+	}
+	now := usage{rows: status.Newest.Bytes >> 10, backups: kibBelow(w.Scratch)}
+	var first usage
+	for _, u := range y.usages[:min(len(y.usages), firstYears)] {
+		first = usage{max(first.rows, u.rows), 0, max(first.stores, u.stores), max(first.others, u.others)}
+	}
+	shrunk := func() bool {
+		now.stores, now.others = 0, 0
+		for _, n := range w.Nodes {
+			data := n.Options().DataDir
+			stores := kibBelow(filepath.Join(data, "state")) + kibBelow(filepath.Join(data, "keys"))
+			now.stores, now.others = max(now.stores, stores), max(now.others, kibBelow(data)-stores)
 		}
-		return kib
+		return now.stores <= first.stores+storesSlack && now.others <= first.others+othersSlack
 	}
 	// A node needs some idle time to give space back.
-	if len(y.nodeKiB) == 0 {
-		world.Sleep(y.world.Context(), 30*time.Second)
-	} else {
-		y.world.Await(y.world.Context(), 2*time.Minute, fmt.Sprint("nodes to shrink; KiB so far: ", y.nodeKiB),
-			func() bool { return largest() <= y.nodeKiB[0]+slackKiB })
+	if len(y.usages) < firstYears {
+		world.Sleep(ctx, 25*time.Second)
+		shrunk()
+	} else if !world.Poll(ctx, 2*time.Minute, shrunk) || now.rows > first.rows+rowsSlack+rowsPerHop*int64(y.hops) ||
+		now.backups > keptBackups*now.rows {
+		w.Failf("the disk use has grown to %+v KiB; after the earlier years it was %+v", now, y.usages)
 	}
-	y.nodeKiB, y.backupKiB = append(y.nodeKiB, largest()), append(y.backupKiB, kibBelow(y.world.Scratch))
+	y.usages = append(y.usages, now)
 }
+
+// keptBackups bounds how many backups the destination has at the end of a year, including those of a former signer.
+const keptBackups = 8
 
 // kibBelow returns the size of the files below a directory.
 func kibBelow(dir string) int64 {

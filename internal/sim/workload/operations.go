@@ -68,6 +68,7 @@ var operations = []operation{
 	{name: "check the key epochs", lane: operatorLane, run: (*turn).checkEpochs},
 	{name: "fill the backlog", lane: operatorLane, run: (*turn).fillBacklog},
 	{name: "read the backlog", lane: operatorLane, run: (*turn).readBacklog},
+	{name: "delete leftover mailboxes", lane: operatorLane, run: (*turn).removeLeftovers},
 	{name: "prepare a hop", lane: operatorLane, run: (*turn).prepareHop},
 	{name: "check the clock hold", lane: operatorLane, run: (*turn).checkHold},
 	{name: "confirm the clock hold", lane: operatorLane, run: (*turn).confirmHold},

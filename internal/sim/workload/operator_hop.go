@@ -126,3 +126,17 @@ func (t *turn) readBacklog() {
 		t.ackAll(t.backlog, all)
 	}
 }
+
+// removeLeftovers deletes all mailboxes but the standing ones, so that they do not pile up over the years. They must
+// have been settled.
+func (t *turn) removeLeftovers() {
+	t.operator.private = nil
+	each(t, t.allMailboxes(), func(t *turn, b *mailbox) {
+		if !slices.Contains(t.all(), b) {
+			t.removeSurely(b)
+		}
+	})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.mailboxes = t.all()
+}
