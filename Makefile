@@ -106,6 +106,11 @@ sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED=
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
 	  -test.run '^TestSchedules$$' -sim -failures bin $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS)) \
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))
+	$(if $(SEED)$(PROFILE)$(FROM)$(SEEDS)$(FOR)$(CUTS),,@$(MAKE) --no-print-directory sim-years)
+
+sim-years: ## ten years of one cluster, crossed in hops; SEED= for other years; YEARS= or HOPS= (more in each year) for more
+	@$(SIM) -test.run '^TestYears$$' -sim $(if $(SEED),-seed $(SEED)) \
+	  $(if $(YEARS),-years $(YEARS)) $(if $(HOPS),-hops $(HOPS))
 
 sim-exact: override EXACT = 1
 sim-exact: ## check that schedules replay exactly; the first run rebuilds all packages
@@ -127,5 +132,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -30,7 +30,8 @@ type accessState struct {
 	revocations int
 }
 
-// changeAccess revokes the guest's access by removing its grant or by a block, or else gives the access back.
+// changeAccess gives the guest access, and revokes it by removing its grant or by a block in turn. Sometimes it then
+// gives the access back.
 func (t *turn) changeAccess() {
 	a := &t.operator.access
 	if !a.allowed && !t.allowGuest() {
@@ -41,10 +42,10 @@ func (t *turn) changeAccess() {
 		return
 	}
 	defer guest.Close()
-	if !t.repeat("using a grant", func(ctx context.Context) error { return t.look(ctx, guest) }) || t.chance(33) {
+	if !t.repeat("using a grant", func(ctx context.Context) error { return t.look(ctx, guest) }) {
 		return
 	}
-	a.allowed, a.blocked = false, t.chance(50)
+	a.allowed, a.blocked = false, (uint64(a.revocations)+t.world.Seed)%2 == 0
 	act, event := "grant_remove", grantRemoved
 	if a.blocked {
 		act, event = "block", principalBlocked
@@ -74,6 +75,9 @@ func (t *turn) changeAccess() {
 	}
 	if t.denied(guest, "after "+act) {
 		t.world.Count(event)
+	}
+	if t.chance(33) {
+		t.allowGuest()
 	}
 }
 

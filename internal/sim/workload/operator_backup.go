@@ -142,18 +142,20 @@ func (t *turn) withSeries(f func(destination.Store, *backup.Series) error) error
 	return f(store, series)
 }
 
-// backupStatus is "sealmq backup status". head is what the destination must have reached.
+// backupStatus is "sealmq backup status". head is what the destination must have reached. A node answers from its own
+// replica, which is behind after a restart, so backupStatus asks until the answer includes the latest backup.
 func (t *turn) backupStatus() (status *admin.Backups, head backup.Head, ok bool) {
 	ok = t.repeat("backup status", func(ctx context.Context) (err error) {
-		if status, err = t.admin().Backups(ctx); err == nil {
-			head = backup.Head{Backup: status.Newest.Number, Ledger: status.LedgerShipped}
+		if status, err = t.admin().Backups(ctx); err != nil {
+			return err
 		}
-		return err
+		head = backup.Head{Backup: status.Newest.Number, Ledger: status.LedgerShipped}
+		if latest := t.operator.backups.latest.number; head.Backup < latest {
+			return fmt.Errorf("the cluster reports backup %d as its newest, not %d", head.Backup, latest)
+		}
+		return nil
 	})
-	if ok && head.Backup < t.operator.backups.latest.number {
-		t.world.Failf("the cluster has forgotten backup %d: %+v", t.operator.backups.latest.number, status)
-	}
-	return status, head, t.ctx.Err() == nil
+	return status, head, ok
 }
 
 // verifyBackups is "sealmq backup verify". The destination never fails, so any fault in a backup is the cluster's.
@@ -201,7 +203,7 @@ func (t *turn) prune() {
 		if err != nil {
 			return err
 		}
-		keep := max(time.Since(list.Time()), 0) + time.Second
+		keep := max(time.Since(list.Time()), 0) + time.Millisecond
 		if pruned, err = series.Prune(t.ctx, keep, time.Now(), false); err != nil {
 			return err
 		}

@@ -23,7 +23,7 @@ import (
 
 var (
 	nodeRenewed    = world.Declare("renewed certificate served by a node")
-	nodeFetched    = world.Declare("renewed certificate fetched by a node")
+	nodeFetched    = world.DeclareRare("renewed certificate fetched by a node")
 	serviceRenewed = world.Declare("renewed certificate presented by a service")
 	casReplaced    = world.DeclareRare("CAs replaced")
 )
@@ -61,15 +61,16 @@ func (t *turn) renewByName() {
 	n, s := pick(t, t.world.Nodes), pick(t, slices.Concat(t.senders, t.owners))
 	world.Sleep(t.ctx, time.Second) // certificates count in seconds, and the new ones must be later
 	since := time.Now().Truncate(time.Second)
-	if t.chance(50) {
-		if t.renewRemotely(n.Name) {
-			t.expectServed(n, since, true)
-		}
-	} else if t.renew(local.CADir(t.world.Dir), n.Name, s.name) {
-		t.expectServed(n, since, false)
-		t.checkPresented(s, since)
+	names, remote := []string{s.name}, t.chance(50)
+	if !remote {
+		names = append(names, n.Name)
+	}
+	if !t.renew(local.CADir(t.world.Dir), names...) || remote && !t.renewRemotely(n.Name) {
+		return
 	}
 	t.audited("renew")
+	t.expectServed(n, since, remote)
+	t.checkPresented(s, since)
 }
 
 // renewDue is the routine "sealmq renew". Half of the time it runs on a CA machine that has no files of the nodes and

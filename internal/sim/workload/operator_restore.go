@@ -40,6 +40,9 @@ func (t *turn) restore() {
 		return
 	}
 	defer release()
+	if !t.world.AwaitHealthy(t.ctx) { // Otherwise the status of the ledger could be out of date.
+		return
+	}
 	t.pollEffects()
 	status, head, ok := t.backupStatus()
 	if !ok {

@@ -106,10 +106,11 @@ func (l *Workload) Run(ctx context.Context) {
 
 const (
 	concurrentOperations = 16
-	operatorPace         = 10 * time.Second
+	operatorPace         = 3 * time.Second
 )
 
-// runLane starts the operations of a lane, at most limit at a time, until t.stop ends.
+// runLane starts the operations of a lane, at most limit at a time, until t.stop ends. It deals them from a shuffled
+// deck, so that a short run gets most kinds.
 func (t *turn) runLane(of lane, pace time.Duration, limit int) {
 	var choices []*operation
 	for i, op := range operations {
@@ -120,13 +121,16 @@ func (t *turn) runLane(of lane, pace time.Duration, limit int) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	slots := make(chan struct{}, limit)
-	for len(choices) > 0 && t.pause(0, 2*pace) {
+	for dealt := 0; len(choices) > 0 && t.pause(0, 2*pace); dealt++ {
+		if dealt%len(choices) == 0 {
+			t.rng.Shuffle(len(choices), func(i, j int) { choices[i], choices[j] = choices[j], choices[i] })
+		}
 		select {
 		case slots <- struct{}{}:
 		case <-t.stop.Done():
 			return
 		}
-		op, next := pick(t, choices), t.fork()
+		op, next := choices[dealt%len(choices)], t.fork()
 		running.Go(func() {
 			defer func() { <-slots }()
 			t.world.Logf("operation: %s", op.name)
