@@ -98,7 +98,13 @@ func (l *Workload) Run(ctx context.Context) {
 	var lanes sync.WaitGroup
 	lanes.Go(func() { stream("messaging").runLane(messagingLane, l.config.Pace, concurrentOperations) })
 	if l.config.Operator {
-		lanes.Go(func() { stream("operator").runLane(operatorLane, operatorPace, 1) })
+		lanes.Go(func() {
+			t := stream("operator")
+			t.runLane(operatorLane, operatorPace, 1)
+			if l.config.Restore && len(l.operator.backups.former) == 0 { // The deck had no restore in time.
+				t.restore()
+			}
+		})
 	}
 	lanes.Wait()
 	stream("probe").probeWorkers()
