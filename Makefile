@@ -55,8 +55,8 @@ test-race: export CGO_ENABLED = 1
 test-race: ## the packages with concurrent code under the race detector; needs a C compiler
 	$(TEST) -p 2 -parallel 4 $(RACE) $(RACED)
 
-test-random: ## the randomized tests with more seeds than in make test
-	$(TEST) $(RANDOM)
+test-full: ## the tests that make test shortens, with more seeds and with scripts on three nodes
+	$(TEST) ./cmd/sealmq $(RANDOM)
 
 test-tools: ## the tests that need root, systemd, curl, jq or promtool
 	$(TEST) $(TOOLS)
@@ -132,5 +132,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-random test-tools test-js check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -13,7 +13,7 @@ var long = flag.Bool("long", false, "run the tests that take minutes or hours (m
 func Long(testing.TB) bool { return *long }
 
 // Size chooses how much a randomized test does, such as its number of seeds. It returns short with -short (make test),
-// long with -long (make soak), and usual otherwise (make test-random).
+// long with -long (make soak), and usual otherwise (make test-full).
 func Size[T any](t testing.TB, short, usual, long T) T {
 	switch {
 	case Long(t):
