@@ -3,6 +3,7 @@ package clustertest
 import (
 	"crypto/tls"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -446,16 +447,22 @@ func TestTooManyRequestsInFlight(t *testing.T) { simulate(t, testTooManyRequests
 
 func testTooManyRequestsInFlight(t *testing.T) {
 	c := startCommon(t)
-	box := c.owned(t, "flight", "flight.box")
+	c.grant(t, "flight", wire.ActionManage, "flight.*")
+	var boxes []wire.MailboxRef // Ending the pulls that wait for one mailbox takes quadratic time.
+	for i := 0; len(boxes) < 8; i++ {
+		if name := fmt.Sprint("flight.", i); c.groupOf(name) == c.groupOf("flight.box") {
+			boxes = append(boxes, c.mailbox(t, "flight", name))
+		}
+	}
 	eventually(t, "a leader that stays for a while", func() bool {
 		conn := c.leading(t, "flight", "flight.box")
 		defer conn.close()
 		limit := int(conn.hello.Limits.InFlightRequests)
-		m := pull(box)
+		m := pull(boxes[0])
 		m.WaitMillis = 60_000
 		var b []byte
 		for i := range limit + 5 {
-			m.Attempt = random16()
+			m.Attempt, m.Mailbox = random16(), boxes[i%len(boxes)]
 			b = wire.AppendFrame(b, uint32(i+10), m)
 		}
 		go conn.tls.Write(b)

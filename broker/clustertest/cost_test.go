@@ -24,8 +24,15 @@ const (
 const (
 	costItems     = 64 // in a batch
 	costBodyBytes = 1 << 10
-	costBatches   = 1000
 )
+
+// costBatches returns how many batches are measured. Even the smaller number fills a segment of the journal.
+func costBatches(t *testing.T) int {
+	if testkit.Long(t) {
+		return 1000
+	}
+	return 500
+}
 
 // spent is the cost of each message: memory allocations of all nodes, and bytes that one node wrote.
 type spent struct{ allocs, writtenBytes float64 }
@@ -40,7 +47,7 @@ func (c *cluster) spend(t *testing.T, f func()) spent {
 	allocs := allocations(f)
 	allocs -= idle * time.Since(began).Seconds() // heartbeats and the like: a busy machine has more for each message
 	node.FlushStores(t)
-	const messages = costItems * costBatches
+	messages := float64(costItems * costBatches(t))
 	return spent{allocs / messages, float64(node.WrittenBytes()-written) / messages}
 }
 
@@ -81,7 +88,7 @@ func TestWhatAMessageCosts(t *testing.T) {
 			for range 3 {
 				sending = conn.costOfSends(t, c, box)
 				receiving = c.spend(t, func() {
-					for range costBatches {
+					for range costBatches(t) {
 						some := pull(box)
 						some.MaxMessages = costItems
 						d := expect[*wire.Deliver](t, conn.call(some))
@@ -106,14 +113,14 @@ func TestWhatAMessageCosts(t *testing.T) {
 }
 
 func (conn *testConn) costOfSends(t *testing.T, c *cluster, box wire.MailboxRef) spent {
-	const warm = costBatches / 5
+	warm := costBatches(t) / 5
 	s := newSender(box)
 	s.put(conn, 1)
 	bodies := make([][]byte, costItems)
 	for i := range bodies {
 		bodies[i] = sealed(costBodyBytes)
 	}
-	frames := make([][]byte, warm+costBatches)
+	frames := make([][]byte, warm+costBatches(t))
 	for i := range frames {
 		m := s.batch(bodies...)
 		m.Sessions[0].Init = nil // the node has the header already

@@ -34,7 +34,7 @@ func testFullDisk(t *testing.T) {
 	testkit.NotUnderRace(t)
 	small, disk := simdisk.TempDir(t)
 	disk.SetCapacity(1 << 30)
-	disk.SetFree(1<<30/10 + 40<<20) // Other programs leave 40 MiB until less than a tenth is free.
+	disk.SetFree(1<<30/10 + 20<<20) // Other programs leave 20 MiB until less than a tenth is free.
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		if o.Node == "n3" {
 			o.DataDir = filepath.Join(small, "data")
