@@ -130,6 +130,52 @@ func TestResealThroughPowerCuts(t *testing.T) {
 	}
 }
 
+// A power cut can tear the manifest that a store creates when it opens. Pebble never uses that file, but keeps it.
+func TestResealAfterATornManifest(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "root.key")
+	noError(t, atrest.NewKeyFile(path))
+	root, _ := atrest.KeyFileRoot(path)
+	rings, err := atrest.NewRings(root)
+	noError(t, err)
+	sealed := func(fs vfs.FS) vfs.FS {
+		return sealedfs.New(fs, rings.Ring(atrest.RingKeys), atrest.StoreID{}, sealedfs.Options{})
+	}
+	mem, random := testkit.NewStoreFS(), rand.New(rand.NewPCG(1, 2))
+	s := openOn(t, sealed(mem), true)
+	keepKeys(t, s, 0)
+	closeStores(t, s)
+	var cuts []*testkit.StoreFS
+	closeStores(t, openOn(t, sealed(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.Contains(op.Path, "MANIFEST") && op.Kind == errorfs.OpFileSync {
+			for range 8 {
+				cuts = append(cuts, mem.PowerCut(random, 60))
+			}
+		}
+		return nil
+	}))), false))
+	if len(cuts) == 0 {
+		t.Fatal("no manifest was written")
+	}
+	for _, disk := range cuts {
+		s := openOn(t, sealed(disk), false)
+		noError(t, rings.RotateAll(func([]byte) error { return nil }))
+		for _, k := range Kinds() {
+			for more := true; more; {
+				files, err := s.Outdated(k)
+				for path := range files {
+					err = errors.Join(err, s.Reseal(t.Context(), k, path))
+				}
+				noError(t, err)
+				more = len(files) > 0
+			}
+		}
+		closeStores(t, s)
+		s = openOn(t, sealed(disk), false)
+		haveKeys(t, s, 1)
+		closeStores(t, s)
+	}
+}
+
 // Scrub waits for whoever can still read what was deleted, and afterwards no file has it.
 func TestScrub(t *testing.T) {
 	for name, hold := range map[string]func(*Stores) io.Closer{

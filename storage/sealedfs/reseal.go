@@ -123,6 +123,10 @@ func (fs *FS) Reseal(ctx context.Context, path string) (err error) {
 		}
 	default:
 		err = fs.resealFrames(path, base, temp)
+		// A crash can tear a manifest before its first use. Pebble keeps it like any previous one, and never reads it.
+		if errors.Is(err, atrest.ErrDamaged) && fs.superseded(path) {
+			err = fs.inner.Remove(path)
+		}
 	}
 	if err != nil {
 		fs.inner.Remove(temp)
@@ -131,6 +135,21 @@ func (fs *FS) Reseal(ctx context.Context, path string) (err error) {
 		return nil
 	}
 	return err
+}
+
+// superseded reports whether a file is a manifest that is closed, while Pebble writes another one in its directory.
+func (fs *FS) superseded(path string) bool {
+	fs.handles.mu.Lock()
+	defer fs.handles.mu.Unlock()
+	if kindOf(fs.inner.PathBase(path)) != kindManifest || len(fs.handles.open[path]) > 0 {
+		return false
+	}
+	for other := range fs.handles.open {
+		if kindOf(fs.inner.PathBase(other)) == kindManifest && fs.inner.PathDir(other) == fs.inner.PathDir(path) {
+			return true
+		}
+	}
+	return false
 }
 
 // replace gives a copy the name of its original, if that is still there.
