@@ -31,7 +31,10 @@ func fullDisk(in *injection) {
 	nodes := in.some()
 	in.world.Logf("the disks of %v are full", nodes)
 	defer each(nodes, (*world.Node).FreeDisk)
-	defer in.background(func(ctx context.Context) { in.probe.churn(ctx, world.JournalBytes) })()
+	defer in.background(func(ctx context.Context) {
+		world.Sleep(ctx, 1500*time.Millisecond) // Otherwise a node exits before it has released its reserve.
+		in.probe.churn(ctx, world.JournalBytes)
+	})()
 	for range 8 + in.rng.IntN(40) {
 		each(nodes, func(n *world.Node) { n.FillDisk(in.rng.Int64N(3) * 4096) })
 		in.pause(100*time.Millisecond, time.Second)
