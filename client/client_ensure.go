@@ -242,6 +242,9 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	known, err := box.resolve(ctx, 0)
 	if err == nil {
+		known, err = box.resumeOwnership(ctx, known)
+	}
+	if err == nil {
 		err = w.spec.fits(box, known)
 	}
 	if err == nil && known.staleTTL && !differs {

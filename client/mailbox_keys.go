@@ -261,6 +261,17 @@ func firstVersion(incarnation uint64) uint64 {
 	return uint64(at.UnixMilli())
 }
 
+// resumeOwnership takes the mailbox over again if a restore has given it back to a former key of this identity.
+func (b *mailbox) resumeOwnership(ctx context.Context, known *resolved) (*resolved, error) {
+	if again, err := b.tookOver(ctx, known); err != nil || !again {
+		return known, err
+	}
+	if err := b.takeBack(ctx, known); err != nil {
+		return nil, err
+	}
+	return b.current(), nil
+}
+
 // tookOver reports whether this identity took the mailbox over from the one in the key record, and a restore has undone
 // that. It knows from the newest record that it has seen, from its lineage, or from keys that it has inherited.
 func (b *mailbox) tookOver(ctx context.Context, known *resolved) (bool, error) {

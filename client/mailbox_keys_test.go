@@ -621,7 +621,7 @@ func TestFirstKeysWereMadeAfterTheBackup(t *testing.T) {
 // The owner's identity got a new key after the backup. Nothing is sealed to the old one again, and the new one takes
 // the mailbox over once more, with what waits in it.
 func TestRestoreUndoesNoHandOver(t *testing.T) {
-	for _, owner := range []string{"running", "restarted", "without a disk"} {
+	for _, owner := range []string{"running", "restarted", "ensuring", "without a disk"} {
 		t.Run(owner, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newSlowFake(t)
@@ -643,8 +643,13 @@ func TestRestoreUndoesNoHandOver(t *testing.T) {
 				if pin, _, _ := alice.opts.Pins.Lookup("bob"); pin.Changed() {
 					t.Error("the old identity is offered to be accepted")
 				}
-				if owner == "restarted" {
+				if owner == "restarted" || owner == "ensuring" {
 					bob = f.restarted(t, bob)
+				}
+				if owner == "ensuring" { // a service does this before it receives
+					if _, err := bob.EnsureMailboxes(t.Context(), MailboxSpec{Name: "box"}); err != nil {
+						t.Fatal(err)
+					}
 				}
 				receiveBody(t, bob, "saved").Ack(t.Context())
 				exchange(t, alice, bob)

@@ -57,13 +57,8 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 	if err != nil {
 		return nil, err
 	}
-	if again, err := b.tookOver(ctx, known); err != nil {
+	if known, err = b.resumeOwnership(ctx, known); err != nil {
 		return nil, err
-	} else if again {
-		if err := b.takeBack(ctx, known); err != nil {
-			return nil, err
-		}
-		known = b.current()
 	}
 	pause := keepEvery
 	if known, err = b.renewTTL(ctx, known); err != nil {
