@@ -138,7 +138,8 @@ func checkDeadLetters(x *message) string {
 		switch s.Reason {
 		case "verdict":
 			explained = slices.ContainsFunc(x.deliveries, func(d *Delivery) bool {
-				return d.ended(Final) != no && d.Attempt == s.Attempts
+				// A worker that gets a message again while it is handling it settles it under the new lease.
+				return d.ended(Final) != no && (d.Attempt == s.Attempts || d.Attempt < s.Attempts && d.receiver.Worker)
 			})
 		case "failures":
 			_, most := x.failureBounds(x.era(s.at), s.Attempts, s.at)

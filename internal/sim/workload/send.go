@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/sim/model"
@@ -100,7 +101,7 @@ var errBrokenSource = errors.New("the source of the body broke")
 
 // beginSend records that a send begins, and returns the function that records its result.
 func (t *turn) beginSend(l *letter, b *mailbox) (end func(client.Sent, error)) {
-	call := t.model.Send(b.name, l.Message)
+	call, began := t.model.Send(b.name, l.Message), time.Now()
 	return func(sent client.Sent, err error) {
 		receipt := model.Receipt{Seq: sent.Seq, Duplicate: sent.Duplicate, SealedBytes: sent.SealedBytes}
 		if sent.ID != (client.MessageID{}) {
@@ -111,6 +112,8 @@ func (t *turn) beginSend(l *letter, b *mailbox) (end func(client.Sent, error)) {
 			model.Unknown: sendUnknown}[outcome(err)])
 		switch {
 		case errors.Is(err, errBrokenSource), l.conflicts && errors.Is(err, client.CodeIDConflict):
+		case l.Delay > 0 && errors.Is(err, client.CodeBadRequest) && t.world.Skew(began).Ahead > 0:
+			// The message keeps its due date when the cluster's time is set back, and that can be after its TTL.
 		case t.failed(err, "send %s to %s", l.Label, b.name):
 			if b.limited() && errors.Is(err, client.CodeFull) {
 				t.world.Count(sendFull)

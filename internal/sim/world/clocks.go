@@ -18,7 +18,8 @@ const (
 	skewSlack = 20 * time.Second
 )
 
-// Skew bounds how wrong the cluster's time may have been. All durations are zero if no clock was wrong.
+// Skew bounds how wrong the cluster's time may have been. All durations are zero if no clock was wrong and no
+// commit was slow.
 type Skew struct {
 	// Behind and Ahead apply to whatever starts: timestamps, TTLs, delays and leases.
 	Behind, Ahead time.Duration
@@ -58,6 +59,16 @@ func (w *World) noteSkew(s Skew) (end func(lingers time.Duration)) {
 		defer w.mu.Unlock()
 		w.skews[at].until = time.Now().Add(lingers)
 	}
+}
+
+// noteSlowCommits records that each step of a commit can take as long as step. A log entry gets its time when its
+// first command arrives, and collects further commands until earlier entries have committed. The leases and delays of
+// those commands therefore start in the past.
+func (w *World) noteSlowCommits(step time.Duration) (end func()) {
+	const stepsOfQueuedCommits = 8
+	backdated := stepsOfQueuedCommits * step
+	ended := w.noteSkew(Skew{Behind: backdated})
+	return func() { ended(backdated) }
 }
 
 // SetClocks sets the wall clocks of nodes ahead of the true time, or behind it if ahead is negative, until correct is

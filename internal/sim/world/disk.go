@@ -146,7 +146,11 @@ func (n *Node) SlowDisk(by time.Duration) (restore func()) {
 		n.faults.slowBy += d
 	}
 	add(by)
-	return func() { add(-by) }
+	end := n.world.noteSlowCommits(by)
+	return func() {
+		add(-by)
+		end()
+	}
 }
 
 // FailDisk makes the nth next change of the disk fail with an I/O error, unless restore is called first.

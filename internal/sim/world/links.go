@@ -86,7 +86,11 @@ func (w *World) Cut(cut []Link) (heal func(reset bool) bool) {
 // SlowNetwork raises the latency of all links to at most the given value, until restore is called.
 func (w *World) SlowNetwork(most time.Duration) (restore func()) {
 	w.network.SetLatency(minLatency, most)
-	return func() { w.network.SetLatency(minLatency, maxLatency) }
+	end := w.noteSlowCommits(most)
+	return func() {
+		w.network.SetLatency(minLatency, maxLatency)
+		end()
+	}
 }
 
 // written returns the number of writes to links so far.
