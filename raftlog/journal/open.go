@@ -218,7 +218,8 @@ func (j *Journal) trimAgain() error {
 		if err == nil && size > end {
 			err = trim(&j.o, c.number, end)
 		}
-		if err != nil {
+		// Verification has found every segment that a log needs. The loss of another one shows when it is read.
+		if err := ignoreMissing(err); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package journal_test
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"testing"
@@ -40,4 +41,30 @@ func TestLostTrimIsRepeated(t *testing.T) {
 	if size, err := f.Size(); size != closed.Bytes {
 		t.Errorf("a segment of %d bytes takes %d: %v", closed.Bytes, size, err)
 	}
+}
+
+// A segment behind the start of every log holds only bodies, which other nodes can supply. Its loss must not keep the
+// journal from opening.
+func TestTrimSkipsAMissingSegment(t *testing.T) {
+	o := options(t, testkit.NewCrashFS())
+	j := openNew(t, o)
+	g := j.Group(1)
+	if err := g.Append([]journal.Entry{{Index: 1, Term: 1, Data: []byte("body")}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(g.SetBase(2, 1), j.Close()); err != nil {
+		t.Fatal(err)
+	}
+	j, err := journal.Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := filepath.Join(o.Dir, fmt.Sprintf("%016x.seg", j.Closed()[0].Number))
+	if err := errors.Join(j.Close(), o.FS.Remove(name)); err != nil {
+		t.Fatal(err)
+	}
+	if j, err = journal.Open(o); err != nil {
+		t.Fatal(err)
+	}
+	j.Close()
 }
