@@ -26,9 +26,9 @@ import (
 	"github.com/sealmq/sealmq/storage/sealedfs"
 )
 
-// newLoneNode returns a node of a cluster of one that has not started. It has a data directory, but no journal and no
-// stores.
-func newLoneNode(t *testing.T) *Node {
+// loneOptions creates a data directory without a journal and stores, and returns the options of its node, which is the
+// only one in its cluster.
+func loneOptions(t *testing.T) Options {
 	t.Helper()
 	dir := t.TempDir()
 	o := Options{
@@ -55,6 +55,13 @@ func newLoneNode(t *testing.T) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return o
+}
+
+// newLoneNode returns a node with [loneOptions] that has not started.
+func newLoneNode(t *testing.T) *Node {
+	t.Helper()
+	o := loneOptions(t)
 	n, err := Open(o)
 	if err != nil {
 		t.Fatal(err)

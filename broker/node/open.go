@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
@@ -68,6 +69,9 @@ func Open(o Options) (*Node, error) {
 		return nil, err
 	}
 	n.dir.markRunning()
+	if err := files.RemoveAll(n.dir.endedSeedPath()); err != nil {
+		n.log.Warn("cannot remove the remains of a snapshot transfer", "err", err)
+	}
 	if n.peers, err = openPeerKeys(n.dir); err != nil {
 		n.dir.close()
 		return nil, err

@@ -50,6 +50,8 @@ const (
 
 func (d *dataDir) seedPath() string { return filepath.Join(d.path, seedDir) }
 
+func (d *dataDir) endedSeedPath() string { return d.seedPath() + ".done" }
+
 // seedHas reports whether a file is in seed/ or, if name is "", whether seed/ exists.
 func (d *dataDir) seedHas(name string) bool {
 	_, err := files.Lstat(filepath.Join(d.seedPath(), name))
@@ -80,7 +82,7 @@ func (d *dataDir) wantSeed(everything bool) error {
 
 // endSeed removes seed/ in one step, because a part of what it notes would mean something else.
 func (d *dataDir) endSeed() error {
-	done := d.seedPath() + ".done"
+	done := d.endedSeedPath()
 	if err := files.RemoveAll(done); err != nil {
 		return err
 	}
