@@ -1,6 +1,9 @@
 package server
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // taker waits for messages of a mailbox.
 type taker interface {
@@ -25,7 +28,34 @@ type waitList[T interface {
 // in a round.
 type line[T comparable] struct {
 	all   []T // in the order of their turns; elements never change, because others may be iterating over them
+	left  []T // takers that have left but may still be in all; fewer than half as many, so the line is not empty
 	round uint64
+}
+
+// fewLeft is the number of takers up to which searching a slice is cheaper than building a set.
+const fewLeft = 16
+
+// takers returns the takers in the order of their turns. The caller holds the lock of the wait list.
+func (l *line[T]) takers() []T {
+	if len(l.left) > 0 {
+		l.compact()
+	}
+	return l.all
+}
+
+// compact replaces all with a copy that lacks the takers that have left.
+func (l *line[T]) compact() {
+	hasLeft := func(t T) bool { return slices.Contains(l.left, t) }
+	if len(l.left) > fewLeft {
+		set := make(map[T]bool, len(l.left))
+		for _, t := range l.left {
+			set[t] = true
+		}
+		hasLeft = func(t T) bool { return set[t] }
+	}
+	l.all = slices.DeleteFunc(slices.Clone(l.all), hasLeft)
+	clear(l.left)
+	l.left = l.left[:0]
 }
 
 func newWaitList[T interface {
@@ -47,10 +77,12 @@ func (w *waitList[T]) join(mailbox [16]byte, t T) bool {
 		l = &line[T]{round: 1}
 		w.by[mailbox] = l
 	}
-	l.all = append(l.all, t) // behind the elements that others iterate over
+	l.all = append(l.takers(), t) // behind the elements that others iterate over
 	return true
 }
 
+// leave removes a taker, if it is in the list. The line is copied only when it is read, or when half of it may have
+// left, so that ending many subscriptions of one mailbox takes linear time.
 func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -58,13 +90,11 @@ func (w *waitList[T]) leave(mailbox [16]byte, t T) {
 	if l == nil {
 		return
 	}
-	left := make([]T, 0, len(l.all))
-	for _, x := range l.all {
-		if x != t {
-			left = append(left, x)
-		}
+	if len(l.all) == 1 && l.all[0] == t {
+		delete(w.by, mailbox)
+		return
 	}
-	if l.all = left; len(left) == 0 {
+	if l.left = append(l.left, t); 2*len(l.left) >= len(l.all) && len(l.takers()) == 0 {
 		delete(w.by, mailbox)
 	}
 }
@@ -94,7 +124,7 @@ func (w *waitList[T]) wakeListed(mailbox [16]byte, ready uint64) {
 		return
 	}
 	l.round++
-	all, round := l.all, l.round
+	all, round := l.takers(), l.round
 	if len(all) > 1 {
 		turned := make([]T, 0, len(all))
 		l.all = append(append(turned, all[1:]...), all[0])
@@ -111,7 +141,7 @@ func (w *waitList[T]) pass(mailbox [16]byte, ready uint64) {
 		w.mu.Unlock()
 		return
 	}
-	all, round := l.all, l.round
+	all, round := l.takers(), l.round
 	w.mu.Unlock()
 	offer(all, round, ready)
 }
@@ -135,7 +165,7 @@ func (w *waitList[T]) close(end func(T)) {
 	w.by = map[[16]byte]*line[T]{}
 	w.mu.Unlock()
 	for _, l := range by {
-		for _, t := range l.all {
+		for _, t := range l.takers() { // Nobody else can reach these lines any more.
 			end(t)
 		}
 	}
@@ -153,7 +183,7 @@ func (w *waitList[T]) on(mailbox [16]byte, f func(T)) {
 	w.mu.Lock()
 	var all []T
 	if l := w.by[mailbox]; l != nil {
-		all = l.all
+		all = l.takers()
 	}
 	w.mu.Unlock()
 	for _, t := range all {
@@ -166,7 +196,7 @@ func (w *waitList[T]) each(f func(T)) {
 	w.mu.Lock()
 	var all []T
 	for _, l := range w.by {
-		all = append(all, l.all...)
+		all = append(all, l.takers()...)
 	}
 	w.mu.Unlock()
 	for _, t := range all {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 )
 
@@ -90,5 +91,66 @@ func TestWaitListClosed(t *testing.T) {
 	w.leave(box, f)
 	if len(w.by) != 0 {
 		t.Error("a mailbox that nobody waits on costs something")
+	}
+}
+
+// When all subscriptions of a busy mailbox end, the line must not be copied once for each of them.
+func TestManyLeaveWithFewCopies(t *testing.T) {
+	w := newWaitList[*fakeTaker]()
+	box := [16]byte{1}
+	takers := make([]fakeTaker, 4000)
+	allocations := testing.AllocsPerRun(1, func() {
+		for i := range takers {
+			w.join(box, &takers[i])
+		}
+		for i := range takers {
+			if !w.lists(box) {
+				t.Fatalf("the mailbox is not listed after %d of %d takers have left", i, len(takers))
+			}
+			w.leave(box, &takers[i])
+			w.leave(box, &takers[i]) // A receiver leaves when it ends, and again when it closes.
+		}
+		if w.lists(box) {
+			t.Fatal("the mailbox is still listed after all takers have left")
+		}
+	})
+	if allocations > float64(len(takers)/10) {
+		t.Errorf("%d takers joined and left with %v allocations", len(takers), allocations)
+	}
+}
+
+// No reader of a long line sees the takers that have left it, and a taker that returns goes to the end.
+func TestLongLineOmitsTakersThatLeft(t *testing.T) {
+	box := [16]byte{1}
+	var asked []string
+	ask := func(f *fakeTaker) { asked = append(asked, f.name) }
+	for reader, read := range map[string]func(*waitList[*fakeTaker]){
+		"wake":  func(w *waitList[*fakeTaker]) { w.wake(box, 1) },
+		"pass":  func(w *waitList[*fakeTaker]) { w.pass(box, 1) },
+		"on":    func(w *waitList[*fakeTaker]) { w.on(box, ask) },
+		"each":  func(w *waitList[*fakeTaker]) { w.each(ask) },
+		"close": func(w *waitList[*fakeTaker]) { w.close(ask) },
+	} {
+		for _, leaving := range []int{1, 30} {
+			w := newWaitList[*fakeTaker]()
+			var takers []*fakeTaker
+			for i := range 100 {
+				takers = append(takers, &fakeTaker{name: strconv.Itoa(i), asked: &asked})
+				w.join(box, takers[i])
+			}
+			w.leave(box, takers[0])
+			w.join(box, takers[0])
+			for _, f := range takers[1 : 1+leaving] {
+				w.leave(box, f)
+			}
+			var want []string
+			for _, f := range append(takers[1+leaving:], takers[0]) {
+				want = append(want, f.name)
+			}
+			asked = nil
+			if read(w); !slices.Equal(asked, want) {
+				t.Errorf("after %d takers left, %s saw %v, want %v", leaving, reader, asked, want)
+			}
+		}
 	}
 }
