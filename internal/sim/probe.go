@@ -21,10 +21,11 @@ const probeName = "probe"
 // probe is the service with which faults test for progress and provoke writes. It is independent of the workload, whose
 // operations may be anywhere when a fault strikes.
 type probe struct {
-	world    *world.World
-	client   *client.Client
-	passing  []string // a mailbox in each mail group, whose messages are consumed at once
-	standing string   // a mailbox whose messages stay until the end, so that their bodies have to be relocated
+	world     *world.World
+	client    *client.Client
+	passing   []string // a mailbox in each mail group, whose messages are consumed at once
+	standing  string   // a mailbox whose messages stay until the end, so that their bodies have to be relocated
+	keptBytes int      // the size of the messages that churn leaves in the standing mailbox
 
 	mu   sync.Mutex
 	next int // numbers messages and mailboxes
@@ -32,8 +33,11 @@ type probe struct {
 	confirmed map[string]uint64
 }
 
-func newProbe(w *world.World) (*probe, error) {
-	p := &probe{world: w, standing: probeName + ".standing", confirmed: map[string]uint64{}}
+func newProbe(w *world.World, heavy bool) (*probe, error) {
+	p := &probe{world: w, standing: probeName + ".standing", keptBytes: 500, confirmed: map[string]uint64{}}
+	if heavy {
+		p.keptBytes = world.SegmentBytes * 3 / 8 // A segment that is half live would stay in the journal.
+	}
 	for i := 0; len(p.passing) < w.Groups; i++ {
 		if name := fmt.Sprint(probeName, ".passing-", i); int(wire.SlotOf(name))*w.Groups/wire.Slots == len(p.passing) {
 			p.passing = append(p.passing, name)
@@ -165,9 +169,32 @@ func (p *probe) burst() (confirmed <-chan struct{}, stop func()) {
 func (p *probe) churn(ctx context.Context, size int) {
 	const each = world.SegmentBytes * 3 / 4
 	for i := 0; i*each < size && ctx.Err() == nil; i++ {
-		p.keep(ctx, 500)
+		p.keep(ctx, p.keptBytes)
 		p.pass(ctx, p.passing[i%len(p.passing)], each)
 	}
+}
+
+// trickle queues a message every 20 seconds for the given time. It returns an error unless all are stored, in order.
+func (p *probe) trickle(ctx context.Context, lasts time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*lasts)
+	defer cancel()
+	sender := p.client.Sender(p.passing[0], client.InFlight(1))
+	var all []*client.Pending
+	for began := time.Now(); time.Since(began) < lasts && ctx.Err() == nil; world.Sleep(ctx, 20*time.Second) {
+		all = append(all, sender.Send(ctx, p.body(0)))
+	}
+	var last uint64
+	for i, pending := range all {
+		sent, err := pending.Wait(ctx)
+		if err != nil {
+			return fmt.Errorf("message %d of a sender has not outlasted the outage: %w", i, err)
+		}
+		if sent.Seq <= last {
+			return fmt.Errorf("a sender's messages are not stored in order: number %d follows %d", sent.Seq, last)
+		}
+		last = sent.Seq
+	}
+	return nil
 }
 
 // erase creates a mailbox and erases it. It gives up when ctx is done.

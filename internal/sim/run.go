@@ -18,14 +18,16 @@ const (
 )
 
 var (
-	faultInjected    = world.Declare("fault")
-	faultsOverlapped = world.Declare("fault that overlapped another")
+	faultInjected     = world.Declare("fault")
+	faultsOverlapped  = world.Declare("fault that overlapped another")
+	blackoutOutlasted = world.Declare("outage of minutes outlasted by a sender")
 )
 
 // run injects faults into a world.
 type run struct {
 	world           *world.World
 	probe           *probe
+	profile         profile
 	longestDowntime time.Duration
 	active          atomic.Int32 // the number of active faults
 	// slowestProgress is the longest time that checkProgress has had to wait.
@@ -34,8 +36,8 @@ type run struct {
 
 // newRun prepares a healthy world for faults.
 func newRun(w *world.World, p profile) (*run, error) {
-	probe, err := newProbe(w)
-	return &run{world: w, probe: probe, longestDowntime: p.longestPause()}, err
+	probe, err := newProbe(w, p.heavy)
+	return &run{world: w, probe: probe, profile: p, longestDowntime: p.longestPause()}, err
 }
 
 // play runs a whole schedule. The world has its failure, if there is one.
@@ -52,6 +54,9 @@ func (r *run) play(steps []step, c workload.Config) {
 		return
 	}
 	load.Drain()
+	if r.profile.blackout && !r.blackout() {
+		return
+	}
 	if err := r.probe.remove(ctx); err != nil {
 		w.Failf("%v", err)
 	}
@@ -76,6 +81,27 @@ func (r *run) stress(load func(context.Context), steps []step) bool {
 		w.Failf("%v", err)
 	}
 	return w.Err() == nil
+}
+
+// blackout keeps all nodes down for longer than they accept a sealed message, while a sender goes on queueing. It runs
+// after the workload, which would spend these minutes on failing calls. It reports whether the cluster has recovered.
+func (r *run) blackout() bool {
+	const outage = 6 * time.Minute
+	w, ctx := r.world, r.world.Context()
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		if err := r.probe.trickle(ctx, outage); err != nil {
+			w.Failf("%v", err)
+		}
+	})
+	world.Sleep(ctx, time.Second)
+	w.Logf("all nodes are down for %v", outage)
+	world.CutPower(w.Nodes...)
+	world.Sleep(ctx, outage)
+	each(w.Nodes, (*world.Node).Start)
+	sending.Wait()
+	w.Count(blackoutOutlasted)
+	return w.AwaitHealthy(ctx) && r.checkProgress()
 }
 
 // background runs f in a goroutine. stop cancels its context and waits for it.

@@ -52,13 +52,13 @@ var faults = []fault{
 	{
 		// A reseed deletes the node's relocated bodies before another node has given them back.
 		name: "only-copy-reseed", fixedIn: "6a935735",
-		symptom: "lacks \\d+ bodies",
+		symptom: "that it had before",
 		edits:   replace("broker/node/seed_take.go", "if n.dir.seedHas(seedAll) {", "if false {"),
 	},
 	{
 		// Relocation deletes the bodies that are relocated already, and then copies them again.
 		name: "only-copy-relocation", fixedIn: "b5dea128",
-		symptom: "lacks \\d+ bodies|body is (missing|unreadable)",
+		symptom: "that it had before|lacks \\d+ bodies|body is (missing|unreadable)",
 		edits: []overlay.Edit{
 			{File: "broker/node/relocate_copy.go", Old: "some := g.someRelocated(live)", New: `
 				some := g.someRelocated(live)
