@@ -90,13 +90,13 @@ var faults = []fault{
 		},
 	},
 	{
-		// The journal syncs a flush only when it writes the next one, after it has answered.
+		// The journal answers a request first, and syncs afterwards.
 		name: "ack-before-fsync", symptom: lostWrite,
 		edits: []overlay.Edit{
 			{File: "raftlog/journal/writer.go", Old: "if err := w.active.file.SyncData(); err != nil {",
 				New: "if err := error(nil); err != nil {"},
-			{File: "raftlog/journal/writer.go", Old: "func (w *writer) writeOut() error {",
-				New: "func (w *writer) writeOut() error { if err := w.active.file.SyncData(); err != nil { return err }"},
+			{File: "raftlog/journal/writer.go", Old: "\tw.answer()\n",
+				New: "w.answer(); if err := w.active.file.SyncData(); err != nil { w.j.fail(err) }\n"},
 			{File: "raftlog/journal/writer.go", Old: "func (w *writer) writeMark() error {",
 				New: "func (w *writer) writeMark() error { w.active.file.SyncData()"},
 		},
@@ -108,7 +108,7 @@ var faults = []fault{
 	},
 	{
 		// The name of a new journal segment is not synced.
-		name: "directory-not-synced", symptom: lostWrite + "|journal",
+		name: "directory-not-synced", symptom: lostWrite + "|segment is missing",
 		edits: replace("raftlog/journal/fs.go", "if err := o.FS.SyncDir(o.Dir); err != nil {",
 			"if err := error(nil); err != nil {"),
 	},
@@ -141,7 +141,10 @@ var faults = []fault{
 		// An idle node never compacts bodies/, so the bodies of consumed messages stay on its disk.
 		name: "bodies-stay", fixedIn: "0919207f",
 		symptom: "bytes in bodies",
-		edits:   replace("storage/shrink.go", "if !worth ||", "if k != State || !worth ||"),
+		edits: []overlay.Edit{
+			{File: "storage/shrink.go", Old: "if !worth ||", New: "if k != State || !worth ||"},
+			{File: "broker/node/idle.go", Old: "|| sweptNow != swept {", New: "|| false && sweptNow != swept {"},
+		},
 	},
 	{
 		// After an outage of five minutes, a sender's younger messages overtake its older ones.
