@@ -114,7 +114,8 @@ const importSkipsEpochs = keystore.MaxKeys
 // not published: the mailbox gets new epoch keys instead.
 //
 // In the cluster that the export is from, senders may have seen later records, of this mailbox or of another with its
-// name, and take no older one. So a new record follows there, as after a restore.
+// name, and take no older one. So a new record follows there, as after a restore. Its version is at least the current
+// time, because an earlier restore or import may have made the deleted mailbox skip versions.
 func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	// Not the client's own mailbox, which may remember key records from before this one was deleted.
 	box := &mailbox{c: in.c, name: in.info.Name, slot: in.ref().Slot}
@@ -150,7 +151,7 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	}
 	if err == nil && in.cluster == in.c.Cluster() && known.record != nil && known.record.Hash() == in.record.Hash() {
 		old := *known
-		old.behind, old.skipEpochs = true, importSkipsEpochs
+		old.behind, old.skipEpochs, old.minVersion = true, importSkipsEpochs, uint64(in.c.now().UnixMilli())
 		known, err = box.rotate(ctx, &old, in.record.Policy)
 	}
 	if err == nil {

@@ -598,6 +598,8 @@ type resolved struct {
 	inherits *keystore.Ring
 	// skipEpochs is how many epoch numbers the next new keys leave out.
 	skipEpochs uint32
+	// minVersion, if it is set, is the lowest version that the next key record may have.
+	minVersion uint64
 }
 
 // opens reports whether r has the keys to open a session with.
@@ -656,7 +658,7 @@ func (r *resolved) learnTTL(signed []byte) {
 
 // leastVersion returns the version that the mailbox's key record must have, so that every sender takes it.
 func (r *resolved) leastVersion(ring *keystore.Ring) uint64 {
-	least := firstVersion(r.incarnation)
+	least := max(firstVersion(r.incarnation), r.minVersion)
 	if ring.PublishedAfter(r.version) {
 		least = max(least, ring.LastPublished()+lostRenewals)
 	}

@@ -179,3 +179,28 @@ func TestImportNamesCancelledMessages(t *testing.T) {
 		t.Errorf("unmatched are %v, and %d messages are scheduled", unmatched, left)
 	}
 }
+
+// Each import into the cluster of the export publishes a new key record. Its version must not be one that the deleted
+// mailbox had, or the clients that have seen that one would refuse the mailbox for as long as they run.
+func TestImportTwiceWithinMinutes(t *testing.T) {
+	ctx, cluster := t.Context(), startInMemory(t)
+	owner, sender := cluster.Client("ann"), cluster.Client("sam")
+	sure(owner.CreateMailbox(ctx, "box"))
+	var file bytes.Buffer
+	sure(owner.Export(ctx, &file, client.TransferOptions{}))
+	var former uint64
+	for range 2 {
+		cluster.Advance(2 * time.Minute)
+		sure(0, owner.DeleteMailbox(ctx, "box"))
+		sure(owner.Import(ctx, bytes.NewReader(file.Bytes()), client.TransferOptions{}))
+		version := sure(owner.ShowMailbox(ctx, "box")).RecordVersion
+		if version <= former {
+			t.Fatalf("the import has published version %d after version %d", version, former)
+		}
+		former = version
+		sure(sender.Send(ctx, "box", []byte("order")))
+		if got := sure(owner.Receive(ctx, "box", client.Wait(time.Minute))); len(got) != 1 {
+			t.Fatalf("the owner has received %d messages", len(got))
+		}
+	}
+}
