@@ -203,7 +203,7 @@ var owners = []struct {
 		"bench", "internal/backup/destination"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
-		"internal/backup/destination"}},
+		"internal/backup/destination", "internal/sim/workload"}},
 	{"github.com/minio/minio-go", []string{"internal/backup/destination"}},
 	// Cobra and pflag: documents, operations and the node configuration do not depend on a command line.
 	{"github.com/spf13", append([]string{"cmd/sealmq", "cmd/internal/cli"}, arrows["cmd/sealmq"]...)},
