@@ -27,9 +27,9 @@ type Machine interface {
 	// Apply applies a batch of entries in order and returns one result per entry. A nil slice means that all results
 	// are nil. Apply is called from one goroutine per group.
 	//
-	// config is not nil if the batch contains a configuration change, and must be stored atomically with the effects of
-	// the entries. Its Index and Term are those of the last entry of the whole batch. That entry may be the
-	// configuration itself, so entries may be empty.
+	// config is not nil if the batch ends with a configuration change, and must be stored atomically with its Index
+	// and Term. entries may then be empty. A configuration never precedes an entry of the same batch, so the state
+	// machine may persist its state after any entry, with the configuration that it already has.
 	Apply(entries []Entry, config *Applied) []any
 	// Applied returns the last applied entry, whether or not its effects are durable.
 	Applied() Applied
@@ -59,42 +59,47 @@ type outcome struct {
 // Apply applies one entry.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch applies a run of entries, once they are durable on this node. Raft passes only commands and
-// configurations.
+// ApplyBatch applies entries, once they are durable on this node. Raft passes only commands and configurations. Each
+// configuration ends a call of [Machine.Apply].
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.ended || !f.logs.unsynced.await(logs[len(logs)-1].Index, f.stop) {
 		f.ended = true
 		return slices.Repeat([]any{outcome{left: true}}, len(logs))
 	}
+	outcomes := make([]any, 0, len(logs))
+	start := 0
+	for i, l := range logs {
+		if l.Type != raft.LogCommand || i == len(logs)-1 {
+			outcomes = f.applyRun(outcomes, logs[start:i+1])
+			start = i + 1
+		}
+	}
+	return outcomes
+}
+
+// applyRun applies entries of which only the last may be a configuration, and appends their outcomes.
+func (f *fsm) applyRun(outcomes []any, logs []*raft.Log) []any {
 	entries := make([]Entry, 0, len(logs))
 	var config *Applied
 	for _, l := range logs {
 		if l.Type == raft.LogCommand {
 			entries = append(entries, Entry{Index: l.Index, Term: l.Term, Data: l.Data})
 		} else {
-			config = &Applied{ConfigIndex: l.Index, Config: l.Data}
+			config = &Applied{Index: l.Index, Term: l.Term, ConfigIndex: l.Index, Config: l.Data}
 		}
-	}
-	last := logs[len(logs)-1]
-	if config != nil {
-		config.Index, config.Term = last.Index, last.Term
 	}
 	results := f.machine.Apply(entries, config)
 	if results != nil && len(results) != len(entries) {
 		panic("raftlog: the state machine did not return one result per entry")
 	}
-	f.logs.applied(last.Index)
+	f.logs.applied(logs[len(logs)-1].Index)
 
-	outcomes, n := make([]any, len(logs)), 0
 	for i, l := range logs {
 		o := outcome{term: l.Term}
-		if l.Type == raft.LogCommand {
-			if results != nil {
-				o.result = results[n]
-			}
-			n++
+		if i < len(results) {
+			o.result = results[i]
 		}
-		outcomes[i] = o
+		outcomes = append(outcomes, o)
 	}
 	return outcomes
 }

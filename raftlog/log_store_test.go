@@ -376,8 +376,54 @@ func TestMachineGetsRunsAndConfigurations(t *testing.T) {
 	if got := f.Apply(commands(8, 3, "w")[0]); got != (outcome{result: "w!", term: 3}) {
 		t.Errorf("one entry: %v", got)
 	}
-	if want := []string{"2 config 2 c at 3/2", "0 config 4 c at 4/2", "3", "1"}; !slices.Equal(runs, want) {
+	if want := []string{"1 config 2 c at 2/2", "1", "0 config 4 c at 4/2", "3", "1"}; !slices.Equal(runs, want) {
 		t.Errorf("runs %q", runs)
+	}
+}
+
+// A state machine may persist its state after any entry of a call, as the broker's does for a backup. Raft restarts
+// from that state, so it must have the configuration that was current at that entry, however Raft batched the entries.
+func TestEveryAppliedEntryHasItsConfiguration(t *testing.T) {
+	var logs []*raft.Log
+	current, latest := map[uint64]uint64{}, uint64(0) // the index of the configuration at each entry
+	for i, kind := range "CeeCCeCe" {
+		l := &raft.Log{Index: uint64(i + 1), Term: 1}
+		if kind == 'C' {
+			l.Type, l.Data, latest = raft.LogConfiguration, testConfiguration(), l.Index
+		}
+		logs, current[l.Index] = append(logs, l), latest
+	}
+	for size := 1; size <= len(logs); size++ {
+		s, _ := newStores(&memLog{})
+		must(t, s.StoreLogs(logs))
+		var at Applied
+		persisted := 0
+		persist := func() {
+			persisted++
+			if err := checkStart(s.log, at); err != nil {
+				t.Errorf("batches of %d: %v", size, err)
+			} else if at.ConfigIndex != current[at.Index] {
+				t.Errorf("batches of %d: entry %d has configuration %d, want %d",
+					size, at.Index, at.ConfigIndex, current[at.Index])
+			}
+		}
+		f := &fsm{logs: s, machine: machineFunc(func(entries []Entry, config *Applied) []any {
+			for _, e := range entries {
+				at.Index, at.Term = e.Index, e.Term
+				persist()
+			}
+			if config != nil {
+				at = *config
+				persist()
+			}
+			return nil
+		})}
+		for batch := range slices.Chunk(logs, size) {
+			f.ApplyBatch(batch)
+		}
+		if persisted != len(logs) {
+			t.Errorf("batches of %d: the state machine got %d entries, want %d", size, persisted, len(logs))
+		}
 	}
 }
 

@@ -104,8 +104,8 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 	return m, err
 }
 
-// Apply applies consecutive entries. config, if not nil, is the membership configuration that was committed among or
-// after them. Changes to messages may stay in memory until [Mail.WriteOut]. An error is either [ErrLevel] or a store
+// Apply applies consecutive entries. config, if not nil, is the membership configuration that was committed after
+// them. Changes to messages may stay in memory until [Mail.WriteOut]. An error is either [ErrLevel] or a store
 // failure, and the machine must not be used afterwards.
 //
 // If outcomes is true, the result has one slice per entry, with one outcome per command. An entry with invalid framing

@@ -51,7 +51,7 @@ func (n *Node) recordAdmission(group uint16, node, replica string) error {
 }
 
 // memberships are the configurations of the control group that the audit log may still lack. Every node keeps them, as
-// it may be the next to lead. A machine cannot write these events: it sees only the last configuration of a run.
+// it may be the next to lead. A machine cannot write these events: configurations are opaque to it.
 type memberships struct {
 	mu      sync.Mutex
 	waiting []machine.Applied
