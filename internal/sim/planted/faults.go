@@ -122,7 +122,7 @@ var faults = []fault{
 	{
 		// A requeued dead letter is deleted when dead-keep ends, whatever its own TTL is.
 		name: "requeue-loses-ttl", fixedIn: "0e8598b4",
-		symptom: "is not lost|counts of a mailbox",
+		symptom: "whole TTL|is not lost|counts of a mailbox",
 		edits:   replace("broker/server/handle_messages.go", "if restoresTTL {", "if false {"),
 	},
 	{
