@@ -239,7 +239,7 @@ func (y *years) hop(d time.Duration, lapsed bool) {
 // usage is the disk use after a year, when all mailboxes are empty, in KiB.
 type usage struct {
 	rows    int64 // the size of a backup, which holds every row and no garbage
-	backups int64 // all that is at the destination
+	backups int64 // all files of the current signer; a former one is pruned only after some days
 	stores  int64 // state/ and keys/ of the node on which they are largest
 	others  int64 // the same for the other files of the data directory
 }
@@ -251,8 +251,9 @@ func (y *years) measure() {
 		// Each standing mailbox keeps up to 8 key records. Audit events and idempotency keys expire only as the cluster
 		// runs, so those of each visit stay.
 		rowsSlack, rowsPerHop = 250, 6
-		// A node does not compact a store for less than 4 MiB of garbage, and keeps some spare journal segments.
-		storesSlack, othersSlack = 2 * 4 << 10, 5 * world.SegmentBytes >> 10
+		// A node does not compact a store for less than 4 MiB of garbage, or bodies/ for less than 256 KiB. The number
+		// of its spare journal segments varies.
+		storesSlack, othersSlack = 2 * 4 << 10, 256 + 3*world.SegmentBytes>>10
 	)
 	w, ctx := y.world, y.world.Context()
 	status, err := w.Admin().Backups(ctx)
@@ -260,7 +261,8 @@ func (y *years) measure() {
 		w.Failf("backup status: %v", err)
 		return
 	}
-	now := usage{rows: status.Newest.Bytes >> 10, backups: kibBelow(w.Scratch)}
+	series := filepath.Join(status.Destination, fmt.Sprintf("%x", w.Nodes[0].Options().Cluster), status.Signer)
+	now := usage{rows: status.Newest.Bytes >> 10, backups: kibBelow(series)}
 	var first usage
 	for _, u := range y.usages[:min(len(y.usages), firstYears)] {
 		first = usage{max(first.rows, u.rows), 0, max(first.stores, u.stores), max(first.others, u.others)}
@@ -279,22 +281,28 @@ func (y *years) measure() {
 		world.Sleep(ctx, 25*time.Second)
 		shrunk()
 	} else if !world.Poll(ctx, 2*time.Minute, shrunk) || now.rows > first.rows+rowsSlack+rowsPerHop*int64(y.hops) ||
-		now.backups > keptBackups*now.rows {
+		now.backups < now.rows || now.backups > keptBackups*now.rows {
 		w.Failf("the disk use has grown to %+v KiB; after the earlier years it was %+v", now, y.usages)
 	}
 	y.usages = append(y.usages, now)
 }
 
-// keptBackups bounds how many backups the destination has at the end of a year, including those of a former signer.
+// keptBackups bounds how many backups the destination has at the end of a year.
 const keptBackups = 8
 
-// kibBelow returns the size of the files below a directory.
+// kibBelow returns the size of the files below a directory. It counts each journal segment with its nominal size at
+// most.
 func kibBelow(dir string) int64 {
 	var bytes int64
-	files.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+	files.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && !e.IsDir() {
 			if info, err := e.Info(); err == nil { // A node may have deleted the file meanwhile.
-				bytes += info.Size()
+				size := info.Size()
+				// A segment grows to fit a large entry, and a restore allocates one of the default size.
+				if filepath.Base(filepath.Dir(path)) == "journal" {
+					size = min(size, world.SegmentBytes)
+				}
+				bytes += size
 			}
 		}
 		return nil
