@@ -90,6 +90,8 @@ const (
 	verifiedKit  = 1 // of BackupVerified; critical
 	verifiedDone = 2 // critical
 
+	statusCurrent = 1 // of BackupStatus
+
 	backupsDamage  = 1 // of BackupStatusReply
 	backupsSecrets = 2
 	backupsKit     = 3
@@ -199,6 +201,13 @@ func (m *BackupVerified) SetDone(texts []string) {
 
 // Done returns the entries that [BackupVerified.SetDone] added. ok is false if the option is absent.
 func (m *BackupVerified) Done() (texts []string, ok bool) { return toDoOf(m.Options, verifiedDone) }
+
+// SetCurrent asks for a status that includes everything committed before the request. A node that cannot confirm this
+// with a quorum refuses the request.
+func (m *BackupStatus) SetCurrent() { m.Options = m.Options.Set(statusCurrent, nil) }
+
+// Current reports whether the request has the option that [BackupStatus.SetCurrent] adds.
+func (m *BackupStatus) Current() bool { return m.Options.has(statusCurrent) }
 
 // SetToDo adds the to-do list of a restore, which describes what could not be restored automatically.
 func (m *BackupStatusReply) SetToDo(texts []string) {

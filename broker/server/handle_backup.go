@@ -40,11 +40,18 @@ const (
 	leastRateBytes   = 10_000
 )
 
-func handleBackupStatus(r *request, _ *wire.BackupStatus) (wire.Message, error) {
+func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) {
 	if err := r.mayAll(wire.ActionStat, ">"); err != nil {
 		return nil, err
 	}
-	return withBackupStatus(r, func(context.Context, Backups) ([]string, error) { return nil, nil })
+	current := m.Current()
+	return withBackupStatus(r, func(ctx context.Context, _ Backups) ([]string, error) {
+		if current && !r.server.o.Erasures.CatchUp(ctx, r.server.control.ID()) {
+			return nil, refusal(wire.CodeUnavailable,
+				"this node cannot confirm the backup status because it has lost contact with the control group")
+		}
+		return nil, nil
+	})
 }
 
 func handleBackupInit(r *request, m *wire.BackupInit) (wire.Message, error) {

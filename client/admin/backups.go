@@ -147,9 +147,19 @@ func (c *Client) aboutBackups(ctx context.Context, m wire.Message) (*Backups, er
 	return backupsOf(&reply), nil
 }
 
-// Backups returns the configuration and status of backups.
+// Backups returns the configuration and status of backups. It answers operators even without a quorum, so the status
+// may be out of date.
 func (c *Client) Backups(ctx context.Context) (*Backups, error) {
 	b, err := c.aboutBackups(ctx, &wire.BackupStatus{})
+	return b, c.t.LacksOn(">", wire.ActionStat, err)
+}
+
+// CurrentBackups is like [Client.Backups], but the status includes everything that the cluster committed before the
+// call. It needs a quorum. Use it to decide what to delete. Nodes of 0.2.0 answer as they do for [Client.Backups].
+func (c *Client) CurrentBackups(ctx context.Context) (*Backups, error) {
+	var m wire.BackupStatus
+	m.SetCurrent()
+	b, err := c.aboutBackups(ctx, &m)
 	return b, c.t.LacksOn(">", wire.ActionStat, err)
 }
 

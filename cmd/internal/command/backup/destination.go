@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
@@ -64,7 +65,7 @@ func readsBackups(a *cli.App, c *cobra.Command, needsHead bool, run func(context
 		case o.kit != nil:
 			err = o.askAboutKit(ctx, a, cmd)
 		case o.signer == "":
-			err = o.askCluster(ctx, a)
+			err = o.askCluster(ctx, a, cmd.Annotations[deletes] != "")
 		case o.from == "":
 			err = fail.Usage("missing --from DESTINATION")
 		case needsHead && o.head == "":
@@ -86,17 +87,24 @@ func readsBackups(a *cli.App, c *cobra.Command, needsHead bool, run func(context
 	return c
 }
 
-// askBackups returns the state of the cluster's backups.
-func askBackups(ctx context.Context, a *cli.App) (b *client.Backups, err error) {
+// deletes is the annotation of a command that deletes from the destination, and so must not act on an outdated status.
+const deletes = "deletes"
+
+// askBackups returns the state of the cluster's backups. If current is set, a quorum must confirm that state.
+func askBackups(ctx context.Context, a *cli.App, current bool) (b *client.Backups, err error) {
 	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
-		b, err = c.Backups(ctx)
+		if current {
+			b, err = admin.New(c).CurrentBackups(ctx)
+		} else {
+			b, err = c.Backups(ctx)
+		}
 		return err
 	})
 	return b, err
 }
 
-func (o *offsite) askCluster(ctx context.Context, a *cli.App) error {
-	b, err := askBackups(ctx, a)
+func (o *offsite) askCluster(ctx context.Context, a *cli.App, current bool) error {
+	b, err := askBackups(ctx, a, current)
 	const hint = "to work without the cluster, pass --kit FILE, or --from DESTINATION --signer KEY"
 	switch {
 	case err != nil:

@@ -108,7 +108,7 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		e.Out.Line("warning: " + newer)
 	}
 	if o.asked { // an erasure counts from when it was made, not from when it has reached the destination
-		b, err := askBackups(ctx, e.App)
+		b, err := askBackups(ctx, e.App, false)
 		if err != nil {
 			return err
 		}

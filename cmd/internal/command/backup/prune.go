@@ -48,7 +48,7 @@ type pruner struct {
 func newPrune(a *cli.App) *cobra.Command {
 	p := &pruner{App: a}
 	c := &cobra.Command{Use: "prune", Short: "Delete backups that are past their retention period", Long: pruneHelp,
-		Args: cobra.NoArgs}
+		Args: cobra.NoArgs, Annotations: map[string]string{deletes: "yes"}}
 	c.Flags().StringVar(&p.keep, "keep", "15d", "retention period: keep the backups that are younger than `TIME`")
 	c.Flags().BoolVar(&p.dry, "dry-run", false, "only show what would be deleted")
 	c.Flags().StringVar(&p.former, "former-signer", "", "delete all backups of the former signer `KEY` instead")
@@ -73,7 +73,7 @@ func newPrune(a *cli.App) *cobra.Command {
 		}
 		var cluster *client.Backups // as it is after the destination was listed
 		if o.asked {
-			if cluster, err = askBackups(ctx, a); err != nil {
+			if cluster, err = askBackups(ctx, a, true); err != nil {
 				return err
 			}
 		}
