@@ -150,7 +150,12 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 	if shown, err := (&mailbox{c: c, name: name, slot: box.slot}).learn(&reply, c.Incarnation(), before); err != nil {
 		return nil, err
 	} else if c.isNamesake(shown.signer) {
-		return nil, shown.signer.Namesake()
+		e := shown.signer.Namesake()
+		if restored, _ := box.tookOver(ctx, shown); restored { // after an error, the general hint applies
+			e.Hint = "A restore has given the mailbox back to a former key of this identity. Take it over again, " +
+				"and then repeat the export: sealmq mailbox create NAME --ensure"
+		}
+		return nil, e
 	}
 	// Keys that are to stay with their owner are kept even from a thief of the identity.
 	if reply.Owner != c.Principal() || reply.Keys() == wire.KeysLocal {

@@ -2,12 +2,17 @@ package clustertest
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
@@ -93,4 +98,53 @@ func testImportAtLevel3(t *testing.T) {
 	try(s.owner.DiscardUploads(t.Context(), "expiring", expiring.uploads()[0].Seq)).in(t)
 	expiring.load(second).in(t)
 	expiring.drain(large)
+}
+
+// rekey does what "sealmq id rekey" does for the owner.
+func (s *site) rekey() {
+	t, dir := s.t, filepath.Join(s.ids, siteOwner)
+	id := try(envelope.NewIdentity(siteOwner)).in(t)
+	o := client.FromContext(dir + ".toml")
+	o.Identity = id
+	next := try(client.Connect(t.Context(), o)).in(t)
+	try(s.owner.HandOver(t.Context(), next)).in(t)
+	check(t, errors.Join(next.Close(), s.owner.Close(), client.WriteFormer(dir, id)))
+	try(client.SaveFormerKey(dir)).in(t)
+	check(t, errors.Join(files.Remove(dir+"/identity.key"), client.WriteIdentity(dir+"/identity.key", id)))
+}
+
+// A restore gives a mailbox back to the owner's former key. An export would then lack the private keys, so it fails,
+// and tells the owner to take the mailbox over again.
+func TestExportAfterARestoreFromBeforeARekey(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSite(t, 1, 1)
+		s.create("box")
+		s.send("box", 0, 3, 10)
+		s.backUp()
+		s.rekey()
+		check(t, files.RemoveAll(filepath.Join(s.ids, siteOwner, "keyring")))
+		s, _ = s.lose()
+		for _, names := range [][]string{nil, {"box"}} {
+			_, err := s.owner.Export(t.Context(), io.Discard, client.TransferOptions{Mailboxes: names})
+			if !errors.Is(err, client.CodeKeyChanged) || !strings.Contains(err.Error(), "--ensure") {
+				t.Errorf("exporting %q before the takeover: %v", names, err)
+			}
+		}
+		try(s.owner.EnsureMailboxes(t.Context(), client.MailboxSpec{Name: "box"})).in(t)
+		var file bytes.Buffer
+		try(s.owner.Export(t.Context(), &file, client.TransferOptions{})).in(t)
+
+		// The current identity key alone opens the messages.
+		id := try(client.ReadIdentity(filepath.Join(s.ids, siteOwner, "identity.key"))).in(t)
+		o := client.Options{Identity: id, KeyStore: try(client.OpenKeyStore(tempDir(t))).in(t), Pins: client.NewPins()}
+		opened := 0
+		check(t, client.Unpack(t.Context(), o, bytes.NewReader(file.Bytes()), client.TransferOptions{},
+			func(m *client.Unpacked) error {
+				opened++
+				return m.Err
+			}))
+		if opened != 3 {
+			t.Errorf("opened %d messages, want 3", opened)
+		}
+	})
 }
