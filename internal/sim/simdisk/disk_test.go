@@ -16,7 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sim/simdisk"
 )
 
-func TestFullDisk(t *testing.T) {
+func TestCapacity(t *testing.T) {
 	d := simdisk.New()
 	d.SetCapacity(3 * 4096)
 	f, other := open(t, d, "/f"), open(t, d, "/other")
