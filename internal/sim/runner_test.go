@@ -34,6 +34,8 @@ var (
 const (
 	// defaultSeeds take about a minute of CPU time.
 	defaultSeeds = 10
+	// Some events depend on the order of goroutines, so the default run goes on to spareSeeds while one is missing.
+	spareSeeds = 30
 	// processWithin is the real time after which a schedule counts as hung.
 	processWithin = 10 * time.Minute
 )
@@ -83,8 +85,10 @@ func (b *batch) nextSeed() (seed uint64, ok bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	seeds := *seedsFlag
-	if *forFlag == 0 && *cutsFlag == 0 {
-		seeds = cmp.Or(seeds, defaultSeeds)
+	if seeds == 0 && *forFlag == 0 && *cutsFlag == 0 {
+		if seeds = defaultSeeds; *profileFlag == "" && len(b.missing()) > 0 {
+			seeds = spareSeeds
+		}
 	}
 	if seeds > 0 && b.started >= seeds || *forFlag > 0 && time.Since(b.began) >= *forFlag ||
 		*cutsFlag > 0 && b.Events[world.PowerCuts.Name] >= *cutsFlag || len(b.Failures) > 0 && !*keepGoingFlag {
