@@ -39,6 +39,7 @@ var faults = []fault{
 	{"power cut of one node", world.Outages, 4, cutOne},
 	{"power cut of a majority", world.Outages, 8, cutMajority},
 	{"power cut of all nodes", world.Outages, 20, cutAll},
+	{"power cut with slow followers", world.Outages, 6, cutBehindLeader},
 	{"power cuts during recovery", world.Outages, 10, cutRecoveries},
 	{"power cut during an election", world.Outages, 6, cutElection},
 	{"power cut during a shutdown", world.Outages, 2, cutShutdown},

@@ -38,6 +38,27 @@ func cutMajority(in *injection) { in.cutInTraffic(in.majority()) }
 
 func cutAll(in *injection) { in.cutInTraffic(in.shuffled()) }
 
+// cutBehindLeader cuts the power of all nodes just after a confirmation, while only a leader has a fast disk. That
+// leader returns last, so the others must have everything that was confirmed.
+func cutBehindLeader(in *injection) {
+	leader := in.anyLeader()
+	others := in.others(leader)
+	var restores []func()
+	for _, n := range others {
+		restores = append(restores, n.SlowDisk(in.between(20*time.Millisecond, 200*time.Millisecond)))
+	}
+	confirmed, stop := in.probe.burst()
+	<-confirmed
+	world.CutPower(in.world.Nodes...)
+	stop()
+	for _, restore := range restores {
+		restore()
+	}
+	each(others, (*world.Node).Start)
+	in.awaitLog(world.LogLeaderChanged, 5*time.Second)
+	in.startLater(leader)
+}
+
 // cutInTraffic cuts the power of nodes at one instant, while they write a burst of messages or just after they have
 // confirmed one.
 func (in *injection) cutInTraffic(nodes []*world.Node) {

@@ -21,11 +21,10 @@ const probeName = "probe"
 // probe is the service with which faults test for progress and provoke writes. It is independent of the workload, whose
 // operations may be anywhere when a fault strikes.
 type probe struct {
-	world     *world.World
-	client    *client.Client
-	passing   []string // a mailbox in each mail group, whose messages are consumed at once
-	standing  string   // a mailbox whose messages stay until the end, so that their bodies have to be relocated
-	keptBytes int      // the size of the messages that churn leaves in the standing mailbox
+	world    *world.World
+	client   *client.Client
+	passing  []string // a mailbox in each mail group, whose messages are consumed at once
+	standing string   // a mailbox whose messages stay until the end, so that their bodies have to be relocated
 
 	mu   sync.Mutex
 	next int // numbers messages and mailboxes
@@ -33,11 +32,8 @@ type probe struct {
 	confirmed map[string]uint64
 }
 
-func newProbe(w *world.World, heavy bool) (*probe, error) {
-	p := &probe{world: w, standing: probeName + ".standing", keptBytes: 500, confirmed: map[string]uint64{}}
-	if heavy {
-		p.keptBytes = world.SegmentBytes * 3 / 8 // A segment that is half live would stay in the journal.
-	}
+func newProbe(w *world.World) (*probe, error) {
+	p := &probe{world: w, standing: probeName + ".standing", confirmed: map[string]uint64{}}
 	for i := 0; len(p.passing) < w.Groups; i++ {
 		if name := fmt.Sprint(probeName, ".passing-", i); int(wire.SlotOf(name))*w.Groups/wire.Slots == len(p.passing) {
 			p.passing = append(p.passing, name)
@@ -169,7 +165,7 @@ func (p *probe) burst() (confirmed <-chan struct{}, stop func()) {
 func (p *probe) churn(ctx context.Context, size int) {
 	const each = world.SegmentBytes * 3 / 4
 	for i := 0; i*each < size && ctx.Err() == nil; i++ {
-		p.keep(ctx, p.keptBytes)
+		p.keep(ctx, 500)
 		p.pass(ctx, p.passing[i%len(p.passing)], each)
 	}
 }

@@ -36,7 +36,7 @@ type run struct {
 
 // newRun prepares a healthy world for faults.
 func newRun(w *world.World, p profile) (*run, error) {
-	probe, err := newProbe(w, p.heavy)
+	probe, err := newProbe(w)
 	return &run{world: w, probe: probe, profile: p, longestDowntime: p.longestPause()}, err
 }
 

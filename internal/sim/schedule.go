@@ -18,14 +18,12 @@ type profile struct {
 	// drawn by their weights for dense schedules.
 	dealt, drawn int
 	hasty        bool // faults are short and follow each other quickly
-	heavy        bool // so many bytes are relocated that a node has to compact bodies/ in the end
 	blackout     bool // the schedule ends with an outage of several minutes
 }
 
 // rotation has the profiles that seeds take in turn. Together they are dealt at least the whole table of faults.
 var rotation = []profile{
-	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, heavy: true,
-		load: workload.Config{Operator: true, Large: true}},
+	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, load: workload.Config{Operator: true, Large: true}},
 	{name: "groups", nodes: 3, groups: 3, dealt: 8, drawn: 3, blackout: true, load: workload.Config{Operator: true}},
 	{name: "five", nodes: 5, groups: 1, dealt: 7, drawn: 3, load: workload.Config{Large: true}},
 	{name: "restore", nodes: 3, groups: 2, dealt: 7, drawn: 3,

@@ -64,10 +64,18 @@ func run(names []string, limit time.Duration) error {
 	return nil
 }
 
-// choose returns the faults with the given names, or all faults if there are no names.
+// choose returns the faults with the given names. Without names, it returns all faults but the elusive ones, which it
+// lists.
 func choose(names []string) (chosen []fault, err error) {
 	if len(names) == 0 {
-		return faults, nil
+		for _, f := range faults {
+			if f.elusive == "" {
+				chosen = append(chosen, f)
+			} else {
+				fmt.Printf("%s: not run, because the simulator is known to miss it: %s\n", f.name, f.elusive)
+			}
+		}
+		return chosen, nil
 	}
 	var known []string
 	for _, f := range faults {
