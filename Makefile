@@ -55,8 +55,8 @@ test-race: export CGO_ENABLED = 1
 test-race: ## the packages with concurrent code under the race detector; needs a C compiler
 	$(TEST) -p 2 -parallel 4 $(RACE) $(RACED)
 
-test-full: ## what make test shortens: more seeds, scripts on three nodes, and the longest scripts
-	$(TEST) ./cmd/sealmq $(RANDOM)
+test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests
+	$(TEST) ./cmd/sealmq ./broker/clustertest $(RANDOM)
 
 test-tools: ## the tests that need root, systemd, curl, jq or promtool
 	$(TEST) $(TOOLS)

@@ -384,6 +384,7 @@ func testSilentStrangersAreClosed(t *testing.T) {
 // answers, and that the client loses no answer.
 func TestPipelineWithoutReading(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	t.Parallel()
 	if testkit.Long(t) {
 		pipelineWithoutReading(t, common.get(t), 100_000) // The buffers of real sockets hold many megabytes.

@@ -73,6 +73,7 @@ func atMost(t *testing.T, what string, got, most float64) {
 // share an entry.
 func TestWhatAMessageCosts(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	for _, most := range []struct {
 		nodes              int
 		sending, receiving float64 // allocations of all nodes for a message

@@ -241,6 +241,7 @@ func TestDoctorNodeThatIsStuck(t *testing.T) { simulate(t, testDoctorNodeThatIsS
 
 func testDoctorNodeThatIsStuck(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	var stuck atomic.Value
 	held, goOn := context.WithCancel(t.Context())
 	defer goOn()

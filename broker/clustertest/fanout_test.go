@@ -217,6 +217,7 @@ func TestFanoutToAThousand(t *testing.T) { simulate(t, testFanoutToAThousand) }
 
 func testFanoutToAThousand(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	s := newSite(t, 1, 1)
 	time.Sleep(2 * time.Second) // Until a node has first measured its shared bodies, it counts one for each mailbox.
 	var names []string

@@ -310,6 +310,7 @@ func testPiecesInSeedAndErasure(t *testing.T) {
 // parallel, because it looks at the heap of the process.
 func TestLargeBodyTakesNoMoreMemory(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	const first, more = 24 << 20, 72 << 20
 	s := &site{t: t, ids: tempDir(t)}
 	s.cluster = startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes = 32 << 20 })

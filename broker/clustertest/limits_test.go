@@ -136,6 +136,7 @@ func TestSubscriptionsOfOneClientAreBounded(t *testing.T) {
 
 func testSubscriptionsOfOneClientAreBounded(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	const most = 16 << 10 // allowed for one connection
 	c := startCluster(t, 1, 1, func(o *broker.Options) { o.MemoryBytes, o.SharePercent = 128<<20, 25 })
 	c.grant(t, "waiter", wire.ActionManage, "waiter.*")

@@ -358,6 +358,7 @@ func (c *cluster) loseManifest(t *testing.T, node, store string) {
 // read: all of them, or some if they are damaged too. No other node has to give these again.
 func TestReseedKeepsBodies(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	t.Parallel()
 	for _, name := range []string{"whole", "damaged", "about to be put in place"} {
 		simulateSubtest(t, name, func(t *testing.T) {

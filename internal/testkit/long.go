@@ -32,3 +32,11 @@ func NotUnderRace(t testing.TB) {
 		t.Skip("not under the race detector")
 	}
 }
+
+// NotWhenShort skips an expensive test in make test. Its package must be among those of make test-full.
+func NotWhenShort(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("make test-full runs this test")
+	}
+}
