@@ -47,6 +47,13 @@ func (c *Call) End(o Outcome) {
 	c.end, c.outcome = c.model.now(), o
 }
 
+// Resolve records an outcome that became known only after the call had ended. The time of the end stays as it is.
+func (c *Call) Resolve(o Outcome) {
+	c.model.mu.Lock()
+	defer c.model.mu.Unlock()
+	c.outcome = o
+}
+
 // by reports whether the call had taken effect at t, regardless of restores and imports. A call with an unknown
 // outcome can take effect after its end.
 func (c *Call) by(t time.Time) truth {

@@ -426,6 +426,13 @@ var histories = []struct {
 		h.send("b")
 		burst.End(Succeeded)
 	}},
+	{"failover follows a burst that is resolved late", "rate limit", Settings{}, func(h *script, broken bool) {
+		burst := h.Burst(box, "alice", 1, time.Minute)
+		h.send("a")
+		burst.End(Unknown)
+		h.send("b")
+		either(broken, burst.Resolve, burst.End)(Succeeded)
+	}},
 }
 
 func TestHistories(t *testing.T) {

@@ -149,11 +149,13 @@ func exceedRate(t *turn) {
 	terms := t.terms(ctx)
 	burst := t.model.Burst(t.metered.name, from.name, meteredCount, meteredPeriod)
 	confirmed := t.stream(ctx, letters, t.metered, true, func() {})
+	// The burst ends before the nodes are asked again. If one is down, the answers of the others arrive seconds late,
+	// and say nothing about a failover in those seconds.
+	burst.End(model.Unknown)
 	if terms == nil || !slices.Equal(terms, t.terms(ctx)) {
-		burst.End(model.Unknown)
 		return
 	}
-	if burst.End(model.Succeeded); confirmed > meteredCount {
+	if burst.Resolve(model.Succeeded); confirmed > meteredCount {
 		t.world.Count(rateLimited)
 	}
 }
