@@ -170,6 +170,31 @@ func (p *probe) churn(ctx context.Context, size int) {
 	}
 }
 
+// interleave creates a mailbox for each size, and fills them in turn with the standing one. More than half of the
+// traffic is consumed at once, so that the nodes relocate the rest. It returns the names of the new mailboxes.
+func (p *probe) interleave(ctx context.Context, sizes ...int) (names []string, err error) {
+	const rounds = 72
+	for range sizes {
+		name := fmt.Sprint(probeName, ".backlog-", p.number())
+		if _, err := p.client.CreateMailbox(ctx, name); err != nil {
+			return nil, err
+		}
+		names = append(names, name)
+	}
+	for range rounds {
+		p.keep(ctx, 0)
+		for i, name := range names {
+			if _, err := p.client.Send(ctx, name, p.body(sizes[i])); err != nil {
+				return nil, err
+			}
+		}
+		if err := p.pass(ctx, p.passing[0], world.SegmentBytes/2); err != nil {
+			return nil, err
+		}
+	}
+	return names, nil
+}
+
 // trickle queues a message every 20 seconds for the given time. It returns an error unless all are stored, in order.
 func (p *probe) trickle(ctx context.Context, lasts time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*lasts)

@@ -21,6 +21,7 @@ var (
 	faultInjected     = world.Declare("fault")
 	faultsOverlapped  = world.Declare("fault that overlapped another")
 	blackoutOutlasted = world.Declare("outage of minutes outlasted by a sender")
+	backlogThinned    = world.Declare("space of bodies between live ones given back")
 )
 
 // run injects faults into a world.
@@ -54,7 +55,7 @@ func (r *run) play(steps []step, c workload.Config) {
 		return
 	}
 	load.Drain()
-	if r.profile.blackout && !r.blackout() {
+	if r.profile.blackout && !r.blackout() || r.profile.thinning && !r.thinBacklog() {
 		return
 	}
 	if err := r.probe.remove(ctx); err != nil {
@@ -102,6 +103,33 @@ func (r *run) blackout() bool {
 	sending.Wait()
 	w.Count(blackoutOutlasted)
 	return w.AwaitHealthy(ctx) && r.checkProgress()
+}
+
+// thinBacklog deletes most of a relocated backlog from between messages that stay, and reports whether the nodes give
+// the space back. An empty cluster cannot show that, because Pebble drops whole files by itself. The backlog goes in
+// two steps, because Pebble also compacts by itself when the first deletions meet bodies that it has never compacted.
+func (r *run) thinBacklog() bool {
+	w, ctx := r.world, r.world.Context()
+	doomed, err := r.probe.interleave(ctx, 16<<10, 8<<10)
+	above := false
+	for i := 0; i < len(doomed) && err == nil; i++ {
+		world.Sleep(ctx, 3*time.Second) // The nodes relocate or sweep bodies meanwhile.
+		if !w.CheckBodies(ctx) {
+			return false
+		}
+		err = r.probe.client.DeleteMailbox(ctx, doomed[i])
+		world.Sleep(ctx, 100*time.Millisecond)
+		above = w.KeepsDeadBodies()
+	}
+	if err == nil && w.AwaitBodiesShrunk(ctx) && w.CheckBodies(ctx) {
+		err = r.probe.settle(ctx)
+	}
+	if err != nil {
+		w.Failf("cannot thin a backlog: %v", err)
+	} else if above {
+		w.Count(backlogThinned)
+	}
+	return w.Err() == nil
 }
 
 // background runs f in a goroutine. stop cancels its context and waits for it.

@@ -19,11 +19,13 @@ type profile struct {
 	dealt, drawn int
 	hasty        bool // faults are short and follow each other quickly
 	blackout     bool // the schedule ends with an outage of several minutes
+	thinning     bool // the schedule ends with a relocated backlog of which only a few messages stay
 }
 
 // rotation has the profiles that seeds take in turn. Together they are dealt at least the whole table of faults.
 var rotation = []profile{
-	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, load: workload.Config{Operator: true, Large: true}},
+	{name: "mixed", nodes: 3, groups: 1, dealt: 9, drawn: 3, thinning: true,
+		load: workload.Config{Operator: true, Large: true}},
 	{name: "groups", nodes: 3, groups: 3, dealt: 8, drawn: 3, blackout: true, load: workload.Config{Operator: true}},
 	{name: "five", nodes: 5, groups: 1, dealt: 7, drawn: 3, load: workload.Config{Large: true}},
 	{name: "restore", nodes: 3, groups: 2, dealt: 7, drawn: 3,

@@ -145,7 +145,6 @@ var faults = []fault{
 	{
 		// An idle node never compacts bodies/, so the bodies of consumed messages stay on its disk.
 		name: "bodies-stay", fixedIn: "0919207f",
-		elusive: "no schedule leaves more in bodies/ than an idle node may keep",
 		symptom: "bytes in bodies",
 		edits: []overlay.Edit{
 			{File: "storage/shrink.go", Old: "if !worth ||", New: "if k != State || !worth ||"},

@@ -22,6 +22,8 @@ const (
 	healthyWithin = 7 * time.Minute
 	// floorWithin is how long an empty cluster may take to give its disk space back.
 	floorWithin = 2 * time.Minute
+	// bodiesFloor is what bodies/ may take without live bodies: its own files, and too few dead bodies for a compaction.
+	bodiesFloor = 320 << 10
 )
 
 // awaitAll waits until problem returns "" for all nodes at once, and fails the run if that takes longer than limit.
@@ -160,6 +162,28 @@ func (w *World) AwaitFloor(ctx context.Context) bool {
 	})
 }
 
+// AwaitBodiesShrunk fails the run unless bodies/ of each idle node shrinks to what its live bodies may take.
+func (w *World) AwaitBodiesShrunk(ctx context.Context) bool {
+	return w.awaitAll(ctx, floorWithin, "rid of dead bodies", (*process).excessBodies)
+}
+
+// KeepsDeadBodies reports whether [World.AwaitBodiesShrunk] would have to wait.
+func (w *World) KeepsDeadBodies() bool {
+	return slices.ContainsFunc(w.Nodes, func(n *Node) bool {
+		p := n.serving()
+		return p != nil && p.excessBodies() != ""
+	})
+}
+
+// excessBodies describes bodies/ if it exceeds its floor by more than 2.3 times the live bytes, and returns "" if not.
+func (p *process) excessBodies() string {
+	used, names := p.node.usage()
+	if live := int64(p.inner.Disk().Live); used["bodies"] > bodiesFloor+live*23/10 {
+		return fmt.Sprintf("keeps %d bytes in bodies for %d live bytes %v", used["bodies"], live, names["bodies"])
+	}
+	return ""
+}
+
 // checkUnswept fails the run if an idle node has left more dead bodies in bodies/ than are too few for a sweep. The
 // size of the files cannot show that, because a store is not compacted for so little.
 func (p *process) checkUnswept(ctx context.Context, group uint16) {
@@ -178,12 +202,25 @@ func (n *Node) aboveFloor() string {
 	// are this small. The stores keep the audit log, the grants, and deleted rows that are too few to be worth a
 	// compaction.
 	floor := map[string]int64{
-		"journal": 5*SegmentBytes + 32<<10, "reserve": 8 * SegmentBytes, "bodies": 320 << 10, "state": 1 << 20,
+		"journal": 5*SegmentBytes + 32<<10, "reserve": 8 * SegmentBytes, "bodies": bodiesFloor, "state": 1 << 20,
 		"keys": 256 << 10, "NODE": 4 << 10, "RINGS": 4 << 10, "PEERS": 4 << 10, "ERASED": 4 << 10,
 		".RINGS.new": 4 << 10, ".PEERS.new": 4 << 10, ".ERASED.new": 4 << 10, // The next write removes these.
 	}
+	used, names := n.usage()
+	var above []string
+	for top, bytes := range used {
+		if bytes > floor[top] {
+			above = append(above, fmt.Sprintf("keeps %d bytes in %s %v", bytes, top, names[top]))
+		}
+	}
+	slices.Sort(above)
+	return strings.Join(above, " and ")
+}
+
+// usage returns the bytes and the files below each entry of the node's data directory.
+func (n *Node) usage() (used map[string]int64, names map[string][]string) {
 	data := n.Options().DataDir
-	used, names := map[string]int64{}, map[string][]string{}
+	used, names = map[string]int64{}, map[string][]string{}
 	files.WalkDir(data, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil // The node may have deleted it meanwhile.
@@ -199,14 +236,7 @@ func (n *Node) aboveFloor() string {
 		}
 		return nil
 	})
-	var above []string
-	for top, bytes := range used {
-		if bytes > floor[top] {
-			above = append(above, fmt.Sprintf("keeps %d bytes in %s %v", bytes, top, names[top]))
-		}
-	}
-	slices.Sort(above)
-	return strings.Join(above, " and ")
+	return used, names
 }
 
 // Finish collects the events that the nodes count themselves, and fails the run if a file of a node is missing
