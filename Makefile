@@ -24,13 +24,13 @@ TOOLS = $(filter %/toolstest,$(PACKAGES))
 PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
 RACED = $(filter-out ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
-RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/metamorphictest ./wire
+RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage/... ./wire
 SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
 
-# SIM builds the simulator and starts it. With EXACT, it stops after a message if the Go release is not supported.
+# SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
 SIM_BUILD = $(GO) test -vet=off -c ./internal/sim
-SIM_EXACT = overlay=$$($(GO) run ./internal/sim/exact bin/exact) || exit; test -n "$$overlay" || exit 0; \
-  $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test -exact
+SIM_EXACT = overlay=$$($(GO) run ./internal/sim/exact bin/exact) && \
+  $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
 SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 
 help: ## list the targets

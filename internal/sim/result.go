@@ -3,6 +3,8 @@ package sim
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +20,16 @@ type result struct {
 	SlowestProgress time.Duration
 	Events          map[string]int
 	Hash            string // of all writes to the network, if it was asked for
+}
+
+// print lists the events of a schedule that has passed.
+func (r result) print(out io.Writer) {
+	fmt.Fprintln(out)
+	for _, name := range slices.Sorted(maps.Keys(r.Events)) {
+		fmt.Fprintf(out, "%9d  %s\n", r.Events[name], name)
+	}
+	fmt.Fprintf(out, "\nSeed %d (%s) passed after %v of simulated time.\n",
+		r.Seed, r.Profile, r.Simulated.Round(time.Second))
 }
 
 // summary adds up the results of many schedules.
@@ -56,16 +68,6 @@ func (s *summary) add(r result, cpu time.Duration) {
 	}
 }
 
-// missing returns the kinds of events that had to happen and did not.
-func (s *summary) missing() (names []string) {
-	for _, e := range world.Declared() {
-		if !e.Rare && s.Events[e.Name] == 0 {
-			names = append(names, e.Name)
-		}
-	}
-	return names
-}
-
 func (s *summary) print(out io.Writer) {
 	fmt.Fprintln(out)
 	for _, e := range world.Declared() {
@@ -78,7 +80,7 @@ func (s *summary) print(out io.Writer) {
 	minutes := max(s.CPU.Minutes(), 1e-9)
 	fmt.Fprintf(out, "\n%d schedules, of which %d failed, simulated %v in %v of CPU time.\n",
 		s.Schedules, len(s.Failures), s.Simulated.Round(time.Second), s.CPU.Round(time.Second))
-	fmt.Fprintf(out, "They injected %d faults with %d power cuts, and checked %d messages.\n",
+	fmt.Fprintf(out, "Those that passed injected %d faults with %d power cuts, and checked %d messages.\n",
 		s.Events[faultInjected.Name], s.Events[world.PowerCuts.Name], s.Events[world.MessagesChecked.Name])
 	fmt.Fprintf(out, "Each CPU minute covered %.0f simulated minutes, %.0f faults and %.0f power cuts.\n",
 		s.Simulated.Minutes()/minutes, float64(s.Events[faultInjected.Name])/minutes,

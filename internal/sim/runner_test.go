@@ -36,6 +36,10 @@ const (
 	defaultSeeds = 10
 	// Some events depend on the order of goroutines, so the default run goes on to spareSeeds while one is missing.
 	spareSeeds = 30
+	// A run of this many schedules must also reach the rare events.
+	longSeeds = 200
+	// Only failed schedules make no progress towards -cuts, so -keep-going gives up after this many.
+	mostFailures = 100
 	// processWithin is the real time after which a schedule counts as hung.
 	processWithin = 10 * time.Minute
 )
@@ -62,7 +66,9 @@ func TestSchedules(t *testing.T) {
 	writeResult(t, b.summary)
 	// One profile, or fewer seeds than usual, cannot be expected to reach everything.
 	complete := *profileFlag == "" && b.Schedules >= defaultSeeds
-	if len(b.Failures) > 0 {
+	if b.Schedules == 0 {
+		t.Error("no schedule was run")
+	} else if len(b.Failures) > 0 {
 		f := b.Failures[0]
 		t.Errorf("first failure: seed %d after %d schedules and %.0f s of CPU", f.Seed, f.Schedules, f.CPU.Seconds())
 	} else if missing := b.missing(); complete && len(missing) > 0 {
@@ -91,11 +97,24 @@ func (b *batch) nextSeed() (seed uint64, ok bool) {
 		}
 	}
 	if seeds > 0 && b.started >= seeds || *forFlag > 0 && time.Since(b.began) >= *forFlag ||
-		*cutsFlag > 0 && b.Events[world.PowerCuts.Name] >= *cutsFlag || len(b.Failures) > 0 && !*keepGoingFlag {
+		*cutsFlag > 0 && b.Events[world.PowerCuts.Name] >= *cutsFlag || len(b.Failures) > 0 && !*keepGoingFlag ||
+		len(b.Failures) >= mostFailures {
 		return 0, false
 	}
 	b.started++
 	return *fromFlag + uint64(b.started-1), true
+}
+
+// missing returns the events that should have happened. Excuses are never required, and the years have their own list.
+func (b *batch) missing() (names []string) {
+	for _, e := range world.Declared() {
+		exempt := b.Schedules < longSeeds || strings.HasPrefix(e.Name, "excused") ||
+			slices.Contains(yearsMustReach, e.Name)
+		if b.Events[e.Name] == 0 && !(e.Rare && exempt) {
+			names = append(names, e.Name)
+		}
+	}
+	return names
 }
 
 func (b *batch) runSchedule(seed uint64) {

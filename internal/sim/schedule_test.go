@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,6 +26,23 @@ var (
 	resultFlag  = flag.String("result", "", "write the result to this file, as JSON")
 	hashFlag    = flag.Bool("hash", false, "print a hash of all writes to the network")
 )
+
+// TestMain rejects numbers with which a run would test nothing, or would never end.
+func TestMain(m *testing.M) {
+	flag.CommandLine.Usage = func() { fmt.Fprintln(os.Stderr, "docs/internals/simulator.md describes the options.") }
+	flag.Parse()
+	valid := map[string]bool{
+		"seed": *seedFlag >= 0, "hops": *hopsFlag >= 0,
+		"seeds": *seedsFlag > 0, "for": *forFlag > 0, "cuts": *cutsFlag > 0, "jobs": *jobsFlag > 0,
+	}
+	flag.Visit(func(f *flag.Flag) {
+		if ok, checked := valid[f.Name]; checked && !ok {
+			fmt.Fprintf(os.Stderr, "%s=%s is too small.\n", strings.ToUpper(f.Name), f.Value)
+			os.Exit(2)
+		}
+	})
+	os.Exit(m.Run())
+}
 
 // TestSchedule runs the schedule that -seed names. Without that flag it runs a short one.
 func TestSchedule(t *testing.T) {
@@ -42,6 +60,7 @@ func TestSchedule(t *testing.T) {
 	if os.Getenv("GOGC") == "" {
 		defer debug.SetGCPercent(debug.SetGCPercent(400))
 	}
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in a batch, whose failure this run may repeat
 	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Trace: openTrace(t)}
 	hash := sha256.New()
 	if *hashFlag {
@@ -50,9 +69,10 @@ func TestSchedule(t *testing.T) {
 			hash.Write(data)
 		}
 	}
+	var res result
 	bubble.Run(t, func(t *testing.T) {
 		w := world.New(t, c)
-		res := runToEnd(w, p)
+		res = runToEnd(w, p)
 		if *hashFlag {
 			res.Hash = fmt.Sprintf("%x", hash.Sum(nil))
 			fmt.Println("network hash", res.Hash)
@@ -69,6 +89,9 @@ func TestSchedule(t *testing.T) {
 		}
 		t.Error(report)
 	})
+	if *traceFlag == "-" && !t.Failed() {
+		res.print(os.Stdout)
+	}
 }
 
 // runToEnd returns when a schedule has ended, or as soon as it has failed.

@@ -56,6 +56,10 @@ func TestYears(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	seed := uint64(max(*seedFlag, 0))
+	repeat := fmt.Sprintf("make sim-years SEED=%d YEARS=%d HOPS=%d", seed, *yearsFlag, *hopsFlag)
+	if exact {
+		repeat += " EXACT=1"
+	}
 	c := world.Config{Seed: seed, Nodes: 3, Groups: 1, Trace: openTrace(t)}
 	bubble.Run(t, func(t *testing.T) {
 		w := world.New(t, c)
@@ -71,8 +75,8 @@ func TestYears(t *testing.T) {
 			}
 		}
 		if err := w.Err(); err != nil {
-			t.Fatalf("on %s: %v\n\nThe trace before the failure:\n%s\nTo repeat this, run: make sim-years SEED=%d",
-				time.Now().Format(time.DateOnly), err, world.Tail(w.TraceText()), seed)
+			t.Fatalf("on %s: %v\n\nThe trace before the failure:\n%s\nTo repeat this, run: %s",
+				time.Now().Format(time.DateOnly), err, world.Tail(w.TraceText()), repeat)
 		}
 		for _, name := range yearsMustReach {
 			fmt.Printf("%9d  %s\n", counts[name], name)

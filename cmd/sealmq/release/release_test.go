@@ -22,7 +22,9 @@ func must(t *testing.T, err error) {
 
 func needs(t *testing.T, programs ...string) {
 	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
+		if _, err := exec.LookPath(p); err != nil && os.Getenv("CI") != "" {
+			t.Fatal(err)
+		} else if err != nil {
 			t.Skip(err)
 		}
 	}
