@@ -243,7 +243,6 @@ var (
 // judgeExit fails the run unless a fault explains why a process has exited, and otherwise acts as systemd would.
 func (n *Node) judgeExit(p *process, err error) {
 	w := n.world
-	w.Logf("%s exited: %v", n.Name, err)
 	final := errors.As(err, new(*broker.DataError)) || errors.As(err, new(*broker.KeyError)) ||
 		errors.As(err, new(*broker.ConfigError))
 	switch {

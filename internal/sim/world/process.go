@@ -96,6 +96,7 @@ func (p *process) fatal(err error) {
 		p.node.world.Logf("%s reopens: %v", p.node.Name, err)
 		p.stop()
 	} else if p.die(false) {
+		p.node.world.Logf("%s exits: %v", p.node.Name, err) // at once, because closing the broker may hang
 		p.exit = err
 	}
 }
