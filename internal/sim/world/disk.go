@@ -105,11 +105,11 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 
 // mustSucceed reports whether a call updates the manifest or the options of a store. After such a call has failed, some
 // goroutines of Pebble end only with their process, which a simulation cannot end. The tests of package storage cover
-// those failures.
+// those failures. A manifest that was re-encrypted stays open under its temporary name.
 func mustSucceed(c simdisk.Call, part *Part) bool {
 	named := func(text string) bool { return strings.Contains(filepath.Base(c.Path), text) }
 	return (part == State || part == Bodies || part == Keys || part == Seed) &&
-		(c.Op == simdisk.OpSyncDir || slices.ContainsFunc([]string{"MANIFEST", "marker", "dbtmp"}, named))
+		(c.Op == simdisk.OpSyncDir || slices.ContainsFunc([]string{"MANIFEST", "marker", "dbtmp", "resealing"}, named))
 }
 
 // partOf returns the part that a path below the data directory belongs to. It must be called with the mutex held.
