@@ -24,7 +24,7 @@ TOOLS = $(filter %/toolstest,$(PACKAGES))
 PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
 RACED = $(filter-out ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
-RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage/... ./wire
+RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
 
 # SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.

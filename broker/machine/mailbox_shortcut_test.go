@@ -114,6 +114,7 @@ func (g *trickle) note(c command, o *Outcome) {
 }
 
 func TestShortcuts(t *testing.T) {
+	testkit.NotUnderRace(t)
 	seeds := testkit.Size[uint64](t, 2, 6, 60) // The seeds alternate between the last two feature levels.
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

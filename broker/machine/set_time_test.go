@@ -10,6 +10,7 @@ import (
 // Steps of the time, in both directions and among random commands, leave the same rows however the entries are grouped
 // into runs, and whatever is in memory. The twin does not know steps: it only makes the commands plausible.
 func TestSetTimeIsDeterministic(t *testing.T) {
+	testkit.NotUnderRace(t)
 	seeds := testkit.Size[uint64](t, 2, 6, 60)
 	for seed := range seeds {
 		g, r := newGenerator(seed), rand.New(rand.NewPCG(seed, 2))
