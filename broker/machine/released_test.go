@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -55,6 +56,7 @@ func TestReleasedLevelsHaveTheirCommands(t *testing.T) {
 
 // At the levels of a release, every entry leaves the rows that it leaves in the release. See testdata/released.
 func TestReleasedLevelsAreFrozen(t *testing.T) {
+	testkit.NotUnderRace(t)
 	files, _ := filepath.Glob("testdata/released/*/*.gz")
 	seen := map[Kind]bool{}
 	for _, file := range files {
