@@ -22,7 +22,8 @@ const (
 	healthyWithin = 7 * time.Minute
 	// floorWithin is how long an empty cluster may take to give its disk space back.
 	floorWithin = 2 * time.Minute
-	// bodiesFloor is what bodies/ may take without live bodies: its own files, and too few dead bodies for a compaction.
+	// bodiesFloor is what bodies/ may take without live bodies: its own files, and too few dead bodies for a
+	// compaction.
 	bodiesFloor = 320 << 10
 )
 
