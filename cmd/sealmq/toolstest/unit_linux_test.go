@@ -56,7 +56,7 @@ func TestUnitFile(t *testing.T) {
 func TestUnitWithALateAddress(t *testing.T) {
 	testkit.NeedRoot(t)
 	h := clitest.NewHost(t, "1")
-	runtime.LockOSThread() // for good: this thread, and what it starts, has a network of its own
+	runtime.LockOSThread() // It is never unlocked, because the thread and its children get their own network.
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		testkit.CannotRun(t, "this test needs a network namespace: "+err.Error())
 	}
