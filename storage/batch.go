@@ -166,7 +166,7 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 	if s.Waiting() > 0 && s.InlineFirst() > s.Base {
 		b.dropMailbox(tableAddress, m.Number)
 	}
-	if s.Aside.Any() {
+	if s.Aside.Any() || s.Features != (FeatureCounts{}) {
 		b.dropMailbox(tableAside, m.Number)
 		b.dropMailbox(tableAsideOrder, m.Number)
 		b.dropMailbox(tableAsideID, m.Number)

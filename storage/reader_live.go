@@ -59,8 +59,11 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 // emptyState reports whether the row of a mailbox state says that no message is left. It does not read the rest.
 func emptyState(row []byte) bool {
 	r := codec.NewReader(row)
-	aside := uint64(0)
-	if n := moreCounts(r.U8()); n > 0 {
+	version, aside := r.U8(), uint64(0)
+	if version == taggedVersion {
+		return false
+	}
+	if n := moreCounts(version); n > 0 {
 		r.Uvarint()
 		r.Uvarint()
 		for range n - 2 {

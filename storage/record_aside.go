@@ -16,9 +16,10 @@ type Aside struct {
 	Page    Page // contains only this message
 	// ID is a lookup key that is derived from the sender and the message ID. It is set for a message that was sent with
 	// a delay, until the message is due. Pieces also have one (see [Link]). It is zero for all other messages.
-	ID   [16]byte
-	Link Link // zero except for pieces and large messages
-	Wait Wait
+	ID    [16]byte
+	Link  Link // zero except for pieces and large messages
+	Wait  Wait
+	Rules Rules
 }
 
 // Wait records since when a parked message has been waiting for an ack. It is zero for pieces, dead letters, messages
@@ -110,14 +111,19 @@ func (a *Aside) append(dst []byte) []byte {
 		}
 		dst = codec.AppendU64(dst, uint64(a.Wait.SinceMillis))
 	}
+	if a.Rules != (Rules{}) {
+		dst[flags] |= asideRules
+		dst = a.Rules.Append(dst)
+	}
 	return dst
 }
 
 // These say what follows at the end of the row.
 const (
-	asideID   = 1 << 0
-	asideLink = 1 << 1
-	asideWait = 1 << 2
+	asideID    = 1 << 0
+	asideLink  = 1 << 1
+	asideWait  = 1 << 2
+	asideRules = 1 << 4
 
 	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
 )
@@ -135,7 +141,7 @@ func (a *Aside) decode(row []byte) error {
 		r.Fail(errValue)
 	}
 	flags := r.U8()
-	if flags&^(asideID|asideLink|asideWait|asideHandedBack) != 0 {
+	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules) != 0 {
 		r.Fail(errValue)
 	}
 	a.ID, a.Link = [16]byte{}, Link{}
@@ -152,6 +158,9 @@ func (a *Aside) decode(row []byte) error {
 	}
 	if flags&(asideWait|asideHandedBack) != 0 && a.Wait.SinceMillis <= 0 {
 		r.Fail(errValue)
+	}
+	if a.Rules = (Rules{}); flags&asideRules != 0 {
+		a.Rules.Read(&r)
 	}
 	return damaged("parked message", r.Done())
 }

@@ -147,6 +147,8 @@ type MailboxState struct {
 	Ended                           Ended
 	// Aside counts the parked messages, which the counts above include. Their sequence numbers may be below Head.
 	Aside AsideCounts
+	// Features contains the counts of features that most mailboxes do not use.
+	Features FeatureCounts
 	// Bucket is the expiry bucket that is open for this mailbox, 0 if none is. All messages that expire in it are
 	// between BucketFirst and BucketLast.
 	Bucket                  uint32
@@ -230,6 +232,7 @@ func (s *MailboxState) InlineFirst() uint64 { return s.Next - uint64(len(s.Inlin
 func NewMailboxState() MailboxState { return MailboxState{Head: 1, Next: 1, Base: 1} }
 
 func (s *MailboxState) append(dst []byte) []byte {
+	dst = s.appendTagged(dst)
 	more := s.Ended != Ended{} || s.Aside.Any() || s.Shared > 0
 	if more {
 		version := byte(endedVersion)
@@ -331,6 +334,7 @@ func (s *MailboxState) decode(row []byte) error {
 	r := codec.NewReader(row)
 	epochs := s.Epochs[:0:0]
 	*s = MailboxState{}
+	s.readTagged(&r)
 	version, all := versionIn(&r, addressVersion, endedVersion, piecesVersion), s.more()
 	more := version >= endedVersion
 	for _, v := range all[:moreCounts(version)] {

@@ -43,6 +43,7 @@ const (
 	KindLeaseBlame       Kind = 120
 	KindExtendAlone      Kind = 121
 	KindImport           Kind = 53
+	KindImportRules      Kind = 145
 	KindUploadDiscard    Kind = 110
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40

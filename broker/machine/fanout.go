@@ -60,6 +60,11 @@ func (c *Fanout) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) fanout(c *Fanout, o *Outcome) {
+	for i := range c.Sends {
+		if !m.supports(&c.Sends[i], o) {
+			return
+		}
+	}
 	shared := storage.Extent{Offset: m.offset + c.sharedAt, Length: uint32(len(c.Shared))}
 	if m.wantOutcomes {
 		o.Fanout = make([]Outcome, len(c.Sends))

@@ -17,6 +17,8 @@ import (
 //
 // From LevelWholeImport on, a large message with missing pieces gets CodePrecondition. A command that contains only
 // pieces imports them again, even if the import has already passed their sequence numbers.
+//
+// If any item has Rules, the command is a [KindImportRules].
 type Import struct {
 	Principal string
 	Mailbox   [16]byte
@@ -24,6 +26,8 @@ type Import struct {
 	After     uint64        // the import must have reached this source number, so that it has no gaps
 	Sessions  []SessionItem // all sessions that the items need; their expiry times are ignored
 	Items     []ImportItem
+
+	withRules bool // decode reads a KindImportRules
 }
 
 // ImportItem is one message with its state.
@@ -33,17 +37,25 @@ type ImportItem struct {
 	Attempts, Failures     uint32
 	DueMillis              int64
 	Dead                   storage.DeadReason
-	Link                   *Link // of a piece or a large message
+	Link                   *Link          // of a piece or a large message
+	Rules                  *storage.Rules // nil for an ordinary message and for a piece
 	Digest                 [16]byte
 	Record                 []byte // the body record
 
 	offset uint32 // of Record in the fields of a decoded command
 }
 
+func (c *Import) kind() Kind {
+	if slices.ContainsFunc(c.Items, func(it ImportItem) bool { return it.Rules != nil }) {
+		return KindImportRules
+	}
+	return KindImport
+}
+
 // Append appends the command to an entry.
 func (c *Import) Append(dst []byte) []byte {
-	start := len(dst)
-	dst = appendPrincipal(begin(dst, KindImport), c.Principal)
+	start, kind := len(dst), c.kind()
+	dst = appendPrincipal(begin(dst, kind), c.Principal)
 	dst = append(append(dst, c.Mailbox[:]...), c.Source[:]...)
 	dst = appendSessions(codec.AppendUvarint(dst, c.After), c.Sessions)
 	dst = codec.AppendUvarint(dst, uint64(len(c.Items)))
@@ -57,6 +69,11 @@ func (c *Import) Append(dst []byte) []byte {
 		if it.Link != nil {
 			dst[len(dst)-1] |= importLink
 			dst = it.Link.append(dst)
+		}
+		if it.Rules != nil {
+			dst = it.Rules.Append(append(dst, 1))
+		} else if kind == KindImportRules {
+			dst = append(dst, 0)
 		}
 		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
 	}
@@ -88,6 +105,9 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 				r.Fail(errRange)
 			}
 		}
+		if c.withRules && r.Length(1) == 1 {
+			it.Rules = readRules(r, it.Link)
+		}
 		it.Digest = r.Array16()
 		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
 			r.Fail(errRange)
@@ -99,7 +119,7 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 		last, it.offset = it.Seq, uint32(whole-r.Len()-len(it.Record))
 		c.Items = append(c.Items, it)
 	}
-	if c.Source == [16]byte{} {
+	if c.Source == [16]byte{} || c.withRules && c.kind() == KindImport {
 		r.Fail(errRange)
 	}
 }
@@ -242,7 +262,11 @@ func (s *sending) bringState(it *ImportItem, seq uint64) {
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due
 		}
-	case it.Attempts == 0 && it.Link == nil:
+	case it.Attempts == 0 && it.Link == nil && it.Rules == nil:
+		return
+	}
+	if it.Rules != nil {
+		mb.park(rows, seq, it.Rules, to)
 		return
 	}
 	p := mb.line.states(rows, pageOf(seq))

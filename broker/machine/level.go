@@ -44,6 +44,7 @@ const (
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
+	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
 	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
 	LevelSetTime     = 4 // a large clock jump is held until it is confirmed, and time can be set back
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones are evicted to free capacity
@@ -82,6 +83,7 @@ var kindLevels = [256]uint8{
 	KindRetire:          LevelClientCerts,
 
 	KindExtendAlone:   LevelBlame,
+	KindImportRules:   LevelRules,
 	KindLeaseBlame:    LevelBlame,
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,

@@ -196,8 +196,8 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if c := new(Fanout); m.decode(c, r, o) {
 			m.fanout(c, o)
 		}
-	case KindImport:
-		if c := new(Import); m.decode(c, r, o) {
+	case KindImport, KindImportRules:
+		if c := (&Import{withRules: kind == KindImportRules}); m.decode(c, r, o) {
 			m.importMessages(c, o)
 		}
 	case KindSessionPut:
@@ -206,7 +206,7 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		}
 	case KindSend, KindSendWithRules:
 		c.send.withRules = kind == KindSendWithRules
-		if m.decode(&c.send, r, o) {
+		if m.decode(&c.send, r, o) && m.supports(&c.send, o) {
 			m.send(&c.send, o)
 		}
 	case KindLease, KindLeaseWorkers, KindLeaseBlame:

@@ -31,11 +31,12 @@ type asideMessage struct {
 	id      [16]byte          // see storage.Aside
 	link    storage.Link
 	wait    storage.Wait
+	rules   storage.Rules
 	address [1]storage.Address
 }
 
 func newAsideMessage(a *storage.Aside) *asideMessage {
-	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, address: [1]storage.Address{a.Address}}
+	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, rules: a.Rules, address: [1]storage.Address{a.Address}}
 	m.page = page{
 		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
 		aside: m, Page: a.Page,
@@ -48,7 +49,9 @@ func (m *asideMessage) span() *storage.Span { return &m.Spans[0] }
 func (m *asideMessage) done() bool          { return m.span().State == storage.SpanDone }
 
 func (m *asideMessage) row() *storage.Aside {
-	return &storage.Aside{Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait}
+	return &storage.Aside{
+		Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait, Rules: m.rules,
+	}
 }
 
 // put notes that a message has changed, or is new.

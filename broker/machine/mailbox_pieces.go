@@ -94,7 +94,7 @@ func (s *sending) cut(l *Link) Code {
 func (s *sending) link(l *Link, seq uint64) {
 	mb, rows := s.mailbox, s.rows
 	s.cut(l)                          // follow has left no more than one step removes
-	if mb.aside.changed[seq] == nil { // otherwise it was imported
+	if mb.aside.changed[seq] == nil { // otherwise it was imported, or has rules
 		p, to := mb.line.states(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
 		if l.Piece {
 			to.State = storage.SpanPiece

@@ -170,6 +170,13 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest, Shared: s.command.shared,
 		SenderTTL: len(it.Options) > 0 && s.rows.level >= LevelDeadExpiry && it.Options[0] == optionSenderTTL,
 	})
+	if it.Rules != nil {
+		to := storage.Span{State: storage.SpanReturned}
+		if it.DueMillis > s.rows.confirmed() {
+			to.State, to.Due = storage.SpanDelayed, it.DueMillis
+		}
+		s.mailbox.park(s.rows, seq, it.Rules, to)
+	}
 	if it.Link != nil {
 		if s.link(it.Link, seq); it.Link.Piece {
 			return seq
@@ -191,13 +198,15 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 
 // delay keeps a message that was just stored from receivers until it is due.
 func (s *sending) delay(it *SendItem, seq uint64) {
-	p := s.mailbox.line.states(s.rows, pageOf(seq))
-	if m := s.mailbox.aside.changed[seq]; m != nil { // a large message
-		p = &m.page
+	if it.Rules == nil { // otherwise park has delayed it
+		p := s.mailbox.line.states(s.rows, pageOf(seq))
+		if m := s.mailbox.aside.changed[seq]; m != nil { // a large message
+			p = &m.page
+		}
+		at := p.offset(seq)
+		to := storage.Span{State: storage.SpanDelayed, Due: it.DueMillis}
+		s.mailbox.move(s.rows, p, p.piece(at, at), to)
 	}
-	at := p.offset(seq)
-	to := storage.Span{State: storage.SpanDelayed, Due: it.DueMillis}
-	s.mailbox.move(s.rows, p, p.piece(at, at), to)
 	id := it.ID
 	if !it.Keyed {
 		copy(id[:], s.command.Producer[:])

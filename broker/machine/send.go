@@ -9,8 +9,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Send stores messages in a mailbox. Each item gets its own result. If any item sets DueMillis or Link, the command is
-// a [KindSendWithRules].
+// Send stores messages in a mailbox. Each item gets its own result. If any item sets DueMillis, Link or Rules, the
+// command is a [KindSendWithRules].
 type Send struct {
 	Principal string
 	Mailbox   [16]byte
@@ -37,10 +37,11 @@ type SendItem struct {
 	Session         uint8    // index in Sessions
 	Epoch           uint32
 	NotAfterMinutes uint32
-	DueMillis       int64    // earliest delivery, in replicated time; 0 means immediately
-	Link            *Link    // set for a large message or a piece; a piece must be keyed and have no DueMillis
-	Digest          [16]byte // RecordDigest(Header, Sealed)
-	Options         []byte   // (u8 tag, u8 length, value)*, tags ascending; unknown ones with the high bit are refused
+	DueMillis       int64          // earliest delivery, in replicated time; 0 means immediately
+	Link            *Link          // set for a large message or a piece; a piece must be keyed and have no DueMillis
+	Rules           *storage.Rules // nil for an ordinary message and for a piece
+	Digest          [16]byte       // RecordDigest(Header, Sealed)
+	Options         []byte         // (u8 tag, u8 length, value)*, tags ascending; unknown ones with the high bit are refused
 	Header, Sealed  []byte
 	Record          RecordAddress
 }
@@ -82,11 +83,12 @@ const (
 	itemOptions = 1 << 1
 	itemDue     = 1 << 2 // only in a KindSendWithRules
 	itemLink    = 1 << 3 // likewise
+	itemRules   = 1 << 4 // likewise, and only from LevelRules on
 )
 
 func (c *Send) kind() Kind {
 	for i := range c.Items {
-		if c.Items[i].DueMillis != 0 || c.Items[i].Link != nil {
+		if it := &c.Items[i]; it.DueMillis != 0 || it.Link != nil || it.Rules != nil {
 			return KindSendWithRules
 		}
 	}
@@ -136,6 +138,9 @@ func (it *SendItem) append(dst []byte, lowest uint64) []byte {
 	if it.Link != nil {
 		flags |= itemLink
 	}
+	if it.Rules != nil {
+		flags |= itemRules
+	}
 	dst = append(dst, flags, it.Session)
 	if it.Keyed {
 		dst = append(dst, it.ID[:]...)
@@ -150,6 +155,9 @@ func (it *SendItem) append(dst []byte, lowest uint64) []byte {
 	}
 	if it.Link != nil {
 		dst = it.Link.append(dst)
+	}
+	if it.Rules != nil {
+		dst = it.Rules.Append(dst)
 	}
 	dst = append(dst, it.Digest[:]...)
 	if len(it.Options) > 0 {
@@ -173,6 +181,9 @@ func (it *SendItem) size(lowest uint64) int {
 	}
 	if it.Link != nil {
 		n += linkBytes
+	}
+	if it.Rules != nil {
+		n += it.Rules.Size()
 	}
 	if len(it.Options) > 0 {
 		n += 1 + len(it.Options)
@@ -221,7 +232,7 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 	*it = SendItem{}
 	flags, known := r.U8(), uint8(itemKeyed|itemOptions)
 	if c.withRules {
-		known |= itemDue | itemLink
+		known |= itemDue | itemLink | itemRules
 	}
 	if flags&^known != 0 {
 		r.Fail(errUnsupported)
@@ -248,6 +259,9 @@ func (it *SendItem) decode(r *codec.Reader, c *Send, whole int) {
 		if it.Link = readLink(r); it.Link == nil || it.Link.Piece && (!it.Keyed || it.DueMillis != 0) {
 			r.Fail(errRange)
 		}
+	}
+	if flags&itemRules != 0 {
+		it.Rules = readRules(r, it.Link)
 	}
 	it.Digest = r.Array16()
 	if flags&itemOptions != 0 {

@@ -154,8 +154,12 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 			code = c.checkItem(item, life, nowMinutes)
 		}
 		var link *machine.Link
+		var rules *storage.Rules
 		if code == wire.CodeOK && len(item.Header.Options) > 0 {
-			link, code = checkLink(item, mb, due)
+			if link, code = checkLink(item, mb, due); code == wire.CodeOK {
+				rules, err = g.rulesOf(&item.Header)
+				code = itemCode(err)
+			}
 		}
 		if code == wire.CodeOK && item.Keyed && !link.IsPiece() && !g.MayRemember(mb, c.principal, item.Header.ID) {
 			code = wire.CodeOverloaded
@@ -169,7 +173,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		header := headers[start:len(headers):len(headers)]
 		out := machine.SendItem{
 			Keyed: item.Keyed, Session: item.Session, Epoch: item.Header.Epoch,
-			NotAfterMinutes: item.Header.NotAfterMinutes, DueMillis: due, Link: link,
+			NotAfterMinutes: item.Header.NotAfterMinutes, DueMillis: due, Link: link, Rules: rules,
 			Digest: machine.RecordDigest(header, item.Sealed), Header: header, Sealed: item.Sealed,
 		}
 		if len(item.Options) > 0 && !link.IsPiece() && senderSetsTTL(item, mb) {
@@ -205,11 +209,7 @@ func (g *mailGroup) dueMillis(item *wire.SendItem) (int64, wire.Code) {
 	if err != nil {
 		return 0, wire.CodeBadRequest
 	}
-	var early *requestError
-	if errors.As(needsLevel(g, machine.LevelDelays), &early) {
-		return 0, early.code
-	}
-	return due, wire.CodeOK
+	return due, itemCode(needsLevel(g, machine.LevelDelays))
 }
 
 // checkItem rejects items for reasons that do not depend on replicated state. most is the maximum TTL that senders may
@@ -224,7 +224,7 @@ func (c *conn) checkItem(item *wire.SendItem, most time.Duration, nowMinutes uin
 	}
 	skew := minutes - int64(life/time.Minute)
 	switch {
-	case item.Header.Needs()&^wire.CapDelay != 0, item.Header.Type != wire.BodySealed:
+	case item.Header.Needs()&^headerFeatures != 0, item.Header.Type != wire.BodySealed:
 		return wire.CodeUnsupported
 	case len(item.Sealed) > c.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes:
 		return wire.CodeTooLarge

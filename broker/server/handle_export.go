@@ -146,7 +146,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
 	for i := range m.Items {
-		item, err := importItem(r, &m.Items[i], sessions)
+		item, err := importItem(r, g, &m.Items[i], sessions)
 		if err != nil {
 			return nil, err
 		}
@@ -172,17 +172,22 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 }
 
 // importItem converts an item, and rejects one that no sender could have stored here.
-func importItem(r *request, it *wire.StoredItem, sessions [][16]byte) (none machine.ImportItem, err error) {
+func importItem(r *request, g *mailGroup, it *wire.StoredItem, sessions [][16]byte) (machine.ImportItem, error) {
+	var none machine.ImportItem
 	header, sealed, err := wire.CutClearHeader(it.Body)
 	switch {
 	case err != nil, len(sealed) < wire.SealedMinBytes:
 		return none, refusal(wire.CodeBadRequest, "message %d is not a sealed message", it.Seq)
-	case header.Needs()&^wire.CapDelay != 0, header.Type != wire.BodySealed:
+	case header.Needs()&^headerFeatures != 0, header.Type != wire.BodySealed:
 		return none, refusal(wire.CodeUnsupported, "message %d uses a feature that this node does not support", it.Seq)
 	case len(sealed) > r.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes:
 		return none, refusal(wire.CodeTooLarge, "message %d exceeds this cluster's limits.body", it.Seq)
 	case !slices.Contains(sessions, header.Session):
 		return none, refusal(wire.CodeBadRequest, "message %d has no session header for this mailbox", it.Seq)
+	}
+	rules, err := g.rulesOf(&header)
+	if err != nil {
+		return none, err
 	}
 	record := slices.Concat([]byte{machine.SchemeSealed}, it.Body)
 	return machine.ImportItem{
@@ -190,7 +195,7 @@ func importItem(r *request, it *wire.StoredItem, sessions [][16]byte) (none mach
 		Failures: it.Failures, DueMillis: it.DueMillis,
 		Dead: min(storage.DeadReason(it.Dead), machine.ImportSenderTTL-1),
 
-		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header),
+		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header), Rules: rules,
 	}, nil
 }
 

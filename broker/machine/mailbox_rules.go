@@ -1,0 +1,49 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// park takes a message with rules out of the line, right after it was appended, and gives it its first state. That
+// state is ready or delayed, or dead for an imported message. Every message with rules passes through here once.
+func (mb *mailbox) park(rows mailboxRows, seq uint64, rules *storage.Rules, to storage.Span) {
+	p := mb.line.states(rows, pageOf(seq))
+	if mb.line.readAddresses(rows, p); rows.err != nil {
+		return
+	}
+	fresh := storage.Span{First: p.offset(seq), Last: p.offset(seq), State: spanFresh}
+	to.First, to.Last = fresh.First, fresh.Last
+	m := newAsideMessage(&storage.Aside{
+		Seq: seq, Address: p.addressesOf(seq, seq)[0], Page: storage.Page{Spans: []storage.Span{to}}, Rules: *rules,
+	})
+	p.set(storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef})
+	if p.done() {
+		mb.line.deleteAddresses(rows, p)
+	}
+	mb.move(rows, &m.page, fresh, to)
+}
+
+// readRules reads the rules of an item that has the given link. Only messages have rules; their pieces have none.
+func readRules(r *codec.Reader, link *Link) *storage.Rules {
+	rules := new(storage.Rules)
+	if rules.Read(r); link.IsPiece() {
+		r.Fail(errRange)
+	}
+	return rules
+}
+
+// supports reports whether the group's feature level allows the items of a send. If it does not, the whole command is
+// rejected, as it is by replicas that do not know rules.
+func (m *Mail) supports(c *Send, o *Outcome) bool {
+	if !c.withRules || m.level >= LevelRules {
+		return true
+	}
+	for i := range c.Items {
+		if c.Items[i].Rules != nil {
+			o.Code = CodeUnsupported
+			return false
+		}
+	}
+	return true
+}

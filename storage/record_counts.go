@@ -1,0 +1,80 @@
+package storage
+
+import "github.com/sealmq/sealmq/internal/codec"
+
+// FeatureCounts contains the counts of features that most mailboxes do not use. All of them are zero in a mailbox
+// that stores nothing.
+type FeatureCounts struct {
+	// Low, High and Urgent count the ready messages of each priority. [AsideCounts.Ready] includes them.
+	Low, High, Urgent uint64
+}
+
+// taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
+const taggedVersion = piecesVersion + 1
+
+// taggedCount is a count that a state row contains only while it is not zero.
+type taggedCount struct {
+	tag   uint8
+	count *uint64
+}
+
+// eachTagged calls fn with the tagged counts, in ascending order of their tags. A tag never changes its meaning.
+func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
+	for _, c := range [...]taggedCount{
+		// Priorities have the tags 1 to 9.
+		{1, &s.Features.Low},
+		{2, &s.Features.High},
+		{3, &s.Features.Urgent},
+
+		// Ordering keys have the tags 10 to 19.
+
+		// Retention has the tags 20 to 29.
+
+		// Receipts have the tags 30 to 39.
+	} {
+		if v := fn(c.tag, *c.count); v != *c.count {
+			*c.count = v
+		}
+	}
+}
+
+// appendTagged appends the tagged counts that are not zero, and a zero byte. It appends nothing if there are none.
+func (s *MailboxState) appendTagged(dst []byte) []byte {
+	start := len(dst)
+	s.eachTagged(func(tag uint8, count uint64) uint64 {
+		if count != 0 {
+			if len(dst) == start {
+				dst = append(dst, taggedVersion)
+			}
+			dst = codec.AppendUvarint(append(dst, tag), count)
+		}
+		return count
+	})
+	if len(dst) > start {
+		dst = append(dst, 0)
+	}
+	return dst
+}
+
+// readTagged reads what appendTagged appended, if that was anything.
+func (s *MailboxState) readTagged(r *codec.Reader) {
+	if ahead := *r; ahead.U8() != taggedVersion {
+		return
+	}
+	r.U8()
+	next := r.U8()
+	if next == 0 {
+		r.Fail(errValue)
+	}
+	s.eachTagged(func(tag uint8, _ uint64) (count uint64) {
+		if tag == next {
+			if count, next = r.Uvarint(), r.U8(); count == 0 {
+				r.Fail(errValue)
+			}
+		}
+		return count
+	})
+	if next != 0 { // The tag is unknown or out of order.
+		r.Fail(errValue)
+	}
+}
