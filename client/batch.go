@@ -34,6 +34,7 @@ type batch struct {
 	group   uint16 // of the mailbox
 	closed  bool
 	flying  bool       // its frame is under way: nothing of its items may change
+	waits   int32      // items whose predecessor with the same ordering key is in another batch
 	tookOff time.Time  // when it was last sent, zero if never
 	held    bool       // its items are being sealed again
 	left    int        // items without a result
@@ -91,10 +92,14 @@ func (b *batch) finish() {
 	}
 }
 
-// room reports whether another item of that size fits.
+// room reports whether another item of that size fits. A batch that waits for predecessors may grow larger than others,
+// because it is not pipelined.
 func (b *batch) room(bytes int, mailbox wire.MailboxRef, limits *wire.Limits) bool {
-	return !b.closed && b.mailbox == mailbox && len(b.items) < min(batchItems, int(limits.BatchItems)) &&
-		b.bytes+bytes <= batchBytes
+	if b.closed || b.mailbox != mailbox || len(b.items) >= int(limits.BatchItems) {
+		return false
+	}
+	return len(b.items) < batchItems && b.bytes+bytes <= batchBytes ||
+		b.waits > 0 && b.bytes+bytes <= int(limits.FrameBytes/4)
 }
 
 // sealedFor reports whether all items that are still to be sent were sealed for an incarnation of the cluster.

@@ -38,6 +38,7 @@ const (
 	CodePlainRefused       Code = "plain_refused"       // the message is not sealed
 	CodeWrongCluster       Code = "wrong_cluster"       // the node belongs to another cluster
 	CodeUnsupportedVersion Code = "unsupported_version" // client and node have no protocol version in common
+	CodePredecessorFailed  Code = "predecessor_failed"  // an earlier message with the same ordering key failed
 )
 
 // Transient error codes that nodes return. The client retries automatically, and returns one of these codes only if the

@@ -20,6 +20,7 @@ func (b *mailbox) ownSender() *Sender {
 	defer b.mu.Unlock()
 	if b.sender == nil {
 		b.sender = newSender(b.c, b)
+		b.sender.order.concurrent = true
 	}
 	return b.sender
 }

@@ -110,6 +110,7 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 		if err := p.delay(now); err != nil {
 			return nil, err
 		}
+		p.extra.order.addTo(&p.header, session.mailbox.ID)
 	}
 	p.header.Epoch, p.header.Session = session.Epoch(), session.ID()
 	return wire.AppendClearHeader(s.scratch[:0], &p.header), nil
@@ -178,6 +179,7 @@ type sendSession struct {
 	flags       wire.HeaderFlags
 	over        atomic.Bool // the mailbox no longer uses it: senders must ask for another
 	short       bool        // no shorter one can be opened
+	strict      bool        // the mailbox has order=strict
 	envelope.SendSession
 	mailbox wire.MailboxRef
 	owner   *pinstore.Claim

@@ -75,6 +75,8 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		d.repair, d.err.Retryable = repairShorterSession, true
 	case code == wire.CodeSessionLimit:
 		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
+	case code == wire.CodeUnsupported && o != nil && o.order.set:
+		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support ordering keys")))
 	case code == wire.CodeUnsupported && o != nil && o.due > 0:
 		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support delayed messages")))
 	case code == wire.CodeBadRequest && o != nil && o.due > 0:

@@ -28,6 +28,8 @@ type sendOptions struct {
 	owner    *pinstore.Expected // nil: whoever the pins take
 	piecesTo *pinstore.Claim    // of an upload: the owner that its first piece is sealed to
 
+	order messageOrder
+
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first
 	left  time.Duration // of its life, when it was sealed last
@@ -51,6 +53,11 @@ type sendOptions struct {
 func (p *Pending) checkOptions() error {
 	if p.keyed && p.key == "" {
 		return errs.New(CodeBadRequest, nil, "the idempotency key is empty")
+	}
+	if p.extra != nil {
+		if err := p.extra.order.check(); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func InFlight(batches int) SenderOption { return func(s *Sender) { s.window = ma
 // Messages are stored in the order of the calls to Send, with one exception. A node may reject a batch, because it
 // lacks capacity or is not the leader, and then accept the next batch that was already in flight. The rejected batch is
 // retried and is stored after the accepted one. [InFlight](1) prevents this. A message that fails permanently does not
-// stop later messages.
+// stop later messages. Neither applies to messages with the same [OrderKey], which never overtake each other.
 type Sender struct {
 	// The fields that every message needs come first, together, because with many senders that have few messages each,
 	// little of a sender is in the processor's caches.
@@ -77,6 +77,7 @@ type Sender struct {
 	why      trouble
 	held     *Error // why the last message was not stored, nil if it was: those behind it wait for the same
 	attempts pace.Backoff
+	order    senderOrder
 
 	sealer sealer // guarded by sealing
 }
@@ -131,7 +132,7 @@ func (s *Sender) Send(ctx context.Context, body []byte, opts ...SendOption) *Pen
 	if err := s.send(ctx, p, now); err != nil {
 		p.err, p.body = err, nil
 		s.mu.Lock()
-		s.noteFailureLocked(err)
+		s.noteFailureLocked(p)
 		s.mu.Unlock()
 		if p.then != nil {
 			p.then(p.sent, err)
@@ -266,6 +267,9 @@ func (s *Sender) batchLocked(p *Pending, now time.Time) {
 		b.closed = true // a piece behind it would use up its attempts while this one waits for room
 	}
 	s.armLocked(p.deadline)
+	if p.ordered() {
+		s.joinLocked(p)
+	}
 }
 
 // unlock releases the lock, and then calls the Then functions of messages that got their result under it.
@@ -351,10 +355,14 @@ func (s *Sender) nextSafeLocked(now time.Time) *batch {
 	}
 }
 
-// nextLocked returns the oldest batch that is not under way, or nil if there is none.
+// nextLocked returns the oldest batch that is not under way. It returns nil if there is none, or if that batch must
+// wait for the results of earlier ones.
 func (s *Sender) nextLocked() *batch {
 	for _, b := range s.batches {
 		if !b.flying {
+			if b.waits > 0 {
+				return nil
+			}
 			return b
 		}
 	}
@@ -398,14 +406,15 @@ func (s *Sender) Flush(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	err := s.failed
-	s.failed = nil
+	s.failed, s.order.failed = nil, nil
 	return err
 }
 
-func (s *Sender) noteFailureLocked(err error) {
+func (s *Sender) noteFailureLocked(p *Pending) {
 	if s.failed == nil {
-		s.failed = err
+		s.failed = p.err
 	}
+	s.order.noteGap(p)
 }
 
 // Buffered returns how many bytes of [BufferBytes] are in use by messages that have no result yet.

@@ -100,7 +100,10 @@ func (s *Sender) endLocked(p *Pending, err error) {
 		s.came.add(p)
 	}
 	if err != nil {
-		s.noteFailureLocked(err)
+		s.noteFailureLocked(p)
+	}
+	if p.extra != nil && p.extra.order.listed {
+		s.leaveLocked(p)
 	}
 }
 
@@ -119,7 +122,16 @@ func (s *Sender) failLocked(p *Pending, e *Error) (again bool) {
 		s.known = nil
 	}
 	s.why.reseal = s.why.reseal || d.repair >= repairReseal
-	if d.retry == retryNever {
+	switch {
+	case p.extra != nil && p.extra.order.doomed != nil:
+		s.endLocked(p, predecessorFailed(p.extra.order.doomed, p.unknown))
+		return false
+	case e.Code == CodePredecessorFailed: // the predecessor's error decides how long to wait, and is the one to report
+		if s.why.err == nil {
+			s.why.note(e, true)
+		}
+		return true
+	case d.retry == retryNever:
 		s.holdLocked(e) // d.err may be specific to this message
 		s.endLocked(p, d.err)
 		return false

@@ -1,0 +1,176 @@
+package client
+
+import (
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// OrderKey sets an ordering key, such as an order number. Messages with the same key in the same mailbox are handled
+// one after another, in the order in which they were stored, by any number of receivers. Messages with different keys
+// are handled in parallel. A key has 1 to 255 bytes; any other length fails with [CodeBadRequest].
+//
+// A [Sender] stores the messages of a key in the order of the calls to its Send method. If one of them fails, those
+// that are queued behind it fail with [CodePredecessorFailed], and later calls work again; see also [NoGaps]. Calls to
+// [Client.Send], [Client.SendReader] and [Client.Fanout] are stored in order if each begins after the previous one has
+// succeeded.
+//
+// The key itself is not sent, so put it into the body or a [Header] if the receiver needs it. Nodes see a hash of the
+// key and the mailbox's ID. They can tell which messages share a key, and they can guess a key that has few possible
+// values, such as a patient number. To prevent that, use an HMAC of the value under a secret that the senders share.
+func OrderKey(key string) SendOption {
+	return func(p *Pending) { p.options().order.key, p.options().order.set = key, true }
+}
+
+// NoGaps makes a failure of a message with an [OrderKey] also fail the later sends with that key, until [Sender.Flush]
+// has returned. Without it, only the messages that are already queued fail. A loop that does not wait for each result
+// could then store "pay" although "create" had failed a moment earlier.
+func NoGaps() SenderOption { return func(s *Sender) { s.order.noGaps = true } }
+
+// How a sender keeps the order of a key: the messages of a key that have no result yet form a list. A batch is not sent
+// while one of its messages has a predecessor in another batch, and it keeps growing meanwhile. Within a batch, the
+// node refuses the messages behind a refused one. So no message is stored before its predecessor, whatever happens to
+// requests and connections. Batches that have no key in common are still pipelined.
+
+// senderOrder is what a sender knows about ordering keys. The sender's lock guards it.
+type senderOrder struct {
+	// concurrent is set for the sender behind Client.Send. Its messages come from calls that overlap, so they have no
+	// order, and the failure of one must not affect the others.
+	concurrent bool
+	noGaps     bool
+	last       map[string]*Pending // the end of each key's list; the key of a strict mailbox is ""
+	failed     map[string]error    // with noGaps: the keys that have failed since the last Flush
+}
+
+// messageOrder is the ordering key of a message, and the message's place in the key's list.
+type messageOrder struct {
+	key  string
+	hash [8]byte
+	set  bool
+
+	// The sender's lock guards these.
+	listed     bool
+	list       string // the key in senderOrder.last
+	prev, next *Pending
+	doomed     error // the failure of a predecessor while this message was in flight
+}
+
+// check refuses a key of the wrong length.
+func (o *messageOrder) check() error {
+	if !o.set || len(o.key) > 0 && len(o.key) <= wire.OrderKeyBytes {
+		return nil
+	}
+	e := errs.New(CodeBadRequest, nil, "the ordering key has %d bytes, but must have 1 to %d", len(o.key),
+		wire.OrderKeyBytes)
+	e.Hint = "Use a hash of a longer key, and omit the option for a message that needs no order"
+	return e
+}
+
+// addTo puts the hash of the key, if there is one, into the header of a message to a mailbox.
+func (o *messageOrder) addTo(h *wire.ClearHeader, mailbox [16]byte) {
+	if o.set {
+		o.hash = wire.HashOrderKey(mailbox, o.key)
+		h.Options = h.Options.Set(wire.HeaderOrderingKey|wire.OptionCritical, o.hash[:])
+	}
+}
+
+// ordered reports whether a sealed message must be stored after the earlier messages of its key.
+func (p *Pending) ordered() bool {
+	if o := p.extra; o != nil {
+		return o.order.set || p.session.strict && !o.piece
+	}
+	return p.session.strict
+}
+
+// joinLocked appends a message that has just entered its batch to the list of its key.
+func (s *Sender) joinLocked(p *Pending) {
+	if s.order.concurrent {
+		return
+	}
+	o := &p.options().order
+	failed := s.failed
+	if !p.session.strict {
+		o.list, failed = o.key, s.order.failed[o.key]
+	}
+	if s.order.noGaps && failed != nil {
+		s.endLocked(p, predecessorFailed(failed, false))
+		s.finishLocked(p.batch)
+		return
+	}
+	if s.order.last == nil {
+		s.order.last = map[string]*Pending{}
+	}
+	o.listed = true
+	p.follow(s.order.last[o.list])
+	s.order.last[o.list] = p
+}
+
+// follow makes prev, which may be nil, the predecessor of p.
+func (p *Pending) follow(prev *Pending) {
+	o := &p.extra.order
+	if o.prev != nil && o.prev.batch != p.batch {
+		p.batch.waits--
+	}
+	if o.prev = prev; prev != nil {
+		prev.extra.order.next = p
+		if prev.batch != p.batch {
+			p.batch.waits++
+		}
+	}
+}
+
+// unlistLocked removes a message from the list of its key, and returns its successor or nil.
+func (s *Sender) unlistLocked(p *Pending) *Pending {
+	o := &p.extra.order
+	prev, next := o.prev, o.next
+	p.follow(nil)
+	o.listed, o.next = false, nil
+	switch {
+	case next != nil:
+		next.follow(prev)
+	case prev != nil:
+		prev.extra.order.next, s.order.last[o.list] = nil, prev
+	default:
+		delete(s.order.last, o.list)
+	}
+	return next
+}
+
+// leaveLocked removes a message that has its result from the list of its key. If it has failed, so do its successors.
+func (s *Sender) leaveLocked(p *Pending) {
+	next, cause := s.unlistLocked(p), p.err
+	if cause == nil || errs.Is(cause, CodeClosed) { // closing ends all messages with its own error
+		return
+	}
+	if first := p.extra.order.doomed; first != nil {
+		cause = first
+	}
+	for next != nil {
+		if p = next; p.batch.flying { // the reply decides; if p was stored, so was its predecessor
+			p.extra.order.doomed = cause
+			return
+		}
+		next = s.unlistLocked(p)
+		s.endLocked(p, predecessorFailed(cause, p.unknown))
+		s.finishLocked(p.batch)
+	}
+}
+
+// noteGap remembers the key of a message that has failed, for [NoGaps].
+func (o *senderOrder) noteGap(p *Pending) {
+	if !o.noGaps || p.extra == nil || !p.extra.order.set || o.failed[p.extra.order.key] != nil {
+		return
+	}
+	if o.failed == nil {
+		o.failed = map[string]error{}
+	}
+	o.failed[p.extra.order.key] = p.err
+}
+
+// predecessorFailed returns the error of a message whose predecessor has failed. It does not wrap cause, because
+// programs would take the cause's code for that of this message.
+func predecessorFailed(cause error, unknown bool) *Error {
+	e := errs.New(CodePredecessorFailed, nil, "an earlier message with the same ordering key failed with %s",
+		errs.As(cause).Code)
+	e.Hint = "Handle the earlier failure first, then send the messages again in their order"
+	return errs.WithOutcome(e, unknown)
+}
