@@ -64,6 +64,26 @@ func PauseSetting(sending, receiving bool) Setting {
 	return s
 }
 
+// StrictOrderSetting sets whether the whole mailbox behaves like one ordering key (order=strict). Its messages are then
+// handled one at a time, in the order in which they were stored. That includes messages that are already stored. Such a
+// mailbox refuses messages with a priority.
+func StrictOrderSetting(strict bool) Setting {
+	if strict {
+		return Setting{Setting: wire.SettingOrder, Value: wire.OrderStrict}
+	}
+	return Setting{Setting: wire.SettingOrder, Value: wire.OrderByKey}
+}
+
+// ContinueOnDeadSetting sets what happens to the later messages of an ordering key when a message is dead-lettered. If
+// proceed is false (on-dead=hold, the default), they wait until the dead letter is requeued, discarded or expired. If
+// it is true (on-dead=continue), they are delivered, including those that are already waiting.
+func ContinueOnDeadSetting(proceed bool) Setting {
+	if proceed {
+		return Setting{Setting: wire.SettingOnDead, Value: wire.OnDeadContinue}
+	}
+	return Setting{Setting: wire.SettingOnDead, Value: wire.OnDeadHold}
+}
+
 // BackOffSetting sets the exponential backoff between retries of a failed message. The delay starts at first and
 // doubles with each failure, up to most. It applies when a handler of [Client.Work], [Client.WorkBatch] or
 // [Client.Subscribe] fails without specifying a delay.

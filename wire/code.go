@@ -39,6 +39,7 @@ const (
 	CodeIdle               Code = 29
 	CodeExpired            Code = 30
 	CodePaused             Code = 31
+	CodePredecessorFailed  Code = 32
 )
 
 // Outcome tells whether a failed request may have taken effect.
@@ -101,6 +102,7 @@ var codes = [...]codeInfo{
 	CodeIdle:               {"idle", Definite, true},
 	CodeExpired:            {"expired", Definite, false},
 	CodePaused:             {"paused", Definite, true},
+	CodePredecessorFailed:  {"predecessor_failed", Definite, false},
 }
 
 // info returns the row of c in codes. A code from a newer version has an unknown outcome and is not retried.

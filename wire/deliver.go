@@ -317,11 +317,12 @@ const (
 	EmptyDelayed Empty = 5 // messages are delayed, and all others are dead letters
 	EmptyDead    Empty = 6 // all messages are dead letters
 	EmptyNothing Empty = 7 // the mailbox has no messages
+	EmptyHeld    Empty = 8 // replaces EmptyDead if messages wait behind a dead letter with the same ordering key
 )
 
 var emptyNames = [...]string{
 	EmptyNotSaid: "", EmptyPaused: "paused", EmptyLimit: "limit", EmptyNoKey: "no_key", EmptyLeased: "leased",
-	EmptyDelayed: "delayed", EmptyDead: "dead", EmptyNothing: "nothing",
+	EmptyDelayed: "delayed", EmptyDead: "dead", EmptyNothing: "nothing", EmptyHeld: "held",
 }
 
 // String returns the reason's name, or "" for [EmptyNotSaid].

@@ -30,6 +30,8 @@ const (
 	SettingKeys        Setting = 15 // KeysCluster or KeysLocal
 	SettingTargetAge   Setting = 16 // waiting time after which the mailbox is unhealthy, in milliseconds
 	SettingOpens       Setting = 17 // bits of Opens
+	SettingOrder       Setting = 18 // OrderByKey or OrderStrict
+	SettingOnDead      Setting = 19 // OnDeadHold or OnDeadContinue
 )
 
 // The values of SettingOverflow.
@@ -57,6 +59,7 @@ var settingNames = [...]string{
 	SettingBackOff: "backoff", SettingBackOffMost: "backoff-most",
 	SettingDedupWindow: "dedup-window", SettingDeadKeep: "dead-keep", SettingKeys: "keys",
 	SettingTargetAge: "target-age", SettingOpens: "opens",
+	SettingOrder: "order", SettingOnDead: "on-dead",
 }
 
 // String returns the setting's name.
@@ -104,6 +107,8 @@ var settingWords = map[Setting][]string{
 	SettingOverflow:    {OverflowReject: "reject", OverflowDropOldest: "drop-oldest"},
 	SettingPause:       {0: "none", PauseSending: "send", PauseReceiving: "receive", 3: "both"},
 	SettingKeys:        {KeysUnset: "local", KeysCluster: "cluster", KeysLocal: "local"},
+	SettingOrder:       {OrderByKey: "key", OrderStrict: "strict"},
+	SettingOnDead:      {OnDeadHold: "hold", OnDeadContinue: "continue"},
 	SettingMaxMessages: {"none"},
 	SettingMaxBytes:    {"none"},
 }

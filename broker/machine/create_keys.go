@@ -62,6 +62,12 @@ func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
+	for i := range c.Items {
+		if SettingsLevel(c.Items[i].Settings) > m.level {
+			o.Code = CodeUnsupported
+			return
+		}
+	}
 	common := storage.Mailbox{Owner: c.Principal, KeyVersion: 1, Identity: c.Identity}
 	m.identify(&common, c.Identity, IdentityProof{Lineage: c.Lineage})
 	unstored := m.unstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i].MailboxCreateItem })

@@ -43,6 +43,7 @@ const (
 	LevelBlame       = 4 // an expired lease counts as a failure only for a message that was handled alone
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
+	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
 	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
 	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
@@ -88,6 +89,21 @@ var kindLevels = [256]uint8{
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,
 	KindUploadDiscard: LevelUploads,
+}
+
+// settingLevels has the level of each setting that does not belong to LevelSettings.
+var settingLevels = [256]uint8{
+	SettingOrder:  LevelOrder,
+	SettingOnDead: LevelOrder,
+}
+
+// SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.
+func SettingsLevel(settings []storage.Setting) uint8 {
+	level := uint8(LevelSettings)
+	for _, s := range settings {
+		level = max(level, settingLevels[s.Number])
+	}
+	return level
 }
 
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject

@@ -73,6 +73,10 @@ func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
 }
 
 func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
+	if SettingsLevel(c.Settings) > m.level {
+		o.Code = CodeUnsupported
+		return
+	}
 	mb, _ := m.find(c.Mailbox, o)
 	if mb == nil {
 		return

@@ -25,6 +25,20 @@ const (
 	SettingKeys        = 15 // where the owner's private keys are: KeysCluster or KeysLocal
 	SettingTargetAge   = 16 // how long a message may wait before the mailbox counts as unhealthy, in ms
 	SettingOpens       = 17 // bits: the optional message formats that all receivers can open
+	SettingOrder       = 18 // which messages are delivered in order: OrderByKey or OrderStrict
+	SettingOnDead      = 19 // what the messages behind a dead letter do: OnDeadHold or OnDeadContinue
+)
+
+// The values of SettingOrder.
+const (
+	OrderByKey  = 0 // messages with the same ordering key
+	OrderStrict = 1 // all messages
+)
+
+// The values of SettingOnDead.
+const (
+	OnDeadHold     = 0 // they wait
+	OnDeadContinue = 1 // they are delivered
 )
 
 // The values of SettingKeys.
@@ -69,6 +83,8 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingKeys:        {KeysCluster, KeysLocal, KeysUnset},
 	SettingTargetAge:   {1_000, MaxLifeMillis, 10 * minuteMillis},
 	SettingOpens:       {1, OpensCompressed | OpensLarge | OpensShared, 0},
+	SettingOrder:       {OrderStrict, OrderStrict, OrderByKey},
+	SettingOnDead:      {OnDeadContinue, OnDeadContinue, OnDeadHold},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.
@@ -95,6 +111,8 @@ type settings struct {
 	messages    uint64 // how many messages may be live; math.MaxUint64 if there is no limit
 	bytes       uint64 // how many bytes their body records may have; likewise
 	dropOldest  bool
+	strict      bool // all messages are delivered in order
+	passDead    bool // a dead letter does not hold the messages behind it
 	paused      uint64
 }
 
@@ -121,6 +139,7 @@ func newSettings(row *storage.Mailbox) *settings {
 		deadMillis: int64(v[SettingDeadKeep]),
 		messages:   cmp.Or(v[SettingMaxMessages], math.MaxUint64), bytes: cmp.Or(v[SettingMaxBytes], math.MaxUint64),
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
+		strict: v[SettingOrder] == OrderStrict, passDead: v[SettingOnDead] == OnDeadContinue,
 	}
 	if window := int64(v[SettingDedupWindow]); window > dedupWindowMillis {
 		s.dedupMillis = window

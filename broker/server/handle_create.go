@@ -322,6 +322,9 @@ func (e *ensuring) checkForm(item *wire.MailboxWanted) error {
 			return err
 		}
 	}
+	if err := needsLevel(e.group, machine.SettingsLevel(storedSettings(item.Settings))); err != nil {
+		return err
+	}
 	keeps := slices.Contains(item.Settings, wire.SettingValue{Setting: wire.SettingKeys, Value: wire.KeysCluster})
 	switch {
 	case e.request.server.groupOf(item.Name) != e.group:

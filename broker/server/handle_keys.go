@@ -35,6 +35,9 @@ func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
 		settings := machine.SettingsOf(mb)
 		reply.SetBackOff(settings[machine.SettingBackOff], settings[machine.SettingBackOffMost])
 		reply.SetOpens(wire.Opens(settings[machine.SettingOpens]))
+		if settings[machine.SettingOrder] == machine.OrderStrict {
+			reply.SetStrict()
+		}
 		if where := settings[machine.SettingKeys]; where != machine.KeysUnset {
 			reply.SetKeys(uint8(where))
 		}

@@ -146,7 +146,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		err = notOwner("only the owner of the mailbox can change the opens setting")
 	}
 	if err == nil {
-		err = needsLevel(g, machine.LevelSettings)
+		err = needsLevel(g, machine.SettingsLevel(storedSettings(m.Settings)))
 	}
 	command := machine.MailboxSet{Principal: r.principal, Mailbox: m.ID, SignedLife: m.SignedLife()}
 	for _, v := range m.Settings {
@@ -193,6 +193,8 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 			value = millis(v.Value)
 		} else if isOpens(v) {
 			value = wire.Opens(v.Value)
+		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead {
+			value = v.Text()
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
 	}

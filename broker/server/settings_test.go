@@ -32,6 +32,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingBackOffMost: machine.SettingBackOffMost, wire.SettingDedupWindow: machine.SettingDedupWindow,
 		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
 		wire.SettingOpens: machine.SettingOpens,
+		wire.SettingOrder: machine.SettingOrder, wire.SettingOnDead: machine.SettingOnDead,
 	} {
 		if uint8(mine) != theirs {
 			t.Errorf("%v is %d to the machine", mine, theirs)

@@ -42,6 +42,7 @@ var NodeExits = map[wire.Code]int{
 	wire.CodeIdle:               ExitUnreachable,
 	wire.CodeExpired:            ExitConflict,
 	wire.CodePaused:             ExitUnreachable,
+	wire.CodePredecessorFailed:  ExitConflict,
 }
 
 // clientExits are the exit codes for codes that only the client gives.

@@ -206,6 +206,8 @@ var words = map[wire.Setting][]string{
 	wire.SettingOverflow: {wire.OverflowReject: "reject", wire.OverflowDropOldest: "drop-oldest"},
 	wire.SettingPause:    {0: "none", wire.PauseSending: "send", wire.PauseReceiving: "receive", 3: "both"},
 	wire.SettingKeys:     {wire.KeysUnset: "local", wire.KeysCluster: "cluster", wire.KeysLocal: "local"},
+	wire.SettingOrder:    {wire.OrderByKey: "key", wire.OrderStrict: "strict"},
+	wire.SettingOnDead:   {wire.OnDeadHold: "hold", wire.OnDeadContinue: "continue"},
 }
 
 // usualName returns the spelling of a setting that help and docs use.

@@ -352,6 +352,10 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
                      unhealthy, 1s to 400d
   opens=none         message formats that all receivers support and senders may use: all,
                      or any of compressed,large,shared. Only the owner can set this
+  order=key          which messages are handled in order, one at a time: those with the
+                     same ordering key, or all of them (strict)
+  on-dead=hold       what the messages behind a dead letter with the same ordering key do:
+                     wait until it is requeued or discarded, or continue
 
 The values shown are the defaults. KEY=default restores a default. Output prints ttl= as
 life= and backoff-max= as backoff-most=. Both spellings are accepted.
