@@ -25,6 +25,8 @@ const (
 	CapSendMany    Capabilities = 1 << 5 // the node supports SendMany
 	CapPatterns    Capabilities = 1 << 8 // the node supports PatternSubscribe and AckMany
 	CapFanout      Capabilities = 1 << 9 // the node supports Fanout
+
+	CapReceipts Capabilities = 1 << 11 // messages may ask for a receipt
 )
 
 // The capabilities of clients.

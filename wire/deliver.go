@@ -237,7 +237,7 @@ func (m *Deliver) readItem(r *codec.Reader, it *DeliverItem, at *running) {
 	}
 	m.readID(r, it, at)
 	at.seq, at.stored = it.Seq+1, uint64(it.StoredMillis)
-	readHeaderStart(r, &it.Header)
+	readHeaderStart(r, &it.Header, true)
 	readHeaderOptions(r, &it.Header)
 	it.Sealed = readSealed(r)
 	it.Options = readItemOptions(r, it.Options, flags&deliverOptions != 0)

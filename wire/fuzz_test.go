@@ -75,6 +75,8 @@ func FuzzUploadInfo(f *testing.F)          { fuzzMessage(f, TypeUploadInfo) }
 func FuzzUploadList(f *testing.F)          { fuzzMessage(f, TypeUploadList) }
 func FuzzUploadListReply(f *testing.F)     { fuzzMessage(f, TypeUploadListReply) }
 func FuzzUploadDiscard(f *testing.F)       { fuzzMessage(f, TypeUploadDiscard) }
+func FuzzReceiptResolve(f *testing.F)      { fuzzMessage(f, TypeReceiptResolve) }
+func FuzzAckReceipts(f *testing.F)         { fuzzMessage(f, TypeAckReceipts) }
 func FuzzPieceGet(f *testing.F)            { fuzzMessage(f, TypePieceGet) }
 func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }
 func FuzzImportReply(f *testing.F)         { fuzzMessage(f, TypeImportReply) }

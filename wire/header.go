@@ -19,11 +19,13 @@ const ClearHeaderMaxBytes = ClearHeaderBytes + 1 + HeaderOptionBytes
 // BodyType is the type of a message's body.
 type BodyType uint8
 
-// The body types. Only BodySealed is accepted. The other numbers are reserved.
+// The body types. Senders can send only BodySealed, and only nodes create BodyReceipt. The other numbers are reserved.
 const (
 	BodySealed BodyType = 1
 	BodyBlob   BodyType = 2 // a sealed reference to a blob
 	BodyPlain  BodyType = 3
+
+	BodyReceipt BodyType = 5 // a [ClusterReceipt], which is not sealed
 )
 
 // HeaderFlags are the flags of a [ClearHeader].
@@ -109,6 +111,10 @@ func (h *ClearHeader) Needs() Capabilities {
 			needs |= CapOrderingKey
 		case HeaderNotBefore:
 			needs |= CapDelay
+		case HeaderReceipt:
+			if len(h.Options[i].Value) == mailboxBytes {
+				needs |= CapReceipts
+			}
 		case HeaderPriority:
 			if h.Options[i].Critical() {
 				needs |= CapPriority
@@ -131,17 +137,18 @@ func AppendClearHeader(dst []byte, h *ClearHeader) []byte {
 func ParseClearHeader(b []byte) (ClearHeader, error) {
 	var h ClearHeader
 	r := codec.NewReader(b)
-	readHeaderStart(&r, &h)
+	readHeaderStart(&r, &h, false)
 	h.Session = r.Array16()
 	h.ID = r.Array16()
 	readHeaderOptions(&r, &h)
 	return h, r.Done()
 }
 
-// CutClearHeader parses the clear header at the start of b, and returns it with the remaining bytes.
+// CutClearHeader parses the clear header at the start of a stored message, and returns it with the remaining bytes. The
+// type of the header is [BodySealed] or [BodyReceipt].
 func CutClearHeader(b []byte) (h ClearHeader, rest []byte, err error) {
 	r := codec.NewReader(b)
-	readHeaderStart(&r, &h)
+	readHeaderStart(&r, &h, true)
 	h.Session = r.Array16()
 	h.ID = r.Array16()
 	readHeaderOptions(&r, &h)
@@ -169,7 +176,9 @@ func appendHeaderStart(dst []byte, h *ClearHeader) []byte {
 	return codec.AppendU32(dst, h.Epoch)
 }
 
-func readHeaderStart(r *codec.Reader, h *ClearHeader) {
+// readHeaderStart reads the fixed part of a header. stored says that the message comes from a node, and may therefore
+// be one of the cluster's receipts.
+func readHeaderStart(r *codec.Reader, h *ClearHeader, stored bool) {
 	b := r.Take(headerStartBytes)
 	if b == nil {
 		return
@@ -183,7 +192,7 @@ func readHeaderStart(r *codec.Reader, h *ClearHeader) {
 		r.Fail(&FieldError{"header version", ErrVersion})
 	case h.Type == BodyPlain:
 		r.Fail(&FieldError{"header type", ErrPlain})
-	case h.Type != BodySealed:
+	case h.Type != BodySealed && (h.Type != BodyReceipt || !stored):
 		r.Fail(&FieldError{"header type", ErrBodyType})
 	case h.Flags&^headerFlags != 0:
 		r.Fail(&FieldError{"header flags", ErrFlags})

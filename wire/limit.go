@@ -55,6 +55,10 @@ const (
 	// KeyringBytes limits the length of a mailbox's sealed keyring.
 	KeyringBytes = 32 << 10
 
+	// ReceiptItems limits the receipts of one [AckReceipts], and ReceiptBytes the length of each.
+	ReceiptItems = 128
+	ReceiptBytes = 8 << 10
+
 	// CounterMax is the highest counter of a message id. Adding one to it does not overflow.
 	CounterMax = 1<<63 - 1
 	// PageItems limits the items on a page of a listing.

@@ -80,6 +80,8 @@ const (
 	TypeUploadList          Type = 208
 	TypeUploadListReply     Type = 209
 	TypeUploadDiscard       Type = 210
+	TypeReceiptResolve      Type = 240
+	TypeAckReceipts         Type = 241
 	TypeGrantAdd            Type = 80
 	TypeGrantAddReply       Type = 81
 	TypeGrantRemove         Type = 82
@@ -196,6 +198,8 @@ var types = [...]typeInfo{
 	TypeUploadList:          message[UploadList]("upload_list", fromClient),
 	TypeUploadListReply:     message[UploadListReply]("upload_list_reply", fromServer),
 	TypeUploadDiscard:       message[UploadDiscard]("upload_discard", fromClient),
+	TypeReceiptResolve:      message[ReceiptResolve]("receipt_resolve", fromClient),
+	TypeAckReceipts:         message[AckReceipts]("ack_receipts", fromClient),
 	TypeGrantAdd:            message[GrantAdd]("grant_add", fromClient),
 	TypeGrantAddReply:       message[GrantAddReply]("grant_add_reply", fromServer),
 	TypeGrantRemove:         message[GrantRemove]("grant_remove", fromClient),
@@ -2093,6 +2097,80 @@ func (m *UploadDiscard) read(r *codec.Reader) {
 	m.Mailbox = readMailbox(r)
 	m.Seqs = readRanges(r, m.Seqs)
 	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeReceiptResolve].
+func (m *ReceiptResolve) Type() Type { return TypeReceiptResolve }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *ReceiptResolve) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeReceiptResolve)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *ReceiptResolve) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = append(dst, m.Lease[:]...)
+	dst = codec.AppendUvarint(dst, m.Seq)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *ReceiptResolve) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.Lease = r.Array8()
+	m.Seq = readNumber(r, "seq", 1, math.MaxUint64)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeAckReceipts].
+func (m *AckReceipts) Type() Type { return TypeAckReceipts }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *AckReceipts) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeAckReceipts)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *AckReceipts) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = append(dst, m.Lease[:]...)
+	dst = appendMailbox(dst, &m.Target)
+	dst = codec.AppendBytes(dst, m.Init)
+	dst = codec.AppendUvarint(dst, uint64(len(m.Items)))
+	for i := range m.Items {
+		dst = m.Items[i].append(dst)
+	}
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *AckReceipts) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.Lease = r.Array8()
+	m.Target = readMailbox(r)
+	m.Init = readInit(r)
+	m.Items = readList(r, m.Items, ReceiptItems, 2, func(r *codec.Reader, v *AckReceipt) {
+		v.read(r)
+	})
+	m.checkItems(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *AckReceipt) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Seq)
+	dst = codec.AppendBytes(dst, m.Body)
+	return dst
+}
+
+func (m *AckReceipt) read(r *codec.Reader) {
+	m.Seq = readNumber(r, "seq", 1, math.MaxUint64)
+	m.Body = r.Bytes(ReceiptBytes)
 }
 
 // Type returns [TypeGrantAdd].

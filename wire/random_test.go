@@ -221,6 +221,11 @@ func (g random) fit(m Message) {
 		}
 	case *Ack:
 		m.Seqs = g.ranges()
+	case *AckReceipts:
+		m.Items = append(m.Items, AckReceipt{})
+		for i := range m.Items {
+			m.Items[i].Seq = uint64(1 + 50*i + g.IntN(50))
+		}
 	case *AckMany:
 		m.Acks = g.leased(append(m.Acks, Leased{}))
 	case *PatternMatches:

@@ -237,7 +237,7 @@ func (m *Send) readItem(r *codec.Reader, it *SendItem, next uint64) uint64 {
 		binary.BigEndian.PutUint64(it.Header.ID[8:], counter)
 		it.BodyTag = [16]byte{}
 	}
-	readHeaderStart(r, &it.Header)
+	readHeaderStart(r, &it.Header, false)
 	readHeaderOptions(r, &it.Header)
 	it.Sealed = readSealed(r)
 	it.Options = readItemOptions(r, it.Options, flags&sendOptions != 0)

@@ -319,11 +319,14 @@ const (
 	OpensLarge      Opens = 1 << 1 // the body is stored in pieces
 	OpensShared     Opens = 1 << 2 // the body was sealed once for many mailboxes
 
-	// OpensAll contains all formats that this version supports.
+	// OpensReceipts admits the cluster's own receipts, which are not sealed.
+	OpensReceipts Opens = 1 << 3
+
+	// OpensAll contains the formats of sealed messages. It does not include OpensReceipts.
 	OpensAll = OpensCompressed | OpensLarge | OpensShared
 )
 
-var opensNames = []string{"compressed", "large", "shared"}
+var opensNames = []string{"compressed", "large", "shared", "receipts"}
 
 // String returns the names of the formats, separated by commas, or "none".
 func (o Opens) String() string {
@@ -343,20 +346,21 @@ func (o Opens) String() string {
 	return strings.Join(names, ",")
 }
 
-// ParseOpens parses "none", "all", or a comma-separated list of format names.
+// ParseOpens parses "none", or a comma-separated list of format names in which "all" stands for [OpensAll].
 func ParseOpens(text string) (o Opens, err error) {
-	switch text {
-	case "none":
+	if text == "none" {
 		return 0, nil
-	case "all":
-		return OpensAll, nil
 	}
 	for name := range strings.SplitSeq(text, ",") {
-		bit := slices.Index(opensNames, strings.TrimSpace(name))
-		if bit < 0 {
-			return 0, fmt.Errorf("the values are none, all, or some of %s", OpensAll)
+		name = strings.TrimSpace(name)
+		switch bit := slices.Index(opensNames, name); {
+		case name == "all":
+			o |= OpensAll
+		case bit < 0:
+			return 0, fmt.Errorf("the values are none, all, or some of %s", OpensAll|OpensReceipts)
+		default:
+			o |= 1 << bit
 		}
-		o |= 1 << bit
 	}
 	return o, nil
 }

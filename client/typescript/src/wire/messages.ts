@@ -501,6 +501,8 @@ export const MESSAGES = {
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],
+  receipt_resolve: [240, message({ mailbox, lease: fixed(8), seq: varint(1n) })],
+  ack_receipts: [241, ackReceipts],
 } as const
 
 export type Name = keyof typeof MESSAGES
