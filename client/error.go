@@ -39,6 +39,9 @@ const (
 	CodeWrongCluster       Code = "wrong_cluster"       // the node belongs to another cluster
 	CodeUnsupportedVersion Code = "unsupported_version" // client and node have no protocol version in common
 	CodePredecessorFailed  Code = "predecessor_failed"  // an earlier message with the same ordering key failed
+
+	CodeReceiptMailbox       Code = "receipt_mailbox"       // the receipt mailbox is gone or has another owner
+	CodeReceiptUndeliverable Code = "receipt_undeliverable" // the settings allow no kind of receipt
 )
 
 // Transient error codes that nodes return. The client retries automatically, and returns one of these codes only if the

@@ -40,6 +40,9 @@ const (
 	CodeExpired            Code = 30
 	CodePaused             Code = 31
 	CodePredecessorFailed  Code = 32
+
+	CodeReceiptMailbox       Code = 34
+	CodeReceiptUndeliverable Code = 35
 )
 
 // Outcome tells whether a failed request may have taken effect.
@@ -103,6 +106,9 @@ var codes = [...]codeInfo{
 	CodeExpired:            {"expired", Definite, false},
 	CodePaused:             {"paused", Definite, true},
 	CodePredecessorFailed:  {"predecessor_failed", Definite, false},
+
+	CodeReceiptMailbox:       {"receipt_mailbox", Definite, false},
+	CodeReceiptUndeliverable: {"receipt_undeliverable", Definite, false},
 }
 
 // info returns the row of c in codes. A code from a newer version has an unknown outcome and is not retried.

@@ -131,6 +131,10 @@ var hints = map[wire.Code]string{
 	wire.CodeSessionLimit:       "This identity has too many sessions with the mailbox. Wait for old ones to expire",
 	wire.CodeUnsupportedVersion: "Update the older of the two programs",
 	wire.CodeWrongCluster:       "The node at this address belongs to a different cluster. Check the context",
+
+	wire.CodeReceiptMailbox: "Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME",
+	wire.CodeReceiptUndeliverable: "The recipient signs no receipts, and the receipt mailbox does not accept the " +
+		"cluster's. Add receipts to its opens setting: sealmq mailbox set NAME opens=receipts",
 }
 
 // FromCode turns a code of the protocol into an error.

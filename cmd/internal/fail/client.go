@@ -43,6 +43,9 @@ var NodeExits = map[wire.Code]int{
 	wire.CodeExpired:            ExitConflict,
 	wire.CodePaused:             ExitUnreachable,
 	wire.CodePredecessorFailed:  ExitConflict,
+
+	wire.CodeReceiptMailbox:       ExitNotFound,
+	wire.CodeReceiptUndeliverable: ExitConflict,
 }
 
 // clientExits are the exit codes for codes that only the client gives.

@@ -33,6 +33,8 @@ export const CODES = [
   ['expired', 'definite', false],
   ['paused', 'definite', true],
   ['predecessor_failed', 'definite', false],
+  ['receipt_mailbox', 'definite', false],
+  ['receipt_undeliverable', 'definite', false],
 ] as const
 
 export const NACK = { no_key: 1, bad_seal: 2, no_session: 3, retry: 4, retry_after: 5, reject: 6, release: 7 } as const

@@ -265,6 +265,18 @@ const keyringReply = where(
   (m) => !m.version === !m.keyring.length,
 )
 
+const ackReceipts = where(
+  message({
+    mailbox,
+    lease: fixed(8),
+    target: mailbox,
+    init,
+    items: where(list(struct({ seq: varint(1n), body: bytes(0, 8192) }), 128), 'range', (all) => all.length > 0),
+  }),
+  'form',
+  (m) => m.items.every((item, i) => item.seq > (m.items[i - 1]?.seq ?? 0n)),
+)
+
 const block = message({ subject: token(1), before_millis: u64(), blocker: token(), created_millis: u64() })
 
 function slotRanges(groups: number) {
