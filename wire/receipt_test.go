@@ -13,7 +13,8 @@ var sampleReceipt = ClusterReceipt{
 
 // Stored receipts and their ids must stay the same in every version.
 func TestClusterReceiptBytes(t *testing.T) {
-	const want = "0105000000000009" + "00000000" + "00000000000000000000000000000000" + "IDID" +
+	const want = "0105000000000009" + "00000000" + "00000000000000000000000000000000" +
+		"6aaa0f3fc7d53257908165fadbf4ed51" +
 		"0103" + "01000000000000000000000000000000" + "00000000000000000000000000000002" + "0000000000000102" +
 		"03612e62"
 	header := sampleReceipt.Header(9)
