@@ -29,8 +29,8 @@
 //
 // The package implements identities (a name and an Ed25519 key), the epoch keys of mailboxes (HPKE with X-Wing, which
 // combines ML-KEM-768 and X25519), the signed key records that publish those keys, sessions (one key agreement for many
-// messages) and messages (AES-256-GCM). It does not deal with networks, nodes, files or protocol frames. It treats the
-// clear header of a message as opaque bytes, which the seal authenticates.
+// messages), messages (AES-256-GCM) and signed receipts. It does not deal with networks, nodes, files or protocol
+// frames. It treats the clear header of a message as opaque bytes, which the seal authenticates.
 //
 // # Security design
 //

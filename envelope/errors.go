@@ -48,6 +48,10 @@ var (
 	ErrPolicy = errors.New("the mailbox's policy requires the message to be signed or padded")
 	// ErrTooLarge means that a body or an option exceeds its limit.
 	ErrTooLarge = errors.New("size limit exceeded")
+	// ErrWrongBody means that a document is not the body that a [Receipt] attests.
+	ErrWrongBody = errors.New("the document is not the body of the acknowledged message")
+	// ErrNoSalt means that a body cannot be compared with a [Receipt], because the receipt's salt was removed.
+	ErrNoSalt = errors.New("the receipt does not contain its salt")
 	// ErrName means that a name is empty, is too long, or contains a space or a character that is not printable ASCII.
 	ErrName = errors.New("name must be 1 to 255 printable ASCII characters without spaces")
 )

@@ -32,6 +32,11 @@ const (
 
 	labelShared = "sealmq/shared-body/v1" // AAD
 
+	labelReceipt        = "sealmq/receipt/v1"
+	labelReceiptBody    = "sealmq/receipt-body/v1"
+	labelReceiptSalt    = "sealmq/receipt-salt/v1"
+	labelReceiptConsent = "sealmq/receipt-consent/v1"
+
 	labelMessage    = "sealmq/m/v1"   // AAD of a message
 	labelMessageSig = "sealmq/msg/v1" // per-message signature
 )
