@@ -247,6 +247,9 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	if err == nil {
 		err = w.spec.fits(box, known)
 	}
+	if err == nil && known.consent != consentCurrent && needsConsent(w.spec.Settings) {
+		differs = true
+	}
 	if err == nil && known.staleTTL && !differs {
 		if differs = lifeToSign(w.spec.settings()) > 0; !differs {
 			known, err = box.renewTTL(ctx, known)
@@ -329,6 +332,9 @@ func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error
 		return err
 	}
 	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
+	if needsConsent(settings) {
+		k.item.SetReceiptConsent(owner.SignReceiptConsent(id))
+	}
 	if life := lifeToSign(settings); life > 0 {
 		noteLife(k.ring, life.Truncate(time.Minute), now)
 		k.item.SignedLife, err = owner.SignLife(id, life)

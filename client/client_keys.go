@@ -321,7 +321,7 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 		return err
 	}
 	if to.owns(known) {
-		_, err = to.renewTTL(ctx, known)
+		_, err = to.renewSignatures(ctx, known)
 		return err
 	}
 	box, err := c.mailbox(name)

@@ -103,6 +103,9 @@ func (in *importer) bringSettings(ctx context.Context) error {
 	if m.Settings[0].Setting == wire.SettingLife && len(in.signedLife) > 0 {
 		m.SetSignedLife(in.signedLife)
 	}
+	if needsConsent(m.Settings) {
+		m.SetReceiptConsent(in.info.ReceiptConsent()) // never a new one: the setting is only the old nodes' word
+	}
 	return in.ask(ctx, m, &wire.Done{})
 }
 
@@ -155,7 +158,7 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 		known, err = box.rotate(ctx, &old, in.record.Policy)
 	}
 	if err == nil {
-		_, err = box.renewTTL(ctx, known)
+		_, err = box.renewSignatures(ctx, known)
 	}
 	if err != nil {
 		return err

@@ -176,6 +176,7 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *pi
 	if err := b.accept(next, before); err != nil {
 		return nil, err
 	}
+	next.consent = consentOf(reply, next.signer)
 	if next.learnTTL(reply.SignedLife()); next.staleTTL && next.ttl <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}
@@ -471,6 +472,9 @@ func (b *mailbox) set(ctx context.Context, id [16]byte, settings []Setting) erro
 	if err := checkSettings(m.Settings); err != nil {
 		return err
 	}
+	if err := b.signConsent(ctx, m); err != nil {
+		return err
+	}
 	if err := b.signLife(ctx, m); err != nil {
 		return err
 	}
@@ -584,6 +588,7 @@ type resolved struct {
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
+	consent   consent       // to signed receipts
 	shortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
 
 	incarnation uint64           // of the node that said all this

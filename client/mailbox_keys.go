@@ -333,7 +333,7 @@ func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	if b.owns(known) {
-		_, err = b.renewTTL(ctx, known) // an earlier attempt may have stopped before that
+		_, err = b.renewSignatures(ctx, known) // an earlier attempt may have stopped before that
 		return false, err
 	}
 	return true, b.succeed(ctx, known, [32]byte{}, nil)
@@ -357,7 +357,7 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 	if !b.owns(next) {
 		return errs.Unreachable(nil, "another client published keys for the mailbox concurrently")
 	}
-	_, err = b.renewTTL(ctx, next)
+	_, err = b.renewSignatures(ctx, next)
 	return err
 }
 

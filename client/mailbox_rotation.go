@@ -61,8 +61,8 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 		return nil, err
 	}
 	pause := keepEvery
-	if known, err = b.renewTTL(ctx, known); err != nil {
-		b.c.log.Warn("cannot renew the signature of a mailbox's TTL", "error", pinstore.Nameless(err))
+	if known, err = b.renewSignatures(ctx, known); err != nil {
+		b.c.log.Warn("cannot renew the signature of a mailbox's settings", "error", pinstore.Nameless(err))
 		pause = keepAgainAfter
 	}
 	if b.owns(known) {

@@ -3,6 +3,7 @@ package envelope
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"encoding/pem"
@@ -14,6 +15,8 @@ import (
 	"testing/iotest"
 	"time"
 	"unicode/utf16"
+
+	"github.com/sealmq/sealmq/internal/codec"
 )
 
 const receiptBody = "the results of 23 November"
@@ -68,6 +71,8 @@ func TestReceiptGolden(t *testing.T) {
 	if err != nil || json.Unmarshal(stored, &v) != nil || !bytes.Equal(bytes.TrimSpace(stored), fresh) {
 		t.Fatalf("the vectors are not reproduced: %v", err)
 	}
+	pae := codec.PAE
+	digest := func(b []byte) []byte { return new(sha256.Sum256(b))[:] }
 	signed, rest := pem.Decode([]byte(v.File))
 	keys, rest := pem.Decode(rest)
 	salt, _ := pem.Decode(rest)

@@ -24,7 +24,9 @@ type Mailbox struct {
 	Settings []Setting
 	// SignedLife is the owner's signed statement of a TTL above 14 days, which senders verify. It may be nil.
 	SignedLife []byte
-	Imported   Imported
+	// ReceiptConsent is the owner's signed consent to signed receipts, which its receivers verify. It may be nil.
+	ReceiptConsent []byte
+	Imported       Imported
 	// IdentityMillis is when Identity replaced an earlier key, or 0 if it is the original key.
 	IdentityMillis int64
 	Lineage        []byte // of Identity, for senders to verify; nil if there is none
@@ -44,6 +46,9 @@ type Setting struct {
 }
 
 func (m *Mailbox) append(dst []byte) []byte {
+	if len(m.ReceiptConsent) > 0 {
+		dst = codec.AppendBytes8(append(dst, consentVersion), m.ReceiptConsent)
+	}
 	if m.IdentityMillis != 0 || len(m.Lineage) > 0 {
 		dst = codec.AppendBytes(codec.AppendUvarint(append(dst, identityVersion), uint64(m.IdentityMillis)), m.Lineage)
 	}
@@ -77,6 +82,14 @@ func (m *Mailbox) append(dst []byte) []byte {
 
 func (m *Mailbox) decode(row []byte) error {
 	r := codec.NewReader(row)
+	var consent []byte
+	if len(row) > 0 && row[0] == consentVersion {
+		r.U8()
+		if consent = bytes.Clone(r.Bytes8()); len(consent) == 0 {
+			r.Fail(errValue)
+		}
+		row = row[len(row)-r.Len():]
+	}
 	var since int64
 	var lineage []byte
 	if len(row) > 0 && row[0] == identityVersion {
@@ -96,7 +109,7 @@ func (m *Mailbox) decode(row []byte) error {
 	v := versionIn(&r, rowVersion, settingsVersion)
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
 	m.CreatedMillis, m.KeyVersion, m.Imported = int64(r.Uvarint()), r.Uvarint(), imported
-	m.IdentityMillis, m.Lineage = since, lineage
+	m.IdentityMillis, m.Lineage, m.ReceiptConsent = since, lineage, consent
 	if m.KeyVersion > 0 {
 		m.KeyHash, m.Identity = r.Array32(), r.Array32()
 	}

@@ -407,6 +407,8 @@ const (
 	importedVersion = 3
 	// identityVersion goes before the row of a mailbox whose owner has had another identity key.
 	identityVersion = 4
+	// consentVersion goes before the row of a mailbox whose owner has agreed to sign receipts.
+	consentVersion = 5
 )
 
 var errRowVersion = errors.New("unknown row version")

@@ -32,6 +32,7 @@ const (
 	SettingOpens       Setting = 17 // bits of Opens
 	SettingOrder       Setting = 18 // OrderByKey or OrderStrict
 	SettingOnDead      Setting = 19 // OnDeadHold or OnDeadContinue
+	SettingReceipts    Setting = 23 // ReceiptsUnsigned or ReceiptsSigned
 )
 
 // The values of SettingOverflow.
@@ -60,6 +61,7 @@ var settingNames = [...]string{
 	SettingDedupWindow: "dedup-window", SettingDeadKeep: "dead-keep", SettingKeys: "keys",
 	SettingTargetAge: "target-age", SettingOpens: "opens",
 	SettingOrder: "order", SettingOnDead: "on-dead",
+	SettingReceipts: "receipts",
 }
 
 // String returns the setting's name.
@@ -109,6 +111,7 @@ var settingWords = map[Setting][]string{
 	SettingKeys:        {KeysUnset: "local", KeysCluster: "cluster", KeysLocal: "local"},
 	SettingOrder:       {OrderByKey: "key", OrderStrict: "strict"},
 	SettingOnDead:      {OnDeadHold: "hold", OnDeadContinue: "continue"},
+	SettingReceipts:    {ReceiptsUnsigned: "unsigned", ReceiptsSigned: "signed"},
 	SettingMaxMessages: {"none"},
 	SettingMaxBytes:    {"none"},
 }

@@ -13,8 +13,10 @@ func TestCreateWithKeysLeavesTheRowsOfItsSteps(t *testing.T) {
 		MailboxCreateItem: MailboxCreateItem{"a.box", boxID(1)},
 		Settings: []storage.Setting{
 			{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster},
+			{Number: SettingReceipts, Value: ReceiptsSigned},
 		},
 		SignedLife: []byte("life"), Hash: id32(3), Record: []byte("record"), Keyring: []byte("keys"),
+		ReceiptConsent: []byte("consent"),
 	}
 	other := func(name string, id uint64) MailboxWithKeys {
 		return MailboxWithKeys{MailboxCreateItem: MailboxCreateItem{name, boxID(id)}, Record: []byte("other")}
@@ -41,7 +43,8 @@ func TestCreateWithKeysLeavesTheRowsOfItsSteps(t *testing.T) {
 	}
 	for _, then := range []command{bare, renew} {
 		want, _ := rows(&MailboxCreate{"ada", []MailboxCreateItem{box.MailboxCreateItem}},
-			&MailboxSet{"ada", box.ID, box.Settings, box.SignedLife}, &KeyringPut{"ada", box.ID, 1, box.Keyring},
+			&MailboxSet{"ada", box.ID, box.Settings, box.SignedLife, box.ReceiptConsent},
+			&KeyringPut{"ada", box.ID, 1, box.Keyring},
 			&KeyRecordPublish{"ada", box.ID, 1, [32]byte{}, box.Hash, id32(4), box.Record}, then)
 		got, codes := rows(
 			create("ada", box, other("a.box", 1), other("a.box", 2), other("b.box", 1), other("bare", 9)),

@@ -93,8 +93,9 @@ var kindLevels = [256]uint8{
 
 // settingLevels has the level of each setting that does not belong to LevelSettings.
 var settingLevels = [256]uint8{
-	SettingOrder:  LevelOrder,
-	SettingOnDead: LevelOrder,
+	SettingOrder:    LevelOrder,
+	SettingOnDead:   LevelOrder,
+	SettingReceipts: LevelRules,
 }
 
 // SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.

@@ -17,6 +17,8 @@ type MailboxSet struct {
 	// SignedLife is the owner's signed statement of a TTL above 14 days. It is set only if Settings contains such a
 	// TTL, and is then required.
 	SignedLife []byte
+	// ReceiptConsent is the owner's signed consent to signed receipts. It is set if and only if Settings turns them on.
+	ReceiptConsent []byte
 }
 
 // Append appends the command to an entry.
@@ -25,7 +27,7 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 	dst = begin(dst, KindMailboxSet)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
-	return frame(appendSettings(dst, c.Settings, c.SignedLife), start)
+	return frame(appendConsent(appendSettings(dst, c.Settings, c.SignedLife), c.ReceiptConsent), start)
 }
 
 func (c *MailboxSet) decode(r *codec.Reader, n *names) {
@@ -33,6 +35,7 @@ func (c *MailboxSet) decode(r *codec.Reader, n *names) {
 	if c.Settings, c.SignedLife = readSettings(r, c.Settings); len(c.Settings) == 0 {
 		r.Fail(errRange)
 	}
+	c.ReceiptConsent = readConsent(r, c.Settings)
 }
 
 func appendSettings(dst []byte, all []storage.Setting, signedLife []byte) []byte {
@@ -67,6 +70,23 @@ func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setti
 	return all, signedLife
 }
 
+func appendConsent(dst, consent []byte) []byte {
+	if len(consent) == 0 {
+		return dst
+	}
+	return codec.AppendBytes8(dst, consent)
+}
+
+// readConsent reads the consent that follows settings if they turn signed receipts on.
+func readConsent(r *codec.Reader, settings []storage.Setting) (consent []byte) {
+	if slices.Contains(settings, storage.Setting{Number: SettingReceipts, Value: ReceiptsSigned}) {
+		if consent = r.Bytes8(); len(consent) == 0 {
+			r.Fail(errRange)
+		}
+	}
+	return consent
+}
+
 // HasSettings reports whether the mailbox already has the given settings, which must be valid.
 func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
 	return slices.Equal(changed(row.Settings, settings), row.Settings)
@@ -86,6 +106,9 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 	row.Settings = changed(row.Settings, c.Settings)
 	if c.Settings[0].Number == SettingLife {
 		row.SignedLife = bytes.Clone(c.SignedLife)
+	}
+	if len(c.ReceiptConsent) > 0 || SettingsOf(&row)[SettingReceipts] != ReceiptsSigned {
+		row.ReceiptConsent = bytes.Clone(c.ReceiptConsent)
 	}
 	if SettingsOf(mb.row)[SettingKeys] == KeysCluster && SettingsOf(&row)[SettingKeys] != KeysCluster {
 		if row.KeyVersion > 0 { // messages are sealed to keys that may be nowhere else

@@ -27,6 +27,7 @@ const (
 	SettingOpens       = 17 // bits: the optional message formats that all receivers can open
 	SettingOrder       = 18 // which messages are delivered in order: OrderByKey or OrderStrict
 	SettingOnDead      = 19 // what the messages behind a dead letter do: OnDeadHold or OnDeadContinue
+	SettingReceipts    = 23 // ReceiptsSigned if the owner has agreed to sign receipts
 )
 
 // The values of SettingOrder.
@@ -40,6 +41,9 @@ const (
 	OnDeadHold     = 0 // they wait
 	OnDeadContinue = 1 // they are delivered
 )
+
+// ReceiptsSigned is the value of SettingReceipts that comes with the owner's consent.
+const ReceiptsSigned = 1
 
 // The values of SettingKeys.
 const (
@@ -85,6 +89,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingOpens:       {1, OpensCompressed | OpensLarge | OpensShared, 0},
 	SettingOrder:       {OrderStrict, OrderStrict, OrderByKey},
 	SettingOnDead:      {OnDeadContinue, OnDeadContinue, OnDeadHold},
+	SettingReceipts:    {ReceiptsSigned, ReceiptsSigned, 0},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.

@@ -39,7 +39,8 @@ func samples() []command {
 		&MailboxDelete{"ada", id16(1)},
 		&KeyRecordPublish{"ada", id16(1), 300, id32(2), id32(3), id32(4), []byte("signed key record")},
 		&SessionPut{"ada", id16(1), sessions},
-		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 1, Value: 3_600_000}, {Number: 4, Value: 0}}, nil},
+		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 1, Value: 3_600_000}, {Number: 4, Value: 0}}, nil, nil},
+		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 23, Value: 1}}, nil, []byte("consent")},
 		&Send{
 			Principal: "ada", Mailbox: id16(1), Producer: id8(2), Lowest: 1000, NewSessions: sessions,
 			Sessions: [][16]byte{id16(1), id16(2)},
@@ -100,7 +101,7 @@ func samples() []command {
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
 		&CreateWithKeys{"ada", id32(4), []byte("lineage"), []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
-			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys")}}},
+			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
 			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), 104}}, false},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
@@ -114,6 +115,9 @@ func samples() []command {
 }
 
 func nameOf(c command) string {
+	if set, ok := c.(*MailboxSet); ok && set.ReceiptConsent != nil {
+		return "MailboxSetConsent"
+	}
 	if send, ok := c.(*Send); ok && send.kind() == KindSendWithRules {
 		return "SendWithRules"
 	}

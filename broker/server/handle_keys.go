@@ -44,6 +44,9 @@ func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
 		if ttl := settings[machine.SettingLife]; ttl < reply.TTLMillis {
 			reply.SetShortTTL(ttl)
 		}
+		if mb.ReceiptConsent != nil {
+			reply.SetReceiptConsent(mb.ReceiptConsent)
+		}
 		if mb.SignedLife != nil {
 			reply.SetSignedLife(mb.SignedLife)
 		}

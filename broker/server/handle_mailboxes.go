@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -64,6 +65,9 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 		}
 	}
 	info.SetSettings(values)
+	if mb.ReceiptConsent != nil {
+		info.SetReceiptConsent(mb.ReceiptConsent)
+	}
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
 	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
 	for _, e := range state.Epochs {
@@ -145,6 +149,9 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isOpens) {
 		err = notOwner("only the owner of the mailbox can change the opens setting")
 	}
+	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isReceipts) {
+		err = notOwner("only the owner of the mailbox can change the receipts setting")
+	}
 	if err == nil {
 		err = needsLevel(g, machine.SettingsLevel(storedSettings(m.Settings)))
 	}
@@ -154,13 +161,15 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 			err = checkSetting(v)
 		}
 	}
-	command.Settings = storedSettings(m.Settings)
+	command.Settings, command.ReceiptConsent = storedSettings(m.Settings), m.ReceiptConsent()
 	switch {
 	case err != nil:
 	case len(m.Settings) == 0:
 		err = refusal(wire.CodeBadRequest, "the request contains no settings")
 	case needsSignature(m.Settings[0]) != (len(command.SignedLife) > 0), len(command.SignedLife) > signedLifeMost:
 		err = errSignedLife
+	default:
+		err = checkConsent(m.Settings, command.ReceiptConsent)
 	}
 	if err != nil {
 		return nil, err
@@ -193,7 +202,7 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 			value = millis(v.Value)
 		} else if isOpens(v) {
 			value = wire.Opens(v.Value)
-		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead {
+		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead || isReceipts(v) {
 			value = v.Text()
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
@@ -217,6 +226,18 @@ func maySetKeys(r *request, mb *storage.Mailbox, settings []wire.SettingValue) e
 }
 
 func isOpens(v wire.SettingValue) bool { return v.Setting == wire.SettingOpens }
+
+func isReceipts(v wire.SettingValue) bool { return v.Setting == wire.SettingReceipts }
+
+// checkConsent requires the owner's consent if and only if the settings turn signed receipts on.
+func checkConsent(settings []wire.SettingValue, consent []byte) error {
+	signed := slices.Contains(settings, wire.SettingValue{Setting: wire.SettingReceipts, Value: wire.ReceiptsSigned})
+	if signed != (len(consent) > 0) || len(consent) > math.MaxUint8 {
+		return refusal(wire.CodeBadRequest, "the owner's signature is required for receipts=signed, and is not "+
+			"allowed otherwise: use a client that supports signed receipts")
+	}
+	return nil
+}
 
 // signedLifeMost limits the size of the owner's signed statement of a TTL. Only clients read the statement.
 const signedLifeMost = 255

@@ -70,8 +70,10 @@ type MailboxDetails struct {
 	// KeysUntil is set if the owner has not received for a long time. Sends fail after this time.
 	KeysUntil Time `json:"keys_until,omitzero"`
 	// LifeUnsigned reports that senders ignore a TTL above 14 days, because the owner's current key has not signed it.
-	LifeUnsigned bool             `json:"life_unsigned,omitempty"`
-	Ordered      []client.Setting `json:"-"` // the settings in the order in which the text shows them
+	LifeUnsigned bool `json:"life_unsigned,omitempty"`
+	// ReceiptsUnsigned reports that receivers ignore receipts=signed, because a lost identity has signed the setting.
+	ReceiptsUnsigned bool             `json:"receipts_unsigned,omitempty"`
+	Ordered          []client.Setting `json:"-"` // the settings in the order in which the text shows them
 }
 
 // MailboxDetailsOf describes a mailbox with its settings and disk usage.
@@ -96,6 +98,10 @@ func (d MailboxDetails) render(p *page) {
 	if d.LifeUnsigned {
 		p.line("messages expire after 14 days, because the key of %s has not signed the TTL. As %[1]s, run: "+
 			"sealmq mailbox set %s ttl=TIME", d.Owner, d.Name)
+	}
+	if d.ReceiptsUnsigned {
+		p.line("receipts are not signed, because the key of %s has not signed that setting. As %[1]s, run: "+
+			"sealmq mailbox set %s receipts=signed", d.Owner, d.Name)
 	}
 	if at := time.Time(d.KeysUntil); !at.IsZero() {
 		p.line("%s has not received for a long time: sends will fail from %s until it receives again", d.Owner,

@@ -208,6 +208,7 @@ var words = map[wire.Setting][]string{
 	wire.SettingKeys:     {wire.KeysUnset: "local", wire.KeysCluster: "cluster", wire.KeysLocal: "local"},
 	wire.SettingOrder:    {wire.OrderByKey: "key", wire.OrderStrict: "strict"},
 	wire.SettingOnDead:   {wire.OnDeadHold: "hold", wire.OnDeadContinue: "continue"},
+	wire.SettingReceipts: {wire.ReceiptsUnsigned: "unsigned", wire.ReceiptsSigned: "signed"},
 }
 
 // usualName returns the spelling of a setting that help and docs use.

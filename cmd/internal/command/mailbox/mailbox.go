@@ -229,6 +229,10 @@ func newShow(a *cli.App) *cobra.Command {
 			d := api.MailboxDetailsOf(box)
 			d.Unreadable, _ = c.Unreadable(ctx, args[0]) // only its owner can tell
 			d.LifeUnsigned, _ = c.LifeUnsigned(ctx, args[0])
+			if box.RecordVersion > 0 && slices.Contains(box.Settings, client.SignedReceiptsSetting(true)) {
+				signs, err := c.SignsReceipts(ctx, args[0])
+				d.ReceiptsUnsigned = err == nil && !signs
+			}
 			if until, away, err := c.KeysUntil(ctx, args[0]); err == nil && away {
 				d.KeysUntil = api.Time(until)
 			}
@@ -356,6 +360,8 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
                      same ordering key, or all of them (strict)
   on-dead=hold       what the messages behind a dead letter with the same ordering key do:
                      wait until it is requeued or discarded, or continue
+  receipts=unsigned  with signed, your receivers sign a proof of delivery if the sender
+                     asks for a receipt; see sealmq receipt. Only the owner can set this
 
 The values shown are the defaults. KEY=default restores a default. Output prints ttl= as
 life= and backoff-max= as backoff-most=. Both spellings are accepted.
@@ -382,7 +388,7 @@ func newSet(a *cli.App) *cobra.Command {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
 					return fail.HintOn(client.CodePermissionDenied, err,
-						"only the mailbox's owner can set keys, opens, or a ttl above 14d")
+						"only the mailbox's owner can set keys, opens, receipts, or a ttl above 14d")
 				}
 				if err != nil {
 					return fail.Needs(wire.ActionManage, args[0], c, err)
@@ -402,7 +408,7 @@ func newSet(a *cli.App) *cobra.Command {
 
 // ownersOnly reports whether only the owner of a mailbox can set a value.
 func ownersOnly(s client.Setting) bool {
-	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens ||
+	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens || s.Setting == wire.SettingReceipts ||
 		s.Setting == wire.SettingLife && s.Value > uint64(envelope.UsualLife.Milliseconds())
 }
 
