@@ -12,7 +12,8 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// DeadMessage holds the metadata of a message in a mailbox's dead-letter queue. It does not include the body.
+// DeadMessage holds the metadata of a message in a mailbox's dead-letter queue. [Client.Peek] reads its body and its
+// last error.
 type DeadMessage struct {
 	Seq      uint64 // sequence number in the mailbox
 	Reason   string // failures, verdict, bad_seal or expired
@@ -24,7 +25,8 @@ type DeadMessage struct {
 	// FirstFailed and LastFailed are the times of the first and last failure, or zero if the cluster did not record
 	// them. The message became a dead letter at LastFailed.
 	FirstFailed, LastFailed time.Time
-	Mailbox                 string // the mailbox that contains the message
+	Mailbox                 string    // the mailbox that contains the message
+	ID                      MessageID // zero if the node is of version 0.2.0, or cannot read the message
 }
 
 // DeadFilter selects the dead letters that [Client.DeadMessages] lists.
@@ -89,7 +91,7 @@ func (c *Client) deadPage(ctx context.Context, mailbox string, after uint64, lim
 		m := DeadMessage{
 			Seq: it.Seq, Reason: it.Reason.String(), Attempts: int(it.Attempts), Failures: int(it.Failures),
 			Stored: transport.TimeOf(it.StoredMillis), Expires: time.Unix(int64(it.NotAfterMinutes)*60, 0).UTC(),
-			Bytes: int(it.Bytes), Mailbox: mailbox,
+			Bytes: int(it.Bytes), Mailbox: mailbox, ID: it.ID(),
 		}
 		if first, last := it.Failed(); last != 0 {
 			m.FirstFailed, m.LastFailed = time.Unix(int64(first), 0).UTC(), time.Unix(int64(last), 0).UTC()
@@ -168,6 +170,7 @@ type ScheduledMessage struct {
 	Stored  time.Time
 	Expires time.Time // when the message is deleted if it has not been acknowledged
 	Bytes   int       // stored size
+	ID      MessageID // zero if the node is of version 0.2.0, or cannot read the message
 }
 
 // ScheduledFilter selects the delayed messages that [Client.ScheduledMessages] lists.
@@ -204,7 +207,7 @@ func (c *Client) scheduledPage(ctx context.Context, m *wire.ScheduledList,
 		it := &reply.Items[i]
 		all = append(all, ScheduledMessage{
 			Seq: it.Place.Seq, Due: transport.TimeOf(it.Place.DueMillis), Stored: transport.TimeOf(it.StoredMillis),
-			Expires: time.Unix(int64(it.NotAfterMinutes)*60, 0).UTC(), Bytes: int(it.Bytes),
+			Expires: time.Unix(int64(it.NotAfterMinutes)*60, 0).UTC(), Bytes: int(it.Bytes), ID: it.ID(),
 		})
 	}
 	return all, reply.Next, nil

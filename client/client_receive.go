@@ -343,7 +343,12 @@ func (h Handles) Ack(ctx context.Context) []error {
 
 // Nack returns each message for redelivery, like [Message.Nack].
 func (h Handles) Nack(ctx context.Context, opts ...NackOption) []error {
-	return h.c.settleHandles(ctx, nackOf(wire.NackRetry, opts), h.texts)
+	v := nackOf(wire.NackRetry, opts)
+	if v.cause != nil {
+		err := errs.New(CodeConfig, nil, "the Cause option needs the message itself, not a handle: use Message.Nack")
+		return slices.Repeat([]error{err}, len(h.texts))
+	}
+	return h.c.settleHandles(ctx, v, h.texts)
 }
 
 // Extend extends the lease of each message, like [Message.Extend].

@@ -38,6 +38,7 @@ const (
 	CodePlainRefused       Code = "plain_refused"       // the message is not sealed
 	CodeWrongCluster       Code = "wrong_cluster"       // the node belongs to another cluster
 	CodeUnsupportedVersion Code = "unsupported_version" // client and node have no protocol version in common
+	CodePositionGone       Code = "position_gone"       // messages to replay are no longer retained
 	CodePredecessorFailed  Code = "predecessor_failed"  // an earlier message with the same ordering key failed
 
 	CodeReceiptMailbox       Code = "receipt_mailbox"       // the receipt mailbox is gone or has another owner

@@ -58,9 +58,10 @@ type Message struct {
 	// before the cluster's upgrade was finished.
 	Principal string
 
-	counted  bool            // the node has said Failures
-	stranger *pinstore.Claim // the sender, if it is not pinned
-	replyKey *[32]byte       // see ReplyToOther
+	counted  bool             // the node has said Failures
+	stranger bool             // the sender is not pinned
+	session  *acceptedSession // nil unless the message was received
+	replyKey *[32]byte        // see ReplyToOther
 	large    *largeBody
 
 	c       *Client
@@ -143,7 +144,7 @@ func (m *Message) Ack(ctx context.Context) error {
 }
 
 // Nack returns the message to the mailbox. Without options, the message is available for redelivery immediately and no
-// failure is counted. See [Delay], [Fail], [Final] and [Release].
+// failure is counted. See [Delay], [Fail], [Final], [Release] and [Cause].
 func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
 	if err := m.usable(ctx); err != nil {
 		return err
@@ -152,6 +153,7 @@ func (m *Message) Nack(ctx context.Context, opts ...NackOption) error {
 }
 
 func (m *Message) nack(ctx context.Context, v verdict, cause error) error {
+	v = m.explain(v, cause)
 	m.nacked.Store(&v)
 	m.decided.Store(true)
 	return m.settle(ctx, v, cause)
@@ -330,14 +332,14 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 
 // acknowledged pins the sender if it is new. It does not wait for the nodes' answer, which they could withhold.
 func (m *Message) acknowledged() {
-	if m.stranger != nil {
-		m.c.logUnpinned(m.c.opts.Pins.store.PinSender(m.stranger))
+	if m.stranger {
+		m.c.logUnpinned(m.c.opts.Pins.store.PinSender(&m.session.sender))
 	}
 }
 
 // handedOut lets whoever shares the pins and acknowledges a handle pin the sender, if it is new.
 func (m *Message) handedOut(handle string) {
-	if m.stranger != nil {
-		m.c.logUnpinned(m.c.opts.Pins.store.HoldSender(handle, m.stranger))
+	if m.stranger {
+		m.c.logUnpinned(m.c.opts.Pins.store.HoldSender(handle, &m.session.sender))
 	}
 }

@@ -318,9 +318,9 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 		return j.refused
 	}
 	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
-	switch j.Trust {
+	switch m.session = s; j.Trust {
 	case TrustNew:
-		m.stranger = &s.sender
+		m.stranger = true
 	case TrustFormer:
 		stored := m.StoredAt
 		if m.Principal == "" { // an import may have stored it anew

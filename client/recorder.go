@@ -39,7 +39,7 @@ func recordAll(batch any) func(error) []rig.Handled {
 
 func record(m *Message) func(error) rig.Handled {
 	r := new(recorder)
-	m.c, m.stranger = &Client{recorder: r}, nil
+	m.c, m.stranger = &Client{recorder: r}, false
 	m.counted = m.Failures > 0
 	m.lease.Store(new(lease))
 	m.lease.Load().extended(recorderLease)

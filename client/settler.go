@@ -204,7 +204,7 @@ func (g *settling) message() wire.Message {
 		return m
 	default:
 		m := &wire.Nack{Mailbox: g.key.mailbox, Lease: g.key.lease, Seqs: seqs,
-			Code: v.nack, AppCode: v.appCode, DelayMillis: v.delayMillis}
+			Code: v.nack, AppCode: v.appCode, DelayMillis: v.delayMillis, Detail: v.cause.detail()}
 		if v.final {
 			m.SetFinal()
 		}

@@ -171,7 +171,11 @@ func (s *subscription) judge(ctx context.Context, in *incoming, panicked bool, e
 	case !explicit || with.Err != nil:
 		s.report("a handler failed", in, in.message, err)
 	}
-	return nackFor(err, in.message.tries(), in.from.reader.Load().known.delays)
+	v := nackFor(err, in.message.tries(), in.from.reader.Load().known.delays)
+	if explicit && with.Err == nil {
+		err = nil
+	}
+	return in.message.explain(v, err)
 }
 
 // forgetLost forgets a message if its lease is lost, and reports whether it is.

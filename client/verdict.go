@@ -21,6 +21,7 @@ type verdict struct {
 	appCode     uint32
 	delayMillis uint32
 	leaseMillis uint32
+	cause       *nackCause // see Cause
 }
 
 // Verdict is the result of handling a message. The values are suitable as metric labels.
@@ -68,7 +69,7 @@ var released = verdict{kind: verdictNack, nack: wire.NackRelease}
 func NotNow(d time.Duration) error { return NackWith(nil, Delay(max(d, releasePause))) }
 
 // NeverAgain returns an error that a [Handler] can return for a permanent failure. The message moves to the dead-letter
-// queue immediately; see [Final]. err is reported locally and is not sent to the nodes.
+// queue immediately; see [Final]. err becomes the message's last error; see [Cause].
 func NeverAgain(err error) error { return NackWith(err, Final()) }
 
 // NackError is a [Handler] error with options that control how the message is nacked. Create one with [NackWith].
@@ -114,7 +115,8 @@ func Delay(d time.Duration) NackOption {
 }
 
 // Fail counts the delivery as a failure. After 20 failures, or the number set by [FailuresSetting], the message moves
-// to the dead-letter queue. code is an application-defined number that the nodes do not interpret.
+// to the dead-letter queue. code is an application-defined number. The nodes see it and store it, unless it is 0, in
+// the message's [LastError].
 func Fail(code uint32) NackOption {
 	return func(v *verdict) { v.nack, v.appCode = wire.NackReject, code }
 }

@@ -16,6 +16,8 @@ type ReceiveSession struct {
 	created time.Time
 	sender  *Statement
 	sealer  sealer
+
+	errorKey hidden[[keyBytes]byte]
 }
 
 // AcceptSession decrypts and verifies the session header init. mailboxID is the id of the mailbox that the messages
@@ -55,6 +57,9 @@ func acceptSession(init []byte, to binding, keys func([8]byte, uint32) *EpochKey
 		return nil, err
 	}
 	s.sealer, err = newSealer(exports, to.mailboxID, s.id, s.sender.Key)
+	if err == nil {
+		s.errorKey, err = errorKey(exports, key, s.id)
+	}
 	if err != nil {
 		return nil, err
 	}

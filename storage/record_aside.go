@@ -20,6 +20,8 @@ type Aside struct {
 	Link  Link // zero except for pieces and large messages
 	Wait  Wait
 	Rules Rules
+
+	LastError *LastError // nil if there is none
 }
 
 // Wait records since when a parked message has been waiting for an ack. It is zero for pieces, dead letters, messages
@@ -115,6 +117,10 @@ func (a *Aside) append(dst []byte) []byte {
 		dst[flags] |= asideRules
 		dst = a.Rules.Append(dst)
 	}
+	if a.LastError != nil {
+		dst[flags] |= asideError
+		dst = a.LastError.Append(dst)
+	}
 	return dst
 }
 
@@ -124,6 +130,7 @@ const (
 	asideLink  = 1 << 1
 	asideWait  = 1 << 2
 	asideRules = 1 << 4
+	asideError = 1 << 5
 
 	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
 )
@@ -141,7 +148,7 @@ func (a *Aside) decode(row []byte) error {
 		r.Fail(errValue)
 	}
 	flags := r.U8()
-	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules) != 0 {
+	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules|asideError) != 0 {
 		r.Fail(errValue)
 	}
 	a.ID, a.Link = [16]byte{}, Link{}
@@ -161,6 +168,9 @@ func (a *Aside) decode(row []byte) error {
 	}
 	if a.Rules = (Rules{}); flags&asideRules != 0 {
 		a.Rules.Read(&r)
+	}
+	if a.LastError = nil; flags&asideError != 0 {
+		a.LastError = ReadLastError(&r)
 	}
 	return damaged("parked message", r.Done())
 }

@@ -40,6 +40,7 @@ const (
 	CodeExpired            Code = 30
 	CodePaused             Code = 31
 	CodePredecessorFailed  Code = 32
+	CodePositionGone       Code = 33
 
 	CodeReceiptMailbox       Code = 34
 	CodeReceiptUndeliverable Code = 35
@@ -106,6 +107,7 @@ var codes = [...]codeInfo{
 	CodeExpired:            {"expired", Definite, false},
 	CodePaused:             {"paused", Definite, true},
 	CodePredecessorFailed:  {"predecessor_failed", Definite, false},
+	CodePositionGone:       {"position_gone", Definite, false},
 
 	CodeReceiptMailbox:       {"receipt_mailbox", Definite, false},
 	CodeReceiptUndeliverable: {"receipt_undeliverable", Definite, false},

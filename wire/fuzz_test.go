@@ -77,6 +77,8 @@ func FuzzUploadListReply(f *testing.F)     { fuzzMessage(f, TypeUploadListReply)
 func FuzzUploadDiscard(f *testing.F)       { fuzzMessage(f, TypeUploadDiscard) }
 func FuzzReceiptResolve(f *testing.F)      { fuzzMessage(f, TypeReceiptResolve) }
 func FuzzAckReceipts(f *testing.F)         { fuzzMessage(f, TypeAckReceipts) }
+func FuzzBrowse(f *testing.F)              { fuzzMessage(f, TypeBrowse) }
+func FuzzBrowseReply(f *testing.F)         { fuzzMessage(f, TypeBrowseReply) }
 func FuzzPieceGet(f *testing.F)            { fuzzMessage(f, TypePieceGet) }
 func FuzzImport(f *testing.F)              { fuzzMessage(f, TypeImport) }
 func FuzzImportReply(f *testing.F)         { fuzzMessage(f, TypeImportReply) }

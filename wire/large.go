@@ -58,8 +58,8 @@ type UploadInfo struct {
 	Options Options
 }
 
-// PieceGet requests one piece of a large message that the principal has leased. The reply is a [PeekReply] with one
-// item.
+// PieceGet requests one piece of a large message that the principal has leased, or else see [PieceGet.Unleased]. The
+// reply is a [PeekReply] with one item.
 type PieceGet struct {
 	Mailbox MailboxRef
 	Lease   [8]byte

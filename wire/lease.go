@@ -109,7 +109,7 @@ type Nack struct {
 	Code        NackCode
 	AppCode     uint32 // the application's own error code; used with NackReject
 	DelayMillis uint32 // used with NackRetryAfter, NackReject and NackRelease
-	Detail      []byte // sealed by the client
+	Detail      []byte // the text of the error, sealed by the client; see LastError
 	Options     Options
 }
 

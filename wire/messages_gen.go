@@ -74,6 +74,8 @@ const (
 	TypePeekReply           Type = 121
 	TypeImport              Type = 122
 	TypeImportReply         Type = 123
+	TypeBrowse              Type = 232
+	TypeBrowseReply         Type = 233
 	TypeUploadShow          Type = 172
 	TypeUploadInfo          Type = 173
 	TypePieceGet            Type = 174
@@ -192,6 +194,8 @@ var types = [...]typeInfo{
 	TypePeekReply:           message[PeekReply]("peek_reply", fromServer),
 	TypeImport:              message[Import]("import", fromClient),
 	TypeImportReply:         message[ImportReply]("import_reply", fromServer),
+	TypeBrowse:              message[Browse]("browse", fromClient),
+	TypeBrowseReply:         message[BrowseReply]("browse_reply", fromServer),
 	TypeUploadShow:          message[UploadShow]("upload_show", fromClient),
 	TypeUploadInfo:          message[UploadInfo]("upload_info", fromServer),
 	TypePieceGet:            message[PieceGet]("piece_get", fromClient),
@@ -1910,6 +1914,132 @@ func (m *ImportReply) read(r *codec.Reader) {
 	m.Stored = r.U32()
 	m.Expired = r.U32()
 	m.Code = Code(r.U16())
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeBrowse].
+func (m *Browse) Type() Type { return TypeBrowse }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *Browse) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeBrowse)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *Browse) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = codec.AppendUvarint(dst, uint64(m.States))
+	dst = codec.AppendUvarint(dst, m.From)
+	dst = codec.AppendU64(dst, uint64(m.SinceMillis))
+	dst = codec.AppendUvarint(dst, m.Before)
+	dst = codec.AppendUvarint(dst, m.CompleteFrom)
+	dst = codec.AppendUvarint(dst, uint64(m.Limit))
+	dst = codec.AppendUvarint(dst, uint64(m.WaitMillis))
+	dst = appendSwitch(dst, m.Bodies)
+	dst = appendSwitch(dst, m.Continues)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *Browse) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.States = uint32(readNumber(r, "states", 0, math.MaxUint32))
+	m.From = r.Uvarint()
+	m.SinceMillis = int64(r.U64())
+	m.Before = r.Uvarint()
+	m.CompleteFrom = r.Uvarint()
+	m.Limit = uint32(readNumber(r, "limit", 1, BatchItems))
+	m.WaitMillis = uint32(readNumber(r, "wait_millis", 0, WaitMillis))
+	m.Bodies = readSwitch(r)
+	m.Continues = readSwitch(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeBrowseReply].
+func (m *BrowseReply) Type() Type { return TypeBrowseReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *BrowseReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeBrowseReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *BrowseReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Next)
+	dst = codec.AppendUvarint(dst, m.End)
+	dst = codec.AppendUvarint(dst, m.Oldest)
+	dst = codec.AppendUvarint(dst, uint64(len(m.Sessions)))
+	for i := range m.Sessions {
+		dst = m.Sessions[i].append(dst)
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.Items)))
+	for i := range m.Items {
+		dst = m.Items[i].append(dst)
+	}
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *BrowseReply) read(r *codec.Reader) {
+	m.Next = r.Uvarint()
+	m.End = r.Uvarint()
+	m.Oldest = r.Uvarint()
+	m.Sessions = readList(r, m.Sessions, BatchSessions, 34, func(r *codec.Reader, v *BrowseSession) {
+		v.read(r)
+	})
+	m.Items = readList(r, m.Items, BatchItems, 23, func(r *codec.Reader, v *BrowseItem) {
+		v.read(r)
+	})
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *BrowseSession) append(dst []byte) []byte {
+	dst = codec.AppendBytes(dst, m.Init)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *BrowseSession) read(r *codec.Reader) {
+	m.Init = readInit(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *BrowseItem) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Seq)
+	dst = append(dst, uint8(m.State))
+	dst = codec.AppendU64(dst, uint64(m.StoredMillis))
+	dst = codec.AppendU32(dst, m.NotAfterMinutes)
+	dst = codec.AppendUvarint(dst, m.UntilMillis)
+	dst = codec.AppendUvarint(dst, uint64(m.Attempts))
+	dst = codec.AppendUvarint(dst, uint64(m.Failures))
+	dst = codec.AppendUvarint(dst, uint64(m.FirstFailed))
+	dst = codec.AppendUvarint(dst, uint64(m.LastFailed))
+	dst = append(dst, uint8(m.Dead))
+	dst = codec.AppendUvarint(dst, m.Bytes)
+	dst = codec.AppendBytes(dst, m.Body)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *BrowseItem) read(r *codec.Reader) {
+	m.Seq = readNumber(r, "seq", 1, math.MaxUint64)
+	m.State = MessageState(r.U8())
+	m.StoredMillis = int64(r.U64())
+	m.NotAfterMinutes = r.U32()
+	m.UntilMillis = r.Uvarint()
+	m.Attempts = uint32(readNumber(r, "attempts", 0, math.MaxUint32))
+	m.Failures = uint32(readNumber(r, "failures", 0, math.MaxUint32))
+	m.FirstFailed = uint32(readNumber(r, "first_failed", 0, math.MaxUint32))
+	m.LastFailed = uint32(readNumber(r, "last_failed", 0, math.MaxUint32))
+	m.Dead = DeadReason(r.U8())
+	m.Bytes = r.Uvarint()
+	m.Body = r.Bytes(ClearHeaderMaxBytes + SealedBytes)
 	m.Options = readOptions(r, m.Options)
 }
 

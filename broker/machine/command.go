@@ -44,6 +44,7 @@ const (
 	KindExtendAlone      Kind = 121
 	KindImport           Kind = 53
 	KindImportRules      Kind = 145
+	KindNackError        Kind = 155
 	KindUploadDiscard    Kind = 110
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40

@@ -41,9 +41,11 @@ const (
 	LevelAges        = 4 // a parked message records since when it waits, and whether a receiver returned it
 	LevelBackupNotes = 4 // the backups row records damage, the recovery kit and the tasks left by a restore
 	LevelBlame       = 4 // an expired lease counts as a failure only for a message that was handled alone
+	LevelBrowse      = 4 // messages can be peeked at and replayed
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
+	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
 	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
 	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
@@ -86,6 +88,7 @@ var kindLevels = [256]uint8{
 	KindExtendAlone:   LevelBlame,
 	KindImportRules:   LevelRules,
 	KindLeaseBlame:    LevelBlame,
+	KindNackError:     LevelLastError,
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,
 	KindUploadDiscard: LevelUploads,

@@ -222,6 +222,10 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.nack, r, o) {
 			m.nack(&c.nack, o)
 		}
+	case KindNackError:
+		if c := new(NackError); m.decode(c, r, o) {
+			m.nackError(c, o)
+		}
 	case KindExtend, KindExtendAlone:
 		c.extend.Alone = kind == KindExtendAlone
 		if m.decode(&c.extend, r, o) {

@@ -38,14 +38,16 @@ type Nack struct {
 // Append appends the command to an entry.
 func (c *Nack) Append(dst []byte) []byte {
 	start := len(dst)
-	dst = begin(dst, KindNack)
+	return frame(c.appendFields(begin(dst, KindNack)), start)
+}
+
+func (c *Nack) appendFields(dst []byte) []byte {
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
 	dst = append(dst, c.Lease[:]...)
 	dst = append(dst, byte(c.Reason))
 	dst = codec.AppendU32(dst, c.DelayMillis)
-	dst = appendRanges(dst, c.Ranges)
-	return frame(dst, start)
+	return appendRanges(dst, c.Ranges)
 }
 
 func (c *Nack) decode(r *codec.Reader, n *names) {

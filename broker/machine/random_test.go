@@ -103,6 +103,9 @@ func (g *generator) command() command {
 		if g.IntN(2) == 0 {
 			c.DelayMillis = uint32(g.IntN(30_000))
 		}
+		if c.DelayMillis%3 == 1 || c.Reason == NackReject && lease[7]%4 == 0 {
+			return &NackError{*c, c.DelayMillis, lease[:c.Reason]}
+		}
 		return c
 	case n < 89:
 		lease, principal, ranges, box := g.held()
@@ -583,6 +586,7 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 		checkHolds(t, r, row.Number, b)
 		checkDead(t, r, row.Number, b)
 		checkWaits(t, r, row.Number, b)
+		checkLastErrors(t, r, row.Number, b)
 		checkHeaders(t, r, row.Number, w, b)
 	}
 	group, err := r.Group()
@@ -930,6 +934,8 @@ func newCommand(k Kind) command {
 		return &Ack{}
 	case KindNack:
 		return &Nack{}
+	case KindNackError:
+		return &NackError{}
 	case KindExtend:
 		return &Extend{}
 	case KindRelease:

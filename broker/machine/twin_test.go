@@ -142,6 +142,8 @@ type twinMessage struct {
 	until     int64 // deadline or end of delay
 	ackedBy   [8]byte
 
+	lastError *storage.LastError
+
 	senderTTL  bool
 	justFailed bool
 	aside      bool // it has left the line
@@ -269,6 +271,11 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
+	case *NackError:
+		if t.level(e.Index) < 4 {
+			o.Code = CodeUnsupported
+			return o
+		}
 	case *Requeue:
 		if t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
@@ -338,6 +345,8 @@ func mailboxOf(c command) [16]byte {
 		return c.Mailbox
 	case *Nack:
 		return c.Mailbox
+	case *NackError:
+		return c.Mailbox
 	case *Extend:
 		return c.Mailbox
 	case *Release:
@@ -404,6 +413,9 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 		wake()
 	case *Nack:
 		t.nack(b, c, o)
+		wake()
+	case *NackError:
+		t.nackError(b, c, o)
 		wake()
 	case *Extend:
 		t.each(b, c.Ranges, CodeLeaseLost, o, func(m *twinMessage) Code {

@@ -70,6 +70,7 @@ func samples() []command {
 		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},
 		&Nack{"ada", id16(1), id8(2), NackReject, 1_000, []SeqRange{{7, 1}}},
+		&NackError{Nack{"ada", id16(1), id8(2), NackReject, 1_000, []SeqRange{{7, 1}}}, 402, []byte{1, 2, 3}},
 		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}, false},
 		&Extend{"ada", id16(1), id8(2), 60_000, []SeqRange{{7, 2}}, true},
 		&Release{"", id16(1), id16(2)},

@@ -60,7 +60,8 @@ type pending struct {
 func (p *pending) note(kind Kind) {
 	switch kind {
 	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
-		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick, KindRequeue:
+		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick, KindRequeue,
+		KindNackError:
 		p.commands++
 	default:
 		p.seen = true

@@ -69,7 +69,23 @@ func (c *conn) handleNack(request uint32, payload []byte) error {
 	default:
 		return c.fail(request, g, refusal(wire.CodeUnsupported, "unknown nack code"))
 	}
+	if code, sealed := errorOfNack(m); (code != 0 || len(sealed) > 0) && g.Level() >= machine.LevelLastError {
+		withError := machine.NackError{Nack: command, Code: code, Sealed: sealed}
+		return c.proposeLease(request, g, mb, withError.Append, leaseNack)
+	}
 	return c.proposeLease(request, g, mb, command.Append, leaseNack)
+}
+
+// errorOfNack returns the parts of a nack that become the last error of its messages. A text is sealed for one message,
+// so a nack of several cannot make the node store it many times.
+func errorOfNack(m *wire.Nack) (code uint32, sealed []byte) {
+	if m.Code == wire.NackReject {
+		code = m.AppCode
+	}
+	if m.Code != wire.NackRelease && len(m.Seqs) == 1 && m.Seqs[0].Count == 1 {
+		sealed = m.Detail
+	}
+	return code, sealed
 }
 
 // handleExtend moves the lease deadline of messages.

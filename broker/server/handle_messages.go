@@ -22,8 +22,13 @@ func handleDeadList(r *request, m *wire.DeadList) (wire.Message, error) {
 			found = found[:m.Limit]
 			reply.Next = numbers.out(found[len(found)-1].Seq)
 		}
+		var ids idReader
 		for i := range found {
 			d := &found[i]
+			if ids.spent() {
+				reply.Next = numbers.out(found[i-1].Seq)
+				break
+			}
 			if int64(d.NotAfterMinutes)*60_000 <= now {
 				continue // it is removed within minutes
 			}
@@ -33,6 +38,9 @@ func handleDeadList(r *request, m *wire.DeadList) (wire.Message, error) {
 			}
 			if d.LastFailed != 0 {
 				item.SetFailed(d.FirstFailed, d.LastFailed)
+			}
+			if id, ok := ids.read(r.server.groupOf(m.Name), d.Address); ok {
+				item.SetID(id)
 			}
 			reply.Items = append(reply.Items, item)
 		}
@@ -160,11 +168,20 @@ func handleScheduledList(r *request, m *wire.ScheduledList) (wire.Message, error
 		after.Seq = r.server.numbers.after(m.After.Seq)
 		found, err := rows.Scheduled(mb.Number, after, int(m.Limit)+1)
 		more := len(found) > int(m.Limit)
+		var ids idReader
 		for _, s := range found[:min(len(found), int(m.Limit))] {
-			reply.Items = append(reply.Items, wire.ScheduledItem{
+			if ids.spent() {
+				more = true
+				break
+			}
+			item := wire.ScheduledItem{
 				Place:        wire.ScheduledPlace{DueMillis: s.DueMillis, Seq: r.server.numbers.out(s.Seq)},
 				StoredMillis: s.StoredMillis, NotAfterMinutes: s.NotAfterMinutes, Bytes: s.Length,
-			})
+			}
+			if id, ok := ids.read(r.server.groupOf(m.Name), s.Address); ok {
+				item.SetID(id)
+			}
+			reply.Items = append(reply.Items, item)
 		}
 		if more {
 			reply.Next = reply.Items[len(reply.Items)-1].Place

@@ -42,6 +42,7 @@ var NodeExits = map[wire.Code]int{
 	wire.CodeIdle:               ExitUnreachable,
 	wire.CodeExpired:            ExitConflict,
 	wire.CodePaused:             ExitUnreachable,
+	wire.CodePositionGone:       ExitNotFound,
 	wire.CodePredecessorFailed:  ExitConflict,
 
 	wire.CodeReceiptMailbox:       ExitNotFound,

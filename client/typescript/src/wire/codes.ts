@@ -33,6 +33,7 @@ export const CODES = [
   ['expired', 'definite', false],
   ['paused', 'definite', true],
   ['predecessor_failed', 'definite', false],
+  ['position_gone', 'definite', false],
   ['receipt_mailbox', 'definite', false],
   ['receipt_undeliverable', 'definite', false],
 ] as const

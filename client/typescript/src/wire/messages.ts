@@ -222,6 +222,38 @@ const peeked = list(
   struct({ seq: varint(1n), ...stored, due_millis: i64, dead: u8(), ...tries, body: bytes(0, FRAME_MAX) }),
 )
 
+const browse = message({
+  mailbox,
+  states: varint32(),
+  from: varint(),
+  since_millis: i64,
+  before: varint(),
+  complete_from: varint(),
+  limit,
+  wait_millis: wait,
+  bodies: bool,
+  continues: bool,
+})
+const browsed = message({
+  seq: varint(1n),
+  state: u8(),
+  ...stored,
+  until_millis: varint(),
+  ...tries,
+  first_failed: varint32(),
+  last_failed: varint32(),
+  dead: u8(),
+  bytes: varint(),
+  body: bytes(0, FRAME_MAX),
+})
+const browseReply = message({
+  next: varint(),
+  end: varint(),
+  oldest: varint(),
+  sessions: list(message({ init }), SESSIONS_MAX),
+  items: list(browsed),
+})
+
 const keyRecordPublish = message({
   mailbox,
   name,
@@ -513,6 +545,8 @@ export const MESSAGES = {
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],
+  browse: [232, browse],
+  browse_reply: [233, browseReply],
   receipt_resolve: [240, message({ mailbox, lease: fixed(8), seq: varint(1n) })],
   ack_receipts: [241, ackReceipts],
 } as const
