@@ -66,6 +66,7 @@ var faults = []fault{
 
 	{"lost disk", world.DataLoss | world.Outages, 0, lostDisk},
 	{"damaged file", world.DataLoss | world.Outages, 0, damagedFile},
+	{"corrupt bodies on a leader", world.AllFaults, 0, corruptBodies},
 	{"reseed without other copies", world.AllFaults, 0, reseedAlone},
 	{"lost disk while a member is away", world.AllFaults, 0, lostDiskUnseen},
 	bareMajorityFault,

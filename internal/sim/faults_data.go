@@ -96,6 +96,40 @@ func reseedAlone(in *injection) {
 	in.awaitRepair()
 }
 
+// corruptBodies corrupts the relocated bodies of a node, and waits until that node leads a mailbox whose messages are
+// among them. It must deliver those messages with bodies from other nodes. A check of its bodies must then repair the
+// rest.
+func corruptBodies(in *injection) {
+	ctx, cancel := context.WithTimeout(in.ctx, 30*time.Second)
+	defer cancel()
+	mailbox, bodies, err := in.probe.fill(ctx, 3)
+	if err != nil {
+		return // An operator procedure can interrupt the probe.
+	}
+	in.probe.churn(ctx, world.JournalBytes*3/2)
+	world.Sleep(in.ctx, 3*time.Second) // The nodes relocate bodies meanwhile.
+	// The preferred leader gets its group back half a minute after a restart.
+	group := in.probe.groupOf(mailbox)
+	n := in.world.Nodes[group%len(in.world.Nodes)]
+	n.Stop()
+	n.CorruptBodies()
+	n.Start()
+	in.world.AwaitHealthy(in.ctx)
+	world.Poll(in.ctx, time.Minute, func() bool { return in.world.Leader(group) == n })
+
+	ctx, cancel = context.WithTimeout(in.ctx, time.Minute)
+	defer cancel()
+	if err := in.probe.consume(ctx, mailbox, bodies); err != nil && in.ctx.Err() == nil {
+		in.world.Failf("after the bodies of %s were corrupted: %v", n, err)
+	}
+	in.world.Await(in.ctx, time.Minute, "the repair of the bodies of "+n.Name, func() bool {
+		found := n.CheckBodies(in.ctx)
+		world.Sleep(in.ctx, time.Second) // The node fetches what the check has found missing.
+		return found != nil && found.Missing == 0
+	})
+	in.awaitRepair()
+}
+
 // damageable are the files of a node, as patterns below its data directory.
 var damageable = []string{
 	"journal/*.seg", "journal/*.seg", "journal/mark", "RINGS", "NODE",

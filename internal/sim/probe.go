@@ -35,7 +35,7 @@ type probe struct {
 func newProbe(w *world.World) (*probe, error) {
 	p := &probe{world: w, standing: probeName + ".standing", confirmed: map[string]uint64{}}
 	for i := 0; len(p.passing) < w.Groups; i++ {
-		if name := fmt.Sprint(probeName, ".passing-", i); int(wire.SlotOf(name))*w.Groups/wire.Slots == len(p.passing) {
+		if name := fmt.Sprint(probeName, ".passing-", i); p.groupOf(name) == len(p.passing)+1 {
 			p.passing = append(p.passing, name)
 		}
 	}
@@ -62,6 +62,11 @@ func (p *probe) connect() (err error) {
 }
 
 func (p *probe) mailboxes() []string { return append(slices.Clone(p.passing), p.standing) }
+
+// groupOf returns the number of a mailbox's mail group.
+func (p *probe) groupOf(mailbox string) int {
+	return 1 + int(wire.SlotOf(mailbox))*p.world.Groups/wire.Slots
+}
 
 func (p *probe) number() int {
 	p.mu.Lock()
@@ -168,6 +173,32 @@ func (p *probe) churn(ctx context.Context, size int) {
 		p.keep(ctx, 500)
 		p.pass(ctx, p.passing[i%len(p.passing)], each)
 	}
+}
+
+// fill creates a mailbox with so many messages, and returns its name and their bodies.
+func (p *probe) fill(ctx context.Context, messages int) (mailbox string, bodies []string, err error) {
+	mailbox = fmt.Sprint(probeName, ".filled-", p.number())
+	_, err = p.client.CreateMailbox(ctx, mailbox)
+	for err == nil && len(bodies) < messages {
+		body := p.body(500)
+		bodies = append(bodies, string(body))
+		_, err = p.client.Send(ctx, mailbox, body)
+	}
+	return mailbox, bodies, err
+}
+
+// consume consumes a mailbox until all the given bodies have arrived.
+func (p *probe) consume(ctx context.Context, mailbox string, bodies []string) error {
+	return retry(ctx, func() error {
+		got, err := p.client.Receive(ctx, mailbox, client.Max(100), client.Wait(time.Second))
+		for _, m := range got {
+			bodies = slices.DeleteFunc(bodies, func(body string) bool { return body == string(m.Body) })
+		}
+		if err = errors.Join(append(p.client.AckAll(ctx, got...), err)...); len(bodies) > 0 {
+			return fmt.Errorf("%d messages have not arrived from %s: %v", len(bodies), mailbox, err)
+		}
+		return nil
+	})
 }
 
 // interleave creates a mailbox for each size, and fills them in turn with the standing one. More than half of the

@@ -64,7 +64,7 @@ var loggedEvents = []struct {
 	{"this node's clock is wrong", Declare("clock: outvoted by the other nodes")},
 	{"clocks jumped forward", Declare("clock: hold started")},
 	{"cluster time was set back", Declare("clock: cluster time set back")},
-	{"message body is missing or damaged on this node and was fetched", DeclareRare("body fetched on demand")},
+	{"message body is missing or damaged on this node and was fetched", Declare("body fetched on demand")},
 }
 
 var (

@@ -40,6 +40,7 @@ type Node struct {
 	clockAhead    atomic.Int64
 	damaged       atomic.Bool // a file was damaged on purpose and is not repaired yet
 	mayLackBodies atomic.Bool // the node has had a snapshot transfer or a damaged file
+	corrupting    atomic.Bool // the next process overwrites its relocated bodies
 
 	mu      sync.Mutex
 	changed sync.Cond

@@ -64,6 +64,11 @@ func (p *process) run() {
 	o.Logger, o.Fatal, o.Program = n.world.logger(n.Name, p), p.fatal, p
 	o.Testing.Inspect = func(inner *node.Node, metrics prometheus.Gatherer) { p.inner, p.metrics = inner, metrics }
 	o.Testing.Opened = &p.opened
+	o.Testing.Joining = func() {
+		if n.corrupting.Swap(false) {
+			p.corruptBodies()
+		}
+	}
 	b, err := broker.Open(p.wanted, o)
 	if err != nil {
 		if p.wanted.Err() == nil {

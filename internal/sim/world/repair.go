@@ -3,6 +3,7 @@ package world
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // Damage changes one file of a node that is held down. pattern selects files below the data directory, and pick chooses
@@ -38,6 +40,34 @@ func (n *Node) Damage(pattern string, pick int, change func([]byte) []byte) (boo
 		return true, errors.Join(files.Remove(path), durable.SyncDir(dir))
 	}
 	return true, durable.Replace(path, content)
+}
+
+// CorruptBodies makes a node that is held down start with zeros in place of its relocated bodies. The files of bodies/
+// stay valid, so the node notices nothing until it reads such a body. [Node.CheckBodies] makes it repair them.
+func (n *Node) CorruptBodies() {
+	n.mayLackBodies.Store(true)
+	n.corrupting.Store(true)
+}
+
+// corruptBodies must be called before the groups start, because only one goroutine may write their relocations.
+func (p *process) corruptBodies() {
+	w, stores, corrupted := p.node.world, p.opened.Stores, 0
+	for group := uint16(1); int(group) <= w.Groups; group++ {
+		var live []storage.Placed
+		err := stores.Reader(group).EachLive(0, math.MaxUint64, func(m *storage.Placed) { live = append(live, *m) })
+		relocation := stores.NewRelocation(group)
+		for _, m := range live {
+			if _, absent := stores.Body(group, &m.Address); absent == nil && err == nil {
+				relocation.Put(&m, make([]byte, m.Length))
+				err = relocation.Commit()
+				corrupted++
+			}
+		}
+		if err := errors.Join(err, relocation.Close()); err != nil {
+			w.Failf("cannot corrupt the bodies of %s: %v", p.node.Name, err)
+		}
+	}
+	w.Logf("%s: corrupted %d bodies", p.node.Name, corrupted)
 }
 
 // Repair does what docs/operating/node-repair.md prescribes for a node that is held down. With [broker.CureReplace],
