@@ -198,7 +198,7 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 
 // ReclaimMailboxes takes over the mailboxes that belong to the client's principal but whose keys were signed by another
 // identity. Use it after a service has lost its identity key and has been given a new one. It returns the names of the
-// reclaimed mailboxes.
+// reclaimed mailboxes. It also transfers mailboxes that still belong to a key from before [Client.HandOver].
 //
 // Existing messages remain readable only if the key store has their keys or the client has the former identity key. See
 // [Options.FormerKeyFiles] and [Client.DiscardUnreadable]. Senders reject the new identity until they accept its key.
@@ -240,7 +240,8 @@ func (c *Client) ReclaimMailboxes(ctx context.Context) (names []string, err erro
 
 // HandOver transfers this client's mailboxes to a new key of the same identity. next must be connected with the new
 // key. Afterwards only the new key can open the messages in these mailboxes. HandOver returns the names of the
-// transferred mailboxes. After an error, call it again to continue.
+// transferred mailboxes. It succeeds only if a final listing shows no mailbox with the old key. After an error, call it
+// again to continue.
 //
 // The old key signs the new key as its successor, so other clients update their pins automatically. Save this signature
 // with [WriteFormer]. Earlier backups and exports can be opened only with the old key, so save that key with
@@ -257,57 +258,90 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	own, err := c.OwnMailboxes(ctx)
+	own, done, err := c.mailboxesByKey(ctx, next)
+	if err == nil {
+		err = c.checkKeysInCluster(ctx, own)
+	}
 	if err != nil {
 		return nil, err
-	}
-	done, err := next.OwnMailboxes(ctx)
-	if err != nil {
-		return nil, err
-	}
-	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
-	var other string
-	if err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
-		if !slices.Contains(own, item.Name) && !slices.Contains(done, item.Name) {
-			other = item.Name
-		}
-	}); err != nil {
-		return nil, err
-	}
-	if other != "" {
-		e := errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", other)
-		e.Hint = "Copy identity.key from the host on which the identity was rekeyed"
-		return nil, e
-	}
-	for _, name := range own {
-		if box, err := c.mailbox(name); err != nil {
-			return nil, err
-		} else if known, err := box.resolve(ctx, 0); err != nil {
-			return nil, err
-		} else if known.keys != wire.KeysCluster {
-			e := errs.New(CodePreconditionFailed, nil, "%s stores its private keys only on its owner's hosts", name)
-			e.Hint = "Local keys cannot be transferred to a new identity key. Store them in the cluster first. On a " +
-				"host that has them, run: sealmq mailbox set " + name + " keys=cluster"
-			return nil, e
-		}
 	}
 	if !next.follows(c.opts.Identity.PublicKey()) {
 		if err := next.opts.Identity.Succeed(c.opts.Identity, time.Now()); err != nil {
 			return nil, errs.New(CodeBadRequest, err, "")
 		}
 	}
-	for _, name := range own {
-		if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
+	for range handOverRounds {
+		for i, name := range slices.Concat(own, done) {
+			if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
+				return names, err
+			}
+			if at, known := slices.BinarySearch(names, name); i < len(own) && !known {
+				names = slices.Insert(names, at, name)
+			}
+		}
+		// Another host with the old key may have created a mailbox meanwhile.
+		if own, _, err = c.mailboxesByKey(ctx, next); err != nil || len(own) == 0 {
 			return names, err
 		}
-		names = append(names, name)
-	}
-	for _, name := range done {
-		if err := c.retry(ctx, func(ctx context.Context) error { return c.handOver(ctx, next, name) }); err != nil {
+		if done, err = nil, c.checkKeysInCluster(ctx, own); err != nil {
 			return names, err
 		}
 	}
-	return names, nil
+	e := errs.New(CodePreconditionFailed, nil, "%s still belongs to the old key", own[0])
+	e.Hint = "Stop the programs that create mailboxes with the old key, and try again"
+	return names, e
+}
+
+// handOverRounds is how often HandOver transfers the mailboxes that it finds with the old key before it gives up.
+const handOverRounds = 3
+
+// mailboxesByKey returns the sorted names of the principal's mailboxes that belong to the client's key, and of those
+// that belong to the next key. It fails if one belongs to a third key. A mailbox without a key record belongs to none.
+func (c *Client) mailboxesByKey(ctx context.Context, next *Client) (own, done []string, err error) {
+	var other *Error
+	by := wire.KeyLookup{By: wire.LookupPrincipal, Principal: c.Principal()}
+	err = c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
+		switch signer := signerOf(item); {
+		case item.RecordVersion == 0:
+		case signer != nil && next.isSelf(signer):
+			done = append(done, item.Name)
+		case signer != nil && c.isSelf(signer):
+			own = append(own, item.Name)
+		default:
+			other = errs.New(CodeKeyChanged, nil, "%s belongs to a different key of this identity", item.Name)
+			other.Hint = "Copy identity.key from the host on which the identity was rekeyed"
+			if signer != nil && c.follows(signer.Key) {
+				other.Hint = reclaimHint
+			}
+		}
+	})
+	if err == nil && other != nil {
+		err = other
+	}
+	slices.Sort(own)
+	slices.Sort(done)
+	return own, done, err
+}
+
+// reclaimHint is the hint for a mailbox that belongs to a key from before a rekey.
+const reclaimHint = "The mailbox still belongs to a key from before a rekey. To transfer it, run this on a host " +
+	"that has the saved former key: sealmq mailbox reclaim --yes"
+
+// checkKeysInCluster returns an error unless all the mailboxes store their private keys in the cluster.
+func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
+	for _, name := range names {
+		if box, err := c.mailbox(name); err != nil {
+			return err
+		} else if known, err := box.resolve(ctx, 0); err != nil {
+			return err
+		} else if known.keys != wire.KeysCluster {
+			e := errs.New(CodePreconditionFailed, nil, "%s stores its private keys only on its owner's hosts", name)
+			e.Hint = "Local keys cannot be transferred to a new identity key. Store them in the cluster first. On a " +
+				"host that has them, run: sealmq mailbox set " + name + " keys=cluster"
+			return e
+		}
+	}
+	return nil
 }
 
 // handOver gives one mailbox to the next identity, or finishes what an earlier attempt has begun.

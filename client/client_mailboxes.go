@@ -384,13 +384,21 @@ func (c *Client) OwnMailboxes(ctx context.Context) ([]string, error) {
 	by := wire.KeyLookup{By: wire.LookupIdentityKey, IdentityKey: c.opts.Identity.PublicKey()}
 	err := c.lookUp(ctx, by, func(item *wire.KeyRecordItem) {
 		// The key that nodes search by is only what the publisher has named.
-		r, err := envelope.ParseKeyRecord(item.Record)
-		if err == nil && c.isSelf(r.Owner()) && r.Verify(r.NotAfter, item.Name) == nil {
+		if signer := signerOf(item); signer != nil && c.isSelf(signer) {
 			names = append(names, item.Name)
 		}
 	})
 	slices.SortFunc(names, cmp.Compare[string])
 	return names, err
+}
+
+// signerOf returns the identity that has signed an item's key record, or nil if the item has no valid record.
+func signerOf(item *wire.KeyRecordItem) *envelope.Statement {
+	r, err := envelope.ParseKeyRecord(item.Record)
+	if err != nil || r.Verify(r.NotAfter, item.Name) != nil {
+		return nil
+	}
+	return r.Owner()
 }
 
 // lookUp calls found for every mailbox that m finds, group by group.

@@ -253,6 +253,9 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys were created by another identity with the same name")
 		e.Hint = "Copy identity.key from the host that has the newest key. If the key is lost, run: sealmq " +
 			"mailbox reclaim"
+		if b.c.follows(known.record.Owner().Key) {
+			e.Hint = reclaimHint
+		}
 		return nil, e
 	}
 	if b.c.isNamesake(known.signer) {

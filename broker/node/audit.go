@@ -22,7 +22,7 @@ func (c *Control) Audits(ctx context.Context) (bool, error) {
 	if c.Level() >= machine.LevelAudit {
 		return true, nil
 	}
-	err := c.catchUp(ctx)
+	err := c.CatchUp(ctx)
 	return err == nil && c.Level() >= machine.LevelAudit, err
 }
 

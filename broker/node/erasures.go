@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -68,11 +67,6 @@ func (e *Erasures) pending() ([]Erasure, error) {
 		n--
 	}
 	return all[n:], err
-}
-
-// CatchUp waits briefly until this node has applied all committed entries of a group, and reports whether it has.
-func (e *Erasures) CatchUp(ctx context.Context, group uint16) bool {
-	return e.node.groups()[group].catchUp(ctx) == nil
 }
 
 // Deleted reports whether both the mailbox and its secret are gone from this node's rows.

@@ -111,7 +111,7 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 }
 
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
-	for err == nil && !e.CatchUp(ctx, g.id) {
+	for err == nil && g.CatchUp(ctx) != nil {
 		err = pause(ctx, erasureLook)
 	}
 	return err

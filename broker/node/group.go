@@ -115,8 +115,9 @@ func (g *Group) Status() Status {
 	return Status{Leader: led.Leader, Term: led.Term, Commit: at.Commit, Applied: at.Applied}
 }
 
-// catchUp waits a little for this node to apply all that the group has committed.
-func (g *Group) catchUp(ctx context.Context) error {
+// CatchUp waits briefly until this node has applied all entries that the group committed before the call. If it
+// returns nil, reads of this replica are current. It needs a quorum, even on the leader.
+func (g *Group) CatchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, g.node.o.RaftTimeout)
 	defer cancel()
 	index, err := g.log.ReadIndex(ctx)

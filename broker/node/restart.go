@@ -34,7 +34,7 @@ func (n *Node) Whole(ctx context.Context) error {
 		switch {
 		case !g.HasVote():
 			return fmt.Errorf("the node is not a voter in group %d", g.id)
-		case g.catchUp(ctx) != nil:
+		case g.CatchUp(ctx) != nil:
 			return fmt.Errorf("the node is lagging in group %d", g.id)
 		}
 	}

@@ -156,6 +156,9 @@ func (g *fakeGroup) MustLead() error {
 	return nil
 }
 
+// CatchUp has nothing to wait for, because the group applies commands as soon as they are proposed.
+func (g *fakeGroup) CatchUp(context.Context) error { return nil }
+
 func (g *fakeGroup) Status() node.Status {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -121,9 +121,11 @@ func grantsSomething(r *request) bool {
 		func(resource string) bool { return r.mayAll(wire.ActionAdmin, resource) == nil })
 }
 
-// handleGrantList lists, from this node's replica, the grants that the principal administers or is the subject of.
+// handleGrantList lists the grants that the principal administers or is the subject of.
 func handleGrantList(r *request, m *wire.GrantList) (wire.Message, error) {
-	return r.listing(func(step func() error) (wire.Message, error) { return listGrants(r, m, step) })
+	return r.listing([]Group{r.server.control}, func(step func() error) (wire.Message, error) {
+		return listGrants(r, m, step)
+	})
 }
 
 func listGrants(r *request, m *wire.GrantList, step func() error) (wire.Message, error) {
@@ -246,16 +248,18 @@ func handleBlockRemove(r *request, m *wire.BlockRemove) (wire.Message, error) {
 	})
 }
 
-// handleBlockList lists the blocked principals from this node's replica.
+// handleBlockList lists the blocked principals.
 func handleBlockList(r *request, m *wire.BlockList) (wire.Message, error) {
-	err := r.mayAdminister()
-	if err == nil && !r.server.control.Fresh() {
-		err = errStale
-	}
-	if err != nil {
+	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
-	all := slices.SortedFunc(r.server.control.Grants().Blocks(), func(a, b storage.Block) int {
+	return r.listing([]Group{r.server.control}, func(func() error) (wire.Message, error) {
+		return r.server.listBlocks(m), nil
+	})
+}
+
+func (s *Server) listBlocks(m *wire.BlockList) *wire.BlockListReply {
+	all := slices.SortedFunc(s.control.Grants().Blocks(), func(a, b storage.Block) int {
 		return cmp.Compare(a.Subject, b.Subject)
 	})
 	reply := &wire.BlockListReply{}
@@ -271,7 +275,7 @@ func handleBlockList(r *request, m *wire.BlockList) (wire.Message, error) {
 			Subject: b.Subject, BeforeMillis: b.BeforeMillis, Blocker: b.Blocker, CreatedMillis: b.CreatedMillis,
 		})
 	}
-	return reply, nil
+	return reply
 }
 
 const (
@@ -341,12 +345,13 @@ func grantNotFound(r *request) (wire.Message, error) {
 	return nil, refusal(wire.CodeNotFound, "no grant with this id exists, or you do not administer it")
 }
 
-// handlePrincipalList lists the principals from this node's replicas.
+// handlePrincipalList lists the principals from this node's replicas. It does not catch up, because clients ask every
+// node and merge the replies, and a node that is behind must still report its connections.
 func handlePrincipalList(r *request, m *wire.PrincipalList) (wire.Message, error) {
 	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
-	return r.listing(func(func() error) (wire.Message, error) { return r.server.listPrincipals(m) })
+	return r.listing(nil, func(func() error) (wire.Message, error) { return r.server.listPrincipals(m) })
 }
 
 func (s *Server) listPrincipals(m *wire.PrincipalList) (wire.Message, error) {

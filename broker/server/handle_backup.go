@@ -46,7 +46,7 @@ func handleBackupStatus(r *request, m *wire.BackupStatus) (wire.Message, error) 
 	}
 	current := m.Current()
 	return withBackupStatus(r, func(ctx context.Context, _ Backups) ([]string, error) {
-		if current && !r.server.o.Erasures.CatchUp(ctx, r.server.control.ID()) {
+		if current && r.server.control.CatchUp(ctx) != nil {
 			return nil, refusal(wire.CodeUnavailable,
 				"this node cannot confirm the backup status because it has lost contact with the control group")
 		}

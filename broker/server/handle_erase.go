@@ -16,7 +16,6 @@ import (
 // Erasures is a node's interface to the cluster's erasures. See [node.Erasures].
 type Erasures interface {
 	All() ([]node.Erasure, error)
-	CatchUp(ctx context.Context, group uint16) bool
 	Deleted(node.Erasure) (bool, error)
 	Status(node.Erasure) node.ErasureStatus
 }
@@ -39,7 +38,7 @@ func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) 
 	if erased, err := s.erased(g.ID(), m.ID); erased || err != nil {
 		return &wire.Done{}, err
 	}
-	if !s.o.Erasures.CatchUp(context.Background(), g.ID()) {
+	if g.CatchUp(context.Background()) != nil {
 		return nil, refusal(wire.CodeUnavailable, "this node has not caught up with the mailbox's mail group")
 	}
 	mb, err := r.named(g, m.Name, wire.ActionAdmin)
@@ -116,7 +115,7 @@ func handleErasureGet(r *request, m *wire.ErasureGet) (wire.Message, error) {
 	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
-	if !s.o.Erasures.CatchUp(context.Background(), s.control.ID()) {
+	if s.control.CatchUp(context.Background()) != nil {
 		return nil, errStale
 	}
 	e, err := s.findErasure(m.Name, m.ID)

@@ -220,7 +220,9 @@ func publishCommand(r *request, g *mailGroup, mb *storage.Mailbox, publish *mach
 
 // handleKeyLookup finds key records by their owner or signer, among the mailboxes that the principal may see.
 func handleKeyLookup(r *request, m *wire.KeyLookup) (wire.Message, error) {
-	return r.listing(func(step func() error) (wire.Message, error) { return lookUpKeys(r, m, step) })
+	return r.listing(r.server.listed(m.Group), func(step func() error) (wire.Message, error) {
+		return lookUpKeys(r, m, step)
+	})
 }
 
 func lookUpKeys(r *request, m *wire.KeyLookup, step func() error) (wire.Message, error) {

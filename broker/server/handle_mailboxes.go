@@ -79,10 +79,11 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 // pageRoom is the maximum size in bytes of a page's items, so that the page fits into a frame.
 const pageRoom = wire.FrameBytes - 8<<10
 
-// handleMailboxList lists the mailboxes of one group or of all groups, ordered by name. It reads this node's replicas,
-// so the list may be slightly out of date.
+// handleMailboxList lists the mailboxes of one group or of all groups, ordered by name.
 func handleMailboxList(r *request, m *wire.MailboxList) (wire.Message, error) {
-	return r.listing(func(step func() error) (wire.Message, error) { return listMailboxes(r, m, step) })
+	return r.listing(r.server.listed(m.Group), func(step func() error) (wire.Message, error) {
+		return listMailboxes(r, m, step)
+	})
 }
 
 func listMailboxes(r *request, m *wire.MailboxList, step func() error) (wire.Message, error) {

@@ -17,6 +17,9 @@ func handleRenewalList(r *request, m *wire.PrincipalList) (wire.Message, error) 
 	if err := cmp.Or(mayRenewCertificates(r), r.closedOut()); err != nil {
 		return nil, err
 	}
+	if err := r.catchUp(r.server.groups()); err != nil { // The operator asks only one node.
+		return nil, err
+	}
 	return r.server.listPrincipals(m)
 }
 

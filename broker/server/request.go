@@ -1,6 +1,7 @@
 package server
 
 import (
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -90,16 +91,43 @@ func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message
 	return nil, nil
 }
 
-// listing is job for a listing. read must call step for each item that it examines.
-func (r *request) listing(read func(step func() error) (wire.Message, error)) (wire.Message, error) {
+// listing is job for a listing. It first catches up with the given groups, because clients act on what a listing
+// contains and on what it lacks. read must call step for each item that it examines.
+func (r *request) listing(groups []Group, read func(step func() error) (wire.Message, error)) (wire.Message, error) {
 	return r.job(r.account.listings, func() (wire.Message, error) {
 		if !r.server.control.Fresh() {
 			return nil, errStale
+		}
+		if err := r.catchUp(groups); err != nil {
+			return nil, err
 		}
 		p := r.listingPace()
 		defer p.rest()
 		return read(p.step)
 	})
+}
+
+// catchUp makes this node's replicas of the groups current. A replica can lack any number of committed entries: after a
+// restart, for example, it applies its log only when the group has a leader again.
+func (r *request) catchUp(groups []Group) error {
+	failures := make([]error, len(groups))
+	var all sync.WaitGroup
+	for i, g := range groups {
+		all.Go(func() { failures[i] = g.CatchUp(r.ctx) })
+	}
+	all.Wait()
+	for i, g := range groups {
+		switch {
+		case failures[i] == nil:
+		case len(groups) == 1 && g.MustLead() != nil: // The client then looks for the leader.
+			r.group = g
+			return node.ErrNotLeader
+		default:
+			return refusal(wire.CodeUnavailable, "this node cannot confirm that its replica of group %d is current",
+				g.ID())
+		}
+	}
+	return nil
 }
 
 // readMessages calls read with a snapshot of a mailbox's messages. The caller needs the stat permission.

@@ -59,6 +59,7 @@ type Group interface {
 	ID() uint16
 	Leader() string
 	MustLead() error
+	CatchUp(context.Context) error
 	Status() node.Status
 	Level() uint8
 	NowMillis() int64
@@ -332,6 +333,16 @@ func (s *Server) mailGroup(id uint16) (*mailGroup, error) {
 		return nil, refusal(wire.CodeBadRequest, "the mail group does not exist")
 	}
 	return s.mail[id-1], nil
+}
+
+// listed returns the mail groups that a listing reads: the one with an id, or all of them if the id is 0.
+func (s *Server) listed(id uint16) (groups []Group) {
+	for _, g := range s.mail {
+		if id == 0 || id == g.ID() {
+			groups = append(groups, g)
+		}
+	}
+	return groups
 }
 
 // group returns the control group or the mail group with an id.

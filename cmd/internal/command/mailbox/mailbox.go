@@ -441,9 +441,9 @@ Use this command only if the old identity is permanently lost. The messages that
 waiting in the mailboxes become unreadable, and programs that still use the old identity
 stop receiving messages.
 
-The exception is a cluster that was restored from a backup taken before "sealmq id rekey".
-In that case any certificate is accepted, and the waiting messages stay readable if the
-former key is in the identity's directory or is given with --former-key.`,
+The exception is a mailbox that still has a key from before "sealmq id rekey", for example
+after a restore. In that case any certificate is accepted, and the waiting messages stay
+readable if the former key is in the identity's directory or is given with --former-key.`,
 		Example: "  sealmq --as billing mailbox reclaim --yes",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !a.Yes {
