@@ -57,7 +57,7 @@ func (o *TransferOptions) report(t Transfer) {
 }
 
 // Export writes a signed export of mailboxes to w, with their settings and all their messages. The messages stay
-// sealed, and are neither leased nor deleted. The principal must own each mailbox, or have the peek and stat
+// sealed, and are neither leased nor deleted. Retained messages are included, and are imported as retained. The principal must own each mailbox, or have the peek and stat
 // permissions on it.
 //
 // The export contains every message that was in a mailbox when Export started on that mailbox, except for messages that
@@ -180,7 +180,8 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 	}
 	var page wire.PeekReply
 	var payload []byte
-	for peek := (wire.Peek{Mailbox: m.ref(), Before: m.info.NextSeq}); ; o.report(t) {
+	peek := wire.Peek{Mailbox: m.ref(), Before: m.info.NextSeq}
+	for peek.WantRetained(); ; o.report(t) {
 		ctx, stop := o.request(ctx)
 		err := c.toSlot(ctx, peek.Mailbox.Slot, &peek, &page)
 		if stop(); err != nil || len(page.Items) == 0 {
@@ -311,6 +312,7 @@ type Unpacked struct {
 	StoredAt time.Time
 	Due      time.Time // zero unless it was delayed
 	Dead     bool
+	Retained bool // it had been acknowledged; see [KeepSetting]
 
 	// Err is set if the message cannot be opened. The fields below are then empty.
 	Err error
@@ -364,6 +366,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 			for i, init := range page.Inits {
 				c.accepted.learn(sessionKey{m.info.ID, envelope.SessionID(m.info.ID, init)}, init, origins[i])
 			}
+			acked := page.Acked()
 			for _, it := range page.Items {
 				if linkOf(it.Body).Piece {
 					if err := pieces.add(m.info.ID, page.Inits, it.Body); err != nil {
@@ -374,7 +377,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 				u := &Unpacked{
 					Mailbox: m.info.Name, Seq: it.Seq, StoredAt: transport.TimeOf(it.StoredMillis),
 					Due:  transport.TimeOf(it.DueMillis),
-					Dead: it.Dead != 0,
+					Dead: it.Dead != 0, Retained: acked[it.Seq] != 0,
 				}
 				if u.Err = r.unpack(u, it.Body, &pieces); m.closed && errs.Is(u.Err, CodeNoKey) {
 					u.Err = needsFormerKey(m.record.Owner().Key)

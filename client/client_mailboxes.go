@@ -43,6 +43,9 @@ type Mailbox struct {
 	// Pieces is the number of stored pieces of large messages. UploadBytes is the part of Bytes that belongs to
 	// unfinished uploads.
 	Pieces, UploadBytes uint64
+	// Retained is the number of acknowledged messages that the mailbox retains; see [KeepSetting]. RetainedBytes is
+	// their part of Bytes. Waiting includes them, because they need their keys.
+	Retained, RetainedBytes uint64
 }
 
 // EpochCount is the number of messages in a mailbox that are sealed to the key of one epoch.
@@ -65,6 +68,7 @@ func mailboxFrom(m *wire.MailboxInfo) Mailbox {
 	b.Expired, b.Dropped = m.Ended()
 	b.DiskBytes = m.Disk()
 	b.Pieces, b.UploadBytes = m.Pieces()
+	b.Retained, b.RetainedBytes = m.Retained()
 	return b
 }
 

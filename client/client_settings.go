@@ -102,6 +102,22 @@ func MaxBackOffSetting(d time.Duration) Setting { return millisSetting(wire.Sett
 // DeadKeepSetting sets how long messages are retained in the dead-letter queue. The minimum is 1 minute.
 func DeadKeepSetting(d time.Duration) Setting { return millisSetting(wire.SettingDeadKeep, d) }
 
+// KeepSetting sets how long the mailbox retains messages after they were acknowledged, so that they can be read again.
+// The range is 1 minute to 400 days, and 0 retains nothing. A message is never retained beyond its TTL.
+//
+// Only the owner can enable or lengthen retention, because the owner's keys must last as long as the retained messages.
+// A shorter time also applies to the messages that are already retained.
+func KeepSetting(d time.Duration) Setting { return millisSetting(wire.SettingKeep, d) }
+
+// KeepMessagesSetting limits the number of messages that [KeepSetting] retains. The oldest ones are deleted first. Only
+// the owner can raise or remove the limit.
+func KeepMessagesSetting(n uint64) Setting {
+	return Setting{Setting: wire.SettingKeepMessages, Value: n}
+}
+
+// KeepBytesSetting is like [KeepMessagesSetting], but limits the total size of the sealed messages.
+func KeepBytesSetting(n uint64) Setting { return Setting{Setting: wire.SettingKeepBytes, Value: n} }
+
 // TargetAgeSetting sets how long a message may wait before monitoring reports the mailbox as unhealthy.
 func TargetAgeSetting(d time.Duration) Setting { return millisSetting(wire.SettingTargetAge, d) }
 

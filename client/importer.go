@@ -238,6 +238,7 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 		return err
 	}
 	m.SetOrigins(origins)
+	m.SetAcked(page.Acked())
 	if err := in.ask(ctx, m, &reply); err != nil {
 		return err
 	}

@@ -461,8 +461,9 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keystore.R
 			old = slices.DeleteFunc(old, func(n uint32) bool { return n == w.Epoch })
 		}
 	}
+	retained, _ := info.Retained()
 	// If the counts leave out messages, those may need any of the old keys, so none is destroyed.
-	if pieces, _ := info.Pieces(); counted != info.Ready+info.Leased+info.Parked+info.Dead+pieces {
+	if pieces, _ := info.Pieces(); counted != info.Ready+info.Leased+info.Parked+info.Dead+pieces+retained {
 		return nil
 	}
 	return old

@@ -170,6 +170,7 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 		b.dropMailbox(tableAside, m.Number)
 		b.dropMailbox(tableAsideOrder, m.Number)
 		b.dropMailbox(tableAsideID, m.Number)
+		b.dropMailbox(tableRetained, m.Number)
 	}
 }
 

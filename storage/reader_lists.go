@@ -150,15 +150,20 @@ func (r Reader) Certificates() ([]Certificate, error) {
 	return out, err
 }
 
-// OldestMillis returns when the oldest live message of a mailbox was stored, 0 if there is none.
+// OldestMillis returns when the oldest unacknowledged message of a mailbox was stored, 0 if there is none.
 func (r Reader) OldestMillis(number uint64) (int64, error) {
 	s, err := r.MailboxState(number)
 	if err != nil {
 		return 0, err
 	}
 	oldest := int64(0)
-	if s.Aside.Any() {
+	// A piece may belong to a retained message. Otherwise its message is about as old, and follows it.
+	retains, skipped := s.Features.Retained.Messages > 0, 0
+	if s.Aside.Any() && (!retains || s.Aside != AsideCounts{Pieces: s.Aside.Pieces}) {
 		err = r.AsideFrom(number, 1, s.Next, func(a *Aside) error {
+			if skipped++; retains && a.Address.NotAfterMinutes == Endless && skipped < browseSkips {
+				return nil
+			}
 			oldest = a.Address.StoredMillis
 			return ErrStop
 		})

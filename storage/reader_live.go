@@ -11,7 +11,7 @@ import (
 )
 
 // EachLive calls fn, mailbox by mailbox, with each live message of a group whose body is in one of the entries in
-// [from, to). It also calls fn with each shared body of these messages (see [Placed]). fn must not retain the message.
+// [from, to). Retained messages are live. It also calls fn with each shared body of these messages (see [Placed]). fn must not retain the message.
 // Use EachLive on a snapshot.
 func (r Reader) EachLive(from, to uint64, fn func(m *Placed)) error {
 	return r.eachLive(&liveSearch{from: from, to: to, found: fn})
@@ -52,7 +52,11 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 		if err := s.decode(row); err != nil || l.onlyShared && s.Shared == 0 {
 			return err
 		}
-		return l.mailbox(r, iter, binary.BigEndian.Uint64(k[3:]), &s)
+		number := binary.BigEndian.Uint64(k[3:])
+		if err := l.mailbox(r, iter, number, &s); err != nil || s.Features.Retained.Messages == 0 {
+			return err
+		}
+		return l.retained(r, number, &s)
 	})
 }
 
@@ -169,6 +173,8 @@ type pageOf struct {
 	page   uint64
 	spans  []Span
 	read   bool
+
+	block, retained uint64 // 1 + the number of the row that retains read last, and a bit for each message in it
 }
 
 // done reports whether a message is done with, or aside.
@@ -235,8 +241,11 @@ func (l *liveness) of(number, seq uint64) (bool, error) {
 		return false, nil // deleted: numbers are never used again
 	}
 	done, err := p.done(seq)
-	if err != nil || !done || !p.state.Aside.Any() {
+	if err != nil || !done {
 		return !done, err
+	}
+	if retained, err := p.retains(seq); retained || err != nil || !p.state.Aside.Any() {
+		return retained, err
 	}
 	if _, err = l.reader.Aside(number, seq); errors.Is(err, ErrNotFound) {
 		return false, nil

@@ -22,6 +22,8 @@ type Aside struct {
 	Rules Rules
 
 	LastError *LastError // nil if there is none
+	// SealedMinutes is the expiry time that the sender sealed, if a requeue has given the message a later one.
+	SealedMinutes uint32
 }
 
 // Wait records since when a parked message has been waiting for an ack. It is zero for pieces, dead letters, messages
@@ -121,6 +123,10 @@ func (a *Aside) append(dst []byte) []byte {
 		dst[flags] |= asideError
 		dst = a.LastError.Append(dst)
 	}
+	if a.SealedMinutes != 0 {
+		dst[flags] |= asideSealed
+		dst = codec.AppendU32(dst, a.SealedMinutes)
+	}
 	return dst
 }
 
@@ -131,6 +137,8 @@ const (
 	asideWait  = 1 << 2
 	asideRules = 1 << 4
 	asideError = 1 << 5
+
+	asideSealed = 1 << 7
 
 	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
 )
@@ -148,7 +156,7 @@ func (a *Aside) decode(row []byte) error {
 		r.Fail(errValue)
 	}
 	flags := r.U8()
-	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules|asideError) != 0 {
+	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules|asideError|asideSealed) != 0 {
 		r.Fail(errValue)
 	}
 	a.ID, a.Link = [16]byte{}, Link{}
@@ -171,6 +179,11 @@ func (a *Aside) decode(row []byte) error {
 	}
 	if a.LastError = nil; flags&asideError != 0 {
 		a.LastError = ReadLastError(&r)
+	}
+	if a.SealedMinutes = 0; flags&asideSealed != 0 {
+		if a.SealedMinutes = r.U32(); a.SealedMinutes == 0 {
+			r.Fail(errValue)
+		}
 	}
 	return damaged("parked message", r.Done())
 }

@@ -2,11 +2,13 @@ package storage
 
 import "github.com/sealmq/sealmq/internal/codec"
 
-// FeatureCounts contains the counts of features that most mailboxes do not use. All of them are zero in a mailbox
-// that stores nothing.
+// FeatureCounts contains the counts of features that most mailboxes do not use. In a mailbox that stores nothing,
+// all are zero except for the [Trim].
 type FeatureCounts struct {
 	// Low, High and Urgent count the ready messages of each priority. [AsideCounts.Ready] includes them.
 	Low, High, Urgent uint64
+
+	Retained RetainedCounts
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
@@ -29,6 +31,12 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		// Ordering keys have the tags 10 to 19.
 
 		// Retention has the tags 20 to 29.
+		{20, &s.Features.Retained.Messages},
+		{21, &s.Features.Retained.Bytes},
+		{22, &s.Features.Retained.First},
+		{23, &s.Features.Retained.CheckMinutes},
+		{24, &s.Features.Retained.TrimmedSeq},
+		{25, &s.Features.Retained.TrimmedMillis},
 
 		// Receipts have the tags 30 to 39.
 	} {

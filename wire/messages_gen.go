@@ -1822,7 +1822,8 @@ func (m *PeekReply) read(r *codec.Reader) {
 	m.Items = readList(r, m.Items, BatchItems, 25, func(r *codec.Reader, v *StoredItem) {
 		v.read(r)
 	})
-	m.Options = readOptions(r, m.Options)
+	m.Options = readOptions(r, m.Options, itemsAcked)
+	m.checkAcked(r)
 }
 
 // append appends the encoding of m to dst and returns the extended slice.
@@ -1886,7 +1887,8 @@ func (m *Import) read(r *codec.Reader) {
 	m.Items = readList(r, m.Items, BatchItems, 25, func(r *codec.Reader, v *StoredItem) {
 		v.read(r)
 	})
-	m.Options = readOptions(r, m.Options)
+	m.Options = readOptions(r, m.Options, itemsAcked)
+	m.checkAcked(r)
 }
 
 // Type returns [TypeImportReply].

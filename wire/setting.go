@@ -16,23 +16,26 @@ type Setting uint8
 
 // The mailbox settings. A value of 0 selects the default. docs/reference/protocol.md describes the values.
 const (
-	SettingLife        Setting = 1  // TTL, in milliseconds
-	SettingLease       Setting = 2  // default lease, in milliseconds
-	SettingFailures    Setting = 3  // number of failures after which a message is dead-lettered
-	SettingMaxMessages Setting = 4  // maximum number of messages
-	SettingMaxBytes    Setting = 5  // maximum total size of the sealed messages
-	SettingOverflow    Setting = 6  // OverflowReject or OverflowDropOldest
-	SettingPause       Setting = 7  // PauseSending, PauseReceiving or both
-	SettingBackOff     Setting = 8  // initial retry delay, in milliseconds
-	SettingBackOffMost Setting = 9  // maximum retry delay, in milliseconds
-	SettingDedupWindow Setting = 10 // deduplication window, in milliseconds
-	SettingDeadKeep    Setting = 11 // retention of dead letters, in milliseconds
-	SettingKeys        Setting = 15 // KeysCluster or KeysLocal
-	SettingTargetAge   Setting = 16 // waiting time after which the mailbox is unhealthy, in milliseconds
-	SettingOpens       Setting = 17 // bits of Opens
-	SettingOrder       Setting = 18 // OrderByKey or OrderStrict
-	SettingOnDead      Setting = 19 // OnDeadHold or OnDeadContinue
-	SettingReceipts    Setting = 23 // ReceiptsUnsigned or ReceiptsSigned
+	SettingLife         Setting = 1  // TTL, in milliseconds
+	SettingLease        Setting = 2  // default lease, in milliseconds
+	SettingFailures     Setting = 3  // number of failures after which a message is dead-lettered
+	SettingMaxMessages  Setting = 4  // maximum number of messages
+	SettingMaxBytes     Setting = 5  // maximum total size of the sealed messages
+	SettingOverflow     Setting = 6  // OverflowReject or OverflowDropOldest
+	SettingPause        Setting = 7  // PauseSending, PauseReceiving or both
+	SettingBackOff      Setting = 8  // initial retry delay, in milliseconds
+	SettingBackOffMost  Setting = 9  // maximum retry delay, in milliseconds
+	SettingDedupWindow  Setting = 10 // deduplication window, in milliseconds
+	SettingDeadKeep     Setting = 11 // retention of dead letters, in milliseconds
+	SettingKeys         Setting = 15 // KeysCluster or KeysLocal
+	SettingTargetAge    Setting = 16 // waiting time after which the mailbox is unhealthy, in milliseconds
+	SettingOpens        Setting = 17 // bits of Opens
+	SettingOrder        Setting = 18 // OrderByKey or OrderStrict
+	SettingOnDead       Setting = 19 // OnDeadHold or OnDeadContinue
+	SettingKeep         Setting = 20 // retention of acknowledged messages, in milliseconds
+	SettingKeepMessages Setting = 21 // maximum number of retained messages
+	SettingKeepBytes    Setting = 22 // maximum total size of the retained messages
+	SettingReceipts     Setting = 23 // ReceiptsUnsigned or ReceiptsSigned
 )
 
 // The values of SettingOverflow.
@@ -61,6 +64,7 @@ var settingNames = [...]string{
 	SettingDedupWindow: "dedup-window", SettingDeadKeep: "dead-keep", SettingKeys: "keys",
 	SettingTargetAge: "target-age", SettingOpens: "opens",
 	SettingOrder: "order", SettingOnDead: "on-dead",
+	SettingKeep: "keep", SettingKeepMessages: "keep-messages", SettingKeepBytes: "keep-bytes",
 	SettingReceipts: "receipts",
 }
 
@@ -114,6 +118,8 @@ var settingWords = map[Setting][]string{
 	SettingReceipts:    {ReceiptsUnsigned: "unsigned", ReceiptsSigned: "signed"},
 	SettingMaxMessages: {"none"},
 	SettingMaxBytes:    {"none"},
+
+	SettingKeep: {"none"}, SettingKeepMessages: {"none"}, SettingKeepBytes: {"none"},
 }
 
 // Text returns the value in command-line syntax, such as "14d" or "drop-oldest".
@@ -134,7 +140,7 @@ func (v SettingValue) Text() string {
 func (v SettingValue) Duration() (d time.Duration, ok bool) {
 	switch v.Setting {
 	case SettingLife, SettingLease, SettingBackOff, SettingBackOffMost, SettingDedupWindow, SettingDeadKeep,
-		SettingTargetAge:
+		SettingTargetAge, SettingKeep:
 		return time.Duration(min(v.Value, math.MaxInt64/uint64(time.Millisecond))) * time.Millisecond, true
 	}
 	return 0, false

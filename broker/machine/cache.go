@@ -79,6 +79,7 @@ func (c *cache) unlink(mb *mailbox) {
 func (c *cache) written(mb *mailbox) {
 	mb.touched = false
 	mb.aside.written()
+	mb.retained = nil
 	if mb.line.next == 1 {
 		c.remove(mb) // never used yet; there may be hundreds of thousands like it
 		return

@@ -12,7 +12,7 @@ import (
 //
 // Nodes do not know which session a message belongs to. But a session can be used only until its not-after, so its
 // messages have numbers between those that the mailbox gave when the header came and when the session was over. The
-// header is needed as long as the line has not passed these numbers, or one of them is aside.
+// header is needed as long as the line has not passed these numbers, or one of them is parked or retained.
 
 const (
 	// A header is looked at when its session can no longer be used, and again after as long as that is ago, but within
@@ -88,7 +88,8 @@ func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
 	}
 	use.Last = max(use.Last, mb.row.Imported.Last) // an import may go on long after a session is over
 	inLine := mb.line.head < mb.line.next && mb.line.head <= use.Last && use.First <= use.Last
-	return inLine || mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
+	return inLine || mb.retainsBetween(rows, use.First, use.Last) ||
+		mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
 }
 
 // dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those

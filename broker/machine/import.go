@@ -18,7 +18,7 @@ import (
 // From LevelWholeImport on, a large message with missing pieces gets CodePrecondition. A command that contains only
 // pieces imports them again, even if the import has already passed their sequence numbers.
 //
-// If any item has Rules, the command is a [KindImportRules].
+// If any item has Rules, SealedMinutes or AckedMinutes, the command is a [KindImportRules].
 type Import struct {
 	Principal string
 	Mailbox   [16]byte
@@ -42,11 +42,63 @@ type ImportItem struct {
 	Digest                 [16]byte
 	Record                 []byte // the body record
 
+	SealedMinutes uint32 // the sealed expiry time if a requeue has made NotAfterMinutes later, and otherwise 0
+	AckedMinutes  uint32 // when a retained message was acknowledged; 0 for all others
+
 	offset uint32 // of Record in the fields of a decoded command
 }
 
+// In a KindImportRules, these flags say which fields of an item precede its digest, in this order.
+const (
+	importRules  = 1 << 0
+	importSealed = 1 << 6
+	importAcked  = 1 << 7
+)
+
+func (it *ImportItem) flags() (flags byte) {
+	if it.Rules != nil {
+		flags |= importRules
+	}
+	if it.SealedMinutes != 0 {
+		flags |= importSealed
+	}
+	if it.AckedMinutes != 0 {
+		flags |= importAcked
+	}
+	return flags
+}
+
+func (it *ImportItem) appendFlagged(dst []byte) []byte {
+	if dst = append(dst, it.flags()); it.Rules != nil {
+		dst = it.Rules.Append(dst)
+	}
+	if it.SealedMinutes != 0 {
+		dst = codec.AppendU32(dst, it.SealedMinutes)
+	}
+	if it.AckedMinutes != 0 {
+		dst = codec.AppendU32(dst, it.AckedMinutes)
+	}
+	return dst
+}
+
+func (it *ImportItem) readFlagged(r *codec.Reader) {
+	flags := r.U8()
+	if flags&importRules != 0 {
+		it.Rules = readRules(r, it.Link)
+	}
+	if flags&importSealed != 0 {
+		it.SealedMinutes = r.U32()
+	}
+	if flags&importAcked != 0 {
+		it.AckedMinutes = r.U32()
+	}
+	if flags != it.flags() || it.AckedMinutes != 0 && (flags != importAcked || it.Link.IsPiece()) {
+		r.Fail(errRange)
+	}
+}
+
 func (c *Import) kind() Kind {
-	if slices.ContainsFunc(c.Items, func(it ImportItem) bool { return it.Rules != nil }) {
+	if slices.ContainsFunc(c.Items, func(it ImportItem) bool { return it.flags() != 0 }) {
 		return KindImportRules
 	}
 	return KindImport
@@ -70,10 +122,8 @@ func (c *Import) Append(dst []byte) []byte {
 			dst[len(dst)-1] |= importLink
 			dst = it.Link.append(dst)
 		}
-		if it.Rules != nil {
-			dst = it.Rules.Append(append(dst, 1))
-		} else if kind == KindImportRules {
-			dst = append(dst, 0)
+		if kind == KindImportRules {
+			dst = it.appendFlagged(dst)
 		}
 		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
 	}
@@ -105,8 +155,8 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 				r.Fail(errRange)
 			}
 		}
-		if c.withRules && r.Length(1) == 1 {
-			it.Rules = readRules(r, it.Link)
+		if c.withRules {
+			it.readFlagged(r)
 		}
 		it.Digest = r.Array16()
 		if it.Seq <= last || it.DueMillis < 0 || max(it.Attempts, it.Failures) > math.MaxInt32 {
@@ -192,6 +242,16 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		it.Dead &^= ImportSenderTTL
 	}
 	notAfter := s.importedUntil(it)
+	if it.AckedMinutes != 0 {
+		*it = ImportItem{
+			Epoch: it.Epoch, AckedMinutes: min(it.AckedMinutes, minutesUp(rows.now)), Seq: it.Seq, Link: it.Link,
+			Digest: it.Digest, Record: it.Record, offset: it.offset,
+		}
+		retained := storage.Retained{Address: storage.Address{NotAfterMinutes: notAfter}, AckedMinutes: it.AckedMinutes}
+		if mb.settings.retention(rows.confirmed()).Ended(&retained) {
+			notAfter = longAgo
+		}
+	}
 	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
 		rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, &storage.Address{SenderTTL: senderTTL}) {
 		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
@@ -206,7 +266,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		return CodeExpired
 	case notAfter < it.NotAfterMinutes && it.DueMillis >= int64(notAfter)*minuteMillis:
 		return CodeEndsBeforeDue
-	case !mb.epochs.canAdd(it.Epoch):
+	case !mb.epochs.canAdd(it.Epoch, mb.settings):
 		return CodeEpochLimit
 	}
 	link, room := it.Link, claim{size: uint64(len(it.Record)), imported: true}
@@ -223,7 +283,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	if code := s.allowed(room); code != CodeOK {
 		return code
 	}
-	mb.epochs.add(it.Epoch, mb.line.next)
+	mb.epochs.add(it.Epoch, mb.line.next, mb.settings)
 	seq := mb.append(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
@@ -234,6 +294,12 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	}
 	if link != nil {
 		s.link(link, seq)
+	}
+	if m := mb.aside.changed[seq]; m != nil {
+		m.sealedMinutes = it.SealedMinutes
+	}
+	if it.AckedMinutes != 0 {
+		mb.retainImported(rows, seq, it.AckedMinutes)
 	}
 	return CodeOK
 }

@@ -31,7 +31,7 @@ func (h *history) peek(a args) (out string) {
 	row, err := h.m.Lookup(a.box())
 	for after := uint64(0); err == nil; {
 		var found []storage.Peeked
-		if found, err = h.m.reader.Peek(row.Number, after, 2); err == nil && len(found) == 0 {
+		if found, err = h.m.reader.Peek(row.Number, after, 2, storage.Retention{}); err == nil && len(found) == 0 {
 			return out
 		}
 		for _, p := range found {

@@ -44,6 +44,7 @@ const (
 	LevelBrowse      = 4 // messages can be peeked at and replayed
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
+	LevelKeep        = 4 // a mailbox can retain acknowledged messages
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
@@ -99,6 +100,10 @@ var settingLevels = [256]uint8{
 	SettingOrder:    LevelOrder,
 	SettingOnDead:   LevelOrder,
 	SettingReceipts: LevelRules,
+
+	SettingKeep:         LevelKeep,
+	SettingKeepMessages: LevelKeep,
+	SettingKeepBytes:    LevelKeep,
 }
 
 // SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.

@@ -63,6 +63,8 @@ const (
 	MaxDedupMillis = 7 * dayMillis
 	// MaxWaitingEpochs is the maximum number of different key epochs among the live messages of one mailbox.
 	MaxWaitingEpochs = 64
+	// MaxRetainingEpochs replaces MaxWaitingEpochs in a mailbox that retains messages, which need their epochs too.
+	MaxRetainingEpochs = 128
 	// MaxProducerRuns limits the separate ranges of counters that await a reply, per producer and mailbox.
 	MaxProducerRuns = 4_096
 	// TickMessages is approximately how many messages and mailboxes one tick examines before it stops and sets More.

@@ -49,6 +49,7 @@ type mailbox struct {
 	// These are needed seldom:
 	row       *storage.Mailbox // never changed, only replaced
 	aside     aside
+	retained  retainedBlocks
 	features  storage.FeatureCounts
 	noneWaits uint64   // no message below this number is delayed or dead
 	newer     *mailbox // in the cache

@@ -34,12 +34,14 @@ type asideMessage struct {
 	rules   storage.Rules
 	address [1]storage.Address
 
-	lastError *storage.LastError
+	lastError     *storage.LastError
+	sealedMinutes uint32 // see storage.Aside
 }
 
 func newAsideMessage(a *storage.Aside) *asideMessage {
 	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, rules: a.Rules, address: [1]storage.Address{a.Address}}
 	m.lastError = a.LastError
+	m.sealedMinutes = a.SealedMinutes
 	m.page = page{
 		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
 		aside: m, Page: a.Page,
@@ -54,7 +56,8 @@ func (m *asideMessage) done() bool          { return m.span().State == storage.S
 func (m *asideMessage) row() *storage.Aside {
 	return &storage.Aside{
 		Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait, Rules: m.rules,
-		LastError: m.lastError,
+		LastError:     m.lastError,
+		SealedMinutes: m.sealedMinutes,
 	}
 }
 

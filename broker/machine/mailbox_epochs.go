@@ -119,14 +119,14 @@ func (es *keyEpochs) of(epoch uint32) *storage.EpochState {
 }
 
 // canAdd reports whether a message of an epoch can be added.
-func (es *keyEpochs) canAdd(epoch uint32) bool {
+func (es *keyEpochs) canAdd(epoch uint32, set *settings) bool {
 	_, ok := es.index(epoch)
-	return ok || len(es.list) < MaxWaitingEpochs
+	return ok || len(es.list) < set.epochs()
 }
 
 // add adds an epoch unless it is there. The first message of a new epoch will get the number fresh. add returns false
 // if there are too many epochs.
-func (es *keyEpochs) add(epoch uint32, fresh uint64) bool {
+func (es *keyEpochs) add(epoch uint32, fresh uint64, set *settings) bool {
 	if len(es.list) == 0 {
 		es.list = append(es.list, storage.EpochState{Epoch: epoch, Fresh: fresh})
 		return true
@@ -135,7 +135,7 @@ func (es *keyEpochs) add(epoch uint32, fresh uint64) bool {
 	if ok {
 		return true
 	}
-	if len(es.list) >= MaxWaitingEpochs {
+	if len(es.list) >= set.epochs() {
 		return false
 	}
 	es.list = slices.Insert(es.list, i, storage.EpochState{Epoch: epoch, Fresh: fresh})

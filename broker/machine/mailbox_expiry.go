@@ -70,6 +70,11 @@ func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, b
 		mb.due.close(rows)
 		mb.dirty = true
 	}
+	if c := &mb.features.Retained; c.Messages > 0 && bucketOf(uint32(c.CheckMinutes)) <= bucket {
+		if spent, whole = mb.expireRetained(rows, budget); !whole {
+			return spent, false
+		}
+	}
 	for mb.counts.aside.Any() && rows.err == nil {
 		m := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideEnds})
 		if m == nil || !rows.bucketEnded(m.address[0].NotAfterMinutes) {

@@ -154,12 +154,17 @@ func (mb *mailbox) removePiece(rows mailboxRows, m *asideMessage) {
 	mb.move(rows, &m.page, *m.span(), storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 }
 
-// takeAlong removes the pieces that were bound to m, which is done with. If they are too many, the rest expires.
+// takeAlong removes the pieces that were bound to m, which is done with.
 func (mb *mailbox) takeAlong(rows mailboxRows, m *asideMessage, wasPiece bool) {
 	if wasPiece {
 		mb.counts.aside.UploadBytes -= m.link.Bytes
 	}
-	if last := mb.shorten(rows, m.link, 0); last != nil {
+	mb.removePieces(rows, m.link)
+}
+
+// removePieces removes the bound pieces of a link. If they are too many, the rest expires.
+func (mb *mailbox) removePieces(rows mailboxRows, l storage.Link) {
+	if last := mb.shorten(rows, l, 0); last != nil {
 		mb.unbind(rows, last, last.id, longAgo)
 		mb.due.also(rows, mb.line.next, uint32(rows.now/minuteMillis))
 	}

@@ -16,7 +16,7 @@ type claim struct {
 }
 
 // makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
-// Those that have expired always do. The others do if the mailbox is set to drop them and that is enough, and so do
+// Those that are retained or have expired always do. The others do if the mailbox is set to drop them and that is enough, and so do
 // idle uploads.
 //
 // From LevelWholeSend on, whatever has removed something that had not expired is stored. A piece therefore drops no
@@ -45,6 +45,13 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 			return true
 		}
 		if before-waiting < MaxDropped && mb.endUpload(rows) {
+			continue
+		}
+		// Retained messages give way first, unless that would be in vain.
+		if r := &mb.features.Retained; r.Messages > 0 && before-waiting < MaxDropped && !(apart && c.piece) &&
+			(drops || messages-r.Messages < most && bytes-min(bytes, r.Bytes) <= mostBytes) {
+			mb.removeOldestRetained(rows)
+			removed = true
 			continue
 		}
 		p, piece, ok := mb.oldestFree(rows)

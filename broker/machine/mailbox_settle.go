@@ -74,6 +74,9 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 		case !by.holds(p, piece):
 			return CodeLeaseLost
 		case f.done:
+			if mb.settings.keepMinutes > 0 {
+				mb.retain(rows, p, piece, minutesUp(rows.now))
+			}
 			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: p.acked(by.lease)})
 		default:
 			to := mb.after(rows, piece, f)
@@ -89,6 +92,9 @@ func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqR
 		}
 		return CodeOK
 	})
+	if mb.settings.keepMinutes > 0 {
+		mb.limitRetained(rows)
+	}
 }
 
 // extend moves the deadline of those messages in ranges that a lease holds.

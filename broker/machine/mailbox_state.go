@@ -119,6 +119,7 @@ func (mb *mailbox) write(rows mailboxRows) {
 		rows.putPage(p.number, &p.Page)
 	}
 	mb.aside.write(rows)
+	mb.retained.write(rows)
 	if mb.dirty {
 		mb.dirty = false
 		s := mb.state(&inlineProducers{})
@@ -130,6 +131,7 @@ func (mb *mailbox) write(rows mailboxRows) {
 // over.
 func (mb *mailbox) delete(rows mailboxRows) {
 	mb.aside.write(rows) // the store may still have messages that are not counted any more
+	mb.retained.write(rows)
 	s := mb.state(&inlineProducers{})
 	rows.deleteMailbox(mb.row, &s)
 	rows.group.Shared -= mb.counts.shared

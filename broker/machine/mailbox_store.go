@@ -123,12 +123,12 @@ func (s *sending) admit(it *SendItem) Code {
 		}
 	}
 	epochs := &s.mailbox.epochs
-	if s.mailbox.settings != defaultSettings && epochs.canAdd(it.Epoch) {
+	if s.mailbox.settings != defaultSettings && epochs.canAdd(it.Epoch, s.mailbox.settings) {
 		if code := s.allowed(room); code != CodeOK {
 			return code
 		}
 	}
-	if !epochs.add(it.Epoch, s.mailbox.line.next) {
+	if !epochs.add(it.Epoch, s.mailbox.line.next, s.mailbox.settings) {
 		return CodeEpochLimit
 	}
 	return CodeOK

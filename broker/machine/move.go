@@ -123,6 +123,8 @@ func (m *Mail) requeue(c *Requeue, o *Outcome) {
 			if until > a.address[0].NotAfterMinutes {
 				a.address[0].NotAfterMinutes = until
 				mb.due.also(rows, mb.line.next, until)
+			} else if until < a.address[0].NotAfterMinutes {
+				a.sealedMinutes = until
 			}
 		}
 		mb.revive(rows, p, piece)

@@ -35,6 +35,7 @@ func (t *transaction) setClosed(closed bool) {
 }
 
 // Discard deletes messages in any state. A restore uses it for messages whose bodies are missing from the backup.
+// Retained messages are deleted too, but get CodeNotFound like all acknowledged messages.
 type Discard struct {
 	Mailbox [16]byte
 	Ranges  []SeqRange
@@ -53,6 +54,9 @@ func (m *Mail) discard(c *Discard, o *Outcome) {
 	mb, rows := m.find(c.Mailbox, o)
 	if mb == nil {
 		return
+	}
+	for _, r := range c.Ranges {
+		mb.discardRetained(rows, seqSpan{r.First, r.First + uint64(r.Count) - 1})
 	}
 	broken := map[uint64]bool{} // the first pieces of large bodies that lose one
 	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {

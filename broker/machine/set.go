@@ -9,7 +9,7 @@ import (
 )
 
 // MailboxSet changes the settings of a mailbox. The changes apply from the next command on, and do not affect existing
-// messages or leases.
+// messages or leases, except that retained messages end by the new settings.
 type MailboxSet struct {
 	Principal string
 	Mailbox   [16]byte
@@ -97,11 +97,15 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 		o.Code = CodeUnsupported
 		return
 	}
-	mb, _ := m.find(c.Mailbox, o)
+	mb, rows := m.find(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	before := mb.ready()
+	if mb.row.Owner != c.Principal && RetainsMore(mb.row, c.Settings) {
+		o.Code = CodeNotOwner
+		return
+	}
+	before, old := mb.ready(), mb.settings
 	row := *mb.row
 	row.Settings = changed(row.Settings, c.Settings)
 	if c.Settings[0].Number == SettingLife {
@@ -119,6 +123,7 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 	}
 	m.batch.PutMailbox(&row)
 	mb.describe(&row)
+	mb.retentionChanged(rows, old)
 	m.forget = append(m.forget, row.ID)
 	o.Ready = mb.ready()
 	o.Wake = o.Ready > before // receiving is no longer paused

@@ -11,23 +11,26 @@ import (
 // The numbers of a mailbox's settings. The protocol and stored rows use them, so a number never changes its meaning.
 // The value 0 stands for the default.
 const (
-	SettingLife        = 1  // maximum TTL of a message, in ms
-	SettingLease       = 2  // default duration of a lease, in ms
-	SettingFailures    = 3  // number of failures after which a message is dead-lettered
-	SettingMaxMessages = 4  // maximum number of live messages
-	SettingMaxBytes    = 5  // maximum total size of the body records of live messages
-	SettingOverflow    = 6  // what a full mailbox does: OverflowReject or OverflowDropOldest
-	SettingPause       = 7  // bits: PauseSending, PauseReceiving
-	SettingBackOff     = 8  // initial retry backoff in ms, which receivers double with each failure
-	SettingBackOffMost = 9  // maximum retry backoff, in ms
-	SettingDedupWindow = 10 // minimum deduplication window for idempotency keys, in ms
-	SettingDeadKeep    = 11 // retention of dead letters, in ms
-	SettingKeys        = 15 // where the owner's private keys are: KeysCluster or KeysLocal
-	SettingTargetAge   = 16 // how long a message may wait before the mailbox counts as unhealthy, in ms
-	SettingOpens       = 17 // bits: the optional message formats that all receivers can open
-	SettingOrder       = 18 // which messages are delivered in order: OrderByKey or OrderStrict
-	SettingOnDead      = 19 // what the messages behind a dead letter do: OnDeadHold or OnDeadContinue
-	SettingReceipts    = 23 // ReceiptsSigned if the owner has agreed to sign receipts
+	SettingLife         = 1  // maximum TTL of a message, in ms
+	SettingLease        = 2  // default duration of a lease, in ms
+	SettingFailures     = 3  // number of failures after which a message is dead-lettered
+	SettingMaxMessages  = 4  // maximum number of live messages
+	SettingMaxBytes     = 5  // maximum total size of the body records of live messages
+	SettingOverflow     = 6  // what a full mailbox does: OverflowReject or OverflowDropOldest
+	SettingPause        = 7  // bits: PauseSending, PauseReceiving
+	SettingBackOff      = 8  // initial retry backoff in ms, which receivers double with each failure
+	SettingBackOffMost  = 9  // maximum retry backoff, in ms
+	SettingDedupWindow  = 10 // minimum deduplication window for idempotency keys, in ms
+	SettingDeadKeep     = 11 // retention of dead letters, in ms
+	SettingKeys         = 15 // where the owner's private keys are: KeysCluster or KeysLocal
+	SettingTargetAge    = 16 // how long a message may wait before the mailbox counts as unhealthy, in ms
+	SettingOpens        = 17 // bits: the optional message formats that all receivers can open
+	SettingOrder        = 18 // which messages are delivered in order: OrderByKey or OrderStrict
+	SettingOnDead       = 19 // what the messages behind a dead letter do: OnDeadHold or OnDeadContinue
+	SettingKeep         = 20 // how long acknowledged messages are retained, in ms
+	SettingKeepMessages = 21 // maximum number of retained messages
+	SettingKeepBytes    = 22 // maximum total size of the body records of retained messages
+	SettingReceipts     = 23 // ReceiptsSigned if the owner has agreed to sign receipts
 )
 
 // The values of SettingOrder.
@@ -73,23 +76,26 @@ const (
 
 // settingBounds has the lowest and the highest value that can be set for each setting, apart from 0, and its default.
 var settingBounds = [...]struct{ least, most, byDefault uint64 }{
-	SettingLife:        {minuteMillis, MaxLifeMillis, MaxTimeToLiveMillis},
-	SettingLease:       {MinLeaseMillis, MaxLeaseMillis, DefaultLeaseMillis},
-	SettingFailures:    {1, MostFailures, MaxFailures},
-	SettingMaxMessages: {1, MaxLimit, 0},
-	SettingMaxBytes:    {1, MaxLimit, 0},
-	SettingOverflow:    {OverflowDropOldest, OverflowDropOldest, OverflowReject},
-	SettingPause:       {PauseSending, PauseSending | PauseReceiving, 0},
-	SettingBackOff:     {MinDelayMillis, MaxDelayMillis, 1_000},
-	SettingBackOffMost: {MinDelayMillis, MaxDelayMillis, 5 * minuteMillis},
-	SettingDedupWindow: {dedupWindowMillis, MaxDedupMillis, dedupWindowMillis},
-	SettingDeadKeep:    {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
-	SettingKeys:        {KeysCluster, KeysLocal, KeysUnset},
-	SettingTargetAge:   {1_000, MaxLifeMillis, 10 * minuteMillis},
-	SettingOpens:       {1, OpensCompressed | OpensLarge | OpensShared, 0},
-	SettingOrder:       {OrderStrict, OrderStrict, OrderByKey},
-	SettingOnDead:      {OnDeadContinue, OnDeadContinue, OnDeadHold},
-	SettingReceipts:    {ReceiptsSigned, ReceiptsSigned, 0},
+	SettingLife:         {minuteMillis, MaxLifeMillis, MaxTimeToLiveMillis},
+	SettingLease:        {MinLeaseMillis, MaxLeaseMillis, DefaultLeaseMillis},
+	SettingFailures:     {1, MostFailures, MaxFailures},
+	SettingMaxMessages:  {1, MaxLimit, 0},
+	SettingMaxBytes:     {1, MaxLimit, 0},
+	SettingOverflow:     {OverflowDropOldest, OverflowDropOldest, OverflowReject},
+	SettingPause:        {PauseSending, PauseSending | PauseReceiving, 0},
+	SettingBackOff:      {MinDelayMillis, MaxDelayMillis, 1_000},
+	SettingBackOffMost:  {MinDelayMillis, MaxDelayMillis, 5 * minuteMillis},
+	SettingDedupWindow:  {dedupWindowMillis, MaxDedupMillis, dedupWindowMillis},
+	SettingDeadKeep:     {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
+	SettingKeys:         {KeysCluster, KeysLocal, KeysUnset},
+	SettingTargetAge:    {1_000, MaxLifeMillis, 10 * minuteMillis},
+	SettingOpens:        {1, OpensCompressed | OpensLarge | OpensShared, 0},
+	SettingOrder:        {OrderStrict, OrderStrict, OrderByKey},
+	SettingOnDead:       {OnDeadContinue, OnDeadContinue, OnDeadHold},
+	SettingKeep:         {minuteMillis, MaxLifeMillis, 0},
+	SettingKeepMessages: {1, MaxLimit, 0},
+	SettingKeepBytes:    {1, MaxLimit, 0},
+	SettingReceipts:     {ReceiptsSigned, ReceiptsSigned, 0},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.
@@ -119,10 +125,21 @@ type settings struct {
 	strict      bool // all messages are delivered in order
 	passDead    bool // a dead letter does not hold the messages behind it
 	paused      uint64
+
+	keepMinutes             uint32 // how long acknowledged messages are retained; 0: not at all
+	keepMessages, keepBytes uint64 // limits of the retained messages; math.MaxUint64 if there is none
 }
 
 // limited reports whether there is a limit that a new message could exceed.
 func (s *settings) limited() bool { return s.messages != math.MaxUint64 || s.bytes != math.MaxUint64 }
+
+// epochs returns how many different key epochs the live messages may have.
+func (s *settings) epochs() int {
+	if s.keepMinutes > 0 {
+		return MaxRetainingEpochs
+	}
+	return MaxWaitingEpochs
+}
 
 // defaultSettings are shared by all mailboxes for which nothing was set.
 var defaultSettings = newSettings(&storage.Mailbox{})
@@ -146,6 +163,9 @@ func newSettings(row *storage.Mailbox) *settings {
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
 		strict: v[SettingOrder] == OrderStrict, passDead: v[SettingOnDead] == OnDeadContinue,
 	}
+	s.keepMinutes = minutesUp(int64(v[SettingKeep]))
+	s.keepMessages = cmp.Or(v[SettingKeepMessages], math.MaxUint64)
+	s.keepBytes = cmp.Or(v[SettingKeepBytes], math.MaxUint64)
 	if window := int64(v[SettingDedupWindow]); window > dedupWindowMillis {
 		s.dedupMillis = window
 	}

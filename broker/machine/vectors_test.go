@@ -104,7 +104,7 @@ func samples() []command {
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
-			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), 104}}, false},
+			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), 0, 0, 104}}, false},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},

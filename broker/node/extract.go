@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -81,8 +82,9 @@ func (x *Extract) Each(ctx context.Context, fn func(*ExtractedMessage) error) er
 	next, stop := iter.Pull(x.bodies(ctx, &bodies.err))
 	defer stop()
 	bodies.next = next
+	retention := machine.RetentionOf(&x.Mailbox, 0) // The import decides which retained messages have ended.
 	for after := uint64(0); ; {
-		found, err := x.Rows.Peek(x.Mailbox.Number, after, storage.PageSeqs)
+		found, err := x.Rows.Peek(x.Mailbox.Number, after, storage.PageSeqs, retention)
 		if err = cmp.Or(err, context.Cause(ctx)); err != nil || len(found) == 0 {
 			return err
 		}

@@ -33,6 +33,7 @@ type groupCount struct {
 	at                           time.Time
 	troubles                     [16]uint64 // by the number of the bit
 	ready, leased, delayed, dead uint64
+	retained, retainedBytes      uint64
 	waitedMillis                 uint64
 }
 
@@ -84,6 +85,10 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 	for from, now := uint64(0), n.group.NowMillis(); ctx.Err() == nil; {
 		began := time.Now()
 		from, err = rows.Occupied(from, surveyPart/8, func(mb *storage.Mailbox, s *storage.MailboxState) error {
+			n.retained += s.Features.Retained.Messages
+			if n.retainedBytes += s.Features.Retained.Bytes; s.OnlyRetained() {
+				return nil
+			}
 			c, err := n.group.condition(rows, mb, s, now)
 			n.add(&c)
 			return err
@@ -116,11 +121,15 @@ var (
 	messagesMetric = censusMetric("messages", "Live messages by state.", "state")
 	oldestMetric   = censusMetric("oldest_message_age_seconds",
 		"Time for which the oldest unacknowledged message has been waiting.")
-	censusAgeMetric = censusMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
+	retainedMetric      = censusMetric("retained_messages", "Acknowledged messages that mailboxes retain.")
+	retainedBytesMetric = censusMetric("retained_bytes", "Total size of the retained messages.")
+	censusAgeMetric     = censusMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
 )
 
 func (c *census) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{mailboxesMetric, messagesMetric, oldestMetric, censusAgeMetric} {
+	for _, d := range []*prometheus.Desc{
+		mailboxesMetric, messagesMetric, oldestMetric, retainedMetric, retainedBytesMetric, censusAgeMetric,
+	} {
 		to <- d
 	}
 }
@@ -154,6 +163,8 @@ func (c *census) Collect(to chan<- prometheus.Metric) {
 		gauge(messagesMetric, float64(n.leased), "leased")
 		gauge(messagesMetric, float64(n.delayed), "delayed")
 		gauge(messagesMetric, float64(n.dead), "dead")
+		gauge(retainedMetric, float64(n.retained))
+		gauge(retainedBytesMetric, float64(n.retainedBytes))
 		gauge(oldestMetric, float64(n.waitedMillis)/1000)
 		gauge(censusAgeMetric, time.Since(n.at).Seconds())
 	}

@@ -41,7 +41,7 @@ func ExtractPages(ctx context.Context, x *node.Extract, fn func(*wire.PeekReply)
 			if len(page.reply.Items) == 0 {
 				return errors.New("a message does not fit into an empty page")
 			}
-			if err := fn(&page.reply); err != nil {
+			if err := fn(page.finish()); err != nil {
 				return err
 			}
 			page = new(peekPage)
@@ -50,7 +50,7 @@ func ExtractPages(ctx context.Context, x *node.Extract, fn func(*wire.PeekReply)
 		return nil
 	})
 	if err == nil && len(page.reply.Items) > 0 {
-		err = fn(&page.reply)
+		err = fn(page.finish())
 	}
 	return leftOut, err
 }

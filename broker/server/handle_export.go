@@ -12,7 +12,7 @@ import (
 )
 
 // storedRoom is the maximum size of an item of a peek, excluding its body.
-const storedRoom = 48
+const storedRoom = 52
 
 // handlePeek reads messages without a lease.
 func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
@@ -23,7 +23,11 @@ func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 	var reply *wire.PeekReply
 	err = r.readMessages(mb.Name, func(rows storage.Reader, _ *storage.Mailbox) error {
 		numbers := r.server.numbers
-		found, err := rows.Peek(mb.Number, numbers.after(m.After), wire.BatchItems)
+		var retention storage.Retention
+		if m.WantsRetained() {
+			retention = machine.RetentionOf(mb, g.Clock().Confirmed(g.NowMillis()))
+		}
+		found, err := rows.Peek(mb.Number, numbers.after(m.After), wire.BatchItems, retention)
 		if err == nil {
 			later := func(p storage.Peeked) bool { return numbers.out(p.Seq) >= m.Before }
 			reply, err = g.peeked(mb, slices.DeleteFunc(found, later))
@@ -64,7 +68,7 @@ func (g *mailGroup) peeked(mb *storage.Mailbox, found []storage.Peeked) (*wire.P
 			break
 		}
 	}
-	return &page.reply, nil
+	return page.finish(), nil
 }
 
 // peekPage builds the reply to a peek.
@@ -73,6 +77,13 @@ type peekPage struct {
 	size     int
 	sessions [][16]byte
 	origins  []wire.Origin
+	acked    map[uint64]uint32 // see [wire.PeekReply.Acked]
+}
+
+// finish returns the reply. Nothing may be added afterwards.
+func (g *peekPage) finish() *wire.PeekReply {
+	g.reply.SetAcked(g.acked)
+	return &g.reply
 }
 
 var errNoHeader = errors.New("a session header cannot be read")
@@ -105,6 +116,12 @@ func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func
 		}
 		g.origins, g.sessions = origins, append(g.sessions, header.Session)
 		g.reply.Inits, g.size = append(g.reply.Inits, init), g.size+2+len(init)
+	}
+	if p.State == storage.SpanRetained {
+		if g.acked == nil {
+			g.acked = map[uint64]uint32{}
+		}
+		g.acked[seq] = p.AckedMinutes
 	}
 	g.size += storedRoom + int(p.Length)
 	g.reply.Items = append(g.reply.Items, wire.StoredItem{
@@ -145,6 +162,12 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
+	acked := m.Acked()
+	if len(acked) > 0 {
+		if err := needsLevel(g, machine.LevelKeep); err != nil {
+			return nil, err
+		}
+	}
 	for i := range m.Items {
 		item, err := importItem(r, g, &m.Items[i], sessions)
 		if err != nil {
@@ -152,6 +175,9 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		}
 		if g.Level() >= machine.LevelDeadExpiry && hadSenderTTL(&m.Items[i], command.Sessions) {
 			item.Dead |= machine.ImportSenderTTL
+		}
+		if g.Level() >= machine.LevelKeep {
+			noteRetention(&item, &m.Items[i], acked[item.Seq])
 		}
 		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
 		done.pieces = append(done.pieces, item.Link.IsPiece())
@@ -197,6 +223,20 @@ func importItem(r *request, g *mailGroup, it *wire.StoredItem, sessions [][16]by
 
 		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header), Rules: rules,
 	}, nil
+}
+
+// noteRetention adds what retention needs to an imported message: when it was acknowledged, if it is retained, and its
+// sealed expiry time, if a requeue has given it a later one.
+func noteRetention(item *machine.ImportItem, it *wire.StoredItem, ackedMinutes uint32) {
+	h, _, _ := wire.CutClearHeader(it.Body) // importItem has checked it
+	switch {
+	case item.Link.IsPiece():
+	case ackedMinutes != 0:
+		item.AckedMinutes, item.NotAfterMinutes = ackedMinutes, min(item.NotAfterMinutes, h.NotAfterMinutes)
+		item.Rules = nil // It has ended, so it neither waits behind its key nor causes a receipt.
+	case it.Dead == 0 && item.NotAfterMinutes > h.NotAfterMinutes:
+		item.SealedMinutes = h.NotAfterMinutes
+	}
 }
 
 // hadSenderTTL reports whether the sender of an exported message certainly chose its TTL. An export does not record

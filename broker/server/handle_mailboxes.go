@@ -70,6 +70,7 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	}
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
 	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
+	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
 	for _, e := range state.Epochs {
 		info.Waiting = append(info.Waiting, wire.EpochCount{Epoch: e.Epoch, Messages: e.Waiting})
 	}
@@ -165,6 +166,8 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	command.Settings, command.ReceiptConsent = storedSettings(m.Settings), m.ReceiptConsent()
 	switch {
 	case err != nil:
+	case mb.Owner != r.principal && machine.RetainsMore(mb, command.Settings):
+		err = notOwner("only the owner of the mailbox can enable keep, lengthen it or raise its limits")
 	case len(m.Settings) == 0:
 		err = refusal(wire.CodeBadRequest, "the request contains no settings")
 	case needsSignature(m.Settings[0]) != (len(command.SignedLife) > 0), len(command.SignedLife) > signedLifeMost:
@@ -325,7 +328,7 @@ func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, err
 	defer closer.Close()
 	reply, now, limit := new(wire.MailboxSurveyReply), g.NowMillis(), int(m.Limit)
 	reply.Rest, err = rows.Occupied(m.From, surveyPart, func(mb *storage.Mailbox, s *storage.MailboxState) error {
-		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After {
+		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || s.OnlyRetained() {
 			return nil
 		}
 		c, err := g.condition(rows, mb, s, now)

@@ -33,7 +33,8 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
 		wire.SettingOpens: machine.SettingOpens,
 		wire.SettingOrder: machine.SettingOrder, wire.SettingOnDead: machine.SettingOnDead,
-		wire.SettingReceipts: machine.SettingReceipts,
+		wire.SettingReceipts: machine.SettingReceipts, wire.SettingKeep: machine.SettingKeep,
+		wire.SettingKeepMessages: machine.SettingKeepMessages, wire.SettingKeepBytes: machine.SettingKeepBytes,
 	} {
 		if uint8(mine) != theirs {
 			t.Errorf("%v is %d to the machine", mine, theirs)

@@ -81,8 +81,10 @@ func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fro
 // refuses reports whether a mailbox would refuse another message as large as those that it has.
 func refuses(settings []uint64, s *storage.MailboxState) bool {
 	has, messages, bytes := s.Waiting(), settings[machine.SettingMaxMessages], settings[machine.SettingMaxBytes]
+	retained := &s.Features.Retained // These give way to new messages.
+	has, size := has-retained.Messages, s.Bytes-min(s.Bytes, retained.Bytes)
 	return has > 0 && settings[machine.SettingOverflow] == machine.OverflowReject &&
-		(messages != 0 && has-s.Aside.Pieces >= messages || bytes != 0 && s.Bytes+s.Bytes/has > bytes)
+		(messages != 0 && has-s.Aside.Pieces >= messages || bytes != 0 && size+size/has > bytes)
 }
 
 // keyless counts the ready messages whose key none of the receivers has, if there are any receivers.
@@ -139,7 +141,7 @@ type sightings struct {
 // note takes in the state of a mailbox, and returns what follows from it and the earlier ones. Half of all places are
 // kept for mailboxes that are active: most troubles of the others show at first sight.
 func (all *sightings) note(id [16]byte, s *storage.MailboxState, undated uint64, now int64, active bool) sighting {
-	acked := s.Next - s.Waiting() - s.Ended.Expired - s.Ended.Dropped
+	acked := s.Next - s.Waiting() + s.Features.Retained.Messages - s.Ended.Expired - s.Ended.Dropped
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	seen, known := all.by[id]

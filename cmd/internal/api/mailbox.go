@@ -65,6 +65,9 @@ type MailboxDetails struct {
 	DiskBytes uint64 `json:"disk_bytes"` // about what the messages take on the disk of each node
 	// UploadBytes are the pieces of large bodies whose message has not come.
 	UploadBytes uint64 `json:"upload_bytes,omitempty"`
+	// Retained counts the acknowledged messages that the mailbox retains. RetainedBytes is their part of Bytes.
+	Retained      uint64 `json:"retained,omitempty"`
+	RetainedBytes uint64 `json:"retained_bytes,omitempty"`
 	// Unreadable is how many messages are sealed to keys that the owner does not have. Others see 0.
 	Unreadable uint64 `json:"unreadable"`
 	// KeysUntil is set if the owner has not received for a long time. Sends fail after this time.
@@ -80,6 +83,7 @@ type MailboxDetails struct {
 func MailboxDetailsOf(m client.Mailbox) MailboxDetails {
 	return MailboxDetails{
 		Mailbox: MailboxOf("Mailbox", m), DiskBytes: m.DiskBytes, UploadBytes: m.UploadBytes, Ordered: m.Settings,
+		Retained: m.Retained, RetainedBytes: m.RetainedBytes,
 	}
 }
 
@@ -87,6 +91,9 @@ func (d MailboxDetails) render(p *page) {
 	d.Mailbox.render(p)
 	if d.DiskBytes > 0 {
 		p.line("on the disk of each node: about %s", human.Bytes(int64(d.DiskBytes)))
+	}
+	if d.Retained > 0 {
+		p.line("acknowledged and retained: %s (%s)", count(d.Retained), human.Bytes(int64(d.RetainedBytes)))
 	}
 	if d.UploadBytes > 0 {
 		p.line("unfinished uploads: %s. To list them: sealmq upload ls %s", human.Bytes(int64(d.UploadBytes)), d.Name)
@@ -279,6 +286,7 @@ type Unpacked struct {
 	StoredAt    Time   `json:"stored_at"`
 	Due         Time   `json:"due_at"`
 	Dead        bool   `json:"dead"`
+	Retained    bool   `json:"retained,omitempty"` // it had been acknowledged
 	ContentType string `json:"content_type,omitempty"`
 	ReplyTo     string `json:"reply_to,omitempty"`
 	Correlation []byte `json:"correlation,omitempty"`

@@ -237,7 +237,7 @@ func parseValue(s wire.Setting, text string) (uint64, error) {
 	if text == "default" && s == wire.SettingKeys {
 		return wire.KeysCluster, nil // 0 leaves it to the owner of a new mailbox
 	}
-	if text == "default" {
+	if text == "default" || text == "none" && s == wire.SettingKeep {
 		return 0, nil
 	}
 	if all, ok := words[s]; ok {
@@ -250,19 +250,19 @@ func parseValue(s wire.Setting, text string) (uint64, error) {
 	}
 	switch s {
 	case wire.SettingLife, wire.SettingLease, wire.SettingBackOff, wire.SettingBackOffMost, wire.SettingDedupWindow,
-		wire.SettingDeadKeep, wire.SettingTargetAge:
+		wire.SettingDeadKeep, wire.SettingTargetAge, wire.SettingKeep:
 		d, err := Span(text)
 		return uint64(d.Milliseconds()), err
 	case wire.SettingOpens:
 		forms, err := wire.ParseOpens(text)
 		return uint64(forms), err
-	case wire.SettingMaxBytes:
+	case wire.SettingMaxBytes, wire.SettingKeepBytes:
 		if text == "none" {
 			return 0, nil
 		}
 		n, err := Size(text)
 		return uint64(n), err
-	case wire.SettingMaxMessages:
+	case wire.SettingMaxMessages, wire.SettingKeepMessages:
 		if text == "none" {
 			return 0, nil
 		}

@@ -238,6 +238,7 @@ func unpacked(a *cli.App, m *client.Unpacked, dir string) error {
 	d := api.Unpacked{
 		Kind: "Unpacked", Mailbox: m.Mailbox, Seq: m.Seq, ID: m.ID.String(), Sender: m.Sender, Trust: m.Trust,
 		SentAt: api.Time(m.SentAt), StoredAt: api.Time(m.StoredAt), Due: api.Time(m.Due), Dead: m.Dead,
+		Retained:    m.Retained,
 		ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: m.Correlation, Bytes: m.Size,
 		Headers: m.Headers,
 	}

@@ -107,6 +107,7 @@ func createWithKeys(ctx context.Context, a *cli.App, c *client.Client, names []s
 			item = api.Mailbox{Name: r.Name, Code: fail.CodeOf(r.Err)}
 		case r.Created:
 			sayKeys(a, boxes[i], spec.Settings)
+			sayRetention(a, boxes[i])
 		case r.Changed:
 			item.Existed = "changed"
 		default:
@@ -360,6 +361,11 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
                      same ordering key, or all of them (strict)
   on-dead=hold       what the messages behind a dead letter with the same ordering key do:
                      wait until it is requeued or discarded, or continue
+  keep=none          how long acknowledged messages are retained for replay, 1m to 400d,
+                     but never beyond their TTL. Whoever steals the owner's keys in that
+                     time can read them. Only the owner can enable or lengthen it
+  keep-messages=none maximum number of retained messages; the oldest are deleted first
+  keep-bytes=none    maximum total size of the retained messages
   receipts=unsigned  with signed, your receivers sign a proof of delivery if the sender
                      asks for a receipt; see sealmq receipt. Only the owner can set this
 
@@ -367,7 +373,8 @@ The values shown are the defaults. KEY=default restores a default. Output prints
 life= and backoff-max= as backoff-most=. Both spellings are accepted.
 
 A change applies to later sends and receives. Stored messages keep their TTL, and lowering
-a limit does not delete any message immediately.
+a limit does not delete any message immediately. The exceptions are keep, keep-messages and
+keep-bytes: lowering one of them deletes the retained messages that exceed it.
 
 With overflow=drop-oldest, the oldest messages are deleted unread until the new message
 fits. This includes delayed messages and dead letters, but not leased messages. A rejected
@@ -388,7 +395,8 @@ func newSet(a *cli.App) *cobra.Command {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
 					return fail.HintOn(client.CodePermissionDenied, err,
-						"only the mailbox's owner can set keys, opens, receipts, or a ttl above 14d")
+						"only the mailbox's owner can set keys, opens, receipts, or a ttl above 14d, and can enable "+
+							"or raise keep, keep-messages and keep-bytes")
 				}
 				if err != nil {
 					return fail.Needs(wire.ActionManage, args[0], c, err)
@@ -400,6 +408,7 @@ func newSet(a *cli.App) *cobra.Command {
 					return err
 				}
 				sayBeyond(a, box)
+				sayRetention(a, box)
 				return nil
 			})
 		},
@@ -409,12 +418,14 @@ func newSet(a *cli.App) *cobra.Command {
 // ownersOnly reports whether only the owner of a mailbox can set a value.
 func ownersOnly(s client.Setting) bool {
 	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens || s.Setting == wire.SettingReceipts ||
+		s.Setting == wire.SettingKeep || s.Setting == wire.SettingKeepMessages || s.Setting == wire.SettingKeepBytes ||
 		s.Setting == wire.SettingLife && s.Value > uint64(envelope.UsualLife.Milliseconds())
 }
 
 // sayBeyond says how much of a mailbox is beyond its limits.
 func sayBeyond(a *cli.App, box client.Mailbox) {
 	messages := box.Ready + box.Leased + box.Parked + box.Dead
+	bytes := box.Bytes - min(box.Bytes, box.RetainedBytes) // Retained messages give way.
 	until := "new messages are rejected"
 	if slices.Contains(box.Settings, client.Setting{Setting: wire.SettingOverflow, Value: wire.OverflowDropOldest}) {
 		until = "the next send deletes the oldest messages"
@@ -423,9 +434,24 @@ func sayBeyond(a *cli.App, box client.Mailbox) {
 		switch {
 		case s.Setting == wire.SettingMaxMessages && s.Value != 0 && messages > s.Value:
 			a.Out.Say("%s has %d message(s) above max-messages: %s", box.Name, messages-s.Value, until)
-		case s.Setting == wire.SettingMaxBytes && s.Value != 0 && box.Bytes > s.Value:
-			a.Out.Say("%s has %s above max-bytes: %s", box.Name, human.Bytes(int64(box.Bytes-s.Value)), until)
+		case s.Setting == wire.SettingMaxBytes && s.Value != 0 && bytes > s.Value:
+			a.Out.Say("%s has %s above max-bytes: %s", box.Name, human.Bytes(int64(bytes-s.Value)), until)
 		}
+	}
+}
+
+// sayRetention warns of retention settings that cannot have their full effect.
+func sayRetention(a *cli.App, box client.Mailbox) {
+	values := map[wire.Setting]uint64{}
+	for _, s := range box.Settings {
+		values[s.Setting] = s.Value
+	}
+	switch keep := values[wire.SettingKeep]; {
+	case keep > values[wire.SettingLife]:
+		a.Out.Say("%s retains messages only until their TTL ends, which is sooner than keep. To change that: "+
+			"sealmq mailbox set %[1]s ttl=TIME", box.Name)
+	case keep == 0 && values[wire.SettingKeepMessages]+values[wire.SettingKeepBytes] > 0:
+		a.Out.Say("%s retains nothing: keep-messages and keep-bytes only limit keep=TIME", box.Name)
 	}
 }
 

@@ -1,0 +1,266 @@
+package machine
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A mailbox with SettingKeep retains its acknowledged messages. The acknowledgement ends a message as in any other
+// mailbox, but first copies its address into a row of retained messages. The copy keeps the message's key epoch, its
+// bytes and its pieces counted, so its body, its session header and its key stay. No command makes it ready again.
+
+// RetentionOf returns the rule that decides which retained messages of a mailbox have ended at a time.
+func RetentionOf(row *storage.Mailbox, nowMillis int64) storage.Retention {
+	return settingsOf(row).retention(nowMillis)
+}
+
+func (s *settings) retention(nowMillis int64) storage.Retention {
+	return storage.Retention{KeepMinutes: s.keepMinutes, NowMinutes: uint32(nowMillis / minuteMillis)}
+}
+
+// RetainsMore reports whether changes of settings enable retention, lengthen it or raise one of its limits. Only the
+// owner may do that, because retention delays the destruction of the owner's keys.
+func RetainsMore(row *storage.Mailbox, changes []storage.Setting) bool {
+	from, to := settingsOf(row), newSettings(&storage.Mailbox{Settings: changed(row.Settings, changes)})
+	return to.keepMinutes > from.keepMinutes || to.keepMessages > from.keepMessages || to.keepBytes > from.keepBytes
+}
+
+var errRetainedCount = fmt.Errorf("%w: a mailbox counts retained messages that have no row", storage.ErrDamaged)
+
+func minutesUp(millis int64) uint32 { return uint32((millis + minuteMillis - 1) / minuteMillis) }
+
+// retain copies messages that are about to be acknowledged. The caller must call limitRetained before the command ends.
+func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMinutes uint32) {
+	if mb.line.readAddresses(rows, p); rows.err != nil {
+		return
+	}
+	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmed())
+	first, before, until := p.seq(piece.First), mb.counts.bytes, uint32(math.MaxUint32)
+	var b *retainedBlock
+	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
+		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
+		// A requeued dead letter can be delivered after its sealed expiry time, but is not retained after it.
+		m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.mostMillis))
+		if p.aside != nil && p.aside.sealedMinutes != 0 {
+			m.Address.NotAfterMinutes = min(m.Address.NotAfterMinutes, p.aside.sealedMinutes)
+		}
+		if t.Ended(&m) {
+			continue
+		}
+		if p.aside != nil && p.aside.link.Pieces > 0 {
+			m.Link, p.aside.link = new(p.aside.link), storage.Link{} // The pieces now belong to the copy.
+		}
+		if b == nil || b.Number != m.Seq/storage.BlockSeqs {
+			b = mb.retained.change(rows, m.Seq/storage.BlockSeqs)
+		}
+		b.add(&m)
+		c.Messages, c.Bytes, c.First = c.Messages+1, c.Bytes+m.Bytes(), min(cmp.Or(c.First, m.Seq), m.Seq)
+		mb.epochs.of(a.Epoch).Waiting++
+		mb.counts.bytes += uint64(a.Length)
+		mb.counts.shared += uint64(a.Shared.Length)
+		rows.group.Shared += uint64(a.Shared.Length)
+		until = min(until, t.Until(&m))
+	}
+	rows.changed(0, int64(mb.counts.bytes-before))
+	if b != nil && (c.CheckMinutes == 0 || uint64(until) < c.CheckMinutes) {
+		mb.checkRetainedAt(rows, until)
+	}
+}
+
+// retainImported acknowledges a message that an import has just stored, so that it is never ready.
+func (mb *mailbox) retainImported(rows mailboxRows, seq uint64, ackedMinutes uint32) {
+	p := mb.line.states(rows, pageOf(seq))
+	if m := mb.aside.changed[seq]; m != nil { // It is a large message.
+		p = &m.page
+	}
+	piece := p.piece(p.offset(seq), p.offset(seq))
+	mb.retain(rows, p, piece, ackedMinutes)
+	mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+	mb.limitRetained(rows)
+}
+
+// removeRetained removes the messages of a block that unwanted selects, and returns how much work that was. If trims is
+// true, the retention settings are the reason, and readers that have not reached these messages will be told.
+func (mb *mailbox) removeRetained(
+	rows mailboxRows, number uint64, trims bool, unwanted func(*storage.Retained) bool,
+) (work int) {
+	b, n := mb.retained.change(rows, number), 0
+	for i := range b.Messages {
+		if m := &b.Messages[i]; unwanted(m) {
+			work += mb.uncount(rows, m, trims)
+		} else {
+			b.Messages[n], n = *m, n+1
+		}
+	}
+	b.Messages = b.Messages[:n]
+	mb.findFirstRetained(rows, b)
+	return work
+}
+
+// removeOldestRetained removes the retained message with the lowest number, and returns how much work that was.
+func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
+	b := mb.retained.change(rows, mb.features.Retained.First/storage.BlockSeqs)
+	if len(b.Messages) == 0 {
+		rows.failed(errRetainedCount)
+		return 1
+	}
+	work, b.Messages = mb.uncount(rows, &b.Messages[0], true), b.Messages[1:]
+	mb.findFirstRetained(rows, b)
+	return work
+}
+
+// uncount undoes what retain has counted for a message, and removes its pieces.
+func (mb *mailbox) uncount(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
+	c, a := &mb.features.Retained, &m.Address
+	c.Messages, c.Bytes, mb.dirty = c.Messages-1, c.Bytes-m.Bytes(), true
+	if trims && m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmed()).Trims(m) {
+		c.TrimmedSeq, c.TrimmedMillis = m.Seq, uint64(a.StoredMillis)
+	}
+	mb.enter(storage.SpanDone, a.Epoch, seqSpan{m.Seq, m.Seq}, uint64(a.Length), false)
+	mb.unshare(rows, []storage.Address{*a})
+	rows.changed(1, -int64(a.Length))
+	if m.Link == nil {
+		return 1
+	}
+	mb.removePieces(rows, *m.Link)
+	return 1 + min(int(m.Link.Pieces), piecesAtOnce)
+}
+
+// findFirstRetained updates the lowest retained number after messages were removed from a block.
+func (mb *mailbox) findFirstRetained(rows mailboxRows, b *retainedBlock) {
+	switch c := &mb.features.Retained; {
+	case c.Messages == 0:
+		c.First, c.CheckMinutes = 0, 0
+	case b.Number != c.First/storage.BlockSeqs:
+	case len(b.Messages) > 0:
+		c.First = b.Messages[0].Seq
+	default:
+		c.First = mb.retained.firstFrom(rows, (b.Number+1)*storage.BlockSeqs)
+	}
+}
+
+// retainsTooMuch reports whether the retained messages exceed SettingKeepMessages or SettingKeepBytes.
+func (mb *mailbox) retainsTooMuch() bool {
+	c := &mb.features.Retained
+	return c.Messages > mb.settings.keepMessages || c.Bytes > mb.settings.keepBytes
+}
+
+// limitRetained removes the oldest retained messages until the rest are within their limits. It leaves what is too much
+// work for one command to the next ticks.
+func (mb *mailbox) limitRetained(rows mailboxRows) {
+	for work := 0; mb.retainsTooMuch() && rows.err == nil; work += mb.removeOldestRetained(rows) {
+		if work >= MaxDropped {
+			mb.checkRetainedSoon(rows)
+			return
+		}
+	}
+}
+
+// expireRetained removes the retained messages that have ended or exceed the limits, and schedules the next check. It
+// returns how much work that was, and whether the budget was enough.
+func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whole bool) {
+	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmed())
+	for ; mb.retainsTooMuch() && rows.err == nil; spent += mb.removeOldestRetained(rows) {
+		if spent >= budget {
+			return spent, false
+		}
+	}
+	next := uint64(math.MaxUint32)
+	for i, due := range t.Due() {
+		for c.Messages > 0 && rows.err == nil {
+			keys := mb.retained.firstKeys(rows, i, due.Order, TickMessages/storage.BlockSeqs)
+			if len(keys) == 0 {
+				rows.failed(errRetainedCount)
+			} else if keys[0].By >= due.By {
+				next = min(next, uint64(t.NowMinutes)+1+keys[0].By-due.By)
+				break
+			}
+			for ; len(keys) > 0 && keys[0].By < due.By; keys = keys[1:] {
+				if spent >= budget {
+					return spent, false
+				}
+				spent += 1 + mb.removeRetained(rows, keys[0].Seq, true, t.Ended)
+			}
+		}
+	}
+	if c.Messages > 0 {
+		mb.checkRetainedAt(rows, uint32(next))
+	}
+	return spent, true
+}
+
+// checkRetainedAt has the retained messages checked when the expiry bucket of a time ends.
+func (mb *mailbox) checkRetainedAt(rows mailboxRows, minutes uint32) {
+	mb.features.Retained.CheckMinutes, mb.dirty = uint64(minutes), true
+	mb.due.also(rows, mb.line.next, minutes)
+}
+
+// checkRetainedSoon has the next tick check the retained messages, by scheduling that in a bucket that has ended.
+func (mb *mailbox) checkRetainedSoon(rows mailboxRows) {
+	minutes := uint32(max(rows.confirmed()/minuteMillis-bucketMinutes, bucketMinutes))
+	mb.checkRetainedAt(rows, minutes)
+	if g := &rows.group; g.ExpiryBucket >= bucketOf(minutes) {
+		g.ExpiryBucket, g.ExpiryMailbox, rows.groupDirty = bucketOf(minutes), 0, true
+	}
+}
+
+// retentionChanged applies new settings to the messages that are retained already.
+func (mb *mailbox) retentionChanged(rows mailboxRows, old *settings) {
+	set, c := mb.settings, &mb.features.Retained
+	if old.keepMinutes == 0 && set.keepMinutes > 0 {
+		mb.beginRetention(rows)
+	}
+	same := set.keepMinutes == old.keepMinutes && set.keepMessages == old.keepMessages && set.keepBytes == old.keepBytes
+	if c.Messages == 0 || same {
+		return
+	}
+	if _, whole := mb.expireRetained(rows, TickMessages); !whole {
+		mb.checkRetainedSoon(rows)
+	}
+}
+
+// beginRetention records that the messages before the oldest unacknowledged one were not retained.
+func (mb *mailbox) beginRetention(rows mailboxRows) {
+	first, storedMillis := mb.line.head, rows.now
+	if parked := mb.aside.between(rows, 1, first, 1); len(parked) > 0 {
+		first, storedMillis = parked[0].seq(), parked[0].address[0].StoredMillis-1
+	} else if first < mb.line.next {
+		p := mb.line.states(rows, pageOf(first))
+		if mb.line.readAddresses(rows, p); rows.err != nil {
+			return
+		}
+		storedMillis = p.addressesOf(first, first)[0].StoredMillis - 1
+	}
+	if c := &mb.features.Retained; first-1 > c.TrimmedSeq {
+		c.TrimmedSeq, c.TrimmedMillis, mb.dirty = first-1, uint64(storedMillis), true
+	}
+}
+
+// retainsBetween reports whether a message with a number from first to last is retained.
+func (mb *mailbox) retainsBetween(rows mailboxRows, first, last uint64) bool {
+	lowest := mb.features.Retained.First
+	if lowest == 0 || lowest > last {
+		return false
+	}
+	if lowest < first {
+		lowest = mb.retained.firstFrom(rows, first)
+	}
+	return lowest != 0 && lowest <= last
+}
+
+// discardRetained removes the retained messages with the given numbers.
+func (mb *mailbox) discardRetained(rows mailboxRows, s seqSpan) {
+	for rows.err == nil && mb.features.Retained.Messages > 0 {
+		seq := mb.retained.firstFrom(rows, s.first)
+		if seq == 0 || seq > s.last {
+			return
+		}
+		mb.removeRetained(rows, seq/storage.BlockSeqs, false, func(m *storage.Retained) bool {
+			return s.first <= m.Seq && m.Seq <= s.last
+		})
+		s.first = (seq/storage.BlockSeqs + 1) * storage.BlockSeqs
+	}
+}

@@ -1,0 +1,101 @@
+package machine
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// retainedBlocks contains the rows of retained messages that have changed since the last write, by their numbers. What
+// the store has of these is outdated.
+type retainedBlocks map[uint64]*retainedBlock
+
+type retainedBlock struct {
+	storage.RetainedBlock
+	stored [2]storage.AsideKey // its index keys in the store
+}
+
+func (b *retainedBlock) add(m *storage.Retained) {
+	i := len(b.Messages)
+	for i > 0 && b.Messages[i-1].Seq > m.Seq {
+		i--
+	}
+	b.Messages = slices.Insert(b.Messages, i, *m)
+}
+
+// change returns a block that the caller is going to change. It is empty if it has no row.
+func (all *retainedBlocks) change(rows mailboxRows, number uint64) *retainedBlock {
+	if b := (*all)[number]; b != nil {
+		return b
+	}
+	row, err := rows.reader.RetainedBlock(rows.mailbox, number)
+	rows.found(err)
+	if *all == nil {
+		*all = retainedBlocks{}
+	}
+	b := &retainedBlock{row, row.Keys()}
+	(*all)[number] = b
+	rows.pending.aside++
+	return b
+}
+
+// firstFrom returns the lowest retained number that is at least from, or 0 if there is none.
+func (all retainedBlocks) firstFrom(rows mailboxRows, from uint64) (first uint64) {
+	search := func(b *storage.RetainedBlock) bool {
+		i := slices.IndexFunc(b.Messages, func(m storage.Retained) bool { return m.Seq >= from })
+		if i >= 0 && (first == 0 || b.Messages[i].Seq < first) {
+			first = b.Messages[i].Seq
+		}
+		return i >= 0
+	}
+	number := from / storage.BlockSeqs
+	if b := all[number]; b != nil && search(&b.RetainedBlock) {
+		return first
+	}
+	rows.failed(rows.reader.RetainedFrom(rows.mailbox, number, func(b storage.RetainedBlock) error {
+		if all[b.Number] == nil && search(&b) {
+			return storage.ErrStop
+		}
+		return nil
+	}))
+	if first/storage.BlockSeqs != number || first == 0 {
+		for _, b := range all {
+			if b.Number > number {
+				search(&b.RetainedBlock)
+			}
+		}
+	}
+	return first
+}
+
+// firstKeys returns up to limit of the first keys of an index. i is the position of that index in a block's keys.
+func (all retainedBlocks) firstKeys(rows mailboxRows, i int, order storage.AsideOrder, limit int) []storage.AsideKey {
+	var keys []storage.AsideKey
+	from, before := storage.AsideKey{Order: order}, storage.AsideKey{Order: order + 1}
+	rows.failed(rows.reader.AsideKeys(rows.mailbox, from, before, func(k storage.AsideKey) error {
+		if all[k.Seq] == nil {
+			keys = append(keys, k)
+		}
+		if len(keys) == limit {
+			return storage.ErrStop
+		}
+		return nil
+	}))
+	for _, b := range all {
+		if len(b.Messages) > 0 {
+			keys = append(keys, b.Keys()[i])
+		}
+	}
+	slices.SortFunc(keys, compareAsideKeys)
+	return keys[:min(len(keys), limit)]
+}
+
+func (all retainedBlocks) write(rows mailboxRows) {
+	if len(all) == 0 {
+		return
+	}
+	for _, number := range slices.Sorted(maps.Keys(all)) {
+		rows.batch.PutRetained(rows.mailbox, &all[number].RetainedBlock, all[number].stored)
+	}
+}
