@@ -327,6 +327,7 @@ type Unpacked struct {
 	Correlation  []byte
 	TraceContext []byte
 	Headers      Headers
+	Priority     Priority
 
 	// Large reads the body of a large message, for which Body is nil. It is valid until the callback of [Unpack]
 	// returns. It is nil for other messages.

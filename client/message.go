@@ -53,6 +53,8 @@ type Message struct {
 	// dead-letter queue. Nodes of version 0.2.0 set neither field.
 	Failures int
 	LastTry  bool
+	// Priority is the priority that the sender chose. Unlike the fields around it, it is authenticated end to end.
+	Priority Priority
 	StoredAt time.Time
 	// Principal is the name in the sender's TLS certificate. It is empty if the message was imported, or was sent
 	// before the cluster's upgrade was finished.

@@ -276,6 +276,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
 	if o.LargeBytes > 0 || len(item.Header.Options) > 0 {
+		m.Priority = priorityOf(&item.Header)
 		return r.linked(m, session, &item.Header, o.LargeBytes)
 	}
 	return nil
@@ -440,7 +441,7 @@ func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
 	m.acknowledged()
 	u.Sender, u.SenderKey, u.Trust, u.SentAt, u.Body = m.Sender, m.SenderKey, m.Trust, m.SentAt, m.Body
 	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext
-	u.Headers = m.Headers
+	u.Headers, u.Priority = m.Headers, m.Priority
 	return nil
 }
 

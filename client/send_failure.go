@@ -77,6 +77,10 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
 	case code == wire.CodeUnsupported && o != nil && o.order.set:
 		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support ordering keys")))
+	case code == wire.CodeUnsupported && o != nil && o.priority != PriorityNormal:
+		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support priorities")))
+	case code == wire.CodeBadRequest && o != nil && o.priority != PriorityNormal:
+		d.err = priorityRefused(o.due > 0)
 	case code == wire.CodeUnsupported && o != nil && o.due > 0:
 		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support delayed messages")))
 	case code == wire.CodeBadRequest && o != nil && o.due > 0:

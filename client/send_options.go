@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -28,7 +29,8 @@ type sendOptions struct {
 	owner    *pinstore.Expected // nil: whoever the pins take
 	piecesTo *pinstore.Claim    // of an upload: the owner that its first piece is sealed to
 
-	order messageOrder
+	order    messageOrder
+	priority Priority
 
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first
@@ -55,7 +57,7 @@ func (p *Pending) checkOptions() error {
 		return errs.New(CodeBadRequest, nil, "the idempotency key is empty")
 	}
 	if p.extra != nil {
-		if err := p.extra.order.check(); err != nil {
+		if err := cmp.Or(p.extra.order.check(), p.extra.priority.check(p.extra.order.set)); err != nil {
 			return err
 		}
 	}

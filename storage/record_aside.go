@@ -47,7 +47,12 @@ type AsideOrder uint8
 
 // The indexes of parked messages. The unused numbers are reserved.
 const (
-	AsideReady   AsideOrder = 2 // ready messages, by key epoch
+	// Ready messages are in the index of their priority, by key epoch.
+	AsideUrgent AsideOrder = 0
+	AsideHigh   AsideOrder = 1
+	AsideReady  AsideOrder = 2 // normal priority
+	AsideLow    AsideOrder = 3
+
 	AsideDelayed AsideOrder = 4 // delayed messages, by due time in Unix milliseconds
 	AsideLeased  AsideOrder = 6 // leased messages, by lease deadline in Unix milliseconds
 	AsideDead    AsideOrder = 7 // dead letters, by sequence number only
@@ -63,6 +68,9 @@ type AsideKey struct {
 	By, Seq uint64
 }
 
+// IsReady reports whether k is the position of a ready message. The zero key is not a position.
+func (k AsideKey) IsReady() bool { return k.Order <= AsideLow && k.Seq != 0 }
+
 // AsideKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
 // the second. A message with a [Wait] also has the third.
 type AsideKeys [3]AsideKey
@@ -73,7 +81,7 @@ func (a *Aside) Keys() (keys AsideKeys) {
 	keys[1] = AsideKey{AsideEnds, uint64(a.Address.NotAfterMinutes), a.Seq}
 	switch s.State {
 	case SpanReturned:
-		keys[0] = AsideKey{AsideReady, uint64(a.Address.Epoch), a.Seq}
+		keys[0] = AsideKey{a.Rules.Priority.Index(), uint64(a.Address.Epoch), a.Seq}
 	case SpanDelayed:
 		keys[0] = AsideKey{AsideDelayed, uint64(s.Due), a.Seq}
 	case SpanLeased:

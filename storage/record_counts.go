@@ -27,6 +27,9 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{1, &s.Features.Low},
 		{2, &s.Features.High},
 		{3, &s.Features.Urgent},
+		{4, &s.Passed.Low},
+		{5, &s.Passed.Normal},
+		{6, &s.Passed.High},
 
 		// Ordering keys have the tags 10 to 19.
 

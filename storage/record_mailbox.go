@@ -162,6 +162,7 @@ type MailboxState struct {
 	Aside AsideCounts
 	// Features contains the counts of features that most mailboxes do not use.
 	Features FeatureCounts
+	Passed   PassedOver
 	// Bucket is the expiry bucket that is open for this mailbox, 0 if none is. All messages that expire in it are
 	// between BucketFirst and BucketLast.
 	Bucket                  uint32

@@ -21,6 +21,17 @@ const (
 	PriorityUrgent
 )
 
+// Index returns the index of the ready parked messages that have the priority.
+func (p Priority) Index() AsideOrder {
+	return [...]AsideOrder{
+		PriorityNormal: AsideReady, PriorityLow: AsideLow, PriorityHigh: AsideHigh, PriorityUrgent: AsideUrgent,
+	}[p]
+}
+
+// PassedOver counts for each priority how many messages of higher priorities were leased while it had a ready message,
+// since its own last lease. A count is zero while its priority has no ready message.
+type PassedOver struct{ High, Normal, Low uint64 }
+
 // These flags say which fields follow in the encoding of [Rules], in this order.
 const (
 	rulesKey      = 1 << 0

@@ -195,6 +195,14 @@ func samples() map[string]record {
 		"mailbox state with pieces": &MailboxState{
 			Base: 3, Head: 3, Next: 3, Bytes: 900, Aside: AsideCounts{Pieces: 2, UploadBytes: 900},
 		},
+		"mailbox state with priorities": &MailboxState{
+			Base: 9, Head: 9, Next: 9, Bytes: 900, Aside: AsideCounts{Ready: 7}, Epochs: []EpochState{{3, 7, 7, 7, 9}},
+			Features: FeatureCounts{Low: 1, High: 2, Urgent: 3}, Passed: PassedOver{High: 4, Normal: 5, Low: 6},
+		},
+		"parked message with a priority": &Aside{
+			Address: sampleAddresses()[0], Rules: Rules{Priority: PriorityHigh},
+			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanReturned}}},
+		},
 		"new mailbox state": &state,
 		"mailbox state with ended messages": &MailboxState{
 			Base: 60, Head: 62, Next: 67, Bytes: 5000, Ended: Ended{Expired: 300, Dropped: 1},

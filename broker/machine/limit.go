@@ -15,6 +15,8 @@ const (
 	MostFailures = 1_000_000
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
 	MaxInFlight = 10_000
+	// MaxPassedOver is how many messages of higher priorities are leased before a lower priority gets a turn.
+	MaxPassedOver = 15
 
 	// MaxLimit is the highest message or byte limit that a mailbox can set. JSON cannot represent all larger numbers
 	// exactly.

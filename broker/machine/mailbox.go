@@ -26,6 +26,7 @@ type mailbox struct {
 	dirty    bool      // the state row is out of date
 	touched  bool      // may have changed since the last write
 	deleted  bool
+	passed   passedOver
 
 	// room is where the slices of the other fields begin. So most of what a message needs is on one or two pages of
 	// memory, instead of nine.

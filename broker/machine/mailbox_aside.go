@@ -77,7 +77,7 @@ func (as *aside) put(rows mailboxRows, m *asideMessage) {
 		return
 	}
 	for _, k := range m.row().Keys() {
-		if k.Order == storage.AsideReady || k.Order == storage.AsideEnds {
+		if k.IsReady() || k.Order == storage.AsideEnds {
 			as.queue(k).add(k)
 		}
 	}
@@ -269,7 +269,7 @@ const asideAhead = 256
 func (as *aside) queue(k storage.AsideKey) *asideQueue {
 	from := storage.AsideKey{Order: k.Order}
 	to := storage.AsideKey{Order: k.Order + 1}
-	if k.Order == storage.AsideReady { // each key epoch has its own
+	if k.Order <= storage.AsideLow { // each key epoch has its own
 		from.By = k.By
 		to = storage.AsideKey{Order: k.Order, By: k.By + 1}
 	}
@@ -356,10 +356,10 @@ func (q *asideQueue) written() {
 	q.stored, q.own, q.all = nil, nil, false
 }
 
-// nextAside returns the message aside with the lowest number that is ready and of some key epochs, nil if there is
-// none.
-func (mb *mailbox) nextAside(rows mailboxRows, keys epochRange) (next *asideMessage) {
-	if mb.counts.aside.Ready == 0 {
+// nextAsideOf returns the ready parked message of a priority and of some key epochs that has the lowest number. It
+// returns nil if there is none.
+func (mb *mailbox) nextAsideOf(rows mailboxRows, keys epochRange, priority storage.Priority) (next *asideMessage) {
+	if mb.readyAside(priority) == 0 {
 		return nil
 	}
 	for i := range mb.epochs.list {
@@ -367,7 +367,7 @@ func (mb *mailbox) nextAside(rows mailboxRows, keys epochRange) (next *asideMess
 		if e.Aside == 0 || !keys.has(e.Epoch) {
 			continue
 		}
-		m := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideReady, By: uint64(e.Epoch)})
+		m := mb.aside.first(rows, storage.AsideKey{Order: priority.Index(), By: uint64(e.Epoch)})
 		if m != nil && (next == nil || m.seq() < next.seq()) {
 			next = m
 		}

@@ -20,7 +20,7 @@ type giving struct {
 	highest   uint64 // number of all that were given
 }
 
-// give leases the next messages to a receiver, in the order of their numbers. If the attempt is a repeated one, the
+// give leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated one, the
 // answer is the lease that it got before, with the messages that this lease still holds.
 func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]byte) {
 	g := giving{
@@ -109,17 +109,25 @@ func (g *giving) pick() {
 	mb := g.mailbox
 	if !g.pickNewest() {
 		g.picking = mb.picking(g.rows, g.keys)
-		for g.left > 0 && !g.full && g.rows.err == nil {
-			p, seqs := g.next(g.left)
-			if p == nil {
-				break
-			}
-			g.take(p, seqs)
+		if mb.hasPriorities() {
+			g.pickByPriority()
+		} else {
+			g.pickOldest()
 		}
 		mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
 	}
 	if g.given > 0 && g.rows.level >= LevelAside {
 		mb.leaveBehind(g.rows, g.highest)
+	}
+}
+
+func (g *giving) pickOldest() {
+	for g.left > 0 && !g.full && g.rows.err == nil {
+		p, seqs := g.next(g.left)
+		if p == nil {
+			return
+		}
+		g.take(p, seqs)
 	}
 }
 

@@ -91,6 +91,9 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 		mb.leave(piece.State, epoch, s, sizeBytes, p.aside != nil)
 		mb.enter(to.State, epoch, s, sizeBytes, aside)
 	})
+	if p.aside != nil || mb.passed != (passedOver{}) {
+		mb.countPriorities(p.aside, piece.State, to.State)
+	}
 	if mb.counts.shared > 0 && to.State == storage.SpanDone {
 		mb.unshare(rows, p.addressesOf(numbers.first, numbers.last))
 	}

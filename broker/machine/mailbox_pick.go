@@ -19,7 +19,12 @@ func (mb *mailbox) picking(rows mailboxRows, keys epochRange) picking {
 // they were leased before, or they never were. Of the latter it returns no more than most.
 func (p *picking) next(most uint64) (*page, seqSpan) {
 	s, ok := p.nextInLine(most)
-	m := p.mailbox.nextAside(p.rows, p.keys)
+	return p.earlier(p.mailbox.nextAside(p.rows, p.keys), s, ok)
+}
+
+// earlier returns the parked message m or the messages s of the line, whichever has the lower number. m may be nil, and
+// s counts only if ok is set.
+func (p *picking) earlier(m *asideMessage, s seqSpan, ok bool) (*page, seqSpan) {
 	switch {
 	case m != nil && (!ok || m.seq() < s.first):
 		return &m.page, seqSpan{m.seq(), m.seq()}

@@ -30,7 +30,7 @@ func (mb *mailbox) newest(rows mailboxRows, from uint64) *page {
 // changes nothing and returns false if that is not so, or if one of them has expired or is too large.
 func (g *giving) pickNewest() bool {
 	mb := g.mailbox
-	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.aside.Ready > 0 {
+	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.aside.Ready > 0 || mb.passed != (passedOver{}) {
 		return false
 	}
 	e := &mb.epochs.list[0]

@@ -58,6 +58,8 @@ func (g *trickle) send() *Send {
 			it.NotAfterMinutes = now + 1
 		case 4:
 			it.DueMillis = g.log.now + 5000
+		case 5:
+			it.Rules = &storage.Rules{Priority: storage.Priority(1 + g.IntN(3))}
 		}
 		c.Items = append(c.Items, it)
 	}

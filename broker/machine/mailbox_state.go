@@ -16,7 +16,7 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 		leased: s.Leased, delayed: s.Delayed, dead: s.Dead, returned: s.Returned, bytes: s.Bytes, ended: s.Ended,
 		aside: s.Aside, shared: s.Shared,
 	}
-	mb.features = s.Features
+	mb.features, mb.passed = s.Features, passedOverOf(&s.Passed)
 	mb.due = dueBucket{s.Bucket, s.BucketFirst, s.BucketLast}
 	mb.epochs.list = append(mb.room.epochs[:0], s.Epochs...)
 	mb.sessions.few, mb.producers.inline = mb.room.sessions[:0], mb.room.producers[:0]
@@ -83,7 +83,7 @@ func (mb *mailbox) state(room *inlineProducers) storage.MailboxState {
 	s := storage.MailboxState{
 		Head: l.head, Next: l.next, Base: l.base,
 		Leased: c.leased, Delayed: c.delayed, Dead: c.dead, Returned: c.returned, Bytes: c.bytes,
-		Ended: c.ended, Aside: c.aside, Shared: c.shared, Features: mb.features,
+		Ended: c.ended, Aside: c.aside, Shared: c.shared, Features: mb.features, Passed: mb.passed.row(),
 		Bucket: mb.due.bucket, BucketFirst: mb.due.first, BucketLast: mb.due.last,
 		Epochs: mb.epochs.list, Producers: room[:0],
 	}

@@ -28,8 +28,9 @@ const (
 
 // lostReceivers are those of whose leases one runs out in the present command.
 type lostReceivers struct {
-	atWork map[party][]seqSpan       // what each was handling
-	aside  map[party][]*asideMessage // what each held aside when the first one was found
+	atWork   map[party][]seqSpan       // what each was handling
+	aside    map[party][]*asideMessage // what each held aside when the first one was found
+	compared map[party]bool            // the priorities of their messages were compared
 }
 
 type party struct{ principal, receiver [16]byte }
@@ -42,6 +43,7 @@ func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page
 		mb.aside.put(rows, p.aside) // or a search for what the receiver holds would read and change a second copy
 	}
 	if rows.level >= LevelBlame {
+		l.forgetWorkOrder(mb, rows, p.Leases[piece.Ref])
 		l.findCompany(mb, rows, p.Leases[piece.Ref])
 	}
 	back := func(part storage.Span, f fate) {

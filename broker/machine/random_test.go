@@ -358,6 +358,7 @@ func (g *generator) sendOf(principal string, box [16]byte, size int, delays bool
 		c.Items = append(c.Items, it)
 	}
 	g.counter[c.Principal] = next
+	g.prioritize(c)
 	return c
 }
 
@@ -583,6 +584,7 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 		}
 		mustEqual(t, "keyring of "+b.name, keyring, b.keyring)
 		allBytes, allShared = allBytes+want.bytes, allShared+want.shared
+		checkPriorities(t, &s, b)
 		checkHolds(t, r, row.Number, b)
 		checkDead(t, r, row.Number, b)
 		checkWaits(t, r, row.Number, b)
@@ -964,6 +966,8 @@ func newCommand(k Kind) command {
 		return &UploadDiscard{}
 	case KindImport:
 		return &Import{}
+	case KindImportRules:
+		return &Import{withRules: true}
 	case KindKeyringPut:
 		return &KeyringPut{}
 	case KindBlock:

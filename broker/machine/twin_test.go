@@ -42,6 +42,7 @@ type twinBox struct {
 	all         *storage.Ended // of the group
 	level       int            // at the command
 	full        bool           // a message of the command was refused for lack of room
+	passed      [4]int         // by rank
 }
 
 // end ends a message that nobody has acknowledged.
@@ -144,6 +145,7 @@ type twinMessage struct {
 
 	lastError *storage.LastError
 
+	rules      storage.Rules
 	senderTTL  bool
 	justFailed bool
 	aside      bool // it has left the line
@@ -236,7 +238,7 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 		}
 		return o
 	case *Fanout:
-		if t.level(e.Index) < 3 {
+		if t.level(e.Index) < 3 || t.level(e.Index) < 4 && slices.ContainsFunc(c.Sends, hasRules) {
 			o.Code = CodeUnsupported
 			return o
 		}
@@ -288,7 +290,7 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 		}
 	case *Send:
 		rules := slices.ContainsFunc(c.Items, func(it SendItem) bool { return it.DueMillis != 0 })
-		if rules && t.level(e.Index) < 3 {
+		if rules && t.level(e.Index) < 3 || hasRules(*c) && t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
 			return o
 		}
@@ -301,6 +303,7 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 		return o
 	}
 	t.onBox(b, c, e, at, &o)
+	b.forgetPassed()
 	return o
 }
 
@@ -519,6 +522,7 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 
 // lapse counts what the end of its lease costs a message, and returns its delay.
 func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinReceiver][]*twinMessage) int64 {
+	b.forgetWorkOrder(m)
 	if b.level >= 4 && m.blame == storage.BlameUnknown && m.workers != 1 && m.workers != -1 {
 		held := slices.DeleteFunc(slices.Clone(b.messages), func(o *twinMessage) bool {
 			return o.state != twinLeased || o.principal != m.principal || o.receiver != m.receiver
@@ -812,6 +816,10 @@ func (t *twin) send(b *twinBox, c *Send, e *Entry, at []twinRecord, o *Outcome) 
 				}
 				o.Deadline = min(cmp.Or(o.Deadline, m.until), m.until)
 			}
+			if it.Rules != nil {
+				m.rules, m.aside = *it.Rules, true
+			}
+			b.forgetPassed()
 			b.messages = append(b.messages, m)
 			t.rememberSent(b, c, it, seq)
 		}
@@ -1000,12 +1008,10 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	room := MaxInFlight - int(b.count(twinLeased))
 	left := min(int(c.MaxMessages), room)
 	bytesLeft := c.MaxBytes
-	for _, m := range b.messages {
+	highest := uint64(0)
+	for m := range b.inLeaseOrder(c) {
 		if left == 0 {
 			break
-		}
-		if m.state != twinReady || m.Epoch < c.EpochLow || m.Epoch > c.EpochHigh {
-			continue
 		}
 		if t.past(m.NotAfterMinutes) {
 			t.expire(b, m)
@@ -1022,9 +1028,12 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		m.workers, m.blame = int(c.Workers), c.Blame
 		o.Deadline = m.until
 		o.Deliveries = append(o.Deliveries, b.delivered(m))
+		if m.rules.Priority == storage.PriorityNormal {
+			highest = m.Seq
+		}
 	}
-	if n := len(o.Deliveries); n > 0 && b.level >= 3 {
-		t.leaveBehind(b, o.Deliveries[n-1].Seq)
+	if b.level >= 3 {
+		t.leaveBehind(b, highest)
 	}
 }
 
@@ -1119,5 +1128,6 @@ func (t *twin) tick(level int) {
 			}
 		}
 		b.advance()
+		b.forgetPassed()
 	}
 }

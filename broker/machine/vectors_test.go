@@ -105,6 +105,14 @@ func samples() []command {
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
 			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), 0, 0, 104}}, false},
+		&Send{Principal: "ada", Mailbox: id16(1), Sessions: [][16]byte{id16(1)}, Items: []SendItem{
+			{Epoch: 3, Rules: &storage.Rules{Priority: storage.PriorityUrgent}, Header: header, Sealed: sealed},
+			{Counter: 1, Epoch: 3, Rules: &storage.Rules{Key: id8(2), Ordered: true}, Header: header, Sealed: sealed},
+		}},
+		&Import{Principal: "ada", Mailbox: id16(1), Source: id16(2), Items: []ImportItem{
+			{Seq: 1, Epoch: 2, Rules: &storage.Rules{Priority: storage.PriorityLow}, Record: []byte("\x00body")},
+			{Seq: 2, Epoch: 2, Record: []byte("\x00body")},
+		}},
 		&Block{"operator/root", "svc.a", 1_800_000_001_000},
 		&Unblock{"operator/root", "svc.a"},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},
@@ -118,6 +126,12 @@ func samples() []command {
 func nameOf(c command) string {
 	if set, ok := c.(*MailboxSet); ok && set.ReceiptConsent != nil {
 		return "MailboxSetConsent"
+	}
+	if send, ok := c.(*Send); ok && hasRules(*send) {
+		return "SendRules"
+	}
+	if in, ok := c.(*Import); ok && in.kind() == KindImportRules {
+		return "ImportRules"
 	}
 	if send, ok := c.(*Send); ok && send.kind() == KindSendWithRules {
 		return "SendWithRules"

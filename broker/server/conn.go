@@ -243,10 +243,13 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 
 // capabilities returns what this node can do for clients now.
 func (s *Server) capabilities() wire.Capabilities {
-	all := wire.CapLife | wire.CapDelay | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure | wire.CapFanout
+	all := wire.CapLife | wire.CapSendMany | wire.CapPatterns | wire.CapEnsure | wire.CapFanout | headerFeatures
 	for _, g := range s.mail {
 		if g.Level() < machine.LevelDelays {
 			all &^= wire.CapDelay
+		}
+		if g.Level() < machine.LevelRules {
+			all &^= headerFeatures &^ wire.CapDelay
 		}
 	}
 	return all

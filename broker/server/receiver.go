@@ -310,7 +310,9 @@ func (r *receiver) next(c *leasedMessages, rest []machine.Delivery) (
 	if err != nil {
 		return nil, nil, err
 	}
-	front, left = front[:n], after(rest, front[:n])
+	if front, left = front[:n], rest[n:]; c.own { // The rows list held messages by number, and may lack some of rest.
+		left = after(rest, front)
+	}
 	if m == nil {
 		return nil, left, nil
 	}

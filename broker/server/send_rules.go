@@ -9,7 +9,7 @@ import (
 )
 
 // headerFeatures are the capabilities that the header of a message may need.
-const headerFeatures = wire.CapDelay
+const headerFeatures = wire.CapDelay | wire.CapPriority
 
 // rulesOf returns the rules that a clear header asks for, or nil for an ordinary message or a piece. Sends, fan-outs
 // and imports all use it. The error is a refusal of this message alone.
@@ -19,13 +19,24 @@ func (g *mailGroup) rulesOf(h *wire.ClearHeader) (*storage.Rules, error) {
 	if rules.Ordered && h.Needs()&wire.CapPriority != 0 {
 		return nil, refusal(wire.CodeBadRequest, "a message cannot have both an ordering key and a priority")
 	}
-	if rules == (storage.Rules{}) {
+	switch h.EffectivePriority() {
+	case wire.PriorityNormal:
+	case wire.PriorityLow:
+		rules.Priority = storage.PriorityLow
+	case wire.PriorityHigh:
+		rules.Priority = storage.PriorityHigh
+	case wire.PriorityUrgent:
+		rules.Priority = storage.PriorityUrgent
+	default:
+		return nil, refusal(wire.CodeBadRequest, "a message has an unknown priority")
+	}
+	if rules == (storage.Rules{}) && h.Needs()&wire.CapPriority == 0 {
 		return nil, nil
 	}
 	if err := needsLevel(g, machine.LevelRules); err != nil {
 		return nil, err
 	}
-	if l, ok := h.Link(); ok && l.Piece {
+	if l, ok := h.Link(); ok && l.Piece || rules == (storage.Rules{}) {
 		return nil, nil
 	}
 	return new(rules), nil

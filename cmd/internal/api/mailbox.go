@@ -295,7 +295,8 @@ type Unpacked struct {
 	File        string `json:"file,omitempty"`
 	Error       string `json:"error,omitempty"`
 
-	Headers map[string]string `json:"headers,omitempty"`
+	Headers  map[string]string `json:"headers,omitempty"`
+	Priority string            `json:"priority,omitempty"` // absent if it is normal
 }
 
 func (d Unpacked) render(p *page) {

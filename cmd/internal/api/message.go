@@ -80,7 +80,8 @@ type Message struct {
 	ContentType string `json:"content_type,omitempty"`
 	Principal   string `json:"principal,omitempty"` // absent if the nodes did not record it
 
-	Headers map[string]string `json:"headers,omitempty"`
+	Headers  map[string]string `json:"headers,omitempty"`
+	Priority string            `json:"priority,omitempty"` // low, high or urgent; absent if it is normal
 
 	ReplyTo     string `json:"reply_to,omitempty"`
 	Correlation string `json:"correlation,omitempty"` // in hex, like IDs, because a reply may carry a message ID here
@@ -96,7 +97,16 @@ func MessageOf(mailbox string, m *client.Message) Message {
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: Time(m.SentAt), Body: body, ContentType: m.ContentType,
 		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
+		Priority: PriorityOf(m.Priority),
 	}
+}
+
+// PriorityOf returns the name of a priority, or "" for the normal one.
+func PriorityOf(p client.Priority) string {
+	if p == client.PriorityNormal {
+		return ""
+	}
+	return p.String()
 }
 
 func (d Message) render(p *page) { p.b.Write(d.Body) }

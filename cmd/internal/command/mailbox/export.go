@@ -240,7 +240,7 @@ func unpacked(a *cli.App, m *client.Unpacked, dir string) error {
 		SentAt: api.Time(m.SentAt), StoredAt: api.Time(m.StoredAt), Due: api.Time(m.Due), Dead: m.Dead,
 		Retained:    m.Retained,
 		ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: m.Correlation, Bytes: m.Size,
-		Headers: m.Headers,
+		Headers: m.Headers, Priority: api.PriorityOf(m.Priority),
 	}
 	switch {
 	case m.Err != nil:

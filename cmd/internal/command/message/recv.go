@@ -435,6 +435,9 @@ func (r *recv) about(m *client.Message) string {
 	if m.ContentType != "" {
 		text += fmt.Sprintf(", type %q", m.ContentType)
 	}
+	if m.Priority != client.PriorityNormal {
+		text += ", priority " + m.Priority.String()
+	}
 	text += aboutHeaders(m.Headers)
 	if m.Principal != "" && m.Principal != m.Sender {
 		text += ", with the certificate of " + m.Principal

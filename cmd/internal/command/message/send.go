@@ -53,6 +53,10 @@ With --delay or --at, the message is delivered later. Until then, you can cancel
 that remains after the delay is less than a day and less than a quarter of the TTL. It
 also warns if --ttl exceeds the mailbox's TTL.
 
+With --priority, ready messages are delivered from urgent to low, and oldest first within
+a priority. No priority starves: it gets a turn after 15 messages of higher priorities.
+Nodes can see the priority. It cannot be combined with an ordering key.
+
 With --delimiter, the input is split into messages of up to 1 MiB, and each is sent as
 soon as it is complete. With --dedup-key KEY, the messages get the keys KEY/1, KEY/2 and
 so on, so you can resend the same input after a failure. If the input is split into lines,
@@ -123,6 +127,7 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&s.delay, "delay", "", "delay delivery by `TIME`, such as 90s or 2d")
 	c.Flags().StringVar(&s.at, "at", "",
 		"delay delivery until `WHEN`, in local time, such as \"2027-01-31 18:00\"")
+	c.Flags().Var(&s.priority, "priority", "deliver with priority `LEVEL`: low, normal, high or urgent")
 	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
 	c.Flags().Var(&s.delimiter, "delimiter", "split the input into messages at `TEXT`, such as '\\n' or '\\0'")
 	c.Flags().BoolVar(&s.compress, "compress", false,
@@ -148,6 +153,7 @@ type send struct {
 	compress               bool
 	delimiter              delimiter
 	delay, at              string
+	priority               priorityFlag
 }
 
 // due returns the option that says when the message is due, nil if that is at once.
@@ -189,6 +195,9 @@ func (s *send) options() ([]client.SendOption, error) {
 	options := []client.SendOption{client.WithHeaders(headers), client.ContentType(s.contentType), due}
 	if s.replyTo != "" || s.correlation != nil {
 		options = append(options, client.ReplyTo(s.replyTo), client.Correlation(s.correlation))
+	}
+	if p := client.Priority(s.priority); p != client.PriorityNormal {
+		options = append(options, client.WithPriority(p))
 	}
 	if s.compress {
 		options = append(options, client.Compress())

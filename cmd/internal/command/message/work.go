@@ -39,7 +39,7 @@ the body from standard input. Its exit code decides what happens to the message:
 These environment variables describe the message:
 
   SEALMQ_MESSAGE_ID, _SENDER, _TRUST, _MAILBOX, _SEQ, _ATTEMPT, _SENT_AT, _SIZE,
-  _CONTENT_TYPE, _REPLY_TO, _CORRELATION
+  _CONTENT_TYPE, _REPLY_TO, _CORRELATION, _PRIORITY
   SEALMQ_MESSAGE_HEADERS   all headers, as a JSON object
   SEALMQ_HEADER_TRACE_ID   the header trace-id, and likewise for other simple names
 
@@ -343,6 +343,7 @@ func messageVariables(m *client.Message) (environment []string) {
 		{"SEQ", strconv.FormatUint(m.Seq, 10)}, {"ATTEMPT", strconv.Itoa(m.Attempt)},
 		{"SENT_AT", api.Time(m.SentAt).String()}, {"SIZE", strconv.FormatInt(m.Size(), 10)},
 		{"CONTENT_TYPE", m.ContentType}, {"REPLY_TO", m.ReplyTo}, {"CORRELATION", hex.EncodeToString(m.Correlation)},
+		{"PRIORITY", m.Priority.String()},
 		{"HEADERS", strings.TrimSuffix(string(api.Marshal(headers)), "\n")},
 	} {
 		set(messagePrefix+v[0], v[1])
