@@ -27,19 +27,20 @@ import (
 // program.
 type Client struct {
 	link
-	opts      Options
-	log       *slog.Logger
-	transport *transport.Transport
-	ctx       context.Context // ends with Close
-	receiver  [16]byte        // the id under which Receive leases messages
-	accepted  *acceptedSessions
-	events    events
-	warnings  warnings
-	patterns  patternState
-	askers    askers
-	isolating chan struct{} // full while a subscription handles a suspect
-	rig       *rig.Rig      // nil but with a cluster of package clienttest
-	recorder  *recorder     // nil but behind a message that a test has made
+	opts           Options
+	log            *slog.Logger
+	transport      *transport.Transport
+	ctx            context.Context // ends with Close
+	receiver       [16]byte        // the id under which Receive leases messages
+	accepted       *acceptedSessions
+	events         events
+	warnings       warnings
+	patterns       patternState
+	askers         askers
+	receiptTargets receiptTargets
+	isolating      chan struct{} // full while a subscription handles a suspect
+	rig            *rig.Rig      // nil but with a cluster of package clienttest
+	recorder       *recorder     // nil but behind a message that a test has made
 
 	mu       sync.Mutex
 	boxes    map[string]*mailbox

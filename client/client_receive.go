@@ -94,7 +94,7 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 		*o.why = wire.EmptyNotSaid
 	}
 	p := c.takePull(pullKind{
-		pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.expired, o.large,
+		pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.expired, o.large, o.receipts,
 	})
 	defer c.putPull(p)
 	for until := time.Now().Add(o.wait); ; {
@@ -120,6 +120,9 @@ func (c *Client) takePull(kind pullKind) *patternPull {
 		c: c, first: wire.PatternSubscribe{Pattern: kind.pattern, Receiver: newID(), LeaseMillis: kind.lease},
 		expired: kind.expired, large: kind.large, sink: p, onError: func(error) {}, pulls: true,
 		mu: &p.mu, window: &p.window, atOnce: wire.BatchItems,
+	}
+	if kind.receipts {
+		p.feed.first.SetReceipts()
 	}
 	p.feed.start(context.Background())
 	return p
@@ -251,11 +254,12 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 			v.came(i, err)
 			continue
 		}
+		m.signReceipt(ctx)
 		m.decided.Store(true)
 		m.acknowledged()
 		l := m.lease.Load()
 		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
-			settleOp{seq: m.Seq, lease: l, then: func(err error) { v.came(i, err) }})
+			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) { v.came(i, err) }})
 	}
 	return v.wait(ctx)
 }
@@ -336,7 +340,7 @@ type Handles struct {
 // Handles returns a value with which to ack, nack or extend the messages that have the given handles.
 func (c *Client) Handles(texts ...string) Handles { return Handles{c, texts} }
 
-// Ack acknowledges each message, like [Message.Ack].
+// Ack acknowledges each message, like [Message.Ack]. It signs no receipts, because a handle does not identify a body.
 func (h Handles) Ack(ctx context.Context) []error {
 	return h.c.settleHandles(ctx, verdict{kind: verdictAck}, h.texts)
 }
@@ -433,6 +437,9 @@ func (c *Client) settle(key settleKey, op settleOp) {
 	s.mu.Lock()
 	if key.verdict.kind == verdictAck {
 		s.acks = append(s.acks, ack{key.lease, key.mailbox, op.seq, op.then})
+		if op.receipt != nil {
+			s.receipts = s.receipts.with(heldKey{key.mailbox.ID, op.seq}, op.receipt)
+		}
 	} else if s.open == nil {
 		s.open = map[settleKey][]settleOp{key: {op}}
 	} else {

@@ -24,6 +24,7 @@ type download struct {
 	stop   context.CancelFunc
 	pieces *pieceReader
 	ahead  []chan fetchedPiece
+	hash   *envelope.BodyHash // of what was read, until that is the whole body; nil if no receipt is owed
 }
 
 type fetchedPiece struct {
@@ -33,6 +34,12 @@ type fetchedPiece struct {
 
 func (d *download) Read(b []byte) (int, error) {
 	n, err := d.pieces.Read(b)
+	if d.hash != nil {
+		if d.hash.Write(b[:n]); d.hash.Size() == d.m.large.size {
+			d.m.owed.body.Store(d.hash)
+			d.hash = nil
+		}
+	}
 	if v, refused := d.refusal(err); refused && !d.m.decided.Swap(true) {
 		// If this is lost, the next receiver finds the same.
 		_ = d.m.nack(d.ctx, v, err)

@@ -225,6 +225,9 @@ func (r *recipient) result(name string) FanoutResult {
 
 // prepare finds the session to seal in, and whether the mailbox takes a shared body.
 func (r *recipient) prepare(ctx context.Context) error {
+	if err := r.box.requestReceipt(ctx, r.extra); err != nil {
+		return err
+	}
 	defer r.box.require(r.extra.requiredOwner())()
 	err := r.resolve(ctx)
 	if err != nil && errs.As(err).Retryable {

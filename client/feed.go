@@ -266,7 +266,7 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 	if r.known.ref.ID != b.id {
 		return nil, errs.New(CodeNotFound, nil, "the mailbox was deleted")
 	}
-	r.expired, r.large = f.expired, f.large
+	r.expired, r.large, r.receipts = f.expired, f.large, f.first.Receipts()
 	return r, nil
 }
 
@@ -347,11 +347,12 @@ type patternPull struct {
 
 // pullKind is what calls have in common that can use the same patternPull.
 type pullKind struct {
-	pattern string
-	lease   uint32
-	bytes   int
-	expired bool
-	large   bool
+	pattern  string
+	lease    uint32
+	bytes    int
+	expired  bool
+	large    bool
+	receipts bool
 }
 
 // take returns the idle pull that was used last of those that are wanted, or nil.

@@ -97,15 +97,19 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 		if r, err = b.receiving(ctx); err != nil {
 			return err
 		}
-		r.expired, r.large = o.expired, o.large
+		r.expired, r.large, r.receipts = o.expired, o.large, o.receipts
 		low, high, _ := r.keys.Epochs()
-		d, why, err = b.pullOnce(ctx, r.known, &wire.Pull{
+		m := &wire.Pull{
 			Mailbox: r.known.ref, Attempt: attempt, Receiver: b.c.receiver, EpochLow: low, EpochHigh: high,
 			LeaseMillis: leaseMillis(o.lease),
 			MaxMessages: uint32(min(max(o.max, 1), wire.BatchItems)),
 			MaxBytes:    uint32(min(max(o.bytes, 1), wire.CreditBytes)),
 			WaitMillis:  uint32(min(waitMillis(time.Until(until)), int64(b.c.limits().WaitMillis))),
-		})
+		}
+		if o.receipts {
+			m.SetReceipts()
+		}
+		d, why, err = b.pullOnce(ctx, r.known, m)
 		return b.retryIfGone(err, r.known.ref)
 	})
 	if o.why != nil {

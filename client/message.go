@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/keystore"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -65,6 +66,8 @@ type Message struct {
 	session  *acceptedSession // nil unless the message was received
 	replyKey *[32]byte        // see ReplyToOther
 	large    *largeBody
+	owed     *owedReceipt // nil unless the sender has asked for a receipt
+	receipt  *Receipt     // what the message stands for, if it was received as a receipt
 
 	c       *Client
 	lease   atomic.Pointer[lease]
@@ -136,10 +139,14 @@ func (m *Message) LeaseEnds() time.Time {
 
 // Ack acknowledges the message, which deletes it from the mailbox. [CodeLeaseLost] means that the lease had already
 // expired and the message may be redelivered.
+//
+// If the sender has asked for a receipt and the mailbox has [SignedReceiptsSetting], Ack signs the receipt. For a large
+// message, it does so only if the body was read to its end.
 func (m *Message) Ack(ctx context.Context) error {
 	if err := m.usable(ctx); err != nil {
 		return err
 	}
+	m.signReceipt(ctx)
 	m.decided.Store(true)
 	m.acknowledged()
 	return m.settle(ctx, verdict{kind: verdictAck}, nil)
@@ -182,6 +189,7 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	result := make(chan error, 1)
 	l := m.lease.Load()
 	op := settleOp{seq: m.Seq, lease: l, then: func(err error) { result <- err }}
+	op.receipt = m.signedReceipt()
 	if v.kind == verdictNack {
 		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, cause) }
 	}
@@ -321,6 +329,9 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 		return io.NopCloser(bytes.NewReader(m.c.recorder.large))
 	}
 	d := &download{m: m}
+	if m.owed != nil {
+		d.hash = envelope.NewBodyHash()
+	}
 	d.ctx, d.stop = context.WithCancel(ctx)
 	d.pieces = m.large.read(d.fetch)
 	d.pieces.newerKeys = func() (*keystore.Ring, error) {

@@ -117,6 +117,8 @@ type reader struct {
 	expired bool // also opens messages whose life is over
 	large   bool // also opens large messages
 	pieces  bool // also opens their pieces
+
+	receipts bool // opens receipts, and nothing else
 }
 
 func newReader(b *mailbox, known *resolved, keys *keystore.Ring) *reader {
@@ -171,10 +173,36 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if i+1 < len(d.Items) {
 		prefetch.Start(d.Items[i+1].Sealed)
 	}
+	if item.Header.Type == wire.BodyReceipt {
+		return r.openClusterReceipt(d, item)
+	}
 	session, no := r.session(ctx, d, item)
 	if no != nil {
 		return nil, no
 	}
+	m, now := r.newMessage(item), r.c.now()
+	if no := r.unseal(m, session.opened, item, now); no != nil {
+		return nil, no
+	}
+	if err := r.name(m, session, now); err != nil {
+		return nil, refuseName(err, m.Attempt)
+	}
+	if r.receipts || m.ContentType == signedAckType {
+		if no := r.openSignedReceipt(ctx, m); no != nil {
+			return nil, no
+		}
+	} else if len(item.Header.Options) > 0 {
+		r.oweReceipt(m, &item.Header)
+	}
+	if m.ReplyTo != "" {
+		r.c.askers.note(m, session)
+	}
+	m.lease.Store(d.lease)
+	return m, nil
+}
+
+// newMessage returns a message with what the nodes say of it.
+func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 	m := &Message{
 		ID: MessageID(item.Header.ID), Seq: item.Seq, Attempt: int(item.Attempts),
 		StoredAt: time.UnixMilli(item.StoredMillis).UTC(), c: r.c,
@@ -182,18 +210,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if h, ok := item.History(); ok {
 		m.Failures, m.LastTry, m.counted = int(h.Failures), h.LastTry, true
 	}
-	now := r.c.now()
-	if no := r.unseal(m, session.opened, item, now); no != nil {
-		return nil, no
-	}
-	if err := r.name(m, session, now); err != nil {
-		return nil, refuseName(err, m.Attempt)
-	}
-	if m.ReplyTo != "" {
-		r.c.askers.note(m, session)
-	}
-	m.lease.Store(d.lease)
-	return m, nil
+	return m
 }
 
 // session returns the session that a message was sealed in.

@@ -17,7 +17,7 @@ type receiveOptions struct {
 	lease time.Duration
 	why   *Empty
 
-	expired, large bool
+	expired, large, receipts bool
 }
 
 type receiveFunc func(*receiveOptions)
@@ -92,6 +92,7 @@ type subscribeOptions struct {
 	onError     func(error)
 	expired     bool
 	large       bool
+	receipts    bool
 	recover     bool
 	middleware  []Middleware
 	hooks       []Hooks

@@ -111,6 +111,7 @@ func (s *sealer) makeHeader(p *Pending, session *sendSession, here time.Time) ([
 			return nil, err
 		}
 		p.extra.priority.addTo(&p.header)
+		p.extra.receipt.addTo(&p.header)
 		p.extra.order.addTo(&p.header, session.mailbox.ID)
 	}
 	p.header.Epoch, p.header.Session = session.Epoch(), session.ID()

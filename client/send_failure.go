@@ -49,7 +49,8 @@ const (
 // classify decides what an error means for a message, for senders, fan-outs and uploads alike. e comes from a node,
 // from the connection or from sealing, and is not modified. s is the session of the attempt, or nil if none was open.
 //
-// classify records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else.
+// classify records in p that the outcome is unknown, and how many repairs were tried. It changes nothing else, except
+// that it drops what is known of a receipt mailbox that a node has refused.
 func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision {
 	p.unknown = p.unknown || e.Outcome == Unknown
 	d, o, code := sendDecision{err: new(*e)}, p.extra, wire.CodeOK
@@ -75,6 +76,10 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 		d.repair, d.err.Retryable = repairShorterSession, true
 	case code == wire.CodeSessionLimit:
 		d.err.Retryable, d.err.RetryAfter = true, askForRoomEvery
+	case code == wire.CodeReceiptMailbox && o != nil && o.receipt != nil:
+		o.receipt.refused(box.c)
+	case code == wire.CodeUnsupported && o != nil && o.receipt != nil:
+		d.err = noReceiptsYet()
 	case code == wire.CodeUnsupported && o != nil && o.order.set:
 		d.err = errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support ordering keys")))
 	case code == wire.CodeUnsupported && o != nil && o.priority != PriorityNormal:

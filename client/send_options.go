@@ -31,6 +31,7 @@ type sendOptions struct {
 
 	order    messageOrder
 	priority Priority
+	receipt  *receiptRequest // nil if the sender asks for none
 
 	life  time.Duration // 0: as long as the mailbox says
 	began time.Time     // when the message was sealed first

@@ -171,6 +171,12 @@ func (s *Sender) send(ctx context.Context, p *Pending, now time.Time) error {
 	if cause != nil {
 		return errs.Ended(cause, nil, false)
 	}
+	if p.extra != nil && p.extra.receipt != nil {
+		if err := s.requestReceipt(ctx, p); err != nil {
+			return err
+		}
+		now = time.Now()
+	}
 	if p.extra != nil && p.extra.compress {
 		if err := s.compress(ctx, p); err != nil {
 			return err
@@ -422,6 +428,13 @@ func (s *Sender) Buffered() (bytes int) {
 	s.filling.Lock()
 	defer s.filling.Unlock()
 	return s.bytes
+}
+
+// requestReceipt is [mailbox.requestReceipt] until the deadline of the message.
+func (s *Sender) requestReceipt(ctx context.Context, p *Pending) error {
+	ctx, stop := context.WithDeadline(ctx, p.deadline)
+	defer stop()
+	return s.box.requestReceipt(ctx, p.extra)
 }
 
 // compress replaces the body of a message by its compressed form, if the mailbox opens that.

@@ -34,6 +34,8 @@ type settleOp struct {
 	lease *lease // the lease to update after an extension, may be nil
 	then  func(error)
 	died  func() // is called before then if the message has died of a nack, may be nil
+
+	receipt *sealedReceipt // goes with an ack, may be nil
 }
 
 // settler sends the verdicts on messages of one group. Verdicts that arrive while a round is under way are sent
@@ -42,11 +44,12 @@ type settler struct {
 	c     *Client
 	group uint16
 
-	mu      sync.Mutex
-	acks    acks
-	open    map[settleKey][]settleOp // other verdicts
-	taken   acks                     // of the last round
-	running bool
+	mu       sync.Mutex
+	acks     acks
+	receipts ackReceipts
+	open     map[settleKey][]settleOp // other verdicts
+	taken    acks                     // of the last round
+	running  bool
 }
 
 // settling holds the verdicts of one frame.
@@ -57,6 +60,8 @@ type settling struct {
 	seqs []uint64 // ascending, each once
 	sent bool     // an attempt may have had an effect
 	call *transport.Call
+
+	receipts ackReceipts // set if each of the acks carries a receipt
 }
 
 // run sends rounds until there are no verdicts left.
@@ -69,12 +74,13 @@ func (s *settler) run() {
 // take returns the verdicts that wait. The last round must be over: its memory is used again.
 func (s *settler) take() []*settling {
 	s.mu.Lock()
-	all, open := s.acks, s.open
+	all, open, receipts := s.acks, s.open, s.receipts
+	s.receipts = nil
 	clear(s.taken)
 	s.acks, s.taken, s.open = s.taken[:0], all, nil
 	s.running = len(all)+len(open) > 0
 	s.mu.Unlock()
-	round := all.frames()
+	round := receipts.divide(all.frames())
 	for key, ops := range open {
 		for chunk := range slices.Chunk(ops, wire.BatchItems) {
 			round = append(round, newSettling(key, chunk))
@@ -166,6 +172,10 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 		case e.Retryable:
 			g.sent = g.sent || e.Outcome == Unknown
 			left, why = append(left, g), e
+		case g.receipts != nil: // whatever is wrong with the receipts must not prevent the acks
+			g.receipts, g.sent = nil, g.sent || e.Outcome == Unknown
+			left, why = append(left, g), new(*e)
+			why.Retryable = true
 		default:
 			g.done(errs.WithOutcome(e, g.sent), nil)
 		}
@@ -188,6 +198,9 @@ func again(reply *wire.LeaseReply) *Error {
 
 // message returns the request that carries the verdicts.
 func (g *settling) message() wire.Message {
+	if g.receipts != nil {
+		return g.receipts.message(g.acks)
+	}
 	if g.acks != nil {
 		return g.acks.message()
 	}

@@ -196,6 +196,9 @@ func (s *subscription) stayByPattern(ctx context.Context) error {
 	first := wire.PatternSubscribe{Pattern: s.pattern, Receiver: s.receiver, LeaseMillis: leaseMillis(s.opts.lease)}
 	first.SetWorkers(s.opts.atOnce())
 	first.SetIsolates()
+	if s.opts.receipts {
+		first.SetReceipts()
+	}
 	for ; ctx.Err() == nil; first.Resumes = true {
 		f := &feed{
 			c: s.c, first: first, expired: s.opts.expired, large: s.opts.large, sink: s, onError: s.onError,
@@ -444,7 +447,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.expired, r.large = s.opts.expired, s.opts.large
+	r.expired, r.large, r.receipts = s.opts.expired, s.opts.large, s.opts.receipts
 	low, high, _ := r.keys.Epochs()
 	s.mu.Lock()
 	room := s.window.room(credit{})
@@ -457,6 +460,9 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	}
 	a.first.SetWorkers(s.opts.atOnce())
 	a.first.SetIsolates()
+	if s.opts.receipts {
+		a.first.SetReceipts()
+	}
 	if !conn.Enqueue(a) {
 		return nil, errs.Unreachable(errs.ErrNotSent, "the connection to node %s was closed", conn.Node)
 	}

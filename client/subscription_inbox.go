@@ -96,6 +96,9 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
 			s.held.Put(in.id(), in)
 			s.handled = append(s.handled, in)
+			if known.message.signedReceipt() != nil {
+				in.message = known.message
+			}
 		default:
 			// The message is already here: waiting, being handled, or being settled. At most its lease is new.
 			known.lease, known.lost = l, false
@@ -177,7 +180,7 @@ func (s *subscription) decide(in *incoming, v verdict, cause error) {
 	if l == nil {
 		return
 	}
-	op := settleOp{seq: in.seq, then: func(err error) { s.answered(in, err) }}
+	op := settleOp{seq: in.seq, receipt: in.message.signedReceipt(), then: func(err error) { s.answered(in, err) }}
 	if cause != nil {
 		op.died = func() { s.onError(s.c.died(in.from.name, in.seq, in.message, cause)) }
 	}

@@ -137,6 +137,7 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 		v = released
 		s.decide(in, v, nil)
 	case err == nil:
+		m.signReceipt(ctx)
 		m.acknowledged()
 		s.decide(in, v, nil)
 	case !s.forgetLost(in):

@@ -139,6 +139,9 @@ func (u *upload) begin(ctx context.Context, mailbox string, size int64) error {
 	defer stop()
 	known, err := u.sender.box.admitsFor(ctx, OpensLarge, o.owner)
 	if err == nil {
+		err = u.sender.box.requestReceipt(ctx, o)
+	}
+	if err == nil {
 		err = u.rehearse(ctx)
 	}
 	if err != nil {

@@ -61,7 +61,6 @@ const (
 	tagTraceContext = 5
 	tagReplyKey     = 6
 	tagHeaders      = 7
-	tagReceiptTo    = 13
 
 	tagCritical = 0x80
 
@@ -80,7 +79,6 @@ type Options struct {
 	TraceContext []byte
 	ReplyKey     *[32]byte // identity key of the owner of ReplyTo; nil if the sender is the owner
 	Headers      map[string]string
-	ReceiptTo    string // the sender's mailbox for a signed [Receipt]
 
 	// CompressedFrom is the original length of a body that was compressed with [Compress], or 0. Opening a message
 	// decompresses the body and resets the field to 0.
@@ -136,11 +134,6 @@ func (o *Options) check() error {
 			return fmt.Errorf("reply-to: %w", err)
 		}
 	}
-	if o.ReceiptTo != "" {
-		if err := checkName(o.ReceiptTo); err != nil {
-			return fmt.Errorf("receipt-to: %w", err)
-		}
-	}
 	if len(o.Headers) > 0 {
 		return CheckHeaders(o.Headers)
 	}
@@ -177,7 +170,6 @@ func (o *Options) encodedLen() (size int, count byte) {
 	if o.shared != nil {
 		add(len(o.shared))
 	}
-	add(len(o.ReceiptTo))
 	return size, count
 }
 
@@ -212,10 +204,6 @@ func (o *Options) append(dst []byte) []byte {
 	}
 	if o.shared != nil {
 		dst = codec.AppendBytes(append(dst, tagShared), o.shared[:])
-	}
-	if o.ReceiptTo != "" {
-		dst = codec.AppendUvarint(append(dst, tagReceiptTo), uint64(len(o.ReceiptTo)))
-		dst = append(dst, o.ReceiptTo...)
 	}
 	return dst
 }
@@ -260,8 +248,6 @@ func (o *Options) set(tag byte, value []byte) error {
 		o.Correlation = value
 	case tagReplyTo:
 		o.ReplyTo = string(value)
-	case tagReceiptTo:
-		o.ReceiptTo = string(value)
 	case tagTraceContext:
 		o.TraceContext = value
 	case tagReplyKey:

@@ -10,12 +10,8 @@ import (
 	"strings"
 )
 
-const (
-	// ReceiptContentType is the content type of a message whose body is the result of [Receipt.Marshal].
-	ReceiptContentType = "application/vnd.sealmq.receipt"
-	// MaxReceiptBytes is the length of the longest file that [ParseReceipt] reads.
-	MaxReceiptBytes = 64 << 10
-)
+// MaxReceiptBytes is the length of the longest file that [ParseReceipt] reads.
+const MaxReceiptBytes = 64 << 10
 
 // The types of the PEM blocks in a receipt file.
 const (

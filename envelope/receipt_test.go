@@ -51,7 +51,6 @@ type receiptVectors struct {
 	File         string   `json:"file"`
 	MailboxID    hexed    `json:"mailbox_id"`
 	Consent      hexed    `json:"consent"`
-	Options      hexed    `json:"options"`
 }
 
 // The vectors are checked against the package, and against the tables of docs/reference/formats.md.
@@ -61,7 +60,7 @@ func TestReceiptGolden(t *testing.T) {
 	r := receiptBy(t, ids[1], rekeyedAt.Add(time.Hour))
 	fresh, _ := json.MarshalIndent(receiptVectors{
 		[]string{ids[0].Fingerprint(), ids[1].Fingerprint()}, receiptBody, string(r.Marshal()), r.MailboxID[:],
-		ids[1].SignReceiptConsent(r.MailboxID), (&Options{ReceiptTo: "lab.receipts"}).append(nil),
+		ids[1].SignReceiptConsent(r.MailboxID),
 	}, "", "  ")
 	if _, err := os.Stat(path); *update && err != nil {
 		os.WriteFile(path, append(fresh, '\n'), 0o644)
@@ -88,9 +87,8 @@ func TestReceiptGolden(t *testing.T) {
 		!bytes.Equal(keys.Bytes, slices.Concat(ids[1].public[:], ids[1].Lineage())) {
 		t.Error("the receipt does not have the documented format")
 	}
-	if !ed25519.Verify(ids[1].public[:], pae("sealmq/receipt-consent/v1", v.MailboxID, []byte{1}), v.Consent[1:]) ||
-		string(v.Options) != "\x0d\x0clab.receipts" {
-		t.Error("the consent or the option does not have the documented format")
+	if !ed25519.Verify(ids[1].public[:], pae("sealmq/receipt-consent/v1", v.MailboxID, []byte{1}), v.Consent[1:]) {
+		t.Error("the consent does not have the documented format")
 	}
 	parsed := mustParseReceipt(t, []byte(v.File))
 	if !bytes.Equal(parsed.appendFields(nil), fields) || parsed.VerifyBody(strings.NewReader(v.Body)) != nil {

@@ -75,7 +75,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		message.NewWorkCommand(a), message.NewAckCommand(a), message.NewNackCommand(a), message.NewExtendCommand(a),
 		mailbox.NewScheduledCommand(a), mailbox.NewDeadCommand(a), mailbox.NewUploadCommand(a),
 		mailbox.NewExportCommand(a), mailbox.NewImportCommand(a), mailbox.NewUnpackCommand(a),
-		mailbox.NewErasureCommand(a))
+		mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))
 	addCommands(root, "repair", cluster.NewDoctorCommand(a), cluster.NewCapacityCommand(a), backup.NewCommand(a),
 		node.NewReseedCommand(a), node.NewRecoverCommand(a), node.NewDebugCommand(a))
 	addCommands(root, "measure", dev.NewDemoCommand(a), bench.NewCommand(a))

@@ -51,6 +51,12 @@ func (p *Store) PinHeld(handles []string) error {
 	})
 }
 
+// OwnerOf returns the name of the pinned owner of a mailbox, or "" if there is none.
+func (p *Store) OwnerOf(mailbox string) (name string, err error) {
+	err = p.view(func(all *pinned) { name = all.owners[mailbox].name })
+	return name, err
+}
+
 // Recall returns a copy of the newest key record of a mailbox. It returns nil if there is none, or if the key of its
 // owner is neither pinned nor the client's own.
 func (p *Store) Recall(cluster, mailbox string, own func(string, [32]byte) bool) (n *Record, err error) {

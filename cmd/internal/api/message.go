@@ -28,6 +28,8 @@ type Sent struct {
 
 	Pieces       int   `json:"pieces,omitempty"`        // of a large body
 	ResumedBytes int64 `json:"resumed_bytes,omitempty"` // bytes that an earlier attempt had uploaded
+
+	ReceiptTo string `json:"receipt_to,omitempty"`
 }
 
 // SentOf describes a send that started at began and has just been acknowledged.
@@ -59,6 +61,9 @@ func (d Sent) rows() [][]string {
 	}
 	if d.DueAt != (Time{}) {
 		rows = append(rows, []string{"due", d.DueAt.String(), "id " + d.ID})
+	}
+	if d.ReceiptTo != "" {
+		rows = append(rows, []string{"receipt", "to " + d.ReceiptTo, "id " + d.ID})
 	}
 	return rows
 }
@@ -310,6 +315,7 @@ type Fanout struct {
 	Kind      string       `json:"kind"`
 	BodyBytes int          `json:"body_bytes"`
 	Items     []FanoutItem `json:"items"`
+	ReceiptTo string       `json:"receipt_to,omitempty"`
 }
 
 func (d Fanout) render(p *page) {
@@ -328,6 +334,8 @@ func (d Fanout) render(p *page) {
 		}
 		if it.DueAt != (Time{}) {
 			note += ", due " + it.DueAt.String() + ", id " + it.ID
+		} else if d.ReceiptTo != "" && it.ID != "" {
+			note += ", id " + it.ID
 		}
 		return []string{it.Mailbox, it.Result, seq, note}
 	})

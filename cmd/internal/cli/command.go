@@ -210,7 +210,7 @@ const completeWithin = 2 * time.Second
 // flagKinds say what the values of flags are, in the words of argumentAt.
 var flagKinds = map[string]string{
 	"as": "IDENTITY", "by": "SUBJECT", "subject": "SUBJECT", "owner": "SUBJECT", "mailbox": "MAILBOX",
-	"output": "FORMAT", "set": "SETTING", "reply-to": "MAILBOX",
+	"output": "FORMAT", "set": "SETTING", "reply-to": "MAILBOX", "receipt-to": "MAILBOX",
 }
 
 // CompleteNames registers shell completion for a command and its subcommands. File names are offered only for arguments

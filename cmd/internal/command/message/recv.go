@@ -56,6 +56,9 @@ extensions override "sealmq extend", so set --lease for long jobs.
 --max-unacked 0 removes that limit, and also turns off the extension of those leases. If
 you set --max without --max-unacked, only --max limits how many messages are printed.
 
+If the mailbox has receipts=signed and the sender asks for a receipt, recv signs one when it
+acknowledges the message. With --ack=false, no receipt is signed.
+
 If there is no message, nothing is written to standard output. The exit code is then 0, or
 10 with --exit-empty.`
 

@@ -67,6 +67,9 @@ With --reply, the command waits for a reply in the mailbox that has your name, o
 a message yourself, send to its reply_to mailbox, and set --correlation to its
 correlation, or to its id if it has no correlation.
 
+With --receipt-to, a receipt tells you how the message ended, and names it by its id. If
+the recipient has agreed to it, the receipt is a signed proof. See: sealmq receipt
+
 An unacknowledged message expires after the mailbox's TTL, 14 days by default, and is
 deleted. If a receiver had returned the message, it moves to the dead-letter queue
 instead, unless its expiry was set with --ttl. See also: sealmq help limits`
@@ -96,6 +99,9 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 		}
 		if err := wire.CheckName(s.replyTo); err != nil && cmd.Flags().Changed("reply-to") {
 			return fail.Usage("--reply-to %q: %v", s.replyTo, err)
+		}
+		if err := wire.CheckName(s.receiptTo); err != nil && cmd.Flags().Changed("receipt-to") {
+			return fail.Usage("--receipt-to %q: %v", s.receiptTo, err)
 		}
 		if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
 			return fail.Usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
@@ -135,6 +141,7 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&s.reply, "reply", false,
 		"wait for a reply in your own mailbox and print it; -q prints only its body")
 	c.Flags().StringVar(&s.replyTo, "reply-to", "", "request the reply in `MAILBOX`, which you must own")
+	c.Flags().StringVar(&s.receiptTo, "receipt-to", "", "request a receipt in `MAILBOX`, which you must own")
 	c.Flags().BytesHexVar(&s.correlation, "correlation", nil,
 		"correlation ID in `HEX`, which the reply carries back")
 	return c
@@ -145,7 +152,7 @@ type send struct {
 	file, key, contentType string
 	owner                  string
 	reply                  bool
-	replyTo                string
+	replyTo, receiptTo     string
 	correlation            []byte
 	ttl                    string
 	headers                []string
@@ -198,6 +205,9 @@ func (s *send) options() ([]client.SendOption, error) {
 	}
 	if p := client.Priority(s.priority); p != client.PriorityNormal {
 		options = append(options, client.WithPriority(p))
+	}
+	if s.receiptTo != "" {
+		options = append(options, client.ReceiptTo(s.receiptTo))
 	}
 	if s.compress {
 		options = append(options, client.Compress())
@@ -262,6 +272,7 @@ func (s *send) run(ctx context.Context, mailbox string, text []string) error {
 		}
 		doc := api.SentOf(mailbox, sent.Sent, 0, began)
 		doc.BodyBytes, doc.Pieces, doc.ResumedBytes = sent.Bytes, sent.Pieces, sent.Resumed
+		doc.ReceiptTo = s.receiptTo
 		if !s.reply && s.Out.Quiet && !s.Out.JSON {
 			return nil
 		}
@@ -382,7 +393,7 @@ func (s *send) toMany(ctx context.Context, names []string, from *flow, options [
 func (s *send) fanout(ctx context.Context, c *client.Client, names []string, body []byte, options []client.SendOption,
 ) error {
 	results, _ := c.Fanout(ctx, names, body, options...)
-	doc := api.Fanout{Kind: "Fanout", BodyBytes: len(body)}
+	doc := api.Fanout{Kind: "Fanout", BodyBytes: len(body), ReceiptTo: s.receiptTo}
 	var all fail.Tally
 	var unknown error
 	for _, r := range results {
@@ -569,7 +580,9 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 			e.duplicates++
 		}
 		if e.Out.JSON {
-			if err := e.Out.Document(api.SentOf(e.mailbox, sent, len(bodies[i]), began)); err != nil {
+			doc := api.SentOf(e.mailbox, sent, len(bodies[i]), began)
+			doc.ReceiptTo = e.receiptTo
+			if err := e.Out.Document(doc); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,213 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// OpensReceipts lets the cluster's own receipts arrive in a mailbox; see [ReceiptTo]. It is not a part of [OpensAll].
+const OpensReceipts = wire.OpensReceipts
+
+// signedAckType is the content type of the message in which a signed receipt travels. Its body is the receipt's file.
+const signedAckType = "application/vnd.sealmq.signed-ack"
+
+// ReceiptOutcome says how a message ended.
+type ReceiptOutcome string
+
+// The outcomes of a message. Later versions may add others.
+const (
+	ReceiptAcknowledged ReceiptOutcome = "acknowledged"
+	ReceiptExpired      ReceiptOutcome = "expired"
+	// ReceiptDead means that the message became a dead letter. If it is requeued, one more receipt can follow.
+	ReceiptDead ReceiptOutcome = "dead"
+	// ReceiptRemoved means that the message was cancelled, purged or dropped, or that its mailbox was deleted.
+	ReceiptRemoved ReceiptOutcome = "removed"
+)
+
+// Receipt tells a sender how one of its messages ended; see [ReceiptTo]. Identify the message by both Mailbox and ID,
+// because a recipient's signature counts only for its own mailbox.
+type Receipt struct {
+	// Mailbox is the mailbox that the message was sent to. It is empty in the cluster's receipt for a mailbox that has
+	// been deleted.
+	Mailbox string
+	ID      MessageID // as in [Sent]
+	Outcome ReceiptOutcome
+	At      time.Time
+
+	// Proof is the recipient's signed acknowledgement. The client has verified that the owner of Mailbox signed it, for
+	// a message from this identity. Only you know the body, so compare it with [envelope.Receipt.VerifyBody]. Store the
+	// result of [envelope.Receipt.Marshal] as evidence.
+	//
+	// If Proof is nil, all fields are only the cluster's word, and any node could have made them up.
+	Proof *envelope.Receipt
+
+	carrier *Message
+}
+
+// Ack deletes the receipt from its mailbox, like [Message.Ack].
+func (r *Receipt) Ack(ctx context.Context) error { return r.message().Ack(ctx) }
+
+// Nack returns the receipt to its mailbox, like [Message.Nack].
+func (r *Receipt) Nack(ctx context.Context, opts ...NackOption) error {
+	return r.message().Nack(ctx, opts...)
+}
+
+func (r *Receipt) message() *Message {
+	if r == nil {
+		return nil
+	}
+	return r.carrier
+}
+
+// ReceiveReceipts is like [Client.Receive] for the receipts in a mailbox. Call [Receipt.Ack] after you have stored a
+// receipt. Other messages go back to the mailbox for a minute, and so do signed receipts that Receive finds.
+//
+// A signed receipt is refused unless it is intact, is for a message from this identity, and is signed by the owner of
+// the mailbox that it names. A refused receipt ends as a dead letter.
+func (c *Client) ReceiveReceipts(ctx context.Context, mailbox string, opts ...ReceiveOption) ([]*Receipt, error) {
+	only := receiveFunc(func(o *receiveOptions) { o.receipts = true })
+	messages, err := c.Receive(ctx, mailbox, append(slices.Clip(opts), only)...)
+	var receipts []*Receipt
+	for _, m := range messages {
+		receipts = append(receipts, m.receipt)
+	}
+	return receipts, err
+}
+
+// WorkReceipts is like [Client.Work] for the receipts in a mailbox; see [Client.ReceiveReceipts]. Hooks, middleware and
+// events get a [Message] that stands for the receipt. It has no body, and no sender unless the receipt is signed.
+func (c *Client) WorkReceipts(ctx context.Context, mailbox string, handle func(context.Context, *Receipt) error,
+	opts ...SubscribeOption) error {
+	var each Handler // Work refuses nil
+	if handle != nil {
+		each = func(ctx context.Context, m *Message) error { return handle(ctx, m.receipt) }
+	}
+	only := subscribeFunc(func(o *subscribeOptions) { o.receipts = true })
+	return c.Work(ctx, mailbox, each, append(slices.Clip(opts), only)...)
+}
+
+// UpdateReceipt returns proof with the keys that its signer has had since, so that the fingerprint of the recipient's
+// current key verifies it. It returns proof itself if the recipient still has the same key. It needs the permission to
+// send to the receipt's mailbox, and fails with [CodeKeyChanged] if that mailbox now belongs to an unrelated key.
+func (c *Client) UpdateReceipt(ctx context.Context, proof *envelope.Receipt) (*envelope.Receipt, error) {
+	if proof == nil {
+		return nil, errs.New(CodeBadRequest, nil, "the receipt is not signed")
+	}
+	reply, record, err := c.unpinnedRecord(ctx, proof.Mailbox)
+	switch {
+	case err != nil:
+		return nil, c.lacksOn(proof.Mailbox, wire.ActionSend, err)
+	case record == nil:
+		return nil, errs.NoKey(reply.Owner, "the mailbox has no key yet")
+	case record.Owner().Key == proof.RecipientKey:
+		return proof, nil
+	}
+	updated, err := proof.WithLineage(reply.Lineage(), record.Owner().Key)
+	if err != nil {
+		e := errs.New(CodeKeyChanged, nil, "the mailbox's owner is not a successor of the key that signed the receipt")
+		e.Hint = "The receipt remains valid for the fingerprint that the recipient had when it signed"
+		return nil, e
+	}
+	return updated, nil
+}
+
+// openClusterReceipt is [reader.open] for an item that is not sealed.
+func (r *reader) openClusterReceipt(d *delivery, item *wire.DeliverItem) (*Message, *refusal) {
+	if !r.receipts {
+		return nil, refuseReceipt()
+	}
+	said, err := wire.ParseClusterReceipt(item.Sealed)
+	if errors.Is(err, wire.ErrVersion) {
+		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+	} else if err != nil {
+		return nil, refuse(badSeal(err), wire.NackBadSeal, 0)
+	}
+	m := r.newMessage(item)
+	m.Mailbox, m.receipt = r.mailbox, &Receipt{
+		Mailbox: said.Name, ID: said.Message, Outcome: ReceiptOutcome(said.Outcome.String()),
+		At: time.UnixMilli(said.TimeMillis).UTC(), carrier: m,
+	}
+	m.lease.Store(d.lease)
+	return m, nil
+}
+
+func refuseReceipt() *refusal {
+	e := errs.New(CodeConfig, nil, "this receiver does not accept receipts, and the mailbox contains one")
+	e.Hint = "Read it with Client.WorkReceipts or sealmq receipt recv, and use a separate mailbox for receipts"
+	return refuse(e, wire.NackRetryAfter, refusedDelay)
+}
+
+// openSignedReceipt finishes opening a message if it is a signed receipt, or if the receiver wants only receipts.
+func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
+	if !r.receipts {
+		return refuseReceipt()
+	}
+	if m.ContentType != signedAckType {
+		e := errs.New(CodeConfig, nil, "this receiver accepts only receipts, and the mailbox contains another message")
+		e.Hint = "Read it with Client.Receive or sealmq recv, and use a separate mailbox for receipts"
+		return refuse(e, wire.NackRetryAfter, refusedDelay)
+	}
+	proof, err := envelope.ParseReceipt(m.Body)
+	switch {
+	case errors.Is(err, envelope.ErrUnsupported):
+		return refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
+	case err != nil:
+	case proof.Recipient != m.Sender || proof.RecipientKey != m.SenderKey:
+		err = errors.New("the receipt is not signed by its sender")
+	case !hasHadKey(r.known.signer, proof.Sender, proof.SenderKey):
+		err = errors.New("the receipt is for a message of another identity")
+	}
+	if err != nil {
+		return refuse(badSeal(err), wire.NackBadSeal, 0)
+	}
+	if err := r.c.checkRecipient(ctx, proof, m.Trust); err != nil && err.Retryable {
+		return refuse(err, wire.NackRelease, 0)
+	} else if err != nil {
+		return refuse(err, wire.NackReject, doublingDelay(m.Attempt))
+	}
+	m.Body, m.receipt = nil, &Receipt{
+		Mailbox: proof.Mailbox, ID: proof.MessageID, Outcome: ReceiptAcknowledged, At: proof.At, Proof: proof, carrier: m,
+	}
+	return nil
+}
+
+// hasHadKey reports whether an identity, which may be nil, has a name and has or has had a key.
+func hasHadKey(identity *pinstore.Claim, name string, key [32]byte) bool {
+	return identity != nil && identity.Name == name && (identity.Key == key || identity.Lineage.Since(key) != nil)
+}
+
+// checkRecipient returns an error unless the signer of a receipt owns the mailbox that the receipt names. Without this
+// check, a node could confirm any message with an identity of its own. trust is what the pins say of the signer's key.
+func (c *Client) checkRecipient(ctx context.Context, proof *envelope.Receipt, trust string) *Error {
+	pinned, err := c.opts.Pins.store.OwnerOf(proof.Mailbox)
+	if err != nil {
+		return errs.As(pinstore.CallError(err))
+	}
+	if pinned == proof.Recipient && trust != TrustNew {
+		return nil // even if the mailbox has been deleted since
+	}
+	box, err := c.mailbox(proof.Mailbox)
+	var known *resolved
+	if err == nil {
+		ctx, stop := context.WithTimeout(ctx, signWithin)
+		defer stop()
+		known, err = box.resolve(ctx, lifeFresh)
+	}
+	if err == nil && hasHadKey(known.signer, proof.Recipient, proof.RecipientKey) {
+		return nil
+	}
+	if err != nil && errs.As(err).Retryable {
+		return errs.As(err)
+	}
+	e := errs.New(CodeKeyChanged, err, "a receipt is signed by an identity that is not known to own its mailbox")
+	e.Hint = "The receipt may be forged. If the mailbox was deleted, read the receipt on the host that sent the " +
+		"message, whose pins name the owner"
+	return e
+}

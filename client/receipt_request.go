@@ -1,0 +1,101 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// ReceiptTo asks for a [Receipt] that says how the message ended. The receipt arrives in mailbox, which the sender must
+// own and should use for nothing else. A fan-out gets one receipt from each mailbox. Nodes can see which messages ask
+// for a receipt, and where it goes.
+//
+// If the recipient has agreed to it with [SignedReceiptsSetting], its acknowledgement is signed. All other receipts are
+// only the cluster's word, and arrive only if mailbox is set to [OpensReceipts]. If neither kind of receipt could
+// arrive, the send fails with [CodeReceiptUndeliverable]. If mailbox does not exist or has another owner, it fails with
+// [CodeReceiptMailbox].
+func ReceiptTo(mailbox string) SendOption {
+	return func(p *Pending) { p.options().receipt = &receiptRequest{mailbox: mailbox} }
+}
+
+// receiptRequest is a message's request for a receipt. It is never modified, because the recipients of a fan-out share
+// it.
+type receiptRequest struct {
+	mailbox string
+	ref     wire.MailboxRef // zero until requestReceipt has found the mailbox
+}
+
+// addTo puts the request into the header of a message. r may be nil.
+func (r *receiptRequest) addTo(h *wire.ClearHeader) {
+	if r != nil {
+		h.SetReceiptTo(r.ref)
+	}
+}
+
+// requestReceipt finds the receipt mailbox of a message for b, if the message asks for a receipt. o may be nil.
+//
+// It refuses a message for which no receipt can arrive. Both settings that allow a receipt require feature level 4, so
+// this also keeps the request from an older node, which would store the message and ignore the request.
+func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
+	if o == nil || o.receipt == nil {
+		return nil
+	}
+	home, err := b.c.mailbox(o.receipt.mailbox)
+	if err != nil {
+		return err
+	}
+	defer b.require(o.owner)()
+	ref, err := b.receiptRoute(ctx, home, recordFresh)
+	if errs.Is(err, CodeReceiptMailbox) || errs.Is(err, CodeReceiptUndeliverable) {
+		ref, err = b.receiptRoute(ctx, home, 0) // a setting may just have changed
+	}
+	if errs.Is(err, CodeReceiptUndeliverable) && b.c.transport.Hello().Capabilities&wire.CapReceipts == 0 {
+		return noReceiptsYet()
+	}
+	o.receipt = &receiptRequest{home.name, ref}
+	return err
+}
+
+// receiptRoute returns the reference of home, if receipts for the messages of b can arrive there.
+func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Duration) (none wire.MailboxRef, _ error) {
+	own, err := home.resolve(ctx, fresh)
+	switch {
+	case errs.Is(err, CodeNotFound):
+		e := errs.New(CodeReceiptMailbox, nil, "the receipt mailbox does not exist")
+		e.Hint = "Create it: sealmq mailbox create " + home.name + " --set opens=receipts"
+		return none, e
+	case errs.Is(err, CodePermissionDenied), err == nil && own.owner != b.c.Principal():
+		e := errs.New(CodeReceiptMailbox, nil, "the receipt mailbox does not belong to the sender")
+		e.Hint = "Name a mailbox that you own. To create one: sealmq mailbox create NAME --set opens=receipts"
+		return none, e
+	case err != nil:
+		return none, err
+	case own.forms&OpensReceipts != 0:
+		return own.ref, nil
+	}
+	known, err := b.resolve(ctx, fresh)
+	if err != nil {
+		return none, b.c.lacksOn(b.name, wire.ActionSend, err)
+	}
+	if known.consent == consentNone {
+		e := errs.New(CodeReceiptUndeliverable, nil,
+			"the recipient does not sign receipts, and the receipt mailbox does not accept the cluster's receipts")
+		e.Hint = "Run: sealmq mailbox set " + home.name + " opens=" + (own.forms | OpensReceipts).String() +
+			". Or ask " + known.owner + " to run: sealmq mailbox set " + b.name + " receipts=signed"
+		return none, e
+	}
+	return own.ref, nil
+}
+
+// refused makes the next message look up the receipt mailbox again, because a node does not know it by this id.
+func (r *receiptRequest) refused(c *Client) {
+	if home, err := c.mailbox(r.mailbox); err == nil {
+		home.outdated(r.ref)
+	}
+}
+
+func noReceiptsYet() *Error {
+	return errs.As(errs.NotYet(errs.New(CodeUnsupported, nil, "the cluster does not support receipts")))
+}
