@@ -172,6 +172,9 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 		b.dropMailbox(tableAsideID, m.Number)
 		b.dropMailbox(tableRetained, m.Number)
 	}
+	if s.Features.Order.Keys > 0 {
+		b.dropMailbox(tableOrderKey, m.Number)
+	}
 }
 
 func (b *Batch) dropMailbox(table byte, number uint64) {

@@ -26,6 +26,7 @@ const (
 	tableAddress    = 0x31
 	tableAside      = 0x32
 	tableAsideOrder = 0x33
+	tableOrderKey   = 0x34
 	tableRetained   = 0x35
 	tableAsideID    = 0x36
 	tableSession    = 0x40

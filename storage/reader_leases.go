@@ -110,6 +110,7 @@ type Message struct {
 	Address
 	Attempts, Failures uint32
 	Crashes            uint8
+	Key                KeyTag
 }
 
 // Leased holds messages under one lease with one deadline.

@@ -133,14 +133,15 @@ func (f *Front) add(a *Aside) bool {
 		}
 	}
 	w := waiterOf(a.Seq, wait.SinceMillis, &a.Page, span)
-	if f.Oldest.keepOlder(w); wait.HandedBack {
-		f.HandedBack.keepOlder(w)
+	if f.Oldest.KeepOlder(w); wait.HandedBack {
+		f.HandedBack.KeepOlder(w)
 	}
 	return true
 }
 
-func (w *Waiter) keepOlder(other Waiter) {
-	if w.Seq == 0 || other.SinceMillis < w.SinceMillis {
+// KeepOlder replaces w with other if that has waited longer.
+func (w *Waiter) KeepOlder(other Waiter) {
+	if w.Seq == 0 || other.Seq != 0 && other.SinceMillis < w.SinceMillis {
 		*w = other
 	}
 }

@@ -20,6 +20,7 @@ type Aside struct {
 	Link  Link // zero except for pieces and large messages
 	Wait  Wait
 	Rules Rules
+	Turn  DeadTurn // zero except for dead letters with an ordering key
 
 	LastError *LastError // nil if there is none
 	// SealedMinutes is the expiry time that the sender sealed, if a requeue has given the message a later one.
@@ -54,12 +55,15 @@ const (
 	AsideLow    AsideOrder = 3
 
 	AsideDelayed AsideOrder = 4 // delayed messages, by due time in Unix milliseconds
+	AsideByKey   AsideOrder = 5 // the queues of ordering keys, by key; see [OrderKey]
 	AsideLeased  AsideOrder = 6 // leased messages, by lease deadline in Unix milliseconds
 	AsideDead    AsideOrder = 7 // dead letters, by sequence number only
 	AsideEnds    AsideOrder = 8 // all except leased messages, by expiry time in Unix minutes
 	// A message with a [Wait] is in one of these two indexes, by Wait.SinceMillis.
 	AsideWaiting    AsideOrder = 9
 	AsideHandedBack AsideOrder = 10
+
+	AsideHolding AsideOrder = 13 // dead letters that are [DeadHolding], by sequence number only
 )
 
 // AsideKey is the position of a message in an index. Messages with the same By are ordered by sequence number.
@@ -72,8 +76,9 @@ type AsideKey struct {
 func (k AsideKey) IsReady() bool { return k.Order <= AsideLow && k.Seq != 0 }
 
 // AsideKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
-// the second. A message with a [Wait] also has the third.
-type AsideKeys [3]AsideKey
+// the second. A message with a [Wait] also has the third, and so does a dead letter that holds its ordering key. A
+// message in the queue of an ordering key has the fourth, and has neither the first nor the third while it is behind.
+type AsideKeys [4]AsideKey
 
 // Keys returns the index keys of the message.
 func (a *Aside) Keys() (keys AsideKeys) {
@@ -91,7 +96,12 @@ func (a *Aside) Keys() (keys AsideKeys) {
 	case SpanPiece:
 		keys = AsideKeys{keys[1]}
 	}
-	if a.Wait.SinceMillis != 0 {
+	if a.Rules.Ordered && a.Turn != DeadPassed {
+		keys[3] = KeyIndex(a.Rules.Key, a.Seq)
+	}
+	if a.Turn == DeadHolding {
+		keys[2] = AsideKey{AsideHolding, 0, a.Seq}
+	} else if a.Wait.SinceMillis != 0 && s.State != SpanBehind {
 		if keys[2] = (AsideKey{AsideWaiting, uint64(a.Wait.SinceMillis), a.Seq}); a.Wait.HandedBack {
 			keys[2].Order = AsideHandedBack
 		}
@@ -101,7 +111,10 @@ func (a *Aside) Keys() (keys AsideKeys) {
 
 func (a *Aside) message() Message {
 	s := &a.Page.Spans[0]
-	return Message{Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes}
+	return Message{
+		Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes,
+		Key: a.Rules.Tag(),
+	}
 }
 
 func (a *Aside) append(dst []byte) []byte {
@@ -131,6 +144,10 @@ func (a *Aside) append(dst []byte) []byte {
 		dst[flags] |= asideError
 		dst = a.LastError.Append(dst)
 	}
+	if a.Turn != DeadQueued {
+		dst[flags] |= asideTurn
+		dst = append(dst, byte(a.Turn))
+	}
 	if a.SealedMinutes != 0 {
 		dst[flags] |= asideSealed
 		dst = codec.AppendU32(dst, a.SealedMinutes)
@@ -145,6 +162,7 @@ const (
 	asideWait  = 1 << 2
 	asideRules = 1 << 4
 	asideError = 1 << 5
+	asideTurn  = 1 << 6
 
 	asideSealed = 1 << 7
 
@@ -163,10 +181,7 @@ func (a *Aside) decode(row []byte) error {
 	if s := a.Page.Spans; len(s) != 1 || s[0].First != s[0].Last || s[0].State == SpanDone {
 		r.Fail(errValue)
 	}
-	flags := r.U8()
-	if flags&^(asideID|asideLink|asideWait|asideHandedBack|asideRules|asideError|asideSealed) != 0 {
-		r.Fail(errValue)
-	}
+	flags := r.U8() // Every bit has a meaning.
 	a.ID, a.Link = [16]byte{}, Link{}
 	if flags&asideID != 0 {
 		if a.ID = r.Array16(); a.ID == ([16]byte{}) {
@@ -188,10 +203,18 @@ func (a *Aside) decode(row []byte) error {
 	if a.LastError = nil; flags&asideError != 0 {
 		a.LastError = ReadLastError(&r)
 	}
+	if a.Turn = DeadQueued; flags&asideTurn != 0 {
+		if a.Turn = DeadTurn(r.U8()); a.Turn == DeadQueued || a.Turn > DeadPassed || !a.Rules.Ordered {
+			r.Fail(errValue)
+		}
+	}
 	if a.SealedMinutes = 0; flags&asideSealed != 0 {
 		if a.SealedMinutes = r.U32(); a.SealedMinutes == 0 {
 			r.Fail(errValue)
 		}
+	}
+	if r.Err() == nil && a.Page.Spans[0].State == SpanBehind && !a.Rules.Ordered {
+		r.Fail(errValue)
 	}
 	return damaged("parked message", r.Done())
 }
@@ -220,7 +243,7 @@ func (b *Batch) PutAside(number uint64, a *Aside, before AsideRows) {
 
 // DeleteAside deletes all rows of a parked message.
 func (b *Batch) DeleteAside(number uint64, rows AsideRows) {
-	b.delete(b.key(tableAside).u64(number).u64(rows.Keys[0].Seq))
+	b.delete(b.key(tableAside).u64(number).u64(max(rows.Keys[0].Seq, rows.Keys[1].Seq)))
 	b.deleteAsideRows(number, rows, AsideRows{})
 }
 

@@ -9,6 +9,7 @@ type FeatureCounts struct {
 	Low, High, Urgent uint64
 
 	Retained RetainedCounts
+	Order    OrderCounts
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
@@ -32,6 +33,11 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{6, &s.Passed.High},
 
 		// Ordering keys have the tags 10 to 19.
+		{10, &s.Aside.Behind},
+		{11, &s.Features.Order.Keys},
+		{12, &s.Features.Order.HeldKeys},
+		{13, &s.Features.Order.StrictDead},
+		{14, &s.Features.Order.StrictDelayed},
 
 		// Retention has the tags 20 to 29.
 		{20, &s.Features.Retained.Messages},

@@ -199,6 +199,7 @@ func (e *Ended) Add(other Ended) {
 type AsideCounts struct {
 	Ready, Leased, Delayed, Dead, Pieces uint64
 	UploadBytes                          uint64 // size of the pieces of unfinished uploads
+	Behind                               uint64 // messages that wait for an earlier message with the same ordering key
 }
 
 func (c AsideCounts) anyPieces() bool { return c.Pieces > 0 || c.UploadBytes > 0 }

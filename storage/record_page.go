@@ -17,6 +17,7 @@ const (
 	SpanDead     SpanState = 4
 	SpanDone     SpanState = 5 // acknowledged, expired or removed
 	SpanPiece    SpanState = 6 // a piece of a large message; always parked, never delivered
+	SpanBehind   SpanState = 7 // waits for an earlier message with the same ordering key; always parked
 )
 
 // DeadReason is the reason why a message was dead-lettered.
@@ -305,7 +306,7 @@ func readSpan(r *codec.Reader, next int) (s Span) {
 		s.Due = int64(r.Uvarint())
 	case SpanDead:
 		s.Reason = DeadReason(r.U8())
-	case SpanReturned, SpanPiece:
+	case SpanReturned, SpanPiece, SpanBehind:
 	default:
 		r.Fail(errValue)
 	}

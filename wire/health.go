@@ -22,6 +22,8 @@ const (
 	// TroubleHandedBack is only set together with TroubleTooOld. It means that receivers delay an old message without
 	// counting a failure, because they cannot open it or because their handler asks to retry later.
 	TroubleHandedBack
+	// TroubleHeldKey means that messages wait for a dead letter with the same ordering key.
+	TroubleHeldKey
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
@@ -30,7 +32,7 @@ const (
 )
 
 var troubleNames = [...]string{
-	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back",
+	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back", "held_key",
 }
 
 // Names returns the names of the conditions, lowest bit first.

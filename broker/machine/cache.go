@@ -80,6 +80,7 @@ func (c *cache) written(mb *mailbox) {
 	mb.touched = false
 	mb.aside.written()
 	mb.retained = nil
+	mb.order.written()
 	if mb.line.next == 1 {
 		c.remove(mb) // never used yet; there may be hundreds of thousands like it
 		return

@@ -62,6 +62,8 @@ const (
 	CodeNoAllowance
 	// CodeDied means that a nack succeeded and dead-lettered the message.
 	CodeDied
+	// CodePredecessor means that an earlier item of the send with the same ordering key was refused.
+	CodePredecessor
 )
 
 var codeNames = [...]string{
@@ -89,6 +91,7 @@ var codeNames = [...]string{
 	CodeEndsBeforeDue:  "ends_before_due",
 	CodeNoAllowance:    "no_allowance",
 	CodeDied:           "died",
+	CodePredecessor:    "predecessor",
 }
 
 func (c Code) String() string {

@@ -42,6 +42,7 @@ const (
 	KindLeaseWorkers     Kind = 37
 	KindLeaseBlame       Kind = 120
 	KindExtendAlone      Kind = 121
+	KindLeasePerKey      Kind = 140
 	KindImport           Kind = 53
 	KindImportRules      Kind = 145
 	KindNackError        Kind = 155

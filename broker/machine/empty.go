@@ -13,6 +13,7 @@ const (
 	EmptyDelayed              // all messages are delayed or dead-lettered
 	EmptyDead                 // all messages are dead letters
 	EmptyNothing              // there is no message
+	EmptyHeld                 // replaces EmptyDead if messages wait for a dead letter
 )
 
 // why returns why a receiver with the keys of some epochs gets nothing.
@@ -28,6 +29,12 @@ func (mb *mailbox) why(keys epochRange) Empty {
 		return EmptyPaused
 	case mb.counts.leased >= MaxInFlight:
 		return EmptyLimit
+	case mb.features.Order.StrictDead != 0 && (ready || others || mb.counts.delayed+mb.counts.aside.Behind > 0):
+		return EmptyHeld
+	case mb.settings.strict && mb.strictlyBlocked():
+		ready, others = false, false
+	}
+	switch {
 	case ready:
 		return EmptyNotSaid
 	case others:
@@ -36,6 +43,8 @@ func (mb *mailbox) why(keys epochRange) Empty {
 		return EmptyLeased
 	case mb.counts.delayed > 0:
 		return EmptyDelayed
+	case mb.features.Order.HeldKeys > 0:
+		return EmptyHeld
 	case mb.counts.dead > 0:
 		return EmptyDead
 	}

@@ -23,12 +23,17 @@ type Lease struct {
 	// Blame determines whether an expiry of the lease counts as a failure. Only a [KindLeaseBlame] includes this field,
 	// and it is never storage.BlameAlone.
 	Blame storage.Blame
+	// PerKey is the number of messages of one ordering key that the lease may have. 0 means 1. A higher value makes the
+	// command a [KindLeasePerKey], which includes all other fields too.
+	PerKey uint16
 
 	decodes Kind // what decode reads
 }
 
 func (c *Lease) kind() Kind {
 	switch {
+	case c.PerKey > 1:
+		return KindLeasePerKey
 	case c.Blame != storage.BlameUnknown:
 		return KindLeaseBlame
 	case c.Workers != 0:
@@ -54,8 +59,11 @@ func (c *Lease) Append(dst []byte) []byte {
 	if kind != KindLease {
 		dst = codec.AppendU16(dst, c.Workers)
 	}
-	if kind == KindLeaseBlame {
+	if kind == KindLeaseBlame || kind == KindLeasePerKey {
 		dst = append(dst, byte(c.Blame))
+	}
+	if kind == KindLeasePerKey {
+		dst = codec.AppendU16(dst, c.PerKey)
 	}
 	return frame(dst, start)
 }
@@ -65,7 +73,12 @@ func (c *Lease) decode(r *codec.Reader, n *names) {
 	c.Receiver, c.Attempt, c.Lease = r.Array16(), r.Array16(), r.Array8()
 	c.MaxMessages, c.MaxBytes = uint32(r.Length(1<<32-1)), r.Uvarint()
 	c.EpochLow, c.EpochHigh, c.LeaseMillis = r.U32(), r.U32(), r.U32()
-	switch c.Workers, c.Blame = 0, storage.BlameUnknown; c.decodes {
+	switch c.Workers, c.Blame, c.PerKey = 0, storage.BlameUnknown, 0; c.decodes {
+	case KindLeasePerKey:
+		if c.Workers, c.Blame, c.PerKey = r.U16(), storage.Blame(r.U8()), r.U16(); c.Blame > storage.BlameNone ||
+			c.PerKey < 2 {
+			r.Fail(errRange)
+		}
 	case KindLeaseWorkers:
 		if c.Workers = r.U16(); c.Workers == 0 {
 			r.Fail(errRange)

@@ -90,6 +90,7 @@ var kindLevels = [256]uint8{
 	KindImportRules:   LevelRules,
 	KindLeaseBlame:    LevelBlame,
 	KindNackError:     LevelLastError,
+	KindLeasePerKey:   LevelOrder,
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,
 	KindUploadDiscard: LevelUploads,

@@ -187,6 +187,9 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 	default:
 		m.messageCommand(kind, r, o)
 	}
+	if len(m.ordered) > 0 {
+		m.resumeOrder(o)
+	}
 }
 
 func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
@@ -209,7 +212,7 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.send, r, o) && m.supports(&c.send, o) {
 			m.send(&c.send, o)
 		}
-	case KindLease, KindLeaseWorkers, KindLeaseBlame:
+	case KindLease, KindLeaseWorkers, KindLeaseBlame, KindLeasePerKey:
 		c.lease.decodes = kind
 		if m.decode(&c.lease, r, o) {
 			m.lease(&c.lease, o)
@@ -275,6 +278,9 @@ func (m *Mail) find(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
 	if mb == nil {
 		o.Code = CodeNoMailbox
 		return nil, mailboxRows{}
+	}
+	if mb.settings.strict {
+		mb.ordered(m.rows(mb.number))
 	}
 	return mb, m.rows(mb.number)
 }

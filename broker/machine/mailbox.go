@@ -52,8 +52,9 @@ type mailbox struct {
 	aside     aside
 	retained  retainedBlocks
 	features  storage.FeatureCounts
-	noneWaits uint64   // no message below this number is delayed or dead
-	newer     *mailbox // in the cache
+	order     *ordering // nil until an ordering key or strict order is used
+	noneWaits uint64    // no message below this number is delayed or dead
+	newer     *mailbox  // in the cache
 	older     *mailbox
 	cost      int
 }
@@ -76,9 +77,10 @@ func (mb *mailbox) describe(row *storage.Mailbox) {
 	mb.row, mb.settings = row, settingsOf(row)
 }
 
-// ready counts the messages that a receiver could get now: none while receiving is paused.
+// ready counts the messages that a receiver could get now: none while receiving is paused, or while the first
+// message of a strict mailbox holds up the others.
 func (mb *mailbox) ready() uint64 {
-	if mb.settings.paused&PauseReceiving != 0 {
+	if mb.settings.paused&PauseReceiving != 0 || mb.settings.strict && mb.strictlyBlocked() {
 		return 0
 	}
 	return mb.epochs.ready()

@@ -32,6 +32,7 @@ type asideMessage struct {
 	link    storage.Link
 	wait    storage.Wait
 	rules   storage.Rules
+	turn    storage.DeadTurn
 	address [1]storage.Address
 
 	lastError     *storage.LastError
@@ -42,6 +43,7 @@ func newAsideMessage(a *storage.Aside) *asideMessage {
 	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, rules: a.Rules, address: [1]storage.Address{a.Address}}
 	m.lastError = a.LastError
 	m.sealedMinutes = a.SealedMinutes
+	m.turn = a.Turn
 	m.page = page{
 		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
 		aside: m, Page: a.Page,
@@ -58,6 +60,7 @@ func (m *asideMessage) row() *storage.Aside {
 		Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait, Rules: m.rules,
 		LastError:     m.lastError,
 		SealedMinutes: m.sealedMinutes,
+		Turn:          m.turn,
 	}
 }
 
@@ -77,7 +80,7 @@ func (as *aside) put(rows mailboxRows, m *asideMessage) {
 		return
 	}
 	for _, k := range m.row().Keys() {
-		if k.IsReady() || k.Order == storage.AsideEnds {
+		if k.IsReady() || k.Order == storage.AsideEnds || k.Order == storage.AsideHolding {
 			as.queue(k).add(k)
 		}
 	}

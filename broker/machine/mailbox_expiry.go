@@ -65,6 +65,9 @@ func (d *dueBucket) also(rows mailboxRows, next uint64, notAfterMinutes uint32) 
 // back. expire stops at the end of the page in which it has looked at budget numbers. The bucket's row then says what
 // is left. It returns how many numbers it looked at, and whether these were all of the bucket.
 func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, budget int) (spent int, whole bool) {
+	if mb.settings.strict || mb.features.Order.HeldKeys > 0 {
+		mb.ordered(rows)
+	}
 	if mb.due.bucket == bucket {
 		row.First, row.Last = mb.due.first, mb.due.last
 		mb.due.close(rows)

@@ -18,6 +18,10 @@ type giving struct {
 	full      bool // the next message is larger than bytesLeft
 	given     int
 	highest   uint64 // number of all that were given
+
+	perKey uint16      // see [Lease.PerKey]
+	queues []*keyQueue // whose first message was given, and whose next ones may follow it
+	noKey  bool        // the first message of a strict mailbox is of another key epoch
 }
 
 // give leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated one, the
@@ -25,7 +29,7 @@ type giving struct {
 func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]byte) {
 	g := giving{
 		picking: picking{mailbox: mb, rows: rows, keys: epochRange{c.EpochLow, c.EpochHigh}},
-		outcome: o, bytesLeft: c.MaxBytes,
+		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey,
 		lease: storage.PageLease{
 			ID: c.Lease, Principal: principal, Receiver: c.Receiver, Attempt: c.Attempt,
 			DeadlineMillis: rows.now + mb.leaseMillis(c.LeaseMillis), Workers: c.Workers, Blame: c.Blame,
@@ -42,11 +46,17 @@ func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]by
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
 		g.left = min(uint64(c.MaxMessages), MaxInFlight-min(MaxInFlight, mb.counts.leased))
-		g.pick()
+		if mb.settings.strict || mb.counts.aside.Ready > 0 && mb.features.Order.Keys > 0 {
+			g.pickOrdered()
+		} else {
+			g.pick()
+		}
 	}
 	o.Ready = mb.ready()
 	if g.given == 0 && before == nil && o.Code == CodeOK {
-		o.Empty = mb.why(g.keys)
+		if o.Empty = mb.why(g.keys); g.noKey {
+			o.Empty = EmptyNoKey
+		}
 	}
 }
 
@@ -219,6 +229,9 @@ func (g *giving) hold(p *page, part storage.Span) {
 		to.Ref = p.lease(g.lease)
 	}
 	g.mailbox.move(g.rows, p, part, to)
+	if p.aside != nil {
+		g.noteFront(p.aside, part)
+	}
 	to.First, to.Last = part.First, part.Last
 	n := int(part.Last-part.First) + 1
 	g.given += n
@@ -237,14 +250,14 @@ func (g *giving) deliver(p *page, s storage.Span) {
 		return
 	}
 	first := p.seq(s.First)
-	addresses := p.addressesOf(first, p.seq(s.Last))
+	addresses, key := p.addressesOf(first, p.seq(s.Last)), g.mailbox.tagOf(p)
 	for i := range addresses {
 		a := &addresses[i]
 		g.outcome.Deliveries = append(g.outcome.Deliveries, Delivery{
 			Seq: first + uint64(i), Index: a.Index, Term: a.Term, Offset: a.Offset, Length: a.Length,
 			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
-			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures,
+			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures, Key: key,
 		})
 	}
 }

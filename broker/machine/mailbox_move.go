@@ -85,6 +85,9 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 	if mb.line.readAddresses(rows, p); rows.err != nil {
 		return
 	}
+	if p.aside != nil && p.aside.rules.Ordered {
+		to.State = mb.takeTurn(rows, p.aside, piece.State, to.State)
+	}
 	numbers := seqSpan{p.seq(piece.First), p.seq(piece.Last)}
 	live := mb.counts.bytes
 	p.byEpoch(numbers.first, numbers.last, func(epoch uint32, s seqSpan, sizeBytes uint64) {
@@ -206,6 +209,11 @@ func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 		if c.dead -= n; aside {
 			a.Dead -= n
 		}
+		if mb.order != nil {
+			mb.order.strictFrom = min(mb.order.strictFrom, s.first)
+		}
+	case storage.SpanBehind:
+		a.Behind -= n
 	case storage.SpanPiece:
 		a.Pieces -= n
 	}
@@ -237,6 +245,9 @@ func (mb *mailbox) enter(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 			a.Dead += n
 		}
 		mb.waitsFrom(s.first)
+	case storage.SpanBehind:
+		a.Behind += n
+		mb.waitsFrom(s.first)
 	case storage.SpanPiece:
 		a.Pieces += n
 	case storage.SpanDone:
@@ -248,7 +259,7 @@ func (mb *mailbox) enter(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 	}
 }
 
-// waitsFrom notes that a message has become delayed or dead.
+// waitsFrom notes that a message has become delayed or dead, or waits for its ordering key.
 func (mb *mailbox) waitsFrom(seq uint64) {
 	mb.noneWaits = min(mb.noneWaits, seq)
 	if ahead := mb.aside.ahead; len(ahead) > 0 && seq <= ahead[len(ahead)-1] {

@@ -110,10 +110,13 @@ func (mb *mailbox) oldestFree(rows mailboxRows) (p *page, piece storage.Span, ok
 	return p, p.piece(p.offset(seqs.first), p.offset(seqs.last)), rows.err == nil
 }
 
-func waits(s storage.SpanState) bool { return s == storage.SpanDelayed || s == storage.SpanDead }
+// waits reports whether a message in a state is neither ready nor leased, and can be dropped.
+func waits(s storage.SpanState) bool {
+	return s == storage.SpanDelayed || s == storage.SpanDead || s == storage.SpanBehind
+}
 
-// firstWaiting returns the first messages below a number that are delayed or dead, all in one page. The page is nil if
-// there are none. It remembers how far there are none, so that it does not look there again.
+// firstWaiting returns the first messages below a number for which waits is true, all in one page. The page is nil
+// if there are none. It remembers how far there are none, so that it does not look there again.
 func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, at seqSpan) {
 	c := &mb.counts
 	aside := c.aside.Delayed + c.aside.Dead
@@ -127,7 +130,7 @@ func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, a
 		}
 		seq = p.seq(piece.Last) + 1
 	}
-	if aside > 0 {
+	if aside+c.aside.Behind > 0 {
 		if m := mb.aside.firstWaiting(rows, mb.noneWaits, before); m != nil {
 			found, before = &m.page, m.seq()
 			at = seqSpan{before, before}

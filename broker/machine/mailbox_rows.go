@@ -28,6 +28,8 @@ type shared struct {
 	// Since the machine was opened: how many messages came with a shared body, and the size of these bodies.
 	sharers, sharedStored uint64
 
+	ordered []*mailbox // those that [Mail.resumeOrder] must visit when the current command ends
+
 	sessionCodes []Code // memory that each send uses again
 	longWay      bool   // tests turn the shortcuts off
 }

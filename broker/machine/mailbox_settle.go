@@ -128,6 +128,12 @@ func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 		if !leased && !delayed {
 			return CodeNotDue
 		}
+		if leased {
+			var started bool
+			if piece, started = mb.returnUnstarted(rows, p, piece); !started {
+				return CodeOK
+			}
+		}
 		if leased && mb.settings.paused&PauseReceiving == 0 {
 			lost.blame(mb, rows, o, p, piece)
 		} else {
@@ -151,16 +157,23 @@ func (mb *mailbox) release(rows mailboxRows, o *Outcome, receiver, principal [16
 			}
 			l := &p.Leases[piece.Ref]
 			if l.Receiver == receiver && (principal == [16]byte{} || l.Principal == principal) {
-				mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{}))
+				mb.takeBack(rows, p, piece)
 			}
 		}
 	}
 	for _, m := range mb.asideUnder(rows, func(l *storage.PageLease) bool {
 		return l.Receiver == receiver && (principal == [16]byte{} || l.Principal == principal)
 	}) {
-		mb.giveBack(rows, &m.page, *m.span(), mb.after(rows, *m.span(), fate{}))
+		mb.takeBack(rows, &m.page, *m.span())
 	}
 	mb.freed(rows, o, before)
+}
+
+// takeBack ends the lease of messages whose receiver has left.
+func (mb *mailbox) takeBack(rows mailboxRows, p *page, piece storage.Span) {
+	if piece, started := mb.returnUnstarted(rows, p, piece); started {
+		mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{}))
+	}
 }
 
 // change goes through the numbers that a command names, page by page. It calls fn with each stretch of numbers that are
@@ -241,6 +254,9 @@ func (mb *mailbox) freed(rows mailboxRows, o *Outcome, before load) {
 
 // giveBack ends the lease or delay of messages: they get the state of to, or expire if their not-after has passed.
 func (mb *mailbox) giveBack(rows mailboxRows, p *page, piece, to storage.Span) {
+	if piece.State == storage.SpanLeased {
+		mb.noteReturned(rows, p, piece)
+	}
 	mb.byNotAfter(rows, p, piece, rows.past, func(part storage.Span, past bool) {
 		if past {
 			mb.expiredAs(rows, p, part, to)

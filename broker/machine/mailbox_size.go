@@ -21,7 +21,7 @@ const (
 )
 
 func (mb *mailbox) measure() int {
-	cost := mailboxCost + len(mb.leases.all)*leaseCost
+	cost := mailboxCost + len(mb.leases.all)*leaseCost + mb.order.measure()
 	cost += len(mb.producers.own)*producerCost + len(mb.producers.inline)*runsCost
 	if n := mb.sessions.len(); n > roomSenders {
 		cost += n * sessionCost

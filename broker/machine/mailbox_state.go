@@ -40,6 +40,10 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 func (mb *mailbox) readHeld(rows mailboxRows) {
 	for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
 		mb.leases.hold(&m.Leases[m.span().Ref], seqSpan{m.seq(), m.seq()}, true)
+		if m.rules.Ordered {
+			q := mb.queueOf(rows, m.rules.Key)
+			q.leased = append(q.leased, m.seq())
+		}
 	}
 	if mb.counts.leased-mb.counts.aside.Leased+mb.counts.returned == 0 {
 		return
@@ -120,6 +124,7 @@ func (mb *mailbox) write(rows mailboxRows) {
 	}
 	mb.aside.write(rows)
 	mb.retained.write(rows)
+	mb.order.write(rows)
 	if mb.dirty {
 		mb.dirty = false
 		s := mb.state(&inlineProducers{})
@@ -132,6 +137,7 @@ func (mb *mailbox) write(rows mailboxRows) {
 func (mb *mailbox) delete(rows mailboxRows) {
 	mb.aside.write(rows) // the store may still have messages that are not counted any more
 	mb.retained.write(rows)
+	mb.order.write(rows)
 	s := mb.state(&inlineProducers{})
 	rows.deleteMailbox(mb.row, &s)
 	rows.group.Shared -= mb.counts.shared

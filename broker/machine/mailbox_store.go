@@ -18,6 +18,7 @@ type sending struct {
 	sender   [16]byte
 	producer *producer // nil until an item with a counted id needs it
 	sessions []Code    // for each session of the command, whether items may use it
+	refused  Refusals
 }
 
 // store stores the messages of a send, one after the other. A message that was stored before gets the same answer as
@@ -33,6 +34,9 @@ func (mb *mailbox) store(rows mailboxRows, o *Outcome, c *Send, sender [16]byte)
 			if code = s.admit(it); code == CodeOK {
 				seq = s.add(it)
 			}
+		}
+		if code != CodeOK {
+			s.noteRefused(it)
 		}
 		if rows.err != nil {
 			return
@@ -103,6 +107,11 @@ func (s *sending) remembered(it *SendItem) (seq uint64, duplicate bool, code Cod
 
 // admit says whether a new message may be stored.
 func (s *sending) admit(it *SendItem) Code {
+	if it.Rules != nil || s.refused.all {
+		if code := s.inOrder(it); code != CodeOK {
+			return code
+		}
+	}
 	if code := s.sessions[it.Session]; code != CodeOK {
 		return code
 	}

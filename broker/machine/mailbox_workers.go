@@ -146,6 +146,7 @@ func (l *lostReceivers) of(mb *mailbox, rows mailboxRows, lease storage.PageLeas
 	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {
 		under := &p.Leases[s.Ref]
 		switch {
+		case mb.followsInLease(rows, p.aside):
 		case left > 0:
 			n := min(left, uint64(s.Last-s.First)+1)
 			atWork = append(atWork, seqSpan{p.seq(s.First), p.seq(s.First) + n - 1})

@@ -20,6 +20,12 @@ type Outcome struct {
 	More bool
 	// Uploads is set if a message was rejected for lack of capacity that other unfinished uploads occupy.
 	Uploads bool
+	// Freed is set if the command has freed ordering keys of mailboxes that it did not address, as a tick does when a
+	// dead letter expires. Fanout then contains Mailbox, Ready and Wake for each of them.
+	Freed bool
+	// Behind counts the mailbox's messages that wait for an earlier one with the same ordering key, up to 65,535. Only
+	// commands that affect such keys set it.
+	Behind uint16
 	// Mailbox is the mailbox that the command addressed, if any.
 	Mailbox [16]byte
 	// Ready counts the mailbox's messages that can be leased after the command.
@@ -99,8 +105,9 @@ type Delivery struct {
 	NotAfterMinutes uint32
 	Attempts        uint32 // leases of this message, this one included
 	Failures        uint32
-	Crashes         uint8 // lease expiries that did not count as failures
-	LastTry         bool  // one more failure dead-letters the message
+	Crashes         uint8          // lease expiries that did not count as failures
+	LastTry         bool           // one more failure dead-letters the message
+	Key             storage.KeyTag // messages with the same nonzero tag must reach the receiver in order
 }
 
 // answer answers the next n items of a command.

@@ -930,6 +930,8 @@ func newCommand(k Kind) command {
 		return &Lease{decodes: KindLeaseWorkers}
 	case KindLeaseBlame:
 		return &Lease{decodes: KindLeaseBlame}
+	case KindLeasePerKey:
+		return &Lease{decodes: KindLeasePerKey}
 	case KindExtendAlone:
 		return &Extend{Alone: true}
 	case KindAck:

@@ -9,7 +9,8 @@ import (
 )
 
 // MailboxSet changes the settings of a mailbox. The changes apply from the next command on, and do not affect existing
-// messages or leases, except that retained messages end by the new settings.
+// messages or leases, except that retained messages end by the new settings, and that SettingOrder and SettingOnDead
+// also cover the messages that are already stored.
 type MailboxSet struct {
 	Principal string
 	Mailbox   [16]byte
@@ -122,8 +123,14 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 		m.putKeyring(row.Number, storage.Keyring{})
 	}
 	m.batch.PutMailbox(&row)
+	wasStrict := mb.settings.strict
 	mb.describe(&row)
 	mb.retentionChanged(rows, old)
+	if wasStrict || mb.settings.strict || mb.features.Order.HeldKeys > 0 {
+		order := mb.ordered(rows)
+		order.strictFrom, order.freed = 0, wasStrict
+		mb.resume(rows)
+	}
 	m.forget = append(m.forget, row.ID)
 	o.Ready = mb.ready()
 	o.Wake = o.Ready > before // receiving is no longer paused

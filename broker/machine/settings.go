@@ -218,3 +218,8 @@ func known(number uint8) bool {
 func Paused(row *storage.Mailbox, bit uint64) bool {
 	return len(row.Settings) > 0 && SettingsOf(row)[SettingPause]&bit != 0
 }
+
+// Strict reports whether a mailbox has the setting [OrderStrict].
+func Strict(row *storage.Mailbox) bool {
+	return slices.Contains(row.Settings, storage.Setting{Number: SettingOrder, Value: OrderStrict})
+}

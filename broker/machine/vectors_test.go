@@ -63,9 +63,10 @@ func samples() []command {
 				{Counter: 1001, Epoch: 3, NotAfterMinutes: 30_000_002, Digest: id16(6), Header: header, Sealed: sealed},
 			},
 		},
-		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 0, 0, KindLease},
-		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 0, KindLeaseWorkers},
-		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, KindLeaseBlame},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 0, 0, 0, KindLease},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 0, 0, KindLeaseWorkers},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 0, KindLeaseBlame},
+		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 16, KindLeasePerKey},
 		&Cancel{"ada", id16(1), []SeqRange{{7, 2}}, [][16]byte{id16(2)}},
 		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},
@@ -138,6 +139,9 @@ func nameOf(c command) string {
 	}
 	if extend, ok := c.(*Extend); ok && extend.Alone {
 		return "ExtendAlone"
+	}
+	if lease, ok := c.(*Lease); ok && lease.PerKey > 0 {
+		return "LeasePerKey"
 	}
 	if lease, ok := c.(*Lease); ok && lease.Blame > 0 {
 		return "LeaseBlame"

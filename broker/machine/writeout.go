@@ -61,7 +61,7 @@ func (p *pending) note(kind Kind) {
 	switch kind {
 	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
 		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick, KindRequeue,
-		KindNackError:
+		KindNackError, KindLeasePerKey:
 		p.commands++
 	default:
 		p.seen = true

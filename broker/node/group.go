@@ -34,6 +34,7 @@ type Group struct {
 	cutting  chan struct{} // holds a token during a cut; unlike a mutex, it lets virtual time pass while the cut syncs
 	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
 	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
+	onFreed  atomic.Pointer[func(*machine.Outcome)]
 	ready    chan struct{} // closed when log and proposer are set, because events may come before
 }
 
@@ -56,7 +57,7 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 	g.log = log
 	g.proposer = newProposer(proposerOptions{
 		propose: func(data []byte) proposal { return log.Propose(data) }, asked: &g.asked,
-		control: g.node.controlIndex, stamp: g.time.stamp, commit: g.node.metrics.commit,
+		control: g.node.controlIndex, stamp: g.time.stamp, commit: g.node.metrics.commit, freed: g.freed,
 		limitBytes: max(int(g.node.o.Memory.Proposals), entryClosesAt), // never less than one full entry
 	})
 	close(g.ready)
@@ -71,6 +72,16 @@ func (g *Group) cut(first uint64) error {
 	g.cutting <- struct{}{}
 	defer func() { <-g.cutting }()
 	return g.log.Cut(first)
+}
+
+// OnFreed has f called with each outcome of this node's proposals that has [machine.Outcome.Freed] set, whoever has
+// proposed the command. f runs like a [Completion], in the order of the log.
+func (g *Group) OnFreed(f func(*machine.Outcome)) { g.onFreed.Store(&f) }
+
+func (g *Group) freed(o *machine.Outcome) {
+	if f := g.onFreed.Load(); f != nil {
+		(*f)(o)
+	}
 }
 
 // ID returns the number of the group. Group 0 is the control group, and the others are mail groups.

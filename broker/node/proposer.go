@@ -60,7 +60,8 @@ type proposerOptions struct {
 	stamp      func() (int64, *machine.SetTime)
 	asked      *atomic.Int64 // entries on their way: while there are any, the replica works out outcomes
 	commit     prometheus.Observer
-	limitBytes int // bytes of the group that may be on their way; twice as many with relief
+	freed      func(*machine.Outcome) // gets each outcome that has Freed set, before its command does
+	limitBytes int                    // bytes of the group that may be on their way; twice as many with relief
 }
 
 // proposer fills a group's open entry and hands entries to the log, a few at a time. It needs no timer: a single
@@ -223,7 +224,7 @@ func (p *proposer) complete(going <-chan goingEntry) {
 		p.asked.Add(-1)
 		p.commit.Observe(time.Since(e.begun).Seconds())
 		p.landed(len(e.data))
-		e.tell(result, err)
+		e.tell(result, err, p.freed)
 	}
 }
 
@@ -252,7 +253,7 @@ func (p *proposer) take() *openEntry {
 }
 
 // tell tells every command of an entry its outcome, in the order of the log. The entry must not be used afterwards.
-func (e *openEntry) tell(result any, err error) {
+func (e *openEntry) tell(result any, err error, freed func(*machine.Outcome)) {
 	outcomes, _ := result.([]machine.Outcome)
 	if err == nil && len(outcomes) != len(e.waiting) {
 		// The entry was applied without working out its outcomes.
@@ -261,9 +262,12 @@ func (e *openEntry) tell(result any, err error) {
 	for i, c := range e.waiting {
 		if err != nil {
 			c.Done(nil, err)
-		} else {
-			c.Done(&outcomes[i], nil)
+			continue
 		}
+		if outcomes[i].Freed {
+			freed(&outcomes[i])
+		}
+		c.Done(&outcomes[i], nil)
 	}
 	machine.Recycle(outcomes)
 	clear(e.waiting)

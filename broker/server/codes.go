@@ -38,6 +38,7 @@ var wireCodes = [...]wire.Code{
 	machine.CodePaused:         wire.CodePaused,
 	machine.CodeTooLarge:       wire.CodeTooLarge,
 	machine.CodeEndsBeforeDue:  wire.CodeBadRequest,
+	machine.CodePredecessor:    wire.CodePredecessorFailed,
 }
 
 func wireCode(c machine.Code) wire.Code {

@@ -147,6 +147,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		life = millis(machine.SettingsOf(mb)[machine.SettingLife])
 	}
 	headers := c.decoded.headers[:0]
+	var refused machine.Refusals
 	for i := range allowed {
 		item := &m.Items[i]
 		due, code := g.dueMillis(item)
@@ -164,8 +165,14 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		if code == wire.CodeOK && item.Keyed && !link.IsPiece() && !g.MayRemember(mb, c.principal, item.Header.ID) {
 			code = wire.CodeOverloaded
 		}
+		if code == wire.CodeOK && refused.Precede(rules) && !link.IsPiece() {
+			code = wire.CodePredecessorFailed
+		}
 		if code != wire.CodeOK {
 			done.refuse(i, code, nowMinutes)
+			if key, ordered := item.Header.OrderingKey(); !linkOf(&item.Header).IsPiece() {
+				refused.Add(key, ordered, machine.Strict(mb))
+			}
 			continue
 		}
 		start := len(headers)
@@ -378,6 +385,9 @@ func (m *replyMaker) stored(s machine.SendRun, n uint32) {
 
 func (m *replyMaker) add(run wire.SendRun) {
 	if run.Code != wire.CodeOK {
+		if run.Code == wire.CodePredecessorFailed && m.conn.knows&wire.ClientCodePredecessor == 0 {
+			run.Code = wire.CodeOverloaded // The client would not retry after an unknown code.
+		}
 		m.conn.noteRefused(run.Code, "", int(run.Count))
 		if waitHelps(run.Code) {
 			m.reply.RetryAfterMillis = max(m.reply.RetryAfterMillis, retryAfter(run.Code))

@@ -42,7 +42,9 @@ func (g *mailGroup) fillDelivery(c *conn, m *wire.Deliver, rest []machine.Delive
 	if m.LeaseMillis == 0 {
 		return len(rest), nil
 	}
-	n = g.fill(m, rest)
+	if n = g.fill(m, rest); len(m.Items) > 0 && rest[0].Key == storage.StrictTag {
+		m.SetStrict()
+	}
 	c.withholdShared(m)
 	return n, g.attachHeaders(c, m)
 }
@@ -64,16 +66,31 @@ func leaseLeft(deadline, nowMillis int64) uint32 {
 }
 
 // fill adds messages to m until it is full, and returns how many it has dealt with. That includes those whose bodies
-// cannot be read, which it leaves out.
+// cannot be read, which it leaves out together with the later messages of their ordering keys.
 func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 	size := m.SizeBound()
 	var short wire.DeliverItem // the last one that ends early; others of its minute share its option
+	var unreadable []storage.KeyTag
+	full := func(n int) int {
+		for i := n; i < len(messages) && len(unreadable) > 0; i++ {
+			if slices.Contains(unreadable, messages[i].Key) {
+				return len(messages) // The next frame would deliver that message out of order.
+			}
+		}
+		return n
+	}
 	for i := range messages {
 		d := &messages[i]
+		if len(unreadable) > 0 && slices.Contains(unreadable, d.Key) {
+			continue
+		}
 		item, err := g.item(d)
 		if err != nil {
 			g.server.repeated.Error("a message cannot be delivered because its body is unreadable", "group", g.ID(),
 				"index", d.Index, "term", d.Term, "offset", d.Offset, "length", d.Length, "err", err)
+			if d.Key != 0 {
+				unreadable = append(unreadable, d.Key)
+			}
 			continue
 		}
 		switch {
@@ -88,12 +105,12 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 		}
 		sessions, producers := len(m.Sessions), len(m.Producers)
 		if !m.Place(&item, item.Header.Counter() >= keyedFrom) {
-			return i
+			return full(i)
 		}
 		size += item.SizeBound() + (len(m.Sessions)-sessions)*initRoom
 		if size > wire.FrameBytes && len(m.Items) > 0 {
 			m.Sessions, m.Producers = m.Sessions[:sessions], m.Producers[:producers]
-			return i
+			return full(i)
 		}
 		m.Items = append(m.Items, item)
 	}
@@ -197,6 +214,9 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 	}
 	var all []*leasedMessages
 	failures := machine.SettingsOf(mb)[machine.SettingFailures]
+	if current, err := g.Lookup(mb.ID); err == nil {
+		mb = current // Its settings may have changed since the receiver began.
+	}
 	for _, l := range leases {
 		o := &machine.Outcome{Mailbox: mb.ID, Lease: l.Lease, Deadline: l.DeadlineMillis}
 		for i := range l.Messages {
@@ -204,11 +224,14 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 			if !wanted(l.Lease, m) {
 				continue
 			}
+			if machine.Strict(mb) {
+				m.Key = storage.StrictTag
+			}
 			o.Deliveries = append(o.Deliveries, machine.Delivery{
 				Seq: m.Seq, Index: m.Index, Term: m.Term, Offset: m.Offset, Length: m.Length, Digest: m.Digest,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
 				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared, Crashes: m.Crashes,
-				LastTry: uint64(m.Failures)+1 >= failures,
+				LastTry: uint64(m.Failures)+1 >= failures, Key: m.Key,
 			})
 		}
 		if len(o.Deliveries) > 0 {

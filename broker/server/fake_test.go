@@ -123,6 +123,7 @@ type fakeGroup struct {
 	entries  [][]byte // the first one has index 1
 	outcomes chan func()
 	telling  sync.WaitGroup
+	freed    func(*machine.Outcome)
 }
 
 func newFakeGroup(n *fakeNode, id uint16, rules interface {
@@ -148,6 +149,8 @@ func (g *fakeGroup) ConfirmTime() error        { return nil }
 func (g *fakeGroup) Level() uint8         { return g.rules.Level() }
 func (g *fakeGroup) Rows() storage.Reader { return g.rows }
 func (g *fakeGroup) NowMillis() int64     { return max(g.node.NowMillis(), g.rules.TimeMillis()) }
+
+func (g *fakeGroup) OnFreed(f func(*machine.Outcome)) { g.freed = f }
 
 func (g *fakeGroup) MustLead() error {
 	if g.lost.Load() {
@@ -184,6 +187,9 @@ func (g *fakeGroup) Propose(stands func() bool, commands ...node.Command) error 
 			if err != nil {
 				c.Done(nil, err)
 				return
+			}
+			if outcomes[0][i].Freed {
+				g.freed(&outcomes[0][i])
 			}
 			c.Done(&outcomes[0][i], nil)
 			outcomes[0][i] = machine.Outcome{} // a real group uses the memory again

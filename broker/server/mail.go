@@ -33,6 +33,7 @@ func newMailGroup(s *Server, g Mail) *mailGroup {
 	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: new(deadlines),
 		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
 	m.waits.also = m.wakePatterns
+	g.OnFreed(m.wakeFreed)
 	return m
 }
 
@@ -47,6 +48,21 @@ func (g *mailGroup) wake(o *machine.Outcome) {
 	if o.Wake {
 		g.waits.wake(o.Mailbox, o.Ready)
 	}
+}
+
+// wakeFreed offers receivers the messages whose ordering keys a tick has freed.
+func (g *mailGroup) wakeFreed(o *machine.Outcome) {
+	for i := range o.Fanout {
+		g.wake(&o.Fanout[i])
+	}
+}
+
+// perKey returns the value of [machine.Lease.PerKey] for a receiver that has asked for n messages of each key.
+func (g *mailGroup) perKey(n uint16) uint16 {
+	if n < 2 || g.Level() < machine.LevelOrder {
+		return 0
+	}
+	return n
 }
 
 // slotGroup returns the mail group of a slot. Each group has one run of slots, and all runs are about equally long.

@@ -29,6 +29,7 @@ type patternReceiver struct {
 	id      [16]byte
 	lease   uint32
 	workers uint16
+	perKey  uint16
 	blame   storage.Blame // never unknown: no mailbox can tell what the receiver holds of the others
 	wake    chan struct{} // has room for one signal
 	over    chan struct{} // closed when final is set

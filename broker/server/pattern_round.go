@@ -115,7 +115,9 @@ func (r *patternRound) plan() {
 		}
 		size := cmp.Or(m.box.size, p.size, 1)
 		share := min(bytes/among, leaseBytes)
-		take := max(min(messages/among, share/size, int64(min(m.box.unclaimed(), leaseMessages))), 1)
+		ready := min(m.box.unclaimed(), leaseMessages)
+		ready += min(uint64(m.box.behind), ready*uint64(p.perKey-1))
+		take := max(min(messages/among, share/size, int64(min(ready, leaseMessages))), 1)
 		m.box.claimed += uint64(take)
 		messages, bytes = messages-take, bytes-take*size
 		r.claims = append(r.claims, claim{
@@ -137,6 +139,7 @@ func (r *patternRound) plan() {
 func (r *patternRound) propose() {
 	p := r.receiver
 	r.command = machine.Lease{Principal: p.conn.principal, Receiver: p.id, LeaseMillis: p.lease}
+	r.command.PerKey = p.group.perKey(p.perKey)
 	r.lookups = p.group.LookupVersion()
 	rand.Read(r.command.Lease[:])
 	command := node.NewCommand(r.appendNext, r)
@@ -208,7 +211,9 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 		c.leased, c.deadline = o.Deliveries, o.Deadline
 		g.deadlines.push(o.Mailbox, o.Deadline)
 	}
-	g.patterns.leased(c.match, c.messages, o)
+	if g.patterns.leased(c.match, c.messages, o); err == nil {
+		g.wake(o)
+	}
 	if r.told++; r.told == len(r.claims) {
 		close(r.complete)
 	}

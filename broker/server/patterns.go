@@ -39,6 +39,7 @@ type watched struct {
 	// ready is an estimate, which the outcome of each lease corrects. It is never 0 for long while a message is ready.
 	ready   uint64
 	claimed uint64 // by lease commands on their way
+	behind  uint16 // see [machine.Outcome.Behind], as of its last lease
 	size    int64  // of its last messages on average, 0 if unknown
 	matches []*match
 
@@ -275,7 +276,7 @@ func (w *patterns) leased(m *match, claimed uint32, o *machine.Outcome) {
 	case o.Empty != machine.EmptyNotSaid:
 		b.ready = 0 // whatever changes that wakes the receivers
 	default:
-		b.ready, m.misses, m.used = o.Ready, 0, true
+		b.ready, b.behind, m.misses, m.used = o.Ready, o.Behind, 0, true
 		if len(o.Deliveries) > 0 {
 			b.size = bytesOf(o.Deliveries) / int64(len(o.Deliveries))
 		}

@@ -32,6 +32,7 @@ type receiver struct {
 	attempt  [16]byte // attempt id of a pull
 	lease    uint32   // how long leases last, in ms; 0 for the mailbox's default
 	workers  uint16   // how many messages the client handles at once; 0 if it has not said so
+	perKey   uint16   // how many messages of one ordering key a lease may have
 	isolates bool     // the client handles suspects alone
 	places   []place  // its places in successions, guarded by the lock of the takeovers
 	leasing  pending  // the lease command of the round that is on its way
@@ -152,6 +153,7 @@ func (r *receiver) ask(round uint64) (command *machine.Lease, held *leasedMessag
 		Mailbox: r.mailbox.ID, Principal: r.conn.principal, Receiver: r.id, Attempt: r.attempt,
 		MaxMessages: min(r.messages, leaseMessages), MaxBytes: uint64(min(r.bytes, leaseBytes)),
 		EpochLow: epochs.low, EpochHigh: epochs.high, LeaseMillis: r.lease, Workers: workers,
+		PerKey: r.group.perKey(r.perKey),
 	}, nil
 }
 
@@ -190,6 +192,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r.mu.Lock()
 	r.again = false
 	r.mu.Unlock()
+	r.group.wake(o) // The command may have removed expired messages that held up others.
 	if len(o.Deliveries) == 0 {
 		r.miss(o)
 		return

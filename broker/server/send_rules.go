@@ -9,7 +9,7 @@ import (
 )
 
 // headerFeatures are the capabilities that the header of a message may need.
-const headerFeatures = wire.CapDelay | wire.CapPriority
+const headerFeatures = wire.CapDelay | wire.CapPriority | wire.CapOrderingKey
 
 // rulesOf returns the rules that a clear header asks for, or nil for an ordinary message or a piece. Sends, fan-outs
 // and imports all use it. The error is a refusal of this message alone.

@@ -90,6 +90,7 @@ type Control interface {
 type Mail interface {
 	Group
 	Follow(func(leading bool)) (stop func())
+	OnFreed(func(*machine.Outcome))
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
 	LookupKnown(rows []*storage.Mailbox, mailboxes [][16]byte)
 	LookupVersion() uint64

@@ -30,6 +30,14 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	g.waits.on(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
 	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(s, receivers)
 	attended := c.Receivers > 0 || c.Leased > 0 || c.Ready == 0
+	order, err := g.ordering(rows, mb, s, &front)
+	if err != nil {
+		return c, err
+	}
+	c.SetOrdering(order)
+	// Receivers are not at fault if the order of the messages leaves nothing for them.
+	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
+		order.HeldKeys > 0 && c.Ready+c.Leased == 0
 
 	seen := g.server.sightings.note(mb.ID, s, front.Undated.Seq, now, attended || s.Aside.Any())
 	oldest := front.Oldest
@@ -55,7 +63,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	}
 	if c.WaitedMillis > target {
 		switch {
-		case paused, handedBack && c.Ready+c.Leased == 0: // receivers have nothing that they could acknowledge
+		case paused, blocked, handedBack && c.Ready+c.Leased == 0: // receivers have nothing that they could acknowledge
 		case c.Keyless > 0:
 			c.Troubles = wire.TroubleNoKey
 		case attended && c.QuietMillis > target:
@@ -66,6 +74,9 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 		if c.Troubles |= wire.TroubleTooOld; handedBack {
 			c.Troubles |= wire.TroubleHandedBack
 		}
+	}
+	if order.HeldKeys > 0 {
+		c.Troubles |= wire.TroubleHeldKey
 	}
 	if refuses(settings[:], s) {
 		c.Troubles |= wire.TroubleFull

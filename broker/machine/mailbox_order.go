@@ -1,0 +1,386 @@
+package machine
+
+import (
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Messages with an ordering key are parked, and form a queue for each key. The first message of a queue is ready,
+// unless it is delayed or dead, or a message of the key is leased. Every other message that would be ready has the
+// state storage.SpanBehind instead, which receivers never see.
+//
+// While a command runs, move only keeps the queues up to date, and never changes a second message. The consequences
+// follow when the command ends, in [Mail.resumeOrder]. No command therefore needs to know about ordering keys in order
+// to free one.
+
+// ordering is the state of ordered delivery that a mailbox has in memory. Mailboxes that use neither ordering keys nor
+// strict order have none.
+type ordering struct {
+	keys    map[[8]byte]*keyQueue // includes all keys that have changed since the last write or have a lease
+	filled  uint64                // how many of these queues are not empty
+	changed []*keyQueue           // since the last write
+
+	// These fields describe the current command.
+	listed      bool        // the mailbox is in shared.ordered
+	readyBefore uint64      // the result of mailbox.ready when it was listed
+	freed       bool        // a message that waited for its key has become ready
+	moved       []*keyQueue // the queues that resume must examine
+	cuts        []leaseCut  // only in a strict mailbox
+
+	// strictFrom is a sequence number below which no message has a place in strict order.
+	strictFrom uint64
+}
+
+const (
+	// resumeSteps limits how many dead letters a command passes, and how many expired messages it removes from the
+	// front of queues, in one mailbox. Later commands continue the work.
+	resumeSteps = 1024
+	// cachedKeys is the number of queues above which a mailbox removes the unused ones from memory.
+	cachedKeys = 4096
+	// keyCost is the approximate memory of a queue, without its sequence numbers.
+	keyCost = 200
+)
+
+// resumeBudget is resumeSteps, except in tests.
+var resumeBudget = resumeSteps
+
+// ordered returns the mailbox's state of ordered delivery, and has resume called at the end of the command.
+func (mb *mailbox) ordered(rows mailboxRows) *ordering {
+	order := mb.orderState()
+	if !order.listed {
+		order.listed, order.readyBefore, order.freed = true, mb.ready(), false
+		rows.ordered = append(rows.ordered, mb)
+	}
+	return order
+}
+
+func (mb *mailbox) orderState() *ordering {
+	if mb.order == nil {
+		mb.order = &ordering{keys: map[[8]byte]*keyQueue{}}
+	}
+	return mb.order
+}
+
+// queueOf returns the queue of an ordering key, which may be empty.
+func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
+	order := mb.orderState()
+	q := order.keys[key]
+	if q != nil {
+		return q
+	}
+	q = &keyQueue{key: key, unread: math.MaxUint64}
+	if order.filled < mb.features.Order.Keys {
+		if row, err := rows.reader.OrderKey(rows.mailbox, key); rows.found(err) {
+			q.stored, q.count, q.seqs, q.unread = row, row.Count, []uint64{row.First}, row.First+1
+			order.filled++
+		}
+	}
+	order.keys[key] = q
+	return q
+}
+
+// takeTurn records in the queue of its key that a message changes its state. It returns the state that the message
+// gets, which is storage.SpanBehind instead of storage.SpanReturned unless the message is the only one of its key.
+func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.SpanState) storage.SpanState {
+	if from == to {
+		return to
+	}
+	q, seq := mb.queueOf(rows, m.rules.Key), m.seq()
+	if q.resuming {
+		q.resuming = false
+		return to
+	}
+	order := mb.ordered(rows)
+	queued := from != spanFresh && m.turn != storage.DeadPassed
+	stays := to != storage.SpanDone
+	if mb.setTurn(rows, m, storage.DeadQueued); to == storage.SpanDead && mb.settings.passDead {
+		m.turn, stays = storage.DeadPassed, false
+	}
+	switch {
+	case stays && !queued:
+		mb.enqueue(q, seq)
+	case queued && !stays:
+		mb.dequeue(q, seq)
+	}
+	if from == storage.SpanLeased {
+		q.leased = without(q.leased, seq)
+	} else if to == storage.SpanLeased {
+		q.leased = with(q.leased, seq)
+	}
+	if to == storage.SpanReturned {
+		if q.count == 1 {
+			return to
+		}
+		to = storage.SpanBehind
+	}
+	// The third message of a queue changes nothing about the first one, and neither does a lease.
+	if !q.moved && to != storage.SpanLeased && (from != spanFresh || q.count <= 2) {
+		q.moved, order.moved = true, append(order.moved, q)
+	}
+	return to
+}
+
+func (mb *mailbox) enqueue(q *keyQueue, seq uint64) {
+	if q.count == 0 {
+		mb.features.Order.Keys++
+		mb.order.filled++
+	}
+	q.add(seq)
+	mb.order.noteChanged(q)
+}
+
+func (mb *mailbox) dequeue(q *keyQueue, seq uint64) {
+	if q.remove(seq); q.count == 0 {
+		mb.features.Order.Keys--
+		mb.order.filled--
+	}
+	mb.order.noteChanged(q)
+}
+
+func (order *ordering) noteChanged(q *keyQueue) {
+	if !q.changed {
+		q.changed, order.changed = true, append(order.changed, q)
+	}
+}
+
+// setTurn changes the relation between a dead letter and its queue. The caller updates the queue.
+func (mb *mailbox) setTurn(rows mailboxRows, m *asideMessage, turn storage.DeadTurn) {
+	if m.turn == turn {
+		return
+	}
+	if m.turn == storage.DeadHolding {
+		mb.features.Order.HeldKeys--
+	} else if turn == storage.DeadHolding {
+		mb.features.Order.HeldKeys++
+	}
+	m.turn, mb.dirty = turn, true
+	mb.aside.put(rows, m)
+}
+
+// noteReturned is called before messages leave their lease without an ack. The later messages of their key then leave
+// that lease too, when the command ends.
+func (mb *mailbox) noteReturned(rows mailboxRows, p *page, piece storage.Span) {
+	seq := p.seq(piece.First)
+	if mb.settings.strict {
+		order := mb.ordered(rows)
+		if cut := (leaseCut{p.Leases[piece.Ref].ID, seq}); !order.isCut(cut.lease, seq) {
+			order.cuts = append(order.cuts, cut)
+		}
+	}
+	if m := p.aside; m != nil && m.rules.Ordered {
+		q, order := mb.queueOf(rows, m.rules.Key), mb.ordered(rows)
+		if q.cut == 0 || seq < q.cut {
+			q.cut = seq
+		}
+		if !q.moved {
+			q.moved, order.moved = true, append(order.moved, q)
+		}
+	}
+}
+
+// followsInLease reports whether a leased message had an earlier message of its key in its lease when the command
+// began.
+func (mb *mailbox) followsInLease(rows mailboxRows, m *asideMessage) bool {
+	if m == nil || !m.rules.Ordered {
+		return false
+	}
+	q := mb.queueOf(rows, m.rules.Key)
+	return q.leased[0] < m.seq() || q.cut != 0 && q.cut < m.seq()
+}
+
+// returnUnstarted is called for leased messages that their receiver will never settle. It returns those to the mailbox
+// that the receiver cannot have started, because they follow another message in their lease. The result is the rest of
+// the piece, and ok is false if there is none.
+func (mb *mailbox) returnUnstarted(rows mailboxRows, p *page, piece storage.Span) (rest storage.Span, ok bool) {
+	unstarted := piece
+	switch {
+	case mb.settings.strict && mb.leadsLease(rows, p, piece):
+		if piece.First == piece.Last {
+			return piece, true
+		}
+		rest, ok = piece, true
+		rest.Last, unstarted.First = piece.First, piece.First+1
+	case !mb.settings.strict && !mb.followsInLease(rows, p.aside):
+		return piece, true
+	}
+	mb.giveBack(rows, p, unstarted, mb.after(rows, unstarted, fate{unattempted: true}))
+	return rest, ok
+}
+
+// resumeOrder ends a command that has used mailboxes with ordered delivery. It corrects the outcome, so that receivers
+// are woken for messages whose turn has come.
+func (m *Mail) resumeOrder(o *Outcome) {
+	for _, mb := range m.ordered {
+		order := mb.order
+		if !mb.deleted && m.err == nil {
+			mb.resume(m.rows(mb.number))
+			ready := mb.ready()
+			// If a strict mailbox has lost its first message, the next one may be for a receiver with other keys.
+			more := ready > 0 &&
+				(order.freed || ready > order.readyBefore || mb.settings.strict && ready < order.readyBefore)
+			if of := outcomeFor(o, mb.row.ID); of != nil {
+				of.Ready, of.Wake = ready, more || of.Wake && ready > 0
+				of.Held, of.Behind = mb.counts.leased+mb.counts.delayed, mb.behind()
+			} else if more {
+				o.Freed = true
+				o.Fanout = append(o.Fanout, Outcome{Mailbox: mb.row.ID, Ready: ready, Wake: true})
+			}
+		}
+		order.listed = false
+	}
+	clear(m.ordered)
+	m.ordered = m.ordered[:0]
+}
+
+// outcomeFor returns the part of an outcome that describes a mailbox, or nil if the command did not address it.
+func outcomeFor(o *Outcome, mailbox [16]byte) *Outcome {
+	if o.Mailbox == mailbox {
+		return o
+	}
+	for i := 0; i < len(o.Fanout) && !o.Freed; i++ {
+		if o.Fanout[i].Mailbox == mailbox {
+			return &o.Fanout[i]
+		}
+	}
+	return nil
+}
+
+// behind returns the value of [Outcome.Behind].
+func (mb *mailbox) behind() uint16 { return uint16(min(mb.counts.aside.Behind, math.MaxUint16)) }
+
+// resume applies the consequences of what the command has done to ordered messages. It may be called more than once.
+func (mb *mailbox) resume(rows mailboxRows) {
+	order, budget := mb.order, resumeBudget
+	mb.cutStrictLeases(rows)
+	for i := 0; i < len(order.moved) && rows.err == nil; i++ {
+		mb.resumeKey(rows, order.moved[i], &budget)
+	}
+	clear(order.moved)
+	order.moved = order.moved[:0]
+	for held := &mb.features.Order.HeldKeys; mb.settings.passDead && *held > 0 && rows.err == nil; {
+		if budget <= 0 { // A tick continues the work if no other command does.
+			mb.due.also(rows, mb.line.next, uint32(rows.now/minuteMillis))
+			break
+		}
+		if dead := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideHolding}); dead != nil {
+			mb.resumeKey(rows, mb.queueOf(rows, dead.rules.Key), &budget)
+		} else {
+			rows.failed(errQueue)
+		}
+	}
+	mb.findStrictFront(rows)
+}
+
+// resumeKey gives the first message of a queue the state that it must have.
+func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
+	q.moved = true // The following moves need not list the queue again.
+	defer func() { q.moved, q.cut, q.displaced = false, 0, 0 }()
+	for q.cut != 0 && len(q.leased) > 0 && q.leased[len(q.leased)-1] > q.cut && rows.err == nil {
+		if m := mb.queued(rows, q.leased[len(q.leased)-1]); m != nil {
+			mb.giveBack(rows, &m.page, *m.span(), mb.after(rows, *m.span(), fate{unattempted: true}))
+		}
+	}
+	if q.displaced != 0 {
+		if m := mb.aside.get(rows, q.displaced); m != nil && m.span().State == storage.SpanReturned {
+			mb.moveInQueue(rows, q, m, storage.SpanBehind)
+		} else if m != nil && m.turn == storage.DeadHolding {
+			mb.setTurn(rows, m, storage.DeadQueued)
+		}
+	}
+	for q.count > 0 && rows.err == nil {
+		seq := q.first(rows, &mb.aside)
+		if len(q.leased) > 0 && q.leased[0] == seq {
+			return
+		}
+		m := mb.queued(rows, seq)
+		if m == nil {
+			return
+		}
+		switch state := m.span().State; {
+		case state == storage.SpanDead && mb.settings.passDead && *budget > 0:
+			mb.setTurn(rows, m, storage.DeadPassed)
+			mb.dequeue(q, seq)
+		case state == storage.SpanDead && q.count > 1:
+			mb.setTurn(rows, m, storage.DeadHolding)
+			return
+		case state == storage.SpanDead:
+			mb.setTurn(rows, m, storage.DeadQueued)
+			return
+		case state != storage.SpanBehind || len(q.leased) > 0:
+			return
+		case rows.past(m.address[0].NotAfterMinutes) && *budget > 0:
+			mb.expired(rows, &m.page, *m.span())
+		default:
+			mb.moveInQueue(rows, q, m, storage.SpanReturned)
+			mb.order.freed = true
+			return
+		}
+		*budget--
+	}
+}
+
+// queued returns a message that is in a queue. It returns nil only after a failure.
+func (mb *mailbox) queued(rows mailboxRows, seq uint64) *asideMessage {
+	m := mb.aside.get(rows, seq)
+	if m == nil {
+		rows.failed(errQueue)
+	}
+	return m
+}
+
+// moveInQueue moves a message between the states storage.SpanReturned and storage.SpanBehind.
+func (mb *mailbox) moveInQueue(rows mailboxRows, q *keyQueue, m *asideMessage, state storage.SpanState) {
+	to := *m.span()
+	to.State, q.resuming = state, true
+	mb.move(rows, &m.page, *m.span(), to)
+}
+
+// write writes the rows of the queues that have changed.
+func (order *ordering) write(rows mailboxRows) {
+	if order == nil {
+		return
+	}
+	for _, q := range order.changed {
+		row := storage.OrderKey{Count: q.count}
+		if q.count > 0 {
+			row.First = q.seqs[0]
+		}
+		if row != q.stored {
+			q.stored = row
+			rows.batch.PutOrderKey(rows.mailbox, q.key, row)
+		}
+	}
+}
+
+// written is called when the store has everything. It removes from memory what is unlikely to be needed soon.
+func (order *ordering) written() {
+	if order == nil {
+		return
+	}
+	if len(order.keys) > cachedKeys {
+		maps.DeleteFunc(order.keys, func(_ [8]byte, q *keyQueue) bool {
+			unused := len(q.leased) == 0 && (!q.changed || q.count == 0)
+			if unused && q.count > 0 {
+				order.filled--
+			}
+			return unused
+		})
+	}
+	for _, q := range order.changed {
+		q.written()
+	}
+	order.changed = slices.Delete(order.changed, 0, len(order.changed))
+}
+
+func (order *ordering) measure() (cost int) {
+	if order == nil {
+		return 0
+	}
+	for _, q := range order.keys {
+		cost += keyCost + 8*cap(q.seqs)
+	}
+	return cost
+}

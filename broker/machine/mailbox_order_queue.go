@@ -1,0 +1,123 @@
+package machine
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+var errQueue = fmt.Errorf("%w: the queue of an ordering key does not match its messages", storage.ErrDamaged)
+
+// keyQueue is the queue of one ordering key: the sequence numbers of its live messages, except for dead letters that
+// were passed. Only the start of a long queue is in memory.
+type keyQueue struct {
+	key    [8]byte
+	count  uint64
+	seqs   []uint64 // all of the queue below unread, ascending; between commands it includes the first message
+	unread uint64
+	added  []uint64 // the numbers from unread on that have joined the queue since the last write, ascending
+	leased []uint64 // ascending; all have the same lease
+	stored storage.OrderKey
+
+	changed bool // the queue is in ordering.changed
+
+	// These fields describe the current command.
+	moved     bool   // the queue is in ordering.moved
+	resuming  bool   // the next move is that of moveInQueue
+	cut       uint64 // the lowest number that was returned from the lease, or 0
+	displaced uint64 // the message that was first until a requeued dead letter went ahead of it, or 0
+}
+
+// keyAhead is how many sequence numbers a queue reads at a time, and how many it keeps in memory after a write.
+var keyAhead = 256
+
+func (q *keyQueue) add(seq uint64) {
+	if q.displaced == 0 && len(q.seqs) > 0 && seq < q.seqs[0] {
+		q.displaced = q.seqs[0]
+	}
+	if uint64(len(q.seqs)) == q.count {
+		q.unread = math.MaxUint64
+	}
+	if q.count++; seq < q.unread {
+		q.seqs = with(q.seqs, seq)
+	} else {
+		q.added = with(q.added, seq)
+	}
+}
+
+func (q *keyQueue) remove(seq uint64) {
+	if q.count--; seq < q.unread {
+		q.seqs = without(q.seqs, seq)
+	} else {
+		q.added = without(q.added, seq)
+	}
+}
+
+// first returns the first sequence number of a queue that is not empty.
+func (q *keyQueue) first(rows mailboxRows, as *aside) uint64 { return q.at(rows, as, 0) }
+
+// at returns the sequence number at an index below count. It returns 0 after a failure.
+func (q *keyQueue) at(rows mailboxRows, as *aside, i int) uint64 {
+	for i >= len(q.seqs) {
+		if rows.err != nil || q.unread == math.MaxUint64 {
+			rows.failed(errQueue)
+			return 0
+		}
+		q.readAhead(rows, as)
+	}
+	return q.seqs[i]
+}
+
+// readAhead moves the next part of the queue into seqs.
+func (q *keyQueue) readAhead(rows mailboxRows, as *aside) {
+	known, from, left := len(q.seqs), q.unread, keyAhead
+	q.unread = math.MaxUint64
+	if uint64(known+len(q.added)) < q.count {
+		rows.failed(rows.reader.Queued(rows.mailbox, q.key, from, func(seq uint64) error {
+			if m := as.changed[seq]; m == nil || !m.done() && m.turn != storage.DeadPassed {
+				q.seqs = append(q.seqs, seq)
+			}
+			if left--; left > 0 {
+				return nil
+			}
+			q.unread = seq + 1
+			return storage.ErrStop
+		}))
+	}
+	if n, _ := slices.BinarySearch(q.added, q.unread); n > 0 {
+		q.seqs, q.added = append(q.seqs, q.added[:n]...), q.added[n:]
+		slices.Sort(q.seqs[known:])
+		q.seqs = slices.Compact(q.seqs) // A dead letter may have left the queue and joined it again.
+	}
+}
+
+// written is called when the store has the whole queue.
+func (q *keyQueue) written() {
+	q.changed, q.added = false, nil
+	if len(q.seqs) > keyAhead {
+		q.unread, q.seqs = q.seqs[keyAhead], slices.Clone(q.seqs[:keyAhead])
+	}
+}
+
+// with adds a number to an ascending list that lacks it.
+func with(seqs []uint64, seq uint64) []uint64 {
+	if n := len(seqs); n == 0 || seqs[n-1] < seq {
+		return append(seqs, seq)
+	}
+	i, _ := slices.BinarySearch(seqs, seq)
+	return slices.Insert(seqs, i, seq)
+}
+
+// without removes a number from an ascending list, if it is there.
+func without(seqs []uint64, seq uint64) []uint64 {
+	switch i, found := slices.BinarySearch(seqs, seq); {
+	case !found:
+		return seqs
+	case i == 0 && len(seqs) > 1:
+		return seqs[1:]
+	default:
+		return slices.Delete(seqs, i, i+1)
+	}
+}

@@ -1,0 +1,493 @@
+package machine
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// TestOrderRandom applies random commands to mailboxes with ordering keys and strict order, and checks the guarantees
+// of ordered delivery against the rows after each one. In the end every mailbox must drain. The same log must then
+// produce the same outcomes and rows with other write-outs, with an empty cache, and through crashes.
+func TestOrderRandom(t *testing.T) {
+	testkit.NotUnderRace(t)
+	ahead, budget, behind := keyAhead, resumeBudget, farBehind
+	t.Cleanup(func() { keyAhead, resumeBudget, farBehind = ahead, budget, behind })
+	keyAhead, resumeBudget, farBehind = 3, 2, 1 // Short queues then reach every limit.
+	for seed := range testkit.Size(t, 2, 12, 400) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			w := newOrderWorld(t, uint64(seed))
+			for range testkit.Size(t, 500, 1_500, 1_500) {
+				w.apply(w.command())
+			}
+			w.drain()
+			w.log.digest, w.log.rows = digest(t, w.m), rows(t, w.m)
+			for _, longest := range []int{200, 12} {
+				replay(t, w.log, rand.New(rand.NewPCG(uint64(seed), uint64(longest))), longest, longest > 12)
+			}
+		})
+	}
+}
+
+const orderBoxes = 2
+
+// orderWorld is a machine, and what its rows said after the last command.
+type orderWorld struct {
+	*rand.Rand
+	t       *testing.T
+	m       *Mail
+	entries testLog
+	log     recorded
+	boxes   [orderBoxes]orderView
+	ids     uint64
+}
+
+// orderView is a mailbox as its rows describe it.
+type orderView struct {
+	strict, passDead, paused bool
+	state                    storage.MailboxState
+	messages                 []orderMessage // ascending
+}
+
+type orderMessage struct {
+	storage.Peeked
+	key      byte // 0 if there is none
+	behind   bool
+	turn     storage.DeadTurn
+	lease    [8]byte // zero unless it is leased
+	receiver [16]byte
+}
+
+func (m *orderMessage) leased() bool { return m.lease != [8]byte{} }
+func (m *orderMessage) free() bool   { return !m.leased() && m.Dead == 0 && m.DueMillis == 0 }
+
+func newOrderWorld(t *testing.T, seed uint64) *orderWorld {
+	w := &orderWorld{Rand: rand.New(rand.NewPCG(seed, 2)), t: t, m: newMail(t), entries: testLog{now: testNow}}
+	w.log.sums = map[uint64][32]byte{}
+	w.m.OnChecksum(func(index uint64, rows storage.Reader, done io.Closer) {
+		w.log.sums[index] = digestOf(t, rows, done)
+	})
+	w.apply(&Raise{Level})
+	for n := range uint64(orderBoxes) {
+		w.apply(w.create(n))
+	}
+	return w
+}
+
+func (w *orderWorld) create(n uint64) command {
+	return &MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{fmt.Sprint("box.", n), boxID(n)}}}
+}
+
+func (w *orderWorld) command() command {
+	switch n := w.IntN(100); {
+	case n < 50:
+		w.entries.now += w.Int64N(1_500)
+	case n < 52:
+		w.entries.now += w.Int64N(15 * minuteMillis)
+	}
+	n := w.Uint64N(orderBoxes)
+	box := boxID(n)
+	if _, err := w.m.Lookup(box); err != nil {
+		return w.create(n)
+	}
+	lease, leased := w.pick(n, (*orderMessage).leased)
+	_, dead := w.pick(n, func(m *orderMessage) bool { return m.Dead != 0 })
+	switch c := w.IntN(200); {
+	case c < 32 && len(w.boxes[n].messages) < 60:
+		return w.send(box, 1+w.IntN(12))
+	case c < 36:
+		return &Fanout{Shared: []byte("shared"), Sends: []Send{*w.send(boxID(0), 1), *w.send(boxID(1), 1)}}
+	case c < 90:
+		return w.lease(box)
+	case c < 125:
+		return &Ack{Principal: "ada", Mailbox: box, Lease: lease, Ranges: leased}
+	case c < 150:
+		return &Nack{
+			Principal: "ada", Mailbox: box, Lease: lease, Ranges: leased[:1+w.IntN(2)*w.IntN(len(leased))],
+			Reason: NackReason(1 + w.IntN(7)), DelayMillis: w.Uint32N(2) * w.Uint32N(8_000),
+		}
+	case c < 154:
+		return &Extend{Principal: "ada", Mailbox: box, Lease: lease, Ranges: leased, LeaseMillis: w.Uint32N(20_000)}
+	case c < 157:
+		return &Release{Mailbox: box, Receiver: [16]byte{1 + byte(w.IntN(2))}}
+	case c < 172:
+		if _, some := w.pick(n, func(*orderMessage) bool { return true }); w.IntN(3) == 0 {
+			return &Expire{Mailbox: box, Ranges: some}
+		}
+		return &Expire{Mailbox: box, Ranges: everyMessage}
+	case c < 180:
+		return &Move{Principal: "ada", Mailbox: box, To: MoveTo(1 + w.IntN(3)/2), Ranges: dead}
+	case c < 182:
+		return &Cancel{Principal: "ada", Mailbox: box, Ranges: everyMessage}
+	case c < 183:
+		_, some := w.pick(n, func(*orderMessage) bool { return true })
+		return &Discard{Mailbox: box, Ranges: some[:1]}
+	case c < 193:
+		return w.set(box)
+	case c < 194 && w.IntN(4) == 0:
+		return &MailboxDelete{Principal: "ada", Mailbox: box}
+	case c < 196:
+		return &Checksum{}
+	}
+	return &Tick{}
+}
+
+// pick returns some of the wanted messages that share a lease, mostly in order.
+func (w *orderWorld) pick(box uint64, wanted func(*orderMessage) bool) (lease [8]byte, ranges []SeqRange) {
+	all := slices.DeleteFunc(slices.Clone(w.boxes[box].messages), func(m orderMessage) bool { return !wanted(&m) })
+	if len(all) == 0 {
+		return leaseID(0), []SeqRange{{1, 1}}
+	}
+	one, every := all[w.IntN(len(all))], w.IntN(2) == 0
+	for _, m := range all {
+		if m.Seq == one.Seq || m.lease == one.lease && (every || w.IntN(2) == 0) {
+			ranges = append(ranges, SeqRange{m.Seq, 1})
+		}
+	}
+	if w.IntN(4) == 0 {
+		w.Shuffle(len(ranges), func(i, j int) { ranges[i], ranges[j] = ranges[j], ranges[i] })
+	}
+	return one.lease, ranges
+}
+
+func (w *orderWorld) send(box [16]byte, size int) *Send {
+	w.ids++
+	now := minutes(w.entries.now)
+	c := &Send{Principal: "ada", Mailbox: box, Lowest: w.ids << 8, Sessions: [][16]byte{sessionID(uint64(now))}}
+	c.NewSessions = []SessionItem{{c.Sessions[0], now + 60, []byte("header")}}
+	for i := range uint64(size) {
+		it := SendItem{
+			Counter: c.Lowest + i, Epoch: 3 + w.Uint32N(8)/7, NotAfterMinutes: now + 1_000,
+			Header: make([]byte, 44), Sealed: make([]byte, 28+w.IntN(100)),
+		}
+		if w.IntN(4) == 0 { // Some of these are refused.
+			it.NotAfterMinutes = now + w.Uint32N(12)
+		}
+		if w.IntN(12) == 0 {
+			it.DueMillis = w.entries.now + w.Int64N(10_000)
+		}
+		if key := byte(w.IntN(6)); key > 1 {
+			it.Rules = &storage.Rules{Ordered: true, Key: [8]byte{key}}
+		} else if w.IntN(10) == 0 {
+			it.Rules = &storage.Rules{Priority: storage.PriorityUrgent}
+		}
+		c.Items = append(c.Items, it)
+	}
+	return c
+}
+
+func (w *orderWorld) lease(box [16]byte) *Lease {
+	w.ids++
+	c := &Lease{
+		Principal: "ada", Mailbox: box, Receiver: [16]byte{1 + byte(w.IntN(2))}, Lease: leaseID(w.ids),
+		MaxMessages: 1 + w.Uint32N(14), MaxBytes: 100 + w.Uint64N(4_000), EpochHigh: 100,
+		LeaseMillis: w.Uint32N(12_000), Workers: uint16(w.IntN(3)), Blame: storage.Blame(w.IntN(3)),
+		PerKey: uint16(w.IntN(7)),
+	}
+	if w.IntN(8) == 0 {
+		c.EpochLow = 3 + w.Uint32N(2)
+		c.EpochHigh = c.EpochLow
+	}
+	return c
+}
+
+func (w *orderWorld) set(box [16]byte) command {
+	all := []storage.Setting{
+		{Number: SettingFailures, Value: 2}, {Number: SettingMaxMessages, Value: 25},
+		{Number: SettingOverflow, Value: OverflowDropOldest}, {Number: SettingPause, Value: PauseReceiving},
+		{Number: SettingDeadKeep, Value: minuteMillis}, {Number: SettingOrder, Value: OrderStrict},
+		{Number: SettingOnDead, Value: OnDeadContinue},
+	}
+	for i := range all {
+		if w.IntN(2) == 0 || all[i].Number == SettingPause && w.IntN(6) > 0 {
+			all[i].Value = 0
+		}
+	}
+	return &MailboxSet{Principal: "ada", Mailbox: box, Settings: all}
+}
+
+// drain empties the mailboxes as a receiver and an operator would.
+func (w *orderWorld) drain() {
+	for n := range uint64(orderBoxes) {
+		box := boxID(n)
+		w.apply(&MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{{Number: SettingPause}}})
+		for left := 500; len(w.boxes[n].messages) > 0; left-- {
+			if left == 0 {
+				w.t.Fatalf("messages are stuck: %+v", w.boxes[n])
+			}
+			w.entries.now += 20_000
+			w.apply(&Expire{Mailbox: box, Ranges: everyMessage})
+			w.apply(&Move{Principal: "ada", Mailbox: box, To: MoveReady, Ranges: everyMessage})
+			lease := w.lease(box)
+			w.apply(lease)
+			w.apply(&Ack{Principal: "ada", Mailbox: box, Lease: lease.Lease, Ranges: everyMessage})
+		}
+		if s := w.boxes[n].state; s.Features != (storage.FeatureCounts{}) || s.Aside.Any() {
+			w.t.Errorf("an empty mailbox has counts: %+v", s)
+		}
+	}
+	for key := range rows(w.t, w.m) {
+		if table := key[4:6]; table == "32" || table == "33" || table == "34" {
+			w.t.Errorf("the row %s has outlived all messages", key)
+		}
+	}
+}
+
+func (w *orderWorld) apply(c command) {
+	e := w.entries.entry(c)
+	out := apply(w.t, w.m, e)[0]
+	w.log.entries, w.log.outcomes = append(w.log.entries, e), append(w.log.outcomes, out)
+	r := written(w.t, w.m)
+	for n := range uint64(orderBoxes) {
+		o := &out[0]
+		if o.Mailbox != boxID(n) && o.Mailbox != ([16]byte{}) {
+			continue
+		}
+		before, now := w.boxes[n], w.read(r, n)
+		w.boxes[n] = now
+		check := orderCheck{before: &before, now: &now, past: w.m.past}
+		check.queues(r, w.m, n)
+		check.wakes(o, boxID(n))
+		switch c := c.(type) {
+		case *Lease:
+			check.leased(c, o)
+		case *Send:
+			check.sent(c, o)
+		case *Nack:
+			check.returned(c.Ranges)
+		case *Expire, *Release:
+			check.returned(nil)
+		}
+		if check.err != nil {
+			w.t.Fatalf("entry %d, %s: %v\noutcome %+v\nbefore %v\nnow %v", e.Index, describe(e, 0), check.err, *o,
+				&before, &now)
+		}
+	}
+}
+
+func (w *orderWorld) read(r storage.Reader, box uint64) (v orderView) {
+	row, err := r.MailboxByID(boxID(box))
+	if errors.Is(err, storage.ErrNotFound) {
+		return v
+	}
+	must := func(err error) {
+		if err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	must(err)
+	v.strict, v.paused = Strict(&row), Paused(&row, PauseReceiving)
+	v.passDead = SettingsOf(&row)[SettingOnDead] == OnDeadContinue
+	v.state, err = r.MailboxState(row.Number)
+	must(err)
+	all, err := r.Peek(row.Number, 0, 10_000, storage.Retention{})
+	must(err)
+	at := map[uint64]*orderMessage{}
+	v.messages = make([]orderMessage, len(all))
+	for i := range all {
+		v.messages[i].Peeked, at[all[i].Seq] = all[i], &v.messages[i]
+	}
+	must(r.AsideFrom(row.Number, 1, math.MaxUint64, func(a *storage.Aside) error {
+		m := at[a.Seq]
+		m.key, m.turn, m.behind = a.Rules.Key[0], a.Turn, a.Page.Spans[0].State == storage.SpanBehind
+		return nil
+	}))
+	for _, receiver := range [][16]byte{{1}, {2}} {
+		leases, err := r.Leased(row.Number, receiver, "ada")
+		must(err)
+		for _, l := range leases {
+			for _, m := range l.Messages {
+				at[m.Seq].lease, at[m.Seq].receiver = l.Lease, receiver
+			}
+		}
+	}
+	return v
+}
+
+func (v *orderView) String() string {
+	text := fmt.Sprintf("strict %v, continue %v, paused %v, %+v", v.strict, v.passDead, v.paused, v.state.Features)
+	for _, m := range v.messages {
+		text += fmt.Sprintf("\n  %d key %d epoch %d behind %v dead %d turn %d due %d lease %x attempts %d",
+			m.Seq, m.key, m.Epoch, m.behind, m.Dead, m.turn, m.DueMillis, m.lease[6:], m.Attempts)
+	}
+	return text
+}
+
+func (v *orderView) find(seq uint64) *orderMessage {
+	if i := slices.IndexFunc(v.messages, func(m orderMessage) bool { return m.Seq == seq }); i >= 0 {
+		return &v.messages[i]
+	}
+	return nil
+}
+
+// related reports whether two messages must be delivered in order.
+func (v *orderView) related(a, b *orderMessage) bool { return v.strict || a.key != 0 && a.key == b.key }
+
+// passed reports whether a message holds up no other.
+func (v *orderView) passed(m *orderMessage) bool {
+	if v.strict {
+		return m.Dead != 0 && v.passDead
+	}
+	return m.turn == storage.DeadPassed
+}
+
+// due returns the messages that the specification lets a receiver have now.
+func (v *orderView) due() (all []*orderMessage) {
+	for i := range v.messages {
+		m := &v.messages[i]
+		if !v.paused && m.free() && !slices.ContainsFunc(v.messages, func(o orderMessage) bool {
+			return v.related(m, &o) && (o.leased() || o.Seq < m.Seq && !v.passed(&o))
+		}) {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// orderCheck compares a mailbox before and after a command.
+type orderCheck struct {
+	before, now *orderView
+	past        func(minutes uint32) bool
+	err         error
+}
+
+func (c *orderCheck) that(ok bool, format string, args ...any) {
+	if !ok && c.err == nil {
+		c.err = fmt.Errorf(format, args...)
+	}
+}
+
+// queues checks that each key has at most one lease, that only its first message is ready, and that it is ready unless
+// there is a cause. It also checks the rows and counts of the keys.
+func (c *orderCheck) queues(r storage.Reader, machine *Mail, box uint64) {
+	queues, leases, behind := map[byte][]*orderMessage{}, map[byte][8]byte{}, uint64(0)
+	for i := range c.now.messages {
+		m := &c.now.messages[i]
+		if m.behind {
+			behind++
+		}
+		if was := c.before.find(m.Seq); m.turn == storage.DeadPassed {
+			c.that(m.Dead != 0 && (c.now.passDead || was.turn == m.turn), "%d was passed", m.Seq)
+		} else if m.key != 0 {
+			queues[m.key] = append(queues[m.key], m)
+		}
+		if have, ok := leases[m.key]; m.leased() && m.key != 0 {
+			c.that(!ok || have == m.lease, "key %d has two leases", m.key)
+			leases[m.key] = m.lease
+		}
+	}
+	want := c.now.state.Features.Order
+	want.Keys, want.HeldKeys = uint64(len(queues)), 0
+	for key, queue := range queues {
+		_, leased := leases[key]
+		for i, m := range queue {
+			c.that(m.behind == (m.free() && (i > 0 || leased)), "%d is in the wrong state", m.Seq)
+			holds := m.turn == storage.DeadHolding
+			if c.that(holds == (i == 0 && m.Dead != 0 && len(queue) > 1), "%d has the wrong turn", m.Seq); holds {
+				want.HeldKeys++
+			}
+		}
+		mailbox, _ := machine.Lookup(boxID(box))
+		row, err := r.OrderKey(mailbox.Number, [8]byte{key})
+		c.that(row.First == queue[0].Seq && row.Count == uint64(len(queue)), "key %d: %+v, %v", key, row, err)
+	}
+	c.that(c.now.state.Features.Order == want && c.now.state.Aside.Behind == behind, "the counts are wrong")
+}
+
+// wakes checks that receivers are woken for every message whose turn has come, and never for a mailbox that has none.
+func (c *orderCheck) wakes(o *Outcome, box [16]byte) {
+	var woken bool
+	for _, part := range append([]Outcome{*o}, o.Fanout...) {
+		woken = woken || part.Mailbox == box && part.Wake && part.Ready > 0
+	}
+	was, due := c.before.due(), c.now.due()
+	c.that(!woken || len(due) > 0, "receivers were woken in vain")
+	held := c.now.state.Features.Order.HeldKeys + c.before.state.Features.Order.HeldKeys
+	if c.now.strict && c.now.passDead && held > 0 {
+		return // Later commands are still to pass these dead letters.
+	}
+	for _, m := range due {
+		known := slices.ContainsFunc(was, func(o *orderMessage) bool { return o.Seq == m.Seq })
+		c.that(known || woken, "nobody was woken for %d", m.Seq)
+	}
+}
+
+func (c *orderCheck) leased(command *Lease, o *Outcome) {
+	var given []*orderMessage
+	for _, d := range o.Deliveries {
+		m, ofKey := c.now.find(d.Seq), 1
+		for i := range c.now.messages {
+			other := &c.now.messages[i]
+			if other == m || !c.now.related(m, other) {
+				continue
+			}
+			earlier := slices.Contains(given, other)
+			c.that(!other.leased() || other.lease == command.Lease, "%d was leased beside %d", m.Seq, other.Seq)
+			c.that(earlier == (other.Seq < m.Seq && !c.now.passed(other)), "wrong order: %d, %d", m.Seq, other.Seq)
+			if earlier {
+				ofKey++
+				c.that(m.Attempts == 1 && other.Attempts == 1, "a retry of %d or %d has company", m.Seq, other.Seq)
+			}
+		}
+		c.that(ofKey <= max(1, int(command.PerKey)), "the lease has %d messages of one key", ofKey)
+		c.that((d.Key != 0) == (c.now.strict || m.key != 0), "%d has the tag %d", m.Seq, d.Key)
+		given = append(given, m)
+	}
+	for _, m := range c.before.due() {
+		if command.EpochLow <= m.Epoch && m.Epoch <= command.EpochHigh && !c.past(m.NotAfterMinutes) && !m.behind {
+			c.that(len(given) > 0, "%d was not leased", m.Seq)
+		}
+	}
+	c.that(len(given) > 0 || o.Empty != EmptyNotSaid || o.Wake, "a receiver would ask again without end")
+}
+
+func (c *orderCheck) sent(command *Send, o *Outcome) {
+	var refused []*orderMessage
+	items := command.Items
+	for _, run := range o.Sends {
+		for _, it := range items[:run.Count] {
+			m := new(orderMessage)
+			if it.Rules != nil {
+				m.key = it.Rules.Key[0]
+			}
+			follows := slices.ContainsFunc(refused, func(o *orderMessage) bool { return c.now.related(m, o) })
+			c.that(follows == (run.Code == CodePredecessor), "item %d got %v", it.Counter, run.Code)
+			c.that(!c.now.strict || it.Rules == nil || it.Rules.Ordered || run.Code != CodeOK, "a priority was stored")
+			if run.Code != CodeOK {
+				refused = append(refused, m)
+			}
+		}
+		items = items[run.Count:]
+	}
+}
+
+// returned checks that a lease keeps nothing behind a message that it has lost, and that those messages are not blamed
+// unless the receiver has named them.
+func (c *orderCheck) returned(named []SeqRange) {
+	for i := range c.before.messages {
+		was := &c.before.messages[i]
+		now := c.now.find(was.Seq)
+		if !was.leased() || now == nil {
+			continue
+		}
+		for _, earlier := range c.before.messages[:i] {
+			if earlier.lease != was.lease || !c.now.related(was, &earlier) {
+				continue
+			}
+			still := c.now.find(earlier.Seq)
+			c.that(!now.leased() || still != nil && still.leased(), "%d stays leased without %d", was.Seq, earlier.Seq)
+			if !now.leased() && !slices.Contains(named, SeqRange{was.Seq, 1}) {
+				c.that(now.Attempts == was.Attempts-1 && now.Failures == was.Failures && now.Crashes <= was.Crashes,
+					"%d was blamed", was.Seq)
+			}
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A strict mailbox behaves like one ordering key, but its messages stay where they are, so that the setting also covers
+// messages that were stored earlier. Instead, the mailbox leases messages only while none is leased, and only from its
+// oldest one on.
+
+// leaseCut records that a message was returned from a lease, which must now return its later messages too.
+type leaseCut struct {
+	lease [8]byte
+	seq   uint64
+}
+
+// isCut reports whether the current command has returned a message below seq from a lease.
+func (order *ordering) isCut(lease [8]byte, seq uint64) bool {
+	return slices.ContainsFunc(order.cuts, func(c leaseCut) bool { return c.lease == lease && c.seq < seq })
+}
+
+// strictlyBlocked reports whether the first message of a strict mailbox cannot be leased.
+func (mb *mailbox) strictlyBlocked() bool {
+	return mb.counts.leased > 0 || mb.features.Order.StrictDead != 0 || mb.features.Order.StrictDelayed != 0
+}
+
+// inStrictOrder calls fn with the messages that have a place in strict order, oldest first, until fn returns false.
+// Each call has messages of one page that are in one state. It reads up to ahead parked messages at a time.
+func (mb *mailbox) inStrictOrder(rows mailboxRows, ahead int, fn func(p *page, piece storage.Span) bool) {
+	order, found := mb.orderState(), false
+	goesOn := func(p *page, piece storage.Span) bool {
+		if piece.State == storage.SpanPiece || piece.State == storage.SpanDone ||
+			piece.State == storage.SpanDead && mb.settings.passDead {
+			return true
+		}
+		if !found {
+			order.strictFrom, found = p.seq(piece.First), true
+		}
+		return fn(p, piece)
+	}
+	for seq := max(order.strictFrom, 1); seq < mb.line.next && rows.err == nil; {
+		last, parked := mb.line.head-1, true
+		if seq > last {
+			p := mb.line.states(rows, pageOf(seq))
+			piece := p.piece(p.offset(seq), p.offset(min(p.end(), mb.line.next-1)))
+			if last, parked = p.seq(piece.Last), piece.State == storage.SpanDone; !goesOn(p, piece) {
+				return
+			}
+		}
+		if parked && mb.counts.aside.Any() {
+			some := mb.aside.between(rows, seq, last, ahead)
+			for _, m := range some {
+				if m = mb.aside.current(m); !goesOn(&m.page, *m.span()) {
+					return
+				}
+			}
+			if len(some) == ahead {
+				last, ahead = some[ahead-1].seq(), max(ahead, asideAhead)
+			}
+		}
+		if seq = last + 1; !found {
+			order.strictFrom = seq
+		}
+	}
+}
+
+// findStrictFront records whether the first message of a strict mailbox is delayed or dead.
+func (mb *mailbox) findStrictFront(rows mailboxRows) {
+	var dead, delayed uint64
+	c := &mb.counts
+	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || c.dead > 0 && !mb.settings.passDead) {
+		mb.inStrictOrder(rows, 1, func(p *page, piece storage.Span) bool {
+			switch piece.State {
+			case storage.SpanDead:
+				dead = p.seq(piece.First)
+			case storage.SpanDelayed:
+				delayed = p.seq(piece.First)
+			}
+			return false
+		})
+	}
+	if counts := &mb.features.Order; counts.StrictDead != dead || counts.StrictDelayed != delayed {
+		counts.StrictDead, counts.StrictDelayed, mb.dirty = dead, delayed, true
+	}
+}
+
+// leadsLease reports whether a leased piece of a strict mailbox was the start of its lease when the command began.
+func (mb *mailbox) leadsLease(rows mailboxRows, p *page, piece storage.Span) bool {
+	id, seq := p.Leases[piece.Ref].ID, p.seq(piece.First)
+	if mb.ordered(rows).isCut(id, seq) {
+		return false
+	}
+	leads := true
+	mb.held(rows, &mb.leases.all[mb.leases.index(id)], func(p *page, s storage.Span) {
+		leads = leads && p.seq(s.First) >= seq
+	})
+	return leads
+}
+
+// cutStrictLeases returns the messages that follow a returned message in its lease.
+func (mb *mailbox) cutStrictLeases(rows mailboxRows) {
+	order := mb.order
+	for i := 0; i < len(order.cuts) && rows.err == nil; i++ {
+		cut := order.cuts[i]
+		at := mb.leases.index(cut.lease)
+		if at < 0 {
+			continue
+		}
+		var later []SeqRange
+		mb.held(rows, &mb.leases.all[at], func(p *page, s storage.Span) {
+			if p.seq(s.First) > cut.seq {
+				later = append(later, SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1})
+			}
+		})
+		mb.change(rows, new(Outcome), later, CodeLeaseLost, func(p *page, piece storage.Span) Code {
+			mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{unattempted: true}))
+			return CodeOK
+		})
+	}
+	order.cuts = order.cuts[:0]
+}
