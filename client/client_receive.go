@@ -21,6 +21,8 @@ const defaultReceiveBytes = 8 << 20
 // If the mailbox is empty, Receive waits for the time set by [Wait] (long polling), and then returns no messages and no
 // error. To receive continuously, use [Client.Work] or [Client.Subscribe].
 //
+// Receive returns at most one message of each [OrderKey]. The next one becomes available when that one is acknowledged.
+//
 // Receive refuses a message if its sender does not match the pins ([KeyChangedError], [NameError]), if the client has
 // no key to open it, or if its seal does not verify. It returns refused messages to the mailbox and looks for others.
 // If it finds no others, the error explains the refusal.
@@ -259,7 +261,10 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 		m.acknowledged()
 		l := m.lease.Load()
 		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
-			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) { v.came(i, err) }})
+			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) {
+				m.confirmed.Store(err == nil)
+				v.came(i, err)
+			}})
 	}
 	return v.wait(ctx)
 }

@@ -37,6 +37,9 @@ type Handler func(ctx context.Context, m *Message) error
 //   - It returns at most 25 s after ctx is done. See [StopWithin].
 //   - A panic counts as a failure of the message, and the worker continues. See [Recover].
 //
+// Messages with the same [OrderKey] are handled one after another, however many workers and handlers there are. A
+// message that is retried holds up the later messages of its key, and no others.
+//
 // A message that was leased during two process crashes may be a poison message, so it is next handled alone, regardless
 // of [Concurrency]. Only a crash while a message is handled alone counts as a failure. A poison message therefore does
 // not cause other messages to be dead-lettered.
@@ -152,6 +155,8 @@ func errorsOf(messages []*Message, result error) []error {
 
 // WorkBatch is like [Client.Work], but passes messages to the handler in batches, for example to write them to a
 // database in one transaction. [Batch] sets the batch size.
+//
+// A batch contains at most one message of each [OrderKey], unless [PerKey] allows more.
 //
 // If the handler panics, WorkBatch calls it again with each message separately, so that only the message that causes
 // the panic fails. Messages are also handled separately after the process has crashed twice while holding them.

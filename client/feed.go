@@ -158,7 +158,7 @@ func (f *feed) giveCredit() {
 	}
 	room := f.window.room(have)
 	f.giveBytes(room.bytes)
-	if room.messages >= max(ahead/4, 1) {
+	if room.messages >= max(ahead/4, 1) || f.window.starved(have) > 0 {
 		f.giveMessages(room.messages, keep)
 	}
 }

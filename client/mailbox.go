@@ -152,7 +152,7 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *pi
 		owner: reply.Owner, at: b.c.now(), version: reply.RecordVersion,
 		lease: time.Duration(reply.LeaseMillis) * time.Millisecond,
 		ttl:   time.Duration(reply.TTLMillis) * time.Millisecond,
-		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation,
+		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation, strict: reply.Strict(),
 
 		shortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
 	}
@@ -585,6 +585,7 @@ type resolved struct {
 	version uint64
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
 	forms   Opens // the newer ones that its receivers open
+	strict  bool  // it has order=strict
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed

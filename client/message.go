@@ -69,10 +69,11 @@ type Message struct {
 	owed     *owedReceipt // nil unless the sender has asked for a receipt
 	receipt  *Receipt     // what the message stands for, if it was received as a receipt
 
-	c       *Client
-	lease   atomic.Pointer[lease]
-	decided atomic.Bool             // the program has acked or nacked it, or its handler has returned
-	nacked  atomic.Pointer[verdict] // how, if it was a nack
+	c         *Client
+	lease     atomic.Pointer[lease]
+	decided   atomic.Bool             // the program has acked or nacked it, or its handler has returned
+	confirmed atomic.Bool             // the program has acked it, and the cluster has confirmed that
+	nacked    atomic.Pointer[verdict] // how, if it was a nack
 }
 
 // tries returns what the delay after a failure goes by: the failures with this one, or else the deliveries.
@@ -188,7 +189,12 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	defer stop()
 	result := make(chan error, 1)
 	l := m.lease.Load()
-	op := settleOp{seq: m.Seq, lease: l, then: func(err error) { result <- err }}
+	op := settleOp{seq: m.Seq, lease: l, then: func(err error) {
+		if err == nil && v.kind == verdictAck {
+			m.confirmed.Store(true)
+		}
+		result <- err
+	}}
 	op.receipt = m.signedReceipt()
 	if v.kind == verdictNack {
 		op.died = func() { m.c.died(m.Mailbox, m.Seq, m, cause) }

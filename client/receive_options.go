@@ -98,6 +98,7 @@ type subscribeOptions struct {
 	hooks       []Hooks
 	batch       int // 0 unless handlers take batches
 	batchWait   time.Duration
+	perKey      int // 0 unless PerKey was given
 
 	graceful      bool // the handlers' context outlasts that of the call
 	grace, within *time.Duration
@@ -107,9 +108,9 @@ type subscribeFunc func(*subscribeOptions)
 
 func (f subscribeFunc) subscribe(o *subscribeOptions) { f(o) }
 
-// Concurrency sets the number of handlers that run concurrently. The default is 1, which handles messages in delivery
-// order. Concurrency does not affect the prefetch of [Client.Subscribe], which is 256 messages. Use [FairShare] to
-// leave more messages to other receivers.
+// Concurrency sets the number of handlers that run concurrently. The default is 1. Messages with the same [OrderKey]
+// are never handled concurrently. Concurrency does not affect the prefetch of [Client.Subscribe], which is 256
+// messages. Use [FairShare] to leave more messages to other receivers.
 func Concurrency(n int) SubscribeOption {
 	return subscribeFunc(func(o *subscribeOptions) { o.concurrency = max(n, 1) })
 }

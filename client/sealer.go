@@ -206,7 +206,7 @@ const renewBelow = 1 << 16
 func openEpoch(id *envelope.Identity, to *resolved, epoch uint32, now time.Time, lasts time.Duration,
 ) (*sendSession, error) {
 	s := &sendSession{mailbox: to.ref, ttl: to.ttl, form: envelope.FormPadded, flags: wire.HeaderPadded}
-	s.incarnation, s.owner = to.incarnation, to.signer
+	s.incarnation, s.owner, s.strict = to.incarnation, to.signer, to.strict
 	s.storedTTL = min(cmp.Or(to.shortTTL, to.ttl), to.ttl)
 	if err := s.Open(id, to.record, epoch, now, lasts); err != nil {
 		return nil, err

@@ -50,6 +50,7 @@ type subscription struct {
 	handled   []*incoming                    // have come again, and only need another ack
 	shortest  time.Duration                  // the lease that keepLeases is prepared for
 	window    window
+	lanes     lanes
 	begun     int  // messages that workers have taken from the queue and are not done with
 	isolating bool // one of them is a suspect, and workers take no others
 	closing   bool
@@ -196,6 +197,7 @@ func (s *subscription) stayByPattern(ctx context.Context) error {
 	first := wire.PatternSubscribe{Pattern: s.pattern, Receiver: s.receiver, LeaseMillis: leaseMillis(s.opts.lease)}
 	first.SetWorkers(s.opts.atOnce())
 	first.SetIsolates()
+	first.SetPerKey(s.opts.leasedPerKey())
 	if s.opts.receipts {
 		first.SetReceipts()
 	}
@@ -376,6 +378,7 @@ func (s *subscription) extendAll() (answered *sync.WaitGroup) {
 	now := s.c.now()
 	var due []*incoming
 	s.mu.Lock()
+	s.sweepLanes(now)
 	for in := range s.held.Values() {
 		if l := in.ownLease(); in.open() && l.ends().Sub(now) < l.lasts()*2/3 {
 			due = append(due, in)
@@ -460,6 +463,7 @@ func (s *subscription) openStream(ctx context.Context) (*stream, error) {
 	}
 	a.first.SetWorkers(s.opts.atOnce())
 	a.first.SetIsolates()
+	a.first.SetPerKey(s.opts.leasedPerKey())
 	if s.opts.receipts {
 		a.first.SetReceipts()
 	}
@@ -578,8 +582,9 @@ func (s *subscription) creditDue(always bool) *creditNote {
 		return nil
 	}
 	c := s.window.room(a.credit)
-	forBatch := s.handleBatch != nil && c.messages > 0 // it might not fill without
-	if !always && !forBatch && !s.window.worth(c, len(s.queue) == 0) {
+	// A batch might not fill without the credit.
+	needed := c.messages > 0 && (s.handleBatch != nil || s.window.starved(a.credit) > 0)
+	if !always && !needed && !s.window.worth(c, len(s.queue) == 0) {
 		return nil
 	}
 	a.credit = a.credit.plus(c)

@@ -31,12 +31,12 @@ func (k *heldKey) id() (id [24]byte) {
 // incoming is a message that was delivered to a subscription.
 type incoming struct {
 	heldKey
-	from    *inbox
-	d       *delivery // not to be used once the message is opened
-	i       int
-	bytes   int
-	period  int  // of the window, when it came
-	suspect bool // see isolate
+	from   *inbox
+	d      *delivery // not to be used once the message is opened
+	i      int
+	bytes  int
+	period int   // of the window, when it came
+	lane   *lane // nil unless the message is ordered
 
 	// The subscription's lock guards these.
 	lease   *lease                  // the newest lease
@@ -45,6 +45,10 @@ type incoming struct {
 	decided bool                    // its verdict is on its way
 	acked   bool                    // the verdict is an ack
 	lost    bool                    // another receiver has it, or will
+	skipped bool                    // it is ordered, and goes back without a result
+	lastAck bool                    // see ackAgain
+
+	suspect bool // see isolate
 }
 
 // open reports whether the message is still the subscription's to settle.
@@ -77,7 +81,7 @@ func (s *subscription) deliver(a *stream, from *inbox, d *delivery) {
 
 // take is the part of deliver under the lock. all is memory for the messages.
 func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
-	l := d.lease
+	l, strict := d.lease, d.Strict()
 	for i := range all {
 		in, item := &all[i], &d.Items[i]
 		history, _ := item.History()
@@ -85,12 +89,20 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 			heldKey: heldKey{l.mailbox.ID, item.Seq}, from: from, d: d, i: i, bytes: len(item.Sealed),
 			period: s.window.period, lease: l, suspect: history.Suspect,
 		}
-		switch known := s.held.Get(in.id()); {
+		known := s.held.Get(in.id())
+		if strict || len(item.Header.Options) > 0 {
+			if in.lane = s.laneOf(d, item, strict); in.lane != nil && in.lane.supersedes(known) {
+				known = nil
+			}
+		}
+		switch {
 		case known == nil || known.givenBack() && known.lease.id != l.id:
 			s.held.Put(in.id(), in)
-			s.queue = append(s.queue, in)
 			s.window.taken = s.window.taken.plus(credit{1, in.bytes})
-			s.wake.Signal()
+			if in.lane == nil || s.admit(in) {
+				s.queue = append(s.queue, in)
+				s.wake.Signal()
+			}
 			continue
 		case known.acked && known.lease.id != l.id:
 			// The message was handled, but its ack did not arrive under the previous lease. Ack it again.
@@ -117,11 +129,14 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 // changed does what take has left to do.
 func (s *subscription) changed() {
 	s.mu.Lock()
-	handled, late := s.handled, s.drained
+	handled, unwanted, late := s.handled, s.lanes.takeUnwanted(), s.drained
 	s.handled = nil
 	s.mu.Unlock()
 	for _, in := range handled {
 		s.decide(in, verdict{kind: verdictAck}, nil)
+	}
+	if len(unwanted) > 0 {
+		s.release(unwanted)
 	}
 	if late {
 		s.releaseQueue()
@@ -132,6 +147,11 @@ func (s *subscription) changed() {
 // free gives back the credit of messages that a worker is done with.
 func (s *subscription) free(all ...*incoming) {
 	s.mu.Lock()
+	var unwanted []*incoming
+	if s.lanes.byKey != nil {
+		s.advance(all)
+		unwanted = s.lanes.takeUnwanted()
+	}
 	for _, in := range all {
 		s.window.finish(credit{1, in.bytes})
 	}
@@ -142,6 +162,9 @@ func (s *subscription) free(all ...*incoming) {
 	note := s.creditDue(false)
 	s.mu.Unlock()
 	note.send()
+	if len(unwanted) > 0 {
+		s.release(unwanted)
+	}
 }
 
 // releaseQueue releases the messages that wait for a worker.
@@ -152,6 +175,7 @@ func (s *subscription) releaseQueue() (wait func()) {
 	for _, in := range unread {
 		s.window.taken = s.window.taken.minus(credit{1, in.bytes})
 	}
+	unread = s.emptyLanes(unread)
 	s.mu.Unlock()
 	return s.release(unread)
 }
@@ -197,19 +221,25 @@ func (s *subscription) beginVerdict(in *incoming, v verdict) *lease {
 	s.verdicts++
 	s.window.sent(in)
 	in.decided, in.acked = true, v.kind == verdictAck
+	if in.lane != nil && v == released {
+		in.skipped = true
+	}
 	return in.lease
 }
 
 // answered takes the result of a verdict.
 func (s *subscription) answered(in *incoming, err error) {
-	if err != nil {
+	if err != nil && in.lane != nil && s.ackAgain(in, err) {
+		return
+	}
+	if err != nil && (in.lane == nil || s.unsettled(in, err)) {
 		s.report("cannot settle a message", in, in.message, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forget(in)
 	s.window.answered(in)
-	if s.verdicts--; s.verdicts == 0 {
+	if s.verdicts--; s.verdicts == 0 || in.lane != nil {
 		s.settled.Broadcast()
 	}
 }
@@ -249,6 +279,9 @@ type window struct {
 	size  credit
 	taken credit // delivered and not yet handled
 
+	behind   int // the messages of taken that wait for a predecessor with their ordering key
+	handlers int // how many messages the handlers can have at one time
+
 	fair     bool
 	least    int           // messages: what the handlers can have at one time
 	finished int           // messages, in this period
@@ -260,9 +293,9 @@ type window struct {
 }
 
 func newWindow(o *subscribeOptions) window {
-	w := window{size: o.prefetch}
+	w := window{size: o.prefetch, handlers: min(o.atOnce(), wire.CreditMessages)}
 	if w.fair = o.prefetch == (credit{}); w.fair {
-		w.least = min(o.atOnce(), wire.CreditMessages)
+		w.least = w.handlers
 		w.size = credit{w.least, max(fairBytes, min(o.concurrency, 1024)*wire.SealedBytes)}
 	}
 	w.size.messages = min(w.size.messages, wire.CreditMessages)
@@ -273,7 +306,15 @@ func newWindow(o *subscribeOptions) window {
 // room returns the credit that nodes may get beyond what they have.
 func (w *window) room(have credit) credit {
 	c := w.size.minus(w.taken).minus(have)
+	if w.behind > 0 && w.fair {
+		c.messages = max(c.messages, w.starved(have))
+	}
 	return credit{max(c.messages, 0), max(c.bytes, 0)}
+}
+
+// starved returns how many handlers could get no message, because ordered messages wait with their credit.
+func (w *window) starved(have credit) int {
+	return min(w.behind, w.handlers-(w.taken.messages-w.behind)-have.messages)
 }
 
 // worth reports whether room is worth a frame: half of what is taken ahead is used, or no message waits and the rest

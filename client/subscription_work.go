@@ -71,7 +71,7 @@ func (s *subscription) show(in *incoming, cancel context.CancelCauseFunc) bool {
 	}
 	now := s.c.now()
 	s.mu.Lock()
-	if s.isEnding() { // opening may have waited for a Storage
+	if s.isEnding() || in.skipped { // opening may have waited for a Storage
 		s.mu.Unlock()
 		s.decide(in, released, nil)
 		return false
@@ -263,6 +263,7 @@ func (s *subscription) gather() []*incoming {
 	}).Stop()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	batch = s.extendBatch(batch, first.lane)
 	// Beyond half of the window's bytes, the node may have no credit left.
 	for bytes := first.bytes; len(batch) < s.opts.batch && !s.closing; {
 		switch {
@@ -270,8 +271,10 @@ func (s *subscription) gather() []*incoming {
 			return batch
 		case len(s.queue) > 0:
 			in := s.pop()
-			batch, bytes = append(batch, in), bytes+in.bytes
+			batch, bytes = s.extendBatch(append(batch, in), in.lane), bytes+in.bytes
 		case due || bytes >= s.window.size.bytes/2:
+			return batch
+		case s.window.behind > 0 && slices.ContainsFunc(batch, (*incoming).holdsUp):
 			return batch
 		default:
 			s.wake.Wait()
@@ -289,9 +292,14 @@ func (s *subscription) several(batch []*incoming) {
 		if s.pattern != "" && i%warmAtOnce == 0 {
 			s.c.warm(batch[i:])
 		}
-		if s.show(in, cancel) {
+		switch {
+		case s.isSkipped(in):
+			s.release(batch[i : i+1])
+		case s.show(in, cancel):
 			shown = append(shown, in)
+			continue
 		}
+		s.skipBehind(in)
 	}
 	if s.isEnding() {
 		for _, in := range shown {
@@ -325,6 +333,8 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 			s.warmEnd(batch[i:])
 		}
 		switch {
+		case s.isSkipped(in):
+			s.conclude(ctx, in, began, false, NackWith(nil, Release()))
 		case singly && in.message.decided.Load():
 			pause = s.conclude(ctx, in, began, false, nil) || pause
 		case singly && s.running.Err() != nil:
@@ -336,6 +346,7 @@ func (s *subscription) callBatch(ctx context.Context, batch []*incoming, began t
 		default:
 			pause = s.conclude(ctx, in, began, false, each[i]) || pause
 		}
+		s.skipBehind(in)
 	}
 	return pause
 }

@@ -103,7 +103,7 @@ func (a alive) Read(b []byte) (int, error) {
 
 func (c *Conn) sayHello(config *Config) error {
 	hello := wire.Hello{MinVersion: wire.Version, MaxVersion: wire.Version, Client: config.Software,
-		Capabilities: wire.ClientCodePaused | wire.ClientShared}
+		Capabilities: wire.ClientCodePaused | wire.ClientCodePredecessor | wire.ClientShared}
 	hex.Decode(hello.Cluster[:], []byte(config.Cluster))
 	hello.SetSessions(config.SessionWindow)
 	_, unsent := c.tls.Write(wire.AppendFrame(nil, c.calls.next(), &hello))

@@ -43,6 +43,9 @@ exit code, or use --out, which creates each file atomically. If a large body can
 read, recv counts one failure and delays that message for a minute, so that later messages
 can be delivered.
 
+Of the messages with one ordering key, recv gets the next only after the previous one is
+acknowledged. With --ack=false, it therefore prints one message of each key at a time.
+
 A pipe does not guarantee that a message is processed. A message counts as written as soon
 as it is in the pipe's buffer, which can hold many messages. If the reading program fails
 or exits, those messages are lost. For at-least-once processing, use "sealmq work".

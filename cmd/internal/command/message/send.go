@@ -53,6 +53,12 @@ With --delay or --at, the message is delivered later. Until then, you can cancel
 that remains after the delay is less than a day and less than a quarter of the TTL. It
 also warns if --ttl exceeds the mailbox's TTL.
 
+Messages with the same --order-key are handled one after another, in the order in which
+they were stored. Nodes see a hash of the key. They can tell which messages share a key,
+and they can guess a key that has few possible values, such as a patient number. To
+prevent that, use an HMAC of the value under a secret of your own. With --delimiter, all
+messages get the key, and none is stored after one has failed.
+
 With --priority, ready messages are delivered from urgent to low, and oldest first within
 a priority. No priority starves: it gets a turn after 15 messages of higher priorities.
 Nodes can see the priority. It cannot be combined with an ordering key.
@@ -76,6 +82,7 @@ instead, unless its expiry was set with --ttl. See also: sealmq help limits`
 
 const sendExample = `  sealmq send orders "17 boxes"
   sealmq send orders -f order.pdf --dedup-key order-17
+  sealmq send orders "pay" --order-key order-17
   sealmq send shop.lyon,shop.oslo -f prices.json --dedup-key prices-17
   gzip -c report.csv | sealmq send reports
   sealmq send jobs -f jobs.txt --delimiter '\n'
@@ -106,6 +113,12 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 		if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
 			return fail.Usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
 		}
+		if n := len(s.orderKey); cmd.Flags().Changed("order-key") && (n == 0 || n > wire.OrderKeyBytes) {
+			return fail.Usage("--order-key must have 1 to %d bytes", wire.OrderKeyBytes)
+		}
+		if s.orderKey != "" && client.Priority(s.priority) != client.PriorityNormal {
+			return fail.Usage("--order-key and --priority cannot be combined: both decide the order of delivery")
+		}
 		s.ttlGiven = cmd.Flags().Changed("ttl")
 		for _, flag := range []string{"delay", "at"} {
 			if f := cmd.Flags().Lookup(flag); f.Changed && f.Value.String() == "" {
@@ -125,6 +138,7 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 	}
 	c.Flags().StringVarP(&s.file, "file", "f", "", "send the contents of `FILE`; - is standard input")
 	c.Flags().StringVar(&s.key, "dedup-key", "", "idempotency `KEY`: repeated sends with the same key are stored once")
+	c.Flags().StringVar(&s.orderKey, "order-key", "", "ordering `KEY`: messages with the same key are handled in order")
 	c.Flags().StringVar(&s.contentType, "content-type", "",
 		"content `TYPE` of the body, such as application/json")
 	c.Flags().StringArrayVarP(&s.headers, "header", "H", nil,
@@ -150,6 +164,7 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 type send struct {
 	*cli.App
 	file, key, contentType string
+	orderKey               string
 	owner                  string
 	reply                  bool
 	replyTo, receiptTo     string
@@ -214,6 +229,9 @@ func (s *send) options() ([]client.SendOption, error) {
 	}
 	if s.key != "" {
 		options = append(options, client.Key(s.key))
+	}
+	if s.orderKey != "" {
+		options = append(options, client.OrderKey(s.orderKey))
 	}
 	if s.owner != "" {
 		options = append(options, client.Owner(s.owner))
@@ -523,7 +541,7 @@ type sendEach struct {
 const partsAhead = 128
 
 func (e *sendEach) run(ctx context.Context, c *client.Client, input io.Reader) error {
-	sender, parts := c.Sender(e.mailbox), make(chan []byte, partsAhead)
+	sender, parts := c.Sender(e.mailbox, client.NoGaps()), make(chan []byte, partsAhead)
 	var unread error
 	go func() {
 		defer close(parts)

@@ -47,6 +47,10 @@ The lease (visibility timeout) is extended automatically while the program runs.
 is at least once, so make the program idempotent. When the program exits, any processes
 that it left running are killed.
 
+Messages with the same ordering key (send --order-key) run one after another, whatever
+--concurrency is and however many workers there are. A message that is retried holds up
+the later messages of its key, and no others.
+
 After Ctrl-C or SIGTERM, no new program starts, and running programs have the --grace
 period to finish. They are then terminated, and their messages are returned without
 counting a failure. If PROGRAM cannot be started, its message is returned in the same way
@@ -160,6 +164,7 @@ func (w *work) run(ctx context.Context, mailbox string) error {
 	})()
 	options := []client.SubscribeOption{
 		client.Concurrency(w.concurrency), client.Grace(w.grace), client.Lease(w.lease), client.Large(),
+		client.PerKey(1), // a round trip costs little beside a process, and a crash then repeats only one message
 		client.Observe(client.Hooks{End: func(h client.Handled) {
 			w.Out.Detail("%s: %s after %.1f ms", aboutJob(h.Message), h.Verdict, api.Millis(h.Took))
 		}}),
