@@ -161,6 +161,7 @@ var arrows = map[string][]string{
 
 	"client/examples/exchange": {"client"},
 	"client/examples/jobqueue": {"client"},
+	"client/examples/orders":   {"client"},
 	"client/examples/webhook":  {"client"},
 
 	"internal/backup/destination/s3test": {}, // only tests import it
