@@ -21,7 +21,8 @@ const defaultReceiveBytes = 8 << 20
 // If the mailbox is empty, Receive waits for the time set by [Wait] (long polling), and then returns no messages and no
 // error. To receive continuously, use [Client.Work] or [Client.Subscribe].
 //
-// Receive returns at most one message of each [OrderKey]. The next one becomes available when that one is acknowledged.
+// Receive returns at most one message of each [OrderKey], unless [PerKey] allows more. The next one becomes available
+// when that one is acknowledged.
 //
 // Receive refuses a message if its sender does not match the pins ([KeyChangedError], [NameError]), if the client has
 // no key to open it, or if its seal does not verify. It returns refused messages to the mailbox and looks for others.
@@ -96,7 +97,7 @@ func (c *Client) receiveByPattern(ctx context.Context, pattern string, o *receiv
 		*o.why = wire.EmptyNotSaid
 	}
 	p := c.takePull(pullKind{
-		pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.expired, o.large, o.receipts,
+		pattern, leaseMillis(o.lease), min(max(o.bytes, 1), wire.CreditBytes), o.perKey, o.expired, o.large, o.receipts,
 	})
 	defer c.putPull(p)
 	for until := time.Now().Add(o.wait); ; {
@@ -122,6 +123,9 @@ func (c *Client) takePull(kind pullKind) *patternPull {
 		c: c, first: wire.PatternSubscribe{Pattern: kind.pattern, Receiver: newID(), LeaseMillis: kind.lease},
 		expired: kind.expired, large: kind.large, sink: p, onError: func(error) {}, pulls: true,
 		mu: &p.mu, window: &p.window, atOnce: wire.BatchItems,
+	}
+	if kind.perKey > 1 {
+		p.feed.first.SetPerKey(kind.perKey)
 	}
 	if kind.receipts {
 		p.feed.first.SetReceipts()

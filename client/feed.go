@@ -350,6 +350,7 @@ type pullKind struct {
 	pattern  string
 	lease    uint32
 	bytes    int
+	perKey   int
 	expired  bool
 	large    bool
 	receipts bool
@@ -399,6 +400,9 @@ func (p *patternPull) gather(ctx context.Context, most int, until time.Time) (go
 		case <-p.signal:
 		case <-settled.Done():
 		}
+	}
+	if p.perKey > 1 && !p.state().settled {
+		p.feed.stop(nil) // the next call must not get the rest of a lease, whose first messages may have failed by then
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -503,11 +507,14 @@ func (p *patternPull) changed() {
 // open opens messages, and gives back those that cannot be shown. again says that some of these may come again at once.
 func (p *patternPull) open(ctx context.Context, got []incoming) (messages []*Message, again bool) {
 	c, back := p.feed.c, newVerdicts(len(got))
+	var refused refusedKeys
 	for i := range got {
 		in := &got[i]
-		m, no := in.from.reader.Load().open(ctx, in.d, in.i)
-		if no == nil {
+		m, no := refused.open(ctx, in.from.reader.Load(), in.d, in.i)
+		if m != nil {
 			messages = append(messages, m)
+		}
+		if no == nil {
 			back.came(i, nil)
 			continue
 		}

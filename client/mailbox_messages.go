@@ -106,6 +106,9 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 			MaxBytes:    uint32(min(max(o.bytes, 1), wire.CreditBytes)),
 			WaitMillis:  uint32(min(waitMillis(time.Until(until)), int64(b.c.limits().WaitMillis))),
 		}
+		if o.perKey > 1 {
+			m.SetPerKey(o.perKey)
+		}
 		if o.receipts {
 			m.SetReceipts()
 		}
@@ -122,15 +125,18 @@ func (b *mailbox) pull(ctx context.Context, o *receiveOptions, until time.Time,
 	// The delivery goes back to the pool when its last message is opened, so keep what is needed after that.
 	l, n := d.lease, len(d.Items)
 	back := make(chan struct{}, n)
+	var refused refusedKeys
 	for i := range n {
 		seq := d.Items[i].Seq
-		m, refusal := r.open(ctx, d, i)
-		if refusal != nil {
+		switch m, refusal := refused.open(ctx, r, d, i); {
+		case m != nil:
+			ms = append(ms, m)
+		case refusal != nil:
 			no = refusal.err
 			b.c.refuseOne(l, seq, refusal, func(error) { back <- struct{}{} })
-			continue
+		default:
+			back <- struct{}{}
 		}
-		ms = append(ms, m)
 	}
 	if len(ms) > 0 {
 		return ms, no, nil

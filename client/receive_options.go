@@ -17,6 +17,8 @@ type receiveOptions struct {
 	lease time.Duration
 	why   *Empty
 
+	perKey int // 0 unless PerKey was given
+
 	expired, large, receipts bool
 }
 

@@ -91,7 +91,7 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 		}
 		known := s.held.Get(in.id())
 		if strict || len(item.Header.Options) > 0 {
-			if in.lane = s.laneOf(d, item, strict); in.lane != nil && in.lane.supersedes(known) {
+			if in.lane = s.laneOf(d, i); in.lane != nil && in.lane.supersedes(known) {
 				known = nil
 			}
 		}

@@ -5,31 +5,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/wire"
 )
-
-// PerKey sets how many messages with the same [OrderKey] a subscription may lease at a time, from 1 to 1,024. They are
-// handled one after another, and none starts after an earlier one has failed or the lease was lost. The default is
-// 1,024, as far as the prefetch allows. A mailbox with [StrictOrderSetting] counts as one key.
-//
-// A handler starts before the cluster has confirmed the acknowledgement of the previous message. After a crash, the
-// last few messages of a key may therefore be repeated, in their order. With PerKey(1), only the last one is repeated,
-// but each message of a key takes a round trip to the cluster.
-//
-// By default, a batch of [Client.WorkBatch] contains at most one message of each key. With PerKey, it contains up to n
-// of them, in their order. If one fails, the later messages of its key are redelivered after it, whatever their own
-// results are. The handler must therefore stop processing a key at its first failure.
-func PerKey(n int) SubscribeOption {
-	return subscribeFunc(func(o *subscribeOptions) { o.perKey = min(max(n, 1), wire.BatchItems) })
-}
-
-// leasedPerKey returns how many messages of one key the subscription asks for.
-func (o *subscribeOptions) leasedPerKey() int {
-	if o.perKey == 0 {
-		return wire.BatchItems
-	}
-	return o.perKey
-}
 
 const (
 	// laneStuck is how long a lane may make no progress before it returns its waiting messages.
@@ -41,7 +17,7 @@ const (
 // A lane holds the messages of one ordering key. Only its first message enters the subscription's queue, and the next
 // one follows when a worker has succeeded with it. The subscription's lock guards a lane.
 type lane struct {
-	key     laneKey
+	key     orderKey
 	lease   [8]byte     // the key's newest lease
 	queued  bool        // a message of that lease needs a handler
 	active  []*incoming // in the queue or with a worker; several only in a batch
@@ -51,15 +27,9 @@ type lane struct {
 	first   [1]*incoming
 }
 
-// laneKey identifies an ordering key among those of all mailboxes. The hash is zero for a strict mailbox.
-type laneKey struct {
-	mailbox [16]byte
-	hash    [8]byte
-}
-
 // lanes is what a subscription knows about ordering keys. Its lock guards it.
 type lanes struct {
-	byKey    map[laneKey]*lane
+	byKey    map[orderKey]*lane
 	unwanted []*incoming // skipped messages that have yet to be released
 	trimming bool        // trimLanes is scheduled
 
@@ -71,14 +41,12 @@ type lanes struct {
 }
 
 // laneOf returns the lane of a delivered message, or nil if it is not ordered. The caller holds the lock.
-func (s *subscription) laneOf(d *delivery, item *wire.DeliverItem, strict bool) *lane {
-	key := laneKey{mailbox: d.Mailbox.ID}
-	if !strict {
-		var ordered bool
-		if key.hash, ordered = item.Header.OrderingKey(); !ordered {
-			return nil
-		}
+func (s *subscription) laneOf(d *delivery, i int) *lane {
+	key, ordered := d.orderKey(i)
+	if !ordered {
+		return nil
 	}
+	item := &d.Items[i]
 	if h, _ := item.History(); item.Attempts > 1 && item.Attempts-1 > uint32(h.Failures) && !s.lanes.wasWary {
 		s.lanes.wary, s.lanes.wasWary = s.opts.leasedPerKey(), true
 	}
@@ -88,7 +56,7 @@ func (s *subscription) laneOf(d *delivery, item *wire.DeliverItem, strict bool) 
 		l = &lane{key: key, lease: d.Lease}
 		l.active = l.first[:0]
 		if s.lanes.byKey == nil {
-			s.lanes.byKey = map[laneKey]*lane{}
+			s.lanes.byKey = map[orderKey]*lane{}
 		}
 		s.lanes.byKey[key] = l
 	case l.lease != d.Lease: // a key has one lease, so the previous one has ended
