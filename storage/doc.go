@@ -61,6 +61,11 @@
 //	        g 51 class window[4] mb[8] sender[16] producer[8]    counted ids of a producer
 //	        g 52 day[4] mb[8] id[16]           keyed id of a mailbox with a longer deduplication window
 //	        g 60 bucket[4] mb[8]               messages that expire in a bucket of ten minutes
+//	        g 62 target[26] number[8]          receipt in the outbox: see ReceiptTarget
+//	        g 63, g 63 target[26]              outbox: its last number, the queue of a target
+//	        g 64 mb[8]                         how far a mailbox has taken receipts
+//	        g 65 mb[8] seq[8]                  request for a receipt
+//	        g 66 mb[8]                         deleted mailbox that owes receipts
 //	        g 70 id[8]                         grant
 //	        g 71 hash(subject)[16]             block
 //	        g 72 hash(public key)[16]          certificate

@@ -45,6 +45,12 @@ const (
 	tableAudit      = 0x78
 	tableAccount    = 0x79
 
+	tableReceipt        = 0x62
+	tableReceiptQueue   = 0x63
+	tableReceiptsTaken  = 0x64
+	tableReceiptRequest = 0x65
+	tableOwedReceipts   = 0x66
+
 	tableSecret = 0x10 // in keys/
 
 	tableBody       = 0x10 // in bodies/

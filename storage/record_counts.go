@@ -10,6 +10,8 @@ type FeatureCounts struct {
 
 	Retained RetainedCounts
 	Order    OrderCounts
+	// Receipts counts the messages whose senders get a receipt when they end.
+	Receipts uint64
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
@@ -48,6 +50,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{25, &s.Features.Retained.TrimmedMillis},
 
 		// Receipts have the tags 30 to 39.
+		{30, &s.Features.Receipts},
 	} {
 		if v := fn(c.tag, *c.count); v != *c.count {
 			*c.count = v

@@ -8,6 +8,7 @@ type Rules struct {
 	Key      [8]byte // the hash of the ordering key, if Ordered is set
 	Ordered  bool
 	Priority Priority // always PriorityNormal if Ordered is set
+	Receipt  ReceiptRequest
 }
 
 // Priority decides which of a mailbox's ready messages is leased first.
@@ -36,8 +37,9 @@ type PassedOver struct{ High, Normal, Low uint64 }
 const (
 	rulesKey      = 1 << 0
 	rulesPriority = 1 << 1
+	rulesReceipt  = 1 << 2
 
-	rulesKnown = rulesKey | rulesPriority
+	rulesKnown = rulesKey | rulesPriority | rulesReceipt
 )
 
 // Append appends the encoding that rows and commands share. The rules must not be zero.
@@ -51,6 +53,10 @@ func (u *Rules) Append(dst []byte) []byte {
 	if u.Priority != PriorityNormal {
 		dst[flags] |= rulesPriority
 		dst = append(dst, byte(u.Priority))
+	}
+	if u.Receipt.Asked() {
+		dst[flags] |= rulesReceipt
+		dst = u.Receipt.appendFields(dst)
 	}
 	return dst
 }
@@ -75,5 +81,8 @@ func (u *Rules) Read(r *codec.Reader) {
 		if u.Priority = Priority(r.U8()); u.Priority == PriorityNormal || u.Priority > PriorityUrgent || u.Ordered {
 			r.Fail(errValue)
 		}
+	}
+	if flags&rulesReceipt != 0 {
+		u.Receipt.read(r)
 	}
 }

@@ -275,8 +275,15 @@ func samples() map[string]record {
 		"block":          &Block{"svc.a", 1_800_000_001_000, "operator/root", 1_800_000_000_300},
 		"certificate":    &Certificate{UntilMillis: 1_800_000_001_000, DER: []byte("certificate")},
 		"audit head":     &AuditHead{1, 300, [32]byte{7}, 9, []uint64{2, 200}},
-		"audit account":  &AuditAccount{1_800_000_000_000, 5, 1, 2},
-		"erased name":    &ErasedName{7},
+		"receipt":        &Receipt{ReceiptExpired, id16(1), id16(2), 1_800_000_000_000, nil},
+		"sealed receipt": &Receipt{ReceiptAcknowledged, id16(1), id16(2), 1_800_000_000_000,
+			&SealedReceipt{id16(3), 30_000_000, []byte("header"), 4, 30_000_001, []byte("record")}},
+		"receipt queue":   &ReceiptQueue{300, 302},
+		"receipts taken":  &ReceiptsTaken{[]ReceiptCursor{{1, 300}, {3, 7}}, 9},
+		"receipt request": &ReceiptRequest{ReceiptTarget{3, 300, id16(1)}, id16(2), true},
+		"owed receipts":   &OwedReceipts{id16(1), 300, 1_800_000_000_000, 7},
+		"audit account":   &AuditAccount{1_800_000_000_000, 5, 1, 2},
+		"erased name":     &ErasedName{7},
 	}
 }
 

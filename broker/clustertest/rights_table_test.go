@@ -35,6 +35,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.Ack{Mailbox: box, Seqs: ranges(1)}, onBox(ack)},
 		{&wire.PatternSubscribe{Group: 1, Pattern: ">"}, func(a actor) bool { return !operatorsOnly(a) }},
 		{&wire.AckMany{Acks: []wire.Leased{{Mailbox: box, Seqs: ranges(1)}}}, onBox(ack)},
+		{&wire.ReceiptResolve{Mailbox: box, Seq: 1}, onBox(ack)},
+		{&wire.AckReceipts{Mailbox: box, Init: sessionHeader(), Items: []wire.AckReceipt{{Seq: 1}}}, onBox(ack)},
 		{&wire.Nack{Mailbox: box, Seqs: ranges(1), Code: wire.NackBadSeal}, onBox(ack)},
 		{&wire.Extend{Mailbox: box, Seqs: ranges(1)}, onBox(ack)},
 		{&wire.Peek{Mailbox: box, Before: 1}, onBox(peek | stat)},

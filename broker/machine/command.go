@@ -61,6 +61,11 @@ const (
 	KindAudit            Kind = 69
 	KindOpen             Kind = 47
 	KindEraseNamed       Kind = 50
+
+	KindAckReceipts   Kind = 160
+	KindReceiptsPut   Kind = 161
+	KindReceiptsDrop  Kind = 162
+	KindReceiptsSweep Kind = 163
 )
 
 // commandVersion is the version of every command so far.

@@ -26,6 +26,7 @@ func (m *Mail) mailboxDelete(c *MailboxDelete, o *Outcome) {
 	if mb == nil {
 		return
 	}
+	m.leaveReceipts(mb, rows)
 	mb.delete(rows)
 	m.owners.add(m.names.hash(mb.row.Owner), -1)
 	m.cache.remove(mb)

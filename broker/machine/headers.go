@@ -87,6 +87,9 @@ func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
 		use.Last = mb.line.next - 1
 	}
 	use.Last = max(use.Last, mb.row.Imported.Last) // an import may go on long after a session is over
+	if rows.level >= LevelReceipts {
+		use.Last = max(use.Last, rows.receiptsTaken().LateSeq) // and so may the storing of receipts
+	}
 	inLine := mb.line.head < mb.line.next && mb.line.head <= use.Last && use.First <= use.Last
 	return inLine || mb.retainsBetween(rows, use.First, use.Last) ||
 		mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0

@@ -47,6 +47,7 @@ const (
 	LevelKeep        = 4 // a mailbox can retain acknowledged messages
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
+	LevelReceipts    = 4 // a group has an outbox of receipts, and a mailbox can accept the cluster's own
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
 	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
 	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
@@ -94,6 +95,11 @@ var kindLevels = [256]uint8{
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,
 	KindUploadDiscard: LevelUploads,
+
+	KindAckReceipts:   LevelReceipts,
+	KindReceiptsDrop:  LevelReceipts,
+	KindReceiptsPut:   LevelReceipts,
+	KindReceiptsSweep: LevelReceipts,
 }
 
 // settingLevels has the level of each setting that does not belong to LevelSettings.
@@ -112,6 +118,9 @@ func SettingsLevel(settings []storage.Setting) uint8 {
 	level := uint8(LevelSettings)
 	for _, s := range settings {
 		level = max(level, settingLevels[s.Number])
+		if s.Number == SettingOpens && s.Value&OpensReceipts != 0 {
+			level = max(level, LevelReceipts)
+		}
 	}
 	return level
 }

@@ -100,6 +100,9 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 	if err == nil {
 		err = m.readOwners()
 	}
+	if err == nil {
+		err = m.receipts.open(m.reader)
+	}
 	m.tell()
 	return m, err
 }
@@ -125,6 +128,7 @@ func (m *Mail) tell() {
 		m.sharedBytes.Store(new(now))
 	}
 	m.keyedIDs.Store(int64(m.ids.len()))
+	m.receipts.announce()
 	if old := m.ended.Load(); old == nil || *old != m.group.Ended {
 		ended := m.group.Ended
 		m.ended.Store(&ended)
@@ -262,6 +266,22 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.expire, r, o) {
 			m.expire(&c.expire, o)
 		}
+	case KindAckReceipts:
+		if c := new(AckReceipts); m.decode(c, r, o) {
+			m.ackReceipts(c, o)
+		}
+	case KindReceiptsPut:
+		if c := new(ReceiptsPut); m.decode(c, r, o) {
+			m.receiptsPut(c, o)
+		}
+	case KindReceiptsDrop:
+		if c := new(ReceiptsDrop); m.decode(c, r, o) {
+			m.receiptsDrop(c, o)
+		}
+	case KindReceiptsSweep:
+		if c := new(ReceiptsSweep); m.decode(c, r, o) {
+			m.receiptsSweep(c, o)
+		}
 	default:
 		o.Code = CodeUnsupported
 	}
@@ -318,6 +338,7 @@ func (m *Mail) write() {
 		}
 	}
 	m.ids.recent.write(m.batch)
+	m.receipts.write(m.batch)
 	if m.groupDirty {
 		m.groupDirty = false
 		m.batch.PutGroup(&m.group)

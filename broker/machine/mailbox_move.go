@@ -68,7 +68,11 @@ func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended stor
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
-	mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+	done := storage.Span{State: storage.SpanDone, Ref: storage.NoRef}
+	if p.aside != nil && ended.Expired > 0 {
+		done.Reason = storage.DeadExpired // This is for the receipt. The state is never stored.
+	}
+	mb.move(rows, p, piece, done)
 }
 
 // move gives the messages of a piece the state of to, and updates every count that depends on states. All of them must
@@ -140,6 +144,9 @@ func (mb *mailbox) setAside(rows mailboxRows, p *page, from, to storage.Span) {
 // changeAside gives a message aside another state.
 func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, from, to storage.Span) {
 	wasPiece := m.isPiece()
+	if m.rules.Receipt.Asked() {
+		mb.tellSender(rows, m, from, to)
+	}
 	if m.set(to); rows.level >= LevelAges {
 		m.wait = m.waitAfter(from, to, rows.now)
 	}

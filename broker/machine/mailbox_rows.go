@@ -24,6 +24,7 @@ type shared struct {
 	headers    headers
 	keptIDs    map[keptID]storage.Keyed // rows of the batch, which reads do not see
 	ids        keyedIDs
+	receipts   receipts
 
 	// Since the machine was opened: how many messages came with a shared body, and the size of these bodies.
 	sharers, sharedStored uint64

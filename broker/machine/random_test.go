@@ -984,6 +984,14 @@ func newCommand(k Kind) command {
 		return &CertificatePut{}
 	case KindCertificateSeen:
 		return &CertificateSeen{}
+	case KindAckReceipts:
+		return &AckReceipts{}
+	case KindReceiptsPut:
+		return &ReceiptsPut{}
+	case KindReceiptsDrop:
+		return &ReceiptsDrop{}
+	case KindReceiptsSweep:
+		return &ReceiptsSweep{}
 	case KindRetire:
 		return &Retire{}
 	}

@@ -34,7 +34,8 @@ func (t *transaction) setClosed(closed bool) {
 	}
 }
 
-// Discard deletes messages in any state. A restore uses it for messages whose bodies are missing from the backup.
+// Discard deletes messages in any state. A restore uses it for messages whose bodies are missing from the backup. It
+// creates no receipts, because such a message was most likely acknowledged while the backup was made.
 // Retained messages are deleted too, but get CodeNotFound like all acknowledged messages.
 type Discard struct {
 	Mailbox [16]byte
@@ -65,6 +66,9 @@ func (m *Mail) discard(c *Discard, o *Outcome) {
 		}
 		if piece.State == storage.SpanPiece && rows.level >= LevelUploads {
 			broken[p.aside.link.First] = true
+		}
+		if p.aside != nil {
+			mb.withdrawRequest(rows, p.aside)
 		}
 		mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		return CodeOK

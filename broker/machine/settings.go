@@ -72,6 +72,7 @@ const (
 	OpensCompressed = 1 << 0
 	OpensLarge      = 1 << 1
 	OpensShared     = 1 << 2
+	OpensReceipts   = 1 << 3
 )
 
 // settingBounds has the lowest and the highest value that can be set for each setting, apart from 0, and its default.
@@ -89,7 +90,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingDeadKeep:     {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
 	SettingKeys:         {KeysCluster, KeysLocal, KeysUnset},
 	SettingTargetAge:    {1_000, MaxLifeMillis, 10 * minuteMillis},
-	SettingOpens:        {1, OpensCompressed | OpensLarge | OpensShared, 0},
+	SettingOpens:        {1, OpensCompressed | OpensLarge | OpensShared | OpensReceipts, 0},
 	SettingOrder:        {OrderStrict, OrderStrict, OrderByKey},
 	SettingOnDead:       {OnDeadContinue, OnDeadContinue, OnDeadHold},
 	SettingKeep:         {minuteMillis, MaxLifeMillis, 0},

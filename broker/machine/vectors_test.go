@@ -28,6 +28,7 @@ func id32(from byte) (id [32]byte) { fill(id[:], from); return id }
 func samples() []command {
 	header, sealed := fill(make([]byte, 44), 0x80), fill(make([]byte, 30), 0xc0)
 	sessions := []SessionItem{{id16(1), 30_000_000, []byte("sealed header")}, {id16(2), 30_000_001, nil}}
+	target := storage.ReceiptTarget{Group: 3, Number: 300, ID: id16(9)}
 	return []command{
 		&KeyPut{id16(1), 7, id32(2)},
 		&KeyDelete{id16(1)},
@@ -67,6 +68,15 @@ func samples() []command {
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 0, 0, KindLeaseWorkers},
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 0, KindLeaseBlame},
 		&Lease{"ada", id16(1), id16(2), id16(3), id8(4), 300, 1 << 20, 5, 6, 30_000, 8, 2, 16, KindLeasePerKey},
+		&AckReceipts{Ack{"ada", id16(1), id8(2), []SeqRange{{7, 2}}}, target, sessions[0],
+			[]AckReceipt{{7, 5, 30_000_002, []byte("\x00receipt")}}},
+		&ReceiptsPut{target, 2, 301, sessions[:1], []ReceiptItem{
+			{1_800_000_000_000, ReceiptForm{0, 0, 30_000_002, id16(4), []byte("\x00plain"), 0}, nil},
+			{1_800_000_000_001, ReceiptForm{0, 0, 30_000_003, id16(5), []byte("\x00plain"), 0},
+				&ReceiptForm{0, 5, 30_000_004, id16(6), []byte("\x00sealed"), 0}},
+		}},
+		&ReceiptsDrop{target, 302},
+		&ReceiptsSweep{300},
 		&Cancel{"ada", id16(1), []SeqRange{{7, 2}}, [][16]byte{id16(2)}},
 		&UploadDiscard{"ada", id16(1), []SeqRange{{7, 2}}},
 		&Ack{"ada", id16(1), id8(2), []SeqRange{{1, 64}, {300, 1}}},

@@ -63,6 +63,8 @@ func (p *pending) note(kind Kind) {
 		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick, KindRequeue,
 		KindNackError, KindLeasePerKey:
 		p.commands++
+	case KindAckReceipts, KindReceiptsPut, KindReceiptsDrop, KindReceiptsSweep:
+		p.commands++
 	default:
 		p.seen = true
 	}

@@ -108,6 +108,10 @@ func (g *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) { g.machine.
 // LookupVersion returns a counter that increases whenever the result of [Mail.Lookup] may change for some ID.
 func (g *Mail) LookupVersion() uint64 { return g.machine.LookupVersion() }
 
+// ReceiptsChanged returns a channel that receives a value after the group's outbox or cursors have changed. Call
+// [Mail.WriteOut] before reading them.
+func (g *Mail) ReceiptsChanged() <-chan struct{} { return g.machine.ReceiptsChanged() }
+
 // WriteOut writes all applied changes of the group to the stores. Call it before reading message rows. The rows of
 // mailboxes, their keys and sessions are written as soon as they are applied.
 func (g *Mail) WriteOut() error {

@@ -183,6 +183,9 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 		return storage.Applied{}, err
 	}
 	a := r.amend(group, mail)
+	if err := r.resumeReceipts(a, group); err != nil {
+		return a.at, err
+	}
 	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error {
 		return r.restoreMailbox(a, mb, erased[mailboxOf{group, mb.ID}])
 	})

@@ -23,7 +23,8 @@ func (c *conn) handlePull(request uint32, payload []byte) error {
 	r := &receiver{
 		conn: c, group: g, row: mb, request: request, mailbox: m.Mailbox, id: m.Receiver, pull: true,
 		attempt: m.Attempt, lease: m.LeaseMillis, messages: m.MaxMessages, bytes: int64(m.MaxBytes),
-		epochs: epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)),
+		receipts: m.Receipts(),
+		epochs:   withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)), m.Receipts()),
 		// Without a wait, the first round is answered even if it brings nothing.
 		expired: m.WaitMillis == 0, perKey: uint16(m.PerKey()),
 	}
@@ -50,7 +51,8 @@ func (c *conn) handleSubscribe(request uint32, payload []byte) error {
 	r := &receiver{
 		conn: c, group: g, row: mb, request: request, mailbox: m.Mailbox, id: m.Receiver, lease: m.LeaseMillis,
 		workers: m.Workers(), isolates: m.Isolates(), messages: m.CreditMessages, bytes: int64(m.CreditBytes),
-		epochs: epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)), perKey: uint16(m.PerKey()),
+		receipts: m.Receipts(), perKey: uint16(m.PerKey()),
+		epochs: withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, c.excluded(m.Mailbox.ID)), m.Receipts()),
 	}
 	if err := c.addReceiver(r, !c.attends(r.mailbox.ID, r.id)); err != nil {
 		return c.fail(request, g, err)
@@ -199,7 +201,7 @@ func (c *conn) handlePatternSubscribe(request uint32, payload []byte) error {
 		conn: c, group: g, request: request, pattern: m.Pattern, id: m.Receiver, lease: m.LeaseMillis,
 		workers: uint16(m.Workers), resumes: m.Resumes, matches: map[[16]byte]*match{}, leasing: nothing,
 		wake: make(chan struct{}, 1), over: make(chan struct{}), blame: storage.BlameShared,
-		perKey: uint16(m.PerKey()),
+		perKey: uint16(m.PerKey()), receipts: m.Receipts(),
 	}
 	if m.Isolates() {
 		p.blame = storage.BlameNone

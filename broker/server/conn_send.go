@@ -154,11 +154,16 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		if code == wire.CodeOK {
 			code = c.checkItem(item, life, nowMinutes)
 		}
+		if code == wire.CodeOK && item.Header.Epoch == wire.ReceiptEpoch && machine.AcceptsReceipts(mb) {
+			code = wire.CodeBadRequest // It would be delivered with the cluster's receipts.
+		}
 		var link *machine.Link
 		var rules *storage.Rules
 		if code == wire.CodeOK && len(item.Header.Options) > 0 {
 			if link, code = checkLink(item, mb, due); code == wire.CodeOK {
-				rules, err = g.rulesOf(&item.Header)
+				if rules, err = g.rulesOf(&item.Header); err == nil {
+					rules, err = c.askReceipt(rules, &item.Header, mb)
+				}
 				code = itemCode(err)
 			}
 		}

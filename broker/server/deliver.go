@@ -143,7 +143,7 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 func (g *mailGroup) attachHeaders(c *conn, m *wire.Deliver) error {
 	var missing [][16]byte
 	for i := range m.Sessions {
-		if !c.window.knows(m.Sessions[i].ID) {
+		if id := m.Sessions[i].ID; id != ([16]byte{}) && !c.window.knows(id) { // The cluster's receipts have none.
 			missing = append(missing, m.Sessions[i].ID)
 		}
 	}

@@ -17,6 +17,7 @@ var handlers = newTable(
 	bound(wire.TypeFanout, (*conn).handleFanout),
 	bound(wire.TypeAck, (*conn).handleAck),
 	bound(wire.TypeAckMany, (*conn).handleAckMany),
+	bound(wire.TypeAckReceipts, (*conn).handleAckReceipts),
 	bound(wire.TypeNack, (*conn).handleNack),
 	bound(wire.TypeExtend, (*conn).handleExtend),
 	bound(wire.TypePull, (*conn).handlePull),
@@ -28,6 +29,7 @@ var handlers = newTable(
 	oneWay(wire.TypePong, func(_ *conn, _ uint32, payload []byte) error { return new(wire.Pong).Decode(payload) }),
 
 	unary(handleResolve),
+	unary(handleReceiptResolve),
 	unary(handleKeyRecordPublish),
 	unary(handleKeyLookup),
 	unary(handleKeyringGet),
@@ -157,6 +159,7 @@ func (c *conn) dispatch(t wire.Type, id uint32, payload []byte) error {
 		return c.fail(id, nil, refusal(wire.CodeUnsupported, "this node does not serve %s", t))
 	case h.onConn != nil:
 		err = h.onConn(c, id, payload)
+		c.decoded.caughtUp = nil
 	default:
 		var m wire.Message
 		if m, err = wire.Decode(t, bytes.Clone(payload)); err == nil {
@@ -192,4 +195,5 @@ type decoded struct {
 	ranges  []machine.SeqRange
 
 	limiting []*storage.Grant
+	caughtUp caughtUp
 }

@@ -245,6 +245,7 @@ type fakeMail struct {
 func (g *fakeMail) Lookup(id [16]byte) (*storage.Mailbox, error)        { return g.rules.Lookup(id) }
 func (g *fakeMail) LookupKnown(r []*storage.Mailbox, ids [][16]byte)    { g.rules.LookupKnown(r, ids) }
 func (g *fakeMail) LookupVersion() uint64                               { return g.rules.LookupVersion() }
+func (g *fakeMail) ReceiptsChanged() <-chan struct{}                    { return g.rules.ReceiptsChanged() }
 func (g *fakeMail) WriteOut() error                                     { return g.rules.WriteOut() }
 func (g *fakeMail) MayRemember(*storage.Mailbox, string, [16]byte) bool { return true }
 func (g *fakeMail) ForgetKey([16]byte)                                  {}

@@ -101,7 +101,7 @@ func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func
 	if err != nil {
 		return false, err
 	}
-	if !slices.Contains(g.sessions, header.Session) {
+	if header.Type != wire.BodyReceipt && !slices.Contains(g.sessions, header.Session) {
 		if len(g.sessions) == wire.BatchSessions {
 			return false, nil
 		}
@@ -168,8 +168,9 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 			return nil, err
 		}
 	}
+	var tried caughtUp
 	for i := range m.Items {
-		item, err := importItem(r, g, &m.Items[i], sessions)
+		item, err := importItem(r, g, mb, &m.Items[i], sessions, &tried)
 		if err != nil {
 			return nil, err
 		}
@@ -198,13 +199,18 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 }
 
 // importItem converts an item, and rejects one that no sender could have stored here.
-func importItem(r *request, g *mailGroup, it *wire.StoredItem, sessions [][16]byte) (machine.ImportItem, error) {
+func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredItem, sessions [][16]byte, tried *caughtUp,
+) (machine.ImportItem, error) {
 	var none machine.ImportItem
 	header, sealed, err := wire.CutClearHeader(it.Body)
 	switch {
 	case err != nil, len(sealed) < wire.SealedMinBytes:
 		return none, refusal(wire.CodeBadRequest, "message %d is not a sealed message", it.Seq)
-	case header.Needs()&^headerFeatures != 0, header.Type != wire.BodySealed:
+	case header.Type == wire.BodyReceipt:
+		if err := checkImportedReceipt(mb, it.Seq, &header, sealed); err != nil {
+			return none, err
+		}
+	case header.Needs()&^headerFeatures != 0:
 		return none, refusal(wire.CodeUnsupported, "message %d uses a feature that this node does not support", it.Seq)
 	case len(sealed) > r.server.o.BodyBytes+wire.SealedBytes-wire.BodyBytes:
 		return none, refusal(wire.CodeTooLarge, "message %d exceeds this cluster's limits.body", it.Seq)
@@ -212,6 +218,9 @@ func importItem(r *request, g *mailGroup, it *wire.StoredItem, sessions [][16]by
 		return none, refusal(wire.CodeBadRequest, "message %d has no session header for this mailbox", it.Seq)
 	}
 	rules, err := g.rulesOf(&header)
+	if err == nil {
+		rules, err = r.importReceipt(rules, &header, tried)
+	}
 	if err != nil {
 		return none, err
 	}
@@ -244,6 +253,9 @@ func noteRetention(item *machine.ImportItem, it *wire.StoredItem, ackedMinutes u
 // allows for clock differences.
 func hadSenderTTL(it *wire.StoredItem, sessions []machine.SessionItem) bool {
 	h, _, _ := wire.CutClearHeader(it.Body) // importItem has checked it, and that its session is there
+	if h.Type == wire.BodyReceipt {
+		return false
+	}
 	s := sessions[slices.IndexFunc(sessions, func(s machine.SessionItem) bool { return s.ID == h.Session })]
 	short := int64(h.NotAfterMinutes)-int64(s.NotAfterMinutes) < int64((timeToLive-48*time.Hour)/time.Minute)
 	return short && (it.Dead != 0 || it.NotAfterMinutes >= h.NotAfterMinutes)

@@ -21,6 +21,11 @@ func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+	return resolveReply(r, g, mb)
+}
+
+// resolveReply describes a mailbox of g as this node's replica has it.
+func resolveReply(r *request, g *mailGroup, mb *storage.Mailbox) (_ wire.Message, err error) {
 	reply := &wire.ResolveReply{
 		ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Leader: r.server.leader(g), Owner: mb.Owner,
 		Policy:      defaultPolicy,

@@ -74,7 +74,9 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
 	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
 	for _, e := range state.Epochs {
-		info.Waiting = append(info.Waiting, wire.EpochCount{Epoch: e.Epoch, Messages: e.Waiting})
+		if e.Epoch != wire.ReceiptEpoch { // Owners look for the key of each epoch in the list.
+			info.Waiting = append(info.Waiting, wire.EpochCount{Epoch: e.Epoch, Messages: e.Waiting})
+		}
 	}
 	return info, nil
 }

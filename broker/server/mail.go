@@ -23,6 +23,7 @@ type mailGroup struct {
 	keyless   chan keylessBatch
 	takeovers takeovers
 	deadlines *deadlines
+	carrier   *carrier
 	search    search // for deadlines in the rows, when this node has begun to lead
 	// blocked has, by principal, the time of the last block after which this node gave its leases back, or did not have
 	// to. Only watchBlocks uses it.
@@ -32,7 +33,7 @@ type mailGroup struct {
 func newMailGroup(s *Server, g Mail) *mailGroup {
 	m := &mailGroup{Mail: g, server: s, waits: newWaitList[*receiver](), deadlines: new(deadlines),
 		blocked: map[string]int64{}, keyless: make(chan keylessBatch, keylessWaiting)}
-	m.waits.also = m.wakePatterns
+	m.waits.also, m.carrier = m.wakePatterns, newCarrier(m)
 	g.OnFreed(m.wakeFreed)
 	return m
 }
@@ -78,6 +79,7 @@ func (s *Server) confirmedMillis(mailbox string) int64 {
 // of leases are read from the rows while the node serves already. When it ceases to lead, all receivers are sent to the
 // new leader.
 func (g *mailGroup) follow(leading bool) {
+	g.carrier.follow(leading)
 	if !leading {
 		g.waits.close(func(r *receiver) { r.fail(node.ErrNotLeader) })
 		for _, p := range g.patterns.receivers() {

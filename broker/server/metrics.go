@@ -13,11 +13,12 @@ type Metrics struct {
 	sends, duplicates, deliveries, acks, nacks prometheus.Counter
 	failedBy                                   []prometheus.Counter // by wire.Code: counting costs no look-up
 	refused, expired                           prometheus.Counter
+	receipts                                   receiptMetrics
 }
 
 // NewMetrics registers the counters, so that they report 0 before the server has started.
 func NewMetrics(to prometheus.Registerer) *Metrics {
-	m := &Metrics{to: to}
+	m := &Metrics{to: to, receipts: newReceiptMetrics(to)}
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "sealmq_" + name, Help: help})
 		to.MustRegister(c)
@@ -63,6 +64,9 @@ func (m *Metrics) observe(s *Server) {
 		{"connections", "Client connections.", func() float64 { return float64(s.clients.count()) }},
 		{"memory_outboxes_bytes", "Bytes of replies and deliveries that are waiting to be written to clients.",
 			func() float64 { return float64(s.outboxes.used.Load()) }},
+		{"receipts_waiting", "Receipts that wait to be stored, for messages in the groups that this node leads.",
+			s.receiptsWaiting},
+		{"receipts_oldest_age_seconds", "How long the oldest of those receipts has waited.", s.receiptWaitSeconds},
 	} {
 		m.to.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "sealmq_" + g.name, Help: g.help},
 			g.value))

@@ -34,6 +34,8 @@ type patternReceiver struct {
 	wake    chan struct{} // has room for one signal
 	over    chan struct{} // closed when final is set
 
+	receipts bool // it also gets the cluster's receipts
+
 	// The lock of the group's patterns guards these.
 	matches   map[[16]byte]*match
 	queue     []*match   // those that may have messages, in the order of their turns
@@ -266,7 +268,7 @@ func (p *patternReceiver) send(m wire.Message) error {
 func (p *patternReceiver) credit(c *wire.PatternCredit) {
 	w := &p.group.patterns
 	for _, j := range c.Joins {
-		epochs := epochsWithout(j.EpochLow, j.EpochHigh, p.conn.excluded(j.ID))
+		epochs := withReceipts(epochsWithout(j.EpochLow, j.EpochHigh, p.conn.excluded(j.ID)), p.receipts)
 		w.mu.Lock()
 		if m := p.matches[j.ID]; m != nil {
 			m.epochs, m.misses, m.asked = epochs, 0, false

@@ -29,6 +29,7 @@ type receiver struct {
 	mailbox  wire.MailboxRef
 	id       [16]byte // the client's receiver id
 	pull     bool
+	receipts bool     // also gets the cluster's receipts
 	attempt  [16]byte // attempt id of a pull
 	lease    uint32   // how long leases last, in ms; 0 for the mailbox's default
 	workers  uint16   // how many messages the client handles at once; 0 if it has not said so
@@ -191,6 +192,9 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// that.
 	r.mu.Lock()
 	r.again = false
+	if r.receipts && len(o.Deliveries) > 0 { // The cluster's receipts and sealed messages take turns.
+		r.turn, r.misses = r.turn+1, 0
+	}
 	r.mu.Unlock()
 	r.group.wake(o) // The command may have removed expired messages that held up others.
 	if len(o.Deliveries) == 0 {
@@ -389,7 +393,7 @@ func (r *receiver) credit(m *wire.Credit, without []uint32) {
 	r.mu.Lock()
 	r.messages = min(r.messages+min(m.Messages, wire.CreditMessages), wire.CreditMessages)
 	r.bytes = min(r.bytes+int64(m.Bytes), wire.CreditBytes)
-	r.epochs, r.misses = epochsWithout(m.EpochLow, m.EpochHigh, without), 0
+	r.epochs, r.misses = withReceipts(epochsWithout(m.EpochLow, m.EpochHigh, without), r.receipts), 0
 	r.mu.Unlock()
 	r.offer(0)
 }

@@ -9,10 +9,11 @@ import (
 )
 
 // headerFeatures are the capabilities that the header of a message may need.
-const headerFeatures = wire.CapDelay | wire.CapPriority | wire.CapOrderingKey
+const headerFeatures = wire.CapDelay | wire.CapPriority | wire.CapOrderingKey | wire.CapReceipts
 
 // rulesOf returns the rules that a clear header asks for, or nil for an ordinary message or a piece. Sends, fan-outs
-// and imports all use it. The error is a refusal of this message alone.
+// and imports all use it. The error is a refusal of this message alone. The caller adds the request for a receipt,
+// because that depends on who stores the message.
 func (g *mailGroup) rulesOf(h *wire.ClearHeader) (*storage.Rules, error) {
 	var rules storage.Rules
 	rules.Key, rules.Ordered = h.OrderingKey()
@@ -30,7 +31,7 @@ func (g *mailGroup) rulesOf(h *wire.ClearHeader) (*storage.Rules, error) {
 	default:
 		return nil, refusal(wire.CodeBadRequest, "a message has an unknown priority")
 	}
-	if rules == (storage.Rules{}) && h.Needs()&wire.CapPriority == 0 {
+	if rules == (storage.Rules{}) && h.Needs()&(wire.CapPriority|wire.CapReceipts) == 0 {
 		return nil, nil
 	}
 	if err := needsLevel(g, machine.LevelRules); err != nil {

@@ -105,6 +105,7 @@ type Mail interface {
 	SealHeader(mailbox, session [16]byte, header []byte) ([]byte, error)
 	Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error)
 	ForgetKey(mailbox [16]byte)
+	ReceiptsChanged() <-chan struct{}
 }
 
 // Options configures a server.
@@ -229,6 +230,8 @@ func (s *Server) Serve() {
 		s.upkeep.Go(func() { g.expire(ctx) })
 		s.upkeep.Go(func() { g.announceKeyless(ctx) })
 		s.upkeep.Go(func() { g.deleteErased(ctx) })
+		s.upkeep.Go(func() { g.announceReceipts(ctx) })
+		s.upkeep.Go(func() { g.carrier.run(ctx) })
 	}
 	s.clients.done.Add(1)
 	go s.clients.serve()

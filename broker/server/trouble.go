@@ -106,7 +106,7 @@ func keyless(s *storage.MailboxState, receivers []*receiver) (n uint64) {
 			defer r.mu.Unlock()
 			return contains(r.epochs, e.Epoch)
 		}
-		if len(receivers) > 0 && !slices.ContainsFunc(receivers, opens) {
+		if len(receivers) > 0 && e.Epoch != wire.ReceiptEpoch && !slices.ContainsFunc(receivers, opens) {
 			n += e.Ready
 		}
 	}

@@ -1,0 +1,259 @@
+package server
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+var (
+	// errReceiptMailbox is the same for a missing mailbox and for somebody else's, so it reveals neither.
+	errReceiptMailbox = refusal(wire.CodeReceiptMailbox,
+		"the receipt mailbox does not exist, or does not belong to the sender")
+	errReceiptUndeliverable = refusal(wire.CodeReceiptUndeliverable,
+		"the recipient signs no receipts, and the receipt mailbox does not accept the cluster's")
+	errReceiptGroup = refusal(wire.CodeUnavailable, "this node has not caught up with the receipt mailbox's mail group")
+)
+
+// receiptMailbox is a receipt mailbox, as this node's replica of its group has it.
+type receiptMailbox struct {
+	*storage.Mailbox
+	group *mailGroup
+}
+
+func (t receiptMailbox) target() storage.ReceiptTarget {
+	return storage.ReceiptTarget{Group: t.group.ID(), Number: t.Number, ID: t.ID}
+}
+
+// addTo returns the rules of a message, which may be nil, with a request for a receipt in t.
+func (t receiptMailbox) addTo(rules *storage.Rules, message [16]byte) *storage.Rules {
+	if rules == nil {
+		rules = new(storage.Rules)
+	}
+	rules.Receipt = storage.ReceiptRequest{Target: t.target(), Message: message}
+	return rules
+}
+
+// targetMailbox returns the mailbox that a stored request names, or nil if this node's replica does not have it.
+func (g *mailGroup) targetMailbox(t *storage.ReceiptTarget) (*storage.Mailbox, error) {
+	mb, err := g.Lookup(t.ID)
+	if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != t.Number {
+		return nil, nil
+	}
+	return mb, err
+}
+
+// caughtUp remembers, for one request, the groups that this node has tried to catch up with and whether that succeeded.
+type caughtUp map[*mailGroup]bool
+
+// findReceiptMailbox returns a receipt mailbox that passes check. This node's replica may lag behind a mailbox that
+// was just created or changed, so it catches up before it refuses. It does that once for each request and group.
+func (c *caller) findReceiptMailbox(ref wire.MailboxRef, tried *caughtUp, check func(*storage.Mailbox) error,
+) (receiptMailbox, error) {
+	if ref.Slot >= wire.Slots {
+		return receiptMailbox{}, errReceiptMailbox
+	}
+	g := c.server.mail[slotGroup(ref.Slot, len(c.server.mail))-1]
+	for {
+		mb, err := g.Lookup(ref.ID)
+		if errors.Is(err, storage.ErrNotFound) {
+			err = errReceiptMailbox
+		} else if err == nil {
+			err = check(mb)
+		}
+		current, done := (*tried)[g]
+		switch {
+		case err == nil || current:
+			return receiptMailbox{mb, g}, err
+		case done:
+			return receiptMailbox{}, errReceiptGroup
+		case *tried == nil:
+			*tried = caughtUp{}
+		}
+		(*tried)[g] = g.CatchUp(c.ctx) == nil
+	}
+}
+
+// askReceipt returns the rules of a message that is sent to mb with its request for a receipt, if it has one.
+func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage.Mailbox) (*storage.Rules, error) {
+	ref, asks := h.ReceiptTo()
+	if !asks {
+		return rules, nil
+	}
+	if linkOf(h).IsPiece() {
+		return nil, refusal(wire.CodeBadRequest, "a piece of a large message cannot ask for a receipt")
+	}
+	to, err := c.findReceiptMailbox(ref, &c.decoded.caughtUp, func(to *storage.Mailbox) error {
+		switch {
+		case to.Owner != c.principal:
+			return errReceiptMailbox
+		case !machine.AcceptsReceipts(to) && (!signsReceipts(mb) || to.KeyVersion == 0):
+			return errReceiptUndeliverable
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return to.addTo(rules, h.ID), nil
+}
+
+// signsReceipts reports whether the owner of a mailbox has opted in to signing receipts.
+func signsReceipts(mb *storage.Mailbox) bool {
+	return machine.SettingsOf(mb)[machine.SettingReceipts] == machine.ReceiptsSigned
+}
+
+// importReceipt returns the rules of an imported message with its request for a receipt, if the request can be kept.
+// Nodes cannot verify who sent an imported message. So that an import cannot put receipts into a stranger's mailbox,
+// the importer must own the receipt mailbox or be allowed to send to it.
+func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried *caughtUp) (*storage.Rules, error) {
+	ref, asks := h.ReceiptTo()
+	if !asks || linkOf(h).IsPiece() {
+		return rules, nil
+	}
+	to, err := r.findReceiptMailbox(ref, tried, func(to *storage.Mailbox) error {
+		if !r.allowed(r.server.control.Grants(), machine.ActionSend, to.Name, to.Owner) {
+			return errReceiptMailbox
+		}
+		return nil
+	})
+	switch err {
+	case nil:
+		return to.addTo(rules, h.ID), nil
+	case errReceiptMailbox:
+		return rules, nil
+	}
+	return nil, err
+}
+
+// checkImportedReceipt returns an error unless mb can take one of the cluster's receipts from an export.
+func checkImportedReceipt(mb *storage.Mailbox, seq uint64, h *wire.ClearHeader, body []byte) error {
+	if _, err := wire.ParseClusterReceipt(body); err != nil || h.Epoch != wire.ReceiptEpoch || len(h.Options) > 0 {
+		return refusal(wire.CodeBadRequest, "message %d is not a valid receipt", seq)
+	}
+	if !machine.AcceptsReceipts(mb) {
+		return refusal(wire.CodePreconditionFailed, "message %d is a receipt of the cluster: add receipts to the "+
+			"opens setting of the mailbox, and import again", seq)
+	}
+	return nil
+}
+
+// handleReceiptResolve returns the receipt mailbox of a message to the principal that has leased the message.
+func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, error) {
+	g, mb, err := r.byID(m.Mailbox, wire.ActionAck)
+	if err != nil {
+		return nil, err
+	}
+	var target storage.ReceiptTarget
+	err = r.snapshot(g, func(rows storage.Reader) error {
+		seq := r.server.numbers.after(m.Seq)
+		a, err := rows.Aside(mb.Number, seq)
+		if errors.Is(err, storage.ErrNotFound) || err == nil && !a.Rules.Receipt.Asked() {
+			return refusal(wire.CodeNotFound, "the mailbox has no such message that asks for a receipt")
+		} else if err != nil {
+			return err
+		}
+		if s := a.Page.Spans[0]; s.State != storage.SpanLeased || a.Page.Leases[s.Ref].ID != m.Lease ||
+			a.Page.Leases[s.Ref].Principal != storage.Hash16(r.principal) {
+			return refusal(wire.CodeLeaseLost, "the lease does not hold the message")
+		}
+		target = a.Rules.Receipt.Target
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	in, err := r.server.mailGroup(target.Group)
+	if err != nil {
+		return nil, err
+	}
+	// A receiver should not lose a signed receipt just because the other group has no leader, so this node's replica
+	// serves if it has a key record.
+	to, err := in.targetMailbox(&target)
+	if err == nil && (to == nil || to.KeyVersion == 0) {
+		if in.CatchUp(r.ctx) != nil {
+			return nil, errReceiptGroup
+		}
+		to, err = in.targetMailbox(&target)
+	}
+	if err != nil {
+		return nil, err
+	} else if to == nil {
+		return nil, refusal(wire.CodeNotFound, "the receipt mailbox was deleted")
+	}
+	return resolveReply(r, in, to)
+}
+
+// handleAckReceipts acknowledges leased messages, and puts their sealed receipts into the outbox.
+func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
+	c.server.traffic.note()
+	var m wire.AckReceipts
+	if err := m.Decode(payload); err != nil {
+		return err
+	}
+	g, mb, err := c.leadingMailbox(m.Mailbox, wire.ActionAck)
+	if err != nil {
+		return c.fail(request, g, err)
+	}
+	var seqs []wire.SeqRange
+	for i := range m.Items {
+		seqs = wire.AddSeq(seqs, m.Items[i].Seq)
+	}
+	command := machine.AckReceipts{
+		Ack: machine.Ack{Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, Ranges: c.seqRanges(seqs)},
+	}
+	if g.Level() < machine.LevelReceipts || !c.attachReceipts(&command, &m) {
+		return c.proposeLease(request, g, mb, command.Ack.Append, leaseAck)
+	}
+	return c.proposeLease(request, g, mb, command.Append, leaseAck)
+}
+
+// attachReceipts adds the usable receipts of a request to its command, and reports whether there are any. Whatever is
+// wrong with a receipt, its message is still acknowledged.
+func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts) bool {
+	to, err := c.findReceiptMailbox(m.Target, &c.decoded.caughtUp, func(*storage.Mailbox) error { return nil })
+	if err != nil {
+		return false
+	}
+	if to.group.MustLead() != nil { // Only the leader of a group learns when a cached key is out of date.
+		to.group.ForgetKey(to.ID)
+		defer to.group.ForgetKey(to.ID)
+	}
+	session := wire.SessionRef{ID: wire.SessionID(to.ID, m.Init), Init: m.Init}
+	origin := wire.Origin{Principal: c.principal, Lineage: m.Lineage()}
+	if command.Session, err = to.group.sessionItem(to.Mailbox, &session, origin); err != nil {
+		return false
+	}
+	command.Target = to.target()
+	latest := to.group.nowMinutes() + uint32(timeToLive/time.Minute) + clockSkewMinutes
+	for _, it := range m.Items {
+		h, sealed, err := wire.CutClearHeader(it.Body)
+		seq := c.server.numbers.after(it.Seq)
+		if err != nil || seq == 0 || len(sealed) < wire.SealedMinBytes || h.Type != wire.BodySealed ||
+			len(h.Options) > 0 || h.Needs() != 0 || h.Session != session.ID || h.Epoch == wire.ReceiptEpoch ||
+			h.NotAfterMinutes > latest {
+			continue
+		}
+		command.Items = append(command.Items, machine.AckReceipt{
+			Seq: seq, Epoch: h.Epoch, NotAfterMinutes: h.NotAfterMinutes,
+			Record: slices.Concat([]byte{machine.SchemeSealed}, it.Body),
+		})
+	}
+	return len(command.Items) > 0
+}
+
+// withReceipts returns the key epochs of a receiver, to which it adds that of the cluster's receipts if wanted is true.
+func withReceipts(epochs []epochRange, wanted bool) []epochRange {
+	switch {
+	case !wanted || contains(epochs, wire.ReceiptEpoch):
+	case len(epochs) > 0 && epochs[0].low == wire.ReceiptEpoch+1:
+		epochs[0].low = wire.ReceiptEpoch
+	default:
+		epochs = slices.Insert(epochs, 0, epochRange{wire.ReceiptEpoch, wire.ReceiptEpoch})
+	}
+	return epochs
+}

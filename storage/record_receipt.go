@@ -1,0 +1,197 @@
+package storage
+
+import (
+	"encoding/binary"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// ReceiptTarget identifies the mailbox that gets a receipt, which may be in any mail group. Neither the number nor the
+// ID is enough: a restore can reuse a number, and an import can reuse an ID.
+type ReceiptTarget struct {
+	Group  uint16
+	Number uint64
+	ID     [16]byte
+}
+
+// Append appends the encoding that keys, rows and commands share.
+func (t *ReceiptTarget) Append(dst []byte) []byte {
+	return append(codec.AppendU64(codec.AppendU16(dst, t.Group), t.Number), t.ID[:]...)
+}
+
+// Read reads what [ReceiptTarget.Append] appended.
+func (t *ReceiptTarget) Read(r *codec.Reader) {
+	if *t = (ReceiptTarget{r.U16(), r.U64(), r.Array16()}); t.Group == 0 {
+		r.Fail(errValue)
+	}
+}
+
+// ReceiptRequest is a sender's request to be told how its message ends. The zero value asks for nothing.
+type ReceiptRequest struct {
+	Target   ReceiptTarget
+	Message  [16]byte // the ID of the message
+	ToldDead bool     // the sender was told that the message is a dead letter
+}
+
+// Asked reports whether the sender asked for a receipt.
+func (q *ReceiptRequest) Asked() bool { return q.Target.Group != 0 }
+
+func (q *ReceiptRequest) appendFields(dst []byte) []byte {
+	dst = append(append(q.Target.Append(dst), q.Message[:]...), 0)
+	if q.ToldDead {
+		dst[len(dst)-1] = 1
+	}
+	return dst
+}
+
+func (q *ReceiptRequest) read(r *codec.Reader) {
+	q.Target.Read(r)
+	q.Message, q.ToldDead = r.Array16(), r.Length(1) == 1
+}
+
+func (q *ReceiptRequest) append(dst []byte) []byte { return q.appendFields(append(dst, rowVersion)) }
+
+func (q *ReceiptRequest) decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	q.read(&r)
+	return damaged("request for a receipt", r.Done())
+}
+
+// PutReceiptRequest writes a copy of a message's request. Unlike the message's own row, the copy outlasts the deletion
+// of the mailbox: see [OwedReceipts].
+func (b *Batch) PutReceiptRequest(number, seq uint64, q *ReceiptRequest) {
+	b.v = q.append(b.v[:0])
+	b.set(b.key(tableReceiptRequest).u64(number).u64(seq))
+}
+
+// DeleteReceiptRequest deletes the copy of a message's request.
+func (b *Batch) DeleteReceiptRequest(number, seq uint64) {
+	b.delete(b.key(tableReceiptRequest).u64(number).u64(seq))
+}
+
+// ReceiptRequests calls fn, in order, with the requests of a mailbox's messages from the sequence number from on.
+func (r Reader) ReceiptRequests(number, from uint64, fn func(seq uint64, q *ReceiptRequest) error) error {
+	lower, upper := r.key(nil, tableReceiptRequest).u64(number).u64(from), r.key(nil, tableReceiptRequest).u64(number)
+	return r.scan(lower, after(upper), func(k, row []byte) error {
+		var q ReceiptRequest
+		if err := q.decode(row); err != nil {
+			return err
+		}
+		return fn(binary.BigEndian.Uint64(k[11:]), &q)
+	})
+}
+
+// OwedReceipts records that a deleted mailbox had messages whose senders have not been told yet.
+type OwedReceipts struct {
+	Mailbox       [16]byte
+	Index         uint64 // of the entry that deleted the mailbox
+	DeletedMillis int64
+	From          uint64 // the requests below this sequence number have been answered
+}
+
+func (w *OwedReceipts) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(append(append(dst, rowVersion), w.Mailbox[:]...), w.Index)
+	return codec.AppendUvarint(codec.AppendU64(dst, uint64(w.DeletedMillis)), w.From)
+}
+
+func (w *OwedReceipts) decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	*w = OwedReceipts{r.Array16(), r.Uvarint(), int64(r.U64()), r.Uvarint()}
+	return damaged("receipts of a deleted mailbox", r.Done())
+}
+
+// PutOwedReceipts writes the record of a deleted mailbox. The zero value deletes the record.
+func (b *Batch) PutOwedReceipts(number uint64, w OwedReceipts) {
+	if w == (OwedReceipts{}) {
+		b.delete(b.key(tableOwedReceipts).u64(number))
+		return
+	}
+	b.v = w.append(b.v[:0])
+	b.set(b.key(tableOwedReceipts).u64(number))
+}
+
+// OwedReceipts reads the record of a deleted mailbox. It returns the zero value if there is none.
+func (r Reader) OwedReceipts(number uint64) (w OwedReceipts, err error) {
+	err = optional(get(r.state, r.key(nil, tableOwedReceipts).u64(number), w.decode))
+	return w, err
+}
+
+// MailboxesOwingReceipts returns the numbers of the deleted mailboxes that have an [OwedReceipts] record.
+func (r Reader) MailboxesOwingReceipts() (numbers []uint64, err error) {
+	err = r.scan(r.key(nil, tableOwedReceipts), r.key(nil, tableOwedReceipts+1), func(k, _ []byte) error {
+		numbers = append(numbers, binary.BigEndian.Uint64(k[3:]))
+		return nil
+	})
+	return numbers, err
+}
+
+// ReceiptsTaken records how far a mailbox has taken the receipts in the outboxes of the mail groups.
+type ReceiptsTaken struct {
+	Groups []ReceiptCursor // in ascending order of their groups
+	// LateSeq is the last receipt that was stored after the end of its session. Session headers stay until it is gone.
+	LateSeq uint64
+}
+
+// ReceiptCursor says that a mailbox has stored or dropped its receipts from a group up to the number Through.
+type ReceiptCursor struct {
+	Group   uint16
+	Through uint64
+}
+
+// Through returns the number of the last receipt that was taken from a group, or 0.
+func (t *ReceiptsTaken) Through(group uint16) uint64 {
+	for _, c := range t.Groups {
+		if c.Group == group {
+			return c.Through
+		}
+	}
+	return 0
+}
+
+func (t *ReceiptsTaken) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(codec.AppendUvarint(append(dst, rowVersion), t.LateSeq), uint64(len(t.Groups)))
+	for _, c := range t.Groups {
+		dst = codec.AppendUvarint(codec.AppendU16(dst, c.Group), c.Through)
+	}
+	return dst
+}
+
+func (t *ReceiptsTaken) decode(row []byte) error {
+	r := codec.NewReader(row)
+	version(&r)
+	*t = ReceiptsTaken{LateSeq: r.Uvarint()}
+	for range r.Count(1<<16, 3) {
+		t.Groups = append(t.Groups, ReceiptCursor{r.U16(), r.Uvarint()})
+	}
+	return damaged("receipts taken", r.Done())
+}
+
+// PutReceiptsTaken writes the cursors of a mailbox. A value without cursors deletes the row.
+func (b *Batch) PutReceiptsTaken(number uint64, t *ReceiptsTaken) {
+	if len(t.Groups) == 0 {
+		b.delete(b.key(tableReceiptsTaken).u64(number))
+		return
+	}
+	b.v = t.append(b.v[:0])
+	b.set(b.key(tableReceiptsTaken).u64(number))
+}
+
+// ReceiptsTaken reads the cursors of a mailbox. It returns the zero value if the mailbox has taken no receipt.
+func (r Reader) ReceiptsTaken(number uint64) (t ReceiptsTaken, err error) {
+	var k [maxKey]byte
+	err = optional(get(r.state, r.key(k[:], tableReceiptsTaken).u64(number), t.decode))
+	return t, err
+}
+
+// EachReceiptsTaken calls fn with the cursors of every mailbox that has taken receipts.
+func (r Reader) EachReceiptsTaken(fn func(number uint64, t *ReceiptsTaken) error) error {
+	return r.scan(r.key(nil, tableReceiptsTaken), r.key(nil, tableReceiptsTaken+1), func(k, row []byte) error {
+		var t ReceiptsTaken
+		if err := t.decode(row); err != nil {
+			return err
+		}
+		return fn(binary.BigEndian.Uint64(k[3:]), &t)
+	})
+}
