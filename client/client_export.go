@@ -57,8 +57,8 @@ func (o *TransferOptions) report(t Transfer) {
 }
 
 // Export writes a signed export of mailboxes to w, with their settings and all their messages. The messages stay
-// sealed, and are neither leased nor deleted. Retained messages are included, and are imported as retained. The principal must own each mailbox, or have the peek and stat
-// permissions on it.
+// sealed, and are neither leased nor deleted. Retained messages are included, and are imported as retained. The
+// principal must own each mailbox, or have the peek and stat permissions on it.
 //
 // The export contains every message that was in a mailbox when Export started on that mailbox, except for messages that
 // were deleted before Export read them. After an error, the output is incomplete, and [Client.Import] and [Unpack]

@@ -424,8 +424,8 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	return box, lost, nil
 }
 
-// DiscardUnreadable deletes the messages that [Client.Unreadable] counts, and returns how many it deleted. It does not
-// delete dead letters, delayed messages or leased messages.
+// DiscardUnreadable deletes the messages that [Client.Unreadable] counts, including retained ones, and returns how many
+// it deleted. It does not delete dead letters, delayed messages or leased messages.
 func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed int, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
@@ -433,7 +433,18 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 	if err != nil {
 		return 0, err
 	}
+	shown, err := c.ShowMailbox(ctx, mailbox)
+	if err != nil {
+		return 0, err
+	}
+	retains := valueOf(shown.Settings, wire.SettingKeep) > 0
 	for _, e := range lost {
+		if retains {
+			n, err := box.discardRetained(ctx, e.Epoch)
+			if removed += n; err != nil {
+				return removed, err
+			}
+		}
 		for {
 			n, err := box.discard(ctx, e.Epoch)
 			removed += n
@@ -442,6 +453,11 @@ func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed
 			}
 			if n == 0 {
 				break
+			}
+		}
+		if retains { // The others were discarded by acknowledging them, so they are retained now.
+			if _, err := box.discardRetained(ctx, e.Epoch); err != nil {
+				return removed, err
 			}
 		}
 	}

@@ -388,3 +388,17 @@ func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) 
 	}
 	return accepted(&reply), nil
 }
+
+// discardRetained deletes the retained messages of a key epoch, and returns how many there were.
+func (b *mailbox) discardRetained(ctx context.Context, epoch uint32) (n int, err error) {
+	for m := (wire.RetainedDiscard{Mailbox: b.current().ref, Epoch: epoch}); ; {
+		var reply wire.RetainedDiscardReply
+		if err := b.c.toSlot(ctx, b.slot, &m, &reply); err != nil {
+			return n, err
+		}
+		if n += int(reply.Removed); reply.Next <= m.After {
+			return n, nil
+		}
+		m.After = reply.Next
+	}
+}

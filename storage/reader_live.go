@@ -11,8 +11,8 @@ import (
 )
 
 // EachLive calls fn, mailbox by mailbox, with each live message of a group whose body is in one of the entries in
-// [from, to). Retained messages are live. It also calls fn with each shared body of these messages (see [Placed]). fn must not retain the message.
-// Use EachLive on a snapshot.
+// [from, to). Retained messages are live. It also calls fn with each shared body of these messages (see [Placed]). fn
+// must not retain the message. Use EachLive on a snapshot.
 func (r Reader) EachLive(from, to uint64, fn func(m *Placed)) error {
 	return r.eachLive(&liveSearch{from: from, to: to, found: fn})
 }

@@ -98,8 +98,8 @@ func (r Reader) Trimmed(number uint64, t Retention) (Trim, error) {
 	return trim, nil
 }
 
-// trimmedBlocks is how many of the rows that ended last [Reader.Trimmed] considers in each index. Messages end in nearly
-// the order of their numbers, so the newest one is among these.
+// trimmedBlocks is how many of the rows that ended last [Reader.Trimmed] considers in each index. Messages end in
+// nearly the order of their numbers, so the newest one is among these.
 const trimmedBlocks = 256
 
 // lastBlocks appends the numbers of the blocks that precede a key in its index.

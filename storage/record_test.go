@@ -284,6 +284,18 @@ func samples() map[string]record {
 		"owed receipts":   &OwedReceipts{id16(1), 300, 1_800_000_000_000, 7},
 		"audit account":   &AuditAccount{1_800_000_000_000, 5, 1, 2},
 		"erased name":     &ErasedName{7},
+		"retained messages": &RetainedBlock{Messages: []Retained{
+			{1, sampleAddresses()[0], 30_000_000, nil}, {2, sampleAddresses()[1], 30_000_000, nil},
+			{63, sampleAddresses()[4], 29_999_999, &Link{40, 3, 3 << 20, id16(7)}},
+		}},
+		"mailbox state with retained messages": &MailboxState{
+			Base: 67, Head: 67, Next: 67, Bytes: 900, Epochs: []EpochState{{3, 2, 0, 0, 67}},
+			Features: FeatureCounts{Retained: RetainedCounts{2, 900, 65, 30_000_000, 64, 1_800_000_000_000}},
+		},
+		"requeued message aside": &Aside{
+			Address: sampleAddresses()[0], SealedMinutes: 29_000_000,
+			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanReturned, Attempts: 1}}},
+		},
 	}
 }
 

@@ -10,243 +10,247 @@ import (
 
 // The message types. A number never changes its meaning. 8 and 9 are reserved for authentication.
 const (
-	TypeHello               Type = 1
-	TypeHelloReply          Type = 2
-	TypeFailure             Type = 3
-	TypePing                Type = 4
-	TypePong                Type = 5
-	TypeGoAway              Type = 6
-	TypeDone                Type = 7
-	TypeSend                Type = 16
-	TypeSendReply           Type = 17
-	TypeSessionPut          Type = 18
-	TypeSessionPutReply     Type = 19
-	TypeSessionGet          Type = 20
-	TypeSessionGetReply     Type = 21
-	TypeFanout              Type = 22
-	TypeFanoutReply         Type = 23
-	TypeSendMany            Type = 24
-	TypeSendManyReply       Type = 25
-	TypePull                Type = 32
-	TypeSubscribe           Type = 33
-	TypeCredit              Type = 34
-	TypeUnsubscribe         Type = 35
-	TypeSubscriptionEnd     Type = 36
-	TypeDeliver             Type = 37
-	TypeAck                 Type = 38
-	TypeNack                Type = 39
-	TypeExtend              Type = 40
-	TypeLeaseReply          Type = 41
-	TypePatternSubscribe    Type = 42
-	TypePatternMatches      Type = 43
-	TypePatternCredit       Type = 44
-	TypeDeliverMany         Type = 45
-	TypeAckMany             Type = 46
-	TypeMailboxCreate       Type = 48
-	TypeMailboxCreateReply  Type = 49
-	TypeMailboxShow         Type = 50
-	TypeMailboxInfo         Type = 51
-	TypeMailboxList         Type = 52
-	TypeMailboxListReply    Type = 53
-	TypeMailboxDelete       Type = 54
-	TypeMailboxSet          Type = 55
-	TypeMailboxEnsure       Type = 190
-	TypeMailboxEnsureReply  Type = 191
-	TypeMailboxExplain      Type = 152
-	TypeMailboxCondition    Type = 153
-	TypeMailboxSurvey       Type = 154
-	TypeMailboxSurveyReply  Type = 155
-	TypeDeadList            Type = 56
-	TypeDeadListReply       Type = 57
-	TypeDeadMove            Type = 58
-	TypeScheduledList       Type = 59
-	TypeScheduledListReply  Type = 60
-	TypeScheduledCancel     Type = 61
-	TypeKeyRecordPublish    Type = 64
-	TypeResolve             Type = 65
-	TypeResolveReply        Type = 66
-	TypeKeyLookup           Type = 67
-	TypeKeyLookupReply      Type = 68
-	TypeKeyringGet          Type = 69
-	TypeKeyringReply        Type = 70
-	TypeKeyringPut          Type = 71
-	TypePeek                Type = 120
-	TypePeekReply           Type = 121
-	TypeImport              Type = 122
-	TypeImportReply         Type = 123
-	TypeBrowse              Type = 232
-	TypeBrowseReply         Type = 233
-	TypeUploadShow          Type = 172
-	TypeUploadInfo          Type = 173
-	TypePieceGet            Type = 174
-	TypeUploadList          Type = 208
-	TypeUploadListReply     Type = 209
-	TypeUploadDiscard       Type = 210
-	TypeReceiptResolve      Type = 240
-	TypeAckReceipts         Type = 241
-	TypeGrantAdd            Type = 80
-	TypeGrantAddReply       Type = 81
-	TypeGrantRemove         Type = 82
-	TypeGrantRemoveReply    Type = 83
-	TypeGrantList           Type = 84
-	TypeGrantListReply      Type = 85
-	TypeBlockAdd            Type = 86
-	TypeBlockAddReply       Type = 87
-	TypeBlockRemove         Type = 88
-	TypeBlockRemoveReply    Type = 89
-	TypeBlockList           Type = 90
-	TypeBlockListReply      Type = 91
-	TypeCertificatePut      Type = 92
-	TypeCertificateGet      Type = 93
-	TypeCertificateGetReply Type = 94
-	TypeAuditList           Type = 142
-	TypeAuditListReply      Type = 143
-	TypePrincipalList       Type = 220
-	TypePrincipalListReply  Type = 221
-	TypeSlotMap             Type = 96
-	TypeSlotMapReply        Type = 97
-	TypeClusterStatus       Type = 98
-	TypeClusterStatusReply  Type = 99
-	TypeUpgradeFinish       Type = 100
-	TypeClockConfirm        Type = 201
-	TypeNodeShow            Type = 150
-	TypeNodeInfo            Type = 151
-	TypeNodeRestart         Type = 166
-	TypeNodeRestartReply    Type = 167
-	TypeBackupInit          Type = 101
-	TypeBackupSchedule      Type = 102
-	TypeBackupCreate        Type = 103
-	TypeBackupCancel        Type = 104
-	TypeBackupVerified      Type = 105
-	TypeBackupOpen          Type = 106
-	TypeBackupStatus        Type = 107
-	TypeBackupStatusReply   Type = 108
-	TypeKeyStatus           Type = 110
-	TypeKeyStatusReply      Type = 111
-	TypeKeyRotate           Type = 112
-	TypeMailboxErase        Type = 113
-	TypeErasureGet          Type = 114
-	TypeErasureStatement    Type = 115
+	TypeHello                Type = 1
+	TypeHelloReply           Type = 2
+	TypeFailure              Type = 3
+	TypePing                 Type = 4
+	TypePong                 Type = 5
+	TypeGoAway               Type = 6
+	TypeDone                 Type = 7
+	TypeSend                 Type = 16
+	TypeSendReply            Type = 17
+	TypeSessionPut           Type = 18
+	TypeSessionPutReply      Type = 19
+	TypeSessionGet           Type = 20
+	TypeSessionGetReply      Type = 21
+	TypeFanout               Type = 22
+	TypeFanoutReply          Type = 23
+	TypeSendMany             Type = 24
+	TypeSendManyReply        Type = 25
+	TypePull                 Type = 32
+	TypeSubscribe            Type = 33
+	TypeCredit               Type = 34
+	TypeUnsubscribe          Type = 35
+	TypeSubscriptionEnd      Type = 36
+	TypeDeliver              Type = 37
+	TypeAck                  Type = 38
+	TypeNack                 Type = 39
+	TypeExtend               Type = 40
+	TypeLeaseReply           Type = 41
+	TypePatternSubscribe     Type = 42
+	TypePatternMatches       Type = 43
+	TypePatternCredit        Type = 44
+	TypeDeliverMany          Type = 45
+	TypeAckMany              Type = 46
+	TypeMailboxCreate        Type = 48
+	TypeMailboxCreateReply   Type = 49
+	TypeMailboxShow          Type = 50
+	TypeMailboxInfo          Type = 51
+	TypeMailboxList          Type = 52
+	TypeMailboxListReply     Type = 53
+	TypeMailboxDelete        Type = 54
+	TypeMailboxSet           Type = 55
+	TypeMailboxEnsure        Type = 190
+	TypeMailboxEnsureReply   Type = 191
+	TypeMailboxExplain       Type = 152
+	TypeMailboxCondition     Type = 153
+	TypeMailboxSurvey        Type = 154
+	TypeMailboxSurveyReply   Type = 155
+	TypeDeadList             Type = 56
+	TypeDeadListReply        Type = 57
+	TypeDeadMove             Type = 58
+	TypeScheduledList        Type = 59
+	TypeScheduledListReply   Type = 60
+	TypeScheduledCancel      Type = 61
+	TypeKeyRecordPublish     Type = 64
+	TypeResolve              Type = 65
+	TypeResolveReply         Type = 66
+	TypeKeyLookup            Type = 67
+	TypeKeyLookupReply       Type = 68
+	TypeKeyringGet           Type = 69
+	TypeKeyringReply         Type = 70
+	TypeKeyringPut           Type = 71
+	TypePeek                 Type = 120
+	TypePeekReply            Type = 121
+	TypeImport               Type = 122
+	TypeImportReply          Type = 123
+	TypeBrowse               Type = 232
+	TypeBrowseReply          Type = 233
+	TypeUploadShow           Type = 172
+	TypeUploadInfo           Type = 173
+	TypePieceGet             Type = 174
+	TypeUploadList           Type = 208
+	TypeUploadListReply      Type = 209
+	TypeUploadDiscard        Type = 210
+	TypeRetainedDiscard      Type = 238
+	TypeRetainedDiscardReply Type = 239
+	TypeReceiptResolve       Type = 240
+	TypeAckReceipts          Type = 241
+	TypeGrantAdd             Type = 80
+	TypeGrantAddReply        Type = 81
+	TypeGrantRemove          Type = 82
+	TypeGrantRemoveReply     Type = 83
+	TypeGrantList            Type = 84
+	TypeGrantListReply       Type = 85
+	TypeBlockAdd             Type = 86
+	TypeBlockAddReply        Type = 87
+	TypeBlockRemove          Type = 88
+	TypeBlockRemoveReply     Type = 89
+	TypeBlockList            Type = 90
+	TypeBlockListReply       Type = 91
+	TypeCertificatePut       Type = 92
+	TypeCertificateGet       Type = 93
+	TypeCertificateGetReply  Type = 94
+	TypeAuditList            Type = 142
+	TypeAuditListReply       Type = 143
+	TypePrincipalList        Type = 220
+	TypePrincipalListReply   Type = 221
+	TypeSlotMap              Type = 96
+	TypeSlotMapReply         Type = 97
+	TypeClusterStatus        Type = 98
+	TypeClusterStatusReply   Type = 99
+	TypeUpgradeFinish        Type = 100
+	TypeClockConfirm         Type = 201
+	TypeNodeShow             Type = 150
+	TypeNodeInfo             Type = 151
+	TypeNodeRestart          Type = 166
+	TypeNodeRestartReply     Type = 167
+	TypeBackupInit           Type = 101
+	TypeBackupSchedule       Type = 102
+	TypeBackupCreate         Type = 103
+	TypeBackupCancel         Type = 104
+	TypeBackupVerified       Type = 105
+	TypeBackupOpen           Type = 106
+	TypeBackupStatus         Type = 107
+	TypeBackupStatusReply    Type = 108
+	TypeKeyStatus            Type = 110
+	TypeKeyStatusReply       Type = 111
+	TypeKeyRotate            Type = 112
+	TypeMailboxErase         Type = 113
+	TypeErasureGet           Type = 114
+	TypeErasureStatement     Type = 115
 )
 
 var types = [...]typeInfo{
-	TypeHello:               message[Hello]("hello", fromClient),
-	TypeHelloReply:          message[HelloReply]("hello_reply", fromServer),
-	TypeFailure:             message[Failure]("failure", fromServer),
-	TypePing:                message[Ping]("ping", fromClient|fromServer),
-	TypePong:                message[Pong]("pong", fromClient|fromServer),
-	TypeGoAway:              message[GoAway]("goaway", fromServer),
-	TypeDone:                message[Done]("done", fromServer),
-	TypeSend:                message[Send]("send", fromClient),
-	TypeSendReply:           message[SendReply]("send_reply", fromServer),
-	TypeSessionPut:          message[SessionPut]("session_put", fromClient),
-	TypeSessionPutReply:     message[SessionPutReply]("session_put_reply", fromServer),
-	TypeSessionGet:          message[SessionGet]("session_get", fromClient),
-	TypeSessionGetReply:     message[SessionGetReply]("session_get_reply", fromServer),
-	TypeFanout:              message[Fanout]("fanout", fromClient),
-	TypeFanoutReply:         message[FanoutReply]("fanout_reply", fromServer),
-	TypeSendMany:            message[SendMany]("send_many", fromClient),
-	TypeSendManyReply:       message[SendManyReply]("send_many_reply", fromServer),
-	TypePull:                message[Pull]("pull", fromClient),
-	TypeSubscribe:           message[Subscribe]("subscribe", fromClient),
-	TypeCredit:              message[Credit]("credit", fromClient),
-	TypeUnsubscribe:         message[Unsubscribe]("unsubscribe", fromClient),
-	TypeSubscriptionEnd:     message[SubscriptionEnd]("subscription_end", fromServer),
-	TypeDeliver:             message[Deliver]("deliver", fromServer),
-	TypeAck:                 message[Ack]("ack", fromClient),
-	TypeNack:                message[Nack]("nack", fromClient),
-	TypeExtend:              message[Extend]("extend", fromClient),
-	TypeLeaseReply:          message[LeaseReply]("lease_reply", fromServer),
-	TypePatternSubscribe:    message[PatternSubscribe]("pattern_subscribe", fromClient),
-	TypePatternMatches:      message[PatternMatches]("pattern_matches", fromServer),
-	TypePatternCredit:       message[PatternCredit]("pattern_credit", fromClient),
-	TypeDeliverMany:         message[DeliverMany]("deliver_many", fromServer),
-	TypeAckMany:             message[AckMany]("ack_many", fromClient),
-	TypeMailboxCreate:       message[MailboxCreate]("mailbox_create", fromClient),
-	TypeMailboxCreateReply:  message[MailboxCreateReply]("mailbox_create_reply", fromServer),
-	TypeMailboxShow:         message[MailboxShow]("mailbox_show", fromClient),
-	TypeMailboxInfo:         message[MailboxInfo]("mailbox_info", fromServer),
-	TypeMailboxList:         message[MailboxList]("mailbox_list", fromClient),
-	TypeMailboxListReply:    message[MailboxListReply]("mailbox_list_reply", fromServer),
-	TypeMailboxDelete:       message[MailboxDelete]("mailbox_delete", fromClient),
-	TypeMailboxSet:          message[MailboxSet]("mailbox_set", fromClient),
-	TypeMailboxEnsure:       message[MailboxEnsure]("mailbox_ensure", fromClient),
-	TypeMailboxEnsureReply:  message[MailboxEnsureReply]("mailbox_ensure_reply", fromServer),
-	TypeMailboxExplain:      message[MailboxExplain]("mailbox_explain", fromClient),
-	TypeMailboxCondition:    message[MailboxCondition]("mailbox_condition", fromServer),
-	TypeMailboxSurvey:       message[MailboxSurvey]("mailbox_survey", fromClient),
-	TypeMailboxSurveyReply:  message[MailboxSurveyReply]("mailbox_survey_reply", fromServer),
-	TypeDeadList:            message[DeadList]("dead_list", fromClient),
-	TypeDeadListReply:       message[DeadListReply]("dead_list_reply", fromServer),
-	TypeDeadMove:            message[DeadMove]("dead_move", fromClient),
-	TypeScheduledList:       message[ScheduledList]("scheduled_list", fromClient),
-	TypeScheduledListReply:  message[ScheduledListReply]("scheduled_list_reply", fromServer),
-	TypeScheduledCancel:     message[ScheduledCancel]("scheduled_cancel", fromClient),
-	TypeKeyRecordPublish:    message[KeyRecordPublish]("key_record_publish", fromClient),
-	TypeResolve:             message[Resolve]("resolve", fromClient),
-	TypeResolveReply:        message[ResolveReply]("resolve_reply", fromServer),
-	TypeKeyLookup:           message[KeyLookup]("key_lookup", fromClient),
-	TypeKeyLookupReply:      message[KeyLookupReply]("key_lookup_reply", fromServer),
-	TypeKeyringGet:          message[KeyringGet]("keyring_get", fromClient),
-	TypeKeyringReply:        message[KeyringReply]("keyring_reply", fromServer),
-	TypeKeyringPut:          message[KeyringPut]("keyring_put", fromClient),
-	TypePeek:                message[Peek]("peek", fromClient),
-	TypePeekReply:           message[PeekReply]("peek_reply", fromServer),
-	TypeImport:              message[Import]("import", fromClient),
-	TypeImportReply:         message[ImportReply]("import_reply", fromServer),
-	TypeBrowse:              message[Browse]("browse", fromClient),
-	TypeBrowseReply:         message[BrowseReply]("browse_reply", fromServer),
-	TypeUploadShow:          message[UploadShow]("upload_show", fromClient),
-	TypeUploadInfo:          message[UploadInfo]("upload_info", fromServer),
-	TypePieceGet:            message[PieceGet]("piece_get", fromClient),
-	TypeUploadList:          message[UploadList]("upload_list", fromClient),
-	TypeUploadListReply:     message[UploadListReply]("upload_list_reply", fromServer),
-	TypeUploadDiscard:       message[UploadDiscard]("upload_discard", fromClient),
-	TypeReceiptResolve:      message[ReceiptResolve]("receipt_resolve", fromClient),
-	TypeAckReceipts:         message[AckReceipts]("ack_receipts", fromClient),
-	TypeGrantAdd:            message[GrantAdd]("grant_add", fromClient),
-	TypeGrantAddReply:       message[GrantAddReply]("grant_add_reply", fromServer),
-	TypeGrantRemove:         message[GrantRemove]("grant_remove", fromClient),
-	TypeGrantRemoveReply:    message[GrantRemoveReply]("grant_remove_reply", fromServer),
-	TypeGrantList:           message[GrantList]("grant_list", fromClient),
-	TypeGrantListReply:      message[GrantListReply]("grant_list_reply", fromServer),
-	TypeBlockAdd:            message[BlockAdd]("block_add", fromClient),
-	TypeBlockAddReply:       message[BlockAddReply]("block_add_reply", fromServer),
-	TypeBlockRemove:         message[BlockRemove]("block_remove", fromClient),
-	TypeBlockRemoveReply:    message[BlockRemoveReply]("block_remove_reply", fromServer),
-	TypeBlockList:           message[BlockList]("block_list", fromClient),
-	TypeBlockListReply:      message[BlockListReply]("block_list_reply", fromServer),
-	TypeCertificatePut:      message[CertificatePut]("certificate_put", fromClient),
-	TypeCertificateGet:      message[CertificateGet]("certificate_get", fromClient),
-	TypeCertificateGetReply: message[CertificateGetReply]("certificate_get_reply", fromServer),
-	TypeAuditList:           message[AuditList]("audit_list", fromClient),
-	TypeAuditListReply:      message[AuditListReply]("audit_list_reply", fromServer),
-	TypePrincipalList:       message[PrincipalList]("principal_list", fromClient),
-	TypePrincipalListReply:  message[PrincipalListReply]("principal_list_reply", fromServer),
-	TypeSlotMap:             message[SlotMap]("slot_map", fromClient),
-	TypeSlotMapReply:        message[SlotMapReply]("slot_map_reply", fromServer),
-	TypeClusterStatus:       message[ClusterStatus]("cluster_status", fromClient),
-	TypeClusterStatusReply:  message[ClusterStatusReply]("cluster_status_reply", fromServer),
-	TypeUpgradeFinish:       message[UpgradeFinish]("upgrade_finish", fromClient),
-	TypeClockConfirm:        message[ClockConfirm]("clock_confirm", fromClient),
-	TypeNodeShow:            message[NodeShow]("node_show", fromClient),
-	TypeNodeInfo:            message[NodeInfo]("node_info", fromServer),
-	TypeNodeRestart:         message[NodeRestart]("node_restart", fromClient),
-	TypeNodeRestartReply:    message[NodeRestartReply]("node_restart_reply", fromServer),
-	TypeBackupInit:          message[BackupInit]("backup_init", fromClient),
-	TypeBackupSchedule:      message[BackupSchedule]("backup_schedule", fromClient),
-	TypeBackupCreate:        message[BackupCreate]("backup_create", fromClient),
-	TypeBackupCancel:        message[BackupCancel]("backup_cancel", fromClient),
-	TypeBackupVerified:      message[BackupVerified]("backup_verified", fromClient),
-	TypeBackupOpen:          message[BackupOpen]("backup_open", fromClient),
-	TypeBackupStatus:        message[BackupStatus]("backup_status", fromClient),
-	TypeBackupStatusReply:   message[BackupStatusReply]("backup_status_reply", fromServer),
-	TypeKeyStatus:           message[KeyStatus]("key_status", fromClient),
-	TypeKeyStatusReply:      message[KeyStatusReply]("key_status_reply", fromServer),
-	TypeKeyRotate:           message[KeyRotate]("key_rotate", fromClient),
-	TypeMailboxErase:        message[MailboxErase]("mailbox_erase", fromClient),
-	TypeErasureGet:          message[ErasureGet]("erasure_get", fromClient),
-	TypeErasureStatement:    message[ErasureStatement]("erasure_statement", fromServer),
+	TypeHello:                message[Hello]("hello", fromClient),
+	TypeHelloReply:           message[HelloReply]("hello_reply", fromServer),
+	TypeFailure:              message[Failure]("failure", fromServer),
+	TypePing:                 message[Ping]("ping", fromClient|fromServer),
+	TypePong:                 message[Pong]("pong", fromClient|fromServer),
+	TypeGoAway:               message[GoAway]("goaway", fromServer),
+	TypeDone:                 message[Done]("done", fromServer),
+	TypeSend:                 message[Send]("send", fromClient),
+	TypeSendReply:            message[SendReply]("send_reply", fromServer),
+	TypeSessionPut:           message[SessionPut]("session_put", fromClient),
+	TypeSessionPutReply:      message[SessionPutReply]("session_put_reply", fromServer),
+	TypeSessionGet:           message[SessionGet]("session_get", fromClient),
+	TypeSessionGetReply:      message[SessionGetReply]("session_get_reply", fromServer),
+	TypeFanout:               message[Fanout]("fanout", fromClient),
+	TypeFanoutReply:          message[FanoutReply]("fanout_reply", fromServer),
+	TypeSendMany:             message[SendMany]("send_many", fromClient),
+	TypeSendManyReply:        message[SendManyReply]("send_many_reply", fromServer),
+	TypePull:                 message[Pull]("pull", fromClient),
+	TypeSubscribe:            message[Subscribe]("subscribe", fromClient),
+	TypeCredit:               message[Credit]("credit", fromClient),
+	TypeUnsubscribe:          message[Unsubscribe]("unsubscribe", fromClient),
+	TypeSubscriptionEnd:      message[SubscriptionEnd]("subscription_end", fromServer),
+	TypeDeliver:              message[Deliver]("deliver", fromServer),
+	TypeAck:                  message[Ack]("ack", fromClient),
+	TypeNack:                 message[Nack]("nack", fromClient),
+	TypeExtend:               message[Extend]("extend", fromClient),
+	TypeLeaseReply:           message[LeaseReply]("lease_reply", fromServer),
+	TypePatternSubscribe:     message[PatternSubscribe]("pattern_subscribe", fromClient),
+	TypePatternMatches:       message[PatternMatches]("pattern_matches", fromServer),
+	TypePatternCredit:        message[PatternCredit]("pattern_credit", fromClient),
+	TypeDeliverMany:          message[DeliverMany]("deliver_many", fromServer),
+	TypeAckMany:              message[AckMany]("ack_many", fromClient),
+	TypeMailboxCreate:        message[MailboxCreate]("mailbox_create", fromClient),
+	TypeMailboxCreateReply:   message[MailboxCreateReply]("mailbox_create_reply", fromServer),
+	TypeMailboxShow:          message[MailboxShow]("mailbox_show", fromClient),
+	TypeMailboxInfo:          message[MailboxInfo]("mailbox_info", fromServer),
+	TypeMailboxList:          message[MailboxList]("mailbox_list", fromClient),
+	TypeMailboxListReply:     message[MailboxListReply]("mailbox_list_reply", fromServer),
+	TypeMailboxDelete:        message[MailboxDelete]("mailbox_delete", fromClient),
+	TypeMailboxSet:           message[MailboxSet]("mailbox_set", fromClient),
+	TypeMailboxEnsure:        message[MailboxEnsure]("mailbox_ensure", fromClient),
+	TypeMailboxEnsureReply:   message[MailboxEnsureReply]("mailbox_ensure_reply", fromServer),
+	TypeMailboxExplain:       message[MailboxExplain]("mailbox_explain", fromClient),
+	TypeMailboxCondition:     message[MailboxCondition]("mailbox_condition", fromServer),
+	TypeMailboxSurvey:        message[MailboxSurvey]("mailbox_survey", fromClient),
+	TypeMailboxSurveyReply:   message[MailboxSurveyReply]("mailbox_survey_reply", fromServer),
+	TypeDeadList:             message[DeadList]("dead_list", fromClient),
+	TypeDeadListReply:        message[DeadListReply]("dead_list_reply", fromServer),
+	TypeDeadMove:             message[DeadMove]("dead_move", fromClient),
+	TypeScheduledList:        message[ScheduledList]("scheduled_list", fromClient),
+	TypeScheduledListReply:   message[ScheduledListReply]("scheduled_list_reply", fromServer),
+	TypeScheduledCancel:      message[ScheduledCancel]("scheduled_cancel", fromClient),
+	TypeKeyRecordPublish:     message[KeyRecordPublish]("key_record_publish", fromClient),
+	TypeResolve:              message[Resolve]("resolve", fromClient),
+	TypeResolveReply:         message[ResolveReply]("resolve_reply", fromServer),
+	TypeKeyLookup:            message[KeyLookup]("key_lookup", fromClient),
+	TypeKeyLookupReply:       message[KeyLookupReply]("key_lookup_reply", fromServer),
+	TypeKeyringGet:           message[KeyringGet]("keyring_get", fromClient),
+	TypeKeyringReply:         message[KeyringReply]("keyring_reply", fromServer),
+	TypeKeyringPut:           message[KeyringPut]("keyring_put", fromClient),
+	TypePeek:                 message[Peek]("peek", fromClient),
+	TypePeekReply:            message[PeekReply]("peek_reply", fromServer),
+	TypeImport:               message[Import]("import", fromClient),
+	TypeImportReply:          message[ImportReply]("import_reply", fromServer),
+	TypeBrowse:               message[Browse]("browse", fromClient),
+	TypeBrowseReply:          message[BrowseReply]("browse_reply", fromServer),
+	TypeUploadShow:           message[UploadShow]("upload_show", fromClient),
+	TypeUploadInfo:           message[UploadInfo]("upload_info", fromServer),
+	TypePieceGet:             message[PieceGet]("piece_get", fromClient),
+	TypeUploadList:           message[UploadList]("upload_list", fromClient),
+	TypeUploadListReply:      message[UploadListReply]("upload_list_reply", fromServer),
+	TypeUploadDiscard:        message[UploadDiscard]("upload_discard", fromClient),
+	TypeRetainedDiscard:      message[RetainedDiscard]("retained_discard", fromClient),
+	TypeRetainedDiscardReply: message[RetainedDiscardReply]("retained_discard_reply", fromServer),
+	TypeReceiptResolve:       message[ReceiptResolve]("receipt_resolve", fromClient),
+	TypeAckReceipts:          message[AckReceipts]("ack_receipts", fromClient),
+	TypeGrantAdd:             message[GrantAdd]("grant_add", fromClient),
+	TypeGrantAddReply:        message[GrantAddReply]("grant_add_reply", fromServer),
+	TypeGrantRemove:          message[GrantRemove]("grant_remove", fromClient),
+	TypeGrantRemoveReply:     message[GrantRemoveReply]("grant_remove_reply", fromServer),
+	TypeGrantList:            message[GrantList]("grant_list", fromClient),
+	TypeGrantListReply:       message[GrantListReply]("grant_list_reply", fromServer),
+	TypeBlockAdd:             message[BlockAdd]("block_add", fromClient),
+	TypeBlockAddReply:        message[BlockAddReply]("block_add_reply", fromServer),
+	TypeBlockRemove:          message[BlockRemove]("block_remove", fromClient),
+	TypeBlockRemoveReply:     message[BlockRemoveReply]("block_remove_reply", fromServer),
+	TypeBlockList:            message[BlockList]("block_list", fromClient),
+	TypeBlockListReply:       message[BlockListReply]("block_list_reply", fromServer),
+	TypeCertificatePut:       message[CertificatePut]("certificate_put", fromClient),
+	TypeCertificateGet:       message[CertificateGet]("certificate_get", fromClient),
+	TypeCertificateGetReply:  message[CertificateGetReply]("certificate_get_reply", fromServer),
+	TypeAuditList:            message[AuditList]("audit_list", fromClient),
+	TypeAuditListReply:       message[AuditListReply]("audit_list_reply", fromServer),
+	TypePrincipalList:        message[PrincipalList]("principal_list", fromClient),
+	TypePrincipalListReply:   message[PrincipalListReply]("principal_list_reply", fromServer),
+	TypeSlotMap:              message[SlotMap]("slot_map", fromClient),
+	TypeSlotMapReply:         message[SlotMapReply]("slot_map_reply", fromServer),
+	TypeClusterStatus:        message[ClusterStatus]("cluster_status", fromClient),
+	TypeClusterStatusReply:   message[ClusterStatusReply]("cluster_status_reply", fromServer),
+	TypeUpgradeFinish:        message[UpgradeFinish]("upgrade_finish", fromClient),
+	TypeClockConfirm:         message[ClockConfirm]("clock_confirm", fromClient),
+	TypeNodeShow:             message[NodeShow]("node_show", fromClient),
+	TypeNodeInfo:             message[NodeInfo]("node_info", fromServer),
+	TypeNodeRestart:          message[NodeRestart]("node_restart", fromClient),
+	TypeNodeRestartReply:     message[NodeRestartReply]("node_restart_reply", fromServer),
+	TypeBackupInit:           message[BackupInit]("backup_init", fromClient),
+	TypeBackupSchedule:       message[BackupSchedule]("backup_schedule", fromClient),
+	TypeBackupCreate:         message[BackupCreate]("backup_create", fromClient),
+	TypeBackupCancel:         message[BackupCancel]("backup_cancel", fromClient),
+	TypeBackupVerified:       message[BackupVerified]("backup_verified", fromClient),
+	TypeBackupOpen:           message[BackupOpen]("backup_open", fromClient),
+	TypeBackupStatus:         message[BackupStatus]("backup_status", fromClient),
+	TypeBackupStatusReply:    message[BackupStatusReply]("backup_status_reply", fromServer),
+	TypeKeyStatus:            message[KeyStatus]("key_status", fromClient),
+	TypeKeyStatusReply:       message[KeyStatusReply]("key_status_reply", fromServer),
+	TypeKeyRotate:            message[KeyRotate]("key_rotate", fromClient),
+	TypeMailboxErase:         message[MailboxErase]("mailbox_erase", fromClient),
+	TypeErasureGet:           message[ErasureGet]("erasure_get", fromClient),
+	TypeErasureStatement:     message[ErasureStatement]("erasure_statement", fromServer),
 }
 
 // Type returns [TypeHello].
@@ -2228,6 +2232,56 @@ func (m *UploadDiscard) Append(dst []byte) []byte {
 func (m *UploadDiscard) read(r *codec.Reader) {
 	m.Mailbox = readMailbox(r)
 	m.Seqs = readRanges(r, m.Seqs)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeRetainedDiscard].
+func (m *RetainedDiscard) Type() Type { return TypeRetainedDiscard }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *RetainedDiscard) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeRetainedDiscard)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *RetainedDiscard) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = codec.AppendU32(dst, m.Epoch)
+	dst = codec.AppendUvarint(dst, m.After)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *RetainedDiscard) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.Epoch = r.U32()
+	m.After = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeRetainedDiscardReply].
+func (m *RetainedDiscardReply) Type() Type { return TypeRetainedDiscardReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *RetainedDiscardReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeRetainedDiscardReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *RetainedDiscardReply) Append(dst []byte) []byte {
+	dst = codec.AppendU32(dst, m.Removed)
+	dst = codec.AppendUvarint(dst, m.Next)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *RetainedDiscardReply) read(r *codec.Reader) {
+	m.Removed = r.U32()
+	m.Next = r.Uvarint()
 	m.Options = readOptions(r, m.Options)
 }
 

@@ -90,3 +90,19 @@ func (o Options) acked(items []StoredItem) map[uint64]uint32 {
 	}
 	return minutes
 }
+
+// RetainedDiscard deletes retained messages that are sealed to one key epoch, whose key the owner has lost. Only the
+// owner may send it. The reply is a [RetainedDiscardReply].
+type RetainedDiscard struct {
+	Mailbox MailboxRef
+	Epoch   uint32
+	After   uint64 // Next from the previous reply; 0 for the first request
+	Options Options
+}
+
+// RetainedDiscardReply reports the progress of a [RetainedDiscard].
+type RetainedDiscardReply struct {
+	Removed uint32
+	Next    uint64 // the value of After for the next request; 0 if no messages are left to examine
+	Options Options
+}

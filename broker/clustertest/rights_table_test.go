@@ -61,6 +61,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.DeadMove{Mailbox: box, Seqs: ranges(1), Remove: true}, onBox(manage)},
 		{&wire.UploadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.UploadDiscard{Mailbox: box, Seqs: ranges(1)}, onBox(manage)},
+		{&wire.RetainedDiscard{Mailbox: box}, ownerOnly},
 		{&wire.ScheduledList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.ScheduledCancel{Mailbox: box, Seqs: ranges(1)}, onBox(manage)},
 		{&wire.ScheduledCancel{Mailbox: box, IDs: [][16]byte{other}}, onBox(send)},

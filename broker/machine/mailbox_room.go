@@ -16,8 +16,8 @@ type claim struct {
 }
 
 // makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
-// Those that are retained or have expired always do. The others do if the mailbox is set to drop them and that is enough, and so do
-// idle uploads.
+// Those that are retained or have expired always do. The others do if the mailbox is set to drop them and that is
+// enough, and so do idle uploads.
 //
 // From LevelWholeSend on, whatever has removed something that had not expired is stored. A piece therefore drops no
 // message, because its own may never come: a mailbox that drops messages has its limit of bytes once for messages, and

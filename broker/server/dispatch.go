@@ -55,6 +55,7 @@ var handlers = newTable(
 	unary(handleUploadShow),
 	unary(handleUploadList),
 	unary(handleUploadDiscard),
+	unary(handleRetainedDiscard),
 	unary(handlePieceGet),
 
 	unary(handleGrantAdd),

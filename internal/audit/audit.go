@@ -27,6 +27,7 @@ const (
 	DeadDiscard     = "dead_discard"
 	ScheduledCancel = "scheduled_cancel"
 	UploadDiscard   = "upload_discard"
+	RetainedDiscard = "retained_discard"
 	BackupInit      = "backup_init"
 	BackupSchedule  = "backup_schedule"
 	BackupCancel    = "backup_cancel"
@@ -49,6 +50,7 @@ var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
 	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
+	RetainedDiscard,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

@@ -547,6 +547,8 @@ export const MESSAGES = {
   upload_discard: [210, message({ mailbox, seqs })],
   browse: [232, browse],
   browse_reply: [233, browseReply],
+  retained_discard: [238, message({ mailbox, epoch: u32(), after: varint() })],
+  retained_discard_reply: [239, message({ removed: u32(), next: varint() })],
   receipt_resolve: [240, message({ mailbox, lease: fixed(8), seq: varint(1n) })],
   ack_receipts: [241, ackReceipts],
 } as const
