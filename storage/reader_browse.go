@@ -248,7 +248,7 @@ func (r Reader) Find(number, seq uint64, t Retention) (Peeked, error) {
 	} else if !errors.Is(err, ErrNotFound) {
 		return Peeked{}, err
 	}
-	if m, err := r.retained(number, seq); err == nil && !t.Ended(m) {
+	if m, err := r.Retained(number, seq); err == nil && !t.Ended(m) {
 		return m.peeked(t), nil
 	} else if err != nil && !errors.Is(err, ErrNotFound) {
 		return Peeked{}, err

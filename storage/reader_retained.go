@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// retained reads one retained message, whether or not its retention has ended.
-func (r Reader) retained(number, seq uint64) (*Retained, error) {
+// Retained reads one retained message, whether or not its retention has ended.
+func (r Reader) Retained(number, seq uint64) (*Retained, error) {
 	b, err := r.RetainedBlock(number, seq/BlockSeqs)
 	if err != nil {
 		return nil, err

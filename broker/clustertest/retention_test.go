@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"slices"
 	"testing"
@@ -46,6 +45,7 @@ func TestRetainedMessagesOutliveTheirSegment(t *testing.T) {
 
 func testRetainedMessagesOutliveTheirSegment(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	s, ctx := newSite(t, 3, 1, withSmallJournal, withSmallPieces), t.Context()
 	log, other := s.largeBox(t, "log", client.KeepSetting(time.Hour)), s.largeBox(t, "other")
 	bodies := [][]byte{[]byte("small"), sealed(3 * smallPiece), sealed(smallPiece / 2)}
@@ -61,12 +61,8 @@ func testRetainedMessagesOutliveTheirSegment(t *testing.T) {
 	// These pass through the same mailbox, but their own TTL ends their retention.
 	s.send(log.name, 0, 800, 3_000, client.TTL(time.Minute))
 	s.consume(log.name, 800)
-	lost := s.leaderOf(t, 1)
-	time.Sleep(time.Minute)
-	for range 2 { // A change of the settings deletes what has ended, without waiting for its expiry bucket.
-		time.Sleep(time.Minute)
-		log.set(client.KeepMessagesSetting(uint64(time.Now().Unix())))
-	}
+	time.Sleep(2 * time.Minute)
+	log.set(client.KeepMessagesSetting(1_000)) // This deletes what has ended, without waiting for its expiry bucket.
 	s.send(other.name, 0, 400, 3_000)
 	s.consume(other.name, 400)
 	for _, name := range s.names {
@@ -78,7 +74,7 @@ func testRetainedMessagesOutliveTheirSegment(t *testing.T) {
 		}
 	}
 	// Every node is replaced in turn, so that each remaining body has come through a snapshot transfer.
-	for _, name := range append(slices.DeleteFunc(slices.Clone(s.names), func(n string) bool { return n == lost }), lost) {
+	for _, name := range s.names {
 		s.kill(name)
 		check(t, files.RemoveAll(s.nodes[name].DataDir))
 		try(broker.Reseed(s.nodes[name])).in(t)
@@ -140,8 +136,8 @@ func TestRetention(t *testing.T) {
 		try(manager.SetMailbox(t.Context(), b.name, client.KeepMessagesSetting(1))).in(t)
 		s.retains(b, large)
 		n := s.node("n1")
-		if got := fmt.Sprint(n.Metric("sealmq_retained_messages", "")); got != "1" {
-			t.Errorf("the metric is %s", got)
+		if got := n.Metric("sealmq_retained_messages", ""); got != 1 {
+			t.Errorf("the metric is %v", got)
 		}
 		try(s.admin.EraseMailbox(t.Context(), b.name)).in(t)
 		eventually(t, "no live bytes", func() bool { return n.Metric("sealmq_live_bytes", "") == 0 })

@@ -61,7 +61,9 @@ func (es *keyEpochs) firstFresh(of epochRange) uint64 {
 // next.
 func (es *keyEpochs) lowestFresh(next uint64) uint64 {
 	for i := range es.list {
-		next = min(next, es.list[i].Fresh)
+		if e := &es.list[i]; e.Ready > 0 { // An old epoch may have only retained messages or dead letters.
+			next = min(next, e.Fresh)
+		}
 	}
 	return next
 }

@@ -53,6 +53,7 @@ type Restored struct {
 type RestoredMailbox struct {
 	Name, Owner          string
 	Ready, Delayed, Dead uint64
+	Retained             uint64
 }
 
 // CheckRestore returns an error if this program does not support the backup's format, or if the disk of dir has too

@@ -20,7 +20,7 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending
 	rows, closer := r.stores.Snapshot(group)
 	defer closer.Close()
 	if r.Dry {
-		return rows.EachLive(0, math.MaxUint64, r.count)
+		return rows.EachLive(0, math.MaxUint64, func(m *storage.Placed) { r.count(rows, m) })
 	}
 	w := bodyWalk{restoring: r, group: group, rows: rows, amending: a}
 	w.walk = storage.LiveWalk{To: math.MaxUint64, Limit: restoreMessages}
@@ -54,9 +54,12 @@ func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending
 	return cmp.Or(err, relocation.Commit())
 }
 
-// count counts a message that comes back.
-func (r *restoring) count(m *storage.Placed) {
-	if !m.IsShared() && int64(m.NotAfterMinutes)*60 <= r.now.Unix() {
+// count counts a message that comes back, if it was to be delivered and has expired.
+func (r *restoring) count(rows storage.Reader, m *storage.Placed) {
+	if m.IsShared() || int64(m.NotAfterMinutes)*60 > r.now.Unix() {
+		return
+	}
+	if _, err := rows.Retained(m.Mailbox, m.Seq); err != nil {
 		r.result.Expired++
 	}
 }
@@ -104,9 +107,9 @@ func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) 
 		}
 		switch whole := !m.Needs(&w.lacking); {
 		case whole && len(w.have) > 0 && compareAddresses(&w.have[0].Address, &m.Address) == 0:
-			w.count(m)
+			w.count(w.rows, m)
 		case whole && order == 0:
-			w.count(m)
+			w.count(w.rows, m)
 			return m, nil
 		case m.IsShared():
 			w.lacking = m.Address

@@ -204,6 +204,7 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 		for _, e := range s.Epochs {
 			back.Ready += e.Ready
 		}
+		back.Retained = s.Features.Retained.Messages
 		r.result.Mailboxes = append(r.result.Mailboxes, back)
 		return err
 	})

@@ -69,6 +69,8 @@ type Result struct {
 	// Messages counts all messages in the file. The other three are subsets. An expired message may also be delayed or
 	// a dead letter.
 	Messages, Delayed, Dead, Expired uint64
+	// Retained is the subset of Messages that had been acknowledged.
+	Retained uint64
 	// LeftOut counts the messages and pieces that the backup refers to but does not contain.
 	LeftOut uint64
 
@@ -137,6 +139,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 		for i := range page.Items {
 			r.count(&page.Items[i], now)
 		}
+		r.Retained += uint64(len(page.Acked()))
 		progress(r.Backup.Number, r.Messages)
 		payload = page.Append(payload[:0])
 		return out.Block(export.BlockMessages, payload)

@@ -26,6 +26,7 @@ type Restored struct {
 	SecretsOf uint64            `json:"secrets_of,string"`
 	Messages  int64             `json:"messages"`
 	Expired   int64             `json:"expired"`
+	Retained  int64             `json:"retained,omitempty"` // acknowledged; Messages does not include them
 	Released  int64             `json:"released"`
 	LeftOut   int64             `json:"left_out"`
 	Lost      int64             `json:"lost"`
@@ -57,6 +58,7 @@ func (d Restored) render(p *page) {
 	rows.add(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
 	rows.add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", human.Count(d.Messages-d.Expired),
 		human.Count(d.Messages), len(d.Mailboxes))
+	rows.add(d.Retained > 0, "retained", "%s acknowledged messages, for the rest of their time", human.Count(d.Retained))
 	rows.add(d.Released > 0, "leases", "released for %s messages; this does not count as a failure",
 		human.Count(d.Released))
 	rows.add(d.LeftOut > d.Lost, "left out", "%s messages that were removed during the backup",
@@ -95,6 +97,8 @@ type RestoredMailbox struct {
 	Ready   uint64 `json:"ready"`
 	Delayed uint64 `json:"delayed"`
 	Dead    uint64 `json:"dead"`
+
+	Retained uint64 `json:"retained,omitempty"`
 }
 
 // Erased is an erasure that a restore has taken from the ledger.
@@ -255,6 +259,7 @@ type BackupExported struct {
 	Delayed    uint64 `json:"delayed"`
 	Dead       uint64 `json:"dead"`
 	Expired    uint64 `json:"expired"`
+	Retained   uint64 `json:"retained,omitempty"`
 	LeftOut    uint64 `json:"left_out"`
 	Earlier    uint64 `json:"earlier_in,string,omitempty"` // a backup with an earlier mailbox of this name
 	Unsearched bool   `json:"earlier_unsearched,omitempty"`
@@ -270,6 +275,7 @@ func (d BackupExported) render(p *page) {
 	rows.add(d.Messages > 0, "messages", "%s, of which %s are delayed and %s dead", count(d.Messages), count(d.Delayed),
 		count(d.Dead))
 	rows.add(d.Messages == 0, "messages", "none; to use an earlier backup, add --before TIME or --backup NUMBER")
+	rows.add(d.Retained > 0, "retained", "%s of them were acknowledged: import does not deliver them", count(d.Retained))
 	rows.add(d.Expired > 0, "expired", "%s: unpack reads them, and import does not deliver them", count(d.Expired))
 	rows.add(d.LeftOut > 0, "left out",
 		"%s messages or pieces were deleted or unreadable while the backup ran; an "+

@@ -131,7 +131,8 @@ func (e *exporter) run(ctx context.Context, o *offsite) (err error) {
 		Kind: "BackupExported", File: e.to, Signer: r.Signer, Number: r.Backup.Number, Time: api.Time(r.Backup.Time()),
 		SecretsOf: r.SecretsOf, Mailbox: u.Mailbox, ID: hex.EncodeToString(r.ID[:]), Owner: r.Owner,
 		CreatedAt: api.Time(r.Created), Keys: r.Keys, Messages: r.Messages, Delayed: r.Delayed, Dead: r.Dead,
-		Expired: r.Expired, LeftOut: r.LeftOut, Earlier: r.Earlier, Unsearched: r.Unsearched, UndoDays: undoDays,
+		Retained: r.Retained,
+		Expired:  r.Expired, LeftOut: r.LeftOut, Earlier: r.Earlier, Unsearched: r.Unsearched, UndoDays: undoDays,
 	}
 	if e.to != "-" {
 		return e.Out.Document(d)

@@ -107,6 +107,7 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 	for _, m := range got.Mailboxes {
 		d.Mailboxes = append(d.Mailboxes, api.RestoredMailbox(m))
 		d.Messages += int64(m.Ready + m.Delayed + m.Dead)
+		d.Retained += int64(m.Retained)
 	}
 	slices.SortFunc(d.Mailboxes, func(a, b api.RestoredMailbox) int { return strings.Compare(a.Name, b.Name) })
 	for _, b := range got.Blocks {
