@@ -79,8 +79,12 @@ func testListingsAreCurrent(t *testing.T, network *simnet.Network) {
 		&wire.KeyLookup{By: wire.LookupPrincipal, Principal: siteOwner, Limit: 10, Group: 1},
 		&wire.GrantList{Limit: 10}, &wire.BlockList{Limit: 10},
 	}
+	var requests []uint32 // They wait for each other on the node.
 	for _, m := range listings {
-		reply := conn.call(m)
+		requests = append(requests, conn.request(m))
+	}
+	for i, m := range listings {
+		reply := conn.answer(requests[i])
 		if f, ok := reply.(*wire.Failure); !ok || f.Code != wire.CodeUnavailable && f.Code != wire.CodeNotLeader {
 			t.Errorf("the node answers %v with %v", m.Type(), reply.Type())
 		}

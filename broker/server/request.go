@@ -79,8 +79,8 @@ func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message
 	}
 	r.jobs.all.Go(func() {
 		defer r.account.jobs.Add(-1)
-		r.jobs.one.Lock()
-		defer r.jobs.one.Unlock()
+		r.jobs.one <- struct{}{}
+		defer func() { <-r.jobs.one }()
 		if r.writable() != nil || !place.enter(r.ctx.Done(), time.Time{}) {
 			r.finish(nil, errStopping)
 			return

@@ -280,7 +280,7 @@ const jobsPerPrincipal = 128
 // jobs are a caller's long-running requests: listings and large batches of mailboxes. They run in the background, so
 // that the node keeps reading. They run one at a time, so that a client that does not read its replies gets no more.
 type jobs struct {
-	one sync.Mutex
+	one chan struct{} // holds a token while a job runs; unlike a mutex, it lets virtual time pass meanwhile
 	all sync.WaitGroup
 }
 
