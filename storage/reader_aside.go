@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // Dead is a dead letter and the reason why it was dead-lettered.
@@ -124,4 +126,27 @@ func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Sche
 		return nil
 	})
 	return out, err
+}
+
+// AsideBelow calls fn with the parked messages of a mailbox whose sequence numbers are below before, from the highest
+// number to the lowest, until fn returns false.
+func (r Reader) AsideBelow(number, before uint64, fn func(a *Aside) bool) (err error) {
+	iter, err := r.state.NewIter(&pebble.IterOptions{
+		LowerBound: r.key(nil, tableAside).u64(number), UpperBound: r.key(nil, tableAside).u64(number).u64(before),
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = closeAfter(iter, err) }()
+	for ok := iter.Last(); ok; ok = iter.Prev() {
+		a := Aside{Seq: binary.BigEndian.Uint64(iter.Key()[11:])}
+		row, err := iter.ValueAndErr()
+		if err == nil {
+			err = a.decode(row)
+		}
+		if err != nil || !fn(&a) {
+			return err
+		}
+	}
+	return iter.Error()
 }

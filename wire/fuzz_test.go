@@ -79,6 +79,8 @@ func FuzzRetainedDiscardReply(f *testing.F) { fuzzMessage(f, TypeRetainedDiscard
 func FuzzUploadDiscard(f *testing.F)        { fuzzMessage(f, TypeUploadDiscard) }
 func FuzzReceiptResolve(f *testing.F)       { fuzzMessage(f, TypeReceiptResolve) }
 func FuzzAckReceipts(f *testing.F)          { fuzzMessage(f, TypeAckReceipts) }
+func FuzzMailboxPurge(f *testing.F)         { fuzzMessage(f, TypeMailboxPurge) }
+func FuzzMailboxPurgeReply(f *testing.F)    { fuzzMessage(f, TypeMailboxPurgeReply) }
 func FuzzBrowse(f *testing.F)               { fuzzMessage(f, TypeBrowse) }
 func FuzzBrowseReply(f *testing.F)          { fuzzMessage(f, TypeBrowseReply) }
 func FuzzPieceGet(f *testing.F)             { fuzzMessage(f, TypePieceGet) }

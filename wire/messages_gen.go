@@ -74,6 +74,8 @@ const (
 	TypePeekReply            Type = 121
 	TypeImport               Type = 122
 	TypeImportReply          Type = 123
+	TypeMailboxPurge         Type = 228
+	TypeMailboxPurgeReply    Type = 229
 	TypeBrowse               Type = 232
 	TypeBrowseReply          Type = 233
 	TypeUploadShow           Type = 172
@@ -196,6 +198,8 @@ var types = [...]typeInfo{
 	TypePeekReply:            message[PeekReply]("peek_reply", fromServer),
 	TypeImport:               message[Import]("import", fromClient),
 	TypeImportReply:          message[ImportReply]("import_reply", fromServer),
+	TypeMailboxPurge:         message[MailboxPurge]("mailbox_purge", fromClient),
+	TypeMailboxPurgeReply:    message[MailboxPurgeReply]("mailbox_purge_reply", fromServer),
 	TypeBrowse:               message[Browse]("browse", fromClient),
 	TypeBrowseReply:          message[BrowseReply]("browse_reply", fromServer),
 	TypeUploadShow:           message[UploadShow]("upload_show", fromClient),
@@ -1920,6 +1924,72 @@ func (m *ImportReply) read(r *codec.Reader) {
 	m.Stored = r.U32()
 	m.Expired = r.U32()
 	m.Code = Code(r.U16())
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxPurge].
+func (m *MailboxPurge) Type() Type { return TypeMailboxPurge }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxPurge) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxPurge)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxPurge) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = codec.AppendUvarint(dst, uint64(m.States))
+	dst = codec.AppendUvarint(dst, m.Before)
+	dst = codec.AppendBytes(dst, m.Cursor)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxPurge) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.States = uint32(readNumber(r, "states", 1, math.MaxUint32))
+	m.Before = r.Uvarint()
+	m.Cursor = r.Bytes(PurgeCursorBytes)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeMailboxPurgeReply].
+func (m *MailboxPurgeReply) Type() Type { return TypeMailboxPurgeReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *MailboxPurgeReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeMailboxPurgeReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *MailboxPurgeReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.Before)
+	dst = codec.AppendUvarint(dst, m.Ready)
+	dst = codec.AppendUvarint(dst, m.Leased)
+	dst = codec.AppendUvarint(dst, m.Delayed)
+	dst = codec.AppendUvarint(dst, m.Dead)
+	dst = codec.AppendUvarint(dst, m.Waiting)
+	dst = codec.AppendUvarint(dst, m.Retained)
+	dst = codec.AppendUvarint(dst, m.Removed)
+	dst = codec.AppendBytes(dst, m.Cursor)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *MailboxPurgeReply) read(r *codec.Reader) {
+	m.Before = r.Uvarint()
+	m.Ready = r.Uvarint()
+	m.Leased = r.Uvarint()
+	m.Delayed = r.Uvarint()
+	m.Dead = r.Uvarint()
+	m.Waiting = r.Uvarint()
+	m.Retained = r.Uvarint()
+	m.Removed = r.Uvarint()
+	m.Cursor = r.Bytes(PurgeCursorBytes)
 	m.Options = readOptions(r, m.Options)
 }
 

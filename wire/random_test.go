@@ -213,6 +213,8 @@ func (g random) fit(m Message) {
 		}
 	case *DeadMove:
 		m.Seqs = g.ranges()
+	case *MailboxPurge:
+		m.States = max(m.States, 1)
 	case *UploadDiscard:
 		m.Seqs = g.ranges()
 	case *ScheduledCancel:

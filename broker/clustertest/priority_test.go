@@ -47,6 +47,10 @@ func testPriorities(t *testing.T) {
 	b.send(job, io.EOF, client.WithPriority(3)).fails(t, client.CodeBadRequest)
 	b.send(job, io.EOF, urgent, client.OrderKey("k")).fails(t, client.CodeBadRequest)
 
+	strict := s.largeBox(t, "strict.box", client.StrictOrderSetting(true))
+	strict.send(job, io.EOF, urgent).fails(t, client.CodeBadRequest)
+	strict.remove()
+
 	// Delays, large bodies and fan-outs have priorities.
 	other := s.largeBox(t, "other")
 	try(s.owner.Fanout(ctx, []string{"jobs", "other"}, job, low)).in(t)

@@ -46,6 +46,7 @@ const (
 	KindImport           Kind = 53
 	KindImportRules      Kind = 145
 	KindNackError        Kind = 155
+	KindPurge            Kind = 146
 	KindUploadDiscard    Kind = 110
 	KindPoint            Kind = 38
 	KindGrantAdd         Kind = 40

@@ -47,6 +47,7 @@ const (
 	LevelKeep        = 4 // a mailbox can retain acknowledged messages
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
+	LevelPurge       = 4 // messages can be deleted by state
 	LevelReceipts    = 4 // a group has an outbox of receipts, and a mailbox can accept the cluster's own
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time
 	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
@@ -92,6 +93,7 @@ var kindLevels = [256]uint8{
 	KindLeaseBlame:    LevelBlame,
 	KindNackError:     LevelLastError,
 	KindLeasePerKey:   LevelOrder,
+	KindPurge:         LevelPurge,
 	KindRequeue:       LevelRequeueTTL,
 	KindSetTime:       LevelSetTime,
 	KindUploadDiscard: LevelUploads,

@@ -40,6 +40,10 @@ const (
 	MaxLeftBehind = 4_096
 	// MaxRangeMessages is the maximum number of sequence numbers in one ack, nack, extend or expire.
 	MaxRangeMessages = 65_536
+	// MaxPurgeQueued is the maximum number of the queue's sequence numbers in one purge command. MaxPurgeParked is the
+	// maximum number of parked or retained messages, which cost more. Their pieces count towards it.
+	MaxPurgeQueued = 16_384
+	MaxPurgeParked = 2_048
 	// MaxGrants is the maximum number of grants in a cluster.
 	MaxGrants = 65_536
 	// MaxBlocks is the maximum number of blocked principals in a cluster.

@@ -258,6 +258,10 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if c := new(UploadDiscard); m.decode(c, r, o) {
 			m.discardUploads(c, o)
 		}
+	case KindPurge:
+		if c := new(Purge); m.decode(c, r, o) {
+			m.purge(c, o)
+		}
 	case KindDiscard:
 		if c := new(Discard); m.decode(c, r, o) {
 			m.discard(c, o)

@@ -16,7 +16,7 @@ type Outcome struct {
 	Wake bool
 	// Empty is the reason why a lease command got no messages.
 	Empty Empty
-	// More is set if a tick reached its work limit. The leader should then propose another tick.
+	// More is set if a tick or a purge reached its work limit. The leader should then propose another one.
 	More bool
 	// Uploads is set if a message was rejected for lack of capacity that other unfinished uploads occupy.
 	Uploads bool

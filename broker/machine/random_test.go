@@ -87,6 +87,8 @@ func (g *generator) command() command {
 		return g.publish()
 	case n < 10:
 		return &SessionPut{Principal: g.principal(), Mailbox: g.box(), Items: g.sessions(1 + g.IntN(3))}
+	case n < 11 && g.IntN(2) == 0:
+		return g.purge()
 	case n < 29:
 		return g.send()
 	case n < 35:
@@ -964,6 +966,8 @@ func newCommand(k Kind) command {
 		return &GrantLimited{}
 	case KindGrantRemove:
 		return &GrantRemove{}
+	case KindPurge:
+		return &Purge{}
 	case KindUploadDiscard:
 		return &UploadDiscard{}
 	case KindImport:

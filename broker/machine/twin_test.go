@@ -278,7 +278,7 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
-	case *Requeue:
+	case *Requeue, *Purge:
 		if t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
 			return o
@@ -337,6 +337,8 @@ func mailboxOf(c command) [16]byte {
 	case *Move:
 		return c.Mailbox
 	case *Requeue:
+		return c.Mailbox
+	case *Purge:
 		return c.Mailbox
 	case *Cancel:
 		return c.Mailbox
@@ -473,6 +475,9 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			m.state, m.Failures, m.first, m.last = twinReady, 0, 0, 0
 			return CodeOK
 		})
+		wake()
+	case *Purge:
+		b.purge(c, o)
 		wake()
 	case *Cancel:
 		cancel := func(m *twinMessage) Code {

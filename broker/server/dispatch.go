@@ -48,6 +48,7 @@ var handlers = newTable(
 
 	unary(handlePeek),
 	unary(handleImport),
+	unary(handleMailboxPurge),
 	unary(handleDeadList),
 	unary(handleDeadMove),
 	unary(handleScheduledList),

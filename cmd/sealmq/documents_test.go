@@ -80,6 +80,9 @@ func TestDocuments(t *testing.T) {
 			Bytes: 300, StoredAt: at, ExpiresAt: at}}, Next: "1766029000000-7"},
 		api.UploadList{Kind: "UploadList", Mailbox: "m",
 			Items: []api.UploadItem{{Seq: 7, Pieces: 11, Bytes: 11_500_000, LastPieceAt: at, ExpiresAt: at}}, Next: 7},
+		api.PurgedOf("m", client.Purged{
+			Counts: map[client.MessageState]uint64{client.StateReady: 2, client.StateDead: 1}, Total: 3, Before: 9,
+		}, true),
 		api.UploadsDiscarded{Kind: "UploadsDiscarded", Mailbox: "m", Uploads: 1, Missing: 2},
 		api.Cancelled{Kind: "Cancelled", Mailbox: "m", Messages: 1, Missing: 2, ByID: true},
 		api.DeadMoved{Kind: "DeadMoved", Mailbox: "m", Messages: 1234, DryRun: true},

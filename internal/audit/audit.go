@@ -23,6 +23,7 @@ const (
 	MailboxSet      = "mailbox_set"
 	MailboxDelete   = "mailbox_delete"
 	MailboxErase    = "mailbox_erase"
+	MailboxPurge    = "mailbox_purge"
 	MailboxRekey    = "mailbox_rekey"
 	DeadDiscard     = "dead_discard"
 	ScheduledCancel = "scheduled_cancel"
@@ -50,7 +51,7 @@ var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
 	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
-	RetainedDiscard,
+	MailboxPurge, RetainedDiscard,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

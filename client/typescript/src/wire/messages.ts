@@ -222,6 +222,18 @@ const peeked = list(
   struct({ seq: varint(1n), ...stored, due_millis: i64, dead: u8(), ...tries, body: bytes(0, FRAME_MAX) }),
 )
 
+const mailboxPurgeReply = message({
+  before: varint(),
+  ready: varint(),
+  leased: varint(),
+  delayed: varint(),
+  dead: varint(),
+  waiting: varint(),
+  retained: varint(),
+  removed: varint(),
+  cursor: bytes(0, 64),
+})
+
 const browse = message({
   mailbox,
   states: varint32(),
@@ -545,6 +557,8 @@ export const MESSAGES = {
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],
+  mailbox_purge: [228, message({ mailbox, states: varint32(1), before: varint(), cursor: bytes(0, 64) })],
+  mailbox_purge_reply: [229, mailboxPurgeReply],
   browse: [232, browse],
   browse_reply: [233, browseReply],
   retained_discard: [238, message({ mailbox, epoch: u32(), after: varint() })],

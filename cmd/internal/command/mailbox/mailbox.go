@@ -26,7 +26,7 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.Group("mailbox", "Create, show, change and delete mailboxes", mailboxHelp,
 		newCreate(a), newSet(a), newList(a), newShow(a), newExplain(a),
-		newRemove(a), newErase(a), newDiscard(a), newReclaim(a))
+		newPurge(a), newRemove(a), newErase(a), newDiscard(a), newReclaim(a))
 }
 
 const mailboxHelp = `A mailbox is a queue with one owner, who receives its messages. Other services can send to

@@ -1,0 +1,107 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Purge is one bounded step of deleting the messages that are in some states. A message is deleted if the command names
+// it and it is in one of the states when the command is applied. Its lease ends, and its pieces are deleted with it.
+//
+// [Outcome.Codes] has one run of CodeOK with the number of deleted messages, unless that is 0. [Outcome.More] means
+// that retained messages are left, so the command should be repeated.
+type Purge struct {
+	Principal string
+	Mailbox   [16]byte
+	States    storage.States // a subset of [PurgeStates]
+	// Queued names up to [MaxPurgeQueued] sequence numbers, or none. Parked messages among them are not affected.
+	Queued SeqRange
+	// Parked names up to [MaxPurgeParked] parked messages, in descending order. Deleting the first message of an
+	// ordering key makes the next one ready. In ascending order, a purge of ready messages would delete the whole key.
+	Parked []uint64
+	// RetainedBefore names the retained messages with lower sequence numbers.
+	RetainedBefore uint64
+}
+
+// PurgeStates contains the states that a [Purge] can select.
+var PurgeStates = storage.StatesOf(storage.SpanFresh, storage.SpanReturned, storage.SpanLeased, storage.SpanDelayed,
+	storage.SpanDead, storage.SpanBehind, storage.SpanRetained)
+
+// Append appends the command to an entry.
+func (c *Purge) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = append(appendPrincipal(begin(dst, KindPurge), c.Principal), c.Mailbox[:]...)
+	dst = codec.AppendU16(dst, uint16(c.States))
+	dst = codec.AppendUvarint(codec.AppendUvarint(dst, c.Queued.First), uint64(c.Queued.Count))
+	dst = codec.AppendUvarint(dst, uint64(len(c.Parked)))
+	for _, seq := range c.Parked {
+		dst = codec.AppendUvarint(dst, seq)
+	}
+	return frame(codec.AppendUvarint(dst, c.RetainedBefore), start)
+}
+
+func (c *Purge) decode(r *codec.Reader, n *names) {
+	c.Principal, c.Mailbox, c.States = n.read(r), r.Array16(), storage.States(r.U16())
+	if c.States&^PurgeStates != 0 {
+		r.Fail(errUnsupported)
+	}
+	c.Queued = SeqRange{First: r.Uvarint(), Count: uint32(r.Length(MaxPurgeQueued))}
+	if c.Queued.First+uint64(c.Queued.Count) < c.Queued.First {
+		r.Fail(errRange)
+	}
+	c.Parked = make([]uint64, r.Count(MaxPurgeParked, 1))
+	for i := range c.Parked {
+		if c.Parked[i] = r.Uvarint(); i > 0 && c.Parked[i] >= c.Parked[i-1] {
+			r.Fail(errRange)
+		}
+	}
+	c.RetainedBefore = r.Uvarint()
+}
+
+func (m *Mail) purge(c *Purge, o *Outcome) {
+	mb, rows := m.find(c.Mailbox, o)
+	if mb == nil {
+		return
+	}
+	before, removed := mb.load(), 0
+	remove := func(p *page, piece storage.Span) {
+		if c.States.Has(piece.State) {
+			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+			removed += int(piece.Last-piece.First) + 1
+		}
+	}
+	end := min(c.Queued.First+uint64(c.Queued.Count), mb.line.next)
+	for seq := max(c.Queued.First, mb.line.head); seq < end && rows.err == nil; {
+		p := mb.line.states(rows, pageOf(seq))
+		piece := p.piece(p.offset(seq), p.offset(min(end-1, p.end())))
+		seq = p.seq(piece.Last) + 1
+		remove(p, piece)
+	}
+	for _, seq := range c.Parked {
+		if a := mb.aside.get(rows, seq); a != nil {
+			remove(&a.page, *a.span())
+		}
+	}
+	if c.States.Has(storage.SpanRetained) {
+		var n int
+		n, o.More = mb.purgeRetained(rows, c.RetainedBefore)
+		removed += n
+	}
+	if removed > 0 {
+		o.answer(CodeOK, removed)
+	}
+	mb.freed(rows, o, before)
+}
+
+// purgeRetained removes the oldest retained messages below a sequence number, and reports whether any are left. A
+// reader that has not reached them is told that its position is gone.
+func (mb *mailbox) purgeRetained(rows mailboxRows, before uint64) (removed int, more bool) {
+	c := &mb.features.Retained
+	for work := 0; c.Messages > 0 && c.First < before && rows.err == nil; removed++ {
+		if work >= MaxPurgeParked {
+			return removed, true
+		}
+		work += mb.removeOldestRetained(rows)
+	}
+	return removed, false
+}

@@ -1,0 +1,207 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// purgeFor is how long one request deletes messages before it returns a cursor. Tests change it.
+var purgeFor = 3 * time.Second
+
+// handleMailboxPurge counts or deletes the messages in some states.
+func handleMailboxPurge(r *request, m *wire.MailboxPurge) (wire.Message, error) {
+	g, mb, err := r.byID(m.Mailbox, wire.ActionManage)
+	if err != nil {
+		return nil, err
+	}
+	if err := needsLevel(g, machine.LevelPurge); err != nil {
+		return nil, err
+	}
+	return r.job(r.account.messageLists, func() (wire.Message, error) {
+		p := &purge{request: r, mail: g, mailbox: mb}
+		if err := p.count(m.States); err != nil {
+			return nil, err
+		}
+		if m.Before == 0 {
+			return &p.reply, nil
+		}
+		if err := p.position(m); err != nil {
+			return nil, err
+		}
+		act := r.mailboxAct(audit.MailboxPurge, mb, nil, "states="+strings.Join(p.names, ","),
+			fmt.Sprint("before=", m.Before))
+		act.Act.Count = p.selected
+		if err := r.audited(act, p.run); err != nil {
+			return nil, err
+		}
+		return &p.reply, nil
+	})
+}
+
+// purge is a purge request in progress. It proposes one bounded command after the other, so other commands of the group
+// get their turn in between.
+//
+// It goes through the queue first, then through the parked messages, and last through the retained ones. A message can
+// only move in that direction, so none escapes a purge of all states.
+type purge struct {
+	*request
+	mail    *mailGroup
+	mailbox *storage.Mailbox
+	reply   wire.MailboxPurgeReply
+
+	states   storage.States
+	names    []string
+	selected uint64               // how many messages were in these states when the request arrived
+	state    storage.MailboxState // at that time
+	before   uint64
+
+	// These are the cursor. The queue is done below queued, and the parked messages are done from parked on.
+	queued, parked uint64
+}
+
+// count reads the selection of states, and counts their messages.
+func (p *purge) count(states uint32) error {
+	rows, closer, err := p.mail.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	if p.state, err = rows.MailboxState(p.mailbox.Number); err != nil {
+		return err
+	}
+	s, reply := &p.state, &p.reply
+	reply.Before = p.server.numbers.out(s.Next)
+	for _, of := range []struct {
+		state  wire.MessageState
+		stored storage.States
+		count  uint64
+		field  *uint64
+	}{
+		{wire.StateReady, storage.StatesOf(storage.SpanFresh, storage.SpanReturned), s.Ready(), &reply.Ready},
+		{wire.StateLeased, storage.StatesOf(storage.SpanLeased), s.Leased, &reply.Leased},
+		{wire.StateDelayed, storage.StatesOf(storage.SpanDelayed), s.Delayed, &reply.Delayed},
+		{wire.StateDead, storage.StatesOf(storage.SpanDead), s.Dead, &reply.Dead},
+		{wire.StateWaiting, storage.StatesOf(storage.SpanBehind), s.Aside.Behind, &reply.Waiting},
+		{wire.StateRetained, storage.StatesOf(storage.SpanRetained), s.Features.Retained.Messages, &reply.Retained},
+	} {
+		if states&(1<<of.state) != 0 {
+			states &^= 1 << of.state
+			p.states, p.names = p.states|of.stored, append(p.names, of.state.String())
+			p.selected, *of.field = p.selected+of.count, of.count
+		}
+	}
+	if states != 0 {
+		return refusal(wire.CodeUnsupported, "the request selects a message state that this node does not know")
+	}
+	return nil
+}
+
+// position reads where the purge ends and how far it has come.
+func (p *purge) position(m *wire.MailboxPurge) error {
+	switch p.before = p.server.numbers.after(m.Before); {
+	case p.before == 0:
+		return refusal(wire.CodePreconditionFailed, "the cluster was restored after the messages were counted")
+	case p.before > p.state.Next:
+		return refusal(wire.CodeBadRequest, "a purge cannot include messages that are not stored yet")
+	}
+	p.queued, p.parked = p.state.Head, p.before
+	if len(m.Cursor) > 0 {
+		cursor := codec.NewReader(m.Cursor)
+		p.queued, p.parked = max(p.queued, cursor.Uvarint()), min(p.parked, cursor.Uvarint())
+		if cursor.Done() != nil {
+			return refusal(wire.CodeBadRequest, "the cursor does not come from an earlier reply")
+		}
+	}
+	return nil
+}
+
+// run deletes messages until none is left, or the request has run for long enough.
+func (p *purge) run() error {
+	for began := time.Now(); ; {
+		more, err := p.step()
+		switch {
+		case err != nil && p.reply.Removed == 0, err == nil && !more:
+			return err
+		case err != nil, time.Since(began) >= purgeFor, p.ctx.Err() != nil:
+			// A failure must not claim that nothing happened. If it persists, the next request reports it.
+			p.reply.Cursor = codec.AppendUvarint(codec.AppendUvarint(nil, p.queued), p.parked)
+			return nil
+		}
+	}
+}
+
+// step does the next part of the work, and reports whether there may be more.
+func (p *purge) step() (more bool, err error) {
+	c := machine.Purge{Principal: p.principal, Mailbox: p.mailbox.ID, States: p.states}
+	switch {
+	case p.queued < p.before:
+		c.Queued = machine.SeqRange{First: p.queued, Count: uint32(min(p.before-p.queued, machine.MaxPurgeQueued))}
+		if _, err = p.apply(&c); err == nil {
+			p.queued += uint64(c.Queued.Count)
+		}
+		return true, err
+	case p.parked > 0:
+		var rest uint64
+		if c.Parked, rest, err = p.nextParked(); err == nil && len(c.Parked) > 0 {
+			_, err = p.apply(&c)
+		}
+		if err == nil {
+			p.parked = rest
+		}
+		return true, err
+	case p.states.Has(storage.SpanRetained):
+		c.RetainedBefore = p.before
+		return p.apply(&c)
+	}
+	return false, nil
+}
+
+// purgeSkips is how many parked messages in other states one step passes over.
+const purgeSkips = 16 * machine.MaxPurgeParked
+
+// nextParked returns the next parked messages to delete, and the number below which the search continues, or 0.
+func (p *purge) nextParked() (seqs []uint64, rest uint64, err error) {
+	rows, closer, err := p.mail.Messages()
+	if err != nil {
+		return nil, 0, err
+	}
+	defer closer.Close()
+	work, skipped := 0, 0
+	err = rows.AsideBelow(p.mailbox.Number, p.parked, func(a *storage.Aside) bool {
+		if p.states.Has(a.Page.Spans[0].State) {
+			seqs, work = append(seqs, a.Seq), work+1+int(min(a.Link.Pieces, machine.MaxPurgeParked))
+		} else {
+			skipped++
+		}
+		if work >= machine.MaxPurgeParked || skipped >= purgeSkips {
+			rest = a.Seq
+		}
+		return rest == 0
+	})
+	return seqs, rest, err
+}
+
+// apply proposes a command, and waits until it has been applied.
+func (p *purge) apply(c *machine.Purge) (more bool, err error) {
+	done := make(awaited, 1)
+	command := node.NewCommand(c.Append, completion(func(o *machine.Outcome, err error) {
+		if outcomeError(o, err) == nil {
+			for _, run := range o.Codes {
+				p.reply.Removed += uint64(run.Count)
+			}
+			more = o.More
+			p.mail.wake(o)
+		}
+		done.Done(o, err)
+	}))
+	err = done.wait(p.proposeIf(func() error { return p.mayUse(p.mailbox, wire.ActionManage) }, p.mail, command))
+	return more, err
+}
