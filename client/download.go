@@ -17,7 +17,7 @@ import (
 // piecesAhead is how many pieces a download asks for at a time.
 const piecesAhead = 3
 
-// A download reads the pieces of a leased message from the cluster.
+// A download reads the pieces of a large message from the cluster.
 type download struct {
 	m      *Message
 	ctx    context.Context
@@ -40,7 +40,7 @@ func (d *download) Read(b []byte) (int, error) {
 			d.hash = nil
 		}
 	}
-	if v, refused := d.refusal(err); refused && !d.m.decided.Swap(true) {
+	if v, refused := d.refusal(err); refused && d.m.received() && !d.m.decided.Swap(true) {
 		// If this is lost, the next receiver finds the same.
 		_ = d.m.nack(d.ctx, v, err)
 	}
@@ -90,9 +90,13 @@ func (d *download) fetch(index uint32) (init, body []byte, err error) {
 func (d *download) get(index uint32) (got fetchedPiece) {
 	ctx, stop := pace.WithDeadline(d.ctx)
 	defer stop()
-	l := d.m.lease.Load()
-	ask := &wire.PieceGet{Mailbox: l.mailbox, Lease: l.id, Seq: d.m.Seq, Index: index}
-	got.err = d.m.c.toSlot(ctx, l.mailbox.Slot, ask, &got.PeekReply)
+	ask := &wire.PieceGet{Mailbox: d.m.large.reader.known.ref, Seq: d.m.Seq, Index: index}
+	if l := d.m.lease.Load(); l != nil {
+		ask.Mailbox, ask.Lease = l.mailbox, l.id
+	} else {
+		ask.SetUnleased()
+	}
+	got.err = d.m.c.toSlot(ctx, ask.Mailbox.Slot, ask, &got.PeekReply)
 	return got
 }
 

@@ -214,6 +214,8 @@ func (m *Message) received() bool { return m != nil && m.lease.Load() != nil }
 // usable returns an error for a call that has no such message or no context.
 func (m *Message) usable(ctx context.Context) error {
 	switch {
+	case !m.received() && m != nil && m.session != nil:
+		return errs.New(CodeConfig, nil, "the message was read with Peek or Replay, and has no lease")
 	case !m.received():
 		e := errs.New(CodeConfig, nil, "the message was not received from a mailbox")
 		e.Hint = "To test a handler with a message that you created, call it through clienttest.Handle"
@@ -327,6 +329,9 @@ func (m *Message) Size() int64 {
 //
 // After [CodeBadSeal], the message moves to the dead-letter queue. The same happens after [CodeNoKey], unless another
 // host may have the key. In that case, a failure is counted and the message is retried later.
+//
+// A message from [Client.Peek] or [Client.Replay] has no lease, and reading it changes nothing. If the message leaves
+// its mailbox meanwhile, the reader fails with [CodePositionGone].
 func (m *Message) Open(ctx context.Context) io.ReadCloser {
 	if m.large == nil {
 		return io.NopCloser(bytes.NewReader(m.Body))
@@ -345,7 +350,9 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 		defer stop()
 		return m.large.reader.box.recentRing(ctx)
 	}
-	m.c.transport.Go(d.keepLease)
+	if m.received() {
+		m.c.transport.Go(d.keepLease)
+	}
 	return d
 }
 

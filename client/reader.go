@@ -176,7 +176,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if item.Header.Type == wire.BodyReceipt {
 		return r.openClusterReceipt(d, item)
 	}
-	session, no := r.session(ctx, d, item)
+	session, no := r.session(ctx, d.Mailbox, item)
 	if no != nil {
 		return nil, no
 	}
@@ -214,16 +214,17 @@ func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 }
 
 // session returns the session that a message was sealed in.
-func (r *reader) session(ctx context.Context, d *delivery, item *wire.DeliverItem) (*acceptedSession, *refusal) {
+func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wire.DeliverItem,
+) (*acceptedSession, *refusal) {
 	c := r.c
-	birth := d.Mailbox.ID
+	birth := mailbox.ID
 	if item.Birth != [16]byte{} {
 		birth = item.Birth
 	}
 	key := sessionKey{birth, item.Header.Session}
 	known := c.accepted.get(key)
 	if known == nil {
-		if err := c.fetchSession(ctx, d.Mailbox, key); err != nil {
+		if err := c.fetchSession(ctx, mailbox, key); err != nil {
 			return nil, refuse(err, wire.NackRelease, 0)
 		}
 		if known = c.accepted.get(key); known == nil {

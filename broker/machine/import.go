@@ -18,7 +18,7 @@ import (
 // From LevelWholeImport on, a large message with missing pieces gets CodePrecondition. A command that contains only
 // pieces imports them again, even if the import has already passed their sequence numbers.
 //
-// If any item has Rules, SealedMinutes or AckedMinutes, the command is a [KindImportRules].
+// If any item has Rules, LastError, SealedMinutes or AckedMinutes, the command is a [KindImportRules].
 type Import struct {
 	Principal string
 	Mailbox   [16]byte
@@ -42,6 +42,8 @@ type ImportItem struct {
 	Digest                 [16]byte
 	Record                 []byte // the body record
 
+	LastError *storage.LastError // nil if there is none, and for a piece
+
 	SealedMinutes uint32 // the sealed expiry time if a requeue has made NotAfterMinutes later, and otherwise 0
 	AckedMinutes  uint32 // when a retained message was acknowledged; 0 for all others
 
@@ -51,6 +53,7 @@ type ImportItem struct {
 // In a KindImportRules, these flags say which fields of an item precede its digest, in this order.
 const (
 	importRules  = 1 << 0
+	importError  = 1 << 2
 	importSealed = 1 << 6
 	importAcked  = 1 << 7
 )
@@ -58,6 +61,9 @@ const (
 func (it *ImportItem) flags() (flags byte) {
 	if it.Rules != nil {
 		flags |= importRules
+	}
+	if it.LastError != nil {
+		flags |= importError
 	}
 	if it.SealedMinutes != 0 {
 		flags |= importSealed
@@ -72,6 +78,9 @@ func (it *ImportItem) appendFlagged(dst []byte) []byte {
 	if dst = append(dst, it.flags()); it.Rules != nil {
 		dst = it.Rules.Append(dst)
 	}
+	if it.LastError != nil {
+		dst = it.LastError.Append(dst)
+	}
 	if it.SealedMinutes != 0 {
 		dst = codec.AppendU32(dst, it.SealedMinutes)
 	}
@@ -85,6 +94,11 @@ func (it *ImportItem) readFlagged(r *codec.Reader) {
 	flags := r.U8()
 	if flags&importRules != 0 {
 		it.Rules = readRules(r, it.Link)
+	}
+	if flags&importError != 0 {
+		if it.LastError = storage.ReadLastError(r); it.Link.IsPiece() {
+			r.Fail(errRange)
+		}
 	}
 	if flags&importSealed != 0 {
 		it.SealedMinutes = r.U32()
@@ -296,7 +310,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		s.link(link, seq)
 	}
 	if m := mb.aside.changed[seq]; m != nil {
-		m.sealedMinutes = it.SealedMinutes
+		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
 	}
 	if it.AckedMinutes != 0 {
 		mb.retainImported(rows, seq, it.AckedMinutes)
@@ -328,7 +342,7 @@ func (s *sending) bringState(it *ImportItem, seq uint64) {
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due
 		}
-	case it.Attempts == 0 && it.Link == nil && it.Rules == nil:
+	case it.Attempts == 0 && it.Link == nil && it.Rules == nil && it.LastError == nil:
 		return
 	}
 	if it.Rules != nil {

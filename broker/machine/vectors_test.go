@@ -116,7 +116,9 @@ func samples() []command {
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
-			[]ImportItem{{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), 0, 0, 104}}, false},
+			[]ImportItem{
+				{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), nil, 0, 0, 104},
+			}, false},
 		&Send{Principal: "ada", Mailbox: id16(1), Sessions: [][16]byte{id16(1)}, Items: []SendItem{
 			{Epoch: 3, Rules: &storage.Rules{Priority: storage.PriorityUrgent}, Header: header, Sealed: sealed},
 			{Counter: 1, Epoch: 3, Rules: &storage.Rules{Key: id8(2), Ordered: true}, Header: header, Sealed: sealed},

@@ -100,3 +100,18 @@ func (m *Mail) WriteOut() error {
 	defer m.turn.Unlock()
 	return m.writeOut(m)
 }
+
+// NextSeq returns the sequence number that the next message of the mailbox with a number gets. It includes pending
+// changes without writing them, and is safe to call from any goroutine.
+func (m *Mail) NextSeq(number uint64) (uint64, error) {
+	m.turn.Lock()
+	var next uint64
+	if mb := m.cache.byNumber[number]; mb != nil {
+		next = mb.line.next
+	}
+	if m.turn.Unlock(); next != 0 {
+		return next, nil
+	}
+	state, err := m.reader.MailboxState(number) // a mailbox with pending changes is always in the cache
+	return state.Next, err
+}

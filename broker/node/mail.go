@@ -128,9 +128,16 @@ func (g *Mail) Messages() (storage.Reader, io.Closer, error) {
 	if err := g.WriteOut(); err != nil {
 		return storage.Reader{}, nil, err
 	}
-	reader, closer := g.node.stores.Snapshot(g.id)
+	reader, closer := g.WrittenMessages()
 	return reader, closer, nil
 }
+
+// WrittenMessages is like [Mail.Messages], but does not make the group write its pending changes. The snapshot is
+// consistent, and can be behind what was applied.
+func (g *Mail) WrittenMessages() (storage.Reader, io.Closer) { return g.node.stores.Snapshot(g.id) }
+
+// NextSeq returns the sequence number that the next message of a mailbox gets, including what is not written yet.
+func (g *Mail) NextSeq(mailbox uint64) (uint64, error) { return g.machine.NextSeq(mailbox) }
 
 const (
 	// tickEvery is how often the leader proposes a tick, which moves the group's time if nothing else does, and removes

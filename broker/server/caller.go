@@ -35,6 +35,7 @@ type caller struct {
 	account   *account // nil unless the client was admitted
 	rights    rightsCache
 	recording chan struct{} // holds a value for each audit event that is being written
+	browsing  chan struct{} // holds a value while a page of messages is being read
 	jobs      jobs
 }
 

@@ -64,6 +64,7 @@ func newConn(s *Server, raw net.Conn, config *tls.Config) *conn {
 		caller: caller{
 			server: s, ctx: ctx, remote: raw.RemoteAddr(), writable: out.room,
 			recording: make(chan struct{}, recordsOfConn), jobs: jobs{one: make(chan struct{}, 1)},
+			browsing: make(chan struct{}, 1),
 		},
 		tls: tls.Server(&socket{Conn: raw}, config), out: out, cancel: cancel,
 		open: map[uint32]int{}, receivers: map[uint32]*receiver{}, attending: map[[2][16]byte]int{},

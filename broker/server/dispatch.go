@@ -46,6 +46,7 @@ var handlers = newTable(
 	unary(handleMailboxExplain),
 	unary(handleMailboxSurvey),
 
+	unary(handleBrowse),
 	unary(handlePeek),
 	unary(handleImport),
 	unary(handleMailboxPurge),

@@ -272,6 +272,9 @@ func (g *fakeMail) Messages() (storage.Reader, io.Closer, error) {
 	return reader, closer, nil
 }
 
+func (g *fakeMail) WrittenMessages() (storage.Reader, io.Closer) { return g.stores.Snapshot(1) }
+func (g *fakeMail) NextSeq(mailbox uint64) (uint64, error)       { return g.rules.NextSeq(mailbox) }
+
 func (g *fakeMail) Body(a storage.Address) ([]byte, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -14,6 +14,9 @@ import (
 // storedRoom is the maximum size of an item of a peek, excluding its body.
 const storedRoom = 52
 
+// lastErrorRoom is the maximum size of a last error in a peek, excluding its text.
+const lastErrorRoom = 20
+
 // handlePeek reads messages without a lease.
 func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 	g, mb, err := r.byID(m.Mailbox, wire.ActionPeek)
@@ -117,6 +120,12 @@ func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func
 		g.origins, g.sessions = origins, append(g.sessions, header.Session)
 		g.reply.Inits, g.size = append(g.reply.Inits, init), g.size+2+len(init)
 	}
+	if e := lastErrorOf(p); e != nil {
+		if !g.reply.AddLastError(seq, e) {
+			return false, nil
+		}
+		g.size += lastErrorRoom + len(e.Sealed)
+	}
 	if p.State == storage.SpanRetained {
 		if g.acked == nil {
 			g.acked = map[uint64]uint32{}
@@ -162,7 +171,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
-	acked := m.Acked()
+	acked, lastErrors := m.Acked(), m.LastErrors()
 	if len(acked) > 0 {
 		if err := needsLevel(g, machine.LevelKeep); err != nil {
 			return nil, err
@@ -179,6 +188,10 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		}
 		if g.Level() >= machine.LevelKeep {
 			noteRetention(&item, &m.Items[i], acked[item.Seq])
+		}
+		if e := lastErrors[item.Seq]; e != nil && g.Level() >= machine.LevelLastError && item.AckedMinutes == 0 &&
+			!item.Link.IsPiece() {
+			item.LastError = &storage.LastError{Code: e.Code, AtSeconds: e.AtSeconds, Sealed: string(e.Sealed)}
 		}
 		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
 		done.pieces = append(done.pieces, item.Link.IsPiece())

@@ -285,6 +285,9 @@ func handleUploadDiscard(r *request, m *wire.UploadDiscard) (wire.Message, error
 
 // handlePieceGet returns a piece to the receiver that has leased its large message.
 func handlePieceGet(r *request, m *wire.PieceGet) (wire.Message, error) {
+	if m.Unleased() {
+		return readUnleasedPiece(r, m)
+	}
 	g, err := r.leading(m.Mailbox.Slot)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,8 @@ type mailGroup struct {
 	patterns  patterns
 	keyless   chan keylessBatch
 	takeovers takeovers
+	followers followers
+	writeOuts sharedWriteOut
 	deadlines *deadlines
 	carrier   *carrier
 	search    search // for deadlines in the rows, when this node has begun to lead
@@ -42,12 +44,16 @@ func newMailGroup(s *Server, g Mail) *mailGroup {
 func (g *mailGroup) deleted(id [16]byte) {
 	g.waits.on(id, func(r *receiver) { r.fail(errNoMailbox) })
 	g.patterns.deleted(id)
+	g.followers.wake(id)
 }
 
-// wake offers receivers the messages that a command has made ready.
+// wake offers receivers the messages that a command has made ready, and tells followers of new ones.
 func (g *mailGroup) wake(o *machine.Outcome) {
 	if o.Wake {
 		g.waits.wake(o.Mailbox, o.Ready)
+	}
+	if len(o.Sends) > 0 {
+		g.followers.wake(o.Mailbox)
 	}
 }
 
@@ -85,6 +91,7 @@ func (g *mailGroup) follow(leading bool) {
 		for _, p := range g.patterns.receivers() {
 			p.fail(node.ErrNotLeader)
 		}
+		g.followers.wakeAll()
 		g.takeovers.passAll()
 		g.search.end()
 		g.deadlines.clear()

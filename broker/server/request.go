@@ -75,7 +75,7 @@ func (r *request) background(do func() (wire.Message, error)) (wire.Message, err
 func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message, error) {
 	if r.account.jobs.Add(1) > jobsPerPrincipal {
 		r.account.jobs.Add(-1)
-		return nil, refusal(wire.CodeOverloaded, "this principal has too many long-running requests in progress")
+		return nil, errTooManyJobs
 	}
 	r.jobs.all.Go(func() {
 		defer r.account.jobs.Add(-1)
@@ -90,6 +90,8 @@ func (r *request) job(place turn, do func() (wire.Message, error)) (wire.Message
 	})
 	return nil, nil
 }
+
+var errTooManyJobs = refusal(wire.CodeOverloaded, "this principal has too many long-running requests in progress")
 
 // listing is job for a listing. It first catches up with the given groups, because clients act on what a listing
 // contains and on what it lacks. read must call step for each item that it examines.

@@ -101,6 +101,8 @@ type Mail interface {
 	Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool
 	WriteOut() error
 	Messages() (storage.Reader, io.Closer, error)
+	WrittenMessages() (storage.Reader, io.Closer)
+	NextSeq(mailbox uint64) (uint64, error)
 	Body(storage.Address) ([]byte, error)
 	SealHeader(mailbox, session [16]byte, header []byte) ([]byte, error)
 	Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][]byte, error)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -76,6 +77,20 @@ func TestDocuments(t *testing.T) {
 		}, Next: 7},
 		api.Dead{Kind: "Dead", Mailbox: "m", DeadItem: api.DeadItem{Seq: 7, Reason: "failures", Attempts: 21,
 			Failures: 20, Bytes: 300, StoredAt: at, ExpiresAt: at, FirstFailedAt: at, LastFailedAt: at}},
+		api.StoredList{Kind: "StoredList", Mailbox: "m", Next: 9, Items: []api.StoredItem{
+			{Seq: 7, ID: "0a0b", State: "delayed", Bytes: 300, StoredAt: at, ExpiresAt: at, Until: at,
+				Contents: api.Contents{Opened: &api.Opened{Sender: "shop", Trust: "new", SentAt: at, BodyBytes: 61,
+					Body: []byte("\n" + strings.Repeat("ä", 30))}}},
+			{Seq: 9, ID: "0a0c", State: "ready", Bytes: 300, StoredAt: at, ExpiresAt: at,
+				Contents: api.Contents{Unopened: &api.Unopened{Code: "no_key", Message: "the key is missing"}}},
+		}},
+		api.Stored{Kind: "StoredMessage", Mailbox: "m", StoredItem: api.StoredItem{
+			Seq: 7, ID: "0a0b", State: "dead", Attempts: 2, Failures: 1, Bytes: 300, StoredAt: at, ExpiresAt: at,
+			Reason: "verdict", FirstFailedAt: at, LastFailedAt: at, Contents: api.Contents{
+				LastError: &api.LastError{Code: 402, Text: "declined\nsender  bank", At: at},
+				Opened: &api.Opened{Sender: "shop", Trust: "pinned", SentAt: at, BodyBytes: 2, Body: []byte{0x1b, 'c'},
+					Headers: map[string]string{"order": "7"}},
+			}}},
 		api.ScheduledList{Kind: "ScheduledList", Mailbox: "m", Items: []api.ScheduledItem{{Seq: 7, DueAt: at,
 			Bytes: 300, StoredAt: at, ExpiresAt: at}}, Next: "1766029000000-7"},
 		api.UploadList{Kind: "UploadList", Mailbox: "m",

@@ -73,6 +73,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a))
 	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewRecvCommand(a),
 		message.NewWorkCommand(a), message.NewAckCommand(a), message.NewNackCommand(a), message.NewExtendCommand(a),
+		message.NewPeekCommand(a), message.NewReplayCommand(a),
 		mailbox.NewScheduledCommand(a), mailbox.NewDeadCommand(a), mailbox.NewUploadCommand(a),
 		mailbox.NewExportCommand(a), mailbox.NewImportCommand(a), mailbox.NewUnpackCommand(a),
 		mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))

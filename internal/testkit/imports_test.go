@@ -160,6 +160,7 @@ var arrows = map[string][]string{
 	"internal/human":  {},
 
 	"client/examples/exchange": {"client"},
+	"client/examples/inbox":    {"client"},
 	"client/examples/jobqueue": {"client"},
 	"client/examples/orders":   {"client"},
 	"client/examples/webhook":  {"client"},

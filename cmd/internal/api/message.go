@@ -164,10 +164,11 @@ type DeadList struct {
 }
 
 func (d DeadList) render(p *page) {
-	tabulate(p, d.Items, "NUMBER, REASON, ATTEMPTS, FAILURES, BYTES, DEAD SINCE, KEPT UNTIL",
+	tabulate(p, d.Items, "NUMBER, REASON, ATTEMPTS, FAILURES, BYTES, DEAD SINCE, KEPT UNTIL, ID",
 		func(m DeadItem) []string {
 			return []string{m.Seq.String(), m.Reason, strconv.Itoa(m.Attempts),
-				strconv.Itoa(m.Failures), human.Bytes(int64(m.Bytes)), m.LastFailedAt.String(), m.ExpiresAt.String()}
+				strconv.Itoa(m.Failures), human.Bytes(int64(m.Bytes)), m.LastFailedAt.String(), m.ExpiresAt.String(),
+				m.ID}
 		})
 }
 
@@ -184,13 +185,15 @@ type DeadItem struct {
 	// LastFailedAt.
 	FirstFailedAt Time `json:"first_failed_at"`
 	LastFailedAt  Time `json:"last_failed_at"`
+
+	ID string `json:"id,omitempty"` // absent if the node has not reported it
 }
 
 // DeadItemOf describes a dead letter.
 func DeadItemOf(m *client.DeadMessage) DeadItem {
 	return DeadItem{
 		Uint64(m.Seq), m.Reason, m.Attempts, m.Failures, m.Bytes, Time(m.Stored), Time(m.Expires),
-		Time(m.FirstFailed), Time(m.LastFailed),
+		Time(m.FirstFailed), Time(m.LastFailed), IDText(m.ID),
 	}
 }
 
@@ -199,10 +202,11 @@ type Dead struct {
 	Kind    string `json:"kind"`
 	Mailbox string `json:"mailbox"`
 	DeadItem
+	Contents
 }
 
 func (d Dead) render(p *page) {
-	p.table(nil, [][]string{
+	rows := labeled{
 		{"message", d.Seq.String() + " of " + d.Mailbox},
 		{"reason", d.Reason},
 		{"deliveries", strconv.Itoa(d.Attempts)},
@@ -212,7 +216,9 @@ func (d Dead) render(p *page) {
 		{"stored", d.StoredAt.String()},
 		{"kept until", d.ExpiresAt.String()},
 		{"size", human.Bytes(int64(d.Bytes)) + " sealed"},
-	})
+	}
+	rows.add(d.ID != "", "id", "%s", d.ID)
+	d.Contents.renderAfter(p, rows)
 }
 
 // DeadMoved is the result of "dead requeue" and "dead discard".
@@ -276,8 +282,8 @@ type ScheduledList struct {
 }
 
 func (d ScheduledList) render(p *page) {
-	tabulate(p, d.Items, "NUMBER, DUE, BYTES, STORED", func(m ScheduledItem) []string {
-		return []string{m.Seq.String(), m.DueAt.String(), human.Bytes(int64(m.Bytes)), m.StoredAt.String()}
+	tabulate(p, d.Items, "NUMBER, DUE, BYTES, STORED, ID", func(m ScheduledItem) []string {
+		return []string{m.Seq.String(), m.DueAt.String(), human.Bytes(int64(m.Bytes)), m.StoredAt.String(), m.ID}
 	})
 }
 
@@ -288,6 +294,7 @@ type ScheduledItem struct {
 	Bytes     int    `json:"bytes"`
 	StoredAt  Time   `json:"stored_at"`
 	ExpiresAt Time   `json:"expires_at"`
+	ID        string `json:"id,omitempty"` // absent if the node has not reported it
 }
 
 // Cancelled is the result of "scheduled cancel".

@@ -28,7 +28,7 @@ permits. A grant has three parts:
   send      send messages
   receive   receive messages; without ack, they are always redelivered and never fail
   ack       acknowledge and return messages
-  peek      read messages without receiving them, as an export does; also needs stat
+  peek      read messages without receiving them (peek, replay, export); also needs stat
   stat      list mailboxes and count their messages; on >, also see the cluster's status
   manage    create and delete mailboxes
   keys      publish the keys that messages are sealed to

@@ -56,27 +56,60 @@ func newDeadList(a *cli.App) *cobra.Command {
 	return c
 }
 
+const deadShowHelp = `Shows a dead letter without requeuing it. For the mailbox's owner, that includes its
+sender, headers and body, and the last error: the code and the text with which a receiver
+returned the message. Others need the stat permission and see only metadata.`
+
 func newDeadShow(a *cli.App) *cobra.Command {
-	return &cobra.Command{
-		Use: "show MAILBOX NUMBER", Short: "Show a dead letter", Args: cobra.ExactArgs(2),
+	var body bool
+	c := &cobra.Command{
+		Use: "show MAILBOX NUMBER", Short: "Show a dead letter, with its body and last error", Long: deadShowHelp,
+		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			seq, err := messageNumber(args[1])
 			if err != nil {
 				return err
 			}
-			return a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				found, _, err := deadPage(ctx, c, args[0], seq-1, 1)
+			if body && a.Out.JSON {
+				return cli.ErrBodyWithJSON
+			}
+			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				request, cancel := a.Request(ctx)
+				defer cancel()
+				dead, stored, err := readDead(request, c, args[0], seq)
 				switch {
 				case err != nil:
-					return fail.Needs(wire.ActionStat, args[0], c, err)
-				case len(found) == 0 || found[0].Seq != seq:
-					return fail.NotFound("sealmq dead ls "+args[0]+" lists the dead letters",
-						"message %d of %s is not in the dead-letter queue", seq, args[0])
+					return err
+				case body:
+					return a.Out.StoredBody(ctx, stored)
 				}
-				return a.Out.Document(api.Dead{Kind: "Dead", Mailbox: args[0], DeadItem: api.DeadItemOf(&found[0])})
+				return a.Out.Document(api.Dead{
+					Kind: "Dead", Mailbox: args[0], DeadItem: api.DeadItemOf(dead), Contents: api.ContentsOf(stored),
+				})
 			})
 		},
 	}
+	c.Flags().BoolVar(&body, "body", false, cli.BodyFlagUsage)
+	return c
+}
+
+// readDead returns the metadata and the contents of a dead letter. If only the contents cannot be read, as while an
+// upgrade is unfinished, their Err says why.
+func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64,
+) (*client.DeadMessage, *client.StoredMessage, error) {
+	found, _, err := deadPage(ctx, c, mailbox, seq-1, 1)
+	switch {
+	case err != nil:
+		return nil, nil, fail.Needs(wire.ActionStat, mailbox, c, err)
+	case len(found) == 0 || found[0].Seq != seq:
+		return nil, nil, fail.NotFound("sealmq dead ls "+mailbox+" lists the dead letters",
+			"message %d of %s is not in the dead-letter queue", seq, mailbox)
+	}
+	stored, err := ops.PeekOne(ctx, c, client.PeekFilter{Mailbox: mailbox}, seq)
+	if err != nil {
+		stored = &client.StoredMessage{Err: err}
+	}
+	return &found[0], stored, nil
 }
 
 // deadPage returns dead messages, and the number that the next page comes after: 0 if there is none.

@@ -47,7 +47,7 @@ func newScheduledList(a *cli.App) *cobra.Command {
 				for _, m := range all {
 					d.Items = append(d.Items, api.ScheduledItem{
 						Seq: api.Uint64(m.Seq), DueAt: api.Time(m.Due), Bytes: m.Bytes, StoredAt: api.Time(m.Stored),
-						ExpiresAt: api.Time(m.Expires),
+						ExpiresAt: api.Time(m.Expires), ID: api.IDText(m.ID),
 					})
 				}
 				if more {

@@ -36,6 +36,10 @@ the body from standard input. Its exit code decides what happens to the message:
   anything else  failure, as is being killed by a signal: it is retried after the mailbox's
                  backoff, and dead-lettered at the mailbox's failure limit (default 20)
 
+After a failure, the exit code is stored as the message's last error, which "sealmq peek"
+and "sealmq dead show" report. --record-stderr adds the end of the program's standard
+error, sealed so that only the mailbox's owner can read it.
+
 These environment variables describe the message:
 
   SEALMQ_MESSAGE_ID, _SENDER, _TRUST, _MAILBOX, _SEQ, _ATTEMPT, _SENT_AT, _SIZE,
@@ -107,6 +111,8 @@ func NewWorkCommand(a *cli.App) *cobra.Command {
 		"visibility timeout: how long a crashed worker's messages stay leased, 1s to 12h (default: "+
 			"the mailbox's lease)")
 	f.BoolVar(&w.expired, "expired", false, "also handle requeued messages that are past their TTL")
+	f.BoolVar(&w.recordStderr, "record-stderr", false,
+		"add the last 400 bytes of a failed program's standard error to the message's last error")
 	return c
 }
 
@@ -115,6 +121,7 @@ type work struct {
 	concurrency         int
 	grace, later, lease time.Duration
 	reply, expired      bool
+	recordStderr        bool
 
 	path string   // of the program
 	args []string // its name as it was given, and its arguments
@@ -203,6 +210,10 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	if reply {
 		cmd.Stdout = &output
 	}
+	stderr := stderrTail{to: w.Out.Stderr}
+	if w.recordStderr {
+		cmd.Stderr = &stderr
+	}
 	p, err := startProgram(w.guard, cmd)
 	if err != nil {
 		return w.notStarted(err)
@@ -217,7 +228,7 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 		return errors.New(
 			"the program's reply is larger than 1 MiB: make it write less, or make it send the result itself")
 	case exit != nil:
-		return w.verdictOf(exit)
+		return w.verdictOf(exit, &stderr)
 	case !reply:
 		return nil
 	}
@@ -230,18 +241,18 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 }
 
 // verdictOf returns the verdict for a program that has not succeeded.
-func (w *work) verdictOf(err error) error {
+func (w *work) verdictOf(err error, stderr *stderrTail) error {
 	exit, exited := errors.AsType[*exec.ExitError](err)
 	switch {
 	case errors.Is(err, exec.ErrWaitDelay):
-		return errors.New("the program left a child process that keeps its standard output open: " +
+		return errors.New("the program left a child process that keeps its standard output or error open: " +
 			"make the program wait for that process")
 	case !exited:
 		return err
 	case exit.ExitCode() == programLater:
 		return client.NotNow(w.later)
 	case exit.ExitCode() == programNever:
-		return client.NeverAgain(fmt.Errorf("the program reported a permanent failure: %w", err))
+		return stderr.failure(fmt.Errorf("the program reported a permanent failure: %w", err), exit, client.Final())
 	case !w.reply && hasNoReader(w.Out.Stdout), hasNoReader(w.Out.Stderr):
 		// Every program that prints would fail. Ctrl-C causes this too, by ending the rest of a pipeline.
 		w.giveUp(&fail.Error{Exit: fail.ExitFailure, Code: "closed_stdout",
@@ -250,7 +261,7 @@ func (w *work) verdictOf(err error) error {
 	case wasAskedToStop(exit) && trueEnd(w.taking) != nil:
 		return errRelease // a service manager has signalled all processes of the service
 	}
-	return fmt.Errorf("the program failed: %w", err)
+	return stderr.failure(fmt.Errorf("the program failed: %w", err), exit)
 }
 
 // notStarted releases the message of a program that did not start, without counting a failure. It stops the command

@@ -1,0 +1,323 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"math"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// followLook is how often a waiting replay checks what no wake-up tells it: whether it still has its permissions, and
+// whether its connection is about to close.
+const followLook = time.Second
+
+// browse is one request to read messages without a lease.
+type browse struct {
+	*request
+	*wire.Browse
+	mail  *mailGroup
+	row   *storage.Mailbox
+	needs wire.Actions
+	from  uint64 // From as it is stored; at least 1
+}
+
+// handleBrowse serves a peek or a replay. A request that may wait counts as a subscription, and any other as a job.
+func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
+	b := &browse{request: r, Browse: m, needs: wire.ActionStat, from: max(r.server.numbers.after(m.From), 1)}
+	if m.Bodies {
+		b.needs |= wire.ActionPeek
+	}
+	var err error
+	if b.mail, b.row, err = r.byID(m.Mailbox, b.needs); err != nil {
+		return nil, err
+	}
+	if err := needsLevel(b.mail, machine.LevelBrowse); err != nil {
+		return nil, err
+	}
+	if m.SinceMillis != 0 && (m.From != 0 || m.Continues) || m.WaitMillis > 0 && !m.Continues {
+		return nil, refusal(wire.CodeBadRequest, "only a first request can start at a time, and only a later one can wait")
+	}
+	release := func() { r.account.jobs.Add(-1) }
+	if m.WaitMillis > 0 {
+		if err := r.server.shares.subscribe(r.account); err != nil {
+			return nil, err
+		}
+		release = func() { r.server.shares.unsubscribe(r.account) }
+	} else if r.account.jobs.Add(1) > jobsPerPrincipal {
+		release()
+		return nil, errTooManyJobs
+	}
+	r.jobs.all.Go(func() {
+		defer release()
+		r.finish(nil, b.serve())
+	})
+	return nil, nil
+}
+
+// serve responds to the request, or returns its error.
+func (b *browse) serve() error {
+	end, err := b.confirmedEnd()
+	if err == nil && b.WaitMillis > 0 && b.from == end {
+		end, err = b.awaitMessage()
+	}
+	if err != nil {
+		return err
+	}
+	if b.Continues && b.from >= end && !b.isBeforeRestore() { // an idle follower costs no snapshot
+		b.respond(&wire.BrowseReply{Next: b.From, End: b.server.numbers.out(end)})
+		return nil
+	}
+	if b.Continues {
+		if err := b.awaitRows(); err != nil {
+			return err
+		}
+	}
+	// A connection reads one page at a time, so a client that does not take its replies gets no more.
+	select {
+	case b.browsing <- struct{}{}:
+		defer func() { <-b.browsing }()
+	case <-b.ctx.Done():
+		return errStopping
+	}
+	if b.writable() != nil {
+		return errStopping
+	}
+	pace := b.listingPace()
+	reply, err := b.read()
+	if err == nil { // meanwhile, the permission may have been removed or the mailbox deleted
+		_, err = b.mailbox(b.mail, b.row.ID, b.needs)
+	}
+	if err != nil {
+		return err
+	}
+	if b.respond(reply); !b.Bodies || b.States != 0 { // these can examine much more than they transfer
+		pace.rest()
+	}
+	return nil
+}
+
+// confirmedEnd returns the number that the mailbox's next message gets. A node that has lost its leadership without
+// knowing it would report old states, and would take a position that the new leader has given out for the future. So a
+// first request, and one beyond the end, waits until a majority has confirmed that this node is up to date.
+func (b *browse) confirmedEnd() (uint64, error) {
+	if b.Continues {
+		if end, err := b.end(); err != nil || b.from <= end {
+			return end, err
+		}
+	}
+	if b.mail.CatchUp(b.ctx) != nil {
+		return 0, cmp.Or(b.mail.MustLead(),
+			refusal(wire.CodeUnavailable, "this node cannot confirm with a majority that it still leads the group"))
+	}
+	end, err := b.end()
+	switch {
+	case err != nil, b.CompleteFrom == 0:
+	case b.from > end:
+		err = inTheFuture(refusal(wire.CodePreconditionFailed,
+			"position %d is in the future: the next message gets the number %d", b.From, b.server.numbers.out(end)))
+	case b.SinceMillis > b.mail.NowMillis()+clockSkewMinutes*60_000:
+		err = inTheFuture(refusal(wire.CodePreconditionFailed, "the start time is in the future: the cluster's time is %s",
+			moment(b.mail.NowMillis())))
+	}
+	return end, err
+}
+
+func inTheFuture(err error) error {
+	return &hinted{err, "Start earlier. A position is valid only for the mailbox that it was read from, and not for a " +
+		"new or imported mailbox with the same name"}
+}
+
+// end returns the number that the mailbox's next message gets, if this node still leads the group and the caller still
+// has its permissions.
+func (b *browse) end() (uint64, error) {
+	if err := b.mail.MustLead(); err != nil {
+		return 0, err
+	}
+	if _, err := b.mailbox(b.mail, b.row.ID, b.needs); err != nil {
+		return 0, err
+	}
+	end, err := b.mail.NextSeq(b.row.Number)
+	return end, orGone(err)
+}
+
+// orGone translates the error of reading the rows of a mailbox that was just deleted.
+func orGone(err error) error {
+	if errors.Is(err, storage.ErrNotFound) && !errors.Is(err, storage.ErrDamaged) {
+		return errNoMailbox
+	}
+	return err
+}
+
+// awaitMessage waits until the mailbox has given out the number from, or the request's wait is over. It returns the
+// mailbox's next number.
+func (b *browse) awaitMessage() (uint64, error) {
+	until := time.Now().Add(time.Duration(b.WaitMillis) * time.Millisecond)
+	for {
+		woken, stop := b.mail.followers.watch(b.row.ID)
+		end, err := b.end()
+		left := time.Until(until)
+		if err != nil || end > b.from || left <= 0 {
+			stop()
+			return end, err
+		}
+		select {
+		case <-woken:
+		case <-time.After(min(left, followLook)):
+		case <-b.ctx.Done():
+		}
+		if stop(); b.ctx.Err() != nil || b.leaving.Load() {
+			return 0, errStopping
+		}
+	}
+}
+
+// awaitRows waits until the store has the message from. Only a reader that has caught up with the store waits.
+func (b *browse) awaitRows() error {
+	state, err := b.mail.Rows().MailboxState(b.row.Number)
+	if err != nil || b.from < state.Next {
+		return orGone(err)
+	}
+	return b.mail.writeOuts.await(b.mail.WriteOut)
+}
+
+// isBeforeRestore reports whether the request has a position from before a restore, which means nothing any more.
+func (b *browse) isBeforeRestore() bool {
+	base := uint64(b.server.numbers)
+	return b.From != 0 && b.From <= base && (b.CompleteFrom != 0 || b.Continues)
+}
+
+// read reads one page from a snapshot.
+func (b *browse) read() (wire.Message, error) {
+	if !b.account.messageLists.enter(b.ctx.Done(), time.Time{}) {
+		return nil, errStopping
+	}
+	defer b.account.messageLists.leave()
+	rows, closer, err := b.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	defer closer.Close()
+	reply, err := b.readIn(rows)
+	return reply, orGone(err)
+}
+
+func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
+	if !b.Continues {
+		return b.mail.Messages()
+	}
+	rows, closer := b.mail.WrittenMessages()
+	return rows, closer, nil
+}
+
+func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
+	g, number, numbers := b.mail, b.row.Number, b.server.numbers
+	now := g.Clock().Confirmed(g.NowMillis())
+	q := storage.Query{
+		From: b.from, Limit: int(b.Limit), States: storedStates(b.States), Retention: machine.RetentionOf(b.row, now),
+	}
+	state, err := rows.MailboxState(number)
+	if err != nil {
+		return nil, err
+	}
+	oldest, err := rows.Oldest(number, q.Retention)
+	missed := max(q.From, numbers.after(b.CompleteFrom)) < oldest
+	if err == nil && b.SinceMillis != 0 {
+		q.From, missed, err = positionAt(rows, number, b.SinceMillis, q.Retention)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if missed && b.CompleteFrom != 0 || b.isBeforeRestore() {
+		f := b.reject(g, refusal(wire.CodePositionGone, "messages from this position on are no longer retained"))
+		if f.SetOldest(numbers.out(oldest)); b.isBeforeRestore() {
+			f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
+		}
+		return f, nil
+	}
+	found, next, err := rows.Browse(number, q)
+	if err != nil {
+		return nil, err
+	}
+	before := uint64(math.MaxUint64)
+	if b.Before != 0 {
+		before = numbers.after(b.Before)
+	}
+	page := browsePage{group: g, mailbox: b.row, bodies: b.Bodies}
+	next = min(next, before)
+	for i := 0; i < len(found) && found[i].Seq < before; i++ {
+		p := &found[i]
+		if p.State != storage.SpanLeased && int64(p.NotAfterMinutes)*60_000 <= now && !diesOnExpiry(p) {
+			continue // it is removed within minutes
+		}
+		if !page.add(p) {
+			next = p.Seq
+			break
+		}
+	}
+	reply := &page.reply
+	reply.Next, reply.End, reply.Oldest = numbers.out(max(next, q.From)), numbers.out(state.Next), numbers.out(oldest)
+	return reply, page.addSessions()
+}
+
+// positionAt returns the number of the first message that was stored at or after a time. missed reports whether
+// retention has removed messages that were stored since then.
+func positionAt(rows storage.Reader, number uint64, millis int64, t storage.Retention,
+) (seq uint64, missed bool, err error) {
+	trim, err := rows.Trimmed(number, t)
+	if err == nil {
+		seq, err = rows.SeqAt(number, millis)
+	}
+	return seq, trim.Seq > 0 && millis <= trim.StoredMillis, err
+}
+
+// diesOnExpiry reports whether a message becomes a dead letter when it expires, rather than being removed.
+func diesOnExpiry(p *storage.Peeked) bool {
+	return p.Attempts > 0 && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanRetained
+}
+
+// readUnleasedPiece returns a piece of a large message to a caller that may peek at its mailbox.
+func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
+	const needs = wire.ActionPeek | wire.ActionStat
+	g, mb, err := r.byID(m.Mailbox, needs)
+	if err == nil {
+		err = needsLevel(g, machine.LevelBrowse)
+	}
+	if err != nil {
+		return nil, err
+	}
+	piece, err := findPiece(g, mb, m)
+	if errors.Is(err, storage.ErrNotFound) { // after a failover, the store may not have the message yet
+		if err = g.writeOuts.await(g.WriteOut); err == nil {
+			piece, err = findPiece(g, mb, m)
+		}
+	}
+	if errors.Is(err, storage.ErrNotFound) {
+		return nil, refusal(wire.CodePositionGone, "the large message is no longer in its mailbox")
+	} else if err != nil {
+		return nil, err
+	}
+	reply, err := g.peeked(mb, []storage.Peeked{{Message: storage.Message{Seq: piece.Seq, Address: piece.Address}}})
+	if err == nil { // the permission may have been removed during the read
+		_, err = r.mailbox(g, mb.ID, needs)
+	}
+	return reply, err
+}
+
+func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Aside, error) {
+	rows, closer := g.WrittenMessages()
+	defer closer.Close()
+	retention := machine.RetentionOf(mb, g.Clock().Confirmed(g.NowMillis()))
+	p, err := rows.Find(mb.Number, g.server.numbers.after(m.Seq), retention)
+	switch {
+	case err != nil:
+		return storage.Aside{}, err
+	case p.State == storage.SpanPiece || m.Index >= p.Link.Pieces:
+		return storage.Aside{}, refusal(wire.CodeNotFound, "the message has no piece %d", m.Index)
+	}
+	return rows.Piece(mb.Number, p.Link.Name(m.Index))
+}

@@ -1,0 +1,162 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// openersMost is how many goroutines open the messages of a page, and openerItems how many messages justify one.
+	openersMost = 4
+	openerItems = 64
+	// openerBytes limits the plaintext that one of them produces. A page of compressed messages can grow to a GiB, so
+	// the remaining messages are opened one by one when the program gets to them.
+	openerBytes = 2 << 20
+)
+
+// browsePage is one reply of a peek or replay, with the messages that are opened from it.
+type browsePage struct {
+	mailbox string
+	replay  bool
+	reader  *reader // nil if the reply has no bodies
+	reply   wire.BrowseReply
+
+	messages []browsed
+	opening  sync.WaitGroup
+}
+
+// browsed is one message of a page.
+type browsed struct {
+	*StoredMessage
+	session *acceptedSession
+	opened  bool   // an attempt was made
+	failed  *Error // a temporary failure that is not the message's fault, and ends the iteration
+}
+
+// prepare takes in the reply. closed is the error of every message if the reply has no bodies, and may be nil.
+func (p *browsePage) prepare(closed error) {
+	p.messages = make([]browsed, len(p.reply.Items))
+	for i := range p.messages {
+		m := storedMessage(p.mailbox, &p.reply.Items[i])
+		m.Err = closed
+		p.messages[i] = browsed{StoredMessage: &m, opened: p.reader == nil}
+	}
+	if p.reader == nil {
+		return
+	}
+	id := p.reader.known.ref.ID
+	for _, s := range p.reply.Sessions {
+		p.reader.c.accepted.learn(sessionKey{id, envelope.SessionID(id, s.Init)}, s.Init, wire.OriginOf(s.Options))
+	}
+}
+
+// openAhead starts to open the messages in parallel. Wait for p.opening before calling message.
+func (p *browsePage) openAhead(ctx context.Context) {
+	n := len(p.messages)
+	if p.reader == nil || n < openerItems {
+		return
+	}
+	openers := min(openersMost, runtime.GOMAXPROCS(0), n/openerItems)
+	for k := range openers {
+		p.opening.Go(func() {
+			for i, room := k*n/openers, openerBytes; i < (k+1)*n/openers && room > 0 && ctx.Err() == nil; i++ {
+				if p.open(ctx, i); p.messages[i].Message != nil {
+					room -= len(p.messages[i].Message.Body)
+				}
+			}
+		})
+	}
+}
+
+// message returns a message for the program. The sender is judged only now, because handling the preceding message may
+// have pinned its name.
+func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error) {
+	if !p.messages[i].opened {
+		p.open(ctx, i)
+	}
+	b := p.messages[i]
+	if p.messages[i] = (browsed{}); b.failed != nil {
+		return nil, b.failed
+	}
+	if b.Message != nil {
+		r := p.readerOf(b.State)
+		switch err := r.name(b.Message, b.session, r.c.now()); {
+		case err == nil:
+		case err.Code != CodeKeyChanged: // the pins cannot be read
+			return nil, err
+		default:
+			b.Message, b.Err = nil, err
+		}
+	}
+	return b.StoredMessage, nil
+}
+
+// readerOf returns the reader for a message in a state. A peek shows what is stored, even if it has expired, except for
+// retained messages, which must not outlive their TTL.
+func (p *browsePage) readerOf(state MessageState) reader {
+	r := *p.reader
+	r.expired = !p.replay && state != StateRetained
+	return r
+}
+
+// open opens a message and its last error.
+func (p *browsePage) open(ctx context.Context, i int) {
+	b, it := &p.messages[i], &p.reply.Items[i]
+	b.opened = true
+	if no := p.unseal(ctx, b, it); no != nil && no.says == released {
+		b.failed = no.err
+	} else if no != nil {
+		b.Err = no.err
+	}
+	if last := it.LastError(); last != nil {
+		var session *envelope.ReceiveSession
+		if b.session != nil {
+			session = b.session.opened
+		}
+		b.LastError = openLastError(last, b.ID, session, b.Err)
+	}
+}
+
+func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem) (no *refusal) {
+	if len(it.Body) == 0 {
+		e := errs.New(CodeUnavailable, nil, "no node can read the body of the message")
+		e.Hint = "Check that all nodes are running: sealmq status"
+		return &refusal{err: e}
+	}
+	var item wire.DeliverItem
+	var err error
+	if item.Header, item.Sealed, err = wire.CutClearHeader(it.Body); err != nil {
+		return &refusal{err: tooNew(err)}
+	}
+	switch b.ID = item.Header.ID; {
+	case item.Header.Type != wire.BodySealed:
+		e := errs.New(CodeUnsupported, nil, "this is not a sealed message, but a receipt that the cluster has written")
+		return &refusal{err: e}
+	case len(item.Sealed) < wire.SealedMinBytes:
+		return &refusal{err: badSeal(errors.New("it is truncated"))}
+	}
+	r := p.readerOf(b.State)
+	if b.session, no = r.session(ctx, r.known.ref, &item); no != nil {
+		return no
+	}
+	m := &Message{ID: b.ID, Seq: b.Seq, Attempt: b.Attempts, Failures: b.Failures, StoredAt: b.StoredAt, c: r.c}
+	if no = r.unseal(m, b.session.opened, &item, r.c.now()); no != nil {
+		return no
+	}
+	m.Expires, b.Message = minTime(m.Expires, b.Expires), m
+	return nil
+}
+
+func minTime(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}

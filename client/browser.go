@@ -1,0 +1,228 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// followWait is how long one request of a replay waits for a new message.
+	followWait = 20 * time.Second
+	// unreadableTries is how often a replay asks for a body that no node can read, a second apart, before it reports
+	// the message as unreadable. The node that has the body may only be restarting.
+	unreadableTries = 5
+)
+
+// A browser fetches the pages of one peek or replay. It runs ahead of the program, so that one page is transferred
+// while an earlier one is opened or consumed.
+type browser struct {
+	box            *mailbox
+	replay, follow bool
+	left           int // how many more messages are wanted; 0 for all
+
+	request    wire.Browse // the next one
+	closed     error       // why a peek that wanted bodies reads only metadata
+	unreadable int         // how often the body at request.From was missing
+	stale      bool        // the name was looked up again
+	done       bool
+}
+
+// browse returns the iterator of a peek or replay. prepare checks the options and sets the first request.
+func (c *Client) browse(ctx context.Context, name string, prepare func(*browser) error,
+) iter.Seq2[*StoredMessage, error] {
+	return func(yield func(*StoredMessage, error) bool) {
+		b, err := new(browser), c.usable(ctx)
+		if err == nil {
+			b.box, err = c.mailbox(name)
+		}
+		if err == nil {
+			err = prepare(b)
+		}
+		if err == nil {
+			err = b.each(ctx, func(m *StoredMessage) bool { return yield(m, nil) })
+		}
+		if err != nil && !(b.follow && ctx.Err() != nil) {
+			yield(nil, err)
+		}
+	}
+}
+
+// each calls visit for every message. It returns nil as soon as visit returns false.
+func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	pages := make(chan *browsePage, 1)
+	var failed error // set before pages is closed
+	if !b.box.c.transport.Go(func() {
+		defer close(pages)
+		failed = b.fetchAll(ctx, pages)
+	}) {
+		return errs.New(CodeClosed, errs.ErrClosed, "")
+	}
+	for page := range pages {
+		page.opening.Wait()
+		for i := range page.messages {
+			if ctx.Err() != nil {
+				return errs.Ended(context.Cause(ctx), nil, false)
+			}
+			m, err := page.message(ctx, i)
+			if err != nil || !visit(m) {
+				return err
+			}
+			if b.replay && m.Message != nil {
+				m.Message.acknowledged()
+			}
+		}
+	}
+	return failed
+}
+
+// fetchAll passes pages on until there are no more.
+func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error {
+	c := b.box.c
+	for !b.done {
+		page, err := b.fetch(ctx)
+		if err != nil {
+			if b.follow && b.request.Continues && errs.As(err).Retryable && pace.Sleep(ctx, pace.BackoffMost) {
+				continue // the client reports the outage as an event
+			}
+			return err
+		}
+		if len(page.messages) == 0 {
+			continue
+		}
+		page.openAhead(ctx)
+		select {
+		case pages <- page:
+		case <-ctx.Done():
+			return errs.Ended(context.Cause(ctx), nil, false)
+		case <-c.ctx.Done():
+			return errs.New(CodeClosed, errs.ErrClosed, "")
+		}
+	}
+	return nil
+}
+
+// fetch makes the next request.
+func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
+	c, m := b.box.c, &b.request
+	if b.unreadable > 0 {
+		pace.Sleep(ctx, time.Second)
+	}
+	if m.Continues { // the caller's deadline is for the whole iteration
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, pace.DefaultTimeout+time.Duration(m.WaitMillis)*time.Millisecond)
+		defer stop()
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	page := &browsePage{mailbox: b.box.name, replay: b.replay}
+	var err error
+	if page.reader, err = b.locate(ctx); err != nil {
+		return nil, err
+	}
+	if m.Limit = wire.BatchItems; b.left > 0 {
+		m.Limit = uint32(min(b.left, wire.BatchItems))
+	}
+	err = c.toSlot(ctx, m.Mailbox.Slot, m, &page.reply)
+	switch {
+	case errs.Is(err, CodePermissionDenied) && m.Bodies && !b.replay:
+		b.closed, m.Bodies = c.lacksOn(b.box.name, wire.ActionPeek, err), false
+		return b.fetch(ctx)
+	case errs.Is(err, CodeMailboxGone) && !m.Continues && m.Bodies && b.box.current().ref == m.Mailbox && !b.stale:
+		b.box.outdated(m.Mailbox) // the mailbox may have been created again since this client looked it up
+		b.stale = true
+		return b.fetch(ctx)
+	case err != nil && m.Bodies:
+		return nil, withOldest(errs.NotYet(c.lacksOn(b.box.name, wire.ActionPeek|wire.ActionStat, err)))
+	case err != nil:
+		return nil, errs.NotYet(c.lacksOn(b.box.name, wire.ActionStat, err))
+	}
+	if err := b.advance(&page.reply); err != nil {
+		return nil, errs.New(CodeInternal, err, "invalid reply from the node")
+	}
+	page.prepare(b.closed)
+	return page, nil
+}
+
+// locate sets the mailbox of the request, and returns the reader for its reply if it has bodies. The reader is taken
+// anew for each page, because a long replay outlasts key epochs and must renew the mailbox's keys as a receiver does.
+func (b *browser) locate(ctx context.Context) (*reader, error) {
+	c, m := b.box.c, &b.request
+	if m.Bodies {
+		r, err := b.box.reader(ctx)
+		switch {
+		case err == nil && m.Continues && r.known.ref != m.Mailbox:
+			return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")
+		case err == nil:
+			m.Mailbox, r.large = r.known.ref, true
+			return r, nil
+		case b.replay || m.Continues || errs.As(err).Retryable:
+			return nil, err
+		}
+		b.closed, m.Bodies = err, false
+	}
+	if !m.Continues {
+		var info wire.MailboxInfo
+		if err := c.toSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
+			return nil, c.lacksOn(b.box.name, wire.ActionStat, err)
+		}
+		m.Mailbox = wire.MailboxRef{Slot: b.box.slot, ID: info.ID}
+	}
+	return nil, nil
+}
+
+// advance checks a reply and prepares the request that follows it.
+func (b *browser) advance(reply *wire.BrowseReply) error {
+	m := &b.request
+	next := m.From
+	for i := range reply.Items {
+		if seq := reply.Items[i].Seq; seq < next || seq >= reply.Next || i >= int(m.Limit) {
+			return errors.New("a message is out of order")
+		}
+		next = reply.Items[i].Seq + 1
+	}
+	if reply.Next < next {
+		return errors.New("the position has moved back")
+	}
+	if b.replay {
+		b.retryUnreadable(reply)
+	}
+	if !m.Continues {
+		if !b.follow {
+			m.Before = reply.End
+		}
+		if b.replay && m.CompleteFrom == 0 { // a few messages below it may have outlasted their neighbours
+			m.CompleteFrom = max(reply.Oldest, 1)
+		}
+	}
+	if m.From, m.SinceMillis, m.Continues = reply.Next, 0, true; b.follow {
+		m.WaitMillis = min(uint32(followWait.Milliseconds()), b.box.c.limits().WaitMillis)
+	}
+	b.done = !b.follow && m.From >= m.Before || b.left > 0 && b.left == len(reply.Items)
+	b.left = max(b.left-len(reply.Items), 0)
+	return nil
+}
+
+// retryUnreadable cuts a reply before a message without a body, unless that message has been requested often enough.
+func (b *browser) retryUnreadable(reply *wire.BrowseReply) {
+	i := slices.IndexFunc(reply.Items, func(it wire.BrowseItem) bool { return len(it.Body) == 0 })
+	if i != 0 {
+		b.unreadable = 0
+	}
+	if i < 0 {
+		return
+	}
+	if b.unreadable++; b.unreadable >= unreadableTries {
+		b.unreadable = 0
+		return
+	}
+	reply.Items, reply.Next = reply.Items[:i], reply.Items[i].Seq
+}

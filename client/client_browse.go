@@ -1,0 +1,146 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// StoredMessage is a message that was read without a lease; see [Client.Peek] and [Client.Replay].
+type StoredMessage struct {
+	// Message is the opened message, or nil. It has no lease, so it cannot be acknowledged, nacked or replied to. Read
+	// a large body with [Message.Open].
+	Message *Message
+	// Err says why the message cannot be opened, for example because its key is missing ([CodeNoKey]), its sender does
+	// not match the pins ([CodeKeyChanged]) or its seal is invalid ([CodeBadSeal]). Check it before you use Message.
+	Err error
+	// LastError is nil if no receiver has given a reason for returning the message, or if only metadata was read.
+	LastError *LastError
+
+	// The following fields are reported by the nodes, and the client cannot verify them.
+	Mailbox  string
+	Seq      uint64
+	ID       MessageID // zero if no node can read the message
+	State    MessageState
+	Attempts int // number of deliveries; 0 for a retained message
+	Failures int
+	StoredAt time.Time
+	Expires  time.Time // when the mailbox deletes the message
+	Until    time.Time // when the delay or the lease ends; zero in other states
+	Bytes    int64     // stored size, including the pieces of a large message
+
+	DeadReason              string    // see [DeadMessage.Reason]; empty unless the message is a dead letter
+	FirstFailed, LastFailed time.Time // zero if the message has not failed
+}
+
+// PeekFilter selects the messages that [Client.Peek] reads.
+type PeekFilter struct {
+	Mailbox string
+	States  []MessageState // only messages in these states; all states if it is empty
+	After   uint64         // only higher sequence numbers
+	Limit   int            // the maximum number of messages; 0 for no limit
+	// Metadata leaves Message, Err and LastError nil. The bodies are then not transferred, and no keys are needed.
+	Metadata bool
+}
+
+// Peek reads the messages of a mailbox in order of sequence number, without a lease. It changes nothing: it counts no
+// attempt, hides nothing from receivers, and pins no sender. It ends with the last message that was stored when it
+// began.
+//
+// The principal must own the mailbox or have the stat permission. Opening the messages also takes the owner's keys and,
+// for another principal, the peek permission. A message that cannot be opened is still listed, with the reason in
+// [StoredMessage.Err]. Messages that are past their TTL, such as old dead letters, are opened too.
+//
+// An error of the iteration itself is yielded last, with a nil message. While a cluster upgrade is unfinished, it is
+// [CodeUnsupported].
+func (c *Client) Peek(ctx context.Context, f PeekFilter) iter.Seq2[*StoredMessage, error] {
+	return c.browse(ctx, f.Mailbox, func(b *browser) (err error) {
+		if f.Limit < 0 {
+			return errs.New(CodeBadRequest, nil, "PeekFilter.Limit must not be negative")
+		}
+		b.request.From, b.request.Bodies, b.left = max(f.After+1, f.After), !f.Metadata, f.Limit
+		b.request.States, err = stateSet(f.States)
+		return err
+	})
+}
+
+// ReplayOptions says where [Client.Replay] starts and ends. Without From and Since, it starts with the oldest message
+// that the mailbox has.
+type ReplayOptions struct {
+	From   uint64    // the first sequence number; to resume, use the Seq of the last handled message plus one
+	Since  time.Time // instead of From: start with the first message that was stored at or after this time
+	Follow bool      // wait for new messages until the context is done
+}
+
+// Replay reads a mailbox like a log. It yields, in order of sequence number, every message that the mailbox still has,
+// whether it is acknowledged or not. It leases and changes nothing, so any number of readers can replay a mailbox, and
+// each keeps its own position. A mailbox has acknowledged messages only if its owner has set [KeepSetting].
+//
+// Without Follow, Replay ends with the last message that was stored when it began. With Follow, it continues through
+// failovers and outages, and ends without an error when ctx is done.
+//
+// Replay does not skip messages that retention has removed. If the start is no longer retained, or the reader falls
+// that far behind, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
+// Sequence numbers have gaps, for example where a message was cancelled or a large body has its pieces.
+//
+// Messages are verified as by [Client.Receive]. One that cannot be opened, or is past its TTL, is yielded with
+// [StoredMessage.Err] set. A new sender is pinned when the loop goes on to the next message. The client needs the
+// owner's keys, and the principal must own the mailbox or have the peek and stat permissions.
+func (c *Client) Replay(ctx context.Context, mailbox string, o ReplayOptions) iter.Seq2[*StoredMessage, error] {
+	return c.browse(ctx, mailbox, func(b *browser) error {
+		b.replay, b.follow, b.request.Bodies, b.request.From = true, o.Follow, true, o.From
+		if !o.Since.IsZero() {
+			if o.From != 0 {
+				return errs.New(CodeBadRequest, nil, "set either ReplayOptions.From or ReplayOptions.Since")
+			}
+			b.request.SinceMillis = max(o.Since.Add(time.Millisecond-1).UnixMilli(), 1)
+		}
+		if o.From != 0 || !o.Since.IsZero() {
+			b.request.CompleteFrom = 1
+		}
+		return nil
+	})
+}
+
+// PositionGoneError is the cause of a [CodePositionGone] from [Client.Replay]: messages from the reader's position on
+// have been removed. To accept the loss, replay again from Oldest.
+type PositionGoneError struct {
+	Oldest uint64 // the lowest position at which a replay can start
+}
+
+func (e *PositionGoneError) Error() string { return fmt.Sprintf("the oldest position is %d", e.Oldest) }
+
+// withOldest adds a [PositionGoneError] to the error of a replay whose position is gone.
+func withOldest(err error) error {
+	if !errs.Is(err, CodePositionGone) || errs.Failure(errs.As(err)) == nil {
+		return err
+	}
+	e := *errs.As(err)
+	e.Err = &PositionGoneError{errs.Failure(&e).Oldest()}
+	e.Hint = "Replay from the oldest position. To retain messages for longer, raise the mailbox's keep setting"
+	return &e
+}
+
+// storedMessage returns the metadata of an item.
+func storedMessage(mailbox string, it *wire.BrowseItem) StoredMessage {
+	s := StoredMessage{
+		Mailbox: mailbox, Seq: it.Seq, ID: it.ID(), State: MessageState(it.State.String()), Attempts: int(it.Attempts),
+		Failures: int(it.Failures), StoredAt: time.UnixMilli(it.StoredMillis).UTC(),
+		Expires: timeOfMinutes(it.NotAfterMinutes), Bytes: int64(it.Bytes),
+	}
+	if it.UntilMillis != 0 {
+		s.Until = time.UnixMilli(int64(it.UntilMillis)).UTC()
+	}
+	if it.Dead != 0 {
+		s.DeadReason = it.Dead.String()
+	}
+	if it.LastFailed != 0 {
+		s.FirstFailed = time.Unix(int64(it.FirstFailed), 0).UTC()
+		s.LastFailed = time.Unix(int64(it.LastFailed), 0).UTC()
+	}
+	return s
+}

@@ -1,0 +1,210 @@
+package message
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/human"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const replayHelp = `Reads a mailbox that you own like a log: every message that it still has, acknowledged or
+not, in the order in which they were stored. Nothing is leased or changed, so any number
+of readers can replay a mailbox. A mailbox retains acknowledged messages only if its keep
+setting says so: sealmq mailbox set MAILBOX keep=7d
+
+--from takes a message number, a time, or a duration such as 2h, which means that long
+ago. Without it, replay starts with the oldest message. The cluster does not remember
+positions. When replay ends, it prints the --from with which to continue.
+
+If messages from the start on are no longer retained, or --follow falls that far behind,
+replay fails with position_gone and names the oldest position. A start in the future is
+an error too.
+
+The output is that of "sealmq recv": bodies on standard output, and a line about each
+message on standard error. A message that cannot be opened is reported and passed over,
+and the command then ends with that error.`
+
+const replayExample = `  sealmq replay events --from 1200 --delimiter '\n'
+  sealmq replay events --from 2h --follow -o json
+  sealmq replay inbox --from "2027-01-31 18:00" --out copies/`
+
+// NewReplayCommand returns the command "sealmq replay".
+func NewReplayCommand(a *cli.App) *cobra.Command {
+	r := &replay{App: a}
+	c := &cobra.Command{
+		Use: "replay MAILBOX", Short: "Read messages again, like a log", Long: replayHelp, Example: replayExample,
+		Args: cobra.ExactArgs(1),
+	}
+	var from string
+	f := c.Flags()
+	f.StringVar(&from, "from", "", "start at this `SEQ|TIME` (default: the oldest message)")
+	f.BoolVar(&r.options.Follow, "follow", false, "wait for new messages until interrupted or until --max is reached")
+	f.IntVar(&r.max, "max", 0, "stop after `N` messages (default: no limit)")
+	f.StringVar(&r.outDir, "out", "", "write each body to a file named SEQ-ID in `DIR`")
+	f.Var(&r.bodies.delimiter, "delimiter",
+		"append `TEXT`, such as '\\n' or '\\0', to each body that does not end with it")
+	c.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case f.Changed("max") && r.max < 1:
+			return fail.Usage("--max must be above zero")
+		case r.bodies.delimiter != nil && (a.Out.JSON || r.outDir != ""):
+			return fail.Usage("--delimiter cannot be combined with -o json or --out, which already separate the messages")
+		case f.Changed("from"):
+			if err := r.setStart(from); err != nil {
+				return err
+			}
+		}
+		return r.run(cmd.Context(), args[0])
+	}
+	return c
+}
+
+type replay struct {
+	*cli.App
+	options client.ReplayOptions
+	max     int
+	outDir  string
+	bodies  bodies
+
+	count    int
+	next     uint64 // the position after the last message that was dealt with
+	unopened error  // of the first message that was passed over
+}
+
+// setStart reads the value of --from.
+func (r *replay) setStart(text string) error {
+	if seq, err := strconv.ParseUint(text, 10, 64); err == nil {
+		r.options.From = seq
+		return nil
+	}
+	if ago, err := parse.Span(text); err == nil {
+		r.options.Since = time.Now().Add(-ago)
+		return nil
+	}
+	at, unclear, err := parse.Time(text)
+	if err != nil {
+		return fail.Usage("--from takes a message number, a duration like 2h, or a time: %v", err)
+	}
+	if unclear {
+		return fail.Usage("--from %q: daylight saving time skips or repeats this time. Give it with its offset, "+
+			"like 2027-01-31T18:00:00+01:00", text)
+	}
+	r.options.Since = at
+	return nil
+}
+
+func (r *replay) run(ctx context.Context, mailbox string) error {
+	r.bodies.out, r.bodies.several = r.Out, r.max != 1
+	if r.outDir != "" {
+		if err := os.MkdirAll(r.outDir, 0o777); err != nil {
+			return fail.Usage("--out %s: cannot create the directory: %s", r.outDir, fail.FileReason(err))
+		}
+	}
+	r.OnEvent = func(e client.Event) {
+		if e.Kind == client.EventOutage {
+			r.Out.Say("waiting for the cluster: %v", e.Err)
+		}
+	}
+	return r.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		err := r.replay(ctx, c, mailbox)
+		if r.next != 0 && !r.Out.JSON {
+			r.Out.Say("to continue: --from %d", r.next)
+		}
+		if gone, ok := errors.AsType[*client.PositionGoneError](err); ok {
+			return fail.Advise(err, "to read what is left: sealmq replay %s --from %d", mailbox, gone.Oldest)
+		} else if err != nil {
+			return fail.Needs(wire.ActionPeek|wire.ActionStat, mailbox, c, err)
+		}
+		return r.unopened
+	})
+}
+
+func (r *replay) replay(ctx context.Context, c *client.Client, mailbox string) error {
+	request, cancel := r.Request(ctx)
+	defer cancel()
+	info, err := c.ShowMailbox(request, mailbox)
+	if err != nil {
+		return err
+	}
+	keeps := func(s client.Setting) bool { return s.Setting == wire.SettingKeep && s.Value > 0 }
+	if !slices.ContainsFunc(info.Settings, keeps) && !r.Out.JSON {
+		r.Out.Say("%s does not keep acknowledged messages: see sealmq mailbox set --help", mailbox)
+	}
+	for m, err := range c.Replay(ctx, mailbox, r.options) {
+		if err == nil {
+			err = unlessBlocked(ctx, func() error { return r.write(ctx, m) })
+		}
+		if err != nil {
+			return err
+		}
+		if r.next, r.count = m.Seq+1, r.count+1; r.count == r.max {
+			break
+		}
+	}
+	return nil
+}
+
+// write writes one message to stdout or a file.
+func (r *replay) write(ctx context.Context, s *client.StoredMessage) error {
+	doc, m := api.StoredOf(s), s.Message
+	if m == nil {
+		return r.passOver(doc, s.Err)
+	}
+	opened := m.Open(ctx)
+	defer opened.Close()
+	body := &flow{from: opened, out: r.Out, size: m.Size(), large: m.IsLarge()}
+	var err error
+	switch {
+	case r.outDir != "":
+		doc.Body, doc.File = nil, filepath.Join(r.outDir, fmt.Sprintf("%d-%s", m.Seq, m.ID))
+		if err = durable.ReplaceFrom(doc.File, body); err == nil && r.Out.JSON {
+			err = r.Out.Document(doc)
+		}
+	case r.Out.JSON && body.large:
+		doc.Body = []byte{}
+		err = r.Out.DocumentWith(doc, body)
+	case r.Out.JSON:
+		err = r.Out.Document(doc)
+	case !body.large:
+		err = r.bodies.write(m.Body)
+	case r.Out.StdoutTerminal:
+		err = cli.ErrLargeOnTerminal
+	default:
+		if _, err = io.Copy(&r.bodies, body); err == nil {
+			err = r.bodies.end()
+		}
+	}
+	if err == nil && !r.Out.JSON {
+		r.Out.Say("seq %d from %s (%s), %s, %s%s", m.Seq, m.Sender, m.Trust, human.Bytes(m.Size()), s.State,
+			aboutHeaders(m.Headers))
+	}
+	return err
+}
+
+// passOver reports a message that cannot be opened.
+func (r *replay) passOver(doc api.Stored, why error) error {
+	if r.unopened == nil {
+		r.unopened = why
+	}
+	if r.Out.JSON {
+		return r.Out.Document(doc)
+	}
+	r.Out.Line(fmt.Sprintf("seq %v cannot be opened: %s", doc.Seq, doc.Unopened.Message))
+	return nil
+}
