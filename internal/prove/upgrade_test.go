@@ -78,6 +78,7 @@ func TestRollingUpgrade(t *testing.T) {
 			if c.checkFinalNack("prove.old", level3); c.level() != level {
 				t.Errorf("the cluster has left level %d by itself", level)
 			}
+			c.checkOrderKeysAreRefused("prove.old")
 			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
 				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 			tr.await(200)
@@ -89,6 +90,7 @@ func TestRollingUpgrade(t *testing.T) {
 					program.drainLevel3(prefix)
 				}
 			}
+			c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
 			c.checkBodies()
 			shown("nodes upgraded under load", len(c.Nodes))
 			sent, lost := tr.audit()
