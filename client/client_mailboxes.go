@@ -46,6 +46,10 @@ type Mailbox struct {
 	// Retained is the number of acknowledged messages that the mailbox retains; see [KeepSetting]. RetainedBytes is
 	// their part of Bytes. Waiting includes them, because they need their keys.
 	Retained, RetainedBytes uint64
+	// Behind is the number of messages that wait for an earlier message with the same [OrderKey]. They count neither as
+	// Ready nor as Parked. HeldKeys is the number of keys whose messages wait for a dead letter, and
+	// [Client.ExplainMailbox] names them. A mailbox with [StrictOrderSetting] counts its waiting messages as Ready.
+	Behind, HeldKeys uint64
 }
 
 // EpochCount is the number of messages in a mailbox that are sealed to the key of one epoch.
@@ -69,6 +73,8 @@ func mailboxFrom(m *wire.MailboxInfo) Mailbox {
 	b.DiskBytes = m.Disk()
 	b.Pieces, b.UploadBytes = m.Pieces()
 	b.Retained, b.RetainedBytes = m.Retained()
+	order := m.Ordering()
+	b.Behind, b.HeldKeys, b.Parked = order.Behind, order.HeldKeys, m.Parked-min(m.Parked, order.Behind)
 	return b
 }
 

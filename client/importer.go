@@ -356,7 +356,7 @@ func (in *importer) safeAtLevel3(ctx context.Context, items []wire.StoredItem) (
 	}
 	limit := func(s wire.Setting) uint64 { return cmp.Or(valueOf(here.Settings, s), math.MaxUint64) }
 	drops := valueOf(here.Settings, wire.SettingOverflow) == wire.OverflowDropOldest
-	messages, bytes, now := here.Ready+here.Leased+here.Parked+here.Dead, here.Bytes, in.c.now()
+	messages, bytes, now := here.Ready+here.Leased+here.Parked+here.Dead+here.Behind, here.Bytes, in.c.now()
 	for n := range items {
 		it := &items[n]
 		link, expires := linkOf(it.Body), timeOfMinutes(it.NotAfterMinutes)

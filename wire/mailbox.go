@@ -60,7 +60,7 @@ type MailboxInfo struct {
 	Policy        Policy
 	Ready         uint64
 	Leased        uint64
-	Parked        uint64 // number of delayed messages
+	Parked        uint64 // number of delayed messages, plus those in [Ordering.Behind]
 	Dead          uint64 // number of dead letters
 	Bytes         uint64
 	CreatedMillis int64

@@ -201,10 +201,8 @@ func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[ma
 	return a.at, a.rows.Mailboxes(func(mb *storage.Mailbox) error {
 		s, err := a.rows.MailboxState(mb.Number)
 		back := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
-		for _, e := range s.Epochs {
-			back.Ready += e.Ready
-		}
 		back.Retained = s.Features.Retained.Messages
+		back.Ready = s.Ready() + s.Aside.Behind
 		r.result.Mailboxes = append(r.result.Mailboxes, back)
 		return err
 	})

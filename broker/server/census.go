@@ -33,6 +33,7 @@ type groupCount struct {
 	at                           time.Time
 	troubles                     [16]uint64 // by the number of the bit
 	ready, leased, delayed, dead uint64
+	behind, heldKeys             uint64
 	retained, retainedBytes      uint64
 	waitedMillis                 uint64
 }
@@ -104,6 +105,8 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 
 func (n *groupCount) add(c *wire.MailboxCondition) {
 	n.ready, n.leased, n.delayed, n.dead = n.ready+c.Ready, n.leased+c.Leased, n.delayed+c.Delayed, n.dead+c.Dead
+	order := c.Ordering()
+	n.behind, n.heldKeys = n.behind+order.Behind, n.heldKeys+order.HeldKeys
 	n.waitedMillis = max(n.waitedMillis, c.WaitedMillis)
 	for bit := range n.troubles {
 		n.troubles[bit] += uint64(c.Troubles >> bit & 1)
@@ -121,6 +124,7 @@ var (
 	messagesMetric = censusMetric("messages", "Live messages by state.", "state")
 	oldestMetric   = censusMetric("oldest_message_age_seconds",
 		"Time for which the oldest unacknowledged message has been waiting.")
+	heldKeysMetric      = censusMetric("held_keys", "Ordering keys whose messages wait for a dead letter.")
 	retainedMetric      = censusMetric("retained_messages", "Acknowledged messages that mailboxes retain.")
 	retainedBytesMetric = censusMetric("retained_bytes", "Total size of the retained messages.")
 	censusAgeMetric     = censusMetric("census_age_seconds", "Time since mailboxes and messages were last counted.")
@@ -129,6 +133,7 @@ var (
 func (c *census) Describe(to chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		mailboxesMetric, messagesMetric, oldestMetric, retainedMetric, retainedBytesMetric, censusAgeMetric,
+		heldKeysMetric,
 	} {
 		to <- d
 	}
@@ -163,6 +168,8 @@ func (c *census) Collect(to chan<- prometheus.Metric) {
 		gauge(messagesMetric, float64(n.leased), "leased")
 		gauge(messagesMetric, float64(n.delayed), "delayed")
 		gauge(messagesMetric, float64(n.dead), "dead")
+		gauge(messagesMetric, float64(n.behind), "behind")
+		gauge(heldKeysMetric, float64(n.heldKeys))
 		gauge(retainedMetric, float64(n.retained))
 		gauge(retainedBytesMetric, float64(n.retainedBytes))
 		gauge(oldestMetric, float64(n.waitedMillis)/1000)

@@ -44,7 +44,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.EmptyNotSaid: machine.EmptyNotSaid, wire.EmptyPaused: machine.EmptyPaused,
 		wire.EmptyLimit: machine.EmptyLimit, wire.EmptyNoKey: machine.EmptyNoKey,
 		wire.EmptyLeased: machine.EmptyLeased, wire.EmptyDelayed: machine.EmptyDelayed,
-		wire.EmptyDead: machine.EmptyDead, wire.EmptyNothing: machine.EmptyNothing,
+		wire.EmptyDead: machine.EmptyDead, wire.EmptyNothing: machine.EmptyNothing, wire.EmptyHeld: machine.EmptyHeld,
 	} {
 		if uint8(mine) != uint8(theirs) {
 			t.Errorf("%q is %d to the machine", mine, theirs)

@@ -50,7 +50,7 @@ func (c *Cluster) Advance(d time.Duration) {
 }
 
 // WaitIdle waits until the mailbox has no ready or leased messages, and returns the mailbox. It may still contain
-// delayed messages and dead letters.
+// delayed messages, dead letters, and messages that wait behind those because of their ordering keys.
 //
 // With a wildcard pattern, WaitIdle waits for all matching mailboxes, and at least one must exist. The message and byte
 // counts in the result are then sums over these mailboxes.
@@ -78,7 +78,7 @@ func (c *Cluster) counts(ctx context.Context, mailbox string) (client.Mailbox, e
 	for _, m := range all {
 		sum.Ready, sum.Leased, sum.Parked = sum.Ready+m.Ready, sum.Leased+m.Leased, sum.Parked+m.Parked
 		sum.Dead, sum.Expired, sum.Dropped = sum.Dead+m.Dead, sum.Expired+m.Expired, sum.Dropped+m.Dropped
-		sum.Bytes += m.Bytes
+		sum.Bytes, sum.Behind, sum.HeldKeys = sum.Bytes+m.Bytes, sum.Behind+m.Behind, sum.HeldKeys+m.HeldKeys
 	}
 	return sum, err
 }

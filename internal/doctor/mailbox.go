@@ -72,7 +72,9 @@ type explanation struct {
 func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
 	e.handedBack()
+	e.heldKeys()
 	e.ready()
+	e.behind()
 	e.others()
 	e.senders()
 	if m.Shown.Expired+m.Shown.Dropped > 0 {
@@ -134,7 +136,7 @@ func (e *explanation) ready() {
 	case e.Troubles&wire.TroubleNoProgress != 0:
 		e.cause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
 			span(e.QuietMillis), waits).next("check the log of the receiving service, or restart it")
-	case e.Ready == 0:
+	case e.Ready == 0, e.waitsInStrictOrder():
 	case e.Leased >= LeasedMost:
 		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			next("make receivers acknowledge sooner, or reduce their prefetch")
@@ -189,7 +191,7 @@ func (e *explanation) senders() {
 			next("sealmq mailbox set %s pause=none", e.Name)
 	}
 	if e.Troubles&wire.TroubleFull != 0 {
-		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead, wire.SettingMaxMessages
+		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead+e.Ordering().Behind, wire.SettingMaxMessages
 		if most := e.setting(limit); most == 0 || messages < most {
 			limit = wire.SettingMaxBytes
 		}

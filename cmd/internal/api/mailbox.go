@@ -30,6 +30,9 @@ type Mailbox struct {
 	Code     string            `json:"code,omitempty"`     // `mailbox create` only: why it was not created
 	Existed  string            `json:"existed,omitempty"`  // `mailbox create --ensure` only: changed or unchanged
 	Owner    string            `json:"owner,omitempty"`
+
+	Behind   uint64 `json:"behind,omitempty"`    // waiting for an earlier message with the same ordering key
+	HeldKeys uint64 `json:"held_keys,omitempty"` // ordering keys whose messages wait for a dead letter
 }
 
 // MailboxOf describes a mailbox. Inside a list, kind is empty.
@@ -44,7 +47,7 @@ func MailboxOf(kind string, m client.Mailbox) Mailbox {
 	return Mailbox{
 		Kind: kind, Name: m.Name, ID: hex.EncodeToString(m.ID[:]), Owner: m.Owner, Group: m.Group,
 		Ready: m.Ready, Leased: m.Leased, Bytes: m.Bytes, OldestAt: Time(m.Oldest), Delayed: m.Parked, Dead: m.Dead,
-		Expired: m.Expired, Dropped: m.Dropped, Settings: settings,
+		Expired: m.Expired, Dropped: m.Dropped, Settings: settings, Behind: m.Behind, HeldKeys: m.HeldKeys,
 	}
 }
 
@@ -91,6 +94,13 @@ func (d MailboxDetails) render(p *page) {
 	d.Mailbox.render(p)
 	if d.DiskBytes > 0 {
 		p.line("on the disk of each node: about %s", human.Bytes(int64(d.DiskBytes)))
+	}
+	if d.Behind > 0 {
+		p.line("waiting behind their ordering keys: %s", count(d.Behind))
+	}
+	if d.HeldKeys > 0 {
+		p.line("ordering keys held by dead letters: %s. To list them: sealmq mailbox explain %s", count(d.HeldKeys),
+			d.Name)
 	}
 	if d.Retained > 0 {
 		p.line("acknowledged and retained: %s (%s)", count(d.Retained), human.Bytes(int64(d.RetainedBytes)))
@@ -174,6 +184,26 @@ func (d Discarded) render(p *page) {
 type Explanation struct {
 	Condition
 	Causes []Finding `json:"causes"`
+	Held   []HeldKey `json:"held,omitempty"` // up to 20 of the held keys, the oldest dead letter first
+}
+
+// HeldKey is an ordering key whose messages wait for a dead letter.
+type HeldKey struct {
+	KeyHash string `json:"key_hash,omitempty"` // absent if the dead letter holds a whole strict mailbox
+	Seq     uint64 `json:"seq,string"`         // of the dead letter
+	Waiting uint64 `json:"waiting"`
+}
+
+// HeldKeysOf describes the held keys that a node has named.
+func HeldKeysOf(c client.Condition) (all []HeldKey) {
+	for _, k := range c.Ordering().Held {
+		held := HeldKey{Seq: k.Seq, Waiting: k.Waiting}
+		if !k.Strict {
+			held.KeyHash = hex.EncodeToString(k.Key[:])
+		}
+		all = append(all, held)
+	}
+	return all
 }
 
 func (d Explanation) render(p *page) {
@@ -197,6 +227,8 @@ type Condition struct {
 // ConditionOf describes a mailbox with the counts of c. Inside a list, kind is empty.
 func ConditionOf(kind string, box client.Mailbox, c client.Condition) Condition {
 	box.Ready, box.Leased, box.Parked, box.Dead, box.Bytes = c.Ready, c.Leased, c.Delayed, c.Dead, c.Bytes
+	order := c.Ordering()
+	box.Behind, box.HeldKeys = order.Behind, order.HeldKeys
 	return Condition{MailboxOf(kind, box), c.Receivers, c.WaitedMillis, append([]string{}, c.Troubles.Names()...)}
 }
 

@@ -81,7 +81,8 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 		m.KeysUntil = until
 	}
 	causes := api.FindingsOf(append(obstacles, doctor.Explain(&m)...))
-	return api.Explanation{Condition: api.ConditionOf("Explanation", m.Shown, m.Condition), Causes: causes}, nil
+	condition := api.ConditionOf("Explanation", m.Shown, m.Condition)
+	return api.Explanation{Condition: condition, Causes: causes, Held: api.HeldKeysOf(m.Condition)}, nil
 }
 
 // AnswerMailbox returns the mailbox for replies to m: m.ReplyTo if it is set, otherwise the sender's name.

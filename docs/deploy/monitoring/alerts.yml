@@ -244,6 +244,14 @@ groups:
           summary: "{{ $value }} mailbox(es) have messages that receivers cannot open or keep postponing"
           command: sealmq mailbox ls --trouble handed_back
 
+      - alert: SealMQMailboxHeldKey
+        expr: sum by (job) (sealmq_mailboxes{trouble="held_key"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have ordering keys that are held by dead letters"
+          command: sealmq mailbox ls --trouble held_key
+
       # The range covers leader failovers and short periods in which the receivers have caught up.
       - alert: SealMQMailboxTooOld
         expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="too_old"}[5m]))) > 0

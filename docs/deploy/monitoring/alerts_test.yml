@@ -452,6 +452,7 @@ tests:
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="no_key"}', values: '0x2 3x2'}
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="handed_back"}', values: '0x2 4x2'}
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="dead_growing"}', values: '0x2 5x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="held_key"}', values: '0x2 6x2'}
     alert_rule_test:
       - {alertname: SealMQMailboxNoReceiver, eval_time: 4m}
       - alertname: SealMQMailboxNoReceiver
@@ -485,6 +486,14 @@ tests:
             exp_annotations:
               summary: "4 mailbox(es) have messages that receivers cannot open or keep postponing"
               command: sealmq mailbox ls --trouble handed_back
+      - {alertname: SealMQMailboxHeldKey, eval_time: 4m}
+      - alertname: SealMQMailboxHeldKey
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "6 mailbox(es) have ordering keys that are held by dead letters"
+              command: sealmq mailbox ls --trouble held_key
       - {alertname: SealMQMailboxDeadGrowing, eval_time: 4m}
       - alertname: SealMQMailboxDeadGrowing
         eval_time: 5m

@@ -100,7 +100,9 @@ func (b *mailbox) show(ctx context.Context) (*client.Mailbox, error) {
 	return &box, nil
 }
 
-func held(box *client.Mailbox) int { return int(box.Ready + box.Leased + box.Parked + box.Dead) }
+func held(box *client.Mailbox) int {
+	return int(box.Ready + box.Leased + box.Parked + box.Dead + box.Behind)
+}
 
 // census returns the state of b after comparing it with the model, or nil if b does not exist.
 func (t *turn) census(b *mailbox) (box *client.Mailbox) {

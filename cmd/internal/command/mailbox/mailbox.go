@@ -271,7 +271,8 @@ mailboxes by these conditions:
   handed_back    too_old, and receivers return the message without a failure, because they
                  cannot open it or their handler asks for a later retry
   full           the mailbox rejects messages because of max-messages or max-bytes
-  dead_growing   a message was dead-lettered within the last hour`
+  dead_growing   a message was dead-lettered within the last hour
+  held_key       messages wait for a dead letter with the same ordering key`
 
 var orders = []string{
 	wire.OrderName: "name", wire.OrderReady: "ready", wire.OrderBytes: "bytes", wire.OrderAge: "age",
@@ -424,7 +425,7 @@ func ownersOnly(s client.Setting) bool {
 
 // sayBeyond says how much of a mailbox is beyond its limits.
 func sayBeyond(a *cli.App, box client.Mailbox) {
-	messages := box.Ready + box.Leased + box.Parked + box.Dead
+	messages := box.Ready + box.Leased + box.Parked + box.Dead + box.Behind
 	bytes := box.Bytes - min(box.Bytes, box.RetainedBytes) // Retained messages give way.
 	until := "new messages are rejected"
 	if slices.Contains(box.Settings, client.Setting{Setting: wire.SettingOverflow, Value: wire.OverflowDropOldest}) {

@@ -1,0 +1,51 @@
+package doctor
+
+import (
+	"fmt"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// heldKeys names the ordering keys whose messages wait for a dead letter, each with the command that frees it.
+func (e *explanation) heldKeys() {
+	order := e.Ordering()
+	for _, k := range order.Held {
+		summary, what := "a dead letter holds up its ordering key", fmt.Sprintf("the key with the hash %x", k.Key)
+		if k.Strict {
+			summary, what = "a dead letter holds up the strictly ordered mailbox", "the mailbox"
+		}
+		e.cause("held_key", true, summary, "dead letter %d holds %s, with %s message(s) waiting", k.Seq, what,
+			count(k.Waiting)).
+			next("to retry it: sealmq dead requeue %s %d; to skip it: sealmq dead discard %[1]s %[2]d --yes", e.Name,
+				k.Seq)
+	}
+	if more := order.HeldKeys - min(order.HeldKeys, uint64(len(order.Held))); more > 0 {
+		e.cause("held_key", true, "dead letters hold up more ordering keys", "%s more key(s)", count(more)).
+			next("to retry all: sealmq dead requeue %s --all; to deliver the messages behind them: "+
+				"sealmq mailbox set %[1]s on-dead=continue", e.Name)
+	}
+}
+
+// waitsInStrictOrder reports whether the ready messages of a strict mailbox wait for an earlier message, and not for a
+// receiver. A receiver that is waiting would have taken them otherwise.
+func (e *explanation) waitsInStrictOrder() bool {
+	return e.setting(wire.SettingOrder) == wire.OrderStrict && e.Ready > 0 &&
+		(e.Leased > 0 || e.Ordering().HeldKeys > 0 || e.Delayed > 0 && e.Receivers > 0)
+}
+
+// behind accounts for the messages that wait for their turn.
+func (e *explanation) behind() {
+	order, late := e.Ordering(), e.Troubles&wire.TroubleTooOld != 0
+	waiting := order.Behind
+	if e.waitsInStrictOrder() {
+		waiting += e.Ready
+	}
+	for _, k := range order.Held {
+		waiting -= min(waiting, k.Waiting)
+	}
+	if waiting > 0 && order.HeldKeys <= uint64(len(order.Held)) {
+		e.cause("in_order", late, "messages wait for earlier messages, which must be handled first",
+			"%s waiting", count(waiting)).
+			next("they follow when the earlier messages are acknowledged. More workers do not speed up one ordering key")
+	}
+}
