@@ -78,7 +78,7 @@ func (c *cache) unlink(mb *mailbox) {
 // written is called for each mailbox that was touched, after its rows were written.
 func (c *cache) written(mb *mailbox) {
 	mb.touched = false
-	mb.aside.written()
+	mb.aside.written(mb.line.next)
 	mb.retained = nil
 	mb.order.written()
 	if mb.line.next == 1 {

@@ -17,11 +17,13 @@ import (
 // aside has those messages aside of a mailbox that have changed since the last write. The store has the others, and
 // what it says about a message in changed is outdated.
 type aside struct {
-	changed map[uint64]*asideMessage // by number; those that are done with, too
+	changed map[uint64]*asideMessage // by number; includes finished messages that the store still has
 	ahead   []uint64                 // all numbers from mailbox.noneWaits to the last of these, if there are any
 	named   map[[16]byte]uint64      // the numbers of those that got an id
-	queues  map[storage.AsideKey]*asideQueue
-	uploads *uploads // nil until somebody has asked for them
+	queues  []*asideQueue            // those that somebody has asked for
+	uploads *uploads                 // nil until somebody has asked for them
+
+	storedBelow uint64 // the store has no message from this number on
 }
 
 // asideMessage is a message aside: a page that has nothing but this message.
@@ -33,21 +35,35 @@ type asideMessage struct {
 	wait    storage.Wait
 	rules   storage.Rules
 	turn    storage.DeadTurn
+	moves   uint8 // how often it has changed its state in memory, modulo 256
 	address [1]storage.Address
 
 	lastError     *storage.LastError
 	sealedMinutes uint32 // see storage.Aside
+
+	// inline holds the states of the page, so that a message that is leased once needs a single allocation.
+	inline struct {
+		span  [1]storage.Span
+		lease [1]storage.PageLease
+		acked [1][8]byte
+	}
+}
+
+// parkedMessage returns a message with an address and a state, and without a lease.
+func parkedMessage(seq uint64, address *storage.Address, state storage.Span) *asideMessage {
+	m := new(asideMessage)
+	m.address[0], m.inline.span[0] = *address, state
+	m.number, m.known, m.addresses = pageOf(seq), seq, m.address[:]
+	m.statesRead, m.addressesRead, m.aside = true, true, m
+	m.Spans, m.Leases, m.Acked = m.inline.span[:], m.inline.lease[:0], m.inline.acked[:0]
+	return m
 }
 
 func newAsideMessage(a *storage.Aside) *asideMessage {
-	m := &asideMessage{id: a.ID, link: a.Link, wait: a.Wait, rules: a.Rules, address: [1]storage.Address{a.Address}}
-	m.lastError = a.LastError
-	m.sealedMinutes = a.SealedMinutes
-	m.turn = a.Turn
-	m.page = page{
-		number: pageOf(a.Seq), addresses: m.address[:], known: a.Seq, statesRead: true, addressesRead: true,
-		aside: m, Page: a.Page,
-	}
+	m := parkedMessage(a.Seq, &a.Address, a.Page.Spans[0])
+	m.Leases = append(m.Leases, a.Page.Leases...)
+	m.id, m.link, m.wait, m.rules, m.turn = a.ID, a.Link, a.Wait, a.Rules, a.Turn
+	m.lastError, m.sealedMinutes = a.LastError, a.SealedMinutes
 	return m
 }
 
@@ -66,23 +82,24 @@ func (m *asideMessage) row() *storage.Aside {
 
 // put notes that a message has changed, or is new.
 func (as *aside) put(rows mailboxRows, m *asideMessage) {
-	if as.changed[m.seq()] == nil {
-		if as.changed == nil {
-			as.changed = map[uint64]*asideMessage{}
-		}
-		as.changed[m.seq()] = m
-		rows.pending.aside++
-	}
 	if as.uploads != nil {
 		as.uploads.note(m)
 	}
-	if m.done() {
+	if m.done() && m.stored == (storage.AsideRows{}) { // It came and went between two writes, and leaves no trace.
+		had := len(as.changed)
+		delete(as.changed, m.seq())
+		rows.pending.aside -= had - len(as.changed)
+		rows.pending.cleared += int(m.moves)
 		return
 	}
-	for _, k := range m.row().Keys() {
-		if k.IsReady() || k.Order == storage.AsideEnds || k.Order == storage.AsideHolding {
-			as.queue(k).add(k)
-		}
+	if as.changed == nil {
+		as.changed = map[uint64]*asideMessage{}
+	}
+	had := len(as.changed)
+	as.changed[m.seq()] = m
+	rows.pending.aside += len(as.changed) - had
+	for _, q := range as.queues {
+		q.note(m)
 	}
 }
 
@@ -93,6 +110,9 @@ func (as *aside) get(rows mailboxRows, seq uint64) *asideMessage {
 			return nil
 		}
 		return m
+	}
+	if seq >= as.storedBelow {
+		return nil
 	}
 	row, err := rows.reader.Aside(rows.mailbox, seq)
 	if !rows.found(err) {
@@ -148,18 +168,13 @@ func (as *aside) current(m *asideMessage) *asideMessage {
 
 // between returns the messages from the number first to the number last, at most limit of them.
 func (as *aside) between(rows mailboxRows, first, last uint64, limit int) (all []*asideMessage) {
-	rows.failed(rows.reader.AsideFrom(rows.mailbox, first, last, func(row *storage.Aside) error {
-		if as.changed[row.Seq] == nil {
-			all = append(all, as.read(row))
-		}
-		if len(all) == limit {
-			return storage.ErrStop
-		}
-		return nil
-	}))
+	unknown := seqSpan{first, last} // includes all numbers that only the store can tell about
 	if last-first < uint64(len(as.changed)) {
+		unknown = seqSpan{first: math.MaxUint64}
 		for seq := first; seq <= last; seq++ {
-			if m := as.changed[seq]; m != nil && !m.done() {
+			if m := as.changed[seq]; m == nil {
+				unknown = seqSpan{min(unknown.first, seq), seq}
+			} else if !m.done() {
 				all = append(all, m)
 			}
 		}
@@ -169,6 +184,18 @@ func (as *aside) between(rows mailboxRows, first, last uint64, limit int) (all [
 				all = append(all, m)
 			}
 		}
+	}
+	if unknown.first <= unknown.last && unknown.first < as.storedBelow {
+		left := limit
+		rows.failed(rows.reader.AsideFrom(rows.mailbox, unknown.first, unknown.last, func(row *storage.Aside) error {
+			if as.changed[row.Seq] == nil {
+				all, left = append(all, as.read(row)), left-1
+			}
+			if left == 0 {
+				return storage.ErrStop
+			}
+			return nil
+		}))
 	}
 	slices.SortFunc(all, func(a, b *asideMessage) int { return cmp.Compare(a.seq(), b.seq()) })
 	return all[:min(len(all), limit)]
@@ -249,114 +276,15 @@ func (as *aside) write(rows mailboxRows) {
 	}
 }
 
-// written is called when the store has everything.
-func (as *aside) written() {
-	as.changed, as.named = nil, nil
+// written is called when the store has everything. next is the number that the mailbox's next message gets.
+func (as *aside) written(next uint64) {
+	as.changed, as.named, as.storedBelow = nil, nil, next
+	if len(as.queues) > fewQueues { // Most of them belong to key epochs that are over.
+		as.queues = nil
+	}
 	for _, q := range as.queues {
 		q.written()
 	}
-}
-
-// asideQueue finds the first message of an order, from what the store has and what has changed since the last write.
-type asideQueue struct {
-	from, to storage.AsideKey   // the store has none that counts below from
-	stored   []storage.AsideKey // the next ones in the store
-	all      bool               // the store has none after these
-	own      []storage.AsideKey // of changed messages, which may have changed again
-}
-
-// asideAhead is how many places a queue reads at a time.
-const asideAhead = 256
-
-// queue returns the queue that a place belongs to.
-func (as *aside) queue(k storage.AsideKey) *asideQueue {
-	from := storage.AsideKey{Order: k.Order}
-	to := storage.AsideKey{Order: k.Order + 1}
-	if k.Order <= storage.AsideLow { // each key epoch has its own
-		from.By = k.By
-		to = storage.AsideKey{Order: k.Order, By: k.By + 1}
-	}
-	q := as.queues[from]
-	if q == nil {
-		if as.queues == nil {
-			as.queues = map[storage.AsideKey]*asideQueue{}
-		}
-		q = &asideQueue{from: from, to: to}
-		as.queues[from] = q
-	}
-	return q
-}
-
-func compareAsideKeys(a, b storage.AsideKey) int {
-	return cmp.Or(cmp.Compare(a.By, b.By), cmp.Compare(a.Seq, b.Seq))
-}
-
-func (q *asideQueue) add(k storage.AsideKey) {
-	if n := len(q.own); n == 0 || compareAsideKeys(q.own[n-1], k) < 0 {
-		q.own = append(q.own, k)
-	} else if i, found := slices.BinarySearchFunc(q.own, k, compareAsideKeys); !found {
-		q.own = slices.Insert(q.own, i, k)
-	}
-}
-
-func (q *asideQueue) first(rows mailboxRows, as *aside) (first storage.AsideKey, ok bool) {
-	for len(q.own) > 0 && !slices.Contains(as.places(q.own[0].Seq), q.own[0]) {
-		q.own = q.own[1:]
-	}
-	for rows.err == nil {
-		for len(q.stored) > 0 && as.changed[q.stored[0].Seq] != nil {
-			q.stored = q.stored[1:]
-		}
-		if len(q.stored) > 0 || q.all {
-			break
-		}
-		q.readAhead(rows)
-	}
-	switch {
-	case len(q.stored) == 0 && len(q.own) == 0:
-		return first, false
-	case len(q.stored) == 0 || len(q.own) > 0 && compareAsideKeys(q.own[0], q.stored[0]) < 0:
-		return q.own[0], true
-	}
-	return q.stored[0], true
-}
-
-// places returns the places of a changed message.
-func (as *aside) places(seq uint64) []storage.AsideKey {
-	m := as.changed[seq]
-	if m.done() {
-		return nil
-	}
-	keys := m.row().Keys()
-	return keys[:]
-}
-
-func (q *asideQueue) readAhead(rows mailboxRows) {
-	q.stored, q.all = q.stored[:0], true
-	rows.failed(rows.reader.AsideKeys(rows.mailbox, q.from, q.to, func(k storage.AsideKey) error {
-		q.stored = append(q.stored, k)
-		if len(q.stored) < asideAhead {
-			return nil
-		}
-		q.all = false
-		return storage.ErrStop
-	}))
-	if n := len(q.stored); n > 0 {
-		q.from = q.stored[n-1]
-		q.from.Seq++
-	}
-}
-
-// written forgets what the queue knows of the store. It remembers below which place nothing is left: otherwise the next
-// search would pass over every row that was deleted there.
-func (q *asideQueue) written() {
-	if len(q.stored) > 0 {
-		q.from = q.stored[0]
-	}
-	if len(q.own) > 0 && compareAsideKeys(q.own[0], q.from) < 0 {
-		q.from = q.own[0]
-	}
-	q.stored, q.own, q.all = nil, nil, false
 }
 
 // nextAsideOf returns the ready parked message of a priority and of some key epochs that has the lowest number. It

@@ -147,6 +147,7 @@ func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, from, to stora
 	if m.rules.Receipt.Asked() {
 		mb.tellSender(rows, m, from, to)
 	}
+	m.moves++
 	if m.set(to); rows.level >= LevelAges {
 		m.wait = m.waitAfter(from, to, rows.now)
 	}

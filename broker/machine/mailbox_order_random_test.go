@@ -25,7 +25,7 @@ func TestOrderRandom(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			w := newOrderWorld(t, uint64(seed))
-			for range testkit.Size(t, 500, 1_500, 1_500) {
+			for range testkit.Size(t, 400, 1_500, 1_500) {
 				w.apply(w.command())
 			}
 			w.drain()

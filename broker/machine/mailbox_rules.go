@@ -14,9 +14,8 @@ func (mb *mailbox) park(rows mailboxRows, seq uint64, rules *storage.Rules, to s
 	}
 	fresh := storage.Span{First: p.offset(seq), Last: p.offset(seq), State: spanFresh}
 	to.First, to.Last = fresh.First, fresh.Last
-	m := newAsideMessage(&storage.Aside{
-		Seq: seq, Address: p.addressesOf(seq, seq)[0], Page: storage.Page{Spans: []storage.Span{to}}, Rules: *rules,
-	})
+	m := parkedMessage(seq, &p.addressesOf(seq, seq)[0], to)
+	m.rules = *rules
 	p.set(storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef})
 	if p.done() {
 		mb.line.deleteAddresses(rows, p)

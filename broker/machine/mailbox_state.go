@@ -17,6 +17,7 @@ func newMailbox(row *storage.Mailbox, s *storage.MailboxState) *mailbox {
 		aside: s.Aside, shared: s.Shared,
 	}
 	mb.features, mb.passed = s.Features, passedOverOf(&s.Passed)
+	mb.aside.storedBelow = s.Next
 	mb.due = dueBucket{s.Bucket, s.BucketFirst, s.BucketLast}
 	mb.epochs.list = append(mb.room.epochs[:0], s.Epochs...)
 	mb.sessions.few, mb.producers.inline = mb.room.sessions[:0], mb.room.producers[:0]

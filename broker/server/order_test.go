@@ -233,6 +233,7 @@ func (r *orderRig) sendKeys(c *client, keys, want string) {
 	r.counter++
 	minutes := uint32(r.node.NowMillis() / 60_000)
 	init := binary.BigEndian.AppendUint32([]byte{1, 0, 0, r.counter}, minutes+60)
+	init = append(init, make([]byte, 1400)...)
 	session := wire.SessionRef{ID: wire.SessionID(r.box.ID, init), Init: init}
 	send := &wire.Send{Mailbox: r.box, Producer: [8]byte{r.counter}, Sessions: []wire.SessionRef{session}}
 	for i, key := range []byte(keys) {
