@@ -35,7 +35,8 @@ type asideMessage struct {
 	wait    storage.Wait
 	rules   storage.Rules
 	turn    storage.DeadTurn
-	moves   uint8 // how often it has changed its state in memory, modulo 256
+	queue   *keyQueue // of its ordering key; nil until mailbox.queueFor has looked it up
+	moves   uint8     // how often it has changed its state in memory, modulo 256
 	address [1]storage.Address
 
 	lastError     *storage.LastError

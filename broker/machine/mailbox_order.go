@@ -82,13 +82,22 @@ func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	return q
 }
 
+// queueFor returns the queue of a message that has an ordering key. The message may keep it, because no message in
+// memory outlasts the write after which queues are removed from memory.
+func (mb *mailbox) queueFor(rows mailboxRows, m *asideMessage) *keyQueue {
+	if m.queue == nil {
+		m.queue = mb.queueOf(rows, m.rules.Key)
+	}
+	return m.queue
+}
+
 // takeTurn records in the queue of its key that a message changes its state. It returns the state that the message
 // gets, which is storage.SpanBehind instead of storage.SpanReturned unless the message is the only one of its key.
 func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.SpanState) storage.SpanState {
 	if from == to {
 		return to
 	}
-	q, seq := mb.queueOf(rows, m.rules.Key), m.seq()
+	q, seq := mb.queueFor(rows, m), m.seq()
 	if q.resuming {
 		q.resuming = false
 		return to
@@ -171,7 +180,7 @@ func (mb *mailbox) noteReturned(rows mailboxRows, p *page, piece storage.Span) {
 		}
 	}
 	if m := p.aside; m != nil && m.rules.Ordered {
-		q, order := mb.queueOf(rows, m.rules.Key), mb.ordered(rows)
+		q, order := mb.queueFor(rows, m), mb.ordered(rows)
 		if q.cut == 0 || seq < q.cut {
 			q.cut = seq
 		}
@@ -187,7 +196,7 @@ func (mb *mailbox) followsInLease(rows mailboxRows, m *asideMessage) bool {
 	if m == nil || !m.rules.Ordered {
 		return false
 	}
-	q := mb.queueOf(rows, m.rules.Key)
+	q := mb.queueFor(rows, m)
 	return q.leased[0] < m.seq() || q.cut != 0 && q.cut < m.seq()
 }
 
@@ -266,7 +275,7 @@ func (mb *mailbox) resume(rows mailboxRows) {
 			break
 		}
 		if dead := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideHolding}); dead != nil {
-			mb.resumeKey(rows, mb.queueOf(rows, dead.rules.Key), &budget)
+			mb.resumeKey(rows, mb.queueFor(rows, dead), &budget)
 		} else {
 			rows.failed(errQueue)
 		}

@@ -31,7 +31,7 @@ func (g *giving) pickOrdered() {
 // noteFront is called with the state that a parked message had before the command leased it.
 func (g *giving) noteFront(m *asideMessage, was storage.Span) {
 	if g.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && was.Attempts == 0 {
-		if q := g.mailbox.queueOf(g.rows, m.rules.Key); q.count > 1 {
+		if q := g.mailbox.queueFor(g.rows, m); q.count > 1 {
 			g.queues = append(g.queues, q)
 		}
 	}

@@ -42,7 +42,7 @@ func (mb *mailbox) readHeld(rows mailboxRows) {
 	for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
 		mb.leases.hold(&m.Leases[m.span().Ref], seqSpan{m.seq(), m.seq()}, true)
 		if m.rules.Ordered {
-			q := mb.queueOf(rows, m.rules.Key)
+			q := mb.queueFor(rows, m)
 			q.leased = append(q.leased, m.seq())
 		}
 	}

@@ -235,7 +235,7 @@ func (r *orderRig) sendKeys(c *client, keys, want string) {
 	init := binary.BigEndian.AppendUint32([]byte{1, 0, 0, r.counter}, minutes+60)
 	init = append(init, make([]byte, 1400)...)
 	session := wire.SessionRef{ID: wire.SessionID(r.box.ID, init), Init: init}
-	send := &wire.Send{Mailbox: r.box, Producer: [8]byte{r.counter}, Sessions: []wire.SessionRef{session}}
+	send := &wire.Send{Mailbox: r.box, Producer: [8]byte{7, r.counter}, Sessions: []wire.SessionRef{session}}
 	for i, key := range []byte(keys) {
 		h := wire.ClearHeader{
 			Type: wire.BodySealed, NotAfterMinutes: minutes + uint32(timeToLive.Minutes()), Session: session.ID,

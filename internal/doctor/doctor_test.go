@@ -109,6 +109,28 @@ func TestExplain(t *testing.T) {
 	}
 }
 
+func TestExplainOrder(t *testing.T) {
+	held := []wire.HeldKey{{Key: [8]byte{1}, Seq: 7, Waiting: 2}}
+	for want, x := range map[string]struct {
+		client.Condition
+		order  wire.Ordering
+		strict uint64
+	}{
+		"held_key dead":          {client.Condition{Dead: 1}, wire.Ordering{Behind: 2, HeldKeys: 1, Held: held}, 0},
+		"held_key held_key dead": {client.Condition{Dead: 2}, wire.Ordering{Behind: 5, HeldKeys: 2, Held: held}, 0},
+		"in_order leased":        {client.Condition{Leased: 1}, wire.Ordering{Behind: 2}, 0},
+		"in_order delayed":       {client.Condition{Ready: 2, Delayed: 1, Receivers: 1}, wire.Ordering{}, 1},
+		"no_receiver":            {client.Condition{Ready: 2}, wire.Ordering{}, 1},
+	} {
+		x.SetOrdering(x.order)
+		m := Mailbox{Condition: x.Condition}
+		m.Shown.RecordVersion, m.Shown.Settings = 1, []client.Setting{{Setting: wire.SettingOrder, Value: x.strict}}
+		if ids(Explain(&m)) != want {
+			t.Errorf("found %+v, not %q", Explain(&m), want)
+		}
+	}
+}
+
 func TestPageHasTheKinds(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operating/monitoring.md")
 	for _, k := range Kinds() {

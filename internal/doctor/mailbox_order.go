@@ -46,6 +46,6 @@ func (e *explanation) behind() {
 	if waiting > 0 && order.HeldKeys <= uint64(len(order.Held)) {
 		e.cause("in_order", late, "messages wait for earlier messages, which must be handled first",
 			"%s waiting", count(waiting)).
-			next("they follow when the earlier messages are acknowledged. More workers do not speed up one ordering key")
+			next("they follow when those are acknowledged. More workers do not speed up one ordering key")
 	}
 }
