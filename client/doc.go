@@ -63,6 +63,12 @@
 // [Client.SendReader] streams a body above the 1 MiB limit to the cluster in pieces. The mailbox must allow this with
 // [OpensSetting]. Receivers pass the [Large] option and stream the body with [Message.Open].
 //
+// # Receipts
+//
+// [ReceiptTo] asks to be told how a message ended, and [Client.WorkReceipts] reads the answers. If the recipient has
+// agreed with [SignedReceiptsSetting], its acknowledgement is a signed proof. A [ReceiptTracker] finds the messages
+// that were not confirmed.
+//
 // # Errors and timeouts
 //
 // Failed calls return an [Error] with a [Code] that you can test with [errors.Is]. The client retries transient

@@ -28,7 +28,10 @@ type fakeBox struct {
 	leaseFor    time.Duration
 	life        uint64 // the setting
 	signedLife  []byte
-	pieceEpoch  uint32 // if not 0, a piece of this key epoch waits
+	consent     []byte   // to signed receipts
+	decoy       *fakeBox // is shown in its place to those who sign receipts for it
+	anyEpoch    bool     // receivers get messages of epochs that they have not asked for
+	pieceEpoch  uint32   // if not 0, a piece of this key epoch waits
 	messages    []*fakeMessage
 	first       int // index of the first message that may not be acked
 	next        uint64
@@ -175,6 +178,9 @@ func (b *fakeBox) resolve() wire.Message {
 	m.SetKeys(b.keys)
 	m.SetOpens(b.f.opens)
 	m.SetLineage(b.lineage)
+	if b.consent != nil {
+		m.SetReceiptConsent(b.consent)
+	}
 	if b.signedLife != nil {
 		m.SetSignedLife(b.signedLife)
 	}
@@ -410,7 +416,7 @@ func (b *fakeBox) lease(r *fakeReceiver) *wire.Deliver {
 	for _, x := range b.messages[b.first:] {
 		own := x.state == stateLeased && x.receiver == r.receiver && !r.resumed && r.pull == nil
 		epoch := x.item.Header.Epoch
-		if x.state != stateReady && !own || epoch < r.low || epoch > r.high {
+		if x.state != stateReady && !own || !b.anyEpoch && (epoch < r.low || epoch > r.high) {
 			continue
 		}
 		if len(d.Items) >= min(r.messages, 64) ||

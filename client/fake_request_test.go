@@ -112,6 +112,10 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message {
 			return b.settle(c.principal, m.Lease, m.Seqs, func(x *fakeMessage) { x.state = stateAcked })
 		})
+	case *wire.ReceiptResolve:
+		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.receiptKeys(m) })
+	case *wire.AckReceipts:
+		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.ackReceipts(c.principal, m) })
 	case *wire.Nack:
 		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.nack(c.principal, m) })
 	case *wire.Extend:

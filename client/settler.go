@@ -334,7 +334,7 @@ func oneLeaseEach(round []*settling) (divided []*settling) {
 			divided = append(divided, g)
 		}
 		for rest := g.acks; len(rest) > 0; {
-			part := &settling{sent: g.sent}
+			part := &settling{sent: g.sent, receipts: g.receipts}
 			part.acks, rest = rest.cut()
 			divided = append(divided, part)
 		}

@@ -204,7 +204,10 @@ func (s *subscription) decide(in *incoming, v verdict, cause error) {
 	if l == nil {
 		return
 	}
-	op := settleOp{seq: in.seq, receipt: in.message.signedReceipt(), then: func(err error) { s.answered(in, err) }}
+	op := settleOp{seq: in.seq, then: func(err error) { s.answered(in, err) }}
+	if v.kind == verdictAck { // other verdicts can come while a worker is opening the message
+		op.receipt = in.message.signedReceipt()
+	}
 	if cause != nil {
 		op.died = func() { s.onError(s.c.died(in.from.name, in.seq, in.message, cause)) }
 	}

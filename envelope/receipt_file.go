@@ -71,6 +71,9 @@ func readBlocks(file []byte) (map[string][]byte, error) {
 		return nil, errors.New("the file is too large for a receipt")
 	}
 	text := withoutSpace(asciiText(file))
+	if text == "" {
+		return nil, errors.New("the file is empty")
+	}
 	if !strings.Contains(text, boundary("BEGIN", blockReceipt)) {
 		return nil, fmt.Errorf("the file does not contain the line -----BEGIN %s-----", blockReceipt)
 	}

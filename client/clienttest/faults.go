@@ -28,7 +28,7 @@ const (
 var requestTypes = map[Request][]string{
 	Send:    {"send", "fanout"},
 	Receive: {"pull", "subscribe", "pattern_subscribe"},
-	Ack:     {"ack", "ack_many"},
+	Ack:     {"ack", "ack_many", "ack_receipts"},
 	Nack:    {"nack"},
 	Extend:  {"extend"},
 	Create:  {"mailbox_create", "mailbox_ensure"},
