@@ -19,7 +19,6 @@ const (
 type lane struct {
 	key     orderKey
 	lease   [8]byte     // the key's newest lease
-	queued  bool        // a message of that lease needs a handler
 	active  []*incoming // in the queue or with a worker; several only in a batch
 	waiting []*incoming // all of the newest lease, in order
 	seen    *incoming   // what was active when trimLanes looked last
@@ -61,22 +60,25 @@ func (s *subscription) laneOf(d *delivery, i int) *lane {
 		s.lanes.byKey[key] = l
 	case l.lease != d.Lease: // a key has one lease, so the previous one has ended
 		s.abort(l)
-		l.lease, l.queued, l.cutTill = d.Lease, false, time.Time{}
+		for _, in := range l.active {
+			if in.message != nil && in.open() {
+				in.lost = true
+				in.cancel(errLeaseLost)
+			}
+		}
+		l.lease, l.cutTill = d.Lease, time.Time{}
 	}
 	return l
 }
 
 // supersedes reports whether a message that comes under the lane's lease must be handled although the subscription has
-// it already. That is so if the first copy will not be handled, or would be handled before a predecessor that is
-// repeated.
-func (l *lane) supersedes(known *incoming) bool {
-	return known != nil && known.lease.id != l.lease && (known.skipped || l.queued)
-}
+// had it under another lease. Even a message that has succeeded is handled again, because another receiver may have
+// repeated its predecessors in the meantime.
+func (l *lane) supersedes(known *incoming) bool { return known != nil && known.lease.id != l.lease }
 
 // admit adds a message to its lane, and reports whether it may enter the queue. The caller holds the lock.
 func (s *subscription) admit(in *incoming) bool {
 	l := in.lane
-	l.queued = true
 	if len(l.active) == 0 && l.cutTill.IsZero() {
 		l.active = append(l.active, in)
 		return true

@@ -318,7 +318,8 @@ func lostLeaseStartsNothing(t *testing.T, cluster *clienttest.Cluster) {
 }
 
 func TestOrderSurvivesCrashes(t *testing.T) {
-	withLatency(t, 1, poisonCostsFewCrashes, failedAckIsNotOvertaken)
+	withLatency(t, 1, poisonCostsFewCrashes, failedAckIsNotOvertaken, newLeaseRepeatsEveryMessage,
+		newLeaseInterruptsTheHandler)
 }
 
 // A message far behind the first one of its lease ends every process, before acknowledgements have left.
@@ -369,6 +370,35 @@ func failedAckIsNotOvertaken(t *testing.T, cluster *clienttest.Cluster) {
 	if m, err := b.owner.ShowMailbox(t.Context(), b.name); err != nil || m.Leased+m.Ready != 0 {
 		t.Errorf("a message is left to be handled after its successors: %+v, %v", m, err)
 	}
+}
+
+// A worker whose acknowledgements are still pending must not take a message under a new lease for done: another worker
+// may have repeated its predecessors, whose effects would then be the last ones.
+func newLeaseRepeatsEveryMessage(t *testing.T, cluster *clienttest.Cluster) {
+	h, b := newHistory(t), newBox(t, cluster, "repeated", client.LeaseSetting(10*time.Second))
+	h.fill(b, 3, "a")
+	end := cluster.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeOverloaded})
+	defer running(t, subscribe.of(b.owner, b.name, h.handler(succeed)))()
+	time.Sleep(12 * time.Second)
+	end()
+	time.Sleep(10 * time.Second)
+	h.wantStarted("0 1 2 0 1 2")
+}
+
+// Extensions fail, so the worker learns that the lease is lost only when the message comes again.
+func newLeaseInterruptsTheHandler(t *testing.T, cluster *clienttest.Cluster) {
+	h, b := newHistory(t), newBox(t, cluster, "interrupted", client.LeaseSetting(5*time.Second))
+	h.fill(b, 2, "a")
+	end := cluster.Inject(clienttest.Fault{On: clienttest.Extend, Code: client.CodeOverloaded})
+	defer running(t, subscribe.of(b.owner, b.name, h.handler(func(ctx context.Context, m *client.Message, n int) error {
+		if n == 0 && m.Attempt == 1 {
+			<-ctx.Done()
+			end()
+		}
+		return ctx.Err()
+	})))()
+	h.await(b.name, h.total, 15*time.Second)
+	h.wantStarted("0 0 1")
 }
 
 // Senders and workers run through failovers, and workers are killed.
