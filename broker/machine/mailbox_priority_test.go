@@ -69,6 +69,20 @@ func TestPriorityOrder(t *testing.T) {
 	}
 }
 
+// Under a flood of every priority, each gets at least one of any 20 consecutive deliveries.
+func TestPriorityBound(t *testing.T) {
+	b := newPriorityBox(t)
+	b.sendAll(strings.Repeat("lnhu", 1000))
+	got := b.take(1000)
+	for _, letter := range priorityLetters {
+		for between := range strings.SplitSeq(got, string(letter)) {
+			if len(between) >= 20 {
+				t.Fatalf("%c waits for %s", letter, between)
+			}
+		}
+	}
+}
+
 // Urgent messages that arrive one by one starve nobody either, even if the node restarts after each.
 func TestPriorityTrickle(t *testing.T) {
 	b, got := newPriorityBox(t), ""
