@@ -41,7 +41,7 @@ type SendItem struct {
 	Link            *Link          // set for a large message or a piece; a piece must be keyed and have no DueMillis
 	Rules           *storage.Rules // nil for an ordinary message and for a piece
 	Digest          [16]byte       // RecordDigest(Header, Sealed)
-	Options         []byte         // (u8 tag, u8 length, value)*, tags ascending; unknown ones with the high bit are refused
+	Options         []byte         // (u8 tag, u8 length, value)*, tags ascending; unknown critical ones are refused
 	Header, Sealed  []byte
 	Record          RecordAddress
 }

@@ -80,21 +80,20 @@ func (p *purge) count(states uint32) error {
 	s, reply := &p.state, &p.reply
 	reply.Before = p.server.numbers.out(s.Next)
 	for _, of := range []struct {
-		state  wire.MessageState
-		stored storage.States
-		count  uint64
-		field  *uint64
+		state wire.MessageState
+		count uint64
+		field *uint64
 	}{
-		{wire.StateReady, storage.StatesOf(storage.SpanFresh, storage.SpanReturned), s.Ready(), &reply.Ready},
-		{wire.StateLeased, storage.StatesOf(storage.SpanLeased), s.Leased, &reply.Leased},
-		{wire.StateDelayed, storage.StatesOf(storage.SpanDelayed), s.Delayed, &reply.Delayed},
-		{wire.StateDead, storage.StatesOf(storage.SpanDead), s.Dead, &reply.Dead},
-		{wire.StateWaiting, storage.StatesOf(storage.SpanBehind), s.Aside.Behind, &reply.Waiting},
-		{wire.StateRetained, storage.StatesOf(storage.SpanRetained), s.Features.Retained.Messages, &reply.Retained},
+		{wire.StateReady, s.Ready(), &reply.Ready},
+		{wire.StateLeased, s.Leased, &reply.Leased},
+		{wire.StateDelayed, s.Delayed, &reply.Delayed},
+		{wire.StateDead, s.Dead, &reply.Dead},
+		{wire.StateWaiting, s.Aside.Behind, &reply.Waiting},
+		{wire.StateRetained, s.Features.Retained.Messages, &reply.Retained},
 	} {
 		if states&(1<<of.state) != 0 {
 			states &^= 1 << of.state
-			p.states, p.names = p.states|of.stored, append(p.names, of.state.String())
+			p.states, p.names = p.states|storedStates(1<<of.state), append(p.names, of.state.String())
 			p.selected, *of.field = p.selected+of.count, of.count
 		}
 	}
