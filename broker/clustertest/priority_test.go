@@ -101,6 +101,18 @@ func testPriorities(t *testing.T) {
 		<-ended
 		other.send(job, io.EOF, low).in(t)
 	}
+
+	// A restore keeps the priorities. It also changes the sequence numbers, so an earlier count cannot be purged.
+	other.send(job, io.EOF, high).in(t)
+	earlier := other.show()
+	s.backUp()
+	s, _ = s.lose()
+	other.c = s.owner
+	purge := &wire.MailboxPurge{
+		Mailbox: wire.MailboxRef{Slot: wire.SlotOf("other"), ID: earlier.ID}, States: 1 << wire.StateReady, Before: 9,
+	}
+	refused(t, s.leading(t, siteOwner, "other").call(purge), wire.CodePreconditionFailed)
+	other.wantPriorities("high low")
 }
 
 // Only the critical option is a priority, because earlier releases stored the other form with any value.
