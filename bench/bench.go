@@ -196,6 +196,8 @@ type Options struct {
 	Rest         time.Duration // how long Idle leaves the nodes idle
 	UpTo         int           // the number of mailboxes after an extra run of Mailboxes
 	Bare         int           // how many of these are created without keys before that run
+	OrderKeys    int           // how many ordering keys the feature "keys" uses
+	Blocked      int           // how many messages wait behind another key in the feature "blocked"
 
 	// Usage returns the target's resource usage so far. It is nil if this process cannot measure it.
 	Usage func() (Usage, error)

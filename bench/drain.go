@@ -11,6 +11,13 @@ const drainWithin = time.Hour
 
 // Drain measures how fast an old backlog is received.
 func Drain(ctx context.Context, t Target, o Options) (*Report, error) {
+	return drain(ctx, "drain", t, o, t.Receiver, nil)
+}
+
+// drain fills the mailboxes, calls filled unless it is nil, and measures how fast the receivers get the backlog.
+func drain(
+	ctx context.Context, name string, t Target, o Options, open openReceiver, filled func(context.Context, *load) error,
+) (*Report, error) {
 	if err := o.checkReceived(); err != nil {
 		return nil, err
 	}
@@ -20,16 +27,19 @@ func Drain(ctx context.Context, t Target, o Options) (*Report, error) {
 		return nil, err
 	}
 	defer closeAll(senders)
-	report := newReport("drain", o)
+	report := newReport(name, o)
 	for i := range o.Runs {
-		if err := drainOnce(ctx, t, o, senders, i, report); err != nil {
+		if err := drainOnce(ctx, o, senders, open, filled, i, report); err != nil {
 			return nil, err
 		}
 	}
 	return report, nil
 }
 
-func drainOnce(ctx context.Context, t Target, o Options, senders []Sender, number int, report *Report) error {
+func drainOnce(
+	ctx context.Context, o Options, senders []Sender, open openReceiver, filled func(context.Context, *load) error,
+	number int, report *Report,
+) error {
 	l, ctx := newLoad(ctx, o, 1, int(o.Backlog/int64(o.Size*o.Senders)), true, false)
 	defer l.fail(nil)
 	if number == 0 {
@@ -41,6 +51,11 @@ func drainOnce(ctx context.Context, t Target, o Options, senders []Sender, numbe
 	l.start(ctx, senders)
 	if err := l.wait(ctx); err != nil {
 		return err
+	}
+	if filled != nil {
+		if err := filled(ctx, l); err != nil {
+			return err
+		}
 	}
 	if o.Nodes != nil {
 		if err := o.Nodes.forgetPages(); err != nil {
@@ -57,7 +72,7 @@ func drainOnce(ctx context.Context, t Target, o Options, senders []Sender, numbe
 		return err
 	}
 	l.run.Store(0)
-	err = l.receive(ctx, t)
+	err = l.receive(ctx, open)
 	defer l.stopReceivers()
 	if err == nil {
 		run.PerSecond, err = l.watch(ctx, 0, drainWithin, l.drained)

@@ -8,7 +8,7 @@ import (
 
 // EndToEnd measures messages from sending until their receivers have acknowledged them.
 func EndToEnd(ctx context.Context, t Target, o Options) (*Report, error) {
-	return endToEnd(ctx, "e2e", t, o, func(ctx context.Context, l *load) error { return l.receive(ctx, t) })
+	return endToEnd(ctx, "e2e", t, o, func(ctx context.Context, l *load) error { return l.receive(ctx, t.Receiver) })
 }
 
 // Patterns is [EndToEnd] with a few receivers for all mailboxes.

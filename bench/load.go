@@ -21,6 +21,7 @@ type load struct {
 	over    atomic.Int64 // when the last run ended, in nanoseconds since begun; 0 until then
 	stamped bool         // messages have stamps, by which receivers recognise them
 	awaited bool         // a message is in flight until its receiver has acknowledged it
+	order   *order       // nil unless messages have ordering keys
 	run     atomic.Int32
 	stop    chan struct{}
 	fail    context.CancelCauseFunc // ends the load; the first error is its cause
@@ -252,6 +253,11 @@ func (f *flow) run(ctx context.Context, s Sender) {
 			p.holds.Store(uint64(n))
 			s := stamp{load: l.id, sender: uint32(f.number), place: uint32(p.number), sequence: uint64(n), due: due}
 			s.put(p.body)
+		}
+		if l.order != nil { // all messages of an ordering key go to one mailbox
+			k := l.order.keyOf(uint32(f.number), uint64(n))
+			s.(OrderedSender).SendOrdered(ctx, k%l.o.Mailboxes, p.body, key, l.order.keys[k], p.done)
+			continue
 		}
 		s.Send(ctx, f.random.IntN(l.o.Mailboxes), p.body, key, p.done)
 	}

@@ -27,10 +27,13 @@ type batch struct {
 	counted  []received // those of this load that came for the first time
 }
 
+// openReceiver returns a receiver for a mailbox, as [Target.Receiver] does.
+type openReceiver func(ctx context.Context, mailbox int) (Receiver, error)
+
 // receive starts a receiver for every mailbox.
-func (l *load) receive(ctx context.Context, t Target) error {
+func (l *load) receive(ctx context.Context, open openReceiver) error {
 	ctx, l.stopReceiving = context.WithCancel(ctx)
-	return l.startReceivers(ctx, l.o.Mailboxes, func(m int) (Receiver, error) { return t.Receiver(ctx, m) })
+	return l.startReceivers(ctx, l.o.Mailboxes, func(m int) (Receiver, error) { return open(ctx, m) })
 }
 
 // receiveAll starts receivers by pattern, and returns when they have the messages that opened the sessions.
@@ -101,9 +104,14 @@ func (l *load) take(ctx context.Context, r Receiver, batches chan<- batch) {
 				l.fail(err)
 				return
 			}
-			if s.load == l.id && l.flows[s.sender].take(&s) {
-				b.counted = append(b.counted, received{stamp: s, asked: asked, took: now.Sub(s.due)})
+			if s.load != l.id || !l.flows[s.sender].take(&s) {
+				continue
 			}
+			if l.order != nil && !l.order.follows(&s) {
+				l.fail(errOrder)
+				return
+			}
+			b.counted = append(b.counted, received{stamp: s, asked: asked, took: now.Sub(s.due)})
 		}
 		l.uncounted.Add(int64(len(messages) - len(b.counted)))
 		batches <- b
@@ -135,6 +143,8 @@ func (l *load) acknowledge(ctx context.Context, r Receiver, b batch, m *meter) {
 
 // stopReceivers stops the receivers. Messages that they have not acknowledged are delivered again later.
 func (l *load) stopReceivers() {
-	l.stopReceiving()
+	if l.stopReceiving != nil {
+		l.stopReceiving()
+	}
 	l.receiving.Wait()
 }

@@ -124,16 +124,28 @@ func (s *sealmqSender) Send(ctx context.Context, mailbox int, body []byte, key s
 	}
 }
 
+func (s *sealmqSender) SendOrdered(
+	ctx context.Context, mailbox int, body []byte, key, orderKey string, done func(error),
+) {
+	then := client.Then(func(_ client.Sent, err error) { done(err) })
+	if key == "" {
+		s.boxes[mailbox].Send(ctx, body, then, client.OrderKey(orderKey))
+	} else {
+		s.boxes[mailbox].Send(ctx, body, then, client.OrderKey(orderKey), client.Key(key))
+	}
+}
+
 func (s *sealmqSender) Close() error { return s.client.Close() }
 
 // Receiver returns a receiver that pulls from one mailbox, through the client that has its keys.
 func (s *SealMQ) Receiver(_ context.Context, mailbox int) (Receiver, error) {
-	return &sealmqReceiver{s.owner(mailbox), s.names[mailbox]}, nil
+	return &sealmqReceiver{client: s.owner(mailbox), name: s.names[mailbox]}, nil
 }
 
 type sealmqReceiver struct {
-	client *client.Client
-	name   string
+	client  *client.Client
+	name    string
+	options []client.ReceiveOption
 }
 
 type sealmqMessage struct{ *client.Message }
@@ -141,7 +153,8 @@ type sealmqMessage struct{ *client.Message }
 func (m sealmqMessage) Body() []byte { return m.Message.Body }
 
 func (r *sealmqReceiver) Receive(ctx context.Context, most int) ([]Received, error) {
-	messages, err := r.client.Receive(ctx, r.name, client.Max(most), client.Wait(10*time.Second))
+	options := append([]client.ReceiveOption{client.Max(most), client.Wait(10 * time.Second)}, r.options...)
+	messages, err := r.client.Receive(ctx, r.name, options...)
 	if err != nil {
 		return nil, err
 	}

@@ -211,6 +211,44 @@ type LayerCost struct {
 	CostMax       float64 `json:"cost_max"`
 }
 
+// BenchFeatures is the result of "bench features".
+type BenchFeatures struct {
+	Kind      string         `json:"kind"`
+	Version   string         `json:"version"`
+	Settings  bench.Settings `json:"settings"`
+	OrderKeys int            `json:"order_keys"`
+	Blocked   int            `json:"blocked"`
+	Machine   bench.Machine  `json:"machine"`
+	Features  []FeatureRate  `json:"features"`
+}
+
+func (d BenchFeatures) render(p *page) {
+	p.line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
+	rows := make([][]string, len(d.Features))
+	for i, f := range d.Features {
+		ratio := "-"
+		if f.Base != "" {
+			ratio = fmt.Sprintf("%.2f of %s (%.2f to %.2f)", f.Ratio, f.Base, f.RatioMin, f.RatioMax)
+		}
+		rows[i] = []string{f.Feature, count(f.PerSecMedian), measured("%.1f", f.CPUPerMillion),
+			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio}
+	}
+	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO"}, rows)
+	p.line("%s", machineLine(&d.Machine))
+}
+
+// FeatureRate is the measured speed of one feature. Each figure is the median of all rounds.
+type FeatureRate struct {
+	Feature       string  `json:"feature"`
+	PerSecMedian  float64 `json:"per_s_median"`
+	CPUPerMillion float64 `json:"cpu_s_per_million"`
+	LatencyP99US  float64 `json:"latency_p99_us"`
+	Base          string  `json:"base,omitempty"`  // the workload that the feature is compared with
+	Ratio         float64 `json:"ratio,omitempty"` // the feature's rate, divided by that of Base in the same round
+	RatioMin      float64 `json:"ratio_min,omitempty"`
+	RatioMax      float64 `json:"ratio_max,omitempty"`
+}
+
 func machineLine(m *bench.Machine) string {
 	return fmt.Sprintf("this machine: fdatasync %.0f us, disk %.0f MB/s, AES-256-GCM %.0f MB/s, "+
 		"TLS over loopback %.0f MB/s, uncached memory read %.0f ns",

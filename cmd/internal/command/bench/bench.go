@@ -5,26 +5,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/bench"
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -56,7 +50,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		all = append(all, newWorkload(a, w))
 	}
 	return cli.Group("bench", "Measure the throughput and latency of a cluster",
-		benchHelp, append(all, newLayers(a), newCompare(a), newNode(a))...)
+		benchHelp, append(all, newLayers(a), newFeatures(a), newCompare(a), newNode(a))...)
 }
 
 func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
@@ -390,198 +384,4 @@ func newCompare(a *cli.App) *cobra.Command {
 			return a.Out.Document(api.BenchDelta{Kind: "BenchDelta", Deltas: deltas})
 		},
 	}
-}
-
-const layersHelp = `Measures the cost of each layer of protection. The benchmark runs durable sends with all
-layers, and then with one layer changed at a time. --runs sets the number of rounds, and
-each measurement uses new nodes.
-
-fsync and replication are measured by disabling them. Sealing, TLS and encryption at rest
-cannot be disabled, so they are applied twice instead. The cost is a percentage of the
-time per message at full load. A cost below the noise level can be zero or negative.
-
-`
-
-func newLayers(a *cli.App) *cobra.Command {
-	b := &benchRun{App: a, workload: bench.Workload{Name: "layers", Run: bench.Send, Own: true}}
-	c := &cobra.Command{
-		Use: "layers", Short: "Measure what each layer of protection costs", Args: cobra.NoArgs,
-		Long: layersHelp + ownHelp + MoreHelp,
-		RunE: func(cmd *cobra.Command, _ []string) error { return b.runLayers(cmd.Context()) },
-	}
-	b.flags(c)
-	return c
-}
-
-// layer is one change to a cluster.
-type layer struct {
-	Name string // its name in the document; "none" if nothing is changed
-	How  string
-	node string // value of --layers for the nodes
-	seal bool   // the client seals twice
-	one  bool   // the cluster has only one node
-}
-
-const (
-	layerAgain = "done twice"
-	layerOut   = "left out"
-)
-
-var layers = []layer{
-	{Name: "none", How: "as it is"},
-	{Name: "sealing", How: layerAgain, seal: true},
-	{Name: layerTLS, How: layerAgain, node: layerTLS},
-	{Name: layerAtRest, How: layerAgain, node: layerAtRest},
-	{Name: layerFsync, How: layerOut, node: layerFsync},
-	{Name: "replication", How: layerOut, one: true},
-}
-
-func (b *benchRun) runLayers(ctx context.Context) error {
-	return b.prepared(ctx, func(ctx context.Context, disk string, limits bench.Limits) (api.Document, error) {
-		rounds, nodes := b.o.Runs, b.nodes
-		b.o.Runs = 1
-		reports := make([][]*bench.Report, len(layers))
-		for round := range rounds {
-			for i := range layers {
-				b.layer, b.nodes = &layers[i], nodes
-				if b.layer.one {
-					b.nodes = 1
-				}
-				b.Out.Step("round %d of %d: %s %s", round+1, rounds, b.layer.Name, b.layer.How)
-				r, err := b.measure(ctx, filepath.Join(disk, fmt.Sprintf("%d-%d", round, i)))
-				if err != nil {
-					return nil, err
-				}
-				reports[i] = append(reports[i], r)
-			}
-		}
-		d := api.BenchLayers{Kind: "BenchLayers", Version: api.BuildVersion().Version, Settings: reports[0][0].Settings,
-			Machine: reports[0][0].Machine}
-		d.Settings.Nodes, d.Settings.Runs, d.Machine.Limits = nodes, rounds, limits
-		for i, l := range layers {
-			cost, err := newLayerCost(l, reports[0], reports[i])
-			if err != nil {
-				return nil, err
-			}
-			d.Layers = append(d.Layers, cost)
-		}
-		return d, nil
-	})
-}
-
-// newLayerCost compares the rounds in which one layer was changed with those in which none was.
-func newLayerCost(l layer, all, changed []*bench.Report) (api.LayerCost, error) {
-	c := api.LayerCost{Layer: l.Name, How: l.How}
-	var rates, cpu, costs []float64
-	for i, r := range changed {
-		if all[i].PerSecMedian == 0 || r.PerSecMedian == 0 {
-			return c, &fail.Error{Exit: fail.ExitFailure, Code: "failure", Hint: "set a longer --duration",
-				Message: "a run ended before any message was acknowledged"}
-		}
-		ratio := all[i].PerSecMedian / r.PerSecMedian // time of a message: with the change, divided by that without
-		cost := 1 - ratio
-		if l.How == layerAgain {
-			cost = -cost
-		}
-		rates, cpu, costs = append(rates, r.PerSecMedian), append(cpu, r.Runs[0].CPUPerMillion), append(costs, cost)
-	}
-	c.PerSecMedian, c.PerSecMin, c.PerSecMax = bench.Spread(rates)
-	c.CPUPerMillion, _, _ = bench.Spread(cpu)
-	c.Cost, c.CostMin, c.CostMax = bench.Spread(costs)
-	return c, nil
-}
-
-// newNode returns the hidden command that runs nodes for benchmarks that profile them or change them.
-func newNode(a *cli.App) *cobra.Command {
-	var n benchNode
-	c := &cobra.Command{
-		Use: "node --config FILE", Short: "Run a node of a benchmark", Args: cobra.NoArgs, Hidden: true,
-		Long: `Runs a node for "bench --profile" and "bench layers". With --layers, the node creates its
-own data directory, which must not contain data, and deletes it on exit. This prevents
-running such a node on real data.`,
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			defer func() { err = errors.Join(err, n.forget()) }()
-			return node.Serve(cmd.Context(), a, n.config, n.change)
-		},
-	}
-	f := c.Flags()
-	f.StringVar(&n.config, "config", "", "configuration `FILE`")
-	f.StringVar(&n.profiler.Dir, "profile", "", "`DIR` for profiles")
-	f.StringVar(&n.socket, "socket", "", "socket `FILE` through which profiling is started")
-	f.StringSliceVar(&n.layers, "layers", nil,
-		"`NAMES` of the layers to apply twice or disable: "+strings.Join(nodeLayers, ", "))
-	return c
-}
-
-// nodeLayers are the layers that a node can leave out or do twice.
-var nodeLayers = []string{layerTLS, layerAtRest, layerFsync}
-
-const (
-	layerTLS    = "tls"
-	layerAtRest = "at-rest"
-	layerFsync  = "fsync"
-)
-
-type benchNode struct {
-	config, socket string
-	profiler       bench.Profiler
-	layers         []string
-	made           string // the data directory, if this process made it
-}
-
-// change applies the flags to a node's options.
-func (n *benchNode) change(o *broker.Options) (err error) {
-	if n.profiler.Dir != "" {
-		n.profiler.Name = o.Node
-		if err := n.profiler.Serve(n.socket); err != nil {
-			return err
-		}
-	}
-	for _, l := range n.layers {
-		if !slices.Contains(nodeLayers, l) {
-			return fail.Usage("--layers %s: the layers are %s", l, strings.Join(nodeLayers, ", "))
-		}
-		switch l {
-		case layerTLS:
-			if o.ClientListener, err = listenAgain(o.Client.Address); err == nil {
-				o.PeerListener, err = listenAgain(o.Peer.Address)
-			}
-		case layerAtRest:
-			o.JournalFS = bench.AtRestAgain
-		case layerFsync:
-			o.JournalFS = bench.Unsynced
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if len(n.layers) == 0 {
-		return nil
-	}
-	for _, m := range o.Members {
-		if host, _, err := net.SplitHostPort(m.Client); err != nil || !net.ParseIP(host).IsLoopback() {
-			return fail.Usage("--layers requires a cluster on one machine, but %s is at %s", m.Node, m.Client)
-		}
-	}
-	if err := broker.Format(*o); err != nil {
-		return fmt.Errorf("a node with --layers must create its own data directory: %w", err)
-	}
-	n.made = o.DataDir
-	return nil
-}
-
-func listenAgain(address string) (net.Listener, error) {
-	l, err := network.Listen(address)
-	if err != nil {
-		return nil, err
-	}
-	return bench.TLSAgain(l), nil
-}
-
-// forget deletes the data directory that this process made.
-func (n *benchNode) forget() error {
-	if n.made == "" {
-		return nil
-	}
-	return os.RemoveAll(filepath.Clean(n.made))
 }
