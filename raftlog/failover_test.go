@@ -97,7 +97,9 @@ func TestRestartedLeaderIsReplacedAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c, _ := acrossHosts(t, 3)
 		c.propose(0, "before")
-		time.Sleep(3 * defaultTimeout)
+		// The restart takes no virtual time, so it must not fall on the instant of a heartbeat: a follower could not
+		// tell which came first.
+		time.Sleep(3*defaultTimeout + 7*time.Millisecond)
 		old := c.leader(0)
 		c.net.cut(old.name, testNodes...)
 		for _, g := range old.groups {
