@@ -314,6 +314,10 @@ type Unpacked struct {
 	Dead     bool
 	Retained bool // it had been acknowledged; see [KeepSetting]
 
+	// Receipt is set if the item is no message, but the cluster's word on how a message ended. It is not authenticated,
+	// and the fields below are empty.
+	Receipt *Receipt
+
 	// Err is set if the message cannot be opened. The fields below are then empty.
 	Err error
 

@@ -454,7 +454,7 @@ func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keystore.R
 	if err != nil || info.ID != known.ref.ID || known.incarnation != b.c.Incarnation() {
 		return nil
 	}
-	counted := uint64(0)
+	counted := info.ClusterReceipts()
 	for _, w := range info.Waiting {
 		counted += w.Messages
 		if w.Messages > 0 {

@@ -428,6 +428,13 @@ func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
 	var item wire.DeliverItem
 	item.Header, item.Sealed, _ = wire.CutClearHeader(body)
 	u.ID = MessageID(item.Header.ID)
+	if item.Header.Type == wire.BodyReceipt {
+		var no *refusal
+		if u.Receipt, no = parseClusterReceipt(item.Sealed); no != nil {
+			return no.err
+		}
+		return nil
+	}
 	known := r.box.c.accepted.get(sessionKey{r.known.ref.ID, item.Header.Session})
 	if known == nil || r.known.record == nil {
 		return badSeal(errors.New("its session header or key record is missing"))

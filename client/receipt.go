@@ -123,19 +123,27 @@ func (r *reader) openClusterReceipt(d *delivery, item *wire.DeliverItem) (*Messa
 	if !r.receipts {
 		return nil, refuseReceipt()
 	}
-	said, err := wire.ParseClusterReceipt(item.Sealed)
+	receipt, no := parseClusterReceipt(item.Sealed)
+	if no != nil {
+		return nil, no
+	}
+	m := r.newMessage(item)
+	m.Mailbox, m.receipt, receipt.carrier = r.mailbox, receipt, m
+	m.lease.Store(d.lease)
+	return m, nil
+}
+
+func parseClusterReceipt(body []byte) (*Receipt, *refusal) {
+	said, err := wire.ParseClusterReceipt(body)
 	if errors.Is(err, wire.ErrVersion) {
 		return nil, refuse(tooNew(err), wire.NackRetryAfter, refusedDelay)
 	} else if err != nil {
 		return nil, refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
-	m := r.newMessage(item)
-	m.Mailbox, m.receipt = r.mailbox, &Receipt{
+	return &Receipt{
 		Mailbox: said.Name, ID: said.Message, Outcome: ReceiptOutcome(said.Outcome.String()),
-		At: time.UnixMilli(said.TimeMillis).UTC(), carrier: m,
-	}
-	m.lease.Store(d.lease)
-	return m, nil
+		At: time.UnixMilli(said.TimeMillis).UTC(),
+	}, nil
 }
 
 func refuseReceipt() *refusal {

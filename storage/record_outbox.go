@@ -87,19 +87,22 @@ func (r Reader) Receipt(t *ReceiptTarget, n uint64) (c Receipt, err error) {
 
 // ReceiptQueue says that the outbox has the receipts with the numbers in [First, Next) for a target. An empty queue has
 // no row.
-type ReceiptQueue struct{ First, Next uint64 }
+type ReceiptQueue struct {
+	First, Next uint64
+	Epoch       uint32 // the lowest key epoch of a sealed receipt that was added to the queue; 0 if none was
+}
 
 // Len returns the number of receipts in the queue.
 func (q ReceiptQueue) Len() uint64 { return q.Next - q.First }
 
 func (q *ReceiptQueue) append(dst []byte) []byte {
-	return codec.AppendUvarint(codec.AppendUvarint(append(dst, rowVersion), q.First), q.Next)
+	return codec.AppendU32(codec.AppendUvarint(codec.AppendUvarint(append(dst, rowVersion), q.First), q.Next), q.Epoch)
 }
 
 func (q *ReceiptQueue) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
-	if *q = (ReceiptQueue{r.Uvarint(), r.Uvarint()}); q.First == 0 || q.Next <= q.First {
+	if *q = (ReceiptQueue{r.Uvarint(), r.Uvarint(), r.U32()}); q.First == 0 || q.Next <= q.First {
 		r.Fail(errValue)
 	}
 	return damaged("queue of receipts", r.Done())

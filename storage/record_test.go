@@ -288,7 +288,7 @@ func samples() map[string]record {
 		"receipt":        &Receipt{ReceiptExpired, id16(1), id16(2), 1_800_000_000_000, nil},
 		"sealed receipt": &Receipt{ReceiptAcknowledged, id16(1), id16(2), 1_800_000_000_000,
 			&SealedReceipt{id16(3), 30_000_000, []byte("header"), 4, 30_000_001, []byte("record")}},
-		"receipt queue":   &ReceiptQueue{300, 302},
+		"receipt queue":   &ReceiptQueue{300, 302, 5},
 		"receipts taken":  &ReceiptsTaken{[]ReceiptCursor{{1, 300}, {3, 7}}, 9},
 		"receipt request": &ReceiptRequest{ReceiptTarget{3, 300, id16(1)}, id16(2), true},
 		"owed receipts":   &OwedReceipts{id16(1), 300, 1_800_000_000_000, 7},

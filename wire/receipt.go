@@ -54,6 +54,23 @@ func (m *PatternSubscribe) SetReceipts() { m.Options = m.Options.Set(receiveRece
 // Receipts is like [Pull.Receipts].
 func (m *PatternSubscribe) Receipts() bool { return m.Options.has(receiveReceipts) }
 
+// infoReceipts is the option of a MailboxInfo that counts the cluster's receipts in the mailbox: a varint.
+const infoReceipts = 7
+
+// SetClusterReceipts sets the count that [MailboxInfo.ClusterReceipts] returns.
+func (m *MailboxInfo) SetClusterReceipts(n uint64) {
+	m.Options = m.Options.Set(infoReceipts, codec.AppendUvarint(nil, n))
+}
+
+// ClusterReceipts returns how many of the mailbox's messages are the cluster's receipts. They need no key, so Waiting
+// does not include them.
+func (m *MailboxInfo) ClusterReceipts() (n uint64) {
+	if !readOption(m.Options, infoReceipts, func(r *codec.Reader) { n = r.Uvarint() }) {
+		return 0
+	}
+	return n
+}
+
 // ReceiptOutcome says how a message ended. The number and name of an outcome never change.
 type ReceiptOutcome uint8
 

@@ -149,7 +149,7 @@ func testReceiptsTellEveryOutcome(t *testing.T) {
 		return retry[*wire.MailboxInfo](t, lab.conn, &wire.MailboxShow{Name: lab.name}).Ready == 3
 	})
 	info := retry[*wire.MailboxInfo](t, lab.conn, &wire.MailboxShow{Name: lab.name})
-	if d := lab.lease(9); len(d.Items) > 0 || len(info.Waiting) > 0 {
+	if d := lab.lease(9); len(d.Items) > 0 || len(info.Waiting) > 0 || info.ClusterReceipts() != 3 {
 		t.Fatalf("an ordinary receiver gets %d receipts, and its owner sees the epochs %v", len(d.Items), info.Waiting)
 	}
 	lab.told(wire.ReceiptAcknowledged, inbox.name, ids...)
@@ -158,9 +158,10 @@ func testReceiptsTellEveryOutcome(t *testing.T) {
 	ids = lab.ask(inbox, 1)
 	for _, want := range [][][16]byte{ids, nil} {
 		d := inbox.lease(1)
-		inbox.conn.call(&wire.Nack{Mailbox: d.Mailbox, Lease: d.Lease, Seqs: ranges(seqs(d)...), Code: wire.NackBadSeal})
+		one := ranges(seqs(d)...)
+		inbox.conn.call(&wire.Nack{Mailbox: d.Mailbox, Lease: d.Lease, Seqs: one, Code: wire.NackBadSeal})
 		lab.told(wire.ReceiptDead, inbox.name, want...)
-		inbox.conn.call(&wire.DeadMove{Mailbox: d.Mailbox, Seqs: ranges(seqs(d)...)})
+		inbox.conn.call(&wire.DeadMove{Mailbox: d.Mailbox, Seqs: one})
 	}
 	inbox.consume(1)
 	lab.told(wire.ReceiptAcknowledged, inbox.name, ids...)
@@ -193,7 +194,7 @@ func testRefusedRequestsForReceipts(t *testing.T, lab, inbox *postbox) {
 	closed, sender := postboxIn(t, lab.c, "lab", "lab.closed", 1), lab.c.leading(t, "lab", inbox.name)
 	inbox.set(wire.SettingOpens, uint64(wire.OpensReceipts|wire.OpensLarge))
 	for code, targets := range map[wire.Code][]wire.MailboxRef{
-		wire.CodeReceiptMailbox:       {inbox.ref, {Slot: lab.ref.Slot, ID: random16()}, {Slot: 65_535, ID: lab.ref.ID}},
+		wire.CodeReceiptMailbox:       {inbox.ref, {Slot: lab.ref.Slot, ID: random16()}, {Slot: 65_535}},
 		wire.CodeReceiptUndeliverable: {closed.ref},
 	} {
 		for _, target := range targets {
@@ -220,7 +221,8 @@ func sealedAck(d *wire.Deliver, target wire.MailboxRef) *wire.AckReceipts {
 	m := &wire.AckReceipts{Mailbox: d.Mailbox, Lease: d.Lease, Target: target, Init: s.init}
 	for _, seq := range seqs(d) {
 		it := s.batch(sealed(200)).Items[0]
-		m.Items = append(m.Items, wire.AckReceipt{Seq: seq, Body: append(wire.AppendClearHeader(nil, &it.Header), it.Sealed...)})
+		body := append(wire.AppendClearHeader(nil, &it.Header), it.Sealed...)
+		m.Items = append(m.Items, wire.AckReceipt{Seq: seq, Body: body})
 	}
 	return m
 }
@@ -234,13 +236,19 @@ func testSealedReceipts(t *testing.T, lab, inbox *postbox) {
 		t.Fatalf("the receipt mailbox is %+v", to)
 	}
 	m := sealedAck(d, lab.ref)
+	lab.set(wire.SettingPause, wire.PauseSending)
 	for range 2 {
 		if got := codes(t, inbox.conn.call(m)); !slices.Equal(got, []wire.Code{wire.CodeOK}) {
 			t.Fatalf("the ack got %v", got)
 		}
 	}
 	refused(t, inbox.conn.call(resolve), wire.CodeNotFound)
-	got := lab.receipts(5000)
+	eventually(t, "the owner to learn that it needs the key of a waiting receipt", func() bool {
+		info := retry[*wire.MailboxInfo](t, lab.conn, &wire.MailboxShow{Name: lab.name})
+		return slices.Equal(info.Waiting, []wire.EpochCount{{Epoch: 3, Messages: 1}})
+	})
+	lab.set(wire.SettingPause, 0)
+	got := lab.receipts(10_000)
 	if len(got.Items) != 1 || !bytes.HasSuffix(m.Items[0].Body, got.Items[0].Sealed) ||
 		!bytes.Equal(got.Sessions[0].Init, m.Init) || got.Origin(0).Principal != "patient" {
 		t.Fatalf("came %+v", got)

@@ -104,10 +104,12 @@ func (r mailboxRows) post(t *storage.ReceiptTarget, c *storage.Receipt) {
 	}
 	r.batch.PutReceipt(t, q.Next, c)
 	q.Next++
-	rs.queues[*t], rs.lastDirty, rs.news = q, true, true
-	if s := c.Sealed; s != nil { // Such a row takes the memory of many ordinary ones.
+	if s := c.Sealed; s != nil {
+		q.Epoch = min(cmp.Or(q.Epoch, s.Epoch), s.Epoch)
+		// Such a row takes the memory of many ordinary ones.
 		r.pending.aside += (len(s.SessionHeader) + len(s.Record)) / (rowsAside * pendingRowBytes)
 	}
+	rs.queues[*t], rs.lastDirty, rs.news = q, true, true
 }
 
 // receiptsTaken returns the cursors of the mailbox. The caller may change them.
@@ -144,7 +146,9 @@ func (mb *mailbox) tellSender(rows mailboxRows, m *asideMessage, from, to storag
 		if died && request.ToldDead {
 			break
 		}
-		c := storage.Receipt{Outcome: outcomeOf(to), Mailbox: mb.row.ID, Message: request.Message, EndedMillis: rows.now}
+		c := storage.Receipt{
+			Outcome: outcomeOf(to), Mailbox: mb.row.ID, Message: request.Message, EndedMillis: rows.now,
+		}
 		if c.Outcome == storage.ReceiptAcknowledged {
 			c.Sealed = rows.receipts.acking.sealed(m.seq(), &request.Target)
 		}

@@ -25,7 +25,8 @@ func receiptTarget(n uint64) storage.ReceiptTarget {
 }
 
 func setOne(box uint64, number uint8, value uint64) *MailboxSet {
-	return &MailboxSet{Principal: "ada", Mailbox: boxID(box), Settings: []storage.Setting{{Number: number, Value: value}}}
+	settings := []storage.Setting{{Number: number, Value: value}}
+	return &MailboxSet{Principal: "ada", Mailbox: boxID(box), Settings: settings}
 }
 
 func createBox(n uint64) command {
@@ -56,9 +57,10 @@ func (p *postOffice) send(box, target uint64, n int, life uint32) *Send {
 	}
 	for range n {
 		p.sent++
+		request := storage.ReceiptRequest{Target: receiptTarget(target), Message: boxID(p.sent)}
 		c.Items = append(c.Items, SendItem{
 			Counter: p.sent, Epoch: 1, NotAfterMinutes: minutes(p.log.now) + life, Sealed: make([]byte, 28),
-			Rules: &storage.Rules{Receipt: storage.ReceiptRequest{Target: receiptTarget(target), Message: boxID(p.sent)}},
+			Rules: &storage.Rules{Receipt: request},
 		})
 	}
 	return c
@@ -73,7 +75,8 @@ func leaseOfAll(box, lease uint64, n uint32) *Lease {
 // signed returns an ack of the messages from 1 to n with a sealed receipt for each.
 func (p *postOffice) signed(box, lease, target uint64, n uint32, session SessionItem) *AckReceipts {
 	c := &AckReceipts{
-		Ack: Ack{"ada", boxID(box), leaseID(lease), []SeqRange{{1, n}}}, Target: receiptTarget(target), Session: session,
+		Ack:    Ack{"ada", boxID(box), leaseID(lease), []SeqRange{{1, n}}},
+		Target: receiptTarget(target), Session: session,
 	}
 	for seq := range uint64(n) {
 		c.Items = append(c.Items, AckReceipt{seq + 1, 7, minutes(p.log.now) + 20_000, []byte("\x00signed")})

@@ -212,8 +212,8 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 }
 
 // importItem converts an item, and rejects one that no sender could have stored here.
-func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredItem, sessions [][16]byte, tried *caughtUp,
-) (machine.ImportItem, error) {
+func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredItem, sessions [][16]byte,
+	tried *caughtUp) (machine.ImportItem, error) {
 	var none machine.ImportItem
 	header, sealed, err := wire.CutClearHeader(it.Body)
 	switch {

@@ -22,6 +22,9 @@ func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 		return nil, err
 	}
 	info, err := g.info(mb)
+	if err == nil {
+		err = g.addDelayedReceipts(&info, mb)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +77,9 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
 	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
 	for _, e := range state.Epochs {
-		if e.Epoch != wire.ReceiptEpoch { // Owners look for the key of each epoch in the list.
+		if e.Epoch == wire.ReceiptEpoch { // Owners look for the key of each epoch in the list.
+			info.SetClusterReceipts(e.Waiting)
+		} else {
 			info.Waiting = append(info.Waiting, wire.EpochCount{Epoch: e.Epoch, Messages: e.Waiting})
 		}
 	}

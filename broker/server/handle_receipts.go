@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -206,7 +207,7 @@ func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
 	command := machine.AckReceipts{
 		Ack: machine.Ack{Principal: c.principal, Mailbox: mb.ID, Lease: m.Lease, Ranges: c.seqRanges(seqs)},
 	}
-	if g.Level() < machine.LevelReceipts || !c.attachReceipts(&command, &m) {
+	if g.Level() < machine.LevelReceipts || c.server.mayStore() != nil || !c.attachReceipts(&command, &m) {
 		return c.proposeLease(request, g, mb, command.Ack.Append, leaseAck)
 	}
 	return c.proposeLease(request, g, mb, command.Append, leaseAck)
@@ -244,6 +245,37 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 		})
 	}
 	return len(command.Items) > 0
+}
+
+// delayedReceiptMillis is how long a receipt must have waited before its mailbox counts it. Owners keep a replaced key
+// for an hour longer than any session with it can last.
+const delayedReceiptMillis = 10_000
+
+// addDelayedReceipts counts sealed receipts that wait in outboxes among the messages of their key epoch, so that the
+// owner of mb does not destroy the key meanwhile. The counts then exceed the mailbox's messages, which makes an owner
+// keep all its keys.
+func (g *mailGroup) addDelayedReceipts(info *wire.MailboxInfo, mb *storage.Mailbox) error {
+	target := receiptMailbox{mb, g}.target()
+	for _, source := range g.server.mail {
+		q, err := source.Rows().ReceiptQueue(&target)
+		if err != nil {
+			return err
+		} else if q.Epoch == 0 {
+			continue
+		}
+		first, err := source.Rows().Receipt(&target, q.First)
+		if err == nil && between(first.EndedMillis, source.NowMillis()) < delayedReceiptMillis {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(info.Waiting, q.Epoch, func(w wire.EpochCount, epoch uint32) int {
+			return cmp.Compare(w.Epoch, epoch)
+		})
+		if !found && len(info.Waiting) < wire.EpochCounts {
+			info.Waiting = slices.Insert(info.Waiting, i, wire.EpochCount{Epoch: q.Epoch})
+		}
+		info.Waiting[min(i, len(info.Waiting)-1)].Messages += q.Len()
+	}
+	return nil
 }
 
 // withReceipts returns the key epochs of a receiver, to which it adds that of the cluster's receipts if wanted is true.

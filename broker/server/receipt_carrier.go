@@ -239,8 +239,9 @@ func (c *carrier) fill(command *machine.ReceiptsPut, source *mailGroup, end uint
 				if i = len(command.Sessions); i == wire.BatchSessions {
 					return nil
 				}
-				command.Sessions = append(command.Sessions,
-					machine.SessionItem{ID: s.Session, NotAfterMinutes: s.SessionNotAfterMinutes, Header: s.SessionHeader})
+				command.Sessions = append(command.Sessions, machine.SessionItem{
+					ID: s.Session, NotAfterMinutes: s.SessionNotAfterMinutes, Header: s.SessionHeader,
+				})
 				size += len(s.SessionHeader)
 			}
 			item.Sealed = &machine.ReceiptForm{

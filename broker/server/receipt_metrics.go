@@ -17,9 +17,8 @@ func newReceiptMetrics(to prometheus.Registerer) receiptMetrics {
 			"or does not accept them (unwanted).",
 	}, []string{"reason"})
 	to.MustRegister(stored, dropped)
-	return receiptMetrics{
-		stored, dropped.WithLabelValues("gone"), dropped.WithLabelValues("overdue"), dropped.WithLabelValues("unwanted"),
-	}
+	reason := dropped.WithLabelValues
+	return receiptMetrics{stored, reason("gone"), reason("overdue"), reason("unwanted")}
 }
 
 // receiptsWaiting returns the number of receipts in the outboxes of the groups that this node leads.

@@ -329,12 +329,19 @@ type Unpacked struct {
 
 	Headers  map[string]string `json:"headers,omitempty"`
 	Priority string            `json:"priority,omitempty"` // absent if it is normal
+
+	Receipt *Receipt `json:"receipt,omitempty"` // set if the item is a receipt of the cluster, which has no body
 }
 
 func (d Unpacked) render(p *page) {
 	name := cmp.Or(d.File, fmt.Sprintf("%s seq %d", d.Mailbox, d.Seq))
 	if d.Error != "" {
 		p.line("%s: %s", name, d.Error)
+		return
+	}
+	if r := d.Receipt; r != nil {
+		p.line("%s: message %s in %s is %s (%s)", name, r.ID, cmp.Or(r.Mailbox, "a deleted mailbox"), r.Outcome,
+			ClustersWord)
 		return
 	}
 	p.line("%s from %s (%s), %s, stored %s", name, d.Sender, d.Trust, human.Bytes(d.Bytes), d.StoredAt)

@@ -306,6 +306,14 @@ groups:
           summary: "{{ $value }} dead letter(s) will be deleted within a day"
           command: sealmq mailbox ls --sort dead
 
+      - alert: SealMQReceiptsWait
+        expr: max by (job) (sealmq_receipts_oldest_age_seconds) > 3600
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: "Receipts wait for a full or paused mailbox, and are dropped after three days"
+          command: sealmq mailbox ls --output json
+
       # A single denied request does not fire the alert. A job that is denied every 15 minutes does.
       - alert: SealMQRequestsDenied
         expr: sum by (job) (increase(sealmq_errors_total{code="permission_denied"}[30m])) > 0

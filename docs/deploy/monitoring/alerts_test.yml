@@ -580,6 +580,21 @@ tests:
               summary: "3 dead letter(s) will be deleted within a day"
               command: sealmq mailbox ls --sort dead
 
+  - name: Receipts wait for more than an hour
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_receipts_oldest_age_seconds{job="sealmq", node="n1"}', values: '3590 3650'}
+      - {series: 'sealmq_receipts_oldest_age_seconds{job="sealmq", node="n2"}', values: '0 0'}
+    alert_rule_test:
+      - {alertname: SealMQReceiptsWait, eval_time: 0m}
+      - alertname: SealMQReceiptsWait
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "Receipts wait for a full or paused mailbox, and are dropped after three days"
+              command: sealmq mailbox ls --output json
+
   - name: A request is denied once in one cluster, and every 15 minutes in another
     interval: 1m
     input_series:

@@ -245,6 +245,8 @@ func unpacked(a *cli.App, m *client.Unpacked, dir string) error {
 	switch {
 	case m.Err != nil:
 		d.Error = fail.Explain(m.Err).Message
+	case m.Receipt != nil:
+		d.Receipt = new(api.ReceiptOf(m.Receipt, ""))
 	case dir == "":
 		d.Body = append([]byte{}, m.Body...) // an empty body is "", not null
 		if m.Large != nil && a.Out.JSON {
