@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -110,7 +111,7 @@ func (b *postbox) told(outcome wire.ReceiptOutcome, name string, ids ...[16]byte
 		}
 	}
 	if !slices.Equal(got, ids) {
-		b.t.Fatalf("%d receipts for %d messages:\n got %x\nwant %x", len(got), len(ids), got, ids)
+		b.t.Fatalf("the %d receipts are not those of the %d messages, in order", len(got), len(ids))
 	}
 }
 
@@ -328,7 +329,8 @@ func TestReceiptsAreStoredOnceThroughFailovers(t *testing.T) {
 func testReceiptsAreStoredOnceThroughFailovers(t *testing.T) {
 	c, lab, inbox := receiptPair(t, nil)
 	var ids [][16]byte
-	for i, after := range []time.Duration{0, 2, 3, 5, 24, 26} {
+	moments := []time.Duration{0, 3, 2, 5, 24, 26, 1, 4}
+	for i, after := range moments[:testkit.Size(t, 2, 8, 8)] {
 		ids = append(ids, lab.ask(inbox, 5)...)
 		victim := c.leaderOf(t, uint16(1+i%2))
 		inbox.consume(5)
@@ -342,6 +344,27 @@ func testReceiptsAreStoredOnceThroughFailovers(t *testing.T) {
 	lab.connect(c)
 	lab.told(wire.ReceiptAcknowledged, inbox.name, ids...)
 	c.awaitMetric(t, "sealmq_receipts_waiting", "", 0)
+}
+
+// Many more receipts than one command carries are stored in order, although their mailbox's leader fails meanwhile.
+func TestReceiptsOfALargeBacklog(t *testing.T) {
+	testkit.NotWhenShort(t)
+	simulate(t, func(t *testing.T) {
+		c, lab, inbox := receiptPair(t, nil)
+		var ids [][16]byte
+		for range 10 {
+			ids = append(ids, lab.ask(inbox, 1000)...)
+		}
+		victim := c.leaderOf(t, 1)
+		retry[*wire.Done](t, inbox.conn, &wire.MailboxDelete{Name: inbox.name, ID: inbox.ref.ID})
+		for c.node(victim).Metric("sealmq_receipts_stored_total", "") == 0 {
+			time.Sleep(5 * latency)
+		}
+		c.kill(victim)
+		lab.connect(c)
+		lab.told(wire.ReceiptRemoved, "", ids...)
+		c.awaitMetric(t, "sealmq_receipts_waiting", "", 0)
+	})
 }
 
 // A backup captures its groups one after another. Receipts that are carried meanwhile must not be lost, and must not

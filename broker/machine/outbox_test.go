@@ -152,7 +152,7 @@ func (p *postOffice) asking() map[[16]byte]storage.Aside {
 // Messages end in every way, while receipts are carried by commands that come late, twice or never. Each target must
 // end up with exactly the receipts that the fates of the messages call for, and the outbox with nothing.
 func TestEveryMessageIsToldOnce(t *testing.T) {
-	for seed := range uint64(testkit.Size(t, 2, 6, 60)) {
+	for seed := range uint64(testkit.Size(t, 1, 6, 60)) {
 		p, g := newPostOffice(t), rand.New(rand.NewPCG(seed, 48))
 		want, toldDead, outcomes := map[uint64][]string{}, map[[16]byte]bool{}, map[storage.ReceiptOutcome]int{}
 		var late []command
@@ -255,7 +255,9 @@ func fateOf(c command, was *storage.Aside, after map[[16]byte]storage.Aside, now
 		return 0, ""
 	case *Cancel, *MailboxDelete:
 	default:
-		if int64(was.Address.NotAfterMinutes)*minuteMillis <= now {
+		_, dropped := c.(*Send) // Overflow drops a delivered message before it can expire into a dead letter.
+		dropped = dropped && was.Page.Spans[0].Attempts > 0 && !was.Address.SenderTTL
+		if int64(was.Address.NotAfterMinutes)*minuteMillis <= now && !dropped {
 			return storage.ReceiptExpired, ""
 		}
 	}

@@ -42,6 +42,7 @@ type carrier struct {
 	waiting, oldestMillis atomic.Int64
 
 	commands sync.WaitGroup // of the present round
+	proposed bool           // the present round has commands
 	mu       sync.Mutex
 	refused  map[route]refusedRoute
 	again    bool // a command of the present round has left work that can be done at once
@@ -106,6 +107,8 @@ func (c *carrier) run(ctx context.Context) {
 		case <-retry:
 		}
 		switch retry = nil; {
+		case ctx.Err() != nil: // Commands of the last round may still be running.
+			return
 		case !c.leads.Load():
 			clear(c.refused)
 			c.waiting.Store(0)
@@ -131,23 +134,44 @@ func (c *carrier) round(ctx context.Context) (waiting bool, worked time.Duration
 	owing, sweepErr := c.sweep()
 	err = cmp.Or(err, sweepErr, c.tidy(ctx))
 	worked = time.Since(began)
-	c.commands.Wait()
+	if !c.await(ctx) {
+		return false, 0
+	}
 	if err != nil {
 		g.server.repeated.Error("cannot read the receipts that wait to be stored", "group", g.ID(), "err", err)
 	}
 	maps.DeleteFunc(c.refused, func(r route, _ refusedRoute) bool { return !seen[r] })
 	if c.again {
 		c.again = false
-		if g.WriteOut() == nil {
-			c.signal()
-		}
+		c.signal()
 	}
 	return err != nil || owing || len(seen) > 0 || c.waiting.Load() > 0, worked
+}
+
+// await waits for the commands of a round, and makes their effects readable for the next one. It returns false if the
+// node is stopping.
+func (c *carrier) await(ctx context.Context) bool {
+	if !c.proposed {
+		return true
+	}
+	c.proposed = false
+	done := make(chan struct{})
+	go func() {
+		c.commands.Wait()
+		close(done)
+	}()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-done:
+		return c.group.WriteOut() == nil
+	}
 }
 
 // propose proposes a command of the present round. If the command succeeds, done is called with the lock held. A failed
 // command needs no handling, because a later round finds the same work.
 func (c *carrier) propose(command func([]byte) []byte, done func(*machine.Outcome)) {
+	c.proposed = true
 	c.commands.Add(1)
 	err := c.group.Propose(nil, node.NewCommand(command, completion(func(o *machine.Outcome, err error) {
 		defer c.commands.Done()

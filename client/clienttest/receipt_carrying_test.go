@@ -19,7 +19,8 @@ import (
 func tellingAnn(t *testing.T, cluster *clienttest.Cluster, settings ...client.Setting) (ann, sam *service) {
 	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
 	sure(ann.CreateMailbox(t.Context(), "box", client.With(settings...)))
-	sure(sam.CreateMailbox(t.Context(), "told", client.With(client.OpensSetting(client.OpensReceipts))))
+	sure(sam.CreateMailbox(t.Context(), "told",
+		client.With(client.OpensSetting(client.OpensReceipts), client.KeysSetting(false))))
 	return ann, sam
 }
 
@@ -57,6 +58,10 @@ func TestOtherFeaturesEndWithOneReceipt(t *testing.T) {
 		sam.isTold("acknowledged")
 
 		sure(sam.CancelSent(ctx, "box", sam.asks("later", client.After(time.Hour))))
+		sam.isTold("removed")
+
+		sam.asks("purged")
+		sure(ann.PurgeMailbox(ctx, "box", client.PurgeOptions{})) // It also removes the retained message.
 		sam.isTold("removed")
 
 		large := strings.NewReader(strings.Repeat("x", wire.BodyBytes+1))
@@ -113,6 +118,10 @@ func TestExportOfAReceiptMailbox(t *testing.T) {
 		sure(sam.CancelSent(ctx, "box", id))
 		time.Sleep(time.Second)
 		export := sam.export()
+		peeked := sure(client.Collect(sam.Peek(ctx, client.PeekFilter{Mailbox: "told"})))
+		if len(peeked) != 2 || peeked[0].Message == nil || peeked[1].Message != nil {
+			t.Errorf("a peek shows %+v", peeked)
+		}
 
 		var items []string
 		sure(0, client.Unpack(ctx, cluster.Identity("sam"), bytes.NewReader(export), client.TransferOptions{},
