@@ -82,8 +82,8 @@ func TestReceiptsAndReplacedKeys(t *testing.T) {
 		ann, sam := tellingAnn(t, cluster, client.SignedReceiptsSetting(true))
 		keyringBytes := func(after time.Duration) int {
 			cluster.Advance(after)
-			sure(sam.RenewKeys(ctx, "told"))
-			return len(sure(files.ReadFile(sam.file("keyring/told.keys"))))
+			sure(sam.Receive(ctx, "told")) // A receiving owner renews and destroys its keys.
+			return len(sure(files.ReadFile(sure(files.Glob(sam.file("keyring/*.keys")))[0])))
 		}
 		cluster.Advance(5 * oneDay)
 		sam.asks("expires", client.TTL(time.Minute))
@@ -91,7 +91,8 @@ func TestReceiptsAndReplacedKeys(t *testing.T) {
 		sure(sam.SetMailbox(ctx, "told", client.PauseSetting(true, false)))
 		sam.asks("signed")
 		ann.gets("signed")
-		both := keyringBytes(12 * time.Hour)
+		keyringBytes(12 * time.Hour)
+		both := keyringBytes(2 * time.Hour)
 		if keyringBytes(2*oneDay) < both {
 			t.Fatal("the key of a waiting receipt was destroyed")
 		}
