@@ -158,6 +158,10 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 	c, m := b.box.c, &b.request
 	if m.Bodies {
 		r, err := b.box.reader(ctx)
+		if c.canReceive() != nil {
+			e := errs.New(CodeNoKey, nil, "only the mailbox's owner can open its messages")
+			e.Hint, err = "Connect with the owner's identity and key store", e
+		}
 		switch {
 		case err == nil && m.Continues && r.known.ref != m.Mailbox:
 			return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")

@@ -83,8 +83,8 @@ type ReplayOptions struct {
 // Without Follow, Replay ends with the last message that was stored when it began. With Follow, it continues through
 // failovers and outages, and ends without an error when ctx is done.
 //
-// Replay does not skip messages that retention has removed. If the start is no longer retained, or the reader falls
-// that far behind, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
+// Replay does not skip the oldest messages when they leave the mailbox. If the start is gone, or the reader falls that
+// far behind, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
 // Sequence numbers have gaps, for example where a message was cancelled or a large body has its pieces.
 //
 // Messages are verified as by [Client.Receive]. One that cannot be opened, or is past its TTL, is yielded with

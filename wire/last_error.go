@@ -19,7 +19,7 @@ func readLastError(r *codec.Reader) *LastError {
 
 const (
 	browseLastError  = 2 // of a BrowseItem
-	storedLastErrors = 9 // of a PeekReply, and of an Import: for each error, the item's number as a varint and the error
+	storedLastErrors = 9 // of a PeekReply and an Import: each error follows its item's number as a varint
 )
 
 // SetLastError adds the last error of the message.

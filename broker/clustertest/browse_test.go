@@ -188,6 +188,18 @@ func testPeek(t *testing.T) {
 	b.remove()
 	b.load(file).in(t)
 	wantStored(t, b.peek(), strings.NewReplacer("dead d", "ready d", "leased", "ready").Replace(all))
+
+	// A message that waits behind its key has a state of its own. A receipt that the cluster wrote has no body.
+	keyed := s.largeBox(t, "keyed")
+	try(s.owner.CreateMailbox(ctx, "receipts", client.With(client.OpensSetting(client.OpensReceipts)))).in(t)
+	keyed.send([]byte("pay"), io.EOF, client.OrderKey("7"), client.ReceiptTo("receipts")).in(t)
+	keyed.send([]byte("cancel"), io.EOF, client.OrderKey("7")).in(t)
+	check(t, keyed.next().Nack(ctx, client.Final(), because("no funds")))
+	wantStored(t, keyed.peek(), "dead pay (0 no funds), waiting cancel")
+	wantStored(t, keyed.peek(client.StateWaiting), "waiting cancel")
+	time.Sleep(time.Second)
+	wantStored(t, largeBox{t, s.owner, "receipts"}.peek(), "ready !unsupported")
+
 	if strings.Contains(s.logs.String(), "card declined") {
 		t.Error("a node has logged an error text")
 	}
@@ -252,6 +264,39 @@ func testReplayPositions(t *testing.T) {
 	wantStored(t, all, "dead 1, retained 15, retained 16, retained 17")
 	wantGone(t, from(16).err, all[1].Seq)
 	wantStored(t, from(all[2].Seq).in(t), "retained 16, retained 17")
+}
+
+// A log without a consumer loses messages by their TTL or to its size limit, with or without keep.
+func TestReplayOfUnconsumedLogs(t *testing.T) { simulate(t, testReplayOfUnconsumedLogs) }
+
+func testReplayOfUnconsumedLogs(t *testing.T) {
+	s := newSite(t, 1, 1)
+	keep, ttl := client.KeepSetting(time.Hour), client.LifeSetting(time.Minute)
+	aging := []largeBox{s.largeBox(t, "plain", ttl), s.largeBox(t, "kept", ttl, keep)}
+	bounded := s.largeBox(t, "bounded", keep, client.MaxMessagesSetting(2),
+		client.Setting{Setting: wire.SettingOverflow, Value: 1})
+	s.send("bounded", 1, 6, 1)
+	var expires time.Time
+	for _, b := range aging {
+		s.send(b.name, 1, 4, 1)
+		expires = b.peek()[2].Expires
+	}
+	time.Sleep(time.Until(expires) + time.Second) // the messages are not removed yet
+	for _, b := range aging {
+		s.send(b.name, 4, 6, 1)
+		later := &wire.Browse{
+			Mailbox: wire.MailboxRef{Slot: wire.SlotOf(b.name), ID: b.show().ID}, From: 2, CompleteFrom: 1, Limit: 9,
+			Continues: true,
+		}
+		if f := refused(t, s.leading(t, siteOwner, b.name).call(later), wire.CodePositionGone); f.Oldest() != 4 {
+			t.Errorf("a reader of %s that has fallen behind is sent to %d", b.name, f.Oldest())
+		}
+	}
+	for _, b := range append(aging, bounded) {
+		wantGone(t, b.replay(client.ReplayOptions{From: 3}).err, 4)
+		wantStored(t, b.replay(client.ReplayOptions{From: 4}).in(t), "ready 4, ready 5")
+		wantStored(t, b.replay(client.ReplayOptions{}).in(t), "ready 4, ready 5")
+	}
 }
 
 func TestFollowers(t *testing.T) { simulate(t, testFollowers) }

@@ -40,7 +40,7 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 		return nil, err
 	}
 	if m.SinceMillis != 0 && (m.From != 0 || m.Continues) || m.WaitMillis > 0 && !m.Continues {
-		return nil, refusal(wire.CodeBadRequest, "only a first request can start at a time, and only a later one can wait")
+		return nil, refusal(wire.CodeBadRequest, "only a first request can have a time, and only a later one can wait")
 	}
 	release := func() { r.account.jobs.Add(-1) }
 	if m.WaitMillis > 0 {
@@ -121,15 +121,15 @@ func (b *browse) confirmedEnd() (uint64, error) {
 		err = inTheFuture(refusal(wire.CodePreconditionFailed,
 			"position %d is in the future: the next message gets the number %d", b.From, b.server.numbers.out(end)))
 	case b.SinceMillis > b.mail.NowMillis()+clockSkewMinutes*60_000:
-		err = inTheFuture(refusal(wire.CodePreconditionFailed, "the start time is in the future: the cluster's time is %s",
-			moment(b.mail.NowMillis())))
+		err = inTheFuture(refusal(wire.CodePreconditionFailed,
+			"the start time is in the future: the cluster's time is %s", moment(b.mail.NowMillis())))
 	}
 	return end, err
 }
 
 func inTheFuture(err error) error {
-	return &hinted{err, "Start earlier. A position is valid only for the mailbox that it was read from, and not for a " +
-		"new or imported mailbox with the same name"}
+	return &hinted{err, "Start earlier. A position is valid only for the mailbox that it was read from, and not for " +
+		"a new or imported mailbox with the same name"}
 }
 
 // end returns the number that the mailbox's next message gets, if this node still leads the group and the caller still
@@ -215,31 +215,28 @@ func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
 }
 
 func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
-	g, number, numbers := b.mail, b.row.Number, b.server.numbers
-	now := g.Clock().Confirmed(g.NowMillis())
-	q := storage.Query{
-		From: b.from, Limit: int(b.Limit), States: storedStates(b.States), Retention: machine.RetentionOf(b.row, now),
-	}
-	state, err := rows.MailboxState(number)
+	g, numbers := b.mail, b.server.numbers
+	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()))
 	if err != nil {
 		return nil, err
 	}
-	oldest, err := rows.Oldest(number, q.Retention)
-	missed := max(q.From, numbers.after(b.CompleteFrom)) < oldest
+	q := storage.Query{From: b.from, Limit: int(b.Limit), States: storedStates(b.States), Retention: log.retention}
+	complete := uint64(math.MaxUint64) // messages from this number on must not be missed
+	if b.CompleteFrom != 0 {
+		complete = numbers.after(b.CompleteFrom)
+	}
+	oldest, err := log.oldest(!b.Continues)
+	missed := max(q.From, complete) < oldest
 	if err == nil && b.SinceMillis != 0 {
-		q.From, missed, err = positionAt(rows, number, b.SinceMillis, q.Retention)
+		q.From, missed, err = log.positionAt(b.SinceMillis)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if missed && b.CompleteFrom != 0 || b.isBeforeRestore() {
-		f := b.reject(g, refusal(wire.CodePositionGone, "messages from this position on are no longer retained"))
-		if f.SetOldest(numbers.out(oldest)); b.isBeforeRestore() {
-			f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
-		}
-		return f, nil
+		return b.gone(log, oldest)
 	}
-	found, next, err := rows.Browse(number, q)
+	found, next, err := rows.Browse(b.row.Number, q)
 	if err != nil {
 		return nil, err
 	}
@@ -251,33 +248,32 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	next = min(next, before)
 	for i := 0; i < len(found) && found[i].Seq < before; i++ {
 		p := &found[i]
-		if p.State != storage.SpanLeased && int64(p.NotAfterMinutes)*60_000 <= now && !diesOnExpiry(p) {
-			continue // it is removed within minutes
+		missed := log.agedOut(p) && p.Seq >= complete
+		if missed && len(page.reply.Items) == 0 {
+			return b.gone(log, p.Seq)
 		}
-		if !page.add(p) {
+		if missed || !log.expired(p) && !page.add(p) {
 			next = p.Seq
 			break
 		}
 	}
 	reply := &page.reply
-	reply.Next, reply.End, reply.Oldest = numbers.out(max(next, q.From)), numbers.out(state.Next), numbers.out(oldest)
+	reply.Next, reply.End = numbers.out(max(next, q.From)), numbers.out(log.state.Next)
+	reply.Oldest = numbers.out(oldest)
 	return reply, page.addSessions()
 }
 
-// positionAt returns the number of the first message that was stored at or after a time. missed reports whether
-// retention has removed messages that were stored since then.
-func positionAt(rows storage.Reader, number uint64, millis int64, t storage.Retention,
-) (seq uint64, missed bool, err error) {
-	trim, err := rows.Trimmed(number, t)
-	if err == nil {
-		seq, err = rows.SeqAt(number, millis)
+// gone returns the failure for a replay that would miss messages. None is left below the number from.
+func (b *browse) gone(log *logView, from uint64) (wire.Message, error) {
+	oldest, err := log.afterAgedOut(from)
+	if err != nil {
+		return nil, err
 	}
-	return seq, trim.Seq > 0 && millis <= trim.StoredMillis, err
-}
-
-// diesOnExpiry reports whether a message becomes a dead letter when it expires, rather than being removed.
-func diesOnExpiry(p *storage.Peeked) bool {
-	return p.Attempts > 0 && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanRetained
+	f := b.reject(b.mail, refusal(wire.CodePositionGone, "messages from this position on are no longer retained"))
+	if f.SetOldest(b.server.numbers.out(oldest)); b.isBeforeRestore() {
+		f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
+	}
+	return f, nil
 }
 
 // readUnleasedPiece returns a piece of a large message to a caller that may peek at its mailbox.

@@ -64,7 +64,7 @@ func NewReplayCommand(a *cli.App) *cobra.Command {
 		case f.Changed("max") && r.max < 1:
 			return fail.Usage("--max must be above zero")
 		case r.bodies.delimiter != nil && (a.Out.JSON || r.outDir != ""):
-			return fail.Usage("--delimiter cannot be combined with -o json or --out, which already separate the messages")
+			return fail.Usage("--delimiter cannot be combined with -o json or --out, which separate the messages")
 		case f.Changed("from"):
 			if err := r.setStart(from); err != nil {
 				return err

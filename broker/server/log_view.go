@@ -1,0 +1,86 @@
+package server
+
+import (
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// logView finds the positions of a replay in a snapshot of a mailbox.
+//
+// A log loses its oldest messages in two ways. Retention removes acknowledged ones, and the rows record how far it has
+// got. In a log without a consumer, messages expire or are dropped instead, and the rows only count those.
+type logView struct {
+	rows      storage.Reader
+	number    uint64
+	state     storage.MailboxState
+	nowMillis int64
+	retention storage.Retention
+}
+
+func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64) (*logView, error) {
+	state, err := rows.MailboxState(mb.Number)
+	return &logView{rows, mb.Number, state, nowMillis, machine.RetentionOf(mb, nowMillis)}, err
+}
+
+// expired reports whether a message must not be shown, because it is removed within minutes. A message that has been
+// delivered becomes a dead letter instead, unless its sender chose the TTL.
+func (v *logView) expired(p *storage.Peeked) bool {
+	dies := p.Attempts > 0 && !p.SenderTTL && p.State != storage.SpanDead
+	return int64(p.NotAfterMinutes)*60_000 <= v.nowMillis && p.State != storage.SpanLeased && !dies
+}
+
+// agedOut reports whether a message has expired at the mailbox's TTL, so that a reader before it has fallen behind.
+func (v *logView) agedOut(p *storage.Peeked) bool {
+	return v.expired(p) && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanPiece
+}
+
+// first returns the first message or piece from a number on. If there is none, it has only the mailbox's next number.
+func (v *logView) first(from uint64) (p storage.Peeked, ok bool, err error) {
+	found, err := v.rows.Peek(v.number, from-1, 1, v.retention)
+	if len(found) == 0 {
+		p.Seq = v.state.Next
+		return p, false, err
+	}
+	return found[0], true, nil
+}
+
+// oldest returns the lowest position at which a replay can start. Unless exact is set, that may be a message that has
+// aged out and is not removed yet, which saves a search.
+func (v *logView) oldest(exact bool) (uint64, error) {
+	oldest, err := v.rows.Oldest(v.number, v.retention)
+	if err == nil && v.state.Ended != (storage.Ended{}) {
+		var p storage.Peeked
+		p, _, err = v.first(oldest)
+		oldest = p.Seq
+	}
+	if err != nil || !exact {
+		return oldest, err
+	}
+	return v.afterAgedOut(oldest)
+}
+
+// afterAgedOut returns the position after the messages from a number on that have aged out. It returns from if the
+// first one has not.
+func (v *logView) afterAgedOut(from uint64) (uint64, error) {
+	for high, probe := v.state.Next, from; from < high; probe = from + (high-from)/2 {
+		switch p, ok, err := v.first(probe); {
+		case err != nil:
+			return 0, err
+		case ok && v.agedOut(&p):
+			from = p.Seq + 1
+		default:
+			high = probe
+		}
+	}
+	return from, nil
+}
+
+// positionAt returns the number of the first message that was stored at or after a time. missed reports whether
+// retention has removed messages that were stored since then.
+func (v *logView) positionAt(millis int64) (seq uint64, missed bool, err error) {
+	trim, err := v.rows.Trimmed(v.number, v.retention)
+	if err == nil {
+		seq, err = v.rows.SeqAt(v.number, millis)
+	}
+	return seq, trim.Seq > 0 && millis <= trim.StoredMillis, err
+}
