@@ -24,7 +24,7 @@ func (s *service) replay() []*client.StoredMessage {
 // Work stores what a handler returns. The owner can read that and the body in later key epochs, under a new identity
 // key, and when the message's TTL is over.
 func TestLastErrorsOutlastKeys(t *testing.T) {
-	ann, sam := annAndSam(t, client.FailuresSetting(1), client.LifeSetting(longTTL), client.DeadKeepSetting(longTTL))
+	ann, sam := annAndSam(t, client.FailuresSetting(1))
 	results := []struct {
 		err  error
 		want string
@@ -47,7 +47,7 @@ func TestLastErrorsOutlastKeys(t *testing.T) {
 	ann.cluster.WaitIdle("box")
 	stop()
 	<-done
-	ann.cluster.Advance(20 * oneDay)
+	ann.cluster.Advance(13 * oneDay)
 	ann.gets() // renews the keys
 	ann.rekey()
 	all := ann.peek()
