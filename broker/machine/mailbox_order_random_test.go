@@ -130,6 +130,11 @@ func (w *orderWorld) command() command {
 	case c < 183:
 		_, some := w.pick(n, func(*orderMessage) bool { return true })
 		return &Discard{Mailbox: box, Ranges: some[:1]}
+	case c < 185:
+		purge := &Purge{Principal: "ada", Mailbox: box, States: storage.States(w.Uint32()) & PurgeStates}
+		_, some := w.pick(n, func(*orderMessage) bool { return true })
+		purge.Queued, purge.Parked = SeqRange{some[0].First, 8}, []uint64{some[0].First + 1, some[0].First}
+		return purge
 	case c < 193:
 		return w.set(box)
 	case c < 194 && w.IntN(4) == 0:
@@ -204,7 +209,7 @@ func (w *orderWorld) set(box [16]byte) command {
 		{Number: SettingFailures, Value: 2}, {Number: SettingMaxMessages, Value: 25},
 		{Number: SettingOverflow, Value: OverflowDropOldest}, {Number: SettingPause, Value: PauseReceiving},
 		{Number: SettingDeadKeep, Value: minuteMillis}, {Number: SettingOrder, Value: OrderStrict},
-		{Number: SettingOnDead, Value: OnDeadContinue},
+		{Number: SettingOnDead, Value: OnDeadContinue}, {Number: SettingKeep, Value: 5 * minuteMillis},
 	}
 	for i := range all {
 		if w.IntN(2) == 0 || all[i].Number == SettingPause && w.IntN(6) > 0 {
@@ -218,7 +223,9 @@ func (w *orderWorld) set(box [16]byte) command {
 func (w *orderWorld) drain() {
 	for n := range uint64(orderBoxes) {
 		box := boxID(n)
-		w.apply(&MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{{Number: SettingPause}}})
+		w.apply(&MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{
+			{Number: SettingPause}, {Number: SettingKeep},
+		}})
 		for left := 500; len(w.boxes[n].messages) > 0; left-- {
 			if left == 0 {
 				w.t.Fatalf("messages are stuck: %+v", w.boxes[n])
@@ -230,7 +237,7 @@ func (w *orderWorld) drain() {
 			w.apply(lease)
 			w.apply(&Ack{Principal: "ada", Mailbox: box, Lease: lease.Lease, Ranges: everyMessage})
 		}
-		if s := w.boxes[n].state; s.Features != (storage.FeatureCounts{}) || s.Aside.Any() {
+		if s := w.boxes[n].state; s.Features.Order != (storage.OrderCounts{}) || s.Aside.Any() {
 			w.t.Errorf("an empty mailbox has counts: %+v", s)
 		}
 	}
