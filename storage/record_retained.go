@@ -45,7 +45,8 @@ func (s *MailboxState) OnlyRetained() bool {
 	return s.Waiting() == s.Features.Retained.Messages+s.Aside.Pieces && s.Aside.UploadBytes == 0
 }
 
-// Trim identifies the newest message that a replay can no longer return because of the retention settings.
+// Trim identifies the newest message that a replay can no longer return because its retention has ended, or
+// because it expired or was dropped in a mailbox that retains messages.
 type Trim struct {
 	Seq          uint64
 	StoredMillis int64

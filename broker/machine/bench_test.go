@@ -3,11 +3,14 @@ package machine
 import (
 	"fmt"
 	"testing"
+
+	"github.com/sealmq/sealmq/storage"
 )
 
 // benchLoad is the load of a benchmark: how many messages one sender sends at a time, and to how many mailboxes.
 type benchLoad struct {
 	batch, mailboxes int
+	keeps            bool // the mailboxes retain acknowledged messages
 	keyed            bool
 }
 
@@ -36,6 +39,10 @@ func newBenchOn(b *testing.B, m *Mail, l benchLoad) *bench {
 			{sessionID(uint64(i)), minutes(testNow) + 600, make([]byte, 1300)},
 		}}
 		apply(b, s.m, s.log.entry(create, put))
+		if l.keeps {
+			keep := &MailboxSet{Principal: "owner", Mailbox: put.Mailbox, Settings: []storage.Setting{keepFor(60)}}
+			apply(b, s.m, s.log.entry(&Raise{Level}), s.log.entry(keep))
+		}
 	}
 	return s
 }
@@ -184,10 +191,14 @@ func BenchmarkApply(b *testing.B) {
 		for _, l := range []benchLoad{
 			{batch: 64, mailboxes: 4}, {batch: 64, mailboxes: 4, keyed: true},
 			{batch: 1, mailboxes: 1}, {batch: 1, mailboxes: 10_000}, {batch: 1, mailboxes: 2_500, keyed: true},
+			{batch: 64, mailboxes: 4, keeps: true}, {batch: 1, mailboxes: 10_000, keeps: true},
 		} {
 			name := fmt.Sprintf("%s/batch=%d/mailboxes=%d", phase, l.batch, l.mailboxes)
 			if l.keyed {
 				name += "/keyed"
+			}
+			if l.keeps {
+				name += "/keep"
 			}
 			b.Run(name, func(b *testing.B) { benchmark(b, l, phase) })
 		}

@@ -68,6 +68,9 @@ func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended stor
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
+	if mb.settings.keepMinutes > 0 {
+		mb.trimUnread(rows, p, piece)
+	}
 	done := storage.Span{State: storage.SpanDone, Ref: storage.NoRef}
 	if p.aside != nil && ended.Expired > 0 {
 		done.Reason = storage.DeadExpired // This is for the receipt. The state is never stored.

@@ -55,6 +55,7 @@ func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMi
 		}
 		if b == nil || b.Number != m.Seq/storage.BlockSeqs {
 			b = mb.retained.change(rows, m.Seq/storage.BlockSeqs)
+			b.reserve(int(piece.Last-piece.First) + 1 - i)
 		}
 		b.add(&m)
 		c.Messages, c.Bytes, c.First = c.Messages+1, c.Bytes+m.Bytes(), min(cmp.Or(c.First, m.Seq), m.Seq)
@@ -116,8 +117,8 @@ func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
 func (mb *mailbox) uncount(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
 	c, a := &mb.features.Retained, &m.Address
 	c.Messages, c.Bytes, mb.dirty = c.Messages-1, c.Bytes-m.Bytes(), true
-	if trims && m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmed()).Trims(m) {
-		c.TrimmedSeq, c.TrimmedMillis = m.Seq, uint64(a.StoredMillis)
+	if trims {
+		mb.noteTrimmed(rows, m)
 	}
 	mb.enter(storage.SpanDone, a.Epoch, seqSpan{m.Seq, m.Seq}, uint64(a.Length), false)
 	mb.unshare(rows, []storage.Address{*a})
@@ -127,6 +128,26 @@ func (mb *mailbox) uncount(rows mailboxRows, m *storage.Retained, trims bool) (w
 	}
 	mb.removePieces(rows, *m.Link)
 	return 1 + min(int(m.Link.Pieces), piecesAtOnce)
+}
+
+// noteTrimmed records that a reader which has not reached a message has missed it.
+func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
+	if c := &mb.features.Retained; m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmed()).Trims(m) {
+		c.TrimmedSeq, c.TrimmedMillis = m.Seq, uint64(m.Address.StoredMillis)
+	}
+}
+
+// trimUnread is called for unacknowledged messages that are about to expire or be dropped. In a log without a consumer,
+// all messages end that way. Dead letters are left out, because they can end long before the messages around them.
+func (mb *mailbox) trimUnread(rows mailboxRows, p *page, piece storage.Span) {
+	if mb.line.readAddresses(rows, p); rows.err != nil || piece.State == storage.SpanDead ||
+		piece.State == storage.SpanPiece {
+		return
+	}
+	first := p.seq(piece.First)
+	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
+		mb.noteTrimmed(rows, &storage.Retained{Seq: first + uint64(i), Address: a})
+	}
 }
 
 // findFirstRetained updates the lowest retained number after messages were removed from a block.

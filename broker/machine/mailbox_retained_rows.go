@@ -16,12 +16,23 @@ type retainedBlock struct {
 	stored [2]storage.AsideKey // its index keys in the store
 }
 
+// reserve makes room for n more messages. A block that gets several at once is likely to become full.
+func (b *retainedBlock) reserve(n int) {
+	if n >= storage.BlockSeqs/8 {
+		b.Messages = slices.Grow(b.Messages, storage.BlockSeqs-len(b.Messages))
+	}
+}
+
 func (b *retainedBlock) add(m *storage.Retained) {
 	i := len(b.Messages)
 	for i > 0 && b.Messages[i-1].Seq > m.Seq {
 		i--
 	}
-	b.Messages = slices.Insert(b.Messages, i, *m)
+	if i == len(b.Messages) {
+		b.Messages = append(b.Messages, *m)
+	} else {
+		b.Messages = slices.Insert(b.Messages, i, *m)
+	}
 }
 
 // change returns a block that the caller is going to change. It is empty if it has no row.

@@ -172,6 +172,20 @@ func TestDisabledRetentionIsClearedByTheNextTicks(t *testing.T) {
 	b.retains(0)
 }
 
+func TestReaderOfALogWithoutAConsumerLearnsWhatItMissed(t *testing.T) {
+	b := newKeepBox(t, storage.Setting{Number: SettingMaxMessages, Value: 4}, dropOldest, keepFor(60))
+	c := b.send(4, 1, 100)
+	c.Items[0].NotAfterMinutes -= 50
+	c.Items[3].NotAfterMinutes, c.Items[3].Options = minutes(testNow)+5, SenderTTLOptions
+	b.run(c)
+	b.pass(20)
+	b.oldestIs(1) // The sender has chosen that the last message ends early.
+	b.pass(40)
+	b.oldestIs(2)
+	b.run(b.send(3, 1, 100))
+	b.oldestIs(3)
+}
+
 func TestRetentionNeedsItsLevel(t *testing.T) {
 	b := newPiecesBoxAt(t, LevelKeep-1, storage.Setting{Number: SettingPause})
 	set := &MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: []storage.Setting{keepFor(1)}}

@@ -58,7 +58,7 @@ func (d Restored) render(p *page) {
 	rows.add(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
 	rows.add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", human.Count(d.Messages-d.Expired),
 		human.Count(d.Messages), len(d.Mailboxes))
-	rows.add(d.Retained > 0, "retained", "%s acknowledged messages, for the rest of their time", human.Count(d.Retained))
+	rows.add(d.Retained > 0, "retained", "%s acknowledged messages", human.Count(d.Retained))
 	rows.add(d.Released > 0, "leases", "released for %s messages; this does not count as a failure",
 		human.Count(d.Released))
 	rows.add(d.LeftOut > d.Lost, "left out", "%s messages that were removed during the backup",
@@ -275,7 +275,7 @@ func (d BackupExported) render(p *page) {
 	rows.add(d.Messages > 0, "messages", "%s, of which %s are delayed and %s dead", count(d.Messages), count(d.Delayed),
 		count(d.Dead))
 	rows.add(d.Messages == 0, "messages", "none; to use an earlier backup, add --before TIME or --backup NUMBER")
-	rows.add(d.Retained > 0, "retained", "%s of them were acknowledged: import does not deliver them", count(d.Retained))
+	rows.add(d.Retained > 0, "retained", "%s: import retains them, and delivers none", count(d.Retained))
 	rows.add(d.Expired > 0, "expired", "%s: unpack reads them, and import does not deliver them", count(d.Expired))
 	rows.add(d.LeftOut > 0, "left out",
 		"%s messages or pieces were deleted or unreadable while the backup ran; an "+
