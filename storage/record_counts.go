@@ -48,6 +48,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{23, &s.Features.Retained.CheckMinutes},
 		{24, &s.Features.Retained.TrimmedSeq},
 		{25, &s.Features.Retained.TrimmedMillis},
+		{26, &s.Features.Retained.Highest},
 
 		// Receipts have the tags 30 to 39.
 		{30, &s.Features.Receipts},

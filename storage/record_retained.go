@@ -38,6 +38,8 @@ type RetainedCounts struct {
 	CheckMinutes uint64
 	// TrimmedSeq and TrimmedMillis are the fields of the mailbox's [Trim].
 	TrimmedSeq, TrimmedMillis uint64
+	// Highest is the highest sequence number that was retained since the mailbox last retained nothing.
+	Highest uint64
 }
 
 // OnlyRetained reports whether a mailbox has nothing but retained messages and their pieces.

@@ -300,7 +300,7 @@ func samples() map[string]record {
 		}},
 		"mailbox state with retained messages": &MailboxState{
 			Base: 67, Head: 67, Next: 67, Bytes: 900, Epochs: []EpochState{{3, 2, 0, 0, 67}},
-			Features: FeatureCounts{Retained: RetainedCounts{2, 900, 65, 30_000_000, 64, 1_800_000_000_000}},
+			Features: FeatureCounts{Retained: RetainedCounts{2, 900, 65, 30_000_000, 64, 1_800_000_000_000, 66}},
 		},
 		"requeued message aside": &Aside{
 			Address: sampleAddresses()[0], SealedMinutes: 29_000_000,

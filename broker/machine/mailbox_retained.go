@@ -54,11 +54,12 @@ func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMi
 			m.Link, p.aside.link = new(p.aside.link), storage.Link{} // The pieces now belong to the copy.
 		}
 		if b == nil || b.Number != m.Seq/storage.BlockSeqs {
-			b = mb.retained.change(rows, m.Seq/storage.BlockSeqs)
+			b = mb.retainedBlock(rows, m.Seq/storage.BlockSeqs)
 			b.reserve(int(piece.Last-piece.First) + 1 - i)
 		}
 		b.add(&m)
 		c.Messages, c.Bytes, c.First = c.Messages+1, c.Bytes+m.Bytes(), min(cmp.Or(c.First, m.Seq), m.Seq)
+		c.Highest = max(c.Highest, m.Seq)
 		mb.epochs.of(a.Epoch).Waiting++
 		mb.counts.bytes += uint64(a.Length)
 		mb.counts.shared += uint64(a.Shared.Length)
@@ -88,7 +89,7 @@ func (mb *mailbox) retainImported(rows mailboxRows, seq uint64, ackedMinutes uin
 func (mb *mailbox) removeRetained(
 	rows mailboxRows, number uint64, trims bool, unwanted func(*storage.Retained) bool,
 ) (work int) {
-	b, n := mb.retained.change(rows, number), 0
+	b, n := mb.retainedBlock(rows, number), 0
 	for i := range b.Messages {
 		if m := &b.Messages[i]; unwanted(m) {
 			work += mb.uncount(rows, m, trims)
@@ -103,7 +104,7 @@ func (mb *mailbox) removeRetained(
 
 // removeOldestRetained removes the retained message with the lowest number, and returns how much work that was.
 func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
-	b := mb.retained.change(rows, mb.features.Retained.First/storage.BlockSeqs)
+	b := mb.retainedBlock(rows, mb.features.Retained.First/storage.BlockSeqs)
 	if len(b.Messages) == 0 {
 		rows.failed(errRetainedCount)
 		return 1
@@ -154,7 +155,7 @@ func (mb *mailbox) trimUnread(rows mailboxRows, p *page, piece storage.Span) {
 func (mb *mailbox) findFirstRetained(rows mailboxRows, b *retainedBlock) {
 	switch c := &mb.features.Retained; {
 	case c.Messages == 0:
-		c.First, c.CheckMinutes = 0, 0
+		c.First, c.Highest, c.CheckMinutes = 0, 0, 0
 	case b.Number != c.First/storage.BlockSeqs:
 	case len(b.Messages) > 0:
 		c.First = b.Messages[0].Seq

@@ -35,18 +35,22 @@ func (b *retainedBlock) add(m *storage.Retained) {
 	}
 }
 
-// change returns a block that the caller is going to change. It is empty if it has no row.
-func (all *retainedBlocks) change(rows mailboxRows, number uint64) *retainedBlock {
-	if b := (*all)[number]; b != nil {
+// retainedBlock returns a block that the caller is going to change. It is empty if it has no row. When messages are
+// acknowledged in order, each block is new, and the store is not read.
+func (mb *mailbox) retainedBlock(rows mailboxRows, number uint64) *retainedBlock {
+	if b := mb.retained[number]; b != nil {
 		return b
 	}
-	row, err := rows.reader.RetainedBlock(rows.mailbox, number)
-	rows.found(err)
-	if *all == nil {
-		*all = retainedBlocks{}
+	b := &retainedBlock{RetainedBlock: storage.RetainedBlock{Number: number}}
+	if c := &mb.features.Retained; c.Messages > 0 && number <= c.Highest/storage.BlockSeqs {
+		if row, err := rows.reader.RetainedBlock(rows.mailbox, number); rows.found(err) {
+			b.RetainedBlock, b.stored = row, row.Keys()
+		}
 	}
-	b := &retainedBlock{row, row.Keys()}
-	(*all)[number] = b
+	if mb.retained == nil {
+		mb.retained = retainedBlocks{}
+	}
+	mb.retained[number] = b
 	rows.pending.aside++
 	return b
 }
