@@ -361,7 +361,8 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 	return err
 }
 
-// discard takes some messages of a key epoch and acknowledges them unread.
+// discard takes some messages of a key epoch and acknowledges them unread. Those that ask for a receipt are deleted as
+// dead letters instead, because their senders must not be told that they were acknowledged.
 func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) {
 	known := b.current()
 	attempt := newID()
@@ -376,17 +377,42 @@ func (b *mailbox) discard(ctx context.Context, epoch uint32) (n int, err error) 
 	if err != nil || d == nil {
 		return 0, err
 	}
-	var seqs []wire.SeqRange
+	var plain, asking []uint64
 	for i := range d.Items {
-		seqs = wire.AddSeq(seqs, d.Items[i].Seq)
+		if _, asks := d.Items[i].Header.ReceiptTo(); asks {
+			asking = append(asking, d.Items[i].Seq)
+		} else {
+			plain = append(plain, d.Items[i].Seq)
+		}
 	}
-	ack := &wire.Ack{Mailbox: known.ref, Lease: d.lease.id, Seqs: seqs}
+	lease := d.lease.id
 	d.giveBack()
 	var reply wire.LeaseReply
-	if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
-		return 0, err
+	if len(plain) > 0 {
+		ack := &wire.Ack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(plain)}
+		if err := b.c.toSlot(ctx, b.slot, ack, &reply); err != nil {
+			return 0, err
+		}
 	}
-	return accepted(&reply), nil
+	if n = accepted(&reply); len(asking) == 0 {
+		return n, nil
+	}
+	nack := &wire.Nack{Mailbox: known.ref, Lease: lease, Seqs: seqRanges(asking), Code: wire.NackReject}
+	nack.SetFinal()
+	if err := b.c.toSlot(ctx, b.slot, nack, &wire.LeaseReply{}); err != nil {
+		return n, err
+	}
+	dead, err := b.c.DiscardDead(ctx, b.name, asking...)
+	return n + dead, err
+}
+
+// seqRanges sorts sequence numbers, and returns them as ranges.
+func seqRanges(seqs []uint64) (ranges []wire.SeqRange) {
+	slices.Sort(seqs)
+	for _, seq := range seqs {
+		ranges = wire.AddSeq(ranges, seq)
+	}
+	return ranges
 }
 
 // discardRetained deletes the retained messages of a key epoch, and returns how many there were.

@@ -285,8 +285,16 @@ func TestReceiptsOutlastKeys(t *testing.T) {
 			t.Error("the import has lost the consent")
 		}
 
+		// A message that is discarded unread is not reported as acknowledged.
+		sam.send("lost", toReceipts)
+		sam.send("lost too")
+		ann.replace("keyring")
+		if n := sure(ann.DiscardUnreadable(ctx, "box")); n != 2 || sure(ann.ShowMailbox(ctx, "box")).Dead != 0 {
+			t.Errorf("discarded %d", n)
+		}
+		sam.onlyWord(client.ReceiptDead)
+
 		// A new identity has agreed to nothing, until it says so.
-		ann.replace()
 		if _, err := ann.UpdateReceipt(ctx, first); sure(ann.SignsReceipts(ctx, "box")) ||
 			!errors.Is(err, client.CodeKeyChanged) {
 			t.Errorf("a new identity inherits the consent or the receipts: %v", err)
