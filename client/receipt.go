@@ -181,7 +181,8 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 		return refuse(err, wire.NackReject, doublingDelay(m.Attempt))
 	}
 	m.Body, m.receipt = nil, &Receipt{
-		Mailbox: proof.Mailbox, ID: proof.MessageID, Outcome: ReceiptAcknowledged, At: proof.At, Proof: proof, carrier: m,
+		Mailbox: proof.Mailbox, ID: proof.MessageID, Outcome: ReceiptAcknowledged, At: proof.At,
+		Proof: proof, carrier: m,
 	}
 	return nil
 }

@@ -59,7 +59,8 @@ func (b *mailbox) requestReceipt(ctx context.Context, o *sendOptions) error {
 }
 
 // receiptRoute returns the reference of home, if receipts for the messages of b can arrive there.
-func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Duration) (none wire.MailboxRef, _ error) {
+func (b *mailbox) receiptRoute(ctx context.Context, home *mailbox, fresh time.Duration,
+) (none wire.MailboxRef, _ error) {
 	own, err := home.resolve(ctx, fresh)
 	switch {
 	case errs.Is(err, CodeNotFound):

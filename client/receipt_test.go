@@ -184,7 +184,7 @@ func TestForgedReceiptIsRefused(t *testing.T) {
 		}
 		check("before the owner is pinned", mallory, signed(mallory, same), CodeKeyChanged)
 		check("after the owner is pinned", mallory, signed(mallory, same), CodeKeyChanged)
-		check("no such mailbox", mallory, signed(mallory, func(r *envelope.Receipt) { r.Mailbox = "x" }), CodeKeyChanged)
+		check("no mailbox", mallory, signed(mallory, func(r *envelope.Receipt) { r.Mailbox = "x" }), CodeKeyChanged)
 		check("a path", mallory, signed(mallory, func(r *envelope.Receipt) { r.Mailbox = "../x" }), CodeKeyChanged)
 		check("a namesake's signature", mallory, signed(namesake, same), CodeBadSeal)
 		check("another sender", p.bob, signed(p.bob, func(r *envelope.Receipt) { r.SenderKey[0]++ }), CodeBadSeal)
@@ -242,7 +242,8 @@ func TestAcksWithReceiptsStayInOrder(t *testing.T) {
 	}
 }
 
-const trackedVector = "01" + "07000000000000000000000000000000" + "000001a3185c5000" + "03626f78" + "026bff" + "0464656164"
+const trackedVector = "01" + "07000000000000000000000000000000" + "000001a3185c5000" +
+	"03626f78" + "026bff" + "0464656164"
 
 func TestTrackedVector(t *testing.T) {
 	list := []Unconfirmed{{"box", "k\xff", MessageID{7}, time.UnixMilli(1_800_000_000_000).UTC(), ReceiptDead}}
