@@ -28,7 +28,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	}
 	receivers := g.patterns.attending(mb)
 	g.waits.on(mb.ID, func(r *receiver) { receivers = append(receivers, r) })
-	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(s, receivers)
+	c.Receivers, c.Keyless = uint64(len(receivers)), keyless(mb, s, receivers)
 	attended := c.Receivers > 0 || c.Leased > 0 || c.Ready == 0
 	order, err := g.ordering(rows, mb, s, &front)
 	if err != nil {
@@ -99,14 +99,17 @@ func refuses(settings []uint64, s *storage.MailboxState) bool {
 }
 
 // keyless counts the ready messages whose key none of the receivers has, if there are any receivers.
-func keyless(s *storage.MailboxState, receivers []*receiver) (n uint64) {
+func keyless(mb *storage.Mailbox, s *storage.MailboxState, receivers []*receiver) (n uint64) {
 	for _, e := range s.Epochs {
+		if e.Epoch == wire.ReceiptEpoch && machine.AcceptsReceipts(mb) {
+			continue // The cluster's receipts need no key.
+		}
 		opens := func(r *receiver) bool {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return contains(r.epochs, e.Epoch)
 		}
-		if len(receivers) > 0 && e.Epoch != wire.ReceiptEpoch && !slices.ContainsFunc(receivers, opens) {
+		if len(receivers) > 0 && !slices.ContainsFunc(receivers, opens) {
 			n += e.Ready
 		}
 	}
