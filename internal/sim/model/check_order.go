@@ -23,7 +23,7 @@ func checkDeliveryOrder(x *message) string {
 			continue
 		}
 		for _, y := range x.box.messages {
-			if y.Delay == 0 && y.storedBefore(x) && y.untouched(d.call.begin, d.call.end) {
+			if y.Priority == x.Priority && y.storedBefore(x) && y.readyDuring(d.call.begin, d.call.end) {
 				return fmt.Sprintf("attempt %d overtook %v\nthe later message", d.Attempt, y)
 			}
 		}

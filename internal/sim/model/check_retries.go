@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// successions yields each delivery of x with the previous one of the same era. It yields nothing if x may have
-// several copies, because their deliveries cannot be told apart.
+// successions yields each delivery of x with the previous one of the same era, and skips those that may not count. It
+// yields nothing if x may have several copies, because their deliveries cannot be told apart.
 func (x *message) successions() func(yield func(before, d *Delivery) bool) {
 	return func(yield func(before, d *Delivery) bool) {
-		for i := 1; i < len(x.deliveries) && !x.mayRepeat(); i++ {
-			if before, d := x.deliveries[i-1], x.deliveries[i]; before.era == d.era && !yield(before, d) {
+		counted := slices.DeleteFunc(slices.Clone(x.deliveries), (*Delivery).refundable)
+		for i := 1; i < len(counted) && !x.mayRepeat(); i++ {
+			if before, d := counted[i-1], counted[i]; before.era == d.era && !yield(before, d) {
 				return
 			}
 		}
@@ -62,14 +63,19 @@ func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int
 	}
 	for attempt := 1; attempt <= attempts; attempt++ {
 		var d *Delivery
+		refundable := false
 		for _, o := range x.deliveries {
 			kept := o.era == era || o.era < era && o.settled != nil && x.effect(o.settled, t) == yes
-			if kept && o.Attempt == attempt && o.ended(Release) != yes && o.call.begin.Before(t) {
+			switch {
+			case !kept || o.Attempt != attempt || o.ended(Release) == yes || !o.call.begin.Before(t):
+			case o.refundable():
+				refundable = true
+			default:
 				d = o
 			}
 		}
 		if d == nil || d.ended(Release) == maybe {
-			if pulled || crashes >= workerCrashes || era > 0 {
+			if pulled || crashes >= workerCrashes || era > 0 || refundable {
 				most++
 			}
 			crashes++

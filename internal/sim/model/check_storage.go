@@ -29,9 +29,9 @@ func neverAfter(reasons ...Reason) func(*message) string {
 // checkAcked also covers workers, which asked for the message long before they got it. Their attempt counter shows
 // which lease was the later one.
 func checkAcked(x *message) string {
-	for before, d := range x.successions() {
-		if before.ended(Ack) == yes {
-			return fmt.Sprintf("attempt %d followed the ack of attempt %d", d.Attempt, before.Attempt)
+	for _, d := range x.deliveries {
+		if d.ended(Ack) == yes && !x.mayRepeat() && x.redelivered(d, x.endOfEra(d.call.end)) {
+			return fmt.Sprintf("a delivery followed the ack of attempt %d", d.Attempt)
 		}
 	}
 	return neverAfter(Acked)(x)

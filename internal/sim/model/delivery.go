@@ -14,6 +14,7 @@ type Request struct {
 	From      string        // a mailbox name or a wildcard pattern
 	Worker    bool          // Work, WorkBatch or Subscribe, which prefetch and isolate poison messages
 	Max       int           // the size of a batch of Receive
+	PerKey    int           // the option PerKey, or 0
 	Lease     time.Duration // 0 selects the mailbox's lease
 	Expired   bool          // the receiver accepts messages whose TTL has passed
 }
@@ -64,7 +65,7 @@ func (r *Receiver) covers(b *mailbox) bool {
 
 // blind reports whether r may have leased messages that it never showed to the application.
 func (r *Receiver) blind() bool {
-	return r.Worker || r.wildcard() || r.missed || r.outcome != Succeeded
+	return r.Worker || r.wildcard() || r.PerKey > 1 || r.missed || r.outcome != Succeeded
 }
 
 // Missed records that r has leased a message that it cannot identify, because it could not read the body.
@@ -101,8 +102,10 @@ func (v Verdict) String() string { return [...]string{"ack", "nack", "reject", "
 type Delivery struct {
 	Received
 	receiver *Receiver
-	call     *Call // the lease was granted during this call
+	call     *Call     // the lease was granted during this call
+	at       time.Time // when the application got the message
 	era      int
+	inRun    bool // the lease may contain earlier messages with the same ordering key
 	beside   bool // a worker handled the message and another one at the same time
 	// skew covers the time since the message was sent, and leaseSkew the time since its previous delivery.
 	skew, leaseSkew Skew
@@ -124,7 +127,7 @@ func (r *Receiver) Got(got Received) *Delivery {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := &Call{model: m, begin: r.begin, end: m.now(), outcome: Succeeded}
-	d := &Delivery{Received: got, receiver: r, call: c}
+	d := &Delivery{Received: got, receiver: r, call: c, at: c.end}
 	b := m.mailboxes[got.Mailbox]
 	if b == nil || !r.covers(b) || b.byLabel[got.Label] == nil {
 		m.found = append(m.found, Violation{foreign, got.Mailbox, fmt.Sprintf("%+v got %+v", r.Request, got)})
@@ -140,13 +143,16 @@ func (r *Receiver) Got(got Received) *Delivery {
 		}
 	}
 	d.era, d.skew = x.era(c.begin), m.skew(x.sent())
+	d.inRun = x.ordered() && (r.PerKey > 1 || r.Worker && r.PerKey == 0)
 	i, _ := slices.BinarySearchFunc(x.deliveries, d, func(a, b *Delivery) int {
 		return cmp.Or(cmp.Compare(a.era, b.era), cmp.Compare(a.Attempt, b.Attempt), -1)
 	})
-	if i > 0 {
+	if x.ordered() { // it is not known yet which delivery is the previous one that counts
+		d.leaseSkew = d.skew
+	} else if i > 0 {
 		d.leaseSkew = m.skew(x.deliveries[i-1].call.begin)
 	}
-	if i < len(x.deliveries) { // d was slow to reach the application
+	if i < len(x.deliveries) && !x.ordered() { // d was slow to reach the application
 		x.deliveries[i].leaseSkew = m.skew(c.begin)
 	}
 	x.deliveries = slices.Insert(x.deliveries, i, d)
@@ -220,7 +226,8 @@ func (d *Delivery) hiddenUntil(b *mailbox, granted time.Time) time.Time {
 // the given number of crashes before (docs/guides/retries.md, "Poison messages").
 func (d *Delivery) expiryFails(b *mailbox, crashes int, t time.Time) truth {
 	r := d.receiver
-	others := slices.ContainsFunc(r.batch, func(o *Delivery) bool { return o != d && o.ended() == no })
+	// A message in a run may have been taken back, and is then no company.
+	others := slices.ContainsFunc(r.batch, func(o *Delivery) bool { return o != d && o.ended() == no && !o.inRun })
 	switch {
 	case r.Worker && (crashes < workerCrashes || d.beside):
 		return no

@@ -15,8 +15,12 @@ type Message struct {
 	Content string // a digest of the body and of all other fields that the receiver must get unchanged
 	Size    int    // the length of the body
 	Key     string // the idempotency key, if any
-	// Stream identifies a Sender with one batch in flight, if the message is sent through one.
+	// Stream identifies the messages that a Sender must store in the order of their calls: those with one ordering key,
+	// or all if it has one batch in flight.
 	Stream     string
+	NoGaps     bool // the Sender has the option NoGaps, and the messages of Stream have one ordering key
+	OrderKey   string
+	Priority   int // 0 is normal
 	Delay, TTL time.Duration
 }
 

@@ -64,6 +64,7 @@ type Settings struct {
 	TTL, Lease, Backoff, DeadKeep, DedupWindow time.Duration
 	Failures, MaxMessages, MaxBytes            int
 	DropOldest                                 bool
+	Strict, Continue                           bool // order=strict and on-dead=continue
 }
 
 // These figures come from docs/reference/limits.md.

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -102,13 +103,17 @@ func either[T any](broken bool, right, wrong T) T {
 
 const day = 24 * time.Hour
 
-// Each history has two forms that differ in one detail. One is allowed, and the other one breaks the rule whose
-// promise contains the given words.
-var histories = []struct {
+// A history has two forms that differ in one detail. One is allowed, and the other one breaks the rule whose promise
+// contains the given words.
+type history struct {
 	name, rule string
 	settings   Settings
 	play       func(h *script, broken bool)
-}{
+}
+
+var histories = slices.Concat(basicHistories, orderHistories)
+
+var basicHistories = []history{
 	{"confirmed send vanishes", "not lost", Settings{}, func(h *script, broken bool) {
 		h.sendAs(Message{Label: "a"}, either(broken, Unknown, Succeeded))
 		h.Drained(box)

@@ -54,15 +54,12 @@ func (x *message) stored(t time.Time) (result truth, why Reason) {
 
 // consumed reports whether, at t, a client had deleted x.
 func (x *message) consumed(t time.Time) (result truth, why Reason) {
-	for i, d := range x.deliveries {
+	for _, d := range x.deliveries {
 		if d.ended(Ack) == no {
 			continue
 		}
 		acked := x.effect(d.settled, t)
-		redelivered := slices.ContainsFunc(x.deliveries[i+1:], func(later *Delivery) bool {
-			return x.effect(later.call, t) == yes
-		})
-		if acked > result && (acked == yes || !redelivered) {
+		if acked > result && (acked == yes || !x.redelivered(d, t)) {
 			result, why = acked, Acked
 		}
 	}
@@ -75,6 +72,14 @@ func (x *message) consumed(t time.Time) (result truth, why Reason) {
 		result = min(result, maybe)
 	}
 	return result, why
+}
+
+// redelivered reports whether the state of x at t certainly includes a later delivery than d.
+func (x *message) redelivered(d *Delivery, t time.Time) bool {
+	return slices.ContainsFunc(x.deliveries[slices.Index(x.deliveries, d)+1:], func(e *Delivery) bool {
+		// A lease that was taken back can be the earlier one, although its handler ran later.
+		return x.effect(e.call, t) == yes && !(e.refundable() && e.era == d.era && e.Attempt == d.Attempt)
+	})
 }
 
 // present reports whether x is in its mailbox at t, in any state. Unless the answer is yes, it gives the reason.

@@ -93,6 +93,16 @@ func (x *message) era(t time.Time) (n int) {
 	return n
 }
 
+// endOfEra returns the last time that belongs to the same era as t.
+func (x *message) endOfEra(t time.Time) time.Time {
+	for _, w := range x.rewinds() {
+		if w.begin.After(t) {
+			return w.begin.Add(-time.Nanosecond)
+		}
+	}
+	return forever
+}
+
 // rewoundBetween reports whether any restore or import of the mailbox overlaps the period.
 func (b *mailbox) rewoundBetween(from, to time.Time) bool {
 	overlaps := func(w rewind) bool { return !w.end.Before(from) && !w.begin.After(to) }

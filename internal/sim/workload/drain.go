@@ -26,6 +26,14 @@ var (
 		}
 		return events
 	}()
+	// reached counts the messages that were in the situations that the model's rules are about.
+	reached = func() map[model.Case]world.Event {
+		events := map[model.Case]world.Event{}
+		for _, c := range model.Cases {
+			events[c] = world.Declare(string(c))
+		}
+		return events
+	}()
 )
 
 // finalChecks run when all mailboxes are empty, before they are deleted.
@@ -60,6 +68,9 @@ func (l *Workload) Drain() {
 	l.world.Add(deliveriesChecked, tally.Deliveries)
 	for why, n := range tally.Excused {
 		l.world.Add(excused[why], n)
+	}
+	for c, n := range l.model.Reached() {
+		l.world.Add(reached[c], n)
 	}
 	replies := &mailbox{name: replyMailbox, owner: l.senders[0]}
 	each(t, append(l.allMailboxes(), replies), func(t *turn, b *mailbox) {

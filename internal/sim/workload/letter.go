@@ -15,10 +15,12 @@ import (
 
 // These events are counted when a message with the feature arrives.
 var (
-	delayedArrived = world.Declare("delayed message received")
-	ttlArrived     = world.Declare("message with its own TTL received")
-	headersArrived = world.Declare("message with headers received")
-	largeArrived   = world.Declare("large message received")
+	delayedArrived  = world.Declare("delayed message received")
+	ttlArrived      = world.Declare("message with its own TTL received")
+	headersArrived  = world.Declare("message with headers received")
+	largeArrived    = world.Declare("large message received")
+	orderedArrived  = world.Declare("message with an ordering key received")
+	priorityArrived = world.Declare("message with a priority received")
 )
 
 // A letter is a message before it is sent.
@@ -45,6 +47,15 @@ func compressed() feature           { return func(l *letter) { l.compress = true
 
 func header(name, value string) feature { return func(l *letter) { l.headers[name] = value } }
 
+func priority(p client.Priority) feature { return func(l *letter) { l.Priority = int(p) } }
+
+// orderKey is the header that tells receivers the ordering key, which the client does not send.
+const orderKey = "order-key"
+
+func inOrder(key string) feature {
+	return func(l *letter) { l.OrderKey, l.headers[orderKey] = key, key }
+}
+
 func option(o client.SendOption) feature {
 	return func(l *letter) { l.options = append(l.options, o) }
 }
@@ -70,6 +81,11 @@ func (t *turn) someFeatures() (all []feature) {
 	add(6, header(fate, failing))
 	add(15, after(t.between(time.Second, 20*time.Second)))
 	add(30, option(client.FailFast()))
+	if t.chance(20) {
+		all = append(all, inOrder(pick(t, []string{busyKey, "é", "other"})))
+	} else {
+		add(20, priority(pick(t, []client.Priority{client.PriorityLow, client.PriorityHigh, client.PriorityUrgent})))
+	}
 	switch n := t.rng.IntN(100); {
 	case n < 3:
 		all = append(all, ttl(time.Minute))
@@ -98,7 +114,7 @@ func (t *turn) write(from *service, features ...feature) *letter {
 		l.body = binary.LittleEndian.AppendUint64(l.body, word)
 	}
 	l.body = l.body[:l.Size]
-	l.Content = digest(l.body, l.headers)
+	l.Content = digest(l.body, l.headers, client.Priority(l.Priority))
 	t.arrivals.Store(l.Label, &arrival{l.features(), l.arrived})
 	return l
 }
@@ -110,6 +126,12 @@ func (l *letter) sendOptions() []client.SendOption {
 	}
 	if l.Key != "" {
 		all = append(all, client.Key(l.Key))
+	}
+	if l.OrderKey != "" {
+		all = append(all, client.OrderKey(l.OrderKey))
+	}
+	if l.Priority != 0 {
+		all = append(all, client.WithPriority(client.Priority(l.Priority)))
 	}
 	if l.compress {
 		all = append(all, client.Compress())
@@ -134,6 +156,8 @@ func (l *letter) features() (all []world.Event) {
 	add(l.TTL > 0, ttlArrived)
 	add(len(l.headers) > 0, headersArrived)
 	add(l.Size > world.BodyBytes, largeArrived)
+	add(l.OrderKey != "", orderedArrived)
+	add(l.Priority != 0, priorityArrived)
 	return all
 }
 
@@ -143,6 +167,6 @@ func label(body []byte) string {
 	return string(first)
 }
 
-func digest(body []byte, h client.Headers) string {
-	return fmt.Sprintf("%d/%08x/%v", len(body), crc32.ChecksumIEEE(body), map[string]string(h))
+func digest(body []byte, h client.Headers, p client.Priority) string {
+	return fmt.Sprintf("%d/%08x/%v/%d", len(body), crc32.ChecksumIEEE(body), map[string]string(h), p)
 }

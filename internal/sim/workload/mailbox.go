@@ -33,6 +33,7 @@ func (b *mailbox) limited() bool { return b.settings.MaxMessages > 0 || b.settin
 type standing struct {
 	jobs    *mailbox   // has competing workers, which also answer requests
 	feeds   []*mailbox // have a worker with the pattern feedPattern
+	ordered []*mailbox // have that worker too, and get only messages that cannot hold up their keys for long
 	pulled  []*mailbox // are served by calls of Receive alone
 	backlog *mailbox   // has no receiver before the drain, so its messages live through all faults
 	metered *mailbox   // limits the rate of the first sender
@@ -64,6 +65,10 @@ func (l *Workload) declareStanding() {
 		add(billing, "feed.b", model.Settings{TTL: longTTL, MaxMessages: 12}),
 	}
 	l.feeds[0].plain = true
+	l.ordered = []*mailbox{
+		add(billing, "feed.events", model.Settings{TTL: longTTL, Failures: 2, Continue: true}),
+		add(billing, "feed.ledger", model.Settings{TTL: longTTL, Failures: 2, Continue: true, Strict: true}),
+	}
 	l.pulled = []*mailbox{
 		add(depot, "orders", model.Settings{TTL: longTTL, Failures: 2}),
 		add(depot, "tight", model.Settings{Failures: 2, MaxMessages: smallLimit, MaxBytes: 3 * world.BodyBytes}),
@@ -73,10 +78,12 @@ func (l *Workload) declareStanding() {
 	l.metered = add(billing, "feed.metered", model.Settings{})
 }
 
-// served returns the standing mailboxes that have receivers during the run.
+// served returns the standing mailboxes that get all kinds of messages, and have receivers during the run.
 func (s *standing) served() []*mailbox { return slices.Concat([]*mailbox{s.jobs}, s.feeds, s.pulled) }
 
-func (s *standing) all() []*mailbox { return append(s.served(), s.backlog, s.metered) }
+func (s *standing) all() []*mailbox {
+	return slices.Concat(s.served(), s.ordered, []*mailbox{s.backlog, s.metered})
+}
 
 // anyMailbox returns a standing mailbox without a rate limit.
 func (t *turn) anyMailbox() *mailbox { return pick(t, append(t.served(), t.backlog)) }
@@ -94,6 +101,12 @@ func (l *Workload) allMailboxes() []*mailbox {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.mailboxes)
+}
+
+// named returns the mailbox with a name.
+func (l *Workload) named(name string) *mailbox {
+	all := l.allMailboxes()
+	return all[slices.IndexFunc(all, func(b *mailbox) bool { return b.name == name })]
 }
 
 // create creates a mailbox with a new name, which gets no traffic from other operations. If ok is false, the mailbox
@@ -124,7 +137,8 @@ func (b *mailbox) spec() client.MailboxSpec {
 		client.MaxBackOffSetting(max(s.Backoff, maxBackoff)), client.DeadKeepSetting(s.DeadKeep),
 		client.DedupWindowSetting(s.DedupWindow), client.FailuresSetting(uint64(s.Failures)),
 		client.MaxMessagesSetting(uint64(s.MaxMessages)), client.MaxBytesSetting(uint64(s.MaxBytes)),
-		client.DropOldestSetting(s.DropOldest),
+		client.DropOldestSetting(s.DropOldest), client.StrictOrderSetting(s.Strict),
+		client.ContinueOnDeadSetting(s.Continue),
 	}, func(s client.Setting) bool { return s.Value == 0 })
 	if !b.plain {
 		settings = append(settings, client.OpensSetting(client.OpensAll))

@@ -44,7 +44,8 @@ func sendStream(t *turn) {
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, limit)
 	defer cancel()
-	t.world.Add(streamConfirmed, t.stream(ctx, letters, b, t.chance(60), func() { t.pause(0, gap) }))
+	how := pick(t, []pipelining{oneBatch, oneBatch, oneBatch, pipelined, gapless})
+	t.world.Add(streamConfirmed, t.stream(ctx, letters, b, how, func() { t.pause(0, gap) }))
 }
 
 // addToBacklog stores a body that is long enough to fill journal segments, and that stays until the drain.
@@ -148,7 +149,7 @@ func exceedRate(t *turn) {
 	defer cancel()
 	terms := t.terms(ctx)
 	burst := t.model.Burst(t.metered.name, from.name, meteredCount, meteredPeriod)
-	confirmed := t.stream(ctx, letters, t.metered, true, func() {})
+	confirmed := t.stream(ctx, letters, t.metered, oneBatch, func() {})
 	// The burst ends before the nodes are asked again. If one is down, the answers of the others arrive seconds late,
 	// and say nothing about a failover in those seconds.
 	burst.End(model.Unknown)
@@ -204,7 +205,7 @@ func receiveWithPattern(t *turn) {
 
 // clearDeadLetters requeues the dead letters of a mailbox, or discards them.
 func clearDeadLetters(t *turn) {
-	b := pick(t, t.served())
+	b := pick(t, append(t.served(), t.ordered...))
 	ctx, cancel := t.deadline()
 	defer cancel()
 	if all, known, _ := t.deadLetters(ctx, b); t.chance(70) {
@@ -296,7 +297,8 @@ func (t *turn) workUntilCrash(b *mailbox) bool {
 
 // useTemporaryMailbox fills a mailbox with random settings and deletes it. Sometimes it creates the name again.
 func useTemporaryMailbox(t *turn) {
-	s := model.Settings{Lease: 3 * time.Second, Failures: 1 + t.rng.IntN(3), DropOldest: t.chance(50)}
+	s := model.Settings{Lease: 3 * time.Second, Failures: 1 + t.rng.IntN(3), DropOldest: t.chance(50),
+		Strict: t.chance(25), Continue: t.chance(50)}
 	if t.chance(50) {
 		s.MaxMessages = 1 + t.rng.IntN(3)
 	} else {

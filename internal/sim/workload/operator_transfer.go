@@ -44,7 +44,8 @@ func (x *export) importInto(ctx context.Context, b *mailbox) (stored uint64, err
 // fillPrivate creates a mailbox with all kinds of messages. It waits through other operations and faults until it is
 // erased or exported.
 func (t *turn) fillPrivate() {
-	b, ok := t.create(pick(t, t.owners), "private", model.Settings{TTL: longTTL, Failures: 2})
+	s := model.Settings{TTL: longTTL, Failures: 2, Strict: t.chance(25), Continue: t.chance(50)}
+	b, ok := t.create(pick(t, t.owners), "private", s)
 	if !ok {
 		return
 	}
@@ -52,6 +53,9 @@ func (t *turn) fillPrivate() {
 		if !t.send(t.anySender(), b) {
 			break
 		}
+	}
+	if t.chance(50) {
+		t.sendEvents(b, 4)
 	}
 	for range t.rng.IntN(3) {
 		t.receive(b)

@@ -51,7 +51,7 @@ func (t *turn) got(ctx context.Context, r *model.Receiver, m *client.Message) *d
 	t.failed(err, "parse the handle of %s %d", m.Mailbox, m.Seq)
 	d := &delivery{Message: m, label: label(body)}
 	d.record = r.Got(model.Received{Mailbox: m.Mailbox, Label: d.label, Sender: m.Sender,
-		Content: digest(body, m.Headers), ID: m.ID.String(), Incarnation: handle.Incarnation, Seq: m.Seq,
+		Content: digest(body, m.Headers, m.Priority), ID: m.ID.String(), Incarnation: handle.Incarnation, Seq: m.Seq,
 		Attempt: m.Attempt, Failures: m.Failures, LastTry: m.LastTry, Expires: m.Expires})
 	if a, first := t.arrivals.LoadAndDelete(d.label); first {
 		for _, e := range a.(*arrival).events {
@@ -79,12 +79,17 @@ func (t *turn) pull(owner *service, q model.Request, wait time.Duration) (all []
 	if q.Expired {
 		options = append(options, client.Expired())
 	}
+	if q.PerKey > 0 {
+		options = append(options, client.PerKey(q.PerKey))
+	}
 	q.Principal = owner.name
 	r := t.model.Receive(q)
 	messages, err := owner.client().Receive(ctx, q.From, options...)
 	for _, m := range messages {
 		if d := t.got(t.ctx, r, m); d != nil {
 			all = append(all, d)
+		} else if q.PerKey > 1 { // the later messages may have its key, so they must not be handled
+			break
 		}
 	}
 	r.End(outcome(err))
@@ -101,23 +106,38 @@ func (t *turn) receiveFrom(owner *service, from string) int {
 	if t.chance(30) {
 		q.Lease = t.between(time.Second, 10*time.Second)
 	}
+	if q.Max > 1 && t.chance(10) {
+		q.PerKey = 3
+	}
+	return t.receiveWith(owner, q)
+}
+
+// receiveWith is like receive, for any request.
+func (t *turn) receiveWith(owner *service, q model.Request) int {
 	all, _ := t.pull(owner, q, t.between(0, time.Second))
-	each(t, all, func(t *turn, d *delivery) {
-		if t.chance(8) {
-			t.world.Count(leaseAbandoned)
-			return
+	each(t, t.groupByKey(all), func(t *turn, run []*delivery) {
+		for len(run) > 0 && t.treat(run[0]) {
+			run = run[1:]
 		}
-		if t.chance(10) {
-			t.extend(d, t.between(time.Second, 10*time.Second))
-		}
-		if t.chance(15) { // this often outlasts the lease
-			t.pause(time.Second, 8*time.Second)
-		}
-		t.answer(d)
-		verdict, delay := t.verdict(d)
-		t.conclude(d, verdict, delay)
 	})
 	return len(all)
+}
+
+// treat settles or abandons a message at random, and reports whether it is acknowledged.
+func (t *turn) treat(d *delivery) bool {
+	if t.chance(8) {
+		t.world.Count(leaseAbandoned)
+		return false
+	}
+	if t.chance(10) {
+		t.extend(d, t.between(time.Second, 10*time.Second))
+	}
+	if t.chance(15) { // this often outlasts the lease
+		t.pause(time.Second, 8*time.Second)
+	}
+	t.answer(d)
+	verdict, delay := t.verdict(d)
+	return t.conclude(d, verdict, delay) && verdict == model.Ack
 }
 
 // consume receives once from b, acknowledges all messages, and returns how many it got.

@@ -29,6 +29,9 @@ func (t *turn) send(from *service, b *mailbox) bool {
 	if t.config.Large && !b.plain && t.chance(15) {
 		features = append(features, large())
 	}
+	if b.settings.Strict {
+		features = append(features, priority(client.PriorityNormal))
+	}
 	return t.sendPlain(from, b, features...)
 }
 
@@ -68,20 +71,29 @@ func (t *turn) upload(l *letter, b *mailbox, body io.Reader) error {
 	return err
 }
 
+// A pipelining is a way to use a Sender.
+type pipelining int
+
+const (
+	pipelined pipelining = iota // several batches are in flight
+	oneBatch                    // the option InFlight(1)
+	gapless                     // the option NoGaps
+)
+
 // stream sends letters of one service through a Sender, without waiting for each result. pause is called between
 // them. It returns how many are confirmed.
-func (t *turn) stream(ctx context.Context, letters []*letter, b *mailbox, ordered bool, pause func()) int {
-	var options []client.SenderOption
-	if ordered {
-		options = append(options, client.InFlight(1))
-	}
+func (t *turn) stream(ctx context.Context, letters []*letter, b *mailbox, how pipelining, pause func()) int {
+	options := map[pipelining][]client.SenderOption{oneBatch: {client.InFlight(1)}, gapless: {client.NoGaps()}}[how]
 	sender := letters[0].from.client().Sender(b.name, options...)
 	var results sync.WaitGroup
 	confirmed := make(chan struct{}, len(letters))
 	for _, l := range letters {
-		if ordered {
+		if how == oneBatch || b.settings.Strict {
 			l.Stream = letters[0].Label
+		} else if l.OrderKey != "" {
+			l.Stream = letters[0].Label + "/" + l.OrderKey
 		}
+		l.NoGaps = how == gapless && l.Stream != ""
 		results.Add(1)
 		end := t.beginSend(l, b)
 		sender.Send(ctx, l.body, append(l.sendOptions(), client.Then(func(sent client.Sent, err error) {
@@ -117,6 +129,8 @@ func (t *turn) beginSend(l *letter, b *mailbox) (end func(client.Sent, error)) {
 		case t.failed(err, "send %s to %s", l.Label, b.name):
 			if b.limited() && errors.Is(err, client.CodeFull) {
 				t.world.Count(sendFull)
+			} else if errors.Is(err, client.CodePredecessorFailed) {
+				t.world.Count(predecessorFailed)
 			}
 		case sent.Duplicate:
 			t.world.Count(sendDuplicate)

@@ -22,6 +22,7 @@ type worker struct {
 	client func() *client.Client
 	from   string // a mailbox name or a pattern
 	batch  bool
+	perKey int // the option PerKey of Work, or 0
 	// handle treats a message and returns the handler's result.
 	handle func(t *turn, ctx context.Context, d *delivery) error
 }
@@ -33,9 +34,9 @@ func (t *turn) startWorkers() (stop func()) {
 	ctx, cancel := context.WithCancel(t.ctx)
 	var running sync.WaitGroup
 	for _, w := range []worker{
-		{billing, billing.client, t.jobs.name, false, (*turn).handle},
-		{billing, billing.replica, t.jobs.name, true, (*turn).handle},
-		{billing, billing.client, feedPattern, false, (*turn).handle},
+		{owner: billing, client: billing.client, from: t.jobs.name, handle: (*turn).handle},
+		{owner: billing, client: billing.replica, from: t.jobs.name, batch: true, handle: (*turn).handle},
+		{owner: billing, client: billing.client, from: feedPattern, handle: (*turn).handle},
 	} {
 		t := t.fork()
 		running.Go(func() {
@@ -61,7 +62,7 @@ func (t *turn) startWorkers() (stop func()) {
 // work runs w until ctx ends or its client is closed.
 func (t *turn) work(ctx context.Context, w worker) (err error) {
 	c := w.client()
-	r := t.model.Receive(model.Request{Principal: w.owner.name, From: w.from, Worker: true})
+	r := t.model.Receive(model.Request{Principal: w.owner.name, From: w.from, Worker: true, PerKey: w.perKey})
 	defer r.End(model.Unknown)
 	var forking sync.Mutex
 	first := func(ctx context.Context, m *client.Message) (confirmed bool, result error) {
@@ -91,7 +92,11 @@ func (t *turn) work(ctx context.Context, w worker) (err error) {
 		return result
 	}
 	if !w.batch {
-		err = c.Work(ctx, w.from, handle, client.Large(), client.Concurrency(4))
+		options := []client.SubscribeOption{client.Large(), client.Concurrency(4)}
+		if w.perKey > 0 {
+			options = append(options, client.PerKey(w.perKey))
+		}
+		err = c.Work(ctx, w.from, handle, options...)
 	} else {
 		err = c.WorkBatch(ctx, w.from, func(ctx context.Context, batch []*client.Message) error {
 			t.world.Count(batchHandled)
@@ -164,19 +169,24 @@ func (t *turn) probeWorkers() {
 	if !t.world.AwaitHealthy(t.ctx) {
 		return
 	}
-	each(t, []*mailbox{t.jobs, t.feeds[0]}, func(t *turn, b *mailbox) {
-		l := t.write(pick(t, t.senders), keyed())
-		if !t.insist("send to "+b.name, func(context.Context) error { return t.post(l, b) }) {
-			return
-		}
-		select {
-		case <-l.arrived:
-		case <-t.ctx.Done():
-		case <-time.After(workerPatience):
-			t.judge(b)
-			t.world.Failf("no progress: the workers of %s did not get %s within %v", b.name, l.Label, workerPatience)
-		}
-	})
+	each(t, []*mailbox{t.jobs, t.feeds[0]}, func(t *turn, b *mailbox) { t.probe(b) })
+	t.probeKeys()
+}
+
+// probe sends a message to b, and requires that a worker gets it. It reports whether the schedule goes on.
+func (t *turn) probe(b *mailbox, features ...feature) bool {
+	l := t.write(pick(t, t.senders), append(features, keyed())...)
+	if !t.insist("send to "+b.name, func(context.Context) error { return t.post(l, b) }) {
+		return false
+	}
+	select {
+	case <-l.arrived:
+	case <-t.ctx.Done():
+	case <-time.After(workerPatience):
+		t.judge(b)
+		t.world.Failf("no progress: the workers of %s did not get %s within %v", b.name, l.Label, workerPatience)
+	}
+	return t.ctx.Err() == nil
 }
 
 // workerPatience covers a connection that a fault has left dead without a reset.

@@ -35,6 +35,7 @@ type Workload struct {
 	world  *world.World
 	model  *model.Model
 	config Config
+	began  time.Time
 
 	senders, owners []*service
 	fragile         *service // the service whose workers crash
@@ -62,7 +63,7 @@ type turn struct {
 // Start creates the services and their mailboxes in a healthy cluster.
 func Start(w *world.World, c Config) (*Workload, error) {
 	c.Pace = cmp.Or(c.Pace, time.Second)
-	l := &Workload{world: w, config: c}
+	l := &Workload{world: w, config: c, began: time.Now()}
 	l.model = model.New(time.Now, func(since time.Time) model.Skew { return model.Skew(w.Skew(since)) })
 	for _, name := range []string{"shop", "lab", "billing", "depot", "fragile"} {
 		if _, err := l.addService(name); err != nil {
