@@ -40,7 +40,7 @@ var yearsMustReach = []string{
 	"full backup verified", "incremental backup verified", "old backups pruned", "backup drill passed",
 	"cluster restored from a backup", "client carried on through a restore", "backups of a former signer pruned",
 	"erasure certified by all nodes", "erasure certified for the backups", "mailbox imported",
-	"audit chain verified against a saved head",
+	"audit chain verified against a saved head", "retained message read after more than a month",
 }
 
 // TestYears lets a cluster outlive its first CAs. It crosses the years in hops, during which all nodes and clients are
@@ -252,9 +252,9 @@ type usage struct {
 func (y *years) measure() {
 	const (
 		firstYears = 2 // The keyrings hold more than one year.
-		// Each standing mailbox keeps up to 8 key records. Audit events and idempotency keys expire only as the cluster
-		// runs, so those of each visit stay.
-		rowsSlack, rowsPerHop = 250, 6
+		// Each of the 14 lasting mailboxes keeps up to 8 key records. Audit events and idempotency keys expire only as
+		// the cluster runs, so those of each visit stay.
+		rowsSlack, rowsPerHop = 390, 6
 		// A node does not compact a store for less than 4 MiB of garbage, or bodies/ for less than 256 KiB. The number
 		// of its spare journal segments varies.
 		storesSlack, othersSlack = 2 * 4 << 10, 256 + 3*world.SegmentBytes>>10

@@ -8,8 +8,9 @@ import (
 
 // Counts are what the cluster reports about a mailbox.
 type Counts struct {
-	Messages, Dead   int // Messages includes all states
-	Bytes            int // without unfinished uploads
+	Messages, Dead   int // Messages includes all states but retained
+	Retained         int
+	Bytes            int // without unfinished uploads and retained messages
 	Expired, Dropped int // since the mailbox was created
 }
 
@@ -45,9 +46,20 @@ func (m *Model) Census(mailbox string, c Counts) {
 				least.Dead++
 			}
 		}
+		if acked := x.acked(now); b.Keep > 0 && acked != no {
+			if deleted, _ := x.deleted(now); deleted != yes && x.unstored(now, now) == "" {
+				most.Retained += copies
+			}
+			if acked == yes && x.readable(now, crowded) {
+				least.Retained++
+			}
+		}
 		if why == Dropped && c.Messages == 0 && !b.rewoundBetween(x.sent(), now) {
 			least.Dropped++
 		}
+	}
+	if b.KeepMessages > 0 {
+		most.Retained = min(most.Retained, b.KeepMessages)
 	}
 	if len(crowded) > 0 {
 		most.Dropped = len(b.messages) + len(crowded)
@@ -58,6 +70,7 @@ func (m *Model) Census(mailbox string, c Counts) {
 	}{
 		{"messages", c.Messages, least.Messages, most.Messages},
 		{"dead letters", c.Dead, least.Dead, most.Dead},
+		{"retained messages", c.Retained, least.Retained, most.Retained},
 		{"bytes", c.Bytes, least.Bytes, most.Bytes},
 		{"expired messages", c.Expired, least.Expired, most.Expired},
 		{"dropped messages", c.Dropped, least.Dropped, most.Dropped},
@@ -75,7 +88,7 @@ func (x *message) minBytes() int {
 	if len(x.sends) > 1 {
 		return 0
 	}
-	return x.sends[0].receipt.SealedBytes
+	return x.sends[0].reply.SealedBytes
 }
 
 func labels(messages []*message) (all []string) {
@@ -99,10 +112,10 @@ func (m *Model) Exported(mailbox string, export *Call, found []string) {
 	}
 	for _, x := range b.messages {
 		stored, _ := x.stored(export.begin)
-		present, _ := x.present(export.end, crowded)
-		if contained := slices.Contains(found, x.Label); !contained && stored == yes && present == yes {
+		contained := slices.Contains(found, x.Label)
+		if !contained && stored == yes && x.readable(export.end, crowded) {
 			m.found = append(m.found, Violation{exports, mailbox, fmt.Sprintf("the export %v lacks %v", export, x)})
-		} else if why := x.absent(export.begin, export.end); contained && why != "" {
+		} else if why := x.unreadable(export.begin, export.end); contained && why != "" {
 			m.found = append(m.found, Violation{exports, mailbox, fmt.Sprintf("the export %v contains (%s) %v",
 				export, why, x)})
 		}
@@ -114,6 +127,11 @@ func (x *message) absent(from, to time.Time) Reason {
 	if consumed, why := x.consumed(from); consumed == yes {
 		return why
 	}
+	return x.unstored(from, to)
+}
+
+// unstored is like absent, but ignores what clients have consumed.
+func (x *message) unstored(from, to time.Time) Reason {
 	stored, why := x.stored(from)
 	sending := slices.ContainsFunc(x.sends, func(s *Send) bool { return s.begin.After(from) && s.by(to) != no })
 	if stored == no && !sending {

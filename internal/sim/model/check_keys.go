@@ -32,16 +32,12 @@ func (x *message) predecessors(d *Delivery) (all []*message) {
 
 // checkHandlingOrder requires that each predecessor of x was handled, or was out of the way, when x reached a handler.
 func checkHandlingOrder(x *message) string {
-	if !x.ordered() {
-		return ""
-	}
-	crowded := x.box.crowded()
 	for _, d := range x.deliveries {
 		if d.at.After(d.call.end) { // the lease is from a cluster that was lost
 			continue
 		}
 		for _, y := range x.predecessors(d) {
-			if !y.handledBefore(d) && y.blocks(d, crowded) {
+			if !y.handledBefore(d) && y.blocks(d) {
 				return fmt.Sprintf("attempt %d overtook %v\nthe later message", d.Attempt, y)
 			}
 		}
@@ -75,7 +71,7 @@ func (x *message) handledOnce(t time.Time) bool {
 }
 
 // blocks reports whether x was certainly in its mailbox when d reached its handler, and held up its key.
-func (x *message) blocks(d *Delivery, crowded []*Send) bool {
+func (x *message) blocks(d *Delivery) bool {
 	b := x.box
 	// A confirmed verdict at a later time proves that x had neither left the mailbox nor stayed dead.
 	proof := slices.IndexFunc(x.deliveries, func(e *Delivery) bool {
@@ -89,8 +85,9 @@ func (x *message) blocks(d *Delivery, crowded []*Send) bool {
 	if proof >= 0 && !(b.Continue && x.mayBeRequeued(granted, x.deliveries[proof].at)) {
 		return true
 	}
-	present, _ := x.present(d.at, crowded)
-	return present == yes && !(b.Continue && (x.mayHaveDied(d.at) || x.mayBeRequeued(granted, d.at)))
+	present, _ := x.present(d.at, nil)
+	return present == yes && !b.DropOldest &&
+		!(b.Continue && (x.mayHaveDied(d.at) || x.mayBeRequeued(granted, d.at)))
 }
 
 // refundable reports whether the node may have taken the message back without counting the attempt, because it was

@@ -12,8 +12,7 @@ const (
 	turnWithin = 18 // consecutive deliveries of which each priority with a ready message gets one
 )
 
-// transparent reports whether the applications have seen every lease of b that began before t. A slow call can have
-// lost a lease and got another one.
+// transparent reports whether the applications have seen every lease of b that began before t.
 func (b *mailbox) transparent(t time.Time) bool {
 	if len(b.messages) == 0 {
 		return true
@@ -21,7 +20,7 @@ func (b *mailbox) transparent(t time.Time) bool {
 	first := b.messages[0].sent()
 	skew := b.model.skew(first)
 	return !b.rewoundBetween(first, t) && !slices.ContainsFunc(b.receivers, func(r *Receiver) bool {
-		return r.begin.Before(t) && (r.blind() || r.end.Sub(r.begin)+skew.Ahead+skew.Behind >= time.Second)
+		return r.begin.Before(t) && r.mayHideLeases(skew)
 	})
 }
 

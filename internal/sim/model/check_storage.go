@@ -38,24 +38,15 @@ func checkAcked(x *message) string {
 }
 
 func checkOneCopy(x *message) string {
-	ids := map[string]bool{}
-	for _, s := range x.sends {
-		if s.receipt.ID != "" {
-			ids[s.receipt.ID] = true
-		}
-	}
-	for _, d := range x.deliveries {
-		ids[d.ID] = true
-	}
 	if x.mayRepeat() {
 		return ""
 	}
-	if len(ids) > 1 {
+	if len(x.ids()) > 1 {
 		return "it has several ids"
 	}
 	for _, s := range x.sends {
 		for _, first := range x.sends {
-			if s.outcome == Succeeded && !s.receipt.Duplicate && x.effect(first.Call, s.begin) == yes &&
+			if s.outcome == Succeeded && !s.reply.Duplicate && x.effect(first.Call, s.begin) == yes &&
 				!x.box.rewoundBetween(s.begin, s.end) {
 				return "a repeated send was not a duplicate"
 			}

@@ -68,6 +68,11 @@ func (r *Receiver) blind() bool {
 	return r.Worker || r.wildcard() || r.PerKey > 1 || r.missed || r.outcome != Succeeded
 }
 
+// mayHideLeases is like blind, but also covers a slow call, which can have lost a lease and got another one.
+func (r *Receiver) mayHideLeases(skew Skew) bool {
+	return r.blind() || r.end.Sub(r.begin)+skew.Ahead+skew.Behind >= time.Second
+}
+
 // Missed records that r has leased a message that it cannot identify, because it could not read the body.
 func (r *Receiver) Missed() {
 	r.model.mu.Lock()

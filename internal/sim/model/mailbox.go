@@ -18,6 +18,7 @@ type mailbox struct {
 	imports    []rewind
 	unreadable []*Call // calls that discard the messages whose keys are lost
 	bursts     []burst
+	purges     []*Purge
 }
 
 // Declare introduces a mailbox. Call it once, before the first attempt to create the mailbox.

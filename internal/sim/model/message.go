@@ -17,15 +17,16 @@ type Message struct {
 	Key     string // the idempotency key, if any
 	// Stream identifies the messages that a Sender must store in the order of their calls: those with one ordering key,
 	// or all if it has one batch in flight.
-	Stream     string
-	NoGaps     bool // the Sender has the option NoGaps, and the messages of Stream have one ordering key
-	OrderKey   string
-	Priority   int // 0 is normal
-	Delay, TTL time.Duration
+	Stream       string
+	NoGaps       bool // the Sender has the option NoGaps, and the messages of Stream have one ordering key
+	OrderKey     string
+	Priority     int // 0 is normal
+	WantsReceipt bool
+	Delay, TTL   time.Duration
 }
 
-// A Receipt is what the sender learns about a stored message.
-type Receipt struct {
+// A Reply is what the sender learns about a stored message.
+type Reply struct {
 	ID          string
 	Seq         uint64 // 0 if the sender was not told
 	Duplicate   bool
@@ -45,7 +46,7 @@ type message struct {
 // A Send is one call that sends a message. A message with an idempotency key can have several.
 type Send struct {
 	*Call
-	receipt Receipt
+	reply   Reply
 	message *message
 	skew    Skew // from the first send of the message until the end of this one
 }
@@ -65,14 +66,14 @@ func (m *Model) Send(mailbox string, msg Message) *Send {
 	return s
 }
 
-// End records the result of the send. The receipt is used only if the send has succeeded.
-func (s *Send) End(o Outcome, r Receipt) {
+// End records the result of the send. The reply is used only if the send has succeeded.
+func (s *Send) End(o Outcome, r Reply) {
 	m := s.model
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s.end, s.outcome, s.skew = m.now(), o, m.skew(s.message.sent())
 	if o == Succeeded {
-		s.receipt = r
+		s.reply = r
 	}
 }
 
@@ -106,6 +107,20 @@ func (x *message) mayRepeat() bool {
 	})
 }
 
+// ids returns the message ids that clients have seen for x.
+func (x *message) ids() (all []string) {
+	for _, s := range x.sends {
+		all = append(all, s.reply.ID)
+	}
+	for _, d := range x.deliveries {
+		all = append(all, d.ID)
+	}
+	slices.Sort(all)
+	return slices.DeleteFunc(slices.Compact(all), func(id string) bool { return id == "" })
+}
+
+func (x *message) hasID(id string) bool { return slices.Contains(x.ids(), id) }
+
 // A number is a sequence number that a client saw for a message at some time in a period.
 type number struct {
 	seq      uint64
@@ -115,8 +130,8 @@ type number struct {
 // numbers returns all sequence numbers that were seen for x, except those whose era is uncertain.
 func (x *message) numbers() (all []number) {
 	for _, s := range x.sends {
-		if s.receipt.Seq != 0 && !x.box.rewoundBetween(s.begin, s.end) {
-			all = append(all, number{s.receipt.Seq, s.begin, s.end})
+		if s.reply.Seq != 0 && !x.box.rewoundBetween(s.begin, s.end) {
+			all = append(all, number{s.reply.Seq, s.begin, s.end})
 		}
 	}
 	for _, d := range x.deliveries {
@@ -141,7 +156,7 @@ func (x *message) String() string {
 	var s strings.Builder
 	fmt.Fprintf(&s, "%+v", x.Message)
 	for _, c := range x.sends {
-		fmt.Fprintf(&s, "\n\tsend %v %+v", c.Call, c.receipt)
+		fmt.Fprintf(&s, "\n\tsend %v %+v", c.Call, c.reply)
 	}
 	for _, d := range x.deliveries {
 		fmt.Fprintf(&s, "\n\tdelivery %v seq %d attempt %d failures %d to %+v %+v",
@@ -161,6 +176,9 @@ func (x *message) String() string {
 	}
 	for _, r := range x.box.removals {
 		fmt.Fprintf(&s, "\n\tremoval of the mailbox %v erasure %t", r.Call, r.erasure)
+	}
+	for _, p := range x.box.purges {
+		fmt.Fprintf(&s, "\n\tpurge %v of the states %06b", p.Call, p.states)
 	}
 	for _, w := range x.rewinds() {
 		fmt.Fprintf(&s, "\n\trestore or import %v of the snapshot %v", w.Call, w.snapshot)

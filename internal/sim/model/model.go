@@ -34,12 +34,13 @@ type Model struct {
 	mailboxes map[string]*mailbox
 	receivers []*Receiver
 	restores  []rewind
-	found     []Violation // violations that were evident when they were recorded
+	receipts  map[string][]receipt // by message id
+	found     []Violation          // violations that were evident when they were recorded
 }
 
 // New returns an empty model. clock returns the true time, and skew describes the period from since until now.
 func New(clock func() time.Time, skew func(since time.Time) Skew) *Model {
-	return &Model{clock: clock, skew: skew, mailboxes: map[string]*mailbox{}}
+	return &Model{clock: clock, skew: skew, mailboxes: map[string]*mailbox{}, receipts: map[string][]receipt{}}
 }
 
 // now returns the true time. It never returns the same time twice, so times also order the records of one instant.
@@ -65,6 +66,9 @@ type Settings struct {
 	Failures, MaxMessages, MaxBytes            int
 	DropOldest                                 bool
 	Strict, Continue                           bool // order=strict and on-dead=continue
+	Keep                                       time.Duration
+	KeepMessages                               int
+	Signs                                      bool // receipts=signed
 }
 
 // These figures come from docs/reference/limits.md.

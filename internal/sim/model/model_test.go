@@ -51,7 +51,7 @@ func (h *script) sendAs(m Message, o Outcome) {
 	}
 	s := h.Send(box, m)
 	h.wait(10 * time.Millisecond)
-	s.End(o, Receipt{ID: m.Label, Seq: h.number(m.Label), Duplicate: duplicate, SealedBytes: m.Size})
+	s.End(o, Reply{ID: m.Label, Seq: h.number(m.Label), Duplicate: duplicate, SealedBytes: m.Size})
 }
 
 func (h *script) number(label string) uint64 { return h.restores<<32 + h.seqs[label] }
@@ -111,7 +111,7 @@ type history struct {
 	play       func(h *script, broken bool)
 }
 
-var histories = slices.Concat(basicHistories, orderHistories)
+var histories = slices.Concat(basicHistories, orderHistories, readingHistories, receiptHistories)
 
 var basicHistories = []history{
 	{"confirmed send vanishes", "not lost", Settings{}, func(h *script, broken bool) {
@@ -305,8 +305,8 @@ var basicHistories = []history{
 	{"stream is reordered", "stored in order", Settings{}, func(h *script, broken bool) {
 		stream := either(broken, "", "s")
 		a, b := h.Send(box, Message{Label: "a", Stream: stream}), h.Send(box, Message{Label: "b", Stream: stream})
-		a.End(Succeeded, Receipt{Seq: 2})
-		b.End(Succeeded, Receipt{Seq: 1})
+		a.End(Succeeded, Reply{Seq: 2})
+		b.End(Succeeded, Reply{Seq: 1})
 	}},
 	{"ready message is overtaken", "delivered in stored order", Settings{}, func(h *script, broken bool) {
 		h.sendAs(Message{Label: "a", Delay: either(broken, time.Second, 0)}, Succeeded)

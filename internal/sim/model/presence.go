@@ -17,6 +17,7 @@ const (
 	Acked      Reason = "acknowledged"
 	Cancelled  Reason = "cancelled"
 	Discarded  Reason = "dead letter discarded"
+	Purged     Reason = "purged"
 	Expired    Reason = "TTL passed"
 	DeadKeep   Reason = "dead-keep passed"
 	Dropped    Reason = "dropped from a full mailbox"
@@ -24,7 +25,8 @@ const (
 )
 
 // Reasons lists all reasons.
-var Reasons = []Reason{NotStored, Undone, Removed, Acked, Cancelled, Discarded, Expired, DeadKeep, Dropped, Unreadable}
+var Reasons = []Reason{NotStored, Undone, Removed, Acked, Cancelled, Discarded, Purged, Expired, DeadKeep, Dropped,
+	Unreadable}
 
 // stored reports whether, at t, the mailbox had stored x and had not been removed since.
 func (x *message) stored(t time.Time) (result truth, why Reason) {
@@ -52,26 +54,50 @@ func (x *message) stored(t time.Time) (result truth, why Reason) {
 	return result, why
 }
 
-// consumed reports whether, at t, a client had deleted x.
-func (x *message) consumed(t time.Time) (result truth, why Reason) {
+// acked reports whether, at t, a receiver had acknowledged x.
+func (x *message) acked(t time.Time) (result truth) {
 	for _, d := range x.deliveries {
 		if d.ended(Ack) == no {
 			continue
 		}
-		acked := x.effect(d.settled, t)
-		if acked > result && (acked == yes || !x.redelivered(d, t)) {
-			result, why = acked, Acked
+		if acked := x.effect(d.settled, t); acked > result && (acked == yes || !x.redelivered(d, t)) {
+			result = acked
 		}
 	}
+	if x.mayRepeat() {
+		result = min(result, maybe)
+	}
+	return result
+}
+
+// deleted reports whether, at t, a client had deleted x in another way.
+func (x *message) deleted(t time.Time) (result truth, why Reason) {
 	for _, a := range x.actions {
 		if deleted := x.acted(a, t); a.kind != Requeue && deleted > result {
 			result, why = deleted, map[Action]Reason{Cancel: Cancelled, Discard: Discarded}[a.kind]
+		}
+	}
+	for _, p := range x.box.purges {
+		if purged := x.purged(p, t); purged > result {
+			result, why = purged, Purged
 		}
 	}
 	if x.mayRepeat() {
 		result = min(result, maybe)
 	}
 	return result, why
+}
+
+// consumed reports whether, at t, a client had acknowledged or deleted x.
+func (x *message) consumed(t time.Time) (truth, Reason) {
+	acked := x.acked(t)
+	if acked == yes {
+		return yes, Acked
+	}
+	if deleted, why := x.deleted(t); deleted > acked || acked == no {
+		return deleted, why
+	}
+	return acked, Acked
 }
 
 // redelivered reports whether the state of x at t certainly includes a later delivery than d.
@@ -82,11 +108,16 @@ func (x *message) redelivered(d *Delivery, t time.Time) bool {
 	})
 }
 
-// present reports whether x is in its mailbox at t, in any state. Unless the answer is yes, it gives the reason.
-// crowded is the result of [mailbox.crowded].
+// present reports whether x is in its mailbox at t, in any state but retained. Unless the answer is yes, it gives the
+// reason. crowded is the result of [mailbox.crowded].
 func (x *message) present(t time.Time, crowded []*Send) (truth, Reason) {
-	stored, whyNot := x.stored(t)
 	consumed, how := x.consumed(t)
+	return x.presentUnless(consumed, how, t, crowded)
+}
+
+// presentUnless is like present, but the caller says whether and how a client has consumed x.
+func (x *message) presentUnless(consumed truth, how Reason, t time.Time, crowded []*Send) (truth, Reason) {
+	stored, whyNot := x.stored(t)
 	switch {
 	case stored == no:
 		return no, whyNot
@@ -263,6 +294,9 @@ func (x *message) storedBefore(y *message) bool {
 	return s.end.Before(y.sent()) || x.Stream != "" && x.Stream == y.Stream && s.begin.Before(y.sent())
 }
 
+// linger covers the minute for which Receive keeps a wildcard subscription after the call.
+const linger = 2 * time.Minute
+
 // untouched reports whether x was certainly in its mailbox throughout the period, and had never been leased. That is
 // evident if its first attempt came later, unless a receiver may have leased and released it unnoticed.
 func (x *message) untouched(from, to time.Time) bool {
@@ -270,7 +304,6 @@ func (x *message) untouched(from, to time.Time) bool {
 		return false
 	}
 	b, d := x.box, x.deliveries[0]
-	const linger = 2 * time.Minute // Receive keeps a wildcard subscription for a minute after the call
 	return d.Attempt == 1 && d.call.begin.After(to) && !b.rewoundBetween(x.sent(), d.call.end) &&
 		!slices.ContainsFunc(b.receivers, func(r *Receiver) bool {
 			return r.blind() && r.begin.Before(to) && r.end.After(from.Add(-linger))

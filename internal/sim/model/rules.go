@@ -22,6 +22,18 @@ var (
 		"guides/wildcards.md#which-mailboxes-are-included", nil}
 	counts  = &Rule{"the counts of a mailbox agree with its history", "guides/mailboxes.md#inspect-a-mailbox", nil}
 	exports = &Rule{"an export contains the messages of its mailbox", "operating/export-import.md", nil}
+
+	readInOrder  = &Rule{"a reader sees every message once and in order", "guides/replay.md#replay-a-mailbox", nil}
+	readAsStored = &Rule{"a reader sees a message as it is stored, and changes nothing", "guides/inspecting.md", nil}
+	lastErrors   = &Rule{"the last error is the latest reason that a receiver gave",
+		"guides/inspecting.md#the-last-error", nil}
+	positions = &Rule{"a replay gets position_gone if and only if it would miss a retained message",
+		"guides/replay.md#positions", nil}
+
+	receiptsArrive = &Rule{"a message that asks gets a receipt", "guides/receipts.md#read-receipts", nil}
+	receiptsTrue   = &Rule{"what a receipt says is true", "guides/receipts.md#read-receipts", nil}
+	receiptsOnce   = &Rule{"a receipt is stored once, and only death is followed by another one",
+		"guides/receipts.md#read-receipts", nil}
 )
 
 var deadLetters = &Rule{"a message is a dead letter only for a documented reason",
@@ -30,12 +42,14 @@ var deadLetters = &Rule{"a message is a dead letter only for a documented reason
 // rules are all the rules of the model.
 var rules = []*Rule{
 	lost, foreign, counts, exports, deadLetters,
+	readInOrder, readAsStored, lastErrors, positions, receiptsArrive, receiptsTrue, receiptsOnce,
 	{"a message arrives as it was sent", "concepts/encryption.md#end-to-end-encryption", checkContent},
 	{"a refused message is not stored", "concepts/guarantees.md#idempotent-sends-and-deduplication",
 		neverAfter(NotStored)},
 	{"an acknowledged message is not delivered again", "concepts/guarantees.md#at-least-once-delivery", checkAcked},
 	{"a cancelled or discarded message is not delivered", "guides/sending.md#list-and-cancel-delayed-messages",
 		neverAfter(Cancelled, Discarded)},
+	{"a purged message is not delivered", "guides/purge.md#purging-a-mailbox-that-is-in-use", neverAfter(Purged)},
 	{"a deleted or erased message is not delivered", "operating/erasure.md#erasing-compared-with-deleting",
 		neverAfter(Removed)},
 	{"a restore or import brings back only what its snapshot contains", "operating/restore.md#clients-after-a-restore",

@@ -44,6 +44,7 @@ var finalChecks = []func(*turn){(*turn).awaitEffects, (*turn).verifyAudit}
 func (l *Workload) Settle() {
 	t := l.newTurn()
 	each(t, l.allMailboxes(), (*turn).settle)
+	t.settleReceipts()
 	// The clients that have lived through the faults must be able to use every mailbox again.
 	each(t, l.all(), func(t *turn, b *mailbox) {
 		letter := t.write(t.anySender(), keyed())
@@ -72,8 +73,11 @@ func (l *Workload) Drain() {
 	for c, n := range l.model.Reached() {
 		l.world.Add(reached[c], n)
 	}
-	replies := &mailbox{name: replyMailbox, owner: l.senders[0]}
-	each(t, append(l.allMailboxes(), replies), func(t *turn, b *mailbox) {
+	all := append(l.allMailboxes(), &mailbox{name: replyMailbox, owner: l.senders[0]})
+	for _, s := range l.senders {
+		all = append(all, s.receiptMailbox())
+	}
+	each(t, all, func(t *turn, b *mailbox) {
 		t.insist("delete "+b.name, func(ctx context.Context) error {
 			box, err := b.show(ctx)
 			if box == nil {
@@ -93,6 +97,9 @@ func (l *Workload) Drain() {
 // nobody else may use b.
 func (t *turn) settle(b *mailbox) {
 	if box := t.census(b); box != nil {
+		if box.Bytes > 0 {
+			t.readAll(b)
+		}
 		t.empty(b)
 	} else if t.ctx.Err() == nil {
 		t.model.Drained(b.name)
@@ -128,7 +135,8 @@ func (t *turn) census(b *mailbox) (box *client.Mailbox) {
 		t.model.Drained(b.name)
 	}
 	t.model.Census(b.name, model.Counts{Messages: held(box), Dead: int(box.Dead),
-		Bytes: int(box.Bytes - box.UploadBytes), Expired: int(box.Expired), Dropped: int(box.Dropped)})
+		Retained: int(box.Retained), Bytes: int(box.Bytes - box.UploadBytes - box.RetainedBytes),
+		Expired: int(box.Expired), Dropped: int(box.Dropped)})
 	t.world.Count(censusTaken)
 	return box
 }
@@ -141,7 +149,7 @@ func (t *turn) empty(b *mailbox) {
 		t.ackAll(b, all)
 		box := t.census(b)
 		switch {
-		case box == nil || held(box) == 0 && box.Bytes == 0 && box.Pieces == 0:
+		case box == nil || held(box) == 0 && box.Bytes == 0 && box.Pieces == 0 && box.Retained == 0:
 			return
 		case time.Since(began) > patience:
 			t.judge(b)
@@ -173,6 +181,10 @@ func (t *turn) clear(b *mailbox, box *client.Mailbox, stuck bool) {
 			}
 		}
 		t.act(b, model.Cancel, distant...)
+	}
+	if box.Retained > 0 && held(box) == 0 {
+		t.readAll(b)
+		t.purge(b, model.Retained, nil)
 	}
 	if box.UploadBytes > 0 {
 		for u, err := range c.UnfinishedUploads(ctx, client.UploadFilter{Mailbox: b.name}) {

@@ -47,6 +47,8 @@ func compressed() feature           { return func(l *letter) { l.compress = true
 
 func header(name, value string) feature { return func(l *letter) { l.headers[name] = value } }
 
+func withReceipt() feature { return func(l *letter) { l.WantsReceipt = true } }
+
 func priority(p client.Priority) feature { return func(l *letter) { l.Priority = int(p) } }
 
 // orderKey is the header that tells receivers the ordering key, which the client does not send.
@@ -81,6 +83,7 @@ func (t *turn) someFeatures() (all []feature) {
 	add(6, header(fate, failing))
 	add(15, after(t.between(time.Second, 20*time.Second)))
 	add(30, option(client.FailFast()))
+	add(25, withReceipt())
 	if t.chance(20) {
 		all = append(all, inOrder(pick(t, []string{busyKey, "é", "other"})))
 	} else {
@@ -116,6 +119,9 @@ func (t *turn) write(from *service, features ...feature) *letter {
 	l.body = l.body[:l.Size]
 	l.Content = digest(l.body, l.headers, client.Priority(l.Priority))
 	t.arrivals.Store(l.Label, &arrival{l.features(), l.arrived})
+	if l.WantsReceipt {
+		t.documents.Store(l.Label, l.body)
+	}
 	return l
 }
 
@@ -129,6 +135,9 @@ func (l *letter) sendOptions() []client.SendOption {
 	}
 	if l.OrderKey != "" {
 		all = append(all, client.OrderKey(l.OrderKey))
+	}
+	if l.WantsReceipt {
+		all = append(all, client.ReceiptTo(l.from.receiptMailbox().name))
 	}
 	if l.Priority != 0 {
 		all = append(all, client.WithPriority(client.Priority(l.Priority)))

@@ -33,6 +33,7 @@ func (b *mailbox) limited() bool { return b.settings.MaxMessages > 0 || b.settin
 type standing struct {
 	jobs    *mailbox   // has competing workers, which also answer requests
 	feeds   []*mailbox // have a worker with the pattern feedPattern
+	log     *mailbox   // is one of the feeds, and has a follower too
 	ordered []*mailbox // have that worker too, and get only messages that cannot hold up their keys for long
 	pulled  []*mailbox // are served by calls of Receive alone
 	backlog *mailbox   // has no receiver before the drain, so its messages live through all faults
@@ -59,10 +60,12 @@ func (l *Workload) declareStanding() {
 		s.Lease = 5 * time.Second
 		return l.declare(owner, name, s)
 	}
-	l.jobs = add(billing, "jobs", model.Settings{TTL: longTTL, Failures: 3})
+	l.jobs = add(billing, "jobs", model.Settings{TTL: longTTL, Failures: 3, Signs: true})
+	l.log = add(billing, "feed.log", model.Settings{TTL: longTTL, Failures: 2, Keep: longTTL, KeepMessages: 3})
 	l.feeds = []*mailbox{
 		add(billing, "feed.a", model.Settings{Failures: 2}),
-		add(billing, "feed.b", model.Settings{TTL: longTTL, MaxMessages: 12}),
+		add(billing, "feed.b", model.Settings{TTL: longTTL, MaxMessages: 12, Keep: day}),
+		l.log,
 	}
 	l.feeds[0].plain = true
 	l.ordered = []*mailbox{
@@ -70,7 +73,7 @@ func (l *Workload) declareStanding() {
 		add(billing, "feed.ledger", model.Settings{TTL: longTTL, Failures: 2, Continue: true, Strict: true}),
 	}
 	l.pulled = []*mailbox{
-		add(depot, "orders", model.Settings{TTL: longTTL, Failures: 2}),
+		add(depot, "orders", model.Settings{TTL: longTTL, Failures: 2, Keep: longTTL, Signs: true}),
 		add(depot, "tight", model.Settings{Failures: 2, MaxMessages: smallLimit, MaxBytes: 3 * world.BodyBytes}),
 		add(depot, "latest", model.Settings{Failures: 2, MaxMessages: smallLimit, DropOldest: true}),
 	}
@@ -138,7 +141,8 @@ func (b *mailbox) spec() client.MailboxSpec {
 		client.DedupWindowSetting(s.DedupWindow), client.FailuresSetting(uint64(s.Failures)),
 		client.MaxMessagesSetting(uint64(s.MaxMessages)), client.MaxBytesSetting(uint64(s.MaxBytes)),
 		client.DropOldestSetting(s.DropOldest), client.StrictOrderSetting(s.Strict),
-		client.ContinueOnDeadSetting(s.Continue),
+		client.ContinueOnDeadSetting(s.Continue), client.KeepSetting(s.Keep),
+		client.KeepMessagesSetting(uint64(s.KeepMessages)), client.SignedReceiptsSetting(s.Signs),
 	}, func(s client.Setting) bool { return s.Value == 0 })
 	if !b.plain {
 		settings = append(settings, client.OpensSetting(client.OpensAll))
@@ -149,6 +153,9 @@ func (b *mailbox) spec() client.MailboxSpec {
 // ensureStanding creates the standing mailboxes and the rate limit, unless they exist.
 func (t *turn) ensureStanding() {
 	specs := map[*service][]client.MailboxSpec{t.senders[0]: {{Name: replyMailbox}}}
+	for _, s := range t.senders {
+		specs[s] = append(specs[s], s.receiptSpec())
+	}
 	for _, b := range t.all() {
 		specs[b.owner] = append(specs[b.owner], b.spec())
 	}

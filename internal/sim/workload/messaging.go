@@ -218,7 +218,7 @@ func clearDeadLetters(t *turn) {
 // postponeUntilExpiry lets two messages expire. The one that a receiver has returned must become a dead letter.
 func postponeUntilExpiry(t *turn) {
 	b, ok := t.create(t.owners[1], "brief", model.Settings{TTL: time.Minute, Lease: 5 * time.Second})
-	if !ok || !t.sendPlain(t.anySender(), b) || !t.sendPlain(t.anySender(), b) {
+	if !ok || !t.sendPlain(t.anySender(), b, withReceipt()) || !t.sendPlain(t.anySender(), b, withReceipt()) {
 		return
 	}
 	all, _ := t.pull(b.owner, model.Request{From: b.name, Max: 1}, time.Second)
@@ -298,7 +298,7 @@ func (t *turn) workUntilCrash(b *mailbox) bool {
 // useTemporaryMailbox fills a mailbox with random settings and deletes it. Sometimes it creates the name again.
 func useTemporaryMailbox(t *turn) {
 	s := model.Settings{Lease: 3 * time.Second, Failures: 1 + t.rng.IntN(3), DropOldest: t.chance(50),
-		Strict: t.chance(25), Continue: t.chance(50)}
+		Strict: t.chance(25), Continue: t.chance(50), Keep: pick(t, []time.Duration{0, day})}
 	if t.chance(50) {
 		s.MaxMessages = 1 + t.rng.IntN(3)
 	} else {

@@ -44,7 +44,8 @@ func (x *export) importInto(ctx context.Context, b *mailbox) (stored uint64, err
 // fillPrivate creates a mailbox with all kinds of messages. It waits through other operations and faults until it is
 // erased or exported.
 func (t *turn) fillPrivate() {
-	s := model.Settings{TTL: longTTL, Failures: 2, Strict: t.chance(25), Continue: t.chance(50)}
+	s := model.Settings{TTL: longTTL, Failures: 2, Strict: t.chance(25), Continue: t.chance(50),
+		Keep: pick(t, []time.Duration{0, longTTL}), Signs: t.chance(50)}
 	b, ok := t.create(pick(t, t.owners), "private", s)
 	if !ok {
 		return
@@ -148,6 +149,7 @@ func (t *turn) importSurely(b *mailbox, x *export) (full int, ok bool) {
 	if m, exists := t.show(b.name); !exists || m.Dropped > 0 {
 		t.must("importing "+b.name, fmt.Errorf("the mailbox is missing, or messages were dropped: %+v", m))
 	}
+	t.browse(b, model.Query{})
 	t.receive(b)
 	return full, t.repeat("importing "+b.name+" again", func(ctx context.Context) error {
 		stored, err := x.importInto(ctx, b)

@@ -35,6 +35,9 @@ func (t *turn) writeEvents(n int) []*letter {
 		case n < 50:
 			features = append(features, option(client.FailFast()))
 		}
+		if t.chance(15) {
+			features = append(features, withReceipt())
+		}
 		letters[i] = t.write(from, features...)
 	}
 	return letters

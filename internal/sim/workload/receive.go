@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -35,17 +34,10 @@ type delivery struct {
 
 // got reads the body of m and records its delivery. It returns nil if the body is large and cannot be read now.
 func (t *turn) got(ctx context.Context, r *model.Receiver, m *client.Message) *delivery {
-	body := m.Body
-	if m.IsLarge() {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		reader := m.Open(ctx)
-		defer reader.Close()
-		var err error
-		if body, err = io.ReadAll(reader); t.failed(err, "read %s %d", m.Mailbox, m.Seq) {
-			r.Missed()
-			return nil
-		}
+	body, err := readBody(ctx, m)
+	if t.failed(err, "read %s %d", m.Mailbox, m.Seq) {
+		r.Missed()
+		return nil
 	}
 	handle, err := client.ParseHandle(m.Handle())
 	t.failed(err, "parse the handle of %s %d", m.Mailbox, m.Seq)
@@ -196,7 +188,7 @@ func (t *turn) sendVerdict(d *delivery, v model.Verdict, delay time.Duration) (e
 	if v == model.Ack {
 		err = d.Ack(ctx)
 	} else {
-		err = d.Nack(ctx, nackOptions(v, delay)...)
+		err = d.Nack(ctx, d.nackOptions(v, delay)...)
 	}
 	t.concluded(d, v, err)
 	return err
@@ -211,9 +203,14 @@ func (t *turn) concluded(d *delivery, v model.Verdict, err error) {
 	}
 }
 
-func nackOptions(v model.Verdict, delay time.Duration) []client.NackOption {
+// cause returns the error that the application reports for a message.
+func (d *delivery) cause() error { return errors.New(d.record.Cause()) }
+
+func (d *delivery) nackOptions(v model.Verdict, delay time.Duration) []client.NackOption {
 	options := map[model.Verdict][]client.NackOption{
-		model.Reject: {client.Fail(7)}, model.Final: {client.Final()}, model.Release: {client.Release()},
+		model.Reject:  {client.Fail(7), client.Cause(d.cause())},
+		model.Final:   {client.Final(), client.Cause(d.cause())},
+		model.Release: {client.Release()},
 	}[v]
 	if delay > 0 {
 		options = append(options, client.Delay(delay))

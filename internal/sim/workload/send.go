@@ -115,11 +115,11 @@ var errBrokenSource = errors.New("the source of the body broke")
 func (t *turn) beginSend(l *letter, b *mailbox) (end func(client.Sent, error)) {
 	call, began := t.model.Send(b.name, l.Message), time.Now()
 	return func(sent client.Sent, err error) {
-		receipt := model.Receipt{Seq: sent.Seq, Duplicate: sent.Duplicate, SealedBytes: sent.SealedBytes}
+		reply := model.Reply{Seq: sent.Seq, Duplicate: sent.Duplicate, SealedBytes: sent.SealedBytes}
 		if sent.ID != (client.MessageID{}) {
-			receipt.ID = sent.ID.String()
+			reply.ID = sent.ID.String()
 		}
-		call.End(outcome(err), receipt)
+		call.End(outcome(err), reply)
 		t.world.Count([]world.Event{model.Succeeded: sendConfirmed, model.Refused: sendRefused,
 			model.Unknown: sendUnknown}[outcome(err)])
 		switch {

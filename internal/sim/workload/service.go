@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/client"
@@ -18,6 +19,8 @@ type service struct {
 	name     string
 	identity *world.Identity
 	world    *world.World
+	// firstFingerprint is that of an owner's identity key before any rekey.
+	firstFingerprint string
 
 	restarting chan struct{} // a lock that can be held while the simulated time passes
 	main       atomic.Pointer[process]
@@ -48,6 +51,12 @@ func (l *Workload) allServices() []*service {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.services)
+}
+
+// ownerOf returns the service that a mailbox is named after.
+func (l *Workload) ownerOf(mailbox string) *service {
+	all := l.allServices()
+	return all[slices.IndexFunc(all, func(s *service) bool { return strings.HasPrefix(mailbox, s.name+".") })]
 }
 
 func (s *service) grant(ctx context.Context) error {

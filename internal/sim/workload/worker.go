@@ -27,8 +27,8 @@ type worker struct {
 	handle func(t *turn, ctx context.Context, d *delivery) error
 }
 
-// startWorkers starts the workers of the standing mailboxes, and returns the function that stops them. A worker
-// starts again only after its process was killed, so it has to get through faults and restores by itself.
+// startWorkers starts the workers and the follower of the standing mailboxes, and returns the function that stops them.
+// Each starts again only after its process was killed, so it has to get through faults and restores by itself.
 func (t *turn) startWorkers() (stop func()) {
 	billing := t.jobs.owner
 	ctx, cancel := context.WithCancel(t.ctx)
@@ -41,21 +41,27 @@ func (t *turn) startWorkers() (stop func()) {
 		t := t.fork()
 		running.Go(func() {
 			for {
-				err := t.work(ctx, w)
-				// A certificate is valid from a day before it was issued, and its refusal is not retried.
-				tooEarly := errors.Is(err, client.CodeUnauthenticated) && t.world.Skew(time.Now()).Behind > 23*time.Hour
-				if err != nil && ctx.Err() == nil && !errors.Is(err, client.CodeClosed) && !tooEarly {
-					t.world.Failf("the worker of %s gave up: %v", w.from, err)
-				}
+				t.checkGaveUp(ctx, "the worker of "+w.from, t.work(ctx, w))
 				if !world.Sleep(ctx, time.Second) {
 					return
 				}
 			}
 		})
 	}
+	follower := t.fork()
+	running.Go(func() { follower.follow(ctx) })
 	return func() {
 		cancel()
 		running.Wait()
+	}
+}
+
+// checkGaveUp fails the schedule if a call that must last until ctx ends has returned, unless its process was killed.
+func (t *turn) checkGaveUp(ctx context.Context, who string, err error) {
+	// A certificate is valid from a day before it was issued, and its refusal is not retried.
+	tooEarly := errors.Is(err, client.CodeUnauthenticated) && t.world.Skew(time.Now()).Behind > 23*time.Hour
+	if err != nil && ctx.Err() == nil && !errors.Is(err, client.CodeClosed) && !tooEarly {
+		t.world.Failf("%s gave up: %v", who, err)
 	}
 }
 
@@ -122,8 +128,6 @@ func handleBatch(ctx context.Context, batch []*client.Message, handle client.Han
 	return failed
 }
 
-var errHandler = errors.New("the handler failed")
-
 // handle is the handler of the standing workers.
 func (t *turn) handle(ctx context.Context, d *delivery) error {
 	if t.chance(8) { // the worker has to extend the lease
@@ -131,18 +135,18 @@ func (t *turn) handle(ctx context.Context, d *delivery) error {
 	}
 	t.answer(d)
 	v, delay := t.verdict(d)
-	result := client.NackWith(errHandler, nackOptions(v, delay)...)
+	result := client.NackWith(d.cause(), d.nackOptions(v, delay)...)
 	direct := t.chance(70)
 	switch {
 	case v == model.Ack:
 		result = nil
 	case v == model.Reject && delay == 0 && !direct:
-		result, delay = errHandler, t.jobs.backoff()
+		result, delay = d.cause(), t.jobs.backoff()
 	case v == model.Nack:
 		delay = max(delay, time.Second)
 		result = client.NotNow(delay)
 	case v == model.Final:
-		result = client.NeverAgain(errHandler)
+		result = client.NeverAgain(d.cause())
 	}
 	return t.result(d, v, delay, direct, result)
 }
@@ -171,6 +175,7 @@ func (t *turn) probeWorkers() {
 	}
 	each(t, []*mailbox{t.jobs, t.feeds[0]}, func(t *turn, b *mailbox) { t.probe(b) })
 	t.probeKeys()
+	t.probeFollower()
 }
 
 // probe sends a message to b, and requires that a worker gets it. It reports whether the schedule goes on.

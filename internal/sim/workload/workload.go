@@ -42,10 +42,12 @@ type Workload struct {
 	standing
 	operator operator
 
-	serial   atomic.Uint64 // makes labels and names unique
-	turns    atomic.Uint64 // numbers the random streams outside the lanes
-	runs     int
-	arrivals sync.Map // the label of a message that no receiver has got yet, to its *arrival
+	serial    atomic.Uint64 // makes labels and names unique
+	turns     atomic.Uint64 // numbers the random streams outside the lanes
+	runs      int
+	arrivals  sync.Map // the label of a message that no receiver has got yet, to its *arrival
+	documents sync.Map // the label of a message that asks for a receipt, to its body
+	followed  sync.Map // has the labels of the messages that the follower has seen
 
 	mu        sync.Mutex
 	services  []*service
@@ -71,6 +73,9 @@ func Start(w *world.World, c Config) (*Workload, error) {
 		}
 	}
 	l.senders, l.owners, l.fragile = l.services[0:2:2], l.services[2:4:4], l.services[4]
+	for _, s := range l.owners {
+		s.firstFingerprint = l.newTurn().fingerprint(s)
+	}
 	l.declareStanding()
 	l.newTurn().ensureStanding()
 	return l, w.Err()
