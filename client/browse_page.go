@@ -87,9 +87,13 @@ func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error)
 	}
 	if b.Message != nil {
 		r := p.readerOf(b.State)
-		switch err := r.name(b.Message, b.session, r.c.now()); {
+		err := r.name(b.Message, b.session, r.c.now())
+		if err != nil {
+			err = r.nameImported(ctx, b.Message, b.session, err)
+		}
+		switch {
 		case err == nil:
-		case err.Code != CodeKeyChanged: // the pins cannot be read
+		case err.Code != CodeKeyChanged: // the pins cannot be read, or the node cannot be asked
 			return nil, err
 		default:
 			b.Message, b.Err = nil, err

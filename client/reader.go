@@ -185,7 +185,9 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 		return nil, no
 	}
 	if err := r.name(m, session, now); err != nil {
-		return nil, refuseName(err, m.Attempt)
+		if err = r.nameImported(ctx, m, session, err); err != nil {
+			return nil, refuseName(err, m.Attempt)
+		}
 	}
 	if r.receipts || m.ContentType == signedAckType {
 		if no := r.openSignedReceipt(ctx, m); no != nil {
@@ -341,6 +343,9 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 	case TrustNew:
 		m.stranger = true
 	case TrustFormer:
+		if s.imported.Load() {
+			m.Principal = ""
+		}
 		stored := m.StoredAt
 		if m.Principal == "" { // an import may have stored it anew
 			stored = m.SentAt
@@ -351,6 +356,24 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 		}
 	}
 	return nil
+}
+
+// nameImported gives a message that name has refused a second chance, if its storage time may be that of an import. An
+// import keeps the session ids, so the client can still remember a session with the principal that it had before.
+func (r *reader) nameImported(ctx context.Context, m *Message, s *acceptedSession, refused *Error) *Error {
+	if m.Trust != TrustFormer || m.Principal == "" {
+		return refused
+	}
+	var reply wire.SessionGetReply
+	request := wire.SessionGet{Mailbox: r.known.ref, IDs: [][16]byte{s.opened.ID()}}
+	if err := r.c.toSlot(ctx, r.known.ref.Slot, &request, &reply); err != nil {
+		return errs.As(err)
+	}
+	if len(reply.Items) != 1 || len(reply.Items[0].Init) == 0 || wire.OriginOf(reply.Options).Principal != "" {
+		return refused
+	}
+	s.imported.Store(true)
+	return r.name(m, s, r.c.now())
 }
 
 // longestTTL returns the longest TTL that a message in the mailbox can have. The setting may have been higher before.
@@ -510,8 +533,9 @@ type acceptedSession struct {
 	opened *envelope.ReceiveSession
 	sender pinstore.Claim
 
-	judged  atomic.Pointer[judged]
-	replyTo atomic.Pointer[string] // the last that a message has named
+	judged   atomic.Pointer[judged]
+	replyTo  atomic.Pointer[string] // the last that a message has named
+	imported atomic.Bool            // the node no longer reports the principal in sender; see reader.nameImported
 }
 
 func newAcceptedSessions() *acceptedSessions {

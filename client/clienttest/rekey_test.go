@@ -330,6 +330,28 @@ func TestMoveAcceptsNoOtherKeyOfASender(t *testing.T) {
 	}
 }
 
+// An import assigns new storage times. That must not make a former key look stolen to a client that still remembers the
+// session from before the import.
+func TestRunningReceiverAcceptsAnImportedFormerKey(t *testing.T) {
+	ann, sam := annAndSam(t)
+	sam.send("before")
+	sam.rekey()
+	sam.send("after")
+	export := ann.export()
+	ann.gets("before", "after")
+	sure(0, ann.DeleteMailbox(t.Context(), "box"))
+	ann.cluster.Advance(2 * oneDay)
+	sure(0, ann.imports(export, ""))
+	for _, stored := range sure(client.Collect(ann.Peek(t.Context(), client.PeekFilter{Mailbox: "box"}))) {
+		if stored.Err != nil {
+			t.Errorf("a peek refuses message %d: %v", stored.Seq, stored.Err)
+		}
+	}
+	if m := ann.gets("before", "after")[0]; m.Trust != client.TrustFormer || m.Principal != "" {
+		t.Errorf("the trust is %q, and the principal %q", m.Trust, m.Principal)
+	}
+}
+
 func TestShorterTTLRefusesNoFormerKey(t *testing.T) {
 	ann, sam := annAndSam(t, client.LifeSetting(longTTL))
 	sam.send("reminder", client.After(20*oneDay))
