@@ -186,7 +186,14 @@ func testReceiptsTellEveryOutcome(t *testing.T) {
 	inbox.consume(1)
 	lab.told(wire.ReceiptAcknowledged, inbox.name, ids[2])
 
+	ids = lab.ask(inbox, 1)
+	purge := &wire.MailboxPurge{Mailbox: inbox.ref, States: 1 << wire.StateReady}
+	purge.Before = retry[*wire.MailboxPurgeReply](t, inbox.conn, purge).Before
+	retry[*wire.MailboxPurgeReply](t, inbox.conn, purge)
+	lab.told(wire.ReceiptRemoved, inbox.name, ids...)
+
 	testRefusedRequestsForReceipts(t, lab, inbox)
+	testReceiptsTakeTurnsWithMessages(t, lab, inbox)
 	testSealedReceipts(t, lab, inbox)
 	testReceiptsWaitOnlyForTheirOwnMailbox(t, lab, inbox)
 }
@@ -212,6 +219,31 @@ func testRefusedRequestsForReceipts(t *testing.T, lab, inbox *postbox) {
 	results(t, sender.call(piece), wire.CodeBadRequest)
 	if d := inbox.lease(9); len(d.Items) > 0 {
 		t.Fatalf("%d refused messages were stored", len(d.Items))
+	}
+}
+
+// The cluster's receipts have their own key epoch. A backlog of them must not keep signed ones from a subscription.
+func testReceiptsTakeTurnsWithMessages(t *testing.T, lab, inbox *postbox) {
+	both := postboxIn(t, lab.c, "lab", "lab.both", 1, opensReceipts)
+	both.ask(inbox, 2)
+	inbox.consume(1)
+	eventually(t, "receipts", func() bool {
+		return retry[*wire.MailboxInfo](t, both.conn, &wire.MailboxShow{Name: both.name}).Ready == 2
+	})
+	sender := newSender(both.ref)
+	sender.epoch = 3
+	sender.put(both.conn, 2)
+	m := subscribe(both.ref)
+	m.EpochLow, m.CreditMessages = 3, 1
+	m.SetReceipts()
+	sub := both.conn.request(m)
+	var got []uint64
+	for range 4 {
+		got = append(got, both.conn.take(sub, 1)...)
+		both.conn.send(sub, &wire.Credit{Messages: 1, EpochLow: 3, EpochHigh: 3})
+	}
+	if !slices.Equal(got, []uint64{1, 3, 2, 4}) {
+		t.Errorf("the messages came in the order %v", got)
 	}
 }
 

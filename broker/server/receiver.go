@@ -192,9 +192,6 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	// that.
 	r.mu.Lock()
 	r.again = false
-	if r.receipts && len(o.Deliveries) > 0 { // The cluster's receipts and sealed messages take turns.
-		r.turn, r.misses = r.turn+1, 0
-	}
 	r.mu.Unlock()
 	r.group.wake(o) // The command may have removed expired messages that held up others.
 	if len(o.Deliveries) == 0 {
