@@ -235,6 +235,20 @@ func TestRetainedMessagesGiveWay(t *testing.T) {
 	}
 }
 
+// Leased messages cannot be dropped. If they leave too little room, the send is refused and removes nothing.
+func TestRetainedMessagesStayIfLeasesLeaveNoRoom(t *testing.T) {
+	b := newKeepBox(t, roomFor(4), dropOldest, keepFor(60))
+	b.run(b.send(4, 1, 600))
+	b.consume(1)
+	b.run(b.lease(3))
+	large := b.send(1, 1, 600)
+	large.Items[0].Sealed = make([]byte, 100)
+	mustEqual(t, "a message that cannot fit", b.run(large)[0].Sends[0].Code, CodeFull)
+	b.retains(1, 1)
+	mustEqual(t, "a message that fits", b.run(b.send(1, 1, 600))[0].Sends[0].Code, CodeOK)
+	b.retains(0)
+}
+
 func TestRetainedMessagesHaveMoreEpochs(t *testing.T) {
 	b := newKeepBox(t, keepFor(60))
 	c := b.send(MaxRetainingEpochs+1, 1, 600)

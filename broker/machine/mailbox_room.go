@@ -32,6 +32,9 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	}
 	var messages, bytes uint64
 	fits := func() bool { return messages < most && bytes <= mostBytes }
+	leasesLeaveRoom := func(uncounted uint64) bool {
+		return mb.counts.leased < most && mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted <= mostBytes
+	}
 	removed := false
 	for before := mb.epochs.waiting(); rows.err == nil; {
 		waiting, uncounted := mb.epochs.waiting(), c.replaced
@@ -49,7 +52,8 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		}
 		// Retained messages give way first, unless that would be in vain.
 		if r := &mb.features.Retained; r.Messages > 0 && before-waiting < MaxDropped && !(apart && c.piece) &&
-			(drops || messages-r.Messages < most && bytes-min(bytes, r.Bytes) <= mostBytes) {
+			(messages-r.Messages < most && bytes-min(bytes, r.Bytes) <= mostBytes ||
+				drops && leasesLeaveRoom(uncounted)) {
 			mb.removeOldestRetained(rows)
 			removed = true
 			continue
@@ -64,8 +68,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		}
 		gone := func(a *storage.Address) bool { return rows.past(a.NotAfterMinutes) && !rows.diesOnExpiry(piece, a) }
 		past := ok && gone(&addresses[0])
-		if !past && (!ok || !drops || mb.counts.leased >= most ||
-			mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted > mostBytes) {
+		if !past && (!ok || !drops || !leasesLeaveRoom(uncounted)) {
 			if removed || c.imported || messages >= most || apart && !c.piece ||
 				!mb.giveWay(rows, bytes-mostBytes, c.upload) {
 				return removed
