@@ -220,9 +220,6 @@ func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 		if c.dead -= n; aside {
 			a.Dead -= n
 		}
-		if mb.order != nil {
-			mb.order.strictFrom = min(mb.order.strictFrom, s.first)
-		}
 	case storage.SpanBehind:
 		a.Behind -= n
 	case storage.SpanPiece:

@@ -107,6 +107,22 @@ func TestContinueFreesEveryHeldKey(t *testing.T) {
 	b.leasesInOrder(8, 1, 5, 6, 7, 8)
 }
 
+// Otherwise the next command would read all later dead letters, however many there are.
+func TestDeletingADeadLetterDoesNotRestartTheStrictSearch(t *testing.T) {
+	b := newLimitBox(t)
+	b.run(&Raise{Level})
+	b.run(b.send(5, 1, 600))
+	lease := b.leasesInOrder(3, 1, 1, 2, 3)
+	b.run(&Nack{Principal: "ada", Mailbox: boxID(1), Lease: lease, Reason: NackFinal, Ranges: everyMessage})
+	b.setOne(SettingOnDead, OnDeadContinue)
+	b.setOne(SettingOrder, OrderStrict)
+	lease = b.leasesInOrder(1, 1, 4)
+	b.run(&Move{"ada", boxID(1), MoveRemoved, []SeqRange{{1, 1}}})
+	mustEqual(t, "where the search starts", b.m.cache.byNumber[1].order.strictFrom, uint64(4))
+	b.run(&Move{"ada", boxID(1), MoveReady, []SeqRange{{2, 1}}}, &Ack{"ada", boxID(1), lease, everyMessage})
+	b.leasesInOrder(1, 1, 2)
+}
+
 func TestOrderIsRejectedBelowItsLevel(t *testing.T) {
 	b := newLimitBox(t)
 	b.run(&Raise{LevelOrder - 1})

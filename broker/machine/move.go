@@ -148,5 +148,8 @@ func (mb *mailbox) removeExpiredDead(rows mailboxRows, ranges []SeqRange) {
 
 // revive makes dead messages ready, with their attempts and without their failures.
 func (mb *mailbox) revive(rows mailboxRows, p *page, piece storage.Span) {
+	if mb.order != nil { // Strict order may have passed them.
+		mb.order.strictFrom = min(mb.order.strictFrom, p.seq(piece.First))
+	}
 	mb.move(rows, p, piece, storage.Span{State: storage.SpanReturned, Attempts: piece.Attempts})
 }
