@@ -425,7 +425,8 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 }
 
 // DiscardUnreadable deletes the messages that [Client.Unreadable] counts, including retained ones, and returns how many
-// it deleted. It does not delete dead letters, delayed messages or leased messages.
+// it deleted. It does not delete dead letters, delayed messages, leased messages, or messages that wait for an earlier
+// one because of an ordering key or strict order.
 func (c *Client) DiscardUnreadable(ctx context.Context, mailbox string) (removed int, err error) {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()

@@ -93,6 +93,14 @@ func testPurge(t *testing.T) {
 		t.Fatalf("%d messages after %v", len(woken), time.Since(began))
 	}
 
+	// A reader that has not reached the retained messages is told that they are gone.
+	log := s.largeBox(t, "log", client.KeepSetting(time.Hour))
+	s.send("log", 1, 5, 1)
+	s.consume("log", 3)
+	log.purge(nothing, client.StateRetained).in(t)
+	wantGone(t, log.replay(client.ReplayOptions{From: 3}).err, 4)
+	wantStored(t, log.replay(client.ReplayOptions{From: 4}).in(t), "ready 4")
+
 	// A mailbox that was created again after the count is another mailbox.
 	b.purge(func() {
 		b.remove()

@@ -56,3 +56,26 @@ func TestPurgeOfRetainedIsBounded(t *testing.T) {
 		t.Errorf("left: %+v, %v", s, err)
 	}
 }
+
+// A purge ends messages in every state. The senders of dead letters and of retained messages have been told already.
+func TestPurgeGivesRemovedReceipts(t *testing.T) {
+	p := newPostOffice(t)
+	send := p.send(2, 0, 6, 60) // These become retained, dead, leased, waiting, delayed and ready.
+	send.Items[1].Rules.Ordered, send.Items[3].Rules.Ordered = true, true
+	send.Items[4].DueMillis = p.log.now + 10*minuteMillis
+	p.run(setOne(2, SettingKeep, dayMillis), send, leaseOfAll(2, 1, 3),
+		&Ack{"ada", boxID(2), leaseID(1), []SeqRange{{1, 1}}},
+		&Nack{Principal: "ada", Mailbox: boxID(2), Lease: leaseID(1), Reason: NackFinal, Ranges: []SeqRange{{2, 1}}})
+	purge := &Purge{
+		Principal: "ada", Mailbox: boxID(2), States: PurgeStates, Parked: []uint64{6, 5, 4, 3, 2, 1}, RetainedBefore: 7,
+	}
+	mustEqual(t, "the purge", p.run(purge).Codes, []CodeRun{{6, CodeOK}})
+	p.run(purge, &MailboxDelete{"ada", boxID(2)})
+	p.run(&ReceiptsSweep{3})
+	p.run(p.put(0, 100))
+	want := []string{toldAs(boxID(1), storage.ReceiptAcknowledged), toldAs(boxID(2), storage.ReceiptDead)}
+	for _, seq := range purge.Parked[:4] {
+		want = append(want, toldAs(boxID(seq), storage.ReceiptRemoved))
+	}
+	mustEqual(t, "the receipts", p.stored(0), want)
+}
