@@ -125,10 +125,21 @@ func (x *message) lacksReceipt(t time.Time) string {
 	stored := slices.ContainsFunc(x.sends, func(s *Send) bool { return x.effect(s.Call, t) == yes })
 	// A restore leaves out an erased mailbox, without looking at its messages.
 	leftOut := len(b.model.restores) > 0 && slices.ContainsFunc(b.removals, func(r *Removal) bool { return r.erasure })
-	if len(all) == 0 && stored && !leftOut && waits(x.sent()) {
+	if len(all) == 0 && stored && !leftOut && waits(x.sent()) && !x.mayBeOmitted() {
 		return "it has ended without a receipt"
 	}
 	return ""
+}
+
+// mayBeOmitted reports whether x may have ended while a backup was running that was restored later. That backup can
+// lack its body, and x then gets no receipt (docs/guides/receipts.md, "Errors and limits").
+func (x *message) mayBeOmitted() bool {
+	return slices.ContainsFunc(x.box.model.restores, func(w rewind) bool {
+		crowded := x.box.crowded()
+		before, _ := x.present(w.snapshot.begin, crowded)
+		after, _ := x.present(w.snapshot.end, crowded)
+		return before != no && after != yes
+	})
 }
 
 // falseReceipt describes a receipt that the history of x does not explain, or returns "".

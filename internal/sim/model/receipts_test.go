@@ -31,6 +31,14 @@ var receiptHistories = []history{
 		h.settle(h.get("a", 2, 0), Ack)
 		h.tell(either(broken, []string{"dead", "acknowledged"}, []string{"acknowledged"})...)
 	}},
+	{"restore loses a receipt", "gets a receipt", Settings{}, func(h *script, broken bool) {
+		h.ask()
+		during := h.Snapshot()
+		h.settle(h.get("a", 1, 0), Ack)
+		h.finish(during, Succeeded)
+		h.restore(either(broken, during, h.snapshot()))
+		h.tell()
+	}},
 	{"purged message is told as acknowledged", "is true", Settings{}, func(h *script, broken bool) {
 		h.ask()
 		h.purge(AllStates)
