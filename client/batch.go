@@ -37,6 +37,7 @@ type batch struct {
 	waits   int32      // items whose predecessor with the same ordering key is in another batch
 	tookOff time.Time  // when it was last sent, zero if never
 	held    bool       // its items are being sealed again
+	barrier bool       // it is not sent while there are earlier batches
 	left    int        // items without a result
 	carried []*Pending // the items of the frame that is under way
 

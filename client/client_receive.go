@@ -266,7 +266,7 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 		l := m.lease.Load()
 		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
 			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) {
-				m.confirmed.Store(err == nil)
+				m.ackAnswered(err)
 				v.came(i, err)
 			}})
 	}

@@ -190,8 +190,8 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 	result := make(chan error, 1)
 	l := m.lease.Load()
 	op := settleOp{seq: m.Seq, lease: l, then: func(err error) {
-		if err == nil && v.kind == verdictAck {
-			m.confirmed.Store(true)
+		if v.kind == verdictAck {
+			m.ackAnswered(err)
 		}
 		result <- err
 	}}
@@ -205,6 +205,15 @@ func (m *Message) settle(ctx context.Context, v verdict, cause error) error {
 		return err
 	case <-ctx.Done():
 		return errs.Ended(context.Cause(ctx), nil, true)
+	}
+}
+
+// ackAnswered takes the result of an ack by the program.
+func (m *Message) ackAnswered(err error) {
+	if err == nil {
+		m.confirmed.Store(true)
+	} else if errs.Is(err, CodePredecessorFailed) {
+		m.decided.Store(false) // it is still leased, so a handler's result must settle it
 	}
 }
 

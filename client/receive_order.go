@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 
+	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -10,7 +11,8 @@ import (
 // with [StrictOrderSetting] counts as one key. PerKey is both a [ReceiveOption] and a [SubscribeOption].
 //
 // For [Client.Receive], the default is 1. With more, handle and acknowledge the messages of a key in the order of the
-// result, and stop at the first one that fails. A nack also returns the later messages of its key.
+// result, and stop at the first one that fails. A nack also returns the later messages of its key. An ack that would
+// overtake an earlier message of its key fails with [CodePredecessorFailed], and the message stays leased.
 //
 // For [Client.Work] and [Client.Subscribe], the default is 1,024, as far as the prefetch allows. The messages are
 // handled one after another, and none starts after an earlier one has failed or the lease was lost. A handler starts
@@ -70,4 +72,13 @@ func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i 
 		(*refused)[key] = true
 	}
 	return m, no
+}
+
+// ackOvertakes returns the error of an ack that the node has refused. The message is still leased, so the outcome is
+// definite even after an attempt without a reply.
+func ackOvertakes() *Error {
+	e := errs.FromCode(wire.CodePredecessorFailed, 0,
+		"an earlier message with the same ordering key is not acknowledged")
+	e.Hint = "Acknowledge the messages of a key in their order. Otherwise they are redelivered when the lease expires"
+	return e
 }

@@ -262,8 +262,9 @@ func (s *Sender) batchLocked(p *Pending, now time.Time) {
 	if n := len(s.batches); n > 0 {
 		b = s.batches[n-1]
 	}
-	if b == nil || !b.room(size, p.session.mailbox, limits) {
+	if changed := p.session.strict != s.order.strict; b == nil || changed || !b.room(size, p.session.mailbox, limits) {
 		b = newBatch(s, p.session.mailbox, now)
+		b.barrier, s.order.strict = changed, p.session.strict
 		s.batches = append(s.batches, b)
 	}
 	b.add(p, size)
@@ -366,7 +367,7 @@ func (s *Sender) nextSafeLocked(now time.Time) *batch {
 func (s *Sender) nextLocked() *batch {
 	for _, b := range s.batches {
 		if !b.flying {
-			if b.waits > 0 {
+			if b.waits > 0 || b.barrier && b != s.batches[0] {
 				return nil
 			}
 			return b

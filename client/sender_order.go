@@ -30,6 +30,9 @@ func NoGaps() SenderOption { return func(s *Sender) { s.order.noGaps = true } }
 // while one of its messages has a predecessor in another batch, and it keeps growing meanwhile. Within a batch, the
 // node refuses the messages behind a refused one. So no message is stored before its predecessor, whatever happens to
 // requests and connections. Batches that have no key in common are still pipelined.
+//
+// The lists of a strict mailbox differ from those of its keys. So when that setting changes, the next batch waits until
+// all earlier ones have their results.
 
 // senderOrder is what a sender knows about ordering keys. The sender's lock guards it.
 type senderOrder struct {
@@ -37,6 +40,7 @@ type senderOrder struct {
 	// order, and the failure of one must not affect the others.
 	concurrent bool
 	noGaps     bool
+	strict     bool                // the newest message was sealed for a strict mailbox
 	last       map[string]*Pending // the end of each key's list; the key of a strict mailbox is ""
 	failed     map[string]error    // with noGaps: the keys that have failed since the last Flush
 }
@@ -79,6 +83,15 @@ func (p *Pending) ordered() bool {
 		return o.order.set || p.session.strict && !o.piece
 	}
 	return p.session.strict
+}
+
+// learnStrict makes the next message look up the mailbox again, if the sender's session is from before the mailbox
+// became strict.
+func (s *Sender) learnStrict(mailbox wire.MailboxRef) {
+	if last := s.last.Load(); !s.order.concurrent && last != nil && !last.strict && !last.over.Load() {
+		s.box.outdated(mailbox)
+		last.over.Store(true) // the mailbox may be using a later session already
+	}
 }
 
 // joinLocked appends a message that has just entered its batch to the list of its key.

@@ -14,6 +14,9 @@ import (
 // answered handles the results of a batch.
 func (s *Sender) answered(c *transport.Conn, b *batch, reply *wire.SendReply) {
 	s.c.transport.NoteMinute(reply.TimeMinutes)
+	if len(reply.Options) > 0 && reply.Strict() {
+		s.learnStrict(b.mailbox)
+	}
 	s.land(c, b, func(use func(i int, r wire.SendResult, e *Error)) {
 		for i, r := range reply.Results() {
 			var e *Error

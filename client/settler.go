@@ -167,6 +167,10 @@ func (s *settler) attempt(ctx context.Context, round []*settling) (left []*settl
 		switch e := asErrorOrNil(err); {
 		case e == nil && again(&reply) != nil:
 			left, why = append(left, g), again(&reply)
+		case e == nil && len(left) > 0: // the acks that have overtaken one that is left are sent again behind it
+			if overtook := g.doneExceptOvertaking(&reply); overtook != nil {
+				left = append(left, overtook)
+			}
 		case e == nil:
 			g.done(nil, &reply)
 		case e.Retryable:
@@ -258,6 +262,25 @@ func (g *settling) done(e *Error, reply *wire.LeaseReply) {
 			op.then(err)
 		}
 	}
+}
+
+// doneExceptOvertaking is like done for a reply, but returns the acks that the node has refused because an earlier
+// message of their ordering key is still leased. It returns nil if there are none.
+func (g *settling) doneExceptOvertaking(reply *wire.LeaseReply) (rest *settling) {
+	for i, a := range g.acks {
+		g.acks[i].then = func(err error) {
+			if !errs.Is(err, CodePredecessorFailed) {
+				a.then(err)
+				return
+			}
+			if rest == nil {
+				rest = &settling{sent: g.sent, receipts: g.receipts}
+			}
+			rest.acks = append(rest.acks, a)
+		}
+	}
+	g.done(nil, reply)
+	return rest
 }
 
 // asErrorOrNil is errs.As for an error that may be nil.
@@ -384,6 +407,8 @@ func (all acks) done(e *Error, results []wire.Code, sent bool) {
 		switch {
 		case e != nil:
 			all[i].then(e)
+		case results[at] == wire.CodePredecessorFailed:
+			all[i].then(ackOvertakes())
 		case results[at] != wire.CodeOK:
 			all[i].then(errs.WithOutcome(errs.FromCode(results[at], 0, ""), sent))
 		default:

@@ -241,9 +241,9 @@ func (s *subscription) sweepLanes(now time.Time) {
 	}
 }
 
-// ackAgain repeats an acknowledgement that has run out of time, and reports whether it did. Otherwise the
-// acknowledgement of a successor could succeed, and the message would be handled again after its successor. The
-// repetition shares a request with the successors. A subscription that is stopping repeats it only once.
+// ackAgain repeats an acknowledgement that has run out of time, and reports whether it did. Otherwise the node would
+// refuse the acknowledgements of its successors, and all of them would be handled again. The repetition shares a
+// request with the successors. A subscription that is stopping repeats it only once.
 func (s *subscription) ackAgain(in *incoming, err error) bool {
 	s.mu.Lock()
 	l, again := in.lease, in.acked && !in.lastAck && errs.RanOut(errs.As(err)) && s.c.ctx.Err() == nil

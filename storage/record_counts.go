@@ -40,6 +40,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{12, &s.Features.Order.HeldKeys},
 		{13, &s.Features.Order.StrictDead},
 		{14, &s.Features.Order.StrictDelayed},
+		{15, &s.Features.Order.StrictRun},
 
 		// Retention has the tags 20 to 29.
 		{20, &s.Features.Retained.Messages},

@@ -31,6 +31,9 @@ type OrderCounts struct {
 	// In a strictly ordered mailbox without leases, one of these is the sequence number of the first message if that is
 	// a dead letter or is delayed. Otherwise both are zero.
 	StrictDead, StrictDelayed uint64
+	// StrictRun is 1 while the mailbox has a lease that got several messages in strict order. It is 0 for leases from
+	// before the mailbox became strict, whose receivers acknowledge in any order.
+	StrictRun uint64
 }
 
 // KeyIndex returns the position of a message with an ordering key in the index [AsideByKey].

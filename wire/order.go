@@ -24,6 +24,7 @@ const (
 	subscribePerKey = 3  // varint
 	patternPerKey   = 2  // varint
 	resolveStrict   = 18 // no value
+	sendStrict      = 2  // no value
 	infoOrder       = 18 // varint messages that wait behind a key, varint held keys
 	conditionOrder  = 5  // like infoOrder, then (u8 length, key, varint seq, varint waiting) for some held keys
 )
@@ -67,6 +68,12 @@ func (m *ResolveReply) SetStrict() { m.Options = m.Options.Set(resolveStrict, ni
 
 // Strict reports whether the mailbox has the setting [OrderStrict].
 func (m *ResolveReply) Strict() bool { return m.Options.has(resolveStrict) }
+
+// SetStrict tells a sender that the mailbox has the setting [OrderStrict], which may be newer than its [ResolveReply].
+func (m *SendReply) SetStrict() { m.Options = m.Options.Set(sendStrict, nil) }
+
+// Strict reports whether [SendReply.SetStrict] was called.
+func (m *SendReply) Strict() bool { return m.Options.has(sendStrict) }
 
 // deliverStrict is the option of a Deliver from a mailbox with the setting OrderStrict. It has no value.
 const deliverStrict = 2

@@ -3,7 +3,8 @@ package machine
 import "github.com/sealmq/sealmq/internal/codec"
 
 // Ack deletes messages that a lease holds. Acking a message again under the same lease returns CodeOK, as long as the
-// message's page still records the lease.
+// message's page still records the lease. A message that follows a leased one in its order gets CodePredecessor, so
+// the ranges must ascend.
 type Ack struct {
 	Principal string
 	Mailbox   [16]byte

@@ -62,7 +62,8 @@ const (
 	CodeNoAllowance
 	// CodeDied means that a nack succeeded and dead-lettered the message.
 	CodeDied
-	// CodePredecessor means that an earlier item of the send with the same ordering key was refused.
+	// CodePredecessor means that an earlier item of the send with the same ordering key was refused, or that an
+	// ack would overtake a leased message with the same key.
 	CodePredecessor
 )
 

@@ -92,7 +92,9 @@ func (g *giving) pickStrict(most uint64) {
 		return openable == all && !attempted && g.left > 0 && !g.full
 	})
 	mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
-	g.left = left - uint64(g.given)
+	if g.left = left - uint64(g.given); g.given > 1 {
+		mb.features.Order.StrictRun = 1
+	}
 }
 
 // tagOf returns the value of [Delivery.Key] for the messages of a page.

@@ -268,6 +268,8 @@ func (w *orderWorld) apply(c command) {
 			check.leased(c, o)
 		case *Send:
 			check.sent(c, o)
+		case *Ack:
+			check.acked()
 		case *Nack:
 			check.returned(c.Ranges)
 		case *Expire, *Release:
@@ -473,6 +475,20 @@ func (c *orderCheck) sent(command *Send, o *Outcome) {
 			}
 		}
 		items = items[run.Count:]
+	}
+}
+
+// acked checks that no message was acknowledged while an earlier one of its key stays leased. Leases from before a
+// mailbox became strict are exempt.
+func (c *orderCheck) acked() {
+	run := c.before.state.Features.Order.StrictRun != 0
+	for i, was := range c.before.messages {
+		for _, earlier := range c.before.messages[:i] {
+			if was.leased() && earlier.leased() && (run || was.key != 0 && was.key == earlier.key) {
+				c.that(c.now.find(was.Seq) != nil || c.now.find(earlier.Seq) == nil, "the ack of %d has overtaken %d",
+					was.Seq, earlier.Seq)
+			}
+		}
 	}
 }
 

@@ -66,10 +66,14 @@ func (mb *mailbox) inStrictOrder(rows mailboxRows, ahead int, fn func(p *page, p
 	}
 }
 
-// findStrictFront records whether the first message of a strict mailbox is delayed or dead.
+// findStrictFront records whether the first message of a strict mailbox is delayed or dead. It also notes the end
+// of a strict lease.
 func (mb *mailbox) findStrictFront(rows mailboxRows) {
 	var dead, delayed uint64
 	c := &mb.counts
+	if run := &mb.features.Order.StrictRun; *run != 0 && (!mb.settings.strict || c.leased == 0) {
+		*run, mb.dirty = 0, true
+	}
 	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || c.dead > 0 && !mb.settings.passDead) {
 		mb.inStrictOrder(rows, 1, func(p *page, piece storage.Span) bool {
 			switch piece.State {

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/storage"
@@ -64,6 +65,44 @@ func TestExpiredLeaseBlamesTheFrontOfEachKey(t *testing.T) {
 		t.Errorf("the crashes are %v, %v", crashes, err)
 	}
 	b.leasesInOrder(5, 3, 1, 4, 5)
+}
+
+// acks acknowledges messages in one command, and compares their results: "." is ok, and "p" is CodePredecessor.
+func (b *limitBox) acks(lease [8]byte, want string, ranges ...SeqRange) {
+	b.t.Helper()
+	got := ""
+	for _, run := range b.run(&Ack{Principal: "ada", Mailbox: boxID(1), Lease: lease, Ranges: ranges})[0].Codes {
+		got += strings.Repeat(map[Code]string{CodeOK: ".", CodePredecessor: "p"}[run.Code], int(run.Count))
+	}
+	if got != want {
+		b.t.Fatalf("the ack of %v got %q, want %q", ranges, got, want)
+	}
+}
+
+func TestAckDoesNotOvertake(t *testing.T) {
+	for keys, order := range map[string]uint64{"aaaaa": OrderByKey, "     ": OrderStrict, " a b ": OrderStrict} {
+		b := newLimitBox(t)
+		b.run(&Raise{Level})
+		b.setOne(SettingOrder, order)
+		b.run(withKeys(b.send(5, 1, 60), keys))
+		lease := b.leasesInOrder(5, 5, 1, 2, 3, 4, 5)
+		// The extension gives the message a span of its own, which a shortcut could acknowledge.
+		b.run(&Extend{Principal: "ada", Mailbox: boxID(1), Lease: lease, Ranges: []SeqRange{{5, 1}}, LeaseMillis: 9e4})
+		b.acks(lease, "p", SeqRange{5, 1})
+		b.acks(lease, "pp", SeqRange{2, 2})
+		b.acks(lease, "..pp", SeqRange{1, 2}, SeqRange{4, 2})
+		b.acks(lease, "....", SeqRange{2, 4})
+	}
+}
+
+func TestAcksOfUnrelatedMessagesHaveNoOrder(t *testing.T) {
+	b := newLimitBox(t)
+	b.run(&Raise{Level})
+	b.run(withKeys(b.send(5, 1, 60), "aa  b"))
+	lease := b.leasesInOrder(5, 5, 1, 3, 4, 5, 2)
+	b.acks(lease, "p.", SeqRange{2, 1}, SeqRange{5, 1})
+	b.setOne(SettingOrder, OrderStrict) // The receiver got these messages without that setting.
+	b.acks(lease, "p.", SeqRange{2, 1}, SeqRange{4, 1})
 }
 
 func TestLargeMessageTakesItsPlaceWhenItIsComplete(t *testing.T) {

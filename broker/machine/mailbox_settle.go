@@ -67,12 +67,18 @@ func (mb *mailbox) after(rows mailboxRows, held storage.Span, f fate) storage.Sp
 // settle ends a lease for those messages in ranges that it holds. To ack a message again under the same lease is no
 // error, for as long as the message's page remembers the lease.
 func (mb *mailbox) settle(rows mailboxRows, o *Outcome, by holder, ranges []SeqRange, f fate) {
+	var order ackOrder
+	if f.done {
+		order = mb.ackOrderOf(rows, by.lease)
+	}
 	mb.change(rows, o, ranges, CodeLeaseLost, func(p *page, piece storage.Span) Code {
 		switch {
 		case f.done && p.ackedBy(piece, by.lease):
 			return CodeOK
 		case !by.holds(p, piece):
 			return CodeLeaseLost
+		case f.done && !order.admit(mb, rows, p, piece):
+			return CodePredecessor
 		case f.done:
 			if mb.settings.keepMinutes > 0 {
 				mb.retain(rows, p, piece, minutesUp(rows.now))

@@ -78,7 +78,8 @@ func (g *giving) pickNewest() bool {
 // nothing there yet. It changes nothing and returns false for any other.
 func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRange) bool {
 	p, n := mb.newest(rows, r.First), uint64(r.Count)
-	if p == nil || r.First+n > mb.line.next || mb.counts.shared > 0 || mb.settings.keepMinutes > 0 {
+	if p == nil || r.First+n > mb.line.next || mb.counts.shared > 0 || mb.settings.keepMinutes > 0 ||
+		mb.features.Order.StrictRun != 0 {
 		return false
 	}
 	last := r.First + n - 1

@@ -125,7 +125,9 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 	if err != nil {
 		return err
 	}
-	done.bill = bill
+	if done.bill = bill; machine.Strict(mb) {
+		done.answer.SetStrict()
+	}
 	*command = machine.Send{
 		Principal: c.principal, Mailbox: mb.ID, Producer: m.Producer, Lowest: m.LowestUnanswered,
 		NewSessions: command.NewSessions[:0], Sessions: command.Sessions[:0], Items: command.Items[:0],

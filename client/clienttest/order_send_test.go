@@ -99,7 +99,8 @@ func (b box) pipeline(keyed bool, disturb func()) {
 
 func TestSenderKeepsTheOrderOfCalls(t *testing.T) {
 	withLatency(t, 1, orderSurvivesRefusals, orderSurvivesAFullMailbox, failureReachesQueuedMessages,
-		deadlineReachesQueuedMessages, noGapsLastsUntilFlush, concurrentSendsFailAlone, keysGoWithEveryKindOfSend)
+		deadlineReachesQueuedMessages, noGapsLastsUntilFlush, concurrentSendsFailAlone, keysGoWithEveryKindOfSend,
+		runningSenderLearnsOfStrictOrder, keyKeepsItsOrderWhenTheSettingChanges)
 }
 
 func orderSurvivesRefusals(t *testing.T, cluster *clienttest.Cluster) {
@@ -126,6 +127,46 @@ func orderSurvivesRefusals(t *testing.T, cluster *clienttest.Cluster) {
 		if hits == 0 {
 			t.Errorf("%+v has affected no request", f)
 		}
+	}
+}
+
+func runningSenderLearnsOfStrictOrder(t *testing.T, cluster *clienttest.Cluster) {
+	b := newBox(t, cluster, "becomes.strict")
+	sender := b.sender.Sender(b.name)
+	sure(sender.Send(t.Context(), []byte("1")).Wait(t.Context()))
+	sure(b.owner.SetMailbox(t.Context(), b.name, client.StrictOrderSetting(true)))
+	sure(sender.Send(t.Context(), []byte("2")).Wait(t.Context()))
+	sure(sender.Send(t.Context(), []byte("3")).Wait(t.Context()))
+	cluster.Inject(clienttest.Fault{On: clienttest.Send, Code: client.CodeOverloaded, Times: 1})
+	for _, body := range []string{"4", "5"} {
+		sender.Send(t.Context(), []byte(body))
+		time.Sleep(100 * time.Microsecond)
+	}
+	noError(t, sender.Flush(t.Context()))
+	b.wantBodies("1 2 3 4 5")
+}
+
+// The sender learns of the setting while messages with a key are queued, of which the last one does not fit.
+func keyKeepsItsOrderWhenTheSettingChanges(t *testing.T, cluster *clienttest.Cluster) {
+	b := newBox(t, cluster, "changes", client.MaxBytesSetting(1<<20))
+	large := strings.Repeat("x", 1000<<10)
+	sender := b.sender.Sender(b.name)
+	sure(sender.Send(t.Context(), []byte(large)).Wait(t.Context()))
+	sure(b.owner.SetMailbox(t.Context(), b.name, client.StrictOrderSetting(true)))
+	done, cancel := context.WithCancel(t.Context())
+	cancel()
+	var queued []*client.Pending
+	for _, body := range []string{"1", "2", "3", large[:60<<10]} {
+		queued = append(queued, sender.Send(t.Context(), []byte(body), client.OrderKey("a")))
+		sender.Flush(done) // It closes the batch, so each message takes a round trip.
+	}
+	sure(queued[0].Wait(t.Context()))
+	sender.Send(t.Context(), []byte("last"), client.OrderKey("a"))
+	time.Sleep(time.Second)
+	noError(t, b.receive(1)[0].Ack(t.Context()))
+	noError(t, sender.Flush(t.Context()))
+	if got := b.bodies(); got != "1 2 3 "+large[:60<<10]+" last" {
+		t.Fatalf("got %.20q", got)
 	}
 }
 

@@ -319,7 +319,7 @@ func lostLeaseStartsNothing(t *testing.T, cluster *clienttest.Cluster) {
 
 func TestOrderSurvivesCrashes(t *testing.T) {
 	withLatency(t, 1, poisonCostsFewCrashes, failedAckIsNotOvertaken, newLeaseRepeatsEveryMessage,
-		newLeaseInterruptsTheHandler)
+		newLeaseInterruptsTheHandler, refusedAckIsNotOvertaken, retriedAckIsFollowed, earlyAckIsRefused)
 }
 
 // A message far behind the first one of its lease ends every process, before acknowledgements have left.
@@ -369,6 +369,60 @@ func failedAckIsNotOvertaken(t *testing.T, cluster *clienttest.Cluster) {
 	h.wantStarted("0 1 2")
 	if m, err := b.owner.ShowMailbox(t.Context(), b.name); err != nil || m.Leased+m.Ready != 0 {
 		t.Errorf("a message is left to be handled after its successors: %+v, %v", m, err)
+	}
+}
+
+// The first acknowledgement fails for good while the second handler runs, so the key must resume at the first message.
+func refusedAckIsNotOvertaken(t *testing.T, cluster *clienttest.Cluster) {
+	for key, settings := range map[string][]client.Setting{"a": nil, "": {client.StrictOrderSetting(true)}} {
+		h, b := newHistory(t), newBox(t, cluster, "refused"+key, settings...)
+		h.fill(b, 2, key)
+		cluster.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeInternal, Times: 1})
+		stop := running(t, subscribe.of(b.owner, b.name, h.handler(func(context.Context, *client.Message, int) error {
+			time.Sleep(10 * time.Millisecond)
+			return nil
+		})))
+		time.Sleep(40 * time.Second)
+		stop()
+		h.wantStarted("0 1 0 1")
+	}
+}
+
+// Only the first message asks for a receipt, so the two acknowledgements are separate requests. The first is refused.
+func retriedAckIsFollowed(t *testing.T, cluster *clienttest.Cluster) {
+	b := newBox(t, cluster, "followed", client.SignedReceiptsSetting(true))
+	sure(b.sender.CreateMailbox(t.Context(), "followed.receipts"))
+	b.send()
+	b.send(client.OrderKey("a"), client.ReceiptTo("followed.receipts"))
+	b.send(client.OrderKey("a"))
+	all := b.receive(3, client.PerKey(2))
+	// While the client waits for the answer to a nack, the acknowledgements gather for one round.
+	cluster.Inject(clienttest.Fault{On: clienttest.Nack, Code: client.CodeOverloaded, Times: 1})
+	go all[0].Nack(t.Context())
+	time.Sleep(time.Millisecond)
+	end := cluster.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeOverloaded, Times: 1})
+	noError(t, errors.Join(b.owner.AckAll(t.Context(), all[1:]...)...))
+	if m := sure(b.owner.ShowMailbox(t.Context(), b.name)); end() != 1 || m.Leased+m.Behind != 0 {
+		t.Errorf("a message is left: %+v", m)
+	}
+}
+
+// A handler that acknowledges out of order is told so, and its result still settles the message.
+func earlyAckIsRefused(t *testing.T, cluster *clienttest.Cluster) {
+	b := newBox(t, cluster, "early")
+	newHistory(t).fill(b, 2, "a")
+	var refused error
+	stop := running(t, func(ctx context.Context) error {
+		return b.owner.WorkBatch(ctx, b.name, func(ctx context.Context, messages []*client.Message) error {
+			refused = messages[len(messages)-1].Ack(ctx)
+			return nil
+		}, client.PerKey(2))
+	})
+	time.Sleep(time.Second)
+	stop()
+	wantCode(t, refused, client.CodePredecessorFailed)
+	if m := sure(b.owner.ShowMailbox(t.Context(), b.name)); m.Leased+m.Ready+m.Behind != 0 {
+		t.Errorf("a message is left: %+v", m)
 	}
 }
 
