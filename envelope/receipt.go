@@ -196,7 +196,7 @@ func plainFingerprint(text string) string {
 // receipt's lineage does not record that, which does not prove that the key is still in use.
 func (r *Receipt) KeyReplaced() time.Time {
 	if later := r.keys.Since(r.RecipientKey); later != nil {
-		return fromMinutes(later[0].Minute)
+		return fromMinutes(lineage.Replaced(later))
 	}
 	return time.Time{}
 }

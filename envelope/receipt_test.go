@@ -17,6 +17,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
 )
 
 const receiptBody = "the results of 23 November"
@@ -141,6 +142,24 @@ func TestReceiptSigner(t *testing.T) {
 	forged.keys = updated.keys
 	_, err = ParseReceipt(forged.Marshal())
 	wantError(t, "a file with a foreign lineage", err, ErrMalformed)
+}
+
+// Whoever has stolen a former key can put a key of its own in front of it, with any date.
+func TestForgedPredecessorCannotSignLate(t *testing.T) {
+	ids, late := generations(2), rekeyedAt.AddDate(1, 0, 0)
+	forger, stolen := identityFromSeed(t, "billing", 77), generations(1)[0]
+	if err := stolen.Succeed(forger, late); err != nil {
+		t.Fatal(err)
+	}
+	forged, _ := lineage.Verify(stolen.Lineage(), stolen.public)
+	genuine, _ := lineage.Verify(ids[1].Lineage(), ids[1].public)
+	forged.Steps = append(forged.Steps, genuine.Steps...)
+	r, err := receiptBy(t, forger, late).WithLineage(forged.Marshal(), ids[1].public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantError(t, "the current fingerprint", mustParseReceipt(t, r.Marshal()).VerifySigner(ids[1].Fingerprint()),
+		ErrExpired)
 }
 
 func TestReceiptBody(t *testing.T) {

@@ -4,6 +4,7 @@
 package lineage
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"slices"
@@ -88,6 +89,12 @@ func (l Lineage) Since(former [32]byte) []Step {
 		return l.Steps[i:]
 	}
 	return nil
+}
+
+// Replaced returns when the first key of some consecutive steps was replaced, in Unix minutes. That is the earliest of
+// their times, because whoever has stolen a former key can sign steps with any time in front of it.
+func Replaced(steps []Step) uint32 {
+	return slices.MinFunc(steps, func(a, b Step) int { return cmp.Compare(a.Minute, b.Minute) }).Minute
 }
 
 // SignedRecord reports whether key signed a key record. It does not validate the record's contents.

@@ -90,8 +90,8 @@ func (c *Claim) first() knownName {
 // moved returns k with the key that steps lead to.
 func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 	now, former := pinTime(), slices.Clone(k.former)
-	for _, s := range steps {
-		former = append(former, formerKey{s.From, min(s.Minute, uint32(now.Unix()/60))})
+	for i, s := range steps {
+		former = append(former, formerKey{s.From, min(lineage.Replaced(steps[i:]), uint32(now.Unix()/60))})
 	}
 	return knownName{
 		Pin{Name: k.Name, Key: key, FirstSeen: now, Principal: k.Principal},

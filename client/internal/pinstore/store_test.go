@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/fixture"
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
@@ -34,6 +35,15 @@ func TestOwnersArePinnedBeforeAKill(t *testing.T) {
 				t.Errorf("%s as the owner of %s: %v", owner, box, err)
 			}
 		}
+	}
+}
+
+// Whoever has stolen a former key can put a key of its own in front of it, with any date.
+func TestForgedPredecessorIsNoYounger(t *testing.T) {
+	c := Claim{Name: "bob", Key: key(3)}
+	c.Lineage.Steps = []lineage.Step{{From: key(1), To: key(2), Minute: 9000}, {From: key(2), To: key(3), Minute: 10}}
+	if s, _ := c.AsFormer(key(1)); s.Replaced.Unix() != 600 {
+		t.Errorf("the key counts as replaced at %v", s.Replaced)
 	}
 }
 
