@@ -333,7 +333,7 @@ func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error
 	}
 	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
 	if needsConsent(settings) {
-		k.item.SetReceiptConsent(owner.SignReceiptConsent(id))
+		k.item.SetReceiptConsent(owner.SignReceiptConsent(k.Name, id))
 	}
 	if life := lifeToSign(settings); life > 0 {
 		noteLife(k.ring, life.Truncate(time.Minute), now)

@@ -176,7 +176,7 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *pi
 	if err := b.accept(next, before); err != nil {
 		return nil, err
 	}
-	next.consent = consentOf(reply, next.signer)
+	next.consent = consentOf(b.name, reply, next.signer)
 	if next.learnTTL(reply.SignedLife()); next.staleTTL && next.ttl <= defaultTTL {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner; using 14 days")
 	}

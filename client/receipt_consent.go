@@ -28,7 +28,7 @@ func (c *Client) SignsReceipts(ctx context.Context, mailbox string) (bool, error
 		return false, err
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, "", reply.Lineage())
-	return consentOf(reply, &owner) != consentNone, nil
+	return consentOf(mailbox, reply, &owner) != consentNone, nil
 }
 
 // consent says which key of a mailbox's owner has agreed to sign receipts.
@@ -42,16 +42,16 @@ const (
 
 // consentOf verifies the consent in a reply. A former key's consent counts, so that rekeying, a restore from before the
 // rekeying and the import of an old export all keep it. owner may be nil.
-func consentOf(reply *wire.ResolveReply, owner *pinstore.Claim) consent {
+func consentOf(mailbox string, reply *wire.ResolveReply, owner *pinstore.Claim) consent {
 	signed := reply.ReceiptConsent()
 	if signed == nil || owner == nil {
 		return consentNone
 	}
-	if envelope.VerifyReceiptConsent(signed, owner.Key, reply.ID) == nil {
+	if envelope.VerifyReceiptConsent(signed, owner.Key, mailbox, reply.ID) == nil {
 		return consentCurrent
 	}
 	for _, step := range owner.Lineage.Steps {
-		if envelope.VerifyReceiptConsent(signed, step.From, reply.ID) == nil {
+		if envelope.VerifyReceiptConsent(signed, step.From, mailbox, reply.ID) == nil {
 			return consentFormer
 		}
 	}
@@ -77,7 +77,7 @@ func (b *mailbox) signConsent(ctx context.Context, m *wire.MailboxSet) error {
 		e.Hint = "Change the setting as the owner"
 		return e
 	}
-	m.SetReceiptConsent(b.c.opts.Identity.SignReceiptConsent(m.ID))
+	m.SetReceiptConsent(b.c.opts.Identity.SignReceiptConsent(b.name, m.ID))
 	return nil
 }
 

@@ -32,7 +32,7 @@ func withReceipts(t *testing.T, test func(receiptParties)) {
 		p.f.opens = OpensReceipts
 		p.alice, p.bob = pair(t, p.f)
 		mustCreate(t, p.alice, "receipts")
-		p.change("box", func(b *fakeBox) { b.consent = p.bob.opts.Identity.SignReceiptConsent(b.id) })
+		p.change("box", func(b *fakeBox) { b.consent = p.bob.opts.Identity.SignReceiptConsent("box", b.id) })
 		test(p)
 	})
 }
@@ -70,17 +70,33 @@ func TestNodesCannotMakeAClientSign(t *testing.T) {
 			consent []byte
 			signs   bool
 		}{
-			{own.SignReceiptConsent(id), true},
+			{own.SignReceiptConsent("box", id), true},
 			{nil, false},
-			{namesake.SignReceiptConsent(id), false},
-			{own.SignReceiptConsent([16]byte{1}), false},
+			{namesake.SignReceiptConsent("box", id), false},
+			{own.SignReceiptConsent("box", [16]byte{1}), false},
 			{[]byte{1}, false},
-			{own.SignReceiptConsent(id), true},
+			{own.SignReceiptConsent("box", id), true},
 		} {
 			p.change("box", func(b *fakeBox) { b.consent = c.consent })
 			if said, err := p.alice.SignsReceipts(p.Context(), "box"); p.deliver() != c.signs || said != c.signs {
 				p.Errorf("case %d: want signed=%v; SignsReceipts: %v, %v", i, c.signs, said, err)
 			}
+		}
+	})
+}
+
+// When the owner turns signing on for one mailbox, a node says that it has no keys yet, and the id of another one.
+func TestConsentCannotBeMovedToAnotherMailbox(t *testing.T) {
+	withReceipts(t, func(p receiptParties) {
+		mustCreate(p, p.bob, "other")
+		id := p.f.boxes["other"].id
+		p.change("other", func(b *fakeBox) { b.id, b.record, b.version = p.f.boxes["box"].id, nil, 0 })
+		p.bob.SetMailbox(p.Context(), "other", SignedReceiptsSetting(true))
+		p.change("other", func(b *fakeBox) { b.id = id })
+		sets := taken[*wire.MailboxSet](p.f)
+		consent := sets[len(sets)-1].ReceiptConsent()
+		if p.change("box", func(b *fakeBox) { b.consent = consent }); consent == nil || p.deliver() {
+			p.Errorf("the consent %x counts for another mailbox", consent)
 		}
 	})
 }

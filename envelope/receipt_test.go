@@ -61,7 +61,7 @@ func TestReceiptGolden(t *testing.T) {
 	r := receiptBy(t, ids[1], rekeyedAt.Add(time.Hour))
 	fresh, _ := json.MarshalIndent(receiptVectors{
 		[]string{ids[0].Fingerprint(), ids[1].Fingerprint()}, receiptBody, string(r.Marshal()), r.MailboxID[:],
-		ids[1].SignReceiptConsent(r.MailboxID),
+		ids[1].SignReceiptConsent(r.Mailbox, r.MailboxID),
 	}, "", "  ")
 	if _, err := os.Stat(path); *update && err != nil {
 		os.WriteFile(path, append(fresh, '\n'), 0o644)
@@ -88,7 +88,8 @@ func TestReceiptGolden(t *testing.T) {
 		!bytes.Equal(keys.Bytes, slices.Concat(ids[1].public[:], ids[1].Lineage())) {
 		t.Error("the receipt does not have the documented format")
 	}
-	if !ed25519.Verify(ids[1].public[:], pae("sealmq/receipt-consent/v1", v.MailboxID, []byte{1}), v.Consent[1:]) {
+	consent := pae("sealmq/receipt-consent/v1", []byte("billing.inbox"), v.MailboxID, []byte{1})
+	if !ed25519.Verify(ids[1].public[:], consent, v.Consent[1:]) {
 		t.Error("the consent does not have the documented format")
 	}
 	parsed := mustParseReceipt(t, []byte(v.File))
@@ -214,14 +215,15 @@ func TestDamagedReceipt(t *testing.T) {
 
 func TestReceiptConsent(t *testing.T) {
 	ids, box := generations(2), [16]byte{1}
-	signed := ids[0].SignReceiptConsent(box)
-	if err := VerifyReceiptConsent(signed, ids[0].public, box); err != nil {
+	signed := ids[0].SignReceiptConsent("box", box)
+	if err := VerifyReceiptConsent(signed, ids[0].public, "box", box); err != nil {
 		t.Fatal(err)
 	}
-	wantError(t, "another key", VerifyReceiptConsent(signed, ids[1].public, box), ErrSignature)
-	wantError(t, "another mailbox", VerifyReceiptConsent(signed, ids[0].public, [16]byte{2}), ErrSignature)
+	wantError(t, "another key", VerifyReceiptConsent(signed, ids[1].public, "box", box), ErrSignature)
+	wantError(t, "another mailbox", VerifyReceiptConsent(signed, ids[0].public, "box", [16]byte{2}), ErrSignature)
+	wantError(t, "another name", VerifyReceiptConsent(signed, ids[0].public, "other", box), ErrSignature)
 	eachChange(signed, func(what string, changed []byte) {
-		if VerifyReceiptConsent(changed, ids[0].public, box) == nil {
+		if VerifyReceiptConsent(changed, ids[0].public, "box", box) == nil {
 			t.Errorf("%s: accepted", what)
 		}
 	})
