@@ -102,7 +102,7 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
-sim: ## whole clusters through faults in simulated time, for a CPU minute; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
+sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
 	@$(SIM) $(if $(PROFILE),-profile $(PROFILE)) $(if $(SEED),-test.run '^TestSchedule$$' -seed $(SEED) -trace -,\
 	  -test.run '^TestSchedules$$' -sim -failures bin $(if $(FROM),-from $(FROM)) $(if $(SEEDS),-seeds $(SEEDS)) \
 	  $(if $(FOR),-for $(FOR)) $(if $(CUTS),-cuts $(CUTS)) $(if $(JOBS),-jobs $(JOBS)) $(if $(KEEP_GOING),-keep-going))

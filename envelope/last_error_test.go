@@ -82,8 +82,8 @@ func TestErrorVector(t *testing.T) {
 	seed, _ := epoch.Bytes()
 	key, _ := hkdf.Key(sha256.New, seed, salt, context, 32)
 	block, _ := aes.NewCipher(key)
-	gcm, _ := cipher.NewGCM(block)
-	got, err := gcm.Open(nil, v.Sealed[1:13], v.Sealed[13:], codec.PAE("sealmq/error/v1", v.ID, []byte{0, 0, 1, 146}))
+	gcm, _ := cipher.NewGCMWithRandomNonce(block) // FIPS mode allows no other
+	got, err := gcm.Open(nil, nil, v.Sealed[1:], codec.PAE("sealmq/error/v1", v.ID, []byte{0, 0, 1, 146}))
 	want := make([]byte, 64)
 	if copy(want, append([]byte{0, byte(len(v.Text))}, v.Text...)); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("the plaintext is %x: %v", got, err)
