@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -48,13 +49,30 @@ func (p *browsePage) prepare(closed error) {
 		m.Err = closed
 		p.messages[i] = browsed{StoredMessage: &m, opened: p.reader == nil}
 	}
-	if p.reader == nil {
-		return
-	}
-	id := p.reader.known.ref.ID
+}
+
+// acceptSessions accepts the sessions of the reply. It returns false if other keys might accept more of them.
+func (p *browsePage) acceptSessions() bool {
+	r, all := p.reader, true
 	for _, s := range p.reply.Sessions {
-		p.reader.c.accepted.learn(sessionKey{id, envelope.SessionID(id, s.Init)}, s.Init, wire.OriginOf(s.Options))
+		key := sessionKey{r.known.ref.ID, envelope.SessionID(r.known.ref.ID, s.Init)}
+		r.c.accepted.learn(key, s.Init, wire.OriginOf(s.Options))
+		if session := r.c.accepted.get(key); session != nil {
+			_, err := session.open(key.mailbox, r.mailbox, r.owner, r.keys)
+			all = all && (err == nil || errors.Is(err, envelope.ErrUnsupported))
+		}
 	}
+	return all
+}
+
+// awaitsKey reports whether the key of an epoch was created on another host, and can still be copied from there. That
+// is so if the owner publishes the key, or if it lies between the reader's keys and one that the owner publishes.
+func (p *browsePage) awaitsKey(epoch uint32) bool {
+	r := p.reader
+	_, highest, _ := r.keys.Epochs()
+	return slices.ContainsFunc(r.known.record.Epochs, func(e envelope.EpochPublic) bool {
+		return (epoch == e.Number || highest < epoch && epoch < e.Number) && r.keys.Find(e.ID(), e.Number) == nil
+	})
 }
 
 // openAhead starts to open the messages in parallel. Wait for p.opening before calling message.
@@ -141,13 +159,16 @@ func (p *browsePage) unseal(ctx context.Context, b *browsed, it *wire.BrowseItem
 	}
 	switch b.ID = item.Header.ID; {
 	case item.Header.Type != wire.BodySealed:
-		e := errs.New(CodeUnsupported, nil, "this is not a sealed message, but a receipt that the cluster has written")
+		e := errs.New(CodeUnsupported, nil, "this is one of the cluster's receipts, which sealmq receipt recv reads")
 		return &refusal{err: e}
 	case len(item.Sealed) < wire.SealedMinBytes:
 		return &refusal{err: badSeal(errors.New("it is truncated"))}
 	}
 	r := p.readerOf(b.State)
 	if b.session, no = r.session(ctx, r.known.ref, &item); no != nil {
+		if p.replay && no.err.Code == CodeNoKey && p.awaitsKey(item.Header.Epoch) {
+			no.says = released // the reader must not move past the message
+		}
 		return no
 	}
 	m := &Message{ID: b.ID, Seq: b.Seq, Attempt: b.Attempts, Failures: b.Failures, StoredAt: b.StoredAt, c: r.c}

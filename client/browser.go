@@ -25,7 +25,8 @@ const (
 type browser struct {
 	box            *mailbox
 	replay, follow bool
-	left           int // how many more messages are wanted; 0 for all
+	left           int     // how many more messages are wanted; 0 for all
+	position       *uint64 // see [ReplayOptions.Position]; only the program's goroutine writes to it
 
 	request    wire.Browse // the next one
 	closed     error       // why a peek that wanted bodies reads only metadata
@@ -68,13 +69,17 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 	}
 	for page := range pages {
 		page.opening.Wait()
+		b.reached(page, 0)
 		for i := range page.messages {
 			if ctx.Err() != nil {
 				return errs.Ended(context.Cause(ctx), nil, false)
 			}
 			m, err := page.message(ctx, i)
-			if err != nil || !visit(m) {
+			if err != nil {
 				return err
+			}
+			if b.reached(page, i+1); !visit(m) {
+				return nil
 			}
 			if b.replay && m.Message != nil {
 				m.Message.acknowledged()
@@ -82,6 +87,17 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 		}
 	}
 	return failed
+}
+
+// reached tells the program the position that follows the first n messages of a page.
+func (b *browser) reached(page *browsePage, n int) {
+	switch {
+	case b.position == nil:
+	case n < len(page.reply.Items):
+		*b.position = page.reply.Items[n].Seq
+	default:
+		*b.position = page.reply.Next
+	}
 }
 
 // fetchAll passes pages on until there are no more.
@@ -95,7 +111,7 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 			}
 			return err
 		}
-		if len(page.messages) == 0 {
+		if len(page.messages) == 0 && b.position == nil {
 			continue
 		}
 		page.openAhead(ctx)
@@ -145,6 +161,11 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	case err != nil:
 		return nil, errs.NotYet(c.lacksOn(b.box.name, wire.ActionStat, err))
 	}
+	if page.reader != nil && !page.acceptSessions() {
+		if page.reader, err = b.freshReader(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := b.advance(&page.reply); err != nil {
 		return nil, errs.New(CodeInternal, err, "invalid reply from the node")
 	}
@@ -158,9 +179,9 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 	c, m := b.box.c, &b.request
 	if m.Bodies {
 		r, err := b.box.reader(ctx)
-		if c.canReceive() != nil {
-			e := errs.New(CodeNoKey, nil, "only the mailbox's owner can open its messages")
-			e.Hint, err = "Connect with the owner's identity and key store", e
+		if known := b.box.current(); c.canReceive() != nil ||
+			errs.Is(err, CodeNoKey) && known != nil && known.owner != c.Principal() && !b.box.owns(known) {
+			err = b.notOwner()
 		}
 		switch {
 		case err == nil && m.Continues && r.known.ref != m.Mailbox:
@@ -181,6 +202,39 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 		m.Mailbox = wire.MailboxRef{Slot: b.box.slot, ID: info.ID}
 	}
 	return nil, nil
+}
+
+// notOwner returns the error for a client that does not have the identity of the mailbox's owner.
+func (b *browser) notOwner() *Error {
+	e := errs.New(CodePermissionDenied, nil, "only the mailbox's owner can open its messages")
+	if b.replay {
+		e.Code = CodeNoKey // as for a receiver
+	}
+	e.Hint = "Connect with the owner's identity and key store"
+	if known := b.box.current(); known != nil && known.owner != b.box.c.Principal() {
+		e.Hint = onlyOwnerOpens(known.owner)
+	}
+	return e
+}
+
+// freshReader returns a reader with the mailbox's present key record and keys. Those that the client remembers may be
+// older than a message: another process can have created a key epoch, or rekeyed the identity.
+func (b *browser) freshReader(ctx context.Context) (*reader, error) {
+	known, err := b.box.resolve(ctx, 0)
+	if err == nil {
+		_, err = b.box.lookRing(ctx, known)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r, err := b.box.reader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.large = true; r.known.ref != b.request.Mailbox {
+		return nil, errs.FromCode(wire.CodeMailboxGone, 0, "the mailbox was deleted")
+	}
+	return r, nil
 }
 
 // advance checks a reply and prepares the request that follows it.

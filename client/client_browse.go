@@ -74,6 +74,10 @@ type ReplayOptions struct {
 	From   uint64    // the first sequence number; to resume, use the Seq of the last handled message plus one
 	Since  time.Time // instead of From: start with the first message that was stored at or after this time
 	Follow bool      // wait for new messages until the context is done
+
+	// Position, if it is not nil, is set to the From with which to continue after the messages that were yielded. It is
+	// also set if there are none. Unlike Seq plus one, it is past the gap that may follow a message.
+	Position *uint64
 }
 
 // Replay reads a mailbox like a log. It yields, in order of sequence number, every message that the mailbox still has,
@@ -83,16 +87,19 @@ type ReplayOptions struct {
 // Without Follow, Replay ends with the last message that was stored when it began. With Follow, it continues through
 // failovers and outages, and ends without an error when ctx is done.
 //
-// Replay does not skip the oldest messages when they leave the mailbox. If the start is gone, or the reader falls that
-// far behind, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
+// Replay does not skip the oldest messages when they leave the mailbox. When the reader gets to a place where messages
+// are missing, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
 // Sequence numbers have gaps, for example where a message was cancelled or a large body has its pieces.
 //
 // Messages are verified as by [Client.Receive]. One that cannot be opened, or is past its TTL, is yielded with
-// [StoredMessage.Err] set. A new sender is pinned when the loop goes on to the next message. The client needs the
-// owner's keys, and the principal must own the mailbox or have the peek and stat permissions.
+// [StoredMessage.Err] set. If the fault is the reader's, the iteration ends before the message instead: with
+// [CodeKeyChanged] if the identity was rekeyed, and with [CodeNoKey] if a new key is only on another host. A new sender
+// is pinned when the loop goes on to the next message. The client needs the owner's keys, and the principal must own
+// the mailbox or have the peek and stat permissions.
 func (c *Client) Replay(ctx context.Context, mailbox string, o ReplayOptions) iter.Seq2[*StoredMessage, error] {
 	return c.browse(ctx, mailbox, func(b *browser) error {
 		b.replay, b.follow, b.request.Bodies, b.request.From = true, o.Follow, true, o.From
+		b.position = o.Position
 		if !o.Since.IsZero() {
 			if o.From != 0 {
 				return errs.New(CodeBadRequest, nil, "set either ReplayOptions.From or ReplayOptions.Since")
@@ -109,10 +116,12 @@ func (c *Client) Replay(ctx context.Context, mailbox string, o ReplayOptions) it
 // PositionGoneError is the cause of a [CodePositionGone] from [Client.Replay]: messages from the reader's position on
 // have been removed. To accept the loss, replay again from Oldest.
 type PositionGoneError struct {
-	Oldest uint64 // the lowest position at which a replay can start
+	Oldest uint64 // the position of the oldest message that is left from the reader's position on
 }
 
-func (e *PositionGoneError) Error() string { return fmt.Sprintf("the oldest position is %d", e.Oldest) }
+func (e *PositionGoneError) Error() string {
+	return fmt.Sprintf("what is left begins at position %d", e.Oldest)
+}
 
 // withOldest adds a [PositionGoneError] to the error of a replay whose position is gone.
 func withOldest(err error) error {
@@ -121,7 +130,7 @@ func withOldest(err error) error {
 	}
 	e := *errs.As(err)
 	e.Err = &PositionGoneError{errs.Failure(&e).Oldest()}
-	e.Hint = "Replay from the oldest position. To retain messages for longer, raise the mailbox's keep setting"
+	e.Hint = "To accept the loss, replay from there. To retain messages for longer, raise the mailbox's keep setting"
 	return &e
 }
 

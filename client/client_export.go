@@ -44,6 +44,10 @@ type Transfer struct {
 	Present  uint64 // skipped by the import because an earlier import had processed them
 	Expired  uint64 // skipped by the import because they have expired
 	Keys     bool   // the export contains the mailbox's private keys, sealed to its owner
+
+	// ReceiptsDropped counts the imported messages that ask for a receipt and will get none, because the receipt
+	// mailbox is not in this cluster, or the importing owner may not send to it.
+	ReceiptsDropped uint64
 }
 
 func (o *TransferOptions) request(ctx context.Context) (context.Context, context.CancelFunc) {

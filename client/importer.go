@@ -246,6 +246,7 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 	in.through = reply.Through
 	left := len(in.rest(items))
 	in.counts.Messages += uint64(reply.Stored)
+	in.counts.ReceiptsDropped += reply.ReceiptsDropped()
 	in.counts.Expired += uint64(reply.Expired)
 	in.counts.Present += uint64(max(0, countMessages(items[:len(items)-left])-int(reply.Stored+reply.Expired)))
 	if left == 0 && reply.Code == wire.CodeOK {

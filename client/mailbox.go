@@ -387,6 +387,9 @@ func (b *mailbox) accept(next *resolved, before *pinstore.Record) error {
 		return before.AwaitsOwner()
 	case namesake && mine && !before.Recalled && before.Mailbox == next.ref.ID:
 		e := errs.New(CodeKeyChanged, nil, "another identity with the same name has taken over the mailbox")
+		if hasHadKey(next.signer, before.Owner, before.Key) {
+			e.Detail = "this identity was rekeyed, and this program still uses the former key"
+		}
 		e.Hint = "If the identity was rekeyed, copy the new identity.key to this host and restart the program. " +
 			"Otherwise the certificate may have been stolen, and you should block it"
 		return e

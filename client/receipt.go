@@ -18,6 +18,10 @@ const OpensReceipts = wire.OpensReceipts
 // signedAckType is the content type of the message in which a signed receipt travels. Its body is the receipt's file.
 const signedAckType = "application/vnd.sealmq.signed-ack"
 
+// ErrNotAReceipt is the cause of the [CodeConfig] with which a receiver of receipts returns another message to its
+// mailbox. The next call gets the receipts behind that message.
+var ErrNotAReceipt = errors.New("this receiver accepts only receipts, and the mailbox contains another message")
+
 // ReceiptOutcome says how a message ended.
 type ReceiptOutcome string
 
@@ -148,7 +152,7 @@ func parseClusterReceipt(body []byte) (*Receipt, *refusal) {
 
 func refuseReceipt() *refusal {
 	e := errs.New(CodeConfig, nil, "this receiver does not accept receipts, and the mailbox contains one")
-	e.Hint = "Read it with Client.WorkReceipts or sealmq receipt recv, and use a separate mailbox for receipts"
+	e.Hint = "Read it with sealmq receipt recv or another receiver of receipts, and use a separate mailbox for receipts"
 	return refuse(e, wire.NackRetryAfter, refusedDelay)
 }
 
@@ -158,8 +162,8 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 		return refuseReceipt()
 	}
 	if m.ContentType != signedAckType {
-		e := errs.New(CodeConfig, nil, "this receiver accepts only receipts, and the mailbox contains another message")
-		e.Hint = "Read it with Client.Receive or sealmq recv, and use a separate mailbox for receipts"
+		e := errs.New(CodeConfig, ErrNotAReceipt, "")
+		e.Hint = "Read it with sealmq recv or another ordinary receiver, and use a separate mailbox for receipts"
 		return refuse(e, wire.NackRetryAfter, refusedDelay)
 	}
 	proof, err := envelope.ParseReceipt(m.Body)

@@ -81,6 +81,9 @@ func (m *Message) signReceipt(ctx context.Context) {
 	if err := m.owed.sign(signing, m); errors.Is(err, errUnread) {
 		m.c.warn(m.owed.box.name, "a large message was acknowledged without a signed receipt, because its body was "+
 			"not read to the end")
+	} else if errs.Is(err, CodeNotFound) {
+		m.c.warn(m.owed.box.name, "a message was acknowledged without a signed receipt, because its receipt mailbox "+
+			"is gone, or an import has dropped its request for a receipt")
 	} else if err != nil {
 		m.c.warn(m.owed.box.name, "a message was acknowledged without a signed receipt, because the receipt could "+
 			"not be sealed for its sender (%s)", errs.As(err).Code)

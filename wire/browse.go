@@ -47,7 +47,7 @@ type Browse struct {
 type BrowseReply struct {
 	Next     uint64 // value of From for the next request
 	End      uint64 // the number that the mailbox's next message gets
-	Oldest   uint64 // the lowest position at which a replay can start; 0 if the request was answered without a search
+	Oldest   uint64 // no message is missing from this position on; 0 if the request was answered without a search
 	Sessions []BrowseSession
 	Items    []BrowseItem
 	Options  Options
@@ -111,7 +111,7 @@ func (it *ScheduledItem) ID() [16]byte { return it.Options.id(scheduledID) }
 // failureOldest is the option of a failure with CodePositionGone: a varint.
 const failureOldest = 9
 
-// SetOldest sets the lowest position at which a replay can start.
+// SetOldest sets the position of the first message that is left from the requested position on.
 func (m *Failure) SetOldest(seq uint64) {
 	m.Options = m.Options.Set(failureOldest, codec.AppendUvarint(nil, seq))
 }

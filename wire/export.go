@@ -1,5 +1,7 @@
 package wire
 
+import "github.com/sealmq/sealmq/internal/codec"
+
 // Peek reads live messages of a mailbox, in any state, without leasing or changing them. The reply is a [PeekReply].
 type Peek struct {
 	Mailbox       MailboxRef
@@ -55,4 +57,20 @@ func (m *ImportReply) SetWhole() { m.Options = m.Options.Set(importWhole, nil) }
 func (m *ImportReply) Whole() bool {
 	_, ok := m.Options.Get(importWhole)
 	return ok
+}
+
+// importReceiptsDropped is the option of an ImportReply for [ImportReply.ReceiptsDropped]: a varint.
+const importReceiptsDropped = 2
+
+// SetReceiptsDropped sets the result of [ImportReply.ReceiptsDropped].
+func (m *ImportReply) SetReceiptsDropped(n uint64) {
+	m.Options = m.Options.Set(importReceiptsDropped, codec.AppendUvarint(nil, n))
+}
+
+// ReceiptsDropped returns how many of the stored messages ask for a receipt that they will not get.
+func (m *ImportReply) ReceiptsDropped() (n uint64) {
+	if !readOption(m.Options, importReceiptsDropped, func(r *codec.Reader) { n = r.Uvarint() }) {
+		return 0
+	}
+	return n
 }

@@ -223,7 +223,8 @@ func testReplayPositions(t *testing.T) {
 	check(t, b.next().Nack(ctx, client.Final()))
 	s.consume("log", 5)
 
-	// The messages 2 and 3 are gone. The dead letter before them is still there, but no replay can start with it.
+	// The messages 2 and 3 are gone. The dead letter before them is still there, and only a replay without a position
+	// passes the gap.
 	const rest = "retained 4, retained 5, retained 6, ready 7"
 	wantStored(t, from(0).in(t), "dead 1, "+rest)
 	wantStored(t, from(4).in(t), rest)
@@ -262,7 +263,7 @@ func testReplayPositions(t *testing.T) {
 	b.c = s.owner
 	all := from(0).in(t)
 	wantStored(t, all, "dead 1, retained 15, retained 16, retained 17")
-	wantGone(t, from(16).err, all[1].Seq)
+	wantGone(t, from(16).err, all[0].Seq)
 	wantStored(t, from(all[2].Seq).in(t), "retained 16, retained 17")
 }
 

@@ -226,7 +226,7 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 		complete = numbers.after(b.CompleteFrom)
 	}
 	oldest, err := log.oldest(!b.Continues)
-	missed := max(q.From, complete) < oldest
+	missed := false
 	if err == nil && b.SinceMillis != 0 {
 		q.From, missed, err = log.positionAt(b.SinceMillis)
 	}
@@ -234,7 +234,7 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 		return nil, err
 	}
 	if missed && b.CompleteFrom != 0 || b.isBeforeRestore() {
-		return b.gone(log, oldest)
+		return b.gone(log, q.From)
 	}
 	found, next, err := rows.Browse(b.row.Number, q)
 	if err != nil {
@@ -246,15 +246,24 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	}
 	page := browsePage{group: g, mailbox: b.row, bodies: b.Bodies}
 	next = min(next, before)
+	// Some messages below oldest may have outlasted their neighbours. The rows do not say why a number is missing
+	// between those, so each such gap counts as a loss.
+	at := q.From
+	lostBefore := func(seq uint64) bool { return max(at, complete) < min(seq, oldest) }
 	for i := 0; i < len(found) && found[i].Seq < before; i++ {
 		p := &found[i]
-		missed := log.agedOut(p) && p.Seq >= complete
-		if missed && len(page.reply.Items) == 0 {
-			return b.gone(log, p.Seq)
+		if missed = lostBefore(p.Seq) || log.agedOut(p) && p.Seq >= complete; missed {
+			break
 		}
-		if missed || !log.expired(p) && !page.add(p) {
+		if !log.expired(p) && !page.add(p) {
 			next = p.Seq
 			break
+		}
+		at = p.Seq + 1
+	}
+	if missed || lostBefore(next) {
+		if next = at; len(page.reply.Items) == 0 {
+			return b.gone(log, at)
 		}
 	}
 	reply := &page.reply
@@ -263,13 +272,13 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	return reply, page.addSessions()
 }
 
-// gone returns the failure for a replay that would miss messages. None is left below the number from.
+// gone returns the failure for a replay that would miss messages from a number on.
 func (b *browse) gone(log *logView, from uint64) (wire.Message, error) {
-	oldest, err := log.afterAgedOut(from)
+	oldest, err := log.nextLeft(from)
 	if err != nil {
 		return nil, err
 	}
-	f := b.reject(b.mail, refusal(wire.CodePositionGone, "messages from this position on are no longer retained"))
+	f := b.reject(b.mail, refusal(wire.CodePositionGone, "messages at or after this position have been removed"))
 	if f.SetOldest(b.server.numbers.out(oldest)); b.isBeforeRestore() {
 		f.Detail = "the cluster was restored from a backup, which has given the messages new numbers"
 	}

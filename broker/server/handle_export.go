@@ -195,6 +195,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		}
 		command.Items, done.seqs = append(command.Items, item), append(done.seqs, item.Seq)
 		done.pieces = append(done.pieces, item.Link.IsPiece())
+		done.unanswered = append(done.unanswered, losesReceipt(&item, &m.Items[i]))
 	}
 	stored, err := g.Headers(mb, sessions)
 	if err != nil {
@@ -247,6 +248,13 @@ func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredIt
 	}, nil
 }
 
+// losesReceipt reports whether a message that has not ended asks for a receipt, and is imported without that request.
+func losesReceipt(item *machine.ImportItem, it *wire.StoredItem) bool {
+	h, _, _ := wire.CutClearHeader(it.Body) // importItem has checked it
+	_, asks := h.ReceiptTo()
+	return asks && !item.Link.IsPiece() && item.AckedMinutes == 0 && (item.Rules == nil || !item.Rules.Receipt.Asked())
+}
+
 // noteRetention adds what retention needs to an imported message: when it was acknowledged, if it is retained, and its
 // sealed expiry time, if a requeue has given it a later one.
 func noteRetention(item *machine.ImportItem, it *wire.StoredItem, ackedMinutes uint32) {
@@ -280,6 +288,8 @@ type importDone struct {
 	through uint64 // before the command
 	seqs    []uint64
 	pieces  []bool // marks the pieces, which do not count as messages
+
+	unanswered []bool // marks the messages that lose their request for a receipt
 }
 
 func (d *importDone) reply(o *machine.Outcome) wire.Message {
@@ -287,14 +297,18 @@ func (d *importDone) reply(o *machine.Outcome) wire.Message {
 	if d.group.Level() >= machine.LevelWholeImport {
 		reply.SetWhole()
 	}
+	var dropped uint64
 	for _, run := range o.Sends {
 		messages := run.Count
-		for _, piece := range d.pieces[:run.Count] {
+		for i, piece := range d.pieces[:run.Count] {
 			if piece {
 				messages--
 			}
+			if d.unanswered[i] && !run.Duplicate && run.Code == machine.CodeOK {
+				dropped++
+			}
 		}
-		d.pieces = d.pieces[run.Count:]
+		d.pieces, d.unanswered = d.pieces[run.Count:], d.unanswered[run.Count:]
 		switch {
 		case run.Duplicate:
 		case run.Code == machine.CodeOK:
@@ -306,6 +320,9 @@ func (d *importDone) reply(o *machine.Outcome) wire.Message {
 			continue
 		}
 		reply.Through, d.seqs = max(reply.Through, d.seqs[run.Count-1]), d.seqs[run.Count:]
+	}
+	if dropped > 0 {
+		reply.SetReceiptsDropped(dropped)
 	}
 	if o.Deadline != 0 {
 		d.group.deadlines.push(o.Mailbox, o.Deadline)

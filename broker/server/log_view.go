@@ -44,7 +44,7 @@ func (v *logView) first(from uint64) (p storage.Peeked, ok bool, err error) {
 	return found[0], true, nil
 }
 
-// oldest returns the lowest position at which a replay can start. Unless exact is set, that may be a message that has
+// oldest returns the position from which no message is missing. Unless exact is set, that may be a message that has
 // aged out and is not removed yet, which saves a search.
 func (v *logView) oldest(exact bool) (uint64, error) {
 	oldest, err := v.rows.Oldest(v.number, v.retention)
@@ -73,6 +73,28 @@ func (v *logView) afterAgedOut(from uint64) (uint64, error) {
 		}
 	}
 	return from, nil
+}
+
+// nextLeftPages limits the work of nextLeft.
+const nextLeftPages = 256
+
+// nextLeft returns the number of the first message from a number on that has not aged out, or the mailbox's next
+// number. If the search is too long, it returns a lower number. It never passes a message that a replay would return.
+func (v *logView) nextLeft(from uint64) (uint64, error) {
+	q := storage.Query{From: from, Limit: storage.PageSeqs, States: storage.AllMessages, Retention: v.retention}
+	for n := 0; n < nextLeftPages && q.From < v.state.Next; n++ {
+		found, next, err := v.rows.Browse(v.number, q)
+		if err != nil {
+			return 0, err
+		}
+		for i := range found {
+			if !v.agedOut(&found[i]) {
+				return found[i].Seq, nil
+			}
+		}
+		q.From = next
+	}
+	return q.From, nil
 }
 
 // positionAt returns the number of the first message that was stored at or after a time. missed reports whether

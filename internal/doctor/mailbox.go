@@ -108,12 +108,22 @@ func (e *explanation) handedBack() {
 	if seq == 0 {
 		return
 	}
+	advice := "check the receiver's log. The receiver may be unable to open large, compressed or shared bodies, or " +
+		"expired messages. sealmq recv %[1]s --expired opens all of these. For a receipt, use sealmq receipt recv"
+	if e.takesReceipts() {
+		advice = "read receipts with sealmq receipt recv %[1]s, and other messages with sealmq recv %[1]s. Each " +
+			"returns the other kind, so use this mailbox only for receipts"
+	}
 	e.cause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
 		"a receiver cannot open a message, or its handler keeps postponing it",
 		"message %d has waited for %s and is still being returned after %s deliveries",
 		seq, span(waited), count(attempts)).
-		next("check the receiver's log. The receiver may be unable to open large, compressed or shared bodies, or "+
-			"expired messages. sealmq recv %s --expired opens all of these", e.Name)
+		next(advice, e.Name)
+}
+
+// takesReceipts reports whether the mailbox is set up for receipts, which ordinary receivers do not read.
+func (e *explanation) takesReceipts() bool {
+	return wire.Opens(e.setting(wire.SettingOpens))&wire.OpensReceipts != 0
 }
 
 // ready names the first thing that stands between the messages that are ready and a receiver.
@@ -130,9 +140,13 @@ func (e *explanation) ready() {
 			next("restore a copy of the identity's directory, or delete the messages: sealmq mailbox discard %s",
 				e.Name)
 	case e.Keyless > 0:
+		advice := "as %[1]s, on a host that has the keys: sealmq mailbox set %[2]s keys=cluster"
+		if e.takesReceipts() {
+			advice = "ordinary receivers do not get receipts: use sealmq receipt recv %[2]s. Otherwise, " + advice
+		}
 		e.cause("no_key", true, "no receiver has the key", "%d receiver(s) cannot open %s of %s", e.Receivers,
 			count(e.Keyless), waits).
-			next("as %s, on a host that has the keys: sealmq mailbox set %s keys=cluster", e.Shown.Owner, e.Name)
+			next(advice, e.Shown.Owner, e.Name)
 	case e.Troubles&wire.TroubleNoProgress != 0:
 		e.cause("no_progress", true, "receivers get messages but acknowledge none", "no ack for %s; %s",
 			span(e.QuietMillis), waits).next("check the log of the receiving service, or restart it")
@@ -141,8 +155,12 @@ func (e *explanation) ready() {
 		e.cause("lease_limit", late, "the mailbox has reached its limit of leased messages", "%s", waits).
 			next("make receivers acknowledge sooner, or reduce their prefetch")
 	case e.Receivers == 0:
+		recv := "recv"
+		if e.takesReceipts() {
+			recv = "receipt recv"
+		}
 		e.cause("no_receiver", late, "no receiver is requesting messages", "%s", waits).
-			next("start the service %q, or run on its host: sealmq recv %s", e.Shown.Owner, e.Name)
+			next("start the service %q, or run on its host: sealmq %s %s", e.Shown.Owner, recv, e.Name)
 	default:
 		e.cause("receivers_busy", late, "all receivers are busy and have reached their prefetch limit",
 			"%d receiver(s); %s",

@@ -127,7 +127,8 @@ var hints = map[wire.Code]string{
 	wire.CodePaused:     "The owner of the mailbox has paused sending to it. Try again later",
 	wire.CodeIDConflict: "This idempotency key was already used with a different body. Use a new key",
 	wire.CodeLeaseLost: "The lease expired, or the message was settled under another lease. It will be redelivered " +
-		"unless it was acknowledged. For slow work, request a longer lease or extend the lease before it expires",
+		"unless it was acknowledged or removed, for example by a purge. For slow work, request a longer lease or " +
+		"extend the lease before it expires",
 	wire.CodeSessionLimit:       "This identity has too many sessions with the mailbox. Wait for old ones to expire",
 	wire.CodeUnsupportedVersion: "Update the older of the two programs",
 	wire.CodeWrongCluster:       "The node at this address belongs to a different cluster. Check the context",

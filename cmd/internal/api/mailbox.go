@@ -304,6 +304,8 @@ type ImportedItem struct {
 	Expired  uint64 `json:"expired"`
 	// Unmatched are the numbers of scheduled messages that the mailbox has and the export lacks.
 	Unmatched []Uint64 `json:"unmatched,omitempty"`
+	// ReceiptsDropped counts the stored messages that ask for a receipt and will get none.
+	ReceiptsDropped uint64 `json:"receipts_dropped,omitempty"`
 }
 
 // Unpacked is one message that "unpack" read from an export.

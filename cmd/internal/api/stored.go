@@ -73,13 +73,18 @@ func IDText(id client.MessageID) string {
 }
 
 func (m *StoredItem) columns() []string {
-	return []string{m.Seq.String(), m.State, strconv.Itoa(m.Attempts), m.StoredAt.String()}
+	attempts := strconv.Itoa(m.Attempts)
+	if m.State == string(client.StateRetained) {
+		attempts = "-" // the mailbox no longer knows
+	}
+	return []string{m.Seq.String(), m.State, attempts, m.StoredAt.String()}
 }
 
 // Stored is the result of "peek" for one message, and one message of "replay".
 type Stored struct {
 	Kind    string `json:"kind"`
 	Mailbox string `json:"mailbox"`
+	Next    Uint64 `json:"next,omitzero"` // with "replay": the --from that continues after this message
 	StoredItem
 	File string `json:"file,omitempty"` // the file that --out wrote
 }

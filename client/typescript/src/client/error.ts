@@ -63,7 +63,8 @@ export const HINTS: Partial<Record<Code, string>> = {
   id_conflict: 'This idempotency key was already used with a different body. Use a new key',
   lease_lost:
     'The lease expired, or the message was settled under another lease. It will be redelivered unless it was ' +
-    'acknowledged. For slow work, request a longer lease or extend the lease before it expires',
+    'acknowledged or removed, for example by a purge. For slow work, request a longer lease or extend the lease ' +
+    'before it expires',
   session_limit: 'This identity has too many sessions with the mailbox. Wait for old ones to expire',
   unsupported_version: 'Update the older of the two programs',
   wrong_cluster: 'The node at this address belongs to a different cluster. Check the context',

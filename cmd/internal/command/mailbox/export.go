@@ -117,11 +117,12 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 	a.FormerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var done []client.Transfer
+		var importer string
 		unmatched := map[string][]api.Uint64{}
 		err := withExport(a, args[0], func(file io.ReadSeeker) error {
 			return transfer(cmd.Context(), a, func(ctx context.Context, c *client.Client, o client.TransferOptions,
 			) (err error) {
-				o.Mailboxes, o.Signer = args[1:], signer
+				o.Mailboxes, o.Signer, importer = args[1:], signer, c.Principal()
 				o.Unmatched = func(mailbox string, seq uint64) {
 					unmatched[mailbox] = append(unmatched[mailbox], api.Uint64(seq))
 				}
@@ -135,7 +136,10 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 		d := api.Imported{Kind: "Imported", Items: []api.ImportedItem{}}
 		for _, t := range done {
 			d.Items = append(d.Items, api.ImportedItem{Mailbox: t.Mailbox, Messages: t.Messages, Present: t.Present,
-				Expired: t.Expired, Unmatched: unmatched[t.Mailbox]})
+				Expired: t.Expired, Unmatched: unmatched[t.Mailbox], ReceiptsDropped: t.ReceiptsDropped})
+			if t.ReceiptsDropped > 0 {
+				a.Out.Line(fmt.Sprintf(receiptsDroppedWarning, t.Mailbox, t.ReceiptsDropped, importer))
+			}
 			if signer != "" && t.Messages == 0 && t.Present > 0 { // the file may be from an older backup than the last
 				a.Out.Say("%s: nothing was stored, because an earlier import is already past these messages, "+
 					"even if its file did not contain them. Use sealmq unpack to read them", t.Mailbox)
@@ -152,6 +156,11 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 	}
 	return c
 }
+
+const receiptsDroppedWarning = `warning: %s: %d imported message(s) ask for a receipt and will get none
+  The receipt mailbox must exist in this cluster before the import, and you must be allowed to send to it:
+  sealmq grant add %s send RECEIPT_MAILBOX
+  To get these receipts, arrange that, delete the imported mailbox, and import it again`
 
 // withExport opens an export. That is read twice, so what comes through a pipe goes into a temporary file first.
 func withExport(a *cli.App, path string, use func(io.ReadSeeker) error) error {

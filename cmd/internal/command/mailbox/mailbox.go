@@ -357,7 +357,8 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
   target-age=10m     how long a message can wait before monitoring reports the mailbox as
                      unhealthy, 1s to 400d
   opens=none         message formats that all receivers support and senders may use: all,
-                     or any of compressed,large,shared. Only the owner can set this
+                     or any of compressed,large,shared. Add receipts to accept the
+                     cluster's receipts, which all omits. Only the owner can set this
   order=key          which messages are handled in order, one at a time: those with the
                      same ordering key, or all of them (strict)
   on-dead=hold       what the messages behind a dead letter with the same ordering key do:

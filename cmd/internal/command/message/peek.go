@@ -58,6 +58,8 @@ func NewPeekCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		switch p.filter.Mailbox = args[0]; {
+		case f.Changed("state") && len(states) == 0:
+			return fail.Usage("--state is empty: name some of %s, or leave it out", parse.StateNames)
 		case p.body && (len(args) == 1 || p.filter.Metadata):
 			return fail.Usage("--body requires a message NUMBER, and cannot be combined with --metadata")
 		case p.body && a.Out.JSON:

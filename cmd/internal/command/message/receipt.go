@@ -101,15 +101,29 @@ func (r *receiptRecv) run(ctx context.Context, mailbox string) error {
 
 func (r *receiptRecv) enough() bool { return r.max > 0 && r.taken >= r.max }
 
+// passOverFor limits the search for a receipt among other messages, which come again after a minute.
+const passOverFor = 30 * time.Second
+
 // drain takes receipts until there are none. It leases one at a time, so a failure leaves no others leased.
 func (r *receiptRecv) drain(ctx context.Context, c *client.Client, mailbox string) error {
+	var passing time.Time // since when only other messages have come
 	for wait := r.wait; !r.enough(); wait = 0 {
 		request, cancel := context.WithTimeout(ctx, wait+r.Timeout)
 		receipts, err := c.ReceiveReceipts(request, mailbox, client.Wait(wait))
-		if cancel(); err != nil || len(receipts) == 0 {
+		if cancel(); errors.Is(err, client.ErrNotAReceipt) {
+			if passing.IsZero() {
+				passing = time.Now()
+				r.Out.Say("passing over messages that are not receipts: in a minute, sealmq recv %s can get them",
+					mailbox)
+			}
+			if time.Since(passing) < passOverFor {
+				continue
+			}
+		}
+		if err != nil || len(receipts) == 0 {
 			return err
 		}
-		err = r.take(receipts[0])
+		passing, err = time.Time{}, r.take(receipts[0])
 		settle, cancel := r.Request(context.WithoutCancel(ctx))
 		if err == nil {
 			err = receipts[0].Ack(settle)

@@ -141,6 +141,7 @@ var emptyTexts = map[client.Empty]string{
 	wire.EmptyLeased:  "the remaining messages are leased to other receivers",
 	wire.EmptyDelayed: "the remaining messages are not due yet, or are waiting for a retry",
 	wire.EmptyDead:    "the remaining messages are dead letters; see sealmq dead ls MAILBOX",
+	wire.EmptyHeld:    "the remaining messages wait behind dead letters; see sealmq mailbox explain MAILBOX",
 }
 
 // followPoll is how long one request of --follow waits for messages. Nodes answer at once when a message comes.
@@ -228,12 +229,26 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		return r.unreadable
 	}
 	if why := emptyTexts[r.why]; r.taken == 0 && why != "" {
+		if r.why == wire.EmptyNoKey && r.takesReceipts(ctx, c, mailbox) {
+			why = "this is a receipt mailbox; read it with sealmq receipt recv MAILBOX"
+		}
 		r.Out.Say("no message: %s", strings.ReplaceAll(why, "MAILBOX", mailbox))
 	}
 	if r.taken == 0 && r.exitEmpty {
 		return fail.ErrEmpty
 	}
 	return nil
+}
+
+// takesReceipts reports whether a mailbox accepts the cluster's receipts. Nodes offer them to no ordinary receiver,
+// and say that it lacks their key.
+func (r *recv) takesReceipts(ctx context.Context, c *client.Client, mailbox string) bool {
+	ctx, cancel := r.Request(ctx)
+	defer cancel()
+	info, err := c.ShowMailbox(ctx, mailbox)
+	return err == nil && slices.ContainsFunc(info.Settings, func(s client.Setting) bool {
+		return s.Setting == wire.SettingOpens && wire.Opens(s.Value)&client.OpensReceipts != 0
+	})
 }
 
 // notOpen reports whether nodes answer but serve nobody yet, as after a restore. That may last for hours.

@@ -28,17 +28,19 @@ not, in the order in which they were stored. Nothing is leased or changed, so an
 of readers can replay a mailbox. A mailbox retains acknowledged messages only if its keep
 setting says so: sealmq mailbox set MAILBOX keep=7d
 
---from takes a message number, a time, or a duration such as 2h, which means that long
-ago. Without it, replay starts with the oldest message. The cluster does not remember
-positions. When replay ends, it prints the --from with which to continue.
+--from takes a message number, a local date or time, or a duration such as 2h, which means
+that long ago. Without it, replay starts with the oldest message. The cluster does not
+remember positions. When replay ends, it prints the --from with which to continue to
+standard error. With -o json, each message also has that position as "next".
 
-If messages from the start on are no longer retained, or --follow falls that far behind,
-replay fails with position_gone and names the oldest position. A start in the future is
-an error too.
+When a replay with --from or --follow gets to a place where messages are no longer
+retained, it fails with position_gone and names the next message that is left. A start in
+the future is an error too.
 
 The output is that of "sealmq recv": bodies on standard output, and a line about each
 message on standard error. A message that cannot be opened is reported and passed over,
-and the command then ends with that error.`
+and the command then ends with that error. If the identity is rekeyed, or a new key is only
+on another host, replay stops before the message instead.`
 
 const replayExample = `  sealmq replay events --from 1200 --delimiter '\n'
   sealmq replay events --from 2h --follow -o json
@@ -83,7 +85,8 @@ type replay struct {
 	bodies  bodies
 
 	count    int
-	next     uint64 // the position after the last message that was dealt with
+	position uint64 // after the message that is being written
+	next     uint64 // the position with which to continue when the replay has ended
 	unopened error  // of the first message that was passed over
 }
 
@@ -97,9 +100,12 @@ func (r *replay) setStart(text string) error {
 		r.options.Since = time.Now().Add(-ago)
 		return nil
 	}
+	if _, err := time.Parse(time.DateOnly, text); err == nil {
+		text += " 00:00"
+	}
 	at, unclear, err := parse.Time(text)
 	if err != nil {
-		return fail.Usage("--from takes a message number, a duration like 2h, or a time: %v", err)
+		return fail.Usage("--from takes a message number, a duration like 2h, a date, or a time: %v", err)
 	}
 	if unclear {
 		return fail.Usage("--from %q: daylight saving time skips or repeats this time. Give it with its offset, "+
@@ -123,12 +129,13 @@ func (r *replay) run(ctx context.Context, mailbox string) error {
 	}
 	return r.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		err := r.replay(ctx, c, mailbox)
-		if r.next != 0 && !r.Out.JSON {
+		if gone, ok := errors.AsType[*client.PositionGoneError](err); ok {
+			return fail.Advise(err, "to accept the loss and go on: sealmq replay %s --from %d", mailbox, gone.Oldest)
+		}
+		if r.next != 0 {
 			r.Out.Say("to continue: --from %d", r.next)
 		}
-		if gone, ok := errors.AsType[*client.PositionGoneError](err); ok {
-			return fail.Advise(err, "to read what is left: sealmq replay %s --from %d", mailbox, gone.Oldest)
-		} else if err != nil {
+		if err != nil {
 			return fail.Needs(wire.ActionPeek|wire.ActionStat, mailbox, c, err)
 		}
 		return r.unopened
@@ -146,24 +153,28 @@ func (r *replay) replay(ctx context.Context, c *client.Client, mailbox string) e
 	if !slices.ContainsFunc(info.Settings, keeps) && !r.Out.JSON {
 		r.Out.Say("%s does not keep acknowledged messages: see sealmq mailbox set --help", mailbox)
 	}
+	r.position, r.options.Position = r.options.From, &r.position
 	for m, err := range c.Replay(ctx, mailbox, r.options) {
-		if err == nil {
-			err = unlessBlocked(ctx, func() error { return r.write(ctx, m) })
-		}
 		if err != nil {
+			r.next = r.position
 			return err
 		}
-		if r.next, r.count = m.Seq+1, r.count+1; r.count == r.max {
+		if err := unlessBlocked(ctx, func() error { return r.write(ctx, m) }); err != nil {
+			r.next = m.Seq
+			return err
+		}
+		if r.count++; r.count == r.max {
 			break
 		}
 	}
+	r.next = r.position
 	return nil
 }
 
 // write writes one message to stdout or a file.
 func (r *replay) write(ctx context.Context, s *client.StoredMessage) error {
 	doc, m := api.StoredOf(s), s.Message
-	if m == nil {
+	if doc.Next = api.Uint64(r.position); m == nil {
 		return r.passOver(doc, s.Err)
 	}
 	opened := m.Open(ctx)

@@ -603,6 +603,10 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 			if err := e.Out.Document(doc); err != nil {
 				return err
 			}
+		} else if e.receiptTo != "" && !e.Out.Quiet { // a receipt names its message only by the id
+			if _, err := fmt.Fprintf(e.Out.Stdout, "message %d  id %s\n", e.read, sent.ID); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -24,11 +24,17 @@ func (s *stderrTail) Write(b []byte) (int, error) {
 	return s.to.Write(b)
 }
 
+// text returns the end as valid UTF-8. Replacing invalid bytes makes it longer, so it is cut again afterwards.
+func (s *stderrTail) text() string {
+	text := strings.ToValidUTF8(string(s.tail), "\uFFFD")
+	return strings.TrimSpace(strings.ToValidUTF8(text[max(len(text)-stderrTailBytes, 0):], ""))
+}
+
 // failure returns the verdict for a program that has failed. Its exit code and the end of its standard error, if that
 // was recorded, become the message's last error.
 func (s *stderrTail) failure(err error, exit *exec.ExitError, opts ...client.NackOption) error {
 	opts = append(opts, client.Fail(uint32(max(exit.ExitCode(), 0)))) // a program that was killed has no exit code
-	if text := strings.TrimSpace(string(s.tail)); text != "" {
+	if text := s.text(); text != "" {
 		opts = append(opts, client.Cause(fmt.Errorf("%w: %s", err, text)))
 	}
 	return client.NackWith(err, opts...)
