@@ -227,7 +227,7 @@ func (s *server) awaitAddresses(ctx context.Context, o broker.Options) (*broker.
 // if the node needs the state of another node first. If the process is told to stop meanwhile, open returns no error,
 // and s.broker is nil.
 func (s *server) open(
-	ctx context.Context, o broker.Options, stop chan os.Signal, failed <-chan error,
+	ctx context.Context, o broker.Options, stop chan os.Signal, failed chan error,
 ) (ready chan struct{}, err error) {
 	if s.closed != nil {
 		s.closed()
@@ -243,8 +243,17 @@ func (s *server) open(
 	}()
 	select {
 	case err = <-opened:
-	case why := <-failed: // opening may never end after this
-		return nil, fail.NodeEnded(why)
+	case why := <-failed:
+		if !errors.Is(why, broker.ErrNeedsSeed) {
+			return nil, fail.NodeEnded(why) // opening may never end after this
+		}
+		// The node is healthy, but a leader has already told it that it is too far behind.
+		select {
+		case err = <-opened:
+			go func() { failed <- why }() // run reopens the node
+		case <-time.After(closeWithin):
+			return nil, fail.WithHint(why, "start the node again")
+		}
 	case signal := <-stop:
 		cancel()
 		if err = <-opened; err == nil {
