@@ -69,14 +69,14 @@ test('a context as editors save it, and with mistakes', () => {
 })
 
 /** The claim of the last of some keys, each of which has signed the next. */
-function claim(seeds, name = 'bob', principal = name) {
+function claim(seeds, name = 'bob', principal = name, dates = []) {
   const ids = seeds.map((seed) => new Identity(name, Buffer.alloc(32, seed)))
   const lineage = new Writer()
     .u8(1)
     .bytes8(name)
     .u8(ids.length - 1)
   ids.slice(1).forEach((to, i) => {
-    const step = [ids[i].publicKey, to.publicKey, Buffer.alloc(4, 1)]
+    const step = [ids[i].publicKey, to.publicKey, Buffer.alloc(4, dates[i] ?? 1)]
     const signed = pae('sealmq/successor/v1', name, ...step)
     lineage.put(Buffer.concat([...step, ids[i].sign(signed), to.sign(signed)]))
   })
@@ -90,6 +90,11 @@ const ask = (pins, rule, c) =>
       (s) => s.trust,
       (e) => e.message,
     )
+
+test('a key that a thief puts in front of a former key is not newer than that key', () => {
+  const [forged, stolen] = claim([9, 1, 2], 'bob', 'bob', [2, 1]).former
+  assert.equal(forged.replaced, stolen.replaced)
+})
 
 test('names, with a new process for each step', async () => {
   const dir = scratch()

@@ -36,7 +36,9 @@ export class Claim {
     this.key = hex(key)
     try {
       const former = lineage ? parseLineage(lineage, name, key) : []
-      this.former = former.map((f) => ({ key: hex(f.key), replaced: Math.min(f.replaced, Date.now()) }))
+      // Whoever has stolen a former key can sign steps with any time in front of it, so the earliest later time counts.
+      const since = (i: number) => Math.min(Date.now(), ...former.slice(i).map((f) => f.replaced))
+      this.former = former.map((f, i) => ({ key: hex(f.key), replaced: since(i) }))
     } catch {
       // A lineage that does not verify is none: a node could have left it out as well.
     }
