@@ -158,6 +158,7 @@ func (s *search) end() {
 // catchUp returns true once the group has processed everything that is due, and false if this node does not lead the
 // group. A clock confirmation waits for that, and so does a test cluster whose clock was moved.
 func (g *mailGroup) catchUp(ctx context.Context) bool {
+	first := true // The first tick can join an entry that got its time before the clock moved.
 	for now := g.NowMillis(); g.MustLead() == nil && g.WriteOut() == nil && ctx.Err() == nil; {
 		if g.hasDeadlineBy(now) {
 			time.Sleep(expireEvery / 10)
@@ -167,9 +168,10 @@ func (g *mailGroup) catchUp(ctx context.Context) bool {
 		if g.ProposeNow(node.NewCommand(new(machine.Tick).Append, done)) != nil {
 			return false
 		}
-		if <-done {
+		if <-done && !first {
 			return true
 		}
+		first = false
 	}
 	return false
 }
