@@ -58,8 +58,19 @@ func (m *Import) Acked() map[uint64]uint32 { return m.Options.acked(m.Items) }
 func (m *PeekReply) checkAcked(r *codec.Reader) { m.Options.checkAcked(r, len(m.Items)) }
 func (m *Import) checkAcked(r *codec.Reader)    { m.Options.checkAcked(r, len(m.Items)) }
 
+// ackedOption returns the option itemsAcked. Only its critical form counts, because 0.2.0 accepts the other one with
+// any value.
+func (o Options) ackedOption() (value []byte, ok bool) {
+	for i := range o {
+		if o[i].Tag == itemsAcked|OptionCritical {
+			return o[i].Value, true
+		}
+	}
+	return nil, false
+}
+
 func (o Options) checkAcked(r *codec.Reader, items int) {
-	if value, ok := o.Get(itemsAcked); ok && len(value) != 4*items {
+	if value, ok := o.ackedOption(); ok && len(value) != 4*items {
 		r.Fail(&FieldError{"options", ErrForm})
 	}
 }
@@ -78,7 +89,7 @@ func (o *Options) setAcked(items []StoredItem, minutes map[uint64]uint32) {
 }
 
 func (o Options) acked(items []StoredItem) map[uint64]uint32 {
-	value, _ := o.Get(itemsAcked)
+	value, _ := o.ackedOption()
 	if len(value) == 0 {
 		return nil
 	}
