@@ -104,7 +104,7 @@ func (s *subscription) activate(l *lane) *incoming {
 	return in
 }
 
-// succeeded reports whether the successor of a message that a worker is done with may start. The caller holds the lock.
+// succeeded reports whether the successor of a message that a worker has finished may start. The caller holds the lock.
 func (s *subscription) succeeded(in *incoming) bool {
 	if in.lost || in.skipped || in.message == nil || !in.acked && !in.message.confirmed.Load() {
 		return false
@@ -113,7 +113,7 @@ func (s *subscription) succeeded(in *incoming) bool {
 	return own == in.lease || s.c.now().Before(own.ends())
 }
 
-// advance lets the successors of messages that a worker is done with enter the queue, or gives them back. The caller
+// advance lets the successors of messages that a worker has finished enter the queue, or gives them back. The caller
 // holds the lock, which advance may release meanwhile.
 func (s *subscription) advance(done []*incoming) {
 	for _, in := range done {

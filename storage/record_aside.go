@@ -72,9 +72,6 @@ type AsideKey struct {
 	By, Seq uint64
 }
 
-// IsReady reports whether k is the position of a ready message. The zero key is not a position.
-func (k AsideKey) IsReady() bool { return k.Order <= AsideLow && k.Seq != 0 }
-
 // AsideKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
 // the second. A message with a [Wait] also has the third, and so does a dead letter that holds its ordering key. A
 // message in the queue of an ordering key has the fourth, and has neither the first nor the third while it is behind.

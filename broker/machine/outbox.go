@@ -166,7 +166,7 @@ func (mb *mailbox) withdrawRequest(rows mailboxRows, m *asideMessage) {
 	m.rules.Receipt = storage.ReceiptRequest{}
 }
 
-// outcomeOf returns the outcome of a parked message that is dead or done with.
+// outcomeOf returns the outcome of a parked message that was dead-lettered or has left the mailbox.
 func outcomeOf(s storage.Span) storage.ReceiptOutcome {
 	switch {
 	case s.State == storage.SpanDead:

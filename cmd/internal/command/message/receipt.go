@@ -128,7 +128,7 @@ func (r *receiptRecv) drain(ctx context.Context, c *client.Client, mailbox strin
 		if err == nil {
 			err = receipts[0].Ack(settle)
 		} else {
-			_ = receipts[0].Nack(settle, client.Release()) // if that fails, the lease ends by itself
+			_ = receipts[0].Nack(settle, client.Release()) // If that fails, the lease expires.
 		}
 		if cancel(); err != nil {
 			return err
