@@ -88,6 +88,7 @@ func TestEnsureMailboxes(t *testing.T) {
 		t.Error("a setting was not changed")
 	}
 	pins := sure(client.OpenPins(filepath.Join(dir, "pins.toml")))
+	defer pins.Sync() // otherwise a timer writes the new pin while the directory is being removed
 	if pins.CheckOwner("new", "shop") == nil || pins.CheckOwner("taken", "billing") != nil {
 		t.Error("its own mailbox is not pinned, or a stranger's is")
 	}
