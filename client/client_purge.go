@@ -40,7 +40,8 @@ type Purged struct {
 // message ends, and settling it fails with [CodeLeaseLost].
 //
 // A purge is not atomic. After an error, some messages may have been deleted, and the result counts those that are
-// known. A new call deletes the rest, but also the messages that were stored in between.
+// known. A new call deletes the rest, but also the messages that were stored in between. A purge continues through a
+// failover, unless it selects [StateReady] without [StateWaiting] and the outcome of a request is unknown.
 func (c *Client) PurgeMailbox(ctx context.Context, mailbox string, o PurgeOptions) (p Purged, err error) {
 	if err := c.usable(ctx); err != nil {
 		return p, err

@@ -14,6 +14,12 @@ type MailboxPurge struct {
 	Options Options
 }
 
+// Idempotent reports whether the request may be repeated after an unknown outcome. Deleting the first message of an
+// ordering key makes the next one ready, so a repeated purge of ready messages could delete one that was waiting.
+func (m *MailboxPurge) Idempotent() bool {
+	return m.Before == 0 || m.States&(1<<StateReady) == 0 || m.States&(1<<StateWaiting) != 0
+}
+
 // MailboxPurgeReply is the reply to a [MailboxPurge].
 type MailboxPurgeReply struct {
 	Before uint64 // the sequence number of the mailbox's next message when the request arrived

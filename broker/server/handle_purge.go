@@ -26,7 +26,7 @@ func handleMailboxPurge(r *request, m *wire.MailboxPurge) (wire.Message, error) 
 		return nil, err
 	}
 	return r.job(r.account.messageLists, func() (wire.Message, error) {
-		p := &purge{request: r, mail: g, mailbox: mb}
+		p := &purge{request: r, mail: g, mailbox: mb, idempotent: m.Idempotent()}
 		if err := p.count(m.States); err != nil {
 			return nil, err
 		}
@@ -56,6 +56,8 @@ type purge struct {
 	mail    *mailGroup
 	mailbox *storage.Mailbox
 	reply   wire.MailboxPurgeReply
+
+	idempotent bool // whether a step with an unknown outcome may be repeated
 
 	states   storage.States
 	names    []string
@@ -128,6 +130,8 @@ func (p *purge) run() error {
 		more, err := p.step()
 		switch {
 		case err != nil && p.reply.Removed == 0, err == nil && !more:
+			return err
+		case err != nil && !p.idempotent && p.server.failure(p.mail, err).Code.Outcome() == wire.Unknown:
 			return err
 		case err != nil, time.Since(began) >= purgeFor, p.ctx.Err() != nil:
 			// A failure must not claim that nothing happened. If it persists, the next request reports it.

@@ -22,6 +22,7 @@ const (
 	Extend  Request = "extend"
 	Create  Request = "create" // creating mailboxes
 	Piece   Request = "piece"  // fetching a piece of a large message
+	Purge   Request = "purge"  // includes the count with which a purge begins
 )
 
 // requestTypes has the names of the types in the protocol.
@@ -33,6 +34,7 @@ var requestTypes = map[Request][]string{
 	Extend:  {"extend"},
 	Create:  {"mailbox_create", "mailbox_ensure"},
 	Piece:   {"piece_get"},
+	Purge:   {"mailbox_purge"},
 }
 
 // Fault describes which requests fail, and how. Set exactly one of Code and LoseAnswer.

@@ -98,7 +98,7 @@ func asks(m wire.Message) bool {
 
 // ToGroup sends a request to the leader of a group, and retries it until it succeeds, fails permanently, or ctx is
 // done. The request must be safe to repeat: it has an id of its own, names the state that it expects, or changes
-// nothing.
+// nothing. The exception is a purge that is not idempotent, which fails after the first unknown outcome.
 func (t *Transport) ToGroup(ctx context.Context, group uint16, m, reply wire.Message) error {
 	return t.Retry(ctx, func(ctx context.Context) error {
 		conn, err := t.routes.LeaderOf(ctx, group)
@@ -107,6 +107,12 @@ func (t *Transport) ToGroup(ctx context.Context, group uint16, m, reply wire.Mes
 		}
 		err = conn.RoundTrip(ctx, m, reply)
 		t.NoteRoute(group, conn, err)
+		if purge, ok := m.(*wire.MailboxPurge); ok && err != nil && !purge.Idempotent() {
+			if e := *errs.As(err); e.Outcome == wire.Unknown {
+				e.Retryable, e.Hint = false, "Some messages may have been deleted. Count the rest, and purge again"
+				return &e
+			}
+		}
 		return err
 	})
 }
