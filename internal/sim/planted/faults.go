@@ -157,4 +157,10 @@ var faults = []fault{
 		symptom: "stored in order",
 		edits:   replace("client/sender_retry.go", "if why.reseal || s.sealedLongAgo() {", "if why.reseal {"),
 	},
+	{
+		// A replay silently skips the messages that retention has removed.
+		name: "replay-skips", symptom: "has passed over",
+		edits: replace("broker/server/handle_browse.go", "return max(at, complete) < min(seq, oldest) }",
+			"return false }"),
+	},
 }

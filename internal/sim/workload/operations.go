@@ -41,6 +41,7 @@ var operations = []operation{
 	{name: "peek", weight: 4, run: peek},
 	{name: "purge", weight: 1, run: purgeStanding},
 	{name: "inspect and purge", weight: 2, run: inspectAndPurge},
+	{name: "fall behind the retention", weight: 1, run: fallBehind},
 	{name: "collect receipts", weight: 3, run: collectReceipts},
 	{name: "clear dead letters", weight: 7, run: clearDeadLetters},
 	{name: "postpone until the TTL", weight: 2, run: postponeUntilExpiry},

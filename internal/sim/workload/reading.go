@@ -197,6 +197,25 @@ func inspectAndPurge(t *turn) {
 	}
 }
 
+// fallBehind replays a new mailbox from a position that its retention has passed.
+func fallBehind(t *turn) {
+	b, ok := t.create(t.owners[1], "short-log", model.Settings{TTL: longTTL, Keep: day, KeepMessages: 1})
+	for sent := 0; sent < 3; sent++ {
+		if !ok || !t.sendPlain(t.anySender(), b) {
+			return
+		}
+	}
+	learned := time.Now()
+	seqs := t.browse(b, model.Query{})
+	all, _ := t.pull(b.owner, model.Request{From: b.name, Max: 2 + t.rng.IntN(2)}, time.Second)
+	for _, d := range all {
+		t.conclude(d, model.Ack, 0)
+	}
+	if len(seqs) > 0 && t.pause(0, 5*time.Second) {
+		t.browse(b, model.Query{Replay: true, From: seqs[t.rng.IntN(min(2, len(seqs)))], Learned: learned})
+	}
+}
+
 // follow replays the log until ctx ends. It sometimes takes a break, and resumes at its position.
 func (t *turn) follow(ctx context.Context) {
 	b := t.log
