@@ -166,6 +166,9 @@ var arrows = map[string][]string{
 	"client/examples/webhook":  {"client"},
 
 	"internal/backup/destination/s3test": {}, // only tests import it
+
+	"cmd/internal/route":           {},
+	"cmd/internal/route/routetest": {}, // only tests import it
 }
 
 // never has the borders that the product's promises rest on, and the reason for each.
@@ -210,6 +213,7 @@ var owners = []struct {
 	// Cobra and pflag: documents, operations and the node configuration do not depend on a command line.
 	{"github.com/spf13", append([]string{"cmd/sealmq", "cmd/internal/cli"}, arrows["cmd/sealmq"]...)},
 	{"filippo.io/age", []string{"internal/backup"}},
+	{"github.com/getkin/kin-openapi", []string{"cmd/internal/route/routetest"}},
 }
 
 // impure lists what the machine must not import: otherwise its effects would depend on more than the log.
