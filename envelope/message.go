@@ -254,7 +254,7 @@ func (o *Options) set(tag byte, value []byte) error {
 		if len(value) != len(o.ReplyKey) {
 			return fmt.Errorf("option %d is not a key", tag)
 		}
-		o.ReplyKey = (*[32]byte)(value)
+		o.ReplyKey = new([32]byte(value)) // a copy, because it outlives the body
 	case tagHeaders:
 		var err error
 		if o.Headers, err = readHeaders(value); err != nil {

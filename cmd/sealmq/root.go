@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/command/mailbox"
 	"github.com/sealmq/sealmq/cmd/internal/command/message"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
+	"github.com/sealmq/sealmq/cmd/internal/command/sidecar"
 )
 
 const rootHelp = `SealMQ is an end-to-end encrypted message queue. Services seal (encrypt) messages and send
@@ -76,7 +77,7 @@ func newRoot(a *cli.App) *cobra.Command {
 		message.NewPeekCommand(a), message.NewReplayCommand(a),
 		mailbox.NewScheduledCommand(a), mailbox.NewDeadCommand(a), mailbox.NewUploadCommand(a),
 		mailbox.NewExportCommand(a), mailbox.NewImportCommand(a), mailbox.NewUnpackCommand(a),
-		mailbox.NewErasureCommand(a), message.NewReceiptCommand(a))
+		mailbox.NewErasureCommand(a), message.NewReceiptCommand(a), sidecar.NewCommand(a))
 	addCommands(root, "repair", cluster.NewDoctorCommand(a), cluster.NewCapacityCommand(a), backup.NewCommand(a),
 		node.NewReseedCommand(a), node.NewRecoverCommand(a), node.NewDebugCommand(a))
 	addCommands(root, "measure", dev.NewDemoCommand(a), bench.NewCommand(a))

@@ -61,15 +61,16 @@ func goList(t *testing.T, deps bool, patterns ...string) map[string]pkg {
 var arrows = map[string][]string{
 	"cmd/sealmq": {"cmd/internal/command/access", "cmd/internal/command/backup", "cmd/internal/command/bench",
 		"cmd/internal/command/cluster", "cmd/internal/command/dev", "cmd/internal/command/mailbox",
-		"cmd/internal/command/message", "cmd/internal/command/node"},
+		"cmd/internal/command/message", "cmd/internal/command/node", "cmd/internal/command/sidecar"},
 	"cmd/internal/command/access":  {"cmd/internal/cli", "internal/rekey"},
 	"cmd/internal/command/backup":  {"cmd/internal/cli", "internal/undo"},
 	"cmd/internal/command/bench":   {"cmd/internal/command/node"},
 	"cmd/internal/command/cluster": {"cmd/internal/cli"},
-	"cmd/internal/command/dev":     {"cmd/internal/command/node"},
+	"cmd/internal/command/dev":     {"cmd/internal/command/node", "cmd/internal/sidecar"},
 	"cmd/internal/command/mailbox": {"cmd/internal/cli"},
 	"cmd/internal/command/message": {"cmd/internal/cli"},
 	"cmd/internal/command/node":    {"cmd/internal/cli"},
+	"cmd/internal/command/sidecar": {"cmd/internal/cli", "cmd/internal/sidecar"},
 	"cmd/internal/clitest":         {}, // only tests import it
 	"cmd/internal/cli":             {"cmd/internal/ops"},
 	"cmd/internal/ops":             {"cmd/internal/nodeconfig"},
@@ -77,6 +78,13 @@ var arrows = map[string][]string{
 	"cmd/internal/api":             {"cmd/internal/fail", "bench", "internal/doctor"},
 	"cmd/internal/parse":           {"cmd/internal/fail"},
 	"cmd/internal/fail":            {"internal/renewal"},
+
+	"cmd/internal/sidecar": {"cmd/internal/sidecar/rest", "cmd/internal/sidecar/sqs", "cmd/internal/sidecar/push",
+		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
+
+	"cmd/internal/sidecar/backend":     {"client"},
+	"cmd/internal/sidecar/token":       {"internal/durable"},
+	"cmd/internal/sidecar/sidecartest": {"cmd/internal/sidecar", "client/clienttest"}, // only tests import it
 
 	"internal/renewal": {"client", "internal/local"},
 	"internal/rekey":   {"client"},
@@ -205,7 +213,7 @@ var owners = []struct {
 	{"golang.org/x/crypto/chacha20poly1305", []string{"envelope", "internal/atrest"}},
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
 		"broker/server", "internal/local", "internal/renewal", "internal/sim/workload",
-		"bench", "internal/backup/destination"}},
+		"bench", "internal/backup/destination", "cmd/internal/sidecar"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
 		"internal/backup/destination", "internal/sim/workload"}},

@@ -167,21 +167,30 @@ func (a *App) checkTrustFile() error {
 	}
 }
 
+// ClientOptions returns the options of a client with the context and identity of this invocation.
+func (a *App) ClientOptions() (o client.Options, err error) {
+	path, err := a.ContextFile()
+	if err != nil {
+		return o, err
+	}
+	if _, err := a.IdentityDir(); err != nil {
+		return o, err
+	}
+	if err := a.checkTrustFile(); err != nil {
+		return o, err
+	}
+	o = client.FromContext(path).As(a.As)
+	o.Name = "sealmq/" + api.BuildVersion().Version
+	o.Passphrase, o.FormerKeyFiles = AskPassphrase(), a.FormerKeys
+	return o, nil
+}
+
 // Connect returns a client for the context and identity of this invocation. The caller closes it.
 func (a *App) Connect(ctx context.Context) (*client.Client, error) {
-	path, err := a.ContextFile()
+	o, err := a.ClientOptions()
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.IdentityDir(); err != nil {
-		return nil, err
-	}
-	if err := a.checkTrustFile(); err != nil {
-		return nil, err
-	}
-	o := client.FromContext(path).As(a.As)
-	o.Name = "sealmq/" + api.BuildVersion().Version
-	o.Passphrase, o.FormerKeyFiles = AskPassphrase(), a.FormerKeys
 	o.SessionFor = 2 * time.Minute // each invocation that sends opens a session, which the cluster keeps for that long
 	if a.Out.Verbose {
 		var level slog.LevelVar

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// resumedLease is the least that [Message.Open] extends the lease of a resumed message by. The nodes report when a
+// lease ends, but not how long it was.
+const resumedLease = 30 * time.Second
+
+// Resume returns the leased message that a handle identifies, for example in another process or after a restart. Unlike
+// [Client.Handles], the message can read a large body, reply, sign a receipt and store a [Cause]. mailbox is the name
+// of its mailbox. Resume counts no attempt and does not extend the lease.
+//
+// Resume fails with [CodeLeaseLost] if the message is not leased. It cannot tell whether the message was delivered
+// again under a newer handle; settling it then fails with that code. Resume needs the same permissions as
+// [Client.Peek], and fails with [CodeUnsupported] while a cluster upgrade is unfinished.
+func (c *Client) Resume(ctx context.Context, mailbox, handle string) (*Message, error) {
+	if err := c.reached(ctx); err != nil {
+		return nil, err
+	}
+	h, err := ParseHandle(handle)
+	if err != nil {
+		return nil, err
+	}
+	b := &browser{left: 1, request: wire.Browse{From: h.Seq, Before: h.Seq + 1, Bodies: true}}
+	if b.box, err = c.mailbox(mailbox); err != nil {
+		return nil, err
+	}
+	page, err := b.fetch(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case h.Incarnation != c.Incarnation():
+		return nil, errs.New(CodeLeaseLost, nil, "the cluster was restored from a backup after the message was leased")
+	case b.request.Mailbox != h.Mailbox:
+		return nil, errs.New(CodeLeaseLost, nil, "the handle belongs to another mailbox, or to one that was deleted")
+	case len(page.messages) == 0 || page.messages[0].Seq != h.Seq || page.messages[0].State != StateLeased:
+		return nil, errs.New(CodeLeaseLost, nil, "the message was settled, or its lease has expired")
+	}
+	stored, err := page.message(ctx, 0)
+	if err != nil {
+		return nil, err
+	} else if stored.Err != nil {
+		return nil, stored.Err
+	}
+	m := stored.Message
+	header, _, _ := wire.CutClearHeader(page.reply.Items[0].Body) // opening the message has parsed it
+	page.reader.oweReceipt(m, &header)
+	l := &lease{mailbox: h.Mailbox, id: h.Lease, incarnation: h.Incarnation, rig: c.rig}
+	ends := stored.Until.Add(-c.transport.Skew())
+	l.endsAt.Store(ends.UnixNano())
+	l.length.Store(int64(max(ends.Sub(c.now()), resumedLease)))
+	m.lease.Store(l)
+	return m, nil
+}

@@ -1,0 +1,159 @@
+// Package sidecar implements the command "sealmq sidecar".
+package sidecar
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"sync"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/internal/human"
+)
+
+const help = `Lets an application in any language use SealMQ. The sidecar holds one service's identity,
+and seals and opens that service's messages. On one port, it serves an HTTP API and the
+JSON API of Amazon SQS. It can also push messages to webhooks.
+
+Messages travel between the application and the sidecar as plaintext, so run both on the
+same host or in the same pod. Any address other than loopback requires TLS.
+
+Every request needs the token in --token-file. If the file is missing, the sidecar creates
+it. For SQS, the access key ID is the identity's name and the secret access key is the
+token. To change the token without a restart, add the new one as a second line.
+
+The sidecar starts even if the cluster is down. After SIGTERM it hands out no more messages,
+but serves sends and acks for the time in --grace. Ctrl-C stops it at once.`
+
+const example = `  sealmq --as shop sidecar --token-file shop.token
+  curl -H "Authorization: Bearer $(cat shop.token)" --json '{"order":17}' \
+    http://127.0.0.1:7480/v1/mailboxes/billing/messages`
+
+type command struct {
+	*cli.App
+	config sidecar.Config
+	memory string
+}
+
+// NewCommand returns the command "sealmq sidecar".
+func NewCommand(a *cli.App) *cobra.Command {
+	s := &command{App: a}
+	c := &cobra.Command{
+		Use: "sidecar --token-file FILE", Short: "Serve HTTP, the SQS API and webhooks for one service",
+		Long: help, Example: example, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context()) },
+	}
+	flags, cfg := c.Flags(), &s.config
+	flags.StringVar(&cfg.TokenFile, "token-file", "", "`FILE` with the application's token; created if it is missing")
+	flags.StringVar(&cfg.Listen, "listen", sidecar.DefaultListen, "`ADDRESS` of both APIs; port 0 picks a free port")
+	flags.StringVar(&cfg.TLSCert, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
+	flags.StringVar(&cfg.TLSKey, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
+	flags.StringVar(&cfg.ProbeListen, "probe-listen", "",
+		"also serve /livez and /readyz, and nothing else, on this `ADDRESS` without TLS")
+	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
+	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
+	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
+	return c
+}
+
+// configure completes the configuration from the flags and the context.
+func (s *command) configure() (err error) {
+	cfg := &s.config
+	if cfg.TokenFile == "" {
+		return fail.WithHint(fail.Usage("--token-file is required"),
+			"name any path, and the sidecar creates the token: --token-file sidecar.token")
+	}
+	if cfg.Grace < 0 {
+		return fail.Usage("--grace must not be negative")
+	}
+	if cfg.Memory, err = parse.Size(s.memory); err != nil {
+		return fail.Usage("--memory: %v", err)
+	} else if cfg.Memory < backend.MinMemory {
+		return fail.Usage("--memory must be at least %s", human.Bytes(backend.MinMemory))
+	}
+	if cfg.Client, err = s.ClientOptions(); err != nil {
+		return err
+	}
+	if ask := cfg.Client.Passphrase; ask != nil { // a rekey must not wait for somebody to type it again
+		once := sync.OnceValues(ask)
+		cfg.Client.Passphrase = func() ([]byte, error) {
+			passphrase, err := once()
+			return bytes.Clone(passphrase), err
+		}
+	}
+	dir, err := s.IdentityDir()
+	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, "identity.key"), s.Timeout, s.logger()
+	return err
+}
+
+func (s *command) logger() *slog.Logger {
+	var level slog.LevelVar
+	if s.Out.Verbose {
+		level.Set(slog.LevelDebug)
+	} else if s.Out.Quiet {
+		level.Set(slog.LevelError)
+	}
+	return cli.NewLogger(s.Out.Stderr, "auto", &level)
+}
+
+func (s *command) run(ctx context.Context) error {
+	if err := s.configure(); err != nil {
+		return err
+	}
+	hurry := make(chan struct{})
+	s.config.Hurry = hurry
+	running, err := sidecar.Start(s.config)
+	if err != nil {
+		return err
+	}
+	defer running.Close()
+	ctx, stop := watchSignals(ctx, hurry)
+	defer stop()
+	if err := s.Out.Document(api.Sidecar{
+		Kind: "Sidecar", URL: running.URL(), ProbeURL: running.ProbeURL(), Identity: running.Backend().Name(),
+		TokenFile: s.config.TokenFile,
+	}); err != nil {
+		return err
+	}
+	return running.Run(ctx)
+}
+
+// watchSignals returns a context that the first signal cancels. It closes hurry unless that signal is SIGTERM, with
+// which a supervisor stops the application and its sidecar together, and otherwise at the second signal.
+func watchSignals(ctx context.Context, hurry chan<- struct{}) (_ context.Context, stop func()) {
+	signals, ended := make(chan os.Signal, 2), make(chan struct{})
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer close(hurry)
+		defer cancel()
+		for first := true; ; first = false {
+			select {
+			case got := <-signals:
+				if cancel(); !first || got != syscall.SIGTERM {
+					return
+				}
+			case <-ended:
+				return
+			}
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(signals)
+		close(ended)
+	}
+}

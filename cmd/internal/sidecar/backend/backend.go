@@ -1,0 +1,238 @@
+// Package backend is what the sidecar's HTTP API, SQS API and webhooks share. It has one identity and one client, and
+// knows nothing of HTTP.
+//
+// These invariants hold:
+//
+//   - Everything that it remembers is bounded, and is only a cache. A handle therefore works after a restart.
+//   - Bodies in memory share one budget. A request that waits for a message takes none of it.
+//   - A message that was leased for a caller who has gone is released, and no attempt is counted.
+//   - Every error is a *[client.Error].
+package backend
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+const (
+	// DefaultTimeout is the default of [Config.Timeout].
+	DefaultTimeout = 30 * time.Second
+	// renewEvery is how often the keys of the identity's mailboxes are checked, and renewRetry how soon after a
+	// failure.
+	renewEvery = time.Hour
+	renewRetry = time.Minute
+	// watchEvery is how often the identity's key file is checked for a new key.
+	watchEvery = time.Second
+	// retireAfter is how long the client of a former key stays open for the requests that are using it.
+	retireAfter = 10 * time.Minute
+)
+
+// Config configures a [Backend].
+type Config struct {
+	Client       client.Options // always connects lazily, and again whenever the key in IdentityFile changes
+	IdentityFile string         // the identity.key that Client loads
+	Memory       int64          // the budget for bodies, in bytes; 0 for DefaultMemory
+	Timeout      time.Duration  // how long a request waits for the cluster or for memory; 0 for DefaultTimeout
+	Log          *slog.Logger
+	Metrics      prometheus.Registerer
+
+	renewEvery time.Duration // tests shorten it
+}
+
+// Backend sends, receives and settles messages for concurrent requests.
+type Backend struct {
+	cfg     Config
+	name    string
+	current atomic.Pointer[connection]
+	memory  *budget
+	turns   turnstiles
+	metrics metrics
+
+	serving    context.Context // ends with Drain
+	drain      context.CancelFunc
+	open       context.Context // ends with Close
+	close      context.CancelFunc
+	background sync.WaitGroup
+}
+
+// A connection is the client of one identity key, with everything that depends on that client.
+type connection struct {
+	*client.Client
+	key     [32]byte
+	senders senderPool
+	leases  leases
+
+	receiving context.Context // ends when the backend drains, or when the connection is replaced
+	inUse     context.Context // ends when the connection is replaced
+	replace   context.CancelFunc
+}
+
+// New loads the identity and returns without waiting for the cluster.
+func New(cfg Config) (*Backend, error) {
+	cfg.Timeout, cfg.renewEvery = cmp.Or(cfg.Timeout, DefaultTimeout), cmp.Or(cfg.renewEvery, renewEvery)
+	cfg.Client.Lazy, cfg.Client.Logger = true, cfg.Log
+	b := &Backend{cfg: cfg}
+	var err error
+	if b.memory, err = newBudget(cmp.Or(cfg.Memory, DefaultMemory), cfg.Timeout); err != nil {
+		return nil, err
+	}
+	var key [32]byte
+	if b.name, key, _, err = client.PublicIdentity(cfg.IdentityFile); err != nil {
+		return nil, failure(client.CodeConfig, err, "the sidecar needs the identity of a service",
+			"Name one with --as. To create one, run: sealmq id new NAME")
+	}
+	b.open, b.close = context.WithCancel(context.Background())
+	b.serving, b.drain = context.WithCancel(b.open)
+	b.metrics.register(b)
+	if err := b.connect(key); err != nil {
+		b.close()
+		return nil, err
+	}
+	b.background.Go(b.followRekeys)
+	return b, nil
+}
+
+// connect makes a new client the current one. key is the public key that the identity's file had just before.
+func (b *Backend) connect(key [32]byte) error {
+	c, err := client.Connect(b.open, b.cfg.Client)
+	if err != nil {
+		return err
+	}
+	c.Health() // starts the checks in the background
+	conn := &connection{Client: c, key: key}
+	conn.leases.init()
+	conn.inUse, conn.replace = context.WithCancel(b.open)
+	var stopReceiving context.CancelFunc
+	conn.receiving, stopReceiving = context.WithCancel(b.serving)
+	if former := b.current.Swap(conn); former != nil {
+		former.replace()
+	}
+	b.background.Go(func() {
+		b.renewKeys(conn)
+		stopReceiving()
+		sleep(b.open, retireAfter)
+		if err := conn.Close(); err != nil {
+			b.cfg.Log.Error("cannot close the client", "error", err)
+		}
+	})
+	return nil
+}
+
+// followRekeys connects again whenever "sealmq id rekey" has replaced the identity's key. A client with the former key
+// can no longer receive.
+func (b *Backend) followRekeys() {
+	for pause := watchEvery; sleep(b.open, pause); {
+		pause = watchEvery
+		name, key, _, err := client.PublicIdentity(b.cfg.IdentityFile)
+		if err != nil || name != b.name || key == b.current.Load().key {
+			continue
+		}
+		if err := b.connect(key); err != nil {
+			b.cfg.Log.Error("the identity has a new key that cannot be loaded", "error", err)
+			pause = renewRetry
+			continue
+		}
+		b.cfg.Log.Info("the identity has a new key, and the sidecar now uses it")
+	}
+}
+
+// renewKeys renews the keys of the identity's mailboxes until conn is replaced. Receiving renews them too, but senders
+// must be able to reach a mailbox that the application has not read for a month.
+func (b *Backend) renewKeys(conn *connection) {
+	for pause := time.Duration(0); sleep(conn.inUse, pause); {
+		pause = b.cfg.renewEvery
+		results, err := conn.RenewKeys(conn.inUse, ">")
+		for _, r := range results {
+			err = cmp.Or(err, r.Err)
+		}
+		if err != nil && conn.inUse.Err() == nil {
+			e := asError(err) // its text may name a mailbox
+			if e.Retryable || e.Code == client.CodeTimeout {
+				pause = min(pause, renewRetry)
+			}
+			b.metrics.renewalFailures.Inc()
+			b.cfg.Log.Warn("cannot renew the keys of every mailbox yet", "code", e.Code)
+		}
+	}
+}
+
+// sleep waits for d, and reports whether ctx is still running.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// Name returns the name of the identity.
+func (b *Backend) Name() string { return b.name }
+
+// Client returns the client for one request. Do not keep it, because a rekey replaces it.
+func (b *Backend) Client() *client.Client { return b.current.Load().Client }
+
+// Request returns the context for one call of [Backend.Client].
+func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, b.cfg.Timeout)
+}
+
+// Use calls work and returns its result. After a rekey, it cancels the context of work and calls it again with the new
+// client.
+func (b *Backend) Use(ctx context.Context, work func(context.Context, *client.Client) error) error {
+	for {
+		conn := b.current.Load()
+		working, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(conn.inUse, cancel)
+		err := work(working, conn.Client)
+		stop()
+		cancel()
+		// A rekey transfers the mailboxes before it replaces the key file, so work may fail before the new client
+		// exists.
+		if e := asError(err); e != nil && (e.Code == client.CodeNoKey || e.Code == client.CodeKeyChanged) {
+			b.awaitRekey(ctx, conn)
+		}
+		if ctx.Err() != nil || b.current.Load() == conn {
+			return err
+		}
+	}
+}
+
+// awaitRekey waits until conn is replaced, but not longer than one request.
+func (b *Backend) awaitRekey(ctx context.Context, conn *connection) {
+	ctx, cancel := b.Request(ctx)
+	defer cancel()
+	select {
+	case <-ctx.Done():
+	case <-conn.inUse.Done():
+	}
+}
+
+// Ready returns nil if the cluster is usable and the backend is not draining. It contacts no node.
+func (b *Backend) Ready() error {
+	if b.serving.Err() != nil {
+		return errDraining()
+	}
+	return b.Client().Health().Err
+}
+
+// Drain ends the waiting receives and refuses new ones. Everything else keeps working.
+func (b *Backend) Drain() { b.drain() }
+
+// Draining returns a channel that [Backend.Drain] closes.
+func (b *Backend) Draining() <-chan struct{} { return b.serving.Done() }
+
+// Close closes the client. Messages that callers have received stay leased.
+func (b *Backend) Close() {
+	b.close()
+	b.background.Wait()
+}

@@ -1,0 +1,53 @@
+package backend
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+// failure returns the error of a request that had no effect.
+func failure(code client.Code, cause error, detail, hint string) *client.Error {
+	return &client.Error{Code: code, Outcome: client.Definite, Err: cause, Detail: detail, Hint: hint}
+}
+
+// temporary returns the error of a request that had no effect and may succeed in a moment.
+func temporary(code client.Code, cause error, detail, hint string) *client.Error {
+	e := failure(code, cause, detail, hint)
+	e.Retryable, e.RetryAfter = true, time.Second
+	return e
+}
+
+// asError returns the client's error in err, or nil if err is nil.
+func asError(err error) *client.Error {
+	if e, ok := errors.AsType[*client.Error](err); ok || err == nil {
+		return e
+	}
+	return failure(client.CodeInternal, err, "", "")
+}
+
+func errDraining() error {
+	return temporary(client.CodeShuttingDown, nil, "the sidecar is stopping and hands out no more messages",
+		"Settle the messages that you have, and receive again when the sidecar has restarted")
+}
+
+func errNoMemory() error {
+	return temporary(client.CodeOverloaded, nil, "other requests are using the sidecar's memory for bodies",
+		"Retry, make fewer large requests at once, or raise --memory")
+}
+
+func errTooLarge(limit int64) error {
+	return failure(client.CodeTooLarge, nil, fmt.Sprintf("the request's body is larger than %d bytes", limit),
+		"Send less in one request")
+}
+
+func errReading(cause error) error {
+	if errors.Is(cause, os.ErrDeadlineExceeded) {
+		return failure(client.CodeBadRequest, os.ErrDeadlineExceeded, "the request's body arrived too slowly",
+			"Send the request again")
+	}
+	return failure(client.CodeBadRequest, cause, "the request's body is incomplete", "Send the request again")
+}

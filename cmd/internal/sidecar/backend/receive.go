@@ -1,0 +1,245 @@
+package backend
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+const (
+	// receiveBytes limits the sealed size of the messages of one receive.
+	receiveBytes = 4 << 20
+	// mailboxTurns and patternTurns are how many receives from one mailbox or pattern wait at the nodes at a time. The
+	// others wait here. A pattern gets few, because each is a subscription that uses much of the principal's quota.
+	mailboxTurns = 64
+	patternTurns = 4
+)
+
+// Poll describes a receive.
+type Poll struct {
+	Max     int           // 0 for one message
+	Wait    time.Duration // how long to wait for the first message
+	Lease   time.Duration // 0 for the mailbox's setting
+	PerKey  int           // see [client.PerKey]; 0 for one message
+	NoLarge bool          // refuse large messages; see [client.Large]
+}
+
+func (p *Poll) options(wait time.Duration, why *client.Empty) []client.ReceiveOption {
+	opts := append(make([]client.ReceiveOption, 0, 7), client.Max(p.Max), client.MaxBytes(receiveBytes),
+		client.Wait(wait), client.Lease(p.Lease), client.WhyEmpty(why))
+	if p.PerKey > 1 {
+		opts = append(opts, client.PerKey(p.PerKey))
+	}
+	if !p.NoLarge {
+		opts = append(opts, client.Large())
+	}
+	return opts
+}
+
+// Delivery is the result of a receive. Call [Delivery.Done] when the caller has it, or cannot get it.
+type Delivery struct {
+	Messages []*client.Message
+	Handles  []string     // of Messages
+	Empty    client.Empty // why there are no messages, if the nodes say so
+
+	b      *Backend
+	conn   *connection
+	leased []*client.Message // Messages and Handles, which the caller may change
+	given  []string
+	cost   int64
+}
+
+// Receive leases messages from a mailbox or a pattern. If none arrives in time, or if the backend begins to drain, the
+// delivery has no messages.
+func (b *Backend) Receive(ctx context.Context, mailbox string, p Poll) (*Delivery, error) {
+	if b.serving.Err() != nil {
+		return nil, errDraining()
+	}
+	b.metrics.polls.Inc()
+	defer b.metrics.polls.Dec()
+	until := time.Now().Add(max(p.Wait, 0))
+	ctx, cancel := context.WithDeadline(ctx, until.Add(b.cfg.Timeout))
+	defer cancel()
+	for {
+		conn := b.current.Load()
+		d, err := b.receive(ctx, conn, mailbox, &p, until)
+		switch {
+		case err == nil:
+			return d, nil
+		case b.serving.Err() != nil:
+			return &Delivery{}, nil
+		case b.current.Load() == conn || ctx.Err() != nil:
+			return nil, err
+		}
+	}
+}
+
+// receive is Receive on one connection.
+//
+// It cannot reserve memory while it waits, because a thousand requests may wait at once. If there is none when the
+// messages arrive, it releases them, waits for as much as they need, and asks for them again.
+func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string, p *Poll, until time.Time,
+) (*Delivery, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(conn.receiving, cancel)()
+	for reserved := int64(0); ; {
+		d, waitUntil := &Delivery{b: b, conn: conn}, until
+		if reserved > 0 {
+			waitUntil = time.Time{}
+		}
+		err := b.pull(ctx, d, mailbox, p, waitUntil)
+		if err == nil && ctx.Err() != nil {
+			err = failure(client.CodeTimeout, context.Cause(ctx), "the receive was cancelled", "")
+		}
+		if err == nil && len(d.Messages) == 0 && reserved > 0 && time.Now().Before(until) {
+			b.memory.give(reserved) // another receiver has got the messages
+			reserved = 0
+			continue
+		}
+		if err == nil && b.memory.tryTake(max(d.cost-reserved, 0)) {
+			b.memory.give(max(reserved-d.cost, 0))
+			d.remember()
+			return d, nil
+		}
+		d.Messages = nil
+		b.memory.give(reserved)
+		b.release(conn, d.Handles)
+		if err != nil {
+			return nil, err
+		}
+		if reserved = d.cost; b.memory.take(ctx, reserved) != nil {
+			return nil, errNoMemory()
+		}
+	}
+}
+
+// pull waits for a turn, and fills d with what the client receives.
+func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time) error {
+	leave, err := b.turns.enter(ctx, mailbox, until)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	if d.Messages, err = d.conn.Receive(ctx, mailbox, p.options(max(time.Until(until), 0), &d.Empty)...); err != nil {
+		return err
+	}
+	var size int64
+	d.Handles = make([]string, len(d.Messages))
+	for i, m := range d.Messages {
+		d.Handles[i], size = m.Handle(), size+int64(len(m.Body))
+	}
+	d.cost = b.memory.cost(size)
+	return nil
+}
+
+// release returns messages as if they had never been delivered. If that fails, their leases expire.
+func (b *Backend) release(conn *connection, handles []string) {
+	if len(handles) == 0 {
+		return
+	}
+	ctx, cancel := b.Request(b.open)
+	defer cancel()
+	count(b.metrics.released, conn.Handles(handles...).Nack(ctx, client.Release())...)
+}
+
+// remember makes the messages known by their handles. A caller may settle one before Done is called.
+func (d *Delivery) remember() {
+	d.leased, d.given = append(d.leased, d.Messages...), append(d.given, d.Handles...)
+	for _, m := range d.leased {
+		detach(m)
+	}
+	d.conn.leases.put(d.given, d.leased)
+	d.b.metrics.received.Add(float64(len(d.leased)))
+}
+
+// Done frees the memory of the delivery, and removes the bodies and headers from its messages. err is the error of
+// passing the messages to the caller. If it is not nil, Done releases the messages that are not settled yet.
+func (d *Delivery) Done(err error) {
+	if len(d.leased) == 0 {
+		return
+	}
+	for _, m := range d.leased {
+		dropBody(m)
+	}
+	d.leased = nil
+	d.b.memory.give(d.cost)
+	if err != nil {
+		d.b.release(d.conn, d.conn.leases.notSettled(d.given))
+	}
+}
+
+// turnstiles limit how many receives from each mailbox or pattern run at a time. Receives that wait for messages have
+// their own turns, because they keep them for long.
+type turnstiles struct {
+	mu  sync.Mutex
+	all map[turnKey]*turnstile // only those that are in use
+}
+
+type turnKey struct {
+	mailbox string
+	waits   bool
+}
+
+type turnstile struct {
+	turns chan struct{}
+	users int
+}
+
+// enter waits for the turn of a receive that waits for messages until the given time.
+func (t *turnstiles) enter(ctx context.Context, mailbox string, until time.Time) (leave func(), err error) {
+	key := turnKey{mailbox, time.Now().Before(until)}
+	s := t.use(key)
+	leave = func() {
+		<-s.turns
+		t.unuse(key, s)
+	}
+	select {
+	case s.turns <- struct{}{}:
+		return leave, nil
+	default:
+	}
+	var over <-chan time.Time
+	if key.waits {
+		over = time.After(time.Until(until))
+	}
+	select {
+	case s.turns <- struct{}{}:
+		return leave, nil
+	case <-over: // the receive still looks once, and does not wait
+		t.unuse(key, s)
+		return t.enter(ctx, mailbox, time.Time{})
+	case <-ctx.Done():
+		t.unuse(key, s)
+		return nil, temporary(client.CodeTimeout, context.Cause(ctx), "earlier receives have not ended",
+			"Check the cluster with: sealmq status")
+	}
+}
+
+func (t *turnstiles) use(key turnKey) *turnstile {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.all[key]
+	if s == nil {
+		turns := mailboxTurns
+		if client.IsPattern(key.mailbox) {
+			turns = patternTurns
+		}
+		if s = (&turnstile{turns: make(chan struct{}, turns)}); t.all == nil {
+			t.all = map[turnKey]*turnstile{}
+		}
+		t.all[key] = s
+	}
+	s.users++
+	return s
+}
+
+func (t *turnstiles) unuse(key turnKey, s *turnstile) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.users--; s.users == 0 {
+		delete(t.all, key)
+	}
+}

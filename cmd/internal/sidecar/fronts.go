@@ -1,0 +1,37 @@
+package sidecar
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
+)
+
+// parts are what the two APIs and the webhooks are built from.
+type parts struct {
+	Config
+	backend  *backend.Backend
+	tokens   *token.File
+	registry *prometheus.Registry
+	metrics  http.Handler // serves the registry
+	log      *slog.Logger
+}
+
+// rest returns the HTTP API.
+func (p *parts) rest() (http.Handler, error) {
+	return http.NotFoundHandler(), nil
+}
+
+// sqs returns the SQS API.
+func (p *parts) sqs() (http.Handler, error) {
+	return http.NotFoundHandler(), nil
+}
+
+// push returns the function that delivers to the webhooks until its context is done, or nil if there are none.
+func (p *parts) push() (run func(context.Context) error, err error) {
+	return nil, nil
+}
