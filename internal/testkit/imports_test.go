@@ -82,9 +82,13 @@ var arrows = map[string][]string{
 	"cmd/internal/sidecar": {"cmd/internal/sidecar/rest", "cmd/internal/sidecar/sqs", "cmd/internal/sidecar/push",
 		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
 
-	"cmd/internal/sidecar/backend":     {"client"},
-	"cmd/internal/sidecar/token":       {"internal/durable"},
-	"cmd/internal/sidecar/sidecartest": {"cmd/internal/sidecar", "client/clienttest"}, // only tests import it
+	"cmd/internal/sidecar/backend": {"client"},
+	"cmd/internal/sidecar/token":   {"internal/durable"},
+
+	"cmd/internal/sidecar/rest": {"cmd/internal/route", "cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
+		"cmd/internal/ops"},
+	"cmd/internal/sidecar/sidecartest": {"cmd/internal/sidecar", "client/clienttest", // only tests import it
+		"cmd/internal/route/routetest"},
 
 	"internal/renewal": {"client", "internal/local"},
 	"internal/rekey":   {"client"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
@@ -13,6 +14,25 @@ import (
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/wire"
 )
+
+// ShowMailbox describes a mailbox, with the problems of its keys as far as the client can tell.
+func ShowMailbox(ctx context.Context, c *client.Client, name string) (d api.MailboxDetails, err error) {
+	box, err := c.ShowMailbox(ctx, name)
+	if err != nil {
+		return d, err
+	}
+	d = api.MailboxDetailsOf(box)
+	d.Unreadable, _ = c.Unreadable(ctx, name) // only its owner can tell
+	d.LifeUnsigned, _ = c.LifeUnsigned(ctx, name)
+	if box.RecordVersion > 0 && slices.Contains(box.Settings, client.SignedReceiptsSetting(true)) {
+		signs, err := c.SignsReceipts(ctx, name)
+		d.ReceiptsUnsigned = err == nil && !signs
+	}
+	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {
+		d.KeysUntil = api.Time(until)
+	}
+	return d, nil
+}
 
 // SurveyMailboxes lists the mailboxes that have messages, filtered and sorted as o specifies.
 func SurveyMailboxes(ctx context.Context, c *client.Client, o client.SurveyOptions) (api.Survey, error) {

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 )
 
 // A Request is a request that its route allows. If the route's body is not JSON, read it from the Request.
@@ -20,21 +19,18 @@ type Request struct {
 	// Length is the length of the body, or -1 if the client has not stated it.
 	Length int64
 
-	raw     *http.Request
-	params  Value
-	read    int64
-	readErr error
+	raw    *http.Request
+	params Value
 }
 
 // Context returns a context that is canceled when the client has gone.
 func (r *Request) Context() context.Context { return r.raw.Context() }
 
+// HTTP returns the underlying request, for a route that passes it on to an [http.Handler].
+func (r *Request) HTTP() *http.Request { return r.raw }
+
 // Read reads the body.
-func (r *Request) Read(p []byte) (n int, err error) {
-	n, r.readErr = r.raw.Body.Read(p)
-	r.read += int64(n)
-	return n, r.readErr
-}
+func (r *Request) Read(p []byte) (int, error) { return r.raw.Body.Read(p) }
 
 func (r *Request) readParams(route *Route, inPath []string, headerPrefix string) *Problem {
 	r.Params = &r.params
@@ -180,25 +176,4 @@ func (r *Request) decode(b *Body, data []byte) (p *Problem) {
 		p = BadRequest(b.Doc, "the request has no body")
 	}
 	return p
-}
-
-// lingerTime is how long the rest of a refused body is read and discarded.
-const lingerTime = 2 * time.Second
-
-// refuse answers with a problem, without waiting for a body that has not arrived yet.
-func (r *Request) refuse(w http.ResponseWriter, p *Problem) {
-	if r.read == r.Length || r.readErr == io.EOF {
-		p.Write(w)
-		return
-	}
-	w.Header().Set("Connection", "close")
-	p.Write(w)
-	// Many clients read the answer only after they have sent the whole body. If the connection were closed now, they
-	// would report a broken pipe instead of the problem.
-	if http.NewResponseController(w).Flush() == nil {
-		discarded := make([]byte, 16<<10)
-		for until := time.Now().Add(lingerTime); r.readErr == nil && time.Now().Before(until); {
-			r.Read(discarded)
-		}
-	}
 }

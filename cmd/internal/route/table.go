@@ -124,7 +124,7 @@ func (t *Table) serve(w http.ResponseWriter, raw *http.Request) {
 	if !ok {
 		p = t.Explain(err)
 	}
-	r.refuse(w, p)
+	p.Write(w)
 }
 
 // run does the cheapest checks first, and reads the body last.

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/rest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
 )
 
@@ -23,7 +24,7 @@ type parts struct {
 
 // rest returns the HTTP API.
 func (p *parts) rest() (http.Handler, error) {
-	return http.NotFoundHandler(), nil
+	return rest.New(p.backend, p.tokens, p.metrics)
 }
 
 // sqs returns the SQS API.

@@ -78,6 +78,10 @@ func (p *pacedWriter) finish(r *http.Request) {
 	if p.status == 0 {
 		p.beforeAnswer()
 		p.extend()
+	} else if p.body.ReadCloser != nil && !p.body.complete && p.control.Flush() == nil {
+		// Many clients read the answer only after they have sent the whole body. If the connection were closed now,
+		// they would report a broken pipe instead. The deadline from beforeAnswer ends this.
+		_, _ = io.Copy(io.Discard, p.body.ReadCloser)
 	}
 	if p.body.ReadCloser != nil {
 		r.Body = p.body.ReadCloser

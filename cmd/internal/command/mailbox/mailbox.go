@@ -223,19 +223,9 @@ func newShow(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Show a mailbox", Args: cobra.ExactArgs(1),
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
-			box, err := c.ShowMailbox(ctx, args[0])
+			d, err := ops.ShowMailbox(ctx, c, args[0])
 			if err != nil {
 				return fail.Needs(wire.ActionStat, args[0], c, err)
-			}
-			d := api.MailboxDetailsOf(box)
-			d.Unreadable, _ = c.Unreadable(ctx, args[0]) // only its owner can tell
-			d.LifeUnsigned, _ = c.LifeUnsigned(ctx, args[0])
-			if box.RecordVersion > 0 && slices.Contains(box.Settings, client.SignedReceiptsSetting(true)) {
-				signs, err := c.SignsReceipts(ctx, args[0])
-				d.ReceiptsUnsigned = err == nil && !signs
-			}
-			if until, away, err := c.KeysUntil(ctx, args[0]); err == nil && away {
-				d.KeysUntil = api.Time(until)
 			}
 			return a.Out.Document(d)
 		}),

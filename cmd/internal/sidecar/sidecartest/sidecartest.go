@@ -36,7 +36,7 @@ func Start(t testing.TB, cluster *clienttest.Cluster, identity string, change ..
 		t.Fatal(err)
 	}
 	s := &Sidecar{t: t, Name: identity, transport: &http.Transport{MaxIdleConnsPerHost: 64}}
-	s.HTTP = &http.Client{Transport: s.transport}
+	s.HTTP = &http.Client{Transport: Checked(t, s.transport)}
 	s.config = sidecar.Config{
 		Client: client.FromContext(path), IdentityFile: filepath.Join(context.IdentityDir(""), "identity.key"),
 		TokenFile: filepath.Join(t.TempDir(), "token"), Listen: "127.0.0.1:0",
