@@ -652,17 +652,26 @@ func (r *resolved) learnTTL(signed []byte) {
 	}
 	ttl, err := envelope.VerifyLife(signed, r.signer.Key, r.ref.ID)
 	r.signedTTL, r.staleTTL = ttl, err != nil
-	// The record and the TTL change in two steps. The former key's signature counts for as long as its messages do, so
-	// that no session begins with a short TTL in between.
-	if steps := r.signer.Lineage.Steps; err != nil && len(steps) > 0 {
-		last := steps[len(steps)-1]
-		if r.at.Before(time.Unix(int64(last.Minute)*60, 0).Add(formerFor)) {
-			ttl, err = envelope.VerifyLife(signed, last.From, r.ref.ID)
-		}
+	if err != nil {
+		ttl = r.formerTTL(signed)
 	}
-	if err == nil && r.newest.SameOwner(r.record) {
+	if ttl > 0 && r.newest.SameOwner(r.record) {
 		r.ttl = ttl
 	}
+}
+
+// formerTTL returns the TTL that a recently replaced key has signed, or 0. The record and the TTL change in two steps.
+// A former key's signature counts for as long as its messages do, so that no session begins with a short TTL in
+// between. After a restore, that key can be several steps back.
+func (r *resolved) formerTTL(signed []byte) time.Duration {
+	for _, step := range r.signer.Lineage.Steps {
+		if former, _ := r.signer.AsFormer(step.From); r.at.Before(former.Replaced.Add(formerFor)) {
+			if ttl, err := envelope.VerifyLife(signed, step.From, r.ref.ID); err == nil {
+				return ttl
+			}
+		}
+	}
+	return 0
 }
 
 // leastVersion returns the version that the mailbox's key record must have, so that every sender takes it.

@@ -4,8 +4,10 @@ import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import * as envelope from 'sealmq/envelope'
+import { FORMER_FOR, signedTtl } from '../dist/client/mailbox.js'
 import { admits, newestOf } from '../dist/client/pins/newest.js'
 import { formatHeaders, parseHeaders, readContent } from '../dist/envelope/content.js'
+import { signLife } from '../dist/envelope/record.js'
 import { decapsulate, publicKeyOf } from '../dist/envelope/suite.js'
 import { hex, Reader, unhex } from '../dist/internal/bytes.js'
 import { range, source } from './cluster.js'
@@ -156,4 +158,15 @@ test('printing shows no secret', () => {
     inspect([new Identity('a', seed), new EpochKey(keys[0], seed)], { showHidden: true, depth: 9 }),
     /77 77 77/,
   )
+})
+
+test('a TTL that any former key has signed counts for a day after that key was replaced', () => {
+  const ttl = 90 * FORMER_FOR
+  const signed = signLife(sender, to.mailboxId, ttl)
+  const replaced = (ago) => {
+    const former = [v.sender, v.owner].map((id) => ({ key: id.public, replaced: Date.now() - ago }))
+    return signedTtl(signed, records[0], { signer: { former } })
+  }
+  assert.equal(replaced(FORMER_FOR / 2), ttl)
+  assert.throws(() => replaced(FORMER_FOR), /signature/)
 })

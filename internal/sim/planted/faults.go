@@ -48,7 +48,7 @@ var faults = []fault{
 		symptom: "whole TTL|ignore the TTL",
 		edits: []overlay.Edit{
 			{File: "client/mailbox_rotation.go", Old: "if !known.staleTTL || !b.owns(known) {", New: "if true {"},
-			{File: "client/mailbox.go", Old: "Steps; err != nil && len(steps) > 0 {", New: "Steps; false {"},
+			{File: "client/mailbox.go", Old: "ttl = r.formerTTL(signed)", New: "ttl = 0"},
 		},
 	},
 	{

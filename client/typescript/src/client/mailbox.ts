@@ -41,15 +41,21 @@ export interface Known {
 /** For how long after an identity has got a new key the old one still counts: its hosts need time to get it. */
 export const FORMER_FOR = DAY
 
-/** Record and TTL change in two steps, so the key before counts for a while. Sets `staleTtl`. */
-function signedTtl(signed: Buffer, record: KeyRecord, known: Known): number {
+/** Record and TTL change in two steps, so former keys count for a while. Sets `staleTtl`. */
+export function signedTtl(signed: Buffer, record: KeyRecord, known: Known): number {
   try {
     return parseLife(signed, record)
   } catch (e) {
     if (signed.length >= 5) known.staleTtl = signed.readUInt32BE(1) * MINUTE
-    const before = known.signer?.former.at(-1)
-    if (!before || Date.now() >= before.replaced + FORMER_FOR) throw e
-    return parseLife(signed, { ...record, owner: { ...record.owner, key: Buffer.from(before.key, 'hex') } })
+    for (const { key, replaced } of known.signer?.former ?? []) {
+      if (Date.now() >= replaced + FORMER_FOR) continue
+      try {
+        return parseLife(signed, { ...record, owner: { ...record.owner, key: Buffer.from(key, 'hex') } })
+      } catch {
+        // After a restore, the key that signed can be several steps back.
+      }
+    }
+    throw e
   }
 }
 
