@@ -76,7 +76,7 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 	part, starting := n.partOf(path), p.broker == nil
 	slowBy, delay := n.faults.slowBy, minSync+time.Duration(n.rng.Int64N(int64(maxSync-minSync)))
 	fails := false
-	if !mustSucceed(c, part) {
+	if !mustSucceed(c, part, starting) {
 		fails, n.faults.failIn = n.faults.failIn == 1, max(n.faults.failIn-1, 0)
 	} else if _, free := n.disk.Space(); free < int64(c.Bytes)+pageBytes {
 		n.disk.SetFree(int64(c.Bytes) + pageBytes)
@@ -103,13 +103,15 @@ func (n *Node) beforeDiskCall(c simdisk.Call) (fault simdisk.Fault) {
 	return fault
 }
 
-// mustSucceed reports whether a call updates the manifest or the options of a store. After such a call has failed, some
-// goroutines of Pebble end only with their process, which a simulation cannot end. The tests of package storage cover
-// those failures. A manifest that was re-encrypted stays open under its temporary name.
-func mustSucceed(c simdisk.Call, part *Part) bool {
+// mustSucceed reports whether a call updates the manifest or the options of a store, or creates its log while it opens.
+// After such a call has failed, some goroutines of Pebble end only with their process, which a simulation cannot end.
+// The tests of package storage cover those failures. A manifest that was re-encrypted stays open under its temporary
+// name.
+func mustSucceed(c simdisk.Call, part *Part, starting bool) bool {
 	named := func(text string) bool { return strings.Contains(filepath.Base(c.Path), text) }
 	return (part == State || part == Bodies || part == Keys || part == Seed) &&
-		(c.Op == simdisk.OpSyncDir || slices.ContainsFunc([]string{"MANIFEST", "marker", "dbtmp", "resealing"}, named))
+		(c.Op == simdisk.OpSyncDir || starting && named(".log") ||
+			slices.ContainsFunc([]string{"MANIFEST", "marker", "dbtmp", "resealing"}, named))
 }
 
 // partOf returns the part that a path below the data directory belongs to. It must be called with the mutex held.
@@ -153,7 +155,9 @@ func (n *Node) SlowDisk(by time.Duration) (restore func()) {
 	}
 }
 
-// FailDisk makes the nth next change of the disk fail with an I/O error, unless restore is called first.
+// FailDisk makes the nth next change of the disk fail with an I/O error, unless restore is called first. If the
+// error has killed the process, restore waits until the disk is in the state that the process left. A file that the
+// operator wrote before then would be lost.
 func (n *Node) FailDisk(nth int) (restore func()) {
 	set := func(nth int) {
 		n.mu.Lock()
@@ -161,7 +165,12 @@ func (n *Node) FailDisk(nth int) (restore func()) {
 		n.faults.failIn = nth
 	}
 	set(nth)
-	return func() { set(0) }
+	return func() {
+		set(0)
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		wait(n.world.ctx, &n.changed, func() bool { return n.process == nil || n.process.left == nil })
+	}
 }
 
 // FillDisk lets other programs take all space but freeBytes. They do so again after each exit of the node.
