@@ -13,14 +13,14 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 )
 
-const (
-	currentFile = "identity.key"
-	nextFile    = "identity.next" // holds the new key until all mailboxes have been transferred to it
-)
+const currentFile = "identity.key"
+
+// NextFile holds the new key until all mailboxes have been transferred to it.
+const NextFile = "identity.next"
 
 // Begin creates and saves the next key of the identity in dir. If an interrupted rekey has left one, it returns that.
 func Begin(dir, name string) (*envelope.Identity, error) {
-	path := filepath.Join(dir, nextFile)
+	path := filepath.Join(dir, NextFile)
 	next, err := client.ReadIdentity(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		if next, err = envelope.NewIdentity(name); err == nil {
@@ -50,5 +50,5 @@ func Finish(dir string, next *envelope.Identity) (formerKeyFile string, err erro
 	if formerKeyFile, err = client.SaveFormerKey(dir); err != nil {
 		return "", err
 	}
-	return formerKeyFile, durable.Rename(filepath.Join(dir, nextFile), filepath.Join(dir, currentFile))
+	return formerKeyFile, durable.Rename(filepath.Join(dir, NextFile), filepath.Join(dir, currentFile))
 }

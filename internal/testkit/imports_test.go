@@ -82,7 +82,7 @@ var arrows = map[string][]string{
 	"cmd/internal/sidecar": {"cmd/internal/sidecar/rest", "cmd/internal/sidecar/sqs", "cmd/internal/sidecar/push",
 		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
 
-	"cmd/internal/sidecar/backend": {"client"},
+	"cmd/internal/sidecar/backend": {"internal/rekey"},
 	"cmd/internal/sidecar/token":   {"internal/durable"},
 
 	"cmd/internal/sidecar/rest": {"cmd/internal/route", "cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",

@@ -215,6 +215,8 @@ type Dev struct {
 	Linked     bool     `json:"linked"` // whether this is the default context
 	ReadyMS    float64  `json:"ready_ms"`
 
+	Sidecar *DevSidecar `json:"sidecar,omitempty"`
+
 	Next string `json:"-"` // the command to try first
 	Link string `json:"-"` // the default context, if Linked
 }
@@ -229,15 +231,22 @@ func (d Dev) render(p *page) {
 		link = d.Link + " links to it: commands use the identity \"you\""
 	}
 	nodes := fmt.Sprintf("%s in this process, ready in %.1f s", NodeCount(len(d.Nodes)), d.ReadyMS/1000)
-	p.table(nil, [][]string{
+	rows := [][]string{
 		{"  data", fmt.Sprintf("%s (%s, encrypted; to start over: rm -r %s)", d.Data, made, d.Data)},
 		{"  TLS 1.3", "client and server certificates; CAs in " + filepath.Join(d.Data, "ca")},
 		{"  identities", strings.Join(d.Identities, ", ") + " (end-to-end keys: ML-KEM-768 + X25519, Ed25519)"},
 		{"  cluster", nodes + ": " + strings.Join(d.Nodes, " ")},
 		{"  logs", filepath.Join(d.Data, "nodes", "*", "log")},
 		{"  context", link},
-	})
+	}
+	if s := d.Sidecar; s != nil {
+		rows = append(rows, []string{"  sidecar", fmt.Sprintf("%s (HTTP and SQS, as %q)", s.URL, s.Identity)})
+	}
+	p.table(nil, rows)
 	p.line("In another terminal:   %s", d.Next)
+	if d.Sidecar != nil {
+		d.Sidecar.render(p)
+	}
 }
 
 // Init describes the files of a new cluster.

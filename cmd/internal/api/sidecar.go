@@ -1,5 +1,7 @@
 package api
 
+import "strings"
+
 // Sidecar describes a sidecar that is listening. It never contains the token.
 type Sidecar struct {
 	Kind      string `json:"kind"`
@@ -15,4 +17,21 @@ func (d Sidecar) render(p *page) {
 		rows = append(rows, []string{"probes", d.ProbeURL})
 	}
 	p.table(nil, rows)
+}
+
+// DevSidecar describes the sidecar of "sealmq dev --sidecar", and how to use it. It never contains the token.
+type DevSidecar struct {
+	URL       string   `json:"url"`
+	Identity  string   `json:"identity"`
+	TokenFile string   `json:"token_file"`
+	Mailbox   string   `json:"mailbox"`
+	QueueURL  string   `json:"queue_url"` // of Mailbox, for SQS
+	Curl      []string `json:"curl"`      // shell commands that send and receive a message
+	Boto3     []string `json:"boto3"`     // lines of Python that do the same
+}
+
+// render does not indent the lines, because Python would refuse them when they are pasted.
+func (d *DevSidecar) render(p *page) {
+	p.line("\nSend and receive with curl:\n%s", strings.Join(d.Curl, "\n"))
+	p.line("\nOr in Python, with Amazon's SDK for SQS:\n%s", strings.Join(d.Boto3, "\n"))
 }

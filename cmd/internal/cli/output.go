@@ -267,6 +267,20 @@ func AskPassphrase() func() ([]byte, error) {
 	return func() ([]byte, error) { return ask(terminal, "passphrase of the identity: ") }
 }
 
+// AskPassphraseOnce is like [AskPassphrase], but remembers the answer. It is for a program that may load the identity
+// again when nobody is at the terminal.
+func AskPassphraseOnce() func() ([]byte, error) {
+	ask := AskPassphrase()
+	if ask == nil {
+		return nil
+	}
+	once := sync.OnceValues(ask)
+	return func() ([]byte, error) {
+		passphrase, err := once()
+		return bytes.Clone(passphrase), err
+	}
+}
+
 // openTerminal returns the terminal of this process, or nil. Standard input may have the body of a message.
 func openTerminal() *os.File {
 	f, err := os.OpenFile("/dev/tty", os.O_RDWR, 0)

@@ -47,7 +47,7 @@ func (s *Sidecar) listen() (net.Listener, error) {
 			"network as plaintext: add --tls-cert and --tls-key, or listen on %s", address, DefaultListen))
 	}
 	if listener == nil {
-		if listener, err = listenOn(resolved.String(), "--listen"); err != nil {
+		if listener, err = listenOn(resolved.String(), cmp.Or(s.ListenFlag, "--listen")); err != nil {
 			return nil, err
 		}
 	}
@@ -64,7 +64,7 @@ func (s *Sidecar) listen() (net.Listener, error) {
 func listenOn(address, flag string) (net.Listener, error) {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return nil, configError(fmt.Errorf("%w: choose another address with %s", err, flag))
+		return nil, configError(fmt.Errorf("%w: choose another port with %s", err, flag))
 	}
 	return listener, nil
 }

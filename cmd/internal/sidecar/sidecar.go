@@ -11,7 +11,6 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -28,8 +27,9 @@ import (
 )
 
 const (
-	// DefaultListen is the default of [Config.Listen].
+	// DefaultListen is the default of [Config.Listen], and DefaultPort its port.
 	DefaultListen = "127.0.0.1:7480"
+	DefaultPort   = 7480
 	// DefaultGrace and finishWithin together stay below the 30 s after which Kubernetes kills a container.
 	DefaultGrace = 25 * time.Second
 	// finishWithin is how long the requests that are running after the grace period have to finish.
@@ -43,6 +43,7 @@ type Config struct {
 	TokenFile    string // is created if it is missing
 
 	Listen          string       // must be a loopback address, unless TLSCert and TLSKey are set
+	ListenFlag      string       // the flag that errors name for Listen; "" for --listen
 	Listener        net.Listener // replaces Listen, under the same rule
 	TLSCert, TLSKey string
 	ProbeListen     string // an address that serves nothing but the probes, without TLS; may be empty
@@ -181,11 +182,12 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 		case <-s.Hurry:
 		}
 	}
-	return errors.Join(err, s.Close())
+	s.Close()
+	return err
 }
 
 // Close stops the sidecar without a grace period. Running requests have a few seconds to finish.
-func (s *Sidecar) Close() error {
+func (s *Sidecar) Close() {
 	s.closeOnce.Do(func() {
 		s.backend.Drain()
 		s.stopPushing()
@@ -203,7 +205,6 @@ func (s *Sidecar) Close() error {
 		s.awaitRequests()
 		s.backend.Close()
 	})
-	return nil
 }
 
 // awaitRequests gives the requests whose connections were closed a moment to release their messages.

@@ -117,3 +117,27 @@ func TestCronJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestSidecarPod(t *testing.T) {
+	read, holds := documentReader(t), asserter(t)
+	var deployment apps.Deployment
+	must(t, decodeStrictly(read("deploy/kubernetes-sidecar.yaml"), &deployment))
+	holds(deployment.GroupVersionKind() == apps.SchemeGroupVersion.WithKind("Deployment"), "the kind is right")
+	holds(maps.Equal(deployment.Spec.Selector.MatchLabels, deployment.Spec.Template.Labels),
+		"the selector finds the pods")
+	pod := deployment.Spec.Template.Spec
+	sidecar, app := pod.InitContainers[0], pod.Containers[0]
+	holds(*sidecar.RestartPolicy == core.ContainerRestartPolicyAlways, "the sidecar outlasts the application")
+	port := sidecar.Ports[0]
+	holds(len(sidecar.Ports) == 1 && slices.Contains(sidecar.Args, fmt.Sprint("--probe-listen=:", port.ContainerPort)),
+		"only the port of the probes is declared")
+	for _, probe := range []*core.Probe{sidecar.StartupProbe, sidecar.LivenessProbe} {
+		holds(probe.HTTPGet.Port.StrVal == port.Name && probe.HTTPGet.Path == "/livez", "an outage restarts no pod")
+	}
+	holds(len(app.VolumeMounts) == 1 && app.VolumeMounts[0].Name == "token", "the application has only the token")
+	for _, v := range pod.Volumes {
+		holds(*v.Secret.DefaultMode == 0o440 && pod.SecurityContext.FSGroup != nil, "the secret is accepted")
+		holds(strings.Contains(read("operating/sidecar.md"), "create secret generic "+v.Secret.SecretName+" "),
+			"docs/operating/sidecar.md makes "+v.Secret.SecretName)
+	}
+}

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/internal/local"
 )
 
@@ -36,7 +37,10 @@ check permissions and encrypt all data. The cluster has three identities:
 All data is stored in one directory and survives a restart. Delete the directory to start
 over. If you have no context yet, ~/.config/sealmq/context.toml is linked to this cluster,
 so that other commands find it. The cluster is reachable only from this machine. Press
-Ctrl-C to stop it.`
+Ctrl-C to stop it.
+
+With --sidecar, the process also serves the HTTP API and the SQS API as the identity you,
+and prints commands for curl and Python. See "sealmq sidecar --help".`
 
 // devServices are the services of a dev cluster. Commands act as the first one.
 var devServices = []ops.Service{
@@ -56,7 +60,11 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&d.dir, "data", "sealmq-dev", "`DIR` for all files of the cluster")
 	c.Flags().IntVar(&d.port, "port", local.BasePort,
 		"client port of the first node, +10 for each further node; 0 picks free ports")
+	c.Flags().BoolVar(&d.sidecar.wanted, "sidecar", false, "also start a sidecar, for HTTP and SQS clients")
+	c.Flags().IntVar(&d.sidecar.port, "sidecar-port", sidecar.DefaultPort,
+		"port of the sidecar; 0 picks a free port, and so does --port 0")
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
+		d.sidecar.portGiven = cmd.Flags().Changed("sidecar-port")
 		d.nodesGiven, d.portGiven = cmd.Flags().Changed("nodes"), cmd.Flags().Changed("port")
 		return d.run(cmd.Context())
 	}
@@ -68,6 +76,7 @@ type dev struct {
 	nodes, port           int
 	nodesGiven, portGiven bool
 	dir                   string
+	sidecar               sidecarFlags
 
 	logs   []*os.File
 	failed chan error
@@ -90,6 +99,10 @@ func (d *dev) run(ctx context.Context) error {
 func (d *dev) serve(ctx context.Context, stop func()) error {
 	began := time.Now()
 	d.failed = make(chan error, 16)
+	sidecarAddress, err := d.sidecarAddress()
+	if err != nil {
+		return err
+	}
 	cluster, fresh, err := d.cluster()
 	if err != nil {
 		return err
@@ -110,7 +123,16 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 		return err
 	}
 	defer echo.stop()
-	if err := d.Out.Document(d.describe(home, fresh, linked, time.Since(began))); err != nil {
+	doc, stopSidecar := d.describe(home, fresh, linked, time.Since(began)), func() {}
+	if sidecarAddress != "" {
+		var running *sidecar.Sidecar
+		if running, doc.Sidecar, err = d.startSidecar(sidecarAddress, home.Context); err != nil {
+			return err
+		}
+		stopSidecar = running.Close
+	}
+	defer stopSidecar()
+	if err := d.Out.Document(doc); err != nil {
 		return err
 	}
 	select {
@@ -119,6 +141,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	case <-ctx.Done():
 	}
 	stop()
+	stopSidecar()
 	echo.stop()
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), node.StopWithin)
 	defer cancel()

@@ -2,13 +2,11 @@
 package sidecar
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"os"
 	"os/signal"
 	"path/filepath"
-	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -16,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
@@ -85,15 +84,9 @@ func (s *command) configure() (err error) {
 	if cfg.Client, err = s.ClientOptions(); err != nil {
 		return err
 	}
-	if ask := cfg.Client.Passphrase; ask != nil { // a rekey must not wait for somebody to type it again
-		once := sync.OnceValues(ask)
-		cfg.Client.Passphrase = func() ([]byte, error) {
-			passphrase, err := once()
-			return bytes.Clone(passphrase), err
-		}
-	}
+	cfg.Client.Passphrase = cli.AskPassphraseOnce()
 	dir, err := s.IdentityDir()
-	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, "identity.key"), s.Timeout, s.logger()
+	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, ops.IdentityFile), s.Timeout, s.logger()
 	return err
 }
 

@@ -126,24 +126,6 @@ func (b *Backend) connect(key [32]byte) error {
 	return nil
 }
 
-// followRekeys connects again whenever "sealmq id rekey" has replaced the identity's key. A client with the former key
-// can no longer receive.
-func (b *Backend) followRekeys() {
-	for pause := watchEvery; sleep(b.open, pause); {
-		pause = watchEvery
-		name, key, _, err := client.PublicIdentity(b.cfg.IdentityFile)
-		if err != nil || name != b.name || key == b.current.Load().key {
-			continue
-		}
-		if err := b.connect(key); err != nil {
-			b.cfg.Log.Error("the identity has a new key that cannot be loaded", "error", err)
-			pause = renewRetry
-			continue
-		}
-		b.cfg.Log.Info("the identity has a new key, and the sidecar now uses it")
-	}
-}
-
 // renewKeys renews the keys of the identity's mailboxes until conn is replaced. Receiving renews them too, but senders
 // must be able to reach a mailbox that the application has not read for a month.
 func (b *Backend) renewKeys(conn *connection) {
@@ -184,37 +166,6 @@ func (b *Backend) Client() *client.Client { return b.current.Load().Client }
 // Request returns the context for one call of [Backend.Client].
 func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, b.cfg.Timeout)
-}
-
-// Use calls work and returns its result. After a rekey, it cancels the context of work and calls it again with the new
-// client.
-func (b *Backend) Use(ctx context.Context, work func(context.Context, *client.Client) error) error {
-	for {
-		conn := b.current.Load()
-		working, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(conn.inUse, cancel)
-		err := work(working, conn.Client)
-		stop()
-		cancel()
-		// A rekey transfers the mailboxes before it replaces the key file, so work may fail before the new client
-		// exists.
-		if e := asError(err); e != nil && (e.Code == client.CodeNoKey || e.Code == client.CodeKeyChanged) {
-			b.awaitRekey(ctx, conn)
-		}
-		if ctx.Err() != nil || b.current.Load() == conn {
-			return err
-		}
-	}
-}
-
-// awaitRekey waits until conn is replaced, but not longer than one request.
-func (b *Backend) awaitRekey(ctx context.Context, conn *connection) {
-	ctx, cancel := b.Request(ctx)
-	defer cancel()
-	select {
-	case <-ctx.Done():
-	case <-conn.inUse.Done():
-	}
 }
 
 // Ready returns nil if the cluster is usable and the backend is not draining. It contacts no node.

@@ -70,7 +70,7 @@ func (b *Backend) Receive(ctx context.Context, mailbox string, p Poll) (*Deliver
 			return d, nil
 		case b.serving.Err() != nil:
 			return &Delivery{}, nil
-		case b.current.Load() == conn || ctx.Err() != nil:
+		case !b.rekeyed(ctx, conn, err):
 			return nil, err
 		}
 	}

@@ -25,9 +25,14 @@ func (b *Backend) Send(ctx context.Context, mailbox string, body []byte, opts ..
 ) (client.Sent, error) {
 	ctx, cancel := b.Request(ctx)
 	defer cancel()
-	sent, err := b.Client().Send(ctx, mailbox, body, failFast(opts)...)
-	count(b.metrics.sent, err)
-	return sent, err
+	for {
+		conn := b.current.Load()
+		sent, err := conn.Send(ctx, mailbox, body, failFast(opts)...)
+		if err == nil || asError(err).Outcome != client.Definite || !b.rekeyed(ctx, conn, err) {
+			count(b.metrics.sent, err)
+			return sent, err
+		}
+	}
 }
 
 // Upload sends a body of any size as one message. length is the body's length, or -1 if that is unknown.

@@ -1,0 +1,82 @@
+package dev
+
+import (
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/internal/local"
+)
+
+// sidecarFlags are the flags of "sealmq dev" for its sidecar.
+type sidecarFlags struct {
+	wanted, portGiven bool
+	port              int
+}
+
+// sidecarAddress returns the address of the sidecar, or "" if none is wanted.
+func (d *dev) sidecarAddress() (string, error) {
+	switch f := d.sidecar; {
+	case !f.wanted && f.portGiven:
+		return "", fail.Usage("--sidecar-port needs --sidecar")
+	case !f.wanted:
+		return "", nil
+	case f.port < 0 || f.port > 65535:
+		return "", fail.Usage("--sidecar-port must be from 0 to 65535")
+	case !f.portGiven && d.port == 0:
+		return "127.0.0.1:0", nil
+	}
+	return "127.0.0.1:" + strconv.Itoa(d.sidecar.port), nil
+}
+
+// startSidecar starts a sidecar for the default identity, which has a mailbox of its name and all permissions.
+func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.DevSidecar, error) {
+	log, err := os.OpenFile(filepath.Join(d.dir, "sidecar.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	d.logs = append(d.logs, log)
+	name, tokenFile := devServices[0].Name, absolute(filepath.Join(d.dir, "sidecar.token"))
+	options := client.FromContext(contextFile).As(name)
+	options.Passphrase = cli.AskPassphraseOnce()
+	s, err := sidecar.Start(sidecar.Config{
+		Client: options, IdentityFile: filepath.Join(local.IdentityDir(d.dir, name), ops.IdentityFile),
+		TokenFile: tokenFile, Listen: address, ListenFlag: "--sidecar-port", Timeout: d.Timeout,
+		Log: cli.NewLogger(log, "json", new(slog.LevelVar)),
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return s, describeSidecar(s.URL(), name, tokenFile), nil
+}
+
+// describeSidecar returns commands that can be pasted. They read the token from its file, so that it is not printed.
+func describeSidecar(url, name, tokenFile string) *api.DevSidecar {
+	curl := fmt.Sprintf(`curl -H "Authorization: Bearer $(head -n1 %s)"`, shellWord(tokenFile))
+	mailbox, queue := url+"/v1/mailboxes/"+name, url+"/000000000000/"+name
+	return &api.DevSidecar{
+		URL: url, Identity: name, TokenFile: tokenFile, Mailbox: name, QueueURL: queue,
+		Curl: []string{
+			curl + " -H 'Content-Type: text/plain' -d hello " + mailbox + "/messages",
+			curl + " -X POST " + mailbox + "/receive",
+		},
+		Boto3: []string{
+			fmt.Sprintf(`import boto3; sqs = boto3.client("sqs", endpoint_url=%q, region_name="sealmq", `+
+				`aws_access_key_id=%q, aws_secret_access_key=open(%q).readline().strip())`, url, name, tokenFile),
+			fmt.Sprintf(`sqs.send_message(QueueUrl=%q, MessageBody="hello")`, queue),
+			fmt.Sprintf(`print(sqs.receive_message(QueueUrl=%q)["Messages"][0]["Body"])`, queue),
+		},
+	}
+}
+
+// shellWord quotes text for a POSIX shell.
+func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
