@@ -18,7 +18,6 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
-	"github.com/sealmq/sealmq/internal/human"
 )
 
 const help = `Lets an application in any language use SealMQ. The sidecar holds one service's identity,
@@ -79,7 +78,7 @@ func (s *command) configure() (err error) {
 	if cfg.Memory, err = parse.Size(s.memory); err != nil {
 		return fail.Usage("--memory: %v", err)
 	} else if cfg.Memory < backend.MinMemory {
-		return fail.Usage("--memory must be at least %s", human.Bytes(backend.MinMemory))
+		return fail.Usage("--memory must be at least %dMiB", backend.MinMemory>>20)
 	}
 	if cfg.Client, err = s.ClientOptions(); err != nil {
 		return err
