@@ -161,6 +161,9 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		}
 		return nil, e
 	}
+	if m.labels, err = box.fetchLabelsIfAny(ctx, m.info.ID); err != nil {
+		return nil, err
+	}
 	// Keys that are to stay with their owner are kept even from a thief of the identity.
 	if reply.Owner != c.Principal() || reply.Keys() == wire.KeysLocal {
 		return m, nil
@@ -179,7 +182,8 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *export.Writer, m *exportedMailbox,
 ) (Transfer, error) {
 	t := Transfer{Mailbox: m.info.Name, Keys: len(m.keys) > 0}
-	if err := out.Block(export.BlockMailbox, export.Mailbox(&m.info, m.rawRecord, m.signedLife, m.keys)); err != nil {
+	block := export.Mailbox(&m.info, m.rawRecord, m.signedLife, m.keys, m.labels)
+	if err := out.Block(export.BlockMailbox, block); err != nil {
 		return t, writeError(err)
 	}
 	var page wire.PeekReply
@@ -202,10 +206,10 @@ func (c *Client) exportMailbox(ctx context.Context, o *TransferOptions, out *exp
 	}
 }
 
-// Import copies the mailboxes in an export into this cluster, with their settings, keys and messages. The client must
-// use the identity that owns the mailboxes, and its principal needs the manage permission on their names. Import
-// verifies the entire export before it changes anything. An export that was created before a rekey requires the former
-// identity key, and that key's fingerprint in [TransferOptions.Signer].
+// Import copies the mailboxes in an export into this cluster, with their settings, labels, keys and messages. The
+// client must use the identity that owns the mailboxes, and its principal needs the manage permission on their names.
+// Import verifies the entire export before it changes anything. An export that was created before a rekey requires the
+// former identity key, and that key's fingerprint in [TransferOptions.Signer].
 //
 // Import is idempotent. It can be run again at any time, also with a later export from the same cluster, and stores
 // only the messages that it has not processed before. If it fails, it returns the counts so far together with the

@@ -355,6 +355,9 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 		return err
 	}
 	if to.owns(known) {
+		if err := to.inheritLabels(ctx, known, c.opts.Identity.PublicKey()); err != nil {
+			return err
+		}
 		_, err = to.renewSignatures(ctx, known)
 		return err
 	}

@@ -26,6 +26,7 @@ import (
 type exportedMailbox struct {
 	info                        wire.MailboxInfo
 	rawRecord, signedLife, keys []byte // each may be empty; keys is a sealed keyring
+	labels                      []byte // signed, but not verified; may be empty
 
 	// A reader adds these.
 	record  *envelope.KeyRecord
@@ -45,6 +46,9 @@ func parseExportedMailbox(origin, payload []byte) (m *exportedMailbox, err error
 	r := codec.NewReader(bytes.Clone(payload))
 	info := r.Bytes(r.Len())
 	m = &exportedMailbox{rawRecord: r.Bytes(r.Len()), signedLife: r.Bytes(wire.NameBytes), keys: r.Bytes(r.Len())}
+	if r.Len() > 0 {
+		m.labels = r.Bytes(wire.LabelsBytes)
+	}
 	if err := r.Done(); err != nil {
 		return nil, err
 	}

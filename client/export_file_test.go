@@ -152,7 +152,7 @@ func TestKeyringNewerThanKeyRecord(t *testing.T) {
 	surely(0, errors.Join(second.Succeed(first, time.Now()), third.Succeed(second, time.Now())))
 	ring := surely(m.ring(&s.as)).Formerly(first.PublicKey())
 	keys := surely(second.SealKeyring(m.info.ID, ring.Marshal()))
-	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.info, m.rawRecord, m.signedLife, keys)...)
+	s.blocks[1] = append([]byte{export.BlockMailbox}, export.Mailbox(&m.info, m.rawRecord, m.signedLife, keys, nil)...)
 	s.as.Identity, s.as.FormerKeyFiles = third, []string{t.TempDir() + "/second.key"}
 	surely(0, WriteIdentity(s.as.FormerKeyFiles[0], second))
 	if got, err := s.unpack(t, signedExport(third, s.blocks...)); got != "one;two;" || err != nil {

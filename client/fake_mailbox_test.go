@@ -28,7 +28,8 @@ type fakeBox struct {
 	leaseFor    time.Duration
 	life        uint64 // the setting
 	signedLife  []byte
-	consent     []byte   // to signed receipts
+	consent     []byte // to signed receipts
+	labels      []byte
 	decoy       *fakeBox // is shown in its place to those who sign receipts for it
 	anyEpoch    bool     // receivers get messages of epochs that they have not asked for
 	pieceEpoch  uint32   // if not 0, a piece of this key epoch waits

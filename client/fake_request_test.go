@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"crypto/rand"
+	"crypto/sha256"
 	"slices"
 
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -68,6 +69,18 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 					b.keys = uint8(s.Value)
 				}
 			}
+			return &wire.Done{}
+		})
+	case *wire.LabelsGet:
+		return c.onBox(m.Name, func(b *fakeBox) wire.Message {
+			return &wire.LabelsReply{ID: b.id, RecordVersion: b.version, Labels: b.labels}
+		})
+	case *wire.LabelsPut:
+		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message {
+			if m.PreviousHash != sha256.Sum256(b.labels) && !bytes.Equal(m.Labels, b.labels) {
+				return refuseWith(wire.CodePreconditionFailed)
+			}
+			b.labels = bytes.Clone(m.Labels)
 			return &wire.Done{}
 		})
 	case *wire.KeyringGet:

@@ -49,6 +49,9 @@ func (in *importer) prepare(ctx context.Context) error {
 	} else if err != nil {
 		return errs.NotYet(err)
 	}
+	if len(in.labels) > 0 && !in.whole {
+		return errLabelsNotYet()
+	}
 	if err := in.bringSettings(ctx); err != nil || in.record == nil {
 		return err
 	}
@@ -149,13 +152,18 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 		known, err = box.publish(ctx, known, in.record, in.rawRecord)
 	default:
 		first := *known
-		first.skipEpochs = importSkipsEpochs
+		if first.skipEpochs = importSkipsEpochs; in.cluster == in.c.Cluster() {
+			first.minVersion = uint64(in.c.now().UnixMilli())
+		}
 		known, err = box.rotate(ctx, &first, in.record.Policy)
 	}
 	if err == nil && in.cluster == in.c.Cluster() && known.record != nil && known.record.Hash() == in.record.Hash() {
 		old := *known
 		old.behind, old.skipEpochs, old.minVersion = true, importSkipsEpochs, uint64(in.c.now().UnixMilli())
 		known, err = box.rotate(ctx, &old, in.record.Policy)
+	}
+	if err == nil {
+		err = in.c.retry(ctx, func(ctx context.Context) error { return in.bringLabels(ctx, box, known) })
 	}
 	if err == nil {
 		_, err = box.renewSignatures(ctx, known)
@@ -167,6 +175,25 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 		used.outdated(known.ref)
 	}
 	return nil
+}
+
+// bringLabels stores the labels unless the mailbox has some, which its owner may have set since. Labels that do not
+// verify are stored as they are, so that readers get an error and not an empty map.
+func (in *importer) bringLabels(ctx context.Context, box *mailbox, known *resolved) error {
+	if len(in.labels) == 0 {
+		return nil
+	}
+	if known.record == nil {
+		return errs.New(CodePreconditionFailed, nil, "another client has interrupted the import of the mailbox's keys")
+	}
+	if stored, err := box.fetchLabels(ctx); err != nil || len(stored.Labels) > 0 {
+		return err
+	}
+	signed, ok := in.c.countersign(in.labels, in.record.Owner().Key, box.name, known.ref.ID)
+	if !ok {
+		signed = in.labels
+	}
+	return box.putLabels(ctx, known, nil, signed)
 }
 
 // adoptKeys adds the keys of other to k, and returns the epochs for which k has different ones. Old keys count as just

@@ -60,6 +60,8 @@ type mailbox struct {
 	keepAt  time.Time // when keep looks at the keys again
 	keptID  [16]byte  // the mailbox that keepAt is about
 	keptIn  uint64    // the incarnation that keepAt is about
+
+	seenLabels *seenLabels
 }
 
 // resolve returns what is known about the mailbox. It asks the cluster if the answer would be older than fresh.

@@ -348,6 +348,9 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 			"replace the identity on the host with the CA keys: sealmq id new NAME --replace"
 		return e
 	}
+	if err := b.inheritLabels(ctx, known, known.signer.Key); err != nil {
+		return err
+	}
 	before := *known
 	before.reclaims, before.former, before.inherits = true, former, keys
 	next, err := b.rotate(ctx, &before, envelope.PolicySealed)
@@ -356,6 +359,10 @@ func (b *mailbox) succeed(ctx context.Context, known *resolved, former [32]byte,
 	}
 	if !b.owns(next) {
 		return errs.Unreachable(nil, "another client published keys for the mailbox concurrently")
+	}
+	// A program with the former key may have changed the labels just before the record was published.
+	if err := b.inheritLabels(ctx, next, known.signer.Key); err != nil {
+		return err
 	}
 	_, err = b.renewSignatures(ctx, next)
 	return err

@@ -21,6 +21,8 @@ const (
 	labelKeyring    = "sealmq/kept-keys/v1"   // AAD
 	labelFormer     = "sealmq/former-keys/v1" // AAD
 
+	labelMailboxLabels = "sealmq/mailbox-labels/v1"
+
 	labelIdentitySealed = "sealmq/identity-file-sealed/v1" // AAD
 
 	labelSession    = "sealmq/session/v1"      // HPKE info

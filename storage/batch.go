@@ -143,9 +143,9 @@ func (b *Batch) DeleteIdentity(m *Mailbox) {
 	b.delete(b.key(tableIdentity).bytes(m.Identity[:]).str(m.Name))
 }
 
-// DeleteMailbox deletes a mailbox with its state, its messages and its key records. Its sessions and deduplication IDs
-// remain until their days and windows are dropped. They are unreachable until then, because mailbox numbers are never
-// reused.
+// DeleteMailbox deletes a mailbox with its state, its messages, its key records and its labels. Its sessions and
+// deduplication IDs remain until their days and windows are dropped. They are unreachable until then, because mailbox
+// numbers are never reused.
 func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 	b.delete(b.key(tableName).str(m.Name))
 	b.delete(b.key(tableID).bytes(m.ID[:]))

@@ -46,6 +46,7 @@
 //	        g 13 identity key[32] name         mailbox number
 //	        g 20 mb[8]                         mailbox
 //	        g 21 mb[8]                         mailbox state: head, next, counts, epochs
+//	        g 22 mb[8]                         signed labels
 //	        g 22 mb[8] version[8]              key record
 //	        g 23 mb[8]                         keyring
 //	        g 30 mb[8] page[8]                 delivery states of 256 messages, unless all are fresh: see SpanState

@@ -66,6 +66,9 @@ func FuzzKeyLookupReply(f *testing.F)       { fuzzMessage(f, TypeKeyLookupReply)
 func FuzzKeyringGet(f *testing.F)           { fuzzMessage(f, TypeKeyringGet) }
 func FuzzKeyringReply(f *testing.F)         { fuzzMessage(f, TypeKeyringReply) }
 func FuzzKeyringPut(f *testing.F)           { fuzzMessage(f, TypeKeyringPut) }
+func FuzzLabelsGet(f *testing.F)            { fuzzMessage(f, TypeLabelsGet) }
+func FuzzLabelsReply(f *testing.F)          { fuzzMessage(f, TypeLabelsReply) }
+func FuzzLabelsPut(f *testing.F)            { fuzzMessage(f, TypeLabelsPut) }
 func FuzzMailboxEnsure(f *testing.F)        { fuzzMessage(f, TypeMailboxEnsure) }
 func FuzzMailboxEnsureReply(f *testing.F)   { fuzzMessage(f, TypeMailboxEnsureReply) }
 func FuzzPeek(f *testing.F)                 { fuzzMessage(f, TypePeek) }

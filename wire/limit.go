@@ -54,6 +54,8 @@ const (
 	KeyRecordBytes = 64 << 10
 	// KeyringBytes limits the length of a mailbox's sealed keyring.
 	KeyringBytes = 32 << 10
+	// LabelsBytes limits the length of a mailbox's signed labels.
+	LabelsBytes = 32 << 10
 
 	// ReceiptItems limits the receipts of one [AckReceipts], and ReceiptBytes the length of each.
 	ReceiptItems = 128

@@ -70,6 +70,9 @@ const (
 	TypeKeyringGet           Type = 69
 	TypeKeyringReply         Type = 70
 	TypeKeyringPut           Type = 71
+	TypeLabelsGet            Type = 72
+	TypeLabelsReply          Type = 73
+	TypeLabelsPut            Type = 74
 	TypePeek                 Type = 120
 	TypePeekReply            Type = 121
 	TypeImport               Type = 122
@@ -194,6 +197,9 @@ var types = [...]typeInfo{
 	TypeKeyringGet:           message[KeyringGet]("keyring_get", fromClient),
 	TypeKeyringReply:         message[KeyringReply]("keyring_reply", fromServer),
 	TypeKeyringPut:           message[KeyringPut]("keyring_put", fromClient),
+	TypeLabelsGet:            message[LabelsGet]("labels_get", fromClient),
+	TypeLabelsReply:          message[LabelsReply]("labels_reply", fromServer),
+	TypeLabelsPut:            message[LabelsPut]("labels_put", fromClient),
 	TypePeek:                 message[Peek]("peek", fromClient),
 	TypePeekReply:            message[PeekReply]("peek_reply", fromServer),
 	TypeImport:               message[Import]("import", fromClient),
@@ -1770,6 +1776,83 @@ func (m *KeyringPut) read(r *codec.Reader) {
 	require(r, m.Version != 0, "version", ErrRange)
 	m.Keyring = r.Bytes(KeyringBytes)
 	require(r, len(m.Keyring) != 0, "keyring", ErrRange)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeLabelsGet].
+func (m *LabelsGet) Type() Type { return TypeLabelsGet }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *LabelsGet) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeLabelsGet)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *LabelsGet) Append(dst []byte) []byte {
+	dst = appendString(dst, m.Name)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *LabelsGet) read(r *codec.Reader) {
+	m.Name = readName(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeLabelsReply].
+func (m *LabelsReply) Type() Type { return TypeLabelsReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *LabelsReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeLabelsReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *LabelsReply) Append(dst []byte) []byte {
+	dst = append(dst, m.ID[:]...)
+	dst = codec.AppendU64(dst, m.RecordVersion)
+	dst = codec.AppendBytes(dst, m.Labels)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *LabelsReply) read(r *codec.Reader) {
+	m.ID = r.Array16()
+	m.RecordVersion = r.U64()
+	m.Labels = r.Bytes(LabelsBytes)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeLabelsPut].
+func (m *LabelsPut) Type() Type { return TypeLabelsPut }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *LabelsPut) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeLabelsPut)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *LabelsPut) Append(dst []byte) []byte {
+	dst = appendMailbox(dst, &m.Mailbox)
+	dst = append(dst, m.OwnerKey[:]...)
+	dst = append(dst, m.PreviousHash[:]...)
+	dst = codec.AppendBytes(dst, m.Labels)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *LabelsPut) read(r *codec.Reader) {
+	m.Mailbox = readMailbox(r)
+	m.OwnerKey = r.Array32()
+	m.PreviousHash = r.Array32()
+	m.Labels = r.Bytes(LabelsBytes)
+	require(r, len(m.Labels) != 0, "labels", ErrRange)
 	m.Options = readOptions(r, m.Options)
 }
 

@@ -147,7 +147,7 @@ func (g random) sized(field string) []byte {
 		return g.bytes(SessionInitMinBytes, 200)
 	case "Sealed":
 		return g.bytes(SealedMinBytes, 300)
-	case "Record", "Keyring":
+	case "Record", "Keyring", "Labels":
 		return g.bytes(1, 200)
 	}
 	return g.bytes(0, 50)

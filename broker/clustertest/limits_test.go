@@ -45,6 +45,7 @@ func testFullDiskTakesNothingIn(t *testing.T) {
 		&wire.SessionPut{Mailbox: box, Inits: [][]byte{sessionHeader()}},
 		&wire.KeyRecordPublish{Mailbox: box, Name: "filler.box", Version: 1, Record: sealed(100)},
 		&wire.KeyringPut{Mailbox: box, Version: 1, Keyring: sealed(100)},
+		&wire.LabelsPut{Mailbox: box, Labels: sealed(100)},
 		&wire.GrantAdd{Subject: "other", Actions: wire.ActionSend, Resource: "filler.box"},
 		&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: "filler.other", ID: random16()}}},
 	} {

@@ -75,6 +75,8 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.KeyLookup{By: wire.LookupPrincipal, Principal: tableOwner, Limit: 9}, onBox(send, stat)},
 		{&wire.KeyringGet{Mailbox: box}, ownerOnly},
 		{&wire.KeyringPut{Mailbox: box, Version: 1, Keyring: []byte{1}}, ownerOnly},
+		{&wire.LabelsGet{Name: name}, onBox(send, receive, ack, stat, manage, keys)},
+		{&wire.LabelsPut{Mailbox: box, Labels: []byte{1}}, ownerOnly},
 
 		{&wire.GrantAdd{Subject: "somebody", Actions: send, Resource: name}, onName(admin)},
 		{&wire.GrantList{Subject: "somebody", Limit: 9}, onName(admin)},

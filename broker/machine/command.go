@@ -22,6 +22,7 @@ const (
 	KindMailboxSet       Kind = 14
 	KindKeyringPut       Kind = 15
 	KindDiscard          Kind = 18
+	KindLabelsPut        Kind = 19
 	KindSend             Kind = 20
 	KindLease            Kind = 21
 	KindAck              Kind = 22

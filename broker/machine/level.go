@@ -45,6 +45,7 @@ const (
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
 	LevelKeep        = 4 // a mailbox can retain acknowledged messages
+	LevelLabels      = 4 // a mailbox can have labels
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
 	LevelPurge       = 4 // messages can be deleted by state
@@ -90,6 +91,7 @@ var kindLevels = [256]uint8{
 
 	KindExtendAlone:   LevelBlame,
 	KindImportRules:   LevelRules,
+	KindLabelsPut:     LevelLabels,
 	KindLeaseBlame:    LevelBlame,
 	KindNackError:     LevelLastError,
 	KindLeasePerKey:   LevelOrder,

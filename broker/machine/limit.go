@@ -32,6 +32,7 @@ const (
 	MaxSessionHeaderBytes = 16 << 10
 	MaxKeyRecordBytes     = 64 << 10
 	MaxKeyringBytes       = 32 << 10
+	MaxLabelsBytes        = 32 << 10
 	MaxCreateItems        = 4_096
 	MaxPatternBytes       = 255
 	// MaxCounter is the highest counter of a message id.

@@ -41,7 +41,8 @@ type Mail struct {
 	numbers map[uint64]bool   // numbers of deleted mailboxes
 	// keyrings are what is kept for owners, by the number of the mailbox; version 0 if nothing is.
 	keyrings map[uint64]storage.Keyring
-	forget   [][16]byte // ids of mailboxes whose rows Lookup must read again
+	labels   map[uint64][32]byte // the SHA-256 of new labels, by the number of the mailbox
+	forget   [][16]byte          // ids of mailboxes whose rows Lookup must read again
 	// The same for keys/: secrets that were put, and mailboxes whose secrets in the store were deleted.
 	secrets        map[secretID]bool
 	secretsDeleted map[[16]byte]bool
@@ -87,8 +88,8 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 			keptIDs: map[keptID]storage.Keyed{},
 		},
 		byName: map[string]bool{}, deleted: map[[16]byte]bool{}, numbers: map[uint64]bool{},
-		keyrings: map[uint64]storage.Keyring{},
-		secrets:  map[secretID]bool{}, secretsDeleted: map[[16]byte]bool{},
+		keyrings: map[uint64]storage.Keyring{}, labels: map[uint64][32]byte{},
+		secrets: map[secretID]bool{}, secretsDeleted: map[[16]byte]bool{},
 	}
 	m.pending.since = m.now
 	if m.group, err = b.reader.Group(); errors.Is(err, storage.ErrNotFound) {
@@ -183,6 +184,10 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 	case KindKeyringPut:
 		if m.decode(&c.keyringPut, r, o) {
 			m.keyringPut(&c.keyringPut, o)
+		}
+	case KindLabelsPut:
+		if c := new(LabelsPut); m.decode(c, r, o) {
+			m.labelsPut(c, o)
 		}
 	case KindTick:
 		if m.decode(&c.tick, r, o) {
@@ -363,6 +368,7 @@ func (m *Mail) written() {
 	m.pending.reset(m.now)
 	clear(m.byName)
 	clear(m.keyrings)
+	clear(m.labels)
 	clear(m.deleted)
 	clear(m.numbers)
 	m.ids.written()

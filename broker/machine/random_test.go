@@ -2,6 +2,7 @@ package machine
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -85,6 +86,8 @@ func (g *generator) command() command {
 		return g.set()
 	case n < 6:
 		return g.publish()
+	case n < 7:
+		return g.putLabels()
 	case n < 10:
 		return &SessionPut{Principal: g.principal(), Mailbox: g.box(), Items: g.sessions(1 + g.IntN(3))}
 	case n < 11 && g.IntN(2) == 0:
@@ -221,6 +224,23 @@ func (g *generator) putKeyring(box [16]byte) command {
 	c := &KeyringPut{Principal: g.principal(), Mailbox: box, Version: 1, Keyring: []byte{byte(g.IntN(3))}}
 	if b := g.twin.boxes[box]; b != nil && g.IntN(8) > 0 {
 		c.Principal, c.Version = b.owner, max(b.keyring.Version+uint64(g.IntN(4)/2), 1)
+	}
+	return c
+}
+
+// putLabels replaces the labels of a mailbox. Each precondition is usually met.
+func (g *generator) putLabels() command {
+	c := &LabelsPut{Principal: g.principal(), Mailbox: g.box(), Labels: []byte{byte(g.IntN(3))}}
+	if b := g.twin.boxes[c.Mailbox]; b != nil {
+		if g.IntN(6) > 0 {
+			c.Principal = b.owner
+		}
+		if c.Identity = b.identity; g.IntN(6) == 0 {
+			c.Identity[0]++
+		}
+		if g.IntN(4) > 0 {
+			c.Previous = sha256.Sum256([]byte(b.labels))
+		}
 	}
 	return c
 }
@@ -585,6 +605,10 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 			t.Fatal(err)
 		}
 		mustEqual(t, "keyring of "+b.name, keyring, b.keyring)
+		labels, err := r.Labels(row.Number)
+		if err != nil || string(labels) != b.labels {
+			t.Errorf("the labels of %s are %q, want %q: %v", b.name, labels, b.labels, err)
+		}
 		allBytes, allShared = allBytes+want.bytes, allShared+want.shared
 		checkPriorities(t, &s, b)
 		checkHolds(t, r, row.Number, b)
@@ -976,6 +1000,8 @@ func newCommand(k Kind) command {
 		return &Import{withRules: true}
 	case KindKeyringPut:
 		return &KeyringPut{}
+	case KindLabelsPut:
+		return &LabelsPut{}
 	case KindBlock:
 		return &Block{}
 	case KindAudit:

@@ -3,6 +3,7 @@ package machine
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 
@@ -38,6 +39,7 @@ type twinBox struct {
 	identity    [32]byte
 	set         map[uint8]uint64 // settings that are not the default
 	keyring     storage.Keyring
+	labels      string
 	ended       storage.Ended
 	all         *storage.Ended // of the group
 	level       int            // at the command
@@ -278,7 +280,7 @@ func (t *twin) apply(c command, e *Entry, at []twinRecord) Outcome {
 			o.Code = CodeUnsupported
 			return o
 		}
-	case *Requeue, *Purge:
+	case *Requeue, *Purge, *LabelsPut:
 		if t.level(e.Index) < 4 {
 			o.Code = CodeUnsupported
 			return o
@@ -333,6 +335,8 @@ func mailboxOf(c command) [16]byte {
 	case *MailboxSet:
 		return c.Mailbox
 	case *KeyringPut:
+		return c.Mailbox
+	case *LabelsPut:
 		return c.Mailbox
 	case *Move:
 		return c.Mailbox
@@ -389,6 +393,8 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 		o.Wake = o.Ready > 0 && len(b.messages) > stored
 	case *KeyringPut:
 		o.Code = b.putKeyring(c)
+	case *LabelsPut:
+		o.Code = b.putLabels(c)
 	case *MailboxSet:
 		keys := slices.IndexFunc(c.Settings, func(s storage.Setting) bool { return s.Number == SettingKeys })
 		if keys >= 0 && c.Settings[keys].Value != KeysCluster && b.set[SettingKeys] == KeysCluster && b.version > 0 {
@@ -754,6 +760,18 @@ func (b *twinBox) putKeyring(c *KeyringPut) Code {
 		return CodePrecondition
 	}
 	b.keyring = storage.Keyring{Version: c.Version, Sealed: c.Keyring}
+	return CodeOK
+}
+
+func (b *twinBox) putLabels(c *LabelsPut) Code {
+	fits := string(c.Labels) == b.labels || c.Previous == sha256.Sum256([]byte(b.labels))
+	switch {
+	case b.owner != c.Principal:
+		return CodeNotOwner
+	case b.version == 0 || c.Identity != b.identity || !fits:
+		return CodePrecondition
+	}
+	b.labels = string(c.Labels)
 	return CodeOK
 }
 

@@ -112,6 +112,7 @@ func samples() []command {
 		&KeyRecordProven{KeyRecordPublish{"ada", id16(1), 300, id32(2), id32(3), id32(4), []byte("record")},
 			IdentityProof{[]byte("lineage"), 1_800_000_001_000}},
 		&KeyringPut{"ada", id16(1), 300, []byte("sealed keys")},
+		&LabelsPut{"ada", id16(1), id32(2), id32(3), []byte("labels")},
 		&CreateWithKeys{"ada", id32(4), []byte("lineage"), []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
 			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},

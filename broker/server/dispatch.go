@@ -43,6 +43,8 @@ var handlers = newTable(
 	unary(handleMailboxList),
 	unary(handleMailboxSet),
 	unary(handleMailboxDelete),
+	unary(handleLabelsGet),
+	unary(handleLabelsPut),
 	unary(handleMailboxExplain),
 	unary(handleMailboxSurvey),
 

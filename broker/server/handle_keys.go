@@ -14,10 +14,14 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// resolveActions are the permissions of which any one is enough to read what a mailbox's owner has signed.
+var resolveActions = []wire.Actions{
+	wire.ActionSend, wire.ActionReceive, wire.ActionAck, wire.ActionStat, wire.ActionManage, wire.ActionKeys,
+}
+
 // handleResolve returns everything that a sender or receiver needs to know about a mailbox.
 func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
-	g, mb, err := r.byName(m.Name, wire.ActionSend, wire.ActionReceive, wire.ActionAck, wire.ActionStat,
-		wire.ActionManage, wire.ActionKeys)
+	g, mb, err := r.byName(m.Name, resolveActions...)
 	if err != nil {
 		return nil, err
 	}

@@ -21,6 +21,17 @@ func TestSendersReachAMailboxThatCameBack(t *testing.T) {
 		sam.send("new")
 		ann.gets("new")
 	})
+	t.Run("after a rekey", func(t *testing.T) {
+		ann, sam := annAndSam(t)
+		sam.send("old")
+		export, old := ann.export(), ann.id()
+		sure(0, ann.DeleteMailbox(t.Context(), "box"))
+		ann.rekey()
+		sure(0, ann.imports(export, old.Fingerprint()))
+		ann.cluster.Advance(2 * oneDay) // the session of the sender ends
+		sam.send("new")
+		ann.gets("old", "new")
+	})
 	t.Run("after newer keys", func(t *testing.T) {
 		ann, sam := annAndSam(t)
 		sam.send("old")

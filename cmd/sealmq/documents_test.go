@@ -61,6 +61,8 @@ func TestDocuments(t *testing.T) {
 				"life": "7d", "pause": "none",
 			}, Owner: "hr"}, DiskBytes: 67890, UploadBytes: 4096, Unreadable: 3, KeysUntil: at, LifeUnsigned: true,
 			Ordered: []client.Setting{client.LifeSetting(7 * parse.Day), client.PauseSetting(false, false)}},
+		api.Labels{Kind: "Labels", Mailbox: "m", Labels: map[string]string{"a=b": "two\nlines", "team": "hr"},
+			Digest: "0a0b"},
 		api.MailboxList{Kind: "MailboxList", Items: []api.Mailbox{
 			{Kind: "", Name: "m", ID: "0a0b", Group: 1, Ready: 1234, Leased: 5, Bytes: 67890, OldestAt: at, Delayed: 3,
 				Dead: 2, Owner: "hr"},

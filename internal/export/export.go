@@ -38,10 +38,13 @@ func Origin(cluster []byte, incarnation uint64) []byte {
 }
 
 // Mailbox returns the payload of the block that comes before the messages of a mailbox. The key record, the signed TTL
-// and the sealed keyring may each be empty.
-func Mailbox(info *wire.MailboxInfo, record, signedLife, keyring []byte) (payload []byte) {
+// and the sealed keyring may each be empty. Empty labels are left out, so that older programs can read the export.
+func Mailbox(info *wire.MailboxInfo, record, signedLife, keyring, labels []byte) (payload []byte) {
 	for _, field := range [][]byte{info.Append(nil), record, signedLife, keyring} {
 		payload = codec.AppendBytes(payload, field)
+	}
+	if len(labels) > 0 {
+		payload = codec.AppendBytes(payload, labels)
 	}
 	return payload
 }

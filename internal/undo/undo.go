@@ -123,6 +123,10 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 	if x.Secret.KeyringVersion > 0 && machine.SettingsOf(mb)[machine.SettingKeys] == machine.KeysCluster {
 		r.Keys, keyring = true, x.Secret.Keyring
 	}
+	labels, err := x.Rows.Labels(mb.Number)
+	if err != nil {
+		return err
+	}
 	signer, err := envelope.NewIdentity("backup-export")
 	if err != nil {
 		return err
@@ -131,7 +135,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 	out, now := export.NewWriter(w, signer), time.Now()
 	if err := cmp.Or(
 		out.Block(export.BlockOrigin, export.Origin(x.Backup.Series.Cluster[:], x.Backup.Summary.Incarnation)),
-		out.Block(export.BlockMailbox, export.Mailbox(&info, record, mb.SignedLife, keyring)),
+		out.Block(export.BlockMailbox, export.Mailbox(&info, record, mb.SignedLife, keyring, labels)),
 	); err != nil {
 		return err
 	}

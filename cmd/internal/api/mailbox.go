@@ -78,8 +78,11 @@ type MailboxDetails struct {
 	// LifeUnsigned reports that senders ignore a TTL above 14 days, because the owner's current key has not signed it.
 	LifeUnsigned bool `json:"life_unsigned,omitempty"`
 	// ReceiptsUnsigned reports that receivers ignore receipts=signed, because a lost identity has signed the setting.
-	ReceiptsUnsigned bool             `json:"receipts_unsigned,omitempty"`
-	Ordered          []client.Setting `json:"-"` // the settings in the order in which the text shows them
+	ReceiptsUnsigned bool `json:"receipts_unsigned,omitempty"`
+	// Labels has the verified labels. LabelsError is the error code if they could not be read or verified.
+	Labels      map[string]string `json:"labels,omitempty"`
+	LabelsError string            `json:"labels_error,omitempty"`
+	Ordered     []client.Setting  `json:"-"` // the settings in the order in which the text shows them
 }
 
 // MailboxDetailsOf describes a mailbox with its settings and disk usage.
@@ -133,6 +136,10 @@ func (d MailboxDetails) render(p *page) {
 	}
 	if len(all) > 0 {
 		p.line("%s", strings.Join(all, " "))
+	}
+	renderLabels(p, "label ", d.Labels)
+	if d.LabelsError != "" {
+		p.line("the labels cannot be shown (%s). For details: sealmq mailbox label %s", d.LabelsError, d.Name)
 	}
 }
 

@@ -31,6 +31,10 @@ func ShowMailbox(ctx context.Context, c *client.Client, name string) (d api.Mail
 	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {
 		d.KeysUntil = api.Time(until)
 	}
+	labels, err := c.Labels(ctx, box.Name)
+	if d.Labels = labels; err != nil && !errors.Is(err, client.CodeUnsupported) {
+		d.LabelsError = fail.CodeOf(err)
+	}
 	return d, nil
 }
 

@@ -25,6 +25,8 @@ type mailbox struct {
 	owner    *service
 	settings model.Settings
 	plain    bool // the owner does not enable compressed, large and shared bodies
+
+	labels labelState // only the operator's lane uses it
 }
 
 func (b *mailbox) limited() bool { return b.settings.MaxMessages > 0 || b.settings.MaxBytes > 0 }

@@ -60,6 +60,7 @@ var operations = []operation{
 	{name: "replace the CAs", weight: 3, lane: operatorLane, run: (*turn).replaceCAs},
 	{name: "rekey an owner", weight: 2, lane: operatorLane, run: (*turn).rekeyOwner},
 	{name: "rekey a sender", weight: 1, lane: operatorLane, run: (*turn).rekeySender},
+	{name: "change labels", weight: 1, lane: operatorLane, run: (*turn).changeLabels},
 	{name: "erase", weight: 1, lane: operatorLane, run: (*turn).erase},
 	{name: "export during traffic", weight: 1, lane: operatorLane, run: (*turn).exportStanding},
 	{name: "reimport", weight: 1, lane: operatorLane, run: (*turn).reimport},

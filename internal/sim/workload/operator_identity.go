@@ -52,6 +52,7 @@ func (t *turn) rekeyOwner() {
 	sender := t.anySender()
 	sender.restart(nil)
 	for _, b := range t.operator.private {
+		t.checkLabels(b)
 		t.sendPlain(sender, b)
 	}
 }

@@ -65,6 +65,7 @@ func (t *turn) restore() {
 	t.checkErasuresRestored(ledgerComplete)
 	t.checkAccessRestored(latest.access, ledgerComplete)
 	t.adoptPrivate()
+	t.checkLabelsRestored(latest.made)
 	t.world.AwaitHealthy(t.ctx)
 	release()
 

@@ -61,6 +61,9 @@ func (t *turn) fillPrivate() {
 	for range t.rng.IntN(3) {
 		t.receive(b)
 	}
+	if t.chance(75) {
+		t.relabel(b, 1)
+	}
 	t.operator.private = append(t.operator.private, b)
 }
 
@@ -149,6 +152,7 @@ func (t *turn) importSurely(b *mailbox, x *export) (full int, ok bool) {
 	if m, exists := t.show(b.name); !exists || m.Dropped > 0 {
 		t.must("importing "+b.name, fmt.Errorf("the mailbox is missing, or messages were dropped: %+v", m))
 	}
+	t.checkLabels(b)
 	t.browse(b, model.Query{})
 	t.receive(b)
 	return full, t.repeat("importing "+b.name+" again", func(ctx context.Context) error {

@@ -25,7 +25,7 @@ import (
 // NewCommand returns the command "sealmq mailbox".
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.Group("mailbox", "Create, show, change and delete mailboxes", mailboxHelp,
-		newCreate(a), newSet(a), newList(a), newShow(a), newExplain(a),
+		newCreate(a), newSet(a), newLabel(a), newList(a), newShow(a), newExplain(a),
 		newPurge(a), newRemove(a), newErase(a), newDiscard(a), newReclaim(a))
 }
 
