@@ -82,6 +82,10 @@ var arrows = map[string][]string{
 	"cmd/internal/sidecar": {"cmd/internal/sidecar/rest", "cmd/internal/sidecar/sqs", "cmd/internal/sidecar/push",
 		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
 
+	"cmd/internal/sidecar/sqs": {"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
+		"cmd/internal/sidecar/sqs/sigv4"},
+	"cmd/internal/sidecar/sqs/sigv4": {},
+
 	"cmd/internal/sidecar/backend": {"internal/rekey"},
 	"cmd/internal/sidecar/token":   {"internal/durable"},
 

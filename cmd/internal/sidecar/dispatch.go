@@ -2,15 +2,14 @@ package sidecar
 
 import (
 	"cmp"
-	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sealmq/sealmq/cmd/internal/route"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs"
 )
 
 const originRefused = "the sidecar refuses requests from web pages, and this one has an Origin header"
@@ -42,16 +41,11 @@ func (s *Sidecar) newDispatcher() (_ http.Handler, err error) {
 	return d, err
 }
 
-// isSQS recognises the SQS API by its headers, because its clients post to any path.
-func isSQS(r *http.Request) bool {
-	return r.Header["X-Amz-Target"] != nil || strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
-}
-
 func (d *dispatcher) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.requests.RLock()
 	defer d.requests.RUnlock()
 	api, next, began := "http", d.rest, time.Now()
-	if isSQS(r) {
+	if sqs.Recognizes(r) {
 		api, next = "sqs", d.sqs
 	}
 	answer := pace(w, r, d.progress())
@@ -66,10 +60,7 @@ func (d *dispatcher) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case r.Header["Origin"] == nil:
 		next.ServeHTTP(answer, r)
 	case api == "sqs":
-		answer.Header().Set("Content-Type", "application/x-amz-json-1.0")
-		answer.Header().Set("X-Amzn-Query-Error", "AccessDenied;Sender")
-		answer.WriteHeader(http.StatusForbidden)
-		io.WriteString(answer, `{"__type":"com.amazonaws.sqs#AccessDeniedException","message":"`+originRefused+`"}`)
+		sqs.Forbid(answer, r, originRefused)
 	default:
 		(&route.Problem{Status: http.StatusForbidden, Code: "origin_refused", Detail: originRefused,
 			Hint: "Call the sidecar from the application's server, and do not forward the header"}).Write(answer)

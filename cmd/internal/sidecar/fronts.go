@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/rest"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
 )
 
@@ -29,7 +30,11 @@ func (p *parts) rest() (http.Handler, error) {
 
 // sqs returns the SQS API.
 func (p *parts) sqs() (http.Handler, error) {
-	return http.NotFoundHandler(), nil
+	api, err := sqs.New(sqs.Options{Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Log: p.log})
+	if err != nil {
+		return nil, configError(err)
+	}
+	return api, nil
 }
 
 // push returns the function that delivers to the webhooks until its context is done, or nil if there are none.

@@ -2,12 +2,12 @@ package sidecartest
 
 import (
 	"net/http"
-	"strings"
 	"sync"
 	"testing"
 
 	"github.com/sealmq/sealmq/cmd/internal/route/routetest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/rest"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs"
 )
 
 var spec = sync.OnceValues(func() (*routetest.Spec, error) { return routetest.Load(rest.OpenAPI()) })
@@ -30,7 +30,7 @@ func Checked(t testing.TB, base http.RoundTripper) http.RoundTripper {
 type checked struct{ sqs, rest http.RoundTripper }
 
 func (c checked) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Header["X-Amz-Target"] != nil || strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-") {
+	if sqs.Recognizes(r) {
 		return c.sqs.RoundTrip(r)
 	}
 	return c.rest.RoundTrip(r)

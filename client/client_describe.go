@@ -1,0 +1,42 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// MailboxDescription is what a principal can learn about a mailbox without the stat permission.
+type MailboxDescription struct {
+	// ID changes when the mailbox is deleted and created again.
+	ID [16]byte
+	// Owner is the principal that owns the mailbox, as the cluster reports it.
+	Owner string
+	// Own reports whether this client's identity has signed the mailbox's keys. Unlike Owner, a node cannot forge it.
+	Own bool
+	// Lease is the default lease (visibility timeout), and TTL is the retention period.
+	Lease, TTL time.Duration
+}
+
+// DescribeMailbox asks the cluster whether a mailbox exists, and returns its description. The send permission is
+// enough, whereas [Client.ShowMailbox] needs stat. Like a send, it checks the mailbox's owner against the pins, and
+// pins an owner that is new.
+func (c *Client) DescribeMailbox(ctx context.Context, name string) (MailboxDescription, error) {
+	box, err := c.mailbox(name)
+	if err != nil {
+		return MailboxDescription{}, err
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	known, err := box.resolve(ctx, 0)
+	if err != nil {
+		return MailboxDescription{}, c.lacksOn(name, wire.ActionSend, err)
+	}
+	return MailboxDescription{
+		ID: known.ref.ID, Owner: known.owner, Own: known.record != nil && c.isSelf(known.record.Owner()),
+		Lease: known.lease, TTL: cmp.Or(known.shortTTL, known.ttl),
+	}, nil
+}

@@ -1,0 +1,146 @@
+package sqs
+
+import (
+	"encoding/base64"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// maxListed is the largest page of queues.
+const maxListed = 1000
+
+// paging has the parameters that select a page of queues.
+type paging struct {
+	MaxResults *int
+	NextToken  string
+}
+
+type listQueuesInput struct {
+	QueueNamePrefix string
+	paging
+}
+
+type listQueuesOutput struct {
+	QueueURLs []string `json:"QueueUrls,omitempty"`
+	NextToken string   `json:",omitempty"`
+}
+
+func (c *call) listQueues(in *listQueuesInput) (*listQueuesOutput, error) {
+	urls, next, err := c.page(in.paging, c.names.ranges(in.QueueNamePrefix), func(m *client.Mailbox) (string, error) {
+		return c.names.listed(m.Name, in.QueueNamePrefix), nil
+	})
+	return &listQueuesOutput{urls, next}, err
+}
+
+// ranges returns sorted and disjoint prefixes that cover the mailboxes of all queues whose names have a prefix.
+func (n names) ranges(queuePrefix string) []string {
+	stem, _, hasDot := strings.Cut(queuePrefix, ".")
+	all := []string{n.prefix + lowered(stem)}
+	if hasDot || n.prefix == "" {
+		all = append(all, queuePrefix)
+	}
+	all = slices.DeleteFunc(all, func(prefix string) bool {
+		return wire.CheckName(prefix) != nil && wire.CheckName(prefix+"q") != nil
+	})
+	if slices.Sort(all); len(all) == 2 && strings.HasPrefix(all[1], all[0]) {
+		return all[:1]
+	}
+	return all
+}
+
+// listed returns the name under which ListQueues shows a mailbox, or "" if it does not match. If the sidecar has a
+// prefix, only a queuePrefix with a dot selects by full names.
+func (n names) listed(mailbox, queuePrefix string) string {
+	short, ok := n.short(mailbox)
+	switch {
+	case ok && strings.HasPrefix(short, queuePrefix):
+		return short
+	case !isFullName(mailbox) || !strings.HasPrefix(mailbox, queuePrefix):
+		return ""
+	case strings.Contains(queuePrefix, "."), !ok && n.prefix == "":
+		return mailbox
+	case !ok && queuePrefix == "" && strings.HasPrefix(mailbox, n.prefix):
+		return mailbox
+	}
+	return ""
+}
+
+type listSourcesInput struct {
+	QueueURL string `json:"QueueUrl"`
+	paging
+}
+
+type listSourcesOutput struct {
+	QueueURLs []string `json:"queueUrls"`
+	NextToken string   `json:",omitempty"`
+}
+
+// listDeadLetterSourceQueues reads the labels of all mailboxes that have the same owner as the dead-letter queue.
+func (c *call) listDeadLetterSourceQueues(in *listSourcesInput) (*listSourcesOutput, error) {
+	a, err := c.locate(in.QueueURL)
+	if err != nil {
+		return nil, err
+	}
+	target, err := c.describe(a.mailbox)
+	if err != nil {
+		return nil, err
+	}
+	urls, next, err := c.page(in.paging, []string{""}, func(m *client.Mailbox) (string, error) {
+		if m.Owner != target.Owner {
+			return "", nil
+		}
+		labels, err := c.labels(m.Name)
+		if err != nil && !errors.Is(err, client.CodeNotFound) {
+			e := asAPIError(err)
+			return "", e.kind.errorf("cannot read the labels of the mailbox %s: %s", m.Name, e.message)
+		}
+		if !strings.HasPrefix(labels[labelPrefix+attrRedrive], a.mailbox+redriveSeparator) {
+			return "", nil
+		}
+		return c.names.queue(m.Name), nil
+	})
+	return &listSourcesOutput{append([]string{}, urls...), next}, err
+}
+
+// page returns the URLs of one page of queues, in the order of their mailboxes. It passes the mailboxes that have one
+// of the prefixes to choose, which returns the name of the queue, or "" to skip it.
+func (c *call) page(p paging, prefixes []string, choose func(*client.Mailbox) (string, error),
+) (urls []string, nextToken string, err error) {
+	limit := maxListed
+	if p.MaxResults != nil {
+		if limit = *p.MaxResults; limit < 1 || limit > maxListed {
+			return nil, "", errInvalidParameterValue.errorf("the parameter MaxResults must be from 1 to %d", maxListed)
+		}
+	}
+	after, err := base64.RawURLEncoding.DecodeString(p.NextToken)
+	if err != nil || p.NextToken != "" && wire.CheckName(string(after)) != nil {
+		return nil, "", errInvalidParameterValue.errorf("the NextToken is not one that the sidecar has returned")
+	}
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	var last string
+	for _, prefix := range prefixes {
+		for m, err := range cl.Mailboxes(ctx, client.MailboxFilter{Prefix: prefix, After: string(after)}) {
+			var name string
+			if err == nil {
+				name, err = choose(&m)
+			}
+			switch {
+			case err != nil:
+				return nil, "", err
+			case name == "":
+			case len(urls) < limit:
+				urls, last = append(urls, c.url(name)), m.Name
+			case p.MaxResults == nil:
+				return urls, "", nil
+			default:
+				return urls, base64.RawURLEncoding.EncodeToString([]byte(last)), nil
+			}
+		}
+	}
+	return urls, "", nil
+}

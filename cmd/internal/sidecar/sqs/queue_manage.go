@@ -1,0 +1,64 @@
+package sqs
+
+import (
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+)
+
+type getQueueURLInput struct {
+	QueueName string
+	Account   string `json:"QueueOwnerAWSAccountId"`
+}
+
+func (c *call) getQueueURL(in *getQueueURLInput) (*queueURLOutput, error) {
+	a, ok := c.names.address(in.QueueName)
+	switch {
+	case in.QueueName == "":
+		return nil, missing("QueueName")
+	case in.Account != "" && in.Account != account:
+		return nil, errUnsupportedOperation.errorf("there are no AWS accounts in SealMQ. Omit " +
+			"QueueOwnerAWSAccountId, and give the name of the other identity's mailbox as the QueueName")
+	case !ok:
+		return nil, errQueueDoesNotExist.errorf("no queue can have the name %s", shown(in.QueueName))
+	}
+	if _, err := c.describe(a.mailbox); err != nil {
+		return nil, err
+	}
+	return &queueURLOutput{c.url(a.name)}, nil
+}
+
+// queueInput is the input of the actions that take only a queue.
+type queueInput struct {
+	QueueURL string `json:"QueueUrl"`
+}
+
+func (c *call) deleteQueue(in *queueInput) (empty, error) {
+	a, err := c.locate(in.QueueURL)
+	if err != nil {
+		return empty{}, err
+	}
+	defer c.queues.forget(a.mailbox)
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	return empty{}, cl.DeleteMailbox(ctx, a.mailbox)
+}
+
+// purgeQueue deletes the messages that SQS clients can see. The dead letters and retained messages of the mailbox stay.
+func (c *call) purgeQueue(in *queueInput) (empty, error) {
+	a, err := c.locate(in.QueueURL)
+	if err != nil {
+		return empty{}, err
+	}
+	o := client.PurgeOptions{
+		States: []client.MessageState{client.StateReady, client.StateLeased, client.StateDelayed, client.StateWaiting},
+	}
+	// A long queue takes many requests, so the timeout applies to each of them.
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	if deadline, ok := ctx.Deadline(); ok {
+		o.Timeout = time.Until(deadline)
+	}
+	_, err = cl.PurgeMailbox(c.ctx, a.mailbox, o)
+	return empty{}, err
+}
