@@ -170,6 +170,8 @@ var mailboxType = object("Mailbox", "A mailbox with its settings and message cou
 	optional("life_unsigned", route.Bool, "Whether senders ignore a TTL above 14 days that the owner has not signed."),
 	optional("receipts_unsigned", route.Bool, "Whether receivers ignore receipts=signed, because the owner's current "+
 		"key has not signed it."),
+	optional("labels", stringMap, "The labels, which the owner has signed."),
+	optional("labels_error", anyString, "The error code, if the labels could not be read or verified."),
 )
 
 var probeType = object("Probe", "The answer to a probe.", required("status", route.Enum("ok"), "Always ok."))
