@@ -87,6 +87,7 @@ var arrows = map[string][]string{
 	"cmd/internal/sidecar/sqs/sigv4": {},
 
 	"cmd/internal/sidecar/backend": {"internal/rekey"},
+	"cmd/internal/sidecar/push":    {"cmd/internal/sidecar/backend", "cmd/internal/api", "cmd/internal/parse"},
 	"cmd/internal/sidecar/token":   {"internal/durable"},
 
 	"cmd/internal/sidecar/rest": {"cmd/internal/route", "cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
@@ -221,10 +222,10 @@ var owners = []struct {
 	{"golang.org/x/crypto/chacha20poly1305", []string{"envelope", "internal/atrest"}},
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
 		"broker/server", "internal/local", "internal/renewal", "internal/sim/workload",
-		"bench", "internal/backup/destination", "cmd/internal/sidecar"}},
+		"bench", "internal/backup/destination", "cmd/internal/sidecar", "cmd/internal/sidecar/push"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
-		"internal/backup/destination", "internal/sim/workload"}},
+		"internal/backup/destination", "internal/sim/workload", "cmd/internal/sidecar/push"}},
 	{"github.com/minio/minio-go", []string{"internal/backup/destination"}},
 	// Cobra and pflag: documents, operations and the node configuration do not depend on a command line.
 	{"github.com/spf13", append([]string{"cmd/sealmq", "cmd/internal/cli"}, arrows["cmd/sealmq"]...)},

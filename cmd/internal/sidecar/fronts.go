@@ -1,13 +1,13 @@
 package sidecar
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/push"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/rest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
@@ -37,7 +37,7 @@ func (p *parts) sqs() (http.Handler, error) {
 	return api, nil
 }
 
-// push returns the function that delivers to the webhooks until its context is done, or nil if there are none.
-func (p *parts) push() (run func(context.Context) error, err error) {
-	return nil, nil
+// push returns what delivers to the webhooks.
+func (p *parts) push() (*push.Pusher, error) {
+	return push.New(p.Push, p.backend, p.registry, p.log)
 }

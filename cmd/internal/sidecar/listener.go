@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
@@ -62,7 +63,7 @@ func (s *Sidecar) listen() (net.Listener, error) {
 }
 
 func listenOn(address, flag string) (net.Listener, error) {
-	listener, err := net.Listen("tcp", address)
+	listener, err := network.Listen(address)
 	if err != nil {
 		return nil, configError(fmt.Errorf("%w: choose another port with %s", err, flag))
 	}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/push"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
 )
 
@@ -49,6 +50,7 @@ type Config struct {
 	ProbeListen     string // an address that serves nothing but the probes, without TLS; may be empty
 
 	SQSPrefix string
+	Push      push.Config
 
 	Memory  int64           // see [backend.Config]
 	Timeout time.Duration   // see [backend.Config]
@@ -65,11 +67,12 @@ type Sidecar struct {
 	url, probeURL string
 	handler       http.Handler
 	servers       []*http.Server
-	failed        chan error // has a place for each server and for the webhooks
+	failed        chan error // has a place for each server
 
-	stopPushing context.CancelFunc
-	pushed      chan struct{} // closed when the webhooks have stopped
-	requests    sync.RWMutex  // each running request holds a read lock
+	stopPushing context.CancelFunc // starts no more pushes
+	abortPushes context.CancelFunc // also ends those that are under way
+	pushed      chan struct{}      // closed when the webhooks have stopped
+	requests    sync.RWMutex       // each running request holds a read lock
 	closeOnce   sync.Once
 }
 
@@ -78,7 +81,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &Sidecar{
 		parts:  parts{Config: cfg, log: cfg.Log, registry: prometheus.NewRegistry()},
-		failed: make(chan error, 3), pushed: make(chan struct{}),
+		failed: make(chan error, 2), pushed: make(chan struct{}),
 	}
 	s.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -117,7 +120,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	if s.handler, err = s.newDispatcher(); err != nil {
 		return nil, err
 	}
-	push, err := s.push()
+	pusher, err := s.push()
 	if err != nil {
 		return nil, err
 	}
@@ -126,24 +129,17 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 		s.probeURL = "http://" + probes.Addr().String()
 		s.serve(probes, http.HandlerFunc(s.probe), maxProbeConnections)
 	}
-	s.startPushing(push)
+	s.startPushing(pusher)
 	return s, nil
 }
 
-// startPushing runs the webhooks. push may be nil.
-func (s *Sidecar) startPushing(push func(context.Context) error) {
-	ctx, stop := context.WithCancel(context.Background())
-	s.stopPushing = stop
+func (s *Sidecar) startPushing(pusher *push.Pusher) {
+	var taking, finishing context.Context
+	finishing, s.abortPushes = context.WithCancel(context.Background())
+	taking, s.stopPushing = context.WithCancel(finishing)
 	go func() {
 		defer close(s.pushed)
-		if push == nil {
-			return
-		}
-		if err := push(ctx); err != nil && ctx.Err() == nil {
-			s.failed <- err
-		} else if err != nil {
-			s.log.Warn("not all webhook messages were settled before the stop; the others will be redelivered")
-		}
+		pusher.Run(taking, finishing)
 	}()
 }
 
@@ -190,7 +186,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 func (s *Sidecar) Close() {
 	s.closeOnce.Do(func() {
 		s.backend.Drain()
-		s.stopPushing()
+		s.abortPushes()
 		ctx, cancel := context.WithTimeout(context.Background(), finishWithin)
 		defer cancel()
 		for _, server := range s.servers {

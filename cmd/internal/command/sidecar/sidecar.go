@@ -42,6 +42,7 @@ type command struct {
 	*cli.App
 	config sidecar.Config
 	memory string
+	push   pushFlags
 }
 
 // NewCommand returns the command "sealmq sidecar".
@@ -49,7 +50,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	s := &command{App: a}
 	c := &cobra.Command{
 		Use: "sidecar --token-file FILE", Short: "Serve HTTP, the SQS API and webhooks for one service",
-		Long: help, Example: example, Args: cobra.NoArgs,
+		Long: help + "\n\n" + pushHelp, Example: example, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd.Context()) },
 	}
 	flags, cfg := c.Flags(), &s.config
@@ -62,6 +63,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
+	s.push.define(flags)
 	return c
 }
 
@@ -79,6 +81,9 @@ func (s *command) configure() (err error) {
 		return fail.Usage("--memory: %v", err)
 	} else if cfg.Memory < backend.MinMemory {
 		return fail.Usage("--memory must be at least %dMiB", backend.MinMemory>>20)
+	}
+	if cfg.Push, err = s.push.config(); err != nil {
+		return err
 	}
 	if cfg.Client, err = s.ClientOptions(); err != nil {
 		return err

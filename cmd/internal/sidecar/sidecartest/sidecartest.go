@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 // Sidecar is a sidecar on a free loopback port. It is closed when the test finishes.
@@ -35,7 +36,9 @@ func Start(t testing.TB, cluster *clienttest.Cluster, identity string, change ..
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Sidecar{t: t, Name: identity, transport: &http.Transport{MaxIdleConnsPerHost: 64}}
+	s := &Sidecar{t: t, Name: identity, transport: &http.Transport{
+		DialContext: network.DialContext, MaxIdleConnsPerHost: 64,
+	}}
 	s.HTTP = &http.Client{Transport: Checked(t, s.transport)}
 	s.config = sidecar.Config{
 		Client: client.FromContext(path), IdentityFile: filepath.Join(context.IdentityDir(""), "identity.key"),
