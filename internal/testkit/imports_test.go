@@ -83,7 +83,7 @@ var arrows = map[string][]string{
 		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
 
 	"cmd/internal/sidecar/sqs": {"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
-		"cmd/internal/sidecar/sqs/sigv4"},
+		"cmd/internal/sidecar/sqs/sigv4", "internal/throttle"},
 	"cmd/internal/sidecar/sqs/sigv4": {},
 
 	"cmd/internal/sidecar/backend": {"internal/rekey"},

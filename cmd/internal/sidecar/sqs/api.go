@@ -45,6 +45,7 @@ type API struct {
 	unverified *semaphore.Weighted
 	names      names
 	queues     queueCache
+	messages   *messageMemory
 }
 
 // New returns the handler of the SQS API.
@@ -58,6 +59,7 @@ func New(o Options) (*API, error) {
 		verifier:   sigv4.NewVerifier(o.Backend.Name(), o.Tokens.All),
 		unverified: semaphore.NewWeighted(maxUnverified),
 		names:      names{o.Prefix},
+		messages:   newMessageMemory(o.Log),
 	}, nil
 }
 

@@ -1,0 +1,86 @@
+package sqs
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	maxBatchEntries = 10
+	maxEntryID      = 80
+)
+
+// batchEntry is embedded in the entries of batch requests and of their results.
+type batchEntry struct {
+	ID string `json:"Id"`
+}
+
+func (e batchEntry) entry() batchEntry { return e }
+
+type hasEntry interface{ entry() batchEntry }
+
+// batchInput is the input of every action on a batch.
+type batchInput[E hasEntry] struct {
+	QueueURL string `json:"QueueUrl"`
+	Entries  []E
+}
+
+// check returns the errors that fail a batch as a whole, before any entry has an effect.
+func (in *batchInput[E]) check() error {
+	switch n := len(in.Entries); {
+	case n == 0:
+		return errEmptyBatchRequest.errorf("the batch must have at least one entry")
+	case n > maxBatchEntries:
+		return errTooManyEntriesInBatchRequest.errorf("the batch has %d entries, but the maximum is %d", n,
+			maxBatchEntries)
+	}
+	for i, e := range in.Entries {
+		id := e.entry().ID
+		if id == "" || len(id) > maxEntryID || strings.ContainsFunc(id, notInShortName) {
+			return errInvalidBatchEntryID.errorf("the Id of an entry must have 1 to %d letters, digits, '-' and '_'",
+				maxEntryID)
+		}
+		if slices.ContainsFunc(in.Entries[:i], func(other E) bool { return other.entry().ID == id }) {
+			return errBatchEntryIdsNotDistinct.errorf("several entries have the Id %s", shown(id))
+		}
+	}
+	return nil
+}
+
+// batchOutput is the output of every action on a batch.
+type batchOutput[R any] struct {
+	Successful []R
+	Failed     []failedEntry
+}
+
+type failedEntry struct {
+	batchEntry
+	Code        string
+	Message     string
+	SenderFault bool
+}
+
+// batchResults returns the output of a batch from the error of each entry. success returns the result of an entry that
+// has none. If every entry has failed because the queue is missing or forbidden, so does the whole batch, as at Amazon.
+func batchResults[E hasEntry, R any](entries []E, errs []error, success func(i int) R) (*batchOutput[R], error) {
+	out := &batchOutput[R]{Successful: make([]R, 0, len(entries)), Failed: []failedEntry{}}
+	var whole error
+	for i, err := range errs {
+		if err == nil {
+			out.Successful = append(out.Successful, success(i))
+			continue
+		}
+		e := asAPIError(err)
+		if e.kind == errQueueDoesNotExist || e.kind == errAccessDenied {
+			whole = e
+		}
+		out.Failed = append(out.Failed, failedEntry{entries[i].entry(), e.kind.code, e.message, e.senderFault()})
+	}
+	certain := !slices.ContainsFunc(errs, func(err error) bool {
+		return err == nil || asAPIError(err).kind == errInternalFailure
+	})
+	if whole != nil && certain {
+		return nil, whole
+	}
+	return out, nil
+}

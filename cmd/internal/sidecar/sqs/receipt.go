@@ -1,0 +1,60 @@
+package sqs
+
+import (
+	"encoding/base64"
+	"hash/crc32"
+	"strings"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/codec"
+)
+
+// A receipt handle is a SealMQ handle with a prefix. The prefix has the message's ID, and a checksum that binds the
+// receipt handle to its queue. docs/reference/formats.md specifies it.
+const (
+	receiptMagic  = "s1."
+	maxReceiptLen = 160
+)
+
+var receiptSums = crc32.MakeTable(crc32.Castagnoli)
+
+// receipt is a parsed receipt handle.
+type receipt struct {
+	message messageKey
+	handle  string
+}
+
+// messageKey identifies a message in all its deliveries. No part is enough alone: a fan-out stores one ID in several
+// mailboxes, an idempotency key can give one ID to several messages, and a restore can use a number again.
+type messageKey struct {
+	mailbox string
+	seq     uint64
+	id      client.MessageID
+}
+
+// appendReceipt appends the receipt handle of a delivery.
+func appendReceipt(dst []byte, mailbox string, id client.MessageID, handle string) []byte {
+	b := append(append(append(append(make([]byte, 0, 256), mailbox...), 0), handle...), id[:]...)
+	b = codec.AppendU32(b, crc32.Checksum(b, receiptSums))
+	dst = base64.RawURLEncoding.AppendEncode(append(dst, receiptMagic...), b[len(mailbox)+1+len(handle):])
+	return append(append(dst, '.'), handle...)
+}
+
+// parseReceipt parses a receipt handle of the given mailbox.
+func parseReceipt(mailbox, given string) (receipt, error) {
+	if given == "" {
+		return receipt{}, missing("ReceiptHandle")
+	}
+	if len(given) <= maxReceiptLen {
+		prefix, handle, _ := strings.Cut(strings.TrimPrefix(given, receiptMagic), ".")
+		raw, _ := base64.RawURLEncoding.DecodeString(prefix)
+		var id client.MessageID
+		copy(id[:], raw)
+		h, err := client.ParseHandle(handle)
+		if err == nil && string(appendReceipt(make([]byte, 0, maxReceiptLen), mailbox, id, handle)) == given {
+			return receipt{messageKey{mailbox, h.Seq, id}, handle}, nil
+		}
+	}
+	return receipt{}, errReceiptHandleIsInvalid.errorf("the ReceiptHandle is incomplete, or is not from this queue. " +
+		"Use the one that ReceiveMessage returned")
+}
