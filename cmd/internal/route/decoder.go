@@ -179,7 +179,8 @@ func (d *decoder) field(t *Type, object *Value, name []byte) (v Value, f *fault)
 	i := slices.IndexFunc(t.Fields, func(f Field) bool { return f.Name == string(name) })
 	if i < 0 {
 		return v, &fault{
-			err: fmt.Errorf("has the unknown field %.40q", name), hint: "The fields are: " + names(t.Fields) + ".",
+			err:  fmt.Errorf("has the unknown field %q", name[:min(len(name), 40)]),
+			hint: "The fields are: " + names(t.Fields) + ".",
 		}
 	}
 	field := &t.Fields[i]
@@ -219,6 +220,9 @@ func (d *decoder) text(t *Type) (Value, *fault) {
 	if f != nil {
 		return Value{}, f
 	}
+	if t.Enum == nil && int64(len(text)) > t.Max { // Check before the text is copied.
+		return Value{}, faultOf(t.checkLength(len(text)))
+	}
 	v, err := t.parse(string(text))
 	return v, faultOf(err)
 }
@@ -237,6 +241,9 @@ func (d *decoder) base64(t *Type) (v Value, f *fault) {
 	text, f := d.quoted()
 	if f != nil {
 		return v, f
+	}
+	if int64(len(text)) > 4*t.Max+4 { // Line breaks do not explain this length.
+		return v, faultOf(t.checkLength(len(text)))
 	}
 	decoded, err := base64.StdEncoding.AppendDecode([]byte{}, text)
 	if err != nil {

@@ -24,6 +24,7 @@ type Poll struct {
 	Lease   time.Duration // 0 for the mailbox's setting
 	PerKey  int           // see [client.PerKey]; 0 for one message
 	NoLarge bool          // refuse large messages; see [client.Large]
+	Expired bool          // accept requeued messages whose TTL has passed; see [client.Expired]
 }
 
 func (p *Poll) options(wait time.Duration, why *client.Empty) []client.ReceiveOption {
@@ -31,6 +32,9 @@ func (p *Poll) options(wait time.Duration, why *client.Empty) []client.ReceiveOp
 		client.Wait(wait), client.Lease(p.Lease), client.WhyEmpty(why))
 	if p.PerKey > 1 {
 		opts = append(opts, client.PerKey(p.PerKey))
+	}
+	if p.Expired {
+		opts = append(opts, client.Expired())
 	}
 	if !p.NoLarge {
 		opts = append(opts, client.Large())

@@ -44,7 +44,6 @@ func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, lengt
 	}
 	switch {
 	case length > wire.BodyBytes:
-		r = sizedReader{r, int(length)}
 	case length >= 0:
 		body, release, err := b.ReadBody(ctx, r, length, length)
 		if err != nil {
@@ -67,18 +66,31 @@ func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, lengt
 	}
 	defer release()
 	opts = append(failFast(opts), client.PieceTimeout(b.cfg.Timeout))
-	uploaded, err := b.Client().SendReader(ctx, mailbox, r, opts...)
+	body := &uploadReader{Reader: r, length: int(max(length, 0))}
+	uploaded, err := b.Client().SendReader(ctx, mailbox, body, opts...)
+	if err != nil && body.failure != nil {
+		err = errReading(body.failure)
+	}
 	count(b.metrics.sent, err)
 	return uploaded, err
 }
 
-// sizedReader tells the client the length of a body, so that a mailbox that is too small refuses it at the start.
-type sizedReader struct {
+// uploadReader tells the client the length of a body, so that a mailbox that is too small refuses it at the start. It
+// also remembers why the body could not be read.
+type uploadReader struct {
 	io.Reader
-	length int
+	length  int // 0 if it is unknown
+	failure error
 }
 
-func (r sizedReader) Len() int { return r.length }
+func (r *uploadReader) Len() int { return r.length }
+
+func (r *uploadReader) Read(p []byte) (n int, err error) {
+	if n, err = r.Reader.Read(p); err != io.EOF {
+		r.failure = err
+	}
+	return n, err
+}
 
 // Outgoing is one message of a batch.
 type Outgoing struct {

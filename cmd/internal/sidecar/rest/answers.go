@@ -174,4 +174,4 @@ var mailboxType = object("Mailbox", "A mailbox with its settings and message cou
 	optional("labels_error", anyString, "The error code, if the labels could not be read or verified."),
 )
 
-var probeType = object("Probe", "The answer to a probe.", required("status", route.Enum("ok"), "Always ok."))
+var probeType = object("Probe", "The answer to a probe.", required("ok", route.Bool, "It is always true."))

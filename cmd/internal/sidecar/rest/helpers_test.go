@@ -1,6 +1,7 @@
 package rest_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -196,4 +197,24 @@ func run(t *testing.T, tests map[string]func(*testing.T, fixture)) {
 			test(t, fixture{cluster, start(t, cluster, "shop"), start(t, cluster, "billing"), cluster.Client("native")})
 		})
 	}
+}
+
+// noCancel returns a context for a cleanup function, in which that of the test has ended.
+func noCancel(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
+
+// operations returns the routes of the OpenAPI file that the sidecar serves, such as "POST /v1/ack".
+func operations(t *testing.T, s service) (all []string) {
+	var file struct{ Paths map[string]map[string]any }
+	if err := json.Unmarshal([]byte(s.call(200, "GET /v1/openapi.json", "").text), &file); err != nil {
+		t.Fatal(err)
+	}
+	for path, methods := range file.Paths {
+		for method := range methods {
+			all = append(all, strings.ToUpper(method)+" "+path)
+		}
+	}
+	if len(all) == 0 {
+		t.Fatal("the OpenAPI file has no routes")
+	}
+	return all
 }

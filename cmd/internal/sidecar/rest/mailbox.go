@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"errors"
 	"net/http"
 
 	"github.com/sealmq/sealmq/client"
@@ -13,8 +14,13 @@ import (
 func (s *server) showMailbox(w http.ResponseWriter, r *route.Request) error {
 	ctx, cancel := s.backend.Request(r.Context())
 	defer cancel()
-	d, err := ops.ShowMailbox(ctx, s.backend.Client(), r.Params.Get("name").Text())
-	if err != nil {
+	c, name := s.backend.Client(), r.Params.Get("name").Text()
+	d, err := ops.ShowMailbox(ctx, c, name)
+	if errors.Is(err, client.CodePermissionDenied) { // The client's hint has placeholders.
+		p := explain(err)
+		p.Hint = "Ask an operator to run: sealmq grant add " + c.Principal() + " stat " + name
+		return p
+	} else if err != nil {
 		return err
 	}
 	return answer(w, http.StatusOK, d)

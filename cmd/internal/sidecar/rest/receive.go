@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"sync"
 
@@ -19,8 +20,13 @@ func (s *server) receive(w http.ResponseWriter, r *route.Request) error {
 	d, err := s.backend.Receive(r.Context(), r.Params.Get("name").Text(), backend.Poll{
 		Max: int(max(r.Params.Get("max").Int(), 1)), PerKey: int(r.Params.Get("per_key").Int()),
 		Wait: r.Params.Get("wait").Duration(), Lease: r.Params.Get("lease").Duration(),
+		Expired: r.Params.Get("expired").Bool(),
 	})
-	if err != nil {
+	if errors.Is(err, client.CodeExpired) {
+		p := explain(err)
+		p.Hint = "The message stays in the mailbox. To receive it although its TTL has passed, add expired=true."
+		return p
+	} else if err != nil {
 		return err
 	}
 	if len(d.Messages) == 0 {

@@ -101,6 +101,8 @@ var receiveParams = []route.Field{
 	leaseField,
 	route.Optional("per_key", integer(1, maxMessages), "The maximum number of messages with the same ordering key. "+
 		"The default is 1. Handle such messages in their order, and stop at the first one that fails."),
+	route.Optional("expired", route.Bool,
+		"With true, dead letters that were requeued after their TTL had passed are delivered too."),
 }
 
 var stateType = route.Enum(strings.Split(parse.StateNames, ", ")...)

@@ -43,11 +43,11 @@ func (s *server) authorize(presented string) error {
 }
 
 type probe struct {
-	Status string `json:"status"`
+	OK bool `json:"ok"`
 }
 
 func (s *server) live(w http.ResponseWriter, _ *route.Request) error {
-	return answer(w, http.StatusOK, probe{"ok"})
+	return answer(w, http.StatusOK, probe{true})
 }
 
 // ready needs no token, so its problem has only the code of the cause. The details can name nodes and files.
@@ -59,7 +59,7 @@ func (s *server) ready(w http.ResponseWriter, _ *route.Request) error {
 			Hint:   "The sidecar's log has the cause. To check the cluster, run: sealmq status",
 		}
 	}
-	return answer(w, http.StatusOK, probe{"ok"})
+	return answer(w, http.StatusOK, probe{true})
 }
 
 func (s *server) serveMetrics(w http.ResponseWriter, r *route.Request) error {
