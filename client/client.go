@@ -38,9 +38,9 @@ type Client struct {
 	patterns       patternState
 	askers         askers
 	receiptTargets receiptTargets
-	isolating      chan struct{} // full while a subscription handles a suspect
-	rig            *rig.Rig      // nil but with a cluster of package clienttest
-	recorder       *recorder     // nil but behind a message that a test has made
+	suspects       suspects
+	rig            *rig.Rig  // nil but with a cluster of package clienttest
+	recorder       *recorder // nil but behind a message that a test has made
 
 	mu       sync.Mutex
 	boxes    map[string]*mailbox
@@ -81,7 +81,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
 		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[uint16]*settler{},
-		isolating: make(chan struct{}, 1),
+		suspects: suspects{isolating: make(chan struct{}, 1)},
 	}
 	for _, option := range more {
 		if option != nil {

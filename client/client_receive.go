@@ -24,6 +24,10 @@ const defaultReceiveBytes = 8 << 20
 // Receive returns at most one message of each [OrderKey], unless [PerKey] allows more. The next one becomes available
 // when that one is acknowledged.
 //
+// A message whose lease has expired repeatedly may be a poison message. The nodes and the client deliver such messages
+// apart from each other, which can delay them, so that only the culprit becomes a dead letter. To retry a message after
+// an error, call [Message.Nack] with [Fail] instead of letting its lease expire.
+//
 // Receive refuses a message if its sender does not match the pins ([KeyChangedError], [NameError]), if the client has
 // no key to open it, or if its seal does not verify. It returns refused messages to the mailbox and looks for others.
 // If it finds no others, the error explains the refusal.
@@ -434,6 +438,9 @@ func (c *Client) settle(key settleKey, op settleOp) {
 	if key.verdict.shortened {
 		c.warn("", "the redelivery delay was reduced to %s, the maximum for a nack. To wait longer, delay the "+
 			"message again when it is redelivered, or send a new delayed message", spanText(MaxDelay))
+	}
+	if c.suspects.some.Load() {
+		op = c.suspects.follow(key, op)
 	}
 	group := c.transport.KnownGroup(key.mailbox.Slot)
 	c.mu.Lock()

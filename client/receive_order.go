@@ -57,10 +57,14 @@ func (d *delivery) orderKey(i int) (key orderKey, ok bool) {
 type refusedKeys map[orderKey]bool
 
 // open is like [reader.open], but returns neither a message nor a refusal if a predecessor was refused. The node takes
-// such a message back together with its predecessor.
+// such a message back together with its predecessor. It also returns neither for a suspect that has to wait.
 func (refused *refusedKeys) open(ctx context.Context, r *reader, d *delivery, i int) (*Message, *refusal) {
 	key, ordered := d.orderKey(i)
 	if ordered && (*refused)[key] {
+		d.opened()
+		return nil, nil
+	}
+	if r.c.postponeSuspect(d, i) { // A suspect is the only message of its key in a lease.
 		d.opened()
 		return nil, nil
 	}

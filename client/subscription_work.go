@@ -374,8 +374,9 @@ func (s *subscription) isolate(in *incoming, handle func()) {
 	}
 	s.mu.Unlock()
 	select {
-	case s.c.isolating <- struct{}{}:
-		defer func() { <-s.c.isolating }()
+	case s.c.suspects.isolating <- struct{}{}:
+		defer func() { <-s.c.suspects.isolating }()
+		s.c.suspects.awaitNone(s.running)
 	case <-s.running.Done():
 	}
 	if s.isEnding() || !s.announceAlone(in) {

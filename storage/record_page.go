@@ -56,8 +56,8 @@ type PageLease struct {
 type Blame uint8
 
 const (
-	BlameUnknown Blame = 0 // depends on the receiver's other leases in the mailbox
-	BlameShared  Blame = 1 // no failure: the receiver may have been handling other messages too
+	BlameUnknown Blame = 0 // failure of the messages that the receiver was handling, as below feature level 4
+	BlameShared  Blame = 1 // failure only after several crashes: the mailbox keeps suspects apart for the receiver
 	BlameNone    Blame = 2 // no failure: the receiver reports isolated messages, and did not report these
 	BlameAlone   Blame = 3 // failure: the receiver reported that it was handling nothing else
 )
@@ -74,7 +74,7 @@ type Span struct {
 	State       SpanState
 	Reason      DeadReason // SpanDead
 	Ref         uint16     // SpanLeased: index in Leases; SpanDone: index in Acked or NoRef
-	Crashes     uint8      // lease expiries that did not count as failures; saturates at 255
+	Crashes     uint8      // lease expiries that another message may have caused; saturates at 255
 	Attempts    uint32     // all states except SpanDone
 	Failures    uint32     // all states except SpanDone
 	Due         int64      // SpanDelayed

@@ -140,6 +140,7 @@ const (
 
 	historySuspect = 1 << 0
 	historyLastTry = 1 << 1
+	historyStageAt = 2 // the position of two bits
 )
 
 // SetIsolates declares that the receiver handles each suspected poison message ([History.Suspect]) in isolation, after
@@ -167,11 +168,25 @@ type History struct {
 	Failures uint32
 	Suspect  bool // receivers have crashed repeatedly while the message was leased to them
 	LastTry  bool // the next failure dead-letters the message
+	Stage    SuspectStage
 }
+
+// SuspectStage says how a mailbox keeps a suspected poison message apart from others, for receivers that do not isolate
+// it themselves. All suspects that the mailbox leases at one time are in the same stage. A receiver of several
+// mailboxes should apply the same rule to the messages that it holds.
+type SuspectStage uint8
+
+// The stages of a suspect, in the order in which it goes through them.
+const (
+	StageNone    SuspectStage = iota // the message is not kept apart
+	StageGroup                       // it is leased with a limited number of other suspects
+	StageTrial                       // it is leased with no other suspect
+	StageFailing                     // like StageGroup, but each expired lease counts as a failure
+)
 
 // SetHistory adds the delivery history to the item.
 func (it *DeliverItem) SetHistory(h History) {
-	var flags byte
+	flags := byte(h.Stage&3) << historyStageAt
 	if h.Suspect {
 		flags |= historySuspect
 	}
@@ -192,5 +207,8 @@ func (it *DeliverItem) History() (h History, ok bool) {
 	if r.Err() != nil {
 		return History{}, false
 	}
-	return History{uint32(failures), flags&historySuspect != 0, flags&historyLastTry != 0}, true
+	return History{
+		Failures: uint32(failures), Suspect: flags&historySuspect != 0, LastTry: flags&historyLastTry != 0,
+		Stage: SuspectStage(flags >> historyStageAt & 3),
+	}, true
 }

@@ -40,7 +40,7 @@ const (
 
 	LevelAges        = 4 // a parked message records since when it waits, and whether a receiver returned it
 	LevelBackupNotes = 4 // the backups row records damage, the recovery kit and the tasks left by a restore
-	LevelBlame       = 4 // an expired lease counts as a failure only for a message that was handled alone
+	LevelBlame       = 4 // an expired lease counts as a failure only for a message that was kept apart
 	LevelBrowse      = 4 // messages can be peeked at and replayed
 	LevelClientCerts = 4 // the control group keeps the certificates that clients connect with
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL

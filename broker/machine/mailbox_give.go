@@ -15,13 +15,15 @@ type giving struct {
 
 	left      uint64 // how many more messages it may get
 	bytesLeft uint64
-	full      bool // the next message is larger than bytesLeft
+	full      bool // the next message is larger than bytesLeft, or the command has reached its work limit
 	given     int
 	highest   uint64 // number of all that were given
 
 	perKey uint16      // see [Lease.PerKey]
 	queues []*keyQueue // whose first message was given, and whose next ones may follow it
 	noKey  bool        // the first message of a strict mailbox is of another key epoch
+
+	suspects leasedSuspects
 }
 
 // give leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated one, the
@@ -169,15 +171,21 @@ func (mb *mailbox) leaveBehind(rows mailboxRows, number uint64) {
 }
 
 // take leases the messages of s, which are all in the page p and in one state, until the command has enough. Messages
-// that have expired are removed instead.
+// that have expired are removed instead, and suspects that have to wait for others are postponed.
 func (g *giving) take(p *page, s seqSpan) {
 	mb := g.mailbox
 	p.makeRoom()
 	if mb.line.readAddresses(g.rows, p); g.rows.err != nil {
 		return
 	}
-	for s.first <= s.last && g.left > 0 {
-		part, expired := g.wanted(p, p.piece(p.offset(s.first), p.offset(s.last)))
+	for s.first <= s.last && g.left > 0 && !g.full {
+		piece, ok := g.admit(p.piece(p.offset(s.first), p.offset(s.last)))
+		if !ok {
+			g.postpone(p, piece)
+			s.first++
+			continue
+		}
+		part, expired := g.wanted(p, piece)
 		if g.full {
 			break
 		}
@@ -233,6 +241,9 @@ func (g *giving) hold(p *page, part storage.Span) {
 		g.noteFront(p.aside, part)
 	}
 	to.First, to.Last = part.First, part.Last
+	if g.suspects.known {
+		g.suspects.add(g.mailbox.stageOf(&part), part)
+	}
 	n := int(part.Last-part.First) + 1
 	g.given += n
 	g.highest = max(g.highest, p.seq(part.Last))
@@ -258,6 +269,7 @@ func (g *giving) deliver(p *page, s storage.Span) {
 			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
 			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures, Key: key,
+			Stage: g.mailbox.stageOf(&s),
 		})
 	}
 }

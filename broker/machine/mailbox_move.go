@@ -178,7 +178,7 @@ func (m *asideMessage) waitAfter(from, to storage.Span, now int64) storage.Wait 
 	w, delayed := m.wait, to.State == storage.SpanDelayed
 	switch {
 	case to.State == storage.SpanDead, to.State == storage.SpanDone, to.State == storage.SpanPiece,
-		delayed && from.State != storage.SpanLeased && to.Attempts == 0: // it was sent with a delay
+		delayed && from.State != storage.SpanLeased && to.Attempts == 0 && to.Crashes == 0: // it was sent with a delay
 		return storage.Wait{}
 	case from.State == storage.SpanDead:
 		w.SinceMillis = now

@@ -203,7 +203,12 @@ func (mb *mailbox) followsInLease(rows mailboxRows, m *asideMessage) bool {
 // returnUnstarted is called for leased messages that their receiver will never settle. It returns those to the mailbox
 // that the receiver cannot have started, because they follow another message in their lease. The result is the rest of
 // the piece, and ok is false if there is none.
-func (mb *mailbox) returnUnstarted(rows mailboxRows, p *page, piece storage.Span) (rest storage.Span, ok bool) {
+//
+// If crashed is set, they count a crash all the same. That is for receivers that may handle a whole batch before they
+// acknowledge its first message.
+func (mb *mailbox) returnUnstarted(
+	rows mailboxRows, p *page, piece storage.Span, crashed bool,
+) (rest storage.Span, ok bool) {
 	unstarted := piece
 	switch {
 	case mb.settings.strict && mb.leadsLease(rows, p, piece):
@@ -215,7 +220,11 @@ func (mb *mailbox) returnUnstarted(rows mailboxRows, p *page, piece storage.Span
 	case !mb.settings.strict && !mb.followsInLease(rows, p.aside):
 		return piece, true
 	}
-	mb.giveBack(rows, p, unstarted, mb.after(rows, unstarted, fate{unattempted: true}))
+	f := fate{unattempted: true}
+	if crashed {
+		f.crashes = crashesAfter(piece.Crashes, false)
+	}
+	mb.giveBack(rows, p, unstarted, mb.after(rows, unstarted, f))
 	return rest, ok
 }
 

@@ -28,9 +28,12 @@ func (g *giving) pickOrdered() {
 	}
 }
 
+// tried reports whether a receiver may have started the messages of a span.
+func tried(s *storage.Span) bool { return s.Attempts > 0 || s.Crashes > 0 }
+
 // noteFront is called with the state that a parked message had before the command leased it.
 func (g *giving) noteFront(m *asideMessage, was storage.Span) {
-	if g.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && was.Attempts == 0 {
+	if g.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && !tried(&was) {
 		if q := g.mailbox.queueFor(g.rows, m); q.count > 1 {
 			g.queues = append(g.queues, q)
 		}
@@ -53,7 +56,7 @@ func (g *giving) pickBehind() {
 				return
 			}
 			s, a := m.span(), &m.address[0]
-			if s.State != storage.SpanBehind || s.Attempts > 0 || !g.keys.has(a.Epoch) ||
+			if s.State != storage.SpanBehind || tried(s) || !g.keys.has(a.Epoch) ||
 				g.rows.past(a.NotAfterMinutes) {
 				continue
 			}
@@ -72,7 +75,7 @@ func (g *giving) pickStrict(most uint64) {
 	}
 	g.picking, g.left = mb.picking(g.rows, g.keys), most
 	mb.inStrictOrder(g.rows, int(most), func(p *page, piece storage.Span) bool {
-		attempted := piece.Attempts > 0
+		attempted := tried(&piece)
 		if piece.State == storage.SpanDelayed || piece.State == storage.SpanDead || attempted && g.given > 0 {
 			return false
 		}

@@ -52,7 +52,7 @@ func TestExpiredLeaseBlamesTheFrontOfEachKey(t *testing.T) {
 	b.run(&Raise{Level})
 	b.run(withKeys(b.send(5, 1, 60), "aaabc"))
 	c := b.lease(5)
-	c.PerKey, c.Workers = 3, 2
+	c.PerKey, c.Workers, c.Blame = 3, 2, storage.BlameNone
 	b.run(c)
 	b.log.now += DefaultLeaseMillis
 	b.run(&Expire{Mailbox: boxID(1), Ranges: everyMessage})
@@ -61,7 +61,7 @@ func TestExpiredLeaseBlamesTheFrontOfEachKey(t *testing.T) {
 	for _, m := range all {
 		crashes = append(crashes, m.Crashes)
 	}
-	if !slices.Equal(crashes, []uint8{1, 0, 0, 1, 0}) {
+	if !slices.Equal(crashes, []uint8{1, 0, 0, 1, 1}) {
 		t.Errorf("the crashes are %v, %v", crashes, err)
 	}
 	b.leasesInOrder(5, 3, 1, 4, 5)

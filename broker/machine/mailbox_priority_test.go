@@ -117,7 +117,7 @@ func TestPriorityBlame(t *testing.T) {
 	b := newPriorityBox(t)
 	b.sendAll("nu")
 	lease := b.lease(2)
-	lease.Workers = 1
+	lease.Workers, lease.Blame = 1, storage.BlameShared
 	b.run(lease)
 	b.log.now += DefaultLeaseMillis
 	b.run(&Expire{Mailbox: boxID(1), Ranges: everyMessage})

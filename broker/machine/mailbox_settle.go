@@ -134,13 +134,14 @@ func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 		if !leased && !delayed {
 			return CodeNotDue
 		}
+		counts := leased && mb.settings.paused&PauseReceiving == 0
 		if leased {
-			var started bool
-			if piece, started = mb.returnUnstarted(rows, p, piece); !started {
+			started, crashed := false, counts && p.Leases[piece.Ref].Blame == storage.BlameShared
+			if piece, started = mb.returnUnstarted(rows, p, piece, crashed); !started {
 				return CodeOK
 			}
 		}
-		if leased && mb.settings.paused&PauseReceiving == 0 {
+		if counts {
 			lost.blame(mb, rows, o, p, piece)
 		} else {
 			mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{}))
@@ -177,7 +178,7 @@ func (mb *mailbox) release(rows mailboxRows, o *Outcome, receiver, principal [16
 
 // takeBack ends the lease of messages whose receiver has left.
 func (mb *mailbox) takeBack(rows mailboxRows, p *page, piece storage.Span) {
-	if piece, started := mb.returnUnstarted(rows, p, piece); started {
+	if piece, started := mb.returnUnstarted(rows, p, piece, false); started {
 		mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{}))
 	}
 }

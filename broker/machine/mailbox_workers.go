@@ -1,8 +1,6 @@
 package machine
 
 import (
-	"encoding/binary"
-	"math"
 	"slices"
 
 	"github.com/sealmq/sealmq/storage"
@@ -11,20 +9,7 @@ import (
 // A receiver that says how many messages it handles at once is taken to handle the oldest ones that it holds. When it
 // crashes, only these were attempted. It may hold messages under several leases, which run out one after the other.
 //
-// Below LevelBlame, all that were attempted have failed. From that level on, a message has failed only if it was
-// handled alone. Otherwise it counts a crash, and after a few of those it is a suspect, which must be told from the
-// others. A receiver that can do so handles a suspect alone, and says so before it begins. For other receivers, the
-// suspects come again at different times.
-
-const (
-	// SuspectCrashes is the number of receiver crashes after which a message is suspected of being a poison message.
-	// One crash is not enough, because processes are also killed for unrelated reasons, and that should not slow down
-	// every message that they were handling.
-	SuspectCrashes = 2
-	// freeCrashes is how many crashes are no failures with a receiver that does not handle suspects alone. Later ones
-	// are, because such a receiver may never prove anything, and the culprit must die all the same.
-	freeCrashes = 5
-)
+// Under storage.BlameUnknown, all that were attempted have failed. For the other leases, see mailbox_suspects.go.
 
 // lostReceivers are those of whose leases one runs out in the present command.
 type lostReceivers struct {
@@ -44,7 +29,6 @@ func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page
 	}
 	if rows.level >= LevelBlame {
 		l.forgetWorkOrder(mb, rows, p.Leases[piece.Ref])
-		l.findCompany(mb, rows, p.Leases[piece.Ref])
 	}
 	back := func(part storage.Span, f fate) {
 		to := mb.after(rows, part, f)
@@ -59,14 +43,13 @@ func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page
 		return
 	}
 	l.divide(mb, rows, p, piece, func(part storage.Span, atWork bool) {
-		crashes := min(part.Crashes, math.MaxUint8-1) + 1
+		crashes := crashesAfter(part.Crashes, atWork && blame == storage.BlameShared)
 		switch {
-		case blame == storage.BlameNone: // also if it seems to have waited: acks of older ones may have been lost
-			back(part, fate{crashes: crashes, unattempted: !atWork})
-		case blame == storage.BlameUnknown || !atWork:
+		case blame == storage.BlameUnknown:
 			back(part, fate{failed: atWork, unattempted: !atWork})
-		case crashes < SuspectCrashes:
-			back(part, fate{crashes: crashes})
+		case blame == storage.BlameNone || !atWork || crashes < SuspectCrashes:
+			// A message that seems to have waited may be the cause too, because acks of older ones may have been lost.
+			back(part, fate{crashes: crashes, unattempted: !atWork})
 		default:
 			settings := SettingsOf(mb.row)
 			for at := int(part.First); at <= int(part.Last); at++ {
@@ -75,33 +58,6 @@ func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page
 				delay := scatter(mb.row.ID, p.seq(one.First), crashes,
 					settings[SettingBackOff], settings[SettingBackOffMost])
 				back(one, fate{crashes: crashes, failed: crashes > freeCrashes, dueMillis: rows.now + delay})
-			}
-		}
-	})
-}
-
-// scatter returns the delay of a suspect in ms. It looks random, and its range doubles with each crash from a mailbox's
-// first back-off up to the longest.
-func scatter(mailbox [16]byte, seq uint64, crashes uint8, first, most uint64) int64 {
-	hash := storage.Hash16(string(append(binary.BigEndian.AppendUint64(mailbox[:], seq), crashes)))
-	return 1 + int64(binary.BigEndian.Uint64(hash[:])%min(first<<min(crashes, 32), most))
-}
-
-// findCompany notes in all leases of a receiver that it was handling several messages, if it was. The last lease to run
-// out could not tell that any more.
-func (l *lostReceivers) findCompany(mb *mailbox, rows mailboxRows, lease storage.PageLease) {
-	if lease.Blame != storage.BlameUnknown || lease.Workers == 1 || lease.Workers == storage.NoneAtWork {
-		return
-	}
-	held := 0
-	l.eachHeld(mb, rows, partyOf(&lease), func(_ *page, s storage.Span) { held += int(s.Last-s.First) + 1 })
-	if held < 2 {
-		return
-	}
-	l.eachHeld(mb, rows, partyOf(&lease), func(p *page, s storage.Span) {
-		if under := &p.Leases[s.Ref]; under.Blame == storage.BlameUnknown {
-			if under.Blame, p.dirty = storage.BlameShared, true; p.aside != nil {
-				mb.aside.put(rows, p.aside)
 			}
 		}
 	})

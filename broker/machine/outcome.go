@@ -16,7 +16,8 @@ type Outcome struct {
 	Wake bool
 	// Empty is the reason why a lease command got no messages.
 	Empty Empty
-	// More is set if a tick or a purge reached its work limit. The leader should then propose another one.
+	// More is set if a tick or a purge reached its work limit. The leader should then propose another one. It is
+	// also set if a lease command has postponed suspects. The leader should then look up the mailbox's next deadline.
 	More bool
 	// Uploads is set if a message was rejected for lack of capacity that other unfinished uploads occupy.
 	Uploads bool
@@ -105,8 +106,9 @@ type Delivery struct {
 	NotAfterMinutes uint32
 	Attempts        uint32 // leases of this message, this one included
 	Failures        uint32
-	Crashes         uint8          // lease expiries that did not count as failures
+	Crashes         uint8          // see mailbox_suspects.go
 	LastTry         bool           // one more failure dead-letters the message
+	Stage           Stage          // of a suspect
 	Key             storage.KeyTag // messages with the same nonzero tag must reach the receiver in order
 }
 

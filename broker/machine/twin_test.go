@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -534,16 +535,6 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 // lapse counts what the end of its lease costs a message, and returns its delay.
 func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinReceiver][]*twinMessage) int64 {
 	b.forgetWorkOrder(m)
-	if b.level >= 4 && m.blame == storage.BlameUnknown && m.workers != 1 && m.workers != -1 {
-		held := slices.DeleteFunc(slices.Clone(b.messages), func(o *twinMessage) bool {
-			return o.state != twinLeased || o.principal != m.principal || o.receiver != m.receiver
-		})
-		for _, o := range held {
-			if len(held) > 1 {
-				o.blame = cmp.Or(o.blame, storage.BlameShared)
-			}
-		}
-	}
 	first, most := b.setting(SettingBackOff, 1000), b.setting(SettingBackOffMost, 300_000)
 	if m.blame == storage.BlameAlone {
 		t.fail(b, m)
@@ -554,8 +545,10 @@ func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinRece
 		m.Attempts--
 	}
 	switch {
-	case m.blame == storage.BlameNone:
-		m.Crashes++
+	case m.blame == storage.BlameNone, m.blame == storage.BlameShared && !atWork:
+		if m.Crashes < 3 {
+			m.Crashes++
+		}
 	case !atWork:
 	case m.blame == storage.BlameUnknown:
 		t.fail(b, m)
@@ -573,6 +566,9 @@ func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinRece
 // delivered returns a message as a lease command lists it.
 func (b *twinBox) delivered(m *twinMessage) Delivery {
 	d := m.Delivery
+	if b.setting(SettingFailures, 20) < 1_000_000 {
+		d.Stage = [...]Stage{2: 1, 3: 2, 4: 2, 5: 2, 6: 3}[min(m.Crashes, 6)]
+	}
 	d.LastTry = uint64(m.Failures)+1 >= b.setting(SettingFailures, 20)
 	return d
 }
@@ -1036,6 +1032,13 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 		if left == 0 {
 			break
 		}
+		if c.Blame == storage.BlameShared && b.mustWait(m) {
+			most := uint64(min(b.leaseMillis(0), 10_000)) + 2*b.count(twinDelayed)
+			o.More = true
+			delay := pseudoRandom(c.Mailbox, m.Seq, codec.AppendU64(nil, uint64(t.now)), most)
+			t.back(b, m, twinDelayed, t.now+delay)
+			continue
+		}
 		if t.past(m.NotAfterMinutes) {
 			t.expire(b, m)
 			continue
@@ -1058,6 +1061,22 @@ func (t *twin) lease(b *twinBox, c *Lease, o *Outcome) {
 	if b.level >= 3 {
 		t.leaveBehind(b, highest)
 	}
+}
+
+// mustWait reports whether a message is a suspect that cannot join those that are leased.
+func (b *twinBox) mustWait(m *twinMessage) bool {
+	stage, leased := b.delivered(m).Stage, 0
+	if stage == StageNone {
+		return false
+	}
+	for _, o := range b.messages {
+		if o.state == twinLeased && o.blame == storage.BlameShared && o.Crashes >= 2 {
+			if leased++; leased == 100 || stage == StageTrial || b.delivered(o).Stage != stage {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // leaveBehind sets aside what keeps the head more than farBehind pages behind a number: at most 4,096 messages or 64

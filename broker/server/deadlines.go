@@ -94,6 +94,13 @@ func (h *deadlines) settled(o *machine.Outcome) {
 	}
 }
 
+// postponed notes the suspects that a lease command has delayed. Their deadlines are only in the mailbox's rows.
+func (h *deadlines) postponed(o *machine.Outcome) {
+	if o.More {
+		h.push(o.Mailbox, o.TimeMillis)
+	}
+}
+
 // none notes that the mailbox has nothing leased or put off any more.
 func (h *deadlines) none(mailbox [16]byte) {
 	h.mu.Lock()

@@ -132,7 +132,10 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 		Seq: g.server.numbers.out(d.Seq), Attempts: d.Attempts, StoredMillis: d.StoredMillis,
 		Header: header, Sealed: sealed,
 	}
-	history := wire.History{Failures: d.Failures, Suspect: d.Crashes >= machine.SuspectCrashes, LastTry: d.LastTry}
+	history := wire.History{
+		Failures: d.Failures, Suspect: d.Crashes >= machine.SuspectCrashes, LastTry: d.LastTry,
+		Stage: wire.SuspectStage(d.Stage),
+	}
 	if d.Attempts > 1 || history != (wire.History{}) {
 		item.SetHistory(history)
 	}
@@ -232,6 +235,7 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
 				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared, Crashes: m.Crashes,
 				LastTry: uint64(m.Failures)+1 >= failures, Key: m.Key,
+				Stage: machine.StageOf(m.Crashes, failures),
 			})
 		}
 		if len(o.Deliveries) > 0 {

@@ -213,6 +213,7 @@ func (r *patternRound) Done(o *machine.Outcome, err error) {
 	}
 	if g.patterns.leased(c.match, c.messages, o); err == nil {
 		g.wake(o)
+		g.deadlines.postponed(o)
 	}
 	if r.told++; r.told == len(r.claims) {
 		close(r.complete)

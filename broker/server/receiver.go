@@ -106,8 +106,10 @@ func (r *receiver) offer(round uint64) uint64 {
 	}
 	if r.group.Level() >= machine.LevelWorkers && !r.conn.mayAck(r.row) {
 		command.Workers = storage.NoneAtWork // or it could kill messages by letting leases end
-	} else if r.isolates && r.group.Level() >= machine.LevelBlame {
-		command.Blame = storage.BlameNone
+	} else if r.group.Level() >= machine.LevelBlame {
+		if command.Blame = storage.BlameShared; r.isolates {
+			command.Blame = storage.BlameNone
+		}
 	}
 	var ok bool
 	if r.leasing, ok = r.group.takeovers.beginLease(r); !ok {
@@ -194,6 +196,7 @@ func (d *leaseDone) Done(o *machine.Outcome, err error) {
 	r.again = false
 	r.mu.Unlock()
 	r.group.wake(o) // The command may have removed expired messages that held up others.
+	r.group.deadlines.postponed(o)
 	if len(o.Deliveries) == 0 {
 		r.miss(o)
 		return

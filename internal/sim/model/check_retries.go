@@ -52,11 +52,8 @@ func (b *mailbox) mayHideLeases(before, d *Delivery) bool {
 // failureBounds returns the least and the most failures that x can have after the given number of attempts in an era,
 // as far as the deliveries that began before t show.
 func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int) {
-	// A lease that nobody saw is a failure if a call of Receive held it, or if the message was a suspect. A snapshot
-	// can also contain a reject that was in progress.
-	pulled := slices.ContainsFunc(x.box.receivers, func(r *Receiver) bool {
-		return !r.Worker && !r.wildcard() && r.begin.Before(t)
-	})
+	// A lease that nobody saw can be a failure if the message was a suspect. A snapshot can also contain a reject that
+	// was in progress.
 	crashes := 0
 	if era > 0 {
 		crashes = attempts
@@ -75,19 +72,22 @@ func (x *message) failureBounds(era, attempts int, t time.Time) (least, most int
 			}
 		}
 		if d == nil || d.ended(Release) == maybe {
-			if pulled || crashes >= workerCrashes || era > 0 || refundable {
+			if crashes >= workerCrashes || era > 0 || refundable {
 				most++
 			}
 			crashes++
 			continue
 		}
+		if refundable { // It can count a crash without having been an attempt.
+			crashes++
+		}
 		failed := d.ended(Reject, Final)
 		switch d.ended() {
 		case no:
-			failed = d.expiryFails(x.box, crashes, t)
+			failed = d.expiryFails(x.box, crashes)
 			crashes++
 		case maybe:
-			failed = max(failed, min(d.expiryFails(x.box, crashes, t), maybe))
+			failed = max(failed, d.expiryFails(x.box, crashes))
 			crashes++
 		}
 		least, most = d.Failures, d.Failures

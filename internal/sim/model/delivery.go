@@ -227,34 +227,17 @@ func (d *Delivery) hiddenUntil(b *mailbox, granted time.Time) time.Time {
 	return expiry
 }
 
-// expiryFails reports whether the expiry of this lease before t counts as a failure, if the message has had at most
-// the given number of crashes before (docs/guides/retries.md, "Poison messages").
-func (d *Delivery) expiryFails(b *mailbox, crashes int, t time.Time) truth {
-	r := d.receiver
-	// A message in a run may have been taken back, and is then no company.
-	others := slices.ContainsFunc(r.batch, func(o *Delivery) bool { return o != d && o.ended() == no && !o.inRun })
-	switch {
-	case r.Worker && (crashes < workerCrashes || d.beside):
-		return no
-	case r.Worker:
-		return maybe
-	case r.Max == 1 && !r.wildcard() && !d.mayHaveCompany(b, t):
-		return yes
-	case crashes < freeCrashes && (others || r.wildcard()):
+// expiryFails reports whether the expiry of this lease counts as a failure, if the message has had at most the given
+// number of crashes in its earlier attempts (docs/guides/retries.md, "Poison messages").
+func (d *Delivery) expiryFails(b *mailbox, crashes int) truth {
+	free := freeCrashes
+	if slices.ContainsFunc(b.receivers, func(r *Receiver) bool { return r.Worker || r.PerKey > 1 }) {
+		free -= prefetchCrashes
+	}
+	if w := d.receiver.Worker; w && (crashes < workerCrashes || d.beside) || !w && crashes < free {
 		return no
 	}
 	return maybe
-}
-
-// mayHaveCompany reports whether the receiver may have held another message of b between this delivery and t. All
-// calls of one client count as one receiver.
-func (d *Delivery) mayHaveCompany(b *mailbox, t time.Time) bool {
-	held := func(o *Delivery) bool {
-		return o.Label != d.Label && (o.ended() != yes || o.settled.end.After(d.call.begin))
-	}
-	return slices.ContainsFunc(b.receivers, func(r *Receiver) bool {
-		return r.begin.Before(t) && (r.blind() || slices.ContainsFunc(r.batch, held))
-	})
 }
 
 // A DeadLetter is an entry of a mailbox's dead-letter queue.

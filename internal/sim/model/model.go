@@ -73,11 +73,12 @@ type Settings struct {
 
 // These figures come from docs/reference/limits.md.
 const (
-	defaultTTL     = 14 * 24 * time.Hour
-	expiryRounding = time.Minute     // expiry times are rounded up to whole minutes
-	sealTolerance  = 5 * time.Minute // the skew that a receiver tolerates for a sealed expiry time
-	workerCrashes  = 2               // crashes after which a worker handles a message alone
-	freeCrashes    = 5               // crashes that are not failures for a receiver that does not isolate messages
+	defaultTTL      = 14 * 24 * time.Hour
+	expiryRounding  = time.Minute     // expiry times are rounded up to whole minutes
+	sealTolerance   = 5 * time.Minute // the skew that a receiver tolerates for a sealed expiry time
+	workerCrashes   = 2               // crashes after which a worker handles a message alone
+	freeCrashes     = 5               // crashes that are not failures for other receivers
+	prefetchCrashes = 3               // crashes that a message can collect while it waits in a receiver
 )
 
 // precision is the error that the model allows for each deadline, because the cluster keeps time in milliseconds and

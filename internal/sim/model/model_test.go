@@ -127,7 +127,7 @@ var basicHistories = []history{
 		h.send("a")
 		h.finish(h.get("a", 1, 0).Settle(Ack, 0), Unknown)
 		if h.wait(time.Minute); broken {
-			h.get("a", 2, 1)
+			h.get("a", 2, 0)
 		}
 		h.Drained(box)
 	}},
@@ -319,13 +319,13 @@ var basicHistories = []history{
 		h.send("a")
 		h.get("a", 1, 0)
 		h.wait(either(broken, 30*time.Second, 29*time.Second))
-		h.get("a", 2, 1)
+		h.get("a", 2, 0)
 	}},
 	{"extension is ignored", "hidden", Settings{}, func(h *script, broken bool) {
 		h.send("a")
 		h.finish(h.get("a", 1, 0).Extend(time.Hour), either(broken, Unknown, Succeeded))
 		h.wait(time.Minute)
-		h.get("a", 2, 1)
+		h.get("a", 2, 0)
 	}},
 	{"retry delay is ignored", "hidden", Settings{}, func(h *script, broken bool) {
 		h.send("a")
@@ -375,14 +375,14 @@ var basicHistories = []history{
 		h.act(Requeue, "a")
 		h.get("a", 2, either(broken, 0, 1))
 	}},
-	{"expired lease of a single message is not counted", "failures count", Settings{}, func(h *script, broken bool) {
+	{"fifth expired lease of Receive is a failure", "failures count", Settings{}, func(h *script, broken bool) {
 		h.send("a")
-		h.send("b")
-		if h.get("a", 1, 0); !broken {
-			h.get("b", 1, 0)
+		expiries := either(broken, freeCrashes+1, freeCrashes)
+		for i := range expiries {
+			h.get("a", i+1, 0)
+			h.wait(time.Minute)
 		}
-		h.wait(time.Minute)
-		h.get("a", 2, 0)
+		h.get("a", expiries+1, 1)
 	}},
 	{"restore forgets a failure", "failures count", Settings{}, func(h *script, broken bool) {
 		h.send("a")

@@ -108,14 +108,6 @@ var orderHistories = []history{
 		h.finish(w.Got(h.received("a", 1, 0)).Settle(Nack, 0), either(broken, Unknown, Succeeded))
 		h.settle(w.Got(h.received("a", 1, 0)), Nack)
 	}},
-	{"message expires beside a run that was taken back", "failures count", Settings{}, func(h *script, broken bool) {
-		h.send("plain")
-		h.sendKeyed("a")
-		h.sendAs(Message{Label: "b", OrderKey: either(broken, "k", "")}, Succeeded)
-		h.settle(h.getAll(2, "plain", "a", "b")[1], Nack)
-		h.wait(time.Minute)
-		h.get("plain", 2, 1)
-	}},
 	{"worker gets an acknowledged message", "acknowledged message", Settings{}, func(h *script, broken bool) {
 		h.sendKeyed("a")
 		w := h.worker()
