@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/internal/pki"
 )
 
 const help = `Lets an application in any language use SealMQ. The sidecar holds one service's identity,
@@ -90,8 +91,16 @@ func (s *command) configure() (err error) {
 	}
 	cfg.Client.Passphrase = cli.AskPassphraseOnce()
 	dir, err := s.IdentityDir()
+	if err != nil {
+		return err
+	}
+	// An operator cannot send or receive, and its token would let an application delete any mailbox.
+	if c, err := pki.ReadCertificate(filepath.Join(dir, "client.crt")); err == nil && c.Name.Principal() != c.Name.ID {
+		return fail.WithHint(fail.Usage("%s is not a service, so it cannot have a sidecar", c.Name.Principal()),
+			"name a service with --as NAME. To create one: sealmq id new NAME")
+	}
 	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, ops.IdentityFile), s.Timeout, s.logger()
-	return err
+	return nil
 }
 
 func (s *command) logger() *slog.Logger {

@@ -54,6 +54,7 @@ type Backend struct {
 	current atomic.Pointer[connection]
 	memory  *budget
 	turns   turnstiles
+	pulls   atomic.Int64 // receives that are at the nodes
 	metrics metrics
 
 	serving    context.Context // ends with Drain

@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// receiveBytes limits the sealed size of the messages of one receive.
-	receiveBytes = 4 << 20
+	// The sealed size of the messages of one receive is limited to a value in this range; see allowance.
+	receiveBytes      = 4 << 20
+	receiveBytesLeast = 64 << 10
 	// mailboxTurns and patternTurns are how many receives from one mailbox or pattern wait at the nodes at a time. The
 	// others wait here. A pattern gets few, because each is a subscription that uses much of the principal's quota.
 	mailboxTurns = 64
@@ -27,8 +28,8 @@ type Poll struct {
 	Expired bool          // accept requeued messages whose TTL has passed; see [client.Expired]
 }
 
-func (p *Poll) options(wait time.Duration, why *client.Empty) []client.ReceiveOption {
-	opts := append(make([]client.ReceiveOption, 0, 7), client.Max(p.Max), client.MaxBytes(receiveBytes),
+func (p *Poll) options(wait time.Duration, bytes int, why *client.Empty) []client.ReceiveOption {
+	opts := append(make([]client.ReceiveOption, 0, 7), client.Max(p.Max), client.MaxBytes(bytes),
 		client.Wait(wait), client.Lease(p.Lease), client.WhyEmpty(why))
 	if p.PerKey > 1 {
 		opts = append(opts, client.PerKey(p.PerKey))
@@ -94,7 +95,7 @@ func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string,
 		if reserved > 0 {
 			waitUntil = time.Time{}
 		}
-		err := b.pull(ctx, d, mailbox, p, waitUntil)
+		err := b.pull(ctx, d, mailbox, p, waitUntil, reserved)
 		if err == nil && ctx.Err() != nil {
 			err = failure(client.CodeTimeout, context.Cause(ctx), "the receive was cancelled", "")
 		}
@@ -121,13 +122,16 @@ func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string,
 }
 
 // pull waits for a turn, and fills d with what the client receives.
-func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time) error {
+func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time, reserved int64,
+) error {
 	leave, err := b.turns.enter(ctx, mailbox, until)
 	if err != nil {
 		return err
 	}
 	defer leave()
-	if d.Messages, err = d.conn.Receive(ctx, mailbox, p.options(max(time.Until(until), 0), &d.Empty)...); err != nil {
+	opts := p.options(max(time.Until(until), 0), b.allowance(mailbox, reserved, b.pulls.Add(1)), &d.Empty)
+	defer b.pulls.Add(-1)
+	if d.Messages, err = d.conn.Receive(ctx, mailbox, opts...); err != nil {
 		return err
 	}
 	var size int64
@@ -137,6 +141,17 @@ func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll
 	}
 	d.cost = b.memory.cost(size)
 	return nil
+}
+
+// allowance returns how many sealed bytes a receive asks for while a number of them are at the nodes. Messages are in
+// memory before the budget can refuse them, so each receive gets a share of what is free. A pattern always asks for the
+// most, because the client reuses a subscription only for the same value.
+func (b *Backend) allowance(mailbox string, reserved, pulls int64) int {
+	if client.IsPattern(mailbox) {
+		return receiveBytes
+	}
+	share := reserved + (b.memory.size-b.memory.used.Load())/pulls
+	return int(min(max(share/bodyCopies, receiveBytesLeast), receiveBytes))
 }
 
 // release returns messages as if they had never been delivered. If that fails, their leases expire.

@@ -72,6 +72,21 @@ func TestReceiving(t *testing.T) {
 		b.take(box, "small", 1)
 	})
 
+	b.run("share", func(b bench, box string) {
+		for range 3 {
+			b.post(box, strings.Repeat("x", receiveBytesLeast))
+		}
+		for i, others := range []int64{1000, 0} {
+			b.pulls.Add(others)
+			d, err := b.Receive(b.Context(), box, Poll{Max: 10})
+			b.pulls.Add(-others)
+			if b.ok(err); len(d.Messages) != i+1 {
+				b.Errorf("beside %d other receives, one gets %d messages", others, len(d.Messages))
+			}
+			d.Done(nil)
+		}
+	})
+
 	b.run("refused", func(b bench, box string) {
 		_, err := b.cluster.Client("mallory").Send(b.Context(), box, []byte("forged"))
 		b.ok(err)
