@@ -61,7 +61,7 @@ func TestSidecarDeployment(t *testing.T) {
 	flags := h.Find(page, "(?s)## Flags\n(.*?)\n## ")
 	help, err := exec.Command("sealmq", "sidecar", "--help").Output()
 	h.OK(err)
-	for _, flag := range regexp.MustCompile(`--[a-z-]+`).FindAllString(flags, -1) {
+	for _, flag := range regexp.MustCompile(`--[a-z][a-z-]+`).FindAllString(flags, -1) {
 		if !strings.Contains(string(help), flag+" ") {
 			t.Errorf("the page names %s, which does not exist", flag)
 		}
