@@ -95,6 +95,7 @@ func (r *orderRig) await(pattern bool) func() *wire.Deliver {
 			r.t.Fatal(err)
 		}
 	}
+	probed := false // The node answers only the latest probe, which may already be the second.
 	next := func() *wire.Deliver {
 		for {
 			switch m, _, err := c.read(); m := m.(type) {
@@ -105,7 +106,8 @@ func (r *orderRig) await(pattern bool) func() *wire.Deliver {
 			case *wire.DeliverMany:
 				if len(m.Deliveries) > 0 {
 					return &m.Deliveries[0]
-				} else if m.Probe == 1 {
+				} else if m.Probe > 0 && !probed {
+					probed = true
 					return nil
 				}
 			case *wire.Pong:
