@@ -36,7 +36,7 @@ func testUnknownOutcome(t *testing.T, f fixture) {
 		eventually(t, "a request is sent in time", func() bool {
 			answer, content := s.Do("POST", strings.TrimPrefix(path, "POST "), strings.NewReader(body), header...)
 			d = decode(t, answer.StatusCode, path, answer, content)
-			return answer.StatusCode != http.StatusServiceUnavailable
+			return !strings.Contains(d.text, `"outcome":"definite"`) || d.Failed == 2 && d.Items[1].Error.Status == 504
 		})
 		return d
 	}
@@ -66,7 +66,7 @@ func testRefusals(t *testing.T, f fixture) {
 		equal(t, name, list(p.Code, p.Outcome, p.Retryable, p.header["Retry-After"] != nil),
 			list(name, "definite", true, true))
 	}
-	says(t, f.shop.call(404, "POST /v1/mailboxes/absent/messages", ""), "not_found")
+	says(t, f.shop.call(404, "POST /v1/mailboxes/absent/messages", ""), "not_found", "PUT /v1/mailboxes/")
 	says(t, f.shop.call(404, "POST /v1/mailboxes/absent/receive", ""), "not_found")
 	says(t, f.shop.call(404, "GET /v1/mailboxes/absent", ""), "not_found")
 }

@@ -67,6 +67,16 @@ var statuses = []struct {
 	}, "Wait for the time in Retry-After, then repeat the request. To check the cluster, run: sealmq status"},
 }
 
+// details describe the errors for which a node may send only the code.
+var details = map[client.Code]string{
+	client.CodeIDConflict:        "another message was stored with this idempotency key",
+	client.CodeLeaseLost:         "the message is not leased under this handle",
+	client.CodePredecessorFailed: "an earlier message with the same ordering key is not acknowledged",
+	client.CodeMailboxGone:       "the mailbox was deleted",
+	client.CodeFull:              "the mailbox or the cluster has no space for the message",
+	client.CodePaused:            "sending to the mailbox is paused",
+}
+
 const internalHint = "Look at the logs of the sidecar and the nodes, and run: sealmq doctor"
 
 // explain converts an error into a problem. A code that only a newer node knows is an internal error.
@@ -103,11 +113,12 @@ func describe(err error) *route.Problem {
 	if e.Err != nil {
 		p.Detail = strings.TrimPrefix(p.Detail+": "+e.Err.Error(), ": ")
 	}
-	p.Detail = cmp.Or(p.Detail, "the cluster answered with "+p.Code)
+	p.Detail = cmp.Or(p.Detail, details[e.Code], "the cluster answered with "+p.Code)
 	if changed, ok := errors.AsType[*client.KeyChangedError](err); ok {
 		p.Hint = changed.Advice()
 	}
-	if strings.Contains(strings.ToLower(p.Hint), "client.") { // It names a call of the Go client.
+	// These hints name a call of the Go client, or a command that has an equivalent in this API.
+	if strings.Contains(strings.ToLower(p.Hint), "client.") || e.Code == client.CodeNotFound {
 		p.Hint = ""
 	}
 	return p
