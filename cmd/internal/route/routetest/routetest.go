@@ -5,6 +5,7 @@ package routetest
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,6 +18,14 @@ import (
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
 )
+
+// The library checks base64 with a regular expression, which is slow for big bodies and also accepts other alphabets.
+func init() {
+	openapi3.DefineStringFormatValidator("byte", openapi3.NewCallbackValidator(func(text string) error {
+		_, err := base64.StdEncoding.DecodeString(text)
+		return err
+	}))
+}
 
 // A Spec is a valid OpenAPI file. It is safe for concurrent use.
 type Spec struct{ doc *openapi3.T }

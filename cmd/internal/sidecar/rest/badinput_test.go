@@ -33,10 +33,9 @@ func guard(t *testing.T, f fixture, mailbox string) document {
 	f.shop.send(mailbox, "precious")
 	m := f.billing.receive(mailbox, 1)[0]
 	t.Cleanup(func() {
-		box, err := f.billing.Backend().Client().ShowMailbox(noCancel(t), mailbox)
-		equal(t, "ready, leased, delayed and dead", list(box.Ready, box.Leased, box.Parked, box.Dead, err),
-			"[0 1 0 0 <nil>]")
-		equal(t, "the ack", f.billing.Backend().Ack(noCancel(t), m.Handle), "[<nil>]")
+		box := f.billing.show(mailbox)
+		equal(t, "ready, leased, delayed and dead", list(box.Ready, box.Leased, box.Delayed, box.Dead), "[0 1 0 0]")
+		f.billing.settle(200, "ack", "", m)
 	})
 	return m
 }

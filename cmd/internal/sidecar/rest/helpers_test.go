@@ -1,10 +1,11 @@
 package rest_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -188,19 +189,18 @@ type fixture struct {
 	native        *client.Client
 }
 
-// run runs tests one after another on one cluster, because starting it is most of their cost.
+// run runs tests one after another on one fixture, because starting it is most of their cost.
 func run(t *testing.T, tests map[string]func(*testing.T, fixture)) {
 	t.Parallel()
 	cluster := clienttest.Start(t)
-	for name, test := range tests {
+	shop, billing := sidecartest.Start(t, cluster, "shop"), sidecartest.Start(t, cluster, "billing")
+	native := cluster.Client("native")
+	for _, name := range slices.Sorted(maps.Keys(tests)) {
 		t.Run(name, func(t *testing.T) {
-			test(t, fixture{cluster, start(t, cluster, "shop"), start(t, cluster, "billing"), cluster.Client("native")})
+			tests[name](t, fixture{cluster, service{shop, t}, service{billing, t}, native})
 		})
 	}
 }
-
-// noCancel returns a context for a cleanup function, in which that of the test has ended.
-func noCancel(t *testing.T) context.Context { return context.WithoutCancel(t.Context()) }
 
 // operations returns the routes of the OpenAPI file that the sidecar serves, such as "POST /v1/ack".
 func operations(t *testing.T, s service) (all []string) {
