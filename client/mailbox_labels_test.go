@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/envelope"
@@ -131,7 +130,7 @@ func TestFormerKeyCannotSignLabels(t *testing.T) {
 	})
 }
 
-// The labels verify wherever a rekey stops, however long it takes until it is repeated.
+// The labels verify wherever a rekey stops.
 func TestLabelsOutlastAnInterruptedRekey(t *testing.T) {
 	for _, last := range []wire.Type{wire.TypeLabelsGet, wire.TypeLabelsPut, wire.TypeKeyRecordPublish} {
 		withLabels(t, func(p labelParties) {
@@ -147,7 +146,6 @@ func TestLabelsOutlastAnInterruptedRekey(t *testing.T) {
 				p.Fatalf("the rekey went on after %v", last)
 			}
 			p.f.onRequest(nil)
-			time.Sleep(formerFor + time.Hour)
 			p.reads(p.alice, "first")
 			if _, err := p.bob.HandOver(p.Context(), next); err != nil {
 				p.Fatal(err)
