@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/sidecartest"
 	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/simdisk"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
 )
 
@@ -32,19 +33,26 @@ func inWorld(t *testing.T, test func(*testing.T, *world)) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		w := &world{endpoint: &endpoint{t: t}, cluster: clienttest.Start(t)}
+		w := &world{endpoint: &endpoint{t: t}, cluster: clienttest.Start(onSimulatedDisk{t})}
 		w.endpoint = w.sidecar("shop")
 		test(t, w)
 	})
 }
 
+type onSimulatedDisk struct{ testing.TB }
+
+func (t onSimulatedDisk) TempDir() string {
+	dir, _ := simdisk.TempDir(t)
+	return dir
+}
+
 // sidecar starts another sidecar.
-func (w *world) sidecar(identity string) *endpoint {
+func (w *world) sidecar(identity string, change ...func(*sidecar.Config)) *endpoint {
 	listener, err := network.Listen("127.0.0.1:0")
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	s := startSQS(w.t, w.cluster, identity, func(c *sidecar.Config) { c.Listener = listener })
+	s := startSQS(w.t, w.cluster, identity, append(change, func(c *sidecar.Config) { c.Listener = listener })...)
 	transport := &http.Transport{DialContext: network.DialContext, IdleConnTimeout: 45 * time.Second}
 	s.HTTP.Transport = sidecartest.Checked(w.t, transport)
 	w.t.Cleanup(transport.CloseIdleConnections)

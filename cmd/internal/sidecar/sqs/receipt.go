@@ -24,8 +24,8 @@ type receipt struct {
 	handle  string
 }
 
-// messageKey identifies a message in all its deliveries. No part is enough alone: a fan-out stores one ID in several
-// mailboxes, an idempotency key can give one ID to several messages, and a restore can use a number again.
+// messageKey identifies a message in all its deliveries. No part is enough alone: senders choose their IDs, an
+// idempotency key can give one ID to several messages, and a restore can use a number again.
 type messageKey struct {
 	mailbox string
 	seq     uint64

@@ -80,10 +80,14 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 	for round := 0; round < leastRounds || time.Now().Before(until); round++ {
 		poll.Wait = time.Until(until)
 		d, err := c.backend.Receive(c.ctx, q.mailbox, poll)
-		if err != nil && !(q.own && isRefusal(err)) {
+		if e, ok := errors.AsType[*client.Error](err); ok && q.own && slices.Contains(refusals, e.Code) {
+			c.messages.warnings.Warn("an SQS receive got only messages that were refused", "code", e.Code)
+			break
+		}
+		if err != nil {
 			return nil, err
 		}
-		if err != nil || len(d.Messages) == 0 {
+		if len(d.Messages) == 0 {
 			break
 		}
 		c.answered = d.Done
@@ -100,12 +104,9 @@ func (c *call) receiveMessage(in *receiveMessageInput) (any, error) {
 	return empty{}, nil
 }
 
-// isRefusal reports whether the error of a receive is about a message that the client has refused and logged, such as
-// one from a sender with an unexpected key. SQS has no such error, and it would let one sender stop a consumer's loop.
-func isRefusal(err error) bool {
-	return errors.Is(err, client.CodeKeyChanged) || errors.Is(err, client.CodeBadSeal) ||
-		errors.Is(err, client.CodeExpired) || errors.Is(err, client.CodeUnsupported)
-}
+// refusals are the errors of a receive that got only messages which the client refuses, such as those of a sender with
+// an unexpected key. SQS has no such error, and it would let one sender stop a consumer's loop.
+var refusals = []client.Code{client.CodeKeyChanged, client.CodeBadSeal, client.CodeExpired, client.CodeUnsupported}
 
 // sortOut returns the messages of a delivery that are for the caller, and settles the others. If settling a message
 // fails, the message comes again when its lease has ended, and is sorted out again.

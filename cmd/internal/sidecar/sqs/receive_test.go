@@ -2,6 +2,7 @@ package sqs_test
 
 import (
 	"context"
+	"crypto/ed25519"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 )
 
 func TestMessagesFromTheGoClient(t *testing.T) {
@@ -62,6 +64,26 @@ func TestMessagesFromTheGoClient(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		if !w.take("jobs").IsLarge() || !strings.HasSuffix(string(w.take("jobs").Body), "later") {
 			t.Error("a message has changed")
+		}
+	})
+}
+
+func TestARefusedMessageDoesNotFailAReceive(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url, options := w.create("jobs"), w.cluster.Identity("shop")
+		options.Pins = client.NewPins()
+		expected, _, _ := ed25519.GenerateKey(nil)
+		if _, err := options.Pins.Add("billing", [32]byte(expected), ""); err != nil {
+			t.Fatal(err)
+		}
+		s := w.sidecar("shop", func(c *sidecar.Config) { c.Client = options })
+		w.post("billing", "jobs", "forged")
+		s.expect("", url)
+		s.send(url, "own")
+		s.drain("own", url)
+		w.holds("jobs", 1)
+		if !strings.Contains(s.Log(), "key_changed") {
+			t.Errorf("the log does not say why a message was refused: %s", s.Log())
 		}
 	})
 }
@@ -226,18 +248,14 @@ func TestDelete(t *testing.T) {
 
 func TestDeleteAfterTheVisibilityTimeout(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		url, twin := w.create("jobs"), w.create("twin")
-		both := []string{"jobs", "twin"}
-		if _, err := w.cluster.Client("billing").Fanout(t.Context(), both, []byte("1"), client.Key("k")); err != nil {
-			t.Fatal(err)
-		}
+		url := w.create("jobs")
+		w.send(url, "1")
 		slow := w.expect("1", url)
 		w.send(url, "2")
 		time.Sleep(31 * time.Second)
 		w.remove(url, slow...)
 		w.remove(url, w.expect("2", url, "MaxNumberOfMessages", 1)...)
 		w.holds("jobs", 0)
-		w.drain("1", twin)
 
 		// The message is with a second worker, which fails.
 		w.send(url, "3")

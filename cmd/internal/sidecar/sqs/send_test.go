@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -204,6 +206,8 @@ func TestDelays(t *testing.T) {
 		w.drain("ordered", fifo)
 		time.Sleep(10 * time.Second)
 		w.drain("own", url)
+		w.set(url, "MessageRetentionPeriod", "60")
+		w.fails("InvalidParameterValue", "SendMessage", with(url, "MessageBody", "never", "DelaySeconds", 900))
 	})
 }
 
@@ -258,6 +262,31 @@ func TestFIFOGroups(t *testing.T) {
 		w.restart()
 		time.Sleep(31 * time.Second)
 		w.drain("a1 a2 a3", url)
+
+		limited := w.sidecar("limited")
+		w.cluster.RemoveGrants("limited")
+		w.cluster.Grant("limited", "send", "jobs.fifo")
+		if out := limited.send(url, "c1", grouped("c", "1")...); out.SequenceNumber != "" {
+			t.Errorf("a sender without the stat permission got the sequence number %s", out.SequenceNumber)
+		}
+	})
+}
+
+// Concurrent requests share batches, in which the cluster refuses the messages that follow a conflict in their group.
+func TestConcurrentSendsToOneGroup(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url := w.create("jobs.fifo", "FifoQueue", "true")
+		var sends sync.WaitGroup
+		for i := range 24 {
+			sends.Go(func() {
+				in := with(url, append(grouped("g", fmt.Sprint(i%8)), "MessageBody", fmt.Sprint(i))...)
+				if a := w.call("SendMessage", in); a.status != http.StatusOK {
+					t.Errorf("status %d: %s", a.status, a.body)
+				}
+			})
+		}
+		sends.Wait()
+		w.holds("jobs.fifo", 8)
 	})
 }
 
@@ -275,13 +304,14 @@ func TestDeduplicationLastsFiveMinutes(t *testing.T) {
 		if again := other.send(url, "changed", grouped("g", "early")...); again.MessageID != first.MessageID {
 			t.Errorf("the duplicate has the ID %s, want %s", again.MessageID, first.MessageID)
 		}
+		start := time.Now()
 		first = w.send(url, "late", grouped("g", "late")...)
 		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Send, LoseAnswer: true})
 		w.fails("InternalFailure", "SendMessage", with(url, append(grouped("g", "lost"), "MessageBody", "lost")...))
 		end()
 		w.drain("early late lost", url)
 
-		time.Sleep(2 * time.Minute) // into the next period
+		time.Sleep(time.Until(start.Add(2 * time.Minute))) // into the next period
 		w.send(url, "lost", grouped("g", "lost")...)
 		// The other sidecar saw a duplicate 2 minutes ago, but the first message is older than 5 minutes.
 		other.send(url, "early", grouped("g", "early")...)
