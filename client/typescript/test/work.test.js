@@ -224,3 +224,20 @@ test('the times of a stop', async () => {
     await assert.rejects(bob.work('box1', assert.fail, options), { code: 'bad_request' })
   await bob.work('box1', assert.fail, { signal: AbortSignal.abort() })
 })
+
+test('a client holds only one suspect on trial, whichever mailboxes they come from', async () => {
+  const names = [await mailbox(1), await mailbox(1)]
+  await Promise.all(names.map((box) => cluster.go(`--as bob mailbox set ${box} backoff=100ms backoff-max=100ms`)))
+  // Each lease expires, as if the process had crashed.
+  const take = async (client, box, lease) => (await client.receive(box, { lease, wait: 30_000 }))[0]
+  for (const _ of range(3)) await Promise.all(names.map((box) => take(bob, box, 1000)))
+  const worker = await cluster.client('bob')
+  const first = await take(worker, names[0], HOUR)
+  await until(async () => (await counts(bob, names[1])).ready === 1)
+  assert.deepEqual(await worker.receive(names[1], { lease: 1000 }), [])
+  await bob.send(names[1], 'ordinary')
+  const ordinary = await take(worker, names[1], 1000)
+  assert.equal(ordinary.attempt, 1)
+  await Promise.all([ordinary.ack(), first.ack()])
+  assert.equal((await take(worker, names[1], HOUR)).attempt, 4)
+})

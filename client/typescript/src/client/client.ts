@@ -23,6 +23,7 @@ import type { Message } from './recv/message.js'
 import { receive, type ReceiveOptions } from './recv/pull.js'
 import { Settler } from './recv/settler.js'
 import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/subscription.js'
+import { Suspects } from './recv/suspects.js'
 import { type Handler, stopTimes, work, type WorkOptions } from './recv/work.js'
 import { type Body, checkMailbox, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Outbox } from './send/outbox.js'
@@ -106,6 +107,7 @@ export class Client extends EventEmitter<Events> {
     this.#receiving = {
       sessions: new Recent(3 * SESSION_WINDOW),
       settler: new Settler(this.#core),
+      suspects: new Suspects(),
       answer: this.#send.bind(this),
     }
     await this.#core.keyStore.check()

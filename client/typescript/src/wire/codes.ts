@@ -50,6 +50,7 @@ export const OPTION = {
   send: { lineage: 1 },
   send_item: { life: 1, due: 2 },
   subscribe: { workers: 1 },
+  deliver_item: { history: 3 },
   origin: { principal: 1, lineage: 2 },
   mailbox_set: { life: 1 },
   key_record_publish: { lineage: 2 },

@@ -12,6 +12,8 @@ export class Held {
   extending = false
   /** The ack or nack, once there is one. */
   verdict?: Verdict
+  /** Whether the node has confirmed the verdict. */
+  settled = false
   /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
   onDone: (held: Held) => void = ignore
   lost?: SealMQError
@@ -81,6 +83,7 @@ export class Held {
     try {
       if (first) await first
       await this.#tell(verdict)
+      this.settled = true
     } catch (e) {
       this.#result = undefined
       throw e

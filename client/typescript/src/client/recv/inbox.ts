@@ -35,6 +35,7 @@ import { ignore } from '../wait.js'
 import { Held } from './held.js'
 import { askerOf, Message } from './message.js'
 import { nack, type Settler, type Verdict } from './settler.js'
+import type { Suspects } from './suspects.js'
 
 /** For how long a message is put aside that another receiver may be able to show. */
 const ASIDE_FOR = MINUTE
@@ -56,6 +57,7 @@ export interface Receiving {
   /** By the name of the mailbox and the id of the session. */
   sessions: Recent<Header | Accepted>
   settler: Settler
+  suspects: Suspects
   answer(mailbox: string, body: Body, options: SendOptions, asker: Expected): Promise<Sent>
 }
 
@@ -115,8 +117,12 @@ export class Inbox {
     return d.items.map((item) => new Held(this.shared.settler, item, lease, d.lease_millis))
   }
 
-  /** Returns the message, or why it has been given back. With `expired`, one whose life is over is shown too. */
-  async open(held: Held, expired = false): Promise<Message | SealMQError> {
+  /**
+   * Returns the message, or why it has been given back. It returns nothing for a suspect that has to wait for others.
+   * With `expired`, a message whose TTL has expired is returned too.
+   */
+  async open(held: Held, expired = false): Promise<Message | SealMQError | undefined> {
+    if (!this.shared.suspects.admit(held)) return undefined
     const { item } = held
     const { pins, askers, emit } = this.box.core
     try {

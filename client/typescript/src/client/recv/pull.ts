@@ -70,7 +70,7 @@ export async function receive(
     for (const held of delivered) {
       const m = await inbox.open(held, o.expired)
       if (m instanceof Message) messages.push(m)
-      else refused = m
+      else refused = m ?? refused
     }
     if (messages.length) return messages
     // The program may end after this call, and what is not given back by then would stay leased.
