@@ -198,6 +198,9 @@ type Options struct {
 	Bare         int           // how many of these are created without keys before that run
 	OrderKeys    int           // how many ordering keys the feature "keys" uses
 	Blocked      int           // how many messages wait behind another key in the feature "blocked"
+	Receivers    int           // how many receivers each mailbox has behind a sidecar
+	Polls        int           // how many long polls wait while a sidecar's memory is measured
+	LargeBody    int64         // the size of the body that passes through a sidecar while its memory is measured
 
 	// Usage returns the target's resource usage so far. It is nil if this process cannot measure it.
 	Usage func() (Usage, error)

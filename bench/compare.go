@@ -71,8 +71,8 @@ func ReadReports(r io.Reader) (all []Report, err error) {
 			return nil, errors.New("the file is empty")
 		case err != nil:
 			return nil, fmt.Errorf("not a benchmark result: %w", err)
-		case report.Kind == "BenchLayers", report.Kind == "BenchFeatures": // these may be in the same file
-			continue
+		case report.Kind == "BenchLayers", report.Kind == "BenchFeatures", report.Kind == "BenchSidecar":
+			continue // these may be in the same file
 		case report.Kind != "BenchRun":
 			return nil, fmt.Errorf("the file contains a %q, not a BenchRun", report.Kind)
 		}

@@ -207,8 +207,10 @@ func (s *stretch) row(o *Options) Run {
 		if o.Usage != nil {
 			nodes := s.after.usage.CPU - s.before.usage.CPU
 			r.NodesCPUPerMillion = nodes.Seconds() / n * 1e6
-			r.CPUPerMillion = r.ClientCPUPerMillion + r.NodesCPUPerMillion
-			r.OthersCPUShare = othersShare(s.after.busy-s.before.busy-client-nodes, wall)
+			sidecars := s.after.usage.SidecarCPU - s.before.usage.SidecarCPU
+			r.SidecarCPUPerMillion = sidecars.Seconds() / n * 1e6
+			r.CPUPerMillion = r.ClientCPUPerMillion + r.SidecarCPUPerMillion + r.NodesCPUPerMillion
+			r.OthersCPUShare = othersShare(s.after.busy-s.before.busy-client-sidecars-nodes, wall)
 			written := s.after.usage.WrittenBytes - s.before.usage.WrittenBytes
 			r.DiskBytesPerPayloadByte = float64(written) / (n * float64(o.Size))
 			r.WireBytesPerMessage = float64(s.after.wire-s.before.wire) / n

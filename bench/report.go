@@ -79,13 +79,14 @@ type Run struct {
 
 	DiskBytesPerPayloadByte float64 `json:"disk_bytes_per_payload_byte,omitempty"` // written by all nodes together
 	// WireBytesPerMessage counts all traffic on the loopback interface, between client and nodes and among nodes.
-	WireBytesPerMessage float64 `json:"wire_bytes_per_message,omitempty"`
-	CPUPerMillion       float64 `json:"cpu_s_per_million,omitempty"` // client and nodes together
-	ClientCPUPerMillion float64 `json:"client_cpu_s_per_million,omitempty"`
-	NodesCPUPerMillion  float64 `json:"nodes_cpu_s_per_million,omitempty"`
-	RSSBytes            int64   `json:"rss_bytes,omitempty"` // of the largest node at the end of the run
-	AllocsPerMessage    float64 `json:"allocs_per_message"`  // of the client
-	// OthersCPUShare is the fraction of the machine's CPU time that processes other than the client and the nodes used.
+	WireBytesPerMessage  float64 `json:"wire_bytes_per_message,omitempty"`
+	CPUPerMillion        float64 `json:"cpu_s_per_million,omitempty"` // client, sidecars and nodes together
+	ClientCPUPerMillion  float64 `json:"client_cpu_s_per_million,omitempty"`
+	NodesCPUPerMillion   float64 `json:"nodes_cpu_s_per_million,omitempty"`
+	SidecarCPUPerMillion float64 `json:"sidecar_cpu_s_per_million,omitempty"`
+	RSSBytes             int64   `json:"rss_bytes,omitempty"` // of the largest node at the end of the run
+	AllocsPerMessage     float64 `json:"allocs_per_message"`  // of the client
+	// OthersCPUShare is the fraction of the machine's CPU time that processes outside the benchmark used.
 	OthersCPUShare float64 `json:"others_cpu_share,omitempty"`
 
 	// Only workloads that stop nodes set these. Failover and restart are the longest time that a message had to wait,

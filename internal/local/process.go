@@ -20,10 +20,21 @@ type process struct {
 	isReady chan struct{}
 	done    chan struct{}
 	err     error // how it ended; read after done
+
+	readyLine string // read after isReady
 }
 
 func startProcess(binary string, arguments []string, n *Node) (instance, error) {
-	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	p, err := spawn(binary, arguments, n.LogFile(), "ready ")
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// spawn starts a process that is ready when the first line of its stdout begins with readyPrefix.
+func spawn(binary string, arguments []string, logFile, readyPrefix string) (*process, error) {
+	log, err := os.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -37,14 +48,14 @@ func startProcess(binary string, arguments []string, n *Node) (instance, error) 
 	command.Stdout, command.Stderr = stdout, log
 	command.Env = nodeEnvironment(os.Environ())
 	dieWithParent(command)
-	p := &process{command: command, log: n.LogFile(), isReady: make(chan struct{}), done: make(chan struct{})}
+	p := &process{command: command, log: logFile, isReady: make(chan struct{}), done: make(chan struct{})}
 	started := make(chan error)
 	go p.run(started)
 	if err := <-started; err != nil {
 		ready.Close()
 		return nil, err
 	}
-	go p.listen(ready)
+	go p.listen(ready, readyPrefix)
 	return p, nil
 }
 
@@ -73,12 +84,13 @@ func (p *process) run(started chan<- error) {
 	close(p.done)
 }
 
-// listen waits for the line that says that the node is ready, and drops whatever else comes on stdout.
-func (p *process) listen(stdout *os.File) {
+// listen waits for the line that says that the process is ready, and drops whatever else comes on stdout.
+func (p *process) listen(stdout *os.File, readyPrefix string) {
 	defer stdout.Close()
 	r := bufio.NewReader(stdout)
 	line, _ := r.ReadString('\n')
-	if strings.HasPrefix(line, "ready ") {
+	if strings.HasPrefix(line, readyPrefix) {
+		p.readyLine = line
 		close(p.isReady)
 	}
 	io.Copy(io.Discard, r)

@@ -64,7 +64,7 @@ var arrows = map[string][]string{
 		"cmd/internal/command/message", "cmd/internal/command/node", "cmd/internal/command/sidecar"},
 	"cmd/internal/command/access":  {"cmd/internal/cli", "internal/rekey"},
 	"cmd/internal/command/backup":  {"cmd/internal/cli", "internal/undo"},
-	"cmd/internal/command/bench":   {"cmd/internal/command/node"},
+	"cmd/internal/command/bench":   {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
 	"cmd/internal/command/cluster": {"cmd/internal/cli"},
 	"cmd/internal/command/dev":     {"cmd/internal/command/node", "cmd/internal/sidecar"},
 	"cmd/internal/command/mailbox": {"cmd/internal/cli"},

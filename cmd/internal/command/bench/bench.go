@@ -49,8 +49,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	for _, w := range bench.Workloads() {
 		all = append(all, newWorkload(a, w))
 	}
-	return cli.Group("bench", "Measure the throughput and latency of a cluster",
-		benchHelp, append(all, newLayers(a), newFeatures(a), newCompare(a), newNode(a))...)
+	return cli.Group("bench", "Measure the throughput and latency of a cluster", benchHelp,
+		append(all, newLayers(a), newFeatures(a), newSidecar(a), newCompare(a), newNode(a), newProfiledSidecar(a))...)
 }
 
 func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
@@ -137,6 +137,7 @@ type benchRun struct {
 	dir, outFile, profiles string
 	journal, backlog       string
 	journalBytes           int64
+	sockets                []string // of the processes to profile besides the client and the nodes
 }
 
 // benchHeapBytes is how much heap is kept on huge pages: as much as a load on 10,000 mailboxes takes.
@@ -280,7 +281,7 @@ func (b *benchRun) measureOwn(
 	defer func() { err = errors.Join(err, home.Remove()) }() // its files take gigabytes, and another cluster may follow
 	target.Connect = client.FromContext(home.Context)
 	if b.profiles != "" {
-		var all []string
+		all := slices.Clone(b.sockets)
 		for _, n := range home.Nodes {
 			all = append(all, profileSocket(sockets, n))
 		}
