@@ -17,7 +17,8 @@ type MailboxDescription struct {
 	Owner string
 	// Own reports whether this client's identity has signed the mailbox's keys. Unlike Owner, a node cannot forge it.
 	Own bool
-	// Lease is the default lease (visibility timeout), and TTL is the retention period.
+	// Lease is the default lease (visibility timeout), and TTL is the retention period. Nodes of version 0.2.0
+	// report a TTL below 14 days as 14 days.
 	Lease, TTL time.Duration
 }
 

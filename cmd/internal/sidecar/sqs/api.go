@@ -92,7 +92,7 @@ func (c *call) accept(release *func()) (handler, error) {
 	r := c.request
 	if !speaksJSON(r) {
 		return nil, errUnsupportedOperation.errorf("the SealMQ sidecar supports only the JSON protocol of SQS, not " +
-			"the XML query protocol or presigned URLs. Upgrade to an AWS SDK from 2024 or later")
+			"the XML query protocol or presigned URLs. Upgrade to a current AWS SDK")
 	}
 	act := actionOf(r.Header.Get("X-Amz-Target"))
 	r.Pattern = act.name

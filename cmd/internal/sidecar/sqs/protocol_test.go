@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs/sigv4"
+	"github.com/sealmq/sealmq/internal/network"
 )
 
 func (w queueWorld) testProtocol(t *testing.T) {
@@ -106,9 +107,9 @@ func (s *endpoint) checkQueryProtocolIsRefused() {
 }
 
 // begin sends the headers of a request that has a wrong signature, and the first byte of its body.
-func (s *endpoint) begin(action string, length int) *net.TCPConn {
+func (s *endpoint) begin(action string, length int) net.Conn {
 	r := s.request(s.t.Context(), action, nil)
-	conn, err := net.Dial("tcp", r.Host)
+	conn, err := network.DialContext(s.t.Context(), "tcp", r.Host)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func (s *endpoint) begin(action string, length int) *net.TCPConn {
 	fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n", r.Host, length)
 	r.Header.Write(conn)
 	io.WriteString(conn, "\r\n{")
-	return conn.(*net.TCPConn)
+	return conn
 }
 
 func (s *endpoint) answerOn(conn net.Conn) answer {
@@ -143,7 +144,7 @@ func (w queueWorld) testBadBodies(t *testing.T) {
 	s.refused("RequestEntityTooLarge", s.do(chunked))
 
 	// Without their limit, these bodies would take all the memory that the HTTP API needs for the one below.
-	var stalled []*net.TCPConn
+	var stalled []net.Conn
 	for range 8 {
 		stalled = append(stalled, s.begin("SendMessage", 8<<20))
 	}
@@ -153,10 +154,30 @@ func (w queueWorld) testBadBodies(t *testing.T) {
 		t.Error(err)
 	}
 	for _, conn := range stalled {
-		conn.CloseWrite()
+		conn.(*net.TCPConn).CloseWrite()
 	}
 	for _, conn := range stalled {
 		s.refused("SerializationException", s.answerOn(conn))
 	}
 	s.ok("TagQueue", obj{"QueueUrl": strings.Repeat("/", 100_000) + "served", "Tags": pairs("a", "b")})
+}
+
+func TestSlowRequestAndUnreachableCluster(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		began := time.Now()
+		w.refused("RequestTimeout", w.answerOn(w.begin("SendMessage", 1<<20)))
+		if took := time.Since(began); took > 15*time.Second {
+			t.Errorf("the request was refused after %v", took)
+		}
+
+		url := w.create("jobs", "DelaySeconds", "3")
+		w.cluster.Kill()
+		time.Sleep(time.Second)
+		w.fails("ServiceUnavailable", "GetQueueUrl", obj{"QueueName": "jobs"})
+		w.fails("ServiceUnavailable", "CreateQueue", obj{"QueueName": "other"})
+		w.fails("ServiceUnavailable", "SendMessage", with(url, "MessageBody", "x"))
+		w.cluster.Revive()
+		w.has(url, "DelaySeconds", "3")
+		w.holds("jobs", 0)
+	})
 }

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/envelope"
 )
 
 // queue is an existing queue, with the attributes that the actions on messages apply. It is never modified.
 type queue struct {
 	address
-	id  [16]byte // of the mailbox; it changes when the queue is deleted and created again
-	own bool     // the sidecar's identity has signed the mailbox's keys
+	own bool // the sidecar's identity has signed the mailbox's keys
 
 	delay, wait    time.Duration
 	maxSize        int
@@ -50,7 +50,6 @@ func (c *call) queueAt(a address) (*queue, error) {
 		}
 		return &queue{
 			address:        c.names.addressOf(a.mailbox),
-			id:             s.ID,
 			own:            s.Own,
 			delay:          s.values.seconds(attrDelay),
 			wait:           s.values.seconds(attrWait),
@@ -82,6 +81,20 @@ func (c *call) read(a address) (s queueState, err error) {
 		return s, err
 	}
 	s.values, err = valuesOf(a, s.MailboxDescription, s.labels)
+	return s, err
+}
+
+// readAll is like read, but also gets the right retention period from nodes of version 0.2.0. They describe every
+// shorter TTL as the default, and show the true one only to a principal with the stat permission.
+func (c *call) readAll(a address) (queueState, error) {
+	s, err := c.read(a)
+	if err != nil || !s.Own || len(s.labels) > 0 || s.TTL != envelope.UsualLife {
+		return s, err
+	}
+	cl, ctx, stop := c.cluster()
+	defer stop()
+	m, err := cl.ShowMailbox(ctx, a.mailbox)
+	s.values[attrRetention] = wholeSeconds(m.TTL)
 	return s, err
 }
 

@@ -44,7 +44,7 @@ func (c *call) getQueueAttributes(in *getQueueAttributesInput) (*getQueueAttribu
 			needStat = append(needStat, name)
 		}
 	}
-	s, err := c.read(a)
+	s, err := c.readAll(a)
 	if err != nil {
 		return nil, err
 	}

@@ -78,16 +78,18 @@ func (c *call) checkCreation(in *createQueueInput) (*creation, error) {
 // its visibility timeout ends.
 const redeliveryDelay = 100 * time.Millisecond
 
-// createMailbox creates the mailbox, unless it exists by now. It creates nothing if the labels could not be written.
+// createMailbox creates the mailbox, unless it exists by now. It creates nothing in a cluster that is too old.
 func (cr *creation) createMailbox() error {
 	if err := cr.checkRedrive(cr.given); err != nil {
 		return err
 	}
 	cl, ctx, stop := cr.cluster()
 	defer stop()
-	if len(cr.labels) > 0 {
+	if cr.fifo || len(cr.labels) > 0 { // Ordering keys need the same feature level as labels.
 		if _, err := cl.Labels(ctx, cr.mailbox); errors.Is(err, client.CodeUnsupported) {
-			return err
+			return errUnsupportedOperation.errorf("FIFO queues, tags and attributes other than %s and %s require "+
+				"feature level 4. Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes",
+				attrVisibility, attrRetention)
 		}
 	}
 	settings := append(client.BackOffSetting(redeliveryDelay, redeliveryDelay), client.FailuresSetting(mostFailures))
@@ -106,10 +108,10 @@ func (cr *creation) createMailbox() error {
 
 // complete gives an existing mailbox of this identity what it lacks, and compares the queue with the request.
 func (cr *creation) complete() error {
-	s, err := cr.read(cr.address)
+	s, err := cr.readAll(cr.address)
 	if err == nil && !s.Own && s.Owner == cr.backend.Client().Principal() {
 		if err = cr.publishKeys(); err == nil {
-			s, err = cr.read(cr.address)
+			s, err = cr.readAll(cr.address)
 		}
 	}
 	if err != nil {
@@ -119,7 +121,7 @@ func (cr *creation) complete() error {
 		if err := cr.writeFirstLabels(); err != nil {
 			return err
 		}
-		if s, err = cr.read(cr.address); err != nil {
+		if s, err = cr.readAll(cr.address); err != nil {
 			return err
 		}
 	}

@@ -540,12 +540,14 @@ func (w queueWorld) testRedrivePolicy(t *testing.T) {
 func (w queueWorld) testWithoutLabels(t *testing.T) {
 	w.failGet.Store(uint32(wire.CodeUnsupported))
 	w.failPut.Store(uint32(wire.CodeUnsupported))
-	url := w.shop.create("old.fifo", "FifoQueue", "true", "VisibilityTimeout", "0", "DelaySeconds", "0")
-	w.shop.set(url, "MessageRetentionPeriod", "60", "ContentBasedDeduplication", "false")
-	w.shop.has(url, "FifoQueue", "true", "VisibilityTimeout", "0", "MessageRetentionPeriod", "60")
+	url := w.shop.create("older", "VisibilityTimeout", "0", "DelaySeconds", "0")
+	w.shop.set(url, "MessageRetentionPeriod", "60", "MaximumMessageSize", "1048576")
+	w.shop.has(url, "VisibilityTimeout", "0", "MessageRetentionPeriod", "60")
 	w.shop.ok("ListQueueTags", obj{"QueueUrl": url})
 	w.shop.ok("ListDeadLetterSourceQueues", obj{"QueueUrl": url})
 	for _, text := range []string{
+		w.shop.fails("UnsupportedOperation", "CreateQueue",
+			obj{"QueueName": "old.fifo", "Attributes": pairs("FifoQueue", "true")}),
 		w.shop.fails("UnsupportedOperation", "CreateQueue", obj{"QueueName": "old", "tags": pairs("a", "b")}),
 		w.shop.fails("UnsupportedOperation", "CreateQueue",
 			obj{"QueueName": "old", "Attributes": pairs("DelaySeconds", "1")}),
