@@ -19,10 +19,12 @@ import (
 // A program whose clock could be moved would remove messages before their time.
 func TestOnlyTestClustersHaveARig(t *testing.T) {
 	installs := regexp.MustCompile(`\.Install\b`)
+	const sidecartest = module + "/cmd/internal/sidecar/sidecartest" // it builds on clienttest, so the same rule holds
 	var found []string
 	for path, p := range goList(t, false, module+"/...") {
-		if slices.Contains(p.Imports, module+"/client/clienttest") {
-			t.Errorf("%s imports clienttest outside of its tests", path)
+		if slices.Contains(p.Imports, module+"/client/clienttest") && path != sidecartest ||
+			slices.Contains(p.Imports, sidecartest) {
+			t.Errorf("%s imports clienttest or sidecartest outside of its tests", path)
 		}
 		if !slices.Contains(p.Imports, module+"/internal/rig") {
 			continue

@@ -23,8 +23,8 @@ const (
 	maxConnections      = 4096
 	maxProbeConnections = 64
 	maxHeaderBytes      = 32 << 10
-	// idleTimeout is longer than that of the common clients, so that it is they who close an unused connection.
-	idleTimeout = 2 * time.Minute
+	// closeIdleAfter is longer than that of the common clients, so that it is they who close an unused connection.
+	closeIdleAfter = 2 * time.Minute
 	// certificateEvery is how often the TLS files are read again.
 	certificateEvery = time.Second
 )
@@ -76,7 +76,7 @@ func (s *Sidecar) serve(listener net.Listener, handler http.Handler, connections
 		Listener: listener, places: make(chan struct{}, connections), closed: make(chan struct{}),
 	}
 	server := &http.Server{
-		Handler: handler, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: s.progress(), IdleTimeout: idleTimeout,
+		Handler: handler, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: s.progress(), IdleTimeout: closeIdleAfter,
 		DisableGeneralOptionsHandler: true, ConnState: limited.changed,
 		ErrorLog: log.New(serverLog{throttle.New(s.log, time.Minute)}, "", 0),
 	}
