@@ -168,6 +168,8 @@ func TestCheckFails(t *testing.T) {
 func FuzzServe(f *testing.F) {
 	f.Add("POST", "/shops/a/orders", "n=1&dry=false&size=s,m", "Own-Id", "x", `{"count":1}`)
 	f.Add("POST", "/shops//orders", "n=%", "Own_Id", "\xff", `{"count":`)
+	f.Add("POST", "/shops/é/orders", "&n=1&size=s&size=m&", "Own-Id", "", `{"note":"","parts":[{"data":""}]}`)
+	f.Add("POST", "/shops/a/orders", "n=1", "Authorization", "bearer  good", "")
 	f.Add("GET", "", "", "Authorization", "bearer  good", "")
 	var held int
 	table := testTable(&held)
