@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/rekey"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // patience is how long a test waits for something that must happen.
@@ -129,6 +130,7 @@ func (b bench) waiting(box string) int {
 }
 
 func TestOutageAndFailover(t *testing.T) {
+	testkit.NotWhenShort(t)
 	b := newBench(t, clienttest.Options{Nodes: 3})
 	box := b.create("shop.jobs")
 	b.post(box, "before")

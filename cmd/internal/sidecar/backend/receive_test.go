@@ -119,9 +119,10 @@ func TestReceiving(t *testing.T) {
 		}
 	})
 
+	polls := testkit.Size(t, 100, 1000, 1000)
 	// A thousand patterns' subscriptions would exceed the principal's quota at the node.
-	b.run("thousand", func(b bench, box string) { b.pollAtOnce(1000, []string{box}, box) })
-	b.run("pattern.a", func(b bench, box string) { b.pollAtOnce(1000, []string{"shop.pattern.*"}, box) })
+	b.run("thousand", func(b bench, box string) { b.pollAtOnce(polls, []string{box}, box) })
+	b.run("pattern.a", func(b bench, box string) { b.pollAtOnce(polls, []string{"shop.pattern.*"}, box) })
 	b.run("many", func(b bench, _ string) {
 		var specs []client.MailboxSpec
 		var boxes []string
@@ -131,7 +132,7 @@ func TestReceiving(t *testing.T) {
 		}
 		_, err := b.Client().EnsureMailboxes(b.Context(), specs...)
 		b.ok(err)
-		b.pollAtOnce(1000, boxes, boxes...)
+		b.pollAtOnce(polls, boxes, boxes...)
 	})
 }
 
