@@ -26,6 +26,10 @@ type Report struct {
 	Idle      []IdleNode  `json:"idle,omitempty"`      // only for idle
 
 	MemorySlope *MemorySlope `json:"memory_slope,omitempty"` // only for mailboxes with several runs
+
+	// Only workloads with sidecars set these. They are the mean number of messages in a request, with the warm-up.
+	PerSend    float64 `json:"messages_per_send,omitempty"`
+	PerReceive float64 `json:"messages_per_receive,omitempty"`
 }
 
 // Settings describe the load.

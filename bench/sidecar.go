@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -43,12 +44,16 @@ func (w *SidecarWorkload) Run(ctx context.Context, s *Sidecars, o Options) (*Rep
 		// The body of an SQS message is text. Its length, and not that of what it encodes, is the message's size.
 		t.api, o.Size = sqsAPI{t.sending, t.receiving, s.SignSQS}, base64.StdEncoding.DecodedLen(o.Size)
 	}
-	return endToEnd(ctx, w.Name, t, o, func(ctx context.Context, l *load) error {
+	report, err := endToEnd(ctx, w.Name, t, o, func(ctx context.Context, l *load) error {
 		ctx, l.stopReceiving = context.WithCancel(ctx)
 		return l.startReceivers(ctx, l.o.Mailboxes*receivers, func(i int) (Receiver, error) {
 			return t.Receiver(ctx, i%l.o.Mailboxes)
 		})
 	})
+	if err == nil {
+		report.PerSend, report.PerReceive = t.sends.mean(), t.receives.mean()
+	}
+	return report, err
 }
 
 // Sidecars are two running sidecars of one identity. Messages enter through one and leave through the other, as they do
@@ -108,6 +113,21 @@ type sidecarTarget struct {
 	api                sidecarAPI
 	batch              int
 	names              []string
+	sends, receives    batchCount
+}
+
+// batchCount counts the requests that carry messages.
+type batchCount struct{ requests, messages atomic.Int64 }
+
+func (c *batchCount) add(messages int) {
+	if messages > 0 {
+		c.requests.Add(1)
+		c.messages.Add(int64(messages))
+	}
+}
+
+func (c *batchCount) mean() float64 {
+	return float64(c.messages.Load()) / float64(max(c.requests.Load(), 1))
 }
 
 func newSidecarTarget(s *Sidecars) *sidecarTarget {
@@ -137,7 +157,7 @@ func (t *sidecarTarget) Sender(context.Context) (Sender, error) {
 }
 
 func (t *sidecarTarget) Receiver(_ context.Context, mailbox int) (Receiver, error) {
-	return sidecarReceiver{t.api, t.names[mailbox]}, nil
+	return sidecarReceiver{t, t.names[mailbox]}, nil
 }
 
 // sidecarSender collects messages into batches, and sends each batch in a request of its own.
@@ -183,6 +203,7 @@ func (s *sidecarSender) flush(ctx context.Context, mailbox int, b *openBatch) {
 		}
 		s.mu.Unlock()
 	}
+	s.sends.add(len(b.bodies))
 	err := s.api.send(ctx, s.names[mailbox], b.bodies)
 	for _, done := range b.done {
 		done(err)
@@ -192,12 +213,14 @@ func (s *sidecarSender) flush(ctx context.Context, mailbox int, b *openBatch) {
 func (s *sidecarSender) Close() error { return nil }
 
 type sidecarReceiver struct {
-	api     sidecarAPI
+	*sidecarTarget
 	mailbox string
 }
 
 func (r sidecarReceiver) Receive(ctx context.Context, most int) ([]Received, error) {
-	return r.api.receive(ctx, r.mailbox, min(most, SidecarBatch))
+	messages, err := r.api.receive(ctx, r.mailbox, min(most, SidecarBatch))
+	r.receives.add(len(messages))
+	return messages, err
 }
 
 func (r sidecarReceiver) Ack(ctx context.Context, messages []Received) error {

@@ -296,7 +296,7 @@ func TestDocuments(t *testing.T) {
 			Batch: 10, Receivers: 16,
 			Rates: []api.SidecarRate{{Workload: "e2e", PerSecMedian: 40_000, ClientCPUPerMillion: 10},
 				{Workload: "http", PerSecMedian: 10_000, SidecarCPUPerMillion: 50, Base: "e2e", Ratio: 0.25,
-					RatioMin: 0.2, RatioMax: 0.3}},
+					RatioMin: 0.2, RatioMax: 0.3, PerSend: 10, PerReceive: 9.8}},
 			Latencies: []api.SidecarLatency{{Workload: "http-latency", P50US: 1500, P99US: 9000,
 				Added: &api.AddedUS{Base: "e2e-latency", Median: 500, Min: -100, Max: 700}}},
 			Memory: []bench.SidecarMemory{{Load: "polls", Polls: 1000, PeakBytes: 60_000_000, Seconds: 4},

@@ -28,6 +28,8 @@ type SidecarRate struct {
 	SidecarCPUPerMillion float64 `json:"sidecar_cpu_s_per_million,omitempty"`
 	NodesCPUPerMillion   float64 `json:"nodes_cpu_s_per_million,omitempty"`
 	OthersCPUShare       float64 `json:"others_cpu_share,omitempty"`
+	PerSend              float64 `json:"messages_per_send,omitempty"` // the mean of its requests
+	PerReceive           float64 `json:"messages_per_receive,omitempty"`
 	Base                 string  `json:"base,omitempty"`
 	Ratio                float64 `json:"ratio,omitempty"` // the rate, divided by that of Base in the same round
 	RatioMin             float64 `json:"ratio_min,omitempty"`
@@ -52,15 +54,17 @@ type AddedUS struct {
 
 func (d BenchSidecar) render(p *page) {
 	p.line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
-	tabulate(p, d.Rates, "THROUGHPUT, MSG/S, GENERATOR US, SIDECARS US, NODES US, RATIO", func(r SidecarRate) []string {
+	heading := "THROUGHPUT, MSG/S, PER SEND, PER RECEIVE, GENERATOR US, SIDECARS US, NODES US, RATIO"
+	tabulate(p, d.Rates, heading, func(r SidecarRate) []string {
 		ratio := "-"
 		if r.Base != "" {
 			ratio = fmt.Sprintf("%.2f of %s (%.2f to %.2f)", r.Ratio, r.Base, r.RatioMin, r.RatioMax)
 		}
-		return []string{r.Workload, count(r.PerSecMedian), measured("%.1f", r.ClientCPUPerMillion),
+		return []string{r.Workload, count(r.PerSecMedian), measured("%.1f", r.PerSend),
+			measured("%.1f", r.PerReceive), measured("%.1f", r.ClientCPUPerMillion),
 			measured("%.1f", r.SidecarCPUPerMillion), measured("%.1f", r.NodesCPUPerMillion), ratio}
 	})
-	heading := fmt.Sprintf("AT %d MSG/S, P50 MS, P99 MS, ADDED TO P50", d.Settings.Rate)
+	heading = fmt.Sprintf("AT %d MSG/S, P50 MS, P99 MS, ADDED TO P50", d.Settings.Rate)
 	tabulate(p, d.Latencies, heading, func(l SidecarLatency) []string {
 		added := "-"
 		if a := l.Added; a != nil {

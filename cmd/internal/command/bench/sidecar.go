@@ -31,7 +31,8 @@ The workload "memory" runs once, after the rounds. It reports the peak resident 
 a sidecar while --polls long polls wait and then get a message each, three times in a row.
 It then uploads and downloads a body of an eighth of --large, and one of --large.
 
-A workload fails if a message is lost or its body has changed.
+A receive does not wait for ten messages, so the result shows the mean number of messages
+in a request. A workload fails if a message is lost or its body has changed.
 
 The load generator shares the CPUs with the sidecars and the nodes, so its cost lowers the
 rates. The result shows the CPU time per message of each, in microseconds. In e2e, the
@@ -201,6 +202,8 @@ func newSidecarRate(w bench.SidecarWorkload, rounds, base []*bench.Report) api.S
 		OthersCPUShare:       medianOf(rounds, func(r *bench.Run) float64 { return r.OthersCPUShare }),
 	}
 	if base != nil {
+		rate.PerSend, _, _ = overRounds(rounds, func(i int, _ *bench.Run) float64 { return rounds[i].PerSend })
+		rate.PerReceive, _, _ = overRounds(rounds, func(i int, _ *bench.Run) float64 { return rounds[i].PerReceive })
 		rate.Ratio, rate.RatioMin, rate.RatioMax = overRounds(rounds, func(i int, r *bench.Run) float64 {
 			return r.PerSec / base[i].Runs[0].PerSec
 		})
