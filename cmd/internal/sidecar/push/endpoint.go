@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// idleTimeout is below the keep-alive timeouts of common servers. A request that crosses the server's closing of
+	// keepAliveFor is below the keep-alive timeouts of common servers. A request that crosses the server's closing of
 	// an idle connection cannot be told from one that has crashed the server, and counts as a failure.
-	idleTimeout = time.Second
+	keepAliveFor = time.Second
 	// These limit what is read of an answer, and for how long after its status.
 	answerHeaderBytes = 64 << 10
 	answerBodyBytes   = 4 << 10
@@ -43,7 +43,7 @@ func newEndpoint(u *url.URL, d *dialer, concurrency int, timeout time.Duration) 
 	connect := func(ctx context.Context, _, _ string) (net.Conn, error) { return d.connect(ctx, u) }
 	return &endpoint{url: u, dialer: d, timeout: timeout, transport: &http.Transport{
 		DialContext: connect, DialTLSContext: connect, DisableCompression: true, MaxIdleConnsPerHost: concurrency,
-		IdleConnTimeout: idleTimeout, MaxResponseHeaderBytes: answerHeaderBytes,
+		IdleConnTimeout: keepAliveFor, MaxResponseHeaderBytes: answerHeaderBytes,
 	}}
 }
 
