@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -32,6 +33,10 @@ func asError(err error) *client.Error {
 func errDraining() error {
 	return temporary(client.CodeShuttingDown, nil, "the sidecar is stopping and hands out no more messages",
 		"Settle the messages that you have, and receive again when the sidecar has restarted")
+}
+
+func errCancelled(ctx context.Context) error {
+	return failure(client.CodeTimeout, context.Cause(ctx), "the receive was cancelled", "")
 }
 
 func errNoMemory() error {

@@ -97,7 +97,7 @@ func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string,
 		}
 		err := b.pull(ctx, d, mailbox, p, waitUntil, reserved)
 		if err == nil && ctx.Err() != nil {
-			err = failure(client.CodeTimeout, context.Cause(ctx), "the receive was cancelled", "")
+			err = errCancelled(ctx)
 		}
 		if err == nil && len(d.Messages) == 0 && reserved > 0 && time.Now().Before(until) {
 			b.memory.give(reserved) // another receiver has got the messages
@@ -121,14 +121,50 @@ func (b *Backend) receive(ctx context.Context, conn *connection, mailbox string,
 	}
 }
 
-// pull waits for a turn, and fills d with what the client receives.
+// pull waits for a turn, and then fills d. ctx has a deadline.
 func (b *Backend) pull(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time, reserved int64,
 ) error {
 	leave, err := b.turns.enter(ctx, mailbox, until)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	if client.IsPattern(mailbox) || !time.Now().Before(until) {
+		defer leave()
+		return b.ask(ctx, d, mailbox, p, until, reserved)
+	}
+	// A node cannot be told that a long poll is no longer wanted. If the caller goes, the poll therefore keeps its turn
+	// until the node has answered. Otherwise impatient callers could use up the requests of the connection.
+	deadline, _ := ctx.Deadline()
+	answered, gone := make(chan error), make(chan struct{})
+	own := &Delivery{b: b, conn: d.conn}
+	go func() {
+		asking, cancel := context.WithDeadline(own.conn.receiving, deadline)
+		err := b.ask(asking, own, mailbox, p, until, reserved)
+		cancel()
+		leave()
+		select {
+		case answered <- err:
+		case <-gone:
+			own.Messages = nil
+			b.release(own.conn, own.Handles)
+		}
+	}()
+	select {
+	case err = <-answered:
+	case <-ctx.Done():
+		if ctx.Err() == context.Canceled && d.conn.receiving.Err() == nil {
+			close(gone)
+			return errCancelled(ctx)
+		}
+		err = <-answered // the poll is ending too, and its error has the cause
+	}
+	*d = *own
+	return err
+}
+
+// ask fills d with what the client receives.
+func (b *Backend) ask(ctx context.Context, d *Delivery, mailbox string, p *Poll, until time.Time, reserved int64,
+) (err error) {
 	opts := p.options(max(time.Until(until), 0), b.allowance(mailbox, reserved, b.pulls.Add(1)), &d.Empty)
 	defer b.pulls.Add(-1)
 	if d.Messages, err = d.conn.Receive(ctx, mailbox, opts...); err != nil {

@@ -37,6 +37,33 @@ func TestReceiving(t *testing.T) {
 		b.take(box, "late", 1)
 	})
 
+	// A node keeps the pull of a caller who has gone. Such pulls must not pile up until they block the connection.
+	b.run("impatient", func(b bench, box string) {
+		b = b.as("shop") // some of the pulls may outlast the test
+		atNode := func() int {
+			c, err := b.Client().ExplainMailbox(b.Context(), box)
+			b.ok(err)
+			return int(c.Receivers)
+		}
+		ctx, leave := context.WithCancel(b.Context())
+		var polls sync.WaitGroup
+		for range mailboxTurns {
+			polls.Go(func() { b.Receive(ctx, box, Poll{Wait: patience, Lease: time.Hour}) })
+		}
+		b.until("the polls wait at the node", func() bool { return atNode() == mailboxTurns })
+		leave()
+		polls.Wait()
+		polls.Go(func() { b.take(box, "late", 1) })
+		b.until("the next poll waits", func() bool {
+			return b.waiting(box) > mailboxTurns || atNode() > mailboxTurns
+		})
+		if n := atNode(); n > mailboxTurns {
+			b.Errorf("%d polls wait at the node", n)
+		}
+		b.post(box, "late")
+		polls.Wait()
+	})
+
 	b.run("unwritten", func(b bench, box string) {
 		for _, body := range []string{"acked", "first", "second"} {
 			b.post(box, body, client.OrderKey("k"))
