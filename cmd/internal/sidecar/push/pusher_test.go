@@ -1,6 +1,7 @@
 package push_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
 	"github.com/sealmq/sealmq/internal/rekey"
 )
 
@@ -336,6 +338,33 @@ func TestLargeBodies(t *testing.T) {
 		m := w.stored("bills")["too large"]
 		if len(h.got()) != 1 || !strings.Contains(m.LastError.Text, "--push-max-body") {
 			w.Errorf("%d requests, and the last error %+v", len(h.got()), m.LastError)
+		}
+	})
+}
+
+// If a push kept a part of --memory until its answer, a webhook that sends through the sidecar would wait for itself.
+func TestWebhookSendsThroughItsSidecar(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.create("bills", client.FailuresSetting(1))
+		w.create("paid")
+		h := w.hook(nil)
+		s := w.push("bills", h, func(c *sidecar.Config) { c.Memory = backend.MinMemory })
+		const size = 100 << 10
+		// Other requests leave the memory for one such body, but not for two.
+		for _, others := range []int64{backend.MinMemory / 6, backend.MinMemory/6 - size*3/2} {
+			release, err := s.Backend().Reserve(w.Context(), others)
+			w.check(err)
+			defer release()
+		}
+		h.answer = func(out http.ResponseWriter, r *request) {
+			if _, err := s.Backend().Upload(r.Context(), "paid", bytes.NewReader(r.Content), size); err != nil {
+				out.WriteHeader(http.StatusInternalServerError)
+			}
+		}
+		h.start()
+		w.send("bills", strings.Repeat("x", size))
+		if w.awaitOnlyDead("bills", 0); len(w.stored("paid")) != 1 {
+			w.Error("the webhook has sent nothing")
 		}
 	})
 }

@@ -134,11 +134,8 @@ func (w *webhook) push(ctx context.Context, m *client.Message) (*answer, error) 
 	p := payloadOf(m)
 	s := newSigner(*w.secrets.keys.Load(), webhookID(m), time.Now())
 	if !m.IsLarge() {
-		release, err := w.backend.Reserve(ctx, p.size())
-		if err != nil {
-			return nil, sourceError{err}
-		}
-		defer release()
+		// The concurrency bounds these payloads. They take nothing from the budget, because the webhook may need that
+		// to send or reply through the sidecar before it answers.
 		whole := p.with(m.Body)
 		s.Write(whole)
 		return w.endpoint.post(ctx, s.header(), whole)
