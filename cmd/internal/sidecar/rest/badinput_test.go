@@ -136,6 +136,8 @@ func testInvalid(t *testing.T, f fixture) {
 		{"POST /v1/nack", handles + `,"delay":13}`, "", 400, "delay must be a string"},
 		{"POST /v1/extend", handles + `,"lease":"10ms"}`, "", 400, "from 1s to 12h"},
 
+		{batch, second(`{"text":""}`), "Content-Type: application/json\nIdempotency-Key: " + secret, 400,
+			"the field idempotency_key"},
 		{batch, second(`{}`), "", 400, "in messages[1], exactly one"},
 		{batch, second(`{"text":"","body":""}`), "", 400, "exactly one"},
 		{batch, second(`{"body":"` + secret + `!"}`), "", 400, "messages[1].body must be a string in standard base64"},

@@ -71,6 +71,10 @@ type stored struct {
 }
 
 func (s *server) sendBatch(w http.ResponseWriter, r *route.Request) error {
+	if r.HTTP().Header[keyHeader] != nil { // The caller would believe that the request is safe to repeat.
+		return route.BadRequest("Remove the header, and give each message its own key in the field "+keyField+".",
+			"a batch cannot have the header %s", keyHeader)
+	}
 	mailbox, messages := r.Params.Get("name").Text(), r.JSON.Get("messages").Items()
 	batch := make([]backend.Outgoing, len(messages))
 	for i := range messages {
