@@ -2,10 +2,10 @@ package backend
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/rekey"
 )
 
@@ -46,7 +46,7 @@ func (b *Backend) rekeyed(ctx context.Context, conn *connection, err error) bool
 
 // rekeying reports whether the identity's directory has a key that is to follow that of conn.
 func (b *Backend) rekeying(conn *connection) bool {
-	if _, err := os.Stat(filepath.Join(filepath.Dir(b.cfg.IdentityFile), rekey.NextFile)); err == nil {
+	if _, err := files.Stat(filepath.Join(filepath.Dir(b.cfg.IdentityFile), rekey.NextFile)); err == nil {
 		return true
 	}
 	_, key, _, err := client.PublicIdentity(b.cfg.IdentityFile)

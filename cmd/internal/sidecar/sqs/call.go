@@ -40,6 +40,16 @@ func (c *call) cluster() (*client.Client, context.Context, context.CancelFunc) {
 	return c.backend.Client(), ctx, stop
 }
 
+// withKeys runs a step that depends on the identity's key, and that can be repeated. During a rekey, it waits for the
+// new key instead of failing.
+func (c *call) withKeys(step func(context.Context, *client.Client) error) error {
+	return c.backend.Use(c.ctx, func(ctx context.Context, cl *client.Client) error {
+		ctx, stop := c.backend.Request(ctx)
+		defer stop()
+		return step(ctx, cl)
+	})
+}
+
 // url returns the URL of a queue. It repeats the request's host, under which the caller can reach the sidecar.
 func (c *call) url(queue string) string {
 	scheme := "http://"
@@ -59,7 +69,9 @@ func (c *call) answer(w http.ResponseWriter, out any, err error) {
 		body, err = encode(out)
 	}
 	if err == nil {
-		err = cmp.Or(write(w, http.StatusOK, contentType, body), c.ctx.Err())
+		// The context is checked first, because it also ends when the caller closes the connection after the answer.
+		gone := c.ctx.Err()
+		err = cmp.Or(write(w, http.StatusOK, contentType, body), gone)
 	} else {
 		e := asAPIError(err)
 		if e.kind == errQueueDoesNotExist && c.resolved != nil {

@@ -33,6 +33,7 @@ func newDedupID(mailbox, group, id string) dedupID {
 type dedupWindow struct {
 	period int64
 	ends   time.Time
+	sends  int    // under the period, apart from those that certainly had no effect
 	stored bool   // this sidecar has stored a message under the period
 	seq    uint64 // of that message
 }
@@ -54,13 +55,14 @@ func (d *deduplication) begin(id dedupID, now time.Time) dedupAttempt {
 	w := d.windows.update(id, func(w dedupWindow) dedupWindow {
 		// The monotonic clock may stand still while the machine sleeps, and the wall clock may be set back.
 		if now.Before(w.ends) && now.Round(0).Before(w.ends) {
+			w.sends++
 			return w
 		}
 		period := now.Unix() / int64(dedupInterval/time.Second)
 		if !w.ends.IsZero() {
 			period = max(period, w.period+1)
 		}
-		return dedupWindow{period: period, ends: now.Add(dedupInterval)}
+		return dedupWindow{period: period, ends: now.Add(dedupInterval), sends: 1}
 	})
 	return dedupAttempt{id, w.period, now}
 }
@@ -73,6 +75,21 @@ func (d *deduplication) stored(a dedupAttempt, seq uint64) {
 			return w
 		}
 		return dedupWindow{period: a.period, ends: a.began.Add(dedupInterval), stored: true, seq: seq}
+	})
+}
+
+// refused records that a send certainly had no effect. If that is true of all sends of the window, the window ends.
+// Another sidecar may have stored a message at the beginning of the period, and a later send must not be taken for a
+// duplicate of that message after its 5 minutes.
+func (d *deduplication) refused(a dedupAttempt) {
+	d.windows.update(a.id, func(w dedupWindow) dedupWindow {
+		if w.period != a.period || w.stored {
+			return w
+		}
+		if w.sends--; w.sends > 0 {
+			return w
+		}
+		return dedupWindow{period: w.period - 1, ends: a.began} // the next send may use the period again
 	})
 }
 

@@ -2,7 +2,6 @@ package sqs
 
 import (
 	"errors"
-	"strings"
 
 	"github.com/sealmq/sealmq/client"
 )
@@ -63,13 +62,9 @@ func (c *call) deleteAll(a address, entries []deleteEntry) []error {
 // and a worker that is always slower than its visibility timeout depends on that. The sidecar therefore remembers the
 // delete, and acknowledges the next delivery of the message instead of returning it.
 func (c *call) deleted(a address, message messageKey, err error) error {
-	remember := func(deletes *recent[messageKey, struct{}]) {
-		message.mailbox = strings.Clone(message.mailbox) // it may be part of a long URL
-		deletes.put(message, struct{}{})
-	}
 	switch late := errors.Is(err, client.CodeLeaseLost); {
 	case err == nil && a.fifo:
-		remember(&c.messages.fifoDeletes)
+		c.messages.fifoDeletes.put(message, struct{}{})
 	case late && a.fifo:
 		if _, repeated := c.messages.fifoDeletes.get(message); repeated {
 			return nil
@@ -77,7 +72,7 @@ func (c *call) deleted(a address, message messageKey, err error) error {
 		return errReceiptHandleIsInvalid.errorf("the receipt handle has expired with the visibility timeout, so the " +
 			"message may be delivered again. Extend the timeout with ChangeMessageVisibility before it ends")
 	case late:
-		remember(&c.messages.lateDeletes)
+		c.messages.lateDeletes.put(message, struct{}{})
 		return nil
 	}
 	return err

@@ -29,11 +29,13 @@ type world struct {
 	cluster *clienttest.Cluster
 }
 
-func inWorld(t *testing.T, test func(*testing.T, *world)) {
+func inWorld(t *testing.T, test func(*testing.T, *world)) { inWorldWith(t, clienttest.Options{}, test) }
+
+func inWorldWith(t *testing.T, o clienttest.Options, test func(*testing.T, *world)) {
 	t.Parallel()
 	bubble.Run(t, func(t *testing.T) {
 		simnet.New(t, simnet.Options{})
-		w := &world{endpoint: &endpoint{t: t}, cluster: clienttest.Start(onSimulatedDisk{t})}
+		w := &world{endpoint: &endpoint{t: t}, cluster: clienttest.StartWith(onSimulatedDisk{t}, o)}
 		w.endpoint = w.sidecar("shop")
 		test(t, w)
 	})

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unsafe"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -81,4 +82,14 @@ func FuzzNames(f *testing.F) {
 			}
 		}
 	})
+}
+
+// The caches of queues, senders and deletes keep names, and a QueueUrl can have megabytes.
+func TestANameDoesNotKeepItsURLInMemory(t *testing.T) {
+	const url = "http://sidecar/000000000000/jobs"
+	a, err := (&call{API: &API{}}).locate(url)
+	inURL := unsafe.StringData(url[len(url)-len("jobs"):])
+	if err != nil || a.mailbox != "jobs" || unsafe.StringData(a.mailbox) == inURL {
+		t.Errorf("the name %q shares the memory of its URL, or is wrong: %v", a.mailbox, err)
+	}
 }

@@ -1,7 +1,9 @@
 package sqs
 
 import (
+	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client"
@@ -26,7 +28,7 @@ func (c *call) locate(queueURL string) (address, error) {
 	if queueURL == "" {
 		return address{}, missing("QueueUrl")
 	}
-	a, ok := c.names.address(nameInURL(queueURL))
+	a, ok := c.names.address(strings.Clone(nameInURL(queueURL))) // caches keep the name, and the URL may be long
 	if !ok {
 		return a, errInvalidAddress.errorf("the QueueUrl does not end in the name of a queue. Get it with GetQueueUrl")
 	}
@@ -98,17 +100,20 @@ func (c *call) readAll(a address) (queueState, error) {
 	return s, err
 }
 
-func (c *call) describe(mailbox string) (client.MailboxDescription, error) {
-	cl, ctx, stop := c.cluster()
-	defer stop()
-	return cl.DescribeMailbox(ctx, mailbox)
+func (c *call) describe(mailbox string) (d client.MailboxDescription, err error) {
+	err = c.withKeys(func(ctx context.Context, cl *client.Client) (err error) {
+		d, err = cl.DescribeMailbox(ctx, mailbox)
+		return err
+	})
+	return d, err
 }
 
 // labels returns the verified labels of a mailbox. In a cluster that cannot store labels yet, there are none.
-func (c *call) labels(mailbox string) (map[string]string, error) {
-	cl, ctx, stop := c.cluster()
-	defer stop()
-	labels, err := cl.Labels(ctx, mailbox)
+func (c *call) labels(mailbox string) (labels map[string]string, err error) {
+	err = c.withKeys(func(ctx context.Context, cl *client.Client) (err error) {
+		labels, err = cl.Labels(ctx, mailbox)
+		return err
+	})
 	if errors.Is(err, client.CodeUnsupported) {
 		return map[string]string{}, nil
 	}
@@ -117,8 +122,8 @@ func (c *call) labels(mailbox string) (map[string]string, error) {
 
 // updateLabels edits the labels of a mailbox. If another sidecar changes them concurrently, edit is called again.
 func (c *call) updateLabels(mailbox string, edit func(labels map[string]string) error) error {
-	cl, ctx, stop := c.cluster()
-	defer stop()
-	_, err := cl.UpdateLabels(ctx, mailbox, edit)
-	return err
+	return c.withKeys(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.UpdateLabels(ctx, mailbox, edit)
+		return err
+	})
 }

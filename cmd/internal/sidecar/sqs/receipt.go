@@ -25,7 +25,7 @@ type receipt struct {
 }
 
 // messageKey identifies a message in all its deliveries. No part is enough alone: senders choose their IDs, an
-// idempotency key can give one ID to several messages, and a restore can use a number again.
+// idempotency key can give one ID to several messages, and a new mailbox of the same name uses the numbers again.
 type messageKey struct {
 	mailbox string
 	seq     uint64

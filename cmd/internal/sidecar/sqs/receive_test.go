@@ -190,6 +190,30 @@ func TestMessagesOfACallerThatHasGoneAreReleased(t *testing.T) {
 	})
 }
 
+// closingWriter is the connection of a caller that closes it as soon as it has the answer.
+type closingWriter struct {
+	*httptest.ResponseRecorder
+	closed func()
+}
+
+func (w closingWriter) Flush() { w.closed() }
+
+func TestMessagesStayWithACallerThatClosesAfterTheAnswer(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url := w.create("jobs")
+		w.send(url, "1")
+		body, _ := json.Marshal(with(url))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		caller := closingWriter{httptest.NewRecorder(), cancel}
+		w.Handler().ServeHTTP(caller, w.request(ctx, "ReceiveMessage", body))
+		if !strings.Contains(caller.Body.String(), `"Body":"1"`) {
+			t.Fatalf("the answer is %s", caller.Body)
+		}
+		w.expect("", url, "WaitTimeSeconds", 1)
+	})
+}
+
 func TestVisibility(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs", "VisibilityTimeout", "10")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -82,7 +83,8 @@ func (c *call) redrive(q *queue, messages []incoming) (others []incoming, moved 
 		}
 	}
 	for i, r := range c.backend.SendBatch(step.ctx, target.mailbox, copies) {
-		if r.Err != nil {
+		// A conflict means that an earlier receive has stored a copy, with a lower receive count in its wrapper.
+		if r.Err != nil && !errors.Is(r.Err, client.CodeIDConflict) {
 			c.redriveFailed(r.Err)
 		} else {
 			moved = append(moved, handles[i])

@@ -85,17 +85,20 @@ func TestRedriveLosesNothing(t *testing.T) {
 			w.fail(body, url)
 		}
 
-		// The sidecar stops between the send and the ack.
-		overdue("1")
+		// The sidecar stops between the send and the ack. The second copy of a wrapped message has another body,
+		// because the wrapper has the receive count.
+		w.send(url, "1")
+		w.send(url, "wrapped", "MessageAttributes", valueMap{"a": str(strings.Repeat("v", 2000))})
+		w.fail("1 wrapped", url)
 		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Ack, Code: client.CodeInternal})
 		w.expect("", url)
-		w.holds("jobs", 1)
+		w.holds("jobs", 2)
 		w.restart()
 		end()
 		time.Sleep(6 * time.Second)
 		w.drain("", url)
 		w.holds("jobs", 0)
-		w.drain("1", dead)
+		w.drain("1 wrapped", dead)
 
 		// The outcome of the send is unknown.
 		overdue("2")

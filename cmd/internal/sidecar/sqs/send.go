@@ -163,6 +163,9 @@ func (c *call) finish(o *outgoing, sent client.Sent, err error) {
 	if o.attempt != nil && errors.Is(err, client.CodeIDConflict) {
 		sent.Duplicate, err = true, nil
 	}
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Outcome == client.Definite && o.attempt != nil {
+		c.messages.dedup.refused(*o.attempt)
+	}
 	if errors.Is(err, client.CodePredecessorFailed) {
 		err = predecessorFailed()
 	}
@@ -239,6 +242,7 @@ func (c *call) sendMessageBatch(in *batchInput[sendEntry]) (*batchOutput[sentEnt
 		failed := func(o outgoing) bool { return o.err != nil && o.group == all[i].group }
 		if all[i].err == nil && q.fifo && slices.ContainsFunc(all[:i], failed) {
 			all[i].err = predecessorFailed()
+			c.messages.dedup.refused(*all[i].attempt)
 		}
 		if all[i].err == nil {
 			valid = append(valid, &all[i])

@@ -330,6 +330,37 @@ func TestDeduplicationLastsFiveMinutes(t *testing.T) {
 	})
 }
 
+// The sidecar does not know of the first messages. Sends that fail must not make it keep their period.
+func TestARefusedSendDoesNotProlongDeduplication(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url, other := w.create("jobs.fifo", "FifoQueue", "true"), w.sidecar("shop")
+		other.batch("a1 b1", "SendMessageBatch", url, member("a1", "1", "1"), member("b1", "2", "2"))
+		w.drain("1 2", url)
+		untilNextPeriod(10 * time.Second)
+		end := w.cluster.Inject(clienttest.Fault{On: clienttest.Send, Code: client.CodeFull})
+		w.fails("OverLimit", "SendMessage", with(url, append(grouped("a", "1"), "MessageBody", "1")...))
+		end()
+		w.batch("b0:MissingParameter b1:PredecessorFailed", "SendMessageBatch", url,
+			member("b0", "0", ""), member("b1", "2", "2"))
+		time.Sleep(4 * time.Minute)
+		w.batch("a1 b1", "SendMessageBatch", url, member("a1", "1", "1"), member("b1", "2", "2"))
+		w.drain("1 2", url)
+
+		// A refusal must not make it forget a send that may have been stored.
+		untilNextPeriod(time.Minute)
+		in := with(url, append(grouped("a", "3"), "MessageBody", "3")...)
+		end = w.cluster.Inject(clienttest.Fault{On: clienttest.Send, LoseAnswer: true})
+		w.fails("InternalFailure", "SendMessage", in)
+		end()
+		end = w.cluster.Inject(clienttest.Fault{On: clienttest.Send, Code: client.CodeFull})
+		w.fails("OverLimit", "SendMessage", in)
+		end()
+		time.Sleep(2 * time.Minute)
+		w.ok("SendMessage", in)
+		w.drain("3", url)
+	})
+}
+
 func TestDeduplicationByContentAndGroup(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("content.fifo", "FifoQueue", "true", "ContentBasedDeduplication", "true")
