@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/network"
 )
@@ -26,6 +27,8 @@ func newCaller(s Sidecar) *caller {
 	return &caller{s, &http.Transport{
 		DialContext: network.DialContext, DisableCompression: true, MaxIdleConnsPerHost: 1 << 16,
 		ReadBufferSize: 32 << 10, WriteBufferSize: 32 << 10, // a batch takes one system call
+		// The transport also pools connections that it has never used, and a sidecar closes those after 10 seconds.
+		IdleConnTimeout: 3 * time.Second,
 	}}
 }
 
@@ -72,7 +75,7 @@ func (c *caller) post(ctx context.Context, call call) error {
 	body.Reset()
 	answer.Reset()
 	body.Write(call.write(body.AvailableBuffer()))
-	r, err := c.request(ctx, http.MethodPost, call.path, call.contentType, body)
+	r, err := c.request(ctx, http.MethodPost, call.path, call.contentType, bytes.NewReader(body.Bytes()))
 	if err != nil {
 		return err
 	}
