@@ -33,6 +33,12 @@ SIM_EXACT = overlay=$$($(GO) run ./internal/sim/exact bin/exact) && \
   $(SIM_BUILD) -overlay "$$overlay" -o bin/exact/sim.test && bin/exact/sim.test $${overlay:+-exact}
 SIM = $(if $(EXACT),$(SIM_EXACT),$(SIM_BUILD) -o bin/sim.test && bin/sim.test)
 
+# The tests with real clients. Their Python has thousands of files, so it is installed outside this tree, in a directory
+# that is named after its list of packages.
+INTEROP = cmd/sealmq/interop
+PYTHON_ENV = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/sealmq/interop-$(firstword $(shell cksum $(INTEROP)/python/packages.txt))
+PYTHON_SOURCE = $(INTEROP)/python client/examples
+
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
@@ -65,8 +71,25 @@ test-tools: ## the tests that need root, systemd, curl, jq or promtool
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
 
-client/typescript/node_modules/.package-lock.json: client/typescript/package-lock.json
-	cd client/typescript && npm ci --include=dev --ignore-scripts
+%/node_modules/.package-lock.json: %/package-lock.json
+	cd $* && npm ci --include=dev --ignore-scripts
+
+interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs Node.js, curl and micromamba
+	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json interop-python
+	cd $(INTEROP)/node && node_modules/.bin/biome ci --error-on-warnings
+	'$(PYTHON_ENV)/bin/ruff' check --no-cache --config $(INTEROP)/python/ruff.toml $(PYTHON_SOURCE)
+	'$(PYTHON_ENV)/bin/ruff' format --no-cache --config $(INTEROP)/python/ruff.toml --diff $(PYTHON_SOURCE)
+	'$(PYTHON_ENV)/bin/mypy' --cache-dir '$(PYTHON_ENV)/mypy' --config-file $(INTEROP)/python/mypy.ini $(PYTHON_SOURCE)
+	cd $(INTEROP) && $(GO) test -count=1 -vet=off -parallel 16 -timeout 30m -v $(if $(RUN),-run '$(RUN)') \
+	  -sealmq '$(CURDIR)/bin/sealmq' -python '$(PYTHON_ENV)'
+
+interop-python:
+	@test -e '$(PYTHON_ENV)/installed' || { \
+	  command -v micromamba >/dev/null || { echo "make interop installs boto3 and Celery with micromamba, which is not" \
+	    "on the PATH. It is a single program: see https://mamba.readthedocs.io, under Micromamba Installation" >&2; exit 1; }; \
+	  echo "installing $(INTEROP)/python/packages.txt into $(PYTHON_ENV)" && rm -rf '$(PYTHON_ENV)' && \
+	  micromamba create --yes --quiet --no-pyc --override-channels --channel conda-forge --prefix '$(PYTHON_ENV)' \
+	    --file $(INTEROP)/python/packages.txt && touch '$(PYTHON_ENV)/installed'; }
 
 check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS mode, other systems
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "gofmt would change the files above"; exit 1; }
@@ -74,6 +97,7 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) run $(STATICCHECK) ./...
 	cd bench/peers && $(GO) vet . && $(GO) test -short .
 	cd cmd/sealmq/release && $(GO) vet .
+	cd $(INTEROP) && $(GO) vet . && $(GO) run $(STATICCHECK) .
 	$(GO) test -count=1 -vet=off ./internal/testkit
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 	GOOS=darwin GOARCH=arm64 $(GO) build $(QUICK) -o /dev/null ./cmd/sealmq
@@ -132,5 +156,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js interop interop-python check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -1,0 +1,120 @@
+package interop
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+)
+
+// trap is the default endpoint of all SDKs. Every client is given the endpoint of a sidecar. If one ignores it, the
+// request arrives here instead of at Amazon, and the run fails.
+type trap struct {
+	*httptest.Server
+	requests atomic.Int64
+}
+
+// isolate replaces the environment of this process, and thereby of every program that the tests start. No credentials,
+// proxy or configuration of the user remain, and the SDKs neither look up instance metadata nor send telemetry.
+func isolate(dir string) (*trap, error) {
+	home := filepath.Join(dir, "home")
+	if err := os.MkdirAll(filepath.Join(home, "bin"), 0o700); err != nil {
+		return nil, err
+	}
+	// The environment has more programs than Python, which must not hide those of the system.
+	programs := map[string]string{"sealmq": *binary, "python3": filepath.Join(*pythonDir, "bin", "python3")}
+	for name, target := range programs {
+		if err := os.Symlink(target, filepath.Join(home, "bin", name)); err != nil {
+			return nil, err
+		}
+	}
+	// The node on the PATH may be a version manager's script, which needs the real home.
+	node, err := exec.Command("node", "--print", "process.execPath").Output()
+	if err != nil {
+		return nil, fmt.Errorf("these tests need Node.js: %w", err)
+	}
+	if err := os.Symlink(strings.TrimSpace(string(node)), filepath.Join(home, "bin", "node")); err != nil {
+		return nil, err
+	}
+	t := &trap{}
+	t.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		t.requests.Add(1)
+		http.Error(w, "this is the default endpoint, not a sidecar", http.StatusBadRequest)
+	}))
+	environment := map[string]string{
+		"PATH":                        filepath.Join(home, "bin") + ":" + os.Getenv("PATH"),
+		"HOME":                        home,
+		"TMPDIR":                      dir,
+		"LANG":                        "C.UTF-8",
+		"no_proxy":                    "*",
+		"AWS_CONFIG_FILE":             os.DevNull,
+		"AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
+		"BOTO_CONFIG":                 os.DevNull,
+		"AWS_ENDPOINT_URL":            t.URL,
+		"AWS_EC2_METADATA_DISABLED":   "true",
+		"AWS_CSM_ENABLED":             "false",
+		"AWS_DEFAULTS_MODE":           "standard", // The mode "auto" asks for instance metadata.
+		"NODE_NO_WARNINGS":            "1",        // The SDK warns that it will stop supporting Node.js 20.
+		"PYTHONUNBUFFERED":            "1",
+		"PYTHONPYCACHEPREFIX":         filepath.Join(*pythonDir, "pycache"),
+	}
+	os.Clearenv()
+	for name, value := range environment {
+		if err := os.Setenv(name, value); err != nil {
+			return nil, err
+		}
+	}
+	return t, nil
+}
+
+const pythonVersions = `
+import importlib.metadata, platform
+print("client: Python", platform.python_version())
+for name in "boto3", "botocore", "celery", "kombu":
+    print("client:", name, importlib.metadata.version(name))
+`
+
+// printVersions prints a line for each client, with the version that is installed.
+func printVersions(ctx context.Context) error {
+	module, err := os.ReadFile("go.mod") // A test binary does not record its dependencies.
+	if err != nil {
+		return err
+	}
+	for _, line := range regexp.MustCompile(`aws-sdk-go-v2(/service/sqs)? v\S+`).FindAll(module, -1) {
+		fmt.Printf("client: %s\n", line)
+	}
+	node, err := output(ctx, "node", "--version")
+	if err != nil {
+		return err
+	}
+	fmt.Print("client: Node.js ", node)
+	for _, name := range []string{"@aws-sdk/client-sqs", "sqs-consumer", "standardwebhooks"} {
+		var manifest struct{ Version string }
+		text, err := os.ReadFile(filepath.Join("node", "node_modules", name, "package.json"))
+		if err == nil {
+			err = json.Unmarshal(text, &manifest)
+		}
+		if err != nil {
+			return err
+		}
+		fmt.Println("client:", name, manifest.Version)
+	}
+	python, err := output(ctx, "python3", "-c", pythonVersions)
+	if err != nil {
+		return err
+	}
+	fmt.Print(python)
+	curl, err := output(ctx, "curl", "--version")
+	if err != nil {
+		return err
+	}
+	fmt.Println("client: curl", strings.Fields(curl)[1])
+	return nil
+}
