@@ -129,7 +129,7 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	switch {
 	case err == nil:
 		n.t.Log.Info("connected", "node", n.ID)
-	case !again: // log only the first of several failures in a row
+	case !again && !errors.Is(ctx.Err(), context.Canceled): // log only the first of several failures in a row
 		n.t.Log.Warn("cannot connect", "node", n.ID, "error", err)
 	}
 	return c, err

@@ -92,7 +92,7 @@ func explainRemote(e *client.Error) Problem {
 	case errors.Is(e, wire.ErrName):
 		p.Hint = "a name consists of dot-separated parts of a-z, 0-9, - and _, such as team.orders"
 	case e.Code == client.CodeConfig:
-		p.Hint = "fix the problem above and try again. Nothing was sent"
+		p.Hint = "fix the problem above and try again"
 	}
 	return p
 }

@@ -108,7 +108,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	}
 	s.backend, err = backend.New(backend.Config{
 		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
-		Log: s.log, Metrics: s.registry,
+		Usable: func() error { return s.tokens.Usable() }, Log: s.log, Metrics: s.registry,
 	})
 	if err != nil {
 		return nil, err

@@ -164,6 +164,29 @@ func TestStrangersAreRefused(t *testing.T) {
 	b.refused(b.Token[1:])
 }
 
+// An application cannot tell a broken token file from a wrong token, unless the sidecar says so.
+func TestBrokenTokenFileIsReported(t *testing.T) {
+	var file string
+	b := newBench(t, func(c *sidecar.Config) { file = c.TokenFile })
+	ready := func(status int) func() bool {
+		return func() bool {
+			answer, _ := b.Do("GET", "/readyz", nil)
+			return answer.StatusCode == status
+		}
+	}
+	b.until("the sidecar is ready", ready(200))
+	b.ok(os.Chmod(file, 0o644))
+	b.until("the sidecar is not ready", ready(503))
+	if answer := b.want(401, "POST", messages, "x"); !strings.Contains(answer, "token file is missing or invalid") {
+		t.Error(answer)
+	}
+	if status := b.sqs("SendMessage", `,"MessageBody":"x"`, b.Token); status != 503 {
+		t.Errorf("SQS answers with %d", status)
+	}
+	b.ok(os.Chmod(file, 0o600))
+	b.until("the sidecar is ready again", ready(200))
+}
+
 func TestWebPagesAreRefused(t *testing.T) {
 	b := newBench(t)
 	b.want(200, "POST", messages, "x")

@@ -177,8 +177,9 @@ print(app.connection().default_channel.queue_declare("invoices").message_count, 
 `, token, block(t, migrating, "python", "Celery(")), "1 waiting")
 
 	const webhooks = "docs/guides/webhooks.md"
-	term.prints(t, "sh", "sealmq grant add billing manage billing; sealmq grant add shop send billing")
-	term.prints(t, "sh", "sealmq --as billing mailbox create billing; sealmq --as shop send billing 'order 17'")
+	create, push, _ := strings.Cut(block(t, webhooks, "sh", ":8000/"), "\n")
+	term.prints(t, "sh", create)
+	term.prints(t, "sh", "sealmq grant add shop send billing.orders; sealmq --as shop send billing.orders 'order 17'")
 	// The webhook starts first, to find a free port. It needs the secret, which the sidecar would otherwise create.
 	secret := "whsec_" + (rand.Text() + rand.Text())[:32]
 	check(t, os.WriteFile(filepath.Join(term.dir, "hook.secret"), []byte(secret+"\n"), 0o600))
@@ -186,7 +187,7 @@ print(app.connection().default_channel.queue_declare("invoices").message_count, 
 	hook := term.start(t, "js", strings.Replace(block(t, webhooks, "js", listen), listen,
 		`listen(0, "127.0.0.1", function () { console.log("port", this.address().port) })`, 1))
 	port := hook.await(t, `port (\d+)\D`)
-	term.startSidecar(t, strings.Replace(block(t, webhooks, "sh", ":8000/"), "8000", port, 1))
+	term.startSidecar(t, strings.Replace(push, "8000", port, 1))
 	hook.await(t, "shop order 17")
-	drained(t, "billing")
+	drained(t, "billing.orders")
 }

@@ -37,7 +37,7 @@ but serves sends and acks for the time in --grace. Ctrl-C stops it at once.`
 
 const example = `  sealmq --as shop sidecar --token-file shop.token
   curl -H "Authorization: Bearer $(cat shop.token)" --json '{"order":17}' \
-    http://127.0.0.1:7480/v1/mailboxes/billing/messages`
+    http://127.0.0.1:7480/v1/mailboxes/billing.orders/messages`
 
 type command struct {
 	*cli.App

@@ -41,6 +41,7 @@ type Config struct {
 	IdentityFile string         // the identity.key that Client loads
 	Memory       int64          // the budget for bodies, in bytes; 0 for DefaultMemory
 	Timeout      time.Duration  // how long a request waits for the cluster or for memory; 0 for DefaultTimeout
+	Usable       func() error   // a further condition of [Backend.Ready]; may be nil
 	Log          *slog.Logger
 	Metrics      prometheus.Registerer
 
@@ -173,6 +174,11 @@ func (b *Backend) Request(ctx context.Context) (context.Context, context.CancelF
 func (b *Backend) Ready() error {
 	if b.serving.Err() != nil {
 		return errDraining()
+	}
+	if b.cfg.Usable != nil {
+		if err := b.cfg.Usable(); err != nil {
+			return failure(client.CodeConfig, err, "", "")
+		}
 	}
 	return b.Client().Health().Err
 }

@@ -56,3 +56,29 @@ func errReading(cause error) error {
 	}
 	return failure(client.CodeBadRequest, cause, "the request's body is incomplete", "Send the request again")
 }
+
+// OfCreation explains why this identity may not create a mailbox. The client only asks for the manage permission,
+// which would let a producer become the owner of its consumer's mailbox.
+func (b *Backend) OfCreation(mailbox string, err error) error {
+	if !errors.Is(err, client.CodePermissionDenied) {
+		return err
+	}
+	return failure(client.CodePermissionDenied, nil, fmt.Sprintf("%s may not create %s", b.name, mailbox),
+		fmt.Sprintf("Only the service that creates a mailbox can read it. If %[1]s only sends, let the receiving "+
+			"service create it, and ask an operator for: sealmq grant add %[1]s send %[2]s. If %[1]s receives, ask "+
+			"for: sealmq grant add %[1]s manage %[2]s", b.name, mailbox))
+}
+
+// ofUnknownHandle explains the errors that a handle from another sidecar may have caused.
+func ofUnknownHandle(err error) error {
+	const hint = "Settle a message through a sidecar of the service that has received it"
+	switch {
+	case errors.Is(err, client.CodePermissionDenied):
+		return failure(client.CodePermissionDenied, nil,
+			"the handle belongs to another service, or this service may no longer receive from its mailbox", hint)
+	case errors.Is(err, client.CodeMailboxGone):
+		return failure(client.CodeMailboxGone, nil,
+			"the handle's mailbox was deleted, or the handle belongs to another cluster", hint)
+	}
+	return err
+}

@@ -71,7 +71,7 @@ func settle(handles []string, messages []*client.Message,
 	results := make([]error, len(handles))
 	for i, m := range messages {
 		if m == nil {
-			results[i], ofTexts = ofTexts[0], ofTexts[1:]
+			results[i], ofTexts = ofUnknownHandle(ofTexts[0]), ofTexts[1:]
 		} else {
 			results[i], ofKnown = ofKnown[0], ofKnown[1:]
 		}

@@ -120,6 +120,8 @@ func TestHandles(t *testing.T) {
 		} {
 			if err == nil {
 				b.Errorf("call %d has succeeded", i)
+			} else if i >= 3 && !strings.Contains(err.Error(), "the handle belongs to another service") {
+				b.Errorf("call %d: %v", i, err)
 			}
 		}
 		b.ok(b.Ack(b.Context(), handle)...)

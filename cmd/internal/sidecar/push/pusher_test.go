@@ -433,3 +433,20 @@ func TestReplyByHandleAndRekey(t *testing.T) {
 		ask(w.cluster.Client("shop"), "after")
 	})
 }
+
+// A queue from the SQS API never gives up on a message, and has the shortest backoff.
+func TestEndlessRetriesAreReported(t *testing.T) {
+	simulate(t, func(w *world) {
+		const backoff, warning = 100 * time.Millisecond, "has failed many times"
+		w.create("bills", append(client.BackOffSetting(backoff, backoff), client.FailuresSetting(1_000_000))...)
+		h := w.hook(func(out http.ResponseWriter, _ *request) { out.WriteHeader(http.StatusBadRequest) }).start()
+		s := w.push("bills", h)
+		w.send("bills", "refused")
+		if h.await(20); strings.Contains(s.Log(), warning) {
+			w.Errorf("the default number of failures is reported:\n%s", s.Log())
+		}
+		if h.await(110); strings.Count(s.Log(), warning) != 1 {
+			w.Errorf("the log has:\n%s", s.Log())
+		}
+	})
+}

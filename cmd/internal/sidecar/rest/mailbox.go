@@ -44,7 +44,7 @@ func (s *server) ensureMailbox(w http.ResponseWriter, r *route.Request) (err err
 	c := s.backend.Client()
 	ensured, err := c.EnsureMailboxes(ctx, spec)
 	if err != nil {
-		return err
+		return s.backend.OfCreation(spec.Name, err)
 	}
 	d, err := ops.ShowMailbox(ctx, c, spec.Name)
 	switch {

@@ -38,6 +38,8 @@ func (s *server) authorize(presented string) error {
 	}
 	if presented == "" {
 		p.Detail = "the request needs one Authorization header with a bearer token"
+	} else if err := s.tokens.Usable(); err != nil {
+		p.Detail, p.Hint = err.Error(), "Repair the file that --token-file names. The sidecar's log has the cause."
 	}
 	return p
 }
@@ -55,7 +57,7 @@ func (s *server) ready(w http.ResponseWriter, _ *route.Request) error {
 	if err := s.backend.Ready(); err != nil {
 		return &route.Problem{
 			Status: http.StatusServiceUnavailable, Code: explain(err).Code, Retryable: true,
-			Detail: "the sidecar is stopping, or cannot use the cluster",
+			Detail: "the sidecar is stopping, or cannot use the cluster or its token file",
 			Hint:   "The sidecar's log has the cause. To check the cluster, run: sealmq status",
 		}
 	}

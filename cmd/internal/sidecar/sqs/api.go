@@ -41,6 +41,7 @@ type Options struct {
 type API struct {
 	backend    *backend.Backend
 	log        *slog.Logger
+	tokens     *token.File
 	verifier   *sigv4.Verifier
 	unverified *semaphore.Weighted
 	names      names
@@ -56,6 +57,7 @@ func New(o Options) (*API, error) {
 	return &API{
 		backend:    o.Backend,
 		log:        o.Log,
+		tokens:     o.Tokens,
 		verifier:   sigv4.NewVerifier(o.Backend.Name(), o.Tokens.All),
 		unverified: semaphore.NewWeighted(maxUnverified),
 		names:      names{o.Prefix},
@@ -99,6 +101,9 @@ func (c *call) accept(release *func()) (handler, error) {
 	claim, err := c.verifier.Parse(r, time.Now())
 	if err != nil {
 		return nil, err
+	}
+	if err := c.tokens.Usable(); err != nil {
+		return nil, errServiceUnavailable.errorf("%v. The sidecar's log has the cause", err)
 	}
 	c.region = claim.Region()
 	done, err := c.admit(act.maxBody)

@@ -105,6 +105,11 @@ func (c *call) describe(mailbox string) (d client.MailboxDescription, err error)
 		d, err = cl.DescribeMailbox(ctx, mailbox)
 		return err
 	})
+	if errors.Is(err, client.CodeNotFound) {
+		err = &client.Error{Code: client.CodeNotFound, Outcome: client.Definite,
+			Detail: "the queue's mailbox " + mailbox + " does not exist",
+			Hint:   "The receiving service creates it with CreateQueue. Check the name and the sidecar's --sqs-prefix"}
+	}
 	return d, err
 }
 

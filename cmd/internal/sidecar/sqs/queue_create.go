@@ -103,7 +103,7 @@ func (cr *creation) createMailbox() error {
 	if errors.Is(err, client.CodeExists) {
 		return nil
 	}
-	return err
+	return cr.backend.OfCreation(cr.mailbox, err)
 }
 
 // complete gives an existing mailbox of this identity what it lacks, and compares the queue with the request.

@@ -319,10 +319,13 @@ func (w queueWorld) testProducer(t *testing.T) {
 	w.producer.fails("AccessDenied", "TagQueue", obj{"QueueUrl": url, "Tags": pairs("a", "b")})
 	w.producer.fails("AccessDenied", "PurgeQueue", obj{"QueueUrl": url})
 	w.producer.fails("AccessDenied", "DeleteQueue", obj{"QueueUrl": url})
-	w.producer.fails("QueueDoesNotExist", "GetQueueUrl", obj{"QueueName": "shared.new"})
+	if text := w.producer.fails("QueueDoesNotExist", "GetQueueUrl", obj{"QueueName": "shared.new"}); !strings.Contains(
+		text, "shared.new") {
+		t.Errorf("the error does not name the mailbox: %s", text)
+	}
 	for _, name := range []string{"shared.new", "new"} {
 		if text := w.producer.fails("AccessDenied", "CreateQueue", obj{"QueueName": name}); !strings.Contains(text,
-			"grant add producer manage "+name) {
+			"grant add producer manage "+name) || !strings.Contains(text, "let the receiving service create it") {
 			t.Errorf("the error does not name the grant: %s", text)
 		}
 	}

@@ -155,5 +155,16 @@ func (f *File) Valid(presented string) bool {
 	return found == 1
 }
 
+// ErrUnusable means that a [File] accepts no token at present.
+var ErrUnusable = errors.New("the sidecar accepts no token, because its token file is missing or invalid")
+
+// Usable returns [ErrUnusable] while the file is missing or invalid, and otherwise nil.
+func (f *File) Usable() error {
+	if f.fresh().failed {
+		return ErrUnusable
+	}
+	return nil
+}
+
 // All returns the tokens, which the caller must not modify. There are none while the file is invalid.
 func (f *File) All() []string { return f.fresh().tokens }
