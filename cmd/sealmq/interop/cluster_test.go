@@ -87,7 +87,8 @@ func (c *cluster) addIdentity(ctx context.Context, name string, grants ...grant)
 		return err
 	}
 	for _, g := range grants {
-		if _, _, err := c.admin.AddGrant(ctx, name, g.actions, g.resource); err != nil {
+		spec := client.GrantSpec{Subject: name, Actions: g.actions, Resource: g.resource}
+		if _, _, err := c.admin.EnsureGrant(ctx, spec); err != nil {
 			return err
 		}
 	}
