@@ -139,6 +139,7 @@ func (b *Broker) newServer() *server.Server {
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
 		Places: b.descriptors.clientPlaces, Lobby: b.descriptors.clientLobby,
 		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
+		Layouts: b.node.Layouts(), Inherited: o.inherited(),
 	}, b.node, b.node.Control(), mail)
 }
 

@@ -37,6 +37,18 @@ func (o *Options) Alike() (all []wire.NodeSetting) {
 	return all
 }
 
+// inherited returns the settings that a new node copies, so that it treats clients as the others do.
+func (o *Options) inherited() []wire.NodeSetting {
+	return append(o.Alike()[1:],
+		wire.NodeSetting{Key: "cluster.id", Value: fmt.Sprintf("%x", o.Cluster)},
+		wire.NodeSetting{Key: "cluster.incarnation", Value: strconv.FormatUint(max(o.Incarnation, 1), 10)},
+		wire.NodeSetting{Key: "cluster.groups", Value: strconv.Itoa(o.Groups)},
+		wire.NodeSetting{Key: "client.post_quantum", Value: strconv.FormatBool(!o.ClassicalClients)},
+		wire.NodeSetting{Key: "limits.connections", Value: strconv.Itoa(o.Connections)},
+		wire.NodeSetting{Key: "limits.memory", Value: strconv.FormatInt(o.MemoryBytes, 10) + "B"},
+	)
+}
+
 // describe returns what this node knows of itself.
 func (b *Broker) describe() *wire.NodeInfo {
 	info := &wire.NodeInfo{
@@ -45,9 +57,12 @@ func (b *Broker) describe() *wire.NodeInfo {
 		MemoryBytes: memoryHeld(), MemoryMost: b.o.MemoryBytes + b.o.keyedBytes() + memoryBeside,
 		ScrapedMillis: b.scraped.Load(), Settings: b.o.Alike(),
 	}
+	if b.node.LayoutVersion() > 0 {
+		info.Settings = info.Settings[1:] // cluster.members
+	}
 	for _, m := range b.node.MemberStatuses() {
 		if m.Node == b.o.Node {
-			info.Votes = !m.NoVote
+			info.Votes = !m.NoVote && !m.Spare
 			continue
 		}
 		info.Peers = append(info.Peers, wire.PeerInfo{

@@ -25,6 +25,9 @@ func (b *Broker) admitPeer(name string) func(pki.Holder) error {
 		}
 		before, met := known.Of(h.ID)
 		switch {
+		case b.node.IsFormerKey(h.ID, key.Hash):
+			return fmt.Errorf("node %s presented the key of a removed node; install the files that sealmq node add "+
+				"has created", h.ID)
 		case met && key.Hash == before.Hash:
 			return nil
 		case h.OutOfDate:

@@ -14,7 +14,6 @@ import (
 	"unicode"
 
 	"github.com/sealmq/sealmq/client/internal/minitoml"
-	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 )
@@ -35,12 +34,7 @@ type Context struct {
 
 // LoadContext reads a context file.
 func LoadContext(path string) (*Context, error) {
-	f, err := files.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("context: %w", err)
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, minitoml.MaxBytes+1))
+	b, err := readLimited(path)
 	if err != nil {
 		return nil, fmt.Errorf("context: %w", err)
 	}
@@ -49,6 +43,16 @@ func LoadContext(path string) (*Context, error) {
 		return nil, fmt.Errorf("context: %w", err)
 	}
 	return c, nil
+}
+
+// readLimited reads no more of a file than the parser needs to refuse it as too long.
+func readLimited(path string) ([]byte, error) {
+	f, err := files.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, minitoml.MaxBytes+1))
 }
 
 func parseContext(path string, b []byte) (*Context, error) {
@@ -215,25 +219,4 @@ func (c *Context) resolve(path string) string {
 		}
 	}
 	return whole
-}
-
-// watchContext returns a function that returns the nodes in a context file if the file has changed. That is how a
-// client finds a cluster that was restored at other addresses. An empty path or an unreadable file yields no nodes.
-func watchContext(path, cluster string) func() map[string]string {
-	var seen os.FileInfo
-	return func() map[string]string {
-		if path == "" {
-			return nil
-		}
-		info, err := store.Stat(path)
-		if err != nil || store.Same(info, seen) {
-			return nil
-		}
-		file, err := LoadContext(path)
-		if err != nil || file.Cluster != cluster {
-			return nil
-		}
-		seen = info
-		return file.Nodes
-	}
 }

@@ -104,14 +104,15 @@ type Options struct {
 	// Name identifies the client software to the nodes. The default is sealmq-go.
 	Name string
 
-	contextPath string
-	nodesFrom   string // the context file that Nodes are from, if any
-	as          string
-	certificate *transport.Certificate
-	former      *formerKeys
-	roots       func() *x509.CertPool // what CA is, or its file has, now
-	lookEvery   time.Duration         // how often a connection looks for signs of life from its node
-	firstFor    time.Duration         // how long the first session to a mailbox lasts
+	contextPath  string
+	nodesFrom    string // the context file that Nodes are from, if any
+	nodesLearned string // the path of nodesFile, if nodesFrom is set
+	as           string
+	certificate  *transport.Certificate
+	former       *formerKeys
+	roots        func() *x509.CertPool // what CA is, or its file has, now
+	lookEvery    time.Duration         // how often a connection looks for signs of life from its node
+	firstFor     time.Duration         // how long the first session to a mailbox lasts
 }
 
 // FromContext returns options that make [Connect] load its configuration from a context file, such as
@@ -216,6 +217,7 @@ func (o Options) merge(file *Context) (Options, error) {
 	}
 	if o.Nodes == nil {
 		o.Nodes, o.nodesFrom = maps.Clone(file.Nodes), o.contextPath
+		o.nodesLearned = filepath.Join(file.IdentityDir(o.as), nodesFile)
 	}
 	if o.Cluster == "" {
 		o.Cluster = file.Cluster

@@ -27,6 +27,9 @@ var ErrUnconfirmed = errors.New("no leader is confirmed by a majority")
 // ErrReplaced is passed to [Options.Fatal] when another replica has replaced this one.
 var ErrReplaced = errors.New("another replica has replaced this one")
 
+// ErrRemoved is passed to [Options.Fatal] when another node's roster says that this replica was removed.
+var ErrRemoved = errors.New("this node was removed from the cluster")
+
 // ErrForgotten is passed to [Options.Fatal] when the log ends before a position that this node has reported as durable.
 // The data directory is then an outdated copy.
 var ErrForgotten = errors.New("the log ends before a position that this node has reported as durable")
@@ -43,6 +46,7 @@ var (
 	errWrongNode = errors.New("the address belongs to another node")
 	errIdentity  = errors.New("the certificate belongs to another node")
 	errNotMember = errors.New("node is not a member")
+	errNoAddress = errors.New("the address of the node is unknown")
 	errDuplicate = errors.New("another process is running with the same node id")
 	errSilent    = errors.New("peer stopped responding")
 	errClosed    = errors.New("connection closed")

@@ -156,8 +156,8 @@ func (g *Group) lastEntry() (index, term uint64, ok bool) {
 // configuration makes it a voter, and needs a majority of that configuration. Configurations change by one voter at a
 // time, so that majority overlaps with every other one that can elect or commit in the term. The voter's part is to
 // vote once in a term, and only for a log that is at least as recent as its own; Raft still checks both. The check
-// that is bypassed only keeps removed replicas from disturbing the group, and it stays in force for them: a replica is
-// removed only for a later one of the same node, and its log is then behind, or it is known to be replaced.
+// that is bypassed only keeps removed replicas from disturbing the group, and it stays in force for them: a replica
+// that has missed the loss of its vote has a log that is behind, and one that knows of it does not stand.
 //
 // [Recover] is the one change that does not overlap with the configuration before it. The replicas that it gives up may
 // have any log, so a replaced replica is refused whatever its log is.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -11,17 +12,17 @@ import (
 
 // Group is one Raft group on this node.
 type Group struct {
-	host       *Host
-	id         uint16
-	machine    Machine
-	logs       *logStore
-	transport  *transport
-	raft       *raft.Raft
-	pipeline   *pipeline
-	leadership *leadership
-	reached    reached
-	pledge     pledge
-	admitting  sync.Mutex // held while a new replica is admitted
+	host          *Host
+	id            uint16
+	machine       Machine
+	logs          *logStore
+	transport     *transport
+	raft          *raft.Raft
+	pipeline      *pipeline
+	leadership    *leadership
+	reached       reached
+	pledge        pledge
+	reconfiguring atomic.Bool
 
 	stop    chan struct{} // closed when Raft is about to stop
 	told    chan struct{} // closed when the last event is queued

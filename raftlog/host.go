@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,11 +39,10 @@ type Options struct {
 	Node    string
 	// Replica is this node's Raft server ID: either Node, which is the default, or a name that [Replica] returns.
 	Replica string
-	// Members is the initial Raft configuration of every group. The host connects to these nodes when it starts.
+	// Members is the initial Raft configuration of every group.
 	Members []Member
-	// Address returns the current address of a node, or "" if the node is unknown. It overrides the address in a
-	// group's Raft configuration, because a node may have moved. The default looks up the node in Members.
-	Address func(node string) string
+	// Roster says which nodes belong to the cluster now. By default these are the Members.
+	Roster Roster
 	// Preferred maps a group to the node that should be its first leader in a new cluster. Groups may be omitted.
 	Preferred map[uint16]string
 	// Log returns a group's log.
@@ -66,7 +67,7 @@ type Options struct {
 	// been compacted from the log. If Body is nil, this node serves no such requests.
 	Body func(group uint16, index, term uint64, off, size int) ([]byte, error)
 	// Admitting, if set, is called on the leader before it admits a new replica of a node. If it returns an error, the
-	// configuration is unchanged and the replica retries.
+	// configuration is unchanged and the leader retries.
 	Admitting func(group uint16, node, replica string) error
 	// Reach returns the durable position of the journal of all groups when it was opened, and the current one.
 	// Positions never decrease. If Reach is nil, this node cannot detect that its log was rolled back.
@@ -112,7 +113,8 @@ type Host struct {
 	// stands has the applied index of each group that does not run here yet: see Stand.
 	stands atomic.Pointer[map[uint16]uint64]
 
-	peersChanged chan struct{} // a dial has failed or succeeded; holds one signal
+	peersChanged  chan struct{} // a dial has failed or succeeded; holds one signal
+	rosterChanged chan struct{} // holds one signal
 
 	failed sync.Once
 }
@@ -126,15 +128,13 @@ func NewHost(o Options) (*Host, error) {
 		o: o, log: o.Logger, repeated: throttle.New(o.Logger, quietFor), cache: newCache(o.CacheBytes),
 		entriesPerAppend: maxEntriesPerAppend, unappliedBytes: defaultUnappliedBytes,
 		peers: make(map[string]*peer), groups: make(map[uint16]*Group), peersChanged: make(chan struct{}, 1),
+		rosterChanged: make(chan struct{}, 1),
 	}
 	rand.Read(h.process[:])
 	h.running.Store(new([]*Group))
 	h.ctx, h.cancel = context.WithCancel(context.Background())
-	for _, m := range o.Members {
-		if m.Node != o.Node {
-			h.peerAt(m.Node, m.Address)
-		}
-	}
+	h.reviewPeers()
+	h.work.Go(h.followRoster)
 	h.work.Go(h.accept)
 	h.work.Go(h.watchLeaders)
 	if o.Report != nil {
@@ -157,8 +157,8 @@ func (o *Options) check() error {
 	if err := checkReplica(o.Replica, o.Node); err != nil {
 		return err
 	}
-	if o.Address == nil {
-		o.Address = o.initialAddress
+	if o.Roster == nil {
+		o.Roster = fixedRoster(o.Members)
 	}
 	if o.PeerName == nil {
 		o.PeerName = peerNode
@@ -196,16 +196,6 @@ func (o *Options) checkMembers() error {
 		}
 	}
 	return nil
-}
-
-// initialAddress is the default of Options.Address.
-func (o *Options) initialAddress(node string) string {
-	for _, m := range o.Members {
-		if m.Node == node {
-			return m.Address
-		}
-	}
-	return ""
 }
 
 // peerNode is the default of Options.PeerName: it asks the connection itself.
@@ -298,41 +288,42 @@ func (h *Host) group(id uint16) *Group {
 	return h.groups[id]
 }
 
-// memberPeer returns the peer of a node that may connect: one that Options or the configuration of some group names as
-// a member. It returns nil for any other node.
-func (h *Host) memberPeer(node string) *peer {
-	if p := h.known(node); p != nil {
-		return p
-	}
-	for _, g := range *h.running.Load() {
-		for _, s := range g.raft.GetConfiguration().Configuration().Servers {
-			if nodeOf(s.ID) == node {
-				return h.peerAt(node, string(s.Address))
-			}
-		}
-	}
-	return nil
-}
-
-// peerAt returns the peer of a node, and starts to connect to it if it is new. Options.Address takes precedence
-// over address.
+// peerAt returns the peer of a node, and starts to connect to it if it is new. address, unless it is empty, is dialled
+// if the roster has none. It returns nil once the host is closed.
 func (h *Host) peerAt(node, address string) *peer {
-	address = cmp.Or(h.o.Address(node), address)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := h.peers[node]
 	if p == nil && !h.closed {
-		p = &peer{node: node, address: address, conns: make(map[*conn]struct{})}
+		ctx, cancel := context.WithCancel(h.ctx)
+		p = &peer{node: node, address: address, conns: make(map[*conn]struct{}), stop: cancel}
 		p.control = newLink(h, p, channelControl, h.silence(channelControl))
 		p.bulk = newLink(h, p, channelBulk, h.silence(channelBulk))
 		h.peers[node] = p
-		h.work.Go(func() { p.control.run(h.ctx) })
-		h.work.Go(func() { p.bulk.run(h.ctx) })
+		h.work.Go(func() { p.control.run(ctx) })
+		h.work.Go(func() { p.bulk.run(ctx) })
 	}
-	if p != nil {
+	if p != nil && address != "" {
 		p.moveTo(address)
 	}
 	return p
+}
+
+func (h *Host) allPeers() []*peer {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Collect(maps.Values(h.peers))
+}
+
+// forget stops connecting to a node.
+func (h *Host) forget(p *peer) {
+	h.mu.Lock()
+	delete(h.peers, p.node)
+	h.mu.Unlock()
+	p.stop()
+	for c := range p.replicas() { // one may have been accepted meanwhile
+		c.close(errClosed)
+	}
 }
 
 // silence returns how long a connection may stand still before it counts as dead. It is longer for a bulk connection,

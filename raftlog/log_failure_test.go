@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
@@ -112,7 +114,8 @@ func TestStopWhileAReplicaIsAdmitted(t *testing.T) {
 			time.Sleep(testTimeout)
 			var returned atomic.Bool
 			go func() {
-				g.admit(Replica(c.others(lead.name)[0], 7))
+				next := change{changeAdd, raft.ServerID(Replica(c.others(lead.name)[0], 7))}
+				g.make(next, g.raft.GetConfiguration().Configuration().Servers, 0)
 				returned.Store(true)
 			}()
 			go func() {

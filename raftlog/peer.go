@@ -10,9 +10,10 @@ import (
 type peer struct {
 	node          string
 	control, bulk *link
+	stop          func() // ends the links
 
 	mu         sync.Mutex
-	address    string
+	address    string             // in a Raft configuration
 	process    [16]byte           // the process at the other end of conns
 	conns      map[*conn]struct{} // live ones: watch closes any that goes silent
 	remembered remembered
@@ -87,6 +88,17 @@ func (p *peer) release(c *conn, ch channel) {
 	}
 }
 
+// replicas returns the live connections, each with the replica at its other end.
+func (p *peer) replicas() map[*conn]string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := make(map[*conn]string, len(p.conns))
+	for c := range p.conns {
+		all[c] = c.replica
+	}
+	return all
+}
+
 // link returns the link of a channel.
 func (p *peer) link(ch channel) *link {
 	if ch == channelBulk {
@@ -101,7 +113,7 @@ func (p *peer) addressNow() string {
 	return p.address
 }
 
-// moveTo changes the address that the next dial goes to.
+// moveTo changes the address that is dialled if the roster has none.
 func (p *peer) moveTo(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -72,6 +72,7 @@ const (
 	refusedNotMember refusal = 5
 	refusedDuplicate refusal = 6
 	refusedReplaced  refusal = 7
+	refusedRemoved   refusal = 8
 )
 
 var refusals = map[refusal]error{
@@ -82,6 +83,7 @@ var refusals = map[refusal]error{
 	refusedNotMember: errNotMember,
 	refusedDuplicate: errDuplicate,
 	refusedReplaced:  ErrReplaced,
+	refusedRemoved:   ErrRemoved,
 }
 
 // err returns the error that the refusal stands for, or nil if the hello was accepted.

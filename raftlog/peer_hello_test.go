@@ -94,7 +94,7 @@ func TestWelcomeIsJudged(t *testing.T) {
 			}()
 			p := &peer{node: "n2", address: "elsewhere", conns: make(map[*conn]struct{})}
 			p.control = newLink(n1.host, p, channelControl, time.Second)
-			if _, err := p.control.dial(context.Background()); !errors.Is(err, tt.want) {
+			if _, err := p.control.dial(context.Background(), p.address); !errors.Is(err, tt.want) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

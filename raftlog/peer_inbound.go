@@ -122,12 +122,17 @@ func (h *Host) judge(q hello, name string, c *conn) (*peer, refusal) {
 	case name == h.o.Node:
 		return nil, refusedDuplicate
 	}
-	p := h.memberPeer(name)
+	switch admission := h.admission(q.from); {
+	case admission == AdmitStranger:
+		return nil, refusedNotMember
+	case admission == AdmitRemoved:
+		return nil, refusedRemoved
+	case h.replaced(q.from):
+		return nil, refusedReplaced
+	}
+	p := h.peerAt(name, h.configuredAddress(name))
 	if p == nil {
 		return nil, refusedNotMember
-	}
-	if h.replaced(q.from) {
-		return nil, refusedReplaced
 	}
 	if p.claim(q.process, q.from, c) != nil {
 		return nil, refusedDuplicate
@@ -255,9 +260,13 @@ func (h *Host) answer(p *peer, c *conn, f head, command any) {
 		p.reported(q)
 		response, err = h.ownReport(), nil
 	case askBody:
-		response, err = h.giveBody(f.group, q)
+		if err = errRefused; h.admission(c.replica) == AdmitMember {
+			response, err = h.giveBody(f.group, q)
+		}
 	case seedQuestion:
-		response, err = h.giveSeed(p.node, q)
+		if err = errRefused; h.admission(c.replica) == AdmitMember {
+			response, err = h.giveSeed(p.node, q)
+		}
 	case reminder:
 		response, err = h.answerReminder(q)
 	default:

@@ -52,9 +52,10 @@ func newLink(h *Host, p *peer, ch channel, silence time.Duration) *link {
 // run keeps the link up until ctx ends.
 func (l *link) run(ctx context.Context) {
 	backoff := firstBackoff
-	for ctx.Err() == nil {
-		c, err := l.dial(ctx)
+	for failures := 0; ctx.Err() == nil; {
+		c, err := l.dial(ctx, l.address(failures))
 		if err != nil {
+			failures++
 			l.peer.dialFailed()
 		}
 		l.host.lookAtLeaders()
@@ -80,6 +81,15 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
+// address returns the address to dial after some failures, so that all addresses of the node get their turn. It is
+// empty for a guest whose address this node has yet to learn.
+func (l *link) address(failures int) string {
+	if all := l.host.o.Roster.Addresses(l.peer.node); len(all) > 0 {
+		return all[failures%len(all)]
+	}
+	return l.peer.addressNow()
+}
+
 // name identifies the link when its log lines are throttled.
 func (l *link) name() string { return l.peer.node + l.channel.String() }
 
@@ -92,10 +102,13 @@ func (l *link) kick() {
 }
 
 // dial connects and says hello.
-func (l *link) dial(ctx context.Context) (*conn, error) {
+func (l *link) dial(ctx context.Context, address string) (*conn, error) {
+	if address == "" {
+		return nil, errNoAddress
+	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	n, err := l.host.o.Dial(ctx, l.peer.node, l.peer.addressNow())
+	n, err := l.host.o.Dial(ctx, l.peer.node, address)
 	if err != nil {
 		return nil, fmt.Errorf("dial: %w", err)
 	}
@@ -146,8 +159,8 @@ func (l *link) greet(c *conn) (welcome, error) {
 	switch {
 	case err != nil:
 		return welcome{}, err
-	case w.refusal == refusedReplaced:
-		return welcome{}, l.host.fatal(ErrReplaced)
+	case w.refusal == refusedReplaced, w.refusal == refusedRemoved:
+		return welcome{}, l.host.fatal(w.refusal.err())
 	case w.refusal != accepted:
 		return welcome{}, w.refusal.err()
 	case w.version != protocolVersion:

@@ -199,8 +199,8 @@ func TestAddressesComeFromOptions(t *testing.T) {
 		go n2.reply(func(any) (any, error) { return &raft.AppendEntriesResponse{Success: true}, nil })
 		var resp raft.AppendEntriesResponse
 		must(t, n1.AppendEntries("n2", "an old address", &raft.AppendEntriesRequest{Term: 5}, &resp))
-		if p := n1.host.peerAt("n2", "an old address"); p.addressNow() != "n2:1" {
-			t.Errorf("dials %s", p.addressNow())
+		if p := n1.host.peerAt("n2", "an old address"); p.control.address(0) != "n2:1" {
+			t.Errorf("dials %s", p.control.address(0))
 		}
 	})
 }

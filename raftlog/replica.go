@@ -3,6 +3,7 @@ package raftlog
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,11 +19,16 @@ import (
 // replicas; certificates, addresses and everything outside this package know nodes. The first replica of a node has the
 // node's name, each later one the name, "#" and a number that rises.
 //
-// A new replica takes a seed. Then it asks the leader of each group to admit it. The leader removes the node's old
-// replica, adds the new one without a vote, and gives it a vote once it has everything that is committed.
+// A new replica takes a seed. When it connects, the leader of each group removes the node's old replica, adds the new
+// one without a vote, and gives it a vote once it has everything that is committed: see reconfigure.go.
 
 // Replica returns the name of a replacement replica of a node, such as "n2#1".
 func Replica(node string, number uint64) string { return node + "#" + strconv.FormatUint(number, 10) }
+
+// SplitReplica returns the node of a replica, and its number, which is 0 for a node's first replica.
+func SplitReplica(replica string) (node string, number uint64) {
+	return nodeOf(replica), numberOf(replica)
+}
 
 func nodeOf[T ~string](replica T) string {
 	node, _, _ := strings.Cut(string(replica), "#")
@@ -58,65 +64,23 @@ func parseAdmitted(b []byte) (admitted, error) {
 	return a, finish(&r, "admission reply")
 }
 
-// admit takes the next step towards a vote for the replica that asks. It serves one replica at a time: two would wait
-// for each other's change of the configuration.
+// admit answers a replica that asks for a vote. The leader needs no such request, but acts sooner after one.
 func (g *Group) admit(from string) (admitted, error) {
-	if !g.State().Leading || !g.admitting.TryLock() {
+	if !g.State().Leading {
 		return false, errRefused
 	}
-	defer g.admitting.Unlock()
-	wait := 5 * g.host.o.Timeout
-	var old raft.ServerID
-	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
-		switch {
-		case nodeOf(s.ID) != nodeOf(from):
-		case string(s.ID) == from && s.Suffrage == raft.Voter:
-			return true, nil
-		case string(s.ID) == from:
-			if !g.caughtUp(s) {
-				return false, nil
-			}
-			err := g.awaitChange(g.raft.AddVoter(s.ID, s.Address, 0, wait))
-			return err == nil, err
-		case numberOf(s.ID) >= numberOf(from):
-			g.host.repeated.Warn("rejected a replica that is older than the current member",
-				"member", s.ID, "replica", from)
-			return false, ErrReplaced
-		default:
-			old = s.ID
-		}
-	}
-	p := g.host.known(nodeOf(from))
-	if p == nil {
-		return false, errNotMember
-	}
-	if tell := g.host.o.Admitting; tell != nil {
-		if err := tell(g.id, nodeOf(from), from); err != nil {
-			return false, err
-		}
-	}
-	if old != "" {
-		g.host.log.Info("replacing a replica", "group", g.id, "old", old, "new", from)
-		if err := g.awaitChange(g.raft.RemoveServer(old, 0, wait)); err != nil {
-			return false, err
-		}
-	}
-	return false, g.awaitChange(g.raft.AddNonvoter(raft.ServerID(from), raft.ServerAddress(p.addressNow()), 0, wait))
+	g.host.RosterChanged()
+	voter := g.voter(nodeOf(from))
+	return voter != nil && string(voter.ID) == from, nil
 }
 
-// awaitChange waits for a change of the configuration, or until the group has stopped.
-func (g *Group) awaitChange(f raft.Future) error {
-	endWith(f, g.pipeline.stopped)
-	return f.Error()
-}
-
-// Disowned reports whether the peer on a new connection denies that node is a member of its cluster. It returns false
-// for any other reply, or if there is no reply. The caller must set the connection's deadline and close it.
-func Disowned(n net.Conn, cluster [16]byte, node, by string) bool {
+// Disowned reports whether the peer on a new connection denies that a replica's node is a member of its cluster. It
+// returns false for any other reply, or if there is none. The caller must set the deadline of n and close it.
+func Disowned(n net.Conn, cluster [16]byte, replica, by string) bool {
 	c := newConn(n)
 	payload := appendHello(nil, hello{
 		minVersion: protocolVersion, maxVersion: protocolVersion, channel: channelBulk,
-		cluster: cluster, from: node, to: by,
+		cluster: cluster, from: replica, to: by,
 	})
 	if _, err := n.Write(append(appendHead(nil, head{typ: frameHello, size: len(payload)}), payload...)); err != nil {
 		return false
@@ -157,18 +121,6 @@ func (h *Host) replacedSinceHello(c *conn) bool {
 	return false
 }
 
-// caughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call. It
-// reports whether the replica has.
-func (g *Group) caughtUp(s raft.Server) bool {
-	index := g.raft.CommitIndex()
-	for start := time.Now(); time.Since(start) < g.host.o.Timeout; time.Sleep(g.host.o.Timeout / 20) {
-		if at, err := g.transport.standingOf(s.ID, s.Address); err == nil && at.applied >= index {
-			return true
-		}
-	}
-	return false
-}
-
 // HasVote reports whether this replica is a voter in its latest known configuration of the group.
 func (g *Group) HasVote() bool {
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
@@ -179,18 +131,22 @@ func (g *Group) HasVote() bool {
 	return false
 }
 
-// join asks to be admitted until this replica has a vote. It asks all nodes of the cluster, because the configuration
-// in its snapshot may lack the leader: that of a restored cluster has only the restored node.
+// join asks to be admitted until this replica has a vote or should have none, because leaders of version 0.2.0 admit
+// only replicas that ask. It asks all nodes of the cluster, because the configuration in its snapshot may lack the
+// leader: that of a restored cluster has only the restored node.
 func (g *Group) join() {
 	tick := time.NewTicker(g.host.o.Timeout / 2)
 	defer tick.Stop()
 	for !g.HasVote() {
-		for _, m := range g.host.o.Members {
-			if m.Node == g.host.o.Node || !g.host.Reachable(m.Node) {
+		if w, ok := g.host.o.Roster.Wanted(); ok && !slices.Contains(w.Voters, g.host.o.Node) {
+			return
+		}
+		for _, node := range g.host.o.Roster.Nodes() {
+			if node == g.host.o.Node || !g.host.Reachable(node) {
 				continue
 			}
 			// A node that does not lead refuses at once.
-			_, err := g.transport.callNode(m.Node, raft.ServerAddress(m.Address), channelControl,
+			_, err := g.transport.callNode(node, "", channelControl,
 				request{typ: frameAdmit, timeout: 12 * g.host.o.Timeout})
 			if err == nil {
 				break

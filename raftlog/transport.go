@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -96,11 +97,37 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			return errStopped
 		}
 	}
-	s, err := t.beginAppend(id, target, ch, args)
-	if err != nil {
-		return err
+	send := func() error {
+		s, err := t.beginAppend(id, target, ch, args)
+		if err != nil {
+			return err
+		}
+		return appended(s, id, t.stop, resp)
 	}
-	return appended(s, id, t.stop, resp)
+	err := send()
+	if errors.Is(err, errRefused) && args.PrevLogEntry > 0 && t.awaitGroup(id, target, args.Term) {
+		err = send()
+	}
+	return err
+}
+
+// awaitGroup waits until the group runs on a node, which may be taking its seed, and reports whether it does. Failing
+// instead would make Raft wait for up to 10 s after the node has started.
+func (t *transport) awaitGroup(id raft.ServerID, target raft.ServerAddress, leading uint64) bool {
+	for began := time.Now(); time.Since(began) < linkPatience; {
+		if term, leader := t.leader(); term != leading || leader != t.host.o.Replica {
+			return false
+		}
+		if at, err := t.standingOf(id, target); err == nil && at.term > 0 {
+			return true
+		}
+		select {
+		case <-time.After(t.host.o.Timeout / 10):
+		case <-t.stop:
+			return false
+		}
+	}
+	return false
 }
 
 // beginAppend sends entries or a heartbeat that fit in one frame.

@@ -12,12 +12,13 @@ import (
 // What a backup reads from the stores, and a restore beyond a [Planting].
 
 // BackupRows calls fn, in key order, with the rows of a group that belong in a backup. It omits the Raft configuration,
-// the [Backups] row and the keyrings, which are backed up with the secrets. Use it on a snapshot.
+// the [Layout] and the [Backups] row, which a restored cluster must not inherit, and the keyrings, which are backed up
+// with the secrets. Use it on a snapshot.
 func (r Reader) BackupRows(fn func(k, row []byte) error) error {
 	lower := r.key(nil, tableApplied)
 	return r.scan(lower, after(lower[:2]), func(k, row []byte) error {
 		switch k[2] {
-		case tableConfig, tableBackups, tableKeyring:
+		case tableConfig, tableLayout, tableBackups, tableKeyring:
 			return nil
 		}
 		return fn(k, row)

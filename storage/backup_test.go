@@ -24,6 +24,7 @@ var (
 	// A backup leaves these tables of a group's state out.
 	tablesLeftOut = map[string]string{
 		"Config":  "the restored cluster has other nodes",
+		"Layout":  "the restored cluster has other nodes",
 		"Backups": "a restore lists the backups as something to set up: see the next test",
 		"Keyring": "it comes back with the secrets",
 	}

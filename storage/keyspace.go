@@ -42,6 +42,7 @@ const (
 	tableBackups    = 0x73
 	tableLedger     = 0x74
 	tableErasedName = 0x75
+	tableLayout     = 0x76
 	tableAudit      = 0x78
 	tableAccount    = 0x79
 

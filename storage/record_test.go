@@ -276,7 +276,11 @@ func samples() map[string]record {
 			Subject: "svc.*", Resource: "team.>", Grantor: "operator/root", Actions: 5,
 			CreatedMillis: 1_800_000_000_000,
 		},
-		"restored":       &Restored{true, 300},
+		"restored": &Restored{true, 300},
+		"layout": &layoutRow{Layout{300, 3, []LayoutNode{
+			{Name: "n1", Peer: "a:2", Client: "a:1", State: NodeMember, Voter: true},
+			{Name: "n2", State: NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
+		}}},
 		"ledger":         &Ledger{300, [32]byte{1, 2}},
 		"ledger erasure": &LedgerEntry{Number: 1, Kind: LedgerErasure, TimeMillis: 2, Group: 3, Mailbox: [16]byte{4}},
 		"ledger grant":   &LedgerEntry{Number: 1, Kind: LedgerGrant, Principal: "ada", Grant: [8]byte{4}},
@@ -308,6 +312,11 @@ func samples() map[string]record {
 		},
 	}
 }
+
+type layoutRow struct{ Layout }
+
+func (l *layoutRow) append(dst []byte) []byte { return l.Append(dst) }
+func (l *layoutRow) decode(row []byte) error  { return l.Decode(row) }
 
 // openRows end in a field that takes all remaining bytes, so their beginnings are valid rows, too.
 var openRows = map[string]bool{"body": true, "config": true, "session": true, "live sessions": true, "keyring": true,

@@ -169,6 +169,18 @@ type ClockConfirm struct {
 	Options    Options
 }
 
+// statusSpare is the option of a node in a ClusterStatusReply that marks it as a spare. Its value is empty.
+const statusSpare = 3
+
+// SetSpare marks a node that should not vote: a spare, or a node that is joining or leaving.
+func (n *NodeStatus) SetSpare() { n.Options = n.Options.Set(statusSpare, nil) }
+
+// Spare reports whether the node should not vote.
+func (n *NodeStatus) Spare() bool {
+	_, ok := n.Options.Get(statusSpare)
+	return ok
+}
+
 // statusTime is the option of a group in a ClusterStatusReply that says what is unusual about its time: u64, u64.
 const statusTime = 2
 

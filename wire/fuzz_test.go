@@ -126,6 +126,10 @@ func FuzzSlotMap(f *testing.F)              { fuzzMessage(f, TypeSlotMap) }
 func FuzzSlotMapReply(f *testing.F)         { fuzzMessage(f, TypeSlotMapReply) }
 func FuzzClusterStatus(f *testing.F)        { fuzzMessage(f, TypeClusterStatus) }
 func FuzzClusterStatusReply(f *testing.F)   { fuzzMessage(f, TypeClusterStatusReply) }
+func FuzzNodeList(f *testing.F)             { fuzzMessage(f, TypeNodeList) }
+func FuzzNodeListReply(f *testing.F)        { fuzzMessage(f, TypeNodeListReply) }
+func FuzzNodeChange(f *testing.F)           { fuzzMessage(f, TypeNodeChange) }
+func FuzzClusterSet(f *testing.F)           { fuzzMessage(f, TypeClusterSet) }
 func FuzzClockConfirm(f *testing.F)         { fuzzMessage(f, TypeClockConfirm) }
 func FuzzUpgradeFinish(f *testing.F)        { fuzzMessage(f, TypeUpgradeFinish) }
 func FuzzBackupInit(f *testing.F)           { fuzzMessage(f, TypeBackupInit) }

@@ -120,6 +120,10 @@ const (
 	TypeNodeInfo             Type = 151
 	TypeNodeRestart          Type = 166
 	TypeNodeRestartReply     Type = 167
+	TypeNodeList             Type = 202
+	TypeNodeListReply        Type = 203
+	TypeNodeChange           Type = 204
+	TypeClusterSet           Type = 205
 	TypeBackupInit           Type = 101
 	TypeBackupSchedule       Type = 102
 	TypeBackupCreate         Type = 103
@@ -247,6 +251,10 @@ var types = [...]typeInfo{
 	TypeNodeInfo:             message[NodeInfo]("node_info", fromServer),
 	TypeNodeRestart:          message[NodeRestart]("node_restart", fromClient),
 	TypeNodeRestartReply:     message[NodeRestartReply]("node_restart_reply", fromServer),
+	TypeNodeList:             message[NodeList]("node_list", fromClient),
+	TypeNodeListReply:        message[NodeListReply]("node_list_reply", fromServer),
+	TypeNodeChange:           message[NodeChange]("node_change", fromClient),
+	TypeClusterSet:           message[ClusterSet]("cluster_set", fromClient),
 	TypeBackupInit:           message[BackupInit]("backup_init", fromClient),
 	TypeBackupSchedule:       message[BackupSchedule]("backup_schedule", fromClient),
 	TypeBackupCreate:         message[BackupCreate]("backup_create", fromClient),
@@ -3513,6 +3521,142 @@ func (m *NodeRestartReply) read(r *codec.Reader) {
 	m.Start = r.Array16()
 	m.Running = readText(r, "running")
 	m.Installed = readText(r, "installed")
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeNodeList].
+func (m *NodeList) Type() Type { return TypeNodeList }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *NodeList) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeNodeList)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *NodeList) Append(dst []byte) []byte {
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *NodeList) read(r *codec.Reader) {
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeNodeListReply].
+func (m *NodeListReply) Type() Type { return TypeNodeListReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *NodeListReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeNodeListReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *NodeListReply) Append(dst []byte) []byte {
+	dst = append(dst, m.Copies)
+	dst = codec.AppendUvarint(dst, uint64(len(m.Nodes)))
+	for i := range m.Nodes {
+		dst = m.Nodes[i].append(dst)
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.Settings)))
+	for i := range m.Settings {
+		dst = m.Settings[i].append(dst)
+	}
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *NodeListReply) read(r *codec.Reader) {
+	m.Copies = r.U8()
+	m.Nodes = readList(r, m.Nodes, Nodes, 11, func(r *codec.Reader, v *ListedNode) {
+		v.read(r)
+	})
+	m.Settings = readList(r, m.Settings, nodeItems, 2, func(r *codec.Reader, v *NodeSetting) {
+		v.read(r)
+	})
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *ListedNode) append(dst []byte) []byte {
+	dst = appendString(dst, m.Node)
+	dst = appendString(dst, m.Address)
+	dst = appendString(dst, m.Peer)
+	dst = appendString(dst, m.State)
+	dst = appendSwitch(dst, m.Voter)
+	dst = appendSwitch(dst, m.Responds)
+	dst = appendSwitch(dst, m.Destroyed)
+	dst = appendString(dst, m.WaitsFor)
+	dst = codec.AppendUvarint(dst, m.DoneBytes)
+	dst = codec.AppendUvarint(dst, m.TotalBytes)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *ListedNode) read(r *codec.Reader) {
+	m.Node = readNode(r)
+	m.Address = readToken(r, "address")
+	m.Peer = readToken(r, "peer")
+	m.State = readToken(r, "state")
+	m.Voter = readSwitch(r)
+	m.Responds = readSwitch(r)
+	m.Destroyed = readSwitch(r)
+	m.WaitsFor = readText(r, "waits_for")
+	m.DoneBytes = r.Uvarint()
+	m.TotalBytes = r.Uvarint()
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeNodeChange].
+func (m *NodeChange) Type() Type { return TypeNodeChange }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *NodeChange) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeNodeChange)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *NodeChange) Append(dst []byte) []byte {
+	dst = append(dst, uint8(m.Action))
+	dst = appendString(dst, m.Node)
+	dst = appendString(dst, m.Address)
+	dst = appendString(dst, m.Peer)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *NodeChange) read(r *codec.Reader) {
+	m.Action = NodeAction(r.U8())
+	m.Node = readNode(r)
+	m.Address = readToken(r, "address")
+	m.Peer = readToken(r, "peer")
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeClusterSet].
+func (m *ClusterSet) Type() Type { return TypeClusterSet }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *ClusterSet) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeClusterSet)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *ClusterSet) Append(dst []byte) []byte {
+	dst = append(dst, m.Copies)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *ClusterSet) read(r *codec.Reader) {
+	m.Copies = r.U8()
 	m.Options = readOptions(r, m.Options)
 }
 

@@ -57,7 +57,8 @@ func (s *site) finds(patterns ...string) *client.Status {
 		facts.AskCluster(s.t.Context(), s.admin)
 		for _, f := range doctor.Diagnose(facts) {
 			usual := f.ID == "memory_high" || f.ID == "disk_slow" || f.ID == "no_backups" // tests share the machine
-			if usual = usual || f.ID == "no_schedule"; !usual || patterns[0] != nothingFound {
+			exact := patterns[0] == nothingFound || patterns[0] == onlyNoKit
+			if usual = usual || f.ID == "no_schedule"; !usual || !exact {
 				text += fmt.Sprintf("%s %s: %q -> %s\n", f.ID, f.Subject, f.Evidence, f.Next)
 			}
 		}
@@ -122,6 +123,7 @@ func TestDoctorOddNode(t *testing.T) { simulate(t, testDoctorOddNode) }
 func testDoctorOddNode(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 3, func(o *broker.Options) {
+		o.Testing.Level = 3 // Later levels dial the address in the layout too, and do not compare the members.
 		if o.Zone = "west"; o.Node == "n3" {
 			o.Zone, o.Version, o.JournalGrace = "", "next", time.Hour
 			o.Testing.Wall = func() time.Time { return time.Now().Add(150 * time.Minute) }

@@ -90,6 +90,9 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.CertificateGet{}, everybody},
 
 		{&wire.ClusterStatus{}, onAll(stat)},
+		{&wire.NodeList{}, onAll(stat)},
+		{&wire.NodeChange{Action: wire.NodeCancel, Node: "n1"}, operatorsOnly},
+		{&wire.ClusterSet{Copies: 3}, operatorsOnly},
 		{&wire.ClockConfirm{}, onAll(admin)},
 		{&wire.UpgradeFinish{Level: 255}, onAll(admin)},
 

@@ -58,6 +58,7 @@ const (
 	KindCertificatePut   Kind = 44
 	KindCertificateSeen  Kind = 131
 	KindRetire           Kind = 132
+	KindLayoutPut        Kind = 133
 	KindBackupsPut       Kind = 45
 	KindErase            Kind = 46
 	KindAudit            Kind = 69

@@ -11,7 +11,7 @@ import (
 // controlGroup is the number of the control group.
 const controlGroup = 0
 
-// Control is the state machine of the control group, which holds the grants, blocks and certificates. Only one
+// Control is the state machine of the control group, which holds the grants, blocks, certificates and nodes. Only one
 // goroutine may call Apply. All other exported methods are safe to call from any goroutine, but OnChecksum must be
 // called before the first Apply.
 type Control struct {
@@ -28,6 +28,9 @@ type Control struct {
 	backups storage.Backups
 	ledger  storage.Ledger
 	shown   atomic.Pointer[Backups]
+
+	layout      *storage.Layout
+	shownLayout atomic.Pointer[storage.Layout]
 
 	audit auditLog
 
@@ -77,6 +80,12 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		return nil, err
 	}
 	c.publishBackups()
+	layout, err := b.reader.Layout()
+	if err != nil {
+		return nil, err
+	}
+	c.layout = &layout
+	c.shownLayout.Store(c.layout)
 	for _, row := range blocks {
 		c.blocks[row.Subject] = row
 	}
@@ -132,6 +141,10 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if cmd := new(BackupsPut); c.decode(cmd, r, o) {
 			c.backupsPut(cmd, o)
 		}
+	case KindLayoutPut:
+		if cmd := new(LayoutPut); c.decode(cmd, r, o) {
+			c.layoutPut(cmd, o)
+		}
 	case KindErase:
 		if cmd := new(Erase); c.decode(cmd, r, o) {
 			c.audit.record(cmd.act())
@@ -168,6 +181,7 @@ func (c *Control) write() { c.audit.write() }
 func (c *Control) written() {
 	c.audit.publish()
 	c.publishBackups()
+	c.shownLayout.Store(c.layout)
 	if c.changed {
 		c.changed = false
 		c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks})

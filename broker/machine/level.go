@@ -46,6 +46,7 @@ const (
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
 	LevelKeep        = 4 // a mailbox can retain acknowledged messages
 	LevelLabels      = 4 // a mailbox can have labels
+	LevelLayout      = 4 // the control group lists the nodes, so that they can join and leave
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
 	LevelPurge       = 4 // messages can be deleted by state
@@ -92,6 +93,7 @@ var kindLevels = [256]uint8{
 	KindExtendAlone:   LevelBlame,
 	KindImportRules:   LevelRules,
 	KindLabelsPut:     LevelLabels,
+	KindLayoutPut:     LevelLayout,
 	KindLeaseBlame:    LevelBlame,
 	KindNackError:     LevelLastError,
 	KindLeasePerKey:   LevelOrder,

@@ -1022,6 +1022,8 @@ func newCommand(k Kind) command {
 		return &ReceiptsDrop{}
 	case KindReceiptsSweep:
 		return &ReceiptsSweep{}
+	case KindLayoutPut:
+		return &LayoutPut{}
 	case KindRetire:
 		return &Retire{}
 	}

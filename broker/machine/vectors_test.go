@@ -135,6 +135,10 @@ func samples() []command {
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},
 		&CertificateSeen{id16(1), 1_800_000_001_000, []byte("certificate")},
 		&Retire{id16(1)},
+		&LayoutPut{storage.Layout{Version: 300, Copies: 3, Nodes: []storage.LayoutNode{
+			{Name: "n1", Peer: "a:2", Client: "a:1", State: storage.NodeMember, Voter: true},
+			{Name: "n2", State: storage.NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
+		}}},
 	}
 }
 

@@ -31,13 +31,22 @@ type alike struct {
 	count     atomic.Int64        // of the nodes that differ
 }
 
+// ownSettings returns the digests of this node. The first setting is the list of members, which the layout replaces.
+func (n *Node) ownSettings() digests {
+	own := n.alike.own
+	if n.LayoutVersion() > 0 {
+		own[0] = 0
+	}
+	return own
+}
+
 // compareSettings logs when another node begins or ceases to differ from this one.
 func (n *Node) compareSettings(reports map[string]report) {
-	a, count := &n.alike, int64(0)
+	a, own, count := &n.alike, n.ownSettings(), int64(0)
 	for node, r := range reports {
 		var keys []string
 		for i, s := range n.o.Alike {
-			if r.settings[i] != 0 && r.settings[i] != a.own[i] {
+			if r.settings[i] != 0 && own[i] != 0 && r.settings[i] != own[i] {
 				keys = append(keys, s.Key)
 			}
 		}

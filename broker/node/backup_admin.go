@@ -169,13 +169,9 @@ func (b *Backups) Copies(ctx context.Context) (copies int) {
 
 // answerComplete answers seedComplete.
 func (n *Node) answerComplete() ([]byte, error) {
-	if n.joined.Load() == nil || n.Lacks() != LacksNothing || n.leaving.Load() || n.Stopping() {
+	if n.joined.Load() == nil || n.Lacks() != LacksNothing || n.leaving.Load() || n.Stopping() || n.wiped.Load() ||
+		n.noVote() {
 		return nil, raftlog.ErrNotFound
-	}
-	for _, g := range n.groups() {
-		if !g.HasVote() {
-			return nil, raftlog.ErrNotFound
-		}
 	}
 	return []byte{seedVersion}, nil
 }

@@ -232,7 +232,7 @@ func (m *making) weigh(group uint16, rows storage.Reader, end uint64) (live []st
 // findWitness waits until another node has the same rows at the point. A replica that has gone wrong heals itself
 // within the hour, but its backup would stay.
 func (m *making) findWitness(ctx context.Context) (err error) {
-	if len(m.node.Members()) == 1 {
+	if len(m.node.Voters()) == 1 {
 		return nil
 	}
 	for group, index := range m.indexes {

@@ -22,15 +22,18 @@ const (
 	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
 	standBack = time.Minute
+	// firstRetry is how soon lost bodies are first tried again. Their holder may only have been restarting.
+	firstRetry = 5 * time.Second
 )
 
 // missing says which bodies a group may lack since a seed, or since a check has found them missing.
 type missing struct {
-	storage.Missing           // entries that are not gone through yet
-	fetched         int       // number of bodies, since the node started
-	lost            uint64    // the first entry with a body that no node gave, 0 if there is none
-	notUntil        time.Time // when lost bodies are tried again
-	worked          time.Time // when the last round of fetching ended
+	storage.Missing               // entries that are not gone through yet
+	fetched         int           // number of bodies, since the node started
+	lost            uint64        // the first entry with a body that no node gave, 0 if there is none
+	notUntil        time.Time     // when lost bodies are tried again
+	pause           time.Duration // before notUntil
+	worked          time.Time     // when the last round of fetching ended
 	walk            storage.LiveWalk
 }
 
@@ -97,7 +100,7 @@ func (g *Mail) restore(ctx context.Context) error {
 		return err
 	}
 	if m.From >= m.To {
-		m.walk = storage.LiveWalk{}
+		m.walk, m.pause = storage.LiveWalk{}, 0
 		g.lacksBelow.Store(0)
 		g.node.log.Info("fetched all missing message bodies", "group", g.id, "fetched", m.fetched)
 	}
@@ -138,7 +141,8 @@ func (m *missing) written() storage.Missing {
 // bodies to be tried again later.
 func (m *missing) through(next uint64) {
 	if m.From = next; m.lost > 0 && next >= m.To {
-		m.Missing, m.lost, m.notUntil = m.written(), 0, time.Now().Add(retryEvery)
+		m.pause = min(max(2*m.pause, firstRetry), retryEvery)
+		m.Missing, m.lost, m.notUntil = m.written(), 0, time.Now().Add(m.pause)
 	}
 }
 
@@ -229,6 +233,7 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 		to.Put(m, record)
 		g.relocatedBytes += int64(m.Length)
 		g.missing.fetched++
+		g.node.copying.done.Add(uint64(m.Length))
 	}
 }
 

@@ -162,16 +162,16 @@ func (n *Node) compareClocks(reports map[string]report) {
 			n.repeated.Warn("this node's clock is wrong; using the time of the other nodes", "ahead_by", -off)
 		}
 	}
-	agreeing, members := 0, len(n.Members())
+	agreeing, voters := 0, len(n.Voters()) // a quorum must suffice, however many spares are down
 	for _, wall := range all {
 		if off := time.Duration(wall-own)*time.Millisecond - n.clock.offset(); off.Abs() <= clockTolerance {
 			agreeing++
 		}
 	}
-	n.clock.backed = agreeing > members/2
+	n.clock.backed = agreeing > voters/2
 	n.clock.noteAgreement(n.clock.backed && agreeing == len(all))
-	if len(all) == members || n.clock.backed ||
-		len(all) > members/2 && n.clock.monotonic() > disputedFor*n.o.RaftTimeout {
+	if len(all) >= len(n.Members()) || n.clock.backed ||
+		len(all) > voters/2 && n.clock.monotonic() > disputedFor*n.o.RaftTimeout {
 		n.clock.compared.Store(true)
 	}
 }

@@ -114,11 +114,18 @@ func TestTimeBeyondTheClock(t *testing.T) {
 	}
 }
 
+// haveMembers gives a node that is not open a number of members.
+func (n *Node) haveMembers(count int) {
+	n.o.Members, n.roster.node = make([]Member, count), n
+	n.roster.set(configuredLayout(&n.o))
+}
+
 // With three clocks, the median counts. With two, the earlier one does, unless a correction from before is known.
 func TestClocksAreCompared(t *testing.T) {
 	f := &fakeTime{wall: time.UnixMilli(1_800_000_000_000)}
 	n := &Node{clock: f.clock(), repeated: throttle.New(slog.New(slog.DiscardHandler), time.Second)}
-	n.o.Members, n.o.RaftTimeout = make([]Member, 3), time.Second
+	n.o.RaftTimeout = time.Second
+	n.haveMembers(3)
 	at := func(ahead ...time.Duration) map[string]report {
 		reports := map[string]report{}
 		for i, d := range ahead {

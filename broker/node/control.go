@@ -37,9 +37,18 @@ func (c *Control) follow(raftlog.LeaderState) { signal(c.led) }
 // applied notes the members, and sends a signal if the last run of entries has changed the grants.
 func (c *Control) applied() {
 	c.memberships.note(c.machine.Applied())
+	c.followLayout()
 	if v := c.machine.Grants().Version(); v != c.version {
 		c.version = v
 		signal(c.moved)
+	}
+}
+
+// followLayout passes a new layout on to the roster, and to what depends on that.
+func (c *Control) followLayout() {
+	if n := c.node; n.roster.follow(c.machine.Layout()) {
+		n.host.RosterChanged()
+		signal(n.layouts.changed)
 	}
 }
 

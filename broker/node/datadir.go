@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -16,6 +17,8 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // The files of a data directory. NODE is written last, so a directory that has it is complete.
@@ -23,6 +26,7 @@ const (
 	nodeFile    = "NODE"
 	lockName    = "LOCK"
 	ringsFile   = "RINGS"
+	removedFile = "REMOVED"
 	journalDir  = "journal"
 	nodeVersion = 3
 )
@@ -32,8 +36,8 @@ const (
 //	u8 version | cluster 16 | bytes8 node | u64 incarnation | u16 mail groups
 //	| store ids: journal 16, state 16, bodies 16, keys 16 | u8 count | (bytes8 member)*, ascending | bytes8 replica
 //
-// The members are those that the cluster was made with. A node whose configuration names others is refused: it would
-// make a cluster of its own.
+// The members are those that the directory was made with. Until the cluster has a layout, a first replica whose
+// configuration names others is refused: it would make a cluster of its own.
 type nodeRecord struct {
 	cluster     [16]byte
 	node        string
@@ -99,11 +103,13 @@ var nodeStore = atrest.StoreID{5}
 
 // dataDir is an open, locked data directory.
 type dataDir struct {
-	path  string
-	lock  files.File
-	runs  files.File // the directory itself: see markRunning
-	rings *atrest.Rings
-	node  *nodeRecord
+	path      string
+	lock      files.File
+	runs      files.File // the directory itself: see markRunning
+	rings     *atrest.Rings
+	node      *nodeRecord
+	layout    *storage.Layout // when the directory was opened
+	recovered int64           // when [Recover] last gave up the other nodes, in Unix seconds; 0 if it never has
 
 	ringsRead []byte // the file that rings came from
 	oldRoot   bool   // Options.OldRootKey opened it
@@ -183,13 +189,19 @@ func readDataDir(o *Options) (*dataDir, error) {
 		return nil, unusable(path, err, false)
 	}
 	d := &dataDir{path: o.DataDir}
+	if _, err := files.Lstat(filepath.Join(d.path, removedFile)); err == nil {
+		return nil, explain(d.path, raftlog.ErrRemoved)
+	}
 	return d, d.unseal(o, path, sealed)
 }
 
 // openDataDir checks that a directory is this node's, and locks it. It changes nothing, except that it makes a lock
-// file that was deleted again.
+// file that was deleted again, and finishes the destruction of a removed node's keys.
 func openDataDir(o *Options) (*dataDir, error) {
 	d, err := readDataDir(o)
+	if errors.Is(err, raftlog.ErrRemoved) { // a crash may have come between the two steps of Keys.destroy
+		err = cmp.Or((&dataDir{path: o.DataDir}).removeRings(), err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -255,6 +267,9 @@ func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
 	if d.node, err = parseNodeRecord(record); err != nil {
 		return &DataError{Path: path, Reason: "has an unknown format", Err: err}
 	}
+	if err := d.readLayout(o); err != nil {
+		return err
+	}
 	foreign := func(format string, is, says any) error {
 		return &DataError{Path: d.path, Reason: fmt.Sprintf(format+", but the configuration specifies %[2]v", is, says)}
 	}
@@ -267,12 +282,14 @@ func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
 		return foreign("belongs to node %[1]q", d.node.node, o.Node)
 	case int(d.node.groups) != o.Groups:
 		return foreign("was created for %[1]d groups", d.node.groups, o.Groups)
-	case !slices.Equal(d.node.members, memberNames(o.Members)):
+	case d.layout.Version == 0 && d.node.replica == d.node.node && !slices.Equal(d.node.members, memberNames(o.Members)):
 		return &ConfigError{"cluster.members", fmt.Sprintf("lists %v, but %s was created for a cluster of %v",
 			memberNames(o.Members), d.path, d.node.members)}
 	}
 	return nil
 }
+
+func (d *dataDir) removeRings() error { return durable.RemoveAlone(filepath.Join(d.path, ringsFile)) }
 
 // newStoreID draws the id that the files of a store are bound to. Its first byte says which kind of store it is.
 func newStoreID(kind byte) (id atrest.StoreID) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -124,8 +125,10 @@ func (s *diskSpace) look(reports map[string]report) {
 		}
 		switch {
 		case known && d.low(before[m.Node]):
-			full[m.Node], refusing = true, &m.Node
-			if !before[m.Node] {
+			if full[m.Node] = true; !slices.Contains(s.node.Voters(), m.Node) {
+				continue // no send waits for a spare or for a node that is joining
+			}
+			if refusing = &m.Node; !before[m.Node] {
 				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
 					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.lowBytes())
 			}
@@ -159,7 +162,7 @@ func (s *diskSpace) keepReserve(ctx context.Context) {
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	leave := s.spent && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.left) > tellEvery
+	leave := s.spent && len(s.full) <= 1 && len(s.node.Voters()) > 1 && time.Since(s.left) > tellEvery
 	if leave {
 		s.left = time.Now()
 	}

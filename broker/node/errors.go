@@ -148,6 +148,8 @@ func explain(path string, err error) error {
 		return unusable(path, err, true)
 	case errors.Is(err, raftlog.ErrForgotten):
 		return &DataError{Path: path, Err: err, Cure: CureReplace, Reason: "is an outdated copy of this node's data"}
+	case errors.Is(err, raftlog.ErrRemoved):
+		return &DataError{Path: path, Err: err, Reason: "is no longer needed, and you can delete it"}
 	case errors.Is(err, raftlog.ErrReplaced):
 		return &DataError{Path: path, Err: err, Cure: CureReplace,
 			Reason: "belongs to a replica that has been replaced"}

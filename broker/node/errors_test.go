@@ -58,8 +58,8 @@ func TestWhatHelpsAgainstDamage(t *testing.T) {
 		{fmt.Errorf("state block: %w", journal.ErrVersion), 3, CureNone, "install"},
 	} {
 		var told error
-		n := &Node{dir: &dataDir{path: "data"},
-			o: Options{Members: make([]Member, test.members), Fatal: func(err error) { told = err }}}
+		n := &Node{dir: &dataDir{path: "data"}, o: Options{Fatal: func(err error) { told = err }}}
+		n.haveMembers(test.members)
 		switch {
 		case errors.Is(test.err, journal.ErrVersion): // such an error comes when the node is opened
 			told = unusable(n.dir.path, test.err, false)

@@ -100,6 +100,17 @@ func (k *Keys) writeRings(file []byte) error {
 	return durable.ReplaceAlone(filepath.Join(k.node.dir.path, ringsFile), file)
 }
 
+// destroy deletes the data keys from the disk for good, so that nothing in the data directory can be read once this
+// process has ended.
+func (k *Keys) destroy() error {
+	k.close()
+	d := k.node.dir
+	if err := durable.Replace(filepath.Join(d.path, removedFile), nil); err != nil {
+		return err
+	}
+	return d.removeRings()
+}
+
 // close keeps a late answer of a key service from changing a directory that is no longer this node's.
 func (k *Keys) close() {
 	k.writing.Lock()

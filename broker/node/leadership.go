@@ -18,12 +18,8 @@ import (
 // interrupt its groups each time.
 const leadAfter = 30 * time.Second
 
-// preferredLeader returns the preferred leader of a group. It is the same on every node, whatever the order of the
-// members in their configurations.
-func (n *Node) preferredLeader(group uint16) string {
-	names := memberNames(n.Members())
-	return names[int(group)%len(names)]
-}
+// preferredLeader returns the preferred leader of a group, given the names of the voters in ascending order.
+func preferredLeader(group uint16, voters []string) string { return voters[int(group)%len(voters)] }
 
 // deputy is the state of a group that this node leads in place of its preferred leader.
 type deputy struct {
@@ -38,7 +34,7 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 	for nextLook(ctx, reportLook) == nil {
 		reports := n.reports()
 		for _, g := range n.groups() {
-			preferred := n.preferredLeader(g.id)
+			preferred := preferredLeader(g.id, n.Voters())
 			if preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports) {
 				delete(instead, g.id)
 				continue
@@ -86,7 +82,7 @@ func (n *Node) HandOver(ctx context.Context) {
 // meanwhile.
 func (n *Node) well(node string, reports map[string]report) bool {
 	r, heard := reports[node]
-	return heard && r.lacks == LacksNothing && !n.space.isFull(node) && n.host.Reachable(node)
+	return heard && r.lacks == LacksNothing && !r.noVote && !n.space.isFull(node) && n.host.Reachable(node)
 }
 
 // giveTo hands leadership to a node if that node has applied the log up to index. It reports whether it has tried to.

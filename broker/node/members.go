@@ -3,7 +3,9 @@ package node
 import (
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // Member is one node of the cluster, with its addresses.
@@ -13,21 +15,43 @@ type Member struct {
 	Client string // host:port that clients connect to
 }
 
-// Members returns the members of the cluster, including this node, in the order of the configuration. It is safe for
-// concurrent use and does not allocate. The caller must not modify the slice.
+// Members returns the nodes that may have data and clients: voters, spares, and nodes that are joining or leaving. It
+// is safe for concurrent use and does not allocate. The caller must not modify the slice.
 //
 // Members is the only source of the membership in a running node. Call it when the list or its length is needed, and do
-// not store the result. [Options.Members] is only for start-up and for operations on a stopped node.
-func (n *Node) Members() []Member { return n.o.Members }
+// not store the result. [Options.Members] counts only until the cluster has a layout.
+func (n *Node) Members() []Member { return n.roster.current.Load().members }
 
-// peerAddress returns the address of a member's peer listener, or "" if node is not a member.
-func (n *Node) peerAddress(node string) string {
-	for _, m := range n.Members() {
-		if m.Node == node {
-			return m.Peer
+// Voters returns the names of the members that should vote, in ascending order. The caller must not modify the slice.
+func (n *Node) Voters() []string { return n.roster.current.Load().wanted.Voters }
+
+// LayoutVersion returns the version of the layout, or 0 if the cluster has none yet. Once it has, [Options.Members] may
+// differ between nodes.
+func (n *Node) LayoutVersion() uint64 { return n.roster.current.Load().Version }
+
+// Outstanding returns the names of the present and former nodes whose disks may have readable data, in ascending order.
+func (n *Node) Outstanding() (names []string) {
+	for _, node := range n.roster.current.Load().Nodes {
+		if layout.Outstanding(&node) {
+			names = append(names, node.Name)
 		}
 	}
-	return ""
+	return names
+}
+
+// IsFormerKey reports whether a peer key belongs to a removed node whose name has been added again.
+func (n *Node) IsFormerKey(node string, hash [32]byte) bool {
+	added := layout.Find(n.roster.current.Load().Layout, node)
+	return added != nil && added.State != storage.NodeRemoved && added.FormerKey == hash
+}
+
+func membersOf(l *storage.Layout) (members []Member) {
+	for _, n := range l.Nodes {
+		if layout.Serves(&n) {
+			members = append(members, Member{n.Name, n.Peer, n.Client})
+		}
+	}
+	return members
 }
 
 // memberNames returns the names of members in ascending order, which is how the NODE file stores them.

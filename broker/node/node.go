@@ -12,6 +12,8 @@
 //	LOCK      locked by the process that uses the directory
 //	RINGS     the data keys, encrypted with the root key, which is stored elsewhere
 //	PEERS     encrypted list of the keys that the other nodes have presented
+//	LAYOUT    encrypted copy of the list of the cluster's nodes
+//	REMOVED   takes the place of RINGS when the node has left the cluster
 //	ERASED    encrypted position in the ledger up to which erased mailboxes are gone from this disk
 //	reserve   disk space that is released when the disk is full
 //	seed/     exists during a snapshot transfer; renamed to seed.done/ for cleanup
@@ -42,6 +44,8 @@ type Node struct {
 
 	dir      *dataDir
 	peers    *PeerKeys
+	roster   roster
+	layouts  Layouts
 	keys     Keys
 	erasures Erasures
 	journal  *journal.Journal
@@ -52,6 +56,7 @@ type Node struct {
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
 	seeds        seedGiver
+	copying      copying
 	checksums    checksums
 	backups      Backups
 	alike        alike
@@ -68,6 +73,7 @@ type Node struct {
 	seeded     atomic.Bool // it has started with a seed
 	stopping   atomic.Bool
 	leaving    atomic.Bool // for a restart
+	wiped      atomic.Bool // its keys are destroyed
 	failed     sync.Once
 	lacking    sync.Once
 	closing    sync.Once

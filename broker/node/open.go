@@ -76,6 +76,8 @@ func Open(o Options) (*Node, error) {
 		n.dir.close()
 		return nil, err
 	}
+	n.roster.prepare(n)
+	n.layouts.node, n.layouts.changed = n, make(chan struct{}, 1)
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
 	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
@@ -149,13 +151,13 @@ func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, e
 // newHost connects this node to the others. The host accepts their connections from peers, and closes that listener in
 // the end.
 func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
-	preferred := map[uint16]string{}
+	preferred, first := map[uint16]string{}, memberNames(n.o.Members)
 	for id := range uint16(n.o.Groups + 1) {
-		preferred[id] = n.preferredLeader(id)
+		preferred[id] = preferredLeader(id, first)
 	}
 	return raftlog.NewHost(raftlog.Options{
 		Cluster: n.dir.node.peerCluster(), Node: n.o.Node, Replica: n.dir.node.replica,
-		Members: logMembers(n.Members()), Address: n.peerAddress, Preferred: preferred,
+		Members: logMembers(n.o.Members), Roster: &n.roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
@@ -176,6 +178,7 @@ func (n *Node) join() (err error) {
 		return badStores(n.dir.path, err, true)
 	}
 	n.control = n.newControl(rights)
+	n.control.followLayout()
 	if err := n.control.start(n.control.follow, n.control.applied); err != nil {
 		return unusable(n.dir.path, err, true)
 	}
@@ -216,7 +219,7 @@ func (n *Node) keepUp() {
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle,
+		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run,
 	} {
 		n.upkeep.Go(func() { run(ctx) })
 	}

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // When a majority of the nodes has lost its data, nobody can know what was acknowledged: the nodes that are left may
@@ -30,14 +32,24 @@ func Inspect(o Options) ([]GroupEnd, error) { return recoverLogs(&o, false) }
 func Recover(o Options) ([]GroupEnd, error) { return recoverLogs(&o, true) }
 
 func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
-	if len(o.Members) == 1 {
-		return nil, &ConfigError{"cluster.members", "lists only this node, so there is no quorum to recover"}
-	}
 	d, err := openDataDir(o)
 	if err != nil {
 		return nil, err
 	}
 	defer d.close()
+	var members []raftlog.Member // all that may come back with old data
+	for _, n := range d.layout.Nodes {
+		m := raftlog.Member{Node: n.Name, Address: n.Peer}
+		if slices.ContainsFunc(members, func(other raftlog.Member) bool { return other.Address == m.Address }) {
+			m.Address = m.Node // Raft refuses an address twice, and the roster has the real one
+		}
+		if n.State != storage.NodeAdded && n.State != storage.NodeRemoved {
+			members = append(members, m)
+		}
+	}
+	if len(members) == 1 {
+		return nil, &ConfigError{"cluster.members", "lists only this node, so there is no quorum to recover"}
+	}
 	if d.seedHas("") {
 		return nil, &DataError{Path: d.path,
 			Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
@@ -48,11 +60,17 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, logs.Close(), failed) }()
+	if alone && d.layout.Version > 0 {
+		d.recovered = time.Now().Unix()
+		if err := d.writeLayout(d.layout); err != nil {
+			return nil, unusable(d.path, err, true)
+		}
+	}
 	for id := range uint16(o.Groups + 1) {
 		log := logs.Group(id)
 		end, err := endOf(log, id)
 		if err == nil && alone {
-			err = raftlog.Recover(log, d.node.replica, logMembers(o.Members), recoverEntries(o, end)...)
+			err = raftlog.Recover(log, d.node.replica, members, recoverEntries(o, end)...)
 		}
 		if err != nil {
 			return nil, unusable(d.path, fmt.Errorf("the log of group %d: %w", id, err), alone)

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"net"
 	"path/filepath"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
@@ -94,5 +95,6 @@ func (untouchedFile) SyncData() error                    { return errFirstWrite 
 // member of its cluster.
 func Disowned(o Options, by string, c net.Conn) bool {
 	n := nodeRecord{cluster: o.Cluster, incarnation: max(o.Incarnation, 1)}
-	return raftlog.Disowned(c, n.peerCluster(), o.Node, by)
+	// The name alone would be the node's first replica, which an added node never had.
+	return raftlog.Disowned(c, n.peerCluster(), raftlog.Replica(o.Node, uint64(time.Now().UnixMilli())), by)
 }

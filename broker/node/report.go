@@ -86,7 +86,7 @@ func parseReport(b []byte) (report, bool) {
 // report returns this node's report.
 func (n *Node) report() []byte {
 	r := report{
-		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.alike.own,
+		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.ownSettings(),
 	}
 	return r.append(nil)
 }
@@ -95,9 +95,9 @@ func (n *Node) report() []byte {
 // can serve from memory.
 func (n *Node) Stalled() bool { return n.joined.Load() != nil && n.host.WritePending() > stalledAfter }
 
-// noVote reports whether this node is a new replica that a group has not given a vote yet.
+// noVote reports whether this node should vote, but a group has not given it a vote yet.
 func (n *Node) noVote() bool {
-	return n.joined.Load() != nil && n.dir.node.replica != n.o.Node &&
+	return n.joined.Load() != nil && slices.Contains(n.Voters(), n.o.Node) &&
 		slices.ContainsFunc(n.groups(), func(g *Group) bool { return !g.HasVote() })
 }
 
@@ -140,7 +140,8 @@ type MemberStatus struct {
 	Full      bool // its disk is nearly full
 	Lacks     Lack
 	Level     uint8 // highest feature level that it supports; 0 without a recent report
-	NoVote    bool  // it is a new replica that is not yet a voter in every group
+	Spare     bool  // it should not vote
+	NoVote    bool  // it should vote, but is not yet a voter in every group
 	Stalled   bool  // see [Node.Stalled]
 	// HeardMillis is when the member's last report arrived, in Unix milliseconds, or 0 if none has.
 	HeardMillis int64
@@ -159,7 +160,7 @@ func (n *Node) MemberStatuses() []MemberStatus {
 		all = append(all, MemberStatus{
 			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
 			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
-			Stalled: reports[m.Node].stalled, HeardMillis: heard,
+			Stalled: reports[m.Node].stalled, HeardMillis: heard, Spare: !slices.Contains(n.Voters(), m.Node),
 		})
 	}
 	return all

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 var errLeaving = errors.New("the node is stopping or restarting")
 
 // Whole returns nil if the other nodes can rely on this node, and otherwise an error with the reason. A node is
-// reliable if it is ready, is a voter, can reach all other nodes, and has every entry and body that was committed
-// before the call.
+// reliable if it is ready, has its votes, can reach all other nodes, and has every entry and body that was
+// committed before the call.
 func (n *Node) Whole(ctx context.Context) error {
 	switch {
 	case n.leaving.Load() || n.Stopping():
@@ -32,7 +33,7 @@ func (n *Node) Whole(ctx context.Context) error {
 	}
 	for _, g := range n.groups() {
 		switch {
-		case !g.HasVote():
+		case !g.HasVote() && slices.Contains(n.Voters(), n.o.Node):
 			return fmt.Errorf("the node is not a voter in group %d", g.id)
 		case g.CatchUp(ctx) != nil:
 			return fmt.Errorf("the node is lagging in group %d", g.id)

@@ -66,6 +66,10 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.answerCommand(q.certificate.Append)
 	case seedSetup:
 		return d.node.answerSetup()
+	case seedStanding:
+		return d.node.answerStanding(), nil
+	case seedMove:
+		return d.node.layouts.answerMove(node, &q)
 	case seedComplete:
 		return d.node.answerComplete()
 	}

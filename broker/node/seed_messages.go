@@ -15,7 +15,8 @@ import (
 //
 //	question    u8 version 1, u8 what, id[16]; for a page also u8 store, bytes16 key behind which it begins;
 //	            for a digest not the id, but u16 group, u64 index
-//	            for a trial or a check also signer[32], bytes16 address of the destination
+//	            for a trial or a check also signer[32], bytes16 address of the destination;
+//	            for a move not the id, but bytes8 peer address, bytes8 client address
 //	verdict     u8 version 1, u8 tested, why the node cannot use the destination
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
 //	page        u8 version 1, u8 last, SHA-256 of the question, last and the rows; rows (see package storage)
@@ -31,8 +32,8 @@ const (
 	seedEnd   = 3 // nothing more: the seed can end
 	// seedDigest does not belong to a seed. It asks for the digest of a group's rows as they were after an entry.
 	seedDigest = 4
-	// Nor do these. seedBackup asks how far the run with a point is. seedComplete is answered only by a node that has a
-	// vote in all groups and all bodies, and is not about to stop.
+	// Nor do these. seedBackup asks how far the run with a point is. seedComplete is answered only by a node that has
+	// all bodies and its votes, and is not about to stop.
 	seedBackup   = 5
 	seedComplete = 6
 	// seedAudit asks the leader of the control group to write to the audit log.
@@ -45,6 +46,10 @@ const (
 	seedSetup = 10
 	// seedCertificate asks the leader of the control group to keep the certificate of a client.
 	seedCertificate = 12
+	// seedStanding asks a node how far it is in joining or leaving.
+	seedStanding = 13
+	// seedMove asks the leader of the control group to put the asking node's addresses into the layout.
+	seedMove = 14
 )
 
 type seedQuestion struct {
@@ -57,6 +62,7 @@ type seedQuestion struct {
 	audit   machine.Audit // for seedAudit
 	signer  [32]byte      // for seedTrial and seedChecked, with address
 	address string
+	client  string // for seedMove, with the peer address in address
 
 	certificate machine.CertificateSeen // for seedCertificate
 }
@@ -71,6 +77,9 @@ func (q *seedQuestion) append(dst []byte) []byte {
 	}
 	if q.what == seedCertificate {
 		return q.certificate.AppendFields(dst)
+	}
+	if q.what == seedMove {
+		return codec.AppendBytes8(codec.AppendBytes8(dst, []byte(q.address)), []byte(q.client))
 	}
 	dst = append(dst, q.id[:]...)
 	if q.what == seedTrial || q.what == seedChecked {
@@ -94,6 +103,8 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 		q.audit.ReadFields(&r)
 	case seedCertificate:
 		q.certificate.ReadFields(&r)
+	case seedMove:
+		q.address, q.client = string(r.Bytes8()), string(r.Bytes8())
 	default:
 		q.id = r.Array16()
 	}
@@ -103,7 +114,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedChecked && q.what != seedSetup && q.what != seedCertificate {
+	if !known || q.what < seedBegin || q.what > seedSetup && q.what < seedCertificate || q.what > seedMove {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

@@ -96,12 +96,13 @@ func (d *dataDir) endSeed() error {
 // all stores. The journal must be intact. If the data directory is missing or empty, Reseed creates it and returns the
 // name of a new replica, because the Raft votes of the old replica are lost.
 func Reseed(o *Options) (replica string, err error) {
-	if len(o.Members) == 1 {
-		return "", &ConfigError{"cluster.members",
-			"lists only this node, so there is no other node to copy a snapshot from"}
-	}
+	alone := &ConfigError{"cluster.members", "lists only this node, so there is no other node to copy a snapshot " +
+		"from. If the cluster has grown, list one more of its nodes"}
 	entries, err := durable.ReadDir(o.DataDir)
 	if errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
+		if len(o.Members) == 1 {
+			return "", alone
+		}
 		replica = raftlog.Replica(o.Node, uint64(time.Now().UnixMilli()))
 		return replica, Format(o, replica)
 	}
@@ -110,6 +111,9 @@ func Reseed(o *Options) (replica string, err error) {
 		return "", err
 	}
 	defer d.close()
+	if len(membersOf(d.layout)) == 1 {
+		return "", alone
+	}
 	// An earlier seed that was about to be put in place has the relocated bodies that were saved, so put it in place
 	// first.
 	if d.seedHas(seedWhole) && !d.seedHas(seedAll) {
@@ -176,6 +180,7 @@ func (n *Node) takeSeed(ctx context.Context) (err error) {
 	if err != nil {
 		return badStores(n.dir.path, err, true)
 	}
+	n.copying.done.Store(0)
 	n.log.Info("snapshot installed")
 	return nil
 }
@@ -257,17 +262,18 @@ func (s *seeding) run(ctx context.Context) (err error) {
 		if err := n.space.measure(); err != nil {
 			return err
 		}
-		why := errors.New("no other node is reachable")
-		for _, m := range n.Members() {
-			if m.Node == n.o.Node || !s.host.Reachable(m.Node) {
+		why := errors.New("no other node is reachable; if the nodes that this one knows have been removed, add a " +
+			"present one to cluster.members")
+		for _, donor := range n.roster.Nodes() {
+			if donor == n.o.Node || !s.host.Reachable(donor) {
 				continue
 			}
-			s.from = m.Node
+			s.from = donor
 			err := s.take(ctx)
 			if err == nil || errors.Is(err, errPlant) {
 				return err
 			}
-			why = fmt.Errorf("node %s: %w", m.Node, err)
+			why = fmt.Errorf("node %s: %w", donor, err)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -303,6 +309,7 @@ func (s *seeding) take(ctx context.Context) (err error) {
 	}
 	s.host.Stand(stands)
 	s.bytes, s.told = 0, time.Now()
+	n.copying.total.Store(uint64(s.offer.diskBytes))
 	n.log.Info("copying a snapshot from another node", "node", s.from, "bytes", s.offer.diskBytes)
 
 	stores := n.dir.storeOptions(&n.o, n.fatal)
@@ -332,6 +339,7 @@ func planted(err error) error {
 func (s *seeding) suits() error {
 	n := s.node
 	needed, free := s.offer.diskBytes+s.offer.diskBytes/4, n.space.disk().free
+	n.copying.noRoom.Store(free < needed)
 	switch {
 	case s.offer.format != storage.Format:
 		return fmt.Errorf("the source node's stores have format %d, but this program supports format %d",
@@ -400,6 +408,7 @@ func (s *seeding) ask(ctx context.Context, q *seedQuestion) ([]byte, error) {
 // than the donor has announced, because there may be no room for them.
 func (s *seeding) progress(n int) error {
 	s.bytes += int64(n)
+	s.node.copying.done.Store(uint64(s.bytes))
 	if s.bytes > 2*s.offer.diskBytes+seedBeside {
 		return fmt.Errorf("%w: received %d bytes, but expected %d", errSeedMessage, s.bytes, s.offer.diskBytes)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/wire"
@@ -133,6 +134,9 @@ func waitHelps(code wire.Code) bool {
 // receives only the code internal.
 func (s *Server) failure(g Group, err error) *wire.Failure {
 	if refused, ok := errors.AsType[node.BackupRefusal](err); ok {
+		err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
+	}
+	if refused, ok := errors.AsType[layout.Refusal](err); ok {
 		err = refusal(wire.CodePreconditionFailed, "%s", plainText(string(refused)))
 	}
 	var r *requestError

@@ -76,6 +76,9 @@ var handlers = newTable(
 	unary(handleClusterStatus),
 	unary(handleNodeShow),
 	unary(handleNodeRestart),
+	unary(handleNodeList),
+	unary(handleNodeChange),
+	unary(handleClusterSet),
 	unary(handleClockConfirm),
 	unary(handleUpgradeFinish),
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -12,16 +13,14 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// slotMapVersion never changes, because slots are assigned to groups when a cluster is made.
-const slotMapVersion = 1
-
 func handlePing(r *request, _ *wire.Ping) (wire.Message, error) {
 	return &wire.Pong{TimeMillis: r.server.node.NowMillis()}, nil
 }
 
 func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {
 	s := r.server
-	reply := &wire.SlotMapReply{Version: slotMapVersion, Groups: uint16(len(s.mail) + 1)}
+	// Slots are assigned to groups when a cluster is made, so only the nodes can change.
+	reply := &wire.SlotMapReply{Version: 1 + s.node.LayoutVersion(), Groups: uint16(len(s.mail) + 1)}
 	for slot := range wire.Slots {
 		id := slotGroup(uint16(slot), len(s.mail))
 		if n := len(reply.Ranges); n > 0 && reply.Ranges[n-1].Group == id {
@@ -52,11 +51,16 @@ func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error
 		Cluster: s.o.Cluster, Incarnation: s.node.Incarnation(), Node: s.o.Node, TimeMillis: s.node.NowMillis(),
 		Health: wire.HealthOK,
 	}
-	reachable := 0
+	voters, reachable, promoting := 0, 0, 0
 	for _, m := range s.node.MemberStatuses() {
 		n := wire.NodeStatus{Node: m.Node, Address: s.address(m.Node), State: wire.NodeUnreachable}
 		if m.Level > 0 {
 			n.SetLevel(m.Level)
+		}
+		if m.Spare {
+			n.SetSpare()
+		} else {
+			voters++
 		}
 		if m.Node == s.o.Node && s.o.CertificateEnds != nil {
 			if at := s.o.CertificateEnds(); !at.IsZero() {
@@ -80,16 +84,21 @@ func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error
 		if n.State == wire.NodeOK && (m.Lacks != node.LacksNothing || m.NoVote) {
 			n.State, reply.Health = wire.NodeSeeding, wire.HealthDegraded
 		}
-		if n.State != wire.NodeUnreachable && m.Lacks != node.LacksState && !m.NoVote && !m.Stalled {
-			reachable++
-		} else {
+		if n.State == wire.NodeUnreachable || m.Lacks == node.LacksState || m.NoVote || m.Stalled {
 			reply.Health = wire.HealthDegraded
+		} else if !m.Spare {
+			reachable++
+		}
+		if m.NoVote && m.Reachable && !m.Stalled {
+			promoting++
 		}
 		reply.Nodes = append(reply.Nodes, n)
 	}
-	quorum := len(s.node.Members())/2 + 1
+	quorum := voters/2 + 1
 	reply.CanLose = uint32(max(reachable-quorum, 0))
-	if reachable < quorum {
+	// While new voters are being promoted, the former ones still form the quorum.
+	led := !slices.ContainsFunc(s.groups(), func(g Group) bool { return g.Leader() == "" })
+	if reachable < quorum && (reachable+promoting < quorum || !led) {
 		reply.Health = wire.HealthNoQuorum
 	}
 	for _, g := range s.groups() {

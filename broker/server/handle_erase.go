@@ -134,10 +134,7 @@ func handleErasureGet(r *request, m *wire.ErasureGet) (wire.Message, error) {
 	if e.Name != (storage.ErasedName{}) {
 		reply.Name = m.Name
 	}
-	for _, member := range s.node.Members() {
-		reply.Members = append(reply.Members, member.Node)
-	}
-	slices.Sort(reply.Members)
+	reply.Members = s.node.Outstanding()
 	reply.Signature, reply.Certificate, err = s.o.Sign(reply.Signed())
 	return reply, err
 }

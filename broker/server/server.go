@@ -49,6 +49,8 @@ type Node interface {
 	Incarnation() uint64
 	NowMillis() int64
 	Members() []node.Member
+	Outstanding() []string
+	LayoutVersion() uint64
 	MemberStatuses() []node.MemberStatus
 	FullMember() string
 	OnDisk(live uint64) uint64
@@ -128,6 +130,10 @@ type Options struct {
 	// Trusted returns the validity of the certificates that the listener uses, including the trusted CAs.
 	Trusted func() []pki.Life
 
+	// Inherited are the settings that a new node should copy.
+	Inherited []wire.NodeSetting
+
+	Layouts  Layouts
 	Backups  Backups
 	Keys     Keys
 	Erasures Erasures

@@ -58,7 +58,7 @@ func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasur
 	if err := c.t.ToGroup(ctx, transport.ControlGroup, &wire.ErasureGet{Name: name, ID: id}, &first); err != nil {
 		return nil, c.needsAdmin(err)
 	}
-	nodes := c.t.KnownNodes()
+	nodes := c.t.Members()
 	statements := make([]*wire.ErasureStatement, len(nodes))
 	var asked sync.WaitGroup
 	for i, n := range nodes {
@@ -75,7 +75,10 @@ func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasur
 		})
 	}
 	asked.Wait()
-	statements = slices.DeleteFunc(statements, func(s *wire.ErasureStatement) bool { return s == nil })
+	// While nodes join or leave, one may list other members for a moment. It counts as not having answered yet.
+	statements = slices.DeleteFunc(statements, func(s *wire.ErasureStatement) bool {
+		return s == nil || !slices.Equal(s.Members, first.Members)
+	})
 	return erasureOf(append(statements, &first), c.t.Roots())
 }
 

@@ -36,6 +36,7 @@ type NodeStatus struct {
 	State         string // ok, starting, unreachable, quarantined, locked, full, seeding or stalled
 	Version       string // version of the node's software
 	Level         int    // the highest feature level that the node supports; 0 if unknown
+	Spare         bool   // the node does not count towards a quorum
 	// CertificateEnds is when a certificate of the node expires. It is zero if no certificate is due for renewal.
 	CertificateEnds time.Time
 
@@ -146,6 +147,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 	for _, n := range best.Nodes {
 		state := NodeStatus{
 			Node: n.Node, Address: n.Address, State: n.State.String(), Version: n.Version, Level: int(n.Level()),
+			Spare: n.Spare(),
 		}
 		for _, a := range answers { // an older node does not say what others know
 			for _, other := range a.Nodes {
@@ -168,7 +170,7 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 				}
 			}
 		}
-		if n.State == wire.NodeOK && idle(state.State) {
+		if n.State == wire.NodeOK && idle(state.State) && !state.Spare {
 			lost++
 		}
 		s.Nodes = append(s.Nodes, state)
@@ -252,7 +254,7 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 	case !s.Stores():
 	case slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return !led[g.Group] }):
 		s.Health, s.CanLose = HealthNoLeader, 0
-	case slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return s.Full(n.Node) }):
+	case slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return !n.Spare && s.Full(n.Node) }):
 		s.Health = HealthFull
 	case s.Backups != nil && s.Backups.Closed:
 		s.Health = HealthClosed
@@ -284,7 +286,9 @@ func (s *Status) discount() {
 	for _, n := range s.Nodes {
 		behind := slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return g.Behind(n.Node) })
 		if sound[n.Node] && (behind || n.Info != nil && slices.ContainsFunc(n.Info.Peers, apart)) {
-			sound[n.Node], s.CanLose, degraded = false, max(s.CanLose-1, 0), true
+			if sound[n.Node], degraded = false, true; !n.Spare {
+				s.CanLose = max(s.CanLose-1, 0)
+			}
 		}
 		degraded = degraded || !n.CertificateEnds.IsZero() && n.CertificateEnds.Before(time.Now().Add(-s.ClockAhead))
 	}
@@ -325,13 +329,16 @@ func (s *Status) Zones() (all []Zone) {
 }
 
 func (s *Status) majorityOutside(zone string) bool {
-	left := 0
+	left, voters := 0, 0
 	for _, n := range s.Nodes {
+		if !n.Spare {
+			voters++
+		}
 		if i := n.Info; i != nil && i.Votes && i.Zone != "" && i.Zone != zone && !idle(n.State) {
 			left++
 		}
 	}
-	return left > len(s.Nodes)/2
+	return left > voters/2
 }
 
 // idle reports whether a node in a state does nothing for a majority.

@@ -15,7 +15,7 @@ import (
 )
 
 // TestDocumentsRun checks that the commands of the documents are run. For every command line in a "sh" block, one of
-// the two scripts must have a line "# doc: ..." with it, followed by what runs in its place. Ports, hosts and paths
+// the scripts must have a line "# doc: ..." with it, followed by what runs in its place. Ports, hosts and paths
 // may differ. So a script proves that the command exists, takes these arguments and does what the text says.
 func TestDocumentsRun(t *testing.T) {
 	read := func(name string) string {
@@ -26,10 +26,11 @@ func TestDocumentsRun(t *testing.T) {
 		return string(text)
 	}
 	lines := strings.Split(read("cmd/sealmq/testdata/script/doc_operating.txtar")+"\n"+
+		read("cmd/sealmq/testdata/script/nodes.txtar")+"\n"+
 		read("cmd/sealmq/toolstest/testdata/doc_operating.txtar"), "\n")
 	documents := []string{
 		"deploy.md", "access-control.md", "certificates.md", "upgrade.md", "node-repair.md", "clocks.md",
-		"monitoring.md",
+		"monitoring.md", "nodes.md",
 	}
 	var said []string
 	for _, document := range documents {

@@ -246,6 +246,12 @@ func TestDocuments(t *testing.T) {
 		api.Version{Kind: "Version", Version: "v0.1.0", Commit: "abcdef", Go: "go1.26", Protocol: 1},
 		api.Done{Kind: "Done", What: "deleted", Name: "m"},
 		api.Ready{Kind: "Ready", Node: "n1", Client: "127.0.0.1:7420"},
+		api.NodeList{Kind: "NodeList", Copies: 3, Voters: 1, Dir: "cluster/nodes/n3", Items: []api.NodeItem{
+			{Node: "n1", Client: "a:1", Peer: "a:2", State: "member", Voter: true, Responds: true},
+			{Node: "n2", Client: "b:1", Peer: "b:2", State: "removed"},
+			{Node: "n3", Client: "c:1", Peer: "c:2", State: "joining", Responds: true,
+				WaitsFor: "it is copying the data", DoneBytes: 1 << 20, TotalBytes: 1 << 30},
+		}},
 		api.Reseed{Kind: "Reseed", Node: "n1"},
 		api.Reseed{Kind: "Reseed", Node: "n1", Replica: "n1#1766029000"},
 		api.Recover{Kind: "Recover", Node: "n1", Groups: []api.RecoverGroup{{Group: 0, Term: 3, LastIndex: 12,

@@ -68,7 +68,7 @@ func newRoot(a *cli.App) *cobra.Command {
 	cobra.EnableCommandSorting = false
 	addCommands(root, "run", dev.NewCommand(a), dev.NewInitCommand(a), node.NewConfigCommand(a),
 		node.NewServerCommand(a), cluster.NewStatusCommand(a), cluster.NewUpgradeCommand(a), cluster.NewClockCommand(a),
-		cluster.NewNodeCommand(a))
+		cluster.NewNodeCommand(a), cluster.NewClusterCommand(a))
 	addCommands(root, "access", access.NewIDCommand(a), access.NewGrantCommand(a), access.NewBlockCommand(a),
 		access.NewUnblockCommand(a), access.NewRenewCommand(a), access.NewAuthorityCommand(a),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a))

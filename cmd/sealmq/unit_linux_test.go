@@ -78,8 +78,8 @@ func TestUnitAfterRefusals(t *testing.T) {
 	h.Edit("connections = ", "connections = 1")
 	h.Reload()
 	h.Says(`restarted","settings":["limits.connections"]`)
-	h.Edit("members = [", member)
-	h.Exits(fail.ExitUsage, "was created for a cluster of [n1]", "config", "check", h.Config)
+	h.Edit("groups = 1", "groups = 2")
+	h.Exits(fail.ExitIntegrity, "was created for 1 groups", "config", "check", h.Config)
 	h.Stop()
 }
 

@@ -39,6 +39,11 @@ const (
 	ClockConfirm    = "clock_confirm"
 	NodeRestart     = "node_restart"
 	NodeAdmit       = "node_admit"
+	NodeAdd         = "node_add"
+	NodeRemove      = "node_remove"
+	NodeCancel      = "node_cancel"
+	NodeMove        = "node_move"
+	ClusterSet      = "cluster_set"
 	Members         = "members"
 	Recover         = "recover"
 	Failed          = "failed"  // an act that was logged in advance did not take effect
@@ -51,7 +56,7 @@ var Kinds = []string{
 	GrantAdd, GrantRemove, Block, Unblock, Renew, MailboxSet, MailboxDelete, MailboxErase, MailboxRekey, DeadDiscard,
 	ScheduledCancel, BackupInit, BackupSchedule, BackupCancel, BackupRestore, BackupOpen, KeyRotate, UpgradeFinish,
 	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
-	MailboxPurge, RetainedDiscard,
+	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

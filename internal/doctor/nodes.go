@@ -16,9 +16,17 @@ import (
 func (d *diagnosis) quorum() {
 	s := d.Status
 	var missing, empty, stalled []string
+	nodes := 0 // that vote
 	for _, n := range s.Nodes {
+		if !n.Spare {
+			nodes++
+		}
 		switch {
-		case n.Info != nil && !n.Info.Votes, n.Err != nil && n.State == wire.NodeSeeding.String():
+		case n.Spare && n.Err != nil && n.State != wire.NodeSeeding.String():
+			d.silent(n)
+		case n.Spare && n.State == wire.NodeSeeding.String():
+			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").next("to watch it: sealmq node ls")
+		case n.Info != nil && !n.Info.Votes && !n.Spare, n.Err != nil && n.State == wire.NodeSeeding.String():
 			empty = append(empty, n.Node)
 			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
 				next("do not stop another node until this one is ok in: sealmq status")
@@ -41,7 +49,7 @@ func (d *diagnosis) quorum() {
 			d.lag(n.Node)
 		}
 	}
-	nodes, majority := len(s.Nodes), len(s.Nodes)/2+1
+	majority := nodes/2 + 1
 	switch {
 	case s.Health == client.HealthNoQuorum && nodes-len(empty) < majority:
 		d.add(majorityLost, "", "%s started without data, and can only rejoin if %d nodes still have theirs",

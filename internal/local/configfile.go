@@ -86,24 +86,33 @@ func configText(o broker.Options, dir string) string {
 // literals. The nodes' Options do not change.
 func (c *Cluster) Configure(values map[string]string) error {
 	for _, n := range c.Nodes {
-		lines := strings.SplitAfter(configText(n.Options, n.Dir), "\n")
-		for _, key := range slices.Sorted(maps.Keys(values)) {
-			section, name, _ := strings.Cut(key, ".")
-			at := slices.Index(lines, "["+section+"]\n")
-			if at < 0 {
-				return fmt.Errorf("the configuration has no section for %s", key)
-			}
-			for strings.TrimSpace(lines[at]) != "" && !strings.HasPrefix(lines[at], name+" = ") {
-				at++
-			}
-			if strings.TrimSpace(lines[at]) == "" { // the end of the section
-				lines = slices.Insert(lines, at, "")
-			}
-			lines[at] = name + " = " + values[key] + "\n"
+		text, err := withValues(configText(n.Options, n.Dir), values)
+		if err == nil {
+			err = durable.Replace(n.ConfigFile(), []byte(text))
 		}
-		if err := durable.Replace(n.ConfigFile(), []byte(strings.Join(lines, ""))); err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// withValues returns the result of configText with TOML literals for some keys.
+func withValues(text string, values map[string]string) (string, error) {
+	lines := strings.SplitAfter(text, "\n")
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		section, name, _ := strings.Cut(key, ".")
+		at := slices.Index(lines, "["+section+"]\n")
+		if at < 0 {
+			return "", fmt.Errorf("the configuration has no section for %s", key)
+		}
+		for strings.TrimSpace(lines[at]) != "" && !strings.HasPrefix(lines[at], name+" = ") {
+			at++
+		}
+		if strings.TrimSpace(lines[at]) == "" { // the end of the section
+			lines = slices.Insert(lines, at, "")
+		}
+		lines[at] = name + " = " + values[key] + "\n"
+	}
+	return strings.Join(lines, ""), nil
 }

@@ -168,7 +168,7 @@ func CheckGroups(n int) error {
 func (o Options) cluster(cluster [16]byte) *Cluster {
 	c := &Cluster{Dir: o.Dir}
 	for _, m := range o.Members {
-		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, o.Dir, m, cluster)))
+		c.Nodes = append(c.Nodes, newNode(o.Dir, nodeOptions(o, NodeDir(o.Dir, m.Node), m, cluster)))
 	}
 	return c
 }
@@ -229,7 +229,7 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 		return err
 	}
 	for _, m := range o.Members {
-		n := nodeOptions(o, dir, m, cluster)
+		n := nodeOptions(o, NodeDir(dir, m.Node), m, cluster)
 		err := makeNode(n, dir, m, all)
 		if err == nil && !o.Unformatted {
 			err = broker.Format(n)
@@ -247,21 +247,25 @@ func makeNode(o broker.Options, tree string, m broker.Member, a authorities) err
 		return err
 	}
 	dir := NodeDir(tree, m.Node)
+	return a.makeNode(CADir(tree), dir, o, m, configText(o, dir))
+}
+
+// makeNode writes everything of a node but its data.
+func (a authorities) makeNode(ca, dir string, o broker.Options, m broker.Member, config string) error {
 	if err := durable.MkdirAll(filepath.Join(dir, "tls"), 0o700); err != nil {
 		return err
 	}
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {
 		return err
 	}
-	if err := a.issueNode(CADir(tree), o, m); err != nil {
+	if err := a.issueNode(ca, o, m); err != nil {
 		return err
 	}
-	return durable.Replace(filepath.Join(dir, "config.toml"), []byte(configText(o, dir)))
+	return durable.Replace(filepath.Join(dir, "config.toml"), []byte(config))
 }
 
-// nodeOptions returns the options of a node in the tree at dir. The node's config.toml says the same.
+// nodeOptions returns the options of a node with the directory dir. The node's config.toml says the same.
 func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broker.Options {
-	dir = NodeDir(dir, m.Node)
 	tlsFiles := func(name string) broker.TLSFiles {
 		return broker.TLSFiles{
 			Cert: filepath.Join(dir, "tls", name+".crt"), Key: filepath.Join(dir, "tls", name+".key"),

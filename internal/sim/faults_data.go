@@ -45,9 +45,11 @@ func lostDiskUnseen(in *injection) {
 	each(unaware, (*world.Node).Kill) // The rest is needed for a quorum until the old replica is removed.
 	replaced, stop := in.world.UntilLogged(in.ctx, world.LogReplacing, in.world.Groups+1)
 	defer stop()
+	installed, stop := in.world.UntilLogged(in.ctx, world.LogSnapshotInstalled, 1)
+	defer stop()
 	n.Start()
 	world.Sleep(replaced, 30*time.Second)
-	in.pause(100*time.Millisecond, 800*time.Millisecond)
+	world.Sleep(installed, 30*time.Second)
 	// Only a leader that stays can promote the replica now, because too few voters remain for an election.
 	slices.SortStableFunc(rest, func(a, b *world.Node) int { return in.groupsLedBy(a) - in.groupsLedBy(b) })
 	rest[0].Kill()

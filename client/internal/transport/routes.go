@@ -30,7 +30,8 @@ type routes struct {
 	groups  int
 	slots   [wire.Slots]uint16
 	leaders map[uint16]leader
-	nodes   map[string]*Node
+	nodes   map[string]*Node  // all that the client has ever heard of
+	members map[string]string // the addresses in the newest slot map
 }
 
 type leader struct {
@@ -285,8 +286,10 @@ func (r *routes) ask(ctx context.Context) error {
 		all bool
 		err error
 	}
-	for id, address := range r.t.MoreAddresses() {
-		r.node(id, address)
+	for _, more := range r.t.MoreAddresses() {
+		for id, address := range more {
+			r.node(id, address)
+		}
 	}
 	nodes := r.KnownNodes()
 	answers := make(chan answer, len(nodes))
@@ -346,21 +349,54 @@ func (r *routes) askOne(ctx context.Context, n *Node) (all bool, err error) {
 	if err := c.RoundTrip(ctx, &wire.SlotMap{}, &reply); err != nil {
 		return false, err
 	}
-	return r.learn(&reply, c.Hello.Incarnation), nil
+	all, members := r.learn(&reply, c.Hello.Incarnation)
+	if members != nil {
+		r.t.OnNodes(members)
+	}
+	return all, nil
 }
 
-// learn stores what a slot map says. It reports whether the leader of every group is known now.
-func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) bool {
-	for i := range m.Nodes {
-		r.node(m.Nodes[i].Node, m.Nodes[i].Address)
+// nodesEvery is how often a client asks for the slot map, so that it learns of new nodes before its own are gone.
+const nodesEvery = 10 * time.Minute
+
+func (r *routes) watchNodes() {
+	for pace.Sleep(r.t.ctx, max(nodesEvery, r.t.LookEvery)) {
+		ctx, stop := pace.WithDeadline(r.t.ctx)
+		r.Refresh(ctx) // a failure shows in the next request
+		stop()
+	}
+}
+
+// Members returns the nodes of the newest slot map in random order, those with a connection first. Before the first
+// slot map, it returns all known nodes.
+func (r *routes) Members() []*Node {
+	nodes := r.KnownNodes()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(n *Node) bool {
+		_, member := r.members[n.ID]
+		return !member && len(r.members) > 0
+	})
+}
+
+// learn stores what a slot map says. It reports whether the leader of every group is known now, and returns the
+// members if they have changed.
+func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) (all bool, changed map[string]string) {
+	members := map[string]string{}
+	for _, n := range m.Nodes {
+		r.node(n.Node, n.Address)
+		members[n.Node] = n.Address
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known && incarnation != r.t.Incarnation() {
-		return false
+		return false, nil
 	}
 	if !r.known || m.Version >= r.version {
 		r.known, r.version, r.groups = true, m.Version, int(m.Groups)
+		if !maps.Equal(members, r.members) {
+			r.members, changed = members, members
+		}
 		for _, s := range m.Ranges {
 			for slot := int(s.First); slot <= int(s.Last); slot++ {
 				r.slots[slot] = s.Group
@@ -372,7 +408,7 @@ func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) bool {
 			r.leaders[l.Group] = leader{l.Node, l.Term}
 		}
 	}
-	return len(r.leaders) >= r.groups
+	return len(r.leaders) >= r.groups, changed
 }
 
 // connected returns the names of the nodes that have a connection, in order.

@@ -23,13 +23,14 @@ import (
 
 // Config describes the cluster that a transport connects to. It does not change after New.
 type Config struct {
-	Cluster       string                   // the id that certificates must name, in hexadecimal; empty: any
-	Addresses     map[string]string        // of the nodes to begin with, by name
-	MoreAddresses func() map[string]string // called before each request for routes, never concurrently
-	Roots         func() *x509.CertPool    // the CAs that the client trusts
-	Certificate   *Certificate             // read for every handshake, so that a renewed certificate is used
-	Software      string                   // the name of the client's software
-	SessionWindow uint32                   // how many session headers the client promises each node to remember
+	Cluster       string                     // the id that certificates must name, in hexadecimal; empty: any
+	Addresses     map[string]string          // of the nodes to begin with, by name
+	MoreAddresses func() []map[string]string // called before each request for routes
+	OnNodes       func(map[string]string)    // called when the cluster names other nodes than before
+	Roots         func() *x509.CertPool      // the CAs that the client trusts
+	Certificate   *Certificate               // read for every handshake, so that a renewed certificate is used
+	Software      string                     // the name of the client's software
+	SessionWindow uint32                     // how many session headers the client promises each node to remember
 	Dial          func(ctx context.Context, address string) (net.Conn, error)
 
 	Lazy          bool          // Start does not wait for a node
@@ -91,8 +92,8 @@ func New(config Config) *Transport {
 	return t
 }
 
-// Start waits until a node has replied, unless the transport is lazy, and starts the daily check of the certificate.
-// With watch it also starts the health checks.
+// Start waits until a node has replied, unless the transport is lazy, and starts the periodic checks of the certificate
+// and of the list of nodes. With watch it also starts the health checks.
 func (t *Transport) Start(ctx context.Context, watch bool) error {
 	if !t.Lazy {
 		if err := t.Reached(ctx); err != nil {
@@ -104,6 +105,7 @@ func (t *Transport) Start(ctx context.Context, watch bool) error {
 		t.watchHealth()
 	}
 	t.Go(t.watchCertificate)
+	t.Go(t.routes.watchNodes)
 	return nil
 }
 

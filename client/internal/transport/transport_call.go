@@ -227,12 +227,12 @@ func (t *Transport) LacksOn(mailbox string, action wire.Actions, err error) erro
 	return &e
 }
 
-// Nodes asks the cluster for its members, and returns all nodes that the client knows in random order.
+// Nodes asks the cluster for its members, and returns them in random order.
 func (t *Transport) Nodes(ctx context.Context) ([]*Node, error) {
 	if err := t.Retry(ctx, func(ctx context.Context) error { return t.Refresh(ctx) }); err != nil {
 		return nil, err
 	}
-	return t.KnownNodes(), nil
+	return t.Members(), nil
 }
 
 // FirstPage is short, because many loops end early.

@@ -180,16 +180,11 @@ func FewGroups(groups int) error {
 func ParseMembers(flags []string) ([]broker.Member, error) {
 	var members []broker.Member
 	for _, f := range flags {
-		node, address, ok := strings.Cut(f, "=")
-		host, port, err := net.SplitHostPort(address)
-		n, bad := strconv.ParseUint(port, 10, 16)
-		if !ok || err != nil || bad != nil || host == "" || n == 0 || n == 1<<16-1 {
-			return nil, fail.Usage("--member %s: must be NAME=HOST:PORT", f)
+		member, err := ParseMember("--member ", f)
+		if err != nil {
+			return nil, err
 		}
-		if err := pki.CheckID(node); err != nil {
-			return nil, fail.Usage("--member %s: the name %v", f, err)
-		}
-		peer := net.JoinHostPort(host, strconv.FormatUint(n+1, 10))
+		node, address, peer := member.Node, member.Client, member.Peer
 		for _, m := range members {
 			switch {
 			case m.Node == node || m.Client == address:
@@ -199,9 +194,23 @@ func ParseMembers(flags []string) ([]broker.Member, error) {
 					"each node also uses its port plus one", f, m.Client, m.Node)
 			}
 		}
-		members = append(members, broker.Member{Node: node, Client: address, Peer: peer})
+		members = append(members, member)
 	}
 	return members, nil
+}
+
+// ParseMember parses NAME=HOST:PORT. Errors begin with the prefix.
+func ParseMember(prefix, text string) (m broker.Member, err error) {
+	node, address, ok := strings.Cut(text, "=")
+	host, port, err := net.SplitHostPort(address)
+	n, bad := strconv.ParseUint(port, 10, 16)
+	if !ok || err != nil || bad != nil || host == "" || n == 0 || n == 1<<16-1 {
+		return m, fail.Usage("%s%s: must be NAME=HOST:PORT", prefix, text)
+	}
+	if err := pki.CheckID(node); err != nil {
+		return m, fail.Usage("%s%s: the name %v", prefix, text, err)
+	}
+	return broker.Member{Node: node, Client: address, Peer: net.JoinHostPort(host, strconv.FormatUint(n+1, 10))}, nil
 }
 
 // completeWithin is how long a shell waits for names, unless --timeout says otherwise.

@@ -76,7 +76,7 @@ var Keys = []Key{
 	{"cluster.id", KindText, "", "cluster ID, 32 hexadecimal digits; set by sealmq init"},
 	{"cluster.incarnation", KindText, "1",
 		"distinguishes a restored cluster from the original; set by sealmq backup restore"},
-	{"cluster.members", KindMembers, "", "name, peer address and client address of every node"},
+	{"cluster.members", KindMembers, "", "name, peer address and client address of this node and the others"},
 	{"cluster.groups", KindCount, "4", "number of mail groups; set by sealmq init, cannot be changed"},
 
 	{"journal.segment", KindSize, "32MiB", "size of one journal (write-ahead log) file"},

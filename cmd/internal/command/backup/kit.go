@@ -180,7 +180,10 @@ func (k *kitCommand) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit
 		k.Out.Line("warning: a certificate is missing from the kit: " + err.Error())
 	}
 	for _, n := range now.Nodes {
-		if kit.Members = append(kit.Members, n.Node+"="+n.Address); n.Info == nil {
+		if !n.Spare { // all nodes of a restored cluster vote
+			kit.Members = append(kit.Members, n.Node+"="+n.Address)
+		}
+		if n.Info == nil {
 			k.Out.Say("node %s did not report which CAs it trusts", n.Node)
 		}
 	}

@@ -90,11 +90,6 @@ copy again for the --pause duration.
 If any check fails, the command stops, prints the reason and restarts no further nodes.
 The exit code is 9 if a node had already been restarted.`
 
-// NewNodeCommand returns the command "sealmq node".
-func NewNodeCommand(a *cli.App) *cobra.Command {
-	return cli.Group("node", "Restart nodes", "", newRestartAll(a))
-}
-
 func newRestartAll(a *cli.App) *cobra.Command {
 	var r ops.RollingRestart
 	c := &cobra.Command{

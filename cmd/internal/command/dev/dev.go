@@ -357,7 +357,7 @@ its config.toml. Clients connect to the member's port, and the other nodes conne
 port plus one.
 
 Use three or five nodes. The cluster is available while a majority of them are running.
-Nodes cannot be added or removed later. Mailboxes are distributed over mail groups
+To add more later, use "sealmq node add". Mailboxes are distributed over mail groups
 (shards). Each group has one leader, so several groups spread the load across the nodes.`
 
 // NewInitCommand returns the command "sealmq init".
@@ -383,7 +383,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 			}
 			if n := len(cluster.Nodes); n%2 == 0 {
 				a.Out.Say("note: a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d. "+
-					"Nodes cannot be added later, so use three or five", n, n/2-1, n-1)
+					"Use three or five", n, n/2-1, n-1)
 			}
 			return a.Out.Document(api.InitOf(cluster, local.ContextFile(cluster.Dir)))
 		},

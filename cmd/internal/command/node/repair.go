@@ -23,8 +23,8 @@ rest of the data directory aside, run this command and start the node. The node 
 new data directory. Never start it with the old directory again: it could vote twice in
 an election.
 
-A node that was down for too long copies a snapshot automatically. This command cannot
-add nodes to a cluster. When run as root, it acts as the owner of the node's files.`
+A node that was down for too long copies a snapshot automatically. To add a node, use
+"sealmq node add". When run as root, this command acts as the owner of the node's files.`
 
 // NewReseedCommand returns the command "sealmq reseed".
 func NewReseedCommand(a *cli.App) *cobra.Command {

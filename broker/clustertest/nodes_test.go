@@ -1,0 +1,675 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/raftlog"
+)
+
+// fleet is a simulated site whose nodes change. It has a backlog, and a client that sends all the time.
+type fleet struct {
+	*site
+	ops    *admin.Client
+	change func(*broker.Options)
+
+	ended   sync.Map // the errors that have ended nodes, by node
+	cancels map[string]context.CancelFunc
+
+	stopLoad func()
+	sent     int
+	failures []error
+}
+
+const (
+	backlog   = 60
+	onlyNoKit = `^(no_kit .*\n)$`
+)
+
+func newFleet(t *testing.T, nodes int, changes ...func(*broker.Options)) *fleet {
+	f := &fleet{cancels: map[string]context.CancelFunc{}}
+	f.change = func(o *broker.Options) {
+		name := o.Node
+		o.JournalSegmentBytes, o.MemoryBytes, o.RaftTimeout = 1<<20, 32<<20, time.Second
+		o.Version = "test"
+		o.Fatal = func(err error) { f.ended.Store(name, err) }
+		for _, change := range changes {
+			change(o)
+		}
+	}
+	f.site = newSite(t, nodes, 2, f.change)
+	t.Cleanup(func() {
+		for name := range f.cancels {
+			f.down(name)
+		}
+		if t.Failed() {
+			lines := strings.SplitAfter(f.logs.String(), "\n")
+			t.Log(strings.Join(lines[max(len(lines)-120, 0):], ""))
+		}
+	})
+	f.ops = admin.New(f.admin)
+	f.create("backlog", "load", "load.more")
+	f.send("backlog", 0, backlog, 20_000)
+	ctx, cancel := context.WithCancel(t.Context())
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
+			body := []byte(strconv.Itoa(f.sent))
+			if _, err := f.owner.Send(t.Context(), "load", body, client.Key(string(body))); err != nil {
+				f.failures = append(f.failures, err)
+			} else {
+				f.sent++
+			}
+		}
+	})
+	f.stopLoad = func() {
+		cancel()
+		sending.Wait()
+	}
+	t.Cleanup(f.stopLoad)
+	return f
+}
+
+func newMember(name string) broker.Member {
+	at := netip.MustParseAddrPort(network.Simulated().NodeAddress())
+	return broker.Member{Node: name, Client: at.String(), Peer: netip.AddrPortFrom(at.Addr(), at.Port()+1).String()}
+}
+
+// announce does what "sealmq node add" does, and does not start the node.
+func (f *fleet) announce(name string) {
+	f.t.Helper()
+	n := local.NewNode{Member: newMember(name), CA: local.CADir(f.dir), Dir: filepath.Join(tempDir(f.t), name)}
+	l := f.layout()
+	for _, other := range l.Nodes {
+		if other.State != admin.NodeRemoved {
+			n.Others = append(n.Others, broker.Member{Node: other.Name, Peer: other.Peer, Client: other.Client})
+		}
+	}
+	n.Settings = l.Settings
+	check(f.t, f.ops.AddNode(f.t.Context(), name, n.Client, n.Peer))
+	o := try(n.Create()).in(f.t)
+	o.Logger = slog.New(slog.NewTextHandler(&f.logs, nil)).With("at", name)
+	f.change(&o)
+	f.ended.Delete(name)
+	f.nodes[name] = o
+}
+
+// launch starts a node in the background, because a new one may wait for its seed.
+func (f *fleet) launch(name string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	f.cancels[name] = func() {
+		cancel()
+		<-done
+	}
+	o := f.nodes[name]
+	go func() {
+		defer close(done)
+		b, err := openNode(ctx, o)
+		if err != nil && ctx.Err() == nil {
+			f.ended.LoadOrStore(name, err)
+		} else if err == nil {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.running[name] = b
+		}
+	}()
+}
+
+// down kills a node, even if it is still starting.
+func (f *fleet) down(name string) {
+	if cancel := f.cancels[name]; cancel != nil {
+		cancel()
+		delete(f.cancels, name)
+	}
+	f.kill(name)
+}
+
+func (f *fleet) add(names ...string) {
+	f.t.Helper()
+	for _, name := range names {
+		f.announce(name)
+		f.launch(name)
+	}
+}
+
+func (f *fleet) layout() *admin.Layout {
+	f.t.Helper()
+	return try(f.ops.Layout(f.t.Context())).in(f.t)
+}
+
+// describe lists the nodes that are not removed: voters by name, spares in brackets, and others with their state.
+func describe(l *admin.Layout) string {
+	var words []string
+	for _, n := range l.Nodes {
+		switch {
+		case n.State == admin.NodeRemoved:
+		case n.State != admin.NodeMember || n.WaitsFor != "":
+			words = append(words, n.Name+":"+n.State)
+		case n.Voter:
+			words = append(words, n.Name)
+		default:
+			words = append(words, "("+n.Name+")")
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// reaches waits for a layout, and checks that exactly its voters have votes.
+func (f *fleet) reaches(want string) {
+	f.t.Helper()
+	var l *admin.Layout
+	if !poll(func() bool { l = f.layout(); return describe(l) == want }) {
+		f.t.Fatalf("waited in vain for %q: %+v", want, l.Nodes)
+	}
+	for _, n := range l.Nodes {
+		if b := f.node(n.Name); b != nil && n.State == admin.NodeMember && n.WaitsFor == "" {
+			eventually(f.t, "the votes of "+n.Name, func() bool { return b.HasVotes() == n.Voter })
+		}
+	}
+}
+
+// stays checks that a layout lasts, and that a node explains why.
+func (f *fleet) stays(want, node, why string) {
+	f.t.Helper()
+	f.reaches(want)
+	time.Sleep(20 * time.Second)
+	if l := f.layout(); describe(l) != want || !strings.Contains(l.Node(node).WaitsFor, why) {
+		f.t.Fatalf("want %q, and %q from %s: %+v", want, why, node, l.Nodes)
+	}
+}
+
+// isTold waits until a node has ended because it is removed.
+func (f *fleet) isTold(name string) {
+	f.t.Helper()
+	var err any
+	eventually(f.t, "the end of "+name, func() (ended bool) { err, ended = f.ended.LoadAndDelete(name); return })
+	if data := new(broker.DataError); !errors.As(err.(error), &data) || !errors.Is(data, raftlog.ErrRemoved) {
+		f.t.Fatalf("%s has ended with: %v", name, err)
+	}
+	f.down(name)
+}
+
+func (f *fleet) remove(name string) {
+	f.t.Helper()
+	check(f.t, f.ops.RemoveNode(f.t.Context(), name))
+	f.isTold(name)
+}
+
+func (f *fleet) refuses(err error, says string) {
+	f.t.Helper()
+	if !errors.Is(err, client.CodePreconditionFailed) || !strings.Contains(err.Error(), says) {
+		f.t.Errorf("want a refusal with %q, got: %v", says, err)
+	}
+}
+
+// finish checks that no send has failed, that all messages are there in order, and that each node has all bodies.
+func (f *fleet) finish() {
+	f.t.Helper()
+	if f.stopLoad(); len(f.failures) > 0 {
+		f.t.Errorf("%d sends have failed: %v", len(f.failures), f.failures[0])
+	}
+	f.ended.Range(func(node, err any) bool {
+		f.t.Errorf("%s has ended: %v", node, err)
+		return true
+	})
+	for _, name := range f.up() {
+		eventually(f.t, "the bodies of "+name, func() bool { return f.node(name).Missing() == 0 })
+		if absent := f.absent(f.t, name); absent > 0 {
+			f.t.Errorf("%s lacks %d bodies", name, absent)
+		}
+	}
+	f.has("backlog", 0, backlog)
+	f.has("load", 0, f.sent)
+}
+
+func unerased(e *admin.Erasure) (nodes string) {
+	for _, n := range e.Nodes {
+		if !n.Erased {
+			nodes += n.Node
+		}
+	}
+	return nodes
+}
+
+func TestFromOneToFiveNodesAndBack(t *testing.T) { simulate(t, testFromOneToFiveNodesAndBack) }
+
+func testFromOneToFiveNodesAndBack(t *testing.T) {
+	f, ctx := newFleet(t, 1), t.Context()
+	f.add("n2")
+	f.reaches("n1 (n2)") // with two voters, either would stop the cluster
+	f.add("n3")
+	f.reaches("n1 n2 n3")
+	f.refuses(f.ops.SetCopies(ctx, 5), "5 copies need 5 nodes, but the cluster has 3")
+	f.add("n4", "n5")
+	f.reaches("n1 n2 n3 (n4) (n5)")
+	if s := f.finds(onlyNoKit); s.CanLose != 1 || len(s.Nodes) != 5 {
+		t.Errorf("with two spares, the status is %+v", s)
+	}
+	check(t, f.ops.SetCopies(ctx, 5))
+	f.reaches("n1 n2 n3 n4 n5")
+	if s := f.finds(onlyNoKit); s.CanLose != 2 {
+		t.Errorf("%d of five voters may fail", s.CanLose)
+	}
+	f.refuses(f.ops.RemoveNode(ctx, "n1"), "only 4 nodes would remain without n1")
+	check(t, f.ops.SetCopies(ctx, 3))
+	f.remove("n1")
+	f.remove("n2")
+	f.reaches("n3 n4 n5")
+	f.finds(onlyNoKit)
+	f.finish()
+
+	// The contexts have only n1, which is gone.
+	again := try(client.Connect(ctx, client.FromContext(filepath.Join(f.ids, "admin.toml")))).in(t)
+	defer again.Close()
+	var kinds []string
+	for _, e := range try(admin.New(again).AuditLog(ctx, 0, time.Time{})).in(t).Events {
+		if e.By == "operator/admin" && !strings.HasPrefix(e.Act, "grant") && !strings.HasPrefix(e.Act, "backup") {
+			kinds = append(kinds, e.Act)
+		}
+	}
+	want := strings.Repeat("node_add ", 4) + "cluster_set cluster_set node_remove node_remove"
+	if got := strings.Join(kinds, " "); got != want {
+		t.Errorf("the audit log has %s", got)
+	}
+}
+
+func TestEveryNodeIsReplaced(t *testing.T) { simulate(t, testEveryNodeIsReplaced) }
+
+func testEveryNodeIsReplaced(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 3)
+	f.create("erased")
+	id := try(f.ops.EraseMailbox(t.Context(), "erased")).in(t)
+	for i := 1; i <= 3; i++ {
+		f.add(fmt.Sprint("n", i+3))
+		f.remove(fmt.Sprint("n", i)) // while its successor is still joining
+	}
+	f.reaches("n4 n5 n6")
+	eventually(t, "the erasure on the new nodes", func() bool {
+		e := try(f.ops.Erasure(t.Context(), "erased", id)).in(t)
+		return unerased(e) == "" && len(e.Nodes) == 3
+	})
+
+	// A node that has left cannot read its disk, and says why.
+	if _, err := files.Stat(filepath.Join(f.nodes["n1"].DataDir, "RINGS")); err == nil {
+		t.Error("n1 still has its keys")
+	}
+	f.launch("n1")
+	f.isTold("n1")
+
+	// The name can be used again, and a restore gets nodes of its own.
+	f.add("n1")
+	f.reaches("(n1) n4 n5 n6")
+	f.stopLoad()
+	f.backUp()
+	f.finish()
+	restored, _ := f.lose()
+	restored.has("backlog", 0, backlog)
+	if l := try(admin.New(restored.admin).Layout(t.Context())).in(t); describe(l) != "n1" || len(l.Nodes) != 1 {
+		t.Errorf("the restored cluster has the nodes %+v", l.Nodes)
+	}
+}
+
+func TestNewNodeVotesOnlyWithAllBodies(t *testing.T) { simulate(t, testNewNodeVotesOnlyWithAllBodies) }
+
+func testNewNodeVotesOnlyWithAllBodies(t *testing.T) {
+	testkit.NotUnderRace(t)
+	var arrive atomic.Bool
+	f := newFleet(t, 3, func(o *broker.Options) {
+		if o.Node == "n4" {
+			o.Testing.LosesBody = func(uint64) bool { return !arrive.Load() }
+		}
+	})
+	f.add("n4")
+	check(t, f.ops.RemoveNode(t.Context(), "n1"))
+	f.stays("n1:leaving n2 n3 n4:joining", "n1", "no spare with all data")
+	if n4 := f.layout().Node("n4"); f.node("n4").HasVotes() || !f.node("n1").HasVotes() || n4.TotalBytes == 0 {
+		t.Errorf("n4 has the vote of n1, or shows no progress: %+v", n4)
+	}
+	check(t, f.ops.CancelRemoval(t.Context(), "n1"))
+	arrive.Store(true)
+	f.reaches("n1 n2 n3 (n4)")
+	f.finish()
+}
+
+// Nodes that never start, or stop while they are spares, must not count for the clocks, for backups or for the quorum.
+func TestAbsentNewNodesStopNothing(t *testing.T) { simulate(t, testAbsentNewNodesStopNothing) }
+
+func testAbsentNewNodesStopNothing(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f, ctx := newFleet(t, 1), t.Context()
+	f.add("n2")
+	f.announce("n3")
+	f.stays("n1 (n2) n3:added", "n3", "it has not connected")
+	f.down("n2")
+	f.down("n1")
+	check(t, f.start("n1"))
+	f.backUp()
+
+	n3 := f.layout().Node("n3")
+	f.refuses(f.ops.AddNode(ctx, "n3", "10.9.9.9:1", "10.9.9.9:2"), "first run: sealmq node rm n3")
+	f.refuses(f.ops.AddNode(ctx, "n2", "10.9.9.9:1", "10.9.9.9:2"), "choose another name")
+	f.refuses(f.ops.AddNode(ctx, "n4", n3.Client, n3.Peer), "n3 already uses the address")
+	check(t, f.ops.AddNode(ctx, "n3", n3.Client, n3.Peer))
+	check(t, f.ops.RemoveNode(ctx, "n3"))
+	f.launch("n2")
+	f.launch("n3") // gets no data
+	f.stays("n1 (n2)", "n2", "")
+	if f.node("n3") != nil {
+		t.Error("a node whose addition was taken back has started")
+	}
+	f.finish()
+}
+
+func TestDeadNodeIsForcedOut(t *testing.T) { simulate(t, testDeadNodeIsForcedOut) }
+
+func testDeadNodeIsForcedOut(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f, ctx := newFleet(t, 3), t.Context()
+	f.refuses(f.ops.ForceOutNode(ctx, "n2"), "n2 is responding")
+	f.down("n2")
+	f.add("n4")
+	check(t, f.ops.RemoveNode(ctx, "n2"))
+	f.stays("n1 n2:leaving n3 n4", "n2", "--force")
+	check(t, f.ops.ForceOutNode(ctx, "n2"))
+	f.reaches("n1 n3 n4")
+	f.launch("n2")
+	f.isTold("n2")
+
+	f.create("erased")
+	id := try(f.ops.EraseMailbox(ctx, "erased")).in(t)
+	outstanding := func(want string) {
+		t.Helper()
+		eventually(t, "the erasure to wait for "+want, func() bool {
+			return unerased(try(f.ops.Erasure(ctx, "erased", id)).in(t)) == want
+		})
+	}
+	outstanding("n2")
+	m := newMember("n2")
+	f.refuses(f.ops.AddNode(ctx, "n2", m.Client, m.Peer), "may still be readable")
+	check(t, f.ops.NodeDestroyed(ctx, "n2"))
+	outstanding("")
+
+	// The old certificates are of no use under the same name, even with a new data directory.
+	old := f.nodes["n2"]
+	f.announce("n2")
+	added := f.nodes["n2"]
+	impostor := added
+	impostor.Peer.TLS = old.Peer.TLS
+	f.nodes["n2"] = impostor
+	f.launch("n2")
+	f.stays("n1 n2:added n3 n4", "n2", "it has not connected")
+	f.down("n2")
+	f.nodes["n2"] = added
+	f.launch("n2")
+	f.reaches("n1 (n2) n3 n4")
+
+	// Without a spare, two voters remain.
+	f.remove("n2")
+	f.down("n3")
+	eventually(t, "n3 to count as dead", func() bool { return f.ops.ForceOutNode(ctx, "n3") == nil })
+	f.reaches("n1 n4")
+	f.finish()
+}
+
+// Removing a healthy voter while another is down would leave no quorum.
+func TestRemovalWaitsForAnOutageToEnd(t *testing.T) { simulate(t, testRemovalWaitsForAnOutageToEnd) }
+
+func testRemovalWaitsForAnOutageToEnd(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 3)
+	f.add("n4")
+	f.reaches("n1 n2 n3 (n4)")
+	f.down("n2")
+	check(t, f.ops.RemoveNode(t.Context(), "n3"))
+	f.stays("n1 n2 n3:leaving n4:member", "n3", "these do not: n2")
+	if !f.node("n3").HasVotes() || f.node("n4").HasVotes() {
+		t.Error("the votes have changed during the outage")
+	}
+	f.launch("n2")
+	f.isTold("n3")
+	f.reaches("n1 n2 n4")
+	f.finish()
+}
+
+// A spare sleeps through the replacement of all other nodes, and then knows none of them.
+func TestNodeThatMissedAllChanges(t *testing.T) { simulate(t, testNodeThatMissedAllChanges) }
+
+func testNodeThatMissedAllChanges(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 1)
+	f.add("n2")
+	f.reaches("n1 (n2)")
+	time.Sleep(2 * time.Second) // It saves the layout.
+	f.down("n2")
+	f.add("n3")
+	f.reaches("n1 (n2) (n3)")
+	f.remove("n1")
+	f.launch("n2")
+	eventually(t, "the unknown leader to tell n2 what it lacks", func() bool {
+		err, _ := f.ended.LoadAndDelete("n2")
+		return err != nil && errors.Is(err.(error), broker.ErrNeedsSeed)
+	})
+	f.down("n2")
+	o := f.nodes["n2"]
+	o.Members = append(slices.Clone(o.Members), f.nodes["n3"].Members[2])
+	f.nodes["n2"] = o
+	check(t, f.start("n2"))
+	f.reaches("(n2) n3")
+	f.finish()
+}
+
+func TestNodeMoves(t *testing.T) { simulate(t, testNodeMoves) }
+
+func testNodeMoves(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 3)
+	f.reaches("n1 n2 n3")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		check(t, f.stop(name))
+		o, to := f.nodes[name], newMember(name)
+		o.Members = slices.Clone(o.Members)
+		o.Members[slices.IndexFunc(o.Members, func(m broker.Member) bool { return m.Node == name })] = to
+		o.Client.Address, o.Peer.Address = to.Client, to.Peer
+		f.nodes[name] = o
+		check(t, f.start(name))
+		if got := f.layout().Node(name); got.Client != to.Client || got.Peer != to.Peer {
+			t.Errorf("%s is listed as %+v", name, got)
+		}
+		f.reaches("n1 n2 n3")
+	}
+	f.finish()
+}
+
+func TestFullDiskOfANewNodeStopsNoSend(t *testing.T) {
+	testkit.NotUnderRace(t)
+	simulateSubtest(t, "for the bodies", func(t *testing.T) { testFullDiskOfANewNode(t, 1<<20) })
+	simulateSubtest(t, "for the snapshot", func(t *testing.T) { testFullDiskOfANewNode(t, 1<<10) })
+}
+
+func testFullDiskOfANewNode(t *testing.T, room int64) {
+	f := newFleet(t, 3, func(o *broker.Options) {
+		if o.Node == "n4" {
+			o.Testing.DiskBytes = func(string) (total, free int64, err error) { return 1 << 30, room, nil }
+		}
+	})
+	f.add("n4")
+	f.stays("n1 n2 n3 n4:joining", "n4", "disk is too small")
+	if s := try(f.ops.Status(t.Context())).in(t); !s.Stores() {
+		t.Errorf("the health is %s", s.Health)
+	}
+	check(t, f.ops.RemoveNode(t.Context(), "n4"))
+	if f.node("n4") != nil {
+		f.isTold("n4")
+	} else {
+		f.stays("n1 n2 n3 n4:leaving", "n4", "stop it and run: sealmq node rm n4 --force")
+		f.down("n4")
+		eventually(t, "n4 to count as dead", func() bool { return f.ops.ForceOutNode(t.Context(), "n4") == nil })
+	}
+	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
+func TestNodesNeedAFinishedUpgrade(t *testing.T) { simulate(t, testNodesNeedAFinishedUpgrade) }
+
+func testNodesNeedAFinishedUpgrade(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 5, func(o *broker.Options) { o.Testing.Level = 3 })
+	m := newMember("n6")
+	f.refuses(f.ops.AddNode(t.Context(), m.Node, m.Client, m.Peer), "sealmq upgrade finish")
+	f.reaches("n1 n2 n3 n4 n5")
+	check(t, f.ops.FinishUpgrade(t.Context()))
+	f.add("n6")
+	f.reaches("n1 n2 n3 n4 n5 (n6)")
+	f.finish()
+}
+
+func TestRecoverAfterNodesHaveChanged(t *testing.T) { simulate(t, testRecoverAfterNodesHaveChanged) }
+
+func testRecoverAfterNodesHaveChanged(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 1)
+	f.add("n2", "n3")
+	f.reaches("n1 n2 n3")
+	f.stopLoad()
+	time.Sleep(2 * time.Second)
+	for _, name := range []string{"n2", "n3", "n1"} {
+		f.down(name)
+	}
+	try(broker.Recover(f.nodes["n1"])).in(t) // whose configuration has only itself
+	for _, name := range []string{"n2", "n3"} {
+		check(t, files.RemoveAll(f.nodes[name].DataDir))
+		try(broker.Reseed(f.nodes[name])).in(t)
+	}
+	check(t, f.start("n1", "n2", "n3"))
+	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
+// The recovered node has missed that two voters were added. With it, they are a majority of the former voters.
+func TestRecoverShutsOutUnknownNodes(t *testing.T) { simulate(t, testRecoverShutsOutUnknownNodes) }
+
+func testRecoverShutsOutUnknownNodes(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 3)
+	f.stopLoad()
+	time.Sleep(3 * time.Second)
+	f.down("n3")
+	f.add("n4", "n5")
+	check(t, f.ops.SetCopies(t.Context(), 5))
+	eventually(t, "five voters", func() bool {
+		return f.node("n4") != nil && f.node("n4").HasVotes() && f.node("n5") != nil && f.node("n5").HasVotes()
+	})
+	for _, name := range []string{"n1", "n2", "n4", "n5"} {
+		f.down(name)
+	}
+	time.Sleep(time.Minute)
+	try(broker.Recover(f.nodes["n3"])).in(t)
+	for _, name := range []string{"n1", "n2"} {
+		check(t, files.RemoveAll(f.nodes[name].DataDir))
+		try(broker.Reseed(f.nodes[name])).in(t)
+	}
+	check(t, f.start("n3", "n1", "n2"))
+	f.reaches("n1 n2 n3")
+	f.down("n1")
+	f.down("n2")
+	time.Sleep(20 * time.Second) // n3 is no longer fresh.
+	before := len(f.logs.String())
+	f.launch("n4")
+	f.launch("n5")
+	time.Sleep(20 * time.Second)
+	if logged := f.logs.String()[before:]; strings.Contains(logged, `msg="peer connected" at=n4 peer=n3`) {
+		t.Error("n3 has accepted n4")
+	}
+}
+
+// Random changes follow each other without waiting, while one node at a time is killed.
+func TestRandomNodeChanges(t *testing.T) {
+	testkit.NotUnderRace(t)
+	for seed := range testkit.Size(t, 1, 6, 200) {
+		simulateSubtest(t, strconv.Itoa(seed), func(t *testing.T) { testRandomNodeChanges(t, uint64(seed)) })
+	}
+}
+
+func testRandomNodeChanges(t *testing.T, seed uint64) {
+	f, rng, ctx := newFleet(t, 3), rand.New(rand.NewPCG(seed, 0)), t.Context()
+	present := func() (names []string) {
+		for _, n := range f.layout().Nodes {
+			if _, ended := f.ended.Load(n.Name); ended {
+				f.isTold(n.Name)
+			} else if n.State != admin.NodeRemoved {
+				names = append(names, n.Name)
+			}
+		}
+		return names
+	}
+	for step := range 14 {
+		var err error
+		names := present()
+		switch name := names[rng.IntN(len(names))]; rng.IntN(7) {
+		case 0, 1, 2:
+			if len(names) < 7 {
+				f.add(fmt.Sprint("new", step))
+			}
+		case 3, 4:
+			err = f.ops.RemoveNode(ctx, name)
+		case 5:
+			err = f.ops.CancelRemoval(ctx, name)
+		case 6:
+			err = f.ops.SetCopies(ctx, 3+2*rng.IntN(2))
+		}
+		if !errors.Is(err, client.CodePreconditionFailed) {
+			check(t, err)
+		}
+		time.Sleep(time.Duration(rng.IntN(2500)) * time.Millisecond)
+		if victim := names[rng.IntN(len(names))]; rng.IntN(2) == 0 {
+			f.down(victim)
+			time.Sleep(time.Duration(rng.IntN(3000)) * time.Millisecond)
+			f.launch(victim)
+		}
+	}
+	f.add("last1", "last2", "last3") // successors that were promised may have been removed since
+	var l *admin.Layout
+	settled := poll(func() bool {
+		l = f.layout()
+		for _, n := range l.Nodes {
+			// A node that was killed after it had destroyed its keys cannot say so any more.
+			if n.State == admin.NodeWiping && !n.Responds && f.ops.ForceOutNode(ctx, n.Name) == nil {
+				return false
+			}
+		}
+		return !strings.Contains(describe(l), ":")
+	})
+	voters := slices.DeleteFunc(slices.Clone(l.Nodes), func(n admin.LayoutNode) bool { return !n.Voter })
+	if !settled || len(voters) != l.Copies {
+		t.Fatalf("with %d copies, the nodes stay %+v", l.Copies, l.Nodes)
+	}
+	f.reaches(describe(l))
+	for _, n := range l.Nodes {
+		if n.State == admin.NodeRemoved {
+			f.down(n.Name)
+			f.ended.Delete(n.Name)
+		}
+	}
+	f.finish()
+}

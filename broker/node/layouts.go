@@ -1,0 +1,280 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/beat"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// Layouts reads and changes the cluster's layout. It is safe for concurrent use.
+type Layouts struct {
+	node    *Node
+	changed chan struct{} // has room for one signal
+	wipedAt time.Time     // when this node destroyed its keys; run's own
+}
+
+// Layouts returns the cluster's layout.
+func (n *Node) Layouts() *Layouts { return &n.layouts }
+
+const errNoLayout = layout.Refusal("nodes can be added and removed only after the cluster's upgrade is finished. " +
+	"Upgrade all nodes, and run: sealmq upgrade finish --yes")
+
+// Edit is one of the changes in package layout.
+type Edit func(*storage.Layout) (*storage.Layout, error)
+
+// Try reports whether an edit would change the layout, or returns its error. Only the leader of the control group can.
+func (l *Layouts) Try(ctx context.Context, edit Edit) (changes bool, err error) {
+	now, next, err := l.try(ctx, edit)
+	return err == nil && !layout.Equal(now, next), err
+}
+
+func (l *Layouts) try(ctx context.Context, edit Edit) (now, next *storage.Layout, err error) {
+	control := l.node.control
+	if err := control.MustLead(); err != nil {
+		return nil, nil, err
+	}
+	if control.machine.Layout().Version == 0 {
+		l.catchUp(ctx) // the upgrade may have been finished a moment ago
+		if err := l.putFirst(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	now = control.machine.Layout()
+	next, err = edit(now)
+	return now, next, err
+}
+
+// Change applies an edit. If another change comes first, it judges the edit again.
+func (l *Layouts) Change(ctx context.Context, edit Edit) error {
+	for {
+		now, next, err := l.try(ctx, edit)
+		if err != nil || layout.Equal(now, next) {
+			return err
+		}
+		if done, err := l.put(ctx, next); done || err != nil {
+			return err
+		}
+	}
+}
+
+// put proposes the successor of the layout that has the version of next. done is false if that is not the current one.
+func (l *Layouts) put(ctx context.Context, next *storage.Layout) (done bool, err error) {
+	command := &machine.LayoutPut{Row: *next}
+	command.Row.Version++
+	code, err := l.node.control.await(ctx, command.Append)
+	if err == nil && code != machine.CodeOK && code != machine.CodePrecondition {
+		err = fmt.Errorf("storing the layout: %v", code)
+	}
+	return err == nil && code == machine.CodeOK, err
+}
+
+// putFirst stores the layout that the configuration describes, once no node can be rolled back to an older version.
+func (l *Layouts) putFirst(ctx context.Context) error {
+	if slices.ContainsFunc(l.node.groups(), func(g *Group) bool { return g.Level() < machine.LevelLayout }) {
+		return errNoLayout
+	}
+	if !l.node.roster.describesGroups() {
+		return layout.Refusal("cluster.members of " + l.node.o.Node + " lacks a node of the cluster: correct it")
+	}
+	_, err := l.put(ctx, configuredLayout(&l.node.o))
+	return err
+}
+
+// Answers reports whether a node is connected and has sent a report recently.
+func (l *Layouts) Answers(node string) bool {
+	n := l.node
+	_, heard := n.host.Report(node)
+	return node == n.o.Node || n.host.Reachable(node) && time.Since(heard) < silentAfter
+}
+
+// NodeProgress is a node of the layout, with what it is doing.
+type NodeProgress struct {
+	layout.Node
+	layout.Seen
+	WaitsFor    string
+	Done, Total uint64 // bytes of the snapshot or of the bodies that it is copying
+}
+
+// Show returns the number of copies and the nodes. It asks all nodes.
+func (l *Layouts) Show(ctx context.Context) (copies int, nodes []NodeProgress) {
+	now := l.node.roster.current.Load().Layout
+	seen, standings := l.look(ctx, now)
+	for _, n := range now.Nodes {
+		nodes = append(nodes, NodeProgress{
+			n, seen[n.Name], layout.WaitsFor(now, &n, seen), standings[n.Name].done, standings[n.Name].total,
+		})
+	}
+	return int(now.Copies), nodes
+}
+
+// look collects what the planner must know about the nodes of a layout.
+func (l *Layouts) look(ctx context.Context, of *storage.Layout) (map[string]layout.Seen, map[string]standing) {
+	n := l.node
+	asked := make([]standing, len(of.Nodes))
+	var all sync.WaitGroup
+	for i, node := range of.Nodes {
+		if of.Version > 0 && layout.Serves(&node) && l.Answers(node.Name) { // older versions do not know the question
+			all.Go(func() { asked[i] = n.askStanding(ctx, node.Name) })
+		}
+	}
+	all.Wait()
+	seen, standings := map[string]layout.Seen{}, map[string]standing{}
+	for i, node := range of.Nodes {
+		key, _ := n.peers.Of(node.Name)
+		said, _ := n.host.Report(node.Name)
+		r, reported := parseReport(said)
+		s := layout.Seen{
+			Answers: l.Answers(node.Name), Outdated: reported && r.level < n.control.Level(), Key: key.Hash,
+			Full: n.space.isFull(node.Name) || asked[i].noRoom, Complete: asked[i].complete, Wiped: asked[i].wiped,
+			Seeding: r.lacks == LacksState,
+		}
+		if of.Version == 0 {
+			s.Complete = s.Answers && r.lacks == LacksNothing && !r.noVote
+		}
+		seen[node.Name], standings[node.Name] = s, asked[i]
+	}
+	for _, g := range n.groups() {
+		voters, others := raftlog.Replicas(g.rules.Applied().Config)
+		for i, replica := range slices.Concat(voters, others) {
+			node, number := raftlog.SplitReplica(replica)
+			s := seen[node]
+			s.Votes, s.Replica = s.Votes || i < len(voters), max(s.Replica, number)
+			seen[node] = s
+		}
+	}
+	return seen, standings
+}
+
+// run follows the layout as long as the node runs, and plans while this node leads the control group.
+func (l *Layouts) run(ctx context.Context) {
+	n := l.node
+	for {
+		if err := n.roster.save(); err != nil {
+			n.repeated.Warn("cannot save the list of nodes", "err", err)
+		}
+		l.leaveIfTold(ctx)
+		l.announceAddresses(ctx)
+		if n.control.MustLead() == nil {
+			l.plan(ctx)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.changed:
+		case <-time.After(beat.Until(reportLook)):
+		}
+	}
+}
+
+// plan takes one step. After an error it tries again at its next call.
+func (l *Layouts) plan(ctx context.Context) {
+	n := l.node
+	now := n.control.machine.Layout()
+	if now.Version == 0 {
+		l.putFirst(ctx)
+		return
+	}
+	if layout.Settled(now) {
+		return
+	}
+	// A configuration that this node has not applied yet may give a vote to a node that seems to have none.
+	if !l.catchUp(ctx) {
+		return
+	}
+	seen, _ := l.look(ctx, now)
+	if next := layout.Plan(now, seen); !layout.Equal(now, next) {
+		l.put(ctx, next)
+	}
+}
+
+// catchUp reports whether this node has applied all that its groups had committed before the call.
+func (l *Layouts) catchUp(ctx context.Context) bool {
+	return !slices.ContainsFunc(l.node.groups(), func(g *Group) bool { return g.CatchUp(ctx) != nil })
+}
+
+// announceAddresses tells the leader of the control group if this node's configuration may have other addresses than
+// the layout. It asks all nodes, because a leader that dials the old address cannot make itself known.
+func (l *Layouts) announceAddresses(ctx context.Context) {
+	n := l.node
+	own := n.o.Members[slices.IndexFunc(n.o.Members, func(m Member) bool { return m.Node == n.o.Node })]
+	listed := layout.Find(n.roster.current.Load().Layout, own.Node)
+	if listed == nil || !layout.Serves(listed) || n.control.Level() < machine.LevelLayout ||
+		listed.Peer == own.Peer && listed.Client == own.Client && n.control.Fresh() {
+		return
+	}
+	q := &seedQuestion{what: seedMove, address: own.Peer, client: own.Client}
+	for _, m := range n.Members() {
+		if !n.host.Reachable(m.Node) {
+			continue
+		}
+		if answer, err := n.askNode(ctx, m.Node, q); err == nil {
+			if len(answer) > 1 {
+				n.repeated.Warn("the cluster has refused this node's new addresses", "reason", string(answer[1:]))
+			}
+			return
+		}
+	}
+}
+
+// answerMove answers seedMove with the reason for a refusal, if there is one.
+func (l *Layouts) answerMove(node string, q *seedQuestion) ([]byte, error) {
+	n := l.node
+	if n.joined.Load() == nil {
+		return nil, raftlog.ErrNotFound
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
+	defer cancel()
+	edit := func(now *storage.Layout) (*storage.Layout, error) { return layout.Move(now, node, q.address, q.client) }
+	changes, err := l.Try(ctx, edit)
+	if changes {
+		_, err = n.control.Record(ctx, &machine.Audit{Act: audit.Act{
+			Principal: "node/" + node, Kind: audit.NodeMove, Subject: "node/" + node,
+			Detail: fmt.Sprintf("client=%s peer=%s", q.client, q.address),
+		}})
+	}
+	if changes && err == nil {
+		err = l.Change(ctx, edit)
+	}
+	if refusal, ok := errors.AsType[layout.Refusal](err); ok {
+		return append([]byte{seedVersion}, refusal...), nil
+	}
+	return []byte{seedVersion}, err
+}
+
+// wipedPatience is how long a node without keys waits for the cluster to record its removal.
+const wipedPatience = time.Minute
+
+// leaveIfTold destroys this node's keys when the layout says so, and ends the node when it is removed.
+func (l *Layouts) leaveIfTold(ctx context.Context) {
+	n := l.node
+	_, number := raftlog.SplitReplica(n.dir.node.replica)
+	wiping := func() bool {
+		own := layout.Find(n.roster.current.Load().Layout, n.o.Node)
+		// A node that should wipe has a vote only after "sealmq recover", and then it has the only copy.
+		return own != nil && own.State == storage.NodeWiping && !slices.ContainsFunc(n.groups(), (*Group).HasVote)
+	}
+	switch {
+	case n.roster.Admits(n.o.Node, number) == raftlog.AdmitRemoved,
+		n.wiped.Load() && time.Since(l.wipedAt) > wipedPatience:
+		n.fatal(raftlog.ErrRemoved)
+	// An old layout may be about an earlier node of this name, so the leader must confirm it.
+	case !n.wiped.Load() && wiping() && n.control.CatchUp(ctx) == nil && wiping():
+		if err := n.keys.destroy(); err != nil {
+			n.repeated.Error("cannot destroy the keys of this node, which is leaving the cluster", "err", err)
+			return
+		}
+		n.log.Info("destroyed the data keys, because this node is leaving the cluster")
+		l.wipedAt = time.Now()
+		n.wiped.Store(true)
+	}
+}

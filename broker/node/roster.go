@@ -1,0 +1,214 @@
+package node
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// layoutFile has a copy of the layout, for the times when the stores are not open: during a snapshot transfer, and for
+// operations on a stopped node.
+const layoutFile = "LAYOUT"
+
+// layoutStore is the store id that LAYOUT is sealed under.
+var layoutStore = atrest.StoreID{7}
+
+// readLayout reads LAYOUT. Without that file, the layout is the one of version 0 that the configuration describes.
+func (d *dataDir) readLayout(o *Options) error {
+	path := filepath.Join(d.path, layoutFile)
+	record, err := files.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		d.layout = configuredLayout(o)
+		return nil
+	} else if err != nil {
+		return unusable(path, err, false)
+	}
+	d.layout = new(storage.Layout)
+	if record, err = d.rings.Ring(atrest.RingMessages).OpenRecord(layoutStore, layoutFile, record); err == nil {
+		r := codec.NewReader(record)
+		d.recovered = int64(r.U64())
+		err = d.layout.Decode(r.Rest())
+	}
+	if err != nil {
+		return &DataError{Path: path, Err: err, Reason: "is damaged. It is only a copy of the list of nodes: delete " +
+			"it, and start the node with the cluster.members that its data directory was created with"}
+	}
+	return nil
+}
+
+func (d *dataDir) writeLayout(l *storage.Layout) error {
+	record := l.Append(codec.AppendU64(nil, uint64(d.recovered)))
+	sealed, err := d.rings.Ring(atrest.RingMessages).SealRecord(layoutStore, layoutFile, record)
+	if err != nil {
+		return err
+	}
+	return durable.ReplaceAlone(filepath.Join(d.path, layoutFile), sealed)
+}
+
+func configuredLayout(o *Options) *storage.Layout {
+	var nodes []layout.Node
+	for _, m := range o.Members {
+		nodes = append(nodes, layout.Node{Name: m.Node, Peer: m.Peer, Client: m.Client})
+	}
+	return layout.First(nodes)
+}
+
+// roster is this node's knowledge of the cluster's nodes. It implements [raftlog.Roster].
+type roster struct {
+	node     *Node
+	changing sync.Mutex
+	current  atomic.Pointer[rosterView]
+	saved    *storage.Layout // in LAYOUT; only save uses it
+}
+
+// rosterView is a layout with the lists that follow from it. It is never changed, only replaced.
+type rosterView struct {
+	*storage.Layout
+	members  []Member
+	contacts []string
+	wanted   raftlog.Wanted
+}
+
+func (r *roster) prepare(n *Node) {
+	r.node, r.saved = n, n.dir.layout
+	r.set(n.dir.layout)
+}
+
+func (r *roster) set(l *storage.Layout) {
+	v := &rosterView{Layout: l, members: membersOf(l)}
+	if l.Version == 0 {
+		v.members = r.node.o.Members // in their order
+	}
+	for _, n := range l.Nodes {
+		switch {
+		case n.State == storage.NodeRemoved:
+			continue
+		case n.Voter:
+			v.wanted.Voters = append(v.wanted.Voters, n.Name)
+		case n.State != storage.NodeAdded:
+			v.wanted.Learners = append(v.wanted.Learners, n.Name)
+		}
+		v.contacts = append(v.contacts, n.Name)
+	}
+	for _, m := range r.node.o.Members { // an operator may know of nodes that were added while this one was down
+		if layout.Find(l, m.Node) == nil {
+			v.contacts = append(v.contacts, m.Node)
+		}
+	}
+	r.current.Store(v)
+}
+
+// follow adopts the layout in the rows if it is newer. The rows can be older than LAYOUT while the log is replayed. It
+// reports whether the layout has changed.
+func (r *roster) follow(l *storage.Layout) bool {
+	r.changing.Lock()
+	defer r.changing.Unlock()
+	if l.Version <= r.current.Load().Version {
+		return false
+	}
+	r.set(l)
+	return true
+}
+
+// save writes LAYOUT, if it is out of date.
+func (r *roster) save() error {
+	l, n := r.current.Load().Layout, r.node
+	if l == r.saved {
+		return nil
+	}
+	n.keys.writing.Lock()
+	defer n.keys.writing.Unlock()
+	err := n.dir.writeLayout(l)
+	if err == nil {
+		r.saved = l
+	}
+	return err
+}
+
+// Nodes returns the nodes to stay connected to.
+func (r *roster) Nodes() []string { return r.current.Load().contacts }
+
+// Addresses returns a node's peer addresses in the configuration and in the layout. Either may be out of date: the
+// first if the node has moved, and the second if all nodes have moved at once.
+func (r *roster) Addresses(node string) (addresses []string) {
+	for _, m := range r.node.o.Members {
+		if m.Node == node {
+			addresses = append(addresses, m.Peer)
+		}
+	}
+	if n := layout.Find(r.current.Load().Layout, node); n != nil && !slices.Contains(addresses, n.Peer) {
+		addresses = append(addresses, n.Peer)
+	}
+	return addresses
+}
+
+// Admits decides whether a replica may connect.
+func (r *roster) Admits(node string, number uint64) raftlog.Admission {
+	v := r.current.Load()
+	switch n := layout.Find(v.Layout, node); {
+	case n != nil && number < n.Floor:
+		return raftlog.AdmitRemoved
+	case n != nil && n.State == storage.NodeAdded:
+		return raftlog.AdmitGuest
+	case n != nil && n.State != storage.NodeRemoved:
+		return raftlog.AdmitMember
+	case r.mayBeNew(v, node):
+		return raftlog.AdmitGuest
+	}
+	return raftlog.AdmitStranger
+}
+
+// mayBeNew reports whether an unknown node may have been added since this one last heard from a leader. It may even be
+// the leader. A certificate from before a restore or a recovery proves nothing, because those nodes were given up.
+func (r *roster) mayBeNew(v *rosterView, node string) bool {
+	n := r.node
+	if n.joined.Load() != nil && (n.control.Fresh() || n.control.votesAlone()) {
+		return false
+	}
+	if v.Version == 0 && !n.seeded.Load() { // no node can be added before all have learned of a layout
+		return false
+	}
+	key, met := n.peers.Of(node)
+	former := layout.Find(v.Layout, node)
+	return met && key.Issued >= max(int64(n.Incarnation()/incarnationsPerSecond), n.dir.recovered) &&
+		(former == nil || former.FormerKey != key.Hash)
+}
+
+// incarnationsPerSecond converts the incarnation of a restored cluster to the Unix time of its restore.
+const incarnationsPerSecond = 1e9
+
+// Wanted returns the configuration that the groups should have. A node that may have missed a layout changes nothing.
+func (r *roster) Wanted() (raftlog.Wanted, bool) {
+	return r.current.Load().wanted, r.node.joined.Load() != nil && r.node.control.Fresh() && r.describesGroups()
+}
+
+// describesGroups is false if the layout comes from a configuration that lacks a node. That node must not lose its
+// votes through a mistake in a file.
+func (r *roster) describesGroups() bool {
+	v := r.current.Load()
+	if v.Version > 0 {
+		return true
+	}
+	voters, others := raftlog.Replicas(r.node.control.machine.Applied().Config)
+	return !slices.ContainsFunc(append(voters, others...), func(replica string) bool {
+		node, _ := raftlog.SplitReplica(replica)
+		return layout.Find(v.Layout, node) == nil
+	})
+}
+
+// votesAlone reports whether this node is the only voter of the control group, and so cannot have missed anything.
+func (c *Control) votesAlone() bool {
+	voters, _ := raftlog.Replicas(c.machine.Applied().Config)
+	return len(voters) == 1 && c.HasVote()
+}
