@@ -282,7 +282,7 @@ func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
 		return foreign("belongs to node %[1]q", d.node.node, o.Node)
 	case int(d.node.groups) != o.Groups:
 		return foreign("was created for %[1]d groups", d.node.groups, o.Groups)
-	case d.layout.Version == 0 && d.node.replica == d.node.node && !slices.Equal(d.node.members, memberNames(o.Members)):
+	case d.layout.Version == 0 && d.node.replica == o.Node && !slices.Equal(d.node.members, memberNames(o.Members)):
 		return &ConfigError{"cluster.members", fmt.Sprintf("lists %v, but %s was created for a cluster of %v",
 			memberNames(o.Members), d.path, d.node.members)}
 	}

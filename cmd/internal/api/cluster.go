@@ -44,7 +44,7 @@ func StatusOf(s *client.Status) Status {
 	}
 	for _, n := range s.Nodes {
 		node := StatusNode{
-			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version),
+			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version), Spare: n.Spare,
 			CertificateEnds: Time(n.CertificateEnds),
 		}
 		if i := n.Info; i != nil {
@@ -146,6 +146,7 @@ type StatusNode struct {
 	Address string `json:"address"`
 	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full or seeding
 	Version string `json:"version"`
+	Spare   bool   `json:"spare,omitempty"` // the node does not vote
 	// CertificateEnds is the expiry time of the node's certificates. It is set only when they are due for renewal.
 	CertificateEnds Time        `json:"certificate_ends,omitzero"`
 	Disk            *StatusDisk `json:"disk,omitempty"`
