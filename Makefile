@@ -59,7 +59,8 @@ test: ## the tests that need only Go, in under four minutes
 
 test-race: export CGO_ENABLED = 1
 test-race: ## the packages with concurrent code under the race detector; needs a C compiler
-	$(TEST) -p 2 -parallel 4 $(RACE) $(RACED)
+	$(TEST) -p 2 -parallel 4 $(RACE) -short $(filter $(RANDOM:/...=),$(RACED))
+	$(TEST) -p 2 -parallel 4 $(RACE) $(filter-out $(RANDOM:/...=),$(RACED))
 
 test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests
 	$(TEST) ./cmd/sealmq ./broker/clustertest ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)

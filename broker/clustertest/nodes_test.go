@@ -334,6 +334,7 @@ func TestNewNodeVotesOnlyWithAllBodies(t *testing.T) { simulate(t, testNewNodeVo
 
 func testNewNodeVotesOnlyWithAllBodies(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	var arrive atomic.Bool
 	f := newFleet(t, 3, func(o *broker.Options) {
 		if o.Node == "n4" {
@@ -357,6 +358,7 @@ func TestAbsentNewNodesStopNothing(t *testing.T) { simulate(t, testAbsentNewNode
 
 func testAbsentNewNodesStopNothing(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f, ctx := newFleet(t, 1), t.Context()
 	f.add("n2")
 	f.announce("n3")
@@ -385,6 +387,7 @@ func TestDeadNodeIsForcedOut(t *testing.T) { simulate(t, testDeadNodeIsForcedOut
 
 func testDeadNodeIsForcedOut(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f, ctx := newFleet(t, 3), t.Context()
 	f.refuses(f.ops.ForceOutNode(ctx, "n2"), "n2 is responding")
 	f.down("n2")
@@ -437,6 +440,7 @@ func TestRemovalWaitsForAnOutageToEnd(t *testing.T) { simulate(t, testRemovalWai
 
 func testRemovalWaitsForAnOutageToEnd(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 3)
 	f.add("n4")
 	f.reaches("n1 n2 n3 (n4)")
@@ -457,6 +461,7 @@ func TestNodeThatMissedAllChanges(t *testing.T) { simulate(t, testNodeThatMissed
 
 func testNodeThatMissedAllChanges(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 1)
 	f.add("n2")
 	f.reaches("n1 (n2)")
@@ -483,6 +488,7 @@ func TestNodeMoves(t *testing.T) { simulate(t, testNodeMoves) }
 
 func testNodeMoves(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 3)
 	f.reaches("n1 n2 n3")
 	for _, name := range []string{"n1", "n2", "n3"} {
@@ -503,6 +509,7 @@ func testNodeMoves(t *testing.T) {
 
 func TestFullDiskOfANewNodeStopsNoSend(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	simulateSubtest(t, "for the bodies", func(t *testing.T) { testFullDiskOfANewNode(t, 1<<20) })
 	simulateSubtest(t, "for the snapshot", func(t *testing.T) { testFullDiskOfANewNode(t, 1<<10) })
 }
@@ -534,6 +541,7 @@ func TestNodesNeedAFinishedUpgrade(t *testing.T) { simulate(t, testNodesNeedAFin
 
 func testNodesNeedAFinishedUpgrade(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 5, func(o *broker.Options) { o.Testing.Level = 3 })
 	m := newMember("n6")
 	f.refuses(f.ops.AddNode(t.Context(), m.Node, m.Client, m.Peer), "sealmq upgrade finish")
@@ -548,6 +556,7 @@ func TestRecoverAfterNodesHaveChanged(t *testing.T) { simulate(t, testRecoverAft
 
 func testRecoverAfterNodesHaveChanged(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 1)
 	f.add("n2", "n3")
 	f.reaches("n1 n2 n3")
@@ -571,6 +580,7 @@ func TestRecoverShutsOutUnknownNodes(t *testing.T) { simulate(t, testRecoverShut
 
 func testRecoverShutsOutUnknownNodes(t *testing.T) {
 	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
 	f := newFleet(t, 3)
 	f.stopLoad()
 	time.Sleep(3 * time.Second)
@@ -606,7 +616,8 @@ func testRecoverShutsOutUnknownNodes(t *testing.T) {
 // Random changes follow each other without waiting, while one node at a time is killed.
 func TestRandomNodeChanges(t *testing.T) {
 	testkit.NotUnderRace(t)
-	for seed := range testkit.Size(t, 1, 6, 200) {
+	testkit.NotWhenShort(t)
+	for seed := range testkit.Size(t, 0, 3, 200) {
 		simulateSubtest(t, strconv.Itoa(seed), func(t *testing.T) { testRandomNodeChanges(t, uint64(seed)) })
 	}
 }
