@@ -409,6 +409,21 @@ const principalItem = message({
   certificate: bytes(0, 4096),
 })
 
+const nodeSettings = list(struct({ key: token(), value: token(0, 65_536) }), 256)
+
+const listedNode = message({
+  node,
+  address: token(),
+  peer: token(),
+  state: token(),
+  voter: bool,
+  responds: bool,
+  destroyed: bool,
+  waits_for: text(),
+  done_bytes: varint(),
+  total_bytes: varint(),
+})
+
 const nodeInfo = message({
   zone: token(),
   votes: bool,
@@ -417,7 +432,7 @@ const nodeInfo = message({
     each(i64, 'total', 'free', 'least', 'reserve', 'journal', 'journal_most', 'live', 'room', 'growth', 'trend_millis'),
   ),
   peers: list(struct({ node, connected: bool, full: bool, heard_millis: i64 })),
-  settings: list(struct({ key: token(), value: token(0, 65_536) }), 256),
+  settings: nodeSettings,
   certificates: list(
     struct({
       kind: token(),
@@ -557,6 +572,10 @@ export const MESSAGES = {
   piece_get: [174, message({ mailbox, lease: fixed(8), seq: varint(1n), index: u32() })],
   mailbox_ensure: [190, message({ owner_key: fixed(32), lineage: bytes(0, 4096), items: list(ensured, 128) })],
   mailbox_ensure_reply: [191, message({ items: list(message({ code: u16(), detail: text() }), 128) })],
+  node_list: [202, message({})],
+  node_list_reply: [203, message({ copies: u8(), nodes: list(listedNode, 1024), settings: nodeSettings })],
+  node_change: [204, message({ action: u8(), node, address: token(), peer: token() })],
+  cluster_set: [205, message({ copies: u8() })],
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],
