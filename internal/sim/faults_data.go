@@ -50,6 +50,7 @@ func lostDiskUnseen(in *injection) {
 	n.Start()
 	world.Sleep(replaced, 30*time.Second)
 	world.Sleep(installed, 30*time.Second)
+	in.pause(15*time.Millisecond, 50*time.Millisecond) // The replacement is committed, and the promotion is not.
 	// Only a leader that stays can promote the replica now, because too few voters remain for an election.
 	slices.SortStableFunc(rest, func(a, b *world.Node) int { return in.groupsLedBy(a) - in.groupsLedBy(b) })
 	rest[0].Kill()
