@@ -2,7 +2,6 @@ package raftlog
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -115,7 +114,7 @@ func (g *Group) reconfigure() {
 		seen := g.connected(c.Servers, w)
 		next := nextChange(c.Servers, g.host.o.Replica, w, seen)
 		if next.kind >= changeDemote { // only now is it worth asking the replicas
-			next = nextChange(c.Servers, g.host.o.Replica, w, g.ask(c.Servers, seen))
+			next = g.ask(c.Servers, w, seen)
 		}
 		if next.kind == changeNone {
 			return
@@ -145,23 +144,25 @@ func (g *Group) connected(servers []raft.Server, w Wanted) map[string]sighting {
 	return seen
 }
 
-// ask finds out which of the connected replicas are current.
-func (g *Group) ask(servers []raft.Server, connected map[string]sighting) map[string]sighting {
-	current := make([]bool, len(servers))
-	var all sync.WaitGroup
-	for i, s := range servers {
-		if connected[nodeOf(s.ID)].replica == string(s.ID) {
-			all.Go(func() { current[i] = string(s.ID) == g.host.o.Replica || g.caughtUp(s) })
-		}
+// ask finds out which of the connected replicas are current, and returns the change that follows from that. A promotion
+// does not wait for the remaining replies, because it may be what keeps the quorum when another voter fails.
+func (g *Group) ask(servers []raft.Server, w Wanted, connected map[string]sighting) (next change) {
+	replies := make(chan sighting, len(servers))
+	for _, s := range servers {
+		g.host.work.Go(func() {
+			id := string(s.ID)
+			replies <- sighting{id, id == g.host.o.Replica || connected[nodeOf(id)].replica == id && g.caughtUp(s)}
+		})
 	}
-	all.Wait()
 	seen := map[string]sighting{}
-	for i, s := range servers {
-		if current[i] {
-			seen[nodeOf(s.ID)] = sighting{string(s.ID), true}
+	for range servers {
+		at := <-replies
+		seen[nodeOf(at.replica)] = at
+		if next = nextVoteChange(servers, g.host.o.Replica, w, seen); next.kind == changePromote {
+			break
 		}
 	}
-	return seen
+	return next
 }
 
 // caughtUp waits, at most for the timeout, until a replica has applied everything that was committed at the call. It
