@@ -508,8 +508,10 @@ func (c *orderCheck) returned(named []SeqRange) {
 			still := c.now.find(earlier.Seq)
 			c.that(!now.leased() || still != nil && still.leased(), "%d stays leased without %d", was.Seq, earlier.Seq)
 			if !now.leased() && !slices.Contains(named, SeqRange{was.Seq, 1}) {
-				c.that(now.Attempts == was.Attempts-1 && now.Failures == was.Failures &&
-					now.Crashes <= max(was.Crashes, 1), "%d was blamed", was.Seq)
+				// A crash counts against every message of a lease, but uses up no trial of one that was not handled.
+				crashes := max(was.Crashes, min(was.Crashes+1, trialCrashes))
+				c.that(now.Attempts == was.Attempts-1 && now.Failures == was.Failures && now.Crashes <= crashes,
+					"%d was blamed", was.Seq)
 			}
 		}
 	}
