@@ -103,7 +103,7 @@ func nextVoteChange(servers []raft.Server, leader string, w Wanted, seen map[str
 // reconfigure changes the configuration until it is the wanted one, or until no change is possible at present.
 func (g *Group) reconfigure() {
 	for g.State().Leading && !g.stopped() {
-		w, ok := g.host.o.Roster.Wanted()
+		w, ok := g.host.o.Roster.Wanted(g.id)
 		// Raft does not tell the index of its configuration. With the applied one, Raft refuses a change that was
 		// judged before another one.
 		at := g.machine.Applied()

@@ -138,7 +138,7 @@ func (g *Group) join() {
 	tick := time.NewTicker(g.host.o.Timeout / 2)
 	defer tick.Stop()
 	for !g.HasVote() {
-		if w, ok := g.host.o.Roster.Wanted(); ok && !slices.Contains(w.Voters, g.host.o.Node) {
+		if w, ok := g.host.o.Roster.Wanted(g.id); ok && !slices.Contains(w.Voters, g.host.o.Node) {
 			return
 		}
 		for _, node := range g.host.o.Roster.Nodes() {

@@ -16,8 +16,8 @@ type Roster interface {
 	Addresses(node string) []string
 	// Admits decides whether a replica may connect. number is its replica number, which is 0 for a node's first one.
 	Admits(node string, number uint64) Admission
-	// Wanted returns the configuration that the groups should have. ok is false if no group should change at present.
-	Wanted() (w Wanted, ok bool)
+	// Wanted returns the configuration that a group should have. ok is false if it should not change at present.
+	Wanted(group uint16) (w Wanted, ok bool)
 }
 
 // Admission is what a replica may do.
@@ -57,7 +57,7 @@ func (r fixedRoster) Admits(node string, _ uint64) Admission {
 	return AdmitMember
 }
 
-func (r fixedRoster) Wanted() (w Wanted, ok bool) {
+func (r fixedRoster) Wanted(uint16) (w Wanted, ok bool) {
 	for _, m := range r {
 		if m.Voter {
 			w.Voters = append(w.Voters, m.Node)

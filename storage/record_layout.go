@@ -2,23 +2,41 @@ package storage
 
 import (
 	"errors"
+	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Layout lists the nodes of a cluster, and says which of them should vote. Package layout has the rules for changing
-// it.
+// Layout lists the nodes of a cluster, and says which of them should hold each group. Package layout has the rules for
+// changing it.
 type Layout struct {
-	Version uint64       // rises by one with each change; 0 if the cluster has no layout yet
-	Copies  uint8        // the number of voters that each group should have
-	Nodes   []LayoutNode // sorted by name; removed nodes stay
+	Version uint64 // rises by one with each change; 0 if the cluster has no layout yet
+	Copies  uint8  // the number of voters that each group should have
+	// RepairAfter is how long a node may be silent before other nodes get its groups. If it is 0, they never do.
+	RepairAfter time.Duration
+	MoveRate    int64        // bytes per second at which a node copies a group; 0 means no limit
+	Nodes       []LayoutNode // sorted by name; removed nodes stay
+	Groups      []Placement  // indexed by group; 0 is the control group
+}
+
+// Placement names the nodes that should hold a group.
+type Placement struct {
+	Voters   []string // the preferred leader comes first
+	Learners []string // get all entries, but do not vote
+	Leaving  []string // those voters and learners from which the group is moving away
+}
+
+// Has reports whether a node should hold the group.
+func (p Placement) Has(node string) bool {
+	return slices.Contains(p.Voters, node) || slices.Contains(p.Learners, node)
 }
 
 // LayoutNode is a node in a [Layout].
 type LayoutNode struct {
 	Name, Peer, Client string
+	Zone               string // nodes in the same zone may fail together; empty if the node has none
 	State              NodeState
-	Voter              bool // it should vote in every group
 	// Destroyed is true if the disk of a removed node can no longer be read.
 	Destroyed bool
 	// Floor is the lowest replica number that is not removed, and FormerKey is the hash of the peer key that the node
@@ -33,9 +51,9 @@ type NodeState uint8
 // The states of a node.
 const (
 	NodeAdded   NodeState = 1 // it has not connected yet, and counts for nothing
-	NodeJoining NodeState = 2 // it is copying the data
+	NodeJoining NodeState = 2 // it is copying the control group
 	NodeMember  NodeState = 3
-	NodeLeaving NodeState = 4 // it is passing its votes on
+	NodeLeaving NodeState = 4 // it is passing its groups on
 	NodeWiping  NodeState = 5 // the cluster no longer needs it, and it is destroying its keys
 	NodeForced  NodeState = 6 // it is considered dead, and is losing its votes
 	NodeRemoved NodeState = 7
@@ -44,48 +62,90 @@ const (
 // MaxLayoutNodes limits the nodes of a layout, including removed ones.
 const MaxLayoutNodes = 1000
 
-const layoutVoter, layoutDestroyed = 1, 2
+// maxLayoutGroups limits the groups of a layout, including the control group.
+const maxLayoutGroups = 64
 
-// Append appends the encoded row.
+const layoutDestroyed = 1
+
+// Append appends the encoded row. All names in its placements must be those of its nodes.
 func (l *Layout) Append(dst []byte) []byte {
 	dst = append(codec.AppendUvarint(append(dst, rowVersion), l.Version), l.Copies)
+	dst = codec.AppendUvarint(codec.AppendUvarint(dst, uint64(l.RepairAfter)), uint64(l.MoveRate))
 	dst = codec.AppendUvarint(dst, uint64(len(l.Nodes)))
-	for _, n := range l.Nodes {
-		for _, text := range [...]string{n.Name, n.Peer, n.Client} {
+	position := make(map[string]uint64, len(l.Nodes))
+	for i, n := range l.Nodes {
+		position[n.Name] = uint64(i) + 1
+		for _, text := range [...]string{n.Name, n.Peer, n.Client, n.Zone} {
 			dst = codec.AppendBytes8(dst, []byte(text))
 		}
 		flags := byte(0)
-		if n.Voter {
-			flags |= layoutVoter
-		}
 		if n.Destroyed {
 			flags |= layoutDestroyed
 		}
 		dst = append(codec.AppendUvarint(append(dst, byte(n.State), flags), n.Floor), n.FormerKey[:]...)
 	}
+	dst = codec.AppendUvarint(dst, uint64(len(l.Groups)))
+	for _, p := range l.Groups {
+		for _, names := range [...][]string{p.Voters, p.Learners, p.Leaving} {
+			dst = codec.AppendUvarint(dst, uint64(len(names)))
+			for _, name := range names {
+				dst = codec.AppendUvarint(dst, position[name])
+			}
+		}
+	}
 	return dst
 }
 
-var errLayoutNode = errors.New("a node is out of order, or has an unknown state or flag")
+var (
+	errLayoutNode    = errors.New("a node is out of order, or has an unknown state or flag")
+	errLayoutSetting = errors.New("a setting is out of range")
+	errPlacement     = errors.New("a group is missing, has no voter, or names an unknown node")
+)
 
 // Decode decodes a row.
 func (l *Layout) Decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
 	*l = Layout{Version: r.Uvarint(), Copies: r.U8()}
+	if l.RepairAfter, l.MoveRate = time.Duration(r.Uvarint()), int64(r.Uvarint()); l.RepairAfter < 0 || l.MoveRate < 0 {
+		r.Fail(errLayoutSetting)
+	}
 	before := ""
-	for range r.Count(MaxLayoutNodes, 38) {
+	for range r.Count(MaxLayoutNodes, 39) {
 		n := LayoutNode{Name: string(r.Bytes8()), Peer: string(r.Bytes8()), Client: string(r.Bytes8())}
-		n.State = NodeState(r.U8())
+		n.Zone, n.State = string(r.Bytes8()), NodeState(r.U8())
 		flags := r.U8()
-		n.Voter, n.Destroyed = flags&layoutVoter != 0, flags&layoutDestroyed != 0
+		n.Destroyed = flags&layoutDestroyed != 0
 		n.Floor, n.FormerKey = r.Uvarint(), r.Array32()
-		if n.Name <= before || n.State < NodeAdded || n.State > NodeRemoved || flags > layoutVoter|layoutDestroyed {
+		if n.Name <= before || n.State < NodeAdded || n.State > NodeRemoved || flags > layoutDestroyed {
 			r.Fail(errLayoutNode)
 		}
 		l.Nodes, before = append(l.Nodes, n), n.Name
 	}
+	for range r.Count(maxLayoutGroups, 3) {
+		p := Placement{l.readNames(&r), l.readNames(&r), l.readNames(&r)}
+		if len(p.Voters) == 0 {
+			r.Fail(errPlacement)
+		}
+		l.Groups = append(l.Groups, p)
+	}
+	if len(l.Groups) == 0 {
+		r.Fail(errPlacement)
+	}
 	return damaged("layout", r.Done())
+}
+
+// readNames reads a list of nodes, each given by its position among the nodes of the layout.
+func (l *Layout) readNames(r *codec.Reader) (names []string) {
+	for range r.Count(MaxLayoutNodes, 1) {
+		position := r.Uvarint()
+		if position == 0 || position > uint64(len(l.Nodes)) {
+			r.Fail(errPlacement)
+			return nil
+		}
+		names = append(names, l.Nodes[position-1].Name)
+	}
+	return names
 }
 
 // PutLayout writes the [Layout] row.

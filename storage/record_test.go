@@ -277,10 +277,10 @@ func samples() map[string]record {
 			CreatedMillis: 1_800_000_000_000,
 		},
 		"restored": &Restored{true, 300},
-		"layout": &layoutRow{Layout{300, 3, []LayoutNode{
-			{Name: "n1", Peer: "a:2", Client: "a:1", State: NodeMember, Voter: true},
+		"layout": &layoutRow{Layout{300, 3, 1e9, 1 << 20, []LayoutNode{
+			{Name: "n1", Peer: "a:2", Client: "a:1", Zone: "z", State: NodeMember},
 			{Name: "n2", State: NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
-		}}},
+		}, []Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}}},
 		"ledger":         &Ledger{300, [32]byte{1, 2}},
 		"ledger erasure": &LedgerEntry{Number: 1, Kind: LedgerErasure, TimeMillis: 2, Group: 3, Mailbox: [16]byte{4}},
 		"ledger grant":   &LedgerEntry{Number: 1, Kind: LedgerGrant, Principal: "ada", Grant: [8]byte{4}},

@@ -12,14 +12,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Layout and Node are the stored types.
+// Layout, Node and Placement are the stored types.
 type (
-	Layout = storage.Layout
-	Node   = storage.LayoutNode
+	Layout    = storage.Layout
+	Node      = storage.LayoutNode
+	Placement = storage.Placement
 )
 
 const (
@@ -27,6 +29,10 @@ const (
 	MaxNodes = 16
 	// leastCopies and mostCopies are the numbers of voters that an operator can ask for.
 	leastCopies, mostCopies = 3, 5
+
+	// DefaultRepairAfter and DefaultMoveRate are the settings of the first layout.
+	DefaultRepairAfter = 30 * time.Minute
+	DefaultMoveRate    = 50 << 20
 )
 
 // Refusal explains why an operator's change is not allowed, and what to do instead.
@@ -38,14 +44,35 @@ func refuse(format string, args ...any) (*Layout, error) {
 	return nil, Refusal(fmt.Sprintf(format, args...))
 }
 
-// First returns the layout that describes a cluster with these nodes, all of which vote.
-func First(nodes []Node) *Layout {
-	l := &Layout{Copies: uint8(max(len(nodes), leastCopies)), Nodes: slices.Clone(nodes)}
-	for i := range l.Nodes {
-		l.Nodes[i].State, l.Nodes[i].Voter = storage.NodeMember, true
+// First returns the layout that describes a cluster with these nodes and this many mail groups. All nodes vote in all
+// groups.
+func First(nodes []Node, groups int) *Layout {
+	l := &Layout{
+		Copies: uint8(max(len(nodes), leastCopies)), RepairAfter: DefaultRepairAfter, MoveRate: DefaultMoveRate,
+		Nodes: slices.Clone(nodes), Groups: make([]Placement, groups+1),
 	}
 	sortNodes(l)
+	var names []string
+	for i := range l.Nodes {
+		l.Nodes[i].State, names = storage.NodeMember, append(names, l.Nodes[i].Name)
+	}
+	placeAll(l, names)
 	return l
+}
+
+// placeAll gives every group to every serving node. The voters take turns as preferred leaders.
+func placeAll(l *Layout, voters []string) {
+	slices.Sort(voters)
+	var learners []string
+	for _, n := range l.Nodes {
+		if Serves(&n) && !slices.Contains(voters, n.Name) {
+			learners = append(learners, n.Name)
+		}
+	}
+	for id := range l.Groups {
+		first := id % max(len(voters), 1)
+		l.Groups[id] = Placement{Voters: slices.Concat(voters[first:], voters[:first]), Learners: learners}
+	}
 }
 
 func sortNodes(l *Layout) {
@@ -53,12 +80,14 @@ func sortNodes(l *Layout) {
 }
 
 func clone(l *Layout) *Layout {
-	return &Layout{Version: l.Version, Copies: l.Copies, Nodes: slices.Clone(l.Nodes)}
+	c := *l
+	c.Nodes, c.Groups = slices.Clone(l.Nodes), slices.Clone(l.Groups)
+	return &c
 }
 
 // Equal reports whether two layouts have the same version and content.
 func Equal(a, b *Layout) bool {
-	return a.Version == b.Version && a.Copies == b.Copies && slices.Equal(a.Nodes, b.Nodes)
+	return slices.Equal(a.Append(nil), b.Append(nil))
 }
 
 // Find returns the node with a name, or nil. The result points into l.
@@ -82,7 +111,7 @@ func present(n *Node) bool { return n.State != storage.NodeRemoved }
 
 func stays(n *Node) bool { return n.State <= storage.NodeMember }
 
-func votes(n *Node) bool { return n.Voter }
+func votes(l *Layout, n *Node) bool { return slices.Contains(l.Groups[0].Voters, n.Name) }
 
 func count(l *Layout, which func(*Node) bool) (n int) {
 	for i := range l.Nodes {
@@ -173,8 +202,8 @@ func Remove(l *Layout, name string) (*Layout, error) {
 		return l, nil
 	}
 	n.State = storage.NodeLeaving
-	needed, left := min(count(l, votes), int(l.Copies)), count(l, stays)
-	if !n.Voter || left >= needed {
+	needed, left := min(len(l.Groups[0].Voters), int(l.Copies)), count(l, stays)
+	if !votes(l, n) || left >= needed {
 		return l, nil
 	}
 	cure := "Add a node first: sealmq node add NAME=HOST:PORT"

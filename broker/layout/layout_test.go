@@ -17,14 +17,19 @@ var states = map[string]storage.NodeState{
 
 // parse reads nodes such as "A b:leaving". A capital is a voter, and a node without a state is a member.
 func parse(copies uint8, text string) *Layout {
-	l := &Layout{Version: 1, Copies: copies}
+	l := &Layout{Version: 1, Copies: copies, Groups: make([]Placement, 2)}
+	var voters []string
 	for word := range strings.FieldsSeq(text) {
 		letter, state, _ := strings.Cut(word, ":")
 		name := strings.ToLower(letter)
 		l.Nodes = append(l.Nodes, Node{
-			Name: name, Client: name + ":1", Peer: name + ":2", State: states[state], Voter: name != letter,
+			Name: name, Client: name + ":1", Peer: name + ":2", State: states[state],
 		})
+		if name != letter {
+			voters = append(voters, name)
+		}
 	}
+	placeAll(l, voters)
 	return l
 }
 
@@ -32,7 +37,7 @@ func format(l *Layout) string {
 	var words []string
 	for _, n := range l.Nodes {
 		word := n.Name
-		if n.Voter {
+		if votes(l, &n) {
 			word = strings.ToUpper(word)
 		}
 		for name, state := range states {
@@ -49,7 +54,7 @@ func format(l *Layout) string {
 func healthy(l *Layout) map[string]Seen {
 	seen := map[string]Seen{}
 	for _, n := range l.Nodes {
-		seen[n.Name] = Seen{Answers: true, Complete: true, Votes: n.Voter, Wiped: n.State == storage.NodeWiping}
+		seen[n.Name] = Seen{Answers: true, Complete: true, Votes: votes(l, &n), Wiped: n.State == storage.NodeWiping}
 	}
 	return seen
 }
@@ -191,7 +196,7 @@ func TestPlannerComesToRest(t *testing.T) {
 			if err == nil {
 				l = next
 			}
-			if voters := count(l, votes); voters != 3 && voters != 5 {
+			if voters := len(l.Groups[0].Voters); voters != 3 && voters != 5 {
 				t.Fatalf("seed %d: %s", seed, format(l))
 			}
 		}

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -31,7 +32,7 @@ func Settled(l *Layout) bool {
 			return false
 		}
 	}
-	voters := count(l, votes)
+	voters := len(l.Groups[0].Voters)
 	return voters == wantedVoters(l, voters, count(l, present)-voters)
 }
 
@@ -58,8 +59,8 @@ func Plan(l *Layout, seen map[string]Seen) *Layout {
 // advance moves a node to its next state, if it is ready for that.
 func advance(l *Layout, n *Node, seen map[string]Seen) {
 	s := seen[n.Name]
-	voters, lacking := count(l, votes), len(incompleteVoters(l, seen))
-	switch relieved := !n.Voter && !s.Votes; {
+	voters, lacking := len(l.Groups[0].Voters), len(incompleteVoters(l, seen))
+	switch relieved := !votes(l, n) && !s.Votes; {
 	case n.State == storage.NodeAdded && s.Answers && !s.Outdated:
 		n.State = storage.NodeJoining
 	case n.State == storage.NodeJoining && s.Complete && !s.Full:
@@ -77,7 +78,7 @@ func advance(l *Layout, n *Node, seen map[string]Seen) {
 
 func incompleteVoters(l *Layout, seen map[string]Seen) (names []string) {
 	for _, n := range l.Nodes {
-		if n.Voter && !seen[n.Name].Complete {
+		if votes(l, &n) && !seen[n.Name].Complete {
 			names = append(names, n.Name)
 		}
 	}
@@ -88,11 +89,16 @@ func incompleteVoters(l *Layout, seen map[string]Seen) (names []string) {
 // no vote away.
 func chooseVoters(l *Layout, seen map[string]Seen) {
 	var voters, spares []*Node
+	voter := map[string]bool{}
+	for _, name := range l.Groups[0].Voters {
+		voter[name] = true
+	}
+	defer func() { placeAll(l, slices.Collect(maps.Keys(voter))) }()
 	for i := range l.Nodes {
 		switch n := &l.Nodes[i]; {
-		case n.Voter && n.State == storage.NodeForced && count(l, votes) > 1:
-			n.Voter = false
-		case n.Voter:
+		case voter[n.Name] && n.State == storage.NodeForced && len(voter) > 1:
+			delete(voter, n.Name)
+		case voter[n.Name]:
 			voters = append(voters, n)
 		case n.State == storage.NodeMember && seen[n.Name].Complete && !seen[n.Name].Full:
 			spares = append(spares, n)
@@ -109,15 +115,16 @@ func chooseVoters(l *Layout, seen map[string]Seen) {
 	}
 	slices.SortStableFunc(voters, func(a, b *Node) int { return dispensable(a) - dispensable(b) })
 	for ; len(voters) > int(l.Copies); voters = voters[:len(voters)-1] {
-		voters[len(voters)-1].Voter = false
+		delete(voter, voters[len(voters)-1].Name)
 	}
 	for _, n := range voters {
 		if !stays(n) && len(spares) > 0 {
-			n.Voter, spares[0].Voter, spares = false, true, spares[1:]
+			delete(voter, n.Name)
+			voter[spares[0].Name], spares = true, spares[1:]
 		}
 	}
 	for _, n := range spares[:wantedVoters(l, len(voters), len(spares))-len(voters)] {
-		n.Voter = true
+		voter[n.Name] = true
 	}
 }
 
@@ -131,15 +138,15 @@ func WaitsFor(l *Layout, n *Node, seen map[string]Seen) string {
 		return "it runs an older version: upgrade it"
 	case n.State == storage.NodeAdded:
 		return fmt.Sprintf("it has not connected: start it, and check that the other nodes can reach %s", n.Peer)
-	case n.State == storage.NodeForced && (n.Voter || s.Votes):
+	case n.State == storage.NodeForced && (votes(l, n) || s.Votes):
 		return "the groups are taking its votes away, which needs a quorum"
 	case n.State == storage.NodeForced:
 		return "a majority of the voters must have all data, and these do not: " + strings.Join(lacking, ", ")
-	case !s.Answers && n.State == storage.NodeMember && n.Voter == s.Votes:
+	case !s.Answers && n.State == storage.NodeMember && votes(l, n) == s.Votes:
 		return ""
 	case !s.Answers:
 		return fmt.Sprintf("it does not respond: start it, or if it is dead, run: sealmq node rm %s --force", n.Name)
-	case !stays(n) && !n.Voter && s.Seeding:
+	case !stays(n) && !votes(l, n) && s.Seeding:
 		return fmt.Sprintf("it cannot destroy its keys before it has copied a snapshot. If that does not finish, stop "+
 			"it and run: sealmq node rm %s --force", n.Name)
 	case n.State == storage.NodeWiping:
@@ -148,11 +155,11 @@ func WaitsFor(l *Layout, n *Node, seen map[string]Seen) string {
 		return "its disk is too small or nearly full: free some space, or remove the node"
 	case n.State == storage.NodeJoining:
 		return "it is copying the data"
-	case n.State == storage.NodeLeaving && n.Voter:
+	case n.State == storage.NodeLeaving && votes(l, n):
 		return "no spare with all data can take its votes yet: see the other nodes, or add one"
-	case n.Voter && !s.Complete:
+	case votes(l, n) && !s.Complete:
 		return "it is catching up and getting its votes"
-	case n.Voter:
+	case votes(l, n):
 		return ""
 	case (s.Votes || n.State == storage.NodeLeaving) && len(lacking) > 0:
 		return "all voters must respond and have their data and votes, and these do not: " + strings.Join(lacking, ", ")

@@ -101,6 +101,7 @@ func (l *Layouts) Answers(node string) bool {
 type NodeProgress struct {
 	layout.Node
 	layout.Seen
+	Voter       bool // of the control group
 	WaitsFor    string
 	Done, Total uint64 // bytes of the snapshot or of the bodies that it is copying
 }
@@ -111,7 +112,8 @@ func (l *Layouts) Show(ctx context.Context) (copies int, nodes []NodeProgress) {
 	seen, standings := l.look(ctx, now)
 	for _, n := range now.Nodes {
 		nodes = append(nodes, NodeProgress{
-			n, seen[n.Name], layout.WaitsFor(now, &n, seen), standings[n.Name].done, standings[n.Name].total,
+			n, seen[n.Name], slices.Contains(now.Groups[0].Voters, n.Name),
+			layout.WaitsFor(now, &n, seen), standings[n.Name].done, standings[n.Name].total,
 		})
 	}
 	return int(now.Copies), nodes

@@ -22,8 +22,17 @@ type Member struct {
 // not store the result. [Options.Members] counts only until the cluster has a layout.
 func (n *Node) Members() []Member { return n.roster.current.Load().members }
 
-// Voters returns the names of the members that should vote, in ascending order. The caller must not modify the slice.
-func (n *Node) Voters() []string { return n.roster.current.Load().wanted.Voters }
+// Voters returns the names of the control group's voters, in ascending order. The caller must not modify the slice.
+func (n *Node) Voters() []string { return n.roster.current.Load().voters }
+
+// Placement returns the nodes that should hold a group. Before the cluster has a layout, all members are voters. The
+// result is empty for a group that does not exist. The caller must not modify its slices.
+func (n *Node) Placement(group uint16) storage.Placement {
+	if groups := n.roster.current.Load().Groups; int(group) < len(groups) {
+		return groups[group]
+	}
+	return storage.Placement{}
+}
 
 // LayoutVersion returns the version of the layout, or 0 if the cluster has none yet. Once it has, [Options.Members] may
 // differ between nodes.

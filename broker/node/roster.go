@@ -61,7 +61,7 @@ func configuredLayout(o *Options) *storage.Layout {
 	for _, m := range o.Members {
 		nodes = append(nodes, layout.Node{Name: m.Node, Peer: m.Peer, Client: m.Client})
 	}
-	return layout.First(nodes)
+	return layout.First(nodes, o.Groups)
 }
 
 // roster is this node's knowledge of the cluster's nodes. It implements [raftlog.Roster].
@@ -77,7 +77,7 @@ type rosterView struct {
 	*storage.Layout
 	members  []Member
 	contacts []string
-	wanted   raftlog.Wanted
+	voters   []string // of the control group, in ascending order
 }
 
 func (r *roster) prepare(n *Node) {
@@ -86,20 +86,14 @@ func (r *roster) prepare(n *Node) {
 }
 
 func (r *roster) set(l *storage.Layout) {
-	v := &rosterView{Layout: l, members: membersOf(l)}
+	v := &rosterView{Layout: l, members: membersOf(l), voters: slices.Sorted(slices.Values(l.Groups[0].Voters))}
 	if l.Version == 0 {
 		v.members = r.node.o.Members // in their order
 	}
 	for _, n := range l.Nodes {
-		switch {
-		case n.State == storage.NodeRemoved:
-			continue
-		case n.Voter:
-			v.wanted.Voters = append(v.wanted.Voters, n.Name)
-		case n.State != storage.NodeAdded:
-			v.wanted.Learners = append(v.wanted.Learners, n.Name)
+		if n.State != storage.NodeRemoved {
+			v.contacts = append(v.contacts, n.Name)
 		}
-		v.contacts = append(v.contacts, n.Name)
 	}
 	for _, m := range r.node.o.Members { // an operator may know of nodes that were added while this one was down
 		if layout.Find(l, m.Node) == nil {
@@ -188,9 +182,11 @@ func (r *roster) mayBeNew(v *rosterView, node string) bool {
 // incarnationsPerSecond converts the incarnation of a restored cluster to the Unix time of its restore.
 const incarnationsPerSecond = 1e9
 
-// Wanted returns the configuration that the groups should have. A node that may have missed a layout changes nothing.
-func (r *roster) Wanted() (raftlog.Wanted, bool) {
-	return r.current.Load().wanted, r.node.joined.Load() != nil && r.node.control.Fresh() && r.describesGroups()
+// Wanted returns the configuration that a group should have. A node that may have missed a layout changes nothing.
+func (r *roster) Wanted(group uint16) (raftlog.Wanted, bool) {
+	p := r.node.Placement(group)
+	return raftlog.Wanted{Voters: p.Voters, Learners: p.Learners},
+		r.node.joined.Load() != nil && r.node.control.Fresh() && r.describesGroups()
 }
 
 // describesGroups is false if the layout comes from a configuration that lacks a node. That node must not lose its
