@@ -121,7 +121,7 @@ func (b *Broker) now() time.Time { return time.UnixMilli(b.node.NowMillis()) }
 func (b *Broker) newServer() *server.Server {
 	o := &b.o
 	var mail []server.Mail
-	for _, g := range b.node.Mail() {
+	for _, g := range b.node.MailGroups() {
 		if o.Testing.WrapMail != nil {
 			mail = append(mail, o.Testing.WrapMail(g))
 		} else {

@@ -3,6 +3,7 @@ package raftlog
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -213,6 +214,12 @@ func (g *Group) voter(node string) *raft.Server {
 		}
 	}
 	return nil
+}
+
+// Lists reports whether any replica of a node is in the latest configuration, which may not be committed.
+func (g *Group) Lists(node string) bool {
+	return slices.ContainsFunc(g.raft.GetConfiguration().Configuration().Servers,
+		func(s raft.Server) bool { return nodeOf(s.ID) == node })
 }
 
 // hasSuccessor reports whether another voter could lead.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -238,6 +239,17 @@ func (h *Host) Start(group uint16, m Machine, events func(LeaderState)) (*Group,
 		g.close()
 	}
 	return g, nil
+}
+
+// Stop stops one group, which can be started again. Its log is not changed.
+func (h *Host) Stop(g *Group) {
+	g.close()
+	h.mu.Lock()
+	delete(h.groups, g.id)
+	running := slices.DeleteFunc(slices.Clone(*h.running.Load()), func(other *Group) bool { return other == g })
+	h.running.Store(&running)
+	h.mu.Unlock()
+	h.cache.drop(g.id, 0, math.MaxUint64)
 }
 
 // Close transfers leadership to other nodes, stops all groups, and closes all connections and the listener.

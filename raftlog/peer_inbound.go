@@ -207,7 +207,7 @@ func readRequest(r io.Reader, f head) (any, error) {
 	if f.typ == frameAppend {
 		return readAppend(r, f.size)
 	}
-	if f.size > smallFrameBytes {
+	if f.size > smallFrameBytes && (f.typ != frameSeed || f.size > maxQuestionBytes) {
 		return nil, fmt.Errorf("%w: %d bytes of type %d", errFrame, f.size, f.typ)
 	}
 	b := make([]byte, f.size)

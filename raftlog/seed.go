@@ -13,12 +13,15 @@ import (
 )
 
 // Raft does not help a follower that lacks entries which its leader has cut: InstallSnapshot sends no state, only the
-// first entry of the leader's log. If the follower does not have that entry, it needs a seed: the state of all groups.
-// It takes the seed from another node, piece by piece and not through Raft, while none of its groups runs. This package
+// first entry of the leader's log. If the follower does not have that entry, it needs a seed: the group's state.
+// It takes the seed from another node, piece by piece and not through Raft, while the group does not run. This package
 // does not know what a seed holds: questions and answers are opaque.
 
 // MaxSeedBytes is the maximum size of one reply in a snapshot transfer.
 const MaxSeedBytes = MaxBodyBytes
+
+// maxQuestionBytes is the maximum size of a question to [Options.Seed]. Versions up to 0.2.0 accept only 1 KiB.
+const maxQuestionBytes = 1<<20 + smallFrameBytes
 
 // askInstall tells a follower the first entry of the leader's log, after Raft has found no entry that both have.
 type askInstall struct{ index, term uint64 }
@@ -103,6 +106,9 @@ func (h *Host) AskSeed(ctx context.Context, node string, question []byte) ([]byt
 	p := h.known(node)
 	if p == nil {
 		return nil, errNotMember
+	}
+	if len(question) > maxQuestionBytes {
+		return nil, ErrTooLarge
 	}
 	s, err := p.bulk.begin(request{
 		typ: frameSeed, payload: question, timeout: h.silence(channelBulk), stop: ctx.Done(),

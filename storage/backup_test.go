@@ -33,6 +33,7 @@ var (
 		"Secret": "it comes back with the secrets", "Body": "it comes back with the bodies",
 		"Relocation": "a restore writes it with the bodies", "KeyedHash": "it comes back with the summary",
 		"Format": "the new stores have their own", "Missing": "it is about the disk of one node",
+		"Absent": "it is about the disk of one node",
 	}
 )
 

@@ -14,7 +14,7 @@
 //   - A parked message ([Aside]) is stored outside its mailbox's queue, in rows of its own.
 //   - A keyed ID is a message ID that is derived from an idempotency key. A counted ID is a message ID that consists of
 //     a producer ID and a counter. Both are stored for deduplication.
-//   - A [Seed] is a snapshot of all rows, which a snapshot transfer copies to another node.
+//   - A [Seed] is a snapshot of all rows, from which a snapshot transfer copies groups to another node.
 //   - A parameter called number is a mailbox's number in its group. Mailbox numbers are never reused.
 //
 // # Invariants
@@ -78,6 +78,7 @@
 //	        ffff 00                            format of the store
 //	        ffff 01                            secret multipliers of the hash that partitions keyed ids
 //	        ffff 02 g                          entries whose bodies this node may lack
+//	        ffff 03 g                          group that this node does not store
 //	keys/   g 00, g 01                         as in state/
 //	        g 10 mailbox id[16] generation[4]  secret[32]
 //	        ffff 00                            format of the store

@@ -60,6 +60,7 @@ const (
 	tableFormat    = 0x00 // of formatGroup
 	tableKeyedHash = 0x01
 	tableMissing   = 0x02
+	tableAbsent    = 0x03
 )
 
 // formatGroup is the group in the keys of rows that are about a whole store.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -21,12 +22,18 @@ type Reader struct {
 
 // Reader returns a reader that always sees a group's latest committed rows.
 func (s *Stores) Reader(group uint16) Reader {
-	return Reader{state: s.dbs[State], keys: s.dbs[Keys], group: group, keyedHash: s.keyedHash}
+	state, keys := &present{s.dbs[State], &s.absent[group]}, &present{s.dbs[Keys], &s.absent[group]}
+	return Reader{state: state, keys: keys, group: group, keyedHash: s.keyedHash}
 }
 
 // Snapshot returns a point-in-time reader of a group's rows. Close it promptly, because it holds back compactions.
 func (s *Stores) Snapshot(group uint16) (Reader, io.Closer) {
 	state, keys := s.dbs[State].NewSnapshot(), s.dbs[Keys].NewSnapshot()
+	if s.Absent(group) {
+		gone := &present{s.dbs[State], new(atomic.Bool)}
+		gone.absent.Store(true)
+		return Reader{state: gone, keys: gone, group: group, keyedHash: s.keyedHash}, closers{state, keys}
+	}
 	return Reader{state: state, keys: keys, group: group, keyedHash: s.keyedHash}, closers{state, keys}
 }
 

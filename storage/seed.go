@@ -44,8 +44,11 @@ func (s *Stores) Seed() *Seed {
 // DiskBytes returns the approximate size of the snapshot.
 func (d *Seed) DiskBytes() int64 { return d.diskBytes }
 
-// Applied returns how far a group is applied in the snapshot.
+// Applied returns how far a group is applied in the snapshot. It returns zero if the group is absent.
 func (d *Seed) Applied(group uint16) (Applied, error) {
+	if absent, err := readAbsent(d.from[State], group); absent || err != nil {
+		return Applied{}, err
+	}
 	return lowerApplied(d.from[State], d.from[Keys], group)
 }
 
@@ -103,19 +106,18 @@ func (d *Seed) Close() error {
 	return errors.Join(d.from[State].Close(), d.from[Keys].Close())
 }
 
-// Planting builds new stores, in a separate directory, from the pages of a [Seed].
+// Planting builds new stores in a separate directory. [Planting.Add] fills them with the rows of one source as they
+// are. Alternatively, [Planting.Stores] gives access to them for a [Graft] of each group.
 type Planting struct {
-	o      Options
 	groups int
-	dbs    [kinds]*pebble.DB
+	stores Stores        // without bodies/
 	behind [kinds][]byte // the last key that was added to each
-	shared shared
 }
 
 // Plant creates empty stores in o.Dir: state/, keys/, and bodies/ if bodies is true. It removes any existing stores
 // there. The new stores accept rows of the groups 0 to groups-1.
 func Plant(o Options, groups int, bodies bool) (_ *Planting, err error) {
-	p := &Planting{o: o, groups: groups, shared: newShared(o)}
+	p := &Planting{groups: groups, stores: Stores{shared: newShared(o)}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.Close())
@@ -126,24 +128,27 @@ func Plant(o Options, groups int, bodies bool) (_ *Planting, err error) {
 			err = create(o, k)
 		}
 		if err == nil && k != Bodies {
-			p.dbs[k], err = pebble.Open(o.path(k), o.pebble(k, p.shared))
+			p.stores.dbs[k], err = pebble.Open(o.path(k), o.pebble(k, p.stores.shared))
 		}
 		if err != nil {
 			return nil, fmt.Errorf("creating store %s to receive a snapshot: %w", k, err)
 		}
 	}
-	return p, nil
+	return p, p.stores.readKeyedHash()
 }
+
+// Stores returns the new stores, whose bodies/ is not open. They belong to the planting.
+func (p *Planting) Stores() *Stores { return &p.stores }
 
 // Behind returns the last key that was added to a store. The next page begins after it.
 func (p *Planting) Behind(k Kind) []byte { return p.behind[k] }
 
 // Add writes the next page of a store. If the page is invalid, Add writes nothing and returns [ErrDamaged].
 func (p *Planting) Add(k Kind, page []byte) error {
-	if err := p.shared.log.failure(); err != nil {
+	if err := p.stores.shared.log.failure(); err != nil {
 		return err
 	}
-	batch := p.dbs[k].NewBatch()
+	batch := p.stores.dbs[k].NewBatch()
 	defer batch.Close()
 	behind := p.behind[k]
 	for r := codec.NewReader(page); r.Len() > 0; {
@@ -170,27 +175,10 @@ func (p *Planting) Add(k Kind, page []byte) error {
 // takes reports whether rows of that group belong here.
 func (p *Planting) takes(group uint16) bool { return int(group) < p.groups || group == formatGroup }
 
-// Finish makes the stores durable and closes them. It returns [ErrDamaged] unless each group's applied index and term
-// equal its element of promised. It marks all bodies of every group as possibly missing.
-func (p *Planting) Finish(promised []Applied) error {
-	for group, want := range promised {
-		a, err := lowerApplied(p.dbs[State], p.dbs[Keys], uint16(group))
-		if err == nil && (a.Index != want.Index || a.Term != want.Term) {
-			err = fmt.Errorf("%w: the snapshot ends at entry %d of group %d, expected %d",
-				ErrDamaged, a.Index, group, want.Index)
-		}
-		if err == nil {
-			a, err = readApplied(p.dbs[State], uint16(group))
-		}
-		if err == nil {
-			err = putMissing(p.dbs[State], uint16(group), Missing{To: a.Index + 1})
-		}
-		if err != nil {
-			return err
-		}
-	}
+// Finish makes the stores durable and closes them.
+func (p *Planting) Finish() error {
 	for _, k := range [...]Kind{State, Keys} {
-		if err := flush(p.dbs[k], p.shared.log); err != nil {
+		if err := flush(p.stores.dbs[k], p.stores.shared.log); err != nil {
 			return err
 		}
 	}
@@ -198,17 +186,7 @@ func (p *Planting) Finish(promised []Applied) error {
 }
 
 // Close closes the stores.
-func (p *Planting) Close() error {
-	var errs []error
-	for k, db := range p.dbs {
-		if db != nil {
-			errs = append(errs, db.Close())
-			p.dbs[k] = nil
-		}
-	}
-	p.shared.close()
-	return errors.Join(errs...)
-}
+func (p *Planting) Close() error { return p.stores.Close() }
 
 // Transplant replaces the stores in o.Dir with those in directory from. It keeps a store that has no replacement in
 // from. Transplant is safe to run again after a crash.

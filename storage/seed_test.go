@@ -53,20 +53,36 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, k := range [...]Kind{State, Keys} {
-		for last := false; !last; {
+	for group, at := range promised {
+		g := graft(t, p.Stores(), seed, uint16(group), pageBytes, State, Keys)
+		if err := errors.Join(g.Check(at), g.Finish()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := p.Finish(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// graft copies a group's rows of some stores from a seed, and leaves the graft unfinished.
+func graft(t *testing.T, to *Stores, seed *Seed, group uint16, pageBytes int, stores ...Kind) *Graft {
+	t.Helper()
+	g, err := to.Graft(group)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, k := range stores {
+		for last, past := false, false; !last && !past; {
 			var page []byte
-			if page, last, err = seed.Page(nil, k, p.Behind(k), pageBytes); err == nil {
-				err = p.Add(k, page)
+			if page, last, err = seed.Page(nil, k, g.Behind(k), pageBytes); err == nil {
+				past, err = g.Add(k, page)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if err := p.Finish(promised); err != nil {
-		t.Fatal(err)
-	}
+	return g
 }
 
 // TestSeed: a seed must replace the rows that a node had, whatever the size of its pages, and wherever replacing them
@@ -224,14 +240,12 @@ func TestPlantingFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, k := range test.stores {
-			page, _, err := seed.Page(nil, k, nil, 1<<20)
-			if err := errors.Join(err, p.Add(k, page)); err != nil {
-				t.Fatal(err)
-			}
-		}
+		g := graft(t, p.Stores(), seed, 0, 1<<20, test.stores...)
 		full.Store(test.full)
-		if err := p.Finish([]Applied{promised, promised}); !errors.Is(err, test.want) {
+		if err = g.Check(promised); err == nil {
+			err = g.Finish()
+		}
+		if !errors.Is(err, test.want) {
 			t.Errorf("%s: %v", test.name, err)
 		}
 		full.Store(false)

@@ -36,6 +36,7 @@ type Stores struct {
 	disks     [kinds]storeDisk
 	shared    shared
 	keyedHash *keyedHash
+	absent    [maxGroups]atomic.Bool
 
 	// keysBehind says how far keys/ has applied each group whose applied row in keys/ is out of date. That row is not
 	// written while nothing else in keys/ changes.
@@ -156,7 +157,7 @@ func Open(o Options) (_ *Stores, err error) {
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
 	}
-	if err := s.readKeyedHash(); err != nil {
+	if err := errors.Join(s.readKeyedHash(), s.readAbsences()); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -175,12 +176,12 @@ func (s *Stores) readKeyedHash() error {
 }
 
 // Inspect checks that all three stores can be opened. For each of the groups 0 to groups-1, it returns the lower
-// applied position of state/ and keys/. It never modifies the files.
+// applied position of state/ and keys/, which is zero for an absent group. It never modifies the files.
 func Inspect(o Options, groups int) ([]Applied, error) {
 	return InspectRows(o, groups, func(Reader) error { return nil })
 }
 
-// InspectRows is like [Inspect], but also calls check with a reader for each group.
+// InspectRows is like [Inspect], but also calls check with a reader for each group that is present.
 func InspectRows(o Options, groups int, check func(Reader) error) (applied []Applied, err error) {
 	o.Fatal = func(error) {} // failures are returned
 	s := &Stores{shared: newShared(o)}
@@ -198,10 +199,14 @@ func InspectRows(o Options, groups int, check func(Reader) error) (applied []App
 			return nil, fmt.Errorf("opening store %s: %w", k, err)
 		}
 	}
-	if err := s.readKeyedHash(); err != nil {
+	if err := errors.Join(s.readKeyedHash(), s.readAbsences()); err != nil {
 		return nil, err
 	}
 	for group := range groups {
+		if s.Absent(uint16(group)) {
+			applied = append(applied, Applied{})
+			continue
+		}
 		a, err := s.DurableApplied(uint16(group))
 		if err == nil {
 			err = check(s.Reader(uint16(group)))

@@ -86,6 +86,10 @@ func compareTargets(a, b storage.ReceiptTarget) int {
 // [Mail.WriteOut] before reading the rows.
 func (m *Mail) ReceiptsChanged() <-chan struct{} { return m.receipts.changed }
 
+// AnnounceReceiptsOn replaces the channel of [Mail.ReceiptsChanged] with one that has room for one value. Call it
+// before the first Apply.
+func (m *Mail) AnnounceReceiptsOn(changed chan struct{}) { m.receipts.changed = changed }
+
 func (r mailboxRows) receiptQueue(t *storage.ReceiptTarget) storage.ReceiptQueue {
 	q, ok := r.receipts.queues[*t]
 	if !ok {

@@ -169,7 +169,7 @@ func (b *Backups) Copies(ctx context.Context) (copies int) {
 
 // answerComplete answers seedComplete.
 func (n *Node) answerComplete() ([]byte, error) {
-	if n.joined.Load() == nil || n.Lacks() != LacksNothing || n.leaving.Load() || n.Stopping() || n.wiped.Load() ||
+	if n.joined.Load() == nil || n.lacksAny() || n.leaving.Load() || n.Stopping() || n.wiped.Load() ||
 		n.noVote() {
 		return nil, raftlog.ErrNotFound
 	}

@@ -160,7 +160,7 @@ func (b *Backups) begin(row *storage.Backups, run storage.BackupRun) {
 func (b *Backups) runners() (nodes []string) {
 	n := b.node
 	leads := map[string]int{n.o.Node: 1}
-	for _, g := range n.mail {
+	for g := range n.held() {
 		leads[g.Leader()] += 2
 	}
 	for _, m := range n.MemberStatuses() {

@@ -104,7 +104,7 @@ func (m *making) atPoint(ctx context.Context, fn func([]storage.Reader) error) e
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("the node is lagging, or a group has no leader"))
 	defer cancel()
 	var groups []storage.Reader
-	for _, g := range m.node.groups() {
+	for g := range m.node.groups() {
 		at, err := m.node.backups.runner.take(ctx, g, m.row.Run.Point)
 		if err != nil {
 			return err
@@ -244,7 +244,7 @@ func (m *making) findWitness(ctx context.Context) (err error) {
 }
 
 func (m *making) writeBodies(ctx context.Context) error {
-	for _, g := range m.node.mail {
+	for g := range m.node.held() {
 		for _, s := range m.stretches[g.id] {
 			if s.kept != nil {
 				m.run.Keep(*s.kept)
@@ -337,7 +337,7 @@ func (m *making) writeSecrets(ctx context.Context) error {
 	}
 	defer m.hold()()
 	return m.run.WriteSecrets(func(add func(backup.Secret) error) error {
-		for _, g := range m.node.mail {
+		for g := range m.node.held() {
 			err := g.rows.Mailboxes(func(mb *storage.Mailbox) error {
 				keyring, err := g.rows.Keyring(mb.Number)
 				if err != nil && !errors.Is(err, storage.ErrNotFound) {

@@ -124,7 +124,7 @@ func (r *runner) run(ctx context.Context) {
 }
 
 func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
-	for _, g := range r.node.groups() {
+	for g := range r.node.groups() {
 		if has, err := g.rows.HasPoint(point); err == nil && !has && g.MustLead() == nil {
 			g.await(ctx, (&machine.Point{ID: point}).Append) // after an error, the next look tries again
 		}

@@ -105,11 +105,12 @@ func (g *Mail) fetchPart(from *storage.Address, size int, good func([]byte) bool
 // bodyFor returns a part of an entry that another node asks for. If the entry is no longer in the journal, the part has
 // the relocated bodies in their places and zeros between them. Other nodes may ask before this one has started.
 func (n *Node) bodyFor(group uint16, index, term uint64, off, size int) ([]byte, error) {
-	mail := n.joined.Load()
-	if mail == nil || group == 0 || int(group) > len(*mail) {
+	g, unpin := n.pin(group)
+	defer unpin()
+	if g == nil {
 		return nil, raftlog.ErrNotFound
 	}
-	part, err := (*mail)[group-1].log.Body(index, term, off, size)
+	part, err := g.log.Body(index, term, off, size)
 	if err != nil {
 		return n.stores.RelocatedPart(group, index, term, off, size)
 	}

@@ -154,10 +154,10 @@ type gap struct {
 	part  chan []byte // what another node has given, nil if none has
 }
 
-// gaps returns the first gaps in live, of about restoreAtOnce bytes, and the messages that it has not looked at.
-func (g *Mail) gaps(ctx context.Context, live []storage.Placed) (gaps []gap, rest []storage.Placed) {
+// gaps returns the first gaps in live, of about most bytes, and the messages that it has not looked at.
+func (g *Mail) gaps(ctx context.Context, live []storage.Placed, most int) (gaps []gap, rest []storage.Placed) {
 	apart := false
-	for bytes := 0; len(live) > 0 && bytes < restoreAtOnce && ctx.Err() == nil; {
+	for bytes := 0; len(live) > 0 && bytes < most && ctx.Err() == nil; {
 		n := together(live)
 		absent := g.absent(live[:n])
 		live, apart = live[n:], apart || len(absent) < n
@@ -174,7 +174,11 @@ func (g *Mail) gaps(ctx context.Context, live []storage.Placed) (gaps []gap, res
 // earlier one than upTo if more than restoreAtOnce bytes are missing.
 func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
 	uint64, error) {
-	gaps, rest := g.gaps(ctx, live)
+	rate, atOnce := g.moveRate(), int64(restoreAtOnce)
+	if rate.bytesPerSecond > 0 {
+		atOnce = min(atOnce, rate.bytesPerSecond) // the relocator has other work too
+	}
+	gaps, rest := g.gaps(ctx, live, int(atOnce))
 	if len(rest) > 0 {
 		upTo = rest[0].Index
 	}
@@ -201,8 +205,17 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 			part = g.fetchStretch(gaps[i].absent)
 		}
 		g.putFetched(gaps[i].absent, part, to)
+		rate.take(ctx, len(part))
 	}
 	return upTo, to.Commit()
+}
+
+// moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.
+func (g *Mail) moveRate() *rate {
+	if !g.arriving() {
+		return newRate(0)
+	}
+	return newRate(g.node.roster.current.Load().MoveRate)
 }
 
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.

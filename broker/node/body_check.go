@@ -62,7 +62,7 @@ func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
 	}
 	n.stores.ForgetBlocks()
 	found := &BodyCheck{Kind: "BodyCheck", Node: n.o.Node, Places: []BodyPlace{}}
-	for _, g := range n.mail {
+	for g := range n.held() {
 		found.Seeding = found.Seeding || g.lacksBelow.Load() > 0
 		for !g.caughtUp(ctx) {
 			if err := n.mayCheck(ctx); err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,7 +76,7 @@ func (c *checksums) note(group uint16, index uint64, rows storage.Reader, done i
 
 // propose asks for digests of the groups that this node leads, whenever it is time.
 func (c *checksums) propose() {
-	for _, g := range c.node.groups() {
+	for g := range c.node.groups() {
 		if g.MustLead() != nil || g.rules.Level() < machine.LevelChecksums {
 			continue
 		}
@@ -108,9 +109,11 @@ func (c *checksums) run(ctx context.Context) {
 				pace.rest(ctx)
 				return ctx.Err()
 			})
-			if err == nil && at.group > 0 {
-				err = c.node.mail[at.group-1].countDead(at.rows)
+			g, unpin := c.node.pin(at.group)
+			if err == nil && g != nil {
+				err = g.countDead(at.rows)
 			}
+			unpin()
 			if err = errors.Join(err, at.done.Close()); err != nil {
 				if ctx.Err() == nil {
 					c.node.fatal(fmt.Errorf("reading the rows of group %d: %w", at.group, err))
@@ -152,15 +155,25 @@ func (c *checksums) answer(q *seedQuestion) ([]byte, error) {
 	return nil, raftlog.ErrNotFound
 }
 
-// ask asks the nodes that are not in said for their digests, and adds those that have one.
-func (c *checksums) ask(ctx context.Context, group uint16, index uint64, said map[string][32]byte) {
-	for _, m := range c.node.Members() {
-		if _, ok := said[m.Node]; ok {
+// holders returns the nodes that have a group, by the configuration that this node has applied.
+func (c *checksums) holders(group uint16) (voters, learners []string) {
+	g, unpin := c.node.pinGroup(group)
+	defer unpin()
+	if g == nil {
+		return nil, nil
+	}
+	return g.replicas()
+}
+
+// ask asks those of the nodes that are not in said for their digests, and adds those that have one.
+func (c *checksums) ask(ctx context.Context, nodes []string, group uint16, index uint64, said map[string][32]byte) {
+	for _, node := range nodes {
+		if _, ok := said[node]; ok {
 			continue
 		}
-		a, err := c.node.askNode(ctx, m.Node, &seedQuestion{what: seedDigest, group: group, index: index})
+		a, err := c.node.askNode(ctx, node, &seedQuestion{what: seedDigest, group: group, index: index})
 		if err == nil && len(a) == 1+32 && a[0] == seedVersion {
-			said[m.Node] = [32]byte(a[1:])
+			said[node] = [32]byte(a[1:])
 		}
 	}
 }
@@ -169,9 +182,11 @@ func (c *checksums) ask(ctx context.Context, group uint16, index uint64, said ma
 // never say, so it waits for them only a few times as long as for this node's own digest.
 func (c *checksums) witness(ctx context.Context, group uint16, index uint64, since time.Time) (string, error) {
 	n, said := c.node, map[string][32]byte{}
-	for until := time.Now().Add(checksumPatience); len(said) < len(n.Members()) && time.Now().Before(until); {
+	voters, learners := c.holders(group)
+	holders := slices.Concat(voters, learners)
+	for until := time.Now().Add(checksumPatience); len(said) < len(holders) && time.Now().Before(until); {
 		_, had := said[n.o.Node]
-		c.ask(ctx, group, index, said)
+		c.ask(ctx, holders, group, index, said)
 		own, has := said[n.o.Node]
 		for node, digest := range said {
 			if has && node != n.o.Node && digest == own {
@@ -188,16 +203,20 @@ func (c *checksums) witness(ctx context.Context, group uint16, index uint64, sin
 	return "", errors.New("no other node confirmed that it has the same state")
 }
 
-// compare asks the other nodes for their digests until it is clear which node differs, or until checksumPatience is
+// compare asks the voters for their digests until it is clear which node differs, or until checksumPatience is
 // over.
 func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 	n := c.node
-	said := map[string][32]byte{n.o.Node: own.digest}
+	said := map[string][32]byte{}
+	voters, _ := c.holders(group)
+	if slices.Contains(voters, n.o.Node) {
+		said[n.o.Node] = own.digest
+	}
 	found := differsUnknown
 	for until := time.Now().Add(checksumPatience); time.Now().Before(until); pause(ctx, time.Second) {
-		c.ask(ctx, group, own.index, said)
-		found = whoDiffers(own.digest, said, len(n.Members()))
-		if found == differsHere || len(said) == len(n.Members()) {
+		c.ask(ctx, voters, group, own.index, said)
+		found = whoDiffers(own.digest, said, len(voters))
+		if found == differsHere || len(said) == len(voters) {
 			break
 		}
 		if ctx.Err() != nil {
@@ -235,16 +254,15 @@ func (d differing) String() string {
 	return [...]string{"unknown", "same", "differs", "other_differs", "disputed"}[d]
 }
 
-// whoDiffers compares the digests that nodes of a cluster with so many members have given. The right one is that of a
-// majority.
-func whoDiffers(own [32]byte, said map[string][32]byte, members int) differing {
+// whoDiffers compares the digests that the voters of a group have given. The right one is that of a majority.
+func whoDiffers(own [32]byte, said map[string][32]byte, voters int) differing {
 	count := map[[32]byte]int{}
 	for _, digest := range said {
 		count[digest]++
 	}
 	for digest, n := range count {
 		switch {
-		case n <= members/2:
+		case n <= voters/2:
 		case digest != own:
 			return differsHere
 		case n == len(said):

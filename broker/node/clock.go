@@ -179,11 +179,10 @@ func (n *Node) compareClocks(reports map[string]report) {
 // followClocks makes this node, and the groups that it leads, follow clocks that were set. Until every group can hold a
 // step, the node only slews its clock: that is all that protects messages from a wall clock that leaps.
 func (n *Node) followClocks() {
-	groups := n.groups()
-	if n.clock.backed && !slices.ContainsFunc(groups, func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
+	if n.clock.backed && !n.anyGroup(func(g *Group) bool { return g.Level() < machine.LevelSetTime }) {
 		n.clock.step()
 	}
-	for _, g := range groups {
+	for g := range n.groups() {
 		g.followClock()
 	}
 }

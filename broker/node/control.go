@@ -49,6 +49,8 @@ func (c *Control) followLayout() {
 	if n := c.node; n.roster.follow(c.machine.Layout()) {
 		n.host.RosterChanged()
 		signal(n.layouts.changed)
+		signal(n.placer.wake)
+		signal(n.holdings.changed)
 	}
 }
 

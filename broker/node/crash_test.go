@@ -106,7 +106,7 @@ func startLoneNode(t *testing.T, files *testkit.CrashFS) *loneNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for !n.mail[0].log.State().Leading {
+	for !n.Mail()[0].log.State().Leading {
 		time.Sleep(time.Millisecond)
 	}
 	return &loneNode{Node: n, relocator: newRelocator(n)}
@@ -127,7 +127,7 @@ func (n *loneNode) propose(ctx context.Context, commands ...interface{ Append([]
 	for _, c := range commands {
 		entry = c.Append(entry)
 	}
-	_, _, _, err := n.mail[0].log.Propose(entry).Wait(ctx)
+	_, _, _, err := n.Mail()[0].log.Propose(entry).Wait(ctx)
 	return err
 }
 

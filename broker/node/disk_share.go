@@ -7,7 +7,7 @@ import "github.com/sealmq/sealmq/storage"
 // its maximum for a large backlog, because an idle journal has a base size that belongs to no message.
 func (n *Node) OnDisk(live uint64) uint64 {
 	all := uint64(0)
-	for _, g := range n.mail {
+	for g := range n.held() {
 		all += g.liveBytes()
 	}
 	if all == 0 {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// A cluster has no more room than the fullest of its disks. Every node tells the others how much of its disk is free.
-// While that is too little on any node, every node refuses sends before anything is written, so clients know for
+// A group has no more room than the fullest disk of its voters. Every node tells the others how much of its disk is
+// free. While that is too little on any voter, the group refuses sends before anything is written, so clients know for
 // certain that the messages are not stored. Whatever makes room goes on: receiving, acknowledging, deleting and expiry.
 // Journal segments are given up as soon as they are dead.
 //
@@ -50,7 +49,7 @@ func (d disk) low(was bool) bool {
 type diskSpace struct {
 	node *Node
 
-	refusing atomic.Pointer[string] // a node whose disk is nearly full, nil if there is none
+	refusing atomic.Pointer[map[string]bool] // full, for readers that take no lock; nil if that is empty
 
 	mu    sync.Mutex
 	own   disk
@@ -115,7 +114,6 @@ func (s *diskSpace) look(reports map[string]report) {
 	before, own := s.full, s.own
 	s.mu.Unlock()
 	full := map[string]bool{}
-	var refusing *string
 	for _, m := range s.node.Members() {
 		d, known := own, true
 		if m.Node != s.node.o.Node {
@@ -125,10 +123,7 @@ func (s *diskSpace) look(reports map[string]report) {
 		}
 		switch {
 		case known && d.low(before[m.Node]):
-			if full[m.Node] = true; !slices.Contains(s.node.Voters(), m.Node) {
-				continue // no send waits for a spare or for a node that is joining
-			}
-			if refusing = &m.Node; !before[m.Node] {
+			if full[m.Node] = true; !before[m.Node] {
 				s.node.log.Warn("disk is nearly full; sends are refused until space is freed",
 					"node", m.Node, "free_bytes", d.free, "needed_bytes", d.lowBytes())
 			}
@@ -136,7 +131,11 @@ func (s *diskSpace) look(reports map[string]report) {
 			s.node.log.Info("disk has enough free space again", "node", m.Node, "free_bytes", d.free)
 		}
 	}
-	s.refusing.Store(refusing)
+	if len(full) > 0 {
+		s.refusing.Store(&full)
+	} else {
+		s.refusing.Store(nil)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.full = full
@@ -162,7 +161,7 @@ func (s *diskSpace) keepReserve(ctx context.Context) {
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	leave := s.spent && len(s.full) <= 1 && len(s.node.Voters()) > 1 && time.Since(s.left) > tellEvery
+	leave := s.spent && len(s.full) <= 1 && len(s.node.Members()) > 1 && time.Since(s.left) > tellEvery
 	if leave {
 		s.left = time.Now()
 	}
@@ -213,11 +212,27 @@ func (s *diskSpace) prepare() error {
 	return nil
 }
 
-// FullMember returns the name of a member whose disk is nearly full, or "" if there is none. While there is such a
-// member, no node may store messages.
+// FullVoter returns the name of a voter of a group whose disk is nearly full, or "" if there is none. While there is
+// such a voter, the group may not store messages.
+func (n *Node) FullVoter(group uint16) string {
+	full := n.space.refusing.Load()
+	if full == nil {
+		return ""
+	}
+	for _, node := range n.Placement(group).Voters {
+		if (*full)[node] {
+			return node
+		}
+	}
+	return ""
+}
+
+// FullMember returns the name of a node whose disk makes any mail group refuse messages, or "" if there is none.
 func (n *Node) FullMember() string {
-	if full := n.space.refusing.Load(); full != nil {
-		return *full
+	for _, g := range n.mail {
+		if node := n.FullVoter(g.id); node != "" {
+			return node
+		}
 	}
 	return ""
 }

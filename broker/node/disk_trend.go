@@ -33,7 +33,7 @@ func (n *Node) Disk() DiskStatus {
 		Total: own.total, Free: own.free, Least: own.lowBytes(), Reserve: held,
 		Journal: int64(n.journal.Stats().Bytes), JournalMost: n.journalBytes,
 	}
-	for _, g := range n.mail {
+	for g := range n.held() {
 		d.Live += int64(g.liveBytes())
 	}
 	needed := d.Live

@@ -15,14 +15,14 @@ const (
 func (n *Node) erase(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
 	for pause(ctx, eraseLook) == nil {
-		destroyed := uint64(0)
-		for _, g := range n.mail {
+		destroyed := n.placer.changes.Load() // a dropped group takes its secrets and its count along
+		for g := range n.held() {
 			destroyed += g.machine.KeysDestroyed()
 		}
 		if time.Since(last) < eraseEvery || destroyed == erased && !last.IsZero() {
 			continue
 		}
-		if err := n.stores.Erase(ctx, len(n.mail)); err != nil {
+		if err := n.stores.Erase(ctx, n.o.Groups); err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot remove destroyed keys from the disk", "err", err)
 			}

@@ -69,12 +69,13 @@ func (e *Erasures) pending() ([]Erasure, error) {
 	return all[n:], err
 }
 
-// Deleted reports whether both the mailbox and its secret are gone from this node's rows.
+// Deleted reports whether both the mailbox and its secret are gone from this node's rows. It fails with
+// [storage.ErrAbsent] if this node does not hold the group.
 func (e *Erasures) Deleted(of Erasure) (bool, error) {
 	g := e.node.mail[of.Group-1]
 	_, err := g.Lookup(of.Mailbox)
 	if errors.Is(err, storage.ErrNotFound) {
-		_, err = g.rows.Secret(of.Mailbox, FirstGeneration)
+		_, err = g.Rows().Secret(of.Mailbox, FirstGeneration)
 	}
 	if errors.Is(err, storage.ErrNotFound) {
 		return true, nil

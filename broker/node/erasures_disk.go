@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -16,7 +17,8 @@ import (
 
 // A node takes erased mailboxes off its disk in rounds, each for all erasures that it knows by then:
 //
-//  1. It waits until it has applied their deletion, and cuts the log behind that.
+//  1. It waits until it has applied their deletion, and cuts the log behind that. For a group that the node does not
+//     hold, it waits until the leader has applied the deletion, and nothing of the group is left here.
 //  2. It scrubs its stores.
 //  3. It rotates the data keys, and waits until the old ones are retired. Older segments go with them.
 //  4. It writes ERASED.
@@ -79,21 +81,17 @@ func (e *Erasures) run(ctx context.Context) {
 func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 	n := e.node
 	for _, g := range n.mail {
-		own := ofGroup(pending, g.id)
-		if len(own) == 0 {
-			continue
-		}
-		e.say("waiting to apply the deletion")
-		if err := e.awaitDeletion(ctx, g, own); err != nil {
-			return err
-		}
-		if err := e.cutBehind(ctx, g, own); err != nil {
-			return err
+		for own := ofGroup(pending, g.id); len(own) > 0; {
+			if done, err := e.leaveBehind(ctx, g.id, own); done {
+				break
+			} else if err = cmp.Or(err, pause(ctx, erasureLook)); err != nil {
+				return err
+			}
 		}
 	}
 	e.say("scrubbing the stores, after any backup or snapshot transfer that is reading them")
 	patience := firstLooks
-	err := n.stores.Scrub(ctx, len(n.mail), func() error {
+	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
 		patience = min(2*patience, scrubMost)
 		return pause(ctx, patience)
 	})
@@ -110,6 +108,34 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 	return e.finish(pending[len(pending)-1].Number)
 }
 
+// leaveBehind gets erased mailboxes out of the rows and the log of one group. done is false if it must be called again.
+func (e *Erasures) leaveBehind(ctx context.Context, group uint16, own []Erasure) (done bool, err error) {
+	n := e.node
+	g, unpin := n.pin(group)
+	defer unpin()
+	if g == nil {
+		// The order matters: a transfer that begins after the first answer cannot bring the mailboxes here.
+		e.say(fmt.Sprintf("waiting for the leader of group %d to confirm the deletion", group))
+		for some := range slices.Chunk(own, confirmMailboxes) {
+			if _, err := n.placer.confirm(ctx, group, some); err != nil {
+				return false, nil
+			}
+		}
+		e.say(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
+		return n.placer.isClear(group), nil
+	}
+	held, release := g.within(ctx)
+	defer release()
+	e.say("waiting to apply the deletion")
+	if err = e.awaitDeletion(held, g, own); err == nil {
+		err = e.cutBehind(held, g, own)
+	}
+	if err != nil && g.life.Err() != nil {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
 		err = pause(ctx, erasureLook)
@@ -121,9 +147,11 @@ func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 // certificates count on one that began after an erasure not to have its secret.
 func (e *Erasures) awaitDeletions(ctx context.Context) error {
 	pending, err := e.pending()
-	for _, g := range e.node.mail {
+	for g := range e.node.held() {
 		if own := ofGroup(pending, g.id); err == nil && len(own) > 0 {
-			err = e.awaitDeletion(ctx, g, own)
+			held, release := g.within(ctx)
+			err = e.awaitDeletion(held, g, own)
+			release()
 		}
 	}
 	return err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,17 +120,18 @@ func TestWhichSeedsSuit(t *testing.T) {
 	right := seedOffer{format: storage.Format, diskBytes: 1 << 20,
 		applied: []storage.Applied{{Index: 5, Term: 1}, {Index: 99, Term: 1}}}
 	for says, change := range map[string]func(o *seedOffer){
-		"":                         func(*seedOffer) {},
-		"format":                   func(o *seedOffer) { o.format++ },
-		"are free":                 func(o *seedOffer) { o.diskBytes = 1 << 41 },
-		"has 3 groups":             func(o *seedOffer) { o.applied = append(o.applied, o.applied[0]) },
-		"log begins at":            func(o *seedOffer) { o.applied[1].Index = 98 },
-		"group 0 ends at index 0,": func(o *seedOffer) { o.applied[0].Index = 0 },
+		"":                      func(*seedOffer) {},
+		"format":                func(o *seedOffer) { o.format++ },
+		"are free":              func(o *seedOffer) { o.diskBytes = 1 << 41 },
+		"has 3 groups":          func(o *seedOffer) { o.applied = append(o.applied, o.applied[0]) },
+		"log begins at":         func(o *seedOffer) { o.applied[1].Index = 98 },
+		"does not have group 0": func(o *seedOffer) { o.applied[0].Index = 0 },
 	} {
 		s := seeding{node: n, offer: right}
 		s.offer.applied = slices.Clone(right.applied)
 		change(&s.offer)
-		if err := s.suits(); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		err := cmp.Or(s.suits(), s.offers(0), s.offers(1))
+		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v", says, err)
 		}
 	}

@@ -73,7 +73,7 @@ func (x *Extract) plant(ctx context.Context, o storage.Options) error {
 	if err != nil && !errors.Is(err, storage.ErrStop) {
 		return err
 	}
-	return planting.Finish(nil)
+	return planting.Finish()
 }
 
 // Each calls fn for every message and piece of the mailbox, in stored order.

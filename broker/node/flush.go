@@ -38,7 +38,7 @@ func flushDue(bytes uint64, after time.Duration) bool {
 
 // flushStores makes everything that was applied durable in the stores.
 func (n *Node) flushStores(ctx context.Context) error {
-	for _, g := range n.mail {
+	for g := range n.held() {
 		if err := g.machine.WriteOut(); err != nil {
 			return err
 		}

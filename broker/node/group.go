@@ -34,8 +34,54 @@ type Group struct {
 	cutting  chan struct{} // holds a token during a cut; unlike a mutex, it lets virtual time pass while the cut syncs
 	raised   time.Time     // when this node last proposed to raise the new group; watchNodes' own
 	asked    atomic.Int64  // entries proposed here whose outcomes somebody waits for
-	onFreed  atomic.Pointer[func(*machine.Outcome)]
+	freed    func(*machine.Outcome)
 	ready    chan struct{} // closed when log and proposer are set, because events may come before
+
+	life context.Context // ends when the node begins to stop this replica in order to drop or replace it
+	end  context.CancelFunc
+	pins atomic.Int32
+}
+
+// pin keeps the replica running until unpin is called. It returns false if the replica is being stopped.
+func (g *Group) pin() bool {
+	if g.pins.Add(1); g.life.Err() != nil {
+		g.unpin()
+		return false
+	}
+	return true
+}
+
+func (g *Group) unpin() { g.pins.Add(-1) }
+
+// within returns a context that ends with ctx or with the replica's life.
+func (g *Group) within(ctx context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(g.life, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// stop ends this node's part in the group, after all who have pinned the replica are done.
+func (g *Group) stop() {
+	for g.end(); g.pins.Load() > 0; {
+		time.Sleep(firstLooks)
+	}
+	g.proposer.refuse()
+	g.node.host.Stop(g.log)
+	g.proposer.close()
+}
+
+// replicas returns the nodes in the configuration that this node has applied.
+func (g *Group) replicas() (voters, learners []string) {
+	voters, learners = raftlog.Replicas(g.rules.Applied().Config)
+	for _, replicas := range [][]string{voters, learners} {
+		for i, replica := range replicas {
+			replicas[i], _ = raftlog.SplitReplica(replica)
+		}
+	}
+	return voters, learners
 }
 
 // start makes this node take part in the group. follow is called for every change of leadership, and applied after
@@ -47,6 +93,7 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 		<-g.ready
 		if s.Leader != "" && (s.Leader != said.Leader || s.Term != said.Term) {
 			said = s
+			signal(g.node.holdings.changed)
 			g.node.log.Info("leader changed", "group", s.Group, "term", s.Term, "leader", s.Leader)
 		}
 		follow(s)
@@ -72,16 +119,6 @@ func (g *Group) cut(first uint64) error {
 	g.cutting <- struct{}{}
 	defer func() { <-g.cutting }()
 	return g.log.Cut(first)
-}
-
-// OnFreed has f called with each outcome of this node's proposals that has [machine.Outcome.Freed] set, whoever has
-// proposed the command. f runs like a [Completion], in the order of the log.
-func (g *Group) OnFreed(f func(*machine.Outcome)) { g.onFreed.Store(&f) }
-
-func (g *Group) freed(o *machine.Outcome) {
-	if f := g.onFreed.Load(); f != nil {
-		(*f)(o)
-	}
 }
 
 // ID returns the number of the group. Group 0 is the control group, and the others are mail groups.

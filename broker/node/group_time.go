@@ -96,7 +96,7 @@ func (g *Group) TimeState() TimeState {
 
 // TimeState returns the largest anomalies in the replicated time of any group.
 func (n *Node) TimeState() (worst TimeState) {
-	for _, g := range n.groups() {
+	for g := range n.groups() {
 		s := g.TimeState()
 		worst = TimeState{max(worst.Held, s.Held), max(worst.Ahead, s.Ahead)}
 	}

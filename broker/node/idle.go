@@ -58,7 +58,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 }
 
 func (n *Node) liveBytes() (sum int64) {
-	for _, g := range n.mail {
+	for g := range n.held() {
 		sum += int64(g.liveBytes())
 	}
 	return sum
@@ -103,7 +103,7 @@ func (s *relocator) shrink(ctx context.Context) error {
 	if s.closedBytes()-s.keptBytes >= s.node.o.JournalSegmentBytes/shrinkShare {
 		return nil // the last entries of a log hold a segment, until the journal has written them again
 	}
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		if err := g.sweep(ctx); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (s *relocator) shrink(ctx context.Context) error {
 // waste returns by how much closed segments and relocated bodies exceed twice the live bytes.
 func (s *relocator) waste() int64 {
 	stored := s.closedBytes()
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		stored += g.relocatedBytes
 	}
 	return max(stored-2*s.node.liveBytes(), 0)

@@ -15,13 +15,13 @@ type keyedTally = share.Tally[[16]byte]
 // ids are refused until some ids are forgotten. A message that is sent again still gets its first answer.
 func (n *Node) boundKeyed() {
 	ids, most := 0, int(n.o.Memory.KeyedIDs/keyedIDBytes)
-	for _, g := range n.mail {
+	for g := range n.held() {
 		ids += int(g.machine.KeyedIDs())
 	}
 	var full *keyedTally
 	if ids >= n.o.Memory.KeyedShare.Of(most) {
 		tally := share.NewTally[[16]byte](most, n.o.Memory.KeyedShare)
-		for _, g := range n.mail {
+		for g := range n.held() {
 			for sender, has := range g.machine.KeyedSenders() {
 				tally.Add(sender, has)
 			}

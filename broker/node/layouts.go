@@ -80,7 +80,7 @@ func (l *Layouts) put(ctx context.Context, next *storage.Layout) (done bool, err
 
 // putFirst stores the layout that the configuration describes, once no node can be rolled back to an older version.
 func (l *Layouts) putFirst(ctx context.Context) error {
-	if slices.ContainsFunc(l.node.groups(), func(g *Group) bool { return g.Level() < machine.LevelLayout }) {
+	if l.node.anyGroup(func(g *Group) bool { return g.Level() < machine.LevelLayout }) {
 		return errNoLayout
 	}
 	if !l.node.roster.describesGroups() {
@@ -145,7 +145,7 @@ func (l *Layouts) look(ctx context.Context, of *storage.Layout) (map[string]layo
 		}
 		seen[node.Name], standings[node.Name] = s, asked[i]
 	}
-	for _, g := range n.groups() {
+	for g := range n.groups() {
 		voters, others := raftlog.Replicas(g.rules.Applied().Config)
 		for i, replica := range slices.Concat(voters, others) {
 			node, number := raftlog.SplitReplica(replica)
@@ -201,7 +201,7 @@ func (l *Layouts) plan(ctx context.Context) {
 
 // catchUp reports whether this node has applied all that its groups had committed before the call.
 func (l *Layouts) catchUp(ctx context.Context) bool {
-	return !slices.ContainsFunc(l.node.groups(), func(g *Group) bool { return g.CatchUp(ctx) != nil })
+	return !l.node.anyGroup(func(g *Group) bool { return g.CatchUp(ctx) != nil })
 }
 
 // announceAddresses tells the leader of the control group if this node's configuration may have other addresses than
@@ -263,7 +263,7 @@ func (l *Layouts) leaveIfTold(ctx context.Context) {
 	wiping := func() bool {
 		own := layout.Find(n.roster.current.Load().Layout, n.o.Node)
 		// A node that should wipe has a vote only after "sealmq recover", and then it has the only copy.
-		return own != nil && own.State == storage.NodeWiping && !slices.ContainsFunc(n.groups(), (*Group).HasVote)
+		return own != nil && own.State == storage.NodeWiping && !n.anyGroup((*Group).HasVote)
 	}
 	switch {
 	case n.roster.Admits(n.o.Node, number) == raftlog.AdmitRemoved,

@@ -33,8 +33,8 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 	instead := map[uint16]deputy{}
 	for nextLook(ctx, reportLook) == nil {
 		reports := n.reports()
-		for _, g := range n.groups() {
-			preferred := preferredLeader(g.id, n.Voters())
+		for g := range n.groups() {
+			preferred := n.Placement(g.id).Voters[0]
 			if preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports) {
 				delete(instead, g.id)
 				continue
@@ -58,7 +58,7 @@ func (n *Node) HandOver(ctx context.Context) {
 	defer cancel()
 	done := make(chan struct{})
 	var all sync.WaitGroup
-	for _, g := range n.groups() {
+	for g := range n.groups() {
 		if !g.log.State().Leading {
 			continue
 		}

@@ -5,26 +5,19 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Mail is this node's replica of a mail group.
+// Mail is this node's replica of a mail group. It runs once: a group that the node gets again has a new replica.
 type Mail struct {
 	Group
 	machine *machine.Mail
 	headers *headerSealer
 	dead    atomic.Pointer[storage.DeadCounts] // when they were counted last; nil before
-
-	// leading says whether this node leads the group. follower is told when that changes.
-	mu       sync.Mutex
-	leading  bool
-	follower func(leading bool)
 
 	// Only the relocator uses these:
 	relocatedBytes int64 // size of the group's bodies in bodies/
@@ -35,6 +28,9 @@ type Mail struct {
 	lacksBelow atomic.Uint64 // bodies of entries below this one may be missing since a seed; 0 when none is
 
 	shared atomic.Pointer[sharedWeight] // nil until shared bodies were weighed
+
+	endedBefore storage.Ended // what the group had counted when this replica started
+	generation  uint64        // how many replicas of the group this node has started before
 }
 
 func (n *Node) newMail(id uint16) (*Mail, error) {
@@ -43,7 +39,7 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 		return nil, err
 	}
 	g := &Mail{machine: rules, Group: n.newGroup(id, rules)}
-	g.headers, g.time.changed = newHeaderSealer(g.rows), g.timeChanged
+	g.headers, g.endedBefore = newHeaderSealer(g.rows), rules.Ended()
 	if g.relocatedBytes, err = n.stores.RelocatedBytes(id); err == nil {
 		g.missing.Missing, err = n.stores.Missing(id)
 	}
@@ -51,66 +47,11 @@ func (n *Node) newMail(id uint16) (*Mail, error) {
 	return g, err
 }
 
-// follow notes whether this node leads the group. The last event of a group says that it does not.
-func (g *Mail) follow(s raftlog.LeaderState) {
-	if s.Leading {
-		g.headers.renew()
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.leading = s.Leading
-	if g.follower != nil {
-		g.follower(s.Leading)
-	}
-}
-
-// timeChanged has a leader begin anew, because the deadlines that it knows may have moved.
-func (g *Mail) timeChanged() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.follower != nil && g.leading {
-		g.follower(true)
-	}
-}
-
-// Follow calls f immediately, and again whenever this node may have gained or lost the leadership of the group or the
-// group's time has jumped, until stop is called. Calls do not overlap. stop makes a final call with leading set to
-// false.
-func (g *Mail) Follow(f func(leading bool)) (stop func()) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.follower = f
-	f(g.leading)
-	return func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.follower = nil
-		f(false)
-	}
-}
-
 // Lookup returns the mailbox with this ID, or [storage.ErrNotFound]. The caller must not modify the mailbox.
 func (g *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) { return g.machine.Lookup(id) }
 
 // Mailboxes returns the number of mailboxes in the group.
 func (g *Mail) Mailboxes() int { return g.machine.Mailboxes() }
-
-// Owners returns the number of mailboxes per owner, keyed by the hash of the owner's name.
-func (g *Mail) Owners() map[[16]byte]int { return g.machine.Owners() }
-
-// Owned returns the number of mailboxes of one owner, given the hash of its name.
-func (g *Mail) Owned(owner [16]byte) int { return g.machine.Owned(owner) }
-
-// LookupKnown looks up several mailboxes in memory only. It sets rows[i] to the mailbox with ids[i], or to nil if that
-// mailbox is not cached.
-func (g *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) { g.machine.LookupKnown(rows, ids) }
-
-// LookupVersion returns a counter that increases whenever the result of [Mail.Lookup] may change for some ID.
-func (g *Mail) LookupVersion() uint64 { return g.machine.LookupVersion() }
-
-// ReceiptsChanged returns a channel that receives a value after the group's outbox or cursors have changed. Call
-// [Mail.WriteOut] before reading them.
-func (g *Mail) ReceiptsChanged() <-chan struct{} { return g.machine.ReceiptsChanged() }
 
 // WriteOut writes all applied changes of the group to the stores. Call it before reading message rows. The rows of
 // mailboxes, their keys and sessions are written as soon as they are applied.
@@ -128,16 +69,9 @@ func (g *Mail) Messages() (storage.Reader, io.Closer, error) {
 	if err := g.WriteOut(); err != nil {
 		return storage.Reader{}, nil, err
 	}
-	reader, closer := g.WrittenMessages()
+	reader, closer := g.node.stores.Snapshot(g.id)
 	return reader, closer, nil
 }
-
-// WrittenMessages is like [Mail.Messages], but does not make the group write its pending changes. The snapshot is
-// consistent, and can be behind what was applied.
-func (g *Mail) WrittenMessages() (storage.Reader, io.Closer) { return g.node.stores.Snapshot(g.id) }
-
-// NextSeq returns the sequence number that the next message of a mailbox gets, including what is not written yet.
-func (g *Mail) NextSeq(mailbox uint64) (uint64, error) { return g.machine.NextSeq(mailbox) }
 
 const (
 	// tickEvery is how often the leader proposes a tick, which moves the group's time if nothing else does, and removes
@@ -150,6 +84,8 @@ const (
 
 // keepTime proposes ticks while this node leads the group, so that replicated time moves.
 func (g *Mail) keepTime(ctx context.Context) {
+	ctx, release := g.within(ctx)
+	defer release()
 	every := cmp.Or(g.node.o.Testing.TickEvery, tickEvery)
 	said := g.machine.Ended()
 	for last := time.Now(); nextLook(ctx, min(every, tickLook)) == nil; {
@@ -220,3 +156,21 @@ func (g *Mail) Headers(mb *storage.Mailbox, sessions [][16]byte) (map[[16]byte][
 
 // ForgetKey removes the key of a deleted mailbox from memory.
 func (g *Mail) ForgetKey(mailbox [16]byte) { g.headers.forget(mailbox) }
+
+// arriving reports whether the group is still moving to this node, so that nobody relies on this replica yet.
+func (g *Mail) arriving() bool { return !g.HasVote() && !g.node.votesIn(g.id) }
+
+// superseded reports whether another node knows better who leads. No leader calls on a replica that is out of the
+// configuration.
+func (g *Mail) superseded(by *Holding) bool {
+	s := g.log.State()
+	return by.Leader != "" && by.Leader != g.node.o.Node && !g.node.votesIn(g.id) && (s.Leader == "" || by.Term > s.Term)
+}
+
+// endedSince adds to sum the messages that this replica has removed unread since it started.
+func (g *Mail) endedSince(sum storage.Ended) storage.Ended {
+	now := g.machine.Ended()
+	sum.Expired += now.Expired - g.endedBefore.Expired
+	sum.Dropped += now.Dropped - g.endedBefore.Dropped
+	return sum
+}

@@ -101,7 +101,7 @@ func (n *Node) observe() {
 	m.gauge(nil, "live_bytes", "Total size of the messages that have not been acknowledged, expired or deleted.",
 		func() float64 {
 			sum := uint64(0)
-			for _, g := range n.mail {
+			for g := range n.held() {
 				sum += g.liveBytes()
 			}
 			return float64(sum)
@@ -109,7 +109,7 @@ func (n *Node) observe() {
 	dead := func(count func(storage.DeadCounts) uint64) func() float64 {
 		return func() float64 {
 			sum := uint64(0)
-			for _, g := range n.mail {
+			for g := range n.held() {
 				if counts := g.dead.Load(); counts != nil {
 					sum += count(*counts)
 				}
@@ -118,7 +118,7 @@ func (n *Node) observe() {
 		}
 	}
 	m.gauge(nil, "dead_messages",
-		"Number of dead letters, counted hourly. Every node reports the total for the cluster.",
+		"Number of dead letters, counted hourly, in the groups that this node holds.",
 		dead(func(c storage.DeadCounts) uint64 { return c.All }))
 	m.gauge(nil, "dead_messages_ending", "Number of dead letters that will expire within a day.",
 		dead(func(c storage.DeadCounts) uint64 { return c.Soon }))
@@ -139,49 +139,64 @@ func (n *Node) observe() {
 	m.gauge(nil, "memory_proposals_bytes", "Memory used by commands that are proposed but not yet applied.",
 		func() float64 {
 			sum := 0
-			for _, g := range n.groups() {
+			for g := range n.groups() {
 				sum += g.proposer.held()
 			}
 			return float64(sum)
 		})
 	m.to.MustRegister(&fsyncs{n.journal,
 		prometheus.NewDesc("sealmq_fsync_seconds", "Duration of the journal's fdatasync calls.", nil, nil)})
-	for _, g := range n.groups() {
-		m.observeGroup(g)
-	}
+	m.to.MustRegister(newGroupMetrics(n))
 }
 
-// ended registers a count of messages that were removed unread since the node started. Every node counts all of them.
+// ended registers a count of messages that were removed unread since the node started, in the groups that it has held.
 // The sums that the groups keep would not do: after a crash they are a little lower for a moment, which looks as if the
 // count had begun anew.
 func (m *metrics) ended(name, why string, count func(storage.Ended) uint64, n *Node) {
-	sum := func() (sum uint64) {
-		for _, g := range n.mail {
-			sum += count(g.machine.Ended())
-		}
-		return sum
-	}
-	began := sum()
 	m.to.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "sealmq_messages_" + name + "_total",
-		Help: "Number of unacknowledged messages that were removed " + why +
-			". Every node reports the total for the cluster.",
-	}, func() float64 { return float64(sum() - began) }))
+		Help: "Number of unacknowledged messages that were removed " + why + ", in the groups that this node holds.",
+	}, func() (sum float64) {
+		for _, g := range n.mail {
+			sum += float64(count(g.endedHere()))
+		}
+		return sum
+	}))
 }
 
-func (m *metrics) observeGroup(g *Group) {
-	labels := prometheus.Labels{"group": fmt.Sprint(g.id)}
-	m.gauge(labels, "group_leading", "1 if this node leads the group, otherwise 0.", func() float64 {
-		if g.log.State().Leading {
-			return 1
+// groupMetrics are the gauges of each group that the node holds.
+type groupMetrics struct {
+	node                           *Node
+	leading, term, commit, applied *prometheus.Desc
+}
+
+func newGroupMetrics(n *Node) *groupMetrics {
+	describe := func(name, help string) *prometheus.Desc {
+		return prometheus.NewDesc("sealmq_"+name, help, []string{"group"}, nil)
+	}
+	return &groupMetrics{
+		n, describe("group_leading", "1 if this node leads the group, otherwise 0."),
+		describe("group_term", "Raft term."), describe("group_commit_index", "Raft commit index."),
+		describe("group_applied_index", "Index of the last log entry that this node has applied."),
+	}
+}
+
+func (m *groupMetrics) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(m, to) }
+
+func (m *groupMetrics) Collect(to chan<- prometheus.Metric) {
+	for g := range m.node.groups() {
+		gauge := func(desc *prometheus.Desc, value uint64) {
+			to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), fmt.Sprint(g.id))
 		}
-		return 0
-	})
-	m.gauge(labels, "group_term", "Raft term.", func() float64 { return float64(g.log.Status().Term) })
-	m.gauge(labels, "group_commit_index", "Raft commit index.",
-		func() float64 { return float64(g.log.Status().Commit) })
-	m.gauge(labels, "group_applied_index", "Index of the last log entry that this node has applied.",
-		func() float64 { return float64(g.log.Status().Applied) })
+		at, leading := g.log.Status(), uint64(0)
+		if at.Leading {
+			leading = 1
+		}
+		gauge(m.leading, leading)
+		gauge(m.term, at.Term)
+		gauge(m.commit, at.Commit)
+		gauge(m.applied, at.Applied)
+	}
 }
 
 // fsyncs is the journal's histogram of fsyncs, in the form that the registry needs.

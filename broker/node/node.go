@@ -22,7 +22,9 @@
 package node
 
 import (
+	"iter"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +48,8 @@ type Node struct {
 	peers    *PeerKeys
 	roster   roster
 	layouts  Layouts
+	placer   placer
+	holdings holdings
 	keys     Keys
 	erasures Erasures
 	journal  *journal.Journal
@@ -64,8 +68,8 @@ type Node struct {
 
 	host    *raftlog.Host
 	control *Control
-	mail    []*Mail                 // groups 1 to N
-	joined  atomic.Pointer[[]*Mail] // the same, set when all groups have started
+	mail    []*MailGroup                 // groups 1 to N
+	joined  atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
 	stopUpkeep func()
 	upkeep     sync.WaitGroup
@@ -82,41 +86,92 @@ type Node struct {
 // Control returns the control group.
 func (n *Node) Control() *Control { return n.control }
 
-// Mail returns the mail groups, which are numbered from 1.
-func (n *Node) Mail() []*Mail { return n.mail }
+// MailGroups returns all mail groups, which are numbered from 1, whether this node holds them or not.
+func (n *Node) MailGroups() []*MailGroup { return n.mail }
 
-// groups returns all groups, the control group first.
-func (n *Node) groups() []*Group {
-	all := []*Group{&n.control.Group}
-	for _, g := range n.mail {
-		all = append(all, &g.Group)
+// Mail returns this node's replicas of mail groups. The node may drop any of them at any time.
+func (n *Node) Mail() []*Mail { return slices.Collect(n.held()) }
+
+// pin returns this node's replica of a mail group, or nil if it has none. The replica runs until unpin is called. A
+// caller that needs it for long must give up when [Group.life] ends.
+func (n *Node) pin(group uint16) (g *Mail, unpin func()) {
+	if group == controlGroup || int(group) > len(n.mail) {
+		return nil, func() {}
 	}
-	return all
+	if g = n.mail[group-1].replica.Load(); g == nil || !g.pin() {
+		return nil, func() {}
+	}
+	return g, g.unpin
+}
+
+// pinGroup is like pin, but also accepts the control group.
+func (n *Node) pinGroup(group uint16) (*Group, func()) {
+	if group == controlGroup {
+		return &n.control.Group, func() {}
+	}
+	g, unpin := n.pin(group)
+	if g == nil {
+		return nil, unpin
+	}
+	return &g.Group, unpin
+}
+
+// held visits this node's replicas of mail groups. Each is pinned while the body of the loop runs.
+func (n *Node) held() iter.Seq[*Mail] {
+	return func(yield func(*Mail) bool) {
+		for _, group := range n.mail {
+			g := group.replica.Load()
+			if g == nil || !g.pin() {
+				continue
+			}
+			more := yield(g)
+			if g.unpin(); !more {
+				return
+			}
+		}
+	}
+}
+
+// groups is like held, but visits the control group first.
+func (n *Node) groups() iter.Seq[*Group] {
+	return func(yield func(*Group) bool) {
+		if !yield(&n.control.Group) {
+			return
+		}
+		for g := range n.held() {
+			if !yield(&g.Group) {
+				return
+			}
+		}
+	}
+}
+
+// anyGroup reports whether a condition is true for any group that this node holds.
+func (n *Node) anyGroup(is func(*Group) bool) bool {
+	for g := range n.groups() {
+		if is(g) {
+			return true
+		}
+	}
+	return false
 }
 
 // started returns the groups that have started: fewer than all if the node failed to start.
-func (n *Node) started() (all []*Group) {
-	if n.control == nil {
+func (n *Node) started() []*Group {
+	if n.control == nil || n.control.proposer == nil {
 		return nil
 	}
-	for _, g := range n.groups() {
-		if g.proposer != nil {
-			all = append(all, g)
-		}
-	}
-	return all
+	return slices.Collect(n.groups())
 }
 
-// Ready reports whether the node can serve requests. A node is ready when it knows the leader of every group, its
-// grants are up to date, and it has compared its clock with the other nodes.
+// Ready reports whether the node can serve requests. A node is ready when it knows the leader of every group in
+// which it votes, its grants are up to date, and it has compared its clock with the other nodes.
 func (n *Node) Ready() bool {
 	if n.joined.Load() == nil {
 		return false
 	}
-	for _, g := range n.groups() {
-		if g.log.State().Leader == "" {
-			return false
-		}
+	if n.anyGroup(func(g *Group) bool { return g.Leader() == "" && (g.id == controlGroup || n.votesIn(g.id)) }) {
+		return false
 	}
 	return n.control.Fresh() && n.clock.compared.Load() && !n.stopping.Load()
 }

@@ -77,6 +77,11 @@ func Open(o Options) (*Node, error) {
 		return nil, err
 	}
 	n.roster.prepare(n)
+	n.placer.prepare(n)
+	n.holdings.prepare(n)
+	for id := range uint16(o.Groups) {
+		n.mail = append(n.mail, &MailGroup{node: n, id: id + 1, receipts: make(chan struct{}, 1)})
+	}
 	n.layouts.node, n.layouts.changed = n, make(chan struct{}, 1)
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
@@ -91,8 +96,8 @@ func Open(o Options) (*Node, error) {
 	return n, nil
 }
 
-// Start opens the log and the stores and joins all groups. If the node needs a snapshot transfer, Start blocks until
-// the transfer is complete or ctx is done. The caller must close the node even if Start fails.
+// Start opens the log and the stores and joins the groups that the node holds. If the node needs a snapshot transfer,
+// Start blocks until the transfer is complete or ctx is done. The caller must close the node even if Start fails.
 func (n *Node) Start(ctx context.Context) error {
 	if n.Seeding() {
 		n.seeded.Store(true)
@@ -165,7 +170,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	})
 }
 
-// join makes this node take part in all groups.
+// join makes this node take part in the groups that it holds.
 func (n *Node) join() (err error) {
 	if n.host, err = n.newHost(n.o.Listener); err != nil {
 		return err
@@ -182,14 +187,12 @@ func (n *Node) join() (err error) {
 	if err := n.control.start(n.control.follow, n.control.applied); err != nil {
 		return unusable(n.dir.path, err, true)
 	}
-	for id := uint16(1); id <= uint16(n.o.Groups); id++ {
-		g, err := n.newMail(id)
-		if err != nil {
-			return badStores(n.dir.path, err, true)
+	for _, g := range n.mail {
+		if g.rows = n.stores.Reader(g.id); n.stores.Absent(g.id) {
+			continue
 		}
-		n.mail = append(n.mail, g)
-		if err := g.start(g.follow, func() {}); err != nil {
-			return unusable(n.dir.path, err, true)
+		if _, err := g.start(); err != nil {
+			return err
 		}
 	}
 	n.joined.Store(&n.mail)
@@ -206,7 +209,9 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		}
 		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
 	})
+	life, end := context.WithCancel(context.Background())
 	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), cutting: make(chan struct{}, 1),
+		life: life, end: end, freed: func(*machine.Outcome) {},
 		time: &groupTime{clock: n.clock, rules: rules, seen: rules.Clock()}}
 }
 
@@ -214,17 +219,17 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 func (n *Node) keepUp() {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stopUpkeep = cancel
+	for g := range n.held() {
+		n.upkeep.Go(func() { g.keepTime(ctx) })
+	}
 	relocator := newRelocator(n)
 	for _, run := range []func(context.Context){
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run,
+		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run, n.placer.run, n.holdings.run,
 	} {
 		n.upkeep.Go(func() { run(ctx) })
-	}
-	for _, g := range n.mail {
-		n.upkeep.Go(func() { g.keepTime(ctx) })
 	}
 }
 

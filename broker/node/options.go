@@ -91,6 +91,8 @@ type Testing struct {
 	Destination func(destination.Store) destination.Store
 	// AtPoint is called when a group reaches the snapshot point of a backup. It may block the group.
 	AtPoint func(group uint16)
+	// Dropping is called when a replica has stopped, before its leader is asked whether it may be deleted.
+	Dropping func(group uint16)
 	// Joining is called after the node has connected to its peers and before its groups start. It may block.
 	Joining func()
 	// Level caps the feature level at which a new group starts.

@@ -24,6 +24,28 @@ func (p *pace) rest(ctx context.Context) {
 	p.begun = time.Now()
 }
 
+// rate keeps a transfer to a number of bytes per second. Zero means no limit.
+type rate struct {
+	bytesPerSecond int64
+	next           time.Time // when the bytes so far are paid for
+}
+
+func newRate(bytesPerSecond int64) *rate { return &rate{bytesPerSecond, time.Now()} }
+
+// take waits until the transfer may go on after n more bytes. A stall earns no more than restMost of credit.
+func (r *rate) take(ctx context.Context, n int) {
+	if r.bytesPerSecond <= 0 {
+		return
+	}
+	if earliest := time.Now().Add(-restMost); r.next.Before(earliest) {
+		r.next = earliest
+	}
+	r.next = r.next.Add(time.Duration(n) * time.Second / time.Duration(r.bytesPerSecond))
+	if wait := time.Until(r.next); wait > 0 {
+		pause(ctx, wait)
+	}
+}
+
 // pause waits for d. If ctx ends before that, it returns the cause.
 func pause(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -57,6 +58,7 @@ const (
 type relocator struct {
 	node       *Node
 	segmentAge time.Duration
+	changes    uint64 // of the placer, when the kept segments were weighed
 	outdated   uint64 // segments up to this one have a data key that is to be retired
 	// journalBytes is how much of the journal does not count as old. It is less than usual while the disk is nearly
 	// full.
@@ -92,11 +94,8 @@ func (s *relocator) run(ctx context.Context) {
 			return
 		}
 		began = time.Now()
-		err := s.look(ctx)
-		if err == nil && s.node.idle.Load() {
-			err = s.shrink(ctx)
-		}
-		for _, g := range s.node.mail {
+		err := s.tend(ctx)
+		for g := range s.node.held() {
 			if err == nil && ctx.Err() == nil {
 				err = g.restore(ctx)
 			}
@@ -108,9 +107,26 @@ func (s *relocator) run(ctx context.Context) {
 	}
 }
 
+// tend gives up what is not needed. No replica stops meanwhile, because its bodies would count as dead, and it may be
+// started again.
+func (s *relocator) tend(ctx context.Context) error {
+	release, err := s.node.placer.steady(ctx)
+	if err != nil {
+		return nil
+	}
+	defer release()
+	if changes := s.node.placer.changes.Load(); changes != s.changes {
+		s.changes, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
+	}
+	if err := s.look(ctx); err != nil || !s.node.idle.Load() {
+		return err
+	}
+	return s.shrink(ctx)
+}
+
 // look relocates bodies, drops segments and sweeps, if there is enough to do.
 func (s *relocator) look(ctx context.Context) error {
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		if err := g.weighShared(); err != nil {
 			return err
 		}
@@ -147,7 +163,7 @@ func (s *relocator) look(ctx context.Context) error {
 	if err := s.giveUp(ctx, s.free(s.old(s.node.journal.Closed()))); err != nil || !stale {
 		return err
 	}
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		if err := g.sweep(ctx); err != nil {
 			return err
 		}
@@ -160,7 +176,7 @@ func (s *relocator) look(ctx context.Context) error {
 // allowed on top.
 func (s *relocator) dead() int64 {
 	kept, live := s.keptBytes, int64(0)
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		kept, live = kept+g.relocatedBytes, live+int64(g.liveBytes())
 	}
 	return max(kept-kept/8-2*live, 0)
@@ -305,7 +321,7 @@ func (s *relocator) cutFor(
 	}
 	var all sync.WaitGroup
 	var mu sync.Mutex
-	for _, g := range s.node.groups() {
+	for g := range s.node.groups() {
 		if last[g.id] == 0 || last[g.id] < s.node.journal.Group(g.id).FirstIndex() {
 			continue
 		}
@@ -350,7 +366,7 @@ func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
 // flushFor flushes the stores if they do not durably have everything from the entries up to last. Otherwise a restart
 // would have to replay some of these entries, and they could not be cut.
 func (s *relocator) flushFor(ctx context.Context, last map[uint16]uint64) error {
-	for _, g := range s.node.groups() {
+	for g := range s.node.groups() {
 		durable, err := s.node.stores.DurableApplied(g.id)
 		if err != nil {
 			return err
@@ -380,8 +396,11 @@ func (s *relocator) free(old []journal.Segment) (free []journal.Segment) {
 // firstIndexes returns where the logs of the groups begin.
 func (s *relocator) firstIndexes() map[uint16]uint64 {
 	first := map[uint16]uint64{}
-	for _, g := range s.node.groups() {
-		first[g.id], _ = s.node.journal.Group(g.id).Base()
+	for id := range uint16(s.node.o.Groups + 1) {
+		log := s.node.journal.Group(id)
+		if first[id], _ = log.Base(); s.node.stores.Absent(id) && log.LastIndex() == 0 {
+			first[id] = math.MaxUint64
+		}
 	}
 	return first
 }
@@ -404,7 +423,7 @@ func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) 
 			parts[r.Group] = append(parts[r.Group], part{r, i})
 		}
 	}
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		of := parts[g.id]
 		if len(of) == 0 || g.machine.LiveBytes() == 0 {
 			continue
@@ -430,7 +449,7 @@ func (s *relocator) weigh(segments []journal.Segment) (live []int64, err error) 
 // that cannot be read.
 func (s *relocator) relocate(ctx context.Context, segments []journal.Segment) (unread map[uint64]bool, err error) {
 	unread = map[uint64]bool{}
-	for _, g := range s.node.mail {
+	for g := range s.node.held() {
 		var runs []segmentRun
 		for _, segment := range segments {
 			for _, r := range segment.Runs {

@@ -97,22 +97,36 @@ func (n *Node) Stalled() bool { return n.joined.Load() != nil && n.host.WritePen
 
 // noVote reports whether this node should vote, but a group has not given it a vote yet.
 func (n *Node) noVote() bool {
-	return n.joined.Load() != nil && slices.Contains(n.Voters(), n.o.Node) &&
-		slices.ContainsFunc(n.groups(), func(g *Group) bool { return !g.HasVote() })
+	if n.joined.Load() == nil {
+		return false
+	}
+	for id := range uint16(n.o.Groups + 1) {
+		g, unpin := n.pinGroup(id)
+		lacks := n.votesIn(id) && (g == nil || !g.HasVote())
+		if unpin(); lacks {
+			return true
+		}
+	}
+	return false
+}
+
+// votesIn reports whether the layout wants this node to vote in a group.
+func (n *Node) votesIn(group uint16) bool {
+	return slices.Contains(n.Placement(group).Voters, n.o.Node)
 }
 
 // Lacks returns the data that this node still has to copy. After a snapshot transfer it returns LacksState until the
 // groups have started, because only then can the node determine whether it is a voter and which bodies are missing.
+// A group that is still moving to this node does not count.
 func (n *Node) Lacks() Lack {
-	mail := n.joined.Load()
-	if mail == nil {
+	if n.joined.Load() == nil {
 		if n.seeded.Load() || n.Seeding() {
 			return LacksState
 		}
 		return LacksNothing
 	}
-	for _, g := range *mail {
-		if g.lacksBelow.Load() > 0 {
+	for g := range n.held() {
+		if g.lacksBelow.Load() > 0 && !g.arriving() {
 			return LacksBodies
 		}
 	}
@@ -199,7 +213,7 @@ func (n *Node) raise(reports map[string]report) (waiting bool) {
 	if most := n.o.Testing.Level; most > 0 {
 		level = min(level, most)
 	}
-	for _, g := range n.groups() {
+	for g := range n.groups() {
 		if g.rules.Level() > 1 {
 			continue
 		}

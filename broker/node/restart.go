@@ -31,15 +31,35 @@ func (n *Node) Whole(ctx context.Context) error {
 			return fmt.Errorf("the disk of node %s is nearly full", m.Node)
 		}
 	}
-	for _, g := range n.groups() {
-		switch {
-		case !g.HasVote() && slices.Contains(n.Voters(), n.o.Node):
-			return fmt.Errorf("the node is not a voter in group %d", g.id)
-		case g.CatchUp(ctx) != nil:
-			return fmt.Errorf("the node is lagging in group %d", g.id)
+	for id := range uint16(n.o.Groups + 1) {
+		if err := n.wholeIn(ctx, id); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// wholeIn is the part of [Node.Whole] that concerns one group.
+func (n *Node) wholeIn(ctx context.Context, group uint16) error {
+	g, unpin := n.pinGroup(group)
+	defer unpin()
+	switch {
+	case !n.Placement(group).Has(n.o.Node):
+	case g == nil || group != controlGroup && n.mail[group-1].lacksBodies():
+		return fmt.Errorf("the node is still copying group %d", group)
+	case !g.HasVote() && n.votesIn(group):
+		return fmt.Errorf("the node is not a voter in group %d", group)
+	case g.CatchUp(ctx) != nil:
+		return fmt.Errorf("the node is lagging in group %d", group)
+	}
+	return nil
+}
+
+// lacksAny reports whether this node lacks the rows or bodies of a group that the layout wants it to hold.
+func (n *Node) lacksAny() bool {
+	return slices.ContainsFunc(n.mail, func(g *MailGroup) bool {
+		return n.Placement(g.id).Has(n.o.Node) && (!g.Held() || g.lacksBodies())
+	})
 }
 
 // Leave returns nil if this node can stop safely, because all other nodes have complete copies and are not about to

@@ -196,7 +196,7 @@ func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
 			return err
 		}
 	}
-	if err := cmp.Or(add(r.Backup.Summary.StoreRows), planting.Finish(nil)); err != nil {
+	if err := cmp.Or(add(r.Backup.Summary.StoreRows), planting.Finish()); err != nil {
 		return err
 	}
 	if err := storage.Transplant(stores, beside.Dir); err != nil {

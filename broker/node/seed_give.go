@@ -70,6 +70,12 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.answerStanding(), nil
 	case seedMove:
 		return d.node.layouts.answerMove(node, &q)
+	case seedHoldings:
+		return d.node.holdings.answer(node, q.payload)
+	case seedConfirm:
+		return d.node.placer.answerConfirm(node, &q)
+	case seedAsk:
+		return d.node.answerAsk(node, &q)
 	case seedComplete:
 		return d.node.answerComplete()
 	}

@@ -16,7 +16,8 @@ import (
 //	question    u8 version 1, u8 what, id[16]; for a page also u8 store, bytes16 key behind which it begins;
 //	            for a digest not the id, but u16 group, u64 index
 //	            for a trial or a check also signer[32], bytes16 address of the destination;
-//	            for a move not the id, but bytes8 peer address, bytes8 client address
+//	            for a move not the id, but bytes8 peer address, bytes8 client address;
+//	            for holdings, a confirmation or a question of the server not the id, but u16 group, payload
 //	verdict     u8 version 1, u8 tested, why the node cannot use the destination
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
 //	page        u8 version 1, u8 last, SHA-256 of the question, last and the rows; rows (see package storage)
@@ -50,6 +51,11 @@ const (
 	seedStanding = 13
 	// seedMove asks the leader of the control group to put the asking node's addresses into the layout.
 	seedMove = 14
+	// seedHoldings exchanges what two nodes hold, seedConfirm asks a group's leader for its committed state, and
+	// seedAsk carries a question of package server. All three have a group and a payload.
+	seedHoldings = 15
+	seedConfirm  = 16
+	seedAsk      = 17
 )
 
 type seedQuestion struct {
@@ -59,6 +65,7 @@ type seedQuestion struct {
 	behind  []byte
 	group   uint16 // for seedDigest, with index
 	index   uint64
+	payload []byte
 	audit   machine.Audit // for seedAudit
 	signer  [32]byte      // for seedTrial and seedChecked, with address
 	address string
@@ -71,6 +78,9 @@ func (q *seedQuestion) append(dst []byte) []byte {
 	dst = append(dst, seedVersion, q.what)
 	if q.what == seedDigest {
 		return codec.AppendU64(codec.AppendU16(dst, q.group), q.index)
+	}
+	if q.what >= seedHoldings && q.what <= seedAsk {
+		return append(codec.AppendU16(dst, q.group), q.payload...)
 	}
 	if q.what == seedAudit {
 		return q.audit.AppendFields(dst)
@@ -99,6 +109,8 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	switch q.what = r.U8(); q.what {
 	case seedDigest:
 		q.group, q.index = r.U16(), r.U64()
+	case seedHoldings, seedConfirm, seedAsk:
+		q.group, q.payload = r.U16(), r.Rest()
 	case seedAudit:
 		q.audit.ReadFields(&r)
 	case seedCertificate:
@@ -114,7 +126,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	if q.what == seedPage {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
-	if !known || q.what < seedBegin || q.what > seedSetup && q.what < seedCertificate || q.what > seedMove {
+	if !known || q.what < seedBegin || q.what > seedSetup && q.what < seedCertificate || q.what > seedAsk {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()

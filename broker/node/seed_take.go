@@ -2,11 +2,11 @@ package node
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
@@ -17,10 +17,11 @@ import (
 )
 
 // A node takes a seed if it was away for longer than the other nodes keep entries for it, or if its stores are damaged
-// or differ from those of a majority. The seed has the rows of all groups. It comes from any other node, into a
-// directory of its own, and nothing that this node has is changed until all rows are there. Then the seed takes the
-// place of the old stores, and the logs go on behind it. Until then no group runs on this node. Bodies come later,
-// while the node works (bodies.go).
+// or differ from those of a majority. The seed has the rows of all groups that the node should hold. It comes from
+// other nodes, into a directory of its own, and nothing that this node has is changed until all rows are there. Then
+// the seed takes the place of the old stores, and the logs go on behind it. Until then no group runs on this node.
+// Bodies come later, while the node works (bodies.go). A node that holds only some groups replaces a mail group that
+// has fallen behind without a restart, in the way that it gets a new one (placer.go).
 //
 //	seed/        exists while a node needs a seed, or has not finished taking one
 //	seed/all     exists if relocated bodies may be damaged too, until the undamaged ones are saved
@@ -34,19 +35,7 @@ import (
 // node copies a snapshot from another node.
 var ErrNeedsSeed = errors.New("this node will copy a snapshot from another node when it restarts")
 
-const (
-	seedDir = "seed"
-	// seedPause is how long a node waits before it asks again. seedPatience is how long it asks for a page before it
-	// begins a new seed, perhaps from another node.
-	seedPause    = time.Second
-	seedPatience = time.Minute
-	// seedTell is how often the node logs how far it is.
-	seedTell = 10 * time.Second
-	// seedPart bounds the time for taking rows: at most 1/seedPart of it, because the donor has other things to do.
-	seedPart = 2
-	// seedBeside is how many bytes of rows may come on top of what the donor has announced, which only counts files.
-	seedBeside = 16 << 20
-)
+const seedDir = "seed"
 
 func (d *dataDir) seedPath() string { return filepath.Join(d.path, seedDir) }
 
@@ -130,6 +119,12 @@ func Reseed(o *Options) (replica string, err error) {
 
 // lacks is called when a log of this node lacks entries that no other node has in its log any more.
 func (n *Node) lacks(group uint16) {
+	elsewhere := func(g *MailGroup) bool { return !n.votesIn(g.id) }
+	if group != controlGroup && n.LayoutVersion() > 0 && slices.ContainsFunc(n.mail, elsewhere) {
+		n.placer.lacking[group].Store(true)
+		signal(n.placer.wake)
+		return
+	}
 	n.needsSeed(fmt.Errorf("this node needs log entries of group %d that the other nodes have compacted", group))
 }
 
@@ -158,8 +153,7 @@ func (n *Node) takeSeed(ctx context.Context) (err error) {
 		n.journal = nil
 	}()
 	if !n.dir.seedHas(seedWhole) {
-		s := seeding{node: n}
-		if err := s.run(ctx); errors.Is(err, errPlant) {
+		if err := n.seedNode(ctx); errors.Is(err, errPlant) {
 			return unusable(n.dir.seedPath(), err, false)
 		} else if err != nil {
 			return fmt.Errorf("copying a snapshot from another node: %w", err)
@@ -226,6 +220,9 @@ func (n *Node) plantSeed() error {
 		return err
 	}
 	for group, a := range applied {
+		if a.Index == 0 {
+			continue // the group is absent
+		}
 		if err := raftlog.GoOnBehind(n.journal.Group(uint16(group)), a.Index, a.Term); err != nil {
 			return fmt.Errorf("the log of group %d: %w", group, err)
 		}
@@ -233,85 +230,15 @@ func (n *Node) plantSeed() error {
 	return nil
 }
 
-// seeding is the state of a node while it takes a seed.
-type seeding struct {
-	node  *Node
-	host  *raftlog.Host
-	from  string // the donor
-	id    [16]byte
-	offer seedOffer
-	bytes int64
-	told  time.Time
-}
-
-// run asks one node after another until it has taken a seed from one of them.
-func (s *seeding) run(ctx context.Context) (err error) {
-	n := s.node
+// seedNode takes the control group and all mail groups that the node should hold, into new stores in seed/.
+func (n *Node) seedNode(ctx context.Context) (err error) {
 	peers, returned := Lend(n.o.Listener)
+	s := seeding{node: n, needed: []uint16{controlGroup}}
 	if s.host, err = n.newHost(peers); err != nil {
 		return err
 	}
 	defer returned()
 	defer s.host.Close()
-	for {
-		for _, k := range storage.Kinds() { // what an earlier attempt has left takes the room for this one
-			if err := files.RemoveAll(filepath.Join(n.dir.seedPath(), k.String())); err != nil {
-				return errors.Join(errPlant, err)
-			}
-		}
-		if err := n.space.measure(); err != nil {
-			return err
-		}
-		why := errors.New("no other node is reachable; if the nodes that this one knows have been removed, add a " +
-			"present one to cluster.members")
-		for _, donor := range n.roster.Nodes() {
-			if donor == n.o.Node || !s.host.Reachable(donor) {
-				continue
-			}
-			s.from = donor
-			err := s.take(ctx)
-			if err == nil || errors.Is(err, errPlant) {
-				return err
-			}
-			why = fmt.Errorf("node %s: %w", donor, err)
-		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		n.repeated.Warn("snapshot transfer has not succeeded yet; retrying", "err", why)
-		if err := pause(ctx, seedPause); err != nil {
-			return err
-		}
-	}
-}
-
-// errPlant marks errors of this node, against which another donor would not help.
-var errPlant = errors.New("writing the snapshot")
-
-// take takes a seed from s.from.
-func (s *seeding) take(ctx context.Context) (err error) {
-	n := s.node
-	rand.Read(s.id[:])
-	offer, err := s.ask(ctx, &seedQuestion{what: seedBegin})
-	if err != nil {
-		return err
-	}
-	if s.offer, err = parseSeedOffer(offer); err == nil {
-		err = s.suits()
-	}
-	if err != nil {
-		return err
-	}
-	defer s.ask(context.WithoutCancel(ctx), &seedQuestion{what: seedEnd})
-	stands := map[uint16]uint64{}
-	for group, a := range s.offer.applied {
-		stands[uint16(group)] = a.Index
-	}
-	s.host.Stand(stands)
-	s.bytes, s.told = 0, time.Now()
-	n.copying.total.Store(uint64(s.offer.diskBytes))
-	n.log.Info("copying a snapshot from another node", "node", s.from, "bytes", s.offer.diskBytes)
-
 	stores := n.dir.storeOptions(&n.o, n.fatal)
 	stores.Dir = n.dir.seedPath()
 	planting, err := storage.Plant(stores, n.o.Groups+1, n.dir.seedHas(seedAll))
@@ -319,103 +246,37 @@ func (s *seeding) take(ctx context.Context) (err error) {
 		return errors.Join(errPlant, err)
 	}
 	defer func() { err = errors.Join(err, planting.Close()) }()
-	for _, store := range [...]storage.Kind{storage.State, storage.Keys} {
-		if err := s.rows(ctx, planting, store); err != nil {
-			return err
+	s.stores = planting.Stores()
+	s.finished = func(group uint16) error {
+		if group != controlGroup {
+			return nil
 		}
-	}
-	return planted(planting.Finish(s.offer.applied))
-}
-
-// planted marks an error with errPlant, unless it says that the seed itself is damaged.
-func planted(err error) error {
-	if err == nil || errors.Is(err, storage.ErrDamaged) {
+		donors, err := s.stores.Reader(controlGroup).Layout()
+		if n.roster.follow(&donors) {
+			s.host.RosterChanged()
+		}
+		for id := uint16(1); id <= uint16(n.o.Groups) && err == nil; id++ {
+			if n.LayoutVersion() == 0 || n.Placement(id).Has(n.o.Node) {
+				s.needed = append(s.needed, id)
+			} else {
+				err = s.stores.MarkAbsent(id)
+			}
+		}
 		return err
 	}
-	return errors.Join(errPlant, err)
-}
-
-// suits returns an error if a seed cannot be used here.
-func (s *seeding) suits() error {
-	n := s.node
-	needed, free := s.offer.diskBytes+s.offer.diskBytes/4, n.space.disk().free
-	n.copying.noRoom.Store(free < needed)
-	switch {
-	case s.offer.format != storage.Format:
-		return fmt.Errorf("the source node's stores have format %d, but this program supports format %d",
-			s.offer.format, storage.Format)
-	case free < needed:
-		return fmt.Errorf("the snapshot needs %d bytes, but only %d are free; free some space on this node's disk",
-			needed, free)
-	case len(s.offer.applied) != n.o.Groups+1:
-		return fmt.Errorf("the source node has %d groups, but this node has %d", len(s.offer.applied), n.o.Groups+1)
-	}
-	for group, a := range s.offer.applied {
-		if log := n.journal.Group(uint16(group)); a.Index == 0 || !raftlog.CanGoOnBehind(log, a.Index) {
-			base, _ := log.Base()
-			return fmt.Errorf("the snapshot of group %d ends at index %d, but this node's log begins at %d",
-				group, a.Index, base)
-		}
-	}
-	return nil
-}
-
-// rows takes all rows of one store.
-func (s *seeding) rows(ctx context.Context, to *storage.Planting, store storage.Kind) error {
-	pace := newPace(seedPart)
-	for last := false; !last; pace.rest(ctx) {
-		q := seedQuestion{what: seedPage, store: store, behind: to.Behind(store)}
-		page, err := s.ask(ctx, &q)
-		if err != nil {
+	for {
+		err := s.askAround(ctx, n.roster.Nodes())
+		switch {
+		case err == nil:
+			return planted(planting.Finish())
+		case errors.Is(err, errPlant):
 			return err
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
 		}
-		var rows []byte
-		if rows, last, err = openSeedPage(page, q.append(nil)); err == nil && !last && len(rows) == 0 {
-			err = errSeedMessage
-		}
-		if err != nil {
-			return err
-		}
-		if err := planted(to.Add(store, rows)); err != nil {
-			return err
-		}
-		if err := s.progress(len(rows)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// ask asks the donor a question. If it is for a page, ask tries again for a while when the connection fails: the donor
-// still has the seed.
-func (s *seeding) ask(ctx context.Context, q *seedQuestion) ([]byte, error) {
-	q.id = s.id
-	for start := time.Now(); ; {
-		answer, err := s.host.AskSeed(ctx, s.from, q.append(nil))
-		if loses := s.node.o.Testing.LosesPage; loses != nil && q.what == seedPage && loses(q.append(nil)) {
-			err = errors.New("connection lost")
-		}
-		if err == nil || errors.Is(err, raftlog.ErrNotFound) || q.what != seedPage || time.Since(start) > seedPatience {
-			return answer, err
-		}
+		n.repeated.Warn("snapshot transfer has not succeeded yet; retrying", "err", err)
 		if err := pause(ctx, seedPause); err != nil {
-			return nil, err
+			return err
 		}
 	}
-}
-
-// progress counts the bytes of rows, and logs now and then how many there are. It returns an error if far more come
-// than the donor has announced, because there may be no room for them.
-func (s *seeding) progress(n int) error {
-	s.bytes += int64(n)
-	s.node.copying.done.Store(uint64(s.bytes))
-	if s.bytes > 2*s.offer.diskBytes+seedBeside {
-		return fmt.Errorf("%w: received %d bytes, but expected %d", errSeedMessage, s.bytes, s.offer.diskBytes)
-	}
-	if time.Since(s.told) > seedTell {
-		s.told = time.Now()
-		s.node.log.Info("copying a snapshot from another node", "node", s.from, "taken_bytes", s.bytes,
-			"bytes", s.offer.diskBytes)
-	}
-	return nil
 }

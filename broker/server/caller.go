@@ -155,8 +155,8 @@ var renewRate = storage.Rate{Count: 1 << 20, PerSeconds: 3600}
 
 // mayRenew is [Server.mayStore] for the keys of a mailbox. If the mailbox already has keys, a limited rate is allowed
 // even when a disk is nearly full. An owner renews its keys before it receives, and receiving frees disk space.
-func (c *caller) mayRenew(mb *storage.Mailbox, bytes int) error {
-	err := c.server.mayStore()
+func (c *caller) mayRenew(g Group, mb *storage.Mailbox, bytes int) error {
+	err := c.server.mayStore(g)
 	if err == nil || mb.KeyVersion == 0 {
 		return err
 	}
@@ -177,7 +177,7 @@ func (c *caller) reserveGrant(add *machine.GrantAdd) (release func(), err error)
 	if isOperator(c.principal) || c.server.control.Grants().Same(add) != nil {
 		return func() {}, nil
 	}
-	if err := c.server.mayStore(); err != nil {
+	if err := c.server.mayStore(c.server.control); err != nil {
 		return nil, err
 	}
 	most, underWay := c.server.o.Share.Of(machine.MaxGrants), &c.account.grants

@@ -20,7 +20,7 @@ func (c *conn) handleFanout(request uint32, payload []byte) error {
 	}
 	g, err := c.server.leading(m.Sends[0].Mailbox.Slot)
 	if err == nil {
-		err = cmp.Or(needsLevel(g, machine.LevelFanout), c.server.mayStore(), c.server.checkFanout(g, &m),
+		err = cmp.Or(needsLevel(g, machine.LevelFanout), c.server.mayStore(g), c.server.checkFanout(g, &m),
 			c.weigh(request, len(m.Sends)*wire.SendWeight))
 	}
 	if err == nil {

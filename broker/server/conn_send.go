@@ -57,7 +57,7 @@ func (c *conn) takeSend(m *wire.Send, in *intake, done *sendDone) error {
 	if done.group = g; err != nil {
 		return err
 	}
-	if err := c.server.mayStore(); err != nil {
+	if err := c.server.mayStore(g); err != nil {
 		return err
 	}
 	if in.group != g {

@@ -102,7 +102,12 @@ func (n *fakeNode) MemberStatuses() []node.MemberStatus {
 	return []node.MemberStatus{{Member: node.Member{Node: "n1"}, Reachable: true, Level: n.level}}
 }
 
-func (n *fakeNode) FullMember() string {
+func (n *fakeNode) Placement(uint16) storage.Placement {
+	return storage.Placement{Voters: []string{"n1"}}
+}
+func (n *fakeNode) Holdings(string) []node.Holding { return nil }
+
+func (n *fakeNode) FullVoter(uint16) string {
 	if n.full.Load() {
 		return "n1"
 	}
@@ -243,6 +248,10 @@ type fakeMail struct {
 	rules  *machine.Mail
 	stores *storage.Stores
 }
+
+func (g *fakeMail) Held() bool                                  { return true }
+func (g *fakeMail) Ask(context.Context, []byte) ([]byte, error) { return nil, node.ErrNoHolder }
+func (g *fakeMail) OnAsk(func(string, []byte) ([]byte, error))  {}
 
 func (g *fakeMail) Lookup(id [16]byte) (*storage.Mailbox, error)        { return g.rules.Lookup(id) }
 func (g *fakeMail) LookupKnown(r []*storage.Mailbox, ids [][16]byte)    { g.rules.LookupKnown(r, ids) }

@@ -87,7 +87,7 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 	if !r.server.control.Fresh() {
 		return errStale
 	}
-	if err := cmp.Or(g.MustLead(), r.server.mayStore()); err != nil {
+	if err := cmp.Or(g.MustLead(), r.server.mayStore(g)); err != nil {
 		return err
 	}
 	names := make([]string, len(items))

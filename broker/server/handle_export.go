@@ -156,7 +156,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	if mb.Owner != r.principal {
 		return nil, notOwner("only the owner of the mailbox can import messages into it")
 	}
-	if err := r.server.mayStore(); err != nil {
+	if err := r.server.mayStore(g); err != nil {
 		return nil, err
 	}
 	command := machine.Import{Principal: r.principal, Mailbox: mb.ID, Source: m.Source, After: m.After}

@@ -78,7 +78,7 @@ func handleKeyRecordPublish(r *request, m *wire.KeyRecordPublish) (wire.Message,
 		err = refusal(wire.CodeMailboxGone, "the mailbox with this id has a different name")
 	}
 	if err == nil {
-		err = r.mayRenew(mb, len(m.Record))
+		err = r.mayRenew(g, mb, len(m.Record))
 	}
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ func handleKeyringGet(r *request, m *wire.KeyringGet) (wire.Message, error) {
 func handleKeyringPut(r *request, m *wire.KeyringPut) (wire.Message, error) {
 	g, mb, err := ownMailbox(r, &m.Mailbox)
 	if err == nil {
-		err = r.mayRenew(mb, len(m.Keyring))
+		err = r.mayRenew(g, mb, len(m.Keyring))
 	}
 	if err != nil {
 		return nil, err
@@ -136,7 +136,7 @@ func ownMailbox(r *request, ref *wire.MailboxRef) (*mailGroup, *storage.Mailbox,
 func handleSessionPut(r *request, m *wire.SessionPut) (wire.Message, error) {
 	g, mb, err := r.byID(m.Mailbox, wire.ActionSend)
 	if err == nil {
-		err = r.server.mayStore()
+		err = r.server.mayStore(g)
 	}
 	if err == nil {
 		err = r.server.sessions.mayBegin(g, r.principal, mb.ID, len(m.Inits))

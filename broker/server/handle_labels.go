@@ -38,7 +38,7 @@ func handleLabelsPut(r *request, m *wire.LabelsPut) (wire.Message, error) {
 		err = needsLevel(g, machine.LevelLabels)
 	}
 	if err == nil {
-		err = r.mayRenew(mb, len(m.Labels))
+		err = r.mayRenew(g, mb, len(m.Labels))
 	}
 	if err != nil {
 		return nil, err

@@ -210,7 +210,7 @@ func (c *carrier) collect(source *mailGroup, seen map[route]bool) error {
 	for _, q := range queues {
 		r := route{source.ID(), q.target}
 		seen[r] = true
-		if g.server.mayStore() == nil {
+		if g.server.mayStore(g) == nil {
 			err = cmp.Or(err, c.offer(source, r, q.ReceiptQueue))
 		}
 	}

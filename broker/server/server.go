@@ -52,7 +52,9 @@ type Node interface {
 	Outstanding() []string
 	LayoutVersion() uint64
 	MemberStatuses() []node.MemberStatus
-	FullMember() string
+	FullVoter(group uint16) string
+	Placement(group uint16) storage.Placement
+	Holdings(member string) []node.Holding
 	OnDisk(live uint64) uint64
 }
 
@@ -88,9 +90,12 @@ type Control interface {
 	Behind(index uint64, served map[string]bool) (reached, away []string)
 }
 
-// Mail is a mail group, which stores mailboxes and their messages. See [node.Mail].
+// Mail is a mail group, which stores mailboxes and their messages. See [node.MailGroup].
 type Mail interface {
 	Group
+	Held() bool
+	Ask(ctx context.Context, question []byte) ([]byte, error)
+	OnAsk(func(from string, question []byte) ([]byte, error))
 	Follow(func(leading bool)) (stop func())
 	OnFreed(func(*machine.Outcome))
 	Lookup(mailbox [16]byte) (*storage.Mailbox, error)
@@ -374,9 +379,9 @@ func (s *Server) groups() []Group {
 	return all
 }
 
-// mayStore returns an error while the disk of any node is nearly full, because every node stores every message.
-func (s *Server) mayStore() error {
-	if member := s.node.FullMember(); member != "" {
+// mayStore returns an error while the disk of any voter of a group is nearly full.
+func (s *Server) mayStore(g Group) error {
+	if member := s.node.FullVoter(g.ID()); member != "" {
 		return refusal(wire.CodeFull, "the disk of node %s is nearly full", member)
 	}
 	return nil

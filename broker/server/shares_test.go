@@ -263,7 +263,7 @@ func TestKeyRecordsFillNoDisk(t *testing.T) {
 	}
 	n.full.Store(true)
 	c, renewed := connOf(t, n.server(), "ada"), 0
-	for renewed < 100 && c.mayRenew(&storage.Mailbox{KeyVersion: 1}, wire.KeyRecordBytes) == nil {
+	for renewed < 100 && c.mayRenew(c.server.mail[0], &storage.Mailbox{KeyVersion: 1}, wire.KeyRecordBytes) == nil {
 		renewed++
 	}
 	if renewed != 16 {
