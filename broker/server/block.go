@@ -43,7 +43,7 @@ func (s *Server) watchBlocks(ctx context.Context) {
 		case <-s.blocks:
 		}
 		for _, g := range s.mail {
-			if err := g.giveBackBlocked(); err != nil {
+			if err := g.giveBackBlocked(); err != nil && !errors.Is(err, storage.ErrAbsent) {
 				s.log.Error("cannot read the leases of blocked principals; their messages are redelivered when the "+
 					"leases expire",
 					"group", g.ID(), "err", err)

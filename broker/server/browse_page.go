@@ -94,6 +94,9 @@ func (b *browsePage) addBody(it *wire.BrowseItem, p *storage.Peeked) bool {
 
 // addSessions adds the session headers of the bodies. It leaves out those that no longer exist.
 func (b *browsePage) addSessions() error {
+	if !b.group.Held() { // Bodies that have moved with the group must not be reported as unreadable.
+		return storage.ErrAbsent
+	}
 	headers, err := b.group.Headers(b.mailbox, b.sessions)
 	for _, id := range b.sessions {
 		if origin, init := cutOrigin(headers[id]); init != nil {

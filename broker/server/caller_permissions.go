@@ -54,6 +54,8 @@ var errStale = refusal(wire.CodeUnavailable,
 // errNoMailbox does not reveal whether the mailbox was deleted, never existed, or is inaccessible to the principal.
 var errNoMailbox = refusal(wire.CodeMailboxGone, "no mailbox with this id exists, or you have no permission on it")
 
+var errNoName = refusal(wire.CodeNotFound, "there is no mailbox with this name")
+
 // mailbox returns the mailbox with an id if the caller has all of actions on it.
 func (c *caller) mailbox(g *mailGroup, id [16]byte, actions wire.Actions) (*storage.Mailbox, error) {
 	u, err := c.use(g, id)
@@ -296,7 +298,7 @@ func (c *caller) named(g *mailGroup, name string, actions ...wire.Actions) (stor
 		err := c.may(a, name, mb.Owner)
 		switch {
 		case err == nil && missing != nil:
-			return mb, refusal(wire.CodeNotFound, "there is no mailbox with this name")
+			return mb, errNoName
 		case err == nil:
 			return mb, nil
 		case denied == nil || errors.Is(err, errStale):
@@ -343,7 +345,7 @@ func notOperator(detail string) error {
 // query selects a page of the mailboxes that a principal may see. These are the mailboxes on which it has stat or the
 // permission in use.
 type query struct {
-	group         uint16 // 0 for all
+	groups        []*mailGroup
 	in            storage.Index
 	prefix, after string
 	limit         int
@@ -361,10 +363,7 @@ type located struct {
 // cut short, because the cursor would then reveal the name of a mailbox that the principal may not see.
 func (c *caller) page(q query) (page []located, more bool, err error) {
 	reach := spansOf(c.server.control.Grants().Reach(c.principal, machine.Actions(wire.ActionStat|q.use)))
-	for _, g := range c.server.mail {
-		if q.group != 0 && q.group != g.ID() {
-			continue
-		}
+	for _, g := range q.groups {
 		found, err := c.visible(g, &q, reach)
 		if err != nil {
 			return nil, false, err

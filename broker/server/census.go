@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -69,7 +70,7 @@ func (c *census) take(ctx context.Context) (worked time.Duration) {
 		took, err := count.read(ctx)
 		if worked += took; err == nil {
 			all = append(all, count)
-		} else if ctx.Err() == nil {
+		} else if ctx.Err() == nil && !errors.Is(err, storage.ErrAbsent) {
 			c.server.repeated.Error("cannot scan mailboxes for metrics", "group", g.ID(), "err", err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -147,6 +148,11 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 			f.RetryAfterMillis = waitMillis(r.wait)
 		}
 		return hintAt(f, err)
+	case errors.Is(err, storage.ErrAbsent), errors.Is(err, node.ErrNoHolder):
+		if mail, ok := g.(*mailGroup); ok && mail != nil && !mail.Held() {
+			return s.failure(g, node.ErrNotLeader)
+		}
+		return s.failure(g, refusal(wire.CodeUnavailable, "a mail group that the request needs is not on this node"))
 	case errors.Is(err, node.ErrNotYet):
 		return s.failure(g, refusal(wire.CodeUnavailable, "%s", err))
 	case errors.Is(err, node.ErrNotLeader):

@@ -85,7 +85,9 @@ func (g *mailGroup) fill(m *wire.Deliver, messages []machine.Delivery) (n int) {
 			continue
 		}
 		item, err := g.item(d)
-		if err != nil {
+		if errors.Is(err, storage.ErrAbsent) {
+			return len(messages) // The group has moved. Its new leader delivers them.
+		} else if err != nil {
 			g.server.repeated.Error("a message cannot be delivered because its body is unreadable", "group", g.ID(),
 				"index", d.Index, "term", d.Term, "offset", d.Offset, "length", d.Length, "err", err)
 			if d.Key != 0 {

@@ -167,7 +167,7 @@ func (c *conn) dispatch(t wire.Type, id uint32, payload []byte) error {
 		return c.fail(id, nil, refusal(wire.CodeUnsupported, "this node does not serve %s", t))
 	case h.onConn != nil:
 		err = h.onConn(c, id, payload)
-		c.decoded.caughtUp = nil
+		c.decoded.receipts = receiptLookups{}
 	default:
 		var m wire.Message
 		if m, err = wire.Decode(t, bytes.Clone(payload)); err == nil {
@@ -203,5 +203,5 @@ type decoded struct {
 	ranges  []machine.SeqRange
 
 	limiting []*storage.Grant
-	caughtUp caughtUp
+	receipts receiptLookups
 }

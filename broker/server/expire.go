@@ -39,11 +39,16 @@ func (g *mailGroup) expire(ctx context.Context) {
 		}
 		now := g.NowMillis()
 		due := g.deadlines.due(now, expireMailboxes)
-		if len(due) > 0 && g.WriteOut() != nil {
+		if len(due) == 0 {
+			continue
+		}
+		if err := g.WriteOut(); errors.Is(err, storage.ErrAbsent) {
+			continue // The group may return to this node.
+		} else if err != nil {
 			return
 		}
 		for _, id := range due {
-			if err := g.expireMailbox(id, now); err != nil {
+			if err := g.expireMailbox(id, now); err != nil && !errors.Is(err, storage.ErrAbsent) {
 				g.server.repeated.Error("cannot read the leases and delays of a mailbox", "group", g.ID(), "err", err)
 				g.deadlines.push(id, now+readAgainMillis)
 			}

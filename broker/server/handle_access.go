@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -345,18 +346,19 @@ func grantNotFound(r *request) (wire.Message, error) {
 	return nil, refusal(wire.CodeNotFound, "no grant with this id exists, or you do not administer it")
 }
 
-// handlePrincipalList lists the principals from this node's replicas. It does not catch up, because clients ask every
+// handlePrincipalList lists the principals that this node knows. It does not catch up, because clients ask every
 // node and merge the replies, and a node that is behind must still report its connections.
 func handlePrincipalList(r *request, m *wire.PrincipalList) (wire.Message, error) {
 	if err := r.mayAdminister(); err != nil {
 		return nil, err
 	}
-	return r.listing(nil, func(func() error) (wire.Message, error) { return r.server.listPrincipals(m) })
+	return r.listing(nil, func(func() error) (wire.Message, error) { return r.server.listPrincipals(r.ctx, m, false) })
 }
 
-func (s *Server) listPrincipals(m *wire.PrincipalList) (wire.Message, error) {
+// listPrincipals returns a page of principals. If current is set, every mail group catches up first.
+func (s *Server) listPrincipals(ctx context.Context, m *wire.PrincipalList, current bool) (wire.Message, error) {
 	certificates := s.certificates.keptAndConnected()
-	principals, err := s.principals(certificates)
+	principals, err := s.principals(ctx, certificates, current)
 	if err != nil {
 		return nil, err
 	}
@@ -393,12 +395,13 @@ func (s *Server) listPrincipals(m *wire.PrincipalList) (wire.Message, error) {
 }
 
 // principals returns a summary of each principal that has one of the certificates, a grant, a block or a mailbox.
-func (s *Server) principals(certificates []knownCertificate) (map[string]*wire.PrincipalItem, error) {
-	all, byHash := map[string]*wire.PrincipalItem{}, map[[16]byte]*wire.PrincipalItem{}
+func (s *Server) principals(ctx context.Context, certificates []knownCertificate, current bool,
+) (map[string]*wire.PrincipalItem, error) {
+	all, byHash := map[string]*wire.PrincipalItem{}, map[[16]byte]string{}
 	named := func(name string) *wire.PrincipalItem {
 		if all[name] == nil {
 			all[name] = &wire.PrincipalItem{Principal: name}
-			byHash[storage.Hash16(name)] = all[name]
+			byHash[storage.Hash16(name)] = name
 		}
 		return all[name]
 	}
@@ -415,36 +418,14 @@ func (s *Server) principals(certificates []knownCertificate) (map[string]*wire.P
 	for b := range grants.Blocks() {
 		named(b.Subject).BlockedMillis = b.BeforeMillis
 	}
-	for _, g := range s.mail {
-		for hash, n := range g.Owners() {
-			if byHash[hash] == nil {
-				name, err := ownerNamed(g.Rows(), hash)
-				if errors.Is(err, storage.ErrNotFound) {
-					continue // its mailboxes were deleted meanwhile
-				}
-				if err != nil {
-					return nil, err
-				}
-				named(name)
-			}
-			byHash[hash].Mailboxes += uint64(n)
-		}
+	owners, err := s.owners(ctx, byHash, current)
+	if err != nil {
+		return nil, err
+	}
+	for name, n := range owners {
+		named(name).Mailboxes = n
 	}
 	return all, nil
-}
-
-// ownerNamed returns the name of the owner that has a hash.
-func ownerNamed(rows storage.Reader, hash [16]byte) (_ string, err error) {
-	owned, err := rows.Names(storage.OwnedByHash(hash))
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = cmp.Or(owned.Close(), err) }()
-	if owned.Seek("") == "" {
-		return "", storage.ErrNotFound
-	}
-	mb, err := owned.Mailbox()
-	return mb.Owner, err
 }
 
 // handleAuditList reads a page of the audit log. Only the leader is certain to have all committed events.

@@ -105,7 +105,10 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 			fresh = append(fresh, i)
 		}
 	}
-	room, release := r.server.reserveMailboxes(r.principal, len(fresh))
+	room, release, err := r.server.reserveMailboxes(r.ctx, r.principal, len(fresh))
+	if err != nil {
+		return err
+	}
 	for _, i := range fresh[room:] {
 		results[i].Code = wire.CodeFull
 	}
@@ -125,7 +128,7 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 		return nil
 	}
 	all = append(all, node.NewCommand(command(done.asked), done))
-	err := r.proposeIf(func() error {
+	err = r.proposeIf(func() error {
 		for _, i := range done.asked {
 			if err := r.may(wire.ActionManage, items[i].Name, ""); err != nil {
 				return err

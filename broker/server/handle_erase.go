@@ -38,15 +38,14 @@ func handleMailboxErase(r *request, m *wire.MailboxErase) (wire.Message, error) 
 	if erased, err := s.erased(g.ID(), m.ID); erased || err != nil {
 		return &wire.Done{}, err
 	}
-	if g.CatchUp(context.Background()) != nil {
-		return nil, refusal(wire.CodeUnavailable, "this node has not caught up with the mailbox's mail group")
-	}
-	mb, err := r.named(g, m.Name, wire.ActionAdmin)
-	if err == nil && mb.ID != m.ID {
-		err = errOtherID
-	}
-	if err != nil {
+	q := mailboxQuestion{name: m.Name, current: true}
+	switch err := g.consult(r.ctx, slowAnswer, &q); {
+	case err != nil:
 		return nil, err
+	case q.found == nil:
+		return nil, errNoName
+	case q.found.ID != m.ID:
+		return nil, errOtherID
 	}
 	command := machine.EraseNamed{
 		Erase:    machine.Erase{Principal: r.principal, Group: g.ID(), Mailbox: m.ID},

@@ -177,7 +177,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 			return nil, err
 		}
 	}
-	var tried caughtUp
+	var tried receiptLookups
 	for i := range m.Items {
 		item, err := importItem(r, g, mb, &m.Items[i], sessions, &tried)
 		if err != nil {
@@ -214,7 +214,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 
 // importItem converts an item, and rejects one that no sender could have stored here.
 func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredItem, sessions [][16]byte,
-	tried *caughtUp) (machine.ImportItem, error) {
+	tried *receiptLookups) (machine.ImportItem, error) {
 	var none machine.ImportItem
 	header, sealed, err := wire.CutClearHeader(it.Body)
 	switch {

@@ -25,13 +25,13 @@ func handleResolve(r *request, m *wire.Resolve) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	return resolveReply(r, g, mb)
+	return resolveReply(r.caller, g, mb)
 }
 
 // resolveReply describes a mailbox of g as this node's replica has it.
-func resolveReply(r *request, g *mailGroup, mb *storage.Mailbox) (_ wire.Message, err error) {
+func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message, err error) {
 	reply := &wire.ResolveReply{
-		ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Leader: r.server.leader(g), Owner: mb.Owner,
+		ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: g.ID(), Leader: c.server.leader(g), Owner: mb.Owner,
 		Policy:      defaultPolicy,
 		LeaseMillis: uint32(machine.SettingsOf(mb)[machine.SettingLease]),
 		// The nodes enforce a shorter TTL of the mailbox, so messages from senders that are unaware of a change remain
@@ -61,7 +61,7 @@ func resolveReply(r *request, g *mailGroup, mb *storage.Mailbox) (_ wire.Message
 		}
 	}
 	if mb.KeyVersion != 0 {
-		addIdentity(r, g, mb, reply)
+		addIdentity(c, g, mb, reply)
 		reply.Record, err = g.Rows().KeyRecord(mb.Number, mb.KeyVersion)
 		if errors.Is(err, storage.ErrNotFound) {
 			err = refusal(wire.CodeUnavailable, "the mailbox changed while it was being read")
@@ -188,14 +188,14 @@ func handleSessionGet(r *request, m *wire.SessionGet) (wire.Message, error) {
 
 // addIdentity adds the lineage of the owner's key to a reply. The owner also learns which key may take over the
 // mailbox, because it must know that before it replaces the private keys.
-func addIdentity(r *request, g *mailGroup, mb *storage.Mailbox, reply *wire.ResolveReply) {
+func addIdentity(c *caller, g *mailGroup, mb *storage.Mailbox, reply *wire.ResolveReply) {
 	reply.SetLineage(mb.Lineage)
-	if mb.Owner != r.principal || g.Level() < machine.LevelProvenNames {
+	if mb.Owner != c.principal || g.Level() < machine.LevelProvenNames {
 		return
 	}
 	var key [32]byte
-	if (machine.IdentityProof{ReplacesMillis: r.replacement.Millis}).Replaces(mb) {
-		key = r.replacement.Key
+	if (machine.IdentityProof{ReplacesMillis: c.replacement.Millis}).Replaces(mb) {
+		key = c.replacement.Key
 	}
 	reply.SetReplacement(key)
 }
@@ -229,18 +229,16 @@ func publishCommand(r *request, g *mailGroup, mb *storage.Mailbox, publish *mach
 
 // handleKeyLookup finds key records by their owner or signer, among the mailboxes that the principal may see.
 func handleKeyLookup(r *request, m *wire.KeyLookup) (wire.Message, error) {
-	return r.listing(r.server.listed(m.Group), func(step func() error) (wire.Message, error) {
-		return lookUpKeys(r, m, step)
-	})
+	return r.listGroups(m.Group, m)
 }
 
-func lookUpKeys(r *request, m *wire.KeyLookup, step func() error) (wire.Message, error) {
+func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) {
 	in := storage.SignedBy(m.IdentityKey)
 	if m.By == wire.LookupPrincipal {
 		in = storage.OwnedBy(m.Principal)
 	}
-	found, more, err := r.page(query{
-		group: m.Group, in: in, after: m.After, limit: int(m.Limit), use: wire.ActionSend, step: step,
+	found, more, err := c.page(query{
+		groups: part.groups, in: in, after: m.After, limit: int(m.Limit), use: wire.ActionSend, step: part.step,
 	})
 	if err != nil {
 		return nil, err
@@ -248,7 +246,7 @@ func lookUpKeys(r *request, m *wire.KeyLookup, step func() error) (wire.Message,
 	reply := &wire.KeyLookupReply{}
 	size := 0
 	for i := range found {
-		if err := step(); err != nil {
+		if err := part.step(); err != nil {
 			return nil, err
 		}
 		mb := &found[i].Mailbox
@@ -262,7 +260,7 @@ func lookUpKeys(r *request, m *wire.KeyLookup, step func() error) (wire.Message,
 				return nil, err
 			}
 		}
-		if size += 100 + len(item.Name) + len(item.Record); size > pageRoom {
+		if size += keyRecordSize(&item); size > part.room {
 			found, more = found[:i], true
 			break
 		}
@@ -273,6 +271,9 @@ func lookUpKeys(r *request, m *wire.KeyLookup, step func() error) (wire.Message,
 	}
 	return reply, nil
 }
+
+// keyRecordSize returns the most that an item adds to a page.
+func keyRecordSize(item *wire.KeyRecordItem) int { return 100 + len(item.Name) + len(item.Record) }
 
 const (
 	// originMark starts a stored header that is preceded by its origin. A bare header starts with its version, which is

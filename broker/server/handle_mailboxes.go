@@ -21,15 +21,26 @@ func handleMailboxShow(r *request, m *wire.MailboxShow) (wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	info, err := g.info(mb)
-	if err == nil {
-		err = g.addDelayedReceipts(&info, mb)
+	sources, asks := r.server.delayedSources(mb)
+	show := func() (wire.Message, error) {
+		delayed := findDelayedReceipts(r.ctx, sources, receiptMailbox{mb, g}.target())
+		if asks { // Much may have happened while other nodes answered.
+			if g, mb, err = r.byName(m.Name, wire.ActionStat); err != nil {
+				return nil, err
+			}
+		}
+		info, err := g.info(mb)
+		if err != nil {
+			return nil, err
+		}
+		delayed.addTo(&info)
+		info.SetDisk(r.server.node.OnDisk(info.Bytes))
+		return &info, nil
 	}
-	if err != nil {
-		return nil, err
+	if asks {
+		return r.background(show)
 	}
-	info.SetDisk(r.server.node.OnDisk(info.Bytes))
-	return &info, nil
+	return show()
 }
 
 // info returns the description of a mailbox for clients.
@@ -91,15 +102,13 @@ const pageRoom = wire.FrameBytes - 8<<10
 
 // handleMailboxList lists the mailboxes of one group or of all groups, ordered by name.
 func handleMailboxList(r *request, m *wire.MailboxList) (wire.Message, error) {
-	return r.listing(r.server.listed(m.Group), func(step func() error) (wire.Message, error) {
-		return listMailboxes(r, m, step)
-	})
+	return r.listGroups(m.Group, m)
 }
 
-func listMailboxes(r *request, m *wire.MailboxList, step func() error) (wire.Message, error) {
-	found, more, err := r.page(query{
-		group: m.Group, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
-		use: wire.ActionStat, step: step,
+func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, error) {
+	found, more, err := c.page(query{
+		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
+		use: wire.ActionStat, step: part.step,
 	})
 	if err != nil {
 		return nil, err
@@ -107,15 +116,14 @@ func listMailboxes(r *request, m *wire.MailboxList, step func() error) (wire.Mes
 	reply := &wire.MailboxListReply{}
 	size := 0
 	for i := range found {
-		if err := step(); err != nil {
+		if err := part.step(); err != nil {
 			return nil, err
 		}
 		info, err := found[i].group.info(&found[i].Mailbox)
 		if err != nil {
 			return nil, err
 		}
-		size += 300 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
-		if size > pageRoom {
+		if size += infoSize(&info); size > part.room {
 			found, more = found[:i], true
 			break
 		}
@@ -125,6 +133,11 @@ func listMailboxes(r *request, m *wire.MailboxList, step func() error) (wire.Mes
 		reply.Next = found[len(found)-1].Name
 	}
 	return reply, nil
+}
+
+// infoSize returns the most that an item adds to a page.
+func infoSize(info *wire.MailboxInfo) int {
+	return 300 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
 }
 
 var errOtherID = refusal(wire.CodeMailboxGone, "the mailbox with this name has a different id")

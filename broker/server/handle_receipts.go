@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -17,67 +16,8 @@ var (
 		"the receipt mailbox does not exist, or does not belong to the sender")
 	errReceiptUndeliverable = refusal(wire.CodeReceiptUndeliverable,
 		"the recipient signs no receipts, and the receipt mailbox does not accept the cluster's")
-	errReceiptGroup = refusal(wire.CodeUnavailable, "this node has not caught up with the receipt mailbox's mail group")
+	errReceiptGroup = refusal(wire.CodeUnavailable, "this node cannot read the receipt mailbox's mail group at present")
 )
-
-// receiptMailbox is a receipt mailbox, as this node's replica of its group has it.
-type receiptMailbox struct {
-	*storage.Mailbox
-	group *mailGroup
-}
-
-func (t receiptMailbox) target() storage.ReceiptTarget {
-	return storage.ReceiptTarget{Group: t.group.ID(), Number: t.Number, ID: t.ID}
-}
-
-// addTo returns the rules of a message, which may be nil, with a request for a receipt in t.
-func (t receiptMailbox) addTo(rules *storage.Rules, message [16]byte) *storage.Rules {
-	if rules == nil {
-		rules = new(storage.Rules)
-	}
-	rules.Receipt = storage.ReceiptRequest{Target: t.target(), Message: message}
-	return rules
-}
-
-// targetMailbox returns the mailbox that a stored request names, or nil if this node's replica does not have it.
-func (g *mailGroup) targetMailbox(t *storage.ReceiptTarget) (*storage.Mailbox, error) {
-	mb, err := g.Lookup(t.ID)
-	if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != t.Number {
-		return nil, nil
-	}
-	return mb, err
-}
-
-// caughtUp remembers, for one request, the groups that this node has tried to catch up with and whether that succeeded.
-type caughtUp map[*mailGroup]bool
-
-// findReceiptMailbox returns a receipt mailbox that passes check. This node's replica may lag behind a mailbox that
-// was just created or changed, so it catches up before it refuses. It does that once for each request and group.
-func (c *caller) findReceiptMailbox(ref wire.MailboxRef, tried *caughtUp, check func(*storage.Mailbox) error,
-) (receiptMailbox, error) {
-	if ref.Slot >= wire.Slots {
-		return receiptMailbox{}, errReceiptMailbox
-	}
-	g := c.server.mail[slotGroup(ref.Slot, len(c.server.mail))-1]
-	for {
-		mb, err := g.Lookup(ref.ID)
-		if errors.Is(err, storage.ErrNotFound) {
-			err = errReceiptMailbox
-		} else if err == nil {
-			err = check(mb)
-		}
-		current, done := (*tried)[g]
-		switch {
-		case err == nil || current:
-			return receiptMailbox{mb, g}, err
-		case done:
-			return receiptMailbox{}, errReceiptGroup
-		case *tried == nil:
-			*tried = caughtUp{}
-		}
-		(*tried)[g] = g.CatchUp(c.ctx) == nil
-	}
-}
 
 // askReceipt returns the rules of a message that is sent to mb with its request for a receipt, if it has one.
 func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage.Mailbox) (*storage.Rules, error) {
@@ -88,7 +28,7 @@ func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage
 	if linkOf(h).IsPiece() {
 		return nil, refusal(wire.CodeBadRequest, "a piece of a large message cannot ask for a receipt")
 	}
-	to, err := c.findReceiptMailbox(ref, &c.decoded.caughtUp, func(to *storage.Mailbox) error {
+	to, err := c.findReceiptMailbox(ref, &c.decoded.receipts, func(to *storage.Mailbox) error {
 		switch {
 		case to.Owner != c.principal:
 			return errReceiptMailbox
@@ -111,7 +51,8 @@ func signsReceipts(mb *storage.Mailbox) bool {
 // importReceipt returns the rules of an imported message with its request for a receipt, if the request can be kept.
 // Nodes cannot verify who sent an imported message. So that an import cannot put receipts into a stranger's mailbox,
 // the importer must own the receipt mailbox or be allowed to send to it.
-func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried *caughtUp) (*storage.Rules, error) {
+func (r *request) importReceipt(rules *storage.Rules, h *wire.ClearHeader, tried *receiptLookups,
+) (*storage.Rules, error) {
 	ref, asks := h.ReceiptTo()
 	if !asks || linkOf(h).IsPiece() {
 		return rules, nil
@@ -172,21 +113,15 @@ func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, err
 	if err != nil {
 		return nil, err
 	}
-	// A receiver should not lose a signed receipt just because the other group has no leader, so this node's replica
-	// serves if it has a key record.
-	to, err := in.targetMailbox(&target)
-	if err == nil && (to == nil || to.KeyVersion == 0) {
-		if in.CatchUp(r.ctx) != nil {
-			return nil, errReceiptGroup
+	return r.background(func() (wire.Message, error) {
+		q := resolveQuestion{target: target}
+		if err := in.consult(r.ctx, quickAnswer, &q); err != nil {
+			return nil, err
+		} else if !q.found {
+			return nil, refusal(wire.CodeNotFound, "the receipt mailbox was deleted")
 		}
-		to, err = in.targetMailbox(&target)
-	}
-	if err != nil {
-		return nil, err
-	} else if to == nil {
-		return nil, refusal(wire.CodeNotFound, "the receipt mailbox was deleted")
-	}
-	return resolveReply(r, in, to)
+		return q.reply, nil
+	})
 }
 
 // handleAckReceipts acknowledges leased messages, and puts their sealed receipts into the outbox.
@@ -216,17 +151,13 @@ func (c *conn) handleAckReceipts(request uint32, payload []byte) error {
 // attachReceipts adds the usable receipts of a request to its command, and reports whether there are any. Whatever is
 // wrong with a receipt, its message is still acknowledged.
 func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts) bool {
-	to, err := c.findReceiptMailbox(m.Target, &c.decoded.caughtUp, func(*storage.Mailbox) error { return nil })
+	to, err := c.findReceiptMailbox(m.Target, &c.decoded.receipts, func(*storage.Mailbox) error { return nil })
 	if err != nil {
 		return false
 	}
-	if to.group.MustLead() != nil { // Only the leader of a group learns when a cached key is out of date.
-		to.group.ForgetKey(to.ID)
-		defer to.group.ForgetKey(to.ID)
-	}
 	session := wire.SessionRef{ID: wire.SessionID(to.ID, m.Init), Init: m.Init}
 	origin := wire.Origin{Principal: c.principal, Lineage: m.Lineage()}
-	if command.Session, err = to.group.sessionItem(to.Mailbox, &session, origin); err != nil {
+	if command.Session, err = to.sessionItem(c.ctx, &session, origin); err != nil {
 		return false
 	}
 	command.Target = to.target()
@@ -245,37 +176,6 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 		})
 	}
 	return len(command.Items) > 0
-}
-
-// delayedReceiptMillis is how long a receipt must have waited before its mailbox counts it. Owners keep a replaced key
-// for an hour longer than any session with it can last.
-const delayedReceiptMillis = 10_000
-
-// addDelayedReceipts counts sealed receipts that wait in outboxes among the messages of their key epoch, so that the
-// owner of mb does not destroy the key meanwhile. The counts then exceed the mailbox's messages, which makes an owner
-// keep all its keys.
-func (g *mailGroup) addDelayedReceipts(info *wire.MailboxInfo, mb *storage.Mailbox) error {
-	target := receiptMailbox{mb, g}.target()
-	for _, source := range g.server.mail {
-		q, err := source.Rows().ReceiptQueue(&target)
-		if err != nil {
-			return err
-		} else if q.Epoch == 0 {
-			continue
-		}
-		first, err := source.Rows().Receipt(&target, q.First)
-		if err == nil && between(first.EndedMillis, source.NowMillis()) < delayedReceiptMillis {
-			continue
-		}
-		i, found := slices.BinarySearchFunc(info.Waiting, q.Epoch, func(w wire.EpochCount, epoch uint32) int {
-			return cmp.Compare(w.Epoch, epoch)
-		})
-		if !found && len(info.Waiting) < wire.EpochCounts {
-			info.Waiting = slices.Insert(info.Waiting, i, wire.EpochCount{Epoch: q.Epoch})
-		}
-		info.Waiting[min(i, len(info.Waiting)-1)].Messages += q.Len()
-	}
-	return nil
 }
 
 // withReceipts returns the key epochs of a receiver, to which it adds that of the cluster's receipts if wanted is true.

@@ -17,10 +17,10 @@ func handleRenewalList(r *request, m *wire.PrincipalList) (wire.Message, error) 
 	if err := cmp.Or(mayRenewCertificates(r), r.closedOut()); err != nil {
 		return nil, err
 	}
-	if err := r.catchUp(r.server.groups()); err != nil { // The operator asks only one node.
+	if err := r.catchUp([]Group{r.server.control}); err != nil { // The operator asks only one node.
 		return nil, err
 	}
-	return r.server.listPrincipals(m)
+	return r.server.listPrincipals(r.ctx, m, true)
 }
 
 func handleCertificatePut(r *request, m *wire.CertificatePut) (wire.Message, error) {

@@ -26,7 +26,8 @@ type mailGroup struct {
 	writeOuts sharedWriteOut
 	deadlines *deadlines
 	carrier   *carrier
-	search    search // for deadlines in the rows, when this node has begun to lead
+	remote    remoteCache // used while the group is not local
+	search    search      // for deadlines in the rows, when this node has begun to lead
 	// blocked has, by principal, the time of the last block after which this node gave its leases back, or did not have
 	// to. Only watchBlocks uses it.
 	blocked map[string]int64
@@ -100,7 +101,7 @@ func (g *mailGroup) follow(leading bool) {
 	g.waits.open()
 	g.server.lookForBlocks()
 	g.search.begin(func(over func() bool) {
-		if err := g.findDeadlines(over); err != nil && !over() {
+		if err := g.findDeadlines(over); err != nil && !over() && !errors.Is(err, storage.ErrAbsent) {
 			g.server.log.Error(
 				"cannot read lease deadlines; existing leases will not expire until the next leader change",
 				"group", g.ID(), "err", err)

@@ -22,17 +22,19 @@ const (
 	// A carrier offers receipts to a target that has refused them after a pause that doubles within these limits.
 	receiptRetryLeast = 250 * time.Millisecond
 	receiptRetryMost  = 8 * time.Second
+	// parcelRetryMost limits the pause after a parcel that the targets' group did not accept.
+	parcelRetryMost = time.Second
 	// While nothing changes, a carrier rests for receiptRest times as long as its last look at the queues took.
 	receiptRest = 50
-	// receiptsPerCommand and receiptBytesPerCommand limit one command that stores receipts.
-	receiptsPerCommand     = 1024
-	receiptBytesPerCommand = 512 << 10
+	// receiptsPerCommand limits one command that stores receipts.
+	receiptsPerCommand = 1024
+	// receiptOverhead is the most that a receipt adds to a command besides its records and its session header.
+	receiptOverhead = 128
 )
 
-// carrier moves receipts while this node leads its group. It stores the receipts for the group's mailboxes, which it
-// reads from this node's replicas of all outboxes. It also deletes from the group's own outbox what the targets have
-// taken. Package machine explains why that stores each receipt once. The carrier's memory only saves work, so a new
-// leader starts without any.
+// carrier moves receipts while this node leads its group. It sends the receipts in the group's outbox to the leaders of
+// their targets' groups (see [parcel]), and deletes from the outbox what the targets have taken. Package machine
+// explains why that stores each receipt once. The carrier's memory only saves work, so a new leader starts without any.
 type carrier struct {
 	group *mailGroup
 	wake  chan struct{} // has room for one signal
@@ -43,26 +45,32 @@ type carrier struct {
 
 	commands sync.WaitGroup // of the present round
 	proposed bool           // the present round has commands
+	sending  sync.WaitGroup // the parcels that are under way
 	mu       sync.Mutex
-	refused  map[route]refusedRoute
-	again    bool // a command of the present round has left work that can be done at once
+	refused  map[storage.ReceiptTarget]backOff
+	taken    map[storage.ReceiptTarget]cursor // according to the answers to parcels
+	trips    map[uint16]trip                  // by the targets' group
+	again    bool                             // a command of the present round has left work that can be done at once
 }
 
-// route is the way from the outbox of a group to a target.
-type route struct {
-	source uint16
-	target storage.ReceiptTarget
+// cursor says up to which number a target has taken its receipts, or that the target was deleted.
+type cursor struct {
+	through uint64
+	gone    bool
 }
 
-// refusedRoute is a route whose target has refused a receipt.
-type refusedRoute struct {
+// backOff delays the receipts for a target that has refused one.
+type backOff struct {
 	retry time.Time
 	pause time.Duration
 	batch int // how many receipts to offer next, so that a full target does not fill the log with refused ones
 }
 
 func newCarrier(g *mailGroup) *carrier {
-	return &carrier{group: g, wake: make(chan struct{}, 1), refused: map[route]refusedRoute{}}
+	return &carrier{
+		group: g, wake: make(chan struct{}, 1), refused: map[storage.ReceiptTarget]backOff{}, taken: map[storage.ReceiptTarget]cursor{},
+		trips: map[uint16]trip{},
+	}
 }
 
 // follow is told whether this node leads the group.
@@ -78,7 +86,7 @@ func (c *carrier) signal() {
 	}
 }
 
-// announceReceipts makes the changes of the group's outbox and cursors readable, and wakes all carriers of this node.
+// announceReceipts makes the changes of the group's outbox readable, and wakes its carrier.
 func (g *mailGroup) announceReceipts(ctx context.Context) {
 	for {
 		select {
@@ -86,18 +94,17 @@ func (g *mailGroup) announceReceipts(ctx context.Context) {
 			return
 		case <-g.ReceiptsChanged():
 		}
-		if g.WriteOut() != nil {
+		if err := g.WriteOut(); err != nil && !errors.Is(err, storage.ErrAbsent) {
 			return
 		}
-		for _, other := range g.server.mail {
-			other.carrier.signal()
-		}
+		g.carrier.signal()
 		idle(ctx, receiptsEvery)
 	}
 }
 
 // run makes rounds until ctx ends. It uses no timer while no receipt waits.
 func (c *carrier) run(ctx context.Context) {
+	defer c.sending.Wait()
 	var retry <-chan time.Time
 	for {
 		select {
@@ -110,7 +117,7 @@ func (c *carrier) run(ctx context.Context) {
 		case ctx.Err() != nil: // Commands of the last round may still be running.
 			return
 		case !c.leads.Load():
-			clear(c.refused)
+			c.forgetAllBut(nil)
 			c.waiting.Store(0)
 			c.oldestMillis.Store(0)
 		case c.group.MustLead() != nil:
@@ -123,29 +130,41 @@ func (c *carrier) run(ctx context.Context) {
 	}
 }
 
-// round proposes at most one command for each route, and waits for all of them. It reports whether receipts wait,
-// and how long it took to look at them.
+// round sends parcels, proposes at most one command for each queue, and waits for these commands. It reports whether
+// receipts wait, and how long it took to look at them.
 func (c *carrier) round(ctx context.Context) (waiting bool, worked time.Duration) {
-	g, seen, began := c.group, map[route]bool{}, time.Now()
-	var err error
-	for _, source := range g.server.mail {
-		err = cmp.Or(err, c.collect(source, seen))
+	g, seen, began := c.group, map[storage.ReceiptTarget]bool{}, time.Now()
+	queues, err := g.receiptQueues()
+	for _, q := range queues {
+		seen[q.target] = true
 	}
+	err = cmp.Or(err, c.dispatch(ctx, queues))
 	owing, sweepErr := c.sweep()
-	err = cmp.Or(err, sweepErr, c.tidy(ctx))
+	err = cmp.Or(err, sweepErr)
+	c.tidy(queues)
 	worked = time.Since(began)
 	if !c.await(ctx) {
 		return false, 0
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, storage.ErrAbsent) {
 		g.server.repeated.Error("cannot read the receipts that wait to be stored", "group", g.ID(), "err", err)
 	}
-	maps.DeleteFunc(c.refused, func(r route, _ refusedRoute) bool { return !seen[r] })
+	c.forgetAllBut(seen)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.again {
 		c.again = false
 		c.signal()
 	}
-	return err != nil || owing || len(seen) > 0 || c.waiting.Load() > 0, worked
+	return err != nil || owing || len(queues) > 0, worked
+}
+
+// forgetAllBut forgets the targets that have no queue any more.
+func (c *carrier) forgetAllBut(seen map[storage.ReceiptTarget]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.refused, func(t storage.ReceiptTarget, _ backOff) bool { return !seen[t] })
+	maps.DeleteFunc(c.taken, func(t storage.ReceiptTarget, _ cursor) bool { return !seen[t] })
 }
 
 // await waits for the commands of a round, and makes their effects readable for the next one. It returns false if the
@@ -178,7 +197,6 @@ func (c *carrier) propose(command func([]byte) []byte, done func(*machine.Outcom
 		if outcomeError(o, err) != nil {
 			return
 		}
-		c.group.wake(o)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		done(o)
@@ -194,74 +212,35 @@ type queued struct {
 	storage.ReceiptQueue
 }
 
-// queuesOf returns the queues of an outbox whose targets are in the groups from first to last.
-func queuesOf(source *mailGroup, first, last uint16) (all []queued, err error) {
-	err = source.Rows().ReceiptQueues(first, last, func(t storage.ReceiptTarget, q storage.ReceiptQueue) error {
+// receiptQueues returns the queues of the group's outbox.
+func (g *mailGroup) receiptQueues() (all []queued, err error) {
+	last := uint16(len(g.server.mail))
+	err = g.Rows().ReceiptQueues(1, last, func(t storage.ReceiptTarget, q storage.ReceiptQueue) error {
 		all = append(all, queued{t, q})
 		return nil
 	})
 	return all, err
 }
 
-// collect offers the receipts in the outbox of source to their targets in the carrier's group.
-func (c *carrier) collect(source *mailGroup, seen map[route]bool) error {
-	g := c.group
-	queues, err := queuesOf(source, g.ID(), g.ID())
-	for _, q := range queues {
-		r := route{source.ID(), q.target}
-		seen[r] = true
-		if g.server.mayStore(g) == nil {
-			err = cmp.Or(err, c.offer(source, r, q.ReceiptQueue))
-		}
-	}
-	return err
-}
-
-// offer proposes to store the next receipts of a queue, unless their target has refused one too recently.
-func (c *carrier) offer(source *mailGroup, r route, q storage.ReceiptQueue) error {
-	g := c.group
-	c.mu.Lock()
-	last, refused := c.refused[r]
-	c.mu.Unlock()
-	if refused && time.Now().Before(last.retry) {
-		return nil
-	}
-	if mb, err := g.targetMailbox(&r.target); mb == nil {
-		return err
-	}
-	taken, err := g.Rows().ReceiptsTaken(r.target.Number)
-	if err != nil {
-		return err
-	}
-	command := machine.ReceiptsPut{Target: r.target, Source: r.source, First: max(q.First, taken.Through(r.source)+1)}
-	end := min(q.Next, command.First+uint64(cmp.Or(last.batch, receiptsPerCommand)))
-	if err := c.fill(&command, source, end); err != nil || len(command.Items) == 0 {
-		return err
-	}
-	more := command.First+uint64(len(command.Items)) < q.Next
-	c.propose(command.Append, func(o *machine.Outcome) { c.offered(r, o, more) })
-	return nil
-}
-
-// fill adds the receipts below the number end to a command, as far as they fit.
-func (c *carrier) fill(command *machine.ReceiptsPut, source *mailGroup, end uint64) error {
-	notAfter, size := c.group.nowMinutes()+uint32(timeToLive/time.Minute), 0
-	for n := command.First; n < end && size < receiptBytesPerCommand; n++ {
-		row, err := source.Rows().Receipt(&command.Target, n)
+// fill adds the receipts below the number end to a command, until their size reaches room.
+func (c *carrier) fill(command *machine.ReceiptsPut, end uint64, room int) (size int, _ error) {
+	notAfter := c.group.nowMinutes() + uint32(timeToLive/time.Minute)
+	for n := command.First; n < end && size < room; n++ {
+		row, err := c.group.Rows().Receipt(&command.Target, n)
 		if errors.Is(err, storage.ErrNotFound) {
-			return nil // It was taken and deleted just now.
+			return size, nil // It was taken and deleted just now.
 		} else if err != nil {
-			return err
+			return 0, err
 		}
 		item := machine.ReceiptItem{EndedMillis: row.EndedMillis}
-		if item.Cluster, err = source.clusterReceipt(&row, notAfter); err != nil {
-			return err
+		if item.Cluster, err = c.group.clusterReceipt(&row, notAfter); err != nil {
+			return 0, err
 		}
 		if s := row.Sealed; s != nil {
 			i := slices.IndexFunc(command.Sessions, func(have machine.SessionItem) bool { return have.ID == s.Session })
 			if i < 0 {
 				if i = len(command.Sessions); i == wire.BatchSessions {
-					return nil
+					return size, nil
 				}
 				command.Sessions = append(command.Sessions, machine.SessionItem{
 					ID: s.Session, NotAfterMinutes: s.SessionNotAfterMinutes, Header: s.SessionHeader,
@@ -274,9 +253,9 @@ func (c *carrier) fill(command *machine.ReceiptsPut, source *mailGroup, end uint
 			}
 			size += len(s.Record)
 		}
-		command.Items, size = append(command.Items, item), size+len(item.Cluster.Record)
+		command.Items, size = append(command.Items, item), size+len(item.Cluster.Record)+receiptOverhead
 	}
-	return nil
+	return size, nil
 }
 
 // clusterReceipt returns the cluster's own receipt for a row of the group's outbox. The row has no name, so that none
@@ -298,25 +277,11 @@ func (g *mailGroup) clusterReceipt(row *storage.Receipt, notAfterMinutes uint32)
 	}, nil
 }
 
-// offered counts the results of a command that stores receipts, and decides when its route is used next. more says that
-// the queue had further receipts. The caller holds the lock.
-func (c *carrier) offered(r route, o *machine.Outcome, more bool) {
-	metrics, passed, waits := c.group.server.metrics, 0, false
-	for _, run := range o.Codes {
-		if waits = machine.ReceiptWaits(run.Code); waits {
-			break
-		}
-		passed += int(run.Count)
-		switch run.Code {
-		case machine.CodeOK:
-			metrics.receipts.stored.Add(float64(run.Count))
-		case machine.CodeUnsupported:
-			metrics.receipts.unwanted.Add(float64(run.Count))
-		case machine.CodeExpired:
-			metrics.receipts.overdue.Add(float64(run.Count))
-		}
-	}
-	next, refused := c.refused[r]
+// offered decides when a target is offered receipts next. more says that the queue had
+// further receipts. The caller holds the lock.
+func (c *carrier) offered(t storage.ReceiptTarget, result putResult, more bool) {
+	passed, waits := int(result.passed), result.waits
+	next, refused := c.refused[t]
 	if next.batch = min(2*passed+1, receiptsPerCommand); passed > 0 {
 		next.pause = 0
 	}
@@ -324,13 +289,12 @@ func (c *carrier) offered(r route, o *machine.Outcome, more bool) {
 	case waits:
 		next.pause = min(max(2*next.pause, receiptRetryLeast), receiptRetryMost)
 		next.retry = time.Now().Add(next.pause)
-		c.refused[r] = next
+		c.refused[t] = next
 	case refused && more:
-		c.refused[r] = next
+		c.refused[t] = next
 	default:
-		delete(c.refused, r)
+		delete(c.refused, t)
 	}
-	c.again = c.again || more && !waits
 }
 
 // sweep proposes to create the receipts that deleted mailboxes owe, and reports whether there are any.
@@ -345,14 +309,16 @@ func (c *carrier) sweep() (owing bool, err error) {
 
 // tidy proposes to delete the receipts in the group's outbox that their targets have taken, and those whose targets
 // were deleted. It notes the others for the metrics.
-func (c *carrier) tidy(ctx context.Context) error {
+func (c *carrier) tidy(queues []queued) {
 	g := c.group
-	queues, err := queuesOf(g, 1, uint16(len(g.server.mail)))
 	var waiting, oldest int64
-	tried := caughtUp{}
 	for _, q := range queues {
-		through, gone, failed := c.takenThrough(ctx, &q, tried)
-		err, waiting = cmp.Or(err, failed), waiting+int64(q.Len())
+		c.mu.Lock()
+		through, gone := c.taken[q.target].through, c.taken[q.target].gone
+		c.mu.Unlock()
+		if waiting += int64(q.Len()); gone {
+			through = q.Next - 1
+		}
 		if row, err := g.Rows().Receipt(&q.target, max(q.First, through+1)); err == nil {
 			oldest = min(cmp.Or(oldest, row.EndedMillis), row.EndedMillis)
 		}
@@ -368,30 +334,6 @@ func (c *carrier) tidy(ctx context.Context) error {
 	}
 	c.waiting.Store(waiting)
 	c.oldestMillis.Store(oldest)
-	return err
-}
-
-// takenThrough returns the number up to which a queue is no longer needed, and whether that is because its target was
-// deleted. A replica that lags may lack a target that exists, so only one that has caught up can tell.
-func (c *carrier) takenThrough(ctx context.Context, q *queued, tried caughtUp) (through uint64, gone bool, err error) {
-	in := c.group.server.mail[q.target.Group-1]
-	mb, err := in.targetMailbox(&q.target)
-	if mb == nil && err == nil {
-		if _, done := tried[in]; !done {
-			tried[in] = in.CatchUp(ctx) == nil
-		}
-		if !tried[in] {
-			return 0, false, nil
-		}
-		if mb, err = in.targetMailbox(&q.target); mb == nil && err == nil {
-			return q.Next - 1, true, nil
-		}
-	}
-	if err != nil {
-		return 0, false, err
-	}
-	taken, err := in.Rows().ReceiptsTaken(q.target.Number)
-	return taken.Through(c.group.ID()), false, err
 }
 
 // backupNeedsOutbox reports whether a backup has begun and has not reached this group yet. It may have captured a

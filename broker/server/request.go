@@ -1,7 +1,6 @@
 package server
 
 import (
-	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -112,24 +111,17 @@ func (r *request) listing(groups []Group, read func(step func() error) (wire.Mes
 // catchUp makes this node's replicas of the groups current. A replica can lack any number of committed entries: after a
 // restart, for example, it applies its log only when the group has a leader again.
 func (r *request) catchUp(groups []Group) error {
-	failures := make([]error, len(groups))
-	var all sync.WaitGroup
-	for i, g := range groups {
-		all.Go(func() { failures[i] = g.CatchUp(r.ctx) })
-	}
-	all.Wait()
-	for i, g := range groups {
-		switch {
-		case failures[i] == nil:
-		case len(groups) == 1 && g.MustLead() != nil: // The client then looks for the leader.
-			r.group = g
-			return node.ErrNotLeader
-		default:
-			return refusal(wire.CodeUnavailable, "this node cannot confirm that its replica of group %d is current",
-				g.ID())
+	err := forEach(groups, func(_ int, g Group) error {
+		if g.CatchUp(r.ctx) != nil {
+			return errNotCurrent(g)
 		}
+		return nil
+	})
+	if err != nil && len(groups) == 1 && groups[0].MustLead() != nil { // The client then looks for the leader.
+		r.group = groups[0]
+		return node.ErrNotLeader
 	}
-	return nil
+	return err
 }
 
 // readMessages calls read with a snapshot of a mailbox's messages. The caller needs the stat permission.

@@ -11,6 +11,11 @@
 // caller, and the decoded message. They return a reply or an error and do not see the connection. Streams and the hot
 // data path (send, receive, ack) are methods of the connection, so that they can reuse its buffers.
 //
+// # Groups that the node lacks
+//
+// A node may hold only some of the mail groups. Most requests go to a group's leader and never notice that. The rest,
+// such as listings and receipts, send a question to a node that holds the group: see question.go.
+//
 // # Invariants
 //
 //   - Every request is answered exactly once. The goroutine that learns the outcome appends the reply to the
@@ -18,6 +23,7 @@
 //   - A client's principal comes from its certificate. No decision depends on what a client claims about itself.
 //   - The state machine's checks are authoritative. When this package makes the same check earlier, it only saves a
 //     commit.
+//   - A reply covers all the groups that it is about. If one of them cannot be read, the request fails.
 //   - No log line, metric or error contains a body or a key. Logs contain mailbox names only if the operator enables
 //     that.
 package server
@@ -190,6 +196,7 @@ type Server struct {
 	refusals  refusals
 	census    census
 	sightings sightings
+	answering answering
 
 	certificates clientCertificates
 
@@ -218,6 +225,7 @@ func New(o Options, n Node, control Control, mail []Mail) *Server {
 	s.clients = newListener(s, o.Listener, o.TLS)
 	s.recording = make(chan struct{}, recordsOfNode)
 	rand.Read(s.start[:])
+	s.answering.ctx, s.answering.cancel = context.WithCancel(context.Background())
 	s.census.server, s.census.asked = s, make(chan chan struct{})
 	s.certificates.server, s.certificates.noted = s, make(chan struct{}, 1)
 	s.metrics.observe(s)
@@ -239,6 +247,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
 	s.upkeep.Go(func() { s.certificates.run(ctx) })
 	for _, g := range s.mail {
+		g.OnAsk(g.answerPeer)
 		s.unfollow = append(s.unfollow, g.Follow(g.follow), s.rig.Watch(rig.Nodes, g.catchUp))
 		s.upkeep.Go(func() { g.expire(ctx) })
 		s.upkeep.Go(func() { g.announceKeyless(ctx) })
@@ -265,6 +274,7 @@ func (s *Server) Close(ctx context.Context, late func()) {
 		if s.stopUpkeep != nil {
 			s.stopUpkeep()
 		}
+		s.answering.stop()
 		s.upkeep.Wait()
 		for _, stop := range s.unfollow {
 			stop()
@@ -353,7 +363,7 @@ func (s *Server) mailGroup(id uint16) (*mailGroup, error) {
 }
 
 // listed returns the mail groups that a listing reads: the one with an id, or all of them if the id is 0.
-func (s *Server) listed(id uint16) (groups []Group) {
+func (s *Server) listed(id uint16) (groups []*mailGroup) {
 	for _, g := range s.mail {
 		if id == 0 || id == g.ID() {
 			groups = append(groups, g)

@@ -126,7 +126,8 @@ func TestListingEndsWhenRightsGoStale(t *testing.T) {
 	g, c := s.mail[0], &caller{server: s, principal: "owner"}
 	n.mail.apply(t, boxesOf("owner", "a", "b"))
 	goStale := func() error { n.stale.Store(true); return nil }
-	if got, _, err := c.page(query{in: storage.AllNames(), limit: 3, step: goStale}); !errors.Is(err, errStale) {
+	q := query{groups: c.server.mail, in: storage.AllNames(), limit: 3, step: goStale}
+	if got, _, err := c.page(q); !errors.Is(err, errStale) {
 		t.Errorf("listed %d mailboxes, %v", len(got), err)
 	}
 

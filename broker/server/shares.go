@@ -8,7 +8,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/share"
-	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -103,10 +102,7 @@ func (s *shares) connect(principal string) (a *account, disconnect func(), err e
 		}
 		return nil, nil, noRoom(among.HasShare(principal), "connections", setting)
 	}
-	if a = s.accounts[principal]; a == nil {
-		a = s.newAccount(principal)
-		s.accounts[principal] = a
-	}
+	a = s.account(principal)
 	a.conns++
 	return a, func() {
 		s.mu.Lock()
@@ -114,6 +110,21 @@ func (s *shares) connect(principal string) (a *account, disconnect func(), err e
 		among.Add(principal, -1)
 		a.conns--
 	}, nil
+}
+
+// of returns the account of a principal that is connected to another node.
+func (s *shares) of(principal string) *account {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.account(principal)
+}
+
+// account returns the account of a principal, and creates it if necessary. The caller holds the lock.
+func (s *shares) account(principal string) *account {
+	if s.accounts[principal] == nil {
+		s.accounts[principal] = s.newAccount(principal)
+	}
+	return s.accounts[principal]
 }
 
 func (s *shares) newAccount(principal string) *account {
@@ -168,53 +179,6 @@ func (a *account) tidy(now time.Time) (empty bool) {
 		a.paid = payments{} // every allowance is whole again
 	}
 	return len(a.sent) == 0 && a.work.rested(now) && a.renewed.rested(now) && a.grants.Load() == 0
-}
-
-// newMailboxes counts the mailboxes that are proposed but not yet applied, by the hash of their owner.
-type newMailboxes struct {
-	mu    sync.Mutex
-	of    map[[16]byte]int
-	total int
-}
-
-func (m *newMailboxes) add(owner [16]byte, n int) {
-	m.total += n
-	if m.of[owner] += n; m.of[owner] == 0 {
-		delete(m.of, owner)
-	}
-}
-
-// reserveMailboxes returns how many of n new mailboxes fit into a principal's quota. They count until release is
-// called. Other nodes see them only when they are applied, so the leaders of several groups together can exceed a limit
-// by the mailboxes in flight.
-func (s *Server) reserveMailboxes(principal string, n int) (room int, release func()) {
-	m, owner := &s.creating, storage.Hash16(principal)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	total, own := m.total, m.of[owner]
-	for _, g := range s.mail {
-		total, own = total+g.Mailboxes(), own+g.Owned(owner)
-	}
-	tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
-	if total+n <= s.o.Mailboxes { // then it does not matter what the others have
-		tally.Add(owner, own)
-	} else {
-		for who, has := range m.of {
-			tally.Add(who, has)
-		}
-		for _, g := range s.mail {
-			for who, has := range g.Owners() {
-				tally.Add(who, has)
-			}
-		}
-	}
-	n = min(n, tally.Room(owner))
-	m.add(owner, n)
-	return n, func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.add(owner, -n)
-	}
 }
 
 // places is a semaphore that admits waiting goroutines in order.

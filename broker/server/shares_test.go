@@ -79,6 +79,7 @@ func TestListingsLookOnlyWhereTheyMaySee(t *testing.T) {
 		q.limit, q.step = 2, func() error { steps++; return nil }
 		var got []string
 		for {
+			q.groups = c.server.mail
 			page, more, err := c.page(q)
 			if err != nil || more && len(page) != q.limit {
 				t.Fatalf("a page of %d, %v", len(page), err)
@@ -392,7 +393,7 @@ func TestRoomForAMailboxCostsTheSameBesideManyOwners(t *testing.T) {
 	s, _ := serve(t, n)
 	s.o.Mailboxes = 2 * owners
 	if bytes := testkit.AllocatedBytes(func() {
-		room, release := s.reserveMailboxes("ada", owners/2)
+		room, release, _ := s.reserveMailboxes(t.Context(), "ada", owners/2)
 		if release(); room != owners/2-1 {
 			t.Errorf("room for %d", room)
 		}

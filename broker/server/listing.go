@@ -1,0 +1,172 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// scope is the part of a listing of mailboxes that one node reads.
+type scope struct {
+	groups []*mailGroup
+	room   int // for the items of the page, in bytes
+	step   func() error
+}
+
+// listGroups responds with a page of a listing of one mail group, or of all of them if group is 0. It reads the local
+// groups itself, and asks other nodes for a page of each remaining group. If any group fails, the request fails.
+func (r *request) listGroups(group uint16, m wire.Message) (wire.Message, error) {
+	local, remote := byLocality(r.server.listed(group))
+	return r.listing(asGroups(local), func(step func() error) (wire.Message, error) {
+		own, err := r.readPage(m, scope{local, pageRoom, step})
+		if err != nil || len(remote) == 0 {
+			return own, err
+		}
+		pages := make([]wire.Message, len(remote))
+		err = forEach(remote, func(i int, g *mailGroup) error {
+			q := pageQuestion{
+				principal: r.principal, issuedMillis: r.issuedMillis, request: partOf(m, len(local)+len(remote)),
+			}
+			if err := g.ask(r.ctx, slowAnswer, &q); err != nil {
+				return err
+			}
+			if pages[i] = q.page; q.page.Type() != own.Type() {
+				return errNotListing
+			}
+			return nil
+		})
+		switch {
+		case err != nil:
+			return nil, err
+		case !r.server.control.Fresh():
+			return nil, errStale
+		}
+		return mergeReplies(m, append(pages, own)), nil
+	})
+}
+
+func asGroups(mail []*mailGroup) (groups []Group) {
+	for _, g := range mail {
+		groups = append(groups, g)
+	}
+	return groups
+}
+
+var errNotListing = refusal(wire.CodeInternal, "the message does not belong to a listing of mailboxes")
+
+// readPage answers a [wire.MailboxList] or a [wire.KeyLookup] from this node's replicas.
+func (c *caller) readPage(m wire.Message, in scope) (wire.Message, error) {
+	switch m := m.(type) {
+	case *wire.MailboxList:
+		return listMailboxes(c, m, in)
+	case *wire.KeyLookup:
+		return lookUpKeys(c, m, in)
+	}
+	return nil, errNotListing
+}
+
+// partOf returns the request for one of several groups. Names are spread evenly, so twice a group's share of the limit
+// nearly always fills the page. Otherwise the page is shorter, and its cursor leads to the rest.
+func partOf(m wire.Message, groups int) wire.Message {
+	share := func(limit uint32) uint32 { return min(limit, 2*limit/uint32(groups)+16) }
+	switch m := m.(type) {
+	case *wire.MailboxList:
+		part := *m
+		part.Limit = share(m.Limit)
+		return &part
+	case *wire.KeyLookup:
+		part := *m
+		part.Limit = share(m.Limit)
+		return &part
+	}
+	return m
+}
+
+// mergeReplies merges the replies that different groups gave to a request.
+func mergeReplies(m wire.Message, replies []wire.Message) wire.Message {
+	if m, ok := m.(*wire.MailboxList); ok {
+		var all merging[wire.MailboxInfo]
+		for _, reply := range replies {
+			page := reply.(*wire.MailboxListReply)
+			all.add(page.Items, page.Next)
+		}
+		items, next := all.page(m.Limit, func(it *wire.MailboxInfo) string { return it.Name }, infoSize)
+		return &wire.MailboxListReply{Items: items, Next: next}
+	}
+	var all merging[wire.KeyRecordItem]
+	for _, reply := range replies {
+		page := reply.(*wire.KeyLookupReply)
+		all.add(page.Items, page.Next)
+	}
+	items, next := all.page(m.(*wire.KeyLookup).Limit, func(it *wire.KeyRecordItem) string { return it.Name },
+		keyRecordSize)
+	return &wire.KeyLookupReply{Items: items, Next: next}
+}
+
+// merging merges pages that begin at the same name.
+type merging[T any] struct {
+	items []T
+	// through is the lowest cursor of the pages, or "" if all are last pages. A group may have further items behind it.
+	through string
+}
+
+func (m *merging[T]) add(items []T, next string) {
+	if m.items = append(m.items, items...); next != "" {
+		m.through = min(cmp.Or(m.through, next), next)
+	}
+}
+
+// page returns the merged page and its cursor.
+func (m *merging[T]) page(limit uint32, name func(*T) string, size func(*T) int) (items []T, next string) {
+	slices.SortFunc(m.items, func(a, b T) int { return cmp.Compare(name(&a), name(&b)) })
+	bytes := 0
+	for i := range m.items {
+		if m.through != "" && name(&m.items[i]) > m.through {
+			return m.items[:i], m.through
+		}
+		if bytes += size(&m.items[i]); i > 0 && (i == int(limit) || bytes > pageRoom) {
+			return m.items[:i], name(&m.items[i-1])
+		}
+	}
+	return m.items, m.through
+}
+
+// pageQuestion asks for a page of a listing. The answering node applies the caller's permissions and throttles the
+// work, as it does for its own clients. It takes none of its places for listings, because the asking node holds one of
+// its own: two nodes could otherwise wait for each other.
+type pageQuestion struct {
+	principal    string
+	issuedMillis int64
+	request      wire.Message
+
+	page wire.Message
+}
+
+func (*pageQuestion) kind() questionKind { return kindPage }
+
+func (q *pageQuestion) asked(f *fields) {
+	f.text(&q.principal)
+	numberField(f, &q.issuedMillis)
+	f.message(&q.request)
+}
+
+func (q *pageQuestion) answered(f *fields) { f.message(&q.page) }
+
+func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
+	s := g.server
+	if !s.control.Fresh() {
+		return errStale
+	}
+	if g.CatchUp(ctx) != nil {
+		return errNotCurrent(g)
+	}
+	c := &caller{
+		server: s, principal: q.principal, issuedMillis: q.issuedMillis, ctx: ctx, account: s.shares.of(q.principal),
+	}
+	p := c.listingPace()
+	defer p.rest()
+	q.page, err = c.readPage(q.request, scope{[]*mailGroup{g}, questionRoom, p.step})
+	return err
+}

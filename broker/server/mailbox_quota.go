@@ -1,0 +1,151 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// newMailboxes counts the mailboxes that are proposed but not yet applied, by the hash of their owner.
+type newMailboxes struct {
+	mu    sync.Mutex
+	of    map[[16]byte]int
+	total int
+}
+
+func (m *newMailboxes) add(owner [16]byte, n int) {
+	m.total += n
+	if m.of[owner] += n; m.of[owner] == 0 {
+		delete(m.of, owner)
+	}
+}
+
+// reserveMailboxes returns how many of n new mailboxes fit into a principal's quota. They count until release is
+// called. The limit and the quota apply to the whole cluster. Other nodes see new mailboxes only when they are applied,
+// so the leaders of several groups together can exceed a limit by the mailboxes in flight.
+func (s *Server) reserveMailboxes(ctx context.Context, principal string, n int) (room int, release func(), err error) {
+	m, owner := &s.creating, storage.Hash16(principal)
+	local, remote := byLocality(s.mail)
+	elsewhere, err := s.usageElsewhere(ctx, local, remote, owner, n)
+	if err != nil {
+		return 0, nil, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	total, own := m.total, m.of[owner]
+	for _, g := range local {
+		total, own = total+g.Mailboxes(), own+g.Owned(owner)
+	}
+	for _, u := range elsewhere {
+		total, own = total+int(u.mailboxes), own+int(u.owned)
+	}
+	tally := share.NewTally[[16]byte](s.o.Mailboxes, s.o.Share)
+	if tally.Add(owner, own); total+n > s.o.Mailboxes { // Otherwise it does not matter what the others have.
+		others := maps.Clone(m.of)
+		for _, g := range local {
+			for who, has := range g.Owners() {
+				others[who] += has
+			}
+		}
+		for _, u := range elsewhere {
+			for _, o := range u.largest {
+				others[o.hash] += int(o.mailboxes)
+			}
+		}
+		delete(others, owner)
+		rest := total - own
+		for who, has := range others {
+			tally.Add(who, has)
+			rest -= has
+		}
+		// The remaining mailboxes belong to small owners, which have borrowed nothing.
+		rest = min(rest, s.o.Mailboxes)
+		for i, quota := 0, max(s.o.Share.Of(s.o.Mailboxes), 1); rest > 0; i, rest = i+1, rest-quota {
+			tally.Add([16]byte{byte(i), byte(i >> 8)}, min(rest, quota))
+		}
+	}
+	n = min(n, tally.Room(owner))
+	m.add(owner, n)
+	return n, func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.add(owner, -n)
+	}, nil
+}
+
+// reportMargin exceeds the number of mailboxes that a cluster can create between two reports of its nodes.
+const reportMargin = 250_000
+
+// usageElsewhere counts the mailboxes of the remote groups before an owner creates n more. It returns nothing while the
+// nodes' reports show that neither the limit nor the owner's quota is near, even if the owner had all those mailboxes.
+func (s *Server) usageElsewhere(ctx context.Context, local, remote []*mailGroup, owner [16]byte, n int,
+) ([]usageQuestion, error) {
+	if len(remote) == 0 || n == 0 {
+		return nil, nil
+	}
+	total, own, most := n+reportMargin, n+reportMargin, s.o.Mailboxes
+	for _, g := range local {
+		total, own = total+g.Mailboxes(), own+g.Owned(owner)
+	}
+	for _, g := range remote {
+		total, own = total+g.Mailboxes(), own+g.Mailboxes()
+	}
+	if total <= most && (s.o.Share == share.Auto || own <= s.o.Share.Of(most)) {
+		return nil, nil
+	}
+	all := make([]usageQuestion, len(remote))
+	return all, forEach(remote, func(i int, g *mailGroup) error {
+		all[i] = usageQuestion{owner: owner, others: total > most}
+		return g.ask(ctx, quickAnswer, &all[i])
+	})
+}
+
+// largestOwners is how many owners an answer about usage lists. Only a few can have more than their quota.
+const largestOwners = 64
+
+// usageQuestion counts the mailboxes of a group.
+type usageQuestion struct {
+	owner  [16]byte
+	others bool // list the largest owners
+
+	mailboxes, owned uint32
+	largest          []ownerUsage
+}
+
+type ownerUsage struct {
+	hash      [16]byte
+	mailboxes uint32
+}
+
+func (*usageQuestion) kind() questionKind { return kindUsage }
+
+func (q *usageQuestion) asked(f *fields) {
+	f.id(&q.owner)
+	f.flag(&q.others)
+}
+
+func (q *usageQuestion) answered(f *fields) {
+	numberField(f, &q.mailboxes)
+	numberField(f, &q.owned)
+	listField(f, &q.largest, largestOwners, func(o *ownerUsage) {
+		f.id(&o.hash)
+		numberField(f, &o.mailboxes)
+	})
+}
+
+func (q *usageQuestion) answer(_ context.Context, g *mailGroup) error {
+	if q.mailboxes, q.owned = uint32(g.Mailboxes()), uint32(g.Owned(q.owner)); !q.others {
+		return nil
+	}
+	for hash, n := range g.Owners() {
+		q.largest = append(q.largest, ownerUsage{hash, uint32(n)})
+	}
+	slices.SortFunc(q.largest, func(a, b ownerUsage) int { return cmp.Compare(b.mailboxes, a.mailboxes) })
+	q.largest = q.largest[:min(len(q.largest), largestOwners)]
+	return nil
+}

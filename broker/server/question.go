@@ -1,0 +1,197 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A question is work that needs a replica of a mail group. A node that lacks the group sends the question to a node
+// that holds it. One value contains both the question and its answer. A question may be answered more than once.
+type question interface {
+	kind() questionKind
+	// asked and answered visit the fields of the question and of the answer.
+	asked(*fields)
+	answered(*fields)
+	// answer fills in the answer from this node's replica.
+	answer(context.Context, *mailGroup) error
+}
+
+// questionKind is the first byte of an encoded question. docs/reference/formats.md describes each kind.
+type questionKind uint8
+
+const (
+	kindPage questionKind = iota + 1
+	kindOwners
+	kindUsage
+	kindMailbox
+	kindResolve
+	kindSeal
+	kindDelayed
+	kindParcel
+)
+
+// newQuestion returns an empty question of a kind, or nil if the kind is unknown.
+func newQuestion(kind questionKind) question {
+	for _, q := range []question{
+		new(pageQuestion), new(ownersQuestion), new(usageQuestion), new(mailboxQuestion), new(resolveQuestion),
+		new(sealQuestion), new(delayedQuestion), new(parcel),
+	} {
+		if q.kind() == kind {
+			return q
+		}
+	}
+	return nil
+}
+
+const (
+	// questionRoom limits the items of a question or an answer, in bytes. The encoding must not exceed 1 MiB.
+	questionRoom = 512 << 10
+	// quickAnswer is how long a node waits for an answer that takes a few reads. slowAnswer applies to listings, which
+	// are throttled, and to commits.
+	quickAnswer = 2 * time.Second
+	slowAnswer  = 10 * time.Second
+)
+
+var errUnknownQuestion = errors.New("the question is of an unknown kind")
+
+// isLocal reports whether this node reads the group in its own replica. A replica that is arriving or leaving may lag
+// without bound, so it is not used.
+func (g *mailGroup) isLocal() bool {
+	s := g.server
+	return g.Held() && (g.MustLead() == nil || slices.Contains(s.node.Placement(g.ID()).Voters, s.o.Node))
+}
+
+// asksPeers reports whether all nodes answer questions. A group reaches that level only when every node supports it.
+func (s *Server) asksPeers() bool {
+	reached := func(g *mailGroup) bool { return g.Level() >= machine.LevelReceipts }
+	return s.control.Level() >= machine.LevelReceipts || slices.ContainsFunc(s.mail, reached)
+}
+
+// byLocality separates the groups that this node reads in its own replicas from the others.
+func byLocality(groups []*mailGroup) (local, remote []*mailGroup) {
+	for _, g := range groups {
+		if g.isLocal() {
+			local = append(local, g)
+		} else {
+			remote = append(remote, g)
+		}
+	}
+	return local, remote
+}
+
+// consult answers a question from this node's replica if the group is local, and asks another node otherwise.
+func (g *mailGroup) consult(ctx context.Context, within time.Duration, q question) error {
+	if g.isLocal() {
+		if err := g.answerHere(ctx, q); !errors.Is(err, storage.ErrAbsent) {
+			return err
+		}
+	}
+	return g.ask(ctx, within, q)
+}
+
+// ask gets the answer from the group's leader, or else from another node that holds the group. Every failure has the
+// code unavailable.
+func (g *mailGroup) ask(ctx context.Context, within time.Duration, q question) error {
+	if g.server.asksPeers() {
+		ctx, cancel := context.WithTimeout(ctx, within)
+		defer cancel()
+		if encoded, err := g.Ask(ctx, encodeFields([]byte{byte(q.kind())}, q.asked)); err == nil {
+			if err = decodeFields(encoded, q.answered); err == nil {
+				return nil
+			}
+			g.server.repeated.Error("cannot decode the answer of another node", "group", g.ID(), "err", err)
+		}
+	}
+	return refusal(wire.CodeUnavailable, "no node that holds mail group %d can answer for it", g.ID())
+}
+
+// answerHere answers a question from this node's replica. Some reads of an absent group return nothing instead of an
+// error, so the answer counts only if the node held the group throughout.
+func (g *mailGroup) answerHere(ctx context.Context, q question) error {
+	if !g.Held() {
+		return storage.ErrAbsent
+	}
+	err := q.answer(ctx, g)
+	if !g.Held() {
+		return storage.ErrAbsent
+	}
+	return err
+}
+
+// answerPeer answers the encoded question of another node. After an error, that node tries the next holder.
+func (g *mailGroup) answerPeer(from string, encoded []byte) ([]byte, error) {
+	if !g.server.answering.enter() {
+		return nil, node.ErrStopping
+	}
+	defer g.server.answering.leave()
+	header := codec.NewReader(encoded)
+	q, err := newQuestion(questionKind(header.U8())), errUnknownQuestion
+	if q != nil {
+		err = decodeFields(header.Rest(), q.asked)
+	}
+	if err != nil {
+		g.server.repeated.Warn("cannot decode the question of another node", "node", from, "err", err)
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(g.server.answering.ctx, slowAnswer)
+	defer cancel()
+	if err := g.answerHere(ctx, q); err != nil {
+		g.server.failure(g, err) // This logs an unexpected error.
+		return nil, err
+	}
+	return encodeFields(nil, q.answered), nil
+}
+
+// forEach calls do for all groups concurrently, and returns the error of the first group that failed.
+func forEach[G Group](groups []G, do func(i int, g G) error) error {
+	failures := make([]error, len(groups))
+	var all sync.WaitGroup
+	for i, g := range groups {
+		all.Go(func() { failures[i] = do(i, g) })
+	}
+	all.Wait()
+	for _, err := range failures {
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// answering tracks the questions of other nodes that are being answered, so that none outlasts the server.
+type answering struct {
+	ctx    context.Context
+	cancel func()
+	mu     sync.Mutex
+	active sync.WaitGroup
+}
+
+// enter returns false after stop. Otherwise the caller must call leave.
+func (a *answering) enter() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.ctx.Err() != nil {
+		return false
+	}
+	a.active.Add(1)
+	return true
+}
+
+func (a *answering) leave() { a.active.Done() }
+
+// stop cancels all answers and waits for them.
+func (a *answering) stop() {
+	a.mu.Lock()
+	a.cancel()
+	a.mu.Unlock()
+	a.active.Wait()
+}

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// delayedReceiptMillis is how long a receipt must have waited before its mailbox counts it. Owners keep a replaced key
+// for an hour longer than any session with it can last.
+const delayedReceiptMillis = 10_000
+
+// delayedReceipts are the sealed receipts that wait for a mailbox in the outboxes of all groups.
+type delayedReceipts struct {
+	groups  []delayedQuestion
+	unknown bool // some group did not answer
+}
+
+// delayedSources returns the groups whose outboxes count for a mailbox, and whether any of them is remote. A mailbox
+// with a single key record has no old key to protect, so other nodes are not asked about it.
+func (s *Server) delayedSources(mb *storage.Mailbox) (sources []*mailGroup, asks bool) {
+	local, remote := byLocality(s.mail)
+	if mb.KeyVersion < 2 || len(remote) == 0 {
+		return local, false
+	}
+	return s.mail, true
+}
+
+// findDelayedReceipts reads the queues of a target. Call it before reading the target's messages, so that a receipt that
+// moves in between is not missed.
+func findDelayedReceipts(ctx context.Context, sources []*mailGroup, target storage.ReceiptTarget) delayedReceipts {
+	groups := make([]delayedQuestion, len(sources))
+	err := forEach(sources, func(i int, g *mailGroup) error {
+		groups[i].target = target
+		return g.consult(ctx, quickAnswer, &groups[i])
+	})
+	return delayedReceipts{groups, err != nil}
+}
+
+// addTo counts the receipts among the messages of their key epoch, so that the mailbox's owner does not destroy the key
+// meanwhile. The counts then exceed the mailbox's messages, which makes an owner keep all its keys. For the same
+// reason, outboxes that are unknown count as one receipt without a key epoch.
+func (d delayedReceipts) addTo(info *wire.MailboxInfo) {
+	if d.unknown {
+		info.SetClusterReceipts(info.ClusterReceipts() + 1)
+	}
+	for _, q := range d.groups {
+		if q.receipts == 0 {
+			continue
+		}
+		i, found := slices.BinarySearchFunc(info.Waiting, q.epoch, func(w wire.EpochCount, epoch uint32) int {
+			return cmp.Compare(w.Epoch, epoch)
+		})
+		if !found && len(info.Waiting) < wire.EpochCounts {
+			info.Waiting = slices.Insert(info.Waiting, i, wire.EpochCount{Epoch: q.epoch})
+		}
+		info.Waiting[min(i, len(info.Waiting)-1)].Messages += q.receipts
+	}
+}
+
+// delayedQuestion counts the receipts of a queue that contains sealed ones and has waited for long.
+type delayedQuestion struct {
+	target storage.ReceiptTarget
+
+	epoch    uint32 // the lowest key epoch
+	receipts uint64
+}
+
+func (*delayedQuestion) kind() questionKind { return kindDelayed }
+
+func (q *delayedQuestion) asked(f *fields) { f.target(&q.target) }
+
+func (q *delayedQuestion) answered(f *fields) {
+	numberField(f, &q.epoch)
+	numberField(f, &q.receipts)
+}
+
+func (q *delayedQuestion) answer(_ context.Context, g *mailGroup) error {
+	queue, err := g.Rows().ReceiptQueue(&q.target)
+	if err != nil || queue.Epoch == 0 {
+		return err
+	}
+	first, err := g.Rows().Receipt(&q.target, queue.First)
+	if err != nil || between(first.EndedMillis, g.NowMillis()) >= delayedReceiptMillis {
+		q.epoch, q.receipts = queue.Epoch, queue.Len()
+	}
+	return nil
+}

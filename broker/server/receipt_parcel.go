@@ -1,0 +1,205 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// parcelPuts limits the commands of a parcel.
+const parcelPuts = 1024
+
+// parcel is a [question] that takes receipts from the leader of an outbox's group to the leader of their targets'
+// group, which stores them.
+type parcel struct {
+	puts []machine.ReceiptsPut
+
+	results []putResult // one for each command
+}
+
+// putResult is the result of a [machine.ReceiptsPut].
+type putResult struct {
+	passed uint32 // the number of receipts that the target's cursor has passed
+	waits  bool   // the target has refused the next receipt for now
+	gone   bool   // the target was deleted
+}
+
+// trip is the state of the parcels for one group.
+type trip struct {
+	underWay bool
+	retry    time.Time // after a failure
+	pause    time.Duration
+}
+
+// dispatch sends a parcel to each group that receipts wait for, unless one is under way. It does not wait for the
+// answers, so a group that is down delays no other.
+func (c *carrier) dispatch(ctx context.Context, queues []queued) (err error) {
+	g, byGroup := c.group, map[uint16][]queued{}
+	for _, q := range queues {
+		byGroup[q.target.Group] = append(byGroup[q.target.Group], q)
+	}
+	for id, queues := range byGroup {
+		c.mu.Lock()
+		t := c.trips[id]
+		c.mu.Unlock()
+		if t.underWay || time.Now().Before(t.retry) {
+			continue
+		}
+		p, more, failed := c.pack(queues)
+		if err = cmp.Or(err, failed); len(p.puts) == 0 {
+			continue
+		}
+		c.mu.Lock()
+		c.trips[id] = trip{underWay: true, pause: t.pause}
+		c.mu.Unlock()
+		c.sending.Go(func() { c.send(ctx, g.server.mail[id-1], p, more) })
+	}
+	return err
+}
+
+// pack returns a parcel with the next receipts of some queues, and for each command whether its queue has more. Packing
+// begins at a random queue, so that busy targets do not starve the others.
+func (c *carrier) pack(queues []queued) (p *parcel, more []bool, err error) {
+	g, room, start := c.group, questionRoom, rand.N(len(queues))
+	p = new(parcel)
+	for i := 0; i < len(queues) && room > 0 && len(p.puts) < parcelPuts; i++ {
+		q := &queues[(start+i)%len(queues)]
+		c.mu.Lock()
+		last, taken := c.refused[q.target], c.taken[q.target]
+		c.mu.Unlock()
+		if taken.gone || time.Now().Before(last.retry) {
+			continue
+		}
+		put := machine.ReceiptsPut{Target: q.target, Source: g.ID(), First: max(q.First, taken.through+1)}
+		size, failed := c.fill(&put, min(q.Next, put.First+uint64(cmp.Or(last.batch, receiptsPerCommand))), room)
+		if err = cmp.Or(err, failed); failed == nil && len(put.Items) > 0 {
+			p.puts, more = append(p.puts, put), append(more, put.First+uint64(len(put.Items)) < q.Next)
+			room -= size
+		}
+	}
+	return p, more, err
+}
+
+// send takes a parcel to the leader of a group, and notes the results for the next round.
+func (c *carrier) send(ctx context.Context, to *mailGroup, p *parcel, more []bool) {
+	var err error
+	if to.MustLead() == nil {
+		err = to.answerHere(ctx, p)
+	} else {
+		err = to.ask(ctx, slowAnswer, p)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err != nil || len(p.results) != len(p.puts) {
+		pause := min(max(2*c.trips[to.ID()].pause, receiptRetryLeast), parcelRetryMost)
+		c.trips[to.ID()] = trip{retry: time.Now().Add(pause), pause: pause}
+		return
+	}
+	delete(c.trips, to.ID())
+	for i, result := range p.results {
+		put := &p.puts[i]
+		passed := min(uint64(result.passed), uint64(len(put.Items)))
+		c.taken[put.Target] = cursor{through: put.First - 1 + passed, gone: result.gone}
+		c.offered(put.Target, result, more[i])
+	}
+	c.signal()
+}
+
+func (*parcel) kind() questionKind { return kindParcel }
+
+func (p *parcel) asked(f *fields) {
+	form := func(m *machine.ReceiptForm) {
+		numberField(f, &m.Session)
+		numberField(f, &m.Epoch)
+		numberField(f, &m.NotAfterMinutes)
+		f.id(&m.Digest)
+		f.bytes(&m.Record)
+	}
+	listField(f, &p.puts, parcelPuts, func(put *machine.ReceiptsPut) {
+		f.target(&put.Target)
+		numberField(f, &put.Source)
+		numberField(f, &put.First)
+		listField(f, &put.Sessions, wire.BatchSessions, func(s *machine.SessionItem) {
+			f.id(&s.ID)
+			numberField(f, &s.NotAfterMinutes)
+			f.bytes(&s.Header)
+		})
+		listField(f, &put.Items, receiptsPerCommand, func(it *machine.ReceiptItem) {
+			numberField(f, &it.EndedMillis)
+			form(&it.Cluster)
+			optionalField(f, &it.Sealed, form)
+		})
+	})
+}
+
+func (p *parcel) answered(f *fields) {
+	listField(f, &p.results, parcelPuts, func(r *putResult) {
+		numberField(f, &r.passed)
+		f.flag(&r.waits)
+		f.flag(&r.gone)
+	})
+}
+
+// answer proposes the commands and waits for them. The targets' cursors make it safe to repeat a parcel.
+func (p *parcel) answer(ctx context.Context, g *mailGroup) error {
+	if err := cmp.Or(g.MustLead(), g.server.mayStore(g)); err != nil {
+		return err
+	}
+	results, done := make([]putResult, len(p.puts)), make(chan error, len(p.puts))
+	commands := make([]node.Command, len(p.puts))
+	for i := range p.puts {
+		if p.puts[i].Target.Group != g.ID() {
+			return refusal(wire.CodeBadRequest, "the receipts are for another group")
+		}
+		commands[i] = node.NewCommand(p.puts[i].Append, completion(func(o *machine.Outcome, err error) {
+			if err == nil {
+				results[i] = g.receiptsStored(o)
+			}
+			done <- err
+		}))
+	}
+	if err := g.Propose(nil, commands...); err != nil {
+		return err
+	}
+	for range commands {
+		select {
+		case <-ctx.Done():
+			return node.ErrOutcomeLost
+		case err := <-done:
+			if err != nil {
+				return err
+			}
+		}
+	}
+	p.results = results
+	return nil
+}
+
+// receiptsStored wakes the receivers of the receipts that a command has stored, and counts the command's results.
+func (g *mailGroup) receiptsStored(o *machine.Outcome) (result putResult) {
+	if o.Code != machine.CodeOK {
+		return putResult{gone: o.Code == machine.CodeNoMailbox, waits: o.Code != machine.CodeNoMailbox}
+	}
+	g.wake(o)
+	metrics := &g.server.metrics.receipts
+	for _, run := range o.Codes {
+		if result.waits = machine.ReceiptWaits(run.Code); result.waits {
+			break
+		}
+		result.passed += uint32(run.Count)
+		switch run.Code {
+		case machine.CodeOK:
+			metrics.stored.Add(float64(run.Count))
+		case machine.CodeUnsupported:
+			metrics.unwanted.Add(float64(run.Count))
+		case machine.CodeExpired:
+			metrics.overdue.Add(float64(run.Count))
+		}
+	}
+	return result
+}
