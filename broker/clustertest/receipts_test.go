@@ -133,18 +133,27 @@ func (c *cluster) awaitMetric(t *testing.T, name, label string, want float64) {
 // receiptPair returns a lab's receipt mailbox and a patient's inbox, in groups that have different leaders.
 func receiptPair(t *testing.T, change func(*broker.Options)) (c *cluster, lab, inbox *postbox) {
 	c = startCluster(t, 3, 2, change)
+	lab, inbox = receiptPairIn(t, c)
+	return c, lab, inbox
+}
+
+func receiptPairIn(t *testing.T, c *cluster) (lab, inbox *postbox) {
 	c.grant(t, "lab", wire.ActionManage, "lab.>")
 	c.grant(t, "lab", wire.ActionSend, "inbox.>")
 	c.grant(t, "patient", wire.ActionManage, "inbox.>")
 	eventually(t, "two leaders", func() bool { return c.leaderOf(t, 1) != c.leaderOf(t, 2) })
-	return c, postboxIn(t, c, "lab", "lab.r", 1, opensReceipts), postboxIn(t, c, "patient", "inbox.p", 2)
+	return postboxIn(t, c, "lab", "lab.r", 1, opensReceipts), postboxIn(t, c, "patient", "inbox.p", 2)
 }
 
 func TestReceiptsTellEveryOutcome(t *testing.T) { simulate(t, testReceiptsTellEveryOutcome) }
 
 func testReceiptsTellEveryOutcome(t *testing.T) {
-	c, lab, inbox := receiptPair(t, nil)
-	ids := lab.ask(inbox, 3)
+	_, lab, inbox := receiptPair(t, nil)
+	tellEveryOutcome(t, lab, inbox)
+}
+
+func tellEveryOutcome(t *testing.T, lab, inbox *postbox) {
+	c, ids := lab.c, lab.ask(inbox, 3)
 	inbox.consume(3)
 	eventually(t, "receipts", func() bool {
 		return retry[*wire.MailboxInfo](t, lab.conn, &wire.MailboxShow{Name: lab.name}).Ready == 3
@@ -340,6 +349,9 @@ func testReceiptsWaitOnlyForTheirOwnMailbox(t *testing.T, lab, inbox *postbox) {
 	retry[*wire.Done](t, c.leader(t, "operator/admin", 0), &wire.MailboxErase{Name: inbox.name, ID: inbox.ref.ID})
 	for _, node := range c.up() {
 		g := c.node(node).Mail(2)
+		if g == nil {
+			continue
+		}
 		eventually(t, "the erasure", func() bool { return try(g.Lookup(inbox.ref.ID)).err != nil })
 		check(t, g.Rows().Rows(func(key, row []byte) error {
 			if bytes.Contains(slices.Concat(key, row), []byte(inbox.name)) {

@@ -51,8 +51,12 @@ groups:
           summary: "{{ $labels.instance }} keeps restarting, becoming unready or losing its peers"
           command: sealmq doctor
 
+      # A node is ready if its own groups work. The second condition finds a group that no ready node holds.
       - alert: SealMQCannotStore
         expr: max by (job) (sealmq_ready) == 0
+          or count by (job) (count by (job, group) (last_over_time(sealmq_group_term[1d]))
+            unless count by (job, group) (sealmq_group_term and on (job, instance) sealmq_ready == 1))
+          and on (job) sealmq_ready
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -303,7 +307,7 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} dead letter(s) will be deleted within a day"
+          summary: "At least {{ $value }} dead letter(s) will be deleted within a day"
           command: sealmq mailbox ls --sort dead
 
       - alert: SealMQReceiptsWait

@@ -149,6 +149,24 @@ tests:
               command: sealmq doctor
       - {alertname: SealMQNodeNotReady, eval_time: 10m}
 
+  - name: A group moves to another node, which then stops
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_ready{job="sealmq", instance="a"}', values: '1x20'}
+      - {series: 'sealmq_ready{job="sealmq", instance="b"}', values: '1x10 stale'}
+      - {series: 'sealmq_group_term{job="sealmq", instance="a", group="0"}', values: '1x20'}
+      - {series: 'sealmq_group_term{job="sealmq", instance="a", group="1"}', values: '1x4 stale'}
+      - {series: 'sealmq_group_term{job="sealmq", instance="b", group="1"}', values: '_ _ _ 1x7 stale'}
+    alert_rule_test:
+      - {alertname: SealMQCannotStore, eval_time: 10m}
+      - alertname: SealMQCannotStore
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: sealmq}
+            exp_annotations:
+              summary: "The cluster cannot store messages"
+              command: sealmq doctor
+
   - name: A restored cluster is opened late
     interval: 1m
     input_series:
@@ -577,7 +595,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: sealmq}
             exp_annotations:
-              summary: "3 dead letter(s) will be deleted within a day"
+              summary: "At least 3 dead letter(s) will be deleted within a day"
               command: sealmq mailbox ls --sort dead
 
   - name: Receipts wait for more than an hour

@@ -82,10 +82,10 @@ serving clients. Each node restarts with the binary and configuration that are c
 on its host. The process id stays the same, so no supervisor is needed, and systemd or a
 container runtime does not see an exit.
 
-First, every node must have a full copy of the data, and each selected node checks that
-it could start again. Then one node at a time transfers its leadership, completes its
-requests in flight and restarts. The next node follows after all nodes have had a full
-copy again for the --pause duration.
+First, every node must have full copies of its groups, and each selected node checks
+that it could start again. Then one node at a time transfers its leadership, completes its
+requests in flight and restarts. The next node follows after all nodes have had full
+copies again for the --pause duration.
 
 If any check fails, the command stops, prints the reason and restarts no further nodes.
 The exit code is 9 if a node had already been restarted.`

@@ -1,0 +1,86 @@
+package server
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func TestQuestionsSurviveEncoding(t *testing.T) {
+	id, some, target := [16]byte{1}, []byte("some"), storage.ReceiptTarget{Group: 1, Number: 2, ID: [16]byte{3}}
+	form := machine.ReceiptForm{Session: 1, Epoch: 2, NotAfterMinutes: 3, Digest: id, Record: some}
+	for _, q := range []question{
+		&pageQuestion{"a", -1, &wire.MailboxList{Prefix: "p", Limit: 1}, &wire.MailboxListReply{Next: "n"}},
+		&ownersQuestion{after: id, current: true, owners: []owner{{"a", 1}}, more: true},
+		&usageQuestion{id, true, 1, 2, []ownerUsage{{id, 3}}},
+		&mailboxQuestion{"n", id, true, &storage.Mailbox{
+			Number: 1, ID: id, Name: "n", Owner: "o", KeyVersion: 2, Settings: []storage.Setting{{Number: 3, Value: 4}},
+		}},
+		&resolveQuestion{target, true, &wire.Done{}},
+		&sealQuestion{target, id, some, some},
+		&delayedQuestion{target, 1, 2},
+		&parcel{[]machine.ReceiptsPut{{
+			Target: target, Source: 2, First: 3,
+			Sessions: []machine.SessionItem{{ID: id, NotAfterMinutes: 1, Header: some}},
+			Items:    []machine.ReceiptItem{{EndedMillis: 1, Cluster: form, Sealed: &form}, {Cluster: form}},
+		}}, []putResult{{1, true, false}, {2, false, true}}},
+	} {
+		got := newQuestion(q.kind())
+		for _, part := range [][2]func(*fields){{q.asked, got.asked}, {q.answered, got.answered}} {
+			encoded := encodeFields(nil, part[0])
+			for n := range encoded {
+				if decodeFields(encoded[:n], part[1]) == nil {
+					t.Errorf("%T is decoded from %d of %d bytes", q, n, len(encoded))
+				}
+			}
+			if err := decodeFields(encoded, part[1]); err != nil || !bytes.Equal(encodeFields(nil, part[1]), encoded) {
+				t.Errorf("%T has another encoding after decoding: %v", q, err)
+			}
+		}
+		if _, hasMessages := q.(*pageQuestion); !hasMessages && !reflect.DeepEqual(got, q) {
+			t.Errorf("%+v became %+v", q, got)
+		}
+	}
+}
+
+// Groups return pages of any length. Following the cursor must still give every name once, in order.
+func TestMergedPagesSkipNothing(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 200 {
+		var want, got []string
+		groups := make([][]string, 1+random.IntN(4))
+		for n := range random.IntN(40) {
+			g := min(random.IntN(len(groups)), random.IntN(len(groups)))
+			want, groups[g] = append(want, fmt.Sprintf("%02d", n)), append(groups[g], fmt.Sprintf("%02d", n))
+		}
+		for after, limit := "", 1+random.Uint32N(8); ; {
+			var all merging[string]
+			for _, names := range groups {
+				rest := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name <= after })
+				if n := 1 + random.IntN(5); n < len(rest) {
+					all.add(rest[:n], rest[n-1])
+				} else {
+					all.add(rest, "")
+				}
+			}
+			size := func(*string) int { return pageRoom / 6 }
+			items, next := all.page(limit, func(name *string) string { return *name }, size)
+			if got = append(got, items...); len(items) > min(int(limit), 6) {
+				t.Fatalf("a page has %d items", len(items))
+			}
+			if after = next; next == "" {
+				break
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("the pages of %v give %v", groups, got)
+		}
+	}
+}
