@@ -347,11 +347,9 @@ func testReceiptsWaitOnlyForTheirOwnMailbox(t *testing.T, lab, inbox *postbox) {
 	ids = lab.ask(inbox, 1)
 	inbox.consume(1)
 	retry[*wire.Done](t, c.leader(t, "operator/admin", 0), &wire.MailboxErase{Name: inbox.name, ID: inbox.ref.ID})
-	for _, node := range c.up() {
-		g := c.node(node).Mail(2)
-		if g == nil {
-			continue
-		}
+	for _, node := range c.node(c.up()[0]).node.Placement(2).Voters {
+		held := c.node(node).node.Mail()
+		g := held[len(held)-1] // Group 2 is the last.
 		eventually(t, "the erasure", func() bool { return try(g.Lookup(inbox.ref.ID)).err != nil })
 		check(t, g.Rows().Rows(func(key, row []byte) error {
 			if bytes.Contains(slices.Concat(key, row), []byte(inbox.name)) {

@@ -10,12 +10,12 @@ import (
 )
 
 // A message that asks for a receipt puts one into its group's outbox, in the entry in which the message ends. The
-// receipt's target may be in another group, and no entry spans two groups. But every node has a replica of every group,
-// so three steps store each receipt once, whichever nodes lead and fail:
+// receipt's target may be in another group, and no entry spans two groups. Three steps store each receipt once,
+// whichever nodes lead and fail:
 //
-//  1. The leader of the target's group reads the outbox in its own replica, and proposes a [ReceiptsPut].
+//  1. The outbox's leader sends the receipts to the leader of the target's group, which proposes a [ReceiptsPut].
 //  2. That command stores the receipts and advances the target's cursor together. It skips what the cursor has passed.
-//  3. The leader of the outbox's group reads the cursor in its own replica, and proposes a [ReceiptsDrop].
+//  3. The outbox's leader learns from the answer how far the cursor has come, and proposes a [ReceiptsDrop].
 //
 // The receipts in a target's queue have consecutive numbers. A new queue begins above every number that the group has
 // used, so a cursor stays valid although an empty queue has no row.

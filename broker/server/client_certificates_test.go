@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -144,7 +145,7 @@ func TestPrincipalsInPages(t *testing.T) {
 	}
 	var names []string
 	for m := (wire.PrincipalList{Limit: 1}); ; {
-		answer, err := n.s.listPrincipals(&m)
+		answer, err := n.s.listPrincipals(context.Background(), &m, false)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,14 +36,14 @@ const (
 	kindResolve
 	kindSeal
 	kindDelayed
-	kindParcel
+	kindShipment
 )
 
 // newQuestion returns an empty question of a kind, or nil if the kind is unknown.
 func newQuestion(kind questionKind) question {
 	for _, q := range []question{
 		new(pageQuestion), new(ownersQuestion), new(usageQuestion), new(mailboxQuestion), new(resolveQuestion),
-		new(sealQuestion), new(delayedQuestion), new(parcel),
+		new(sealQuestion), new(delayedQuestion), new(shipment),
 	} {
 		if q.kind() == kind {
 			return q
@@ -72,7 +72,7 @@ func (g *mailGroup) isLocal() bool {
 
 // asksPeers reports whether all nodes answer questions. A group reaches that level only when every node supports it.
 func (s *Server) asksPeers() bool {
-	reached := func(g *mailGroup) bool { return g.Level() >= machine.LevelReceipts }
+	reached := func(g *mailGroup) bool { return g.Held() && g.Level() >= machine.LevelReceipts }
 	return s.control.Level() >= machine.LevelReceipts || slices.ContainsFunc(s.mail, reached)
 }
 

@@ -26,7 +26,7 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 		&resolveQuestion{target, true, &wire.Done{}},
 		&sealQuestion{target, id, some, some},
 		&delayedQuestion{target, 1, 2},
-		&parcel{[]machine.ReceiptsPut{{
+		&shipment{[]machine.ReceiptsPut{{
 			Target: target, Source: 2, First: 3,
 			Sessions: []machine.SessionItem{{ID: id, NotAfterMinutes: 1, Header: some}},
 			Items:    []machine.ReceiptItem{{EndedMillis: 1, Cluster: form, Sealed: &form}, {Cluster: form}},

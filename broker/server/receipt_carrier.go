@@ -22,8 +22,8 @@ const (
 	// A carrier offers receipts to a target that has refused them after a pause that doubles within these limits.
 	receiptRetryLeast = 250 * time.Millisecond
 	receiptRetryMost  = 8 * time.Second
-	// parcelRetryMost limits the pause after a parcel that the targets' group did not accept.
-	parcelRetryMost = time.Second
+	// shipmentRetryMost limits the pause after a shipment that the targets' group did not accept.
+	shipmentRetryMost = time.Second
 	// While nothing changes, a carrier rests for receiptRest times as long as its last look at the queues took.
 	receiptRest = 50
 	// receiptsPerCommand limits one command that stores receipts.
@@ -33,7 +33,7 @@ const (
 )
 
 // carrier moves receipts while this node leads its group. It sends the receipts in the group's outbox to the leaders of
-// their targets' groups (see [parcel]), and deletes from the outbox what the targets have taken. Package machine
+// their targets' groups (see [shipment]), and deletes from the outbox what the targets have taken. Package machine
 // explains why that stores each receipt once. The carrier's memory only saves work, so a new leader starts without any.
 type carrier struct {
 	group *mailGroup
@@ -45,10 +45,10 @@ type carrier struct {
 
 	commands sync.WaitGroup // of the present round
 	proposed bool           // the present round has commands
-	sending  sync.WaitGroup // the parcels that are under way
+	sending  sync.WaitGroup // the shipments that are under way
 	mu       sync.Mutex
 	refused  map[storage.ReceiptTarget]backOff
-	taken    map[storage.ReceiptTarget]cursor // according to the answers to parcels
+	taken    map[storage.ReceiptTarget]cursor // according to the answers to shipments
 	trips    map[uint16]trip                  // by the targets' group
 	again    bool                             // a command of the present round has left work that can be done at once
 }
@@ -68,8 +68,8 @@ type backOff struct {
 
 func newCarrier(g *mailGroup) *carrier {
 	return &carrier{
-		group: g, wake: make(chan struct{}, 1), refused: map[storage.ReceiptTarget]backOff{}, taken: map[storage.ReceiptTarget]cursor{},
-		trips: map[uint16]trip{},
+		group: g, wake: make(chan struct{}, 1), refused: map[storage.ReceiptTarget]backOff{},
+		taken: map[storage.ReceiptTarget]cursor{}, trips: map[uint16]trip{},
 	}
 }
 
@@ -130,7 +130,7 @@ func (c *carrier) run(ctx context.Context) {
 	}
 }
 
-// round sends parcels, proposes at most one command for each queue, and waits for these commands. It reports whether
+// round sends shipments, proposes at most one command for each queue, and waits for these commands. It reports whether
 // receipts wait, and how long it took to look at them.
 func (c *carrier) round(ctx context.Context) (waiting bool, worked time.Duration) {
 	g, seen, began := c.group, map[storage.ReceiptTarget]bool{}, time.Now()

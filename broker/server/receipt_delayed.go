@@ -29,8 +29,8 @@ func (s *Server) delayedSources(mb *storage.Mailbox) (sources []*mailGroup, asks
 	return s.mail, true
 }
 
-// findDelayedReceipts reads the queues of a target. Call it before reading the target's messages, so that a receipt that
-// moves in between is not missed.
+// findDelayedReceipts reads the queues of a target. Call it before reading the target's messages, so that a receipt
+// that moves in between is not missed.
 func findDelayedReceipts(ctx context.Context, sources []*mailGroup, target storage.ReceiptTarget) delayedReceipts {
 	groups := make([]delayedQuestion, len(sources))
 	err := forEach(sources, func(i int, g *mailGroup) error {

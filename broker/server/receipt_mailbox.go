@@ -114,7 +114,8 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 
 // sessionItem encrypts the session header of sealed receipts with the mailbox's secret, which only the nodes of its
 // group have.
-func (t receiptMailbox) sessionItem(ctx context.Context, s *wire.SessionRef, o wire.Origin) (machine.SessionItem, error) {
+func (t receiptMailbox) sessionItem(ctx context.Context, s *wire.SessionRef, o wire.Origin,
+) (machine.SessionItem, error) {
 	if len(o.Lineage) > lineage.MaxBytes {
 		return machine.SessionItem{}, errLongLineage
 	}
@@ -170,8 +171,8 @@ func (q *sealQuestion) answer(_ context.Context, g *mailGroup) error {
 }
 
 const (
-	// remoteFresh is how long a node uses what it has learned about a receipt mailbox in a remote group. While no holder
-	// answers, it keeps using that, and asks again after remoteRetry.
+	// remoteFresh is how long a node uses what it has learned about a receipt mailbox in a remote group. While no
+	// holder answers, it keeps using that, and asks again after remoteRetry.
 	remoteFresh = time.Second
 	remoteRetry = 10 * time.Second
 	// remoteMailboxes and remoteHeaders limit the caches of one group. A full cache is emptied.

@@ -100,8 +100,8 @@ type NodeStart struct {
 }
 
 // CheckNode returns an error unless the node is serving requests, has complete replicas of its groups, and can reach
-// all other nodes. Like [Client.RehearseRestart] and [Client.RestartNode], it requires an operator and fails immediately if
-// the node is down.
+// all other nodes. Like [Client.RehearseRestart] and [Client.RestartNode], it requires an operator and fails
+// immediately if the node is down.
 func (c *Client) CheckNode(ctx context.Context, node string) (NodeStart, error) {
 	return c.askRestart(ctx, node, &wire.NodeRestart{Step: wire.RestartLook})
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// parcelPuts limits the commands of a parcel.
-const parcelPuts = 1024
+// shipmentPuts limits the commands of a shipment.
+const shipmentPuts = 1024
 
-// parcel is a [question] that takes receipts from the leader of an outbox's group to the leader of their targets'
+// shipment is a [question] that takes receipts from the leader of an outbox's group to the leader of their targets'
 // group, which stores them.
-type parcel struct {
+type shipment struct {
 	puts []machine.ReceiptsPut
 
 	results []putResult // one for each command
@@ -29,14 +29,14 @@ type putResult struct {
 	gone   bool   // the target was deleted
 }
 
-// trip is the state of the parcels for one group.
+// trip is the state of the shipments for one group.
 type trip struct {
 	underWay bool
 	retry    time.Time // after a failure
 	pause    time.Duration
 }
 
-// dispatch sends a parcel to each group that receipts wait for, unless one is under way. It does not wait for the
+// dispatch sends a shipment to each group that receipts wait for, unless one is under way. It does not wait for the
 // answers, so a group that is down delays no other.
 func (c *carrier) dispatch(ctx context.Context, queues []queued) (err error) {
 	g, byGroup := c.group, map[uint16][]queued{}
@@ -62,12 +62,12 @@ func (c *carrier) dispatch(ctx context.Context, queues []queued) (err error) {
 	return err
 }
 
-// pack returns a parcel with the next receipts of some queues, and for each command whether its queue has more. Packing
-// begins at a random queue, so that busy targets do not starve the others.
-func (c *carrier) pack(queues []queued) (p *parcel, more []bool, err error) {
+// pack returns a shipment with the next receipts of some queues, and for each command whether its queue has more.
+// Packing begins at a random queue, so that busy targets do not starve the others.
+func (c *carrier) pack(queues []queued) (p *shipment, more []bool, err error) {
 	g, room, start := c.group, questionRoom, rand.N(len(queues))
-	p = new(parcel)
-	for i := 0; i < len(queues) && room > 0 && len(p.puts) < parcelPuts; i++ {
+	p = new(shipment)
+	for i := 0; i < len(queues) && room > 0 && len(p.puts) < shipmentPuts; i++ {
 		q := &queues[(start+i)%len(queues)]
 		c.mu.Lock()
 		last, taken := c.refused[q.target], c.taken[q.target]
@@ -85,8 +85,8 @@ func (c *carrier) pack(queues []queued) (p *parcel, more []bool, err error) {
 	return p, more, err
 }
 
-// send takes a parcel to the leader of a group, and notes the results for the next round.
-func (c *carrier) send(ctx context.Context, to *mailGroup, p *parcel, more []bool) {
+// send takes a shipment to the leader of a group, and notes the results for the next round.
+func (c *carrier) send(ctx context.Context, to *mailGroup, p *shipment, more []bool) {
 	var err error
 	if to.MustLead() == nil {
 		err = to.answerHere(ctx, p)
@@ -96,7 +96,7 @@ func (c *carrier) send(ctx context.Context, to *mailGroup, p *parcel, more []boo
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil || len(p.results) != len(p.puts) {
-		pause := min(max(2*c.trips[to.ID()].pause, receiptRetryLeast), parcelRetryMost)
+		pause := min(max(2*c.trips[to.ID()].pause, receiptRetryLeast), shipmentRetryMost)
 		c.trips[to.ID()] = trip{retry: time.Now().Add(pause), pause: pause}
 		return
 	}
@@ -110,9 +110,9 @@ func (c *carrier) send(ctx context.Context, to *mailGroup, p *parcel, more []boo
 	c.signal()
 }
 
-func (*parcel) kind() questionKind { return kindParcel }
+func (*shipment) kind() questionKind { return kindShipment }
 
-func (p *parcel) asked(f *fields) {
+func (p *shipment) asked(f *fields) {
 	form := func(m *machine.ReceiptForm) {
 		numberField(f, &m.Session)
 		numberField(f, &m.Epoch)
@@ -120,7 +120,7 @@ func (p *parcel) asked(f *fields) {
 		f.id(&m.Digest)
 		f.bytes(&m.Record)
 	}
-	listField(f, &p.puts, parcelPuts, func(put *machine.ReceiptsPut) {
+	listField(f, &p.puts, shipmentPuts, func(put *machine.ReceiptsPut) {
 		f.target(&put.Target)
 		numberField(f, &put.Source)
 		numberField(f, &put.First)
@@ -137,16 +137,16 @@ func (p *parcel) asked(f *fields) {
 	})
 }
 
-func (p *parcel) answered(f *fields) {
-	listField(f, &p.results, parcelPuts, func(r *putResult) {
+func (p *shipment) answered(f *fields) {
+	listField(f, &p.results, shipmentPuts, func(r *putResult) {
 		numberField(f, &r.passed)
 		f.flag(&r.waits)
 		f.flag(&r.gone)
 	})
 }
 
-// answer proposes the commands and waits for them. The targets' cursors make it safe to repeat a parcel.
-func (p *parcel) answer(ctx context.Context, g *mailGroup) error {
+// answer proposes the commands and waits for them. The targets' cursors make it safe to repeat a shipment.
+func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 	if err := cmp.Or(g.MustLead(), g.server.mayStore(g)); err != nil {
 		return err
 	}
