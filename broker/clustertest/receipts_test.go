@@ -470,7 +470,9 @@ func testImportOfReceipts(t *testing.T) {
 		return &wire.Import{Mailbox: b.ref, Source: random16(), Inits: page.Inits, Items: page.Items}
 	}
 	ids := lab.ask(inbox, 2)
+	lab.set(wire.SettingPause, wire.PauseSending) // The receipts get their name when the mailbox exists again.
 	imported := move(inbox)
+	lab.set(wire.SettingPause, 0)
 	lab.told(wire.ReceiptRemoved, inbox.name, ids...)
 	items := imported.Items
 	imported.Items = items[:1]
