@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -154,17 +155,19 @@ func (b *Backups) NoteDone(ctx context.Context, texts []string) error {
 	})
 }
 
-// Copies returns the number of nodes that are voters in all groups and have all message bodies.
-func (b *Backups) Copies(ctx context.Context) (copies int) {
+// Copies returns the number of nodes that have the votes and the message bodies of all groups that they should hold.
+func (b *Backups) Copies(ctx context.Context) int { return len(b.completeNodes(ctx)) }
+
+func (b *Backups) completeNodes(ctx context.Context) (nodes []string) {
 	for _, m := range b.node.MemberStatuses() {
 		if !m.Reachable {
 			continue // the question would wait for its whole timeout
 		}
 		if _, err := b.node.askNode(ctx, m.Node, &seedQuestion{what: seedComplete}); err == nil {
-			copies++
+			nodes = append(nodes, m.Node)
 		}
 	}
-	return copies
+	return nodes
 }
 
 // answerComplete answers seedComplete.
@@ -176,14 +179,23 @@ func (n *Node) answerComplete() ([]byte, error) {
 	return []byte{seedVersion}, nil
 }
 
-// Open admits clients to a restored cluster. It fails unless a majority of the nodes has all restored data, because
-// replies to clients would otherwise depend on a single disk.
+// Open admits clients to a restored cluster. It fails unless a majority of the nodes, and of each group's voters, has
+// its part of the restored data, because replies to clients would otherwise depend on a single disk.
 func (b *Backups) Open(ctx context.Context, principal string) error {
 	if !b.Closed() {
 		return nil
 	}
-	if copies, members := b.Copies(ctx), len(b.node.Members()); copies <= members/2 {
+	complete := b.completeNodes(ctx)
+	if copies, members := len(complete), len(b.node.Members()); copies <= members/2 {
 		return BackupRefusal(fmt.Sprintf("only %d of %d nodes have all the restored data", copies, members))
+	}
+	for group := range uint16(b.node.o.Groups + 1) {
+		voters := b.node.Placement(group).Voters
+		lacking := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return slices.Contains(complete, v) })
+		if 2*len(lacking) >= len(voters) {
+			return BackupRefusal(fmt.Sprintf("group %d needs more copies; start these nodes, and wait until they have "+
+				"the restored data: %s", group, strings.Join(lacking, ", ")))
+		}
 	}
 	_, err := b.node.control.await(ctx, (&machine.Open{Principal: principal}).Append)
 	if err == nil {

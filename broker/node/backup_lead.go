@@ -17,7 +17,8 @@ import (
 
 // The leader of the control group decides when a backup is made, and by which node. It writes that into the row about
 // backups, so the next leader goes on where it was. The leader of each group sees the row and proposes a point, at
-// which the chosen node takes the rows (backup_run.go). The leader asks that node how far it is, and notes the result.
+// which the group's holders take the rows (backup_run.go). The leader asks the chosen node how far it is, and notes the
+// result.
 
 const (
 	backupLook = 100 * time.Millisecond
@@ -35,6 +36,7 @@ const (
 type Backups struct {
 	node    *Node
 	runner  runner
+	lender  lender
 	checker checker
 	setUp   chan struct{} // holds a token during Init, which waits for other nodes
 
@@ -156,12 +158,18 @@ func (b *Backups) begin(row *storage.Backups, run storage.BackupRun) {
 	row.Run = run
 }
 
-// runners returns the nodes that can make a backup, first those that lead the fewest mail groups.
+// runners returns the nodes that can make a backup, first those that lead the fewest mail groups, and last those
+// that are joining or leaving.
 func (b *Backups) runners() (nodes []string) {
 	n := b.node
 	leads := map[string]int{n.o.Node: 1}
-	for g := range n.held() {
+	for _, g := range n.mail {
 		leads[g.Leader()] += 2
+	}
+	for _, node := range n.roster.current.Load().Nodes {
+		if node.State != storage.NodeMember {
+			leads[node.Name] += 2 * (MaxGroups + 1)
+		}
 	}
 	for _, m := range n.MemberStatuses() {
 		if m.Node == n.o.Node || m.Reachable && m.Lacks == LacksNothing {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,30 +16,31 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-const (
-	// pointPatience is how long a node may take to come to the point of a run in all groups. One that is further behind
-	// leaves the run to another.
-	pointPatience = time.Minute
-	// heldShare ends a run whose snapshots hold back compactions until state/ has grown by 1/heldShare of the free
-	// space.
-	heldShare = 8
-)
+// pointPatience is how long a node may take to come to the point of a run in its groups. One that is further behind
+// leaves the run to another.
+const pointPatience = time.Minute
 
 // runner follows the row about backups on every node: it proposes points, and makes the backups that fall to this node.
 type runner struct {
 	node *Node
 
-	mu     sync.Mutex
-	points map[uint16]pointRows // the latest of each group, until it is clear that this node does not need them
-	making *making              // the latest run of this node
+	mu      sync.Mutex
+	points  map[uint16]pointRows        // the latest of each group, until it is clear that this node does not need them
+	making  *making                     // the latest run of this node
+	readers map[*replicaReader]struct{} // for this node's run, and for loans
 }
 
 // pointRows are the rows of a group at a point.
 type pointRows struct {
 	point backup.ID
+	of    rules // tells the replica from an earlier one of the same group
 	rows  storage.Reader
 	done  io.Closer
 	since time.Time
+}
+
+func (r *runner) prepare(n *Node) {
+	r.node, r.points, r.readers = n, map[uint16]pointRows{}, map[*replicaReader]struct{}{}
 }
 
 // note takes in the rows of a group at a point. It is called while the entry is applied.
@@ -77,23 +80,24 @@ func (r *runner) take(ctx context.Context, g *Group, point backup.ID) (pointRows
 		late := passed > 0 && g.rules.Applied().Index >= passed
 		r.mu.Lock()
 		at := r.points[g.id]
-		if at.point == point {
+		found := at.point == point && at.of == g.rules
+		if found {
 			delete(r.points, g.id)
 		}
 		r.mu.Unlock()
 		switch has, err := g.rows.HasPoint(point); {
-		case at.point == point:
+		case found:
 			return at, nil
 		case err != nil:
-			return at, err
+			return pointRows{}, err
 		case late:
-			return at, errors.New("the node was restarted during the backup")
+			return pointRows{}, errors.New("the node was restarted, or got the group, during the backup")
 		case has && passed == 0:
 			applied, _, _ := g.rows.Applied() // after an error, the next look tries again
 			passed = applied.Index
 		}
 		if err := pause(ctx, firstLooks); err != nil {
-			return at, err
+			return pointRows{}, err
 		}
 	}
 }
@@ -104,17 +108,17 @@ func (r *runner) run(ctx context.Context) {
 	for nextLook(ctx, n.backups.look()) == nil {
 		row := n.control.Backups().Backups
 		mine := row.Run.Node == n.o.Node
+		wanted := mine || n.LayoutVersion() > 0 // the node that runs may ask for a loan
 		r.release(func(at pointRows) bool {
 			unheard := at.point.Time().UnixMilli() > row.StartedMillis // the control group is behind here
-			return (mine && at.point == row.Run.Point || unheard) && time.Since(at.since) < pointPatience
+			return (wanted && at.point == row.Run.Point || unheard) && time.Since(at.since) < pointPatience
 		})
 		if m != nil && m.row.Run.Point != row.Run.Point {
 			m.cancel(errOvertaken)
 			m = nil
 		}
-		if m != nil {
-			m.watchDisk()
-		} else if mine && n.control.Fresh() { // otherwise the row may be an old one that is being replayed
+		r.watchDisk()
+		if m == nil && mine && n.control.Fresh() { // otherwise the row may be an old one that is being replayed
 			m = r.start(ctx, row)
 		}
 		if row.Run.Node != "" && n.control.Fresh() {
@@ -123,10 +127,23 @@ func (r *runner) run(ctx context.Context) {
 	}
 }
 
+// watchDisk ends the readers whose snapshots are filling the disk.
+func (r *runner) watchDisk() {
+	r.mu.Lock()
+	readers := slices.Collect(maps.Keys(r.readers))
+	r.mu.Unlock()
+	stateBytes := sync.OnceValue(r.node.stateBytes)
+	for _, s := range readers {
+		s.watchDisk(stateBytes)
+	}
+}
+
 func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
 	for g := range r.node.groups() {
 		if has, err := g.rows.HasPoint(point); err == nil && !has && g.MustLead() == nil {
-			g.await(ctx, (&machine.Point{ID: point}).Append) // after an error, the next look tries again
+			held, release := g.within(ctx)
+			g.await(held, (&machine.Point{ID: point}).Append) // after an error, the next look tries again
+			release()
 		}
 	}
 }

@@ -178,31 +178,6 @@ func (c *checksums) ask(ctx context.Context, nodes []string, group uint16, index
 	}
 }
 
-// witness returns another node that had the same rows as this one after an entry. Nodes that have restarted since will
-// never say, so it waits for them only a few times as long as for this node's own digest.
-func (c *checksums) witness(ctx context.Context, group uint16, index uint64, since time.Time) (string, error) {
-	n, said := c.node, map[string][32]byte{}
-	voters, learners := c.holders(group)
-	holders := slices.Concat(voters, learners)
-	for until := time.Now().Add(checksumPatience); len(said) < len(holders) && time.Now().Before(until); {
-		_, had := said[n.o.Node]
-		c.ask(ctx, holders, group, index, said)
-		own, has := said[n.o.Node]
-		for node, digest := range said {
-			if has && node != n.o.Node && digest == own {
-				return node, nil
-			}
-		}
-		if has && !had {
-			until = time.Now().Add(runnerSilence*n.o.RaftTimeout + 3*time.Since(since))
-		}
-		if err := pause(ctx, backupLook); err != nil {
-			return "", err
-		}
-	}
-	return "", errors.New("no other node confirmed that it has the same state")
-}
-
 // compare asks the voters for their digests until it is clear which node differs, or until checksumPatience is
 // over.
 func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {

@@ -143,20 +143,6 @@ func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	return err
 }
 
-// awaitDeletions waits until no erased mailbox is in this node's rows. A backup does that before it reads secrets:
-// certificates count on one that began after an erasure not to have its secret.
-func (e *Erasures) awaitDeletions(ctx context.Context) error {
-	pending, err := e.pending()
-	for g := range e.node.held() {
-		if own := ofGroup(pending, g.id); err == nil && len(own) > 0 {
-			held, release := g.within(ctx)
-			err = e.awaitDeletion(held, g, own)
-			release()
-		}
-	}
-	return err
-}
-
 func ofGroup(all []Erasure, group uint16) []Erasure {
 	return slices.DeleteFunc(slices.Clone(all), func(of Erasure) bool { return of.Group != group })
 }

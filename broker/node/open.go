@@ -85,7 +85,8 @@ func Open(o Options) (*Node, error) {
 	n.layouts.node, n.layouts.changed = n, make(chan struct{}, 1)
 	n.space.node, n.seeds.node = n, n
 	n.checksums.prepare(n)
-	n.backups.node, n.backups.runner = n, runner{node: n, points: map[uint16]pointRows{}}
+	n.backups.node, n.backups.lender.node = n, n
+	n.backups.runner.prepare(n)
 	n.backups.setUp = make(chan struct{}, 1)
 	n.backups.checker.node, n.backups.checker.trials = n, make(chan *trial, 1)
 	n.keys.prepare(n)
@@ -207,7 +208,7 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		if hold := n.o.Testing.AtPoint; hold != nil {
 			hold(id)
 		}
-		n.backups.runner.note(id, pointRows{point, rows, done, time.Now()})
+		n.backups.runner.note(id, pointRows{point, rules, rows, done, time.Now()})
 	})
 	life, end := context.WithCancel(context.Background())
 	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), cutting: make(chan struct{}, 1),
@@ -226,6 +227,7 @@ func (n *Node) keepUp() {
 	for _, run := range []func(context.Context){
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
+		n.backups.lender.run,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run, n.placer.run, n.holdings.run,
 	} {

@@ -56,6 +56,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.checksums.answer(&q)
 	case seedBackup:
 		return d.node.backups.runner.answer(q.id)
+	case seedLoan:
+		return d.node.backups.lender.answer(node, q.group, q.payload)
 	case seedTrial:
 		return d.node.backups.checker.answerTrial(&q), nil
 	case seedChecked:

@@ -77,11 +77,13 @@ type Body struct {
 	Record []byte
 }
 
-func (b *Body) append(dst []byte) []byte {
+// Append appends the encoding of b to dst.
+func (b *Body) Append(dst []byte) []byte {
 	return codec.AppendBytes(codec.AppendUvarint(codec.AppendUvarint(dst, b.Index), uint64(b.Offset)), b.Record)
 }
 
-func readBody(r *codec.Reader) Body {
+// ReadBody reads what [Body.Append] wrote.
+func ReadBody(r *codec.Reader) Body {
 	return Body{Index: r.Uvarint(), Offset: uint32(r.Length(1<<31 - 1)), Record: r.Bytes(r.Len())}
 }
 
@@ -96,12 +98,14 @@ type Secret struct {
 	Keyring        []byte
 }
 
-func (s *Secret) append(dst []byte) []byte {
+// Append appends the encoding of s to dst.
+func (s *Secret) Append(dst []byte) []byte {
 	dst = append(codec.AppendU16(dst, s.Group), s.Mailbox[:]...)
 	dst = codec.AppendU32(codec.AppendUvarint(dst, s.Number), s.Generation)
 	return codec.AppendBytes(codec.AppendUvarint(append(dst, s.Key[:]...), s.KeyringVersion), s.Keyring)
 }
 
-func readSecret(r *codec.Reader) Secret {
+// ReadSecret reads what [Secret.Append] wrote.
+func ReadSecret(r *codec.Reader) Secret {
 	return Secret{r.U16(), r.Array16(), r.Uvarint(), r.U32(), r.Array32(), r.Uvarint(), r.Bytes(r.Len())}
 }

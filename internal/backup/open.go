@@ -167,10 +167,10 @@ func (b *Opened) ReadBodies(ctx context.Context, group uint16, from uint64, fn f
 	for ; len(objects) > 0 && objects[0].To <= from; objects = objects[1:] {
 		b.Progress.Total.Add(-objects[0].Size)
 	}
-	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(readBody(r)) })
+	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(ReadBody(r)) })
 }
 
 // ReadSecrets calls fn with the secret of every mailbox.
 func (b *Opened) ReadSecrets(ctx context.Context, fn func(Secret) error) error {
-	return b.each(ctx, b.Secrets.of(KindSecrets, 0), func(r *codec.Reader) error { return fn(readSecret(r)) })
+	return b.each(ctx, b.Secrets.of(KindSecrets, 0), func(r *codec.Reader) error { return fn(ReadSecret(r)) })
 }

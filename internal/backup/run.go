@@ -24,6 +24,7 @@ const (
 // Options describe the backup that a run creates.
 type Options struct {
 	Cluster    [16]byte
+	Groups     int // number of groups, including the control group
 	Secret     [32]byte
 	Recipients []string
 	Point      ID
@@ -300,7 +301,14 @@ func (r *Run) written(o Object) (name string, _ *List) {
 }
 
 // Finish writes the summary, checks that the destination has all objects, then writes the manifest and reads it back.
+// It refuses a backup that lacks a group.
 func (r *Run) Finish(ctx context.Context, s *Summary) (*List, error) {
+	for group := range uint16(r.o.Groups) {
+		hasRows := func(o *Object) bool { return o.Kind == KindRows && o.Group == group }
+		if int(group) >= len(s.Digests) || !slices.ContainsFunc(r.objects, hasRows) {
+			return nil, fmt.Errorf("the backup is incomplete: it lacks group %d", group)
+		}
+	}
 	s.LedgerKey = r.o.Ledger.Key
 	if err := cmp.Or(r.write(Object{Kind: KindSummary}, s.append(r.buffer())), r.writes.Wait()); err != nil {
 		return nil, err

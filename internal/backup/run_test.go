@@ -155,3 +155,11 @@ func TestRecipients(t *testing.T) {
 		}
 	}
 }
+
+func TestRunNeedsEveryGroup(t *testing.T) {
+	s := newSite(t)
+	s.o.Groups = 2 // the site writes only group 1
+	if _, err := s.finish(s.begin()); err == nil || len(s.with(listDir)) > 0 {
+		t.Errorf("a backup without group 0 is finished: %v", err)
+	}
+}

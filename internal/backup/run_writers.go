@@ -90,7 +90,7 @@ func (r *Run) WriteBodies(group uint16, each func(add func(Body) error) error) e
 		if o.To = b.Index + 1; b.Record == nil {
 			o.Lost++
 		} else {
-			buffer = b.append(buffer)
+			buffer = b.Append(buffer)
 			r.worked(len(b.Record))
 		}
 		return nil
@@ -105,7 +105,7 @@ func (r *Run) WriteBodies(group uint16, each func(add func(Body) error) error) e
 func (r *Run) WriteSecrets(each func(add func(Secret) error) error) error {
 	buffer := r.buffer()
 	err := each(func(s Secret) (err error) {
-		if buffer = s.append(buffer); len(buffer) >= objectBytes {
+		if buffer = s.Append(buffer); len(buffer) >= objectBytes {
 			err = r.write(Object{Kind: KindSecrets}, buffer)
 			buffer = r.buffer()
 		}

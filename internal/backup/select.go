@@ -61,5 +61,5 @@ func (b *Opened) ReadSomeBodies(ctx context.Context, group uint16, needed func(f
 			objects = append(objects, o)
 		}
 	}
-	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(readBody(r)) })
+	return b.each(ctx, objects, func(r *codec.Reader) error { return fn(ReadBody(r)) })
 }

@@ -7,9 +7,9 @@ type Summary struct {
 	Format, Level uint8 // the format and feature level of the rows
 	Incarnation   uint64
 	Node          string // the node that created the backup
-	Witness       string // another node that had the same rows; "" in a single-node cluster
+	Witness       string // another node that had the same rows in the control group; "" in a single-node cluster
 	LedgerKey     [32]byte
-	StoreRows     []byte     // rows that belong to no group
+	StoreRows     []byte     // rows that belong to no group; empty if the groups came from several nodes
 	Digests       [][32]byte // for each group, the control group first: SHA-256 of the contents of its row objects
 	Setup         *Setup     // nil below feature level 4
 }
