@@ -3,6 +3,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -321,7 +322,13 @@ func openRestored(ctx context.Context, a *cli.App, c *client.Client, b *client.B
 			return nil, err
 		}
 	}
+	// A majority of the nodes does not have to include a majority of each group's replicas.
 	b, err = c.OpenRestored(ctx)
+	for errors.Is(err, client.CodePreconditionFailed) && time.Until(until) > 2*progressEvery {
+		a.Out.Step("waiting for more copies of some groups")
+		time.Sleep(progressEvery)
+		b, err = c.OpenRestored(ctx)
+	}
 	return b, fail.HintOn(client.CodePreconditionFailed, err,
 		"start the other nodes, which copy the data from the first node, and try again. To wait longer, add "+
 			"--timeout 1h")
