@@ -91,7 +91,8 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	opts.Pins.store.LogTo(c.log)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
-		Cluster: opts.Cluster, Addresses: opts.Nodes, MoreAddresses: known.more, OnNodes: known.learn,
+		Cluster: opts.Cluster, Addresses: addressesOf(opts.Nodes, opts.Address),
+		MoreAddresses: known.changed, FormerAddresses: known.saved(), OnNodes: known.learn,
 		Roots: opts.roots, Certificate: opts.certificate, Software: opts.Name, Dial: opts.Dial,
 		SessionWindow: sessionWindow, Lazy: opts.Lazy, GiveUpRefused: c.opts.GiveUpRefused, LookEvery: opts.lookEvery,
 		NewPacker: newParcels, OnEvent: c.emitTransport, Log: c.log, Rig: c.rig,

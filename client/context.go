@@ -27,7 +27,10 @@ type Context struct {
 	Cluster  string            // the cluster ID as 32 hexadecimal digits
 	CA       string            // path of the CA certificates that verify the nodes' certificates
 	Identity string            // path of the identity's directory, with its keys, certificate and pins
-	Nodes    map[string]string // addresses (host:port) by node name
+	Nodes    map[string]string // addresses (host:port) by node name; may be empty if Address is set
+	// Address is an optional host:port at which any node of the cluster may respond. See [Options.Address]. Clients of
+	// version 0.2.0 or earlier refuse a context that has it.
+	Address string
 
 	path string
 }
@@ -61,7 +64,7 @@ func parseContext(path string, b []byte) (*Context, error) {
 		return nil, err
 	}
 	root := tables[0]
-	if err := root.CheckRoot(contextVersion, "name", "cluster", "ca", "identity"); err != nil {
+	if err := root.CheckRoot(contextVersion, "name", "cluster", "ca", "identity", "address"); err != nil {
 		return nil, err
 	}
 	c := &Context{Nodes: map[string]string{}, path: path}
@@ -89,7 +92,15 @@ func parseContext(path string, b []byte) (*Context, error) {
 			return nil, root.Fail(root.LineOf(f.key), "%v", err)
 		}
 	}
-	if err := checkNodes(c.Nodes); err != nil {
+	if root.Has("address") {
+		if c.Address, err = root.Text("address"); err != nil {
+			return nil, err
+		}
+		if err := checkAddress(c.Address); err != nil {
+			return nil, root.Fail(root.LineOf("address"), "%v", err)
+		}
+	}
+	if err := checkNodes(c.Nodes, c.Address); err != nil {
 		return nil, root.Fail(0, "%v under [nodes]", err)
 	}
 	return c, nil
@@ -127,11 +138,16 @@ func (c *Context) check() error {
 			return err
 		}
 	}
-	return checkNodes(c.Nodes)
+	return checkNodes(c.Nodes, c.Address)
 }
 
-func checkNodes(nodes map[string]string) error {
-	if len(nodes) == 0 {
+// checkNodes checks the addresses of nodes, and the address of the cluster unless that is empty.
+func checkNodes(nodes map[string]string, cluster string) error {
+	if cluster != "" {
+		if err := checkAddress(cluster); err != nil {
+			return err
+		}
+	} else if len(nodes) == 0 {
 		return fmt.Errorf("no nodes are listed")
 	}
 	for node, address := range nodes {
@@ -143,10 +159,17 @@ func checkNodes(nodes map[string]string) error {
 }
 
 func checkNode(node, address string) error {
+	if node == "" || checkAddress(address) != nil {
+		return fmt.Errorf("node %q needs an address of the form host:port, not %+q", node, address)
+	}
+	return nil
+}
+
+func checkAddress(address string) error {
 	_, port, err := net.SplitHostPort(address)
 	unseen := strings.ContainsFunc(address, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) })
-	if err != nil || port == "" || node == "" || unseen || strings.ContainsAny(port, `/\`) {
-		return fmt.Errorf("node %q needs an address of the form host:port, not %+q", node, address)
+	if err != nil || port == "" || unseen || strings.ContainsAny(port, `/\`) {
+		return fmt.Errorf("the cluster's address must have the form host:port, not %+q", address)
 	}
 	return nil
 }
@@ -166,13 +189,23 @@ func (c *Context) Save(path string) error {
 func (c *Context) marshal() []byte {
 	var b strings.Builder
 	b.WriteString("# How to reach a SealMQ cluster, and as whom. Paths are relative to this file.\n")
-	fmt.Fprintf(&b, "version = %d\nname = %s\ncluster = %s\nca = %s\nidentity = %s\n\n[nodes]\n", contextVersion,
+	fmt.Fprintf(&b, "version = %d\nname = %s\ncluster = %s\nca = %s\nidentity = %s\n", contextVersion,
 		minitoml.Quote(c.Name), minitoml.Quote(c.Cluster), minitoml.Quote(filepath.ToSlash(c.CA)),
 		minitoml.Quote(filepath.ToSlash(c.Identity)))
-	for _, node := range slices.Sorted(maps.Keys(c.Nodes)) {
-		fmt.Fprintf(&b, "%s = %s\n", minitoml.Quote(node), minitoml.Quote(c.Nodes[node]))
+	if c.Address != "" {
+		fmt.Fprintf(&b, "address = %s\n", minitoml.Quote(c.Address))
+	}
+	if len(c.Nodes) > 0 {
+		writeNodes(&b, c.Nodes)
 	}
 	return []byte(b.String())
+}
+
+func writeNodes(b *strings.Builder, nodes map[string]string) {
+	b.WriteString("\n[nodes]\n")
+	for _, node := range slices.Sorted(maps.Keys(nodes)) {
+		fmt.Fprintf(b, "%s = %s\n", minitoml.Quote(node), minitoml.Quote(nodes[node]))
+	}
 }
 
 // Path returns the path that the context was loaded from or saved to.

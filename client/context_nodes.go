@@ -5,17 +5,18 @@ import (
 	"log/slog"
 	"maps"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 
 	"github.com/sealmq/sealmq/client/internal/minitoml"
 	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/internal/durable"
 )
 
 // nodesFile is in the identity's directory. It lists the nodes that the cluster last named, if the context lacks any of
-// them. A client thus finds its cluster after a restart, even if all nodes of its context have been replaced.
+// them or has another address for it. A client thus finds its cluster after a restart, even if all nodes of its context
+// have been replaced.
 const nodesFile = "nodes.toml"
 
 // knownNodes are the nodes in a client's files. Without a context file, there are none.
@@ -29,28 +30,42 @@ type knownNodes struct {
 	written map[string]string
 }
 
-// more returns the nodes in the context if that file has changed. That is how a client finds a cluster that was
-// restored at other addresses. The first call also returns the learned nodes. It ignores files that it cannot read.
-func (k *knownNodes) more() (nodes []map[string]string) {
+// addressesOf returns the addresses of nodes, together with the cluster's own address unless that is empty.
+func addressesOf(nodes map[string]string, cluster string) map[string]string {
+	all := map[string]string{}
+	maps.Copy(all, nodes)
+	if cluster != "" {
+		all[transport.AnyName] = cluster
+	}
+	return all
+}
+
+// changed returns the addresses in the context if that file has changed. That is how a client finds a cluster that was
+// restored at other addresses. It ignores a file that it cannot read.
+func (k *knownNodes) changed() map[string]string {
 	if k.context == "" {
 		return nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.written == nil {
-		k.written = k.readLearned()
-		nodes = append(nodes, k.written)
-	}
 	info, err := store.Stat(k.context)
 	if err != nil || store.Same(info, k.seen) {
-		return nodes
+		return nil
 	}
 	file, err := LoadContext(k.context)
 	if err != nil || file.Cluster != k.cluster {
-		return nodes
+		return nil
 	}
 	k.seen = info
-	return append(nodes, file.Nodes)
+	return addressesOf(file.Nodes, file.Address)
+}
+
+// saved returns the nodes that an earlier run has learned. Call it once, before the other methods.
+func (k *knownNodes) saved() map[string]string {
+	if k.context != "" {
+		k.written = k.readLearned()
+	}
+	return k.written
 }
 
 func (k *knownNodes) readLearned() map[string]string {
@@ -89,20 +104,17 @@ func (k *knownNodes) learn(nodes map[string]string) {
 	}
 	var b strings.Builder
 	b.WriteString("# The nodes that the cluster last named. The client rewrites this file, and you can delete it.\n")
-	fmt.Fprintf(&b, "version = %d\ncluster = %s\n\n[nodes]\n", contextVersion, minitoml.Quote(k.cluster))
-	for _, node := range slices.Sorted(maps.Keys(nodes)) {
-		fmt.Fprintf(&b, "%s = %s\n", minitoml.Quote(node), minitoml.Quote(nodes[node]))
-	}
+	fmt.Fprintf(&b, "version = %d\ncluster = %s\n", contextVersion, minitoml.Quote(k.cluster))
+	writeNodes(&b, nodes)
 	if err := durable.Replace(k.learned, []byte(b.String())); err != nil {
 		k.log.Debug("cannot save the cluster's nodes", "error", err)
 	}
 	k.written = nodes
 }
 
-// hasAll compares only names, because a context may reach the nodes at other addresses than those that they give.
 func hasAll(known, nodes map[string]string) bool {
-	for node := range nodes {
-		if known[node] == "" {
+	for node, address := range nodes {
+		if known[node] != address {
 			return false
 		}
 	}

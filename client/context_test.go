@@ -253,3 +253,26 @@ func TestCertificateIsReadAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestContextWithOneAddress(t *testing.T) {
+	head, _, _ := strings.Cut(goodContext, "[nodes]")
+	for _, text := range []string{head + `address = "mq:7420"`, `address = "mq:7420"` + "\n" + goodContext} {
+		c, err := parseContext("c.toml", []byte(text))
+		if err != nil || c.Address != "mq:7420" {
+			t.Fatalf("%+v, %v", c, err)
+		}
+		back, err := parseContext("c.toml", c.marshal())
+		if err != nil || back.Address != c.Address || !maps.Equal(back.Nodes, c.Nodes) {
+			t.Errorf("%+v, %v", back, err)
+		}
+	}
+	for text, want := range map[string]string{
+		head + `address = "mq"`:        "c.toml:8: the cluster's address must have the form host:port",
+		head + `address = ""`:          "c.toml:8: the cluster's address must have the form host:port",
+		goodContext + `"" = "mq:7420"`: "c.toml:11: ",
+	} {
+		if _, err := parseContext("c.toml", []byte(text)); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("want %q, got %v", want, err)
+		}
+	}
+}

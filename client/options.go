@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -45,6 +46,10 @@ const firstSessionFor = 10 * time.Minute
 type Options struct {
 	// Nodes maps node names to addresses (host:port). One reachable node is enough to discover the others.
 	Nodes map[string]string
+	// Address is a host:port that stands for the whole cluster, such as a DNS name with the addresses of all nodes, a
+	// load balancer or a Kubernetes service. Any node of the cluster may respond there, so Cluster must be set. The
+	// client uses it to discover the nodes, and then connects to them directly. You can set Address, Nodes or both.
+	Address string
 	// Cluster is the cluster ID as 32 hexadecimal digits. If it is empty, the client accepts any cluster whose node
 	// certificates were issued by CA.
 	Cluster string
@@ -194,7 +199,7 @@ func (o Options) fill() (Options, error) {
 }
 
 func (o Options) check() error {
-	if err := checkNodes(o.Nodes); err != nil {
+	if err := checkNodes(o.Nodes, o.Address); err != nil {
 		return err
 	}
 	switch b, err := hex.DecodeString(o.Cluster); {
@@ -204,6 +209,8 @@ func (o Options) check() error {
 		return fmt.Errorf("the option Certificate is not set")
 	case o.Cluster != "" && (err != nil || len(b) != 16):
 		return fmt.Errorf("the option Cluster must be an ID of 32 hexadecimal digits")
+	case o.Cluster == "" && o.Address != "":
+		return fmt.Errorf("the option Address requires the option Cluster")
 	case o.SessionFor < minSessionFor || o.SessionFor > envelope.MaxSessionLifetime:
 		return fmt.Errorf("the option SessionFor must be from %v to %v", minSessionFor, envelope.MaxSessionLifetime)
 	}
@@ -217,6 +224,7 @@ func (o Options) merge(file *Context) (Options, error) {
 	}
 	if o.Nodes == nil {
 		o.Nodes, o.nodesFrom = maps.Clone(file.Nodes), o.contextPath
+		o.Address = cmp.Or(o.Address, file.Address)
 		o.nodesLearned = filepath.Join(file.IdentityDir(o.as), nodesFile)
 	}
 	if o.Cluster == "" {

@@ -26,10 +26,12 @@ const maxAddresses = 4
 
 // Node is one node of the cluster, with the connection to it if there is one.
 type Node struct {
-	t  *Transport
-	ID string
+	t          *Transport
+	ID         string // AnyName for the cluster's own address, which never has a connection of its own
+	configured bool   // guarded by the lock of the routes
 
 	dialling Flight[*Conn]
+	keeping  sync.Mutex // held while a new connection is started; taken before mu
 
 	mu           sync.Mutex
 	addresses    []string // the one that worked last comes first
@@ -110,11 +112,11 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	}
 	var err error
 	if c == nil {
-		err = dialError(n.ID, n.t.Certificate.leaf(), errors.Join(failures...))
+		err = dialError(called(n.ID), n.t.Certificate.leaf(), errors.Join(failures...))
 	}
 	n.mu.Lock()
 	again := n.failed != nil
-	n.conn, n.failed, n.failedAt = c, err, time.Now()
+	n.failed, n.failedAt = err, time.Now()
 	if !errs.Is(err, errs.CodeUnavailable) && !errors.Is(err, errs.ErrRestored) {
 		n.turnedAwayAt = time.Time{}
 	} else if n.turnedAwayAt.IsZero() {
@@ -128,7 +130,7 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	n.mu.Unlock()
 	switch {
 	case err == nil:
-		n.t.Log.Info("connected", "node", n.ID)
+		n.t.Log.Info("connected", "node", c.Node)
 	case !again && !errors.Is(ctx.Err(), context.Canceled): // log only the first of several failures in a row
 		n.t.Log.Warn("cannot connect", "node", n.ID, "error", err)
 	}
@@ -141,10 +143,39 @@ func (n *Node) open(ctx context.Context, address string) (*Conn, error) {
 	if err != nil {
 		return nil, n.findSuccessor(ctx, address, err)
 	}
+	if n.ID == AnyName {
+		if n = n.t.routes.node(c.Node, ""); n == nil {
+			c.End(errs.ErrClosed)
+			return nil, errors.New("the client knows too many nodes")
+		}
+	}
+	return n.keep(c)
+}
+
+// keep starts a new connection to the node and returns it. If the client has reached the node in another way meanwhile,
+// it closes the new connection and returns that one.
+func (n *Node) keep(c *Conn) (*Conn, error) {
+	n.keeping.Lock()
+	defer n.keeping.Unlock()
+	if other := n.live(); other != nil && other.Hello.Incarnation == c.Hello.Incarnation {
+		c.End(errs.ErrClosed)
+		return other, nil
+	}
 	if err := n.t.connected(c); err != nil {
 		return nil, err
 	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.conn, n.failed, n.failedAt, n.refusedAt = c, nil, time.Now(), time.Time{}
 	return c, nil
+}
+
+// called returns the words for a node in an error.
+func called(node string) string {
+	if node == AnyName {
+		return "a node at the cluster's address"
+	}
+	return "node " + node
 }
 
 // refuses returns since when every address of the node has refused connections, or the zero time if that is not so. why
@@ -168,7 +199,7 @@ func (n *Node) works(address string) {
 }
 
 // dialError returns the error for a node that cannot be reached by a client with a certificate. It is not retryable if
-// one side refused the other.
+// one side refused the other. node is the result of called.
 func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 	var refused *errs.Error
 	var certificate *certificateError
@@ -176,30 +207,30 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 	case errors.As(err, &refused):
 		return refused
 	case errors.As(err, &certificate):
-		if e := outOfDate(err, "the certificate of node "+node, certificate.leaf); e != nil {
+		if e := outOfDate(err, "the certificate of "+node, certificate.leaf); e != nil {
 			return e
 		}
-		e := errs.New(errs.CodeUnauthenticated, err, "node %s is not trusted", node)
+		e := errs.New(errs.CodeUnauthenticated, err, "%s is not trusted", node)
 		e.Hint = "Check that the node's address is correct, and that the context specifies the cluster's CA"
 		return e
 	}
 	switch alert, ok := alertOf(err); {
 	case ok && alert == alertNoProtocol:
-		e := errs.New(errs.CodeConfig, err, "the address of node %s is not the client port of a node", node)
+		e := errs.New(errs.CodeConfig, err, "the address of %s is not the client port of a node", node)
 		e.Hint = "Check the address in the context: it may be the node's peer or operator port"
 		return e
 	case ok && slices.Contains(certificateAlerts, alert):
 		if e := outOfDate(err, "the client's certificate", own); e != nil {
 			return e
 		}
-		e := errs.New(errs.CodeUnauthenticated, err, "node %s refused the client's certificate", node)
+		e := errs.New(errs.CodeUnauthenticated, err, "%s refused the client's certificate", node)
 		e.Hint = "Check that the cluster's client CA issued it, and check the clocks of this host and the node"
 		if own != nil && len(own.URIs) == 1 && strings.HasPrefix(own.URIs[0].Path, "/monitor/") {
 			e.Hint = "A monitor can only read metrics from the operator listener. Connect as a service or an operator"
 		}
 		return e
 	}
-	return errs.Unreachable(err, "no connection to node %s", node)
+	return errs.Unreachable(err, "no connection to %s", node)
 }
 
 // alertNoProtocol is the TLS alert no_application_protocol. RFC 8446 lists the numbers in section 6.
@@ -219,13 +250,17 @@ func (n *Node) wasLost() bool {
 
 // findSuccessor looks into why an address of the node could not be used. The nodes of a restored cluster may have other
 // names at the same addresses: such a node is added under the name in its certificate, and the error becomes one that
-// passes. In a cluster that was never restored, another name stays a mistake.
+// passes. It also passes if the node was removed, so that its address is free for another one. Otherwise, another name
+// is a mistake.
 func (n *Node) findSuccessor(ctx context.Context, address string, err error) error {
 	var other otherNodeError
 	if !errors.As(err, &other) {
 		return err
 	}
 	if wire.RestoredAt(n.t.Incarnation()).IsZero() {
+		if n.t.routes.isRemoved(n.ID) {
+			return errs.Unreachable(err, "node %s was removed", n.ID)
+		}
 		conn, refused := n.t.openConn(ctx, other.node, address)
 		if refused != nil {
 			return refused // it may not be open yet

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -30,8 +29,9 @@ type routes struct {
 	groups  int
 	slots   [wire.Slots]uint16
 	leaders map[uint16]leader
-	nodes   map[string]*Node  // all that the client has ever heard of
+	nodes   map[string]*Node  // those of the configuration, the newest slot map and later hints
 	members map[string]string // the addresses in the newest slot map
+	widened time.Time         // see widen
 }
 
 type leader struct {
@@ -41,45 +41,8 @@ type leader struct {
 
 func newRoutes(t *Transport, addresses map[string]string) *routes {
 	r := &routes{t: t, leaders: map[uint16]leader{}, nodes: map[string]*Node{}}
-	for id, address := range addresses {
-		r.nodes[id] = &Node{t: t, ID: id, addresses: []string{address}}
-	}
+	r.configure(addresses)
 	return r
-}
-
-// node returns the node with an id, and adds it if it is new. It returns nil if there are too many nodes to add
-// another.
-func (r *routes) node(id, address string) *Node {
-	r.mu.Lock()
-	n := r.nodes[id]
-	if n == nil && len(r.nodes) < wire.Nodes {
-		n = &Node{t: r.t, ID: id}
-		r.nodes[id] = n
-	}
-	r.mu.Unlock()
-	if n != nil {
-		n.suggest(address)
-	}
-	return n
-}
-
-// KnownNodes returns the nodes in random order, those with a connection first.
-func (r *routes) KnownNodes() []*Node {
-	r.mu.Lock()
-	nodes := make([]*Node, 0, len(r.nodes))
-	for _, n := range r.nodes {
-		nodes = append(nodes, n)
-	}
-	r.mu.Unlock()
-	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	live := 0
-	for i, n := range nodes {
-		if n.live() != nil {
-			nodes[live], nodes[i] = nodes[i], nodes[live]
-			live++
-		}
-	}
-	return nodes
 }
 
 // refused returns since when every node has refused connections, or the zero time if a node has not refused or was not
@@ -176,7 +139,10 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 func (r *routes) Leader(group uint16) *Node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.nodes[r.leaders[group].node]
+	if l, known := r.leaders[group]; known {
+		return r.nodes[l.node]
+	}
+	return nil
 }
 
 // ForgetLeader forgets that a node leads a group.
@@ -286,16 +252,12 @@ func (r *routes) ask(ctx context.Context) error {
 		all bool
 		err error
 	}
-	for _, more := range r.t.MoreAddresses() {
-		for id, address := range more {
-			r.node(id, address)
-		}
-	}
+	r.configure(r.t.MoreAddresses())
 	nodes := r.KnownNodes()
 	answers := make(chan answer, len(nodes))
-	asked, answered := 0, 0
+	asked, answered, heard := 0, 0, 0
 	askAnother := func() {
-		if asked == len(nodes) {
+		if asked == len(nodes) || !r.worthAsking(nodes[asked], heard) {
 			return
 		}
 		n := nodes[asked]
@@ -311,10 +273,12 @@ func (r *routes) ask(ctx context.Context) error {
 	defer next.Stop()
 	var failed error
 	var enough <-chan time.Time
-	for askAnother(); answered < len(nodes); {
+	for askAnother(); answered < asked; {
 		select {
 		case a := <-answers:
-			answered++
+			if answered++; a.err == nil {
+				heard++
+			}
 			switch {
 			case a.all:
 				return nil
@@ -349,34 +313,18 @@ func (r *routes) askOne(ctx context.Context, n *Node) (all bool, err error) {
 	if err := c.RoundTrip(ctx, &wire.SlotMap{}, &reply); err != nil {
 		return false, err
 	}
-	all, members := r.learn(&reply, c.Hello.Incarnation)
+	return r.take(&reply, c), nil
+}
+
+// take learns from a slot map, and passes a change of the members on. It reports whether the leader of every group is
+// known now.
+func (r *routes) take(m *wire.SlotMapReply, from *Conn) (all bool) {
+	all, members := r.learn(m, from.Hello.Incarnation)
 	if members != nil {
+		r.forgetRemoved()
 		r.t.OnNodes(members)
 	}
-	return all, nil
-}
-
-// nodesEvery is how often a client asks for the slot map, so that it learns of new nodes before its own are gone.
-const nodesEvery = 10 * time.Minute
-
-func (r *routes) watchNodes() {
-	for pace.Sleep(r.t.ctx, max(nodesEvery, r.t.LookEvery)) {
-		ctx, stop := pace.WithDeadline(r.t.ctx)
-		r.Refresh(ctx) // a failure shows in the next request
-		stop()
-	}
-}
-
-// Members returns the nodes of the newest slot map in random order, those with a connection first. Before the first
-// slot map, it returns all known nodes.
-func (r *routes) Members() []*Node {
-	nodes := r.KnownNodes()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.DeleteFunc(nodes, func(n *Node) bool {
-		_, member := r.members[n.ID]
-		return !member && len(r.members) > 0
-	})
+	return all
 }
 
 // learn stores what a slot map says. It reports whether the leader of every group is known now, and returns the
@@ -430,10 +378,17 @@ func (r *routes) probe(ctx context.Context) (why error) {
 			return err
 		}
 	}
+	heard := 0
 	for _, n := range r.KnownNodes() {
+		if !r.worthAsking(n, heard) {
+			break
+		}
 		err := r.probeNode(ctx, n)
 		if err == nil {
 			return nil
+		}
+		if errs.Is(err, errs.CodeNotLeader) || n.live() != nil {
+			heard++
 		}
 		if why == nil || errs.Is(err, errs.CodeNotLeader) {
 			why = err
@@ -463,6 +418,7 @@ func (r *routes) probeNode(ctx context.Context, n *Node) error {
 	if err := call.Result(&reply); err != nil {
 		return err
 	}
+	r.take(&reply, conn) // a leader may have a new address
 	leaders := slices.DeleteFunc(reply.Leaders, func(l wire.GroupLeader) bool { return l.Node == "" })
 	if len(leaders) < int(reply.Groups) {
 		return errs.FromCode(wire.CodeNotLeader, 0, "a group has no leader")

@@ -23,15 +23,16 @@ import (
 
 // Config describes the cluster that a transport connects to. It does not change after New.
 type Config struct {
-	Cluster       string                     // the id that certificates must name, in hexadecimal; empty: any
-	Addresses     map[string]string          // of the nodes to begin with, by name
-	MoreAddresses func() []map[string]string // called before each request for routes
-	OnNodes       func(map[string]string)    // called when the cluster names other nodes than before
-	Roots         func() *x509.CertPool      // the CAs that the client trusts
-	Certificate   *Certificate               // read for every handshake, so that a renewed certificate is used
-	Software      string                     // the name of the client's software
-	SessionWindow uint32                     // how many session headers the client promises each node to remember
-	Dial          func(ctx context.Context, address string) (net.Conn, error)
+	Cluster         string                   // the id that certificates must name, in hexadecimal; empty: any
+	Addresses       map[string]string        // of the nodes to begin with, by name or under AnyName
+	MoreAddresses   func() map[string]string // adds to Addresses; called before each request for routes
+	FormerAddresses map[string]string        // of the nodes that the cluster named in an earlier run
+	OnNodes         func(map[string]string)  // called when the cluster names other nodes than before
+	Roots           func() *x509.CertPool    // the CAs that the client trusts
+	Certificate     *Certificate             // read for every handshake, so that a renewed certificate is used
+	Software        string                   // the name of the client's software
+	SessionWindow   uint32                   // how many session headers the client promises each node to remember
+	Dial            func(ctx context.Context, address string) (net.Conn, error)
 
 	Lazy          bool          // Start does not wait for a node
 	GiveUpRefused time.Duration // calls fail once all nodes have refused connections for this long; 0: never
@@ -87,6 +88,9 @@ func New(config Config) *Transport {
 	t := &Transport{Config: config, conns: map[*Conn]struct{}{}}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	t.routes = newRoutes(t, config.Addresses)
+	for id, address := range config.FormerAddresses {
+		t.routes.node(id, address)
+	}
 	t.hello.Store(t.presumedHello())
 	t.health = health{since: time.Now(), doubts: make(chan struct{}, 1), listeners: map[*func(error)]bool{}}
 	return t

@@ -62,17 +62,24 @@ func (t *Transport) renewIfSoon(ctx context.Context) {
 	}
 }
 
-// fetchRenewal puts the renewal of the client's certificate into use, if the cluster has one. It asks all nodes until
-// one has it: another one may not have heard of it yet.
+// fetchRenewal puts the renewal of the client's certificate into use, if the cluster has one. It asks several nodes,
+// because one may not have heard of it yet.
 func (t *Transport) fetchRenewal(ctx context.Context) {
 	t.renewing.Do(ctx, t, func(ctx context.Context) (struct{}, error) {
+		answers := 0
 		for _, n := range t.routes.KnownNodes() {
 			n.mu.Lock()
 			addresses := slices.Clone(n.addresses)
 			n.mu.Unlock()
 			for _, address := range addresses {
-				if t.fetchRenewalFrom(ctx, n.ID, address) || ctx.Err() != nil {
+				found, answered := t.fetchRenewalFrom(ctx, n.ID, address)
+				if answered {
+					answers++
+				}
+				if found || answers == enoughAnswers || ctx.Err() != nil {
 					return struct{}{}, nil
+				} else if answered {
+					break
 				}
 			}
 		}
@@ -80,18 +87,18 @@ func (t *Transport) fetchRenewal(ctx context.Context) {
 	})
 }
 
-func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) (found bool) {
+func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) (found, answered bool) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	der, err := t.askRenewal(ctx, node, address)
 	if err != nil || len(der) == 0 {
 		t.Log.Debug("no renewed certificate from a node", "node", node, "error", err)
-		return false
+		return false, err == nil
 	}
 	renewed, err := t.checkRenewal(der)
 	if err != nil {
 		t.Log.Warn("a node has a renewed certificate that the client cannot use", "node", node, "error", err)
-		return false
+		return false, false
 	}
 	unwritten := t.Certificate.renew(renewed)
 	t.Log.Info("fetched the renewed client certificate", "until", renewed.NotAfter)
@@ -99,7 +106,7 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 	if unwritten != nil && !store.IsReadOnly(unwritten) {
 		t.Log.Warn("cannot save the renewed certificate; it will be fetched again after a restart", "error", unwritten)
 	}
-	return true
+	return true, true
 }
 
 // askRenewal asks a node for the newest certificate for the client's key. The result is empty if the cluster has no

@@ -62,8 +62,8 @@ func (t *Transport) config(node string) *tls.Config {
 	}
 }
 
-// verify checks that the server's certificate is from the cluster's client authority and names the node. With anyDate,
-// it may be out of date.
+// verify checks that the server's certificate is from the cluster's client authority and names the node, or any node
+// of the cluster if that is AnyName. With anyDate, it may be out of date.
 func (t *Transport) verify(cs tls.ConnectionState, node string, anyDate bool) error {
 	if len(cs.PeerCertificates) == 0 {
 		return &certificateError{node, nil, errors.New("it presented no certificate")}
@@ -88,18 +88,27 @@ func (t *Transport) verify(cs tls.ConnectionState, node string, anyDate bool) er
 	if err != nil {
 		return &certificateError{node, leaf, err}
 	}
-	if len(leaf.URIs) == 1 {
-		uri := leaf.URIs[0]
-		cluster, ok := strings.CutPrefix(uri.Host, "client.")
-		name, isNode := strings.CutPrefix(uri.Path, "/node/")
-		if ok && uri.Scheme == "spiffe" && isNode && (t.Cluster == "" || cluster == t.Cluster) {
-			if name != node {
-				return &certificateError{node, leaf, otherNodeError{name}}
-			}
-			return nil
-		}
+	switch name := t.nodeIn(leaf); {
+	case name == "":
+		return &certificateError{node, leaf, fmt.Errorf("its certificate names %v", leaf.URIs)}
+	case name != node && node != AnyName:
+		return &certificateError{node, leaf, otherNodeError{name}}
 	}
-	return &certificateError{node, leaf, fmt.Errorf("its certificate names %v", leaf.URIs)}
+	return nil
+}
+
+// nodeIn returns the node of the cluster that a certificate names, or "" if it names none.
+func (t *Transport) nodeIn(leaf *x509.Certificate) string {
+	if len(leaf.URIs) != 1 {
+		return ""
+	}
+	uri := leaf.URIs[0]
+	cluster, ok := strings.CutPrefix(uri.Host, "client.")
+	name, isNode := strings.CutPrefix(uri.Path, "/node/")
+	if !ok || uri.Scheme != "spiffe" || !isNode || t.Cluster != "" && cluster != t.Cluster {
+		return ""
+	}
+	return name
 }
 
 // otherNodeError means that a certificate is that of another node of the cluster.
@@ -125,7 +134,7 @@ type certificateError struct {
 }
 
 func (e *certificateError) Error() string {
-	return fmt.Sprintf("cannot verify that the server is node %s: %v", e.node, e.err)
+	return fmt.Sprintf("cannot verify that the server is %s: %v", called(e.node), e.err)
 }
 
 func (e *certificateError) Unwrap() error { return e.err }
@@ -217,7 +226,8 @@ func (t *Transport) openConn(ctx context.Context, node, address string) (*Conn, 
 	}
 	stop := context.AfterFunc(ctx, func() { tc.Conn.Close() })
 	c := &Conn{
-		Node: node, tls: tc, lookEvery: t.LookEvery, wake: make(chan struct{}, 1), dead: make(chan struct{}),
+		Node: t.nodeIn(tc.ConnectionState().PeerCertificates[0]), tls: tc, lookEvery: t.LookEvery,
+		wake: make(chan struct{}, 1), dead: make(chan struct{}),
 	}
 	c.lastRead.born = time.Now()
 	c.frames = wire.NewFrameReader(alive{tc, &c.lastRead})
