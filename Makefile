@@ -78,6 +78,7 @@ test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client
 interop: ## the sidecar with Amazon's SDKs, Celery, sqs-consumer and curl; needs Node.js, curl and micromamba
 	@$(MAKE) --no-print-directory -j3 build $(INTEROP)/node/node_modules/.package-lock.json interop-python
 	cd $(INTEROP)/node && node_modules/.bin/biome ci --error-on-warnings
+	cd client/typescript && '$(CURDIR)/$(INTEROP)/node/node_modules/.bin/biome' ci --error-on-warnings
 	'$(PYTHON_ENV)/bin/ruff' check --no-cache --config $(INTEROP)/python/ruff.toml $(PYTHON_SOURCE)
 	'$(PYTHON_ENV)/bin/ruff' format --no-cache --config $(INTEROP)/python/ruff.toml --diff $(PYTHON_SOURCE)
 	'$(PYTHON_ENV)/bin/mypy' --cache-dir '$(PYTHON_ENV)/mypy' --config-file $(INTEROP)/python/mypy.ini $(PYTHON_SOURCE)

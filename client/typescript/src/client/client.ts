@@ -12,6 +12,7 @@ import type { Core } from './core.js'
 import { amended, asError, closed, inRange, only, SealMQError, unreachable, usual } from './error.js'
 import type { Emit, Events } from './events.js'
 import { defaultContext, identityDir, readContext, readIdentity } from './files/context.js'
+import { SavedNodes } from './files/nodes.js'
 import { KeyStore } from './keys/store.js'
 import { Mailbox } from './mailbox.js'
 import { Claim } from './pins/names.js'
@@ -92,7 +93,8 @@ export class Client extends EventEmitter<Events> {
     const dir = identityDir(context, o.as)
     const credentials = new Credentials(context.ca, dir)
     const identity = await readIdentity(dir, o.passphrase)
-    const nodes = new Nodes(context, { cluster: context.cluster, credentials, signal: life }, emit)
+    const saved = new SavedNodes(dir, context)
+    const nodes = new Nodes(context, { cluster: context.cluster, credentials, signal: life }, saved, emit)
     this.#core = {
       life,
       emit,
@@ -249,6 +251,7 @@ export class Client extends EventEmitter<Events> {
     await this.#core.pins.sync()
     await nextTurn() // an ack follows the pin of its sender
     await this.#receiving.settler.flush()
+    await this.#core.nodes.saved.sync()
   }
 
   #ends(name: string): Ends {

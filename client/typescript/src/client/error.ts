@@ -82,9 +82,14 @@ export function fromCode(number: number, retryAfter = 0, detail = '', hint?: str
   return new SealMQError(code, detail, { outcome, retryable, retryAfter, hint: hint ?? HINTS[code] })
 }
 
+/** The leader that a node has named together with an error. */
+export const leaderNamed = new WeakMap<SealMQError, Fields<'failure'>['leader']>()
+
 export function fromFailure(f: Fields<'failure' | 'subscription_end'>): SealMQError {
   const hint = option(f.options, OPTION.failure.hint)?.toString()
-  return fromCode(f.code, f.retry_after_millis, f.detail, hint && isText(hint) ? hint : undefined)
+  const error = fromCode(f.code, f.retry_after_millis, f.detail, hint && isText(hint) ? hint : undefined)
+  if (error.code === 'not_leader' && f.leader.node) leaderNamed.set(error, f.leader)
+  return error
 }
 
 /** An error with the hint that its code always has. */

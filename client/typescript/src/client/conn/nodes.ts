@@ -3,8 +3,9 @@ import { DAY, HOUR, MINUTE } from '../../internal/time.js'
 import { type Fields, restoredAt } from '../../wire/index.js'
 import { amended, asError, isCode, SealMQError, unreachable, withOutcome } from '../error.js'
 import type { Emit } from '../events.js'
-import { type Context, readContext } from '../files/context.js'
+import { ANY_NODE, type Context, readContext } from '../files/context.js'
 import { isReadOnly } from '../files/disk.js'
+import type { Addresses, SavedNodes } from '../files/nodes.js'
 import { ignore, onAbort, Shared } from '../wait.js'
 import { Connection, type Dialing } from './connection.js'
 import { NotTheNode } from './tls.js'
@@ -12,10 +13,16 @@ import { NotTheNode } from './tls.js'
 /** Nodes tolerate more: the margin covers rounding to minutes, and the time that a message takes to arrive. */
 const SKEW_IGNORED = 2 * MINUTE
 const ADDRESSES_MAX = 4
+const NODES_MAX = 1024
+/** How many nodes a client believes. If it asked on, every client would connect to every node in an election. */
+export const ENOUGH_ANSWERS = 3
 
 interface Node {
+  /** `ANY_NODE` for the cluster's own address, which never has a connection of its own. */
   name: string
   addresses: string[]
+  /** A node of the context is never forgotten, because a restored cluster may appear at its address. */
+  configured?: boolean
   connection?: Connection
   connecting: Shared<Connection>
 }
@@ -30,34 +37,68 @@ export class Nodes {
 
   readonly #all = new Map<string, Node>()
   readonly #renewing = new Shared<void>()
+  /** The nodes of the newest slot map. */
+  #members?: Addresses
   #lookedForRenewal = 0
 
   constructor(
     readonly context: Context,
     readonly how: Dialing,
+    readonly saved: SavedNodes,
     readonly emit: Emit,
   ) {
-    for (const [name, address] of context.nodes) this.add(name, address)
+    this.#configure(context.nodes)
+    for (const [name, address] of saved.nodes) this.add(name, address)
     const timer = setInterval(() => Date.now() - this.#lookedForRenewal >= DAY && this.renew(), HOUR).unref()
     onAbort(how.signal, () => clearInterval(timer))
   }
 
+  /**
+   * The nodes in the order in which to try them: those with a connection, the cluster's own address, the other members,
+   * and last those that were removed. Until the members are known, the nodes of the context stand in for them.
+   */
   get names(): string[] {
-    return [...this.#all.keys()]
+    const rank = ({ name, configured }: Node): number => {
+      if (this.connected(name)) return 0
+      if (name === ANY_NODE) return 1
+      return (this.#members?.has(name) ?? configured) ? 2 : 3
+    }
+    return [...this.#all.values()]
+      .map((node) => ({ name: node.name, place: rank(node) + Math.random() }))
+      .sort((a, b) => a.place - b.place)
+      .map(({ name }) => name)
   }
 
+  /** Adds a node that the cluster has named. Only the node with exactly this name may respond at the address. */
   add(name: string, address: string): void {
-    if (!name || !address) return
+    if (name !== ANY_NODE && address && (this.#all.size < NODES_MAX || this.#all.has(name))) this.#add(name, address)
+  }
+
+  #add(name: string, address = ''): Node {
     const node: Node = this.#all.get(name) ?? { name, addresses: [], connecting: new Shared() }
-    if (!node.addresses.includes(address)) node.addresses = [...node.addresses.slice(0, ADDRESSES_MAX - 1), address]
+    if (address && !node.addresses.includes(address))
+      node.addresses = [...node.addresses.slice(0, ADDRESSES_MAX - 1), address]
     this.#all.set(name, node)
+    return node
+  }
+
+  #configure(nodes: Addresses): void {
+    for (const [name, address] of nodes) this.#add(name, address).configured = true
+  }
+
+  /** Saves the nodes of the newest slot map, and forgets the others, whose addresses may be in other hands by now. */
+  setMembers(members: Addresses): void {
+    this.#members = members
+    for (const { name, configured } of this.#all.values())
+      if (!members.has(name) && !configured && !this.connected(name)) this.#all.delete(name)
+    this.saved.save(members)
   }
 
   /** Adds the nodes that the context names by now. That is how a cluster is found that was restored elsewhere. */
   readContext(): void {
     try {
       const { cluster, nodes } = readContext(this.context.path)
-      if (cluster === this.context.cluster) for (const [name, address] of nodes) this.add(name, address)
+      if (cluster === this.context.cluster) this.#configure(nodes)
     } catch {
       // A file that cannot be read changes nothing.
     }
@@ -79,22 +120,22 @@ export class Nodes {
     let first: SealMQError | undefined
     for (const address of node.addresses) {
       try {
-        node.connection = await this.#open(node.name, address)
+        const c = await this.#open(node.name, address)
         node.addresses = [...new Set([address, ...node.addresses])]
-        return node.connection
+        return c
       } catch (e) {
         // One wrong address must not end the calls of a client that has found its cluster.
         first ??= e instanceof NotTheNode && this.hello ? amended(e, { retryable: true }) : asError(e)
       }
     }
-    throw withOutcome(first!, false)
+    throw withOutcome(first ?? unreachable(`node ${node.name} has no address`), false)
   }
 
   async #open(name: string, address: string): Promise<Connection> {
-    const c = await Connection.open(name, address, 'sealmq/1', this.how)
+    const c = await Connection.open(name || `at ${address}`, address, 'sealmq/1', this.how)
     try {
       await c.greet(this.how.cluster)
-      if (c.node !== name) {
+      if (c.node !== name && name !== ANY_NODE) {
         // Only the nodes of a restored cluster may have other names at the same addresses.
         if (!restoredAt(c.hello.incarnation))
           throw new NotTheNode(name, new Error(`its certificate names node ${c.node}`))
@@ -106,9 +147,15 @@ export class Nodes {
       c.end(asError(e))
       throw e
     }
+    const other = this.connected(c.node)
+    if (other) {
+      c.end(unreachable(`node ${c.node} is already connected`))
+      return other
+    }
+    this.#add(c.node).connection = c
     c.onSuspect = () => this.onSuspect(c)
-    c.onEnd = (e) => isCode(e, 'closed') || this.emit('disconnect', name, e)
-    this.emit('connect', name)
+    c.onEnd = (e) => isCode(e, 'closed') || this.emit('disconnect', c.node, e)
+    this.emit('connect', c.node)
     return c
   }
 
@@ -150,32 +197,38 @@ export class Nodes {
     return new SealMQError('clock_skew', detail, { hint: 'Correct the clock that is wrong' })
   }
 
-  /** Puts a renewed certificate into use, if any node has one. It never fails. */
+  /** Puts a renewed certificate into use, if the cluster has one. It never fails. */
   renew(): Promise<void> {
     return this.#renewing.run(async () => {
       this.#lookedForRenewal = Date.now()
-      await Promise.all([...this.#all.values()].map((node) => this.#renewFrom(node)))
+      for (const names = this.names; names.length; ) {
+        const answered = await Promise.all(names.splice(0, ENOUGH_ANSWERS).map((name) => this.#renewFrom(name)))
+        if (answered.includes(true)) break
+      }
       if (!this.how.credentials.endsSoon) return
       const hint = 'On the host that has the CA, run: sealmq renew'
       this.emit('warning', new SealMQError('unauthenticated', "the client's certificate expires soon", { hint }))
     })
   }
 
-  async #renewFrom({ name, addresses }: Node): Promise<void> {
+  /** Resolves with whether the node has given a usable answer. */
+  async #renewFrom(name: string): Promise<boolean> {
     const { credentials } = this.how
-    for (const address of addresses) {
+    for (const address of this.#all.get(name)?.addresses ?? []) {
       const c = await Connection.open(name, address, 'sealmq-renewal/1', this.how).catch(ignore)
       if (!c) continue
       const reply = await c.request('certificate_get', {}).catch(ignore)
       c.end(unreachable('the renewal is over'))
       try {
-        if (!reply?.certificate.length || !credentials.renew(reply.certificate)) return
+        if (!reply?.certificate.length || !credentials.renew(reply.certificate)) return !!reply
         this.emit('certificate', new Date(credentials.ends))
-        return await credentials.save()
+        await credentials.save()
+        return true
       } catch (e) {
         if (!isReadOnly(e))
           this.emit('warning', asError(e, 'config', 'a renewed certificate cannot be used or written'))
       }
     }
+    return false
   }
 }

@@ -1,13 +1,29 @@
 // Which node leads the group of a mailbox.
-import { SECOND } from '../../internal/time.js'
+import { MINUTE, SECOND } from '../../internal/time.js'
 import type { Fields, Input } from '../../wire/index.js'
-import { asError, isCode, SealMQError, unreachable, withOutcome } from '../error.js'
-import { ignore, Shared, within } from '../wait.js'
+import { asError, isCode, leaderNamed, SealMQError, unreachable, withOutcome } from '../error.js'
+import { Bell, ignore, onAbort, within } from '../wait.js'
 import type { Connection, Reply, Request } from './connection.js'
-import type { Nodes } from './nodes.js'
+import { ENOUGH_ANSWERS, type Nodes } from './nodes.js'
 
 /** How long an attempt waits for a node that may hang. What it has begun goes on, for the next attempt. */
 const PATIENCE = SECOND
+/** How long a node may take to answer before the client also asks the next one. */
+const ASK_NEXT = 100
+/** How often a client without a leader connects to one more node: those that it has asked may all be cut off. */
+const WIDEN_EVERY = 2 * SECOND
+/** How often a client asks for the slot map, so that it learns of new nodes before its own are gone. */
+const NODES_EVERY = 10 * MINUTE
+
+/** The state of one call of `refresh`. */
+interface Round {
+  answers: number
+  errors: SealMQError[]
+  pending: number
+  over: boolean
+}
+
+type SlotMap = Pick<Fields<'slot_map_reply'>, 'version' | 'ranges'> & { incarnation: bigint }
 
 /** The slot of a mailbox, and the incarnation that a request rests on, if it does. */
 export interface Place {
@@ -16,11 +32,14 @@ export interface Place {
 }
 
 export class Routes {
-  #ranges: Fields<'slot_map_reply'>['ranges'] = []
+  #map: SlotMap = { incarnation: 0n, version: 0n, ranges: [] }
+  #widened = -Infinity
   readonly #leaders = new Map<number, { node: string; term: bigint }>()
-  readonly #asking = new Map<string, Shared<void>>()
+  readonly #asking = new Map<string, Promise<void>>()
 
   constructor(readonly nodes: Nodes) {
+    const timer = setInterval(() => this.refresh().catch(ignore), NODES_EVERY).unref()
+    onAbort(nodes.how.signal, () => clearInterval(timer))
     nodes.onRestore = () => this.#leaders.clear()
     nodes.onSuspect = (c) => {
       const replaced = () => ![...this.#leaders.values()].some((leader) => leader.node === c.node)
@@ -29,53 +48,86 @@ export class Routes {
     }
   }
 
-  /** Asks all nodes at once, and returns as soon as it has heard enough. */
+  /** Asks for the slot map, and returns as soon as it has heard enough. */
   async refresh(enough: () => unknown = () => true): Promise<void> {
-    const errors: SealMQError[] = []
-    const answers = this.nodes.names.map(async (node) => {
-      await this.#ask(node).catch((e) => {
-        errors.push(withOutcome(asError(e), false))
-        throw e
-      })
-      return enough() || Promise.reject()
-    })
-    const heard = await within(
-      Promise.any(answers).catch(() => false),
-      PATIENCE,
-    )
+    const round: Round = { answers: 0, errors: [], pending: 0, over: false }
+    const heard = await within(this.#askInTurn(round, enough), PATIENCE)
+    round.over = true
     if (heard) return
     this.nodes.readContext()
     if (heard === undefined) throw unreachable('a node is slow to respond')
-    if (errors.length === answers.length) throw errors.find((e) => !e.retryable) ?? errors[0]
+    if (!round.answers) throw round.errors.find((e) => !e.retryable) ?? round.errors[0]
     const hint = 'To see which nodes are down, run: sealmq status'
     throw new SealMQError('not_leader', 'no leader: a majority of the nodes is down', { retryable: true, hint })
   }
 
+  /** Asks one node after the other. A node that is slow holds the next one up only for a moment. */
+  async #askInTurn(round: Round, enough: () => unknown): Promise<boolean> {
+    const changed = new Bell()
+    const done = (): boolean => round.over || (round.answers > 0 && !!enough())
+    for (const node of this.nodes.names) {
+      if (done() || (round.answers >= ENOUGH_ANSWERS && !this.nodes.connected(node) && !this.#widen())) break
+      const slow = this.#asking.has(node)
+      round.pending++
+      this.#ask(node)
+        .then(
+          () => round.answers++,
+          (e) => round.errors.push(withOutcome(asError(e), false)),
+        )
+        .then(() => {
+          round.pending--
+          changed.ring()
+        })
+      if (!slow) await within(changed.next(), ASK_NEXT)
+    }
+    await changed.until(() => done() || !round.pending)
+    return done()
+  }
+
+  /** Returns true at most once in `WIDEN_EVERY`. */
+  #widen(): boolean {
+    if (performance.now() - this.#widened < WIDEN_EVERY) return false
+    this.#widened = performance.now()
+    return true
+  }
+
   #ask(node: string): Promise<void> {
-    const asking = this.#asking.get(node) ?? new Shared()
+    const ask = async (): Promise<void> => {
+      const c = await this.nodes.connect(node)
+      this.#learn(await c.request('slot_map', {}), c.hello.incarnation)
+    }
+    const asking = this.#asking.get(node) ?? ask().finally(() => this.#asking.delete(node))
     this.#asking.set(node, asking)
-    return asking.run(async () => {
-      const map = await (await this.nodes.connect(node)).request('slot_map', {})
-      this.#ranges = map.ranges
-      for (const n of map.nodes) this.nodes.add(n.node, n.address)
-      for (const leader of map.leaders) {
-        if (leader.node && leader.term >= (this.#leaders.get(leader.group)?.term ?? 0n))
-          this.#leaders.set(leader.group, leader)
-      }
-    })
+    return asking
+  }
+
+  #learn({ version, ranges, nodes, leaders }: Fields<'slot_map_reply'>, incarnation: bigint): void {
+    if (incarnation !== this.nodes.hello.incarnation) return
+    for (const n of nodes) this.nodes.add(n.node, n.address)
+    // A restored cluster may have more groups, and its versions begin anew.
+    if (incarnation !== this.#map.incarnation || version >= this.#map.version) {
+      this.#map = { incarnation, version, ranges }
+      this.nodes.setMembers(new Map(nodes.map((n) => [n.node, n.address])))
+    }
+    for (const leader of leaders) {
+      if (leader.node && leader.term >= (this.#leaders.get(leader.group)?.term ?? 0n))
+        this.#leaders.set(leader.group, leader)
+    }
   }
 
   #groupOf(slot: number): number {
-    return this.#ranges.find((range) => slot <= range.last)!.group
+    return this.#map.ranges.find((range) => slot <= range.last)?.group ?? 0
   }
 
   /** Calls `use` with the connection to the leader, once, and learns from its failure. */
   async at<T>({ slot, incarnation }: Place, use: (c: Connection) => Promise<T>): Promise<T> {
-    const group = this.#groupOf(slot)
-    const leader = () => this.#leaders.get(group)?.node ?? ''
-    if (!leader()) await this.refresh(leader)
-    const node = leader()
-    let c
+    const leader = (): string | undefined => this.#leaders.get(this.#groupOf(slot))?.node
+    let node = leader()
+    while (!node) {
+      await this.refresh(leader)
+      node = leader()
+    }
+    let c: Connection | undefined
     try {
       c = this.nodes.connected(node) ?? (await within(this.nodes.connect(node), PATIENCE))
       if (!c) throw unreachable(`node ${node} is slow to respond`)
@@ -84,9 +136,18 @@ export class Routes {
       return await use(c)
     } catch (e) {
       const lost = !c || isCode(e, 'not_leader', 'unreachable', 'unavailable', 'shutting_down', 'leadership_lost')
-      if (lost && leader() === node) this.#leaders.delete(group)
+      if (lost && leader() === node) this.#leaderLost(this.#groupOf(slot), node, asError(e))
       throw e
     }
+  }
+
+  /** Forgets that a node leads a group, and follows its hint at the new leader if it has given one. */
+  #leaderLost(group: number, node: string, error: SealMQError): void {
+    this.#leaders.delete(group)
+    const hint = leaderNamed.get(error)
+    if (!hint || hint.node === node) return
+    this.nodes.add(hint.node, hint.address)
+    this.#leaders.set(group, { node: hint.node, term: 0n })
   }
 
   /** Makes a request to the leader, once. */

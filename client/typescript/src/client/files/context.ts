@@ -12,10 +12,14 @@ export interface Context {
   cluster: string
   ca: string
   identity: string
+  /** Addresses by node name. The address that stands for the whole cluster has the name `ANY_NODE`. */
   nodes: Map<string, string>
 }
 
+export const ANY_NODE = ''
+
 export const ADDRESS = /^(?:\[(.+)\]|([^:]*)):(\d{1,5})$/
+const AN_ADDRESS = 'an address of the form host:port'
 
 /** The context that the command line would take. */
 export function defaultContext(): string {
@@ -41,11 +45,12 @@ export function readContext(path: string): Context {
     identity: beside('identity'),
     nodes: new Map(),
   }
+  if (root.values.has('address')) context.nodes.set(ANY_NODE, root.text('address', ADDRESS, AN_ADDRESS))
   root.done()
   for (const t of tables) {
     if (t.path.join('.') !== 'nodes') t.fail(`unknown table ${t.path.join('.')}`)
-    for (const node of t.values.keys())
-      context.nodes.set(node, t.text(node, ADDRESS, 'an address of the form host:port'))
+    if (t.values.has(ANY_NODE)) t.fail('the name of a node is empty')
+    for (const node of t.values.keys()) context.nodes.set(node, t.text(node, ADDRESS, AN_ADDRESS))
   }
   return context.nodes.size ? context : root.fail('the context lists no nodes')
 }
