@@ -139,7 +139,7 @@ func (b *Broker) newServer() *server.Server {
 		Subscriptions: o.subscriptions(), Mailboxes: o.Mailboxes, Share: share.Percent(o.SharePercent),
 		Places: b.descriptors.clientPlaces, Lobby: b.descriptors.clientLobby,
 		Logger: o.Logger, LogNames: o.LogNames, Metrics: b.metrics.server, Backups: b.node.Backups(),
-		Layouts: b.node.Layouts(), Inherited: o.inherited(),
+		Layouts: b.node.Layouts(), Inherited: o.Inherited(),
 	}, b.node, b.node.Control(), mail)
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	runtimemetrics "runtime/metrics"
 	"slices"
@@ -37,13 +38,15 @@ func (o *Options) Alike() (all []wire.NodeSetting) {
 	return all
 }
 
-// inherited returns the settings that a new node copies, so that it treats clients as the others do.
-func (o *Options) inherited() []wire.NodeSetting {
+// Inherited returns the settings that a new node copies, so that it treats clients as the others do.
+func (o *Options) Inherited() []wire.NodeSetting {
 	return append(o.Alike()[1:],
 		wire.NodeSetting{Key: "cluster.id", Value: fmt.Sprintf("%x", o.Cluster)},
 		wire.NodeSetting{Key: "cluster.incarnation", Value: strconv.FormatUint(max(o.Incarnation, 1), 10)},
 		wire.NodeSetting{Key: "cluster.groups", Value: strconv.Itoa(o.Groups)},
 		wire.NodeSetting{Key: "client.post_quantum", Value: strconv.FormatBool(!o.ClassicalClients)},
+		wire.NodeSetting{Key: "client.listen", Value: cmp.Or(o.Client.Address, "-")},
+		wire.NodeSetting{Key: "operator.listen", Value: cmp.Or(o.Operator.Address, "-")},
 		wire.NodeSetting{Key: "limits.connections", Value: strconv.Itoa(o.Connections)},
 		wire.NodeSetting{Key: "limits.memory", Value: strconv.FormatInt(o.MemoryBytes, 10) + "B"},
 	)

@@ -98,7 +98,8 @@ var handlers = newTable(
 
 // renewalHandlers replaces handlers on a connection for certificate renewal. These handlers must return their reply
 // directly.
-var renewalHandlers = newTable(unary(handleCertificateGet), unary(handleCertificatePut), unary(handleRenewalList))
+var renewalHandlers = newTable(unary(handleCertificateGet), unary(handleCertificatePut), unary(handleRenewalList),
+	unary(handleRenewalSlotMap))
 
 // handler serves one type of request. Either serve or onConn is set.
 type handler struct {

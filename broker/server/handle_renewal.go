@@ -23,6 +23,14 @@ func handleRenewalList(r *request, m *wire.PrincipalList) (wire.Message, error) 
 	return r.server.listPrincipals(r.ctx, m, true)
 }
 
+// handleRenewalSlotMap names the nodes to an operator whose context may lack the leader.
+func handleRenewalSlotMap(r *request, m *wire.SlotMap) (wire.Message, error) {
+	if err := mayRenewCertificates(r); err != nil {
+		return nil, err
+	}
+	return handleSlotMap(r, m)
+}
+
 func handleCertificatePut(r *request, m *wire.CertificatePut) (wire.Message, error) {
 	if err := cmp.Or(r.server.control.MustLead(), mayRenewCertificates(r)); err != nil {
 		return nil, err

@@ -27,6 +27,7 @@ func TestDocumentsRun(t *testing.T) {
 	}
 	lines := strings.Split(read("cmd/sealmq/testdata/script/doc_operating.txtar")+"\n"+
 		read("cmd/sealmq/testdata/script/nodes.txtar")+"\n"+
+		read("cmd/sealmq/testdata/script/nodes_files.txtar")+"\n"+
 		read("cmd/sealmq/toolstest/testdata/doc_operating.txtar"), "\n")
 	documents := []string{
 		"deploy.md", "access-control.md", "certificates.md", "upgrade.md", "node-repair.md", "clocks.md",

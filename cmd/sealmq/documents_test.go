@@ -53,6 +53,7 @@ func TestDocuments(t *testing.T) {
 		api.VerifiedReceipt{Kind: "VerifiedReceipt", Recipient: "hr", Fingerprint: "abcd-efgh", KeyReplacedAt: at,
 			Sender: "billing", SenderFingerprint: "ijkl-mnop", Cluster: "0c0d", Mailbox: "m", MailboxID: "0e0f",
 			ID: "0a0b", At: at, BodyBytes: 5, DocumentVerified: true},
+		api.FilesOf("cluster/nodes/n4"),
 		api.AckList{Kind: "AckList",
 			Items: []api.AckItem{{Handle: "h1.abc", OK: true}, {Handle: "h1.abd", Code: "lease_lost"}}},
 		api.Mailbox{Kind: "Mailbox", Name: "m", ID: "0a0b", Group: 1, Owner: "hr"},

@@ -69,8 +69,9 @@ func newRoot(a *cli.App) *cobra.Command {
 	addCommands(root, "run", dev.NewCommand(a), dev.NewInitCommand(a), node.NewConfigCommand(a),
 		node.NewServerCommand(a), cluster.NewStatusCommand(a), cluster.NewUpgradeCommand(a), cluster.NewClockCommand(a),
 		cluster.NewNodeCommand(a), cluster.NewClusterCommand(a))
-	addCommands(root, "access", access.NewIDCommand(a), access.NewGrantCommand(a), access.NewBlockCommand(a),
-		access.NewUnblockCommand(a), access.NewRenewCommand(a), access.NewAuthorityCommand(a),
+	addCommands(root, "access", access.NewIDCommand(a), access.NewContextCommand(a), access.NewGrantCommand(a),
+		access.NewBlockCommand(a), access.NewUnblockCommand(a), access.NewRenewCommand(a),
+		access.NewAuthorityCommand(a),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a))
 	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewRecvCommand(a),
 		message.NewWorkCommand(a), message.NewAckCommand(a), message.NewNackCommand(a), message.NewExtendCommand(a),

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -45,7 +46,7 @@ func TestScripts(t *testing.T) {
 		},
 		Cmds: clitest.Commands{
 			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed, "capture": capture,
-			"noprocess": noProcess, "weaken": weaken,
+			"noprocess": noProcess, "weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
 		},
 	})
 }
@@ -123,4 +124,33 @@ func signAgain(ts *testscript.TestScript, file, ca string, change func(*x509.Cer
 	block.Bytes, err = x509.CreateCertificate(rand.Reader, leaf, authority.Leaf, leaf.PublicKey, authority.PrivateKey)
 	ts.Check(err)
 	ts.Check(os.WriteFile(file, pem.EncodeToMemory(block), 0o600))
+}
+
+// rewrite FILE PATTERN REPLACEMENT: replaces all matches of a regular expression in a file.
+func rewrite(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: rewrite FILE PATTERN REPLACEMENT")
+	}
+	pattern, text := regexp.MustCompile(args[1]), ts.ReadFile(args[0])
+	if !pattern.MatchString(text) {
+		ts.Fatalf("nothing in %s matches %#q", args[0], pattern)
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(pattern.ReplaceAllString(text, args[2])), 0o600))
+}
+
+// hosts FILE HOST...: checks that a certificate is valid for exactly these hosts.
+func certificateHosts(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: hosts FILE HOST...")
+	}
+	file, err := pki.ReadCertificate(ts.MkAbs(args[0]))
+	ts.Check(err)
+	c, err := x509.ParseCertificate(file.DER())
+	ts.Check(err)
+	for _, host := range args[1:] {
+		ts.Check(c.VerifyHostname(host))
+	}
+	if len(c.DNSNames)+len(c.IPAddresses) != len(args[1:]) {
+		ts.Fatalf("the certificate is for %v and %v", c.DNSNames, c.IPAddresses)
+	}
 }

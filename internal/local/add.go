@@ -3,6 +3,7 @@ package local
 import (
 	"encoding/hex"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strconv"
 
@@ -65,6 +66,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	}
 	defer files.RemoveAll(making) // does nothing after the rename
 	o = nodeOptions(tree, making, n.Member, cluster)
+	o.Operator.Address = n.operatorListen()
 	text, err := withValues(configText(o, making), n.literals())
 	if err == nil {
 		err = all.makeNode(n.CA, making, o, n.Member, text)
@@ -75,7 +77,26 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	if err == nil {
 		err = durable.Rename(making, n.Dir)
 	}
-	return nodeOptions(tree, n.Dir, n.Member, cluster), err
+	o = nodeOptions(tree, n.Dir, n.Member, cluster)
+	o.Operator.Address = n.operatorListen()
+	return o, err
+}
+
+// operatorListen returns the address of an operator listener like that of the node that has given the settings. It is
+// empty if that node has none, or has it on a separate network in which the new node's address is unknown.
+func (n *NewNode) operatorListen() string {
+	theirs, _, _ := net.SplitHostPort(n.Settings["client.listen"])
+	host, _, err := net.SplitHostPort(n.Settings["operator.listen"])
+	ip := net.ParseIP(host)
+	switch {
+	case err != nil:
+		return ""
+	case host == theirs:
+		host, _, _ = net.SplitHostPort(listenAddress(n.Client))
+	case host != "" && host != "localhost" && !ip.IsUnspecified() && !ip.IsLoopback():
+		return ""
+	}
+	return net.JoinHostPort(host, operatorPort(n.Client, n.Settings))
 }
 
 // literals returns the settings as TOML. Only known keys count: a node must not choose, say, the source of another

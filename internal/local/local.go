@@ -14,6 +14,7 @@
 // A tree has this layout. Other code creates the entries marked with *.
 //
 //	DIR/context.toml        * lists the nodes, the CA and an identity; written last
+//	DIR/prometheus-*.json   * lists the nodes for Prometheus
 //	DIR/ca/                   the client, peer and operator CAs, each with a .crt and a .key
 //	DIR/ca/issued/            a copy of every certificate that the CAs have issued
 //	DIR/id/NAME/            * one identity

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -17,6 +18,7 @@ type Certificate struct {
 	Name          Name
 	Issued, Until time.Time
 	parsed        *x509.Certificate
+	hosts         []string // those that a renewal names
 }
 
 // ParseCertificate parses the first certificate in PEM text.
@@ -60,7 +62,29 @@ func PeerCertificate(s tls.ConnectionState) (*Certificate, error) {
 
 func newCertificate(cert *x509.Certificate) (*Certificate, error) {
 	name, err := NameOf(cert)
-	return &Certificate{name, IssuedAt(cert), cert.NotAfter, cert}, err
+	hosts := slices.Clone(cert.DNSNames)
+	for _, ip := range cert.IPAddresses {
+		hosts = append(hosts, ip.String())
+	}
+	return &Certificate{name, IssuedAt(cert), cert.NotAfter, cert, hosts}, err
+}
+
+// ForHosts returns the same certificate, whose renewal will name other DNS names and IP addresses.
+func (c *Certificate) ForHosts(hosts []string) *Certificate {
+	moved := *c
+	moved.hosts = hosts
+	return &moved
+}
+
+// CheckHost returns an error unless a host is an IP address or a DNS name without wildcards.
+func CheckHost(host string) error {
+	invalid := func(label string) bool {
+		return label == "" || strings.Trim(strings.ToLower(label), "abcdefghijklmnopqrstuvwxyz0123456789-_") != ""
+	}
+	if net.ParseIP(host) == nil && slices.ContainsFunc(strings.Split(host, "."), invalid) {
+		return fmt.Errorf("%q is neither an IP address nor a DNS name", host)
+	}
+	return nil
 }
 
 // DER returns the certificate in DER form.
@@ -106,15 +130,11 @@ func (a *Authority) Check(c *Certificate) error {
 // the same name and hosts. It also has the same key, unless newKey is set. Only then does the result contain a private
 // key.
 func (a *Authority) Renew(c *Certificate, newKey bool, lifetime time.Duration) (Leaf, error) {
-	old, name := c.parsed, c.Name
+	old, name, hosts := c.parsed, c.Name, c.hosts
 	if err := a.Check(c); err != nil {
 		return Leaf{}, err
 	}
 	a = a.Replacing(ReplacementOf(old))
-	hosts := append([]string(nil), old.DNSNames...)
-	for _, ip := range old.IPAddresses {
-		hosts = append(hosts, net.IP(ip).String())
-	}
 	if newKey {
 		return a.issue(name.Role, name.ID, hosts, lifetime)
 	}

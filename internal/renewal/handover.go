@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -22,11 +23,49 @@ import (
 // keeps. Only the node that leads the control group takes them.
 type handOver struct {
 	signer *pki.Credentials
-	nodes  map[string]string // addresses by node
+	nodes  map[string][]string // addresses by node, or under anyNode
+	listed bool                // nodes are those that the cluster has named, not those of the context
 
 	node   string // that conn leads to
 	conn   *tls.Conn
 	frames *wire.FrameReader
+}
+
+// anyNode is the name of the address that stands for the whole cluster.
+const anyNode = "any node"
+
+func newHandOver(signer *pki.Credentials, c *client.Context) *handOver {
+	h := &handOver{signer: signer, nodes: map[string][]string{}}
+	for node, address := range c.Nodes {
+		h.nodes[node] = []string{address}
+	}
+	if c.Address != "" {
+		h.nodes[anyNode] = []string{c.Address}
+	}
+	return h
+}
+
+// findNodes replaces the nodes of the context with the present ones, if a node names them. The context may be older
+// than some nodes, and any node may lead the control group.
+func (h *handOver) findNodes(ctx context.Context) {
+	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
+		if h.listed {
+			return
+		}
+		var reply wire.SlotMapReply
+		refused, err := h.ask(ctx, node, &wire.SlotMap{}, &reply)
+		if err != nil {
+			h.close()
+		} else if refused != nil && refused.Code == wire.CodeUnsupported {
+			return
+		} else if refused == nil && len(reply.Nodes) > 0 {
+			present := map[string][]string{}
+			for _, n := range reply.Nodes {
+				present[n.Node] = slices.Compact(append(h.nodes[n.Node], n.Address))
+			}
+			h.nodes, h.listed = present, true
+		}
+	}
 }
 
 // handOverTimeout limits one attempt at one node.
@@ -83,6 +122,7 @@ func (h *handOver) principals(ctx context.Context) (*wire.PrincipalListReply, er
 func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
 	for {
 		var failed error
+		h.findNodes(ctx)
 		nodes := slices.Sorted(maps.Keys(h.nodes))
 		if i := slices.Index(nodes, h.node); i > 0 {
 			nodes[0], nodes[i] = nodes[i], nodes[0]
@@ -143,21 +183,31 @@ func (h *handOver) ask(ctx context.Context, node string, m, reply wire.Message) 
 	return refused, refused.Decode(payload)
 }
 
-func (h *handOver) dial(ctx context.Context, node string) error {
+// dial connects to a node at the first of its addresses that works.
+func (h *handOver) dial(ctx context.Context, node string) (failed error) {
+	for _, address := range h.nodes[node] {
+		if failed = h.dialAt(ctx, node, address); failed == nil {
+			break
+		}
+	}
+	return failed
+}
+
+func (h *handOver) dialAt(ctx context.Context, node, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
 	defer cancel()
 	admit := func(p pki.Holder) error {
-		if p.Role != pki.Node || p.ID != node {
+		if p.Role != pki.Node || p.ID != node && node != anyNode {
 			return fmt.Errorf("the server's certificate is for %s, not for node %s", p.Name, node)
 		}
 		return nil
 	}
-	raw, err := network.Dial(ctx, h.nodes[node])
+	raw, err := network.Dial(ctx, address)
 	if err != nil {
 		return err
 	}
 	config := h.signer.ClientAnyDate(admit, wire.RenewalALPN)
-	config.ServerName, _, _ = net.SplitHostPort(h.nodes[node])
+	config.ServerName, _, _ = net.SplitHostPort(address)
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()
@@ -179,8 +229,13 @@ func (h *handOver) answers(ctx context.Context) bool {
 
 // behind returns the nodes that do not answer, or do so with a certificate that the present authority has not signed.
 func (h *handOver) behind(ctx context.Context, authority *pki.Authority) (nodes []string) {
+	h.findNodes(ctx)
 	h.close()
 	for _, node := range slices.Sorted(maps.Keys(h.nodes)) {
+		if node == anyNode { // the node that responds there says nothing about the others
+			nodes = append(nodes, "those at "+h.nodes[node][0])
+			continue
+		}
 		if h.dial(ctx, node) != nil {
 			nodes = append(nodes, node)
 			continue

@@ -28,6 +28,7 @@ type Renewal struct {
 	Offline bool          // only write files, and do not contact the cluster
 	Retire  bool          // retire the named certificates instead of renewing them
 	Life    time.Duration // lifetime of the new certificates; 0 keeps each certificate's lifetime
+	Hosts   []string      // if set, these DNS names and IP addresses replace those in the certificates of one node
 
 	Timeout time.Duration                    // limits each request to the cluster
 	Say     func(format string, args ...any) // reports something that the operator should know
@@ -143,6 +144,9 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err != nil {
 		return nil, err
 	}
+	if err := r.setHosts(wanted); err != nil {
+		return nil, err
+	}
 	if err := checkClock(wanted); err != nil && !r.Retire {
 		return nil, err
 	}
@@ -155,6 +159,20 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 		r.report.Items = append(r.report.Items, r.missing()...)
 	}
 	return &r.report, nil
+}
+
+// setHosts makes the renewals of a node's certificates name r.Hosts.
+func (r *Renewal) setHosts(wanted []*local.Certificate) error {
+	if len(r.Hosts) == 0 {
+		return nil
+	}
+	for _, c := range wanted {
+		if c.Name.Role != pki.Node || c.Name.ID != wanted[0].Name.ID {
+			return refuse("%s: hosts can be set only for the certificates of one node", c.Name.Principal())
+		}
+		c.Certificate = c.ForHosts(r.Hosts)
+	}
+	return nil
 }
 
 // ask learns what the cluster knows of certificates and blocks, or says that it does not.
@@ -288,7 +306,7 @@ func (r *Renewal) reachCluster() (*handOver, error) {
 			return nil, err
 		}
 	}
-	return &handOver{signer: signer, nodes: c.Nodes}, nil
+	return newHandOver(signer, c), nil
 }
 
 // choose returns the certificates that the arguments name, or all if there are none. Then it notes what it cannot read.

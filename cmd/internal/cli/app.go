@@ -29,6 +29,9 @@ import (
 
 // App is one invocation: its input and output, and the values of the global flags.
 type App struct {
+	// ClusterAddress, if a command sets it, is another address at which to look for a node of the cluster.
+	ClusterAddress string
+
 	Out   *Output
 	Stdin io.Reader
 
@@ -180,6 +183,7 @@ func (a *App) ClientOptions() (o client.Options, err error) {
 		return o, err
 	}
 	o = client.FromContext(path).As(a.As)
+	o.Address = a.ClusterAddress
 	o.Name = "sealmq/" + api.BuildVersion().Version
 	o.Passphrase, o.FormerKeyFiles = AskPassphrase(), a.FormerKeys
 	return o, nil

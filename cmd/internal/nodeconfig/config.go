@@ -208,7 +208,27 @@ func (c *Config) Notes() (notes []string) {
 			notes = append(notes, c.Problem("old_root_key", "cannot be used: "+err.Error()).Error())
 		}
 	}
-	return append(notes, c.mixedOwners()...)
+	return slices.Concat(notes, c.strayListeners(), c.mixedOwners())
+}
+
+// strayListeners warns of listeners that are bound to another IP address or port than the node's own entry in
+// cluster.members has. That is right behind address translation, but more often it is a move that is half done.
+func (c *Config) strayListeners() (notes []string) {
+	members, _ := parseMembers(c.Text("cluster.members"))
+	for _, m := range members {
+		if m.Node != c.Text("node") {
+			continue
+		}
+		for _, l := range [][2]string{{"client.listen", m.Client}, {"peer.listen", m.Peer}} {
+			bound, err := netip.ParseAddrPort(c.Text(l[0]))
+			listed, unresolved := netip.ParseAddrPort(l[1])
+			if err == nil && unresolved == nil && !bound.Addr().IsUnspecified() && bound != listed {
+				notes = append(notes, c.Problem(l[0], "differs from this node's entry in cluster.members, so others "+
+					"connect to "+l[1]+". If the node has moved, change that entry too").Error())
+			}
+		}
+	}
+	return notes
 }
 
 // Path returns the path of a file that the configuration names. A relative path starts at the directory of the

@@ -2,20 +2,29 @@ package ops
 
 import (
 	"context"
-	"fmt"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/pki"
 )
 
-// Add adds a node, and creates its files in dir.
+// unannouncedFile is in the directory of a node that was created offline, until the cluster is told of the node. It has
+// the node's name and address, and tells that directory from the one of a removed node.
+const unannouncedFile = "unannounced"
+
+func announcement(m broker.Member) string { return m.Node + "=" + m.Client + "\n" }
+
+// Add adds a node, and creates its files in dir. If c.CA is empty, it only tells the cluster.
 func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d api.NodeList, err error) {
 	l, err := c.layout(ctx)
 	if err != nil {
@@ -28,14 +37,15 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d ap
 		}
 	}
 	_, missing := os.Lstat(dir)
+	prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile))
 	before := l.Node(m.Node)
 	known := before != nil && before.State != admin.NodeRemoved
 	// A node that has connected has its files, wherever they are. New ones would have other keys.
-	create := missing != nil && (!known || before.State == admin.NodeAdded)
-	if missing == nil && !known {
-		return d, fail.Exists(dir+" already exists", "a new node needs new keys: move that directory aside, or name "+
-			"another one with --out")
+	needsFiles := missing != nil && (!known || before.State == admin.NodeAdded)
+	if missing == nil && !known && string(prepared) != announcement(m) {
+		return d, usedDirectory(dir)
 	}
+	create := needsFiles && c.CA != ""
 	if create {
 		if err := node.CheckCA(); err != nil {
 			return d, FlagError(err, "out")
@@ -45,15 +55,23 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d ap
 	if err != nil {
 		return d, err
 	}
-	if create {
+	switch {
+	case create:
 		if _, err := node.Create(); err != nil {
 			return d, fail.Advise(FlagError(err, "out"), "%s is added, but has no files yet: run this command again",
 				m.Node)
 		}
 		c.Say("created %s. Copy it to the host of %s, and start the node there: sealmq server --config %s", dir,
 			m.Node, filepath.Join(dir, "config.toml"))
+	case needsFiles:
+		c.Say("this machine has no CAs, so only the cluster was told. If %s has no files yet, run this on the machine "+
+			"that has the CAs: sealmq node add %[1]s=%s --offline", m.Node, m.Client)
+	case prepared != nil:
+		if err := os.Remove(filepath.Join(dir, unannouncedFile)); err != nil {
+			c.Say("warning: %v", err)
+		}
 	}
-	c.editContext(func(nodes map[string]string) { nodes[m.Node] = m.Client })
+	c.followLayout(ctx, "")
 	d, err = c.watch(ctx, m.Node, admin.NodeMember)
 	if create {
 		d.Dir = dir
@@ -61,48 +79,63 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d ap
 	return d, err
 }
 
-// Remove removes a node. force is for a dead node, and destroyed is the operator's word about its disk.
-func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed bool) (d api.NodeList, err error) {
-	err = c.do(ctx, func(ctx context.Context) (err error) {
-		if force {
-			err = c.Admin.ForceOutNode(ctx, name)
-		} else if !destroyed {
-			err = c.Admin.RemoveNode(ctx, name)
+func usedDirectory(dir string) error {
+	return fail.Exists(dir+" already exists", "a new node needs new keys: move that directory aside, or name another "+
+		"one with --out")
+}
+
+// AddOffline creates the files of a node in dir, without the cluster. like is the configuration of an existing node. If
+// it is empty, AddOffline takes the newest one in the tree of the CAs.
+func (c *NodeChange) AddOffline(m broker.Member, dir, like string) error {
+	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
+		if prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile)); string(prepared) == announcement(m) {
+			return nil
 		}
-		if destroyed && err == nil {
-			err = c.Admin.NodeDestroyed(ctx, name)
+		return usedDirectory(dir)
+	}
+	tree := filepath.Dir(filepath.Clean(c.CA))
+	if like == "" {
+		if like = newestFile(filepath.Join(local.NodeDir(tree, "*"), "config.toml")); like == "" {
+			return fail.Usage("%s has no node whose settings can be copied: name the config.toml of a node with "+
+				"--like FILE", tree)
 		}
+	}
+	config, err := nodeconfig.Read(like, nil, map[string]string{"root_key": "file:-", "old_root_key": ""})
+	if err != nil {
 		return err
+	}
+	o := config.Options()
+	node := local.NewNode{Member: m, Dir: dir, CA: c.CA, Settings: map[string]string{}}
+	for _, s := range o.Inherited() {
+		node.Settings[s.Key] = s.Value
+	}
+	// The list may still have a removed node whose name or address is used again.
+	node.Others = slices.DeleteFunc(o.Members, func(other broker.Member) bool {
+		return other.Node == m.Node || other.Client == m.Client || other.Client == m.Peer || other.Peer == m.Client
 	})
-	if err != nil {
-		return d, err
+	if len(node.Others) == 0 {
+		return fail.Usage("%s lists no other node than one with this name or address", like)
 	}
-	c.Say("Node.js clients, and clients of 0.2.0 or earlier, must have another node than %s in their context when "+
-		"they start", name)
-	if d, err = c.watch(ctx, name, admin.NodeRemoved); err != nil {
-		return d, err
+	if _, err := node.Create(); err != nil {
+		return FlagError(err, "out")
 	}
-	remains := func(n api.NodeItem) bool { return n.Node == name && n.State != admin.NodeRemoved }
-	if slices.ContainsFunc(d.Items, remains) {
-		c.Say("to update the context and retire the certificates of %s, run this command again", name)
-		return d, nil
+	if err := durable.Replace(filepath.Join(dir, unannouncedFile), []byte(announcement(m))); err != nil {
+		return err
 	}
-	c.editContext(func(nodes map[string]string) {
-		delete(nodes, name)
-		for _, n := range d.Items {
-			if n.State == admin.NodeMember && nodes[n.Node] == "" {
-				nodes[n.Node] = n.Client
-			}
+	c.editContext(local.ContextFile(tree), func(nodes map[string]string) { nodes[m.Node] = m.Client })
+	c.Say("copied the settings of %s. Copy %s to the host of %s, and start the node there. Then run this where you "+
+		"can reach the cluster: sealmq node add %[3]s=%s", like, dir, m.Node, m.Client)
+	return nil
+}
+
+// newestFile returns the file that matches a pattern and was changed last, or "".
+func newestFile(pattern string) (newest string) {
+	paths, _ := filepath.Glob(pattern) // a path that is not a valid pattern matches nothing
+	var changed time.Time
+	for _, path := range paths {
+		if info, err := os.Stat(path); err == nil && info.ModTime().After(changed) {
+			newest, changed = path, info.ModTime()
 		}
-	})
-	copies, err := local.IssuedFor(c.CA, pki.Node, name)
-	if err == nil {
-		err = copies.Retire(c.CA)
 	}
-	if err != nil {
-		return d, fail.Advise(fmt.Errorf("retiring the certificates of %s: %w", name, err),
-			"%s is removed. Run this command again where you can write to the CA directory", name)
-	}
-	c.Say("%s is removed, and its host can be switched off", name)
-	return d, nil
+	return newest
 }

@@ -97,12 +97,17 @@ func StartCluster(ctx context.Context, c *local.Cluster, name string, services [
 func saveContext(path, name, identity string, c *local.Cluster) error {
 	ctx := &client.Context{
 		Name: name, Cluster: hex.EncodeToString(c.Nodes[0].Options.Cluster[:]),
-		CA: filepath.Join("ca", "client.crt"), Identity: filepath.Join("id", identity), Nodes: map[string]string{},
-	}
-	for _, m := range c.Nodes[0].Options.Members {
-		ctx.Nodes[m.Node] = m.Client
+		CA: filepath.Join("ca", "client.crt"), Identity: filepath.Join("id", identity), Nodes: clientAddresses(c),
 	}
 	return ctx.Save(path)
+}
+
+func clientAddresses(c *local.Cluster) map[string]string {
+	nodes := map[string]string{}
+	for _, m := range c.Nodes[0].Options.Members {
+		nodes[m.Node] = m.Client
+	}
+	return nodes
 }
 
 // grantAll confirms the time after a pause, and gives the services their rights. Grants that exist stay as they are.
@@ -151,6 +156,9 @@ func AddAdmin(c *local.Cluster) error {
 		return err
 	}
 	if err := local.WriteTrustFiles(c.Dir); err != nil {
+		return err
+	}
+	if _, err := local.WriteTargets(local.TargetsFile(c.Dir), clientAddresses(c), nil); err != nil {
 		return err
 	}
 	return saveContext(local.ContextFile(c.Dir), filepath.Base(c.Dir), Admin.Name, c)

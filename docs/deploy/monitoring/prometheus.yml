@@ -1,4 +1,4 @@
-# Scrapes a cluster of three nodes. Paths are relative to this file.
+# Scrapes a cluster. Paths are relative to this file.
 rule_files:
   - alerts.yml
 
@@ -11,6 +11,7 @@ scrape_configs:
       ca_file: sealmq/operator.crt
       cert_file: sealmq/client.crt
       key_file: sealmq/client.key
-    static_configs:
-      - targets: ["10.0.0.1:7422", "10.0.0.2:7422", "10.0.0.3:7422"]
-        # labels: {backups: none} # disables SealMQNoBackups for a cluster that needs no backups
+    file_sd_configs:
+      - files: [sealmq/prometheus-targets.json] # written by sealmq init and sealmq node
+    # This disables SealMQNoBackups for a cluster that needs no backups:
+    # relabel_configs: [{target_label: backups, replacement: none}]

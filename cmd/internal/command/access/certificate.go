@@ -51,6 +51,9 @@ local files. Blocked certificates are not renewed.
 --retire stops the renewals and expiry warnings for a certificate, which keeps working
 until it expires. To undo this, renew the certificate by passing its file.
 
+--host replaces the DNS names and IP addresses in the certificates of one node. Only
+Prometheus and curl verify them. "sealmq node move" does this for a node that has moved.
+
 --offline only writes local files and needs no running cluster. Copy the certificates to
 their hosts yourself. An offline run uses the list of blocks from an earlier run, so it
 restores the access of anyone who has been blocked since then.
@@ -65,6 +68,7 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 		Use: "renew [NAME|FILE ...]", Short: "Renew TLS certificates", Long: renewHelp,
 		Example: `  sealmq renew --ca cluster/ca
   sealmq renew --new-keys billing
+  sealmq renew n3 --host 10.0.0.9 --host n3.example.com
   sealmq renew --retire legacy`,
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			switch {
@@ -74,6 +78,13 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 				return fail.Usage("--retire requires a NAME or FILE")
 			case r.Retire && (r.NewKeys || r.Life != 0):
 				return fail.Usage("--retire cannot be combined with --new-keys or --lifetime")
+			case len(r.Hosts) > 0 && (r.Retire || len(args) == 0):
+				return fail.Usage("--host requires the NAME of a node, and cannot be combined with --retire")
+			}
+			for _, host := range r.Hosts {
+				if err := pki.CheckHost(host); err != nil {
+					return fail.Usage("--host: %v", err)
+				}
 			}
 			if r.CA, err = a.CADir(r.CA); err != nil {
 				return err
@@ -88,6 +99,8 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&r.CA, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
 	c.Flags().Var((*lifetime)(&r.Life), "lifetime",
 		"lifetime of the certificates, a `TIME` such as 30d (default: unchanged)")
+	c.Flags().StringArrayVar(&r.Hosts, "host", nil,
+		"`HOST` name or IP address that a node's certificates should name (repeatable)")
 	c.Flags().BoolVar(&r.NewKeys, "new-keys", false, "also generate new private keys")
 	c.Flags().BoolVar(&r.Offline, "offline", false, "only write local files; do not contact the cluster")
 	c.Flags().BoolVar(&r.Retire, "retire", false, "stop renewing the named certificates")

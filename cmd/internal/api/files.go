@@ -1,0 +1,16 @@
+package api
+
+// Files is the result of a command that only writes local files.
+type Files struct {
+	Kind  string   `json:"kind"`
+	Paths []string `json:"paths"`
+}
+
+// FilesOf lists the files and directories that a command has written.
+func FilesOf(paths ...string) Files { return Files{"Files", append([]string{}, paths...)} }
+
+func (d Files) render(p *page) {
+	for _, path := range d.Paths {
+		p.line("wrote %s", path)
+	}
+}

@@ -1,0 +1,72 @@
+package ops
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/renewal"
+)
+
+// Move waits until a node has reported a new address. It then updates the operator's files and, unless c.CA is empty,
+// the node's certificates. The operator must name the address, because a node could otherwise obtain a certificate for
+// any host.
+func (c *NodeChange) Move(ctx context.Context, m broker.Member) (d api.NodeList, err error) {
+	host, _, _ := net.SplitHostPort(m.Client)
+	if err := pki.CheckHost(host); err != nil {
+		return d, fail.Usage("%v", err)
+	}
+	l, err := c.awaitAddress(ctx, m)
+	if err != nil {
+		return d, err
+	}
+	d = api.NodeListOf(l, false)
+	c.followLayout(ctx, m.Node)
+	if c.CA == "" {
+		c.Say("this machine has no CAs. Prometheus needs a certificate for the new address, so run this on the "+
+			"machine that has them: sealmq renew %s --host %s", m.Node, host)
+		return d, nil
+	}
+	r := &renewal.Renewal{
+		CA: c.CA, Hosts: []string{host}, Timeout: c.Timeout, Say: c.Say,
+		LoadContext: func() (*client.Context, error) { return client.LoadContext(c.Context) },
+	}
+	if _, err := Renew(ctx, r, []string{string(pki.Node) + "/" + m.Node}); err != nil {
+		return d, err
+	}
+	c.Say("issued certificates for %s. Node %s fetches them within a minute", host, m.Node)
+	return d, nil
+}
+
+func (c *NodeChange) awaitAddress(ctx context.Context, m broker.Member) (*admin.Layout, error) {
+	const how = "change its listen addresses and its own entry in cluster.members, and restart it"
+	for {
+		l, err := c.layout(ctx)
+		if err == nil {
+			n := l.Node(m.Node)
+			switch {
+			case n == nil || n.State == admin.NodeRemoved:
+				return nil, fail.NotFound("sealmq node ls lists the nodes", "the cluster has no node %s", m.Node)
+			case n.Client == m.Client:
+				return l, nil
+			case c.NoWait:
+				return nil, fail.Exists(fmt.Sprintf("%s still has the address %s", m.Node, n.Client), how)
+			}
+			c.Step("%s: it still has the address %s: %s", m.Node, n.Client, how)
+		} else if ctx.Err() == nil && (c.NoWait || !fail.Temporary(err)) {
+			return nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, fail.WithHint(ctx.Err(), "run this command again when %s has moved", m.Node)
+		case <-time.After(watchEvery):
+		}
+	}
+}

@@ -1,0 +1,90 @@
+package ops
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/pki"
+)
+
+// Remove removes a node. force is for a dead node, and destroyed is the operator's word about its disk. If c.CA is
+// empty, the node's certificates are not retired.
+func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed bool) (d api.NodeList, err error) {
+	err = c.do(ctx, func(ctx context.Context) (err error) {
+		if force {
+			err = c.Admin.ForceOutNode(ctx, name)
+		} else if !destroyed {
+			err = c.Admin.RemoveNode(ctx, name)
+		}
+		if destroyed && err == nil {
+			err = c.Admin.NodeDestroyed(ctx, name)
+		}
+		return err
+	})
+	if err != nil {
+		return d, err
+	}
+	c.Say("warning: clients of 0.2.0 or earlier can start only if their context lists a node that still exists. If "+
+		"%s is the last such node in a context, replace that context: sealmq context new FILE", name)
+	if d, err = c.watch(ctx, name, admin.NodeRemoved); err != nil {
+		return d, err
+	}
+	remains := func(n api.NodeItem) bool { return n.Node == name && n.State != admin.NodeRemoved }
+	if slices.ContainsFunc(d.Items, remains) {
+		c.Say("to update the context and the Prometheus targets, and to retire the certificates of %s, run this "+
+			"command again", name)
+		return d, nil
+	}
+	c.followLayout(ctx, "")
+	if c.CA == "" {
+		c.Say("this machine has no CAs. To stop renewing the certificates of %s, run this on the machine that has "+
+			"them: sealmq node rm %[1]s --offline", name)
+	} else if _, err := c.retire(name); err != nil {
+		return d, fail.Advise(err, "%s is removed. Run this command again where you can write to the CA directory", name)
+	}
+	c.Say("%s is removed, and its host can be switched off", name)
+	return d, nil
+}
+
+// RemoveOffline retires the certificates of a removed node, and takes it out of the context beside the CAs.
+func (c *NodeChange) RemoveOffline(name string) (api.CertificateList, error) {
+	retired, err := c.retire(name)
+	if err != nil {
+		return retired, err
+	}
+	if len(retired.Items) == 0 {
+		return retired, fail.NotFound("check the name, and the directory of --ca",
+			"%s has no certificate of node %s that is still being renewed", c.CA, name)
+	}
+	c.editContext(local.ContextFile(filepath.Dir(filepath.Clean(c.CA))),
+		func(nodes map[string]string) { delete(nodes, name) })
+	return retired, nil
+}
+
+// retire stops the renewals of a node's certificates.
+func (c *NodeChange) retire(name string) (api.CertificateList, error) {
+	d := api.CertificateList{Kind: "CertificateList"}
+	copies, err := local.IssuedFor(c.CA, pki.Node, name)
+	for _, file := range copies {
+		var old local.Certificate
+		if old, err = local.ReadCertificate(file); err == nil {
+			err = old.Retire(c.CA)
+		}
+		if err != nil {
+			break
+		}
+		d.Items = append(d.Items, api.CertificateItem{
+			Name: old.Name.Principal(), Files: []string{old.Copy}, Until: api.Time(old.Until), Retired: true,
+		})
+	}
+	if err != nil {
+		return d, fmt.Errorf("retiring the certificates of %s: %w", name, err)
+	}
+	return d, nil
+}
