@@ -3,7 +3,6 @@ package clustertest
 import (
 	"context"
 	"crypto/x509"
-	"encoding/hex"
 	"errors"
 	"maps"
 	"net"
@@ -104,7 +103,8 @@ func testOneAddressStandsForTheCluster(t *testing.T) {
 	otherCluster.Cluster = strings.Repeat("1", 32)
 	otherCA.CA = x509.NewCertPool()
 	otherCA.CA.AppendCertsFromPEM(try(files.ReadFile(pki.CertFile(local.CADir(s.dir), pki.Peer))).in(t))
-	for i, o := range []client.Options{s.contextWith("", map[string]string{"n1": clusterName}, d), otherCluster, otherCA} {
+	otherNode := s.contextWith("", map[string]string{"n1": clusterName}, d)
+	for i, o := range []client.Options{otherNode, otherCluster, otherCA} {
 		if _, err := client.Connect(t.Context(), o); !errors.Is(err, client.CodeUnauthenticated) {
 			t.Errorf("case %d: %v", i, err)
 		}
@@ -127,7 +127,7 @@ func testClientsFollowTheNodes(t *testing.T) {
 	f.add("n4", "n5", "n6")
 	f.remove("n2")
 	f.remove("n3")
-	try(c.Status(t.Context())) // the owner may not read the status, but the client asks for the nodes first
+	c.Status(t.Context()) // the owner may not read the status, but the client asks for the nodes first
 	f.remove("n1")
 	f.reaches("n4 n5 n6")
 	try(c.Send(t.Context(), "load.more", nil)).in(t)
@@ -149,7 +149,8 @@ func testClientsFollowTheNodes(t *testing.T) {
 		"n4": f.nodes["n4"].Client.Address, "n5": f.nodes["n5"].Client.Address, "n6": f.nodes["n6"].Client.Address,
 	}, d)
 	o, to := f.nodes["n6"], newMember("n6")
-	o.Members = append(slices.DeleteFunc(slices.Clone(o.Members), func(m broker.Member) bool { return m.Node == "n6" }), to)
+	o.Members = slices.Clone(o.Members)
+	o.Members[slices.IndexFunc(o.Members, func(m broker.Member) bool { return m.Node == "n6" })] = to
 	o.Client.Address, o.Peer.Address = to.Client, to.Peer
 	f.nodes["n6"] = o
 	check(t, f.start("n4", "n5", "n6"))
@@ -171,7 +172,7 @@ func testClientsFollowTheNodes(t *testing.T) {
 		r := renewal.Renewal{
 			CA: local.CADir(f.dir), Hosts: hosts, Timeout: time.Minute, Say: t.Logf,
 			LoadContext: func() (*client.Context, error) {
-				return &client.Context{Cluster: hex.EncodeToString(f.id[:]), Address: f.nodes[follower].Client.Address}, nil
+				return &client.Context{Address: f.nodes[follower].Client.Address}, nil
 			},
 		}
 		if report := try(r.Run(t.Context(), []string{"n6"})).in(t); len(report.Failed) > 0 {
@@ -182,7 +183,8 @@ func testClientsFollowTheNodes(t *testing.T) {
 			now = try(pki.ReadCertificate(o.Client.TLS.Cert)).in(t)
 			return now.Until.After(before.Until)
 		})
-		if ips := try(x509.ParseCertificate(now.DER())).in(t).IPAddresses; len(ips) != 1 || ips[0].String() != hostOf(o) {
+		ips := try(x509.ParseCertificate(now.DER())).in(t).IPAddresses
+		if len(ips) != 1 || ips[0].String() != hostOf(o) {
 			t.Errorf("the certificate of n6 at %s is for %v", hostOf(o), ips)
 		}
 	}

@@ -170,12 +170,12 @@ func (n *Node) keep(c *Conn) (*Conn, error) {
 	return c, nil
 }
 
-// called returns the words for a node in an error.
+// called returns what follows the word "node" in an error.
 func called(node string) string {
 	if node == AnyName {
-		return "a node at the cluster's address"
+		return "at the cluster's address"
 	}
-	return "node " + node
+	return node
 }
 
 // refuses returns since when every address of the node has refused connections, or the zero time if that is not so. why
@@ -207,30 +207,30 @@ func dialError(node string, own *x509.Certificate, err error) *errs.Error {
 	case errors.As(err, &refused):
 		return refused
 	case errors.As(err, &certificate):
-		if e := outOfDate(err, "the certificate of "+node, certificate.leaf); e != nil {
+		if e := outOfDate(err, "the certificate of node "+node, certificate.leaf); e != nil {
 			return e
 		}
-		e := errs.New(errs.CodeUnauthenticated, err, "%s is not trusted", node)
+		e := errs.New(errs.CodeUnauthenticated, err, "node %s is not trusted", node)
 		e.Hint = "Check that the node's address is correct, and that the context specifies the cluster's CA"
 		return e
 	}
 	switch alert, ok := alertOf(err); {
 	case ok && alert == alertNoProtocol:
-		e := errs.New(errs.CodeConfig, err, "the address of %s is not the client port of a node", node)
+		e := errs.New(errs.CodeConfig, err, "the address of node %s is not the client port of a node", node)
 		e.Hint = "Check the address in the context: it may be the node's peer or operator port"
 		return e
 	case ok && slices.Contains(certificateAlerts, alert):
 		if e := outOfDate(err, "the client's certificate", own); e != nil {
 			return e
 		}
-		e := errs.New(errs.CodeUnauthenticated, err, "%s refused the client's certificate", node)
+		e := errs.New(errs.CodeUnauthenticated, err, "node %s refused the client's certificate", node)
 		e.Hint = "Check that the cluster's client CA issued it, and check the clocks of this host and the node"
 		if own != nil && len(own.URIs) == 1 && strings.HasPrefix(own.URIs[0].Path, "/monitor/") {
 			e.Hint = "A monitor can only read metrics from the operator listener. Connect as a service or an operator"
 		}
 		return e
 	}
-	return errs.Unreachable(err, "no connection to %s", node)
+	return errs.Unreachable(err, "no connection to node %s", node)
 }
 
 // alertNoProtocol is the TLS alert no_application_protocol. RFC 8446 lists the numbers in section 6.

@@ -134,7 +134,7 @@ type certificateError struct {
 }
 
 func (e *certificateError) Error() string {
-	return fmt.Sprintf("cannot verify that the server is %s: %v", called(e.node), e.err)
+	return fmt.Sprintf("cannot verify that the server is node %s: %v", called(e.node), e.err)
 }
 
 func (e *certificateError) Unwrap() error { return e.err }
