@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
 )
 
@@ -67,5 +68,5 @@ func Restore(ctx context.Context, o Options, from node.Restoration) (*node.Resto
 		return nil, err
 	}
 	n := o.node()
-	return node.Restore(ctx, &n, from)
+	return node.Restore(ctx, &n, from, server.GroupOf)
 }

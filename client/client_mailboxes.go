@@ -203,7 +203,10 @@ const createParallel = 2
 func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error) {
 	ctx, answered, stop := pace.WhileAnswered(ctx)
 	defer stop()
-	if err := c.reached(ctx); err != nil {
+	if err := c.usable(ctx); err != nil {
+		return nil, err
+	}
+	if _, err := c.transport.Groups(ctx); err != nil {
 		return nil, err
 	}
 	results := make([]Result, len(names))
@@ -354,7 +357,10 @@ func (c *Client) eachGroup(ctx context.Context, do func(group uint16) error) err
 			return err
 		}
 	}
-	return nil
+	if now, err := c.transport.Groups(ctx); err != nil || now == groups {
+		return err
+	}
+	return errs.Unreachable(errs.ErrRestored, "the cluster was restored with other groups during the call")
 }
 
 // DeleteMailbox deletes a mailbox and all its messages. The mailbox's private keys remain in the key store.

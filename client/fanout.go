@@ -61,7 +61,7 @@ func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recip
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	if err := c.retry(ctx, func(ctx context.Context) error {
-		_, err := c.transport.GroupOf(ctx, 0) // from then on the groups of all slots are known
+		_, err := c.transport.Groups(ctx) // from then on the groups of all slots are known
 		return err
 	}); err != nil {
 		return nil, err

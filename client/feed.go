@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -89,26 +90,51 @@ func (f *feed) run() {
 	if err := f.c.stay(f.ctx, func() (_ bool, err error) {
 		groups, err = f.c.transport.Groups(f.ctx)
 		return false, f.noteEnd(err)
-	}); err != nil || f.ctx.Err() != nil {
+	}); err != nil {
 		f.stop(err)
-		return
 	}
+	for f.ctx.Err() == nil {
+		groups = f.followAll(groups)
+	}
+}
+
+// followAll has a stream for each mail group until the feed ends, or until a restore has changed the number of groups.
+// It returns the new number.
+func (f *feed) followAll(groups int) int {
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	var counted atomic.Int64
 	f.mu.Lock()
-	f.streams = make([]*patternStream, groups-1)
+	f.streams, f.turn, f.given = make([]*patternStream, groups-1), 0, 0
 	f.mu.Unlock()
 	var all sync.WaitGroup
 	for group := 1; group < groups; group++ {
 		first := f.first
 		first.Group = uint16(group)
 		all.Go(func() {
-			f.stop(f.c.stay(f.ctx, func() (bool, error) {
-				lasted, err := f.follow(&first)
+			err := f.c.stay(ctx, func() (bool, error) {
+				conn, err := f.c.transport.LeaderOf(ctx, first.Group)
+				if err != nil {
+					return false, f.noteEnd(err)
+				}
+				if now, err := f.c.transport.TryGroups(ctx); err != nil {
+					return false, f.noteEnd(err)
+				} else if now != groups {
+					counted.Store(int64(now))
+					cancel()
+					return false, nil
+				}
+				lasted, err := f.follow(ctx, conn, &first)
 				return lasted, f.noteEnd(err)
-			}))
+			})
+			if ctx.Err() == nil {
+				f.stop(err)
+			}
 		})
 	}
-	f.keepKeys()
+	f.keepKeys(ctx)
 	all.Wait()
+	return int(counted.Load())
 }
 
 func (f *feed) noteEnd(err error) error {
@@ -201,12 +227,9 @@ func (f *feed) giveMessages(room, keep int) {
 	}
 }
 
-// follow has a stream at the leader of a group until that or the feed ends. lasted says that it worked for a while.
-func (f *feed) follow(first *wire.PatternSubscribe) (lasted bool, err error) {
-	conn, err := f.c.transport.LeaderOf(f.ctx, first.Group)
-	if err != nil {
-		return false, err
-	}
+// follow has a stream at the leader of a group until that or ctx ends. lasted says that it worked for a while.
+func (f *feed) follow(ctx context.Context, conn *transport.Conn, first *wire.PatternSubscribe,
+) (lasted bool, err error) {
 	if conn.Hello.Capabilities&wire.CapPatterns == 0 {
 		e := errs.New(CodeUnsupported, nil, "node %s is too old to support wildcard patterns", conn.Node)
 		e.Hint = "Upgrade all nodes, or receive from a single mailbox by name"
@@ -214,7 +237,7 @@ func (f *feed) follow(first *wire.PatternSubscribe) (lasted bool, err error) {
 		f.c.transport.ForgetLeader(first.Group, conn.Node)
 		return false, e
 	}
-	ctx, cancel := context.WithCancel(f.ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	a := &patternStream{
 		f: f, conn: conn, first: *first, ctx: ctx, ended: make(chan error, 1), next: wire.PatternCredit{Probe: 1},
 		strays: map[[16]byte][]stray{},
@@ -270,14 +293,14 @@ func (f *feed) readerOf(ctx context.Context, b *member, anew bool) (*reader, err
 	return r, nil
 }
 
-// keepKeys renews the keys of the feed's mailboxes until it ends, whether they have messages or not.
-func (f *feed) keepKeys() {
+// keepKeys renews the keys of the feed's mailboxes until ctx ends, whether they have messages or not.
+func (f *feed) keepKeys(ctx context.Context) {
 	defer f.c.rig.Watch(rig.Clients, func(context.Context) bool {
 		f.renewKeys()
 		f.refreshReaders()
 		return true
 	})()
-	for pattern, refreshed := f.first.Pattern, time.Now(); f.ctx.Err() == nil; pace.Sleep(f.ctx, keepAgainAfter) {
+	for pattern, refreshed := f.first.Pattern, time.Now(); ctx.Err() == nil; pace.Sleep(ctx, keepAgainAfter) {
 		if f.c.beginRenewal(pattern) {
 			f.renewKeys()
 		}

@@ -45,24 +45,39 @@ func MailboxesIn(page []byte, fn func(*Mailbox)) error {
 	})
 }
 
-// ErasuresIn calls fn with the erased mailboxes in a page of the control group. For each mailbox, it calls fn with a
-// zero name for the ledger entry, and again if the rows contain the hashed name.
-func ErasuresIn(page []byte, fn func(group uint16, mailbox [16]byte, name ErasedName)) error {
+// An ErasureSearch collects the erasures in the backup pages of the control group.
+type ErasureSearch struct {
+	Ledger  Ledger
+	Entries []LedgerEntry
+
+	names map[mailboxIn]ErasedName
+}
+
+// Add searches the next page. It returns [ErrStop] when no later page is needed.
+func (s *ErasureSearch) Add(page []byte) error {
 	return eachRow(page, tableErasedName, func(table byte, rest, _, row []byte) (err error) {
 		switch {
+		case table == tableLedger && len(rest) == 0:
+			err = s.Ledger.decode(row)
 		case table == tableLedger && len(rest) == 8:
 			var e LedgerEntry
 			if err = e.Decode(row); err == nil && e.Kind == LedgerErasure {
-				fn(e.Group, e.Mailbox, ErasedName{})
+				s.Entries = append(s.Entries, e)
 			}
 		case table == tableErasedName && len(rest) == 2+16:
 			var name ErasedName
-			if err = name.decode(row); err == nil {
-				fn(binary.BigEndian.Uint16(rest), [16]byte(rest[2:]), name)
+			if err = name.decode(row); s.names == nil {
+				s.names = map[mailboxIn]ErasedName{}
 			}
+			s.names[mailboxIn{binary.BigEndian.Uint16(rest), [16]byte(rest[2:])}] = name
 		}
 		return err
 	})
+}
+
+// Name returns the hashed name of an erased mailbox. It is zero if the rows do not contain it.
+func (s *ErasureSearch) Name(e *LedgerEntry) ErasedName {
+	return s.names[mailboxIn{e.Group, e.Mailbox}]
 }
 
 // A MailboxSearch finds a mailbox by name in the backup pages of its group.

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// Tables, the third byte of every key.
+// Tables, the third byte of every key. A [Split] must know how to divide each table of a mail group.
 const (
 	tableApplied    = 0x00
 	tableConfig     = 0x01

@@ -1,6 +1,10 @@
 package storage
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"cmp"
+
+	"github.com/sealmq/sealmq/internal/codec"
+)
 
 // Ledger is the head of the ledger, which lists what a restore must not undo.
 type Ledger struct {
@@ -8,16 +12,38 @@ type Ledger struct {
 	// Key encrypts the ledger entries at the backup destination. It is zero until backups are set up, and never changes
 	// afterwards. Anyone who can decrypt a backup can therefore decrypt the entries that were written after it.
 	Key [32]byte
+	// FirstGroups is the number of mail groups that the cluster was created with, and Groups is its present number.
+	// Both are 0 until a restore changes the number.
+	FirstGroups, Groups uint16
+}
+
+// groupsVersion is the version of the ledger's rows that end with numbers of groups.
+const groupsVersion = rowVersion + 1
+
+func ledgerVersion(groups uint16) byte {
+	if groups == 0 {
+		return rowVersion
+	}
+	return groupsVersion
 }
 
 func (l *Ledger) append(dst []byte) []byte {
-	return append(codec.AppendUvarint(append(dst, rowVersion), l.Entries), l.Key[:]...)
+	dst = append(codec.AppendUvarint(append(dst, ledgerVersion(l.Groups)), l.Entries), l.Key[:]...)
+	if l.Groups == 0 {
+		return dst
+	}
+	return codec.AppendU16(codec.AppendU16(dst, l.FirstGroups), l.Groups)
 }
 
 func (l *Ledger) decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	v := versionIn(&r, rowVersion, groupsVersion)
 	*l = Ledger{Entries: r.Uvarint(), Key: r.Array32()}
+	if v == groupsVersion {
+		if l.FirstGroups, l.Groups = r.U16(), r.U16(); l.FirstGroups == 0 || l.Groups <= l.FirstGroups {
+			r.Fail(errValue)
+		}
+	}
 	return damaged("ledger", r.Done())
 }
 
@@ -39,6 +65,9 @@ type LedgerEntry struct {
 
 	Group   uint16 // of an erasure
 	Mailbox [16]byte
+	// Groups is the number of mail groups of the cluster that made the erasure. It is 0 if that cluster still had the
+	// number that it was created with.
+	Groups uint16
 
 	Grant [8]byte // that was removed
 
@@ -46,13 +75,33 @@ type LedgerEntry struct {
 	BeforeMillis int64
 }
 
+// GroupsOf returns the number of mail groups of the cluster that made an erasure. l is the ledger of any incarnation of
+// that cluster, and groups is the number of mail groups of that incarnation.
+func (l *Ledger) GroupsOf(e *LedgerEntry, groups int) int {
+	return cmp.Or(int(e.Groups), int(l.FirstGroups), groups)
+}
+
+// Concerned returns the first and the last of the groups that share slots with the group of an erasure. For example, an
+// erasure in group 2 of 4 concerns the groups 4 to 6 of 12, and one in group 5 of 12 concerns group 2 of 4. The
+// arguments are those of [Ledger.GroupsOf]. If the erasure's own group does not exist, first is greater than last.
+func (l *Ledger) Concerned(e *LedgerEntry, groups int) (first, last uint16) {
+	group, then := int(e.Group), l.GroupsOf(e, groups)
+	if group < 1 || group > then {
+		return 1, 0
+	}
+	return uint16((group-1)*groups/then + 1), uint16((group*groups + then - 1) / then)
+}
+
 // Append appends the entry's row.
 func (e *LedgerEntry) Append(dst []byte) []byte {
-	dst = codec.AppendUvarint(append(dst, rowVersion, byte(e.Kind)), e.Number)
+	dst = codec.AppendUvarint(append(dst, ledgerVersion(e.Groups), byte(e.Kind)), e.Number)
 	dst = codec.AppendBytes8(appendInts(dst, e.TimeMillis), []byte(e.Principal))
 	switch e.Kind {
 	case LedgerErasure:
-		return append(codec.AppendU16(dst, e.Group), e.Mailbox[:]...)
+		if dst = append(codec.AppendU16(dst, e.Group), e.Mailbox[:]...); e.Groups == 0 {
+			return dst
+		}
+		return codec.AppendU16(dst, e.Groups)
 	case LedgerGrant:
 		return append(dst, e.Grant[:]...)
 	default:
@@ -63,18 +112,23 @@ func (e *LedgerEntry) Append(dst []byte) []byte {
 // Decode reads what Append wrote.
 func (e *LedgerEntry) Decode(row []byte) error {
 	r := codec.NewReader(row)
-	version(&r)
+	v := versionIn(&r, rowVersion, groupsVersion)
 	*e = LedgerEntry{
 		Kind: LedgerKind(r.U8()), Number: r.Uvarint(), TimeMillis: int64(r.Uvarint()), Principal: string(r.Bytes8()),
 	}
 	switch e.Kind {
 	case LedgerErasure:
-		e.Group, e.Mailbox = r.U16(), r.Array16()
+		if e.Group, e.Mailbox = r.U16(), r.Array16(); v == groupsVersion {
+			e.Groups = r.U16()
+		}
 	case LedgerGrant:
 		copy(e.Grant[:], r.Take(len(e.Grant)))
 	case LedgerBlock:
 		e.Subject, e.BeforeMillis = string(r.Bytes8()), int64(r.Uvarint())
 	default:
+		r.Fail(errValue)
+	}
+	if v != ledgerVersion(e.Groups) {
 		r.Fail(errValue)
 	}
 	return damaged("entry of the ledger", r.Done())

@@ -35,6 +35,7 @@ func (c *Erase) act() audit.Act {
 func (c *Control) erase(cmd *Erase) {
 	c.enter(storage.LedgerEntry{
 		Kind: storage.LedgerErasure, Principal: cmd.Principal, Group: cmd.Group, Mailbox: cmd.Mailbox,
+		Groups: c.ledger.Groups,
 	})
 }
 

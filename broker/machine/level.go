@@ -49,6 +49,7 @@ const (
 	LevelLayout      = 4 // the control group lists the nodes, so that they can join and leave
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
 	LevelLastError   = 4 // a parked message has the error with which a receiver last returned it
+	LevelMoreGroups  = 4 // a restore can divide the mail groups, and erasures then record the number of groups
 	LevelPurge       = 4 // messages can be deleted by state
 	LevelReceipts    = 4 // a group has an outbox of receipts, and a mailbox can accept the cluster's own
 	LevelRequeueTTL  = 4 // a requeued message is retained at least until its sealed expiry time

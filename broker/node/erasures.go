@@ -9,7 +9,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// Erasure is a ledger entry that erases a mailbox.
+// Erasure is a ledger entry that erases a mailbox. If a restore has divided the entry's group since, there is one
+// Erasure for each of the new groups.
 type Erasure struct {
 	Number     uint64
 	TimeMillis int64
@@ -45,11 +46,13 @@ func (e *Erasures) All() ([]Erasure, error) {
 	next := erasureList{known.entries, known.all[:len(known.all):len(known.all)]}
 	err := control.rows.Ledger(known.entries+1, func(entry *storage.LedgerEntry) error {
 		next.entries = entry.Number
-		if entry.Kind != storage.LedgerErasure || int(entry.Group) > e.node.o.Groups {
+		if entry.Kind != storage.LedgerErasure {
 			return nil
 		}
 		name, err := control.rows.ErasedName(entry.Group, entry.Mailbox)
-		next.all = append(next.all, Erasure{entry.Number, entry.TimeMillis, entry.Group, entry.Mailbox, name})
+		for group, last := control.Backups().Ledger.Concerned(entry, e.node.o.Groups); group <= last; group++ {
+			next.all = append(next.all, Erasure{entry.Number, entry.TimeMillis, group, entry.Mailbox, name})
+		}
 		return err
 	})
 	if err != nil {

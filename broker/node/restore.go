@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,7 +34,15 @@ type Restoration struct {
 	Ledger [][]byte // the ledger entries at the destination
 	// Dry skips the message bodies. The resulting directory cannot be used to start a node.
 	Dry bool
+	// Groups is the number of mail groups of the restored cluster, a multiple of the backup's. 0 keeps the backup's.
+	Groups int
 }
+
+// BackupGroups returns the number of mail groups in the backup.
+func (r *Restoration) BackupGroups() int { return len(r.Backup.Summary.Digests) - 1 }
+
+// MailGroups returns the number of mail groups of the restored cluster.
+func (r *Restoration) MailGroups() int { return cmp.Or(r.Groups, r.BackupGroups()) }
 
 // Restored reports what a restore did and did not bring back.
 type Restored struct {
@@ -83,13 +92,19 @@ func Formatted(dataDir string) bool {
 }
 
 // Restore creates a node's data directory from a backup. The directory must be empty, or contain an interrupted restore
-// of the same backup.
-func Restore(ctx context.Context, o *Options, from Restoration) (*Restored, error) {
+// of the same backup. groupOf returns the mail group of a mailbox in a cluster with the given number of mail groups.
+func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(name string, groups int) uint16,
+) (*Restored, error) {
+	heirs := storage.Heirs(o.Groups / from.BackupGroups())
+	if o.Groups != from.MailGroups() || o.Groups != int(heirs)*from.BackupGroups() {
+		return nil, &ConfigError{"cluster.groups", fmt.Sprintf("must be a multiple of the backup's %d groups",
+			from.BackupGroups())}
+	}
 	d, err := restoringDir(o)
 	if err != nil {
 		return nil, err
 	}
-	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now()}
+	r := &restoring{Restoration: from, o: o, dir: d, now: time.Now(), heirs: heirs, groupOf: groupOf}
 	err = untilFatal(ctx, func(ctx context.Context, fatal func(error)) error {
 		defer d.close()
 		return r.run(ctx, fatal)
@@ -160,11 +175,14 @@ type restoring struct {
 	now    time.Time
 	stores *storage.Stores
 	result Restored
+
+	heirs   storage.Heirs
+	groupOf func(name string, groups int) uint16
 }
 
 func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	stores := r.dir.storeOptions(r.o, fatal)
-	if err := r.plant(ctx, stores); err != nil {
+	if err := r.emptyStores(stores); err != nil {
 		return err
 	}
 	if r.stores, err = storage.Open(stores); err != nil {
@@ -180,8 +198,8 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	return durable.Rename(filepath.Join(r.dir.path, restoringFile), filepath.Join(r.dir.path, nodeFile))
 }
 
-// plant makes state/ with the rows of the backup, and an empty keys/.
-func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
+// emptyStores replaces state/ and keys/ with empty stores. It keeps the bodies of an earlier try.
+func (r *restoring) emptyStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
 	beside.Dir = r.dir.seedPath()
@@ -190,13 +208,7 @@ func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
 		return err
 	}
 	defer planting.Close()
-	add := func(page []byte) error { return planting.Add(storage.State, page) }
-	for group := range uint16(r.o.Groups + 1) {
-		if err := r.Backup.ReadRows(ctx, group, add); err != nil {
-			return err
-		}
-	}
-	if err := cmp.Or(add(r.Backup.Summary.StoreRows), planting.Finish()); err != nil {
+	if err := planting.Finish(); err != nil {
 		return err
 	}
 	if err := storage.Transplant(stores, beside.Dir); err != nil {
@@ -205,16 +217,29 @@ func (r *restoring) plant(ctx context.Context, stores storage.Options) error {
 	return r.dir.endSeed()
 }
 
-// fill checks the planted rows, and adds and changes all else. It returns where each group's log has to begin.
+// plantRows writes the rows of a group of the backup to its heirs, and checks their digest.
+func (r *restoring) plantRows(ctx context.Context, group uint16) error {
+	split := r.stores.Split(group, r.heirs, func(name string) uint16 { return r.groupOf(name, r.o.Groups) })
+	defer split.Close()
+	digest := sha256.New()
+	err := r.Backup.ReadRows(ctx, group, func(page []byte) error {
+		digest.Write(page)
+		return split.Add(page)
+	})
+	if err == nil && [32]byte(digest.Sum(nil)) != r.Backup.Summary.Digests[group] {
+		err = fmt.Errorf("the rows of group %d are %w: their digest differs", group, backup.ErrDamaged)
+	}
+	return cmp.Or(err, split.Finish())
+}
+
+// fill plants the rows, and adds and changes all else. It returns where each group's log has to begin.
 func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error) {
-	for group, want := range r.Backup.Summary.Digests {
-		if digest, err := backup.Digest(r.stores.Reader(uint16(group)).BackupRows); err != nil {
+	for group := range uint16(r.BackupGroups() + 1) {
+		if err := r.plantRows(ctx, group); err != nil {
 			return nil, err
-		} else if digest != want {
-			return nil, fmt.Errorf("the rows of group %d are %w: their digest differs", group, backup.ErrDamaged)
 		}
 	}
-	if err := r.plantSetup(); err != nil {
+	if err := cmp.Or(r.stores.SplitReceipts(r.BackupGroups(), r.heirs), r.plantSetup(), r.plantGroups()); err != nil {
 		return nil, err
 	}
 	end, erased, err := r.restoreControl()
@@ -225,26 +250,37 @@ func (r *restoring) fill(ctx context.Context) (ends []storage.Applied, err error
 	if err := r.plantSecrets(ctx, erased); err != nil {
 		return nil, err
 	}
-	for group := range uint16(r.o.Groups) {
-		if end, err = r.restoreMail(ctx, group+1, erased); err != nil {
+	for group := range uint16(r.BackupGroups()) {
+		more, err := r.restoreMail(ctx, group+1, erased)
+		if err != nil {
 			return nil, err
 		}
-		ends = append(ends, end)
+		ends = append(ends, more...)
 	}
 	return ends, nil
+}
+
+// plantGroups records a new number of groups in the ledger, whose entries name groups by their numbers.
+func (r *restoring) plantGroups() error {
+	head, err := r.stores.Reader(controlGroup).LedgerHead()
+	if err != nil || r.heirs == 1 {
+		return err
+	}
+	head.FirstGroups, head.Groups = cmp.Or(head.FirstGroups, uint16(r.BackupGroups())), uint16(r.o.Groups)
+	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) { b.PutLedger(&head) })
 }
 
 // plantSecrets writes the secrets of the mailboxes that have rows and were not erased.
 func (r *restoring) plantSecrets(ctx context.Context, erased map[mailboxOf]bool) error {
 	return r.Backup.ReadSecrets(ctx, func(s backup.Secret) error {
-		mb, err := r.stores.Reader(s.Group).MailboxByID(s.Mailbox)
+		group, mb, err := r.stores.HeirWith(s.Group, r.heirs, s.Mailbox)
 		if errors.Is(err, storage.ErrNotFound) || err == nil && mb.Number != s.Number ||
-			erased[mailboxOf{s.Group, s.Mailbox}] {
+			erased[mailboxOf{group, s.Mailbox}] {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		return r.stores.PlantRows(s.Group, func(b *storage.Batch) {
+		return r.stores.PlantRows(group, func(b *storage.Batch) {
 			b.PutSecret(s.Mailbox, s.Generation, s.Key)
 			if s.KeyringVersion > 0 && machine.SettingsOf(&mb)[machine.SettingKeys] == machine.KeysCluster {
 				b.PutKeyring(mb.Number, &storage.Keyring{Version: s.KeyringVersion, Sealed: s.Keyring})

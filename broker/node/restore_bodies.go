@@ -14,44 +14,51 @@ import (
 // restoreMessages is how many messages a restore looks up at once. Each time costs a look at every mailbox.
 const restoreMessages = 256 << 10
 
-// restoreBodies goes through the live messages of a group and the bodies in the backup, which are in the same order. It
-// relocates the bodies that have a message, and discards the messages that have no body.
-func (r *restoring) restoreBodies(ctx context.Context, group uint16, a *amending) error {
-	rows, closer := r.stores.Snapshot(group)
-	defer closer.Close()
-	if r.Dry {
-		return rows.EachLive(0, math.MaxUint64, func(m *storage.Placed) { r.count(rows, m) })
-	}
-	w := bodyWalk{restoring: r, group: group, rows: rows, amending: a}
-	w.walk = storage.LiveWalk{To: math.MaxUint64, Limit: restoreMessages}
-	last, err := r.stores.Relocated(group, math.MaxUint64, math.MaxUint64)
-	if err != nil {
-		return err
-	}
-	from := uint64(0) // an earlier try has come this far
-	if len(last) > 0 {
-		from = last[len(last)-1].Index
-	}
-	relocation := r.stores.NewRelocation(group)
-	defer relocation.Close()
-	err = r.Backup.ReadBodies(ctx, group, from, func(b backup.Body) error {
-		m, err := w.upTo(storage.Address{Index: b.Index, Offset: b.Offset})
-		if m == nil {
+// restoreBodies goes through the bodies of a group in the backup and the live messages of its heirs, which are in the
+// same order. It relocates the bodies that have a message, and discards the messages that have no body.
+func (r *restoring) restoreBodies(ctx context.Context, group uint16, heirs []*amending) error {
+	var walks []*bodyWalk
+	from := uint64(math.MaxUint64) // an earlier try has come this far in all heirs
+	for _, a := range heirs {
+		rows, closer := r.stores.Snapshot(a.group)
+		defer closer.Close()
+		if r.Dry {
+			if err := rows.EachLive(0, math.MaxUint64, func(m *storage.Placed) { r.count(rows, m) }); err != nil {
+				return err
+			}
+			continue
+		}
+		w := &bodyWalk{restoring: r, rows: rows, amending: a, relocation: r.stores.NewRelocation(a.group)}
+		defer w.relocation.Close()
+		w.walk = storage.LiveWalk{To: math.MaxUint64, Limit: restoreMessages / len(heirs)}
+		last, err := r.stores.Relocated(a.group, math.MaxUint64, math.MaxUint64)
+		if err != nil {
 			return err
 		}
-		if checkBody(b.Record, &m.Address) != nil {
-			return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", group,
-				backup.ErrDamaged)
+		reached := uint64(0)
+		if len(last) > 0 {
+			reached = last[len(last)-1].Index
 		}
-		if relocation.Put(m, b.Record); relocation.Bytes() >= relocateBytes {
-			return relocation.Commit()
+		from, walks = min(from, reached), append(walks, w)
+	}
+	if r.Dry {
+		return nil
+	}
+	err := r.Backup.ReadBodies(ctx, group, from, func(b backup.Body) error {
+		for _, w := range walks { // A shared body may belong to several heirs.
+			if err := w.offer(&b); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
-	if err == nil {
-		_, err = w.upTo(storage.Address{Index: math.MaxUint64})
+	for _, w := range walks {
+		if err == nil {
+			_, err = w.upTo(storage.Address{Index: math.MaxUint64})
+		}
+		err = cmp.Or(err, w.relocation.Commit())
 	}
-	return cmp.Or(err, relocation.Commit())
+	return err
 }
 
 // count counts a message that comes back, if it was to be delivered and has expired.
@@ -67,9 +74,9 @@ func (r *restoring) count(rows storage.Reader, m *storage.Placed) {
 // bodyWalk goes through the live messages of a group in the order of their bodies.
 type bodyWalk struct {
 	*restoring
-	group    uint16
-	rows     storage.Reader
-	amending *amending
+	rows       storage.Reader
+	amending   *amending
+	relocation *storage.Relocation
 
 	live, have []storage.Placed // the next messages, and those of them whose bodies an earlier try has relocated
 	walk       storage.LiveWalk
@@ -78,6 +85,22 @@ type bodyWalk struct {
 
 func compareAddresses(a, b *storage.Address) int {
 	return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.Offset, b.Offset))
+}
+
+// offer relocates a body if a message of the group needs it.
+func (w *bodyWalk) offer(b *backup.Body) error {
+	m, err := w.upTo(storage.Address{Index: b.Index, Offset: b.Offset})
+	if m == nil {
+		return err
+	}
+	if checkBody(b.Record, &m.Address) != nil {
+		return fmt.Errorf("a message body of group %d is %w: it does not match its stored digest", w.amending.group,
+			backup.ErrDamaged)
+	}
+	if w.relocation.Put(m, b.Record); w.relocation.Bytes() >= relocateBytes {
+		return w.relocation.Commit()
+	}
+	return nil
 }
 
 // upTo returns the message that needs the body at an address, nil if none does. It discards the messages before that
@@ -92,7 +115,7 @@ func (w *bodyWalk) upTo(address storage.Address) (_ *storage.Placed, err error) 
 			if w.live, err = w.walk.Next(w.rows); err != nil {
 				return nil, err
 			}
-			if w.have, err = w.stores.Relocated(w.group, from, w.walk.From); err != nil {
+			if w.have, err = w.stores.Relocated(w.amending.group, from, w.walk.From); err != nil {
 				return nil, err
 			}
 		}

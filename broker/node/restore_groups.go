@@ -16,6 +16,7 @@ import (
 
 // amending applies entries to a restored group that are in no log: other nodes get their effect with the rows.
 type amending struct {
+	group uint16
 	rules rules
 	rows  storage.Reader
 	at    storage.Applied
@@ -24,9 +25,13 @@ type amending struct {
 }
 
 func (r *restoring) amend(group uint16, rules rules) *amending {
-	a := &amending{rules: rules, rows: r.stores.Reader(group)}
+	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
+	if r.heirs > 1 { // The ledger of such a cluster has entries that older versions cannot read.
+		a.add((&machine.Raise{Level: machine.LevelMoreGroups}).Append)
+		a.apply()
+	}
 	a.add((&machine.Restored{}).Append)
 	return a
 }
@@ -79,12 +84,26 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	if err != nil {
 		return end, nil, err
 	}
+	head, err := a.rows.LedgerHead()
+	if err != nil {
+		return end, nil, err
+	}
+	erased = map[mailboxOf]bool{}
+	err = a.rows.Ledger(1, func(e *storage.LedgerEntry) error {
+		for group, last := head.Concerned(e, r.o.Groups); group <= last; group++ {
+			erased[mailboxOf{group, e.Mailbox}] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return end, nil, err
+	}
 	for _, e := range later {
 		a.apply()
 		a.entry = machine.AppendEntryHeader(nil, min(e.TimeMillis, r.now.UnixMilli()), 0)
 		switch e.Kind {
 		case storage.LedgerErasure:
-			if err := r.eraseAgain(a, &e); err != nil {
+			if err := r.eraseAgain(a, &head, &e, erased); err != nil {
 				return end, nil, err
 			}
 		case storage.LedgerGrant:
@@ -96,12 +115,9 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 	if end, err = a.finish(r.o); err != nil {
 		return end, nil, err
 	}
-	erased, removed := map[mailboxOf]bool{}, map[[8]byte]bool{}
+	removed := map[[8]byte]bool{}
 	err = a.rows.Ledger(1, func(e *storage.LedgerEntry) error {
-		switch e.Kind {
-		case storage.LedgerErasure:
-			erased[mailboxOf{e.Group, e.Mailbox}] = true
-		case storage.LedgerGrant:
+		if e.Kind == storage.LedgerGrant {
 			removed[e.Grant] = true
 		}
 		return nil
@@ -126,21 +142,34 @@ type RestoredErasure struct {
 	ID   [16]byte
 }
 
-// eraseAgain applies an erasure of the ledger. That has only the mailbox's id, so the name comes from the backup.
-func (r *restoring) eraseAgain(a *amending, e *storage.LedgerEntry) error {
-	erase := machine.Erase{Principal: e.Principal, Group: e.Group, Mailbox: e.Mailbox}
-	mb, err := r.stores.Reader(e.Group).MailboxByID(e.Mailbox)
-	switch {
-	case errors.Is(err, storage.ErrNotFound):
-		a.add(erase.Append)
-	case err != nil:
-		return err
-	default:
-		a.add((&machine.EraseNamed{
-			Erase: erase, NameHash: storage.ErasedNameOf(mb.ID, mb.Name), Audited: audit.NameHash(mb.Name),
-		}).Append)
+// eraseAgain applies an erasure of the ledger to each group that it concerns, and adds it to erased. The erasure may
+// come from an incarnation with more or fewer groups. It has only the mailbox's id, so the name comes from the backup.
+func (r *restoring) eraseAgain(a *amending, head *storage.Ledger, e *storage.LedgerEntry, erased map[mailboxOf]bool,
+) error {
+	applied, name := false, ""
+	for group, last := head.Concerned(e, r.o.Groups); group <= last; group++ {
+		erase := machine.Erase{Principal: e.Principal, Group: group, Mailbox: e.Mailbox}
+		mb, err := r.stores.Reader(group).MailboxByID(e.Mailbox)
+		switch {
+		case erased[mailboxOf{group, e.Mailbox}]:
+			continue
+		case errors.Is(err, storage.ErrNotFound):
+			a.add(erase.Append)
+		case err != nil:
+			return err
+		case r.groupOf(mb.Name, head.GroupsOf(e, r.o.Groups)) != e.Group: // another mailbox with the same id
+			continue
+		default:
+			name = mb.Name
+			a.add((&machine.EraseNamed{
+				Erase: erase, NameHash: storage.ErasedNameOf(mb.ID, name), Audited: audit.NameHash(name),
+			}).Append)
+		}
+		applied, erased[mailboxOf{group, e.Mailbox}] = true, true
 	}
-	r.result.Erasures = append(r.result.Erasures, RestoredErasure{mb.Name, e.Mailbox})
+	if applied {
+		r.result.Erasures = append(r.result.Erasures, RestoredErasure{name, e.Mailbox})
+	}
 	return nil
 }
 
@@ -175,31 +204,50 @@ func (r *restoring) laterEntries(rows storage.Reader) (later []storage.LedgerEnt
 	return later, nil
 }
 
-// restoreMail removes the mailboxes of a group that have no secret, ends its leases without a failure, and gives its
-// messages their bodies.
-func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxOf]bool) (storage.Applied, error) {
+// restoreMail restores the heirs of a group of the backup, and returns where their logs begin. It restores them
+// together, so that it reads the bodies only once.
+func (r *restoring) restoreMail(ctx context.Context, group uint16, erased map[mailboxOf]bool,
+) (ends []storage.Applied, err error) {
+	var heirs []*amending
+	for id, last := r.heirs.Of(group); id <= last; id++ {
+		a, err := r.restoreMailboxes(id, erased)
+		if err != nil {
+			return nil, err
+		}
+		heirs = append(heirs, a)
+	}
+	if err := r.restoreBodies(ctx, group, heirs); err != nil {
+		return nil, err
+	}
+	for _, a := range heirs {
+		end, err := a.finish(r.o)
+		if err := cmp.Or(err, r.listMailboxes(a.rows)); err != nil {
+			return nil, err
+		}
+		ends = append(ends, end)
+	}
+	return ends, nil
+}
+
+// restoreMailboxes removes the mailboxes of a group that have no secret, and ends its leases without a failure.
+func (r *restoring) restoreMailboxes(group uint16, erased map[mailboxOf]bool) (*amending, error) {
 	mail, err := machine.OpenMail(r.stores, group, r.o.Memory.Mailboxes)
 	if err != nil {
-		return storage.Applied{}, err
+		return nil, err
 	}
 	a := r.amend(group, mail)
 	if err := r.resumeReceipts(a, group); err != nil {
-		return a.at, err
+		return nil, err
 	}
 	err = a.rows.Mailboxes(func(mb *storage.Mailbox) error {
 		return r.restoreMailbox(a, mb, erased[mailboxOf{group, mb.ID}])
 	})
-	if err := cmp.Or(err, a.apply(), mail.WriteOut()); err != nil {
-		return a.at, err
-	}
-	if err := r.restoreBodies(ctx, group, a); err != nil {
-		return a.at, err
-	}
-	if _, err := a.finish(r.o); err != nil {
-		return a.at, err
-	}
-	return a.at, a.rows.Mailboxes(func(mb *storage.Mailbox) error {
-		s, err := a.rows.MailboxState(mb.Number)
+	return a, cmp.Or(err, a.apply(), mail.WriteOut())
+}
+
+func (r *restoring) listMailboxes(rows storage.Reader) error {
+	return rows.Mailboxes(func(mb *storage.Mailbox) error {
+		s, err := rows.MailboxState(mb.Number)
 		back := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
 		back.Retained = s.Features.Retained.Messages
 		back.Ready = s.Ready() + s.Aside.Behind

@@ -19,18 +19,6 @@ func appendRow(dst, key, row []byte) []byte {
 	return codec.AppendBytes(codec.AppendBytes(dst, key), row)
 }
 
-// Digest returns the same digest as [Run.WriteRows], without writing anything.
-func Digest(rows Rows) ([32]byte, error) {
-	digest := sha256.New()
-	var one []byte
-	err := rows(func(key, row []byte) error {
-		one = appendRow(one[:0], key, row)
-		digest.Write(one)
-		return nil
-	})
-	return [32]byte(digest.Sum(nil)), err
-}
-
 // WriteRows writes the rows of a group that no earlier run has written, and returns the digest of all rows. A keyed
 // hash picks the rows at which objects end, so changing a row moves no other boundary. An object's ID is a keyed hash
 // of its rows.

@@ -35,12 +35,13 @@ type plan struct {
 	Run         string
 	Incarnation uint64
 	Members     []broker.Member
+	Groups      int `json:",omitempty"` // 0 unless the restore changes the number of groups
 }
 
 // ErrRunning means that a process is listening on an address of the cluster that is being restored.
 var ErrRunning = errors.New("a process is already listening there")
 
-// RestoreOptions describe the tree that Restore creates. The cluster ID and the groups come from the backup.
+// RestoreOptions describe the tree that Restore creates. The cluster ID and the groups come from From.
 type RestoreOptions struct {
 	Options
 	From node.Restoration
@@ -66,7 +67,10 @@ func Interrupted(dir string) uint64 {
 // node, and the other nodes copy it from there when they start. All validation happens before the first write.
 func Restore(ctx context.Context, o RestoreOptions) (*Cluster, *node.Restored, error) {
 	anyPorts := o.Members == nil && o.Port == 0
-	o.Groups = len(o.From.Backup.Summary.Digests) - 1
+	if err := CheckRestoredGroups(o.From); err != nil {
+		return nil, nil, err
+	}
+	o.Groups = o.From.MailGroups()
 	if err := o.fill(); err != nil {
 		return nil, nil, err
 	}
@@ -91,6 +95,17 @@ func Restore(ctx context.Context, o RestoreOptions) (*Cluster, *node.Restored, e
 		return nil, nil, err
 	}
 	return c, restored, cmp.Or(file.Close(), files.Remove(file.Name()), durable.SyncDir(o.Dir))
+}
+
+// CheckRestoredGroups returns an [OptionError] unless a backup can be restored into the number of groups that is asked
+// for.
+func CheckRestoredGroups(from node.Restoration) error {
+	old, groups := from.BackupGroups(), from.MailGroups()
+	if groups >= old && groups <= broker.MaxGroups && groups%old == 0 {
+		return nil
+	}
+	return &OptionError{"groups", groups, fmt.Sprintf("the backup has %d groups, so the number must be a multiple of "+
+		"%[1]d from %[1]d to %d", old, broker.MaxGroups/old*old)}
 }
 
 func (o *RestoreOptions) refuse(ctx context.Context) error {
@@ -144,10 +159,14 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	}
 	b := o.From.Backup
 	var p plan
+	groups := 0
+	if o.Groups != o.From.BackupGroups() {
+		groups = o.Groups
+	}
 	if json.Unmarshal(text, &p) != nil {
 		// Incarnations rise, and none is later than the certificates that its restore issues.
 		time.Sleep(time.Until(wire.RestoredAt(b.Summary.Incarnation).Add(time.Second)))
-		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members}
+		p = plan{b.List.Number, b.List.Run.String(), newIncarnation(), o.Members, groups}
 		text, _ = json.Marshal(p)
 		_, err := file.WriteAt(text, 0)
 		if err := cmp.Or(err, file.Truncate(int64(len(text))), file.Sync(), durable.SyncDir(o.Dir)); err != nil {
@@ -158,6 +177,10 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	if p.Run != b.List.Run.String() || !sameNodes {
 		return nil, fmt.Errorf("%s %w: it contains an unfinished restore of another backup, or to other nodes", o.Dir,
 			ErrExists)
+	}
+	if p.Groups != groups {
+		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --groups %d", o.Dir, ErrExists,
+			cmp.Or(p.Groups, o.From.BackupGroups()))
 	}
 	o.incarnation, o.Members = p.Incarnation, p.Members
 	return file, nil
@@ -250,6 +273,9 @@ func loadAuthorities(dir string, cluster [16]byte) (authorities, error) {
 
 // Rehearse restores a backup into a temporary directory under scratch, then deletes it. It opens no listener.
 func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node.Restored, error) {
+	if err := CheckRestoredGroups(from); err != nil {
+		return nil, err
+	}
 	bytes, _ := from.Backup.List.Bytes()
 	if from.Dry {
 		bytes = 0
@@ -264,7 +290,7 @@ func Rehearse(ctx context.Context, scratch string, from node.Restoration) (*node
 	defer files.RemoveAll(dir)
 	o := broker.Options{
 		Node: "drill", DataDir: filepath.Join(dir, "data"), RootKey: filepath.Join(dir, "root.key"),
-		Cluster: from.Backup.Series.Cluster, Groups: len(from.Backup.Summary.Digests) - 1,
+		Cluster: from.Backup.Series.Cluster, Groups: from.MailGroups(),
 		Members: []broker.Member{{Node: "drill", Peer: loopback(1), Client: loopback(2)}},
 	}
 	if err := atrest.NewKeyFile(o.RootKey); err != nil {

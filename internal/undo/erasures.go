@@ -1,11 +1,13 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -19,15 +21,14 @@ const clockSlack = 5 * time.Minute
 // checkLedgers returns an error unless the ledgers of all signers are whole, and none forbids the mailbox.
 func (s *search) checkLedgers(ctx context.Context, b *backup.Opened, mb *storage.Mailbox) error {
 	s.erased = map[[16]byte]bool{}
-	err := readRows(ctx, b, controlGroup, func(page []byte) error {
-		return storage.ErasuresIn(page, func(group uint16, id [16]byte, _ storage.ErasedName) {
-			if group == s.group {
-				s.erased[id] = true
-			}
-		})
-	})
-	if err != nil {
+	var known storage.ErasureSearch
+	if err := readRows(ctx, b, controlGroup, known.Add); err != nil {
 		return err
+	}
+	for _, e := range known.Entries {
+		if s.inGroupOf(&e, &known.Ledger, b) {
+			s.erased[e.Mailbox] = true
+		}
 	}
 	entries, notWhole := b.Ledger(ctx, s.Expect)
 	later := map[[16]byte]time.Time{} // the erasures that the backup does not know of
@@ -36,7 +37,7 @@ func (s *search) checkLedgers(ctx context.Context, b *backup.Opened, mb *storage
 		if err := e.Decode(row); err != nil {
 			return fmt.Errorf("%w: a ledger entry: %v", backup.ErrVersion, err)
 		}
-		if e.Kind == storage.LedgerErasure && e.Group == s.group && !s.erased[e.Mailbox] {
+		if e.Kind == storage.LedgerErasure && s.inGroupOf(&e, &known.Ledger, b) && !s.erased[e.Mailbox] {
 			s.erased[e.Mailbox], later[e.Mailbox] = true, time.UnixMilli(e.TimeMillis)
 		}
 	}
@@ -47,6 +48,12 @@ func (s *search) checkLedgers(ctx context.Context, b *backup.Opened, mb *storage
 		return notWhole
 	}
 	return s.checkNames(ctx, b, later)
+}
+
+// inGroupOf reports whether the name that is searched for belonged to the group of an erasure. A restore may have
+// changed the number of groups between the erasure and the backup b, whose ledger is l.
+func (s *search) inGroupOf(e *storage.LedgerEntry, l *storage.Ledger, b *backup.Opened) bool {
+	return e.Group == server.GroupOf(s.Mailbox, l.GroupsOf(e, len(b.Summary.Digests)-1))
 }
 
 // checkNames returns an error unless all these erasures were of other names. The ledger has only ids. The newest backup
@@ -96,24 +103,38 @@ func (s *search) names(ctx context.Context, signer backup.Signer, ledgerKey [32]
 	if err != nil {
 		return err
 	}
-	b, err := s.open(ctx, series, l, func(o *backup.Object) bool {
-		return o.Kind == backup.KindRows && (o.Group == controlGroup || o.Group == s.group)
-	})
+	b, err := s.open(ctx, series, l, func(o *backup.Object) bool { return rowsOf(o, controlGroup) })
 	// Anybody can make up a signer, and seal a backup for the recipients. Only the cluster knows the ledger's key.
 	if err != nil || b.Summary.LedgerKey != ledgerKey {
 		return err
 	}
-	err = readRows(ctx, b, controlGroup, func(page []byte) error {
-		return storage.ErasuresIn(page, func(group uint16, id [16]byte, name storage.ErasedName) {
-			if group == s.group && name != (storage.ErasedName{}) {
-				fn(id, name)
-			}
-		})
-	})
-	if err != nil {
+	var known storage.ErasureSearch
+	if err := readRows(ctx, b, controlGroup, known.Add); err != nil {
 		return err
 	}
-	return readRows(ctx, b, s.group, func(page []byte) error {
-		return storage.MailboxesIn(page, func(mb *storage.Mailbox) { fn(mb.ID, storage.ErasedNameOf(mb.ID, mb.Name)) })
-	})
+	for _, e := range known.Entries {
+		if name := known.Name(&e); name != (storage.ErasedName{}) && s.inGroupOf(&e, &known.Ledger, b) {
+			fn(e.Mailbox, name)
+		}
+	}
+	// The erased mailbox shares a group with the name in the numbering of the erasure, which may be coarser than this
+	// backup's.
+	groups := len(b.Summary.Digests) - 1
+	original := cmp.Or(int(known.Ledger.FirstGroups), groups)
+	first, last := storage.Heirs(groups / original).Of(server.GroupOf(s.Mailbox, original))
+	for group := first; group <= last && err == nil; group++ {
+		if b, err = s.open(ctx, series, l, func(o *backup.Object) bool { return rowsOf(o, group) }); err != nil {
+			return err
+		}
+		err = readRows(ctx, b, group, func(page []byte) error {
+			return storage.MailboxesIn(page, func(mb *storage.Mailbox) {
+				fn(mb.ID, storage.ErasedNameOf(mb.ID, mb.Name))
+			})
+		})
+	}
+	return err
+}
+
+func rowsOf(o *backup.Object, group uint16) bool {
+	return o.Kind == backup.KindRows && o.Group == group
 }

@@ -111,9 +111,7 @@ func (s *search) mailboxIn(ctx context.Context, l *backup.List) (*storage.Mailbo
 		}
 		s.group = server.GroupOf(s.Mailbox, len(b.Summary.Digests)-1)
 	}
-	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool {
-		return o.Kind == backup.KindRows && o.Group == s.group
-	})
+	b, err := s.open(ctx, s.Series, l, func(o *backup.Object) bool { return rowsOf(o, s.group) })
 	if err != nil {
 		return nil, err
 	}

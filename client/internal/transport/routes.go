@@ -25,6 +25,7 @@ type routes struct {
 
 	mu      sync.Mutex
 	known   bool
+	of      uint64 // the incarnation of the slot map; a restore may change the number of groups
 	version uint64
 	groups  int
 	slots   [wire.Slots]uint16
@@ -195,7 +196,7 @@ func (r *routes) replaced(ctx context.Context, node string) bool {
 func (r *routes) GroupOf(ctx context.Context, slot uint16) (uint16, error) {
 	for {
 		r.mu.Lock()
-		known, group := r.known, r.slots[slot]
+		known, group := r.known && r.of == r.t.Incarnation(), r.slots[slot]
 		r.mu.Unlock()
 		if known {
 			return group, nil
@@ -219,14 +220,40 @@ func (r *routes) isKnown() bool {
 	return r.known
 }
 
-// Groups returns the number of groups, including the control group.
-func (r *routes) Groups(ctx context.Context) (int, error) {
+// Groups returns the number of groups, including the control group. Afterwards, KnownGroup is up to date too.
+func (r *routes) Groups(ctx context.Context) (groups int, err error) {
 	if err := r.t.Reached(ctx); err != nil {
 		return 0, err
 	}
+	if groups, current := r.knownGroups(); current {
+		return groups, nil
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	err = r.t.Retry(ctx, func(ctx context.Context) (err error) {
+		groups, err = r.TryGroups(ctx)
+		return err
+	})
+	return groups, err
+}
+
+// TryGroups is Groups with a single attempt.
+func (r *routes) TryGroups(ctx context.Context) (groups int, err error) {
+	groups, current := r.knownGroups()
+	if !current {
+		err = r.Refresh(ctx)
+		groups, _ = r.knownGroups()
+	}
+	return groups, err
+}
+
+// knownGroups returns the number of groups in the slot map. Without a connection, that number is not current, because
+// the cluster may have been restored with another one.
+func (r *routes) knownGroups() (groups int, current bool) {
+	connected := r.t.hasConn()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.groups, nil
+	return r.groups, connected && r.known && r.of == r.t.Incarnation()
 }
 
 // Refresh asks nodes for the slot map. Concurrent callers share one attempt.
@@ -340,8 +367,8 @@ func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) (all bool, chan
 	if r.known && incarnation != r.t.Incarnation() {
 		return false, nil
 	}
-	if !r.known || m.Version >= r.version {
-		r.known, r.version, r.groups = true, m.Version, int(m.Groups)
+	if !r.known || r.of != incarnation || m.Version >= r.version {
+		r.known, r.of, r.version, r.groups = true, incarnation, m.Version, int(m.Groups)
 		if !maps.Equal(members, r.members) {
 			r.members, changed = members, members
 		}

@@ -205,6 +205,12 @@ func (t *Transport) presumedHello() *wire.HelloReply {
 	return hello
 }
 
+func (t *Transport) hasConn() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.conns) > 0
+}
+
 // Reached returns once a node has answered for the first time, which with [Config.Lazy] may be after Start. Call it
 // before relying on what nodes announce, unless a request has already been answered.
 func (t *Transport) Reached(ctx context.Context) error {

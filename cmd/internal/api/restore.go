@@ -41,6 +41,9 @@ type Restored struct {
 
 	Destination string `json:"destination"`
 	Signer      string `json:"signer"`
+
+	Groups       int `json:"groups"` // mail groups of the restored cluster
+	BackupGroups int `json:"backup_groups"`
 }
 
 // laterSecrets describes a backup whose own mailbox secrets have expired.
@@ -58,6 +61,7 @@ func (d Restored) render(p *page) {
 	rows.add(!d.DryRun, "recovery time", "%.1f s; all checksums match", d.TookMS/1000)
 	rows.add(true, "messages", "%s of %s can still be delivered, in %d mailbox(es)", human.Count(d.Messages-d.Expired),
 		human.Count(d.Messages), len(d.Mailboxes))
+	rows.add(d.Groups != d.BackupGroups, "mail groups", "%d; the backup has %d", d.Groups, d.BackupGroups)
 	rows.add(d.Retained > 0, "retained", "%s acknowledged messages", human.Count(d.Retained))
 	rows.add(d.Released > 0, "leases", "released for %s messages; this does not count as a failure",
 		human.Count(d.Released))
@@ -79,6 +83,10 @@ func (d Restored) render(p *page) {
 	if d.Cluster != nil {
 		d.Cluster.render(p)
 		p.line("and:   sealmq --context %s backup open", d.Cluster.Context)
+	}
+	if d.Cluster != nil && d.Groups != d.BackupGroups {
+		p.line("\nThe number of groups has changed. Restart all receivers and sidecars of version 0.2.0 or older\n" +
+			"that use a wildcard pattern. Until then, they miss some mailboxes and report no error.")
 	}
 }
 

@@ -77,7 +77,7 @@ var Keys = []Key{
 	{"cluster.incarnation", KindText, "1",
 		"distinguishes a restored cluster from the original; set by sealmq backup restore"},
 	{"cluster.members", KindMembers, "", "name, peer address and client address of this node and the others"},
-	{"cluster.groups", KindCount, "4", "number of mail groups; set by sealmq init, cannot be changed"},
+	{"cluster.groups", KindCount, "4", "number of mail groups; set by sealmq init or backup restore; do not edit"},
 
 	{"journal.segment", KindSize, "32MiB", "size of one journal (write-ahead log) file"},
 	{"journal.grace", KindDuration, "10m",

@@ -31,6 +31,8 @@ type restorer struct {
 	ca, scratch   string
 	despiteLedger bool
 	newCA         bool
+	groups        int
+	hasGroups     func() bool
 
 	opening     []*backup.Key // those of keys
 	began       time.Time
@@ -46,10 +48,16 @@ func newRestorer(a *cli.App, c *cobra.Command) *restorer {
 	c.Flags().BoolVar(&r.despiteLedger, "despite-ledger", false,
 		"continue even if ledger entries are missing or damaged")
 	c.Flags().StringArrayVar(&r.ignored, "ignore-signer", nil, "do not apply the ledger of the other signer `KEY`")
+	c.Flags().IntVar(&r.groups, "groups", 0,
+		"number of mail groups, a multiple of the backup's (default: as in the backup)")
+	r.hasGroups = func() bool { return c.Flags().Changed("groups") }
 	return r
 }
 
 func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration, err error) {
+	if from.Groups = r.groups; r.hasGroups() && r.groups < 1 {
+		return from, cli.FewGroups(r.groups)
+	}
 	r.began, r.destination = time.Now(), destination.Shown(o.from)
 	if o.kit != nil && o.from == withOwnCredentials(o.kit.Destination) {
 		r.destination = destination.Shown(o.kit.Destination)
@@ -63,6 +71,9 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 	}
 	if from.Backup, err = o.series.Open(ctx, l, r.opening); err != nil {
 		return from, err
+	}
+	if err := local.CheckRestoredGroups(from); err != nil {
+		return from, ops.FlagError(err, "")
 	}
 	ignored := make([]backup.Signer, len(r.ignored))
 	for i, text := range r.ignored {
@@ -100,8 +111,8 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		SecretsOf: from.Backup.Secrets.Number, Released: got.Released, Expired: got.Expired, LeftOut: got.Done,
 		Lost: l.Lost(), Erased: append([]string{}, got.Erased...), Deleted: append([]string{}, got.Deleted...),
 		Mailboxes: []api.RestoredMailbox{}, Setup: ops.SetupOf(from.Backup.Summary.Setup),
-		Rights:   api.Rights{Grants: api.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
-		Removed:  api.StoredGrantsOf(got.Removed),
+		Rights:  api.Rights{Grants: api.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
+		Removed: api.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
 		Erasures: api.ErasedOf(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
 	}
 	for _, m := range got.Mailboxes {
@@ -184,6 +195,10 @@ With --kit, the destination, the signer, the CAs and the nodes' names and addres
 from the recovery kit, unless other flags override them. The head in a kit is only a
 lower bound and cannot rule out a rollback of the destination. The restore therefore
 requires either --expect with a recent head, or --yes.
+
+With --groups, each mail group is divided into several, so that the cluster can grow to
+more nodes. This also finishes the upgrade to this version. Afterwards, restart all
+programs that were built with SealMQ 0.2.0 or older and that receive by wildcard.
 
 Without --one-pass, nothing is written until the entire backup has been verified. To
 resume an interrupted restore, run the same command again.`
