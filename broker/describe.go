@@ -65,7 +65,7 @@ func (b *Broker) describe() *wire.NodeInfo {
 	}
 	for _, m := range b.node.MemberStatuses() {
 		if m.Node == b.o.Node {
-			info.Votes = !m.NoVote && !m.Spare
+			info.Votes = !m.NoVote
 			continue
 		}
 		info.Peers = append(info.Peers, wire.PeerInfo{

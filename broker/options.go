@@ -268,5 +268,6 @@ func (o *Options) node() node.Options {
 		JournalPercent: o.JournalPercent, JournalGrace: o.JournalGrace, Memory: o.nodeMemory(),
 		Logger: o.Logger, Fatal: o.Fatal, JournalFS: o.JournalFS, Testing: o.Testing.Testing,
 		Incarnation: o.Incarnation, OldRootKey: o.OldRootKey, NextRootKey: o.NextRootKey, Alike: o.alike(),
+		Zone: o.Zone,
 	}
 }

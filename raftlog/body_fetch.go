@@ -49,14 +49,18 @@ func (h *Host) giveBody(group uint16, a askBody) (bodyReply, error) {
 }
 
 // Fetch retrieves part of an entry's data that is missing or damaged on this node. It asks the other members one at a
-// time and returns the first reply that good accepts, or [ErrNotFound] if there is none.
+// time and returns the first reply that good accepts, or [ErrNotFound] if there is none. That error is also
+// [ErrDenied] if all members have responded.
 func (g *Group) Fetch(ctx context.Context, index, term uint64, off, size int, good func([]byte) bool) ([]byte, error) {
 	if off < 0 || size <= 0 || size > MaxBodyBytes {
 		return nil, ErrNotFound
 	}
-	why := []error{ErrNotFound}
+	why, denied := []error{ErrNotFound}, true
 	for _, s := range g.raft.GetConfiguration().Configuration().Servers {
-		if nodeOf(s.ID) == g.host.o.Node || !g.host.Reachable(nodeOf(s.ID)) {
+		if nodeOf(s.ID) == g.host.o.Node {
+			continue
+		} else if !g.host.Reachable(nodeOf(s.ID)) {
+			denied = false
 			continue
 		}
 		b, err := await(ctx, func() ([]byte, error) {
@@ -68,10 +72,13 @@ func (g *Group) Fetch(ctx context.Context, index, term uint64, off, size int, go
 		if err == nil && len(b) == size && good(b) {
 			return b, nil
 		}
-		if err == nil {
+		if denied = denied && (err == nil || errors.Is(err, errRefused)); err == nil {
 			err = errors.New("the returned data does not match")
 		}
 		why = append(why, fmt.Errorf("node %s: %w", s.ID, err))
+	}
+	if denied {
+		why = append(why, ErrDenied)
 	}
 	return nil, errors.Join(why...)
 }

@@ -21,6 +21,9 @@ var (
 // ErrNotFound means that the log has no entry with this index and term.
 var ErrNotFound = errors.New("no such entry in the log")
 
+// ErrDenied means that all other members of a group have responded, and none has the data.
+var ErrDenied = errors.New("no other member has the data")
+
 // ErrUnconfirmed means that this node knows no leader, or that no majority has confirmed the known leader.
 var ErrUnconfirmed = errors.New("no leader is confirmed by a majority")
 

@@ -169,16 +169,45 @@ type ClockConfirm struct {
 	Options    Options
 }
 
-// statusSpare is the option of a node in a ClusterStatusReply that marks it as a spare. Its value is empty.
-const statusSpare = 3
+// statusZone is the option of a node in a ClusterStatusReply that has its zone.
+const statusZone = 3
 
-// SetSpare marks a node that should not vote: a spare, or a node that is joining or leaving.
-func (n *NodeStatus) SetSpare() { n.Options = n.Options.Set(statusSpare, nil) }
+// SetZone sets the node's zone.
+func (n *NodeStatus) SetZone(zone string) { n.Options = n.Options.Set(statusZone, []byte(zone)) }
 
-// Spare reports whether the node should not vote.
-func (n *NodeStatus) Spare() bool {
-	_, ok := n.Options.Get(statusSpare)
-	return ok
+// Zone returns the node's zone, or "" if the reply does not include a valid one.
+func (n *NodeStatus) Zone() string {
+	if value, _ := n.Options.Get(statusZone); CheckPrincipal(string(value)) == nil {
+		return string(value)
+	}
+	return ""
+}
+
+// statusVoters is the option of a group in a ClusterStatusReply that describes its quorum: u8, then bytes8 each.
+const statusVoters = 3
+
+// SetVoters sets the nodes that vote in the group, and how many more of them can fail without a loss of its quorum.
+func (g *GroupStatus) SetVoters(voters []string, canLose uint8) {
+	value := []byte{canLose}
+	for _, name := range voters {
+		value = codec.AppendBytes8(value, []byte(name))
+	}
+	if len(value) <= OptionBytes { // only a large new cluster has more, while all of its nodes still vote
+		g.Options = g.Options.Set(statusVoters, value)
+	}
+}
+
+// Voters returns the values that [GroupStatus.SetVoters] added. It returns nil if there are none, and then all nodes
+// vote.
+func (g *GroupStatus) Voters() (voters []string, canLose uint8) {
+	value, _ := g.Options.Get(statusVoters)
+	r := codec.NewReader(value)
+	for canLose = r.U8(); r.Len() > 0 && r.Err() == nil; {
+		if voters = append(voters, string(r.Bytes8())); CheckPrincipal(voters[len(voters)-1]) != nil {
+			return nil, 0
+		}
+	}
+	return voters, canLose
 }
 
 // statusTime is the option of a group in a ClusterStatusReply that says what is unusual about its time: u64, u64.

@@ -3557,9 +3557,17 @@ func (m *NodeListReply) Decode(payload []byte) error {
 // Append appends the encoding of m to dst and returns the extended slice.
 func (m *NodeListReply) Append(dst []byte) []byte {
 	dst = append(dst, m.Copies)
+	dst = codec.AppendUvarint(dst, m.RepairAfterMillis)
+	dst = codec.AppendUvarint(dst, m.MoveRate)
+	dst = codec.AppendUvarint(dst, m.MovesLeft)
+	dst = codec.AppendUvarint(dst, m.BytesLeft)
 	dst = codec.AppendUvarint(dst, uint64(len(m.Nodes)))
 	for i := range m.Nodes {
 		dst = m.Nodes[i].append(dst)
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.Groups)))
+	for i := range m.Groups {
+		dst = m.Groups[i].append(dst)
 	}
 	dst = codec.AppendUvarint(dst, uint64(len(m.Settings)))
 	for i := range m.Settings {
@@ -3571,7 +3579,14 @@ func (m *NodeListReply) Append(dst []byte) []byte {
 
 func (m *NodeListReply) read(r *codec.Reader) {
 	m.Copies = r.U8()
-	m.Nodes = readList(r, m.Nodes, Nodes, 11, func(r *codec.Reader, v *ListedNode) {
+	m.RepairAfterMillis = r.Uvarint()
+	m.MoveRate = r.Uvarint()
+	m.MovesLeft = r.Uvarint()
+	m.BytesLeft = r.Uvarint()
+	m.Nodes = readList(r, m.Nodes, Nodes, 13, func(r *codec.Reader, v *ListedNode) {
+		v.read(r)
+	})
+	m.Groups = readList(r, m.Groups, Groups, 10, func(r *codec.Reader, v *ListedGroup) {
 		v.read(r)
 	})
 	m.Settings = readList(r, m.Settings, nodeItems, 2, func(r *codec.Reader, v *NodeSetting) {
@@ -3585,13 +3600,13 @@ func (m *ListedNode) append(dst []byte) []byte {
 	dst = appendString(dst, m.Node)
 	dst = appendString(dst, m.Address)
 	dst = appendString(dst, m.Peer)
+	dst = appendString(dst, m.Zone)
 	dst = appendString(dst, m.State)
-	dst = appendSwitch(dst, m.Voter)
 	dst = appendSwitch(dst, m.Responds)
 	dst = appendSwitch(dst, m.Destroyed)
+	dst = codec.AppendUvarint(dst, m.SilentMillis)
 	dst = appendString(dst, m.WaitsFor)
-	dst = codec.AppendUvarint(dst, m.DoneBytes)
-	dst = codec.AppendUvarint(dst, m.TotalBytes)
+	dst = m.Transfer.append(dst)
 	dst = appendOptions(dst, m.Options)
 	return dst
 }
@@ -3600,14 +3615,67 @@ func (m *ListedNode) read(r *codec.Reader) {
 	m.Node = readNode(r)
 	m.Address = readToken(r, "address")
 	m.Peer = readToken(r, "peer")
+	m.Zone = readToken(r, "zone")
 	m.State = readToken(r, "state")
-	m.Voter = readSwitch(r)
 	m.Responds = readSwitch(r)
 	m.Destroyed = readSwitch(r)
+	m.SilentMillis = r.Uvarint()
 	m.WaitsFor = readText(r, "waits_for")
+	m.Transfer.read(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *ListedGroup) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(m.Voters)))
+	for i := range m.Voters {
+		dst = appendString(dst, m.Voters[i])
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.Learners)))
+	for i := range m.Learners {
+		dst = appendString(dst, m.Learners[i])
+	}
+	dst = codec.AppendUvarint(dst, uint64(len(m.Leaving)))
+	for i := range m.Leaving {
+		dst = appendString(dst, m.Leaving[i])
+	}
+	dst = appendString(dst, m.Leader)
+	dst = codec.AppendUvarint(dst, m.Bytes)
+	dst = appendString(dst, m.WaitsFor)
+	dst = m.Transfer.append(dst)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *ListedGroup) read(r *codec.Reader) {
+	m.Voters = readList(r, m.Voters, Nodes, 1, func(r *codec.Reader, v *string) {
+		*v = readNode(r)
+	})
+	m.Learners = readList(r, m.Learners, Nodes, 1, func(r *codec.Reader, v *string) {
+		*v = readNode(r)
+	})
+	m.Leaving = readList(r, m.Leaving, Nodes, 1, func(r *codec.Reader, v *string) {
+		*v = readNode(r)
+	})
+	m.Leader = readNode(r)
+	m.Bytes = r.Uvarint()
+	m.WaitsFor = readText(r, "waits_for")
+	m.Transfer.read(r)
+	m.Options = readOptions(r, m.Options)
+}
+
+// append appends the encoding of m to dst and returns the extended slice.
+func (m *Transfer) append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, m.DoneBytes)
+	dst = codec.AppendUvarint(dst, m.TotalBytes)
+	dst = codec.AppendUvarint(dst, m.LeftMillis)
+	return dst
+}
+
+func (m *Transfer) read(r *codec.Reader) {
 	m.DoneBytes = r.Uvarint()
 	m.TotalBytes = r.Uvarint()
-	m.Options = readOptions(r, m.Options)
+	m.LeftMillis = r.Uvarint()
 }
 
 // Type returns [TypeNodeChange].
@@ -3626,6 +3694,7 @@ func (m *NodeChange) Append(dst []byte) []byte {
 	dst = appendString(dst, m.Node)
 	dst = appendString(dst, m.Address)
 	dst = appendString(dst, m.Peer)
+	dst = appendString(dst, m.Zone)
 	dst = appendOptions(dst, m.Options)
 	return dst
 }
@@ -3635,6 +3704,7 @@ func (m *NodeChange) read(r *codec.Reader) {
 	m.Node = readNode(r)
 	m.Address = readToken(r, "address")
 	m.Peer = readToken(r, "peer")
+	m.Zone = readToken(r, "zone")
 	m.Options = readOptions(r, m.Options)
 }
 
@@ -3651,12 +3721,16 @@ func (m *ClusterSet) Decode(payload []byte) error {
 // Append appends the encoding of m to dst and returns the extended slice.
 func (m *ClusterSet) Append(dst []byte) []byte {
 	dst = append(dst, m.Copies)
+	dst = codec.AppendU64(dst, uint64(m.RepairAfterMillis))
+	dst = codec.AppendU64(dst, uint64(m.MoveRate))
 	dst = appendOptions(dst, m.Options)
 	return dst
 }
 
 func (m *ClusterSet) read(r *codec.Reader) {
 	m.Copies = r.U8()
+	m.RepairAfterMillis = int64(r.U64())
+	m.MoveRate = int64(r.U64())
 	m.Options = readOptions(r, m.Options)
 }
 

@@ -1,255 +1,24 @@
 package clustertest
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/testkit"
-	"github.com/sealmq/sealmq/raftlog"
 )
-
-// fleet is a simulated site whose nodes change. It has a backlog, and a client that sends all the time.
-type fleet struct {
-	*site
-	ops    *admin.Client
-	change func(*broker.Options)
-
-	ended   sync.Map // the errors that have ended nodes, by node
-	cancels map[string]context.CancelFunc
-
-	stopLoad func()
-	sent     int
-	failures []error
-}
-
-const (
-	backlog   = 60
-	onlyNoKit = `^(no_kit .*\n)$`
-)
-
-func newFleet(t *testing.T, nodes int, changes ...func(*broker.Options)) *fleet {
-	f := &fleet{cancels: map[string]context.CancelFunc{}}
-	f.change = func(o *broker.Options) {
-		name := o.Node
-		o.JournalSegmentBytes, o.MemoryBytes, o.RaftTimeout = 1<<20, 32<<20, time.Second
-		o.Version = "test"
-		o.Fatal = func(err error) { f.ended.Store(name, err) }
-		for _, change := range changes {
-			change(o)
-		}
-	}
-	f.site = newSite(t, nodes, 2, f.change)
-	t.Cleanup(func() {
-		for name := range f.cancels {
-			f.down(name)
-		}
-		if t.Failed() {
-			lines := strings.SplitAfter(f.logs.String(), "\n")
-			t.Log(strings.Join(lines[max(len(lines)-120, 0):], ""))
-		}
-	})
-	f.ops = admin.New(f.admin)
-	f.create("backlog", "load", "load.more")
-	f.send("backlog", 0, backlog, 20_000)
-	ctx, cancel := context.WithCancel(t.Context())
-	var sending sync.WaitGroup
-	sending.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
-			body := []byte(strconv.Itoa(f.sent))
-			if _, err := f.owner.Send(t.Context(), "load", body, client.Key(string(body))); err != nil {
-				f.failures = append(f.failures, err)
-			} else {
-				f.sent++
-			}
-		}
-	})
-	f.stopLoad = func() {
-		cancel()
-		sending.Wait()
-	}
-	t.Cleanup(f.stopLoad)
-	return f
-}
-
-func newMember(name string) broker.Member {
-	at := netip.MustParseAddrPort(network.Simulated().NodeAddress())
-	return broker.Member{Node: name, Client: at.String(), Peer: netip.AddrPortFrom(at.Addr(), at.Port()+1).String()}
-}
-
-// announce does what "sealmq node add" does, and does not start the node.
-func (f *fleet) announce(name string) {
-	f.t.Helper()
-	n := local.NewNode{Member: newMember(name), CA: local.CADir(f.dir), Dir: filepath.Join(tempDir(f.t), name)}
-	l := f.layout()
-	for _, other := range l.Nodes {
-		if other.State != admin.NodeRemoved {
-			n.Others = append(n.Others, broker.Member{Node: other.Name, Peer: other.Peer, Client: other.Client})
-		}
-	}
-	n.Settings = l.Settings
-	check(f.t, f.ops.AddNode(f.t.Context(), name, n.Client, n.Peer))
-	o := try(n.Create()).in(f.t)
-	o.Logger = slog.New(slog.NewTextHandler(&f.logs, nil)).With("at", name)
-	f.change(&o)
-	f.ended.Delete(name)
-	f.nodes[name] = o
-}
-
-// launch starts a node in the background, because a new one may wait for its seed.
-func (f *fleet) launch(name string) {
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	f.cancels[name] = func() {
-		cancel()
-		<-done
-	}
-	o := f.nodes[name]
-	go func() {
-		defer close(done)
-		b, err := openNode(ctx, o)
-		if err != nil && ctx.Err() == nil {
-			f.ended.LoadOrStore(name, err)
-		} else if err == nil {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			f.running[name] = b
-		}
-	}()
-}
-
-// down kills a node, even if it is still starting.
-func (f *fleet) down(name string) {
-	if cancel := f.cancels[name]; cancel != nil {
-		cancel()
-		delete(f.cancels, name)
-	}
-	f.kill(name)
-}
-
-func (f *fleet) add(names ...string) {
-	f.t.Helper()
-	for _, name := range names {
-		f.announce(name)
-		f.launch(name)
-	}
-}
-
-func (f *fleet) layout() *admin.Layout {
-	f.t.Helper()
-	return try(f.ops.Layout(f.t.Context())).in(f.t)
-}
-
-// describe lists the nodes that are not removed: voters by name, spares in brackets, and others with their state.
-func describe(l *admin.Layout) string {
-	var words []string
-	for _, n := range l.Nodes {
-		switch {
-		case n.State == admin.NodeRemoved:
-		case n.State != admin.NodeMember || n.WaitsFor != "":
-			words = append(words, n.Name+":"+n.State)
-		case n.Voter:
-			words = append(words, n.Name)
-		default:
-			words = append(words, "("+n.Name+")")
-		}
-	}
-	return strings.Join(words, " ")
-}
-
-// reaches waits for a layout, and checks that exactly its voters have votes.
-func (f *fleet) reaches(want string) {
-	f.t.Helper()
-	var l *admin.Layout
-	if !poll(func() bool { l = f.layout(); return describe(l) == want }) {
-		f.t.Fatalf("waited in vain for %q: %+v", want, l.Nodes)
-	}
-	for _, n := range l.Nodes {
-		if b := f.node(n.Name); b != nil && n.State == admin.NodeMember && n.WaitsFor == "" {
-			eventually(f.t, "the votes of "+n.Name, func() bool { return b.HasVotes() == n.Voter })
-		}
-	}
-}
-
-// stays checks that a layout lasts, and that a node explains why.
-func (f *fleet) stays(want, node, why string) {
-	f.t.Helper()
-	f.reaches(want)
-	time.Sleep(20 * time.Second)
-	if l := f.layout(); describe(l) != want || !strings.Contains(l.Node(node).WaitsFor, why) {
-		f.t.Fatalf("want %q, and %q from %s: %+v", want, why, node, l.Nodes)
-	}
-}
-
-// isTold waits until a node has ended because it is removed.
-func (f *fleet) isTold(name string) {
-	f.t.Helper()
-	var err any
-	eventually(f.t, "the end of "+name, func() (ended bool) { err, ended = f.ended.LoadAndDelete(name); return })
-	if data := new(broker.DataError); !errors.As(err.(error), &data) || !errors.Is(data, raftlog.ErrRemoved) {
-		f.t.Fatalf("%s has ended with: %v", name, err)
-	}
-	f.down(name)
-}
-
-func (f *fleet) remove(name string) {
-	f.t.Helper()
-	check(f.t, f.ops.RemoveNode(f.t.Context(), name))
-	f.isTold(name)
-}
-
-func (f *fleet) refuses(err error, says string) {
-	f.t.Helper()
-	if !errors.Is(err, client.CodePreconditionFailed) || !strings.Contains(err.Error(), says) {
-		f.t.Errorf("want a refusal with %q, got: %v", says, err)
-	}
-}
-
-// finish checks that no send has failed, that all messages are there in order, and that each node has all bodies.
-func (f *fleet) finish() {
-	f.t.Helper()
-	if f.stopLoad(); len(f.failures) > 0 {
-		f.t.Errorf("%d sends have failed: %v", len(f.failures), f.failures[0])
-	}
-	f.ended.Range(func(node, err any) bool {
-		f.t.Errorf("%s has ended: %v", node, err)
-		return true
-	})
-	for _, name := range f.up() {
-		eventually(f.t, "the bodies of "+name, func() bool { return f.node(name).Missing() == 0 })
-		if absent := f.absent(f.t, name); absent > 0 {
-			f.t.Errorf("%s lacks %d bodies", name, absent)
-		}
-	}
-	f.has("backlog", 0, backlog)
-	f.has("load", 0, f.sent)
-}
-
-func unerased(e *admin.Erasure) (nodes string) {
-	for _, n := range e.Nodes {
-		if !n.Erased {
-			nodes += n.Node
-		}
-	}
-	return nodes
-}
 
 func TestFromOneToFiveNodesAndBack(t *testing.T) { simulate(t, testFromOneToFiveNodesAndBack) }
 
@@ -261,9 +30,9 @@ func testFromOneToFiveNodesAndBack(t *testing.T) {
 	f.reaches("n1 n2 n3")
 	f.refuses(f.ops.SetCopies(ctx, 5), "5 copies need 5 nodes, but the cluster has 3")
 	f.add("n4", "n5")
-	f.reaches("n1 n2 n3 (n4) (n5)")
+	f.reaches("n1 n2 n3 n4 n5")
 	if s := f.finds(onlyNoKit); s.CanLose != 1 || len(s.Nodes) != 5 {
-		t.Errorf("with two spares, the status is %+v", s)
+		t.Errorf("with three copies on five nodes, the status is %+v", s)
 	}
 	check(t, f.ops.SetCopies(ctx, 5))
 	f.reaches("n1 n2 n3 n4 n5")
@@ -319,7 +88,7 @@ func testEveryNodeIsReplaced(t *testing.T) {
 
 	// The name can be used again, and a restore gets nodes of its own.
 	f.add("n1")
-	f.reaches("(n1) n4 n5 n6")
+	f.reaches("n1 n4 n5 n6")
 	f.stopLoad()
 	f.backUp()
 	f.finish()
@@ -343,17 +112,18 @@ func testNewNodeVotesOnlyWithAllBodies(t *testing.T) {
 	})
 	f.add("n4")
 	check(t, f.ops.RemoveNode(t.Context(), "n1"))
-	f.stays("n1:leaving n2 n3 n4:joining", "n1", "no spare with all data")
-	if n4 := f.layout().Node("n4"); f.node("n4").HasVotes() || !f.node("n1").HasVotes() || n4.TotalBytes == 0 {
+	f.stays("n1:leaving n2 n3 n4:member", "n1", "n4 is copying it, to replace n1")
+	copied := slices.IndexFunc(f.node("n4").node.Mail(), func(g *node.Mail) bool { return !g.HasVote() })
+	if n4 := f.layout().Node("n4"); copied < 0 || len(f.node("n1").node.Mail()) == 0 || n4.TotalBytes == 0 {
 		t.Errorf("n4 has the vote of n1, or shows no progress: %+v", n4)
 	}
 	check(t, f.ops.CancelRemoval(t.Context(), "n1"))
 	arrive.Store(true)
-	f.reaches("n1 n2 n3 (n4)")
+	f.reaches("n1 n2 n3 n4")
 	f.finish()
 }
 
-// Nodes that never start, or stop while they are spares, must not count for the clocks, for backups or for the quorum.
+// Nodes that never start, or stop while they hold no mail group, must not count for the clocks, for backups or for the quorum.
 func TestAbsentNewNodesStopNothing(t *testing.T) { simulate(t, testAbsentNewNodesStopNothing) }
 
 func testAbsentNewNodesStopNothing(t *testing.T) {
@@ -425,13 +195,15 @@ func testDeadNodeIsForcedOut(t *testing.T) {
 	f.down("n2")
 	f.nodes["n2"] = added
 	f.launch("n2")
-	f.reaches("n1 (n2) n3 n4")
+	f.reaches("n1 n2 n3 n4")
 
-	// Without a spare, two voters remain.
+	// Without a successor, two voters remain. A node that was added is told of its removal too.
 	f.remove("n2")
-	f.down("n3")
-	eventually(t, "n3 to count as dead", func() bool { return f.ops.ForceOutNode(ctx, "n3") == nil })
-	f.reaches("n1 n4")
+	f.down("n4")
+	eventually(t, "n4 to count as dead", func() bool { return f.ops.ForceOutNode(ctx, "n4") == nil })
+	f.reaches("n1 n3")
+	f.launch("n4")
+	f.isTold("n4")
 	f.finish()
 }
 
@@ -442,12 +214,11 @@ func testRemovalWaitsForAnOutageToEnd(t *testing.T) {
 	testkit.NotUnderRace(t)
 	testkit.NotWhenShort(t)
 	f := newFleet(t, 3)
-	f.add("n4")
-	f.reaches("n1 n2 n3 (n4)")
 	f.down("n2")
+	f.add("n4")
 	check(t, f.ops.RemoveNode(t.Context(), "n3"))
 	f.stays("n1 n2 n3:leaving n4:member", "n3", "these do not: n2")
-	if !f.node("n3").HasVotes() || f.node("n4").HasVotes() {
+	if !f.node("n3").HasVotes() || len(f.node("n4").node.Mail()) > 0 {
 		t.Error("the votes have changed during the outage")
 	}
 	f.launch("n2")
@@ -456,7 +227,7 @@ func testRemovalWaitsForAnOutageToEnd(t *testing.T) {
 	f.finish()
 }
 
-// A spare sleeps through the replacement of all other nodes, and then knows none of them.
+// A node sleeps through the replacement of all other nodes, and then knows none of them.
 func TestNodeThatMissedAllChanges(t *testing.T) { simulate(t, testNodeThatMissedAllChanges) }
 
 func testNodeThatMissedAllChanges(t *testing.T) {
@@ -468,6 +239,7 @@ func testNodeThatMissedAllChanges(t *testing.T) {
 	time.Sleep(2 * time.Second) // It saves the layout.
 	f.down("n2")
 	f.add("n3")
+	check(t, f.ops.SetRepairAfter(t.Context(), 10*time.Second)) // n2 must not count as a third voter
 	f.reaches("n1 (n2) (n3)")
 	f.remove("n1")
 	f.launch("n2")
@@ -548,7 +320,7 @@ func testNodesNeedAFinishedUpgrade(t *testing.T) {
 	f.reaches("n1 n2 n3 n4 n5")
 	check(t, f.ops.FinishUpgrade(t.Context()))
 	f.add("n6")
-	f.reaches("n1 n2 n3 n4 n5 (n6)")
+	f.reaches("n1 n2 n3 n4 n5 n6")
 	f.finish()
 }
 
@@ -588,7 +360,8 @@ func testRecoverShutsOutUnknownNodes(t *testing.T) {
 	f.add("n4", "n5")
 	check(t, f.ops.SetCopies(t.Context(), 5))
 	eventually(t, "five voters", func() bool {
-		return f.node("n4") != nil && f.node("n4").HasVotes() && f.node("n5") != nil && f.node("n5").HasVotes()
+		votes := func(name string) bool { return f.node(name) != nil && f.node(name).node.Control().HasVote() }
+		return votes("n4") && votes("n5")
 	})
 	for _, name := range []string{"n1", "n2", "n4", "n5"} {
 		f.down(name)
@@ -669,10 +442,9 @@ func testRandomNodeChanges(t *testing.T, seed uint64) {
 				return false
 			}
 		}
-		return !strings.Contains(describe(l), ":")
+		return l.Settled()
 	})
-	voters := slices.DeleteFunc(slices.Clone(l.Nodes), func(n admin.LayoutNode) bool { return !n.Voter })
-	if !settled || len(voters) != l.Copies {
+	if !settled || len(l.Groups[1].Voters) != l.Copies || len(l.Groups[2].Voters) != l.Copies {
 		t.Fatalf("with %d copies, the nodes stay %+v", l.Copies, l.Nodes)
 	}
 	f.reaches(describe(l))

@@ -2,9 +2,11 @@ package layout
 
 import (
 	"errors"
-	"math/rand/v2"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sealmq/sealmq/storage"
 )
@@ -15,204 +17,417 @@ var states = map[string]storage.NodeState{
 	"removed": storage.NodeRemoved,
 }
 
-// parse reads nodes such as "A b:leaving". A capital is a voter, and a node without a state is a member.
-func parse(copies uint8, text string) *Layout {
-	l := &Layout{Version: 1, Copies: copies, Groups: make([]Placement, 2)}
-	var voters []string
-	for word := range strings.FieldsSeq(text) {
-		letter, state, _ := strings.Cut(word, ":")
-		name := strings.ToLower(letter)
-		l.Nodes = append(l.Nodes, Node{
-			Name: name, Client: name + ":1", Peer: name + ":2", State: states[state],
-		})
-		if name != letter {
-			voters = append(voters, name)
+func letters(text string) (names []string) {
+	for _, letter := range text {
+		names = append(names, string(letter))
+	}
+	return names
+}
+
+// parse reads a layout such as "a b@x c:leaving d | abc abc+d-c". The nodes come first, with their zones and states. A
+// node without a state is a member. Then follow the voters of the control group, and the mail groups with their
+// voters, their learners after "+", and their leaving nodes after "-". "copies=5" may precede it all.
+func parse(text string) *Layout {
+	l := &Layout{Version: 1, Copies: 3, RepairAfter: DefaultRepairAfter}
+	if rest, five := strings.CutPrefix(text, "copies=5 "); five {
+		text, l.Copies = rest, 5
+	}
+	nodes, groups, _ := strings.Cut(text, "|")
+	for word := range strings.FieldsSeq(nodes) {
+		word, state, _ := strings.Cut(word, ":")
+		name, zone, _ := strings.Cut(word, "@")
+		l.Nodes = append(l.Nodes, Node{Name: name, Client: name + ":1", Peer: name + ":2", Zone: zone, State: states[state]})
+	}
+	for word := range strings.FieldsSeq(groups) {
+		word, leaving, _ := strings.Cut(word, "-")
+		voters, learners, _ := strings.Cut(word, "+")
+		l.Groups = append(l.Groups, Placement{Voters: letters(voters), Learners: letters(learners), Leaving: letters(leaving)})
+	}
+	for _, n := range l.Nodes {
+		if control := &l.Groups[0]; present(&n) && n.State != storage.NodeAdded && !control.Has(n.Name) {
+			control.Learners = append(control.Learners, n.Name)
 		}
 	}
-	placeAll(l, voters)
 	return l
 }
 
+// format returns the nodes that are not members, and the groups, as parse reads them.
 func format(l *Layout) string {
 	var words []string
 	for _, n := range l.Nodes {
-		word := n.Name
-		if votes(l, &n) {
-			word = strings.ToUpper(word)
-		}
 		for name, state := range states {
 			if state == n.State && name != "" {
-				word += ":" + name
+				words = append(words, n.Name+":"+name)
 			}
+		}
+	}
+	words = append(words, "|")
+	for id, g := range l.Groups {
+		word := strings.Join(g.Voters, "")
+		if id > 0 && len(g.Learners) > 0 {
+			word += "+" + strings.Join(g.Learners, "")
+		}
+		if len(g.Leaving) > 0 {
+			word += "-" + strings.Join(g.Leaving, "")
 		}
 		words = append(words, word)
 	}
 	return strings.Join(words, " ")
 }
 
-// healthy returns what the nodes of a layout report once the groups have followed it.
-func healthy(l *Layout) map[string]Seen {
-	seen := map[string]Seen{}
-	for _, n := range l.Nodes {
-		seen[n.Name] = Seen{Answers: true, Complete: true, Votes: votes(l, &n), Wiped: n.State == storage.NodeWiping}
+// viewOf returns the view of a cluster whose groups have followed a layout. Each disk has 1,000 bytes, of which 900 are
+// free, and each group has 100. Facts such as "dead:a copying:1d" change that; a digit is a group.
+func viewOf(l *Layout, facts string) *View {
+	v := (&View{map[string]Seen{}, make([]GroupSeen, len(l.Groups))}).hopeful(l, present).after(l, l)
+	for name, s := range v.Nodes {
+		s.DiskBytes, s.FreeBytes = 1000, 900
+		v.Nodes[name] = s
 	}
-	return seen
+	for id := range v.Groups[1:] {
+		v.Groups[id+1].Bytes = 100
+	}
+	silences := map[string]time.Duration{"silent": time.Second, "absent": patience, "dead": DefaultRepairAfter}
+	for fact := range strings.FieldsSeq(facts) {
+		what, names, _ := strings.Cut(fact, ":")
+		var g *GroupSeen
+		if names[0] <= '9' {
+			g, names = &v.Groups[names[0]-'0'], names[1:]
+			g.Confirmed = what != "leaderless"
+		}
+		for _, name := range letters(names) {
+			s := v.Nodes[name]
+			switch what {
+			case "silent", "absent", "dead":
+				s.Answers, s.SilentFor, s.Wiped = false, silences[what], false
+				for _, g := range v.Groups {
+					delete(g.Replicas, name)
+				}
+			case "copying":
+				g.Replicas[name] = Replica{Votes: g.Replicas[name].Votes}
+			case "votes":
+				g.Voters, s.Wiped = with(g.Voters, name), false
+			case "learns":
+				g.Learners = with(g.Learners, name)
+			case "voteless":
+				g.Voters, g.Replicas[name] = without(g.Voters, name), Replica{Complete: true}
+			case "tight":
+				s.FreeBytes = 299
+			case "half":
+				s.FreeBytes = 350
+			case "full":
+				s.Full = true
+			case "outdated":
+				s.Outdated = true
+			case "seeding":
+				s.Seeding = true
+			default:
+				panic(fact)
+			}
+			v.Nodes[name] = s
+		}
+	}
+	return v
 }
 
+// step is one call of Plan. An empty result stands for no change.
+type step struct{ from, facts, to string }
+
 func TestPlan(t *testing.T) {
-	type odd = map[string]Seen
-	dead, copying, voting := Seen{}, Seen{Answers: true}, Seen{Answers: true, Complete: true, Votes: true}
-	for _, c := range []struct {
-		copies   uint8
-		from, to string
-		seen     odd
-	}{
-		{3, "A b:added", "A b:added", odd{"b": dead}},
-		{3, "A b:added", "A b:added", odd{"b": {Answers: true, Outdated: true}}},
-		{3, "A b:added", "A b:joining", nil},
-		{3, "A b:joining", "A b", nil},
-		{3, "A b c:joining", "A b c:joining", odd{"c": copying}},
-		{3, "A b c:joining", "A b c:joining", odd{"c": {Answers: true, Complete: true, Full: true}}},
-		{3, "A b c:joining", "A B C", nil},
-		{3, "A b c", "A b c", odd{"b": dead}},
-		{3, "A B c", "A B C", nil},
-		{5, "A B C d", "A B C d", nil},
-		{5, "A B C d e f", "A B C D E f", nil},
-		{4, "A B C d", "A B C D", nil},
-		{5, "A B C D E", "A B C D E", odd{"a": dead, "b": dead}},
-		{3, "A B C d", "A B C d", odd{"a": dead}},
-		{3, "A B C D E", "A B C d e", nil},
-		{3, "A B:leaving C D E", "a b:leaving C D E", odd{"a": dead}},
-		{3, "A:leaving B C d", "a:leaving B C D", nil},
-		{3, "A:leaving B C d", "A:leaving B C d", odd{"d": copying}},
-		{3, "a:leaving B C D", "a:leaving B C D", odd{"a": voting}},
-		{3, "a:leaving B C D", "a:leaving B C D", odd{"d": copying}},
-		{3, "a:leaving B C D", "a:leaving B C D", odd{"a": dead}},
-		{3, "a:leaving B C D", "a:wiping B C D", nil},
-		{3, "a:wiping B C D", "a:wiping B C D", odd{"a": dead}},
-		{3, "a:leaving B C D", "a:leaving B C D", odd{"a": {Answers: true, Seeding: true}}},
-		{3, "a:wiping B C D", "a:leaving B C D", odd{"a": voting}},
-		{3, "a:wiping B C D", "a:removed B C D", nil},
-		{3, "A:forced B C", "a:forced B C", nil},
-		{3, "A:forced B C d", "a:forced B C D", nil},
-		{3, "A:forced", "A:forced", nil},
-		{3, "a:forced B C", "a:forced B C", odd{"a": {Votes: true}}},
-		{3, "a:forced B C D", "a:forced B C D", odd{"a": dead, "b": copying, "c": copying}},
-		{3, "a:forced B C D", "a:removed B C D", odd{"a": dead, "b": copying}},
+	for rule, steps := range map[string][]step{
+		"a new node takes only the control group": {
+			{"a b:added | a a", "silent:b", ""},
+			{"a b:added | a a", "outdated:b", ""},
+			{"a b:added | a a", "", "b:joining | a a"},
+			{"a b c d:joining | abc abc bca", "copying:0d", ""},
+			{"a b c d:joining | abc abc bca", "full:d", ""},
+			{"a b c d:joining | abc abc bca", "", "| abc abc+d-c bca"},
+		},
+		"a move has three layouts": {
+			{"a b c d | abc abc+d-c bca", "copying:1d", ""},
+			{"a b c d | abc abc+d-c bca", "", "| abc abd+c-c bca"},
+			{"a b c d | abc abd+c-c bca", "votes:1c", ""},
+			{"a b c d | abc abd+c-c bca", "voteless:1d", ""},
+			{"a b c d | abc abd+c-c bca", "", "| abc abd bca"},
+		},
+		"a source keeps its copy until all voters have all bodies": {
+			{"a b c d | abc abd+c-c bca", "copying:1a", ""},
+			{"a b c d | abd abd+c-c", "dead:c copying:1a", ""},
+			{"a b c d | abc abc+d-c bca", "silent:a", ""},
+		},
+		"voters grow to odd numbers only": {
+			{"a b | a a a a", "", ""},
+			{"a b c | a a", "", "| abc a+b"},
+			{"a b c | abc a+b", "", "| abc a+bc"},
+			{"a b c | abc a+bc", "copying:1c", ""},
+			{"a b c | abc a+bc", "", "| abc abc"},
+			{"a b c:removed | a a+b", "", "c:removed | a a"},
+			{"copies=5 a b c d | abc abc", "", ""},
+			{"a b c | ab ab", "", "| abc ab+c"},
+		},
+		"silence never lowers the number of voters": {
+			{"copies=5 a b c d e | abcde abcde", "dead:ab", ""},
+			{"a b c | abc abc", "dead:a", ""},
+		},
+		"fewer copies keep the voters that work": {
+			{"a b c d e | abcde abcde", "", "| abcde abc+ed-ed"},
+			{"a b:leaving c d e | cde abcde", "silent:a", "b:leaving | cde cde+ba-ba"},
+			{"a@x b@x c@y d@y e@z | abcde abcde", "", "| abcde ace+db-db"},
+		},
+		"a node loses its groups after repair-after, and stays a member": {
+			{"a b c d | abc abc", "absent:a", ""},
+			{"a b c d | abc abc", "dead:a", "| dbc abc+d-a"},
+			{"a b c d | dbc abc+d-a", "dead:a", "| dbc dbc+a-a"},
+			{"a b c d | dbc dbc+a-a", "dead:a", "| dbc dbc"},
+			{"a b c d | dbc abc+d-a", "copying:1d", "| dbc abc"},
+		},
+		"the groups of a dead node are rebuilt on several nodes at once": {
+			{"a b c d e | bcdea abc acb", "dead:a", "| bcdea abc+d-a acb+e-a"},
+		},
+		"repair comes before leaving nodes, and those come before balance": {
+			{"a b c d:leaving e f | abcef bcd abc", "dead:a full:f", "d:leaving | abcef bcd abc+e-a"},
+			{"a b c d:leaving e | abc abc bca bcd", "", "d:leaving | abc abc bca bcd+e-d"},
+			{"a b c d | bcd abc+d-c bca", "dead:a copying:1d", "| bcd abc+d-a bca"},
+		},
+		"a group moves for balance only if the counts differ by two": {
+			{"a b c d | abc abc", "", ""},
+			{"a b c d | abc abc bca", "", "| abc abc+d-c bca"},
+		},
+		"nothing moves for balance while a node is restarting": {
+			{"a b c d e | abcde abc bca", "silent:e", ""},
+			{"a b c d e | abcde abc bca", "dead:e", "| abcde abc+d-c bca"},
+		},
+		"preferred leaders are spread": {
+			{"a b c | abc abc abc abc", "", "| abc bac cab abc"},
+			{"a b c d e | abcde abc abc bde cde", "full:e", "| abcde bac abc dbe cde"},
+		},
+		"one group moves into a node, and one out of it": {
+			{"a:leaving b c d | bcd abc abc", "", "a:leaving | bcd abc+d-a abc"},
+			{"a:leaving b c d e | bcd abc+d-a abc", "copying:1d", ""},
+			{"a b c d | bcd abc abc", "dead:a", "| bcd abc+d-a abc"},
+		},
+		"a group without a quorum holds no other move up": {
+			{"a b c d e f | cdefa abc+d-c cef", "dead:f silent:ab copying:1d leaderless:1", "| cdefa abc+d-c cef+d-f"},
+		},
+		"no move fills a disk beyond 80 %": {
+			{"a b c d | abc abc bca", "tight:d", ""},
+			{"a b c d | bcd abc", "dead:a tight:d", ""},
+			{"a b c d | bcd abc", "dead:a half:d", "| bcd abc+d-a"},
+			{"a b c d e f | cdefa abc+d-c cef", "dead:f silent:ab copying:1d leaderless:1 half:d", ""},
+		},
+		"a move is taken back if its target fails": {
+			{"a b c d | abc abc+d-c bca", "silent:d", ""},
+			{"a b c d | abc abc+d-c bca", "absent:d", "| abc abc bca"},
+			{"a b c d | abc abc+d-c bca", "full:d copying:1d", "| abc abc bca"},
+			{"a b c d:leaving | abc abc+d-c bca", "", "d:leaving | abc abc bca"},
+			{"a b c d | abc abd+c-c bca", "absent:d", "| abc abc+d-d bca"},
+		},
+		"no move gives a zone a majority": {
+			{"a@x b@y c@z d@x | abc abc", "dead:c", ""},
+			{"a@x b@y c@z d@x | abc abc bca", "", "| abc abc+d-a bca"},
+			{"a@x b@y c@z d@x e@z | abc abc", "dead:c", "| abe abc+e-c"},
+			{"a@x b@x c@y d@x | abc abc", "dead:c", "| abd abc+d-c"},
+		},
+		"groups spread over the zones once all members have one": {
+			{"a@x b@x c@y d@z | abc abc", "", "| adc abc+d-b"},
+			{"a@x b@x c@y d | abc abc", "", ""},
+		},
+		"the control group has five voters if the zones allow it": {
+			{"a b c d e | abc abc", "", "| abcde abc"},
+			{"a@x b@y c@z d@x e@x | abc abc", "", ""},
+			{"a b c d e:leaving | abcde abc", "", "e:leaving | abc abc"},
+			{"a b c d e f | abcde bcd", "dead:a", "| fbcde bcd"},
+		},
+		"a node is removed only when every group has committed a configuration without it": {
+			{"a:leaving b c d | bcd bcd", "votes:0a", ""},
+			{"a:leaving b c d | bcd bcd", "learns:1a", ""},
+			{"a:leaving b c d | bcd bcd", "leaderless:1", ""},
+			{"a:leaving b c d | bcd bcd", "silent:a", ""},
+			{"a:leaving b c d | bcd bcd", "seeding:a", ""},
+			{"a:leaving b c d | bcd bcd", "", "a:wiping | bcd bcd"},
+			{"a:wiping b c d | bcd bcd", "silent:a", ""},
+			{"a:wiping b c d | bcd bcd", "", "a:removed | bcd bcd"},
+			{"a:forced b c | bc bc", "dead:a leaderless:1", ""},
+			{"a:forced b c | bc bc", "dead:a learns:1a", ""},
+			{"a:forced b c | bc bc", "dead:a", "a:removed | bc bc"},
+		},
+		"a forced node waits for no successor": {
+			{"a:forced b c | abc abc", "silent:a", "a:forced | bc bc"},
+			{"a:forced b c d | abc abc", "silent:a", "a:forced | bcd bc+d"},
+			{"a:forced b c d | bcd abc", "silent:ab leaderless:1", ""},
+		},
+		"a recovered node keeps the only copy": {
+			{"a b c d | abc abc", "votes:1d copying:1abc", "| abc abc+d-d"},
+			{"a b c d | abc abc+d-c", "votes:1d copying:1abc full:d", "| abc abc+d-d"},
+			{"a:wiping b c d | bcd bcd", "votes:1a copying:1bcd", "a:leaving | bcd bcd+a-a"},
+			{"a:forced b:forced c:forced d | d abc+d-d", "silent:abc", "a:forced b:forced c:forced | d d+c-c"},
+		},
 	} {
-		l := parse(c.copies, c.from)
-		seen := healthy(l)
-		for name, s := range c.seen {
-			seen[name] = s
+		for _, s := range steps {
+			l := parse(s.from)
+			before := format(l)
+			if s.to == "" {
+				s.to = before
+			}
+			if got := format(Plan(l, viewOf(l, s.facts))); got != s.to || format(l) != before {
+				t.Errorf("%s: %q with %q becomes %q, want %q", rule, s.from, s.facts, got, s.to)
+			}
 		}
-		if got := format(Plan(l, seen)); got != c.to || format(l) != c.from {
-			t.Errorf("with %d copies and %+v, %s becomes %s, want %s", c.copies, c.seen, c.from, got, c.to)
-		}
+	}
+}
+
+func TestRepairCanBeOff(t *testing.T) {
+	l, _ := SetRepairAfter(parse("a b c d | abc abc"), 0)
+	if next := Plan(l, viewOf(l, "dead:a")); !Equal(l, next) {
+		t.Errorf("the layout becomes %s", format(next))
+	}
+}
+
+func TestSmallGroupFitsOnADiskThatOthersHaveFilled(t *testing.T) {
+	l := parse("a b c d | abc abc bca")
+	v := viewOf(l, "")
+	v.Nodes["d"] = Seen{Answers: true, DiskBytes: 100_000, FreeBytes: 10_000}
+	if Equal(l, Plan(l, v)) {
+		t.Error("nothing moves")
 	}
 }
 
 func TestRemovedNodeIsRemembered(t *testing.T) {
-	l := parse(3, "a:forced B C")
-	seen := healthy(l)
-	seen["a"] = Seen{Replica: 7, Key: [32]byte{1}}
-	l = Plan(l, seen)
-	if _, err := Add(l, "a", "new:2", "new:1"); err == nil || !Outstanding(Find(l, "a")) {
+	l := parse("a:forced b c | bc bc")
+	v := viewOf(l, "")
+	v.Nodes["a"] = Seen{Replica: 7, Key: [32]byte{1}}
+	l = Plan(l, v)
+	if _, err := Add(l, "a", "new:2", "new:1", ""); err == nil || !Outstanding(Find(l, "a")) {
 		t.Fatal("its disk is forgotten")
 	}
 	l, _ = Destroy(l, "a")
-	l, err := Add(l, "a", "new:2", "new:1")
+	l, err := Add(l, "a", "new:2", "new:1", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a := Find(l, "a"); a.Floor != 8 || a.FormerKey != seen["a"].Key || a.Destroyed {
+	if a := Find(l, "a"); a.Floor != 8 || a.FormerKey != v.Nodes["a"].Key || a.Destroyed {
 		t.Errorf("it is added as %+v", a)
 	}
 }
 
 func TestEdits(t *testing.T) {
-	type edit = func(*Layout) (*Layout, error)
+	type edit = func(*Layout, *View) (*Layout, error)
 	on := func(f func(*Layout, string) (*Layout, error), name string) edit {
-		return func(l *Layout) (*Layout, error) { return f(l, name) }
+		return func(l *Layout, _ *View) (*Layout, error) { return f(l, name) }
 	}
 	add := func(name, host string) edit {
-		return func(l *Layout) (*Layout, error) { return Add(l, name, host+":2", host+":1") }
+		return func(l *Layout, _ *View) (*Layout, error) { return Add(l, name, host+":2", host+":1", "") }
 	}
-	copies := func(n int) edit { return func(l *Layout) (*Layout, error) { return SetCopies(l, n) } }
-	force := func(answers bool) edit { return func(l *Layout) (*Layout, error) { return Force(l, "a", answers) } }
+	remove := func(name string) edit {
+		return func(l *Layout, v *View) (*Layout, error) { return Remove(l, v, name) }
+	}
+	copies := func(n int) edit { return func(l *Layout, v *View) (*Layout, error) { return SetCopies(l, v, n) } }
+	force := func(l *Layout, v *View) (*Layout, error) { return Force(l, "a", v.Nodes["a"].Answers) }
 	for _, c := range []struct {
-		copies uint8
-		from   string
-		edit   edit
-		want   string // a layout, or a part of a refusal
+		from, facts string
+		edit        edit
+		want        string // the nodes that are not members, or a part of a refusal
 	}{
-		{3, "A C", add("b", "b"), "A b:added C"},
-		{3, "A b:joining", add("b", "b"), "A b:joining"},
-		{3, "A b:added", add("b", "x"), "first run: sealmq node rm b"},
-		{3, "A b", add("b", "x"), "choose another name"},
-		{3, "A b:leaving", add("b", "b"), "sealmq node cancel b"},
-		{3, "A", add("b", "a"), "a already uses the address a:2"},
-		{3, "A b:removed", add("c", "b"), "A b:removed c:added"},
-		{3, "A b c d e f g h i j k l m n o p", add("q", "q"), "maximum of 16"},
-		{3, "A B C", on(Remove, "a"), "3 voters, but only 2 nodes"},
-		{3, "A", on(Remove, "a"), "Add a node first"},
-		{3, "A b", on(Remove, "a"), "A:leaving b"},
-		{3, "A B C d:added", on(Remove, "a"), "A:leaving B C d:added"},
-		{3, "A:leaving B C d", on(Remove, "b"), "only 2 nodes would remain without b"},
-		{3, "A B C d:added", on(Remove, "d"), "A B C d:removed"},
-		{5, "A B C D E", on(Remove, "a"), "cluster set copies=3"},
-		{3, "A B C D E", on(Remove, "a"), "A:leaving B C D E"},
-		{3, "A", on(Remove, "x"), "has no node x"},
-		{3, "A B C", force(true), "a is responding"},
-		{3, "A B C", force(false), "A:forced B C"},
-		{3, "A B C", on(Destroy, "a"), "add --force"},
-		{3, "A:leaving B C", on(Cancel, "a"), "A:joining B C"},
-		{3, "a:wiping B C D", on(Cancel, "a"), "too late"},
-		{3, "A B C d", copies(5), "but the cluster has 4"},
-		{3, "A B C d", copies(4), "3 or 5"},
+		{"a c | a a", "", add("b", "b"), "b:added |"},
+		{"a b:joining | a a", "", add("b", "b"), "b:joining |"},
+		{"a b:added | a a", "", add("b", "x"), "first run: sealmq node rm b"},
+		{"a b | a a", "", add("b", "x"), "choose another name"},
+		{"a b:leaving | a a", "", add("b", "b"), "sealmq node cancel b"},
+		{"a | a a", "", add("b", "a"), "a already uses the address a:2"},
+		{"a b:removed | a a", "", add("c", "b"), "b:removed c:added |"},
+		{"a b c | abc abc", "", remove("a"), "3 voters, but only 2 nodes"},
+		{"a | a a", "", remove("a"), "Add a node first"},
+		{"a b | a a", "", remove("a"), "a:leaving |"},
+		{"a b c d:added | abc abc", "silent:d", remove("a"), "a:leaving d:added |"},
+		{"a b c d | abc abc", "silent:b", remove("a"), "a:leaving |"},
+		{"a b c d | abc abc", "dead:a", remove("a"), "a:leaving |"},
+		{"a b c d | abc abc", "dead:d", remove("a"), "it waits for d to respond"},
+		{"a:leaving b c d | bcd abc", "", remove("b"), "only 2 nodes would remain without b"},
+		{"a b c d:added | abc abc", "", remove("d"), "d:removed |"},
+		{"copies=5 a b c d e | abcde abcde", "", remove("a"), "cluster set copies=3"},
+		{"a b c d e | abcde abcde", "", remove("a"), "a:leaving |"},
+		{"a@x b@y c@z d@y | abc abc", "", remove("a"), "zone y would have more than 1 of its 3 voters"},
+		{"a b c d | abc abc", "half:d", remove("a"), "a:leaving |"},
+		{"a b c d | abc abc bca", "half:d", remove("a"), "the disk of d would have 850 B of 1.0 kB in use"},
+		{"a b c d e | cdeab abc", "silent:bc leaderless:1", remove("a"), "needs 2 of its 3 voters, but only 1 respond"},
+		{"a | a a", "", remove("x"), "has no node x"},
+		{"a b c | abc abc", "", force, "a is responding"},
+		{"a b c | abc abc", "silent:a", force, "a:forced |"},
+		{"a b c | abc abc", "", on(Destroy, "a"), "add --force"},
+		{"a:leaving b c | abc abc", "", on(Cancel, "a"), "a:joining |"},
+		{"a:wiping b c d | bcd bcd", "", on(Cancel, "a"), "too late"},
+		{"a b c d | abc abc", "", copies(5), "but the cluster has 4"},
+		{"a b c d | abc abc", "", copies(4), "3 or 5"},
+		{"a b c d e:added | abc abc", "silent:e", copies(5), "e:added |"},
+		{"a b c d e | abcde abc", "tight:e", copies(5), "the disk of e would have"},
+		{"a@x b@y c@z d@x e@x | abc abc", "", copies(5), "zone x would have more than 2 of its 5 voters"},
 	} {
-		l := parse(c.copies, c.from)
-		next, err := c.edit(l)
+		l := parse(c.from)
+		before := format(l)
+		next, err := c.edit(l, viewOf(l, c.facts))
 		if refusal, ok := errors.AsType[Refusal](err); ok && strings.Contains(string(refusal), c.want) {
 			continue
-		} else if err != nil || format(next) != c.want || format(l) != c.from {
+		} else if err != nil || !strings.HasPrefix(format(next), c.want) || format(l) != before {
 			t.Errorf("%s becomes %+v, %v; want %s", c.from, next, err, c.want)
 		}
 	}
 }
 
-// After any edits, the planner comes to rest, and the layout can be stored. Only a node without a successor may wait.
-func TestPlannerComesToRest(t *testing.T) {
-	for seed := range uint64(500) {
-		rng, l := rand.New(rand.NewPCG(seed, 0)), parse(3, "A B C")
-		for range 40 {
-			name := string(rune('a' + rng.IntN(9)))
-			next, err := [](func() (*Layout, error)){
-				func() (*Layout, error) { return Add(l, name, name+":2", name+":1") },
-				func() (*Layout, error) { return Remove(l, name) },
-				func() (*Layout, error) { return Cancel(l, name) },
-				func() (*Layout, error) { return SetCopies(l, 3+2*rng.IntN(2)) },
-				func() (*Layout, error) { return Plan(l, healthy(l)), nil },
-			}[rng.IntN(5)]()
-			if err == nil {
-				l = next
-			}
-			if voters := len(l.Groups[0].Voters); voters != 3 && voters != 5 {
-				t.Fatalf("seed %d: %s", seed, format(l))
-			}
+func TestExplain(t *testing.T) {
+	for _, c := range []struct{ layout, facts, node, want string }{
+		{"a b c d | abc abc+d-c bca cab abc", "copying:1d", "d", "3 groups to take; group 1: d is copying it, to replace c"},
+		{"a b c d e | abcde abc bca", "silent:e", "d", "does not move while these nodes do not respond: e"},
+		{"a:leaving b c d:added | abc abc", "silent:d", "a", "it waits for d to respond"},
+		{"a:leaving b c d | abc abc", "silent:b", "a", "these do not: b"},
+		{"a:leaving b c d | bcd bcd", "silent:a", "a", "sealmq node rm a --force"},
+		{"a:forced b c d e | cde abc", "silent:ab leaderless:1", "a", "it has no leader"},
+		{"a@x b@y c@z d@x | abc abc", "dead:c", "", "no node can replace c: zone x would have"},
+	} {
+		l := parse(c.layout)
+		p := Explain(l, viewOf(l, c.facts))
+		got := p.Groups[1]
+		if c.node != "" {
+			got = p.Nodes[c.node]
 		}
-		for range 8 {
-			l = Plan(l, healthy(l))
+		if !strings.Contains(got, c.want) {
+			t.Errorf("%q with %q waits for %q, want %q", c.layout, c.facts, got, c.want)
 		}
-		var stored Layout
-		if err := stored.Decode(l.Append(nil)); err != nil || !Equal(&stored, Plan(l, healthy(l))) {
-			t.Fatalf("seed %d: %s does not rest, or is not stored: %v", seed, format(l), err)
+	}
+}
+
+func numbered(nodes, zones int) (all []Node) {
+	for i := range nodes {
+		all = append(all, Node{Name: fmt.Sprintf("n%03d", i), Client: fmt.Sprint(i, ":1"), Peer: fmt.Sprint(i, ":2")})
+		if zones > 0 {
+			all[i].Zone = fmt.Sprint("z", i%zones)
 		}
-		waits := ""
+	}
+	return all
+}
+
+func TestNewClusterIsBalanced(t *testing.T) {
+	for _, c := range []struct{ nodes, zones, groups, copies int }{
+		{1, 0, 4, 1}, {3, 0, 4, 3}, {5, 0, 4, 5}, {6, 0, 4, 3}, {6, 3, 8, 3}, {12, 3, 4, 3}, {12, 4, 16, 3}, {40, 5, 63, 3},
+	} {
+		l := Spread(numbered(c.nodes, c.zones), c.groups)
+		p := newPlanner(l, viewOf(l, ""))
+		var held, led []int
 		for _, n := range l.Nodes {
-			waits += WaitsFor(l, &n, healthy(l))
+			held, led = append(held, p.load[n.Name].groups), append(led, 0)
+			for _, g := range l.Groups[1:] {
+				led[len(led)-1] += bit(g.Voters[0] == n.Name)
+				if len(g.Voters) != c.copies || p.crowding(g.Voters, c.copies) > 0 {
+					t.Fatalf("%+v has the placement %+v", c, g)
+				}
+			}
 		}
-		if Settled(l) != (waits == "") || waits != "" && !strings.HasPrefix(waits, "no spare") {
-			t.Fatalf("seed %d: %s waits for: %s", seed, format(l), waits)
+		if slices.Max(held)-slices.Min(held) > 1 || slices.Max(led)-slices.Min(led) > 1 {
+			t.Errorf("%+v: the nodes hold %v groups and lead %v", c, held, led)
 		}
+	}
+}
+
+func TestNodesAreLimited(t *testing.T) {
+	if _, err := Add(First(numbered(MaxNodes, 0), 1), "x", "x:2", "x:1", ""); err == nil {
+		t.Error("one node too many is added")
 	}
 }

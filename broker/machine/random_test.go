@@ -1023,7 +1023,10 @@ func newCommand(k Kind) command {
 	case KindReceiptsSweep:
 		return &ReceiptsSweep{}
 	case KindLayoutPut:
-		return &LayoutPut{}
+		return &LayoutPut{storage.Layout{
+			Nodes:  []storage.LayoutNode{{Name: "n1", State: storage.NodeMember}},
+			Groups: []storage.Placement{{Voters: []string{"n1"}}},
+		}}
 	case KindRetire:
 		return &Retire{}
 	}

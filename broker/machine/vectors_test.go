@@ -135,10 +135,11 @@ func samples() []command {
 		&CertificatePut{"operator/root", id16(1), 1_800_000_001_000, []byte("certificate")},
 		&CertificateSeen{id16(1), 1_800_000_001_000, []byte("certificate")},
 		&Retire{id16(1)},
-		&LayoutPut{storage.Layout{Version: 300, Copies: 3, RepairAfter: 1e9, MoveRate: 1 << 20, Nodes: []storage.LayoutNode{
-			{Name: "n1", Peer: "a:2", Client: "a:1", Zone: "z", State: storage.NodeMember},
-			{Name: "n2", State: storage.NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
-		}, Groups: []storage.Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}}},
+		&LayoutPut{storage.Layout{Version: 300, Copies: 3, RepairAfter: 1e9, MoveRate: 1 << 20,
+			Nodes: []storage.LayoutNode{
+				{Name: "n1", Peer: "a:2", Client: "a:1", Zone: "z", State: storage.NodeMember},
+				{Name: "n2", State: storage.NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
+			}, Groups: []storage.Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}}},
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/raftlog"
@@ -35,6 +36,9 @@ type missing struct {
 	pause           time.Duration // before notUntil
 	worked          time.Time     // when the last round of fetching ended
 	walk            storage.LiveWalk
+	unsure          atomic.Bool // in this pass, some holder has not responded about a lost body
+	// denials counts the consecutive passes in which all holders have denied having the lost bodies.
+	denials atomic.Int32
 }
 
 // suspects are entries with bodies that a check has found missing or damaged. restore goes through them.
@@ -62,6 +66,7 @@ func (g *Mail) restore(ctx context.Context) error {
 	m := &g.missing
 	if found := g.suspects.take(); found.From < found.To {
 		m.Missing, m.notUntil = m.Around(found), time.Time{}
+		m.denials.Store(0)
 		g.lacksBelow.Store(m.To)
 		if err := g.node.stores.SetMissing(g.id, m.written()); err != nil {
 			return err
@@ -107,6 +112,12 @@ func (g *Mail) restore(ctx context.Context) error {
 	return nil
 }
 
+// hasObtainableBodies reports whether this replica has all bodies that any holder of the group has. A body that is lost
+// for good must not hold up a move. Two passes must agree on that, because a node that is starting denies everything.
+func (g *Mail) hasObtainableBodies() bool {
+	return g.lacksBelow.Load() == 0 || g.missing.denials.Load() >= 2
+}
+
 // othersGoFirst reports whether the members before this node make a majority, and still take what they lack. A restored
 // cluster opens once a majority has everything, and all take it from one node: that comes soonest if the rest stand
 // back.
@@ -128,6 +139,13 @@ func othersGoFirst(node string, members []MemberStatus) bool {
 // due reports whether there are entries to go through now.
 func (m *missing) due() bool { return m.From < m.To && !time.Now().Before(m.notUntil) }
 
+// note records the result of a request for bodies.
+func (m *missing) note(err error) {
+	if err != nil && !errors.Is(err, raftlog.ErrDenied) {
+		m.unsure.Store(true)
+	}
+}
+
 // written returns what has to be stored for a restart: the entries that are not gone through yet, and those with lost
 // bodies.
 func (m *missing) written() storage.Missing {
@@ -141,6 +159,9 @@ func (m *missing) written() storage.Missing {
 // bodies to be tried again later.
 func (m *missing) through(next uint64) {
 	if m.From = next; m.lost > 0 && next >= m.To {
+		if m.denials.Add(1); m.unsure.Swap(false) {
+			m.denials.Store(0)
+		}
 		m.pause = min(max(2*m.pause, firstRetry), retryEvery)
 		m.Missing, m.lost, m.notUntil = m.written(), 0, time.Now().Add(m.pause)
 	}
@@ -221,7 +242,8 @@ func (g *Mail) moveRate() *rate {
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.
 func (g *Mail) fetchStretch(stretch []storage.Placed) []byte {
 	first, size := extent(stretch)
-	part, _ := g.fetchPart(first, size, func([]byte) bool { return true })
+	part, err := g.fetchPart(first, size, func([]byte) bool { return true })
+	g.missing.note(err)
 	return part
 }
 
@@ -234,6 +256,7 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 		err := checkBody(record, &m.Address)
 		if err != nil && part != nil {
 			record, err = g.fetch(&m.Address) // another node may have the right one
+			g.missing.note(err)
 		}
 		if err != nil {
 			if g.missing.lost == 0 || m.Index < g.missing.lost {

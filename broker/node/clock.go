@@ -162,7 +162,7 @@ func (n *Node) compareClocks(reports map[string]report) {
 			n.repeated.Warn("this node's clock is wrong; using the time of the other nodes", "ahead_by", -off)
 		}
 	}
-	agreeing, voters := 0, len(n.Voters()) // a quorum must suffice, however many spares are down
+	agreeing, voters := 0, len(n.Voters()) // a quorum must suffice, however many learners are down
 	for _, wall := range all {
 		if off := time.Duration(wall-own)*time.Millisecond - n.clock.offset(); off.Abs() <= clockTolerance {
 			agreeing++

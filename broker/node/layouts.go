@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/layout"
@@ -21,6 +21,9 @@ type Layouts struct {
 	node    *Node
 	changed chan struct{} // has room for one signal
 	wipedAt time.Time     // when this node destroyed its keys; run's own
+
+	leadingSince atomic.Pointer[time.Time] // nil unless this node leads the control group
+	transfers    transfers
 }
 
 // Layouts returns the cluster's layout.
@@ -30,7 +33,7 @@ const errNoLayout = layout.Refusal("nodes can be added and removed only after th
 	"Upgrade all nodes, and run: sealmq upgrade finish --yes")
 
 // Edit is one of the changes in package layout.
-type Edit func(*storage.Layout) (*storage.Layout, error)
+type Edit func(*storage.Layout, *layout.View) (*storage.Layout, error)
 
 // Try reports whether an edit would change the layout, or returns its error. Only the leader of the control group can.
 func (l *Layouts) Try(ctx context.Context, edit Edit) (changes bool, err error) {
@@ -50,7 +53,7 @@ func (l *Layouts) try(ctx context.Context, edit Edit) (now, next *storage.Layout
 		}
 	}
 	now = control.machine.Layout()
-	next, err = edit(now)
+	next, err = edit(now, l.glance(now))
 	return now, next, err
 }
 
@@ -86,75 +89,13 @@ func (l *Layouts) putFirst(ctx context.Context) error {
 	if !l.node.roster.describesGroups() {
 		return layout.Refusal("cluster.members of " + l.node.o.Node + " lacks a node of the cluster: correct it")
 	}
-	_, err := l.put(ctx, configuredLayout(&l.node.o))
+	first := configuredLayout(&l.node.o)
+	first.Copies = l.node.dir.layout.Copies
+	for name, said := range l.askStandings(ctx, first) {
+		layout.Find(first, name).Zone = said.zone
+	}
+	_, err := l.put(ctx, first)
 	return err
-}
-
-// Answers reports whether a node is connected and has sent a report recently.
-func (l *Layouts) Answers(node string) bool {
-	n := l.node
-	_, heard := n.host.Report(node)
-	return node == n.o.Node || n.host.Reachable(node) && time.Since(heard) < silentAfter
-}
-
-// NodeProgress is a node of the layout, with what it is doing.
-type NodeProgress struct {
-	layout.Node
-	layout.Seen
-	Voter       bool // of the control group
-	WaitsFor    string
-	Done, Total uint64 // bytes of the snapshot or of the bodies that it is copying
-}
-
-// Show returns the number of copies and the nodes. It asks all nodes.
-func (l *Layouts) Show(ctx context.Context) (copies int, nodes []NodeProgress) {
-	now := l.node.roster.current.Load().Layout
-	seen, standings := l.look(ctx, now)
-	for _, n := range now.Nodes {
-		nodes = append(nodes, NodeProgress{
-			n, seen[n.Name], slices.Contains(now.Groups[0].Voters, n.Name),
-			layout.WaitsFor(now, &n, seen), standings[n.Name].done, standings[n.Name].total,
-		})
-	}
-	return int(now.Copies), nodes
-}
-
-// look collects what the planner must know about the nodes of a layout.
-func (l *Layouts) look(ctx context.Context, of *storage.Layout) (map[string]layout.Seen, map[string]standing) {
-	n := l.node
-	asked := make([]standing, len(of.Nodes))
-	var all sync.WaitGroup
-	for i, node := range of.Nodes {
-		if of.Version > 0 && layout.Serves(&node) && l.Answers(node.Name) { // older versions do not know the question
-			all.Go(func() { asked[i] = n.askStanding(ctx, node.Name) })
-		}
-	}
-	all.Wait()
-	seen, standings := map[string]layout.Seen{}, map[string]standing{}
-	for i, node := range of.Nodes {
-		key, _ := n.peers.Of(node.Name)
-		said, _ := n.host.Report(node.Name)
-		r, reported := parseReport(said)
-		s := layout.Seen{
-			Answers: l.Answers(node.Name), Outdated: reported && r.level < n.control.Level(), Key: key.Hash,
-			Full: n.space.isFull(node.Name) || asked[i].noRoom, Complete: asked[i].complete, Wiped: asked[i].wiped,
-			Seeding: r.lacks == LacksState,
-		}
-		if of.Version == 0 {
-			s.Complete = s.Answers && r.lacks == LacksNothing && !r.noVote
-		}
-		seen[node.Name], standings[node.Name] = s, asked[i]
-	}
-	for g := range n.groups() {
-		voters, others := raftlog.Replicas(g.rules.Applied().Config)
-		for i, replica := range slices.Concat(voters, others) {
-			node, number := raftlog.SplitReplica(replica)
-			s := seen[node]
-			s.Votes, s.Replica = s.Votes || i < len(voters), max(s.Replica, number)
-			seen[node] = s
-		}
-	}
-	return seen, standings
 }
 
 // run follows the layout as long as the node runs, and plans while this node leads the control group.
@@ -166,7 +107,10 @@ func (l *Layouts) run(ctx context.Context) {
 		}
 		l.leaveIfTold(ctx)
 		l.announceAddresses(ctx)
-		if n.control.MustLead() == nil {
+		if n.control.MustLead() != nil {
+			l.leadingSince.Store(nil)
+		} else {
+			l.leadingSince.CompareAndSwap(nil, new(time.Now()))
 			l.plan(ctx)
 		}
 		select {
@@ -186,16 +130,22 @@ func (l *Layouts) plan(ctx context.Context) {
 		l.putFirst(ctx)
 		return
 	}
-	if layout.Settled(now) {
+	if layout.Idle(now, l.glance(now)) {
 		return
 	}
-	// A configuration that this node has not applied yet may give a vote to a node that seems to have none.
-	if !l.catchUp(ctx) {
-		return
+	if next := layout.Plan(now, l.look(ctx, now)); !layout.Equal(now, next) {
+		if done, _ := l.put(ctx, next); done {
+			l.logChanges(now, next)
+		}
 	}
-	seen, _ := l.look(ctx, now)
-	if next := layout.Plan(now, seen); !layout.Equal(now, next) {
-		l.put(ctx, next)
+}
+
+func (l *Layouts) logChanges(from, to *storage.Layout) {
+	for id, g := range to.Groups {
+		if was := from.Groups[id]; !slices.Equal(was.Voters, g.Voters) || !slices.Equal(was.Learners, g.Learners) {
+			l.node.log.Info("changed the placement of a group", "group", id, "voters", g.Voters, "learners", g.Learners,
+				"leaving", g.Leaving)
+		}
 	}
 }
 
@@ -204,17 +154,17 @@ func (l *Layouts) catchUp(ctx context.Context) bool {
 	return !l.node.anyGroup(func(g *Group) bool { return g.CatchUp(ctx) != nil })
 }
 
-// announceAddresses tells the leader of the control group if this node's configuration may have other addresses than
-// the layout. It asks all nodes, because a leader that dials the old address cannot make itself known.
+// announceAddresses tells the leader of the control group if this node's configuration may have other addresses or
+// another zone than the layout. It asks all nodes, because a leader that dials the old address cannot make itself known.
 func (l *Layouts) announceAddresses(ctx context.Context) {
 	n := l.node
 	own := n.o.Members[slices.IndexFunc(n.o.Members, func(m Member) bool { return m.Node == n.o.Node })]
 	listed := layout.Find(n.roster.current.Load().Layout, own.Node)
 	if listed == nil || !layout.Serves(listed) || n.control.Level() < machine.LevelLayout ||
-		listed.Peer == own.Peer && listed.Client == own.Client && n.control.Fresh() {
+		listed.Peer == own.Peer && listed.Client == own.Client && listed.Zone == n.o.Zone && n.control.Fresh() {
 		return
 	}
-	q := &seedQuestion{what: seedMove, address: own.Peer, client: own.Client}
+	q := &seedQuestion{what: seedMove, address: own.Peer, client: own.Client, zone: n.o.Zone}
 	for _, m := range n.Members() {
 		if !n.host.Reachable(m.Node) {
 			continue
@@ -236,12 +186,14 @@ func (l *Layouts) answerMove(node string, q *seedQuestion) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
 	defer cancel()
-	edit := func(now *storage.Layout) (*storage.Layout, error) { return layout.Move(now, node, q.address, q.client) }
+	edit := func(now *storage.Layout, _ *layout.View) (*storage.Layout, error) {
+		return layout.Move(now, node, q.address, q.client, q.zone)
+	}
 	changes, err := l.Try(ctx, edit)
 	if changes {
 		_, err = n.control.Record(ctx, &machine.Audit{Act: audit.Act{
 			Principal: "node/" + node, Kind: audit.NodeMove, Subject: "node/" + node,
-			Detail: fmt.Sprintf("client=%s peer=%s", q.client, q.address),
+			Detail: layout.Describe(q.client, q.address, q.zone),
 		}})
 	}
 	if changes && err == nil {

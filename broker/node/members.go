@@ -15,7 +15,7 @@ type Member struct {
 	Client string // host:port that clients connect to
 }
 
-// Members returns the nodes that may have data and clients: voters, spares, and nodes that are joining or leaving. It
+// Members returns the nodes that may have data and clients: members, and nodes that are joining or leaving. It
 // is safe for concurrent use and does not allocate. The caller must not modify the slice.
 //
 // Members is the only source of the membership in a running node. Call it when the list or its length is needed, and do
@@ -52,6 +52,13 @@ func (n *Node) Outstanding() (names []string) {
 func (n *Node) IsFormerKey(node string, hash [32]byte) bool {
 	added := layout.Find(n.roster.current.Load().Layout, node)
 	return added != nil && added.State != storage.NodeRemoved && added.FormerKey == hash
+}
+
+func (n *Node) zoneOf(node string) string {
+	if listed := layout.Find(n.roster.current.Load().Layout, node); listed != nil {
+		return listed.Zone
+	}
+	return ""
 }
 
 func membersOf(l *storage.Layout) (members []Member) {

@@ -49,6 +49,9 @@ func Format(o *Options, replica string) (err error) {
 			return fmt.Errorf("marking the node for a snapshot transfer: %w", err)
 		}
 	}
+	if err := d.noteCopies(o); err != nil {
+		return err
+	}
 	return d.commit()
 }
 

@@ -30,6 +30,7 @@ type Options struct {
 	Cluster [16]byte
 	Members []Member
 	Groups  int // number of mail groups
+	Zone    string
 
 	Incarnation uint64 // default 1
 

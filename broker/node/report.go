@@ -153,10 +153,10 @@ type MemberStatus struct {
 	Reachable bool
 	Full      bool // its disk is nearly full
 	Lacks     Lack
-	Level     uint8 // highest feature level that it supports; 0 without a recent report
-	Spare     bool  // it should not vote
-	NoVote    bool  // it should vote, but is not yet a voter in every group
-	Stalled   bool  // see [Node.Stalled]
+	Level     uint8  // highest feature level that it supports; 0 without a recent report
+	Zone      string // according to the layout
+	NoVote    bool   // it should vote, but is not yet a voter in every group
+	Stalled   bool   // see [Node.Stalled]
 	// HeardMillis is when the member's last report arrived, in Unix milliseconds, or 0 if none has.
 	HeardMillis int64
 }
@@ -174,7 +174,7 @@ func (n *Node) MemberStatuses() []MemberStatus {
 		all = append(all, MemberStatus{
 			Member: m, Reachable: m.Node == n.o.Node || n.host.Reachable(m.Node), Full: n.space.isFull(m.Node),
 			Lacks: reports[m.Node].lacks, Level: reports[m.Node].level, NoVote: reports[m.Node].noVote,
-			Stalled: reports[m.Node].stalled, HeardMillis: heard, Spare: !slices.Contains(n.Voters(), m.Node),
+			Stalled: reports[m.Node].stalled, HeardMillis: heard, Zone: n.zoneOf(m.Node),
 		})
 	}
 	return all

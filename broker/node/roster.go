@@ -40,6 +40,10 @@ func (d *dataDir) readLayout(o *Options) error {
 		d.recovered = int64(r.U64())
 		err = d.layout.Decode(r.Rest())
 	}
+	if copies := d.layout.Copies; err == nil && d.layout.Version == 0 {
+		d.layout = configuredLayout(o)
+		d.layout.Copies = copies
+	}
 	if err != nil {
 		return &DataError{Path: path, Err: err, Reason: "is damaged. It is only a copy of the list of nodes: delete " +
 			"it, and start the node with the cluster.members that its data directory was created with"}
@@ -54,6 +58,17 @@ func (d *dataDir) writeLayout(l *storage.Layout) error {
 		return err
 	}
 	return durable.ReplaceAlone(filepath.Join(d.path, layoutFile), sealed)
+}
+
+// noteCopies records that a new cluster should keep fewer copies than it has nodes. A cluster that was created by an
+// older version has no such note, and keeps its copies.
+func (d *dataDir) noteCopies(o *Options) error {
+	l := configuredLayout(o)
+	if d.node.replica != o.Node || l.Copies == layout.NewCopies(len(o.Members)) {
+		return nil
+	}
+	l.Copies = layout.NewCopies(len(o.Members))
+	return d.writeLayout(l)
 }
 
 func configuredLayout(o *Options) *storage.Layout {

@@ -16,7 +16,7 @@ import (
 //	question    u8 version 1, u8 what, id[16]; for a page also u8 store, bytes16 key behind which it begins;
 //	            for a digest not the id, but u16 group, u64 index
 //	            for a trial or a check also signer[32], bytes16 address of the destination;
-//	            for a move not the id, but bytes8 peer address, bytes8 client address;
+//	            for a move not the id, but bytes8 peer address, bytes8 client address, bytes8 zone;
 //	            for holdings, a confirmation, a loan or a server question not the id, but u16 group, payload
 //	verdict     u8 version 1, u8 tested, why the node cannot use the destination
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
@@ -72,6 +72,7 @@ type seedQuestion struct {
 	signer  [32]byte      // for seedTrial and seedChecked, with address
 	address string
 	client  string // for seedMove, with the peer address in address
+	zone    string // for seedMove
 
 	certificate machine.CertificateSeen // for seedCertificate
 }
@@ -91,7 +92,8 @@ func (q *seedQuestion) append(dst []byte) []byte {
 		return q.certificate.AppendFields(dst)
 	}
 	if q.what == seedMove {
-		return codec.AppendBytes8(codec.AppendBytes8(dst, []byte(q.address)), []byte(q.client))
+		dst = codec.AppendBytes8(codec.AppendBytes8(dst, []byte(q.address)), []byte(q.client))
+		return codec.AppendBytes8(dst, []byte(q.zone))
 	}
 	dst = append(dst, q.id[:]...)
 	if q.what == seedTrial || q.what == seedChecked {
@@ -118,7 +120,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	case seedCertificate:
 		q.certificate.ReadFields(&r)
 	case seedMove:
-		q.address, q.client = string(r.Bytes8()), string(r.Bytes8())
+		q.address, q.client, q.zone = string(r.Bytes8()), string(r.Bytes8()), string(r.Bytes8())
 	default:
 		q.id = r.Array16()
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -51,16 +52,15 @@ func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error
 		Cluster: s.o.Cluster, Incarnation: s.node.Incarnation(), Node: s.o.Node, TimeMillis: s.node.NowMillis(),
 		Health: wire.HealthOK,
 	}
-	voters, reachable, promoting := 0, 0, 0
-	for _, m := range s.node.MemberStatuses() {
+	members := s.node.MemberStatuses()
+	working := map[string]bool{}
+	for _, m := range members {
 		n := wire.NodeStatus{Node: m.Node, Address: s.address(m.Node), State: wire.NodeUnreachable}
 		if m.Level > 0 {
 			n.SetLevel(m.Level)
 		}
-		if m.Spare {
-			n.SetSpare()
-		} else {
-			voters++
+		if m.Zone != "" {
+			n.SetZone(m.Zone)
 		}
 		if m.Node == s.o.Node && s.o.CertificateEnds != nil {
 			if at := s.o.CertificateEnds(); !at.IsZero() {
@@ -84,32 +84,29 @@ func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error
 		if n.State == wire.NodeOK && (m.Lacks != node.LacksNothing || m.NoVote) {
 			n.State, reply.Health = wire.NodeSeeding, wire.HealthDegraded
 		}
-		if n.State == wire.NodeUnreachable || m.Lacks == node.LacksState || m.NoVote || m.Stalled {
+		working[m.Node] = n.State != wire.NodeUnreachable && m.Lacks != node.LacksState && !m.Stalled
+		if !working[m.Node] || m.NoVote {
 			reply.Health = wire.HealthDegraded
-		} else if !m.Spare {
-			reachable++
-		}
-		if m.NoVote && m.Reachable && !m.Stalled {
-			promoting++
 		}
 		reply.Nodes = append(reply.Nodes, n)
 	}
-	quorum := voters/2 + 1
-	reply.CanLose = uint32(max(reachable-quorum, 0))
-	// While new voters are being promoted, the former ones still form the quorum.
-	led := !slices.ContainsFunc(s.groups(), func(g Group) bool { return g.Leader() == "" })
-	if reachable < quorum && (reachable+promoting < quorum || !led) {
-		reply.Health = wire.HealthNoQuorum
-	}
+	quorums := s.quorums(members, working)
+	reply.CanLose = math.MaxUint8
 	for _, g := range s.groups() {
-		at := g.Status()
-		if at.Leader == "" && reply.Health == wire.HealthOK {
+		at, q := g.Status(), quorums[g.ID()]
+		// While new voters are being promoted, the former ones still form the quorum.
+		if q.margin < 0 && (q.margin+q.promoting < 0 || at.Leader == "") {
+			reply.Health = wire.HealthNoQuorum
+		} else if at.Leader == "" && reply.Health == wire.HealthOK {
 			reply.Health = wire.HealthDegraded
 		}
-		status := wire.GroupStatus{
-			Group: g.ID(), Leader: at.Leader, Term: at.Term, Commit: at.Commit,
-			Applied: []wire.NodeApplied{{Node: s.o.Node, Index: at.Applied}},
+		canLose := uint8(min(max(q.margin, 0), math.MaxUint8))
+		reply.CanLose = min(reply.CanLose, uint32(canLose))
+		status := wire.GroupStatus{Group: g.ID(), Leader: at.Leader, Term: at.Term, Commit: at.Commit}
+		if slices.Contains(q.voters, s.o.Node) { // clients would take any other node for one that lags
+			status.Applied = []wire.NodeApplied{{Node: s.o.Node, Index: at.Applied}}
 		}
+		status.SetVoters(q.voters, canLose)
 		status.SetLevel(g.Level())
 		if t := g.TimeState(); t != (node.TimeState{}) {
 			status.SetTime(t.Held.Milliseconds(), t.Ahead.Milliseconds())

@@ -3,7 +3,10 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"math"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/layout"
@@ -17,10 +20,9 @@ import (
 
 // Layouts reads and changes the list of the cluster's nodes. See [node.Layouts].
 type Layouts interface {
-	Show(context.Context) (copies int, nodes []node.NodeProgress)
+	Show(context.Context) node.Overview
 	Try(context.Context, node.Edit) (changes bool, err error)
 	Change(context.Context, node.Edit) error
-	Answers(node string) bool
 }
 
 // layoutTimeout limits a request about the layout.
@@ -39,17 +41,37 @@ func handleNodeList(r *request, _ *wire.NodeList) (wire.Message, error) {
 	return r.background(func() (wire.Message, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), layoutTimeout)
 		defer cancel()
-		copies, nodes := r.server.o.Layouts.Show(ctx)
-		reply := &wire.NodeListReply{Copies: uint8(copies), Settings: r.server.o.Inherited}
-		for _, n := range nodes {
-			reply.Nodes = append(reply.Nodes, wire.ListedNode{
-				Node: n.Name, Address: n.Client, Peer: n.Peer, State: stateNames[n.State], Voter: n.Voter,
-				Responds: n.Answers, Destroyed: n.Destroyed, WaitsFor: plainText(n.WaitsFor),
-				DoneBytes: n.Done, TotalBytes: n.Total,
-			})
-		}
+		reply := listNodes(r.server.o.Layouts.Show(ctx))
+		reply.Settings = r.server.o.Inherited
 		return reply, nil
 	})
+}
+
+func listNodes(o node.Overview) *wire.NodeListReply {
+	transfer := func(t node.Transfer) wire.Transfer {
+		return wire.Transfer{DoneBytes: t.Done, TotalBytes: t.Total, LeftMillis: uint64(t.Left.Milliseconds())}
+	}
+	reply := &wire.NodeListReply{
+		Copies: o.Layout.Copies, RepairAfterMillis: uint64(o.Layout.RepairAfter.Milliseconds()),
+		MoveRate: uint64(o.Layout.MoveRate), MovesLeft: uint64(o.Progress.MovesLeft),
+		BytesLeft: uint64(o.Progress.BytesLeft),
+	}
+	for _, n := range o.Layout.Nodes {
+		seen := o.View.Nodes[n.Name]
+		reply.Nodes = append(reply.Nodes, wire.ListedNode{
+			Node: n.Name, Address: n.Client, Peer: n.Peer, Zone: n.Zone, State: stateNames[n.State],
+			Responds: seen.Answers, Destroyed: n.Destroyed, SilentMillis: uint64(seen.SilentFor.Milliseconds()),
+			WaitsFor: plainText(o.Progress.Nodes[n.Name]), Transfer: transfer(o.Nodes[n.Name]),
+		})
+	}
+	for id, g := range o.Layout.Groups {
+		reply.Groups = append(reply.Groups, wire.ListedGroup{
+			Voters: g.Voters, Learners: g.Learners, Leaving: g.Leaving, Leader: o.Leaders[id],
+			Bytes: uint64(o.View.Groups[id].Bytes), WaitsFor: plainText(o.Progress.Groups[id]),
+			Transfer: transfer(o.Groups[id]),
+		})
+	}
+	return reply
 }
 
 func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
@@ -60,31 +82,38 @@ func handleNodeChange(r *request, m *wire.NodeChange) (wire.Message, error) {
 		return nil, refusal(wire.CodeBadRequest, "the node's name %v", err)
 	}
 	act := r.act(audit.NodeRemove, "node/"+m.Node, "")
-	var edit node.Edit
 	switch m.Action {
 	case wire.NodeAdd:
 		if !isHostPort(m.Address) || !isHostPort(m.Peer) {
 			return nil, refusal(wire.CodeBadRequest, "the addresses of a node must be HOST:PORT")
 		}
-		act = r.act(audit.NodeAdd, "node/"+m.Node, "client=%s peer=%s", m.Address, m.Peer)
-		edit = func(l *storage.Layout) (*storage.Layout, error) { return layout.Add(l, m.Node, m.Peer, m.Address) }
+		if m.Zone != "" && wire.CheckPrincipal(m.Zone) != nil {
+			return nil, refusal(wire.CodeBadRequest, "a zone must be an ASCII name without spaces, such as eu-west-1a")
+		}
+		act = r.act(audit.NodeAdd, "node/"+m.Node, "%s", layout.Describe(m.Address, m.Peer, m.Zone))
 	case wire.NodeRemove:
-		edit = func(l *storage.Layout) (*storage.Layout, error) { return layout.Remove(l, m.Node) }
 	case wire.NodeForce:
 		act.Act.Detail = "forced"
-		edit = func(l *storage.Layout) (*storage.Layout, error) {
-			return layout.Force(l, m.Node, r.server.o.Layouts.Answers(m.Node))
-		}
 	case wire.NodeDestroyed:
 		act.Act.Detail = "destroyed"
-		edit = func(l *storage.Layout) (*storage.Layout, error) { return layout.Destroy(l, m.Node) }
 	case wire.NodeCancel:
 		act.Act.Kind = audit.NodeCancel
-		edit = func(l *storage.Layout) (*storage.Layout, error) { return layout.Cancel(l, m.Node) }
 	default:
 		return nil, refusal(wire.CodeUnsupported, "this node does not know the action %d", m.Action)
 	}
-	return changeLayout(r, act, edit)
+	return changeLayout(r, act, func(l *storage.Layout, v *layout.View) (*storage.Layout, error) {
+		switch m.Action {
+		case wire.NodeAdd:
+			return layout.Add(l, m.Node, m.Peer, m.Address, m.Zone)
+		case wire.NodeRemove:
+			return layout.Remove(l, v, m.Node)
+		case wire.NodeForce:
+			return layout.Force(l, m.Node, v.Nodes[m.Node].Answers)
+		case wire.NodeDestroyed:
+			return layout.Destroy(l, m.Node)
+		}
+		return layout.Cancel(l, m.Node)
+	})
 }
 
 func isHostPort(address string) bool {
@@ -93,11 +122,38 @@ func isHostPort(address string) bool {
 }
 
 func handleClusterSet(r *request, m *wire.ClusterSet) (wire.Message, error) {
-	if err := mayChangeNodes(r); err != nil || m.Copies == 0 {
-		return &wire.Done{}, err
+	if err := mayChangeNodes(r); err != nil {
+		return nil, err
 	}
-	return changeLayout(r, r.act(audit.ClusterSet, "", "copies=%d", m.Copies),
-		func(l *storage.Layout) (*storage.Layout, error) { return layout.SetCopies(l, int(m.Copies)) })
+	if m.RepairAfterMillis > math.MaxInt64/int64(time.Millisecond) {
+		return nil, refusal(wire.CodeBadRequest, "repair-after is too long: turn it off instead")
+	}
+	after, rate := time.Duration(max(m.RepairAfterMillis, 0))*time.Millisecond, max(m.MoveRate, 0)
+	var details []string
+	describe := func(name string, given int64, value any) {
+		if given < 0 {
+			value = "off"
+		}
+		if given != 0 {
+			details = append(details, fmt.Sprintf("%s=%v", name, value))
+		}
+	}
+	describe("copies", int64(m.Copies), m.Copies)
+	describe("repair-after", m.RepairAfterMillis, after)
+	describe("move-rate", m.MoveRate, rate)
+	act := r.act(audit.ClusterSet, "", "%s", strings.Join(details, " "))
+	return changeLayout(r, act, func(l *storage.Layout, v *layout.View) (_ *storage.Layout, err error) {
+		if m.Copies != 0 {
+			l, err = layout.SetCopies(l, v, int(m.Copies))
+		}
+		if m.RepairAfterMillis != 0 && err == nil {
+			l, err = layout.SetRepairAfter(l, after)
+		}
+		if m.MoveRate != 0 && err == nil {
+			l, err = layout.SetMoveRate(l, rate)
+		}
+		return l, err
+	})
 }
 
 // mayChangeNodes admits only operators, because a new node gets all metadata and a removal destroys a copy.

@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
@@ -9,10 +12,17 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Layout lists the nodes of a cluster.
+// Layout lists the nodes of a cluster, and the groups that each of them holds.
 type Layout struct {
-	Copies int          // the number of voters that each group should have
-	Nodes  []LayoutNode // sorted by name, including removed nodes
+	Copies int // the number of voters that each mail group should have
+	// RepairAfter is how long a node may be silent before other nodes get its groups. If it is 0, they never do.
+	RepairAfter time.Duration
+	MoveRate    int64 // the limit for each move in bytes per second, or 0
+	// MovesLeft is the number of copies of groups that are still to be made, and BytesLeft is their size.
+	MovesLeft int
+	BytesLeft int64
+	Nodes     []LayoutNode  // sorted by name, including removed nodes
+	Groups    []LayoutGroup // indexed by group; 0 is the control group
 	// Settings are the values that the configuration of a new node should have, by key.
 	Settings map[string]string
 }
@@ -20,9 +30,9 @@ type Layout struct {
 // The values of [LayoutNode.State].
 const (
 	NodeAdded   = "added"   // it has not connected yet
-	NodeJoining = "joining" // it is copying the data
+	NodeJoining = "joining" // it is copying the control group
 	NodeMember  = "member"
-	NodeLeaving = "leaving" // it is passing its votes on
+	NodeLeaving = "leaving" // it is passing its groups on
 	NodeWiping  = "wiping"  // it is destroying its keys
 	NodeForced  = "forced"  // it is considered dead, and is losing its votes
 	NodeRemoved = "removed"
@@ -32,13 +42,42 @@ const (
 type LayoutNode struct {
 	Name         string
 	Client, Peer string // its addresses
+	Zone         string
 	State        string
-	Voter        bool // false for a spare, which has all data but no vote
+	Voter        bool // it should vote in the control group
 	Responds     bool
-	Destroyed    bool   // the disk of a removed node can no longer be read
-	WaitsFor     string // why its state or its votes are not final; empty if they are
-	// DoneBytes and TotalBytes are its progress in copying a snapshot, or after that the message bodies.
+	Destroyed    bool          // the disk of a removed node can no longer be read
+	SilentFor    time.Duration // how long it has not responded to the present leader of the control group
+	WaitsFor     string        // why its state or its groups are not final; empty if they are
+	Transfer
+}
+
+// LayoutGroup is a group in a [Layout].
+type LayoutGroup struct {
+	Group    uint16
+	Voters   []string // the nodes that should vote, with the preferred leader first
+	Learners []string // the nodes that should hold the group without a vote
+	Leaving  []string // those voters and learners from which the group is moving away
+	Leader   string   // empty if there is none
+	Bytes    int64    // the size of its messages
+	WaitsFor string   // why its nodes are not final; empty if they are
+	Transfer
+}
+
+// Transfer is the progress in copying a snapshot, or after that the message bodies. It is zero if nothing is copied.
+type Transfer struct {
 	DoneBytes, TotalBytes uint64
+	Left                  time.Duration // an estimate; 0 if there is none
+}
+
+func transferOf(t wire.Transfer) Transfer {
+	return Transfer{t.DoneBytes, t.TotalBytes, time.Duration(t.LeftMillis) * time.Millisecond}
+}
+
+// Settled reports whether no node and no group waits for anything, so that no move is running or still to come.
+func (l *Layout) Settled() bool {
+	return !slices.ContainsFunc(l.Nodes, func(n LayoutNode) bool { return n.WaitsFor != "" }) &&
+		!slices.ContainsFunc(l.Groups, func(g LayoutGroup) bool { return g.WaitsFor != "" })
 }
 
 // Node returns the node with a name, or nil.
@@ -58,11 +97,22 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 		return nil, c.t.LacksOn(">", wire.ActionStat, err)
 	}
 	c.t.Refresh(ctx) // The caller may be about to remove the only node that this client knows.
-	l := &Layout{Copies: int(reply.Copies), Settings: map[string]string{}}
+	l := &Layout{
+		Copies: int(reply.Copies), RepairAfter: time.Duration(reply.RepairAfterMillis) * time.Millisecond,
+		MoveRate: int64(reply.MoveRate), MovesLeft: int(reply.MovesLeft), BytesLeft: int64(reply.BytesLeft),
+		Settings: map[string]string{},
+	}
 	for _, n := range reply.Nodes {
 		l.Nodes = append(l.Nodes, LayoutNode{
-			Name: n.Node, Client: n.Address, Peer: n.Peer, State: n.State, Voter: n.Voter, Responds: n.Responds,
-			Destroyed: n.Destroyed, WaitsFor: n.WaitsFor, DoneBytes: n.DoneBytes, TotalBytes: n.TotalBytes,
+			Name: n.Node, Client: n.Address, Peer: n.Peer, Zone: n.Zone, State: n.State, Responds: n.Responds,
+			Voter:     len(reply.Groups) > 0 && slices.Contains(reply.Groups[0].Voters, n.Node),
+			Destroyed: n.Destroyed, SilentFor: time.Duration(n.SilentMillis) * time.Millisecond, WaitsFor: n.WaitsFor,
+			Transfer: transferOf(n.Transfer),
+		})
+	}
+	for id, g := range reply.Groups {
+		l.Groups = append(l.Groups, LayoutGroup{
+			uint16(id), g.Voters, g.Learners, g.Leaving, g.Leader, int64(g.Bytes), g.WaitsFor, transferOf(g.Transfer),
 		})
 	}
 	for _, s := range reply.Settings {
@@ -77,10 +127,18 @@ func (c *Client) Layout(ctx context.Context) (*Layout, error) {
 // Like the other calls that change nodes, AddNode requires an operator and feature level 4, and is safe to repeat. It
 // returns once the cluster has recorded the change. [Client.Layout] shows the progress.
 func (c *Client) AddNode(ctx context.Context, name, client, peer string) error {
-	return c.changeNode(ctx, &wire.NodeChange{Action: wire.NodeAdd, Node: name, Address: client, Peer: peer})
+	return c.AddNodeInZone(ctx, name, client, peer, "")
 }
 
-// RemoveNode makes a node pass its votes on, destroy its keys and exit.
+// AddNodeInZone is like [Client.AddNode] for a node that has a zone. Once the node runs, its own setting counts.
+func (c *Client) AddNodeInZone(ctx context.Context, name, client, peer, zone string) error {
+	if zone != "" && wire.CheckPrincipal(zone) != nil {
+		return errs.New(errs.CodeBadRequest, nil, "a zone must be an ASCII name without spaces, such as eu-west-1a")
+	}
+	return c.changeNode(ctx, &wire.NodeChange{Action: wire.NodeAdd, Node: name, Address: client, Peer: peer, Zone: zone})
+}
+
+// RemoveNode makes a node pass its groups on, destroy its keys and exit.
 func (c *Client) RemoveNode(ctx context.Context, name string) error {
 	return c.changeNode(ctx, &wire.NodeChange{Action: wire.NodeRemove, Node: name})
 }
@@ -101,12 +159,28 @@ func (c *Client) CancelRemoval(ctx context.Context, name string) error {
 	return c.changeNode(ctx, &wire.NodeChange{Action: wire.NodeCancel, Node: name})
 }
 
-// SetCopies sets the number of voters of each group to 3 or 5.
+// SetCopies sets the number of voters of each mail group to 3 or 5.
 func (c *Client) SetCopies(ctx context.Context, copies int) error {
 	if copies < 1 || copies > 255 {
 		return errs.New(errs.CodeBadRequest, nil, "copies must be 3 or 5")
 	}
 	return c.askControl(ctx, &wire.ClusterSet{Copies: uint8(copies)}, &wire.Done{})
+}
+
+// SetRepairAfter sets how long a node may be silent before other nodes get its groups. With 0, they never do.
+func (c *Client) SetRepairAfter(ctx context.Context, after time.Duration) error {
+	if after != 0 && after < time.Millisecond {
+		return errs.New(errs.CodeBadRequest, nil, "repair-after is negative or too short")
+	}
+	return c.askControl(ctx, &wire.ClusterSet{RepairAfterMillis: cmp.Or(after.Milliseconds(), -1)}, &wire.Done{})
+}
+
+// SetMoveRate limits each move of a group to a number of bytes per second. With 0, there is no limit.
+func (c *Client) SetMoveRate(ctx context.Context, bytesPerSecond int64) error {
+	if bytesPerSecond < 0 {
+		return errs.New(errs.CodeBadRequest, nil, "move-rate is negative")
+	}
+	return c.askControl(ctx, &wire.ClusterSet{MoveRate: cmp.Or(bytesPerSecond, -1)}, &wire.Done{})
 }
 
 func (c *Client) changeNode(ctx context.Context, m *wire.NodeChange) error {

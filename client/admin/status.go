@@ -18,7 +18,7 @@ import (
 type Status struct {
 	Cluster string // the cluster ID in hexadecimal
 	Health  string // [HealthOK] or one of the other Health constants
-	CanLose int    // how many more node failures the cluster can tolerate
+	CanLose int    // how many more node failures every group can tolerate
 	Nodes   []NodeStatus
 	Groups  []GroupStatus
 	Backups *Backups // nil if no node reported the backup status
@@ -36,7 +36,7 @@ type NodeStatus struct {
 	State         string // ok, starting, unreachable, quarantined, locked, full, seeding or stalled
 	Version       string // version of the node's software
 	Level         int    // the highest feature level that the node supports; 0 if unknown
-	Spare         bool   // the node does not count towards a quorum
+	Zone          string // empty if it has none, or if that is unknown
 	// CertificateEnds is when a certificate of the node expires. It is zero if no certificate is due for renewal.
 	CertificateEnds time.Time
 
@@ -51,6 +51,8 @@ type GroupStatus struct {
 	Term, Commit uint64
 	Applied      map[string]uint64 // the last applied log index, by node name
 	Level        int               // the group's current feature level
+	Voters       []string          // the nodes that count towards its quorum, in ascending order
+	CanLose      int               // how many more of them can fail
 }
 
 // Status queries every node for its own state and its view of the other nodes, and merges the replies. It fails only if
@@ -102,6 +104,9 @@ func (c *Client) Status(ctx context.Context) (*Status, error) {
 	for i, n := range nodes {
 		if at := slices.IndexFunc(s.Nodes, func(m NodeStatus) bool { return m.Node == n.ID }); at >= 0 {
 			s.Nodes[at].Info, s.Nodes[at].Err = infos[i], failures[i]
+			if infos[i] != nil {
+				s.Nodes[at].Zone = infos[i].Zone
+			}
 		}
 	}
 	s.judge(answers)
@@ -143,11 +148,11 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 		}
 	}
 	s := &Status{Cluster: hex.EncodeToString(best.Cluster[:]), Health: best.Health.String(), CanLose: int(best.CanLose)}
-	lost := 0 // nodes that the best answer counts on, and that do not answer or do not serve yet
+	var lost []string // nodes that the best answer counts on, and that do not answer or do not serve yet
 	for _, n := range best.Nodes {
 		state := NodeStatus{
 			Node: n.Node, Address: n.Address, State: n.State.String(), Version: n.Version, Level: int(n.Level()),
-			Spare: n.Spare(),
+			Zone: n.Zone(),
 		}
 		for _, a := range answers { // an older node does not say what others know
 			for _, other := range a.Nodes {
@@ -170,14 +175,17 @@ func mergeStatus(answers []*wire.ClusterStatusReply) *Status {
 				}
 			}
 		}
-		if n.State == wire.NodeOK && idle(state.State) && !state.Spare {
-			lost++
+		if n.State == wire.NodeOK && idle(state.State) {
+			lost = append(lost, n.Node)
 		}
 		s.Nodes = append(s.Nodes, state)
 	}
-	s.CanLose = max(s.CanLose-lost, 0)
 	slices.SortFunc(s.Nodes, func(a, b NodeStatus) int { return strings.Compare(a.Node, b.Node) })
 	s.mergeGroups(answers)
+	s.setVoters(best)
+	for _, node := range lost {
+		s.lose(node)
+	}
 	if s.Health == wire.HealthOK.String() && slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool {
 		return n.State != wire.NodeOK.String()
 	}) {
@@ -229,9 +237,9 @@ func (s *Status) mergeGroups(answers []*wire.ClusterStatusReply) {
 const (
 	HealthOK       = "ok"
 	HealthDegraded = "degraded"  // the cluster stores messages, but a node is down or has a problem
-	HealthNoQuorum = "no_quorum" // no majority of the nodes is running, connected and able to vote
+	HealthNoQuorum = "no_quorum" // no majority of the voters of a group is running, connected and able to vote
 	HealthNoLeader = "no_leader" // a group has no leader that responds to this client, as during an election
-	HealthFull     = "full"      // the disk of a node is nearly full; receiving still works
+	HealthFull     = "full"      // the disk of a voter is nearly full; receiving still works
 	HealthClosed   = "closed"    // the cluster was restored, and no operator has opened it
 	// HealthTimeAhead means that the cluster's time is so far ahead of the nodes' clocks that clients refuse to send.
 	HealthTimeAhead = "time_ahead"
@@ -254,7 +262,7 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 	case !s.Stores():
 	case slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return !led[g.Group] }):
 		s.Health, s.CanLose = HealthNoLeader, 0
-	case slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return !n.Spare && s.Full(n.Node) }):
+	case slices.ContainsFunc(s.Nodes, func(n NodeStatus) bool { return s.Votes(n.Node) && s.Full(n.Node) }):
 		s.Health = HealthFull
 	case s.Backups != nil && s.Backups.Closed:
 		s.Health = HealthClosed
@@ -268,10 +276,10 @@ func (s *Status) judge(answers []*wire.ClusterStatusReply) {
 // behindEntries is more than a group commits between the answers of two nodes.
 const behindEntries = 10_000
 
-// Behind reports whether a node lags so far behind the group's log that it should not be counted towards a quorum.
+// Behind reports whether a voter lags so far behind the group's log that it should not be counted towards a quorum.
 func (g GroupStatus) Behind(node string) bool {
 	applied, known := g.Applied[node]
-	return known && applied+behindEntries < g.Commit
+	return known && (g.Voters == nil || slices.Contains(g.Voters, node)) && applied+behindEntries < g.Commit
 }
 
 // discount corrects the health for nodes that call themselves ok, and would not keep a majority at work: one that is
@@ -286,9 +294,8 @@ func (s *Status) discount() {
 	for _, n := range s.Nodes {
 		behind := slices.ContainsFunc(s.Groups, func(g GroupStatus) bool { return g.Behind(n.Node) })
 		if sound[n.Node] && (behind || n.Info != nil && slices.ContainsFunc(n.Info.Peers, apart)) {
-			if sound[n.Node], degraded = false, true; !n.Spare {
-				s.CanLose = max(s.CanLose-1, 0)
-			}
+			sound[n.Node], degraded = false, true
+			s.lose(n.Node)
 		}
 		degraded = degraded || !n.CertificateEnds.IsZero() && n.CertificateEnds.Before(time.Now().Add(-s.ClockAhead))
 	}
@@ -310,7 +317,7 @@ func (s *Status) Full(node string) bool {
 type Zone struct {
 	Name    string
 	Nodes   []string // the nodes in the zone that responded
-	CanLose bool     // the working nodes in other zones form a majority
+	CanLose bool     // in every group, the working voters in other zones form a majority
 }
 
 // Zones returns the zones of the nodes that responded. A node without a zone is assumed to fail together with any zone.
@@ -329,16 +336,12 @@ func (s *Status) Zones() (all []Zone) {
 }
 
 func (s *Status) majorityOutside(zone string) bool {
-	left, voters := 0, 0
-	for _, n := range s.Nodes {
-		if !n.Spare {
-			voters++
-		}
-		if i := n.Info; i != nil && i.Votes && i.Zone != "" && i.Zone != zone && !idle(n.State) {
-			left++
-		}
-	}
-	return left > voters/2
+	return !slices.ContainsFunc(s.Groups, func(g GroupStatus) bool {
+		left := s.countVoters(g, func(n NodeStatus) bool {
+			return n.Info != nil && n.Info.Votes && n.Info.Zone != "" && n.Info.Zone != zone && !idle(n.State)
+		})
+		return left <= len(g.Voters)/2
+	})
 }
 
 // idle reports whether a node in a state does nothing for a majority.

@@ -18,15 +18,15 @@ func (d *diagnosis) quorum() {
 	var missing, empty, stalled []string
 	nodes := 0 // that vote
 	for _, n := range s.Nodes {
-		if !n.Spare {
+		if s.Votes(n.Node) {
 			nodes++
 		}
 		switch {
-		case n.Spare && n.Err != nil && n.State != wire.NodeSeeding.String():
+		case !s.Votes(n.Node) && n.Err != nil && n.State != wire.NodeSeeding.String():
 			d.silent(n)
-		case n.Spare && n.State == wire.NodeSeeding.String():
+		case !s.Votes(n.Node) && n.State == wire.NodeSeeding.String():
 			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").next("to watch it: sealmq node ls")
-		case n.Info != nil && !n.Info.Votes && !n.Spare, n.Err != nil && n.State == wire.NodeSeeding.String():
+		case n.Info != nil && !n.Info.Votes && s.Votes(n.Node), n.Err != nil && n.State == wire.NodeSeeding.String():
 			empty = append(empty, n.Node)
 			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
 				next("do not stop another node until this one is ok in: sealmq status")

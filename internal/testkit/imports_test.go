@@ -102,7 +102,7 @@ var arrows = map[string][]string{
 	"internal/local": {"broker", "internal/pki"},
 	"broker":         {"broker/server", "broker/node", "internal/network"},
 	"broker/server":  {"broker/node", "wire", "internal/pki"},
-	"broker/layout":  {"storage"},
+	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
 		"internal/filelock", "internal/rig"},
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},

@@ -44,8 +44,8 @@ func StatusOf(s *client.Status) Status {
 	}
 	for _, n := range s.Nodes {
 		node := StatusNode{
-			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version), Spare: n.Spare,
-			CertificateEnds: Time(n.CertificateEnds),
+			Node: n.Node, Address: n.Address, State: n.State, Version: human.Version(n.Version), Zone: n.Zone,
+			CanLose: s.CanLoseNode(n.Node), CertificateEnds: Time(n.CertificateEnds),
 		}
 		if i := n.Info; i != nil {
 			node.Disk = &StatusDisk{i.Disk.Total, i.Disk.Free, i.Disk.Reserve}
@@ -53,14 +53,14 @@ func StatusOf(s *client.Status) Status {
 		d.Nodes = append(d.Nodes, node)
 	}
 	for _, z := range s.Zones() {
-		d.Zones = append(d.Zones, StatusZone(z))
+		d.Zones = append(d.Zones, StatusZone{z.Name, z.Nodes, z.CanLose, groupNumbers(s.Crowded(z.Name))})
 	}
 	for _, g := range s.Groups {
 		applied := map[string]Uint64{}
 		for node, index := range g.Applied {
 			applied[node] = Uint64(index)
 		}
-		d.Groups = append(d.Groups, StatusGroup{int(g.Group), g.Leader, g.Term, g.Commit, applied})
+		d.Groups = append(d.Groups, StatusGroup{int(g.Group), g.Leader, g.Term, g.Commit, applied, g.Voters, g.CanLose})
 	}
 	return d
 }
@@ -88,12 +88,17 @@ func (d Status) render(p *page) {
 		}
 	}
 	p.table([]string{"NODE", "ADDRESS", "STATE", "LEADS GROUPS", "VERSION", "FREE", "RESERVE"}, rows)
+	d.renderNeeded(p)
 	for _, z := range d.Zones {
 		can := "cannot"
 		if z.CanLose {
 			can = "can"
 		}
 		p.line("%s lose zone %s (%s)", can, z.Name, strings.Join(z.Nodes, ", "))
+		if len(z.MajorityOf) > 0 {
+			p.line("warning: zone %s holds a majority of the voters of group(s) %s. A group needs nodes in three zones",
+				z.Name, joinNumbers(z.MajorityOf))
+		}
 	}
 	for _, n := range d.Nodes {
 		if n.State == "unreachable" {
@@ -126,11 +131,27 @@ func (d Status) render(p *page) {
 	}
 }
 
+// renderNeeded names the nodes that must not fail, unless the summary already says that all or none may.
+func (d Status) renderNeeded(p *page) {
+	var needed []string
+	dispensable := false
+	for _, n := range d.Nodes {
+		if !n.CanLose {
+			needed = append(needed, n.Node)
+		}
+		dispensable = dispensable || n.CanLose && n.State != "unreachable"
+	}
+	if dispensable && len(needed) > 0 {
+		p.line("can lose any one node except %s", strings.Join(needed, ", "))
+	}
+}
+
 // StatusZone is one zone and whether the cluster survives its loss.
 type StatusZone struct {
-	Name    string   `json:"name"`
-	Nodes   []string `json:"nodes"`
-	CanLose bool     `json:"can_lose"`
+	Name       string   `json:"name"`
+	Nodes      []string `json:"nodes"`
+	CanLose    bool     `json:"can_lose"`
+	MajorityOf []int    `json:"majority_of,omitempty"` // the groups that have at least half of their voters in the zone
 }
 
 // StatusDisk is the disk space of one node.
@@ -146,7 +167,8 @@ type StatusNode struct {
 	Address string `json:"address"`
 	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full or seeding
 	Version string `json:"version"`
-	Spare   bool   `json:"spare,omitempty"` // the node does not vote
+	Zone    string `json:"zone,omitempty"`
+	CanLose bool   `json:"can_lose"` // all groups have a quorum without this node
 	// CertificateEnds is the expiry time of the node's certificates. It is set only when they are due for renewal.
 	CertificateEnds Time        `json:"certificate_ends,omitzero"`
 	Disk            *StatusDisk `json:"disk,omitempty"`
@@ -159,6 +181,8 @@ type StatusGroup struct {
 	Term    uint64            `json:"term,string"`
 	Commit  uint64            `json:"commit,string"`
 	Applied map[string]Uint64 `json:"applied"`
+	Voters  []string          `json:"voters,omitempty"`
+	CanLose int               `json:"can_lose"`
 }
 
 // TimeState describes anomalies of the cluster's time.

@@ -1,7 +1,12 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/human"
@@ -9,76 +14,184 @@ import (
 
 // NodeList is the result of "node ls", and of the commands that change nodes.
 type NodeList struct {
-	Kind   string     `json:"kind"`
-	Copies int        `json:"copies"`
-	Voters int        `json:"voters"`
-	Items  []NodeItem `json:"items"`
+	Kind               string `json:"kind"`
+	Copies             int    `json:"copies"`
+	RepairAfterSeconds int64  `json:"repair_after_seconds"` // 0 is off
+	MoveRate           int64  `json:"move_rate"`            // bytes per second; 0 is off
+	// Settled is true if no node and no group waits for anything.
+	Settled   bool        `json:"settled"`
+	MovesLeft int         `json:"moves_left"` // the copies of groups that are still to be made
+	BytesLeft int64       `json:"bytes_left"`
+	Items     []NodeItem  `json:"items"`
+	Groups    []GroupItem `json:"groups"`
 	// Dir is the directory that "node add" has created for the new node.
 	Dir string `json:"dir,omitempty"`
 }
 
 // NodeItem is a node of a [NodeList].
 type NodeItem struct {
-	Node       string `json:"node"`
-	Client     string `json:"client"`
-	Peer       string `json:"peer"`
-	State      string `json:"state"` // added, joining, member, leaving, wiping, forced or removed
-	Voter      bool   `json:"voter"`
-	Responds   bool   `json:"responds"`
-	Destroyed  bool   `json:"destroyed"`
-	WaitsFor   string `json:"waits_for,omitempty"`
-	DoneBytes  uint64 `json:"done_bytes,omitempty"`
-	TotalBytes uint64 `json:"total_bytes,omitempty"`
+	Node          string `json:"node"`
+	Client        string `json:"client"`
+	Peer          string `json:"peer"`
+	Zone          string `json:"zone,omitempty"`
+	State         string `json:"state"`  // added, joining, member, leaving, wiping, forced or removed
+	Groups        []int  `json:"groups"` // in which it should vote
+	Leads         []int  `json:"leads"`
+	Responds      bool   `json:"responds"`
+	SilentSeconds int64  `json:"silent_seconds,omitempty"`
+	Destroyed     bool   `json:"destroyed"`
+	Waiting
+}
+
+// GroupItem is a group of a [NodeList].
+type GroupItem struct {
+	Group    int      `json:"group"`
+	Voters   []string `json:"voters"` // the preferred leader comes first
+	Learners []string `json:"learners,omitempty"`
+	Leaving  []string `json:"leaving,omitempty"`
+	Leader   string   `json:"leader"`
+	Bytes    int64    `json:"bytes"`
+	Waiting
+}
+
+// Waiting is what a node or a group waits for, with the progress of the transfer if there is one.
+type Waiting struct {
+	WaitsFor    string `json:"waits_for,omitempty"`
+	DoneBytes   uint64 `json:"done_bytes,omitempty"`
+	TotalBytes  uint64 `json:"total_bytes,omitempty"`
+	LeftSeconds int64  `json:"left_seconds,omitempty"`
+}
+
+func waitingOf(waitsFor string, t admin.Transfer) Waiting {
+	return Waiting{waitsFor, t.DoneBytes, t.TotalBytes, int64((t.Left + time.Second - 1) / time.Second)}
+}
+
+// Progress says what is waited for, and how far it is.
+func (w Waiting) Progress() string {
+	if w.TotalBytes == 0 {
+		return w.WaitsFor
+	}
+	left := ""
+	if w.LeftSeconds > 0 {
+		left = ", about " + human.Span(w.LeftSeconds) + " left"
+	}
+	return fmt.Sprintf("%s (%s of %s%s)", w.WaitsFor, human.Bytes(int64(w.DoneBytes)), human.Bytes(int64(w.TotalBytes)),
+		left)
 }
 
 // NodeListOf describes a layout. Unless all is true, it omits the removed nodes whose disks are destroyed.
 func NodeListOf(l *admin.Layout, all bool) NodeList {
-	d := NodeList{Kind: "NodeList", Copies: l.Copies, Items: []NodeItem{}}
+	d := NodeList{
+		Kind: "NodeList", Copies: l.Copies, RepairAfterSeconds: int64(l.RepairAfter / time.Second),
+		MoveRate: l.MoveRate, Settled: l.Settled(), MovesLeft: l.MovesLeft, BytesLeft: l.BytesLeft,
+		Items: []NodeItem{}, Groups: []GroupItem{},
+	}
+	for _, g := range l.Groups {
+		d.Groups = append(d.Groups, GroupItem{
+			int(g.Group), g.Voters, g.Learners, g.Leaving, g.Leader, g.Bytes, waitingOf(g.WaitsFor, g.Transfer),
+		})
+	}
 	for _, n := range l.Nodes {
-		if n.Voter {
-			d.Voters++
+		if !all && n.State == admin.NodeRemoved && n.Destroyed {
+			continue
 		}
-		if all || n.State != admin.NodeRemoved || !n.Destroyed {
-			d.Items = append(d.Items, NodeItem{
-				n.Name, n.Client, n.Peer, n.State, n.Voter, n.Responds, n.Destroyed, n.WaitsFor, n.DoneBytes,
-				n.TotalBytes,
-			})
+		item := NodeItem{
+			Node: n.Name, Client: n.Client, Peer: n.Peer, Zone: n.Zone, State: n.State, Groups: []int{}, Leads: []int{},
+			Responds: n.Responds, Destroyed: n.Destroyed, Waiting: waitingOf(n.WaitsFor, n.Transfer),
 		}
+		if n.State != admin.NodeRemoved && n.State != admin.NodeAdded {
+			item.SilentSeconds = int64(n.SilentFor / time.Second)
+		}
+		for _, g := range d.Groups {
+			if slices.Contains(g.Voters, n.Name) {
+				item.Groups = append(item.Groups, g.Group)
+			}
+			if g.Leader == n.Name {
+				item.Leads = append(item.Leads, g.Group)
+			}
+			// A node that is leaving waits for the transfer to its successor.
+			if n.State == admin.NodeLeaving && slices.Contains(g.Leaving, n.Name) && g.TotalBytes > 0 {
+				item.Waiting = Waiting{n.WaitsFor, g.DoneBytes, g.TotalBytes, g.LeftSeconds}
+			}
+		}
+		d.Items = append(d.Items, item)
 	}
 	return d
 }
 
-// Progress says what a node is waiting for, and how far it is.
-func (n NodeItem) Progress() string {
-	if n.TotalBytes == 0 {
-		return n.WaitsFor
+// Remaining describes the copies that are still to be made, or returns "" if there are none.
+func (d NodeList) Remaining() string {
+	if d.MovesLeft == 0 {
+		return ""
 	}
-	return fmt.Sprintf("%s (%s of %s)", n.WaitsFor, human.Bytes(int64(n.DoneBytes)), human.Bytes(int64(n.TotalBytes)))
+	return fmt.Sprintf("%d move(s) with %s to go", d.MovesLeft, human.Bytes(d.BytesLeft))
+}
+
+func groupNumbers(groups []uint16) (numbers []int) {
+	for _, g := range groups {
+		numbers = append(numbers, int(g))
+	}
+	return numbers
+}
+
+func joinNumbers(numbers []int) string {
+	words := make([]string, len(numbers))
+	for i, n := range numbers {
+		words[i] = strconv.Itoa(n)
+	}
+	return cmp.Or(strings.Join(words, ","), "-")
 }
 
 func (d NodeList) render(p *page) {
-	rows := make([][]string, len(d.Items))
-	for i, n := range d.Items {
-		role, responds := "spare", "no"
-		switch {
-		case n.Voter:
-			role = "voter"
-		case n.State != admin.NodeMember:
-			role = "-"
-		}
+	tabulate(p, d.Items, "NODE, ADDRESS, ZONE, STATE, RESPONDS, GROUPS, LEADS", func(n NodeItem) []string {
+		responds := "no"
 		if n.Responds {
 			responds = "yes"
 		}
-		rows[i] = []string{n.Node, n.Client, n.State, role, responds}
+		return []string{n.Node, n.Client, cmp.Or(n.Zone, "-"), n.State, responds, joinNumbers(n.Groups), joinNumbers(n.Leads)}
+	})
+	repair, rate := "off", "off"
+	if d.RepairAfterSeconds > 0 {
+		repair = human.Span(d.RepairAfterSeconds)
 	}
-	p.table([]string{"NODE", "ADDRESS", "STATE", "ROLE", "RESPONDS"}, rows)
-	p.line("copies=%d, voters: %d, so %d may fail", d.Copies, d.Voters, max(d.Voters-1, 0)/2)
+	if d.MoveRate > 0 {
+		rate = human.Bytes(d.MoveRate) + "/s"
+	}
+	p.line("copies: %d, repair-after: %s, move-rate: %s", d.Copies, repair, rate)
+	fewest := d.Copies
+	for _, g := range d.Groups {
+		fewest = min(fewest, len(g.Voters))
+	}
+	if fewest < d.Copies && d.Settled {
+		p.line("groups have only %d of %d voters, so %d may fail. Add nodes: sealmq node add NAME=HOST:PORT", fewest,
+			d.Copies, (fewest-1)/2)
+	}
 	for _, n := range d.Items {
-		if n.WaitsFor != "" {
-			p.line("%s: %s", n.Node, n.Progress())
-		} else if n.State == admin.NodeRemoved && !n.Destroyed {
-			p.line("%s: its disk may still be readable, so no erasure is complete. When you have destroyed it, run: "+
-				"sealmq node rm %[1]s --destroyed", n.Node)
+		d.renderNode(p, n)
+	}
+	for _, g := range d.Groups {
+		if g.WaitsFor != "" {
+			p.line("group %d: %s", g.Group, g.Progress())
 		}
+	}
+	if d.MovesLeft > 0 {
+		p.line("%s", d.Remaining())
+	}
+}
+
+func (d NodeList) renderNode(p *page, n NodeItem) {
+	switch left := d.RepairAfterSeconds - n.SilentSeconds; {
+	case n.WaitsFor != "":
+		p.line("%s: %s", n.Node, n.Progress())
+	case n.State == admin.NodeRemoved && !n.Destroyed:
+		p.line("%s: its disk may still be readable, so no erasure is complete. When you have destroyed it, run: "+
+			"sealmq node rm %[1]s --destroyed", n.Node)
+	case n.State != admin.NodeMember || n.Responds:
+	case left > 0 && len(n.Groups) > 0:
+		p.line("%s: it has not responded for %s. In %s, other nodes take its groups if they can", n.Node,
+			human.Span(n.SilentSeconds), human.Span(left))
+	default:
+		p.line("%s: it has not responded for %s. Start it, or if it is dead, run: sealmq node rm %[1]s --force", n.Node,
+			human.Span(n.SilentSeconds))
 	}
 }

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/human"
 )
 
 // NodeChange adds and removes nodes. Each method makes one request, updates the operator's files, and then only watches
@@ -33,25 +33,46 @@ func (c *NodeChange) Cancel(ctx context.Context, name string) (d api.NodeList, e
 	return c.watch(ctx, name, admin.NodeMember)
 }
 
-// SetCopies sets the number of voters of each group.
-func (c *NodeChange) SetCopies(ctx context.Context, copies int) (d api.NodeList, err error) {
-	if err := c.do(ctx, func(ctx context.Context) error { return c.Admin.SetCopies(ctx, copies) }); err != nil {
+// ClusterSettings are new values for the settings of a cluster. nil leaves a setting unchanged, and 0 turns it off.
+type ClusterSettings struct {
+	Copies      *int
+	RepairAfter *time.Duration
+	MoveRate    *int64
+}
+
+// Set changes settings of the cluster. If the copies are among them, it waits until the groups have moved.
+func (c *NodeChange) Set(ctx context.Context, s ClusterSettings) (d api.NodeList, err error) {
+	err = c.do(ctx, func(ctx context.Context) (err error) {
+		if s.MoveRate != nil { // first, so that it applies to the moves that the other settings cause
+			err = c.Admin.SetMoveRate(ctx, *s.MoveRate)
+		}
+		if s.RepairAfter != nil && err == nil {
+			err = c.Admin.SetRepairAfter(ctx, *s.RepairAfter)
+		}
+		if s.Copies != nil && err == nil {
+			err = c.Admin.SetCopies(ctx, *s.Copies)
+		}
+		return err
+	})
+	if err != nil {
 		return d, err
 	}
 	return c.watchUntil(ctx, func(d api.NodeList) (*api.NodeItem, error) {
-		present := 0
-		for _, n := range d.Items {
-			if n.WaitsFor != "" {
-				return &n, nil
-			} else if n.State != admin.NodeRemoved {
-				present++
-			}
+		if s.Copies == nil {
+			return nil, nil
 		}
-		if d.Voters != d.Copies && present >= d.Copies {
-			return &api.NodeItem{Node: "the cluster", WaitsFor: "it needs spares that respond and have all data"}, nil
-		}
-		return nil, nil
+		return pendingGroup(d, func(api.GroupItem) bool { return true }), nil
 	})
+}
+
+// pendingGroup describes one of the chosen groups that waits for something, preferably one that is being copied.
+func pendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api.NodeItem) {
+	for _, g := range d.Groups {
+		if g.WaitsFor != "" && chosen(g) && (pending == nil || g.TotalBytes > pending.TotalBytes) {
+			pending = &api.NodeItem{Node: fmt.Sprint("group ", g.Group), Waiting: g.Waiting}
+		}
+	}
+	return pending
 }
 
 func (c *NodeChange) do(ctx context.Context, request func(context.Context) error) error {
@@ -66,7 +87,7 @@ func (c *NodeChange) layout(ctx context.Context) (*admin.Layout, error) {
 	return c.Admin.Layout(ctx)
 }
 
-// watch waits until a node has reached a state and has its votes.
+// watch waits until a node has reached a state, and the moves to it are done.
 func (c *NodeChange) watch(ctx context.Context, name, state string) (api.NodeList, error) {
 	return c.watchUntil(ctx, func(d api.NodeList) (*api.NodeItem, error) {
 		n := api.NodeItem{State: admin.NodeRemoved}
@@ -80,14 +101,15 @@ func (c *NodeChange) watch(ctx context.Context, name, state string) (api.NodeLis
 			return nil, fail.Exists(fmt.Sprintf("another command has changed %s meanwhile: its state is %s", name,
 				n.State), "to see who has done that, run: sealmq audit ls")
 		}
-		return nil, nil
+		return pendingGroup(d, func(g api.GroupItem) bool {
+			return slices.Contains(g.Voters, name) && len(g.Leaving) > 0
+		}), nil
 	})
 }
 
 // watchUntil shows the progress of the node that pending returns, until there is none.
 func (c *NodeChange) watchUntil(ctx context.Context, pending func(api.NodeList) (*api.NodeItem, error),
 ) (d api.NodeList, err error) {
-	var eta estimate
 	for {
 		l, err := c.layout(ctx)
 		if err == nil {
@@ -96,7 +118,7 @@ func (c *NodeChange) watchUntil(ctx context.Context, pending func(api.NodeList) 
 			if n == nil || c.NoWait {
 				return d, err
 			}
-			c.Step("%s: %s%s", n.Node, n.Progress(), eta.left(n, time.Now()))
+			c.Step("%s", strings.TrimSuffix(n.Node+": "+n.Progress()+"; "+d.Remaining(), "; "))
 		} else if ctx.Err() == nil && (c.NoWait || !fail.Temporary(err)) {
 			return d, err
 		}
@@ -106,22 +128,4 @@ func (c *NodeChange) watchUntil(ctx context.Context, pending func(api.NodeList) 
 		case <-time.After(watchEvery):
 		}
 	}
-}
-
-// estimate extrapolates the rate at which a node copies.
-type estimate struct {
-	since      time.Time
-	from, last uint64
-}
-
-// left returns a note about the remaining time, or "" if the rate is unknown.
-func (e *estimate) left(n *api.NodeItem, now time.Time) string {
-	if e.since.IsZero() || n.DoneBytes < e.last || n.TotalBytes == 0 { // the bodies are counted after the snapshot
-		e.since, e.from = now, n.DoneBytes
-	}
-	if e.last = n.DoneBytes; e.last == e.from {
-		return ""
-	}
-	seconds := now.Sub(e.since).Seconds() * float64(n.TotalBytes-n.DoneBytes) / float64(e.last-e.from)
-	return ", about " + human.Span(int64(seconds)+1) + " left"
 }

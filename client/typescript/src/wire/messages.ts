@@ -411,17 +411,32 @@ const principalItem = message({
 
 const nodeSettings = list(struct({ key: token(), value: token(0, 65_536) }), 256)
 
+const transfer = struct(each(varint(), 'done_bytes', 'total_bytes', 'left_millis'))
+
 const listedNode = message({
   node,
-  address: token(),
-  peer: token(),
-  state: token(),
-  voter: bool,
+  ...each(token(), 'address', 'peer', 'zone', 'state'),
   responds: bool,
   destroyed: bool,
+  silent_millis: varint(),
   waits_for: text(),
-  done_bytes: varint(),
-  total_bytes: varint(),
+  transfer,
+})
+
+const listedGroup = message({
+  ...each(list(node, 1024), 'voters', 'learners', 'leaving'),
+  leader: node,
+  bytes: varint(),
+  waits_for: text(),
+  transfer,
+})
+
+const nodeListReply = message({
+  copies: u8(),
+  ...each(varint(), 'repair_after_millis', 'move_rate', 'moves_left', 'bytes_left'),
+  nodes: list(listedNode, 1024),
+  groups: list(listedGroup, 4096),
+  settings: nodeSettings,
 })
 
 const nodeInfo = message({
@@ -573,9 +588,9 @@ export const MESSAGES = {
   mailbox_ensure: [190, message({ owner_key: fixed(32), lineage: bytes(0, 4096), items: list(ensured, 128) })],
   mailbox_ensure_reply: [191, message({ items: list(message({ code: u16(), detail: text() }), 128) })],
   node_list: [202, message({})],
-  node_list_reply: [203, message({ copies: u8(), nodes: list(listedNode, 1024), settings: nodeSettings })],
-  node_change: [204, message({ action: u8(), node, address: token(), peer: token() })],
-  cluster_set: [205, message({ copies: u8() })],
+  node_list_reply: [203, nodeListReply],
+  node_change: [204, message({ action: u8(), node, address: token(), peer: token(), zone: token() })],
+  cluster_set: [205, message({ copies: u8(), repair_after_millis: i64, move_rate: i64 })],
   upload_list: [208, message({ name, after: varint(), limit })],
   upload_list_reply: [209, message({ items: list(unfinished), next: varint() })],
   upload_discard: [210, message({ mailbox, seqs })],

@@ -180,7 +180,7 @@ func (k *kitCommand) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit
 		k.Out.Line("warning: a certificate is missing from the kit: " + err.Error())
 	}
 	for _, n := range now.Nodes {
-		if !n.Spare { // all nodes of a restored cluster vote
+		if now.Votes(n.Node) {
 			kit.Members = append(kit.Members, n.Node+"="+n.Address)
 		}
 		if n.Info == nil {

@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"context"
-	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,11 +13,12 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/parse"
 )
 
-const nodeHelp = `Nodes join and leave while the cluster serves clients. Every node stores all messages.
-Three or five nodes vote, and any others are spares, which take over the votes of nodes
-that are removed.
+const nodeHelp = `Nodes join and leave while the cluster serves clients. Each group of mailboxes lives on
+three or five of the nodes, so more nodes add capacity. The cluster moves groups to
+balance the nodes, to spread each group over zones, and to replace nodes that stay down.
 
 Each change is recorded in the cluster, which then carries it out. The command only shows
 the progress, so you can interrupt it and run it again.`
@@ -31,7 +32,7 @@ func NewNodeCommand(a *cli.App) *cobra.Command {
 func newNodeList(a *cli.App) *cobra.Command {
 	var all bool
 	c := &cobra.Command{
-		Use: "ls", Short: "List the nodes, and what each is waiting for", Args: cobra.NoArgs,
+		Use: "ls", Short: "List the nodes, their groups, and the running moves", Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
 			l, err := admin.New(c).Layout(ctx)
 			if err != nil {
@@ -75,31 +76,64 @@ func newNodeCancel(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "cancel NODE", Short: "Keep a node that is being removed",
 		Long: "Takes back an unfinished \"sealmq node rm\". That is possible until the node begins to\n" +
-			"destroy its keys. If a spare has taken over its votes, the node becomes a spare.",
+			"destroy its keys. If it has passed groups on, it gets a fair share back.",
 	}
 	return changing(a, c, nil, func(ctx context.Context, n *ops.NodeChange, name string) (api.NodeList, error) {
 		return n.Cancel(ctx, name)
 	})
 }
 
-const clusterSetHelp = `Sets the number of nodes that vote in each group. A send succeeds when a majority of
-them has stored the message. With copies=3 one node may fail, and with copies=5 two may.
+const clusterSetHelp = `Changes one or more settings of the running cluster. "sealmq node ls" shows them.
 
-To go to five, add nodes first. To go back to three, set copies=3 and then remove nodes.`
+copies=3|5 is the number of nodes that hold each group. A send succeeds when a majority
+of them has stored the message. With 3 copies one node may fail, and with 5 two may. To
+go to five, add nodes first. The command waits until all groups have their copies.
+
+repair-after=DURATION|off is how long a node may be down before other nodes take its
+groups (default 30m).
+
+move-rate=SIZE|off limits each move of a group to that many bytes per second (default
+50MiB).`
 
 // NewClusterCommand returns the command "sealmq cluster".
 func NewClusterCommand(a *cli.App) *cobra.Command {
+	var settings ops.ClusterSettings
 	set := &cobra.Command{
-		Use: "set copies=3|5", Short: "Set how many nodes vote in each group", Long: clusterSetHelp,
-		Example: "  sealmq cluster set copies=5",
+		Use: "set NAME=VALUE...", Short: "Set the number of copies, the repair delay or the rate of moves",
+		Long:    clusterSetHelp,
+		Example: "  sealmq cluster set copies=5\n  sealmq cluster set repair-after=2h move-rate=off",
+		PreRunE: func(_ *cobra.Command, args []string) (err error) {
+			settings, err = parseClusterSettings(args)
+			return err
+		},
 	}
-	return cli.Group("cluster", "Change the settings of the whole cluster", "",
-		changing(a, set, nil, func(ctx context.Context, n *ops.NodeChange, arg string) (d api.NodeList, err error) {
-			value, known := strings.CutPrefix(arg, "copies=")
-			copies, err := strconv.Atoi(value)
-			if !known || err != nil {
-				return d, fail.Usage("%q is not a setting of the cluster: use copies=3 or copies=5", arg)
+	changing(a, set, nil, func(ctx context.Context, n *ops.NodeChange, _ string) (api.NodeList, error) {
+		return n.Set(ctx, settings)
+	})
+	set.Args = cobra.MinimumNArgs(1)
+	return cli.Group("cluster", "Change the settings of the whole cluster", "", set)
+}
+
+func parseClusterSettings(args []string) (s ops.ClusterSettings, err error) {
+	for _, arg := range args {
+		switch name, value, _ := strings.Cut(arg, "="); name {
+		case "copies":
+			s.Copies = new(int)
+			*s.Copies, err = parse.Count(value)
+		case "repair-after":
+			if s.RepairAfter = new(time.Duration); value != "off" {
+				*s.RepairAfter, err = parse.Span(value)
 			}
-			return n.SetCopies(ctx, copies)
-		}))
+		case "move-rate":
+			if s.MoveRate = new(int64); value != "off" {
+				*s.MoveRate, err = parse.Size(value)
+			}
+		default:
+			return s, fail.Usage("%q is not a setting of the cluster: use copies, repair-after or move-rate", arg)
+		}
+		if err != nil {
+			return s, fail.Usage("%s: %v", arg, err)
+		}
+	}
+	return s, nil
 }

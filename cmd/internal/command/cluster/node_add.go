@@ -21,8 +21,9 @@ const nodeAddHelp = `Adds a node, and creates its configuration, certificates, r
 Clients reach the node at HOST:PORT, and other nodes at the next port. Copy the directory
 to that host, and start the node with "sealmq server". No other node needs a change.
 
-The node copies all data, and votes only when it has everything. The number of voters
-grows from one to three once there are three nodes. For five, see "sealmq cluster set".
+The node then takes its share of the groups, and the command waits for that. It votes in
+a group only when it has all of its data. A single node gets its second and third copy
+once there are three nodes. For five copies, see "sealmq cluster set".
 
 If the machine with the CAs cannot reach the cluster, run the command twice: there with
 --offline, which only creates the files, and on a machine without the CAs, where it only
@@ -97,8 +98,8 @@ func orOffline(a *cli.App, c *cobra.Command, ca *string, usage string,
 	return c
 }
 
-const nodeRemoveHelp = `Removes a node. A spare takes over its votes, so a cluster without a spare needs a new
-node first. When all voters have all data, the node destroys its data keys and exits with
+const nodeRemoveHelp = `Removes a node. Its groups move to the other nodes, so at least as many must remain as
+there are copies. When no group needs it, the node destroys its data keys and exits with
 code 7. Its certificates are no longer renewed.
 
 --force removes a dead node, even if fewer voters remain. Its disk stays readable, so no

@@ -1,0 +1,52 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/sealmq/sealmq/broker/node"
+)
+
+// quorum describes the voters of a group as this node sees them.
+type quorum struct {
+	voters    []string // in ascending order
+	margin    int      // the working voters beyond a majority; negative if there are too few
+	promoting int      // the voters that respond, but whose present replicas have no vote yet
+}
+
+// quorums describes all groups. During a move it goes by the nodes that really vote, and not by the layout.
+func (s *Server) quorums(members []node.MemberStatus, working map[string]bool) map[uint16]quorum {
+	newest := map[uint16]node.Holding{}
+	votes := map[string]map[uint16]bool{}
+	for _, m := range members {
+		if s.node.LayoutVersion() == 0 {
+			break
+		}
+		for _, h := range s.node.Holdings(m.Node) {
+			if votes[m.Node] == nil {
+				votes[m.Node] = map[uint16]bool{}
+			}
+			if votes[m.Node][h.Group] = h.Vote; h.Applied >= newest[h.Group].Applied {
+				newest[h.Group] = h
+			}
+		}
+	}
+	all := map[uint16]quorum{}
+	for _, g := range s.groups() {
+		voters := newest[g.ID()].Voters
+		if len(voters) == 0 {
+			voters = s.node.Placement(g.ID()).Voters
+		}
+		q := quorum{voters: slices.Sorted(slices.Values(voters)), margin: -(len(voters)/2 + 1)}
+		for _, m := range members {
+			switch hasVote := !m.NoVote || votes[m.Node][g.ID()]; {
+			case !slices.Contains(voters, m.Node):
+			case working[m.Node] && hasVote:
+				q.margin++
+			case m.Reachable && !m.Stalled && !hasVote:
+				q.promoting++
+			}
+		}
+		all[g.ID()] = q
+	}
+	return all
+}
