@@ -63,7 +63,7 @@ test-race: ## the packages with concurrent code under the race detector; needs a
 	$(TEST) -p 2 -parallel 4 $(RACE) $(filter-out $(RANDOM:/...=),$(RACED))
 
 test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests
-	$(TEST) ./cmd/sealmq ./broker/clustertest ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)
+	$(TEST) ./cmd/sealmq ./broker/clustertest ./broker/layout ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)
 
 test-tools: ## the tests that need root, systemd, curl, jq or promtool
 	$(TEST) $(TOOLS)

@@ -76,7 +76,8 @@ const (
 // ClusterSet changes the settings of the cluster. The leader of the control group replies with [Done].
 type ClusterSet struct {
 	Copies uint8 // the number of voters of each mail group; 0 leaves it unchanged
-	// For RepairAfterMillis and MoveRate, see [NodeListReply]. 0 leaves one unchanged, and a negative value turns it off.
+	// For RepairAfterMillis and MoveRate, see [NodeListReply]. 0 leaves one unchanged, and a negative value turns it
+	// off.
 	RepairAfterMillis, MoveRate int64
 	Options                     Options
 }

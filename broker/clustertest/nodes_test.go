@@ -123,7 +123,8 @@ func testNewNodeVotesOnlyWithAllBodies(t *testing.T) {
 	f.finish()
 }
 
-// Nodes that never start, or stop while they hold no mail group, must not count for the clocks, for backups or for the quorum.
+// Nodes that never start, or stop while they hold no mail group, must not count for the clocks, for backups or for the
+// quorum.
 func TestAbsentNewNodesStopNothing(t *testing.T) { simulate(t, testAbsentNewNodesStopNothing) }
 
 func testAbsentNewNodesStopNothing(t *testing.T) {

@@ -116,7 +116,8 @@ func testMovesKeepTheirRate(t *testing.T) {
 	check(t, f.ops.SetMoveRate(ctx, 0))
 	f.isTold("n1")
 	events := try(f.ops.AuditLog(ctx, 0, time.Time{})).in(t).Events
-	if text := fmt.Sprint(events); !strings.Contains(text, "move-rate=65536") || !strings.Contains(text, "move-rate=off") {
+	text := fmt.Sprint(events)
+	if !strings.Contains(text, "move-rate=65536") || !strings.Contains(text, "move-rate=off") {
 		t.Errorf("the audit log has %s", text)
 	}
 	f.finish()

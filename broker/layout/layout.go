@@ -83,11 +83,15 @@ func clone(l *Layout) *Layout {
 	return &c
 }
 
-// with and without return a new list of names.
+// with, without and except return a new list of names.
 func with(names []string, name string) []string { return append(without(names, name), name) }
 
 func without(names []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(other string) bool { return other == name })
+}
+
+func except(names, others []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(others, name) })
 }
 
 // Equal reports whether two layouts have the same version and content.

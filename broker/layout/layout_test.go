@@ -36,12 +36,16 @@ func parse(text string) *Layout {
 	for word := range strings.FieldsSeq(nodes) {
 		word, state, _ := strings.Cut(word, ":")
 		name, zone, _ := strings.Cut(word, "@")
-		l.Nodes = append(l.Nodes, Node{Name: name, Client: name + ":1", Peer: name + ":2", Zone: zone, State: states[state]})
+		l.Nodes = append(l.Nodes, Node{
+			Name: name, Client: name + ":1", Peer: name + ":2", Zone: zone, State: states[state],
+		})
 	}
 	for word := range strings.FieldsSeq(groups) {
 		word, leaving, _ := strings.Cut(word, "-")
 		voters, learners, _ := strings.Cut(word, "+")
-		l.Groups = append(l.Groups, Placement{Voters: letters(voters), Learners: letters(learners), Leaving: letters(leaving)})
+		l.Groups = append(l.Groups, Placement{
+			Voters: letters(voters), Learners: letters(learners), Leaving: letters(leaving),
+		})
 	}
 	for _, n := range l.Nodes {
 		if control := &l.Groups[0]; present(&n) && n.State != storage.NodeAdded && !control.Has(n.Name) {
@@ -374,7 +378,8 @@ func TestEdits(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	for _, c := range []struct{ layout, facts, node, want string }{
-		{"a b c d | abc abc+d-c bca cab abc", "copying:1d", "d", "3 groups to take; group 1: d is copying it, to replace c"},
+		{"a b c d | abc abc+d-c bca cab abc", "copying:1d", "d",
+			"3 groups to take; group 1: d is copying it, to replace c"},
 		{"a b c d e | abcde abc bca", "silent:e", "d", "does not move while these nodes do not respond: e"},
 		{"a:leaving b c d:added | abc abc", "silent:d", "a", "it waits for d to respond"},
 		{"a:leaving b c d | abc abc", "silent:b", "a", "these do not: b"},
@@ -406,7 +411,8 @@ func numbered(nodes, zones int) (all []Node) {
 
 func TestNewClusterIsBalanced(t *testing.T) {
 	for _, c := range []struct{ nodes, zones, groups, copies int }{
-		{1, 0, 4, 1}, {3, 0, 4, 3}, {5, 0, 4, 5}, {6, 0, 4, 3}, {6, 3, 8, 3}, {12, 3, 4, 3}, {12, 4, 16, 3}, {40, 5, 63, 3},
+		{1, 0, 4, 1}, {3, 0, 4, 3}, {5, 0, 4, 5}, {6, 0, 4, 3}, {6, 3, 8, 3}, {12, 3, 4, 3},
+		{12, 4, 16, 3}, {40, 5, 63, 3},
 	} {
 		l := Spread(numbered(c.nodes, c.zones), c.groups)
 		p := newPlanner(l, viewOf(l, ""))

@@ -14,7 +14,7 @@ import (
 
 // Targets returns the learners of a mail group that are to become voters.
 func Targets(g Placement) []string {
-	return slices.DeleteFunc(slices.Clone(g.Learners), func(name string) bool { return slices.Contains(g.Leaving, name) })
+	return except(g.Learners, g.Leaving)
 }
 
 // source returns the voter that is to be replaced by the target, or "".

@@ -139,9 +139,9 @@ func (p *planner) complete(id int, name string) bool {
 }
 
 // unready returns the voters of a group, other than one, that lack data or their vote.
-func (p *planner) unready(id int, except string) (names []string) {
+func (p *planner) unready(id int, ignored string) (names []string) {
 	for _, name := range p.Groups[id].Voters {
-		if r := p.view.Groups[id].Replicas[name]; name != except && !(r.Complete && r.Votes) {
+		if r := p.view.Groups[id].Replicas[name]; name != ignored && !(r.Complete && r.Votes) {
 			names = append(names, name)
 		}
 	}

@@ -113,7 +113,7 @@ func (p *planner) groupWaitsFor(id int, newcomers []string, changes bool) string
 	copying := slices.IndexFunc(targets, func(name string) bool { return !p.complete(id, name) })
 	from := cmp.Or(source(g), needy)
 	unready := p.unready(id, from)
-	extra := slices.DeleteFunc(slices.Clone(seen.Voters), func(name string) bool { return slices.Contains(g.Voters, name) })
+	extra := except(seen.Voters, g.Voters)
 	ending := len(extra) > 0 || len(g.Leaving) > bit(source(g) != "")
 	switch {
 	case p.view.lacksQuorum(p.Layout, id):

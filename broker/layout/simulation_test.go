@@ -51,7 +51,8 @@ func (w *world) quorum(voters []string) bool {
 func (w *world) view() *View {
 	v, used := &View{Nodes: map[string]Seen{}}, map[string]int64{}
 	for id, g := range w.groups {
-		seen := GroupSeen{w.quorum(g.voters), g.voters, g.learners, modelGroupBytes * int64(bit(id > 0)), map[string]Replica{}}
+		size := modelGroupBytes * int64(bit(id > 0))
+		seen := GroupSeen{w.quorum(g.voters), g.voters, g.learners, size, map[string]Replica{}}
 		for _, name := range g.whole {
 			if used[name] += seen.Bytes; w.up(name) && seen.Confirmed {
 				seen.Replicas[name] = Replica{true, slices.Contains(g.voters, name)}
@@ -86,7 +87,8 @@ func (w *world) follow(g *modelGroup, p Placement) {
 		}
 	}
 	for _, name := range g.voters {
-		if rest := without(g.voters, name); !slices.Contains(p.Voters, name) && len(rest) >= len(p.Voters) && w.quorum(rest) {
+		rest := without(g.voters, name)
+		if !slices.Contains(p.Voters, name) && len(rest) >= len(p.Voters) && w.quorum(rest) {
 			g.voters, g.learners = rest, with(g.learners, name)
 		}
 	}

@@ -139,7 +139,9 @@ func samples() []command {
 			Nodes: []storage.LayoutNode{
 				{Name: "n1", Peer: "a:2", Client: "a:1", Zone: "z", State: storage.NodeMember},
 				{Name: "n2", State: storage.NodeRemoved, Destroyed: true, Floor: 8, FormerKey: [32]byte{9}},
-			}, Groups: []storage.Placement{{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}}}}},
+			}, Groups: []storage.Placement{
+				{Voters: []string{"n1"}, Learners: []string{"n2"}, Leaving: []string{"n2"}},
+			}}},
 	}
 }
 

@@ -155,7 +155,8 @@ func (l *Layouts) catchUp(ctx context.Context) bool {
 }
 
 // announceAddresses tells the leader of the control group if this node's configuration may have other addresses or
-// another zone than the layout. It asks all nodes, because a leader that dials the old address cannot make itself known.
+// another zone than the layout. It asks all nodes, because a leader that dials the old address cannot make itself
+// known.
 func (l *Layouts) announceAddresses(ctx context.Context) {
 	n := l.node
 	own := n.o.Members[slices.IndexFunc(n.o.Members, func(m Member) bool { return m.Node == n.o.Node })]

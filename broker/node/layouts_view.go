@@ -149,7 +149,8 @@ func (t *transfers) note(standings map[string]standing) {
 			now = timedTransfer{since: time.Now(), from: s.done}
 		}
 		if now.Transfer = (Transfer{Done: s.done, Total: s.total}); s.done > now.from {
-			now.Left = time.Duration(float64(time.Since(now.since)) * float64(s.total-s.done) / float64(s.done-now.from))
+			perByte := float64(time.Since(now.since)) / float64(s.done-now.from)
+			now.Left = time.Duration(perByte * float64(s.total-s.done))
 		}
 		t.byNode[node] = now
 	}

@@ -135,7 +135,9 @@ func (c *Client) AddNodeInZone(ctx context.Context, name, client, peer, zone str
 	if zone != "" && wire.CheckPrincipal(zone) != nil {
 		return errs.New(errs.CodeBadRequest, nil, "a zone must be an ASCII name without spaces, such as eu-west-1a")
 	}
-	return c.changeNode(ctx, &wire.NodeChange{Action: wire.NodeAdd, Node: name, Address: client, Peer: peer, Zone: zone})
+	return c.changeNode(ctx, &wire.NodeChange{
+		Action: wire.NodeAdd, Node: name, Address: client, Peer: peer, Zone: zone,
+	})
 }
 
 // RemoveNode makes a node pass its groups on, destroy its keys and exit.

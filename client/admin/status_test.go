@@ -26,7 +26,8 @@ func TestHealthOfNodesThatAllAnswer(t *testing.T) {
 		},
 	} {
 		s := &Status{Health: HealthOK, CanLose: 1, Groups: []GroupStatus{
-			{Leader: "n1", Commit: 1e6, Applied: map[string]uint64{"n1": 1e6, "n2": 1e6, "n3": 1e6}},
+			{Leader: "n1", Commit: 1e6, Applied: map[string]uint64{"n1": 1e6, "n2": 1e6, "n3": 1e6},
+				Voters: []string{"n1", "n2", "n3"}, CanLose: 1},
 		}}
 		for _, node := range []string{"n1", "n2", "n3"} {
 			s.Nodes = append(s.Nodes, NodeStatus{Node: node, State: "ok", Info: &wire.NodeInfo{Peers: []wire.PeerInfo{

@@ -251,13 +251,14 @@ func TestDocuments(t *testing.T) {
 			BytesLeft: 1 << 31, Dir: "cluster/nodes/n3", Groups: []api.GroupItem{
 				{Voters: []string{"n1"}, Learners: []string{"n3"}, Leader: "n1"},
 				{Group: 1, Voters: []string{"n1"}, Learners: []string{"n3"}, Leaving: []string{"n1"}, Leader: "n1",
-					Bytes: 1 << 30, Waiting: api.Waiting{WaitsFor: "n3 is copying it, to replace n1", DoneBytes: 1 << 20,
-						TotalBytes: 1 << 30, LeftSeconds: 20}},
+					Bytes: 1 << 30, Waiting: api.Waiting{WaitsFor: "n3 is copying it, to replace n1",
+						DoneBytes: 1 << 20, TotalBytes: 1 << 30, LeftSeconds: 20}},
 			}, Items: []api.NodeItem{
 				{Node: "n1", Client: "a:1", Peer: "a:2", Zone: "a", State: "member", Responds: true,
 					Groups: []int{0, 1}, Leads: []int{0, 1}},
 				{Node: "n2", Client: "b:1", Peer: "b:2", State: "removed", Groups: []int{}, Leads: []int{}},
-				{Node: "n3", Client: "c:1", Peer: "c:2", State: "member", SilentSeconds: 70, Groups: []int{}, Leads: []int{}},
+				{Node: "n3", Client: "c:1", Peer: "c:2", State: "member", SilentSeconds: 70,
+					Groups: []int{}, Leads: []int{}},
 			}},
 		api.Reseed{Kind: "Reseed", Node: "n1"},
 		api.Reseed{Kind: "Reseed", Node: "n1", Replica: "n1#1766029000"},

@@ -18,6 +18,7 @@ type NewNode struct {
 	broker.Member
 	Dir    string          // the node's directory; must not exist
 	CA     string          // the directory of the cluster's CAs
+	Zone   string          // may be empty
 	Others []broker.Member // the nodes that it contacts first
 	// Settings are values for its configuration, by key. They must include cluster.id and cluster.groups.
 	Settings map[string]string
@@ -66,7 +67,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	}
 	defer files.RemoveAll(making) // does nothing after the rename
 	o = nodeOptions(tree, making, n.Member, cluster)
-	o.Operator.Address = n.operatorListen()
+	o.Operator.Address, o.Zone = n.operatorListen(), n.Zone
 	text, err := withValues(configText(o, making), n.literals())
 	if err == nil {
 		err = all.makeNode(n.CA, making, o, n.Member, text)
@@ -78,7 +79,7 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 		err = durable.Rename(making, n.Dir)
 	}
 	o = nodeOptions(tree, n.Dir, n.Member, cluster)
-	o.Operator.Address = n.operatorListen()
+	o.Operator.Address, o.Zone = n.operatorListen(), n.Zone
 	return o, err
 }
 

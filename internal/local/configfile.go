@@ -38,6 +38,9 @@ func configText(o broker.Options, dir string) string {
 	}
 	b.WriteString("# Configuration of a SealMQ node. To validate it, run: sealmq config check config.toml\n")
 	text("node", o.Node)
+	if o.Zone != "" {
+		text("zone", o.Zone)
+	}
 	text("data", relative(o.DataDir))
 	text("root_key", "file:"+relative(o.RootKey))
 	listen("client", o.Client)

@@ -148,7 +148,9 @@ func (d NodeList) render(p *page) {
 		if n.Responds {
 			responds = "yes"
 		}
-		return []string{n.Node, n.Client, cmp.Or(n.Zone, "-"), n.State, responds, joinNumbers(n.Groups), joinNumbers(n.Leads)}
+		return []string{
+			n.Node, n.Client, cmp.Or(n.Zone, "-"), n.State, responds, joinNumbers(n.Groups), joinNumbers(n.Leads),
+		}
 	})
 	repair, rate := "off", "off"
 	if d.RepairAfterSeconds > 0 {

@@ -25,12 +25,12 @@ const unannouncedFile = "unannounced"
 func announcement(m broker.Member) string { return m.Node + "=" + m.Client + "\n" }
 
 // Add adds a node, and creates its files in dir. If c.CA is empty, it only tells the cluster.
-func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d api.NodeList, err error) {
+func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string) (d api.NodeList, err error) {
 	l, err := c.layout(ctx)
 	if err != nil {
 		return d, err
 	}
-	node := local.NewNode{Member: m, Dir: dir, CA: c.CA, Settings: l.Settings}
+	node := local.NewNode{Member: m, Dir: dir, CA: c.CA, Zone: zone, Settings: l.Settings}
 	for _, n := range l.Nodes {
 		if n.Name != m.Node && n.State != admin.NodeRemoved {
 			node.Others = append(node.Others, broker.Member{Node: n.Name, Peer: n.Peer, Client: n.Client})
@@ -51,9 +51,14 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, dir string) (d ap
 			return d, FlagError(err, "out")
 		}
 	}
-	err = c.do(ctx, func(ctx context.Context) error { return c.Admin.AddNode(ctx, m.Node, m.Client, m.Peer) })
+	err = c.do(ctx, func(ctx context.Context) error {
+		return c.Admin.AddNodeInZone(ctx, m.Node, m.Client, m.Peer, zone)
+	})
 	if err != nil {
 		return d, err
+	}
+	if zone == "" && !known && slices.ContainsFunc(l.Nodes, func(n admin.LayoutNode) bool { return n.Zone != "" }) {
+		c.Say("warning: other nodes have a zone. Set zone in the config.toml of %s before you start it", m.Node)
 	}
 	switch {
 	case create:
@@ -86,7 +91,7 @@ func usedDirectory(dir string) error {
 
 // AddOffline creates the files of a node in dir, without the cluster. like is the configuration of an existing node. If
 // it is empty, AddOffline takes the newest one in the tree of the CAs.
-func (c *NodeChange) AddOffline(m broker.Member, dir, like string) error {
+func (c *NodeChange) AddOffline(m broker.Member, zone, dir, like string) error {
 	if _, err := os.Lstat(dir); !errors.Is(err, fs.ErrNotExist) {
 		if prepared, _ := os.ReadFile(filepath.Join(dir, unannouncedFile)); string(prepared) == announcement(m) {
 			return nil
@@ -105,7 +110,7 @@ func (c *NodeChange) AddOffline(m broker.Member, dir, like string) error {
 		return err
 	}
 	o := config.Options()
-	node := local.NewNode{Member: m, Dir: dir, CA: c.CA, Settings: map[string]string{}}
+	node := local.NewNode{Member: m, Dir: dir, CA: c.CA, Zone: zone, Settings: map[string]string{}}
 	for _, s := range o.Inherited() {
 		node.Settings[s.Key] = s.Value
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const nodeAddHelp = `Adds a node, and creates its configuration, certificates, root key and data directory.
@@ -30,12 +31,19 @@ If the machine with the CAs cannot reach the cluster, run the command twice: the
 tells the cluster.`
 
 func newNodeAdd(a *cli.App) *cobra.Command {
-	var ca, out, like string
+	var ca, out, like, zone string
 	c := &cobra.Command{
 		Use: "add NAME=HOST:PORT", Short: "Add a node to the running cluster", Long: nodeAddHelp,
 		Example: "  sealmq node add n4=10.0.0.4:7420\n  sealmq node add n4=10.0.0.4:7420 --offline --ca cluster/ca",
 	}
 	c.Flags().StringVar(&out, "out", "", "`DIR` to create for the node (default: nodes/NAME beside the CA directory)")
+	c.Flags().StringVar(&zone, "zone", "", "the node's `ZONE`, such as its rack or availability zone")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if zone != "" && wire.CheckPrincipal(zone) != nil {
+			return fail.Usage("--zone must be an ASCII name without spaces, such as eu-west-1a")
+		}
+		return nil
+	}
 	c.Flags().StringVar(&like, "like", "",
 		"with --offline, copy the settings from this config `FILE` (default: the newest one in nodes/)")
 	dir := func(n *ops.NodeChange, node string) string {
@@ -53,7 +61,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 		if out == "" {
 			dropAbsentCA(n, ca)
 		}
-		return n.Add(ctx, m, dir)
+		return n.Add(ctx, m, zone, dir)
 	})
 	return orOffline(a, c, &ca, "only create the node's files; do not contact the cluster",
 		func(n *ops.NodeChange, arg string) (api.Document, error) {
@@ -61,7 +69,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 			if err != nil {
 				return nil, err
 			}
-			return api.FilesOf(dir(n, m.Node)), n.AddOffline(m, dir(n, m.Node), like)
+			return api.FilesOf(dir(n, m.Node)), n.AddOffline(m, zone, dir(n, m.Node), like)
 		})
 }
 
