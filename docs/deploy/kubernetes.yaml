@@ -13,6 +13,16 @@ spec:
     - {name: peer, port: 7421}
     - {name: operator, port: 7422}
 ---
+# One address for the contexts of clients. It leads to any node that is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: sealmq-clients
+spec:
+  selector: {app.kubernetes.io/name: sealmq}
+  ports:
+    - {name: client, port: 7420}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -27,7 +37,7 @@ kind: StatefulSet
 metadata:
   name: sealmq
 spec:
-  replicas: 3 # must match the members given to sealmq init; a cluster cannot be scaled
+  replicas: 3 # run sealmq node add or sealmq node rm before you change this: see docs/operating/install.md
   serviceName: sealmq
   podManagementPolicy: Parallel
   # A rolling update could stop a pod while another one is down, so delete the pods manually.
@@ -55,6 +65,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: sealmq}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: sealmq}
       initContainers:
         # Waits while the config check fails or the volume contains a file "hold", so that an operator can exec in.
         # Volumes are not initialized automatically: a node that restarts empty after losing data could vote twice.
@@ -77,6 +93,10 @@ spec:
             - name: SEALMQ_NODE
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
+            # If your pods lack this label, remove the variable, because it overrides the zone in config.toml.
+            - name: SEALMQ_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
             - {name: SEALMQ_ROOT_KEY, value: "file:/run/sealmq/root.key"}
             - {name: SEALMQ_OPERATOR_LISTEN, value: ":7422"}
           volumeMounts: &mounts

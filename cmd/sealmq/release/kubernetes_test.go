@@ -47,15 +47,15 @@ func asserter(t *testing.T) func(ok bool, what string) {
 func TestManifests(t *testing.T) {
 	read, holds := documentReader(t), asserter(t)
 	var (
-		service core.Service
-		budget  policy.PodDisruptionBudget
-		set     apps.StatefulSet
+		service, clients core.Service
+		budget           policy.PodDisruptionBudget
+		set              apps.StatefulSet
 	)
 	documents := strings.Split(read("deploy/kubernetes.yaml"), "\n---\n")
-	if len(documents) != 3 {
+	if len(documents) != 4 {
 		t.Fatalf("%d documents", len(documents))
 	}
-	for i, into := range []any{&service, &budget, &set} {
+	for i, into := range []any{&service, &clients, &budget, &set} {
 		must(t, decodeStrictly(documents[i], into))
 	}
 	holds(decodeStrictly("spec: {Replicas: 3}", new(apps.StatefulSet)) != nil, "a misspelt field is refused")
@@ -63,12 +63,16 @@ func TestManifests(t *testing.T) {
 		budget.GroupVersionKind() == policy.SchemeGroupVersion.WithKind("PodDisruptionBudget") &&
 		set.GroupVersionKind() == apps.SchemeGroupVersion.WithKind("StatefulSet"), "the kinds are right")
 	for _, selector := range []map[string]string{
-		service.Spec.Selector, budget.Spec.Selector.MatchLabels, set.Spec.Selector.MatchLabels,
+		service.Spec.Selector, clients.Spec.Selector, budget.Spec.Selector.MatchLabels, set.Spec.Selector.MatchLabels,
 	} {
 		holds(maps.Equal(selector, set.Spec.Template.Labels), "every selector finds the pods")
 	}
 	holds(set.Spec.ServiceName == service.Name && service.Spec.PublishNotReadyAddresses &&
 		set.Spec.PodManagementPolicy == apps.ParallelPodManagement, "nodes find each other before one is ready")
+	holds(!clients.Spec.PublishNotReadyAddresses && strings.Contains(read("operating/install.md"),
+		fmt.Sprintf("--address %s.default.svc:%d", clients.Name, clients.Spec.Ports[0].Port)),
+		"the documented address leads to nodes that are ready")
+	holds(set.Spec.PersistentVolumeClaimRetentionPolicy == nil, "too few replicas by mistake delete no volume")
 	holds(2*budget.Spec.MaxUnavailable.IntVal < *set.Spec.Replicas, "evictions leave a majority")
 	holds(set.Spec.UpdateStrategy.Type == apps.OnDeleteStatefulSetStrategyType, "a change deletes no pod")
 
