@@ -189,3 +189,22 @@ func testClientsFollowTheNodes(t *testing.T) {
 		}
 	}
 }
+
+// A client that lacks a leader does not turn to every node at once, but it does ask all of them in the end.
+func TestClientAsksFewNodes(t *testing.T) { simulate(t, testClientAsksFewNodes) }
+
+func testClientAsksFewNodes(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f := newSpreadFleet(t, 9, 1)
+	f.stopLoad()
+	f.kill(f.holders(1)[:2]...)
+	time.Sleep(10 * time.Second)
+	c := f.connect("latecomer", local.Service)
+	c.Health() // which starts the health checks
+	time.Sleep(time.Second)
+	if nodes := c.Health().Nodes; len(nodes) > 4 {
+		t.Errorf("after a second without a leader, the client is connected to %v", nodes)
+	}
+	eventually(t, "connections to all nodes that run", func() bool { return len(c.Health().Nodes) == 7 })
+}

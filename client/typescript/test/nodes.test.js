@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer, connect as dial } from 'node:net'
 import { test } from 'node:test'
-import { Cluster, range, take, until } from './cluster.js'
+import { Cluster, edit, range, take, until } from './cluster.js'
 
 /** Returns the addresses in the `[nodes]` of a file, by name. */
 const nodesIn = (path) =>
@@ -87,4 +87,29 @@ test('clients follow while every node is replaced', { skip: process.platform !==
   assert.deepEqual(await take(bob, 'box', 3), ['go', 'go', 'js'])
   writeFileSync(saved('eve'), written.replace(/[0-9a-f]{32}/, '1'.repeat(32)))
   await assert.rejects(cluster.client('eve', { context: old, timeout: 300 }), { code: 'unreachable' })
+})
+
+test('a running client finds its mailboxes after a restore with more groups', async (t) => {
+  const cluster = await Cluster.start()
+  t.after(() => cluster.end())
+  const bob = await cluster.client('bob')
+  const boxes = range(12).map((i) => `box.${i}`)
+  for (const box of boxes) await bob.ensureMailbox(box)
+  mkdirSync(cluster.path('vault'))
+  for (const key of ['a', 'b']) await cluster.go(`backup key new ${key}.key`)
+  await cluster.go(`backup init --to ${cluster.path('vault')} --recipient a.key.pub --recipient b.key.pub`)
+  await cluster.go('backup create')
+  const [{ signer }] = await cluster.json('backup status')
+  await cluster.kill('n1')
+  await cluster.go(
+    `backup restore --from ${cluster.path('vault')} --signer ${signer} --expect 0 ` +
+      '--key a.key --ca c/ca --out r --nodes 3 --port 0 --groups 4',
+  )
+  await cluster.startNodes('r')
+  await cluster.go('--context r/context.toml backup open --yes')
+  const address = nodesIn(cluster.path('r/context.toml')).n2
+  edit(cluster.context, (text) => text.replace(/\[nodes].*/s, `address = "${address}"\n`))
+
+  await Promise.all(boxes.map((box) => bob.send(box, box)))
+  for (const box of boxes) assert.deepEqual(await take(bob, box), [box])
 })
