@@ -79,6 +79,8 @@ type injection struct {
 	*run
 	ctx context.Context
 	rng *rand.Rand
+	// nodes are those that the cluster had when the fault began.
+	nodes []*world.Node
 }
 
 // between draws a duration whose logarithm is uniform, so that each order of magnitude is equally likely.
@@ -97,10 +99,9 @@ func (in *injection) oneIn(n int) bool { return in.rng.IntN(n) == 0 }
 
 // shuffled returns all nodes in random order. Half of the time, the first one is the leader of some group.
 func (in *injection) shuffled() []*world.Node {
-	nodes := slices.Clone(in.world.Nodes)
+	nodes := slices.Clone(in.nodes)
 	in.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-	if leader := in.anyLeader(); in.oneIn(2) {
-		at := slices.Index(nodes, leader)
+	if at := slices.Index(nodes, in.anyLeader()); in.oneIn(2) && at >= 0 {
 		nodes[0], nodes[at] = nodes[at], nodes[0]
 	}
 	return nodes
@@ -108,19 +109,24 @@ func (in *injection) shuffled() []*world.Node {
 
 // anyLeader returns the leader of a random group. Mail groups are twice as likely as the control group.
 func (in *injection) anyLeader() *world.Node {
-	return in.world.Leader((in.rng.IntN(2*in.world.Groups+1) + 1) / 2)
+	return in.world.Leader((in.rng.IntN(2*in.world.Groups()+1) + 1) / 2)
 }
 
 func (in *injection) anyNode() *world.Node { return in.shuffled()[0] }
 
-// some returns from one to all nodes.
-func (in *injection) some() []*world.Node { return in.shuffled()[:1+in.rng.IntN(len(in.world.Nodes))] }
+// anyStaying returns a node that is not being removed.
+func (in *injection) anyStaying() *world.Node {
+	return slices.DeleteFunc(in.shuffled(), (*world.Node).Dismissed)[0]
+}
 
-// minority returns as many nodes as the cluster can do without.
-func (in *injection) minority() []*world.Node { return in.shuffled()[:len(in.world.Nodes)/2] }
+// some returns from one to all nodes.
+func (in *injection) some() []*world.Node { return in.shuffled()[:1+in.rng.IntN(len(in.nodes))] }
+
+// minority returns at most half of the nodes.
+func (in *injection) minority() []*world.Node { return in.shuffled()[:len(in.nodes)/2] }
 
 // majority returns just enough nodes for a quorum.
-func (in *injection) majority() []*world.Node { return in.shuffled()[:len(in.world.Nodes)/2+1] }
+func (in *injection) majority() []*world.Node { return in.shuffled()[:len(in.nodes)/2+1] }
 
 // others returns all nodes except the given ones.
 func (in *injection) others(except ...*world.Node) []*world.Node {

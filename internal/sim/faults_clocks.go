@@ -48,7 +48,7 @@ func (in *injection) majorityOrAll() []*world.Node {
 func (in *injection) setClocks(ahead time.Duration, nodes []*world.Node, acrossStart bool) {
 	var down []*world.Node
 	if acrossStart {
-		down = in.world.Nodes
+		down = in.nodes
 	}
 	world.CutPower(down...)
 	defer in.world.SetClocks(ahead, nodes...)()

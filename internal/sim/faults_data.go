@@ -22,7 +22,7 @@ var (
 )
 
 func lostDisk(in *injection) {
-	n := in.anyNode()
+	n := in.anyStaying()
 	n.CutPower()
 	in.repair(n, broker.CureReplace)
 	for range in.rng.IntN(3) {
@@ -37,13 +37,17 @@ func lostDisk(in *injection) {
 // lostDiskUnseen replaces a disk while a minority misses that the new replica becomes a voter. Then the nodes that know
 // it fail, and the new replica must form a quorum with that minority.
 func lostDiskUnseen(in *injection) {
+	if slices.ContainsFunc(in.nodes, func(n *world.Node) bool { return !n.Votes() }) {
+		lostDisk(in) // The groups have different quorums.
+		return
+	}
 	nodes := in.shuffled()
 	half := len(nodes) / 2
 	n, unaware, rest := nodes[0], slices.Clone(nodes[1:half]), nodes[half:]
 	n.CutPower()
 	in.repair(n, broker.CureReplace)
 	each(unaware, (*world.Node).Kill) // The rest is needed for a quorum until the old replica is removed.
-	replaced, stop := in.world.UntilLogged(in.ctx, world.LogReplacing, in.world.Groups+1)
+	replaced, stop := in.world.UntilLogged(in.ctx, world.LogReplacing, in.world.Groups()+1)
 	defer stop()
 	installed, stop := in.world.UntilLogged(in.ctx, world.LogSnapshotInstalled, 1)
 	defer stop()
@@ -68,7 +72,7 @@ func lostDiskUnseen(in *injection) {
 }
 
 func (in *injection) groupsLedBy(n *world.Node) (groups int) {
-	for group := range in.world.Groups + 1 {
+	for group := range in.world.Groups() + 1 {
 		if in.world.Leader(group) == n {
 			groups++
 		}
@@ -113,7 +117,7 @@ func corruptBodies(in *injection) {
 	world.Sleep(in.ctx, 3*time.Second) // The nodes relocate bodies meanwhile.
 	// The preferred leader gets its group back half a minute after a restart.
 	group := in.probe.groupOf(mailbox)
-	n := in.world.Nodes[group%len(in.world.Nodes)]
+	n := in.world.PreferredLeader(group)
 	n.Stop()
 	n.CorruptBodies()
 	n.Start()
@@ -150,7 +154,7 @@ var damages = []func(content []byte, at int) []byte{
 // damagedFile damages one file of a stopped node and starts the node, which may refuse its data at once or later. The
 // node is then repaired as its error prescribes. If it has not noticed the damage, it is repaired all the same.
 func damagedFile(in *injection) {
-	n := in.anyNode()
+	n := in.anyStaying()
 	pattern, damage := damageable[in.rng.IntN(len(damageable))], damages[in.rng.IntN(len(damages))]
 	where := in.rng.Float64() * in.rng.Float64() // The end of a segment is often unused.
 	n.CutPower()

@@ -49,7 +49,7 @@ func cutBehindLeader(in *injection) {
 	}
 	confirmed, stop := in.probe.burst()
 	<-confirmed
-	world.CutPower(in.world.Nodes...)
+	world.CutPower(in.nodes...)
 	stop()
 	for _, restore := range restores {
 		restore()
@@ -78,7 +78,7 @@ func (in *injection) cutInTraffic(nodes []*world.Node) {
 		in.world.Arm(world.Ambush{Watch: nodes, Skip: skip, With: nodes}).Wait(in.ctx, time.Second)
 	}
 	stop()
-	switch all := len(in.world.Nodes); {
+	switch all := len(in.nodes); {
 	case serving == all:
 		in.world.Count(allCut)
 	case serving > all/2:
@@ -115,6 +115,9 @@ func (in *injection) cutAtStart(a world.Ambush, n *world.Node, limit time.Durati
 // at once, so that it could vote again in the same term.
 func cutElection(in *injection) {
 	leader := in.anyLeader()
+	if len(in.others(leader)) == 0 {
+		return
+	}
 	elected, stop := in.world.UntilLogged(in.ctx, world.LogLeaderChanged, 1)
 	defer stop()
 	leader.Kill()
@@ -141,9 +144,9 @@ func cutShutdown(in *injection) {
 
 // cutRelocation fills the journal until live bodies move to bodies/, and cuts the power of one or all nodes meanwhile.
 func cutRelocation(in *injection) {
-	a := world.Ambush{Watch: in.world.Nodes, Parts: []*world.Part{world.Bodies}, Skip: in.rng.IntN(10)}
+	a := world.Ambush{Watch: in.nodes, Parts: []*world.Part{world.Bodies}, Skip: in.rng.IntN(10)}
 	if in.oneIn(2) {
-		a.With = in.world.Nodes
+		a.With = in.nodes
 	}
 	in.cutProvoked(a, 8*time.Second, func(ctx context.Context) { in.probe.churn(ctx, world.JournalBytes*3/2) })
 }
@@ -162,7 +165,7 @@ func cutKeyRotation(in *injection) {
 
 // cutErasure cuts the power of a node while it records that an erased mailbox is gone from its disk.
 func cutErasure(in *injection) {
-	a := world.Ambush{Watch: in.world.Nodes, Parts: []*world.Part{world.Erased}, Skip: in.rng.IntN(6)}
+	a := world.Ambush{Watch: in.nodes, Parts: []*world.Part{world.Erased}, Skip: in.rng.IntN(6)}
 	in.cutProvoked(a, 20*time.Second, in.probe.erase)
 }
 
@@ -180,7 +183,7 @@ func longOutage(in *injection) {
 	n := in.anyNode()
 	in.leaveBehind(n)
 	n.Start()
-	if in.oneIn(3) { // The source of the snapshot may fail too.
+	if in.oneIn(3) && len(in.nodes) > 1 { // The source of the snapshot may fail too.
 		in.awaitLog(world.LogSnapshotBegun, 10*time.Second)
 		donor := in.others(n)[0]
 		donor.Kill()
@@ -221,9 +224,10 @@ func (in *injection) awaitLog(message string, limit time.Duration) {
 	world.Sleep(logged, limit)
 }
 
-// bareMajority takes a minority away, however far behind the other nodes are, and demands progress from the rest.
+// bareMajority takes a minority of each group away, however far behind the other nodes are, and demands progress from
+// the rest.
 func bareMajority(in *injection) {
-	away := in.minority()
+	away := in.world.Dispensable(in.ctx, in.shuffled())
 	if in.oneIn(3) {
 		defer in.world.Cut(both(world.Hosts(away...), world.Hosts(in.others(away...)...)))(true)
 	} else {
@@ -231,7 +235,7 @@ func bareMajority(in *injection) {
 		defer each(away, (*world.Node).Start)
 	}
 	in.world.Logf("%v are away", away)
-	if in.checkProgress() {
+	if in.checkProgress() && len(away) > 0 {
 		in.world.Count(majorityServed)
 	}
 }

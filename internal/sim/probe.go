@@ -32,10 +32,11 @@ type probe struct {
 	confirmed map[string]uint64
 }
 
-func newProbe(w *world.World) (*probe, error) {
+// newProbe creates the probe of a cluster that has or will have so many mail groups.
+func newProbe(w *world.World, groups int) (*probe, error) {
 	p := &probe{world: w, standing: probeName + ".standing", confirmed: map[string]uint64{}}
-	for i := 0; len(p.passing) < w.Groups; i++ {
-		if name := fmt.Sprint(probeName, ".passing-", i); p.groupOf(name) == len(p.passing)+1 {
+	for i := 0; len(p.passing) < groups; i++ {
+		if name := fmt.Sprint(probeName, ".passing-", i); groupAmong(groups, name) == len(p.passing)+1 {
 			p.passing = append(p.passing, name)
 		}
 	}
@@ -64,8 +65,10 @@ func (p *probe) connect() (err error) {
 func (p *probe) mailboxes() []string { return append(slices.Clone(p.passing), p.standing) }
 
 // groupOf returns the number of a mailbox's mail group.
-func (p *probe) groupOf(mailbox string) int {
-	return 1 + int(wire.SlotOf(mailbox))*p.world.Groups/wire.Slots
+func (p *probe) groupOf(mailbox string) int { return groupAmong(p.world.Groups(), mailbox) }
+
+func groupAmong(groups int, mailbox string) int {
+	return 1 + int(wire.SlotOf(mailbox))*groups/wire.Slots
 }
 
 func (p *probe) number() int {
@@ -135,7 +138,7 @@ func (p *probe) progress(ctx context.Context) error {
 
 // keep sends a message to the standing mailbox, and remembers it if the send succeeds.
 func (p *probe) keep(ctx context.Context, size int) bool {
-	body, incarnation := p.body(size), p.world.Nodes[0].Options().Incarnation
+	body, incarnation := p.body(size), p.world.Nodes()[0].Options().Incarnation
 	if _, err := p.client.Send(ctx, p.standing, body); err != nil {
 		return false
 	}
@@ -277,7 +280,7 @@ func (p *probe) settle(ctx context.Context) error {
 			arrived[string(m.Body)] = m.Seq
 		}
 	}
-	current := p.world.Nodes[0].Options().Incarnation
+	current := p.world.Nodes()[0].Options().Incarnation
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for body, incarnation := range p.confirmed {

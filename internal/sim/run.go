@@ -37,7 +37,7 @@ type run struct {
 
 // newRun prepares a healthy world for faults.
 func newRun(w *world.World, p profile) (*run, error) {
-	probe, err := newProbe(w)
+	probe, err := newProbe(w, max(w.Groups(), p.load.RestoredGroups))
 	return &run{world: w, probe: probe, profile: p, longestDowntime: p.longestPause()}, err
 }
 
@@ -68,14 +68,14 @@ func (r *run) play(steps []step, c workload.Config) {
 }
 
 // stress runs a workload for as long as the faults of a schedule last. It reports whether the cluster has recovered,
-// with every body on every node.
+// with every group where it belongs and every body on every node that holds its group.
 func (r *run) stress(load func(context.Context), steps []step) bool {
 	w, ctx := r.world, r.world.Context()
 	stop := r.background(load)
 	r.inflict(steps)
 	w.Logf("the faults have stopped")
 	stop()
-	if !w.AwaitHealthy(ctx) || !r.checkProgress() || !w.CheckBodies(ctx) {
+	if !w.AwaitHealthy(ctx) || !r.checkProgress() || !w.AwaitLayout(ctx) || !w.CheckBodies(ctx) {
 		return false
 	}
 	if err := r.probe.settle(ctx); err != nil {
@@ -97,9 +97,9 @@ func (r *run) blackout() bool {
 	})
 	world.Sleep(ctx, time.Second)
 	w.Logf("all nodes are down for %v", outage)
-	world.CutPower(w.Nodes...)
+	world.CutPower(w.Nodes()...)
 	world.Sleep(ctx, outage)
-	each(w.Nodes, (*world.Node).Start)
+	each(w.Nodes(), (*world.Node).Start)
 	sending.Wait()
 	w.Count(blackoutOutlasted)
 	return w.AwaitHealthy(ctx) && r.checkProgress()
@@ -159,9 +159,9 @@ func (r *run) inflict(steps []step) {
 		if !ok {
 			return
 		}
-		if s.takesCopy() && !w.AwaitHealthy(ctx) {
+		if !r.prepare(s.fault) {
 			end()
-			return
+			continue
 		}
 		w.Count(faultInjected)
 		if r.active.Add(1) > 1 {
@@ -174,10 +174,22 @@ func (r *run) inflict(steps []step) {
 			stuck := time.AfterFunc(faultWithin, func() { w.Failf("%s has not ended after %v", s.name, faultWithin) })
 			defer stuck.Stop()
 			w.Logf("begin: %s", s.name)
-			s.inject(&injection{run: r, ctx: ctx, rng: w.Rand(s.stream)})
+			s.inject(&injection{run: r, ctx: ctx, rng: w.Rand(s.stream), nodes: w.Nodes()})
 			w.Logf("end: %s", s.name)
 		})
 	}
+}
+
+// prepare waits until the cluster is in the state that a fault needs. It reports false if the cluster is too small.
+func (r *run) prepare(f fault) bool {
+	w, ctx := r.world, r.world.Context()
+	switch {
+	case !f.takesCopy():
+		return len(w.Nodes()) > 1 || f.class != world.Network
+	case f.class&world.Steady != 0:
+		return w.AwaitLayout(ctx) && w.MayLoseAny()
+	}
+	return w.AwaitHealthy(ctx) && world.Poll(ctx, 5*time.Second, w.MayLoseAny)
 }
 
 // checkProgress fails the run unless all groups serve clients within the bound.

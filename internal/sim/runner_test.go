@@ -33,9 +33,9 @@ var (
 
 const (
 	// defaultSeeds take about a minute of CPU time.
-	defaultSeeds = 10
+	defaultSeeds = 12
 	// Some events depend on the order of goroutines, so the default run goes on to spareSeeds while one is missing.
-	spareSeeds = 30
+	spareSeeds = 35
 	// A run of this many schedules must also reach the rare events.
 	longSeeds = 200
 	// Only failed schedules make no progress towards -cuts, so -keep-going gives up after this many.
@@ -64,8 +64,10 @@ func TestSchedules(t *testing.T) {
 	jobs.Wait()
 	b.print(os.Stdout)
 	writeResult(t, b.summary)
-	// One profile, or fewer seeds than usual, cannot be expected to reach everything.
-	complete := *profileFlag == "" && b.Schedules >= defaultSeeds
+	// One profile, or fewer seeds than usual, cannot be expected to reach everything. But many schedules of the
+	// membership profile must reach its own events.
+	complete := *profileFlag == "" && b.Schedules >= defaultSeeds ||
+		*profileFlag == membershipProfile.name && b.Schedules >= longSeeds
 	if b.Schedules == 0 {
 		t.Error("no schedule was run")
 	} else if len(b.Failures) > 0 {
@@ -110,7 +112,8 @@ func (b *batch) missing() (names []string) {
 	for _, e := range world.Declared() {
 		exempt := b.Schedules < longSeeds || strings.HasPrefix(e.Name, "excused") ||
 			slices.Contains(yearsMustReach, e.Name)
-		if b.Events[e.Name] == 0 && !(e.Rare && exempt) {
+		ofOthers := *profileFlag == membershipProfile.name && !strings.HasPrefix(e.Name, world.NodesPrefix)
+		if b.Events[e.Name] == 0 && !(e.Rare && exempt) && !ofOthers {
 			names = append(names, e.Name)
 		}
 	}
@@ -127,7 +130,7 @@ func (b *batch) runSchedule(seed uint64) {
 	defer b.mu.Unlock()
 	b.add(res, cpu)
 	if res.Failure == "" {
-		fmt.Printf("ok    seed %-5d %-8s %4.0f s simulated, %4.1f s of CPU, %3d power cuts, progress in %4.1f s\n",
+		fmt.Printf("ok    seed %-5d %-10s %4.0f s simulated, %4.1f s of CPU, %3d power cuts, progress in %4.1f s\n",
 			seed, p.name, res.Simulated.Seconds(), cpu.Seconds(), res.Events[world.PowerCuts.Name],
 			res.SlowestProgress.Seconds())
 		return

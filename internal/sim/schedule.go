@@ -17,9 +17,12 @@ type profile struct {
 	// dealt is the number of faults that come from the shuffled table. drawn is the number of further faults, which are
 	// drawn by their weights for dense schedules.
 	dealt, drawn int
-	hasty        bool // faults are short and follow each other quickly
-	blackout     bool // the schedule ends with an outage of several minutes
-	thinning     bool // the schedule ends with a relocated backlog of which only a few messages stay
+	// aimed is the number of faults that wait for a step of a change of the nodes.
+	aimed    int
+	zones    []string
+	hasty    bool // faults are short and follow each other quickly
+	blackout bool // the schedule ends with an outage of several minutes
+	thinning bool // the schedule ends with a relocated backlog of which only a few messages stay
 }
 
 // rotation has the profiles that seeds take in turn. Together they are dealt at least the whole table of faults.
@@ -31,6 +34,30 @@ var rotation = []profile{
 	{name: "restore", nodes: 3, groups: 2, dealt: 7, drawn: 3,
 		load: workload.Config{Operator: true, Restore: true, Large: true}},
 	{name: "cuts", nodes: 3, groups: 1, drawn: 50, hasty: true, load: workload.Config{Pace: 3 * time.Second}},
+	membershipProfile,
+	membershipProfile,
+}
+
+// membershipProfile changes the nodes all the time. It is short, because its cases are many. See [profile.vary].
+var membershipProfile = profile{name: "membership", dealt: 1, drawn: 1, aimed: 3, hasty: true,
+	load: workload.Config{Pace: 2 * time.Second, Membership: true}}
+
+// vary draws the first cluster and the costly parts of the workload, if the profile leaves them open.
+func (p profile) vary(seed uint64) profile {
+	if p.nodes > 0 {
+		return p
+	}
+	rng := world.NewRand(seed, "profile")
+	p.nodes, p.groups = []int{1, 3, 3, 3, 4, 4, 5, 6}[rng.IntN(8)], 1+rng.IntN(3)
+	p.load.Large, p.load.Restore = rng.IntN(4) == 0, rng.IntN(4) == 0
+	if p.load.Restore && p.groups < 3 {
+		p.load.RestoredGroups = 2 * p.groups
+	}
+	p.load.Operator = p.load.Restore || rng.IntN(2) == 0
+	if rng.IntN(3) == 0 {
+		p.zones = []string{"a", "b", "c"}
+	}
+	return p
 }
 
 // smokeProfile is short enough for "make test".
@@ -49,16 +76,16 @@ func (p profile) longestPause() time.Duration {
 // profileOf returns the profile with a name or, if name is empty, the profile of a seed.
 func profileOf(name string, seed uint64) (profile, error) {
 	if name == "" {
-		return rotation[seed%uint64(len(rotation))], nil
+		return rotation[seed%uint64(len(rotation))].vary(seed), nil
 	}
 	var names []string
 	for _, p := range append(slices.Clone(rotation), smokeProfile) {
 		if p.name == name {
-			return p, nil
+			return p.vary(seed), nil
 		}
 		names = append(names, p.name)
 	}
-	return profile{}, fmt.Errorf("there is no profile %q; the profiles are %v", name, names)
+	return profile{}, fmt.Errorf("there is no profile %q; the profiles are %v", name, slices.Compact(names))
 }
 
 // step is one fault of a schedule.
@@ -88,6 +115,7 @@ func deal(seed uint64, p profile) (steps []step) {
 	for range p.drawn {
 		hand = append(hand, weighted[rng.IntN(len(weighted))])
 	}
+	hand = append(hand, slices.Repeat([]fault{stepFault}, p.aimed)...)
 	for i, at := range rng.Perm(len(hand)) {
 		s := step{fault: hand[at], overlaps: rng.IntN(3) == 0, stream: fmt.Sprint("fault ", seed, " ", i)}
 		if s.gap = between(rng, p.longestPause()/8, p.longestPause()); s.overlaps {

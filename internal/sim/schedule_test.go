@@ -61,7 +61,8 @@ func TestSchedule(t *testing.T) {
 		defer debug.SetGCPercent(debug.SetGCPercent(400))
 	}
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in a batch, whose failure this run may repeat
-	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Trace: openTrace(t)}
+	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Zones: p.zones, Trace: openTrace(t)}
+	c.Changing = p.load.Membership
 	hash := sha256.New()
 	if *hashFlag {
 		c.OnWrite = func(from, to netip.AddrPort, data []byte) {

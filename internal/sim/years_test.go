@@ -218,7 +218,7 @@ func (y *years) hop(d time.Duration, lapsed bool) {
 	var operator sync.WaitGroup
 	if lapsed {
 		operator.Go(func() {
-			if world.Sleep(ctx, d+20*time.Second) && slices.ContainsFunc(w.Nodes, (*world.Node).Ready) {
+			if world.Sleep(ctx, d+20*time.Second) && slices.ContainsFunc(w.Nodes(), (*world.Node).Ready) {
 				w.Failf("a node is ready although its certificates have expired")
 			}
 			y.load.Perform("renew what is due")
@@ -265,7 +265,7 @@ func (y *years) measure() {
 		w.Failf("backup status: %v", err)
 		return
 	}
-	series := filepath.Join(status.Destination, fmt.Sprintf("%x", w.Nodes[0].Options().Cluster), status.Signer)
+	series := filepath.Join(status.Destination, fmt.Sprintf("%x", w.Nodes()[0].Options().Cluster), status.Signer)
 	now := usage{rows: status.Newest.Bytes >> 10, backups: kibBelow(series)}
 	var first usage
 	for _, u := range y.usages[:min(len(y.usages), firstYears)] {
@@ -273,7 +273,7 @@ func (y *years) measure() {
 	}
 	shrunk := func() bool {
 		now.stores, now.others = 0, 0
-		for _, n := range w.Nodes {
+		for _, n := range w.Nodes() {
 			data := n.Options().DataDir
 			stores := kibBelow(filepath.Join(data, "state")) + kibBelow(filepath.Join(data, "keys"))
 			now.stores, now.others = max(now.stores, stores), max(now.others, kibBelow(data)-stores)

@@ -13,8 +13,9 @@ type operation struct {
 type lane int
 
 const (
-	messagingLane lane = iota // its operations overlap
-	operatorLane              // its operations run one at a time
+	messagingLane  lane = iota // its operations overlap
+	operatorLane               // its operations run one at a time
+	membershipLane             // its operations run one at a time, beside those of the operator
 )
 
 func withLarge(c Config) bool { return c.Large }
@@ -69,6 +70,15 @@ var operations = []operation{
 	{name: "change access", weight: 2, lane: operatorLane, run: (*turn).changeAccess},
 	{name: "verify the audit log", weight: 2, lane: operatorLane, run: (*turn).verifyAudit},
 	{name: "look at background work", weight: 2, lane: operatorLane, run: func(t *turn) { t.pollEffects() }},
+
+	{name: "add a node", weight: 3, lane: membershipLane, run: steadily((*turn).grow)},
+	{name: "remove a node", weight: 2, lane: membershipLane, run: steadily((*turn).shrink)},
+	{name: "replace a node", weight: 2, lane: membershipLane, run: steadily((*turn).replaceNode)},
+	{name: "cancel a removal", weight: 1, lane: membershipLane, run: steadily((*turn).removeAndCancel)},
+	{name: "move a node", weight: 1, lane: membershipLane, run: steadily((*turn).moveNode)},
+	{name: "change the copies", weight: 2, lane: membershipLane, run: steadily((*turn).changeCopies)},
+	{name: "force out a dead node", weight: 1, lane: membershipLane, run: (*turn).forceOut},
+	{name: "await a repair", weight: 1, lane: membershipLane, run: (*turn).awaitRepair},
 
 	// These need days or months to pass, so only [Workload.Perform] runs them.
 	{name: "renew what is due", lane: operatorLane, run: (*turn).renewDue},

@@ -100,6 +100,21 @@ func (t *turn) repeat(what string, command func(ctx context.Context) error) bool
 	}
 }
 
+// repeatOn is like repeat for a command about one node. It gives up and reports false if the node leaves the cluster.
+func (t *turn) repeatOn(n *world.Node, what string, command func(ctx context.Context) error) bool {
+	return t.repeat(what, unlessGone(n, command)) && !n.Gone()
+}
+
+// unlessGone returns a function that calls f while the operator keeps the node running, and returns nil afterwards.
+func unlessGone(n *world.Node, f func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		if n.Gone() {
+			return nil
+		}
+		return f(ctx)
+	}
+}
+
 // expect notes an effect that a command has started.
 func (t *turn) expect(name string, reached func(ctx context.Context) error) {
 	t.operator.effects = append(t.operator.effects, effect{name, reached})

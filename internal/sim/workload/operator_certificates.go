@@ -58,7 +58,8 @@ func (t *turn) renew(ca string, names ...string) bool {
 
 // renewByName renews the certificates of a node and a service before they are due.
 func (t *turn) renewByName() {
-	n, s := pick(t, t.world.Nodes), pick(t, slices.Concat(t.senders, t.owners))
+	defer t.holdNodes()() // A node that is removed meanwhile would have no certificate to renew.
+	n, s := pick(t, t.staying()), pick(t, slices.Concat(t.senders, t.owners))
 	world.Sleep(t.ctx, time.Second) // certificates count in seconds, and the new ones must be later
 	since := time.Now().Truncate(time.Second)
 	names, remote := []string{s.name}, t.chance(50)
@@ -89,7 +90,7 @@ func (t *turn) renewDue() {
 	if t.operator.access.blocked && !t.allowGuest() || remote && !t.renewRemotely() || !remote && !t.renew(ca) {
 		return
 	}
-	for _, n := range t.world.Nodes {
+	for _, n := range t.world.Nodes() {
 		if due(n.Name) {
 			t.expectServed(n, since, remote)
 		}
@@ -138,7 +139,7 @@ func copyTree(from, to string) error {
 // for them once a minute, and when it starts.
 func (t *turn) expectServed(n *world.Node, since time.Time, remote bool) {
 	localRenewals := t.operator.localRenewals
-	t.expect("renewing the certificates of "+n.Name, func(ctx context.Context) error {
+	t.expect("renewing the certificates of "+n.Name, unlessGone(n, func(ctx context.Context) error {
 		served, err := t.servedBy(ctx, n)
 		if err != nil {
 			return err
@@ -159,7 +160,7 @@ func (t *turn) expectServed(n *world.Node, since time.Time, remote bool) {
 			t.world.Count(nodeFetched)
 		}
 		return nil
-	})
+	}))
 }
 
 // servedBy returns the certificate that a node presents on its client port, even if it has expired.
@@ -262,13 +263,14 @@ const fileFaults = world.Outages | world.Disks | world.DataLoss
 func (t *turn) changeCAs(step string, run func() error) {
 	if release, ok := t.world.Exclude(t.ctx, fileFaults); ok {
 		defer release()
+		t.fleet.caSteps.Add(1)
 		t.must(step, run())
 	}
 }
 
 // reloadNodes is SIGHUP for all running nodes. It saves the minute that they would take to notice changed files.
 func (t *turn) reloadNodes() {
-	for _, n := range t.world.Nodes {
+	for _, n := range t.world.Nodes() {
 		if b := n.Broker(); b != nil {
 			if err := b.Reload(); err != nil {
 				t.world.Logf("operator: reloading the certificates of %s: %v", n.Name, err)
@@ -290,8 +292,8 @@ func (t *turn) awaitTrusted(count int) bool {
 		}
 		want = append(want, lives...)
 	}
-	for _, n := range t.world.Nodes {
-		if !t.repeat("waiting until "+n.Name+" has loaded the CAs", func(ctx context.Context) error {
+	for _, n := range t.world.Nodes() {
+		if !t.repeat("waiting until "+n.Name+" has loaded the CAs", unlessGone(n, func(ctx context.Context) error {
 			t.reloadNodes()
 			status, err := t.nodeStatus(ctx, n)
 			if err != nil {
@@ -308,7 +310,7 @@ func (t *turn) awaitTrusted(count int) bool {
 				return fmt.Errorf("it trusts %v instead of %v", trusted, want)
 			}
 			return nil
-		}) {
+		})) {
 			return false
 		}
 	}

@@ -20,19 +20,19 @@ var (
 
 // rotateDataKeys is "sealmq key rotate" for one node or all.
 func (t *turn) rotateDataKeys() {
-	nodes := t.world.Nodes
+	nodes := t.world.Nodes()
 	if t.chance(50) {
 		nodes = []*world.Node{pick(t, nodes)}
 	}
 	for _, n := range nodes {
 		var before *atrest.Rings
-		if !t.repeat("rotating the data keys of "+n.Name, func(ctx context.Context) (err error) {
+		if !t.repeatOn(n, "rotating the data keys of "+n.Name, func(ctx context.Context) (err error) {
 			if before, err = broker.ReadRings(n.Options()); err == nil {
 				_, err = onlyNode(t.admin().RotateDataKeys(ctx, n.Name))
 			}
 			return err
 		}) {
-			return
+			continue
 		}
 		t.audited("key_rotate")
 		t.expectRetired(n, before)
@@ -41,7 +41,7 @@ func (t *turn) rotateDataKeys() {
 
 // expectRetired requires that the node's disk has none of the earlier data keys once the node reports no old keys.
 func (t *turn) expectRetired(n *world.Node, before *atrest.Rings) {
-	t.expect("retiring the data keys of "+n.Name, func(ctx context.Context) error {
+	t.expect("retiring the data keys of "+n.Name, unlessGone(n, func(ctx context.Context) error {
 		status, err := onlyNode(t.admin().KeyStatus(ctx, n.Name))
 		if err != nil {
 			return err
@@ -60,7 +60,7 @@ func (t *turn) expectRetired(n *world.Node, before *atrest.Rings) {
 			t.world.Count(dataKeysRetired)
 		}
 		return nil
-	})
+	}))
 }
 
 func commonDataKeys(a, b *atrest.Rings) (n int) {
@@ -77,7 +77,7 @@ func commonDataKeys(a, b *atrest.Rings) (n int) {
 // rotateRootKey follows "Rotate the root key" in docs/operating/encryption-at-rest.md for one node, and then destroys
 // the old key. If the rotation was not durable, the node's next start fails.
 func (t *turn) rotateRootKey() {
-	n := pick(t, t.world.Nodes)
+	n := pick(t, t.world.Nodes())
 	old, next := n.Options().RootKey, t.scratchPath("root.key")
 	if !t.must("creating a root key", atrest.NewKeyFile(next)) {
 		return
@@ -87,7 +87,7 @@ func (t *turn) rotateRootKey() {
 		return
 	}
 	n.Configure(func(o *broker.Options) { o.RootKey, o.OldRootKey = next, old })
-	if !t.repeat("rotating the root key of "+n.Name, func(ctx context.Context) error {
+	if !t.repeatOn(n, "rotating the root key of "+n.Name, func(ctx context.Context) error {
 		// An attempt whose reply was lost may have succeeded, and then a repetition is refused.
 		status, err := onlyNode(t.admin().KeyStatus(ctx, n.Name))
 		if err == nil && status.Root != root.ID() {
@@ -101,7 +101,7 @@ func (t *turn) rotateRootKey() {
 		return
 	}
 	n.Configure(func(o *broker.Options) { o.OldRootKey = "" })
-	if !t.repeat("reading the key rings of "+n.Name, func(context.Context) error {
+	if !t.repeatOn(n, "reading the key rings of "+n.Name, func(context.Context) error {
 		rings, err := broker.ReadRings(n.Options())
 		if errors.Is(err, atrest.ErrWrongKey) || err == nil && !slices.Equal(rings.RootIDs(), []string{root.ID()}) {
 			t.world.Failf("after a rotation, the new root key is not the only one that decrypts the keys of %s", n.Name)

@@ -19,6 +19,7 @@ import (
 var (
 	clusterRestored = world.Declare("cluster restored from a backup")
 	clientRestored  = world.Declare("client carried on through a restore")
+	groupsDivided   = world.DeclareRare(world.NodesPrefix + "restore into more groups")
 	cutBeforeOpen   = world.DeclareRare("power cut before a restored cluster was opened")
 )
 
@@ -34,6 +35,8 @@ func (t *turn) restore() {
 	}
 	latest := b.latest
 	world.Sleep(t.ctx, time.Until(latest.made.Add(minBackupAge)))
+	defer t.holdNodes()()
+	t.fleet.removals.Wait()
 	// Until the other nodes have copied the restored data, the first node has the only copy.
 	release, ok := t.world.Exclude(t.ctx, world.AllFaults)
 	if !ok {
@@ -99,6 +102,9 @@ func (t *turn) installBackup(head backup.Head) error {
 		if err != nil {
 			return err
 		}
+		if from.Groups = t.config.RestoredGroups; from.Groups > t.world.Groups() {
+			t.world.Count(groupsDivided)
+		}
 		tree, restored, err := local.Restore(t.ctx, local.RestoreOptions{
 			Options: local.Options{Dir: dir, Members: t.world.Members()}, From: from, CA: ca,
 			Check: func() error { return from.Backup.Check(t.ctx) },
@@ -125,7 +131,7 @@ func (t *turn) replaceOperator() error {
 // or copies the restored data.
 func (t *turn) openRestored() bool {
 	for range t.rng.IntN(3) {
-		n := pick(t, t.world.Nodes)
+		n := pick(t, t.world.Nodes())
 		world.Sleep(t.ctx, t.between(0, time.Millisecond<<t.rng.IntN(13)))
 		n.CutPower()
 		n.Start()
@@ -146,7 +152,7 @@ func (t *turn) confirmClock() bool {
 // checkClientsRestored requires that the clients of the standing services, which were not restarted, reach the restored
 // cluster and can use their mailboxes.
 func (t *turn) checkClientsRestored() {
-	incarnation := t.world.Nodes[0].Options().Incarnation
+	incarnation := t.world.Nodes()[0].Options().Incarnation
 	for _, s := range slices.Concat(t.senders, t.owners) {
 		if t.repeat("waiting for "+s.name+" to reach the restored cluster", func(ctx context.Context) error {
 			c := s.client()

@@ -27,7 +27,11 @@ type Config struct {
 	Pace     time.Duration // the mean pause between messaging operations; 0 selects one second
 	Operator bool          // run the operations of an operator too
 	Restore  bool          // include a disaster and a restore
-	Large    bool          // include large messages, which cost the most CPU time
+	// RestoredGroups is the number of mail groups after a restore. If it is 0, the number stays.
+	RestoredGroups int
+	// Membership makes an operator add, remove and move nodes.
+	Membership bool
+	Large      bool // include large messages, which cost the most CPU time
 }
 
 // A Workload is a set of services with their mailboxes and their history.
@@ -41,6 +45,7 @@ type Workload struct {
 	fragile         *service // the service whose workers crash
 	standing
 	operator operator
+	fleet    fleet
 
 	serial    atomic.Uint64 // makes labels and names unique
 	turns     atomic.Uint64 // numbers the random streams outside the lanes
@@ -76,6 +81,7 @@ func Start(w *world.World, c Config) (*Workload, error) {
 	for _, s := range l.owners {
 		s.firstFingerprint = l.newTurn().fingerprint(s)
 	}
+	l.fleet.changing, l.fleet.named = make(chan struct{}, 1), len(w.Nodes())
 	l.declareStanding()
 	l.newTurn().ensureStanding()
 	return l, w.Err()
@@ -111,6 +117,9 @@ func (l *Workload) Run(ctx context.Context) {
 				t.restore()
 			}
 		})
+	}
+	if l.config.Membership {
+		lanes.Go(stream("membership").changeNodes)
 	}
 	lanes.Wait()
 	stream("probe").probeWorkers()

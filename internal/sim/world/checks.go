@@ -31,7 +31,7 @@ const (
 func (w *World) awaitAll(ctx context.Context, limit time.Duration, what string, problem func(*process) string) bool {
 	last := ""
 	ok := Poll(ctx, limit, func() bool {
-		return !slices.ContainsFunc(w.Nodes, func(n *Node) bool {
+		return !slices.ContainsFunc(w.Nodes(), func(n *Node) bool {
 			found := "is not running"
 			if p := n.serving(); p != nil {
 				found = problem(p)
@@ -170,7 +170,7 @@ func (w *World) AwaitBodiesShrunk(ctx context.Context) bool {
 
 // KeepsDeadBodies reports whether [World.AwaitBodiesShrunk] would have to wait.
 func (w *World) KeepsDeadBodies() bool {
-	return slices.ContainsFunc(w.Nodes, func(n *Node) bool {
+	return slices.ContainsFunc(w.Nodes(), func(n *Node) bool {
 		p := n.serving()
 		return p != nil && p.excessBodies() != ""
 	})
@@ -245,7 +245,7 @@ func (n *Node) usage() (used map[string]int64, names map[string][]string) {
 // from its simulated disk. The paths of a world cannot exist on the real disk, so that is how a call that bypasses
 // package files and ignores its error shows.
 func (w *World) Finish() {
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		w.Add(hitNoSpace, n.disk.Refused())
 		for _, name := range strings.Fields("NODE LOCK RINGS PEERS reserve journal state bodies keys") {
 			path := filepath.Join(n.Options().DataDir, name)

@@ -76,8 +76,9 @@ func (w *World) noteSlowCommits(step time.Duration) (end func()) {
 func (w *World) SetClocks(ahead time.Duration, nodes ...*Node) (correct func()) {
 	slack := min(ahead.Abs(), skewSlack)
 	s := Skew{Behind: max(slack, -ahead), Ahead: slack, Expiry: slack, Held: ahead.Abs() > HoldAbove}
-	// A single clock that is ahead never wins, because of two clocks the earlier one counts.
-	if ahead > 0 && len(nodes) > 1 {
+	// A single clock that is ahead never wins, because of two clocks the earlier one counts. But a single voter
+	// need not hear another clock.
+	if ahead > 0 && (len(nodes) > 1 || !w.redundant.Load()) {
 		if s.Ahead = ahead; !s.Held {
 			s.Expiry = ahead
 		}

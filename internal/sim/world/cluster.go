@@ -17,7 +17,12 @@ import (
 )
 
 // Members returns the names and addresses of the nodes.
-func (w *World) Members() []broker.Member { return w.Nodes[0].Options().Members }
+func (w *World) Members() (all []broker.Member) {
+	for _, n := range w.Nodes() {
+		all = append(all, n.Member())
+	}
+	return all
+}
 
 // Hop closes all clients, shuts all nodes down, lets d pass, starts the nodes and waits until they are healthy. A hop
 // of any length costs the same, because nothing runs meanwhile. Hop does not end the clock hold that follows. No fault
@@ -26,13 +31,13 @@ func (w *World) Hop(ctx context.Context, d time.Duration) error {
 	w.Logf("hopping over %v", d)
 	w.closeClients()
 	var stopping sync.WaitGroup
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		stopping.Go(n.Stop)
 	}
 	stopping.Wait()
 	end := w.noteSkew(Skew{Held: true})
 	Sleep(ctx, d)
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		n.Start()
 	}
 	w.AwaitHealthy(ctx)
@@ -44,8 +49,8 @@ func (w *World) Hop(ctx context.Context, d time.Duration) error {
 // nodes refuse connections until [World.Replace]. No fault may be active.
 func (w *World) Destroy() {
 	w.Logf("all nodes are destroyed")
-	CutPower(w.Nodes...)
-	for _, n := range w.Nodes {
+	CutPower(w.Nodes()...)
+	for _, n := range w.Nodes() {
 		n.disk.Load(simdisk.New())
 		n.host.Boot()
 	}
@@ -58,20 +63,24 @@ func (w *World) Destroy() {
 // node's disk, and the CAs over those in Dir. It neither waits for the nodes nor opens the cluster.
 func (w *World) Replace(restored *local.Cluster) error {
 	err := copyTree(local.CADir(restored.Dir), local.CADir(w.Dir))
-	for i, n := range w.Nodes {
+	for i, n := range w.Nodes() {
 		from := restored.Nodes[i]
 		err = errors.Join(err, copyTree(from.Dir, n.Dir))
 		n.Configure(func(o *broker.Options) {
 			o.Incarnation, o.OldRootKey = from.Options.Incarnation, ""
+			o.Members, o.Groups = from.Options.Members, from.Options.Groups
 			o.RootKey = filepath.Join(n.Dir, filepath.Base(from.Options.RootKey))
 		})
 	}
 	if err != nil {
 		return err
 	}
+	w.mu.Lock()
+	w.groups = restored.Nodes[0].Options.Groups
+	w.mu.Unlock()
 	w.Logf("the restored nodes start")
 	w.noteSkew(Skew{Held: true})(HoldFor + healthyWithin)
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		n.Start()
 	}
 	return nil

@@ -34,6 +34,9 @@ func Declared() []Event {
 	return slices.SortedFunc(slices.Values(declared), func(a, b Event) int { return strings.Compare(a.Name, b.Name) })
 }
 
+// NodesPrefix begins the names of the events that come from changes of the nodes.
+const NodesPrefix = "nodes: "
+
 // MessagesChecked counts the messages whose fate was compared with a model.
 var MessagesChecked = Declare("message checked")
 

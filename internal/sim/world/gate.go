@@ -16,8 +16,9 @@ const (
 	Disks                      // slow, full and failing disks
 	Clocks                     // wrong wall clocks
 	DataLoss                   // lost disks and damaged files, with their repair
+	Steady                     // faults that need the nodes and their groups to stay as they are
 
-	AllFaults = Outages | Network | Disks | Clocks | DataLoss
+	AllFaults = Outages | Network | Disks | Clocks | DataLoss | Steady
 )
 
 // gate keeps faults apart from the operations that exclude them. It admits both in the order of their arrival, so that
@@ -37,6 +38,20 @@ type claim struct {
 // Several callers may exclude faults at once, but calls must not be nested. ok is false if ctx is done first.
 func (w *World) Exclude(ctx context.Context, c Class) (release func(), ok bool) {
 	return w.gate.enter(ctx, &claim{class: c})
+}
+
+// ExcludeThen excludes all faults while begin runs, and after that only the given classes. Otherwise it is like
+// [World.Exclude].
+func (w *World) ExcludeThen(ctx context.Context, begin func(), c Class) (release func(), ok bool) {
+	own := &claim{class: AllFaults}
+	if release, ok = w.gate.enter(ctx, own); ok {
+		begin()
+		w.gate.mu.Lock()
+		defer w.gate.mu.Unlock()
+		own.class = c
+		w.gate.changed.Broadcast()
+	}
+	return release, ok
 }
 
 // Inject waits until no one excludes the classes, and marks a fault as active until end is called. Calls must not be

@@ -129,7 +129,7 @@ func (w *World) closeClients() {
 
 // writeContext writes the files with which clients find and verify the nodes, as "sealmq init" does.
 func (w *World) writeContext() error {
-	cluster := w.Nodes[0].Options().Cluster
+	cluster := w.Nodes()[0].Options().Cluster
 	file := &client.Context{
 		Name: "sim", Cluster: hex.EncodeToString(cluster[:]), CA: filepath.Join("ca", "client.crt"),
 		Identity: filepath.Join("id", adminName), Nodes: map[string]string{},

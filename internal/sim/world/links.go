@@ -27,7 +27,9 @@ func Links(from, to []*simnet.Host) (all []Link) {
 // Hosts returns the hosts of nodes.
 func Hosts(nodes ...*Node) (all []*simnet.Host) {
 	for _, n := range nodes {
+		n.mu.Lock()
 		all = append(all, n.host)
+		n.mu.Unlock()
 	}
 	return all
 }

@@ -94,11 +94,14 @@ func (p *process) observeLog(message string, attrs []slog.Attr) {
 		p.node.mayLackBodies.Store(true)
 	case LogSnapshotInstalled:
 		p.seeding.Store(false)
+	case logGroupInstalled:
+		p.seeding.Store(false)
 	case "fetched all missing message bodies":
 		w.Add(bodiesFetched, int(value("fetched").Int64()))
 	case LogLeaderChanged:
 		w.noteLeader(value("group").Uint64(), leader{value("leader").String(), value("term").Uint64()})
 	}
+	p.observeStep(message, value)
 	w.notifyWatches(message)
 }
 
@@ -123,8 +126,8 @@ func (w *World) noteLeader(group uint64, now leader) {
 func (w *World) Leader(group int) *Node {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	at := slices.IndexFunc(w.Nodes, func(n *Node) bool { return n.Name == w.leaders[uint64(group)].node })
-	return w.Nodes[max(at, 0)]
+	at := slices.IndexFunc(w.nodes, func(n *Node) bool { return n.Name == w.leaders[uint64(group)].node })
+	return w.nodes[max(at, 0)]
 }
 
 // mayLog reports whether an injected fault explains a message that the process logs as an error.

@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/sim/simdisk"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/raftlog"
 )
 
 // The limits of nodes are small, so that light traffic already makes them compact logs and relocate bodies.
@@ -34,16 +35,20 @@ type Node struct {
 	Dir  string // contains config.toml, root.key, tls/ and data/
 
 	world *World
-	host  *simnet.Host
 	disk  *simdisk.Disk
+	// unmount takes the disk out of the tree. It may be called again.
+	unmount func()
 
 	clockAhead    atomic.Int64
 	damaged       atomic.Bool // a file was damaged on purpose and is not repaired yet
 	mayLackBodies atomic.Bool // the node has had a snapshot transfer or a damaged file
+	served        atomic.Bool // one of its processes has opened the control group
+	dismissed     atomic.Bool // the operator has asked the cluster to remove it
 	corrupting    atomic.Bool // the next process overwrites its relocated bodies
 
 	mu      sync.Mutex
 	changed sync.Cond
+	host    *simnet.Host
 	options broker.Options
 	rng     *rand.Rand
 	process *process // nil while the node is down
@@ -54,10 +59,10 @@ type Node struct {
 	faults    diskFaults
 }
 
-func newNode(w *World, from *local.Node, disk *simdisk.Disk) *Node {
+func newNode(w *World, dir string, options broker.Options, disk *simdisk.Disk) *Node {
 	n := &Node{
-		Name: from.Name, Dir: from.Dir, world: w, host: w.network.Host(from.Options.Peer.Address), disk: disk,
-		options: from.Options, rng: w.Rand("node " + from.Name),
+		Name: options.Node, Dir: dir, world: w, host: w.network.Host(options.Peer.Address), disk: disk,
+		options: options, rng: w.Rand("node " + options.Node), unmount: sync.OnceFunc(disk.Mount(dir)),
 	}
 	n.changed.L = &n.mu
 	o := &n.options
@@ -184,7 +189,7 @@ func (n *Node) Start() {
 	n.changed.Broadcast()
 }
 
-// Refusal returns the error with which a damaged node has exited for good, or nil.
+// Refusal returns the error with which a damaged or removed node has exited for good, or nil.
 func (n *Node) Refusal() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -246,9 +251,11 @@ func (n *Node) judgeExit(p *process, err error) {
 	w := n.world
 	final := errors.As(err, new(*broker.DataError)) || errors.As(err, new(*broker.KeyError)) ||
 		errors.As(err, new(*broker.ConfigError))
-	switch {
-	case final && n.damaged.Load():
-		w.Count(refusedDamage)
+	switch removed := errors.Is(err, raftlog.ErrRemoved) && n.Dismissed(); {
+	case final && (removed || n.damaged.Load()):
+		if !removed {
+			w.Count(refusedDamage)
+		}
 		n.mu.Lock()
 		n.refusal = err
 		n.mu.Unlock()

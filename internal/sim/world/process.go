@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,7 @@ type process struct {
 	seeding    atomic.Bool  // it is in a snapshot transfer
 	syncing    atomic.Int32 // the number of its fsyncs that are under way
 	diskFailed atomic.Bool  // its disk has been full or has returned an error
+	learning   sync.Map     // by group, whether it has copied the group without having a vote in it
 
 	// These are set before broker is.
 	inner   *node.Node
@@ -79,6 +81,7 @@ func (p *process) run() {
 	n.mu.Lock()
 	p.broker = b
 	n.mu.Unlock()
+	n.served.Store(true)
 	<-p.wanted.Done()
 	if p.alive.Err() != nil {
 		b.Close()

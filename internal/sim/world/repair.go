@@ -52,7 +52,7 @@ func (n *Node) CorruptBodies() {
 // corruptBodies must be called before the groups start, because only one goroutine may write their relocations.
 func (p *process) corruptBodies() {
 	w, stores, corrupted := p.node.world, p.opened.Stores, 0
-	for group := uint16(1); int(group) <= w.Groups; group++ {
+	for group := uint16(1); int(group) <= w.Groups(); group++ {
 		var live []storage.Placed
 		err := stores.Reader(group).EachLive(0, math.MaxUint64, func(m *storage.Placed) { live = append(live, *m) })
 		relocation := stores.NewRelocation(group)
@@ -73,6 +73,9 @@ func (p *process) corruptBodies() {
 // Repair does what docs/operating/node-repair.md prescribes for a node that is held down. With [broker.CureReplace],
 // the node loses its data directory first.
 func (n *Node) Repair(cure broker.Cure) error {
+	if cure == broker.CureReplace {
+		n.updateMembers() // The node forgets the layout.
+	}
 	o := n.Options()
 	if cure == broker.CureReplace {
 		if err := files.RemoveAll(o.DataDir); err != nil {

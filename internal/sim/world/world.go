@@ -20,6 +20,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,8 +35,12 @@ import (
 // Config describes a world.
 type Config struct {
 	Seed   uint64
-	Nodes  int // 3 or 5
-	Groups int // the number of mail groups
+	Nodes  int // the number of nodes at the start
+	Groups int // the number of mail groups at the start
+	// Zones are given to the first nodes in turn. If there are none, no node has a zone.
+	Zones []string
+	// Changing is true if nodes will be added and removed.
+	Changing bool
 	// Tune, if set, changes the options of a node at each of its starts.
 	Tune func(*broker.Options)
 	// Trace, if set, receives each line of the trace at once.
@@ -51,8 +56,6 @@ type World struct {
 	Dir string
 	// Scratch is a directory on a disk that never fails, for backups, exports and restored trees.
 	Scratch string
-	// Nodes stay the same for the life of the world, even across [World.Replace].
-	Nodes []*Node
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -62,17 +65,23 @@ type World struct {
 	links   links
 	gate    gate
 	trace   trace
+	// redundant is true once all groups have had three voters.
+	redundant atomic.Bool
 
-	mu         sync.Mutex
-	failure    error
-	counts     map[Event]int
-	skews      []skewPeriod
-	identities []*Identity
-	clients    []*client.Client
-	admin      *client.Client
-	leaders    map[uint64]leader // by group
-	watches    []*watch
-	ambushes   []*Ambush
+	mu          sync.Mutex
+	nodes       []*Node // never modified, only replaced
+	machines    []*Node // all that there have been
+	groups      int
+	failure     error
+	counts      map[Event]int
+	skews       []skewPeriod
+	identities  []*Identity
+	clients     []*client.Client
+	admin       *client.Client
+	leaders     map[uint64]leader // by group
+	watches     []*watch
+	ambushes    []*Ambush
+	stepWatches []*stepWatch
 }
 
 // New provisions a cluster with the operator "admin", starts its nodes and waits until they are healthy. It must be
@@ -82,9 +91,10 @@ func New(t testing.TB, c Config) *World {
 	root, _ := simdisk.TempDir(t)
 	w := &World{
 		Config: c, Dir: filepath.Join(root, "cluster"), Scratch: filepath.Join(root, "scratch"),
-		counts: map[Event]int{}, leaders: map[uint64]leader{},
+		groups: c.Groups, counts: map[Event]int{}, leaders: map[uint64]leader{},
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
+	w.redundant.Store(c.Nodes >= 3)
 	w.trace.began, w.trace.live = time.Now(), c.Trace
 	w.gate.changed.L = &w.gate.mu
 	w.network = simnet.New(t, simnet.Options{
@@ -94,19 +104,24 @@ func New(t testing.TB, c Config) *World {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range tree.Nodes {
-		disk := simdisk.New()
-		if err := disk.Import(n.Dir); err != nil {
+	t.Cleanup(func() {
+		w.Close()
+		for _, n := range w.machines {
+			n.unmount()
+		}
+	})
+	for i, n := range tree.Nodes {
+		if len(c.Zones) > 0 {
+			n.Options.Zone = c.Zones[i%len(c.Zones)]
+		}
+		if _, err := w.install(n.Dir, n.Options); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(disk.Mount(n.Dir))
-		w.Nodes = append(w.Nodes, newNode(w, n, disk))
 	}
-	t.Cleanup(w.Close)
 	if err := w.populate(); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		w.Go(n.supervise)
 	}
 	if !w.AwaitHealthy(w.ctx) {
@@ -117,7 +132,7 @@ func New(t testing.TB, c Config) *World {
 
 // populate creates the files that [local.Provision] leaves to others.
 func (w *World) populate() error {
-	for _, n := range w.Nodes {
+	for _, n := range w.Nodes() {
 		if err := broker.Format(n.Options()); err != nil {
 			return err
 		}
@@ -130,11 +145,29 @@ func (w *World) populate() error {
 func (w *World) Close() {
 	w.cancel()
 	w.closeClients()
-	for _, n := range w.Nodes {
+	w.mu.Lock()
+	machines := w.machines
+	w.mu.Unlock()
+	for _, n := range machines {
 		n.Kill()
 	}
 	w.running.Wait()
 	w.closeClients() // A goroutine may have connected meanwhile.
+}
+
+// Nodes returns the machines that the operator keeps running, including those that are joining or leaving. The caller
+// must not modify the result.
+func (w *World) Nodes() []*Node {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.nodes
+}
+
+// Groups returns the number of mail groups.
+func (w *World) Groups() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.groups
 }
 
 // Context returns a context that is done when the world has failed or is closed.

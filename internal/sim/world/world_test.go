@@ -24,7 +24,7 @@ func wantFailure(t *testing.T, w *World, text string) {
 
 func TestNodeStaysDownUntilItsLastStart(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *World) {
-		n := w.Nodes[0]
+		n := w.Nodes()[0]
 		n.CutPower()
 		n.Kill()
 		n.Start()
@@ -40,7 +40,7 @@ func TestNodeStaysDownUntilItsLastStart(t *testing.T) {
 
 func TestUnexplainedExitFailsTheRun(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *World) {
-		n := w.Nodes[0]
+		n := w.Nodes()[0]
 		n.Stop()
 		if err := files.Remove(n.Dir + "/data/RINGS"); err != nil {
 			t.Fatal(err)
@@ -53,7 +53,7 @@ func TestUnexplainedExitFailsTheRun(t *testing.T) {
 
 func TestUnexplainedErrorFailsTheRun(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *World) {
-		w.logger("n1", w.Nodes[0].serving()).Error("request failed")
+		w.logger("n1", w.Nodes()[0].serving()).Error("request failed")
 		wantFailure(t, w, "n1 logged an error")
 	})
 }
@@ -63,7 +63,7 @@ func TestFloorNoticesLeftovers(t *testing.T) {
 		if !w.AwaitFloor(w.Context()) {
 			t.Fatal(w.Err())
 		}
-		n := w.Nodes[1]
+		n := w.Nodes()[1]
 		if err := files.WriteFile(n.Dir+"/data/leftover", []byte("x"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func TestFloorNoticesLeftovers(t *testing.T) {
 
 func TestAmbushCutsInsideAWrite(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *World) {
-		armed := w.Arm(Ambush{Watch: w.Nodes[:1], Parts: []*Part{Journal}, With: w.Nodes[:2]})
+		armed := w.Arm(Ambush{Watch: w.Nodes()[:1], Parts: []*Part{Journal}, With: w.Nodes()[:2]})
 		victims := armed.Wait(w.Context(), time.Minute)
 		synctest.Wait()
 		counts := w.Counts()
