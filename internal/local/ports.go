@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/network"
 )
 
@@ -148,4 +149,18 @@ func listening(ctx context.Context, address string) bool {
 		conn.Close()
 	}
 	return err == nil
+}
+
+// FreeMember returns a member with free ports on this machine.
+func FreeMember(name string) (broker.Member, error) {
+	addresses, err := chooseAddresses(0, 1)
+	if err != nil {
+		return broker.Member{}, err
+	}
+	return memberAt(name, addresses[0]), nil
+}
+
+func memberAt(name string, client netip.AddrPort) broker.Member {
+	peer := netip.AddrPortFrom(client.Addr(), client.Port()+peerOffset)
+	return broker.Member{Node: name, Client: client.String(), Peer: peer.String()}
 }

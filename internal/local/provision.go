@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"net/netip"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -216,8 +215,7 @@ func membersHere(n, port int) ([]broker.Member, error) {
 	}
 	members := make([]broker.Member, n)
 	for i, client := range addresses {
-		peer := netip.AddrPortFrom(client.Addr(), client.Port()+peerOffset)
-		members[i] = broker.Member{Node: "n" + strconv.Itoa(i+1), Client: client.String(), Peer: peer.String()}
+		members[i] = memberAt("n"+strconv.Itoa(i+1), client)
 	}
 	return members, nil
 }

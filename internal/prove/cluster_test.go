@@ -31,6 +31,7 @@ type cluster struct {
 	t       *testing.T
 	disks   map[string]*testkit.Disk
 	context string
+	former  []*local.Node // those that were removed
 }
 
 const (
@@ -195,7 +196,7 @@ func (c *cluster) reseed(node string) {
 
 // logs returns lines of the nodes' logs that look like a fault, except for errors of a disk without power.
 func (c *cluster) logs() (lines []string) {
-	for _, n := range c.Nodes {
+	for _, n := range slices.Concat(c.Nodes, c.former) {
 		text, _ := os.ReadFile(n.LogFile())
 		for line := range strings.Lines(string(text)) {
 			if strings.Contains(line, "input/output error") {

@@ -5,6 +5,7 @@ package prove
 import (
 	"encoding/json"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,7 +17,7 @@ type term struct{ Group, Term uint64 }
 // leaders returns who has led each group in each term, according to the nodes' logs.
 func (c *cluster) leaders() map[term]string {
 	all := map[term]string{}
-	for _, n := range c.Nodes {
+	for _, n := range slices.Concat(c.Nodes, c.former) {
 		for line := range strings.Lines(string(read(n.LogFile()))) {
 			var said struct {
 				term
