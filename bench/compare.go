@@ -71,7 +71,7 @@ func ReadReports(r io.Reader) (all []Report, err error) {
 			return nil, errors.New("the file is empty")
 		case err != nil:
 			return nil, fmt.Errorf("not a benchmark result: %w", err)
-		case report.Kind == "BenchLayers", report.Kind == "BenchFeatures", report.Kind == "BenchSidecar":
+		case slices.Contains([]string{"BenchLayers", "BenchFeatures", "BenchScale", "BenchSidecar"}, report.Kind):
 			continue // these may be in the same file
 		case report.Kind != "BenchRun":
 			return nil, fmt.Errorf("the file contains a %q, not a BenchRun", report.Kind)

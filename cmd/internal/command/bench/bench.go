@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/bench"
+	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
@@ -50,7 +52,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		all = append(all, newWorkload(a, w))
 	}
 	return cli.Group("bench", "Measure the throughput and latency of a cluster", benchHelp,
-		append(all, newLayers(a), newFeatures(a), newSidecar(a), newCompare(a), newNode(a), newProfiledSidecar(a))...)
+		append(all, newLayers(a), newFeatures(a), newScale(a), newSidecar(a), newCompare(a), newNode(a),
+			newProfiledSidecar(a))...)
 }
 
 func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
@@ -132,7 +135,8 @@ type benchRun struct {
 	o        bench.Options
 	nodes    int
 	groups   int
-	layer    *layer // the layer that is changed; nil if none is
+	layer    *layer            // the layer that is changed; nil if none is
+	settings map[string]string // for the configuration of the nodes, as TOML literals
 
 	dir, outFile, profiles string
 	journal, backlog       string
@@ -318,11 +322,20 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 	}
 	b.Out.Step("starting %d nodes", b.nodes)
 	changed := b.layer != nil && b.layer.node != ""
+	members := make([]broker.Member, b.nodes)
+	for i := range members {
+		if members[i], err = local.FreeMember(fmt.Sprint("n", i+1)); err != nil {
+			return nil, err
+		}
+	}
 	// The timeout is that of clusters on several hosts, so that failovers take as long as they do there.
 	cluster, err := ops.Provision(local.Options{
-		Dir: tree, Nodes: b.nodes, Groups: b.groups, RaftTimeout: local.TimeoutAcross, JournalBytes: b.journalBytes,
+		Dir: tree, Members: members, Groups: b.groups, RaftTimeout: local.TimeoutAcross, JournalBytes: b.journalBytes,
 		Unformatted: changed,
 	}, "dir")
+	if err == nil && b.settings != nil {
+		err = cluster.Configure(b.settings)
+	}
 	if err != nil {
 		return nil, err
 	}
