@@ -49,6 +49,9 @@ func (c closers) Close() error {
 
 func (r Reader) key(buf []byte, table byte) key { return newKey(buf, r.group, table) }
 
+// GroupID returns the number of the group.
+func (r Reader) GroupID() uint16 { return r.group }
+
 // Group returns the group's state.
 func (r Reader) Group() (g GroupState, err error) {
 	var k [maxKey]byte

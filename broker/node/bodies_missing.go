@@ -16,8 +16,8 @@ import (
 const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
 	restoreAtOnce = 64 << 20
-	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them.
-	// Beside traffic it is one, which leaves the other nodes' disks to the messages.
+	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them,
+	// and in a move, which has a rate limit. Otherwise it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
 	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
 	longRound = 10 * time.Second
@@ -204,7 +204,7 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 		upTo = rest[0].Index
 	}
 	ahead := 1
-	if g.node.Backups().Closed() {
+	if g.node.Backups().Closed() || g.arriving() {
 		ahead = fetchAhead
 	}
 	var fetching sync.WaitGroup

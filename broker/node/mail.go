@@ -164,7 +164,8 @@ func (g *Mail) arriving() bool { return !g.HasVote() && !g.node.votesIn(g.id) }
 // configuration.
 func (g *Mail) superseded(by *Holding) bool {
 	s := g.log.State()
-	return by.Leader != "" && by.Leader != g.node.o.Node && !g.node.votesIn(g.id) && (s.Leader == "" || by.Term > s.Term)
+	return by.Leader != "" && by.Leader != g.node.o.Node && !g.node.votesIn(g.id) &&
+		(s.Leader == "" || by.Term > s.Term)
 }
 
 // endedSince adds to sum the messages that this replica has removed unread since it started.

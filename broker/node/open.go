@@ -141,14 +141,18 @@ func (n *Node) openLog() (err error) {
 // openJournal opens the journal, and refuses one that cannot belong to the stores. It looks at all three stores before
 // it opens the journal, because that writes the journal's tail again. So whatever is refused has not been changed.
 func openJournal(d *dataDir, o *Options, fatal func(error)) (*journal.Journal, error) {
-	applied, err := storage.InspectRows(d.storeOptions(o, fatal), o.Groups+1, machine.CheckLevel)
+	var present []uint16 // the log of an absent group may begin anywhere
+	applied, err := storage.InspectRows(d.storeOptions(o, fatal), o.Groups+1, func(rows storage.Reader) error {
+		present = append(present, rows.GroupID())
+		return machine.CheckLevel(rows)
+	})
 	if err != nil {
 		return nil, badStores(d.path, err, false)
 	}
 	log := d.journalOptions(o, fatal)
 	log.Applied = map[uint16]uint64{}
-	for id, a := range applied {
-		log.Applied[uint16(id)] = a.Index
+	for _, id := range present {
+		log.Applied[id] = applied[id].Index
 	}
 	j, err := journal.Open(log)
 	if err != nil {

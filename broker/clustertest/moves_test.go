@@ -1,0 +1,107 @@
+package clustertest
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
+)
+
+func (b *testNode) holds(group uint16) bool {
+	return slices.ContainsFunc(b.node.Mail(), func(g *node.Mail) bool { return g.ID() == group })
+}
+
+func TestGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
+	simulate(t, testGroupIsDeletedOnlyWithItsLeadersWord)
+}
+
+func testGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
+	type drop struct {
+		node  string
+		group uint16
+	}
+	var first atomic.Bool
+	stopped, goOn := make(chan drop, 1), make(chan struct{})
+	f := newFleetOf(t, 3, spreadGroups, func(o *broker.Options) {
+		name := o.Node
+		o.Testing.Dropping = func(group uint16) {
+			if !first.Swap(true) {
+				stopped <- drop{name, group}
+				<-goOn
+			}
+		}
+	})
+	f.stopLoad()
+	// An erasure compacts the log of its group, so no log begins at its first entry.
+	for _, name := range f.inEachGroup("erased") {
+		f.create(name)
+		id := try(f.ops.EraseMailbox(t.Context(), name)).in(t)
+		eventually(t, "the erasure", func() bool { return unerased(try(f.ops.Erasure(t.Context(), name, id)).in(t)) == "" })
+	}
+	f.add("n4")
+
+	// The group loses its quorum between the stop of the replica and the second question to the leader.
+	d := <-stopped
+	b, voters := f.node(d.node), f.holders(d.group)
+	for _, name := range voters[:2] {
+		f.down(name)
+	}
+	close(goOn)
+	time.Sleep(20 * time.Second)
+	if !b.holds(d.group) || !try(b.Stores.Remains(d.group)).in(t) {
+		t.Fatalf("%s has given group %d up without a confirmation", d.node, d.group)
+	}
+
+	for _, name := range voters[:2] {
+		f.launch(name)
+	}
+	eventually(t, "the deletion", func() bool { return !b.holds(d.group) && !try(b.Stores.Remains(d.group)).in(t) })
+	log := b.Journal.Group(d.group)
+	if first, _ := log.Base(); log.LastIndex() != 0 || log.Term() < 2 || first <= 1 {
+		t.Errorf("the log begins at %d, ends at %d and has the term %d", first, log.LastIndex(), log.Term())
+	}
+
+	// The node starts without the group, although that has a compacted log, and can get it again.
+	f.down(d.node)
+	check(t, f.start(d.node))
+	f.settle()
+	f.remove("n4")
+	f.settle()
+	if !f.node(d.node).holds(d.group) {
+		t.Errorf("%s has not got group %d again", d.node, d.group)
+	}
+
+	// A crash in the middle of a transfer leaves a voter with a compacted log and without rows.
+	check(t, f.node(d.node).Stores.MarkAbsent(d.group))
+	f.down(d.node)
+	check(t, f.start(d.node))
+	f.settle()
+	f.finish()
+}
+
+func TestMoveKeepsToItsRate(t *testing.T) { simulate(t, testMoveKeepsToItsRate) }
+
+func testMoveKeepsToItsRate(t *testing.T) {
+	const rate = 1 << 20
+	f := newFleet(t, 3)
+	f.send("load.more", 0, 40, rate/4)
+	check(t, f.ops.SetMoveRate(t.Context(), rate))
+	f.add("n4")
+	check(t, f.ops.RemoveNode(t.Context(), "n1"))
+	group := f.groupOf("load.more")
+	eventually(t, "the rows", func() bool { return f.node("n4") != nil && f.node("n4").holds(uint16(group)) })
+	began := time.Now()
+	eventually(t, "the bodies", func() bool {
+		return slices.ContainsFunc(f.node("n4").node.Holdings("n4"), func(h node.Holding) bool {
+			return h.Group == uint16(group) && !h.LacksBodies
+		})
+	})
+	if took := time.Since(began); took < 8*time.Second || took > 20*time.Second {
+		t.Errorf("10 MiB took %v of virtual time at 1 MiB per second", took)
+	}
+	f.isTold("n1")
+	f.finish()
+}
