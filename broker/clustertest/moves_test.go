@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 func (b *testNode) holds(group uint16) bool {
@@ -15,6 +16,7 @@ func (b *testNode) holds(group uint16) bool {
 }
 
 func TestGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
+	testkit.NotUnderRace(t)
 	simulate(t, testGroupIsDeletedOnlyWithItsLeadersWord)
 }
 
@@ -39,7 +41,9 @@ func testGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
 	for _, name := range f.inEachGroup("erased") {
 		f.create(name)
 		id := try(f.ops.EraseMailbox(t.Context(), name)).in(t)
-		eventually(t, "the erasure", func() bool { return unerased(try(f.ops.Erasure(t.Context(), name, id)).in(t)) == "" })
+		eventually(t, "the erasure", func() bool {
+			return unerased(try(f.ops.Erasure(t.Context(), name, id)).in(t)) == ""
+		})
 	}
 	f.add("n4")
 

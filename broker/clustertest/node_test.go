@@ -42,7 +42,7 @@ func (b *testNode) Leader(group uint16) string {
 	if group == 0 {
 		return b.Control().Leader()
 	}
-	return b.Mail(group).Leader()
+	return b.node.MailGroups()[group-1].Leader()
 }
 
 // GiveAway gives the leaderships of this node to other nodes.

@@ -25,6 +25,8 @@ var (
 	ErrTooLarge       = raftlog.ErrTooLarge
 	ErrStopping       = raftlog.ErrShutdown
 	ErrMoved          = errors.New("a precondition of the command has changed")
+	// ErrRemoved ends a node that has been removed from its cluster.
+	ErrRemoved = raftlog.ErrRemoved
 	// ErrBody means that a body does not match the digest that was stored with it.
 	ErrBody = errors.New("the message body does not match its stored digest")
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/sim/world"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -135,7 +135,7 @@ func (t *turn) finishRemoval(n *world.Node) {
 
 // isTold reports whether a node exits as a removed one within limit.
 func (t *turn) isTold(n *world.Node, limit time.Duration) bool {
-	return world.Poll(t.ctx, limit, func() bool { return errors.Is(n.Refusal(), raftlog.ErrRemoved) })
+	return world.Poll(t.ctx, limit, func() bool { return errors.Is(n.Refusal(), node.ErrRemoved) })
 }
 
 // scrap destroys the machine of a removed node, and tells the cluster.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/sim/simdisk"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
-	"github.com/sealmq/sealmq/raftlog"
 )
 
 // The limits of nodes are small, so that light traffic already makes them compact logs and relocate bodies.
@@ -251,7 +251,7 @@ func (n *Node) judgeExit(p *process, err error) {
 	w := n.world
 	final := errors.As(err, new(*broker.DataError)) || errors.As(err, new(*broker.KeyError)) ||
 		errors.As(err, new(*broker.ConfigError))
-	switch removed := errors.Is(err, raftlog.ErrRemoved) && n.Dismissed(); {
+	switch removed := errors.Is(err, node.ErrRemoved) && n.Dismissed(); {
 	case final && (removed || n.damaged.Load()):
 		if !removed {
 			w.Count(refusedDamage)
