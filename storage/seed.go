@@ -226,8 +226,13 @@ func (m Missing) Around(other Missing) Missing {
 func missingKey(group uint16) []byte { return newKey(nil, formatGroup, tableMissing).u16(group) }
 
 // Missing returns the entries of a group whose bodies this node may lack, an empty range if it has all bodies.
-func (s *Stores) Missing(group uint16) (m Missing, err error) {
-	err = get(s.dbs[State], missingKey(group), func(row []byte) error {
+func (s *Stores) Missing(group uint16) (Missing, error) { return readMissing(s.dbs[State], group) }
+
+// Missing is like [Stores.Missing] for the reader's group.
+func (r Reader) Missing() (Missing, error) { return readMissing(r.state, r.group) }
+
+func readMissing(state pebble.Reader, group uint16) (m Missing, err error) {
+	err = get(state, missingKey(group), func(row []byte) error {
 		r := codec.NewReader(row)
 		version(&r)
 		m.From, m.To = r.U64(), r.U64()

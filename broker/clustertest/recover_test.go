@@ -2,13 +2,16 @@ package clustertest
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/raftlog"
 )
 
 // Two of three disks are lost. The remaining node goes on alone when it is told to, with all that it has, and the
@@ -70,4 +73,67 @@ func testRecover(t *testing.T) {
 	case <-time.After(patience):
 		t.Error("nobody says that it is an old disk")
 	}
+}
+
+// Of four nodes with two mail groups, two hold everything. Only those can continue alone. The others are then rejected
+// with their old data, even for groups that they never held, and get their share again after a reseed.
+func TestRecoverWhereNodesLackGroups(t *testing.T) { simulate(t, testRecoverWhereNodesLackGroups) }
+
+func testRecoverWhereNodesLackGroups(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newSpreadFleet(t, 4, 2)
+	f.stopLoad()
+	time.Sleep(3 * time.Second)
+	partial := f.lacking(1)[0]
+	whole := slices.DeleteFunc(f.holders(1), func(name string) bool { return !slices.Contains(f.holders(2), name) })[0]
+	others := slices.DeleteFunc(f.up(), func(name string) bool { return name == whole })
+	for _, name := range f.up() {
+		f.down(name)
+	}
+
+	before := try(broker.Inspect(f.nodes[partial])).in(t)
+	if before[0].Absent || before[1] != (broker.GroupEnd{Group: 1, Absent: true}) || before[2].Index == 0 {
+		t.Errorf("%s lacks only group 1, but reports %+v", partial, before)
+	}
+	layoutFile := filepath.Join(f.nodes[partial].DataDir, "LAYOUT")
+	saved := try(files.ReadFile(layoutFile)).in(t)
+	refuses := func() {
+		t.Helper()
+		_, err := broker.Recover(f.nodes[partial])
+		if data, ok := errors.AsType[*broker.DataError](err); !ok || data.Begun ||
+			!strings.Contains(data.Reason, "lacks group 1 ") || !strings.Contains(data.Reason, "backup restore") {
+			t.Fatalf("recovering from a node that lacks a group: %v", err)
+		}
+		if after := try(broker.Inspect(f.nodes[partial])).in(t); !slices.Equal(after, before) {
+			t.Errorf("the refusal has changed the logs from %+v to %+v", before, after)
+		}
+	}
+	if refuses(); !slices.Equal(saved, try(files.ReadFile(layoutFile)).in(t)) {
+		t.Error("the refusal has changed LAYOUT")
+	}
+	check(t, files.Rename(layoutFile, layoutFile+".old")) // The configuration gives every group to every node.
+	refuses()
+	check(t, files.Rename(layoutFile+".old", layoutFile))
+
+	try(broker.Recover(f.nodes[whole])).in(t)
+	f.launch(whole)
+	for _, name := range others {
+		f.launch(name)
+		var err any
+		eventually(t, "the rejection of "+name, func() (ended bool) { err, ended = f.ended.Load(name); return })
+		if !errors.Is(err.(error), raftlog.ErrReplaced) {
+			t.Errorf("%s has ended with: %v", name, err)
+		}
+		f.down(name)
+		f.ended.Delete(name)
+	}
+	for _, name := range others {
+		check(t, files.RemoveAll(f.nodes[name].DataDir))
+		try(broker.Reseed(f.nodes[name])).in(t)
+	}
+	check(t, f.start(others...))
+	f.reaches("n1 n2 n3 n4")
+	f.send("load", f.sent, f.sent+1, 0)
+	f.sent++
+	f.finish()
 }

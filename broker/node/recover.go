@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -16,19 +18,23 @@ import (
 // When a majority of the nodes has lost its data, nobody can know what was acknowledged: the nodes that are left may
 // lack some of it. So no node goes on by itself. The operator compares how far the nodes that are left are, and tells
 // one of them to go on alone. All others take a seed from it.
+//
+// That node must hold every group, because it shuts all other nodes out. Their copy of a group that it lacks would be
+// lost, or would continue as a second history of the group.
 
 // GroupEnd describes the end of a group's log on a stopped node.
 type GroupEnd struct {
 	Group       uint16
 	Index, Term uint64
 	Written     time.Time // timestamp of the last entry with commands; zero if there is none
+	Absent      bool      // the node does not hold the group, and the fields above say nothing about its log
 }
 
 // Inspect returns the end of each group's log on a stopped node.
 func Inspect(o Options) ([]GroupEnd, error) { return recoverLogs(&o, false) }
 
 // Recover reconfigures a stopped node so that it runs without the other nodes after its next start. It returns the end
-// of each group's log.
+// of each group's log. If the node does not hold every group, Recover changes nothing and returns a [DataError].
 func Recover(o Options) ([]GroupEnd, error) { return recoverLogs(&o, true) }
 
 func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
@@ -54,6 +60,12 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		return nil, &DataError{Path: d.path,
 			Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
 	}
+	absent, err := absentGroups(d, o)
+	if err != nil {
+		return nil, badStores(d.path, err, false)
+	} else if alone && len(absent) > 0 {
+		return nil, cannotRecover(d, absent)
+	}
 	var failed error
 	logs, err := openJournal(d, o, func(err error) { failed = cmp.Or(failed, explain(d.path, err)) })
 	if err != nil {
@@ -67,6 +79,10 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		}
 	}
 	for id := range uint16(o.Groups + 1) {
+		if slices.Contains(absent, id) {
+			ends = append(ends, GroupEnd{Group: id, Absent: true})
+			continue
+		}
 		log := logs.Group(id)
 		end, err := endOf(log, id)
 		if err == nil && alone {
@@ -78,6 +94,37 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		ends = append(ends, end)
 	}
 	return ends, nil
+}
+
+// absentGroups returns the groups that a stopped node does not hold: its stores lack them, the layout has taken them
+// from it, or it is a learner that is still copying their bodies.
+func absentGroups(d *dataDir, o *Options) (absent []uint16, err error) {
+	held := map[uint16]bool{}
+	_, err = storage.InspectRows(d.storeOptions(o, nil), o.Groups+1, func(rows storage.Reader) error {
+		p := d.layout.Groups[rows.GroupID()]
+		missing, err := rows.Missing()
+		copying := rows.GroupID() != controlGroup && missing.From < missing.To
+		held[rows.GroupID()] = slices.Contains(p.Voters, o.Node) || p.Has(o.Node) && !copying
+		return cmp.Or(machine.CheckLevel(rows), err)
+	})
+	for id := range uint16(o.Groups + 1) {
+		if !held[id] {
+			absent = append(absent, id)
+		}
+	}
+	return absent, err
+}
+
+// cannotRecover returns the refusal for a node that lacks groups. It names the nodes that should have them.
+func cannotRecover(d *dataDir, absent []uint16) error {
+	var groups []string
+	for _, id := range absent {
+		voters := strings.Join(d.layout.Groups[id].Voters, ", ")
+		groups = append(groups, "group "+strconv.Itoa(int(id))+" (voters: "+voters+")")
+	}
+	return &DataError{Path: d.path, Reason: "lacks " + strings.Join(groups, " and ") + ", and only a node that holds " +
+		"every group can continue alone. Use such a node, bring lost nodes back with their data until each group has " +
+		"a majority of its voters, or restore a backup with: sealmq backup restore"}
 }
 
 // recoverEntries returns what a group applies first after a recover: the control group notes it in the audit log. No

@@ -264,6 +264,8 @@ func TestDocuments(t *testing.T) {
 		api.Reseed{Kind: "Reseed", Node: "n1", Replica: "n1#1766029000"},
 		api.Recover{Kind: "Recover", Node: "n1", Groups: []api.RecoverGroup{{Group: 0, Term: 3, LastIndex: 12,
 			WrittenAt: at}, {Group: 1, Term: 4, LastIndex: api.Uint64(large)}}},
+		api.Recover{Kind: "Recover", Node: "n4", Groups: []api.RecoverGroup{{Group: 0, Term: 3, LastIndex: 12,
+			WrittenAt: at}, {Group: 1, Absent: true}}},
 		api.Recover{Kind: "Recover", Node: "n1", Alone: true,
 			Groups: []api.RecoverGroup{{Group: 0, Term: 3, LastIndex: 12, WrittenAt: at}}},
 		api.Certificate{Kind: "Certificate", PEM: "-----BEGIN CERTIFICATE-----\n"},

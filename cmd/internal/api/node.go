@@ -4,6 +4,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -108,6 +109,9 @@ type Recover struct {
 
 func (d Recover) render(p *page) {
 	tabulate(p, d.Groups, "GROUP, TERM, LAST ENTRY, WRITTEN", func(g RecoverGroup) []string {
+		if g.Absent {
+			return []string{strconv.Itoa(int(g.Group)), "-", "absent", "-"}
+		}
 		return []string{
 			strconv.Itoa(int(g.Group)), strconv.FormatUint(g.Term, 10), g.LastIndex.String(),
 			g.WrittenAt.String(),
@@ -120,6 +124,10 @@ func (d Recover) render(p *page) {
 		return
 	}
 	p.line("no entry was changed; the journal was opened as at startup, which begins a new segment")
+	if slices.ContainsFunc(d.Groups, func(g RecoverGroup) bool { return g.Absent }) {
+		p.line("%s does not hold every group, so it cannot continue alone: see sealmq recover --help", d.Node)
+		return
+	}
 	p.line("if %s has the most recent entries, add --yes to make it continue alone with this data", d.Node)
 }
 
@@ -129,6 +137,7 @@ type RecoverGroup struct {
 	Term      uint64 `json:"term"`
 	LastIndex Uint64 `json:"last_index"`
 	WrittenAt Time   `json:"written_at"`
+	Absent    bool   `json:"absent,omitempty"` // the node does not hold the group
 }
 
 // Reseed is the result of "reseed".

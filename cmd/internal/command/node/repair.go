@@ -43,9 +43,14 @@ func NewReseedCommand(a *cli.App) *cobra.Command {
 	})
 }
 
-const recoverHelp = `Recovers from a permanent loss of quorum, when more than half of the nodes have lost
-their data. The surviving nodes cannot continue automatically, because they may be
+const recoverHelp = `Recovers from a permanent loss of quorum, when more than half of a group's voters have
+lost their data. The surviving nodes cannot continue automatically, because they may be
 missing messages that the cluster had confirmed as stored, and cannot detect this.
+
+Recovery needs a node that holds every group, as each node of a three-node cluster does.
+On any other node, the command shows the missing groups as absent and refuses --yes. If
+no surviving node holds every group, bring a lost node back with its data, or restore a
+backup with "sealmq backup restore".
 
 1. Stop all nodes. Run "sealmq recover" on each node that still has data. This changes
    no log entry, and shows the node's log position in each group.
@@ -53,7 +58,7 @@ missing messages that the cluster had confirmed as stored, and cannot detect thi
    "sealmq recover --yes" on that node, and start it. The cluster continues from that
    node's data alone. Messages that only the other nodes had are lost.
 3. On every other node, move the data directory aside, run "sealmq reseed", and start
-   the node. The cluster serves clients as soon as the second node has joined.
+   the node. A group serves clients as soon as a second node has joined it.
 
 Never start a node with a data directory that you moved aside.`
 
@@ -74,7 +79,7 @@ func NewRecoverCommand(a *cli.App) *cobra.Command {
 		d := api.Recover{Kind: "Recover", Node: o.Node, Alone: a.Yes}
 		for _, e := range ends {
 			d.Groups = append(d.Groups, api.RecoverGroup{Group: e.Group, Term: e.Term,
-				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written)})
+				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written), Absent: e.Absent})
 		}
 		return a.Out.Document(d)
 	})
