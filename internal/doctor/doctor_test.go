@@ -23,7 +23,10 @@ func healthy() *Facts {
 	f := NewFacts()
 	f.Status = &client.Status{
 		Health: client.HealthOK, CanLose: 1, Backups: soundBackups(f.Now),
-		Groups: []client.GroupStatus{{Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6}}},
+		Groups: []client.GroupStatus{{
+			Leader: "n1", Level: 3, Commit: 1e6, Applied: map[string]uint64{"n1": 1e6},
+			Voters: []string{"n1", "n2", "n3"}, CanLose: 1,
+		}},
 	}
 	for _, node := range []string{"n1", "n2", "n3"} {
 		info := &wire.NodeInfo{

@@ -9,78 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
-	"github.com/sealmq/sealmq/wire"
 )
-
-// quorum finds the nodes that are not at work, and what that means for the cluster.
-func (d *diagnosis) quorum() {
-	s := d.Status
-	var missing, empty, stalled []string
-	nodes := 0 // that vote
-	for _, n := range s.Nodes {
-		if s.Votes(n.Node) {
-			nodes++
-		}
-		switch {
-		case !s.Votes(n.Node) && n.Err != nil && n.State != wire.NodeSeeding.String():
-			d.silent(n)
-		case !s.Votes(n.Node) && n.State == wire.NodeSeeding.String():
-			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").next("to watch it: sealmq node ls")
-		case n.Info != nil && !n.Info.Votes && s.Votes(n.Node), n.Err != nil && n.State == wire.NodeSeeding.String():
-			empty = append(empty, n.Node)
-			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
-				next("do not stop another node until this one is ok in: sealmq status")
-		case n.Err != nil:
-			missing = append(missing, n.Node)
-			d.silent(n)
-		case n.State == wire.NodeStalled.String():
-			stalled = append(stalled, n.Node)
-			d.add(diskStalled, n.Node,
-				"a write to the node's journal has been blocked for seconds, so the node cannot store anything").
-				next("on the node's host, check for disk errors: journalctl -k -p warning")
-		case n.State == wire.NodeSeeding.String():
-			d.add(nodeSeeding, n.Node, "the node is copying message bodies from the other nodes").
-				next("do not stop another node until this one is ok in: sealmq status")
-		case n.State == wire.NodeStarting.String() && s.Stores():
-			d.add(nodeStarting, n.Node,
-				"the node responds, but has not yet found all leaders or loaded the latest grants").
-				next("if this persists, check the log on the node's host: journalctl -e -u sealmq")
-		default:
-			d.lag(n.Node)
-		}
-	}
-	majority := nodes/2 + 1
-	switch {
-	case s.Health == client.HealthNoQuorum && nodes-len(empty) < majority:
-		d.add(majorityLost, "", "%s started without data, and can only rejoin if %d nodes still have theirs",
-			list(empty), majority).
-			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
-	case s.Health == client.HealthNoQuorum && len(missing) > 0:
-		d.add(noQuorum, "", "a quorum needs %d of %d nodes; missing: %s",
-			majority, nodes, list(append(missing, empty...))).
-			next("on their hosts: systemctl start sealmq. Only if their data is lost: sealmq recover")
-	case s.Health == client.HealthNoQuorum && len(stalled) > 0:
-		d.add(noQuorum, "", "a quorum needs %d of %d nodes; stalled: %s", majority, nodes, list(stalled)).
-			next("repair the disks of these nodes, then: sealmq status")
-	case s.Health == client.HealthNoQuorum:
-		d.add(noQuorum, "", "all nodes are running, but too few can reach each other to form a quorum of %d", majority).
-			next("open the peer ports between the nodes, then: sealmq status")
-	case s.Health == client.HealthNoLeader:
-		d.add(noLeader, "", "%s", d.leaders()).
-			next("an election takes a few seconds; wait, then check again: sealmq status")
-	case s.Health == client.HealthClosed:
-		d.add(clusterClosed, "", "the cluster was restored at %s", moment(s.Backups.Restored.UnixMilli())).
-			next("sealmq backup open")
-	case s.CanLose == 0 && nodes > 2:
-		d.add(noNodeToSpare, "", "a quorum needs %d of %d nodes, and only that many are working", majority, nodes).
-			next("do not restart any node until the cluster is OK in: sealmq status")
-	}
-	if nodes%2 == 0 {
-		d.add(evenNodes, "", "a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d",
-			nodes, nodes-majority, nodes-1).
-			next("to move to %d nodes, restore a backup into a new cluster: sealmq backup restore", nodes+1)
-	}
-}
 
 func (d *diagnosis) leaders() string {
 	var all []string
@@ -144,24 +73,6 @@ func (d *diagnosis) links() {
 					next("check cluster.members and the peer port. The log on %s shows the reason: journalctl -e -u "+
 						"sealmq", n.Node)
 			}
-		}
-	}
-}
-
-func (d *diagnosis) zones() {
-	zones, nodes := d.Status.Zones(), len(d.Status.Nodes)
-	for _, z := range zones {
-		if nodes > 1 && nodes-len(z.Nodes) <= nodes/2 {
-			d.add(zoneHoldsQuorum, z.Name, "the zone contains %s; the remaining nodes are not a majority of %d",
-				list(z.Nodes), nodes).
-				next("move a node to another zone. Take its data along, or rebuild it there with: sealmq reseed " +
-					"--config FILE")
-		}
-	}
-	for _, n := range d.described() {
-		if len(zones) > 0 && n.Info.Zone == "" {
-			d.add(zoneMissing, n.Node, "the node has no zone, so it may share one with any other node").
-				next("set zone in the node's configuration, then: systemctl restart sealmq")
 		}
 	}
 }

@@ -1,0 +1,219 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// voterSet is a set of nodes and the groups in which exactly these nodes vote.
+type voterSet struct {
+	voters []string
+	groups []client.GroupStatus
+	only   bool // all groups of the cluster have these voters
+}
+
+// voterSets returns the distinct sets of voters, in the order of their first groups.
+func voterSets(s *client.Status) (all []voterSet) {
+	for _, g := range s.Groups {
+		i := slices.IndexFunc(all, func(v voterSet) bool { return slices.Equal(v.voters, g.Voters) })
+		if i < 0 {
+			i, all = len(all), append(all, voterSet{voters: g.Voters})
+		}
+		all[i].groups = append(all[i].groups, g)
+	}
+	if len(all) == 1 {
+		all[0].only = true
+	}
+	return all
+}
+
+func (v voterSet) majority() int { return len(v.voters)/2 + 1 }
+
+// among returns those of the given nodes that are voters.
+func (v voterSet) among(nodes []string) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool { return !slices.Contains(v.voters, node) })
+}
+
+// survives reports whether the voters that are not among the given nodes form a majority.
+func (v voterSet) survives(nodes []string) bool {
+	return len(v.voters)-len(v.among(nodes)) >= v.majority()
+}
+
+// name returns, for example, "group 1" or "groups 1, 4".
+func (v voterSet) name() string {
+	var numbers []string
+	for _, g := range v.groups {
+		numbers = append(numbers, strconv.Itoa(int(g.Group)))
+	}
+	if len(numbers) == 1 {
+		return "group " + numbers[0]
+	}
+	return "groups " + list(numbers)
+}
+
+// needs returns, for example, "group 1 needs 2 of 3 nodes".
+func (v voterSet) needs() string {
+	who := v.name() + " needs"
+	if v.only {
+		who = "a quorum needs"
+	} else if len(v.groups) > 1 {
+		who = v.name() + " need"
+	}
+	return fmt.Sprintf("%s %d of %d nodes", who, v.majority(), len(v.voters))
+}
+
+func atRisk(g client.GroupStatus) bool { return g.CanLose == 0 }
+
+// outage lists the voters that do not work, by cause.
+type outage struct{ missing, empty, stalled []string }
+
+// quorum finds the nodes that are not at work, and what that means for the groups in which they vote.
+func (d *diagnosis) quorum() {
+	s, sets, out := d.Status, voterSets(d.Status), d.nodeStates()
+	switch {
+	case s.Health == client.HealthNoQuorum:
+		for _, v := range d.withoutQuorum(sets, out) {
+			d.lostQuorum(v, outage{v.among(out.missing), v.among(out.empty), v.among(out.stalled)})
+		}
+	case s.Health == client.HealthNoLeader:
+		d.add(noLeader, "", "%s", d.leaders()).
+			next("an election takes a few seconds; wait, then check again: sealmq status")
+	case s.Health == client.HealthClosed:
+		d.add(clusterClosed, "", "the cluster was restored at %s", moment(s.Backups.Restored.UnixMilli())).
+			next("sealmq backup open")
+	case s.CanLose == 0:
+		for _, v := range sets {
+			v.groups = slices.DeleteFunc(v.groups, func(g client.GroupStatus) bool { return !atRisk(g) })
+			if len(v.voters) > 2 && len(v.groups) > 0 {
+				which := "any node"
+				if !v.only {
+					which = "any of " + list(v.voters)
+				}
+				d.add(noNodeToSpare, "", "%s, and only that many are working", v.needs()).
+					next("do not restart %s until the cluster is OK in: sealmq status", which)
+			}
+		}
+	}
+	// Once groups are placed on some of the nodes, a group has an even number of voters only while it moves.
+	if nodes := len(s.Nodes); nodes%2 == 0 && len(sets) == 1 && len(sets[0].voters) == nodes {
+		d.add(evenNodes, "", "a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d",
+			nodes, nodes-sets[0].majority(), nodes-1).
+			next("to move to %d nodes, restore a backup into a new cluster: sealmq backup restore", nodes+1)
+	}
+}
+
+// nodeStates adds a finding for each node that does not work fully, and returns the voters that cannot vote.
+func (d *diagnosis) nodeStates() (out outage) {
+	s := d.Status
+	for _, n := range s.Nodes {
+		switch {
+		case !s.Votes(n.Node) && n.Err != nil && n.State != wire.NodeSeeding.String():
+			d.silent(n)
+		case !s.Votes(n.Node) && n.State == wire.NodeSeeding.String():
+			d.add(nodeSeeding, n.Node, "the node is copying the cluster's data").next("to watch it: sealmq node ls")
+		case n.Info != nil && !n.Info.Votes && s.Votes(n.Node), n.Err != nil && n.State == wire.NodeSeeding.String():
+			out.empty = append(out.empty, n.Node)
+			d.add(nodeSeeding, n.Node, "the node cannot vote until it has copied the state of all groups").
+				next("do not stop another node until this one is ok in: sealmq status")
+		case n.Err != nil:
+			out.missing = append(out.missing, n.Node)
+			d.silent(n)
+		case n.State == wire.NodeStalled.String():
+			out.stalled = append(out.stalled, n.Node)
+			d.add(diskStalled, n.Node,
+				"a write to the node's journal has been blocked for seconds, so the node cannot store anything").
+				next("on the node's host, check for disk errors: journalctl -k -p warning")
+		case n.State == wire.NodeSeeding.String():
+			d.add(nodeSeeding, n.Node, "the node is copying message bodies from the other nodes").
+				next("do not stop another node until this one is ok in: sealmq status")
+		case n.State == wire.NodeStarting.String() && s.Stores():
+			d.add(nodeStarting, n.Node,
+				"the node responds, but has not yet found all leaders or loaded the latest grants").
+				next("if this persists, check the log on the node's host: journalctl -e -u sealmq")
+		default:
+			d.lag(n.Node)
+		}
+	}
+	return out
+}
+
+// withoutQuorum selects the sets that explain why the cluster has no quorum. These are the sets with too few working
+// voters. If there are none, as in a network partition, it selects those without a leader, or else those at risk.
+func (d *diagnosis) withoutQuorum(sets []voterSet, out outage) []voterSet {
+	failed := slices.Concat(out.missing, out.empty, out.stalled)
+	leaderless := func(g client.GroupStatus) bool { return atRisk(g) && !d.answers(g.Leader) }
+	for _, affected := range []func(voterSet) bool{
+		func(v voterSet) bool { return !v.survives(failed) },
+		func(v voterSet) bool { return slices.ContainsFunc(v.groups, leaderless) },
+		func(v voterSet) bool { return slices.ContainsFunc(v.groups, atRisk) },
+	} {
+		found := slices.DeleteFunc(slices.Clone(sets), func(v voterSet) bool { return !affected(v) })
+		if len(found) > 0 {
+			return found
+		}
+	}
+	return sets
+}
+
+// lostQuorum explains why some groups have no quorum, given the outage among their voters.
+func (d *diagnosis) lostQuorum(v voterSet, out outage) {
+	const openPorts = "open the peer ports between the nodes, then: sealmq status"
+	switch {
+	case !v.survives(out.empty) && v.only:
+		d.add(majorityLost, "", "%s started without data, and can only rejoin if %d nodes still have theirs",
+			list(out.empty), v.majority()).
+			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
+	case !v.survives(out.empty):
+		d.add(majorityLost, "", "%s; started without data: %s", v.needs(), list(out.empty)).
+			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
+	case len(out.missing) > 0:
+		d.add(noQuorum, "", "%s; missing: %s", v.needs(), list(append(out.missing, out.empty...))).
+			next("on their hosts: systemctl start sealmq. Only if their data is lost: sealmq recover")
+	case len(out.stalled) > 0:
+		d.add(noQuorum, "", "%s; stalled: %s", v.needs(), list(out.stalled)).
+			next("repair the disks of these nodes, then: sealmq status")
+	case v.only:
+		d.add(noQuorum, "", "all nodes are running, but too few can reach each other to form a quorum of %d",
+			v.majority()).next(openPorts)
+	default:
+		d.add(noQuorum, "", "%s; %s are running, but too few can reach each other", v.needs(), list(v.voters)).
+			next(openPorts)
+	}
+}
+
+// zones finds the zones whose loss would leave a group without a quorum, and the nodes that have no zone.
+func (d *diagnosis) zones() {
+	zones, sets := d.Status.Zones(), voterSets(d.Status)
+	for _, z := range zones {
+		if len(sets) > 1 {
+			d.crowded(z.Name)
+		} else if len(sets) == 1 && len(sets[0].voters) > 1 && !sets[0].survives(z.Nodes) {
+			d.add(zoneHoldsQuorum, z.Name, "the zone contains %s; the remaining nodes are not a majority of %d",
+				list(sets[0].among(z.Nodes)), len(sets[0].voters)).
+				next("move a node to another zone. Take its data along, or rebuild it there with: sealmq reseed " +
+					"--config FILE")
+		}
+	}
+	for _, n := range d.described() {
+		if len(zones) > 0 && n.Info.Zone == "" {
+			d.add(zoneMissing, n.Node, "the node has no zone, so it may share one with any other node").
+				next("set zone in the node's configuration, then: systemctl restart sealmq")
+		}
+	}
+}
+
+// crowded names the groups that depend on one zone, in a cluster whose groups have different voters.
+func (d *diagnosis) crowded(zone string) {
+	var v voterSet
+	for _, group := range d.Status.Crowded(zone) {
+		v.groups = append(v.groups, client.GroupStatus{Group: group})
+	}
+	if len(v.groups) > 0 {
+		d.add(zoneHoldsQuorum, zone, "the zone contains at least half of the voters of %s", v.name()).
+			next("if groups are moving, wait; otherwise add nodes in other zones. To see the groups: sealmq node ls")
+	}
+}
