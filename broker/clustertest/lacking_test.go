@@ -35,7 +35,7 @@ func testNodesThatLackGroups(t *testing.T) {
 		o.Mailboxes, o.SharePercent = 4*lackingQuota, 25
 	})}
 	l.stopLoad()
-	if one, two := l.holders(1), l.holders(2); len(one) != 3 || !slices.Equal(l.lacking(1), two) {
+	if one, two := l.lacking(2), l.holders(2); len(two) != 3 || len(one) != 3 || !slices.Equal(one, l.sorted(1)) {
 		t.Fatalf("the groups are on %v and %v", one, two)
 	}
 	l.grant(t, "team", wire.ActionManage, "team.>")
@@ -79,6 +79,11 @@ func (l *lacking) lists(node, principal string, m wire.MailboxList, want []strin
 	if got, failure := listed(conn, m); failure != nil || !slices.Equal(got, want) {
 		l.t.Errorf("%s lists %v for %s, not %v: %+v", node, got, principal, want, failure)
 	}
+}
+
+// sorted returns the voters of a group in ascending order.
+func (l *lacking) sorted(group uint16) []string {
+	return slices.Sorted(slices.Values(l.holders(group)))
 }
 
 func (l *lacking) namesIn(group uint16) []string {
@@ -280,7 +285,7 @@ func (l *lacking) withoutAGroup() {
 	if slices.ContainsFunc(l.holders(2), func(node string) bool { return !layout.Node(node).Voter }) {
 		lost = 2
 	}
-	down, left := l.holders(lost), l.lacking(lost)
+	down, left := l.sorted(lost), l.lacking(lost)
 	waiting := l.lab.ask(l.inbox, 1)
 	l.lab.set(wire.SettingPause, wire.PauseSending)
 	l.inbox.consume(1)

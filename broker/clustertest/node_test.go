@@ -31,8 +31,15 @@ func openNode(ctx context.Context, o broker.Options) (_ *testNode, err error) {
 	return b, nil
 }
 
-// Mail returns a mail group of this node.
-func (b *testNode) Mail(group uint16) *node.Mail { return b.node.Mail()[group-1] }
+// Mail returns this node's replica of a mail group, or nil if it has none.
+func (b *testNode) Mail(group uint16) *node.Mail {
+	for _, g := range b.node.Mail() {
+		if g.ID() == group {
+			return g
+		}
+	}
+	return nil
+}
 
 // Control returns the control group.
 func (b *testNode) Control() *node.Control { return b.node.Control() }
