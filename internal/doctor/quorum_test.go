@@ -89,7 +89,8 @@ func TestQuorumsAreThoseOfTheGroups(t *testing.T) {
 	}{
 		{spread(), ""},
 		{spread().down(6), "no_node_to_spare: group 2 needs" + spare},
-		{spread().down(1, 6), "no_node_to_spare: groups 1, 3 need" + spare + "|no_node_to_spare: group 2 needs" + spare},
+		{spread().down(1, 6),
+			"no_node_to_spare: groups 1, 3 need" + spare + "|no_node_to_spare: group 2 needs" + spare},
 		{spread().down(1, 5, 6), "no_quorum: group 2 needs 2 of 3 nodes; missing: n5, n6"},
 		{spread().down(1, 2, 3), "no_quorum: group 0 needs 3 of 5 nodes; missing: n1, n2, n3|" +
 			"no_quorum: groups 1, 3 need 2 of 3 nodes; missing: n1, n2, n3"},
