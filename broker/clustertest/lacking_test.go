@@ -47,6 +47,9 @@ func testNodesThatLackGroups(t *testing.T) {
 	l.quota()
 	l.receipts()
 	l.clientFeatures()
+	if testing.Short() {
+		return
+	}
 	l.operatorCommands()
 	l.withoutAGroup()
 	l.whileAGroupMoves()
