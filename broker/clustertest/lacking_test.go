@@ -245,17 +245,18 @@ func (l *lacking) operatorCommands() {
 	}
 }
 
-// A group leaves a node and comes back. Listings are whole or unavailable, and each receipt is stored once.
+// Groups gain and lose copies, and then leave their leaders. Listings are whole or unavailable, and each receipt is
+// stored once.
 func (l *lacking) whileAGroupMoves() {
 	t, ctx := l.t, l.t.Context()
 	l.add("n7")
 	l.settle()
 	l.lists("n7", "team", wire.MailboxList{Limit: 3}, l.names) // It holds no mail group.
-	leaving := l.leaderOf(t, 2)
 	var ids [][16]byte
+	watched := l.up()
 	busyUntil := func(what string, done func() bool) {
 		eventually(t, what, func() bool {
-			for _, node := range []string{"n7", leaving, l.holders(1)[0]} {
+			for _, node := range watched {
 				conn := l.dial(t, node, "team")
 				got, failure := listed(conn, wire.MailboxList{Limit: 10})
 				if conn.close(); failure == nil && !slices.Equal(got, l.names) ||
@@ -264,6 +265,7 @@ func (l *lacking) whileAGroupMoves() {
 				}
 			}
 			ids = append(ids, l.lab.ask(l.inbox, 1)...)
+			l.inbox.connect(l.cluster)
 			l.inbox.consume(1)
 			time.Sleep(500 * time.Millisecond)
 			return done()
@@ -271,10 +273,20 @@ func (l *lacking) whileAGroupMoves() {
 	}
 	copies := func(n int) {
 		check(t, l.ops.SetCopies(ctx, n))
-		busyUntil("the moves", func() bool { return l.layout().Settled() })
+		busyUntil("the moves", func() bool {
+			now := l.layout()
+			return now.Settled() && len(now.Groups[1].Voters) == n && len(now.Groups[2].Voters) == n
+		})
 	}
 	copies(5)
 	copies(3)
+	for _, group := range []uint16{2, 1} { // The outbox moves first, and then the mailbox for the receipts.
+		leaving := l.leaderOf(t, group)
+		watched = slices.DeleteFunc(watched, func(node string) bool { return node == leaving })
+		check(t, l.ops.RemoveNode(ctx, leaving))
+		busyUntil("the removal", func() bool { _, ended := l.ended.Load(leaving); return ended })
+		l.isTold(leaving)
+	}
 	l.lab.connect(l.cluster)
 	l.lab.told(wire.ReceiptAcknowledged, l.inbox.name, ids...)
 	l.awaitMetric(t, "sealmq_receipts_waiting", "", 0)
