@@ -420,7 +420,7 @@ type Load struct {
 
 func (l Load) perSecond() float64 { return l.Rate * float64(doctor.MessageBytes(l.BodyBytes)) }
 
-// Bytes returns the disk space that the load takes on each node.
+// Bytes returns the disk space that the load takes on a node that holds every group.
 func (l Load) Bytes() float64 { return l.perSecond() * l.Keep.Seconds() }
 
 // Capacity is the result of "capacity".
@@ -430,10 +430,18 @@ type Capacity struct {
 	Unknown      []string       `json:"unknown,omitempty"` // nodes that did not report their disk space
 	RoomBytes    int64          `json:"room_bytes"`        // the minimum over all nodes
 	BodyBytes    int64          `json:"body_bytes"`
-	MessageBytes int64          `json:"message_bytes"` // on each node
+	MessageBytes int64          `json:"message_bytes"` // on each node that stores the message
 	MailboxBytes int64          `json:"mailbox_bytes"`
-	Plan         *CapacityPlan  `json:"plan,omitempty"`
+	Groups       int            `json:"groups"`     // mail groups
+	Copies       int            `json:"copies"`     // of each group, once the cluster has enough nodes
+	MostNodes    int            `json:"most_nodes"` // further nodes would hold no mail group
+	// RoomMessages is how many more messages fit, if they are spread evenly over the groups.
+	RoomMessages int64         `json:"room_messages"`
+	Plan         *CapacityPlan `json:"plan,omitempty"`
 }
+
+// leastCopies is the number of copies that a cluster of one or two nodes keeps after it has grown.
+const leastCopies = 3
 
 // CapacityOf calculates the capacity of a cluster, with a plan if l has a rate.
 func CapacityOf(s *client.Status, l Load) Capacity {
@@ -441,23 +449,51 @@ func CapacityOf(s *client.Status, l Load) Capacity {
 		Kind: "Capacity", RoomBytes: math.MaxInt64, BodyBytes: l.BodyBytes,
 		MessageBytes: doctor.MessageBytes(l.BodyBytes), MailboxBytes: doctor.MailboxBytes,
 	}
+	held, copies := map[string]int{}, len(s.Nodes)
+	for _, g := range s.Groups {
+		if g.Group == 0 {
+			continue
+		}
+		voters := 0
+		for _, n := range s.Nodes {
+			if g.Voters == nil || slices.Contains(g.Voters, n.Node) { // In older versions, every node votes.
+				held[n.Node]++
+				voters++
+			}
+		}
+		d.Groups, copies = d.Groups+1, min(copies, voters)
+	}
+	d.Copies = max(copies, leastCopies)
+	d.MostNodes = d.Groups * d.Copies
+	// room is the size of one copy of the messages that fit, and share is the largest part of it on one node.
+	room, share := math.Inf(1), 0.0
 	for _, n := range s.Nodes {
 		if n.Info == nil {
 			d.Unknown = append(d.Unknown, n.Node)
 			continue
 		}
 		disk := n.Info.Disk
-		node := CapacityNode{n.Node, disk.Total, disk.Live, disk.Room, disk.Growth, disk.TrendMillis / 1000, nil}
+		node := CapacityNode{n.Node, disk.Total, disk.Live, disk.Room, disk.Growth, disk.TrendMillis / 1000, nil,
+			held[n.Node]}
 		if s.Full(n.Node) {
 			node.RoomBytes, node.DaysLeft = 0, new(0.0)
 		} else if days, filling := doctor.DaysLeft(disk); filling {
 			node.DaysLeft = new(math.Round(days*10) / 10)
 		}
 		d.Nodes, d.RoomBytes = append(d.Nodes, node), min(d.RoomBytes, node.RoomBytes)
+		if node.Groups > 0 {
+			part := float64(node.Groups) / float64(d.Groups)
+			room, share = min(room, float64(node.RoomBytes)/part), max(share, part)
+		}
 	}
+	if share == 0 { // No node that holds a mail group has responded.
+		room, share = float64(d.RoomBytes), 1
+	}
+	d.RoomMessages = int64(room / float64(d.MessageBytes))
 	if l.Rate > 0 {
-		most := int64(l.Bytes() * doctor.Scattered)
-		d.Plan = &CapacityPlan{int64(l.Bytes()), most, most <= d.RoomBytes, int64(float64(d.RoomBytes) / l.perSecond())}
+		most := l.Bytes() * doctor.Scattered
+		d.Plan = &CapacityPlan{Bytes: int64(l.Bytes() * share), MostBytes: int64(most * share), Fits: most <= room,
+			FullSeconds: int64(room / l.perSecond()), fitsInOrder: l.Bytes() <= room}
 	}
 	return d
 }
@@ -473,19 +509,26 @@ func (d Capacity) render(p *page) {
 		rows = append(rows, []string{node, "-", "-", "-", "not reported; may have less space"})
 	}
 	p.table([]string{"NODE", "DISK", "MESSAGES", "ROOM", "FULL"}, rows)
-	p.line("a message of %s takes about %s on each node: space for %s more", human.Bytes(d.BodyBytes),
-		human.Bytes(d.MessageBytes), human.Count(d.RoomBytes/d.MessageBytes))
-	p.line("a new mailbox with its keys takes about %s on each node", human.Bytes(d.MailboxBytes))
+	p.line("a message of %s takes about %s on each node of its group: space for %s more", human.Bytes(d.BodyBytes),
+		human.Bytes(d.MessageBytes), human.Count(d.RoomMessages))
+	p.line("a new mailbox with its keys takes about %s on each node of its group", human.Bytes(d.MailboxBytes))
+	if len(d.Nodes)+len(d.Unknown) < d.MostNodes {
+		p.line("with %d copies of each mail group, the cluster can grow to %d nodes: sealmq node add",
+			d.Copies, d.MostNodes)
+	} else {
+		p.line("with %d copies of each mail group, more than %d nodes add no space. "+
+			"To add groups: sealmq backup restore --groups", d.Copies, d.MostNodes)
+	}
 	if d.Plan == nil {
 		return
 	}
 	fits := "does not fit"
 	if d.Plan.Fits {
 		fits = "fits"
-	} else if d.Plan.Bytes <= d.RoomBytes {
+	} else if d.Plan.fitsInOrder {
 		fits = "may not fit"
 	}
-	p.line("the load %s: it takes %s, and up to %s if messages are not consumed in order", fits,
+	p.line("the load %s: it takes %s per node, and up to %s if messages are not consumed in order", fits,
 		human.Bytes(d.Plan.Bytes), human.Bytes(d.Plan.MostBytes))
 	p.line("if no messages are consumed, sends are rejected after %s", human.Span(d.Plan.FullSeconds))
 }
@@ -499,6 +542,7 @@ type CapacityNode struct {
 	DailyBytes   int64    `json:"daily_bytes"`
 	TrendSeconds int64    `json:"trend_seconds"` // 0 until there is a trend
 	DaysLeft     *float64 `json:"days_left"`     // null unless it is filling
+	Groups       int      `json:"groups"`        // the mail groups in which it votes
 }
 
 func (n CapacityNode) forecast() string {
@@ -516,9 +560,11 @@ func (n CapacityNode) forecast() string {
 
 // CapacityPlan reports whether a planned load fits.
 type CapacityPlan struct {
-	Bytes     int64 `json:"bytes"`
+	Bytes     int64 `json:"bytes"`      // on the node with the most groups
 	MostBytes int64 `json:"most_bytes"` // if messages are not consumed in order
 	Fits      bool  `json:"fits"`       // even then
 	// FullSeconds is the time until the cluster refuses sends if no messages are consumed.
 	FullSeconds int64 `json:"full_seconds"`
+
+	fitsInOrder bool
 }

@@ -58,8 +58,11 @@ func NewStatusCommand(a *cli.App) *cobra.Command {
 }
 
 const capacityHelp = `Shows how much disk space each node has left before the cluster rejects sends, when that
-space will run out, and how much space a message and a mailbox use. Every node stores
-all data, so the smallest disk is the limit, and more nodes do not add capacity.
+space will run out, and how much space a message and a mailbox use.
+
+A node stores only the mail groups that it holds, so more nodes add space until each has
+one group: G groups with three copies can use up to 3G nodes. The command shows that
+limit. Its estimates assume that messages are spread evenly over the groups.
 
 The trend covers the last day and includes other programs that use the same disk. It is
 available 20 minutes after a node starts. With --rate, the command also estimates the

@@ -356,9 +356,14 @@ With --nodes, all nodes run on this machine. To run each node on its own host, g
 its config.toml. Clients connect to the member's port, and the other nodes connect to that
 port plus one.
 
-Use three or five nodes. The cluster is available while a majority of them are running.
-To add more later, use "sealmq node add". Mailboxes are distributed over mail groups
-(shards). Each group has one leader, so several groups spread the load across the nodes.`
+Start with three or five nodes, and add more later with "sealmq node add". Mailboxes are
+distributed over mail groups (shards). Each group has a copy on every initial node, or on
+three of them if there are more than five. It is available while a majority of its copies
+are running.
+
+The number of groups limits how far the cluster can grow: G groups with three copies can
+use up to 3G nodes, so four groups can use twelve. Adding groups later requires an outage:
+see "sealmq backup restore --groups".`
 
 // NewInitCommand returns the command "sealmq init".
 func NewInitCommand(a *cli.App) *cobra.Command {
@@ -381,7 +386,10 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 			if err := ops.AddAdmin(cluster); err != nil {
 				return err
 			}
-			if n := len(cluster.Nodes); n%2 == 0 {
+			if n := len(cluster.Nodes); n > 5 {
+				a.Out.Say("note: each mail group has three copies, so it tolerates one node failure. " +
+					"To tolerate two, run: sealmq cluster set copies=5")
+			} else if n%2 == 0 {
 				a.Out.Say("note: a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d. "+
 					"Use three or five", n, n/2-1, n-1)
 			}
@@ -390,7 +398,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	}
 	o.Add(c)
 	c.Flags().IntVar(&o.Groups, "groups", 0, fmt.Sprintf(
-		"number of mail groups, 1 to %d; cannot be changed later (default %d with --nodes, %d with --member)",
+		"number of mail groups, 1 to %d; only a restore can raise it (default %d with --nodes, %d with --member)",
 		broker.MaxGroups, local.GroupsHere, local.GroupsAcross))
 	return c
 }
