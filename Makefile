@@ -9,7 +9,7 @@ SYSTEMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 # What is built for other systems is thrown away: a third less time without optimizing and debug information.
 QUICK = -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
 # What make prove does with whole clusters, and may not leave out.
-PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -ended 10000000 -skips 0
+PROOF = -clones 2000 -cuts 100 -faults 40 -partitions 32 -cells 108 -seeds 12 -backlog 1000000 -operations 1000000 -schedules 10 -waiting 2000 -relocating 30 -restores 6 -reshaping 3 -ended 10000000 -skips 0
 # CI replaces GOTEST with a program that also records the time of each test.
 GOTEST = $(GO) test
 # Tests of clusters wait more than they work, and make check runs vet.
