@@ -10,6 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
@@ -242,4 +243,24 @@ func testRestoreTellsMailboxesOfOneIDApart(t *testing.T) {
 		r.Mailboxes[0].Name != "victim" {
 		t.Errorf("%+v", r)
 	}
+}
+
+// Like a new cluster, a restored one with more than five nodes keeps three copies of each group.
+func TestRestoreOntoSixNodes(t *testing.T) { simulate(t, testRestoreOntoSixNodes) }
+
+func testRestoreOntoSixNodes(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	s := newSite(t, 1, 2)
+	s.create("orders")
+	s.send("orders", 0, 20, 20_000)
+	s.backUp()
+	s.kill()
+	next, _ := s.restore(s.restoreOptions(6))
+	next.open("n1", "n2", "n3", "n4", "n5", "n6")
+	f := &fleet{site: next, ops: admin.New(next.admin)}
+	if l := f.settle(); l.Copies != 3 || len(groupsOf(l, "n1")) != 1 {
+		t.Errorf("the cluster keeps %d copies: %+v", l.Copies, l.Groups)
+	}
+	next.has("orders", 0, 20)
 }

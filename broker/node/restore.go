@@ -195,6 +195,9 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 	if err := r.beginLogs(ends, fatal); err != nil {
 		return fmt.Errorf("creating the journal: %w", err)
 	}
+	if err := r.dir.noteCopies(r.o); err != nil {
+		return err
+	}
 	return durable.Rename(filepath.Join(r.dir.path, restoringFile), filepath.Join(r.dir.path, nodeFile))
 }
 
