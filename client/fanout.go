@@ -79,23 +79,33 @@ func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recip
 	f.share = sync.OnceValues(func() (*envelope.Shared, error) {
 		return envelope.Share(f.content.Body, f.content.Options)
 	})
-	all, groups := map[string]*recipient{}, map[uint16][]*recipient{}
+	all := map[string]*recipient{}
+	var to []*recipient
 	for _, name := range mailboxes {
 		if all[name] != nil {
 			continue
 		}
 		r := f.newRecipient(name)
 		if all[name] = r; !r.ended {
-			group := c.transport.KnownGroup(r.box.slot)
-			groups[group] = append(groups[group], r)
+			to = append(to, r)
 		}
+	}
+	f.toGroups(ctx, to)
+	return all, nil
+}
+
+// toGroups divides the recipients by group, and returns when each has its result.
+func (f *fanout) toGroups(ctx context.Context, to []*recipient) {
+	groups := map[uint16][]*recipient{}
+	for _, r := range to {
+		group := r.group()
+		groups[group] = append(groups[group], r)
 	}
 	var sending sync.WaitGroup
 	for group, to := range groups {
 		sending.Go(func() { f.toGroup(ctx, group, to) })
 	}
 	sending.Wait()
-	return all, nil
 }
 
 // toGroup makes attempts for the recipients in a group until each has its result.
@@ -107,6 +117,10 @@ func (f *fanout) toGroup(ctx context.Context, group uint16, to []*recipient) {
 		f.attempt(ctx, group, slices.DeleteFunc(slices.Clone(to), waits))
 		if to = slices.DeleteFunc(to, (*recipient).hasEnded); len(to) == 0 || f.c.transport.Hopeless(ctx) != nil {
 			break
+		}
+		if slices.ContainsFunc(to, outside(group)) {
+			f.toGroups(ctx, to)
+			return
 		}
 		first := slices.MinFunc(to, func(a, b *recipient) int { return a.again.Compare(b.again) })
 		pace.Sleep(ctx, wait.Next(time.Until(first.again)))
@@ -130,10 +144,11 @@ func (f *fanout) attempt(ctx context.Context, group uint16, to []*recipient) {
 		return
 	}
 	conn, err := f.c.transport.LeaderOf(ctx, group)
-	if err != nil {
-		failAll(to, err)
+	if _, unknown := f.c.transport.TryGroups(ctx); cmp.Or(err, unknown) != nil {
+		failAll(to, cmp.Or(err, unknown))
 		return
 	}
+	to = slices.DeleteFunc(to, outside(group))
 	var sharing, copying []*recipient
 	for _, r := range to {
 		switch r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0; {
@@ -207,6 +222,13 @@ func (f *fanout) newRecipient(name string) *recipient {
 	r.sealer.counter++
 	r.header.ID = wire.CountedID(r.sealer.producer, r.sealer.counter)
 	return r
+}
+
+func (r *recipient) group() uint16 { return r.box.c.transport.KnownGroup(r.box.slot) }
+
+// outside returns a test for recipients that a restore has put into another group.
+func outside(group uint16) func(*recipient) bool {
+	return func(r *recipient) bool { return r.group() != group }
 }
 
 func (r *recipient) hasEnded() bool { return r.ended }

@@ -270,6 +270,11 @@ func testClientsFollowIntoMoreGroups(t *testing.T) {
 	members, from := s.nodes["n1"].Members, s
 	for round, groups := range []int{3, 1} { // The second restore goes back to the older backup.
 		from.kill()
+		during := make(chan error, 1) // This fan-out has divided its mailboxes by the former groups.
+		go func() {
+			_, err := sharer.Fanout(ctx, names, fmt.Append(nil, 2*round+1))
+			during <- err
+		}()
 		time.Sleep(2 * time.Second) // Incarnations count seconds.
 		o := s.restoreOptions(0)
 		o.Members, o.From.Groups = members, groups
@@ -278,7 +283,9 @@ func testClientsFollowIntoMoreGroups(t *testing.T) {
 		if all := try(client.Collect(lister.Mailboxes(ctx, client.MailboxFilter{}))).in(t); len(all) != 3 {
 			t.Fatalf("%d of 3 mailboxes are listed", len(all))
 		}
-		try(sharer.Fanout(ctx, names, fmt.Append(nil, round+1))).in(t)
+		check(t, <-during)
+		l.take(3)
+		try(sharer.Fanout(ctx, names, fmt.Append(nil, 2*round+2))).in(t)
 		l.take(3)
 	}
 	l.stop()
