@@ -167,11 +167,11 @@ type StatusNode struct {
 	Address string `json:"address"`
 	State   string `json:"state"` // ok, starting, unreachable, quarantined, locked, full or seeding
 	Version string `json:"version"`
-	Zone    string `json:"zone,omitempty"`
-	CanLose bool   `json:"can_lose"` // all groups have a quorum without this node
 	// CertificateEnds is the expiry time of the node's certificates. It is set only when they are due for renewal.
 	CertificateEnds Time        `json:"certificate_ends,omitzero"`
 	Disk            *StatusDisk `json:"disk,omitempty"`
+	Zone            string      `json:"zone,omitempty"`
+	CanLose         bool        `json:"can_lose"` // all groups have a quorum without this node
 }
 
 // StatusGroup is the replication state of one group.
