@@ -203,7 +203,7 @@ func testBackupWhenItsSourcesFail(t *testing.T) {
 	// A holder dies.
 	sendMore()
 	runner, goOn = f.stalled()
-	group, source = f.borrowed(runner)
+	_, source = f.borrowed(runner)
 	f.down(source)
 	isWhole(goOn())
 	f.hasLogged("from node %s: the node does not respond", source)
