@@ -85,3 +85,29 @@ func testGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
 	f.settle()
 	f.finish()
 }
+
+func TestMoveKeepsToItsRate(t *testing.T) { simulate(t, testMoveKeepsToItsRate) }
+
+func testMoveKeepsToItsRate(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	const rate = 1 << 20
+	f := newFleet(t, 3)
+	f.send("load.more", 0, 40, rate/4)
+	check(t, f.ops.SetMoveRate(t.Context(), rate))
+	f.add("n4")
+	check(t, f.ops.RemoveNode(t.Context(), "n1"))
+	group := f.groupOf("load.more")
+	eventually(t, "the rows", func() bool { return f.node("n4") != nil && f.node("n4").holds(uint16(group)) })
+	began := time.Now()
+	eventually(t, "the bodies", func() bool {
+		return slices.ContainsFunc(f.node("n4").node.Holdings("n4"), func(h node.Holding) bool {
+			return h.Group == uint16(group) && !h.LacksBodies
+		})
+	})
+	if took := time.Since(began); took < 8*time.Second || took > 20*time.Second {
+		t.Errorf("10 MiB took %v of virtual time at 1 MiB per second", took)
+	}
+	f.isTold("n1")
+	f.finish()
+}
