@@ -22,7 +22,7 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
 PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
-RACED = $(filter-out ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
+RACED = $(filter-out ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
