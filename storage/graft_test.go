@@ -118,3 +118,29 @@ func TestAbsentGroupCannotBeRead(t *testing.T) {
 		t.Errorf("Inspect: %+v, %v", applied, err)
 	}
 }
+
+func TestGraftRefusesBadPages(t *testing.T) {
+	s := openOn(t, vfs.NewMem(), true)
+	defer closeStores(t, s)
+	g, err := s.Graft(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	row := func(k, v string) string { return string(rune(len(k))) + k + string(rune(len(v))) + v }
+	good := row("\x00\x01\x30b", "x")
+	for name, page := range map[string]string{
+		"a repeated key":       good + good,
+		"a key that goes back": good + row("\x00\x01\x30a", "y"),
+		"an earlier group":     row("\x00\x00\x30b", "x"),
+		"a key without table":  good + row("\x01", "x"),
+		"a truncated row":      good + row("\x00\x01\x30c", "xyz")[:7],
+		"malformed keyed IDs":  good + row("\x00\x01\x50b", "x"),
+	} {
+		if _, err := g.Add(State, []byte(page)); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v", name, err)
+		}
+		if remains, err := s.Remains(1); remains || err != nil {
+			t.Fatalf("%s: rows were written: %v", name, err)
+		}
+	}
+}
