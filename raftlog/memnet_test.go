@@ -38,10 +38,15 @@ type memListener struct {
 
 func (n *memNet) listen(node, address string) *memListener {
 	l := &memListener{net: n, node: node, address: address, queue: make(chan net.Conn), closed: make(chan struct{})}
+	n.register(l)
+	return l
+}
+
+// register sends the connections to a listener's address to that listener.
+func (n *memNet) register(l *memListener) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listeners[address] = l
-	return l
+	n.listeners[l.address] = l
 }
 
 func (l *memListener) Accept() (net.Conn, error) {

@@ -111,7 +111,7 @@ func TestTwoProcessesWithOneNodeID(t *testing.T) {
 		// A second n2 starts elsewhere, from a copy of the first one's directory.
 		twin := c.options(c.nodes["n2"])
 		twin.Listener = c.net.listen("n2", "n2:2")
-		c.net.listeners["n2:1"] = c.nodes["n2"].host.o.Listener.(*memListener)
+		c.net.register(c.nodes["n2"].host.o.Listener.(*memListener)) // options has taken its address
 		h, err := NewHost(twin)
 		must(t, err)
 		time.Sleep(20 * testTimeout)
