@@ -1,7 +1,9 @@
 package clustertest
 
 import (
+	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -110,4 +112,38 @@ func testMoveKeepsToItsRate(t *testing.T) {
 	}
 	f.isTold("n1")
 	f.finish()
+}
+
+// In virtual time only timers and the network delay a send, so a long delay means that somebody waited for a timer.
+func TestHandoverMakesNoSenderWait(t *testing.T) { simulate(t, testHandoverMakesNoSenderWait) }
+
+func testHandoverMakesNoSenderWait(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleetOf(t, 3, 1)
+	var stop atomic.Bool
+	var senders sync.WaitGroup
+	defer senders.Wait()
+	defer stop.Store(true)
+	for i := range 4 { // Each one meets the handover in another phase.
+		name := fmt.Sprint("steady", i)
+		f.create(name)
+		f.send(name, 0, 1, 10)
+		senders.Go(func() {
+			for ; !stop.Load(); time.Sleep(time.Duration(3*i) * latency) {
+				began := time.Now()
+				if _, err := f.owner.Send(t.Context(), name, nil); err != nil || time.Since(began) >= 100*latency {
+					t.Errorf("the send at %v took %v: %v", began, time.Since(began), err)
+				}
+			}
+		})
+	}
+	for range 8 {
+		leader := f.layout().Groups[1].Leader
+		f.node(leader).node.HandOver(t.Context())
+		eventually(t, "another leader", func() bool {
+			now := f.layout().Groups[1].Leader
+			return now != "" && now != leader
+		})
+		time.Sleep(200 * latency)
+	}
 }

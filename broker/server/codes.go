@@ -154,7 +154,8 @@ func (s *Server) failure(g Group, err error) *wire.Failure {
 		}
 		return s.failure(g, refusal(wire.CodeUnavailable, "a mail group that the request needs is not on this node"))
 	case errors.Is(err, node.ErrNotYet):
-		return s.failure(g, refusal(wire.CodeUnavailable, "%s", err))
+		// This usually ends with the next commit, so the client's own backoff fits better than retryAfterMillis.
+		return &wire.Failure{Code: wire.CodeUnavailable, Detail: clip(err.Error())}
 	case errors.Is(err, node.ErrNotLeader):
 		leader := s.leader(g)
 		if leader.Node == s.o.Node {
