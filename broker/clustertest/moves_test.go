@@ -147,3 +147,39 @@ func testHandoverMakesNoSenderWait(t *testing.T) {
 		time.Sleep(200 * latency)
 	}
 }
+
+func TestMoveRestsBetweenBursts(t *testing.T) { simulate(t, testMoveRestsBetweenBursts) }
+
+func testMoveRestsBetweenBursts(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	const bodies, reading = 8, 50 * time.Millisecond // The source is too slow for the rate limit to matter.
+	var mu sync.Mutex
+	var asked []time.Time
+	f := newFleetOf(t, 3, 1, func(o *broker.Options) {
+		o.Testing.LosesBody = func(uint64) bool {
+			mu.Lock()
+			asked = append(asked, time.Now())
+			mu.Unlock()
+			time.Sleep(reading)
+			return false
+		}
+	})
+	for i := range bodies {
+		f.send("load.more", i, i+1, 300<<10)
+	}
+	f.add("n4")
+	f.remove("n1")
+	f.finish()
+	mu.Lock()
+	defer mu.Unlock()
+	bursts := slices.CompactFunc(asked, time.Time.Equal)
+	if len(bursts) < bodies {
+		t.Errorf("%d large bodies were fetched in %d bursts", bodies, len(bursts))
+	}
+	for i := 1; i < len(bursts); i++ {
+		if gap := bursts[i].Sub(bursts[i-1]); gap < 2*reading {
+			t.Errorf("burst %d began %v after one that took %v", i, gap, reading)
+		}
+	}
+}

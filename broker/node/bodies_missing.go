@@ -17,8 +17,11 @@ const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
 	restoreAtOnce = 64 << 20
 	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them,
-	// and in a move, which has a rate limit. Otherwise it is one, which leaves the other nodes' disks to the messages.
+	// and in a move. Otherwise it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
+	// A move with a rate limit fetches bursts of about burstBytes, and works for 1/movePart of the time. The limit
+	// alone would not protect the clients of a cluster that is too busy to reach it.
+	burstBytes, movePart = 256 << 10, 2
 	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
 	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
@@ -209,8 +212,16 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 	}
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
-	for i, asked := 0, 0; i < len(gaps) && ctx.Err() == nil; i++ {
-		for ; asked < min(i+ahead, len(gaps)); asked++ {
+	bursts := newPace(movePart)
+	for i, asked, fetched := 0, 0, 0; i < len(gaps) && ctx.Err() == nil; i++ {
+		until := asked
+		if rate.bytesPerSecond == 0 {
+			until = min(i+ahead, len(gaps))
+		} else if asked == i {
+			bursts.begun = time.Now()
+			until += burst(gaps[i:])
+		}
+		for ; asked < until; asked++ {
 			next := gaps[asked]
 			fetching.Go(func() { next.part <- g.fetchStretch(next.absent) })
 		}
@@ -226,9 +237,22 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 			part = g.fetchStretch(gaps[i].absent)
 		}
 		g.putFetched(gaps[i].absent, part, to)
-		rate.take(ctx, len(part))
+		if fetched += len(part); rate.bytesPerSecond > 0 && asked == i+1 {
+			bursts.rest(ctx)
+			rate.take(ctx, fetched)
+			fetched = 0
+		}
 	}
 	return upTo, to.Commit()
+}
+
+// burst returns how many of the gaps a move with a rate limit fetches at once.
+func burst(gaps []gap) (n int) {
+	for bytes := 0; n < min(len(gaps), fetchAhead) && bytes < burstBytes; n++ {
+		_, size := extent(gaps[n].absent)
+		bytes += size
+	}
+	return n
 }
 
 // moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.
