@@ -91,7 +91,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 func (b *Broker) startNode(ctx context.Context) (err error) {
 	o := b.o.node()
 	o.Metrics, o.Setup = b.metrics.labelled, b.setup
-	o.Listener = peerListener{b.unused["peer"], b.identities.peer.ServerAnyDate(b.admitPeer(""), peerProtocol)}
+	o.Listener = peerListener{b.unused["peer"], b.identities.peer, b.admitPeer("")}
 	o.Dial, o.Lobby, o.OpenTables = b.dialPeer, b.descriptors.peerLobby, b.descriptors.tables
 	if b.node, err = node.Open(o); err != nil {
 		return err

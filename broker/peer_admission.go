@@ -26,8 +26,8 @@ func (b *Broker) admitPeer(name string) func(pki.Holder) error {
 		before, met := known.Of(h.ID)
 		switch {
 		case b.node.IsFormerKey(h.ID, key.Hash):
-			return fmt.Errorf("node %s presented the key of a removed node; install the files that sealmq node add "+
-				"has created", h.ID)
+			return fmt.Errorf("%w: node %s presented the key of a removed node; install the files that "+
+				"sealmq node add has created", node.ErrOldKey, h.ID)
 		case met && key.Hash == before.Hash:
 			return nil
 		case h.OutOfDate:
@@ -36,8 +36,8 @@ func (b *Broker) admitPeer(name string) func(pki.Holder) error {
 				h.ID, h.Certificate.NotBefore.UTC().Format(time.RFC3339),
 				h.Certificate.NotAfter.UTC().Format(time.RFC3339))
 		case met && key.Issued < before.Issued:
-			return fmt.Errorf("node %s presented an older key than before; install its newest certificate on that node",
-				h.ID)
+			return fmt.Errorf("%w: node %s presented an older key than before; install its newest certificate on "+
+				"that node", node.ErrOldKey, h.ID)
 		case met:
 			b.log.Warn("peer presented a new key", "peer", h.ID)
 		}

@@ -2,14 +2,17 @@ package broker
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -23,7 +26,8 @@ const peerProtocol = "sealmq-peer/1"
 // asks for the other node's name.
 type peerListener struct {
 	net.Listener
-	config *tls.Config
+	own   *identity
+	admit func(pki.Holder) error
 }
 
 // SetDeadline sets the deadline of Accept, which [node.Lend] needs.
@@ -41,18 +45,28 @@ func (l peerListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	records := &recordConn{Conn: raw}
-	return &acceptedPeer{peerConn: peerConn{tls.Server(records, l.config), records}}, nil
+	c := new(acceptedPeer)
+	config := l.own.ServerAnyDate(func(h pki.Holder) error {
+		if c.refusal = l.admit(h); errors.Is(c.refusal, node.ErrOldKey) {
+			return nil // a failed handshake could not tell a removed node why it is refused
+		}
+		return c.refusal
+	}, peerProtocol)
+	c.peerConn = peerConn{tls.Server(records, config), records}
+	return c, nil
 }
 
 // acceptedPeer is a connection that another node has made.
 type acceptedPeer struct {
 	peerConn
-	once sync.Once
-	node string
-	err  error
+	once    sync.Once
+	node    string
+	err     error
+	refusal error // of the certificate
 }
 
-// PeerNode completes the handshake, within a deadline, and returns the node that the certificate names.
+// PeerNode completes the handshake, within a deadline, and returns the node that the certificate names. If its
+// key is a former one, PeerNode also returns [node.ErrOldKey].
 func (c *acceptedPeer) PeerNode() (string, error) {
 	c.once.Do(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), wire.PreAuthMillis*time.Millisecond)
@@ -62,7 +76,7 @@ func (c *acceptedPeer) PeerNode() (string, error) {
 		}
 		var name pki.Name
 		name, c.err = pki.PeerName(c.ConnectionState())
-		c.node = name.ID
+		c.node, c.err = name.ID, cmp.Or(c.err, c.refusal)
 	})
 	return c.node, c.err
 }

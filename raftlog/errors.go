@@ -33,6 +33,10 @@ var ErrReplaced = errors.New("another replica has replaced this one")
 // ErrRemoved is passed to [Options.Fatal] when another node's roster says that this replica was removed.
 var ErrRemoved = errors.New("this node was removed from the cluster")
 
+// ErrOldKey can be returned by [Options.PeerName] with the name of a node that has authenticated with one of its former
+// keys. The connection is refused. If its replica was removed, it is told so first.
+var ErrOldKey = errors.New("the key is no longer accepted")
+
 // ErrForgotten is passed to [Options.Fatal] when the log ends before a position that this node has reported as durable.
 // The data directory is then an outdated copy.
 var ErrForgotten = errors.New("the log ends before a position that this node has reported as durable")

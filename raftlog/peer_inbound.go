@@ -73,9 +73,9 @@ func (h *Host) welcome(n net.Conn, greeting *share.Lobby) {
 
 // greeted reads and answers the hello, and claims the connection for its peer.
 func (h *Host) greeted(c *conn) (*peer, channel, error) {
-	name, err := h.o.PeerName(c.net)
-	if err != nil {
-		return nil, 0, fmt.Errorf("identity of the peer: %w", err)
+	name, keyErr := h.o.PeerName(c.net)
+	if keyErr != nil && !errors.Is(keyErr, ErrOldKey) {
+		return nil, 0, fmt.Errorf("identity of the peer: %w", keyErr)
 	}
 	var buf [smallFrameBytes]byte
 	f, payload, err := c.readSmall(&buf)
@@ -89,7 +89,13 @@ func (h *Host) greeted(c *conn) (*peer, channel, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	p, refused := h.judge(q, name, c)
+	p, refused := (*peer)(nil), refusedRemoved
+	if keyErr == nil {
+		p, refused = h.judge(q, name, c)
+	} else if q.cluster != h.o.Cluster || nodeOf(q.from) != name || h.admission(q.from) != AdmitRemoved {
+		// This may be the present node with the wrong certificate, and that must not be told to delete its data.
+		return nil, 0, fmt.Errorf("identity of the peer: %w", keyErr)
+	}
 	w := welcome{refusal: refused}
 	if refused == accepted {
 		w.version, w.cluster, w.process, w.node = protocolVersion, h.o.Cluster, h.process, h.o.Replica

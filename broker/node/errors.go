@@ -27,6 +27,8 @@ var (
 	ErrMoved          = errors.New("a precondition of the command has changed")
 	// ErrRemoved ends a node that has been removed from its cluster.
 	ErrRemoved = raftlog.ErrRemoved
+	// ErrOldKey means that another node has authenticated with one of its former keys.
+	ErrOldKey = raftlog.ErrOldKey
 	// ErrBody means that a body does not match the digest that was stored with it.
 	ErrBody = errors.New("the message body does not match its stored digest")
 )
