@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"net"
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
@@ -12,6 +13,9 @@ import (
 
 // GroupEnd describes the end of a group's log on a stopped node.
 type GroupEnd = node.GroupEnd
+
+// RecoveryError means that the state of the other nodes does not allow a recovery.
+type RecoveryError = node.RecoveryError
 
 // Format creates a node's data directory with key rings, an empty journal and empty stores. It writes the NODE file
 // last. The directory must be empty or not exist. If Format fails, it removes the files that it created.
@@ -59,6 +63,23 @@ func Recover(o Options) ([]GroupEnd, error) {
 		return nil, err
 	}
 	return node.Recover(o.node())
+}
+
+// RecoverGroups finds the groups that have no quorum without the lost nodes, and if write is true recovers those that
+// this stopped node should continue. See [node.RecoverGroups].
+func RecoverGroups(ctx context.Context, o Options, lost []string, write bool) ([]GroupEnd, error) {
+	if err := o.fill(); err != nil {
+		return nil, err
+	}
+	ids, err := loadIdentities(&o)
+	if err != nil {
+		return nil, err
+	}
+	n := o.node()
+	n.Dial = func(ctx context.Context, name, address string) (net.Conn, error) {
+		return visitPeer(ctx, &o, ids.peer, name, address)
+	}
+	return node.RecoverGroups(ctx, &n, lost, write)
 }
 
 // Restore creates a node's data directory from a backup. See [node.Restore].

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -65,7 +66,7 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	return r, nil
 }
 
-// askWithin is how long [CheckMember] waits for the other nodes.
+// askWithin is how long a command on a stopped node waits for another node.
 const askWithin = 5 * time.Second
 
 // CheckMember asks the other nodes whether this node is a member of their cluster, and returns a *ConfigError if one of
@@ -76,27 +77,17 @@ func CheckMember(ctx context.Context, o Options) error {
 		return err
 	}
 	var asking errgroup.Group
-	deadline := time.Now().Add(askWithin)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
 	for _, m := range o.Members {
 		if m.Node == o.Node {
 			continue
 		}
-		admit := func(n pki.Name) error {
-			if n != (pki.Name{Kind: pki.Peer, Cluster: o.Cluster, Role: pki.Node, ID: m.Node}) {
-				return &strangerError{n, "peer", false}
-			}
-			return nil
-		}
 		asking.Go(func() error {
-			raw, err := network.DialFrom(ctx, o.Peer.Address, m.Peer)
+			c, err := visitPeer(ctx, &o, ids.peer, m.Node, m.Peer)
 			if err != nil {
 				return nil
 			}
-			c := tls.Client(raw, ids.peer.Client(admit, peerProtocol))
 			defer c.Close()
-			if c.HandshakeContext(ctx) != nil || c.SetDeadline(deadline) != nil || !node.Disowned(o.node(), m.Node, c) {
+			if !node.Disowned(o.node(), m.Node, c) {
 				return nil
 			}
 			return &ConfigError{Option: "node", Reason: fmt.Sprintf("%s reports that %s is not a member of its "+
@@ -104,4 +95,29 @@ func CheckMember(ctx context.Context, o Options) error {
 		})
 	}
 	return asking.Wait()
+}
+
+// visitPeer connects a stopped node to another node. The connection expires after askWithin.
+func visitPeer(ctx context.Context, o *Options, own *identity, name, address string) (net.Conn, error) {
+	deadline := time.Now().Add(askWithin)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	raw, err := network.DialFrom(ctx, o.Peer.Address, address)
+	if err != nil {
+		return nil, err
+	}
+	c := tls.Client(raw, own.Client(func(n pki.Name) error {
+		if n != (pki.Name{Kind: pki.Peer, Cluster: o.Cluster, Role: pki.Node, ID: name}) {
+			return &strangerError{n, "peer", false}
+		}
+		return nil
+	}, peerProtocol))
+	if err = c.HandshakeContext(ctx); err == nil {
+		err = c.SetDeadline(deadline)
+	}
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return c, nil
 }

@@ -133,7 +133,7 @@ func (h *Host) judge(q hello, name string, c *conn) (*peer, refusal) {
 		return nil, refusedNotMember
 	case admission == AdmitRemoved:
 		return nil, refusedRemoved
-	case h.replaced(q.from):
+	case admission == AdmitReplaced, h.replaced(q.from):
 		return nil, refusedReplaced
 	}
 	p := h.peerAt(name, h.configuredAddress(name))

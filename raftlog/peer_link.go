@@ -169,6 +169,8 @@ func (l *link) greet(c *conn) (welcome, error) {
 		return welcome{}, errCluster
 	case checkReplica(w.node, l.peer.node) != nil:
 		return welcome{}, errWrongNode
+	case l.host.admission(w.node).shutOut(): // its vote must not count; it is told why when it dials
+		return welcome{}, errNotMember
 	}
 	return w, nil
 }

@@ -136,7 +136,7 @@ func (g *Group) connected(servers []raft.Server, w Wanted) map[string]sighting {
 	}
 	for _, node := range nodes {
 		if p := g.host.known(node); p != nil {
-			if c, _ := p.control.current(); c != nil && g.host.admission(c.replica) != AdmitRemoved {
+			if c, _ := p.control.current(); c != nil && !g.host.admission(c.replica).shutOut() {
 				seen[node] = sighting{c.replica, true}
 			}
 		}

@@ -1,7 +1,10 @@
 package raftlog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -77,21 +80,47 @@ func (g *Group) admit(from string) (admitted, error) {
 // Disowned reports whether the peer on a new connection denies that a replica's node is a member of its cluster. It
 // returns false for any other reply, or if there is none. The caller must set the deadline of n and close it.
 func Disowned(n net.Conn, cluster [16]byte, replica, by string) bool {
-	c := newConn(n)
-	payload := appendHello(nil, hello{
+	return errors.Is(visit(newConn(n), cluster, replica, by), errNotMember)
+}
+
+// visit says hello on behalf of a replica that is not running.
+func visit(c *conn, cluster [16]byte, replica, to string) error {
+	b, err := exchange(c, frameHello, frameWelcome, appendHello(nil, hello{
 		minVersion: protocolVersion, maxVersion: protocolVersion, channel: channelBulk,
-		cluster: cluster, from: replica, to: by,
-	})
-	if _, err := n.Write(append(appendHead(nil, head{typ: frameHello, size: len(payload)}), payload...)); err != nil {
-		return false
-	}
-	var buf [smallFrameBytes]byte
-	h, b, err := c.readSmall(&buf)
-	if err != nil || h.typ != frameWelcome {
-		return false
+		cluster: cluster, from: replica, to: to,
+	}))
+	if err != nil {
+		return err
 	}
 	w, err := parseWelcome(b)
-	return err == nil && w.refusal == refusedNotMember
+	return cmp.Or(err, w.refusal.err())
+}
+
+// exchange sends a frame on a connection that nothing else uses, and returns the reply. It returns [ErrNotFound] if the
+// reply has another type.
+func exchange(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
+	if _, err := c.net.Write(append(appendHead(nil, head{typ: typ, size: len(payload)}), payload...)); err != nil {
+		return nil, err
+	}
+	h, err := readHead(c.r, headBytes+MaxSeedBytes)
+	if err != nil {
+		return nil, err
+	} else if h.typ != reply {
+		return nil, ErrNotFound
+	}
+	b := make([]byte, h.size)
+	_, err = io.ReadFull(c.r, b)
+	return b, err
+}
+
+// AskOnce is [Host.AskSeed] on a new connection, for a replica that is not running. It returns [ErrReplaced] or
+// [ErrRemoved] if the node refuses the replica for that reason. The caller must set the deadline of n and close it.
+func AskOnce(n net.Conn, cluster [16]byte, replica, node string, question []byte) ([]byte, error) {
+	c := newConn(n)
+	if err := visit(c, cluster, replica, node); err != nil {
+		return nil, err
+	}
+	return exchange(c, frameSeed, frameSeedReply, question)
 }
 
 // replaced reports whether a later replica of the same node is a member.
@@ -168,7 +197,7 @@ func (g *Group) join() {
 // rejected if it returns with its old data. Each element of then is appended as an entry after the configuration, in
 // the same write.
 func Recover(log Log, replica string, members []Member, then ...[]byte) error {
-	number, term := uint64(time.Now().UnixMilli()), log.Term()+1
+	number := uint64(time.Now().UnixMilli())
 	var c raft.Configuration
 	for _, m := range members {
 		s := raft.Server{
@@ -179,6 +208,39 @@ func Recover(log Log, replica string, members []Member, then ...[]byte) error {
 		}
 		c.Servers = append(c.Servers, s)
 	}
+	return impose(log, c, log.Term()+1, then)
+}
+
+// RecoverWith is like [Recover], but the other surviving replicas keep their data and become learners. The caller must
+// ensure that none of their logs is ahead of this one, that term is later than all their terms and that of this log,
+// and that their rosters refuse the lost replicas.
+func RecoverWith(log Log, replica string, survivors []string, term uint64, then ...[]byte) error {
+	members := []Member{{Node: replica, Address: replica, Voter: true}} // the roster has the addresses
+	for _, other := range survivors {
+		members = append(members, Member{Node: other, Address: other})
+	}
+	return impose(log, configurationOf(members), term, then)
+}
+
+// LatestConfiguration returns the last configuration in a log after an applied position, or else that of the position.
+func LatestConfiguration(log Log, at Applied) ([]byte, error) {
+	for index := log.LastIndex(); index > at.Index; index-- {
+		if e, err := log.Entry(index); err != nil || e.Kind == uint8(raft.LogConfiguration) {
+			return e.Data, err
+		}
+	}
+	return at.Config, nil
+}
+
+// End returns the last entry of the group's log and its latest configuration. Neither needs to be committed. ok is
+// false if the log is just being truncated.
+func (g *Group) End() (index, term uint64, config []byte, ok bool) {
+	index, term, ok = g.lastEntry()
+	return index, term, raft.EncodeConfiguration(g.raft.GetConfiguration().Configuration()), ok
+}
+
+// impose appends a configuration and some commands in a new term, without an election.
+func impose(log Log, c raft.Configuration, term uint64, then [][]byte) error {
 	if err := checkConfiguration(c); err != nil {
 		return err
 	}

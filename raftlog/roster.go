@@ -27,9 +27,13 @@ type Admission uint8
 const (
 	AdmitStranger Admission = iota // it is refused, and tries again
 	AdmitRemoved                   // it is refused, and ends with [ErrRemoved]
+	AdmitReplaced                  // it is refused, and ends with [ErrReplaced]
 	AdmitGuest                     // it may take part in Raft, but gets neither seeds nor bodies
 	AdmitMember
 )
+
+// shutOut reports whether a replica is refused permanently, even if the configuration of a group still has it.
+func (a Admission) shutOut() bool { return a == AdmitRemoved || a == AdmitReplaced }
 
 // fixedRoster is the roster of a cluster that keeps its initial members.
 type fixedRoster []Member
@@ -71,7 +75,7 @@ func (r fixedRoster) Wanted(uint16) (w Wanted, ok bool) {
 // admission returns what a replica may do here.
 func (h *Host) admission(replica string) Admission {
 	a := h.o.Roster.Admits(nodeOf(replica), numberOf(replica))
-	if a != AdmitRemoved && a != AdmitMember && h.configuredAddress(nodeOf(replica)) != "" {
+	if !a.shutOut() && a != AdmitMember && h.configuredAddress(nodeOf(replica)) != "" {
 		return AdmitMember
 	}
 	return a

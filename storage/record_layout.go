@@ -39,7 +39,9 @@ type LayoutNode struct {
 	State              NodeState
 	// Destroyed is true if the disk of a removed node can no longer be read.
 	Destroyed bool
-	// Floor is the lowest replica number that is not removed, and FormerKey is the hash of the peer key that the node
+	// Lost is true from when "sealmq recover --lost" names the node until it is removed or returns as a new replica.
+	Lost bool
+	// Floor is the lowest replica number that may connect, and FormerKey is the hash of the peer key that the node
 	// had when it was removed. Both stay when the name is added again.
 	Floor     uint64
 	FormerKey [32]byte
@@ -65,7 +67,7 @@ const MaxLayoutNodes = 1000
 // maxLayoutGroups limits the groups of a layout, including the control group.
 const maxLayoutGroups = 64
 
-const layoutDestroyed = 1
+const layoutDestroyed, layoutLost = 1, 2
 
 // Append appends the encoded row. All names in its placements must be those of its nodes.
 func (l *Layout) Append(dst []byte) []byte {
@@ -81,6 +83,9 @@ func (l *Layout) Append(dst []byte) []byte {
 		flags := byte(0)
 		if n.Destroyed {
 			flags |= layoutDestroyed
+		}
+		if n.Lost {
+			flags |= layoutLost
 		}
 		dst = append(codec.AppendUvarint(append(dst, byte(n.State), flags), n.Floor), n.FormerKey[:]...)
 	}
@@ -115,9 +120,9 @@ func (l *Layout) Decode(row []byte) error {
 		n := LayoutNode{Name: string(r.Bytes8()), Peer: string(r.Bytes8()), Client: string(r.Bytes8())}
 		n.Zone, n.State = string(r.Bytes8()), NodeState(r.U8())
 		flags := r.U8()
-		n.Destroyed = flags&layoutDestroyed != 0
+		n.Destroyed, n.Lost = flags&layoutDestroyed != 0, flags&layoutLost != 0
 		n.Floor, n.FormerKey = r.Uvarint(), r.Array32()
-		if n.Name <= before || n.State < NodeAdded || n.State > NodeRemoved || flags > layoutDestroyed {
+		if n.Name <= before || n.State < NodeAdded || n.State > NodeRemoved || flags > layoutDestroyed|layoutLost {
 			r.Fail(errLayoutNode)
 		}
 		l.Nodes, before = append(l.Nodes, n), n.Name

@@ -101,7 +101,7 @@ func testRecoverWhereNodesLackGroups(t *testing.T) {
 		t.Helper()
 		_, err := broker.Recover(f.nodes[partial])
 		if data, ok := errors.AsType[*broker.DataError](err); !ok || data.Begun ||
-			!strings.Contains(data.Reason, "lacks group 1 ") || !strings.Contains(data.Reason, "backup restore") {
+			!strings.Contains(data.Reason, "lacks group 1 ") || !strings.Contains(data.Reason, "--lost NODES") {
 			t.Fatalf("recovering from a node that lacks a group: %v", err)
 		}
 		if after := try(broker.Inspect(f.nodes[partial])).in(t); !slices.Equal(after, before) {

@@ -143,6 +143,18 @@ func Force(l *Layout, name string, answers bool) (*Layout, error) {
 	return l, nil
 }
 
+// RaiseFloors returns l with the floors of those given nodes that have a higher one than in l, and with their marks as
+// lost. Floors never fall, so the nodes may come from any version of the layout.
+func RaiseFloors(l *Layout, nodes []Node) *Layout {
+	l = clone(l)
+	for _, from := range nodes {
+		if n := Find(l, from.Name); n != nil && from.Floor > n.Floor {
+			n.Floor, n.Lost = from.Floor, from.Lost && present(n)
+		}
+	}
+	return l
+}
+
 // Destroy records an operator's word that the disk of a removed node cannot be read.
 func Destroy(l *Layout, name string) (*Layout, error) {
 	l = clone(l)

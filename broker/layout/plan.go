@@ -100,6 +100,7 @@ func (p *planner) recount() {
 
 // advance moves a node to its next state, if it is ready for that.
 func (p *planner) advance(n *Node) {
+	n.Lost = n.Lost && !p.view.Nodes[n.Name].Answers // only a new replica can respond
 	switch s := p.view.Nodes[n.Name]; {
 	case n.State == storage.NodeAdded && s.Answers && !s.Outdated:
 		n.State = storage.NodeJoining
@@ -111,7 +112,7 @@ func (p *planner) advance(n *Node) {
 		n.State = storage.NodeLeaving
 	case (n.State == storage.NodeWiping && s.Wiped || n.State == storage.NodeForced) && p.neededBy(n.Name) < 0:
 		n.State, n.Destroyed = storage.NodeRemoved, n.Destroyed || s.Wiped
-		n.Floor, n.FormerKey = max(n.Floor, s.Replica+1), s.Key
+		n.Floor, n.FormerKey, n.Lost = max(n.Floor, s.Replica+1), s.Key, false
 	}
 }
 
@@ -152,7 +153,7 @@ func (p *planner) forced(name string) bool { return p.nodes[name].State == stora
 
 // lost reports whether a node counts as dead, so that its copies are to be rebuilt.
 func (p *planner) lost(name string) bool {
-	return p.forced(name) || p.RepairAfter > 0 && p.view.Nodes[name].SilentFor >= p.RepairAfter
+	return p.forced(name) || p.nodes[name].Lost || p.RepairAfter > 0 && p.view.Nodes[name].SilentFor >= p.RepairAfter
 }
 
 // absent reports whether a node has been silent for longer than a move waits.

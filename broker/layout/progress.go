@@ -38,7 +38,7 @@ func (p *planner) obstacle(id int, voter string) string {
 	var disk, zone, other string
 	for _, n := range p.Nodes {
 		switch s := p.view.Nodes[n.Name]; {
-		case !stays(&n) || slices.Contains(g.Voters, n.Name):
+		case !stays(&n) || n.Lost || slices.Contains(g.Voters, n.Name):
 		case p.survivesZone(g.Voters) && p.crowding(with(staying, n.Name), size) > 0:
 			zone = n.Zone
 		case s.Full:
@@ -166,6 +166,8 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 		return "it runs an older version: upgrade it"
 	case n.State == storage.NodeAdded:
 		return fmt.Sprintf("it has not connected: start it, and check that the other nodes can reach %s", n.Peer)
+	case !s.Answers && n.Lost && n.State != storage.NodeForced:
+		return fmt.Sprintf("a recovery has given up its data: reseed it, or run: sealmq node rm %s --force", n.Name)
 	case !s.Answers && n.State == storage.NodeMember && len(coming) == 0:
 		return ""
 	case !s.Answers && n.State != storage.NodeForced && (stays(n) || len(held) == 0):

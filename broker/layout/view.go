@@ -59,7 +59,8 @@ func (v *View) silent(names []string) []string {
 func (v *View) whyNoQuorum(l *Layout, id int) string {
 	voters := l.Groups[id].Voters
 	silent := v.silent(voters)
-	return fmt.Sprintf("it needs %d of its %d voters, but only %d respond. Start %s, or see: sealmq recover --help",
+	return fmt.Sprintf("it needs %d of its %d voters, but only %d respond. Start %s. If their data is lost, see "+
+		"--lost in: sealmq recover --help",
 		len(voters)/2+1, len(voters), len(voters)-len(silent), strings.Join(silent, " or "))
 }
 

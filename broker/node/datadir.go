@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -109,7 +110,7 @@ type dataDir struct {
 	rings     *atrest.Rings
 	node      *nodeRecord
 	layout    *storage.Layout // when the directory was opened
-	recovered int64           // when [Recover] last gave up the other nodes, in Unix seconds; 0 if it never has
+	recovered atomic.Int64    // when [Recover] last gave up the other nodes, in Unix seconds; 0 if it never has
 
 	ringsRead []byte // the file that rings came from
 	oldRoot   bool   // Options.OldRootKey opened it

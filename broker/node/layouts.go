@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -130,6 +131,10 @@ func (l *Layouts) plan(ctx context.Context) {
 		l.putFirst(ctx)
 		return
 	}
+	if next := layout.RaiseFloors(now, n.roster.current.Load().Nodes); !layout.Equal(now, next) {
+		l.putRecovery(ctx, now, next)
+		return
+	}
 	if layout.Idle(now, l.glance(now)) {
 		return
 	}
@@ -137,6 +142,20 @@ func (l *Layouts) plan(ctx context.Context) {
 		if done, _ := l.put(ctx, next); done {
 			l.logChanges(now, next)
 		}
+	}
+}
+
+// putRecovery records a recovery in the audit log, and then replicates its floors, which only the survivors know.
+func (l *Layouts) putRecovery(ctx context.Context, now, next *storage.Layout) {
+	var lost []string
+	for i, n := range next.Nodes {
+		if n.Lost && n.Floor > now.Nodes[i].Floor {
+			lost = append(lost, n.Name)
+		}
+	}
+	event := &machine.Audit{Act: audit.Act{Kind: audit.Recover, Detail: "lost=" + strings.Join(lost, ",")}}
+	if _, err := l.node.control.await(ctx, event.Append); err == nil {
+		l.put(ctx, next)
 	}
 }
 

@@ -22,7 +22,8 @@ type Member struct {
 // not store the result. [Options.Members] counts only until the cluster has a layout.
 func (n *Node) Members() []Member { return n.roster.current.Load().members }
 
-// Voters returns the names of the control group's voters, in ascending order. The caller must not modify the slice.
+// Voters returns the names of the control group's voters, in ascending order, without those that a recovery has given
+// up. The caller must not modify the slice.
 func (n *Node) Voters() []string { return n.roster.current.Load().voters }
 
 // Placement returns the nodes that should hold a group. Before the cluster has a layout, all members are voters. The

@@ -20,7 +20,7 @@ import (
 // one of them to go on alone. All others take a seed from it.
 //
 // That node must hold every group, because it shuts all other nodes out. Their copy of a group that it lacks would be
-// lost, or would continue as a second history of the group.
+// lost, or would continue as a second history of the group. [RecoverGroups] shuts out only the lost nodes.
 
 // GroupEnd describes the end of a group's log on a stopped node.
 type GroupEnd struct {
@@ -28,6 +28,8 @@ type GroupEnd struct {
 	Index, Term uint64
 	Written     time.Time // timestamp of the last entry with commands; zero if there is none
 	Absent      bool      // the node does not hold the group, and the fields above say nothing about its log
+	// RecoverOn is set by [RecoverGroups] for a group without a quorum. It names the survivor with the latest entries.
+	RecoverOn string
 }
 
 // Inspect returns the end of each group's log on a stopped node.
@@ -57,8 +59,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		return nil, &ConfigError{"cluster.members", "lists only this node, so there is no quorum to recover"}
 	}
 	if d.seedHas("") {
-		return nil, &DataError{Path: d.path,
-			Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
+		return nil, awaitsSeed(d)
 	}
 	absent, err := absentGroups(d, o)
 	if err != nil {
@@ -73,7 +74,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	}
 	defer func() { err = errors.Join(err, logs.Close(), failed) }()
 	if alone && d.layout.Version > 0 {
-		d.recovered = time.Now().Unix()
+		d.recovered.Store(time.Now().Unix())
 		if err := d.writeLayout(d.layout); err != nil {
 			return nil, unusable(d.path, err, true)
 		}
@@ -94,6 +95,11 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		ends = append(ends, end)
 	}
 	return ends, nil
+}
+
+func awaitsSeed(d *dataDir) error {
+	return &DataError{Path: d.path,
+		Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
 }
 
 // absentGroups returns the groups that a stopped node does not hold: its stores lack them, the layout has taken them
@@ -123,8 +129,8 @@ func cannotRecover(d *dataDir, absent []uint16) error {
 		groups = append(groups, "group "+strconv.Itoa(int(id))+" (voters: "+voters+")")
 	}
 	return &DataError{Path: d.path, Reason: "lacks " + strings.Join(groups, " and ") + ", and only a node that holds " +
-		"every group can continue alone. Use such a node, bring lost nodes back with their data until each group has " +
-		"a majority of its voters, or restore a backup with: sealmq backup restore"}
+		"every group can continue alone. To recover only the groups without a quorum, start the other surviving " +
+		"nodes and add: --lost NODES"}
 }
 
 // recoverEntries returns what a group applies first after a recover: the control group notes it in the audit log. No

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -37,7 +38,7 @@ func (d *dataDir) readLayout(o *Options) error {
 	d.layout = new(storage.Layout)
 	if record, err = d.rings.Ring(atrest.RingMessages).OpenRecord(layoutStore, layoutFile, record); err == nil {
 		r := codec.NewReader(record)
-		d.recovered = int64(r.U64())
+		d.recovered.Store(int64(r.U64()))
 		err = d.layout.Decode(r.Rest())
 	}
 	if copies := d.layout.Copies; err == nil && d.layout.Version == 0 {
@@ -52,7 +53,7 @@ func (d *dataDir) readLayout(o *Options) error {
 }
 
 func (d *dataDir) writeLayout(l *storage.Layout) error {
-	record := l.Append(codec.AppendU64(nil, uint64(d.recovered)))
+	record := l.Append(codec.AppendU64(nil, uint64(d.recovered.Load())))
 	sealed, err := d.rings.Ring(atrest.RingMessages).SealRecord(layoutStore, layoutFile, record)
 	if err != nil {
 		return err
@@ -84,7 +85,7 @@ type roster struct {
 	node     *Node
 	changing sync.Mutex
 	current  atomic.Pointer[rosterView]
-	saved    *storage.Layout // in LAYOUT; only save uses it
+	saved    atomic.Pointer[storage.Layout] // in LAYOUT
 }
 
 // rosterView is a layout with the lists that follow from it. It is never changed, only replaced.
@@ -92,16 +93,18 @@ type rosterView struct {
 	*storage.Layout
 	members  []Member
 	contacts []string
-	voters   []string // of the control group, in ascending order
+	voters   []string // of the control group, without the lost ones, in ascending order
 }
 
 func (r *roster) prepare(n *Node) {
-	r.node, r.saved = n, n.dir.layout
+	r.node = n
+	r.saved.Store(n.dir.layout)
 	r.set(n.dir.layout)
 }
 
 func (r *roster) set(l *storage.Layout) {
 	v := &rosterView{Layout: l, members: membersOf(l), voters: slices.Sorted(slices.Values(l.Groups[0].Voters))}
+	v.voters = slices.DeleteFunc(v.voters, func(name string) bool { return layout.Find(l, name).Lost })
 	if l.Version == 0 {
 		v.members = r.node.o.Members // in their order
 	}
@@ -126,21 +129,33 @@ func (r *roster) follow(l *storage.Layout) bool {
 	if l.Version <= r.current.Load().Version {
 		return false
 	}
-	r.set(l)
+	r.set(layout.RaiseFloors(l, r.current.Load().Nodes)) // the rows may still lack those of a recovery
 	return true
+}
+
+// shutOut durably adopts the floors in the layout of a recovery, and the rest of that layout if it is newer.
+func (r *roster) shutOut(l *storage.Layout) error {
+	r.node.dir.recovered.Store(time.Now().Unix())
+	r.follow(l)
+	r.changing.Lock()
+	r.set(layout.RaiseFloors(r.current.Load().Layout, l.Nodes))
+	r.changing.Unlock()
+	r.node.host.RosterChanged()
+	return r.save()
 }
 
 // save writes LAYOUT, if it is out of date.
 func (r *roster) save() error {
-	l, n := r.current.Load().Layout, r.node
-	if l == r.saved {
+	n := r.node
+	if r.current.Load().Layout == r.saved.Load() {
 		return nil
 	}
 	n.keys.writing.Lock()
 	defer n.keys.writing.Unlock()
+	l := r.current.Load().Layout
 	err := n.dir.writeLayout(l)
 	if err == nil {
-		r.saved = l
+		r.saved.Store(l)
 	}
 	return err
 }
@@ -150,13 +165,17 @@ func (r *roster) Nodes() []string { return r.current.Load().contacts }
 
 // Addresses returns a node's peer addresses in the configuration and in the layout. Either may be out of date: the
 // first if the node has moved, and the second if all nodes have moved at once.
-func (r *roster) Addresses(node string) (addresses []string) {
-	for _, m := range r.node.o.Members {
+func (r *roster) Addresses(node string) []string {
+	return peerAddresses(&r.node.o, r.current.Load().Layout, node)
+}
+
+func peerAddresses(o *Options, l *storage.Layout, node string) (addresses []string) {
+	for _, m := range o.Members {
 		if m.Node == node {
 			addresses = append(addresses, m.Peer)
 		}
 	}
-	if n := layout.Find(r.current.Load().Layout, node); n != nil && !slices.Contains(addresses, n.Peer) {
+	if n := layout.Find(l, node); n != nil && !slices.Contains(addresses, n.Peer) {
 		addresses = append(addresses, n.Peer)
 	}
 	return addresses
@@ -166,6 +185,8 @@ func (r *roster) Addresses(node string) (addresses []string) {
 func (r *roster) Admits(node string, number uint64) raftlog.Admission {
 	v := r.current.Load()
 	switch n := layout.Find(v.Layout, node); {
+	case n != nil && number < n.Floor && floorOfRecovery(n):
+		return raftlog.AdmitReplaced
 	case n != nil && number < n.Floor:
 		return raftlog.AdmitRemoved
 	case n != nil && n.State == storage.NodeAdded:
@@ -176,6 +197,11 @@ func (r *roster) Admits(node string, number uint64) raftlog.Admission {
 		return raftlog.AdmitGuest
 	}
 	return raftlog.AdmitStranger
+}
+
+// floorOfRecovery reports whether a node's floor is known to come from a recovery, and not from adding or removing it.
+func floorOfRecovery(n *layout.Node) bool {
+	return n.Lost || layout.Serves(n) && n.Floor > 1 && n.FormerKey == [32]byte{}
 }
 
 // mayBeNew reports whether an unknown node may have been added since this one last heard from a leader. It may even be
@@ -190,7 +216,7 @@ func (r *roster) mayBeNew(v *rosterView, node string) bool {
 	}
 	key, met := n.peers.Of(node)
 	former := layout.Find(v.Layout, node)
-	return met && key.Issued >= max(int64(n.Incarnation()/incarnationsPerSecond), n.dir.recovered) &&
+	return met && key.Issued >= max(int64(n.Incarnation()/incarnationsPerSecond), n.dir.recovered.Load()) &&
 		(former == nil || former.FormerKey != key.Hash)
 }
 

@@ -70,6 +70,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.answerSetup()
 	case seedStanding:
 		return d.node.answerStanding(), nil
+	case seedSurvey:
+		return d.node.answerSurvey(q.payload)
 	case seedMove:
 		return d.node.layouts.answerMove(node, &q)
 	case seedHoldings:

@@ -70,7 +70,9 @@ func TestSeedMessages(t *testing.T) {
 func FuzzSeedMessages(f *testing.F) {
 	f.Add((&seedQuestion{what: seedPage, behind: []byte{1}}).append(nil))
 	f.Add((&seedOffer{5, 1, []storage.Applied{{Index: 7, Term: 1}}}).append(nil))
+	f.Add(sampleSurvey().append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
+		parseSurvey(b, 1)
 		if q, err := parseSeedQuestion(b); err == nil && !bytes.Equal(q.append(nil), b) {
 			t.Errorf("%x is %+v, which is written otherwise", b, q)
 		}

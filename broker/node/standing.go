@@ -58,14 +58,24 @@ func (s *standing) append(dst []byte) []byte {
 	for _, g := range s.groups {
 		dst = append(codec.AppendU16(dst, g.group), flagIf(g.Complete, standingComplete)|flagIf(g.Votes, standingVotes))
 		dst = codec.AppendUvarint(dst, g.configIndex)
-		for _, replicas := range [...][]string{g.voters, g.learners} {
-			dst = codec.AppendUvarint(dst, uint64(len(replicas)))
-			for _, replica := range replicas {
-				dst = codec.AppendBytes8(dst, []byte(replica))
-			}
-		}
+		dst = appendNames(appendNames(dst, g.voters), g.learners)
 	}
 	return dst
+}
+
+func appendNames(dst []byte, names []string) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(names)))
+	for _, name := range names {
+		dst = codec.AppendBytes8(dst, []byte(name))
+	}
+	return dst
+}
+
+func readNames(r *codec.Reader) (names []string) {
+	for range r.Count(storage.MaxLayoutNodes, 1) {
+		names = append(names, string(r.Bytes8()))
+	}
+	return names
 }
 
 // parseStanding ignores what follows the groups. It returns the zero value for a malformed answer.
@@ -74,16 +84,10 @@ func parseStanding(b []byte) standing {
 	version, flags := r.U8(), r.U8()
 	s := standing{wiped: flags&standingWiped != 0, noRoom: flags&standingNoRoom != 0}
 	s.zone, s.done, s.total = string(r.Bytes8()), r.U64(), r.U64()
-	replicas := func() (names []string) {
-		for range r.Count(storage.MaxLayoutNodes, 1) {
-			names = append(names, string(r.Bytes8()))
-		}
-		return names
-	}
 	for range r.U8() {
 		group, flags := r.U16(), r.U8()
 		replica := layout.Replica{Complete: flags&standingComplete != 0, Votes: flags&standingVotes != 0}
-		s.groups = append(s.groups, groupStanding{replica, group, r.Uvarint(), replicas(), replicas()})
+		s.groups = append(s.groups, groupStanding{replica, group, r.Uvarint(), readNames(&r), readNames(&r)})
 	}
 	if version != seedVersion || r.Err() != nil {
 		return standing{}
@@ -159,7 +163,7 @@ func (l *Layouts) askStandings(ctx context.Context, of *storage.Layout) map[stri
 	var asking sync.WaitGroup
 	all := map[string]standing{}
 	for _, node := range of.Nodes {
-		if (layout.Serves(&node) || node.State == storage.NodeForced) && l.Answers(node.Name) {
+		if mayHoldGroups(&node) && l.Answers(node.Name) {
 			asking.Go(func() {
 				answer, _ := l.node.askNode(ctx, node.Name, &seedQuestion{what: seedStanding})
 				mu.Lock()

@@ -1,0 +1,329 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/raftlog/journal"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A recovery of single groups runs on one stopped survivor, and needs an answer from every other one. So it cannot
+// overlook a quorum or a longer log, and two recoveries cannot run at once.
+//
+//  1. It asks all survivors where their logs end. It goes on only if this node has the latest entries of a group that
+//     cannot elect a leader.
+//  2. It has all survivors durably refuse the lost replicas, and asks again. The logs of such a group are now final.
+//  3. It makes this replica the group's only voter. The other survivors follow it like any new leader.
+//
+// It can be repeated after a crash at any point, because a recovered group can elect a leader and is left alone.
+
+// RecoveryError means that the state of the other nodes does not allow a recovery. No log entry was changed.
+type RecoveryError struct{ Reason, Advice string }
+
+func (e *RecoveryError) Error() string { return e.Reason }
+
+// RecoverGroups finds the groups that have no quorum without the lost nodes. If write is true, it recovers those of
+// which this node has the latest entries. This node must be stopped, and all others that are not lost must be running.
+// The connections of o.Dial must have deadlines.
+func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool) (ends []GroupEnd, err error) {
+	d, err := openDataDir(o)
+	if err != nil {
+		return nil, err
+	}
+	defer d.close()
+	if d.seedHas("") {
+		return nil, awaitsSeed(d)
+	}
+	r := recovery{o: o, dir: d, lost: lost, layout: d.layout}
+	var failed error
+	if r.logs, err = openJournal(d, o, func(err error) { failed = cmp.Or(failed, explain(d.path, err)) }); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.logs.Close(), failed) }()
+	if err := r.readOwn(); err != nil {
+		return nil, unusable(d.path, err, false)
+	}
+	if err := r.decide(ctx, nil); err != nil {
+		return nil, err
+	}
+	if !write || !slices.ContainsFunc(r.ends, r.isOwn) {
+		return r.ends, nil
+	}
+	if err := r.shutOut(ctx); err != nil {
+		return nil, err
+	}
+	for _, end := range r.ends {
+		if !r.isOwn(end) {
+			continue
+		}
+		if err := r.takeOver(end); err != nil {
+			return nil, unusable(d.path, fmt.Errorf("the log of group %d: %w", end.Group, err), true)
+		}
+	}
+	return r.ends, nil
+}
+
+type recovery struct {
+	o    *Options
+	dir  *dataDir
+	logs *journal.Journal
+	lost []string
+
+	layout    *storage.Layout // the newest that any survivor has
+	survivors []*survey       // this node comes first
+	ends      []GroupEnd
+}
+
+func (r *recovery) isOwn(end GroupEnd) bool { return end.RecoverOn == r.o.Node }
+
+// readOwn surveys this node.
+func (r *recovery) readOwn() error {
+	own := &survey{replica: r.dir.node.replica, logs: make([]logSurvey, r.o.Groups+1), layout: r.layout}
+	applied, err := storage.InspectRows(r.dir.storeOptions(r.o, nil), len(own.logs), func(rows storage.Reader) error {
+		missing, err := rows.Missing()
+		l := &own.logs[rows.GroupID()]
+		l.held, l.lacksBodies = true, rows.GroupID() != controlGroup && missing.From < missing.To
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for id := range uint16(len(own.logs)) {
+		l, log := &own.logs[id], r.logs.Group(id)
+		if l.term, l.last.index = log.Term(), log.LastIndex(); !l.held {
+			r.ends = append(r.ends, GroupEnd{Group: id, Absent: true})
+			continue
+		}
+		end, err := endOf(log, id)
+		if err != nil {
+			return err
+		}
+		config, err := raftlog.LatestConfiguration(log, raftlog.Applied(applied[id]))
+		if err != nil {
+			return err
+		}
+		l.voters, _ = raftlog.Replicas(config)
+		l.last.term, r.ends = end.Term, append(r.ends, end)
+	}
+	r.survivors = []*survey{own}
+	return nil
+}
+
+// decide surveys the other nodes, and sets RecoverOn for each group. floors is the payload of seedSurvey.
+func (r *recovery) decide(ctx context.Context, floors []byte) error {
+	unanswered := r.askAll(ctx, floors)
+	// A mistyped name is reported first, because it explains why some other node is silent.
+	if err := cmp.Or(context.Cause(ctx), r.checkNames(), unanswered); err != nil {
+		return err
+	}
+	for id := range r.ends {
+		end := &r.ends[id]
+		if end.RecoverOn = ""; canElect(r.survivors, id) {
+			continue
+		}
+		best := mostRecent(r.survivors, id, r.layout.Groups[id].Voters)
+		if best == nil {
+			return &RecoveryError{fmt.Sprintf("no surviving node has a complete copy of group %d", id),
+				"bring back one of its nodes with its data, or restore a backup: sealmq backup restore"}
+		}
+		if end.RecoverOn = best.node(); r.isOwn(*end) {
+			if err := r.checkApplied(end.Group); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *recovery) checkNames() error {
+	if r.layout.Version == 0 {
+		return &RecoveryError{"--lost needs a cluster whose upgrade is finished",
+			"every node holds every group, so recover without --lost: see sealmq recover --help"}
+	}
+	for _, name := range r.lost {
+		if name == r.o.Node {
+			return &ConfigError{"--lost", "names this node, " + name + ". Run the command on a surviving node"}
+		} else if layout.Find(r.layout, name) == nil {
+			return &ConfigError{"--lost", fmt.Sprintf("the cluster has no node %q", name)}
+		}
+	}
+	return nil
+}
+
+// mayHoldGroups reports whether a node may still be in the configuration of a group.
+func mayHoldGroups(n *layout.Node) bool { return layout.Serves(n) || n.State == storage.NodeForced }
+
+// askAll surveys all other nodes. It fails unless exactly the lost ones are down.
+func (r *recovery) askAll(ctx context.Context, floors []byte) error {
+	asked := r.layout
+	answers, errs := make([]*survey, len(asked.Nodes)), make([]error, len(asked.Nodes))
+	var asking sync.WaitGroup
+	for i, n := range asked.Nodes {
+		if n.Name != r.o.Node && mayHoldGroups(&n) && asked.Version > 0 {
+			asking.Go(func() { answers[i], errs[i] = r.ask(ctx, n.Name, floors) })
+		}
+	}
+	asking.Wait()
+	r.survivors = append(r.survivors[:1], slices.DeleteFunc(answers, func(s *survey) bool { return s == nil })...)
+	for _, s := range r.survivors {
+		if s.layout.Version > r.layout.Version {
+			r.layout = layout.RaiseFloors(s.layout, r.layout.Nodes)
+		}
+		r.layout = layout.RaiseFloors(r.layout, s.layout.Nodes)
+		for _, name := range r.lost {
+			if slices.Contains(s.connected, name) {
+				errs = append(errs, notLost(name))
+			}
+		}
+	}
+	if r.layout.Version > asked.Version { // it may have other nodes
+		return r.askAll(ctx, floors)
+	}
+	return cmp.Or(errs...)
+}
+
+func notLost(name string) error {
+	return &RecoveryError{name + " is named as lost, but is running",
+		"if it has its data, leave it out of --lost; otherwise stop it"}
+}
+
+// ask surveys one node. It returns neither a survey nor an error for a lost node that is down.
+func (r *recovery) ask(ctx context.Context, name string, floors []byte) (*survey, error) {
+	lost := slices.Contains(r.lost, name)
+	var why error
+	for _, address := range peerAddresses(r.o, r.layout, name) {
+		c, err := r.o.Dial(ctx, name, address)
+		if why = err; err != nil {
+			continue
+		} else if lost {
+			c.Close()
+			return nil, notLost(name)
+		}
+		question := (&seedQuestion{what: seedSurvey, payload: floors}).append(nil)
+		answer, err := raftlog.AskOnce(c, r.dir.node.peerCluster(), r.dir.node.replica, name, question)
+		c.Close()
+		switch why = err; {
+		case err == nil:
+			return parseSurvey(answer, r.o.Groups+1)
+		case errors.Is(err, raftlog.ErrReplaced), errors.Is(err, raftlog.ErrRemoved):
+			return nil, explain(r.dir.path, err)
+		case errors.Is(err, raftlog.ErrNotFound):
+			return nil, &RecoveryError{name + " is starting, waiting for a snapshot, or cannot write to its disk",
+				"check its log and try again. If it has lost its data, stop it and add it to --lost"}
+		}
+	}
+	if lost {
+		return nil, nil
+	}
+	return nil, &RecoveryError{fmt.Sprintf("%s does not respond, and may have later entries: %v", name, why),
+		"start it and try again. Only if its data is permanently lost, add it to --lost"}
+}
+
+// canElect reports whether one of the survivors leads a group, or would win an election among them.
+func canElect(survivors []*survey, group int) bool {
+	return slices.ContainsFunc(survivors, func(candidate *survey) bool {
+		own, votes := candidate.logs[group], 0
+		for _, s := range survivors {
+			last := s.logs[group].last
+			if slices.Contains(own.voters, s.replica) && last.index > 0 && !last.after(own.last) {
+				votes++
+			}
+		}
+		return own.leads || slices.Contains(own.voters, candidate.replica) && votes > len(own.voters)/2
+	})
+}
+
+// mostRecent returns the first of the survivors that have the latest entries of a group. That may be the target of a
+// move, which then fetches its remaining bodies from the others. It returns nil if only such unfinished copies survive.
+func mostRecent(survivors []*survey, group int, voters []string) (best *survey) {
+	complete := false
+	for _, s := range survivors {
+		if l := s.logs[group]; l.held {
+			complete = complete || !l.lacksBodies || slices.Contains(voters, s.node())
+			if best == nil || l.last.after(best.logs[group].last) {
+				best = s
+			}
+		}
+	}
+	if !complete {
+		return nil
+	}
+	return best
+}
+
+// checkApplied refuses a log that lacks an entry which another survivor has applied. Without a majority, even the most
+// recent log can, if it ends with uncommitted entries of a deposed leader.
+func (r *recovery) checkApplied(group uint16) error {
+	log := r.logs.Group(group)
+	for _, s := range r.survivors[1:] {
+		at := s.logs[group].applied
+		if at.index < log.FirstIndex() {
+			continue
+		}
+		if term, err := log.TermOf(at.index); err != nil || term != at.term {
+			return &RecoveryError{
+				fmt.Sprintf("%s has applied entries of group %d that conflict with this node's log", s.node(), group),
+				fmt.Sprintf("run the command on %s, and add %s to --lost", s.node(), r.o.Node),
+			}
+		}
+	}
+	return nil
+}
+
+// shutOut makes all survivors refuse the lost replicas, and then decides again.
+func (r *recovery) shutOut(ctx context.Context) error {
+	var floors []layout.Node
+	for _, s := range r.survivors { // a group without a quorum may still count on the replica before a reseed
+		name, number := raftlog.SplitReplica(s.replica)
+		floors = append(floors, layout.Node{Name: name, Floor: number})
+	}
+	for _, name := range r.lost {
+		if n := layout.Find(r.layout, name); mayHoldGroups(n) {
+			// A replica's number is the time of its creation, so this also covers those that no survivor has seen.
+			floor := max(uint64(time.Now().UnixMilli()), n.Floor+1, r.highestVoter(name)+1)
+			floors = append(floors, layout.Node{Name: name, Floor: floor, Lost: true})
+		}
+	}
+	r.layout = layout.RaiseFloors(r.layout, floors)
+	r.dir.recovered.Store(time.Now().Unix())
+	if err := r.dir.writeLayout(r.layout); err != nil {
+		return unusable(r.dir.path, err, true)
+	}
+	return r.decide(ctx, r.layout.Append(nil))
+}
+
+// highestVoter returns the highest number among a node's replicas that vote in any known configuration.
+func (r *recovery) highestVoter(node string) (highest uint64) {
+	for _, s := range r.survivors {
+		for _, l := range s.logs {
+			for _, voter := range l.voters {
+				if name, number := raftlog.SplitReplica(voter); name == node {
+					highest = max(highest, number)
+				}
+			}
+		}
+	}
+	return highest
+}
+
+// takeOver makes this replica the only voter of a group.
+func (r *recovery) takeOver(end GroupEnd) error {
+	var learners []string
+	var term uint64
+	for i, s := range r.survivors {
+		l := s.logs[end.Group]
+		if term = max(term, l.term, l.last.term); i > 0 && l.held {
+			learners = append(learners, s.replica)
+		}
+	}
+	return raftlog.RecoverWith(r.logs.Group(end.Group), r.dir.node.replica, learners, term+1,
+		recoverEntries(r.o, end)...)
+}
