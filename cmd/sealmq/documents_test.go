@@ -277,6 +277,9 @@ func TestDocuments(t *testing.T) {
 			WrittenAt: at}, {Group: 1, Absent: true}}},
 		api.Recover{Kind: "Recover", Node: "n1", Alone: true,
 			Groups: []api.RecoverGroup{{Group: 0, Term: 3, LastIndex: 12, WrittenAt: at}}},
+		api.Recover{Kind: "Recover", Node: "n4", Lost: []string{"n2", "n5"}, Groups: []api.RecoverGroup{
+			{Group: 0, Term: 3, LastIndex: 12, WrittenAt: at, RecoverOn: "n4", Recovered: true},
+			{Group: 1, Absent: true, RecoverOn: "n1"}}},
 		api.Certificate{Kind: "Certificate", PEM: "-----BEGIN CERTIFICATE-----\n"},
 		api.JournalItem{Kind: "JournalItem", Item: journal.Item{
 			File: "1.seg", Offset: 128, What: "entry", Group: 1, Index: large, Term: 2, Bytes: 300,

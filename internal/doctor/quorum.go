@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/wire"
@@ -169,10 +170,12 @@ func (d *diagnosis) lostQuorum(v voterSet, out outage) {
 			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
 	case !v.survives(out.empty):
 		d.add(majorityLost, "", "%s; started without data: %s", v.needs(), list(out.empty)).
-			next("stop all nodes, then run on each node that still has its data: sealmq recover --config FILE")
+			next("stop these nodes and one that still has the group, and run there: sealmq recover --config FILE "+
+				"--lost %s", strings.Join(out.empty, ","))
 	case len(out.missing) > 0:
 		d.add(noQuorum, "", "%s; missing: %s", v.needs(), list(append(out.missing, out.empty...))).
-			next("on their hosts: systemctl start sealmq. Only if their data is lost: sealmq recover")
+			next("on their hosts: systemctl start sealmq. Only if their data is lost, stop a surviving node " +
+				"and run there: sealmq recover --config FILE --lost NODES")
 	case len(out.stalled) > 0:
 		d.add(noQuorum, "", "%s; stalled: %s", v.needs(), list(out.stalled)).
 			next("repair the disks of these nodes, then: sealmq status")

@@ -105,6 +105,7 @@ type Recover struct {
 	Node   string         `json:"node"`
 	Alone  bool           `json:"alone"` // the node runs as the only source of state from its next start
 	Groups []RecoverGroup `json:"groups"`
+	Lost   []string       `json:"lost,omitempty"`
 }
 
 func (d Recover) render(p *page) {
@@ -117,6 +118,10 @@ func (d Recover) render(p *page) {
 			g.WrittenAt.String(),
 		}
 	})
+	if len(d.Lost) > 0 {
+		d.renderSteps(p)
+		return
+	}
 	if d.Alone {
 		p.line("start %s now: it continues alone with this data. "+
 			"Run sealmq reseed on all other nodes before you start them",
@@ -125,10 +130,35 @@ func (d Recover) render(p *page) {
 	}
 	p.line("no entry was changed; the journal was opened as at startup, which begins a new segment")
 	if slices.ContainsFunc(d.Groups, func(g RecoverGroup) bool { return g.Absent }) {
-		p.line("%s does not hold every group, so it cannot continue alone: see sealmq recover --help", d.Node)
+		p.line("%s does not hold every group, so it cannot continue alone: add --lost NODES", d.Node)
 		return
 	}
 	p.line("if %s has the most recent entries, add --yes to make it continue alone with this data", d.Node)
+}
+
+// renderSteps says what "recover --lost" has done, and what is left to do.
+func (d Recover) renderSteps(p *page) {
+	var recovered, here, elsewhere bool
+	for _, g := range d.Groups {
+		switch {
+		case g.Recovered:
+			recovered = true
+			p.line("group %d is recovered, and continues with the data of %s", g.Group, d.Node)
+		case g.RecoverOn != "":
+			here, elsewhere = here || g.RecoverOn == d.Node, elsewhere || g.RecoverOn != d.Node
+			p.line("group %d has no quorum, and %s has its latest entries", g.Group, g.RecoverOn)
+		}
+	}
+	switch {
+	case here:
+		p.line("no entry was changed; add --yes to recover the groups of which %s has the latest entries", d.Node)
+	case elsewhere:
+		p.line("start %s now. Then stop the next node that is named above, and run this command there", d.Node)
+	case recovered:
+		p.line("start %s now. Then reseed each lost node, or run: sealmq node rm NAME --force", d.Node)
+	default:
+		p.line("start %s now: every group has a quorum without the lost nodes, so no entry was changed", d.Node)
+	}
 }
 
 // RecoverGroup is the last log entry that a node has of one group.
@@ -138,6 +168,9 @@ type RecoverGroup struct {
 	LastIndex Uint64 `json:"last_index"`
 	WrittenAt Time   `json:"written_at"`
 	Absent    bool   `json:"absent,omitempty"` // the node does not hold the group
+	// RecoverOn is set with --lost if the group has no quorum. It names the surviving node with the latest entries.
+	RecoverOn string `json:"recover_on,omitempty"`
+	Recovered bool   `json:"recovered,omitempty"` // by this run with --lost
 }
 
 // Reseed is the result of "reseed".

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -47,10 +48,20 @@ const recoverHelp = `Recovers from a permanent loss of quorum, when more than ha
 lost their data. The surviving nodes cannot continue automatically, because they may be
 missing messages that the cluster had confirmed as stored, and cannot detect this.
 
-Recovery needs a node that holds every group, as each node of a three-node cluster does.
-On any other node, the command shows the missing groups as absent and refuses --yes. If
-no surviving node holds every group, bring a lost node back with its data, or restore a
-backup with "sealmq backup restore".
+Messages that only the lost nodes had are lost. Without --yes, no log entry is changed.
+
+With --lost, only the groups that have no quorum without those nodes are recovered, and
+all surviving nodes keep their data. The cluster's upgrade must be finished.
+
+1. Stop one surviving node of such a group, and keep all other survivors running.
+2. Run "sealmq recover --lost NODES --yes" on it, and start it. The command recovers the
+   groups of which this node has the latest entries, and names a node for each other one.
+3. Repeat both steps on the nodes that it names.
+4. Remove each lost node with "sealmq node rm NAME --force", or give it an empty data
+   directory with "sealmq reseed". The survivors refuse its old data.
+
+Without --lost, one node continues alone, and all others must be reseeded. That node must
+hold every group, as each node of a three-node cluster does.
 
 1. Stop all nodes. Run "sealmq recover" on each node that still has data. This changes
    no log entry, and shows the node's log position in each group.
@@ -64,22 +75,37 @@ Never start a node with a data directory that you moved aside.`
 
 // NewRecoverCommand returns the command "sealmq recover".
 func NewRecoverCommand(a *cli.App) *cobra.Command {
-	return onNode(a, &cobra.Command{
-		Use: "recover --config FILE", Short: "Recover from quorum loss, using one surviving node", Long: recoverHelp,
-	}, func(_ context.Context, c *nodeconfig.Config) error {
-		o := c.Options()
-		look := broker.Inspect
-		if a.Yes {
-			look = broker.Recover
+	c := &cobra.Command{
+		Use: "recover --config FILE", Short: "Recover from quorum loss, using the surviving nodes", Long: recoverHelp,
+	}
+	lost := c.Flags().StringSlice("lost", nil, "recover only the groups that have no quorum without these `NODES`")
+	return onNode(a, c, func(ctx context.Context, config *nodeconfig.Config) (err error) {
+		o := config.Options()
+		var ends []broker.GroupEnd
+		switch {
+		case len(*lost) > 0:
+			ends, err = broker.RecoverGroups(ctx, o, *lost, a.Yes)
+		case c.Flags().Changed("lost"): // an empty shell variable must not shut out all other nodes
+			return fail.Usage("--lost is empty: name the lost nodes, as in --lost n2,n5")
+		case a.Yes:
+			ends, err = broker.Recover(o)
+		default:
+			ends, err = broker.Inspect(o)
 		}
-		ends, err := look(o)
-		if err != nil {
-			return c.Place(err)
+		if refusal, ok := errors.AsType[*broker.RecoveryError](err); ok {
+			return &fail.Error{
+				Exit: fail.ExitConflict, Code: "precondition_failed", Message: refusal.Reason, Hint: refusal.Advice,
+			}
+		} else if wrong, ok := errors.AsType[*broker.ConfigError](err); ok && wrong.Option == "--lost" {
+			return fail.Usage("%v", wrong)
+		} else if err != nil {
+			return config.Place(err)
 		}
-		d := api.Recover{Kind: "Recover", Node: o.Node, Alone: a.Yes}
+		d := api.Recover{Kind: "Recover", Node: o.Node, Alone: a.Yes && len(*lost) == 0, Lost: *lost}
 		for _, e := range ends {
 			d.Groups = append(d.Groups, api.RecoverGroup{Group: e.Group, Term: e.Term,
-				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written), Absent: e.Absent})
+				LastIndex: api.Uint64(e.Index), WrittenAt: api.Time(e.Written), Absent: e.Absent,
+				RecoverOn: e.RecoverOn, Recovered: a.Yes && e.RecoverOn == o.Node})
 		}
 		return a.Out.Document(d)
 	})
