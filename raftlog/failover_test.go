@@ -39,7 +39,8 @@ func TestLostLeaderIsReplacedAtOnce(t *testing.T) {
 		within time.Duration
 	}{
 		{"dead", 3, (*memNet).cut, defaultTimeout / 8},
-		{"dead, of five", 5, (*memNet).cut, defaultTimeout / 8},
+		// Among five, a pre-vote can go to a node that does not get the others. Its pledge must then lapse first.
+		{"dead, of five", 5, (*memNet).cut, defaultTimeout / 4},
 		{"hung", 3, (*memNet).freeze, defaultTimeout},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
