@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
 
@@ -308,6 +309,19 @@ func testFullDiskOfANewNode(t *testing.T, room int64) {
 	}
 	f.reaches("n1 n2 n3")
 	f.finish()
+}
+
+func TestNodeIsAddedToAClusterThatIsStarting(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := &site{t: t, ids: tempDir(t), cluster: try(provision(tempDir(t), 3, 1, nil)).in(t)}
+		t.Cleanup(func() { s.kill() })
+		check(t, s.start("n1", "n2"))
+		ops, m, added := admin.New(s.connect("admin", local.Operator)), newMember("n4"), make(chan error, 1)
+		go func() { added <- ops.AddNode(t.Context(), m.Node, m.Client, m.Peer) }()
+		time.Sleep(3 * time.Second)
+		check(t, s.start("n3"))
+		check(t, <-added)
+	})
 }
 
 func TestNodesNeedAFinishedUpgrade(t *testing.T) { simulate(t, testNodesNeedAFinishedUpgrade) }

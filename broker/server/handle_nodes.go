@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"net"
@@ -171,7 +172,14 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 		ctx, cancel := context.WithTimeout(context.Background(), layoutTimeout)
 		defer cancel()
 		layouts := r.server.o.Layouts
-		changes, err := layouts.Try(ctx, edit)
+		starting, judged := r.server.initializing(), false
+		changes, err := layouts.Try(ctx, func(l *storage.Layout, v *layout.View) (*storage.Layout, error) {
+			judged = true
+			return edit(l, v)
+		})
+		if _, refused := errors.AsType[layout.Refusal](err); refused && !judged && starting != nil {
+			return nil, starting // A new cluster gets its first layout without an operator.
+		}
 		if changes {
 			err = r.audited(act, func() error {
 				if err := r.mayAdminister(); err != nil {
@@ -182,4 +190,16 @@ func changeLayout(r *request, act *machine.Audit, edit node.Edit) (wire.Message,
 		}
 		return &wire.Done{}, err
 	})
+}
+
+// initializing returns a temporary error while one of this node's groups is still at the first feature level.
+func (s *Server) initializing() error {
+	const raised = 2
+	err := needsLevel(s.control, raised)
+	for _, g := range s.mail {
+		if g.Held() {
+			err = cmp.Or(err, needsLevel(g, raised))
+		}
+	}
+	return err
 }
