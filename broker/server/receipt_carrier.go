@@ -141,8 +141,9 @@ func (c *carrier) round(ctx context.Context) (waiting bool, worked time.Duration
 	err = cmp.Or(err, c.dispatch(ctx, queues))
 	owing, sweepErr := c.sweep()
 	err = cmp.Or(err, sweepErr)
-	c.tidy(queues)
+	spent := c.spent(queues)
 	worked = time.Since(began)
+	c.tidy(ctx, spent)
 	if !c.await(ctx) {
 		return false, 0
 	}
@@ -307,9 +308,14 @@ func (c *carrier) sweep() (owing bool, err error) {
 	return len(numbers) > 0, err
 }
 
-// tidy proposes to delete the receipts in the group's outbox that their targets have taken, and those whose targets
-// were deleted. It notes the others for the metrics.
-func (c *carrier) tidy(queues []queued) {
+// spentReceipts is the start of a queue that its target has taken, or the whole queue of a deleted target.
+type spentReceipts struct {
+	machine.ReceiptsDrop
+	gone bool
+}
+
+// spent returns the receipts in the group's outbox that no target waits for. It notes the others for the metrics.
+func (c *carrier) spent(queues []queued) (all []spentReceipts) {
 	g := c.group
 	var waiting, oldest int64
 	for _, q := range queues {
@@ -322,27 +328,43 @@ func (c *carrier) tidy(queues []queued) {
 		if row, err := g.Rows().Receipt(&q.target, max(q.First, through+1)); err == nil {
 			oldest = min(cmp.Or(oldest, row.EndedMillis), row.EndedMillis)
 		}
-		if through < q.First || c.backupNeedsOutbox() {
-			continue
+		if through >= q.First {
+			all = append(all, spentReceipts{machine.ReceiptsDrop{Target: q.target, Through: through}, gone})
 		}
-		command := machine.ReceiptsDrop{Target: q.target, Through: through}
-		c.propose(command.Append, func(o *machine.Outcome) {
-			if c.again = c.again || o.More; gone {
-				g.server.metrics.receipts.gone.Add(float64(o.Held))
-			}
-		})
 	}
 	c.waiting.Store(waiting)
 	c.oldestMillis.Store(oldest)
+	return all
 }
 
-// backupNeedsOutbox reports whether a backup has begun and has not reached this group yet. It may have captured a
+// tidy proposes to delete spent receipts, unless a backup needs them.
+func (c *carrier) tidy(ctx context.Context, spent []spentReceipts) {
+	if len(spent) == 0 || c.backupNeedsOutbox(ctx) {
+		return
+	}
+	for _, s := range spent {
+		c.propose(s.Append, func(o *machine.Outcome) {
+			if c.again = c.again || o.More; s.gone {
+				c.group.server.metrics.receipts.gone.Add(float64(o.Held))
+			}
+		})
+	}
+}
+
+// backupNeedsOutbox reports whether a backup may have begun and not reached this group yet. It may have captured a
 // target before that took its receipts, so the outbox must keep them until the backup has captured it too.
-func (c *carrier) backupNeedsOutbox() bool {
-	row, err := c.group.server.control.Rows().Backups()
+//
+// The target's leader can learn of a backup before this node does. So the control group must catch up here, and the
+// answer holds only for receipts that were taken before the call.
+func (c *carrier) backupNeedsOutbox(ctx context.Context) bool {
+	control := c.group.server.control
+	if control.CatchUp(ctx) != nil {
+		return true
+	}
+	row, err := control.Rows().Backups()
 	if err != nil || row.Run.Node == "" {
-		return false
+		return err != nil
 	}
 	has, err := c.group.Rows().HasPoint(row.Run.Point)
-	return err == nil && !has
+	return err != nil || !has
 }
