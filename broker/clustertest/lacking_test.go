@@ -147,6 +147,21 @@ func (l *lacking) receipts() {
 	}
 	tellEveryOutcome(t, lab, inbox)
 	l.lab, l.inbox = lab, postboxIn(t, l.cluster, "patient", "inbox.next", 2)
+	l.recreatedReceiptMailbox()
+}
+
+// An import creates a mailbox again with its former ID, while the nodes of other groups may have cached the old one.
+func (l *lacking) recreatedReceiptMailbox() {
+	t := l.t
+	lab := postboxIn(t, l.cluster, "lab", "lab.again", 1, opensReceipts)
+	lab.ask(l.inbox, 1)
+	retry[*wire.Done](t, lab.conn, &wire.MailboxDelete{Name: lab.name, ID: lab.ref.ID})
+	create := &wire.MailboxCreate{Items: []wire.MailboxNew{{Name: lab.name, ID: lab.ref.ID}}}
+	retry[*wire.MailboxCreateReply](t, lab.conn, create)
+	lab.set(opensReceipts.Setting, opensReceipts.Value)
+	ids := lab.ask(l.inbox, 1)
+	l.inbox.consume(2)
+	lab.told(wire.ReceiptAcknowledged, l.inbox.name, ids...)
 }
 
 func (l *lacking) clientFeatures() {

@@ -336,7 +336,8 @@ func testReceiptsWaitOnlyForTheirOwnMailbox(t *testing.T, lab, inbox *postbox) {
 	// A mailbox that is created again, even with the same id, gets nothing that was meant for the deleted one.
 	slow.ask(inbox, 2)
 	retry[*wire.Done](t, slow.conn, &wire.MailboxDelete{Name: slow.name, ID: slow.ref.ID})
-	slow.conn.call(&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: slow.name, ID: slow.ref.ID}}})
+	retry[*wire.MailboxCreateReply](t, slow.conn,
+		&wire.MailboxCreate{Items: []wire.MailboxNew{{Name: slow.name, ID: slow.ref.ID}}})
 	slow.set(opensReceipts.Setting, opensReceipts.Value)
 	inbox.consume(2)
 	c.awaitMetric(t, "sealmq_receipts_dropped_total", "gone", 2)

@@ -101,6 +101,9 @@ func createMailboxes(r *request, g *mailGroup, items []wire.MailboxNew, results 
 		if err != nil {
 			return err
 		}
+		if isNew && g.cached.active(items[i].ID) {
+			return errStillCached
+		}
 		if results[i] = (wire.MailboxCreated{Code: code, Group: g.ID()}); isNew {
 			fresh = append(fresh, i)
 		}

@@ -27,7 +27,8 @@ type mailGroup struct {
 	deadlines *deadlines
 	carrier   *carrier
 	remote    remoteCache // used while the group is not local
-	search    search      // for deadlines in the rows, when this node has begun to lead
+	cached    cacheLeases
+	search    search // for deadlines in the rows, when this node has begun to lead
 	// blocked has, by principal, the time of the last block after which this node gave its leases back, or did not have
 	// to. Only watchBlocks uses it.
 	blocked map[string]int64

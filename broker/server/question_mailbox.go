@@ -46,7 +46,9 @@ func (q *mailboxQuestion) answer(ctx context.Context, g *mailGroup) (err error) 
 		return errNotCurrent(g)
 	}
 	if q.name == "" {
-		q.found, err = g.Lookup(q.id)
+		if q.found, err = g.Lookup(q.id); err == nil {
+			g.cached.grant(q.id)
+		}
 	} else {
 		q.found = new(storage.Mailbox)
 		*q.found, err = g.Rows().MailboxByName(q.name)

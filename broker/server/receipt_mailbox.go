@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"maps"
 	"sync"
 	"time"
 
@@ -95,7 +96,7 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 		if mb = g.remote.mailbox(c.ctx, g, ref.ID, !failed); mb != nil && check(mb) == nil {
 			return receiptMailbox{mb, g}, nil
 		}
-		q := mailboxQuestion{id: ref.ID, current: true}
+		q, asked := mailboxQuestion{id: ref.ID, current: true}, time.Now()
 		if failed || g.ask(c.ctx, quickAnswer, &q) != nil {
 			tried.note(g, false)
 			return receiptMailbox{}, errReceiptGroup
@@ -104,7 +105,7 @@ func (c *caller) findRemoteReceiptMailbox(g *mailGroup, ref wire.MailboxRef, tri
 			tried.remote = map[wire.MailboxRef]*storage.Mailbox{}
 		}
 		tried.remote[ref] = mb
-		g.remote.remember(ref.ID, mb, remoteFresh)
+		g.remote.remember(ref.ID, mb, asked.Add(remoteFresh))
 	}
 	if mb == nil {
 		return receiptMailbox{}, errReceiptMailbox
@@ -200,17 +201,17 @@ func (c *remoteCache) mailbox(ctx context.Context, g *mailGroup, id [16]byte, ma
 	if !mayAsk || time.Now().Before(cached.until) {
 		return cached.Mailbox
 	}
-	q := mailboxQuestion{id: id}
+	q, asked := mailboxQuestion{id: id}, time.Now()
 	if g.ask(ctx, quickAnswer, &q) != nil {
-		c.remember(id, cached.Mailbox, remoteRetry)
+		c.remember(id, cached.Mailbox, time.Now().Add(remoteRetry))
 		return cached.Mailbox
 	}
-	c.remember(id, q.found, remoteFresh)
+	c.remember(id, q.found, asked.Add(remoteFresh))
 	return q.found
 }
 
 // remember caches a mailbox, or forgets it if mb is nil.
-func (c *remoteCache) remember(id [16]byte, mb *storage.Mailbox, keep time.Duration) {
+func (c *remoteCache) remember(id [16]byte, mb *storage.Mailbox, until time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if mb == nil {
@@ -220,7 +221,39 @@ func (c *remoteCache) remember(id [16]byte, mb *storage.Mailbox, keep time.Durat
 	if c.mailboxes == nil || len(c.mailboxes) >= remoteMailboxes {
 		c.mailboxes = map[[16]byte]cachedMailbox{}
 	}
-	c.mailboxes[id] = cachedMailbox{mb, time.Now().Add(keep)}
+	c.mailboxes[id] = cachedMailbox{mb, until}
+}
+
+// cacheLeases lists the mailboxes that other nodes may have in their [remoteCache]. An import creates a deleted mailbox
+// again with the same ID, and must wait until these entries have expired. Otherwise, a send after the import could
+// request its receipt in the deleted mailbox.
+type cacheLeases struct {
+	mu     sync.Mutex
+	until  map[[16]byte]time.Time
+	pruned time.Time
+}
+
+var errStillCached = refusal(wire.CodeUnavailable, "other nodes may not know yet that this mailbox was deleted")
+
+func (l *cacheLeases) grant(id [16]byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if l.until == nil {
+		l.until = map[[16]byte]time.Time{}
+	}
+	if now.Sub(l.pruned) > remoteFresh {
+		maps.DeleteFunc(l.until, func(_ [16]byte, until time.Time) bool { return until.Before(now) })
+		l.pruned = now
+	}
+	l.until[id] = now.Add(remoteFresh)
+}
+
+func (l *cacheLeases) active(id [16]byte) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	until, ok := l.until[id]
+	return ok && time.Now().Before(until)
 }
 
 // seal answers a question from the cache, or asks another node.
