@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -106,18 +105,16 @@ func (d *Seed) Close() error {
 	return errors.Join(d.from[State].Close(), d.from[Keys].Close())
 }
 
-// Planting builds new stores in a separate directory. [Planting.Add] fills them with the rows of one source as they
-// are. Alternatively, [Planting.Stores] gives access to them for a [Graft] of each group.
+// Planting builds new stores in a separate directory. [Planting.Stores] gives access to them for a [Graft] of each
+// group.
 type Planting struct {
-	groups int
-	stores Stores        // without bodies/
-	behind [kinds][]byte // the last key that was added to each
+	stores Stores // without bodies/
 }
 
 // Plant creates empty stores in o.Dir: state/, keys/, and bodies/ if bodies is true. It removes any existing stores
-// there. The new stores accept rows of the groups 0 to groups-1.
-func Plant(o Options, groups int, bodies bool) (_ *Planting, err error) {
-	p := &Planting{groups: groups, stores: Stores{shared: newShared(o)}}
+// there.
+func Plant(o Options, bodies bool) (_ *Planting, err error) {
+	p := &Planting{stores: Stores{shared: newShared(o)}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.Close())
@@ -139,41 +136,6 @@ func Plant(o Options, groups int, bodies bool) (_ *Planting, err error) {
 
 // Stores returns the new stores, whose bodies/ is not open. They belong to the planting.
 func (p *Planting) Stores() *Stores { return &p.stores }
-
-// Behind returns the last key that was added to a store. The next page begins after it.
-func (p *Planting) Behind(k Kind) []byte { return p.behind[k] }
-
-// Add writes the next page of a store. If the page is invalid, Add writes nothing and returns [ErrDamaged].
-func (p *Planting) Add(k Kind, page []byte) error {
-	if err := p.stores.shared.log.failure(); err != nil {
-		return err
-	}
-	batch := p.stores.dbs[k].NewBatch()
-	defer batch.Close()
-	behind := p.behind[k]
-	for r := codec.NewReader(page); r.Len() > 0; {
-		key := r.Bytes(r.Len())
-		row := r.Bytes(r.Len())
-		if bytes.Compare(key, behind) <= 0 || aboutStore(key) || !p.takes(binary.BigEndian.Uint16(key)) {
-			r.Fail(errSeed)
-		}
-		if err := r.Err(); err != nil {
-			return fmt.Errorf("%w: snapshot page for store %s: %w", ErrDamaged, k, err)
-		}
-		if err := batch.Set(key, row, nil); err != nil {
-			return err
-		}
-		behind = key
-	}
-	if err := batch.Commit(pebble.NoSync); err != nil {
-		return err
-	}
-	p.behind[k] = bytes.Clone(behind)
-	return nil
-}
-
-// takes reports whether rows of that group belong here.
-func (p *Planting) takes(group uint16) bool { return int(group) < p.groups || group == formatGroup }
 
 // Finish makes the stores durable and closes them.
 func (p *Planting) Finish() error {

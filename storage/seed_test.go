@@ -1,7 +1,6 @@
 package storage
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -49,7 +48,7 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 		promised = append(promised, a)
 	}
 	fillGroups(t, s, 9) // written after the seed was made, so not part of it
-	p, err := Plant(o, 2, false)
+	p, err := Plant(o, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,49 +156,11 @@ func TestSeed(t *testing.T) {
 	}
 }
 
-// TestPagesThatAreRefused: a page with rows that are out of order, about a store, or cut must be refused, and none of
-// its rows may be written.
-func TestPagesThatAreRefused(t *testing.T) {
-	fs := vfs.NewMem()
-	donor := openOn(t, fs, true)
+func TestSeedHasNoBodies(t *testing.T) {
+	donor := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, donor)
-	fillGroups(t, donor, 7)
 	seed := donor.Seed()
 	defer seed.Close()
-	page, _, err := seed.Page(nil, State, nil, 2000)
-	if err != nil {
-		t.Fatal(err)
-	}
-	row := func(k, v string) []byte {
-		return append(append(append([]byte{byte(len(k))}, k...), byte(len(v))), v...)
-	}
-	o := optionsOn(t, fs)
-	o.Dir = "seed"
-	p, err := Plant(o, 2, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.Close()
-	if err := p.Add(State, page); err != nil {
-		t.Fatal(err)
-	}
-	behind := bytes.Clone(p.Behind(State))
-	for name, bad := range map[string][]byte{
-		"the same again":       page,
-		"a key that goes back": append(row("\x00\x01\xf0b", "x"), row("\x00\x01\xf0a", "y")...),
-		"another group":        row("\x00\x02\x30b", "x"),
-		"a format":             row("\xff\xff\x00", "\x05\x00"),
-		"missing bodies":       row("\xff\xff\x02\x00\x00", "x"),
-		"no table":             row("\x01", "x"),
-		"a row that is cut":    row("\x00\x01\xf0b", "xyz")[:6],
-	} {
-		if err := p.Add(State, bad); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: %v", name, err)
-		}
-		if !bytes.Equal(p.Behind(State), behind) {
-			t.Errorf("%s moved the seed on", name)
-		}
-	}
 	if _, _, err := seed.Page(nil, Bodies, nil, 100); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a page of bodies: %v", err)
 	}
@@ -236,7 +197,7 @@ func TestPlantingFails(t *testing.T) {
 			}
 			return nil
 		}))
-		p, err := Plant(Options{Dir: "seed", FS: func(Kind) vfs.FS { return fs }, Fatal: func(error) {}}, 2, false)
+		p, err := Plant(Options{Dir: "seed", FS: func(Kind) vfs.FS { return fs }, Fatal: func(error) {}}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

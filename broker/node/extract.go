@@ -60,17 +60,25 @@ func (x *Extract) use(ctx context.Context, o storage.Options, fn func() error) e
 }
 
 func (x *Extract) plant(ctx context.Context, o storage.Options) error {
-	planting, err := storage.Plant(o, int(x.Secret.Group)+1, true)
+	planting, err := storage.Plant(o, true)
 	if err != nil {
 		return err
 	}
 	defer planting.Close()
+	graft, err := planting.Stores().Graft(x.Secret.Group)
+	if err != nil {
+		return err
+	}
 	var own []byte
 	err = x.Backup.ReadRows(ctx, x.Secret.Group, func(page []byte) (err error) {
 		own, err = storage.AppendMailboxRows(own[:0], page, x.Mailbox.Number)
-		return cmp.Or(planting.Add(storage.State, own), err)
+		_, failed := graft.Add(storage.State, own)
+		return cmp.Or(failed, err)
 	})
 	if err != nil && !errors.Is(err, storage.ErrStop) {
+		return err
+	}
+	if err := graft.Finish(); err != nil {
 		return err
 	}
 	return planting.Finish()

@@ -206,7 +206,7 @@ func (r *restoring) emptyStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
 	beside.Dir = r.dir.seedPath()
-	planting, err := storage.Plant(beside, r.o.Groups+1, errors.Is(noBodies, fs.ErrNotExist))
+	planting, err := storage.Plant(beside, errors.Is(noBodies, fs.ErrNotExist))
 	if err != nil {
 		return err
 	}

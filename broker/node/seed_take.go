@@ -241,7 +241,7 @@ func (n *Node) seedNode(ctx context.Context) (err error) {
 	defer s.host.Close()
 	stores := n.dir.storeOptions(&n.o, n.fatal)
 	stores.Dir = n.dir.seedPath()
-	planting, err := storage.Plant(stores, n.o.Groups+1, n.dir.seedHas(seedAll))
+	planting, err := storage.Plant(stores, n.dir.seedHas(seedAll))
 	if err != nil {
 		return errors.Join(errPlant, err)
 	}
