@@ -16,7 +16,10 @@ import (
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/internal/undo"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -80,6 +83,7 @@ func testBackupOfSpreadGroups(t *testing.T) {
 		f.largeBox(t, large[i]).send(body, io.EOF).in(t)
 	}
 	first := f.backUp()
+	f.verifyDrillAndExport(plain, 11)
 
 	// Between the rows and the bodies of the second backup, messages are acknowledged and mailboxes are erased.
 	for _, name := range plain {
@@ -139,6 +143,28 @@ func testBackupOfSpreadGroups(t *testing.T) {
 	}
 	next.has("backlog", 0, backlog)
 	next.has("load", 0, max(sent, int(try(next.owner.ShowMailbox(ctx, "load")).in(t).Ready)))
+}
+
+// verifyDrillAndExport reads the newest backup as these three commands do. Each mailbox must have that many messages.
+func (f *fleet) verifyDrillAndExport(mailboxes []string, messages uint64) {
+	t, ctx, from := f.t, f.t.Context(), f.newest()
+	store := try(destination.Open(f.offsite)).in(t)
+	defer store.Close()
+	series := try(backup.Find(ctx, store, f.signer)).in(t)
+	v := try(series.Verify(ctx, from.Backup.List, backup.Head{}, true, new(backup.Progress))).in(t)
+	if len(v.Faults) > 0 || len(v.Extra) > 0 || v.Objects < 2*spreadGroups {
+		t.Errorf("the verification has found %+v", v)
+	}
+	check(t, try(local.Rehearse(ctx, t.TempDir(), from)).err)
+	for _, name := range mailboxes {
+		r := try(undo.Export(ctx, io.Discard, undo.Options{
+			Store: store, Series: series, Keys: []*backup.Key{f.key}, Mailbox: name, Scratch: t.TempDir(),
+			Progress: func(_, _ uint64) {},
+		})).in(t)
+		if r.Messages != messages {
+			t.Errorf("the export of %s has %d messages, not %d", name, r.Messages, messages)
+		}
+	}
 }
 
 func TestBackupWhenItsSourcesFail(t *testing.T) { simulate(t, testBackupWhenItsSourcesFail) }

@@ -257,10 +257,18 @@ func testRestoreOntoSixNodes(t *testing.T) {
 	s.backUp()
 	s.kill()
 	next, _ := s.restore(s.restoreOptions(6))
-	next.open("n1", "n2", "n3", "n4", "n5", "n6")
+	check(t, next.start(next.names...))
+	next.admin = next.connect("admin", local.Operator)
 	f := &fleet{site: next, ops: admin.New(next.admin)}
 	if l := f.settle(); l.Copies != 3 || len(groupsOf(l, "n1")) != 1 {
 		t.Errorf("the cluster keeps %d copies: %+v", l.Copies, l.Groups)
 	}
+
+	// Four of the six nodes are not enough if the other two are a majority of a group.
+	away := f.holders(2)[:2]
+	next.kill(away...)
+	time.Sleep(10 * time.Second)
+	f.refuses(try(next.admin.OpenRestored(t.Context())).err, "group 2 needs more copies")
+	next.open(away[0])
 	next.has("orders", 0, 20)
 }
