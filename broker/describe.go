@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"net"
 	runtimemetrics "runtime/metrics"
 	"slices"
 	"strconv"
@@ -82,7 +83,22 @@ func (b *Broker) describe() *wire.NodeInfo {
 	if omitted := b.node.Setup().Omitted; len(omitted) > 0 {
 		info.SetOmitted(omitted)
 	}
+	if host := b.uncertifiedHost(); host != "" {
+		info.SetUncertifiedHost(host)
+	}
 	return info
+}
+
+// uncertifiedHost returns this node's host if Prometheus would refuse the certificate there. Only the operator listener
+// matters, because clients and other nodes verify the name of a node and not its address.
+func (b *Broker) uncertifiedHost() string {
+	own := b.o.Members[slices.IndexFunc(b.o.Members, func(m Member) bool { return m.Node == b.o.Node })]
+	host, _, _ := net.SplitHostPort(own.Client)
+	listens, _, _ := net.SplitHostPort(b.o.Operator.Address)
+	if id := b.identities.operator; id == nil || id.ValidFor(host) || id.ValidFor(listens) {
+		return ""
+	}
+	return host
 }
 
 // memoryBeside is what a node may take beside limits.memory and keyed ids.

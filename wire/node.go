@@ -77,6 +77,22 @@ func (m *NodeInfo) Omitted() (names []string) {
 	return names
 }
 
+// nodeUncertifiedHost is the number of an option of NodeInfo.
+const nodeUncertifiedHost = 32
+
+// SetUncertifiedHost says that the certificate of the node's operator listener is not valid for the node's host.
+func (m *NodeInfo) SetUncertifiedHost(host string) {
+	m.Options = m.Options.Set(nodeUncertifiedHost, []byte(host))
+}
+
+// UncertifiedHost returns the host that [NodeInfo.SetUncertifiedHost] added, or "".
+func (m *NodeInfo) UncertifiedHost() string {
+	if host, _ := m.Options.Get(nodeUncertifiedHost); CheckPrincipal(string(host)) == nil {
+		return string(host)
+	}
+	return ""
+}
+
 // RestartStep selects how much of a restart a [NodeRestart] performs.
 type RestartStep uint8
 

@@ -157,12 +157,16 @@ func testDoctorCertificates(t *testing.T) {
 	testkit.NotUnderRace(t)
 	p := newPatient(t, 2, func(*broker.Options) {})
 	ca, o := local.CADir(p.dir), p.nodes["n2"]
+	host := "former.example.com"
 	issue := func(kind pki.Kind, to broker.TLSFiles, life time.Duration) {
-		leaf := try(try(pki.LoadAuthority(ca, kind)).in(t).IssueNode("n2", []string{p.host("n2")}, life)).in(t)
+		leaf := try(try(pki.LoadAuthority(ca, kind)).in(t).IssueNode("n2", []string{host}, life)).in(t)
 		write(t, to.Cert, leaf.CertPEM)
 		write(t, to.Key, leaf.KeyPEM)
 		check(t, p.node("n2").Reload())
 	}
+	issue(pki.Operator, o.Operator.TLS, 0)
+	host = p.host("n2")
+	p.finds("certificate_wrong_host n2.*sealmq renew n2 --host " + host)
 	issue(pki.Operator, o.Operator.TLS, 2*time.Minute)
 	issue(pki.Peer, o.Peer.TLS, time.Second)
 	p.finds("even_nodes", "certificate_ends_soon n2.*operator.*sealmq renew", "certificate_ended n2.*peer.*--offline")

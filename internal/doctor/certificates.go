@@ -81,6 +81,10 @@ func (d *diagnosis) clientCertificates() {
 func (d *diagnosis) nodeCertificates() {
 	authorities := map[string][]wire.CertificateInfo{} // by kind
 	for _, n := range d.described() {
+		if host := n.Info.UncertifiedHost(); host != "" {
+			d.add(wrongHost, n.Node, "the operator certificate is not valid for %s, so Prometheus and curl refuse it",
+				host).next("on the host with the CA keys: sealmq renew %s --host %s", n.Node, host)
+		}
 		for _, c := range n.Info.Certificates {
 			if !c.Authority {
 				d.dates(n.Node, c)

@@ -65,8 +65,8 @@ func (d *diagnosis) membership(h *Host, unit string) {
 			h.Cluster, d.Status.Cluster).
 			next("install the files that were generated for this cluster, then: sealmq config check %s", h.Config)
 	case i < 0:
-		d.add(notAMember, h.Node, "the cluster was created without this node, and nodes cannot be added").
-			next("to add nodes, restore a backup into a larger cluster: sealmq backup restore")
+		d.add(notAMember, h.Node, "the node has not been added, has never connected, or was removed").
+			next("unless sealmq node ls --all lists it: sealmq node add %s=HOST:PORT", h.Node)
 	case d.Status.Nodes[i].Info != nil:
 		info := d.Status.Nodes[i].Info
 		running := append([]wire.NodeSetting{{Key: "zone", Value: info.Zone}}, info.Settings...)

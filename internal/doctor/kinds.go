@@ -75,6 +75,7 @@ var (
 	memoryHigh          = kind(Warning, "memory_high", "a node uses more memory than its settings allow")
 	keyRotationStuck    = kind(Warning, "key_rotation_stuck", "a key rotation is not finished")
 	certificateEndsSoon = kind(Warning, "certificate_ends_soon", "a certificate expires soon")
+	wrongHost           = kind(Warning, "certificate_wrong_host", "a certificate is for another address")
 	clientEndsSoon      = kind(Warning, "client_certificate_ends_soon", "a client certificate expires soon")
 	authorityEndsSoon   = kind(Warning, "authority_ends_soon", "a CA certificate expires soon")
 	unitGivesUp         = kind(Warning, "unit_gives_up", "the unit does not always restart the node")

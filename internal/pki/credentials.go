@@ -121,6 +121,11 @@ func (c *Credentials) PublicKey() []byte { return c.loaded.Load().leaf.RawSubjec
 // NotAfter returns when the certificate expires.
 func (c *Credentials) NotAfter() time.Time { return c.loaded.Load().leaf.NotAfter }
 
+// ValidFor reports whether the certificate names a host.
+func (c *Credentials) ValidFor(host string) bool {
+	return c.loaded.Load().leaf.VerifyHostname(host) == nil
+}
+
 // renewalTime is how long before its end a certificate should be renewed.
 const renewalTime = 60 * 24 * time.Hour
 
