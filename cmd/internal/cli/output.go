@@ -33,7 +33,8 @@ type Output struct {
 	Stdout, Stderr io.Writer
 	StdoutTerminal bool
 	StderrTerminal bool
-	stdoutClosed   bool // stdout was closed when this program began
+	stdoutClosed   bool       // stdout was closed when this program began
+	columns        func() int // returns the width of the terminal on stderr, or 0; may be nil
 
 	JSON    bool
 	Quiet   bool
@@ -42,15 +43,26 @@ type Output struct {
 	stdoutTurn sync.Mutex // keeps writes to stdout apart; taken before mu
 
 	mu       sync.Mutex // keeps lines of several goroutines apart; a leaf
-	progress bool       // the last line on stderr shows progress, and must be wiped before the next one
+	progress int        // the number of rows at the end of stderr that show progress, and must be wiped
+	lastStep string
 }
 
 // NewOutput returns an Output that writes text to the given streams.
 func NewOutput(stdout, stderr io.Writer) *Output {
 	return &Output{
 		Stdout: stdout, Stderr: stderr, StdoutTerminal: IsTerminal(stdout), StderrTerminal: IsTerminal(stderr),
-		stdoutClosed: wasClosed(stdout),
+		stdoutClosed: wasClosed(stdout), columns: func() int { return columnsOf(stderr) },
 	}
+}
+
+// columnsOf returns the width of a terminal, or 0.
+func columnsOf(stream any) int {
+	if f, ok := stream.(*os.File); ok {
+		if width, _, err := term.GetSize(int(f.Fd())); err == nil {
+			return width
+		}
+	}
+	return 0
 }
 
 // IsTerminal reports whether stream is a terminal.
@@ -115,18 +127,34 @@ func (o *Output) Detail(format string, args ...any) {
 	}
 }
 
-// Step shows the progress of a long command. On a terminal it overwrites a single line. Otherwise it prints one line
-// per step, and only with --verbose.
+// Step shows the progress of a long command. On a terminal it overwrites the previous step. Otherwise it prints a line
+// for each step that differs from the previous one, and only with --verbose.
 func (o *Output) Step(format string, args ...any) {
+	step := fmt.Sprintf(format, args...)
 	if o.Quiet || o.JSON && !o.Verbose || !o.StderrTerminal {
-		o.Detail(format, args...)
+		if !o.repeats(step) {
+			o.Detail("%s", step)
+		}
 		return
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.wipeLocked()
-	o.Stderr.Write(harmless(fmt.Appendf(nil, format, args...), false))
-	o.progress = true
+	shown := harmless([]byte(step), false)
+	o.Stderr.Write(shown)
+	if o.progress = 1; o.columns != nil {
+		if width := o.columns(); width > 0 {
+			o.progress += (utf8.RuneCount(shown) - 1) / width
+		}
+	}
+}
+
+// repeats notes a step, and reports whether it equals the previous one.
+func (o *Output) repeats(step string) (same bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	same, o.lastStep = step == o.lastStep, step
+	return same
 }
 
 // Line prints a line on stderr, even with --quiet.
@@ -141,9 +169,9 @@ func (o *Output) Line(text string) {
 }
 
 func (o *Output) wipeLocked() {
-	if o.progress {
-		io.WriteString(o.Stderr, "\r\x1b[K")
-		o.progress = false
+	if o.progress > 0 {
+		io.WriteString(o.Stderr, "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", o.progress-1))
+		o.progress = 0
 	}
 }
 

@@ -29,3 +29,26 @@ func TestJSONDoesNotCommandATerminal(t *testing.T) {
 		t.Errorf("%q", &stdout)
 	}
 }
+
+func TestProgressIsNotRepeatedInALog(t *testing.T) {
+	var stderr strings.Builder
+	o := &Output{Stderr: &stderr, Verbose: true}
+	for _, step := range []string{"a", "a", "b", "a"} {
+		o.Step("%s", step)
+	}
+	if stderr.String() != "a\nb\na\n" {
+		t.Errorf("%q", &stderr)
+	}
+}
+
+func TestWrappedProgressIsWiped(t *testing.T) {
+	for step, above := range map[string]int{"": 0, "grüß": 0, "12345": 1, "123456789": 2} {
+		var stderr strings.Builder
+		o := &Output{Stderr: &stderr, StderrTerminal: true, columns: func() int { return 4 }}
+		o.Step("%s", step)
+		o.Say("done")
+		if want := step + "\r\x1b[K" + strings.Repeat("\x1b[A\x1b[K", above) + "done\n"; stderr.String() != want {
+			t.Errorf("%q, want %q", &stderr, want)
+		}
+	}
+}
