@@ -23,6 +23,8 @@ const (
 var (
 	// ErrInUse means that another process is using the data directory. The command line exits with status 6.
 	ErrInUse = node.ErrInUse
+	// ErrRemoved means that the node was removed from the cluster.
+	ErrRemoved = node.ErrRemoved
 	// ErrNeedsSeed is passed to Options.Fatal when the node cannot continue with its local state. The next [Open]
 	// copies a snapshot from another node.
 	ErrNeedsSeed = node.ErrNeedsSeed

@@ -81,7 +81,9 @@ func CheckHost(host string) error {
 	invalid := func(label string) bool {
 		return label == "" || strings.Trim(strings.ToLower(label), "abcdefghijklmnopqrstuvwxyz0123456789-_") != ""
 	}
-	if net.ParseIP(host) == nil && slices.ContainsFunc(strings.Split(host, "."), invalid) {
+	labels := strings.Split(host, ".")
+	mistypedIP := strings.Trim(labels[len(labels)-1], "0123456789") == "" // no top-level domain is a number
+	if net.ParseIP(host) == nil && (mistypedIP || slices.ContainsFunc(labels, invalid)) {
 		return fmt.Errorf("%q is neither an IP address nor a DNS name", host)
 	}
 	return nil

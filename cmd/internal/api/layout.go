@@ -157,7 +157,7 @@ func (d NodeList) render(p *page) {
 		repair = human.Span(d.RepairAfterSeconds)
 	}
 	if d.MoveRate > 0 {
-		rate = human.Bytes(d.MoveRate) + "/s"
+		rate = Rate{Count: uint64(d.MoveRate), PerSeconds: 1}.text("B", "KiB", "MiB", "GiB", "TiB")
 	}
 	p.line("copies: %d, repair-after: %s, move-rate: %s", d.Copies, repair, rate)
 	fewest := d.Copies

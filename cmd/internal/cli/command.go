@@ -213,6 +213,22 @@ func ParseMember(prefix, text string) (m broker.Member, err error) {
 	return broker.Member{Node: node, Client: address, Peer: net.JoinHostPort(host, strconv.FormatUint(n+1, 10))}, nil
 }
 
+// ParseNode is like [ParseMember], but also refuses a host that cannot lead to a node.
+func ParseNode(text string) (broker.Member, error) {
+	m, err := ParseMember("", text)
+	if err != nil {
+		return m, err
+	}
+	host, _, _ := net.SplitHostPort(m.Client)
+	if err := pki.CheckHost(strings.TrimSuffix(host, ".")); err != nil {
+		return m, fail.Usage("%s: %v", text, err)
+	}
+	if net.ParseIP(host).IsUnspecified() {
+		return m, fail.Usage("%s: other machines cannot connect to %s: use the address of the node's host", text, host)
+	}
+	return m, nil
+}
+
 // completeWithin is how long a shell waits for names, unless --timeout says otherwise.
 const completeWithin = 2 * time.Second
 

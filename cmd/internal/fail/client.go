@@ -161,7 +161,7 @@ func OperatorsOnly(err error) error {
 // CannotStore maps each health state in which a cluster rejects messages to its error.
 var CannotStore = map[string]*Error{
 	client.HealthNoQuorum: unhealthy("no_quorum",
-		"a majority of the nodes is not available: the cluster cannot store messages until it has a quorum"),
+		"a majority of a group's nodes is not available: the group cannot store messages until it has a quorum"),
 	client.HealthNoLeader: unhealthy("no_leader", "a group has no reachable leader and cannot store messages"),
 	client.HealthFull:     unhealthy("full", "a node's disk is nearly full: the cluster rejects new messages"),
 	client.HealthClosed:   unhealthy("closed", "the cluster was restored and is still closed to services"),

@@ -177,6 +177,9 @@ func Explain(err error) Problem {
 		p.Hint = "a command such as reseed or recover is using the data directory: try again when it has finished"
 	case errors.As(err, &data):
 		p.Exit, p.Code, p.Hint = ExitIntegrity, "data", cures[data.Cure]
+		if errors.Is(err, broker.ErrRemoved) {
+			p.Hint = "disable the service of this node. To use its host again, add a new node: sealmq node add"
+		}
 	case errors.As(err, &rootKey):
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint
 	case errors.As(err, &system):

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -61,8 +62,21 @@ func (c *NodeChange) Set(ctx context.Context, s ClusterSettings) (d api.NodeList
 		if s.Copies == nil {
 			return nil, nil
 		}
-		return pendingGroup(d, func(api.GroupItem) bool { return true }), nil
+		return cmp.Or(pendingGroup(d, func(api.GroupItem) bool { return true }), pendingVoter(d)), nil
 	})
+}
+
+// pendingVoter returns a node without which the groups do not have their copies: a member that lacks a vote, or a new
+// node while a group has too few voters.
+func pendingVoter(d api.NodeList) *api.NodeItem {
+	tooFew := slices.ContainsFunc(d.Groups, func(g api.GroupItem) bool { return len(g.Voters) < d.Copies })
+	for _, n := range d.Items {
+		isNew := n.State == admin.NodeAdded || n.State == admin.NodeJoining
+		if n.WaitsFor != "" && (n.State == admin.NodeMember || isNew && tooFew) {
+			return &n
+		}
+	}
+	return nil
 }
 
 // pendingGroup describes one of the chosen groups that waits for something, preferably one that is being copied.

@@ -60,6 +60,10 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string)
 	if zone == "" && !known && slices.ContainsFunc(l.Nodes, func(n admin.LayoutNode) bool { return n.Zone != "" }) {
 		c.Say("warning: other nodes have a zone. Set zone in the config.toml of %s before you start it", m.Node)
 	}
+	if known && !create && zone != "" && zone != before.Zone {
+		c.Say("warning: --zone has no effect, because %s was added before. Set zone in its config.toml, and restart it",
+			m.Node)
+	}
 	switch {
 	case create:
 		if _, err := node.Create(); err != nil {

@@ -30,8 +30,10 @@ func (c *NodeChange) Remove(ctx context.Context, name string, force, destroyed b
 	if err != nil {
 		return d, err
 	}
-	c.Say("warning: clients of 0.2.0 or earlier can start only if their context lists a node that still exists. If "+
-		"%s is the last such node in a context, replace that context: sealmq context new FILE", name)
+	if force || !destroyed {
+		c.Say("warning: clients of 0.2.0 or earlier can start only if their context lists a node that still exists. "+
+			"If %s is the last such node in a context, replace that context: sealmq context new FILE", name)
+	}
 	if d, err = c.watch(ctx, name, admin.NodeRemoved); err != nil {
 		return d, err
 	}

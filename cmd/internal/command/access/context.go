@@ -53,8 +53,9 @@ func NewContextCommand(a *cli.App) *cobra.Command {
 			Identity: local.IdentityDir("", identity), Address: address, Nodes: map[string]string{},
 		}
 		if cmd.Flags().Changed("address") {
-			if _, err := cli.ParseMember("", "any="+address); err != nil {
-				return fail.Usage("--address %q: must be HOST:PORT", address)
+			if _, err := cli.ParseNode("any=" + address); err != nil {
+				return fail.Usage("--address %q: must be HOST:PORT, with a DNS name or an IP address of the cluster",
+					address)
 			}
 		} else if err := a.With(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 			return addNodes(ctx, c, file)

@@ -116,7 +116,11 @@ func NewClusterCommand(a *cli.App) *cobra.Command {
 
 func parseClusterSettings(args []string) (s ops.ClusterSettings, err error) {
 	for _, arg := range args {
-		switch name, value, _ := strings.Cut(arg, "="); name {
+		name, value, ok := strings.Cut(arg, "=")
+		if !ok {
+			return s, fail.Usage("%s: must be NAME=VALUE, such as copies=5", arg)
+		}
+		switch name {
 		case "copies":
 			s.Copies = new(int)
 			*s.Copies, err = parse.Count(value)
@@ -126,7 +130,7 @@ func parseClusterSettings(args []string) (s ops.ClusterSettings, err error) {
 			}
 		case "move-rate":
 			if s.MoveRate = new(int64); value != "off" {
-				*s.MoveRate, err = parse.Size(value)
+				*s.MoveRate, err = parse.Size(strings.TrimSuffix(value, "/s"))
 			}
 		default:
 			return s, fail.Usage("%q is not a setting of the cluster: use copies, repair-after or move-rate", arg)

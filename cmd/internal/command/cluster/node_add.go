@@ -50,7 +50,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 		return cmp.Or(out, local.NodeDir(filepath.Dir(filepath.Clean(n.CA)), node))
 	}
 	changing(a, c, &ca, func(ctx context.Context, n *ops.NodeChange, arg string) (d api.NodeList, err error) {
-		m, err := cli.ParseMember("", arg)
+		m, err := cli.ParseNode(arg)
 		if err != nil {
 			return d, err
 		}
@@ -65,7 +65,7 @@ func newNodeAdd(a *cli.App) *cobra.Command {
 	})
 	return orOffline(a, c, &ca, "only create the node's files; do not contact the cluster",
 		func(n *ops.NodeChange, arg string) (api.Document, error) {
-			m, err := cli.ParseMember("", arg)
+			m, err := cli.ParseNode(arg)
 			if err != nil {
 				return nil, err
 			}
@@ -147,7 +147,7 @@ func newNodeMove(a *cli.App) *cobra.Command {
 		Use: "move NAME=HOST:PORT", Short: "Update certificates and monitoring for a node's new address",
 		Long: nodeMoveHelp, Example: "  sealmq node move n3=10.0.0.9:7420",
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
-			m, err = cli.ParseMember("", args[0])
+			m, err = cli.ParseNode(args[0])
 			if file, unread := a.LoadContext(); unread == nil && file.Address == "" {
 				a.ClusterAddress = m.Client // the node may be the only one in the context
 			}
