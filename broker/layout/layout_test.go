@@ -399,6 +399,13 @@ func TestExplain(t *testing.T) {
 	}
 }
 
+func TestShrinkingControlGroupNeedsNoSuccessor(t *testing.T) {
+	l := parse("a:leaving b c d e | abcde bcd")
+	if got := Explain(l, viewOf(l, "")).Groups[0]; got != "it is giving up voters" {
+		t.Errorf("the control group waits for %q", got)
+	}
+}
+
 func numbered(nodes, zones int) (all []Node) {
 	for i := range nodes {
 		all = append(all, Node{Name: fmt.Sprintf("n%03d", i), Client: fmt.Sprint(i, ":1"), Peer: fmt.Sprint(i, ":2")})

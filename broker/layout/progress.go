@@ -114,6 +114,7 @@ func (p *planner) groupWaitsFor(id int, newcomers []string, changes bool) string
 	from := cmp.Or(source(g), needy)
 	unready := p.unready(id, from)
 	extra := except(seen.Voters, g.Voters)
+	shrinks := changes && len(newcomers) == 0
 	ending := len(extra) > 0 || len(g.Leaving) > bit(source(g) != "")
 	switch {
 	case p.view.lacksQuorum(p.Layout, id):
@@ -128,7 +129,7 @@ func (p *planner) groupWaitsFor(id int, newcomers []string, changes bool) string
 		return fmt.Sprintf("%s is copying it, to replace %s", targets[copying], from)
 	case copying >= 0:
 		return fmt.Sprintf("%s is copying it", targets[copying])
-	case needy != "" && len(targets) == 0 && p.successor(id, needy) == "":
+	case needy != "" && !shrinks && len(targets) == 0 && p.successor(id, needy) == "":
 		return fmt.Sprintf("no node can replace %s: %s", needy, p.obstacle(id, needy))
 	case len(unready) > 0 && (ending || from != "" && !p.mayGo(id, from)):
 		return "all voters must respond and have their data and votes, and these do not: " + strings.Join(unready, ", ")

@@ -103,7 +103,7 @@ func (d *diagnosis) quorum() {
 	if nodes := len(s.Nodes); nodes%2 == 0 && len(sets) == 1 && len(sets[0].voters) == nodes {
 		d.add(evenNodes, "", "a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d",
 			nodes, nodes-sets[0].majority(), nodes-1).
-			next("to move to %d nodes, restore a backup into a new cluster: sealmq backup restore", nodes+1)
+			next("run sealmq node add NAME=HOST:PORT, and then: sealmq cluster set copies=%d", min(nodes+1, 5))
 	}
 }
 
@@ -197,8 +197,7 @@ func (d *diagnosis) zones() {
 		} else if len(sets) == 1 && len(sets[0].voters) > 1 && !sets[0].survives(z.Nodes) {
 			d.add(zoneHoldsQuorum, z.Name, "the zone contains %s; the remaining nodes are not a majority of %d",
 				list(sets[0].among(z.Nodes)), len(sets[0].voters)).
-				next("move a node to another zone. Take its data along, or rebuild it there with: sealmq reseed " +
-					"--config FILE")
+				next("add nodes until there are three zones: sealmq node add NAME=HOST:PORT --zone ZONE")
 		}
 	}
 	for _, n := range d.described() {

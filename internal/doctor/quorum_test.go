@@ -123,6 +123,10 @@ func TestQuorumsAreThoseOfTheGroups(t *testing.T) {
 		d.zones()
 		var got []string
 		for _, f := range d.findings {
+			online := strings.Contains(f.Next, "sealmq node add") || strings.Contains(f.Next, "sealmq node ls")
+			if (f.Kind == evenNodes || f.Kind == zoneHoldsQuorum) && !online {
+				t.Errorf("%d: the advice is %q", i, f.Next)
+			}
 			if f.Kind != nodeDown && f.Kind != nodeSeeding && f.Kind != diskStalled {
 				got = append(got, f.ID+": "+f.Evidence)
 			}
