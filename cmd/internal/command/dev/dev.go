@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
@@ -386,6 +387,9 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 			if err := ops.AddAdmin(cluster); err != nil {
 				return err
 			}
+			groups, copies := cluster.Nodes[0].Options.Groups, int(layout.NewCopies(len(cluster.Nodes)))
+			a.Out.Say("note: with --groups %d and %d copies of each group, up to %d nodes can share the messages. "+
+				"More groups later require a restore", groups, copies, groups*copies)
 			if n := len(cluster.Nodes); n > 5 {
 				a.Out.Say("note: each mail group has three copies, so it tolerates one node failure. " +
 					"To tolerate two, run: sealmq cluster set copies=5")
