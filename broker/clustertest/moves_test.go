@@ -148,38 +148,53 @@ func testHandoverMakesNoSenderWait(t *testing.T) {
 	}
 }
 
-func TestMoveRestsBetweenBursts(t *testing.T) { simulate(t, testMoveRestsBetweenBursts) }
+func TestMoveFetchesBatchesAndRests(t *testing.T) { simulate(t, testMoveFetchesBatchesAndRests) }
 
-func testMoveRestsBetweenBursts(t *testing.T) {
+func testMoveFetchesBatchesAndRests(t *testing.T) {
 	testkit.NotUnderRace(t)
 	testkit.NotWhenShort(t)
-	const bodies, reading = 8, 50 * time.Millisecond // The source is too slow for the rate limit to matter.
-	var mu sync.Mutex
-	var asked []time.Time
+	const few, many = 8, 100
+	const reading = 50 * time.Millisecond // The source of large bodies is too slow for the rate limit to matter.
+	var lastSmall atomic.Uint64
+	small, large := make(chan time.Time, 10*many), make(chan time.Time, 10*many)
 	f := newFleetOf(t, 3, 1, func(o *broker.Options) {
-		o.Testing.LosesBody = func(uint64) bool {
-			mu.Lock()
-			asked = append(asked, time.Now())
-			mu.Unlock()
-			time.Sleep(reading)
+		o.Testing.LosesBody = func(index uint64) bool {
+			if index <= lastSmall.Load() {
+				small <- time.Now()
+			} else {
+				large <- time.Now()
+				time.Sleep(reading)
+			}
 			return false
 		}
 	})
-	for i := range bodies {
+	f.stopLoad()
+	for i := range many {
+		f.send("load.more", i, i+1, 100)
+	}
+	lastSmall.Store(f.node(f.layout().Groups[1].Leader).node.Mail()[0].Status().Commit)
+	for i := many; i < many+few; i++ {
 		f.send("load.more", i, i+1, 300<<10)
 	}
 	f.add("n4")
 	f.remove("n1")
 	f.finish()
-	mu.Lock()
-	defer mu.Unlock()
-	bursts := slices.CompactFunc(asked, time.Time.Equal)
-	if len(bursts) < bodies {
-		t.Errorf("%d large bodies were fetched in %d bursts", bodies, len(bursts))
+
+	if len(small) < many || len(large) < few {
+		t.Fatalf("only %d small and %d large bodies were fetched", len(small), len(large))
 	}
-	for i := 1; i < len(bursts); i++ {
-		if gap := bursts[i].Sub(bursts[i-1]); gap < 2*reading {
-			t.Errorf("burst %d began %v after one that took %v", i, gap, reading)
+	requests := map[time.Time]bool{}
+	for len(small) > 0 {
+		requests[<-small] = true
+	}
+	if len(requests) > many/4 {
+		t.Errorf("the small bodies took %d requests", len(requests))
+	}
+	for last := <-large; len(large) > 0; {
+		next := <-large
+		if next.Sub(last) < 2*reading {
+			t.Errorf("a request began %v after one that took %v", next.Sub(last), reading)
 		}
+		last = next
 	}
 }

@@ -96,10 +96,15 @@ func (g *Mail) fetch(a *storage.Address) ([]byte, error) {
 func (g *Mail) fetchPart(from *storage.Address, size int, good func([]byte) bool) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), g.node.o.RaftTimeout)
 	defer cancel()
-	if g.node.o.Testing.LosesBody != nil && g.node.o.Testing.LosesBody(from.Index) {
+	if g.losesBody(from.Index) {
 		return nil, raftlog.ErrNotFound
 	}
 	return g.log.Fetch(ctx, from.Index, from.Term, int(from.Offset), size, good)
+}
+
+func (g *Mail) losesBody(index uint64) bool {
+	loses := g.node.o.Testing.LosesBody
+	return loses != nil && loses(index)
 }
 
 // bodyFor returns a part of an entry that another node asks for. If the entry is no longer in the journal, the part has

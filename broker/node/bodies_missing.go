@@ -17,11 +17,11 @@ const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
 	restoreAtOnce = 64 << 20
 	// fetchAhead is how many questions for bodies are on their way at once while a restored cluster waits for them,
-	// and in a move. Otherwise it is one, which leaves the other nodes' disks to the messages.
+	// and in a move without a rate limit. Otherwise it is one, which leaves the other nodes' disks to the messages.
 	fetchAhead = 16
-	// A move with a rate limit fetches bursts of about burstBytes, and works for 1/movePart of the time. The limit
-	// alone would not protect the clients of a cluster that is too busy to reach it.
-	burstBytes, movePart = 256 << 10, 2
+	// A move with a rate limit works for 1/movePart of the time. The limit alone would not protect the clients of a
+	// cluster that is too busy to reach it.
+	movePart = 2
 	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
 	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
@@ -206,53 +206,47 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 	if len(rest) > 0 {
 		upTo = rest[0].Index
 	}
-	ahead := 1
-	if g.node.Backups().Closed() || g.arriving() {
+	ahead, perBatch, work := 1, 1, newPace(1)
+	if g.arriving() {
+		perBatch = batchParts
+	}
+	if g.node.Backups().Closed() || g.arriving() && rate.bytesPerSecond == 0 {
 		ahead = fetchAhead
+	} else if g.arriving() {
+		work = newPace(movePart)
 	}
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
-	bursts := newPace(movePart)
-	for i, asked, fetched := 0, 0, 0; i < len(gaps) && ctx.Err() == nil; i++ {
-		until := asked
-		if rate.bytesPerSecond == 0 {
-			until = min(i+ahead, len(gaps))
-		} else if asked == i {
-			bursts.begun = time.Now()
-			until += burst(gaps[i:])
+	all, asked := batches(gaps, perBatch), 0
+	for i, batch := range all {
+		for work.begun = time.Now(); asked < min(i+ahead, len(all)); asked++ {
+			next := all[asked]
+			fetching.Go(func() { g.fetchBatch(ctx, next) })
 		}
-		for ; asked < until; asked++ {
-			next := gaps[asked]
-			fetching.Go(func() { next.part <- g.fetchStretch(next.absent) })
-		}
-		// Commit merges the lists of bodies that lie in between into this relocation's list, which would keep growing.
-		if gaps[i].apart || to.Bytes() >= relocateBytes {
-			if err := to.Commit(); err != nil {
-				return 0, err
+		bytes := 0
+		for _, gap := range batch {
+			// Commit merges the lists of bodies that lie in between into this relocation's list, which would keep
+			// growing.
+			if gap.apart || to.Bytes() >= relocateBytes {
+				if err := to.Commit(); err != nil {
+					return 0, err
+				}
 			}
+			part := <-gap.part
+			if ctx.Err() != nil {
+				return gap.absent[0].Index, to.Commit()
+			}
+			if part == nil && ahead > 1 { // on a slow network, the question may have waited too long behind the others
+				fetching.Wait()
+				part = g.fetchStretch(gap.absent)
+			}
+			g.putFetched(gap.absent, part, to)
+			bytes += len(part)
 		}
-		part := <-gaps[i].part
-		if part == nil && ahead > 1 { // on a slow network, the question may have waited too long behind the others
-			fetching.Wait()
-			part = g.fetchStretch(gaps[i].absent)
-		}
-		g.putFetched(gaps[i].absent, part, to)
-		if fetched += len(part); rate.bytesPerSecond > 0 && asked == i+1 {
-			bursts.rest(ctx)
-			rate.take(ctx, fetched)
-			fetched = 0
-		}
+		work.rest(ctx)
+		rate.take(ctx, bytes)
 	}
 	return upTo, to.Commit()
-}
-
-// burst returns how many of the gaps a move with a rate limit fetches at once.
-func burst(gaps []gap) (n int) {
-	for bytes := 0; n < min(len(gaps), fetchAhead) && bytes < burstBytes; n++ {
-		_, size := extent(gaps[n].absent)
-		bytes += size
-	}
-	return n
 }
 
 // moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.

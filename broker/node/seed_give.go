@@ -72,6 +72,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.answerStanding(), nil
 	case seedSurvey:
 		return d.node.answerSurvey(q.payload)
+	case seedParts:
+		return answerParts(&q, d.node.o.RaftTimeout/2, d.node.bodyFor)
 	case seedMove:
 		return d.node.layouts.answerMove(node, &q)
 	case seedHoldings:

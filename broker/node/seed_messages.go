@@ -17,7 +17,7 @@ import (
 //	            for a digest not the id, but u16 group, u64 index
 //	            for a trial or a check also signer[32], bytes16 address of the destination;
 //	            for a move not the id, but bytes8 peer address, bytes8 client address, bytes8 zone;
-//	            for holdings, a confirmation, a loan, a survey or a server question not the id, but u16 group, payload
+//	            for the questions of hasPayload not the id, but u16 group, payload
 //	verdict     u8 version 1, u8 tested, why the node cannot use the destination
 //	offer       u8 version 1, u8 format of the stores, u64 disk bytes, u16 groups, and for each u64 index, u64 term
 //	page        u8 version 1, u8 last, SHA-256 of the question, last and the rows; rows (see package storage)
@@ -61,6 +61,8 @@ const (
 	// seedSurvey asks where a node's logs end, for a recovery. Its payload is empty, or a layout whose floors the node
 	// must adopt first.
 	seedSurvey = 30
+	// seedParts asks for parts of several entries of a group.
+	seedParts = 31
 )
 
 type seedQuestion struct {
@@ -80,12 +82,21 @@ type seedQuestion struct {
 	certificate machine.CertificateSeen // for seedCertificate
 }
 
+// hasPayload reports whether the question consists of a group and a payload.
+func (q *seedQuestion) hasPayload() bool {
+	switch q.what {
+	case seedHoldings, seedConfirm, seedAsk, seedLoan, seedSurvey, seedParts:
+		return true
+	}
+	return false
+}
+
 func (q *seedQuestion) append(dst []byte) []byte {
 	dst = append(dst, seedVersion, q.what)
 	if q.what == seedDigest {
 		return codec.AppendU64(codec.AppendU16(dst, q.group), q.index)
 	}
-	if q.what >= seedHoldings && q.what <= seedAsk || q.what == seedLoan || q.what == seedSurvey {
+	if q.hasPayload() {
 		return append(codec.AppendU16(dst, q.group), q.payload...)
 	}
 	if q.what == seedAudit {
@@ -116,8 +127,6 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	switch q.what = r.U8(); q.what {
 	case seedDigest:
 		q.group, q.index = r.U16(), r.U64()
-	case seedHoldings, seedConfirm, seedAsk, seedLoan, seedSurvey:
-		q.group, q.payload = r.U16(), r.Rest()
 	case seedAudit:
 		q.audit.ReadFields(&r)
 	case seedCertificate:
@@ -125,7 +134,11 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	case seedMove:
 		q.address, q.client, q.zone = string(r.Bytes8()), string(r.Bytes8()), string(r.Bytes8())
 	default:
-		q.id = r.Array16()
+		if q.hasPayload() {
+			q.group, q.payload = r.U16(), r.Rest()
+		} else {
+			q.id = r.Array16()
+		}
 	}
 	if q.what == seedTrial || q.what == seedChecked {
 		q.signer, q.address = r.Array32(), string(r.Bytes16(1<<16-1))
@@ -134,7 +147,7 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 		q.store, q.behind = storage.Kind(r.U8()), r.Bytes16(1<<16-1)
 	}
 	if !known || q.what < seedBegin || q.what > seedSetup && q.what < seedCertificate ||
-		q.what > seedAsk && q.what != seedLoan && q.what != seedSurvey {
+		q.what > seedAsk && !q.hasPayload() {
 		r.Fail(errSeedMessage)
 	}
 	return q, r.Done()
