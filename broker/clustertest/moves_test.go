@@ -192,7 +192,7 @@ func testMoveFetchesBatchesAndRests(t *testing.T) {
 	}
 	for last := <-large; len(large) > 0; {
 		next := <-large
-		if next.Sub(last) < 2*reading {
+		if next.Sub(last) < 4*reading {
 			t.Errorf("a request began %v after one that took %v", next.Sub(last), reading)
 		}
 		last = next

@@ -21,7 +21,7 @@ const (
 	fetchAhead = 16
 	// A move with a rate limit works for 1/movePart of the time. The limit alone would not protect the clients of a
 	// cluster that is too busy to reach it.
-	movePart = 2
+	movePart = 4
 	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
 	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
