@@ -66,6 +66,7 @@ func testFromOneToFiveNodesAndBack(t *testing.T) {
 func TestEveryNodeIsReplaced(t *testing.T) { simulate(t, testEveryNodeIsReplaced) }
 
 func testEveryNodeIsReplaced(t *testing.T) {
+	testkit.NotWhenShort(t)
 	testkit.NotUnderRace(t)
 	f := newFleet(t, 3)
 	f.create("erased")
@@ -258,6 +259,36 @@ func testNodeThatMissedAllChanges(t *testing.T) {
 	f.finish()
 }
 
+// readdress gives a stopped node new addresses in its own configuration.
+func (f *fleet) readdress(name string) broker.Member {
+	o, to := f.nodes[name], newMember(name)
+	o.Members = slices.Clone(o.Members)
+	o.Members[slices.IndexFunc(o.Members, func(m broker.Member) bool { return m.Node == name })] = to
+	o.Client.Address, o.Peer.Address = to.Client, to.Peer
+	f.nodes[name] = o
+	return to
+}
+
+func TestNodeMovesWithRowsFromBeforeTheUpgrade(t *testing.T) {
+	simulate(t, testNodeMovesWithRowsFromBeforeTheUpgrade)
+}
+
+func testNodeMovesWithRowsFromBeforeTheUpgrade(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f := newFleet(t, 3, func(o *broker.Options) { o.Testing.Level = 3 })
+	f.reaches("n1 n2 n3")
+	check(t, f.ops.FinishUpgrade(t.Context()))
+	f.down("n3") // Its stores have not been flushed since.
+	to := f.readdress("n3")
+	f.launch("n3")
+	eventually(t, "the new address", func() bool {
+		return f.node("n3") != nil && f.layout().Node("n3").Peer == to.Peer
+	})
+	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
 func TestNodeMoves(t *testing.T) { simulate(t, testNodeMoves) }
 
 func testNodeMoves(t *testing.T) {
@@ -267,11 +298,7 @@ func testNodeMoves(t *testing.T) {
 	f.reaches("n1 n2 n3")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		check(t, f.stop(name))
-		o, to := f.nodes[name], newMember(name)
-		o.Members = slices.Clone(o.Members)
-		o.Members[slices.IndexFunc(o.Members, func(m broker.Member) bool { return m.Node == name })] = to
-		o.Client.Address, o.Peer.Address = to.Client, to.Peer
-		f.nodes[name] = o
+		to := f.readdress(name)
 		check(t, f.start(name))
 		if got := f.layout().Node(name); got.Client != to.Client || got.Peer != to.Peer {
 			t.Errorf("%s is listed as %+v", name, got)

@@ -180,7 +180,9 @@ func (l *Layouts) announceAddresses(ctx context.Context) {
 	n := l.node
 	own := n.o.Members[slices.IndexFunc(n.o.Members, func(m Member) bool { return m.Node == n.o.Node })]
 	listed := layout.Find(n.roster.current.Load().Layout, own.Node)
-	if listed == nil || !layout.Serves(listed) || n.control.Level() < machine.LevelLayout ||
+	// Without a leader, this node's rows may be from before an upgrade that the others have finished.
+	upgraded := n.control.Level() >= machine.LevelLayout
+	if listed == nil || !layout.Serves(listed) || !upgraded && n.control.Leader() != "" ||
 		listed.Peer == own.Peer && listed.Client == own.Client && listed.Zone == n.o.Zone && n.control.Fresh() {
 		return
 	}
@@ -190,7 +192,7 @@ func (l *Layouts) announceAddresses(ctx context.Context) {
 			continue
 		}
 		if answer, err := n.askNode(ctx, m.Node, q); err == nil {
-			if len(answer) > 1 {
+			if len(answer) > 1 && upgraded {
 				n.repeated.Warn("the cluster has refused this node's new addresses", "reason", string(answer[1:]))
 			}
 			return
