@@ -32,6 +32,12 @@ func (t *turn) anyRemovable() *world.Node {
 	return nil
 }
 
+// awaited reports whether a leaving node may need n as its successor. The cluster lets n go if it holds nothing yet,
+// because its address or its disk may be unusable, and the other removal then waits for a new node.
+func (t *turn) awaited(n *world.Node, copies int) bool {
+	return len(t.staying()) < len(t.world.Nodes()) && !t.mayReplace(n, max(copies, 3))
+}
+
 // shrink removes a node. If the cluster needs all of its nodes, it must refuse.
 func (t *turn) shrink() {
 	l, ok := t.listNodes()
@@ -43,7 +49,7 @@ func (t *turn) shrink() {
 			t.world.Failf("the cluster has agreed to remove %s, although two nodes would remain", n)
 		}
 		t.world.Count(removalRefused)
-	case staying > max(l.Copies, 3) && t.dismiss(n):
+	case staying > max(l.Copies, 3) && !t.awaited(n, l.Copies) && t.dismiss(n):
 		t.finishRemoval(n)
 	}
 }
@@ -66,7 +72,7 @@ func (t *turn) removeAndCancel() {
 	if len(t.staying()) <= max(l.Copies, 3) && (len(t.world.Nodes()) == mostNodes || !t.addNode(n.Options().Zone)) {
 		return
 	}
-	if n.Damaged() || !t.dismiss(n) {
+	if n.Damaged() || t.awaited(n, l.Copies) || !t.dismiss(n) {
 		return
 	}
 	world.Sleep(t.ctx, t.between(0, time.Second<<t.rng.IntN(5)))
