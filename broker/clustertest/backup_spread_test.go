@@ -68,6 +68,7 @@ func (g busyMail) Propose(stands func() bool, commands ...node.Command) error {
 func TestBackupOfSpreadGroups(t *testing.T) { simulate(t, testBackupOfSpreadGroups) }
 
 func testBackupOfSpreadGroups(t *testing.T) {
+	testkit.NotWhenShort(t)
 	var busy atomic.Bool
 	f := newSpreadFleet(t, 6, spreadGroups, func(o *broker.Options) {
 		o.Testing.WrapMail = func(g server.Mail) server.Mail { return busyMail{g, &busy} }

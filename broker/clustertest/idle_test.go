@@ -14,6 +14,7 @@ import (
 func TestIdleNodesShrink(t *testing.T) { simulate(t, testIdleNodesShrink) }
 
 func testIdleNodesShrink(t *testing.T) {
+	testkit.NotWhenShort(t)
 	testkit.NotUnderRace(t)
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 1<<30

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -31,6 +32,7 @@ const lackingQuota = 25
 func TestNodesThatLackGroups(t *testing.T) { simulate(t, testNodesThatLackGroups) }
 
 func testNodesThatLackGroups(t *testing.T) {
+	testkit.NotWhenShort(t)
 	l := &lacking{fleet: newSpreadFleet(t, 6, 2, func(o *broker.Options) {
 		o.Mailboxes, o.SharePercent = 4*lackingQuota, 25
 	})}

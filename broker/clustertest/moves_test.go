@@ -23,6 +23,7 @@ func TestGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
 }
 
 func testGroupIsDeletedOnlyWithItsLeadersWord(t *testing.T) {
+	testkit.NotWhenShort(t)
 	type drop struct {
 		node  string
 		group uint16

@@ -129,6 +129,7 @@ func (f *fleet) filled(prefix string) []string {
 func TestRecoverOneGroup(t *testing.T) { simulate(t, testRecoverOneGroup) }
 
 func testRecoverOneGroup(t *testing.T) {
+	testkit.NotWhenShort(t)
 	testkit.NotUnderRace(t)
 	f := newSpreadFleet(t, 6, 2)
 	mailboxes, others := f.filled("before"), f.holders(2)

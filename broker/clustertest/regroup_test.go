@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -62,6 +63,7 @@ func (s *site) mailboxNames() (names []string) {
 func TestMoreGroupsKeepEveryMessage(t *testing.T) { simulate(t, testMoreGroupsKeepEveryMessage) }
 
 func testMoreGroupsKeepEveryMessage(t *testing.T) {
+	testkit.NotWhenShort(t)
 	s, ctx := newSite(t, 1, 2), t.Context()
 	boxes, shared := oneInEachGroup("box", 6), s.sharing(oneInEachGroup("shared", 6)...)
 	large := sealed(3 << 19)

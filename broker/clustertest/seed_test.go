@@ -404,6 +404,7 @@ func TestReseedKeepsBodies(t *testing.T) {
 func TestBodiesThatComeLater(t *testing.T) { simulate(t, testBodiesThatComeLater) }
 
 func testBodiesThatComeLater(t *testing.T) {
+	testkit.NotWhenShort(t)
 	testkit.NotUnderRace(t)
 	c, _ := seeded(t)
 	b := newBoxes(t, c)
