@@ -70,7 +70,12 @@ func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]E
 		batches = slices.AppendSeq(batches, slices.Chunk(all, wire.EnsureItems))
 	}
 	e := &ensuring{c, answered}
-	pace.SeveralAtOnce(batches, func(batch []wanted) { e.batch(ctx, batch) })
+	pace.SeveralAtOnce(batches, func(batch []wanted) {
+		e.batch(ctx, batch)
+		for _, w := range batch {
+			w.Group = c.transport.KnownGroup(wire.SlotOf(w.Name)) // A restore may have changed it.
+		}
+	})
 	if i := slices.IndexFunc(results, func(r Ensured) bool { return r.Err != nil }); i >= 0 {
 		err = results[i].Err
 	}
@@ -213,15 +218,17 @@ func (e *ensuring) request(ctx context.Context, m *wire.MailboxEnsure) ([]wire.M
 	if len(m.Items) == 0 {
 		return nil, nil
 	}
-	var reply wire.MailboxEnsureReply
-	if err := e.c.toSlot(ctx, wire.SlotOf(m.Items[0].Name), m, &reply); err != nil {
-		return nil, err
-	}
-	if e.answered(); len(reply.Items) != len(m.Items) {
-		return nil, &Error{Code: CodeInternal, Outcome: Unknown,
-			Detail: "the node returned the wrong number of results"}
-	}
-	return reply.Items, nil
+	return inTheirGroups(ctx, e.c, m.Items,
+		func(w wire.MailboxWanted) string { return w.Name }, func(r wire.MailboxEnsured) wire.Code { return r.Code },
+		func(slot uint16, items []wire.MailboxWanted) ([]wire.MailboxEnsured, error) {
+			part, reply := *m, wire.MailboxEnsureReply{}
+			part.Items = items
+			err := e.c.toSlot(ctx, slot, &part, &reply)
+			if err == nil {
+				e.answered()
+			}
+			return reply.Items, err
+		})
 }
 
 func (e *ensuring) refused(w wanted, r wire.MailboxEnsured) error {

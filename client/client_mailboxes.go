@@ -224,14 +224,14 @@ func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error)
 		byGroup[group] = append(byGroup[group], i)
 	}
 	var all sync.WaitGroup
-	for group, items := range byGroup {
+	for _, items := range byGroup {
 		places := make(chan struct{}, createParallel)
 		all.Go(func() {
 			var chunks sync.WaitGroup
 			for chunk := range slices.Chunk(items, wire.CreateItems/4) {
 				places <- struct{}{}
 				chunks.Go(func() {
-					c.createChunk(ctx, group, chunk, results)
+					c.createChunk(ctx, chunk, results)
 					answered()
 					<-places
 				})
@@ -245,28 +245,66 @@ func (c *Client) createIn(ctx context.Context, names []string) ([]Result, error)
 
 // createChunk creates mailboxes of one group. It draws their ids only once: if an answer is lost, the next attempt
 // finds the mailbox under the same id, and that counts as success.
-func (c *Client) createChunk(ctx context.Context, group uint16, items []int, results []Result) {
+func (c *Client) createChunk(ctx context.Context, items []int, results []Result) {
 	var m wire.MailboxCreate
 	for _, i := range items {
 		item := wire.MailboxNew{Name: results[i].Name}
 		rand.Read(item.ID[:])
 		m.Items = append(m.Items, item)
 	}
-	var reply wire.MailboxCreateReply
-	err := c.toGroup(ctx, group, &m, &reply)
-	if err == nil && len(reply.Items) != len(items) {
-		err = &Error{Code: CodeInternal, Outcome: Unknown, Detail: "the node returned the wrong number of results"}
-	}
+	created, err := inTheirGroups(ctx, c, m.Items,
+		func(item wire.MailboxNew) string { return item.Name }, func(r wire.MailboxCreated) wire.Code { return r.Code },
+		func(slot uint16, items []wire.MailboxNew) ([]wire.MailboxCreated, error) {
+			var reply wire.MailboxCreateReply
+			err := c.toSlot(ctx, slot, &wire.MailboxCreate{Items: items}, &reply)
+			return reply.Items, err
+		})
 	for n, i := range items {
 		switch {
 		case err != nil:
 			results[i].Err = c.lacksOn(results[i].Name, wire.ActionManage, err)
-		case reply.Items[n].Code != wire.CodeOK:
-			results[i].Err = c.notMade(results[i].Name, reply.Items[n].Code)
+		case created[n].Code != wire.CodeOK:
+			results[i].Err = c.notMade(results[i].Name, created[n].Code)
 		default:
-			results[i].ID, results[i].Group = m.Items[n].ID, group
+			results[i].ID, results[i].Group = m.Items[n].ID, c.transport.KnownGroup(wire.SlotOf(results[i].Name))
 		}
 	}
+}
+
+// inTheirGroups makes a request for mailboxes of one group, and returns a result for each. If the cluster is restored
+// with more groups meanwhile, the node refuses those outside the first one's group, and they get further requests.
+func inTheirGroups[Item, Reply any](ctx context.Context, c *Client, items []Item, name func(Item) string,
+	code func(Reply) wire.Code, request func(slot uint16, items []Item) ([]Reply, error)) ([]Reply, error) {
+	first := wire.SlotOf(name(items[0]))
+	results, err := request(first, items)
+	if err != nil {
+		return nil, err
+	} else if len(results) != len(items) {
+		return nil, &Error{Code: CodeInternal, Outcome: Unknown,
+			Detail: "the node returned the wrong number of results"}
+	}
+	var others []Item
+	var places []int
+	for i := 1; i < len(items) && err == nil; i++ {
+		if code(results[i]) != wire.CodeBadRequest {
+			continue
+		}
+		_, err = c.transport.Groups(ctx)
+		if c.transport.KnownGroup(wire.SlotOf(name(items[i]))) != c.transport.KnownGroup(first) {
+			others, places = append(others, items[i]), append(places, i)
+		}
+	}
+	var later []Reply
+	if len(others) > 0 && err == nil {
+		later, err = inTheirGroups(ctx, c, others, name, code, request)
+	}
+	if err != nil {
+		return nil, errs.WithOutcome(errs.As(err), true) // The first request has had its effect.
+	}
+	for n, i := range places {
+		results[i] = later[n]
+	}
+	return results, nil
 }
 
 // notMade returns the error for a mailbox that was not created.

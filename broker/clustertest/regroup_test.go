@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -319,4 +320,46 @@ func testRestoreRefusesWrongNumbersOfGroups(t *testing.T) {
 	if _, _, err := local.Restore(t.Context(), o); err == nil || !strings.Contains(err.Error(), "with --groups 4") {
 		t.Errorf("resumed with other groups: %v", err)
 	}
+}
+
+func TestCreationWaitsThroughARestoreIntoMoreGroups(t *testing.T) {
+	simulate(t, testCreationWaitsThroughARestoreIntoMoreGroups)
+}
+
+func testCreationWaitsThroughARestoreIntoMoreGroups(t *testing.T) {
+	s, ctx := newSite(t, 1, 1), t.Context()
+	s.create("first")
+	s.backUp()
+	o := s.restoreOptions(0)
+	o.Members, o.From.Groups = s.nodes["n1"].Members, 3
+	created := func(name string, group uint16, err error) {
+		if want := server.GroupOf(name, 3); err != nil || group != want {
+			t.Errorf("%s is in group %d, want %d: %v", name, group, want, err)
+		}
+	}
+	s.kill() // The client has not noticed yet, so both calls divide their mailboxes by the former groups.
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	calls.Go(func() {
+		results, err := s.owner.CreateMailboxes(ctx, oneInEachGroup("created", 3))
+		if err != nil {
+			t.Error(err)
+		}
+		for _, r := range results {
+			created(r.Name, r.Group, r.Err)
+		}
+	})
+	calls.Go(func() {
+		var specs []client.MailboxSpec
+		for _, name := range oneInEachGroup("ensured", 3) {
+			specs = append(specs, client.MailboxSpec{Name: name})
+		}
+		results, _ := s.owner.EnsureMailboxes(ctx, specs...)
+		for _, r := range results {
+			created(r.Name, r.Group, r.Err)
+		}
+	})
+	time.Sleep(2 * time.Second) // Incarnations count seconds.
+	restored, _ := s.restore(o)
+	restored.open("n1")
 }
