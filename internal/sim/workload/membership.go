@@ -234,7 +234,8 @@ func (t *turn) awaitRepair() {
 	defer release()
 	defer n.Start()
 	// Another node of the same zone can take all of its groups.
-	if !t.mayReplace(n, l.Copies) && (len(t.world.Nodes()) == mostNodes || !t.addNode(n.Options().Zone)) {
+	copies := int(t.world.Layout().Copies) // That of l is out of date if there was no quorum.
+	if !t.mayReplace(n, copies) && (len(t.world.Nodes()) == mostNodes || !t.addNode(n.Options().Zone)) {
 		return
 	}
 	setRepair := func(d time.Duration) bool {

@@ -163,16 +163,13 @@ func (t *turn) scrap(n *world.Node) {
 // The machine then comes back with all that it had.
 func (t *turn) forceOut() {
 	defer t.holdNodes()()
-	l, ok := t.listNodes()
-	if !ok {
-		return
-	}
 	n, release := t.loseNode(t.world.Nodes)
 	if n == nil {
 		return
 	}
 	defer release()
-	needed := !n.Dismissed() && !t.mayReplace(n, max(l.Copies, 3))
+	// The cluster was healthy a moment ago. Without a quorum, "node ls" could show an earlier number of copies.
+	needed := !n.Dismissed() && !t.mayReplace(n, max(int(t.world.Layout().Copies), 3))
 	caSteps, knows := t.fleet.caSteps.Load(), t.staying()
 	n.Dismiss(true)
 	n.GiveUp()

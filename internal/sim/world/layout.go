@@ -141,16 +141,20 @@ func (w *World) wrongPlacement(l *storage.Layout) string {
 	if len(nodes) < 3 {
 		copies = 1
 	}
+	least := copies
+	if copies == 4 && len(w.zoneSizes()) == 3 { // With a fourth voter, one zone could stop the group.
+		least = 3
+	}
 	zoneOf, held := map[string]string{}, map[string]int{}
 	for _, n := range nodes {
 		zoneOf[n.Name] = n.Options().Zone
 	}
 	if control := l.Groups[0]; len(control.Voters)+len(control.Learners) != len(nodes) ||
-		len(control.Voters) < copies || len(control.Leaving) > 0 {
+		len(control.Voters) < least || len(control.Leaving) > 0 {
 		return fmt.Sprintf("the control group has %+v", control)
 	}
 	for group, p := range l.Groups {
-		if group > 0 && (len(p.Voters) != copies || len(p.Learners)+len(p.Leaving) > 0) {
+		if group > 0 && (len(p.Voters) < least || len(p.Voters) > copies || len(p.Learners)+len(p.Leaving) > 0) {
 			return fmt.Sprintf("group %d has %+v instead of %d voters", group, p, copies)
 		}
 		inZone := map[string]int{}
