@@ -24,8 +24,6 @@ type statefulSet struct {
 	*pod // the operator's machine
 	port int
 	pods map[string]*pod
-
-	refused chan struct{} // gets a signal when a node refuses the key of a removed one
 }
 
 // kubectl records changes of the Secret, and otherwise acts on the directories that stand for the volumes.
@@ -41,7 +39,7 @@ case "$1 $2 $4" in
 esac`
 
 func newStatefulSet(t *testing.T) *statefulSet {
-	s := &statefulSet{pod: newPod(t), pods: map[string]*pod{}, refused: make(chan struct{}, 1)}
+	s := &statefulSet{pod: newPod(t), pods: map[string]*pod{}}
 	s.port, _ = strconv.Atoi(s.Find(s.Read(s.Config), `listen = "127.0.0.1:(\d+)"`))
 	s.Dir = t.TempDir()
 	s.shell("mkdir -p bin secret volumes docs/deploy; touch patches")
@@ -115,7 +113,7 @@ func (s *statefulSet) install(names string) {
 		p.wake()
 		p.exitsWith(0)
 		p.startNode()
-		go s.readLog(p.Lines)
+		go discard(p.Lines)
 	}
 	// Repeating the command waits for the node. A new cluster refuses it until it has reached its feature level.
 	s.shell(fmt.Sprintf(`for p in %s; do
@@ -124,14 +122,9 @@ func (s *statefulSet) install(names string) {
 	done`, names, s.port))
 }
 
-func (s *statefulSet) readLog(lines *bufio.Scanner) {
+// discard reads a node's log, so that the node never blocks on it.
+func discard(lines *bufio.Scanner) {
 	for lines.Scan() {
-		if strings.Contains(lines.Text(), "presented the key of a removed node") {
-			select {
-			case s.refused <- struct{}{}:
-			default:
-			}
-		}
 	}
 }
 
@@ -179,11 +172,10 @@ func TestKubernetesScales(t *testing.T) {
 	old.wake()
 	old.exitsWith(0)
 	old.startNode()
-	select {
-	case <-s.refused:
-	case <-time.After(clitest.Patience):
-		t.Fatal("no node has refused the old volume")
-	}
+	stuck := time.AfterFunc(clitest.Patience, func() { old.Server.Process.Kill() })
+	old.Says("removed from the cluster")
+	old.exitsWith(7)
+	stuck.Stop()
 	s.lists(three + " member added")
 
 	s.deletePod("sealmq-4")
