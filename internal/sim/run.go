@@ -15,6 +15,8 @@ const (
 	progressWithin = 30 * time.Second
 	// A fault or a schedule that takes this much simulated time counts as stuck.
 	faultWithin, scheduleWithin = 10 * time.Minute, time.Hour
+	// At the lowest move-rate, a backlog takes six seconds to copy.
+	backlogMessages, backlogBodyBytes = 24, 16 << 10
 )
 
 var (
@@ -50,6 +52,9 @@ func (r *run) play(steps []step, c workload.Config) {
 	if err != nil {
 		w.Failf("cannot start the workload: %v", err)
 		return
+	}
+	for i := 0; r.profile.backlog && i < backlogMessages; i++ {
+		r.probe.keep(ctx, backlogBodyBytes)
 	}
 	if !r.stress(load.Run, steps) {
 		return

@@ -21,6 +21,7 @@ type profile struct {
 	aimed    int
 	zones    []string
 	hasty    bool // faults are short and follow each other quickly
+	backlog  bool // the schedule begins with so many bodies that a slow move of their group takes seconds
 	blackout bool // the schedule ends with an outage of several minutes
 	thinning bool // the schedule ends with a relocated backlog of which only a few messages stay
 }
@@ -57,6 +58,7 @@ func (p profile) vary(seed uint64) profile {
 	if rng.IntN(3) == 0 {
 		p.zones = []string{"a", "b", "c"}
 	}
+	p.backlog = rng.IntN(2) == 0
 	return p
 }
 
