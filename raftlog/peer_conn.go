@@ -31,7 +31,7 @@ type conn struct {
 	// replica and process say who is at the other end, once the connection is claimed.
 	replica  string
 	process  [16]byte
-	progress atomic.Int64 // when a byte last moved in either direction, counted from born
+	progress atomic.Int64 // when a byte was last read or part of a large frame written, counted from born
 	heard    atomic.Int64 // when one was last read
 	// checkedBy has the groups that were running when the replica was last found not to be replaced.
 	checkedBy atomic.Pointer[[]*Group]
@@ -69,7 +69,9 @@ func (w connWriter) Write(b []byte) (int, error) {
 		if err != nil {
 			return written, err
 		}
-		w.c.moved()
+		if len(b) > smallFrameBytes { // the socket buffer takes pings and heartbeats for hours after the peer has died
+			w.c.moved()
+		}
 	}
 	return written, nil
 }
