@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"runtime"
 	"sync"
@@ -99,10 +100,30 @@ type shared struct {
 	cache *pebble.Cache
 	files *pebble.FileCache
 	log   *logger
+	// leftovers maps the path of each file that Pebble has failed to remove to its vfs.FS. Pebble tries only once.
+	leftovers *sync.Map
 }
 
 func newShared(o Options) shared {
-	return shared{pebble.NewCache(o.cacheBytes()), pebble.NewFileCache(1, o.openTables()), newLogger(o)}
+	return shared{pebble.NewCache(o.cacheBytes()), pebble.NewFileCache(1, o.openTables()), newLogger(o), new(sync.Map)}
+}
+
+// noteRemoval remembers a file that Pebble has failed to remove.
+func (s shared) noteRemoval(fs vfs.FS, path string, err error) {
+	if err != nil && s.leftovers != nil {
+		s.log.out.Warn("cannot remove a file that is no longer needed; retrying later", "path", path, "err", err)
+		s.leftovers.Store(path, fs)
+	}
+}
+
+// removeLeftovers tries again to remove those files. They take space, and may hold erased secrets.
+func (s shared) removeLeftovers() {
+	s.leftovers.Range(func(path, fs any) bool {
+		if err := fs.(vfs.FS).Remove(path.(string)); err == nil || errors.Is(err, os.ErrNotExist) {
+			s.leftovers.Delete(path)
+		}
+		return true
+	})
 }
 
 // close releases the caches. Further calls do nothing.
@@ -115,9 +136,9 @@ func (s *shared) close() {
 }
 
 func (o Options) pebble(k Kind, s shared) *pebble.Options {
-	size := k.sizes()
+	size, fs := k.sizes(), o.FS(k)
 	p := &pebble.Options{
-		FS:                          o.FS(k),
+		FS:                          fs,
 		Cache:                       s.cache,
 		FileCache:                   s.files,
 		FormatMajorVersion:          formatMajorVersion,
@@ -135,6 +156,8 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 		Logger:                      s.log,
 		EventListener: &pebble.EventListener{
 			BackgroundError: func(err error) { s.log.fail(fmt.Errorf("store %s: %w", k, err)) },
+			TableDeleted:    func(info pebble.TableDeleteInfo) { s.noteRemoval(fs, info.Path, info.Err) },
+			ManifestDeleted: func(info pebble.ManifestDeleteInfo) { s.noteRemoval(fs, info.Path, info.Err) },
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
 				if k == Bodies {
 					return // the reader gets the error, and takes the body from another node

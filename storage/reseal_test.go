@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -173,6 +174,33 @@ func TestResealAfterATornManifest(t *testing.T) {
 		s = openOn(t, sealed(disk), false)
 		haveKeys(t, s, 1)
 		closeStores(t, s)
+	}
+}
+
+// Pebble tries only once to remove a table that it no longer needs.
+func TestScrubRemovesTablesThatPebbleCouldNot(t *testing.T) {
+	var failing atomic.Bool
+	var failures atomic.Int32
+	s := openOn(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpRemove && strings.HasSuffix(op.Path, ".sst") && failing.Load() {
+			failures.Add(1)
+			return errorfs.ErrInjected
+		}
+		return nil
+	})), true)
+	defer closeStores(t, s)
+	keepKeys(t, s, 1)
+	failing.Store(true)
+	changeDurably(t, s, func(b *Batch) { b.DeleteSecrets(idOf(1)); b.DeleteKeyring(1) })
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	noError(t, s.Scrub(ctx, 1, func() error {
+		failing.Store(failures.Load() == 0)
+		time.Sleep(time.Millisecond)
+		return ctx.Err()
+	}))
+	if failures.Load() == 0 {
+		t.Error("no removal has failed")
 	}
 }
 

@@ -144,6 +144,7 @@ func (s *Stores) awaitRemoval(k Kind, wait func() error) error {
 	disk := s.disks[k]
 	left, err := disk.List(disk.dir)
 	for err == nil {
+		s.shared.removeLeftovers()
 		var present []string
 		if present, err = s.tables(k); err != nil {
 			break

@@ -274,6 +274,7 @@ func (s *Stores) Close() error {
 // Flush makes everything that was committed before the call durable, in all stores at once. Once a store has failed,
 // Flush returns that failure, even if the rows did reach the disk.
 func (s *Stores) Flush(ctx context.Context) error {
+	s.shared.removeLeftovers()
 	if err := s.catchUpKeys(); err != nil {
 		return err
 	}
