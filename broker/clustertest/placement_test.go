@@ -1,6 +1,8 @@
 package clustertest
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,7 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/testkit"
@@ -73,6 +78,37 @@ func testGroupsAreSpreadAndRepaired(t *testing.T) {
 		eventually(t, "n1 to respond", func() bool { return f.node("n1") != nil && f.layout().Node("n1").Responds })
 		spread(map[int]int{2: 6})
 	}
+	f.finish()
+}
+
+// The replicas of a node that returns after a repair get no more entries, so a check must not wait for them.
+func TestBodyCheckEndsWhenItsGroupLeaves(t *testing.T) {
+	simulate(t, testBodyCheckEndsWhenItsGroupLeaves)
+}
+
+func testBodyCheckEndsWhenItsGroupLeaves(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f := newSpreadFleet(t, 4, 1) // With more groups, the node would get one back.
+	check(t, f.ops.SetRepairAfter(t.Context(), 10*time.Second))
+	away := f.settle().Groups[1].Voters[0]
+	f.down(away)
+	eventually(t, "the repair", func() bool { return len(groupsOf(f.layout(), away)) == 0 })
+	f.settle()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	o, checked := f.nodes[away], make(chan error, 1)
+	o.Testing.Inspect = func(n *node.Node, _ prometheus.Gatherer) {
+		go func() {
+			err := node.ErrStarting
+			for ; errors.Is(err, node.ErrStarting); time.Sleep(100 * time.Microsecond) {
+				_, err = n.CheckBodies(ctx)
+			}
+			checked <- err
+		}()
+	}
+	defer try(broker.Open(ctx, o)).in(t).Close()
+	check(t, <-checked)
 	f.finish()
 }
 

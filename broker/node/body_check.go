@@ -64,13 +64,12 @@ func (n *Node) CheckBodies(ctx context.Context) (*BodyCheck, error) {
 	found := &BodyCheck{Kind: "BodyCheck", Node: n.o.Node, Places: []BodyPlace{}}
 	for g := range n.held() {
 		found.Seeding = found.Seeding || g.lacksBelow.Load() > 0
-		for !g.caughtUp(ctx) {
-			if err := n.mayCheck(ctx); err != nil {
-				return nil, err
-			}
-			pause(ctx, firstLooks)
-		}
-		if err := g.checkBodies(ctx, found); err != nil {
+		held, release := g.within(ctx)
+		err := g.checkBodies(held, found)
+		release()
+		if err != nil && g.life.Err() != nil && n.mayCheck(ctx) == nil { // the group is leaving, or is copied anew
+			found.Seeding = found.Seeding || n.Placement(g.id).Has(n.o.Node)
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -89,6 +88,12 @@ func (n *Node) mayCheck(ctx context.Context) error {
 }
 
 func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
+	for !g.caughtUp(ctx) {
+		if err := g.node.mayCheck(ctx); err != nil {
+			return err
+		}
+		pause(ctx, firstLooks)
+	}
 	pace := newPace(bodyCheckPart)
 	for from := uint64(0); from < math.MaxUint64; {
 		live, next, err := g.live(from, math.MaxUint64)
