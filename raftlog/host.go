@@ -281,6 +281,21 @@ func (h *Host) Reachable(node string) bool {
 	return p != nil && p.control.connected()
 }
 
+// ReachedBy reports whether a node has dialled this one, and is still connected.
+func (h *Host) ReachedBy(node string) bool {
+	p := h.known(node)
+	return p != nil && p.accepted.Load() > 0
+}
+
+// Redirect makes the host dial an address at which a node has just said that it listens, before those of the roster.
+// The roster may be unable to learn that address without the node's vote.
+func (h *Host) Redirect(node, address string) {
+	if p := h.known(node); p != nil {
+		p.control.redirect(address)
+		p.bulk.redirect(address)
+	}
+}
+
 // known returns the peer of a node that this one connects to, and nil for any other node.
 func (h *Host) known(node string) *peer {
 	h.mu.Lock()

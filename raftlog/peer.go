@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -10,7 +11,8 @@ import (
 type peer struct {
 	node          string
 	control, bulk *link
-	stop          func() // ends the links
+	stop          func()       // ends the links
+	accepted      atomic.Int32 // the number of live connections that it has dialled
 
 	mu         sync.Mutex
 	address    string             // in a Raft configuration

@@ -67,7 +67,9 @@ func (h *Host) welcome(n net.Conn, greeting *share.Lobby) {
 	}
 	p.control.kick()
 	p.bulk.kick()
+	p.accepted.Add(1)
 	h.serve(p, c, ch)
+	p.accepted.Add(-1)
 	p.release(c, ch)
 }
 

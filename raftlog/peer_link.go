@@ -33,6 +33,11 @@ type link struct {
 	changed chan struct{} // closed and replaced when conn changes
 	id      uint64
 	calls   map[uint64]chan<- reply
+	// announced is where the peer has last said that it listens. It is dialled before the addresses of the roster.
+	announced string
+	failures  int    // of dials since then; it selects the next address
+	dialling  string // the address of the last dial
+	giveUp    func() // ends that dial
 }
 
 // reply is the answer to a request, or the error that took its place.
@@ -52,10 +57,9 @@ func newLink(h *Host, p *peer, ch channel, silence time.Duration) *link {
 // run keeps the link up until ctx ends.
 func (l *link) run(ctx context.Context) {
 	backoff := firstBackoff
-	for failures := 0; ctx.Err() == nil; {
-		c, err := l.dial(ctx, l.address(failures))
+	for ctx.Err() == nil {
+		c, err := l.dialNext(ctx)
 		if err != nil {
-			failures++
 			l.peer.dialFailed()
 		}
 		l.host.lookAtLeaders()
@@ -81,13 +85,45 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
-// address returns the address to dial after some failures, so that all addresses of the node get their turn. It is
-// empty for a guest whose address this node has yet to learn.
-func (l *link) address(failures int) string {
-	if all := l.host.o.Roster.Addresses(l.peer.node); len(all) > 0 {
-		return all[failures%len(all)]
+// dialNext dials one address of the peer. After a failure, the next address gets its turn. A guest has none until this
+// node has learned it.
+func (l *link) dialNext(ctx context.Context) (*conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	all := l.host.o.Roster.Addresses(l.peer.node)
+	if len(all) == 0 {
+		all = []string{l.peer.addressNow()}
 	}
-	return l.peer.addressNow()
+	l.mu.Lock()
+	if l.announced != "" {
+		all = append([]string{l.announced}, all...)
+	}
+	address := all[l.failures%len(all)]
+	l.dialling, l.giveUp = address, cancel
+	l.mu.Unlock()
+
+	c, err := l.dial(ctx, address)
+	if err != nil && ctx.Err() == nil {
+		l.mu.Lock()
+		l.failures++
+		l.mu.Unlock()
+	}
+	return c, err
+}
+
+// redirect makes the link dial a new address next, and ends a dial of another one, whose host may be switched off. A
+// repeated address only takes its turn, because it may be one that this node cannot reach.
+func (l *link) redirect(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if address == l.announced {
+		return
+	}
+	l.announced, l.failures = address, 0
+	if l.conn == nil && l.giveUp != nil && l.dialling != address {
+		l.giveUp()
+		l.kick()
+	}
 }
 
 // name identifies the link when its log lines are throttled.

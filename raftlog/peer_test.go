@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"context"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -86,6 +87,23 @@ func TestFrozenPeerIsNoticed(t *testing.T) {
 		c.until("connection", reachable)
 		if time.Since(start) > handshakeTimeout+testTimeout {
 			t.Errorf("connected again after %v", time.Since(start))
+		}
+	})
+}
+
+// swallowing is a connection to a host that has lost its power: the socket buffer takes writes, and nothing comes back.
+type swallowing struct{ net.Conn }
+
+func (swallowing) Write(b []byte) (int, error) { return len(b), nil }
+
+func TestOwnPingsKeepNoConnectionAlive(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		near, _ := net.Pipe()
+		c := newConn(swallowing{near})
+		go c.watch(testTimeout, true)
+		time.Sleep(2 * testTimeout)
+		if c.close(errClosed); c.cause != errSilent {
+			t.Error("a connection that has never answered is still open")
 		}
 	})
 }
@@ -199,8 +217,8 @@ func TestAddressesComeFromOptions(t *testing.T) {
 		go n2.reply(func(any) (any, error) { return &raft.AppendEntriesResponse{Success: true}, nil })
 		var resp raft.AppendEntriesResponse
 		must(t, n1.AppendEntries("n2", "an old address", &raft.AppendEntriesRequest{Term: 5}, &resp))
-		if p := n1.host.peerAt("n2", "an old address"); p.control.address(0) != "n2:1" {
-			t.Errorf("dials %s", p.control.address(0))
-		}
+		c, err := n1.host.peerAt("n2", "an old address").control.dialNext(t.Context())
+		must(t, err)
+		c.close(errClosed)
 	})
 }

@@ -308,6 +308,44 @@ func testNodeMoves(t *testing.T) {
 	f.finish()
 }
 
+// The layout can get the new address only with the vote of the node that has moved.
+func TestNodeMovesWhileAnotherIsDown(t *testing.T) { simulate(t, testNodeMovesWhileAnotherIsDown) }
+
+func testNodeMovesWhileAnotherIsDown(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 3)
+	f.reaches("n1 n2 n3")
+	f.down("n2")
+	f.down("n3")
+	to := f.readdress("n3")
+	f.launch("n3")
+	eventually(t, "the new address", func() bool {
+		return f.node("n1").node.Control().Fresh() && f.layout().Node("n3").Peer == to.Peer
+	})
+	f.launch("n2")
+	eventually(t, "n2 to start", func() bool { return f.node("n2") != nil })
+	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
+// The files of the new node name only the address that the first node has left.
+func TestNodeMovesBeforeANewOneStarts(t *testing.T) { simulate(t, testNodeMovesBeforeANewOneStarts) }
+
+func testNodeMovesBeforeANewOneStarts(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f := newFleet(t, 1)
+	f.announce("n2")
+	f.add("n3", "n4")
+	f.reaches("n1 n2:added n3 n4")
+	f.stopLoad() // Its client knows only the old address.
+	check(t, f.stop("n1"))
+	f.readdress("n1")
+	check(t, f.start("n1"))
+	f.launch("n2")
+	f.reaches("n1 n2 n3 n4")
+}
+
 func TestFullDiskOfANewNodeStopsNoSend(t *testing.T) {
 	testkit.NotUnderRace(t)
 	testkit.NotWhenShort(t)

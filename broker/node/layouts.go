@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -107,6 +108,7 @@ func (l *Layouts) run(ctx context.Context) {
 			n.repeated.Warn("cannot save the list of nodes", "err", err)
 		}
 		l.leaveIfTold(ctx)
+		l.callBack(ctx)
 		l.announceAddresses(ctx)
 		if n.control.MustLead() != nil {
 			l.leadingSince.Store(nil)
@@ -173,20 +175,41 @@ func (l *Layouts) catchUp(ctx context.Context) bool {
 	return !l.node.anyGroup(func(g *Group) bool { return g.CatchUp(ctx) != nil })
 }
 
+// ownAddresses returns the seedMove with the addresses and the zone in this node's configuration.
+func (l *Layouts) ownAddresses() *seedQuestion {
+	o := &l.node.o
+	own := o.Members[slices.IndexFunc(o.Members, func(m Member) bool { return m.Node == o.Node })]
+	return &seedQuestion{what: seedMove, address: own.Peer, client: own.Client, zone: o.Zone}
+}
+
+// callBack tells this node's address to the nodes that accept its connections, but make none to it. They cannot always
+// learn it from the layout: the control group may need this node for a quorum, or they may have no layout yet.
+func (l *Layouts) callBack(ctx context.Context) {
+	n := l.node
+	if n.LayoutVersion() == 0 {
+		return
+	}
+	var telling sync.WaitGroup
+	for _, node := range n.roster.Nodes() {
+		if node != n.o.Node && n.host.Reachable(node) && !n.host.ReachedBy(node) {
+			telling.Go(func() { n.askNode(ctx, node, l.ownAddresses()) })
+		}
+	}
+	telling.Wait()
+}
+
 // announceAddresses tells the leader of the control group if this node's configuration may have other addresses or
 // another zone than the layout. It asks all nodes, because a leader that dials the old address cannot make itself
 // known.
 func (l *Layouts) announceAddresses(ctx context.Context) {
 	n := l.node
-	own := n.o.Members[slices.IndexFunc(n.o.Members, func(m Member) bool { return m.Node == n.o.Node })]
-	listed := layout.Find(n.roster.current.Load().Layout, own.Node)
+	q, listed := l.ownAddresses(), layout.Find(n.roster.current.Load().Layout, n.o.Node)
 	// Without a leader, this node's rows may be from before an upgrade that the others have finished.
 	upgraded := n.control.Level() >= machine.LevelLayout
 	if listed == nil || !layout.Serves(listed) || !upgraded && n.control.Leader() != "" ||
-		listed.Peer == own.Peer && listed.Client == own.Client && listed.Zone == n.o.Zone && n.control.Fresh() {
+		listed.Peer == q.address && listed.Client == q.client && listed.Zone == q.zone && n.control.Fresh() {
 		return
 	}
-	q := &seedQuestion{what: seedMove, address: own.Peer, client: own.Client, zone: n.o.Zone}
 	for _, m := range n.Members() {
 		if !n.host.Reachable(m.Node) {
 			continue
@@ -203,6 +226,9 @@ func (l *Layouts) announceAddresses(ctx context.Context) {
 // answerMove answers seedMove with the reason for a refusal, if there is one.
 func (l *Layouts) answerMove(node string, q *seedQuestion) ([]byte, error) {
 	n := l.node
+	if host := n.newestHost.Load(); host != nil {
+		host.Redirect(node, q.address)
+	}
 	if n.joined.Load() == nil {
 		return nil, raftlog.ErrNotFound
 	}

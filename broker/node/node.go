@@ -66,10 +66,12 @@ type Node struct {
 	alike        alike
 	trend        atomic.Pointer[trend] // of the disk; nil until there is one
 
-	host    *raftlog.Host
-	control *Control
-	mail    []*MailGroup                 // groups 1 to N
-	joined  atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
+	host *raftlog.Host
+	// newestHost is host or, before the node has joined, the one with which it takes a seed.
+	newestHost atomic.Pointer[raftlog.Host]
+	control    *Control
+	mail       []*MailGroup                 // groups 1 to N
+	joined     atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
 	stopUpkeep func()
 	upkeep     sync.WaitGroup

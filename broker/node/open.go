@@ -168,7 +168,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	for id := range uint16(n.o.Groups + 1) {
 		preferred[id] = preferredLeader(id, first)
 	}
-	return raftlog.NewHost(raftlog.Options{
+	host, err := raftlog.NewHost(raftlog.Options{
 		Cluster: n.dir.node.peerCluster(), Node: n.o.Node, Replica: n.dir.node.replica,
 		Members: logMembers(n.o.Members), Roster: &n.roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
@@ -176,6 +176,8 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
 		Admitting: n.recordAdmission, Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
+	n.newestHost.Store(host)
+	return host, err
 }
 
 // join makes this node take part in the groups that it holds.

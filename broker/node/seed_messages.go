@@ -49,7 +49,8 @@ const (
 	seedCertificate = 12
 	// seedStanding asks a node how far it is in joining or leaving.
 	seedStanding = 13
-	// seedMove asks the leader of the control group to put the asking node's addresses into the layout.
+	// seedMove has the asking node's addresses. Any node dials it there, and the leader of the control group puts them
+	// into the layout.
 	seedMove = 14
 	// seedHoldings exchanges what two nodes hold, seedConfirm asks a group's leader for its committed state, and
 	// seedAsk carries a question of package server. All three have a group and a payload.
