@@ -43,6 +43,8 @@ type fleet struct {
 	// changing is a lock that can be held while the simulated time passes. It guards named.
 	changing chan struct{}
 	named    int // the number of names that nodes have had
+	// copying is such a lock too. A file that is copied to a machine while it loses its power would be lost.
+	copying  chan struct{}
 	removals sync.WaitGroup
 	caSteps  atomic.Int32 // the steps that the replacement of the CAs has taken
 
@@ -54,6 +56,12 @@ type fleet struct {
 func (t *turn) holdNodes() (release func()) {
 	t.fleet.changing <- struct{}{}
 	return func() { <-t.fleet.changing }
+}
+
+// holdPower keeps [turn.loseNode] from cutting the power of a machine until release is called.
+func (t *turn) holdPower() (release func()) {
+	t.fleet.copying <- struct{}{}
+	return func() { <-t.fleet.copying }
 }
 
 // changeNodes runs the operations of the membership lane, and waits until all removals are finished.
@@ -289,6 +297,7 @@ func (t *turn) loseNode(candidates func() []*world.Node) (n *world.Node, release
 	release, ok := t.world.ExcludeThen(t.stop, func() {
 		w := t.world
 		if len(t.staying()) >= 3 && w.AwaitHealthy(t.ctx) && world.Poll(t.ctx, 5*time.Second, w.MayLoseAny) {
+			defer t.holdPower()()
 			n = pick(t, candidates())
 			t.world.Logf("%s fails for a long time", n)
 			n.CutPower()

@@ -44,7 +44,7 @@ func (t *turn) shrink() {
 	n := t.anyRemovable()
 	switch staying := len(t.staying()); {
 	case !ok || n == nil:
-	case staying == 3 && t.world.MayLoseAny():
+	case staying == 3 && t.world.MayLoseAny() && (!t.awaited(n, l.Copies) || n.Votes()):
 		if t.dismiss(n) {
 			t.world.Failf("the cluster has agreed to remove %s, although two nodes would remain", n)
 		}

@@ -248,6 +248,7 @@ func (t *turn) retireCAs() {
 		return
 	}
 	ok = t.renewAll() && t.repeat("authority finish", func(ctx context.Context) error {
+		defer t.holdPower()()
 		t.reloadNodes()
 		return t.renewal(ca).RetireAuthorities(ctx)
 	})
@@ -263,6 +264,7 @@ const fileFaults = world.Outages | world.Disks | world.DataLoss
 func (t *turn) changeCAs(step string, run func() error) {
 	if release, ok := t.world.Exclude(t.ctx, fileFaults); ok {
 		defer release()
+		defer t.holdPower()()
 		t.fleet.caSteps.Add(1)
 		t.must(step, run())
 	}

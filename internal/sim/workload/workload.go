@@ -81,6 +81,7 @@ func Start(w *world.World, c Config) (*Workload, error) {
 	for _, s := range l.owners {
 		s.firstFingerprint = l.newTurn().fingerprint(s)
 	}
+	l.fleet.copying = make(chan struct{}, 1)
 	l.fleet.changing, l.fleet.named = make(chan struct{}, 1), len(w.Nodes())
 	l.declareStanding()
 	l.newTurn().ensureStanding()

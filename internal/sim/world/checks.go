@@ -65,7 +65,7 @@ func (w *World) AwaitHealthy(ctx context.Context) bool {
 // Votes reports whether the node is running and is a voter in all groups.
 func (n *Node) Votes() bool {
 	p := n.serving()
-	return p != nil && p.inner.Control().HasVote() &&
+	return p != nil && p.inner.Control().HasVote() && len(p.inner.Mail()) == n.world.Groups() &&
 		!slices.ContainsFunc(p.inner.Mail(), func(g *node.Mail) bool { return !g.HasVote() })
 }
 
@@ -248,6 +248,9 @@ func (w *World) Finish() {
 	for _, n := range w.Nodes() {
 		w.Add(hitNoSpace, n.disk.Refused())
 		for _, name := range strings.Fields("NODE LOCK RINGS PEERS reserve journal state bodies keys") {
+			if name == "PEERS" && len(w.Nodes()) == 1 { // It may never have met another node.
+				continue
+			}
 			path := filepath.Join(n.Options().DataDir, name)
 			if _, err := files.Stat(path); err != nil || !files.Simulated(path) {
 				w.Failf("%s of %s is not on its simulated disk: %v", name, n.Name, err)

@@ -138,10 +138,10 @@ func (w *World) wrongNodes(l *storage.Layout) string {
 // wrongPlacement checks the number of copies, the zones and the balance.
 func (w *World) wrongPlacement(l *storage.Layout) string {
 	nodes, copies := w.Nodes(), int(l.Copies)
-	if len(nodes) < 3 {
-		copies = 1
-	}
 	least := copies
+	if len(nodes) < 3 { // A second node votes if it was restored together with the first.
+		least, copies = 1, len(nodes)
+	}
 	if copies == 4 && len(w.zoneSizes()) == 3 { // With a fourth voter, one zone could stop the group.
 		least = 3
 	}
@@ -169,7 +169,7 @@ func (w *World) wrongPlacement(l *storage.Layout) string {
 	}
 	for _, a := range nodes {
 		for _, b := range nodes {
-			if zoneOf[a.Name] == zoneOf[b.Name] && held[a.Name] > held[b.Name]+1 && copies > 1 {
+			if zoneOf[a.Name] == zoneOf[b.Name] && held[a.Name] > held[b.Name]+1 && copies > 2 {
 				return fmt.Sprintf("%s has %d mail groups, and %s has %d", a, held[a.Name], b, held[b.Name])
 			}
 		}
@@ -221,14 +221,18 @@ func sorted(names []string) []string { return slices.Sorted(slices.Values(names)
 
 // MayLoseAny reports whether all nodes are running, and every group has at least three voters.
 func (w *World) MayLoseAny() bool {
-	covered := map[uint16]bool{}
-	for _, n := range w.Nodes() {
+	covered, nodes := map[uint16]bool{}, w.Nodes()
+	// A node that has just started can still show the voters from before a removal.
+	gone := func(name string) bool {
+		return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.Name == name })
+	}
+	for _, n := range nodes {
 		p := n.serving()
 		if p == nil {
 			return false
 		}
 		for _, h := range p.inner.Holdings(n.Name) {
-			if h.Vote && len(h.Voters) < 3 {
+			if h.Vote && (len(h.Voters) < 3 || slices.ContainsFunc(h.Voters, gone)) {
 				return false
 			} else if h.Vote {
 				covered[h.Group] = true

@@ -53,6 +53,9 @@ func (n *Node) CorruptBodies() {
 func (p *process) corruptBodies() {
 	w, stores, corrupted := p.node.world, p.opened.Stores, 0
 	for group := uint16(1); int(group) <= w.Groups(); group++ {
+		if stores.Absent(group) {
+			continue
+		}
 		var live []storage.Placed
 		err := stores.Reader(group).EachLive(0, math.MaxUint64, func(m *storage.Placed) { live = append(live, *m) })
 		relocation := stores.NewRelocation(group)
