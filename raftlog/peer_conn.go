@@ -20,7 +20,7 @@ const (
 	writeChunkBytes = 128 << 10
 )
 
-// conn is a connection between two nodes. It reads and writes whole frames, and closes when no byte moves any more.
+// conn is a connection between two nodes. It reads and writes whole frames, and closes when it makes no progress.
 type conn struct {
 	net net.Conn
 	r   *bufio.Reader
@@ -69,7 +69,7 @@ func (w connWriter) Write(b []byte) (int, error) {
 		if err != nil {
 			return written, err
 		}
-		if len(b) > smallFrameBytes { // the socket buffer takes pings and heartbeats for hours after the peer has died
+		if len(b) > smallFrameBytes { // the socket buffer takes pings and heartbeats even if the peer has died
 			w.c.moved()
 		}
 	}
@@ -80,7 +80,7 @@ func (c *conn) moved() { c.progress.Store(int64(time.Since(c.born))) }
 
 func (c *conn) heardAt() time.Time { return c.born.Add(time.Duration(c.heard.Load())) }
 
-// quiet returns for how long no byte has moved.
+// quiet returns for how long the connection has made no progress.
 func (c *conn) quiet() time.Duration { return time.Since(c.born) - time.Duration(c.progress.Load()) }
 
 // close closes the connection. Only the first call sets the cause.
@@ -147,8 +147,8 @@ func (c *conn) readSmall(buf *[smallFrameBytes]byte) (head, []byte, error) {
 	return h, payload, err
 }
 
-// watch closes the connection when no byte has moved for as long as silence says, and returns when the connection is
-// dead. With ping it also sends pings, so that bytes move on an idle connection. Only the side that dialled pings.
+// watch closes the connection when it has been quiet for as long as silence says, and returns when the connection is
+// dead. With ping it also sends pings, whose answers keep an idle connection open. Only the side that dialled pings.
 func (c *conn) watch(silence time.Duration, ping bool) {
 	tick := time.NewTimer(beat.Until(silence / 4))
 	defer tick.Stop()
