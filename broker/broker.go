@@ -54,7 +54,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 	b := &Broker{listening: map[string]net.Addr{}, unused: given(&o)}
 	defer func() {
 		if err != nil {
-			node.CorrectCure(err, len(o.Members))
+			node.CorrectCure(err, o.node())
 			b.Close()
 		}
 	}()

@@ -38,7 +38,7 @@ func Rehearse(o Options) (r Rehearsal, err error) {
 	}
 	err = node.Rehearse(o.node())
 	if r.Running = errors.Is(err, ErrInUse); err != nil && !r.Running {
-		node.CorrectCure(err, len(o.Members))
+		node.CorrectCure(err, o.node())
 		return r, err
 	}
 	listens := false

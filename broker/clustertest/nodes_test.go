@@ -63,6 +63,28 @@ func testFromOneToFiveNodesAndBack(t *testing.T) {
 	}
 }
 
+// The configuration of the first node lists no other node. An older copy of its directory would be the wrong cure.
+func TestDamagedFirstNodeIsReseeded(t *testing.T) { simulate(t, testDamagedFirstNodeIsReseeded) }
+
+func testDamagedFirstNodeIsReseeded(t *testing.T) {
+	testkit.NotUnderRace(t)
+	f := newFleet(t, 1)
+	f.add("n2", "n3")
+	f.reaches("n1 n2 n3")
+	check(t, f.stop("n1"))
+	f.loseManifest(t, "n1", "state")
+	_, rehearsed := broker.Rehearse(f.nodes["n1"])
+	for _, err := range []error{rehearsed, f.start("n1")} {
+		if data, ok := errors.AsType[*broker.DataError](err); !ok || data.Cure != broker.CureReseed {
+			t.Fatalf("the node says %#v", err)
+		}
+	}
+	try(broker.Reseed(f.nodes["n1"])).in(t)
+	check(t, f.start("n1"))
+	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
 func TestEveryNodeIsReplaced(t *testing.T) { simulate(t, testEveryNodeIsReplaced) }
 
 func testEveryNodeIsReplaced(t *testing.T) {

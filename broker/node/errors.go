@@ -161,9 +161,22 @@ func explain(path string, err error) error {
 	return err
 }
 
-// CorrectCure changes the cure of a [DataError] to [CureCopy] if the cluster has a single member, because there is no
+// CorrectCure corrects the cure in the error of a node that has not started. The configuration of a cluster's first
+// node may list only that node, so the layout in the data directory counts if it can be read.
+func CorrectCure(err error, o Options) {
+	if !errors.As(err, new(*DataError)) {
+		return
+	}
+	members := o.Members
+	if d, err := readDataDir(&o); err == nil {
+		members = membersOf(d.layout)
+	}
+	correctCure(err, len(members))
+}
+
+// correctCure changes the cure of a [DataError] to [CureCopy] if the cluster has a single member, because there is no
 // other node to copy a snapshot from.
-func CorrectCure(err error, members int) {
+func correctCure(err error, members int) {
 	var data *DataError
 	if errors.As(err, &data) && data.Cure != CureNone && members == 1 {
 		data.Cure = CureCopy

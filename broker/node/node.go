@@ -206,7 +206,7 @@ func (n *Node) Files() (tables, segments int) { return n.stores.Tables(), n.jour
 func (n *Node) fatal(err error) {
 	n.failed.Do(func() {
 		err = explain(n.dir.path, err)
-		CorrectCure(err, len(n.Members()))
+		correctCure(err, len(n.Members()))
 		n.o.Fatal(err)
 	})
 }

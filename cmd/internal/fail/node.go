@@ -99,5 +99,6 @@ var cures = map[broker.Cure]string{
 		"other nodes",
 	broker.CureReplace: "restore this node's most recent data directory. If it is lost, move the current directory " +
 		"aside, run sealmq reseed --config FILE and start the node: it copies the state from the other nodes",
-	broker.CureCopy: "no other node has this data: restore the data directory from a copy",
+	broker.CureCopy: "no other node has this data: restore the data directory from a copy. If the cluster has " +
+		"grown, list one more of its nodes in cluster.members and start this node again",
 }

@@ -76,6 +76,9 @@ func (p *process) corruptBodies() {
 // Repair does what docs/operating/node-repair.md prescribes for a node that is held down. With [broker.CureReplace],
 // the node loses its data directory first.
 func (n *Node) Repair(cure broker.Cure) error {
+	if cure == broker.CureCopy && len(n.Options().Members) == 1 && len(n.world.Members()) > 1 {
+		cure = broker.CureReplace // The first node of a grown cluster cannot read its layout.
+	}
 	if cure == broker.CureReplace {
 		n.updateMembers() // The node forgets the layout.
 	}
