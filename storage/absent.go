@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -68,6 +69,7 @@ func (s *Stores) Clear(ctx context.Context, group uint16) error {
 		if had && err == nil {
 			from, to := groupBounds(group)
 			if err = s.FlushOne(k); err == nil {
+				s.awaitDroppedTables(ctx, k, from, to)
 				err = s.dbs[k].Compact(ctx, from, to, false)
 			}
 		}
@@ -76,6 +78,18 @@ func (s *Stores) Clear(ctx context.Context, group uint16) error {
 		}
 	}
 	return s.SetMissing(group, Missing{})
+}
+
+// awaitDroppedTables gives Pebble a moment to drop the tables that lie wholly in a deleted range. It does so without
+// reading them, whereas a manual compaction would read and decrypt the whole group.
+func (s *Stores) awaitDroppedTables(ctx context.Context, k Kind, from, to []byte) {
+	const looks, pause = 40, 25 * time.Millisecond
+	for range looks {
+		if used, err := s.dbs[k].EstimateDiskUsage(from, to); err != nil || used <= bodyFileBytes || ctx.Err() != nil {
+			return
+		}
+		time.Sleep(pause)
+	}
 }
 
 // Remains reports whether any store has a row, secret or body of a group, even if the group is absent.

@@ -193,7 +193,7 @@ func testMoveFetchesBatchesAndRests(t *testing.T) {
 	}
 	for last := <-large; len(large) > 0; {
 		next := <-large
-		if next.Sub(last) < 4*reading {
+		if next.Sub(last) < 8*reading {
 			t.Errorf("a request began %v after one that took %v", next.Sub(last), reading)
 		}
 		last = next

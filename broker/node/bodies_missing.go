@@ -21,8 +21,9 @@ const (
 	fetchAhead = 16
 	// A move with a rate limit works for 1/movePart of the time. The limit alone would not protect the clients of a
 	// cluster that is too busy to reach it.
-	movePart = 4
-	// longRound is how long a round of fetching is while a restored cluster waits for it. Each ends with a flush.
+	movePart = 8
+	// longRound is how long a round of fetching is while a restored cluster waits for it. It is also how often a move
+	// saves its progress, because each flush delays the messages.
 	longRound = 10 * time.Second
 	// standBack is how long a node rests between two rounds of fetching while others go first.
 	standBack = time.Minute
@@ -38,6 +39,7 @@ type missing struct {
 	notUntil        time.Time     // when lost bodies are tried again
 	pause           time.Duration // before notUntil
 	worked          time.Time     // when the last round of fetching ended
+	saved           time.Time     // when the progress was last made durable
 	walk            storage.LiveWalk
 	unsure          atomic.Bool // in this pass, some holder has not responded about a lost body
 	// denials counts the consecutive passes in which all holders have denied having the lost bodies.
@@ -71,7 +73,7 @@ func (g *Mail) restore(ctx context.Context) error {
 		m.Missing, m.notUntil = m.Around(found), time.Time{}
 		m.denials.Store(0)
 		g.lacksBelow.Store(m.To)
-		if err := g.node.stores.SetMissing(g.id, m.written()); err != nil {
+		if err := g.saveMissing(); err != nil {
 			return err
 		}
 	}
@@ -100,11 +102,10 @@ func (g *Mail) restore(ctx context.Context) error {
 		}
 		m.through(next)
 	}
-	m.worked = time.Now()
-	if err := g.node.stores.FlushOne(storage.Bodies); err != nil {
-		return err
+	if m.worked = time.Now(); m.due() && g.arriving() && time.Since(m.saved) < longRound {
+		return nil
 	}
-	if err := g.node.stores.SetMissing(g.id, m.written()); err != nil {
+	if err := g.saveMissing(); err != nil {
 		return err
 	}
 	if m.From >= m.To {
@@ -113,6 +114,15 @@ func (g *Mail) restore(ctx context.Context) error {
 		g.node.log.Info("fetched all missing message bodies", "group", g.id, "fetched", m.fetched)
 	}
 	return nil
+}
+
+// saveMissing makes the fetched bodies durable, and then the note of those that are still missing.
+func (g *Mail) saveMissing() error {
+	if err := g.node.stores.FlushOne(storage.Bodies); err != nil {
+		return err
+	}
+	g.missing.saved = time.Now()
+	return g.node.stores.SetMissing(g.id, g.missing.written())
 }
 
 // hasObtainableBodies reports whether this replica has all bodies that any holder of the group has. A body that is lost
