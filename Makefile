@@ -65,7 +65,7 @@ test-race: ## the packages with concurrent code under the race detector; needs a
 test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests
 	$(TEST) ./cmd/sealmq ./broker/clustertest ./broker/layout ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)
 
-test-tools: ## the tests that need root, systemd, curl, jq or promtool
+test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 	$(TEST) $(TOOLS)
 	$(GO) test -C cmd/sealmq/release -count=1 .
 

@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/share"
+	"github.com/sealmq/sealmq/internal/throttle"
 )
 
 // Broker is a running node.
@@ -156,9 +157,12 @@ func given(o *Options) map[string]net.Listener {
 	return all
 }
 
-// listen binds the listeners that the caller did not pass.
+// listen binds the listeners that the caller did not pass, and applies the allow-lists to all.
 func (b *Broker) listen() error {
-	for section, l := range map[string]Listen{"client": b.o.Client, "peer": b.o.Peer, "operator": b.o.Operator} {
+	lobbies := map[string]*share.Lobby{
+		"client": b.descriptors.clientLobby, "peer": b.descriptors.peerLobby, "operator": b.descriptors.operatorLobby,
+	}
+	for section, l := range b.o.listens() {
 		if section == "operator" && b.identities.operator == nil {
 			continue
 		}
@@ -170,6 +174,11 @@ func (b *Broker) listen() error {
 			b.unused[section] = bound
 		}
 		b.listening[section] = b.unused[section].Addr()
+		refusals, repeated := b.metrics.addressRefusals.WithLabelValues(section), throttle.New(b.log, repeatedEvery)
+		b.unused[section] = l.Ingress.Listen(b.unused[section], lobbies[section], func(remote net.Addr, why error) {
+			refusals.Inc()
+			repeated.Warn("connection refused by address", "listener", section, "remote", remote, "reason", why)
+		})
 	}
 	return nil
 }

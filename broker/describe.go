@@ -41,7 +41,7 @@ func (o *Options) Alike() (all []wire.NodeSetting) {
 
 // Inherited returns the settings that a new node copies, so that it treats clients as the others do.
 func (o *Options) Inherited() []wire.NodeSetting {
-	return append(o.Alike()[1:],
+	return append(slices.Concat(o.Alike()[1:], o.addressLists()),
 		wire.NodeSetting{Key: "cluster.id", Value: fmt.Sprintf("%x", o.Cluster)},
 		wire.NodeSetting{Key: "cluster.incarnation", Value: strconv.FormatUint(max(o.Incarnation, 1), 10)},
 		wire.NodeSetting{Key: "cluster.groups", Value: strconv.Itoa(o.Groups)},

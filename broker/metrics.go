@@ -16,12 +16,19 @@ type metrics struct {
 	registry *prometheus.Registry
 	labelled prometheus.Registerer // adds a label with the node's name
 	server   *server.Metrics
+
+	addressRefusals *prometheus.CounterVec // by listener
 }
 
 func newMetrics(node string) *metrics {
 	registry := prometheus.NewRegistry()
 	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": node}, registry)
-	return &metrics{registry, labelled, server.NewMetrics(labelled)}
+	refusals := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "sealmq_address_refusals_total",
+		Help: "Connections that were refused because of their address or their PROXY header.",
+	}, []string{"listener"})
+	labelled.MustRegister(refusals)
+	return &metrics{registry, labelled, server.NewMetrics(labelled), refusals}
 }
 
 // observe registers the metrics of the node as a program.

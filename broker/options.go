@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/wire"
@@ -33,11 +34,12 @@ type TLSFiles struct {
 	Cert, Key, CA, OperatorCA string
 }
 
-// Listen configures the address and the TLS files of a listener.
+// Listen configures the address, the TLS files and the allow-list of a listener.
 type Listen struct {
 	Address   string // host:port; if empty, the operator listener is disabled
 	Advertise string // address that this node gives to clients, if it differs from the one in Members
 	TLS       TLSFiles
+	Ingress   ingress.Policy
 }
 
 // Options is the configuration of a node. Options are local and are not replicated. Every setting that determines what
@@ -215,6 +217,25 @@ func (o *Options) fill() error {
 			Reason: "must be outside the data directory, or every copy of the data would include its key"}
 	}
 	return nil
+}
+
+// listens returns the configuration of each listener by its section.
+func (o *Options) listens() map[string]Listen {
+	return map[string]Listen{"client": o.Client, "peer": o.Peer, "operator": o.Operator}
+}
+
+// addressLists returns the allow-lists and the lists of proxies that are set.
+func (o *Options) addressLists() (set []wire.NodeSetting) {
+	for _, section := range []string{"client", "peer", "operator"} {
+		policy := o.listens()[section].Ingress
+		if len(policy.Allow) > 0 {
+			set = append(set, wire.NodeSetting{Key: section + ".allow", Value: policy.Allow.String()})
+		}
+		if len(policy.Proxies) > 0 {
+			set = append(set, wire.NodeSetting{Key: section + ".proxies", Value: policy.Proxies.String()})
+		}
+	}
+	return set
 }
 
 func (o *Options) checkMembers() error {

@@ -73,6 +73,9 @@ func (o *Options) Setup(root string) (s backup.NodeSetup) {
 	omit("client.advertise", o.Client.Advertise != "")
 	omit("peer.advertise", o.Peer.Advertise != "")
 	omit("operator.listen", o.Operator.Address != "" || o.OperatorListener != nil)
+	for _, list := range o.addressLists() {
+		omit(list.Key, true)
+	}
 	for _, c := range carried {
 		if value := c.value(o); Carries(c.key, value) {
 			s.Settings = append(s.Settings, backup.Setting{Key: c.key, Value: value})

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
 )
@@ -82,6 +83,26 @@ func testDamagedFirstNodeIsReseeded(t *testing.T) {
 	try(broker.Reseed(f.nodes["n1"])).in(t)
 	check(t, f.start("n1"))
 	f.reaches("n1 n2 n3")
+	f.finish()
+}
+
+// A node lends its listeners while it takes a snapshot, also if they have an allow-list.
+func TestAllowListsWhileNodesJoin(t *testing.T) { simulate(t, testAllowListsWhileNodesJoin) }
+
+func testAllowListsWhileNodesJoin(t *testing.T) {
+	f := newFleet(t, 1, func(o *broker.Options) {
+		o.Client.Ingress.Allow = try(ingress.ParseRanges("127.0.0.0/8")).in(t)
+		o.Peer.Ingress = o.Client.Ingress
+	})
+	f.add("n2", "n3")
+	f.reaches("n1 n2 n3")
+	if got := f.layout().Settings["peer.allow"]; got != "127.0.0.0/8" {
+		t.Errorf("a new node gets the allow-list %q", got)
+	}
+	o := f.nodes["n1"]
+	if got := o.Setup("").Omitted; !slices.Contains(got, "client.allow") || !slices.Contains(got, "peer.allow") {
+		t.Errorf("a restore asks only for %v", got)
+	}
 	f.finish()
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -68,7 +69,11 @@ func (n *NewNode) Create() (o broker.Options, err error) {
 	defer files.RemoveAll(making) // does nothing after the rename
 	o = nodeOptions(tree, making, n.Member, cluster)
 	o.Operator.Address, o.Zone = n.operatorListen(), n.Zone
-	text, err := withValues(configText(o, making), n.literals())
+	text := configText(o, making)
+	values, err := n.literals()
+	if err == nil {
+		text, err = withValues(text, values)
+	}
 	if err == nil {
 		err = all.makeNode(n.CA, making, o, n.Member, text)
 	}
@@ -102,7 +107,7 @@ func (n *NewNode) operatorListen() string {
 
 // literals returns the settings as TOML. Only known keys count: a node must not choose, say, the source of another
 // node's root key.
-func (n *NewNode) literals() map[string]string {
+func (n *NewNode) literals() (map[string]string, error) {
 	values := map[string]string{}
 	for _, key := range []string{"raft.timeout", "journal.grace", "limits.body", "limits.share", "limits.memory"} {
 		if value, ok := n.Settings[key]; ok {
@@ -115,5 +120,15 @@ func (n *NewNode) literals() map[string]string {
 		}
 	}
 	values["client.post_quantum"] = strconv.FormatBool(n.Settings["client.post_quantum"] != "false")
-	return values
+	for _, key := range []string{
+		"client.allow", "client.proxies", "peer.allow", "peer.proxies", "operator.allow", "operator.proxies",
+	} {
+		ranges, err := ingress.ParseRanges(n.Settings[key])
+		if err != nil {
+			return nil, fmt.Errorf("cannot copy the setting %s: %w", key, err)
+		} else if ranges != nil {
+			values[key] = ranges.TOML()
+		}
+	}
+	return values, nil
 }

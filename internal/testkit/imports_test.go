@@ -100,7 +100,7 @@ var arrows = map[string][]string{
 
 	"bench":          {"client", "internal/local", "internal/process"},
 	"internal/local": {"broker", "internal/pki"},
-	"broker":         {"broker/server", "broker/node", "internal/network"},
+	"broker":         {"broker/server", "broker/node", "internal/network", "internal/ingress"},
 	"broker/server":  {"broker/node", "wire", "internal/pki"},
 	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
@@ -144,6 +144,7 @@ var arrows = map[string][]string{
 	"internal/beat":     {},
 	"internal/rig":      {},
 	"internal/share":    {},
+	"internal/ingress":  {"internal/share"},
 	"internal/network":  {},
 	"internal/testkit":  {"raftlog/journal", "storage/diskfs", "internal/sim/simdisk"},
 	"internal/prove":    {}, // tests only: they take a real cluster apart

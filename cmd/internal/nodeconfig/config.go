@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -208,7 +209,33 @@ func (c *Config) Notes() (notes []string) {
 			notes = append(notes, c.Problem("old_root_key", "cannot be used: "+err.Error()).Error())
 		}
 	}
-	return slices.Concat(notes, c.strayListeners(), c.mixedOwners())
+	return slices.Concat(notes, c.strayListeners(), c.lockouts(), c.mixedOwners())
+}
+
+// ingress returns the allow-list and the proxies of a listener.
+func (c *Config) ingress(section string) (p ingress.Policy) {
+	p.Allow, _ = ingress.ParseRanges(c.Text(section + ".allow"))
+	p.Proxies, _ = ingress.ParseRanges(c.Text(section + ".proxies"))
+	return p
+}
+
+// lockouts warns of address lists that shut out other nodes, or that let any host forge its address.
+func (c *Config) lockouts() (notes []string) {
+	members, _ := parseMembers(c.Text("cluster.members"))
+	peers := c.ingress("peer")
+	for _, m := range members {
+		if at, err := netip.ParseAddrPort(m.Peer); err == nil && m.Node != c.Text("node") && !peers.Allows(at.Addr()) {
+			notes = append(notes, c.Problem("peer.allow", fmt.Sprintf("does not include %s, so node %s cannot connect "+
+				"from its own address", at.Addr(), m.Node)).Error())
+		}
+	}
+	for _, section := range []string{"client", "peer", "operator"} {
+		if slices.ContainsFunc(c.ingress(section).Proxies, func(r netip.Prefix) bool { return r.Bits() == 0 }) {
+			notes = append(notes, c.Problem(section+".proxies", "includes every address, so any host can claim any "+
+				"address; list only the load balancers").Error())
+		}
+	}
+	return notes
 }
 
 // strayListeners warns of listeners that are bound to another IP address or port than the node's own entry in
@@ -323,6 +350,7 @@ func (c *Config) Options() broker.Options {
 	listen := func(section string) broker.Listen {
 		return broker.Listen{
 			Address: c.Text(section + ".listen"), Advertise: c.settings[section+".advertise"].text,
+			Ingress: c.ingress(section),
 			TLS: broker.TLSFiles{
 				Cert: c.Path(section + ".cert"), Key: c.Path(section + ".key"), CA: c.Path(section + ".ca"),
 			},

@@ -93,6 +93,9 @@ func settingText(k Key, v any) (string, error) {
 		if k.Kind == KindMembers {
 			return membersText(v)
 		}
+		if list, ok := v.([]any); ok && k.Kind == KindRanges {
+			return rangesText(list)
+		}
 	}
 	want := "a string in quotes"
 	switch k.Kind {
@@ -100,10 +103,27 @@ func settingText(k Key, v any) (string, error) {
 		want = "a number without quotes"
 	case KindSwitch:
 		want = "true or false without quotes"
+	case KindRanges:
+		want = rangesExample
 	case KindMembers:
 		want = `a list like [ { node = "n1", peer = "host:7421", client = "host:7420" } ]`
 	}
 	return "", fmt.Errorf("must be %s", want)
+}
+
+const rangesExample = `a list like ["10.2.0.0/16", "2001:db8::/32"]`
+
+func rangesText(list []any) (string, error) {
+	if len(list) == 0 {
+		return "", errors.New("is an empty list, which could mean nobody or everybody; list a range, or remove it")
+	}
+	items := make([]string, len(list))
+	for i, item := range list {
+		if items[i], _ = item.(string); items[i] == "" {
+			return "", fmt.Errorf("must be %s", rangesExample)
+		}
+	}
+	return strings.Join(items, ","), nil
 }
 
 func membersText(v any) (string, error) {

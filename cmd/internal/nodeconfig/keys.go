@@ -13,6 +13,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/internal/ingress"
 )
 
 // A Key describes one setting of a node. The configuration file, the environment variables, the flags of `server`,
@@ -41,6 +42,7 @@ const (
 	KindShare    // 10% or a size
 	KindPercent  // 25% or auto
 	KindMembers  // an array of tables in the file; n1=PEER/CLIENT,... elsewhere
+	KindRanges   // an array of IP address ranges in the file; separated by commas elsewhere
 	KindLevel
 	KindFormat
 )
@@ -55,6 +57,8 @@ var Keys = []Key{
 
 	{"client.listen", KindAddress, "127.0.0.1:7420", "address to listen on for clients"},
 	{"client.advertise", KindOptional, "", "address that clients connect to, if it differs from client.listen"},
+	{"client.allow", KindRanges, "", "IP address ranges that clients may connect from; all if not set"},
+	{"client.proxies", KindRanges, "", "IP address ranges of load balancers that send a PROXY header"},
 	{"client.post_quantum", KindSwitch, "false",
 		"require a post-quantum (ML-KEM) key exchange from clients; set by sealmq init"},
 	{"client.cert", KindPath, "tls/client.crt", "TLS certificate presented to clients"},
@@ -63,11 +67,15 @@ var Keys = []Key{
 
 	{"peer.listen", KindAddress, "127.0.0.1:7421", "address to listen on for the other nodes"},
 	{"peer.advertise", KindOptional, "", "has no effect: other nodes connect to the address in cluster.members"},
+	{"peer.allow", KindRanges, "", "IP address ranges that the other nodes may connect from; all if not set"},
+	{"peer.proxies", KindRanges, "", "IP address ranges of load balancers that send a PROXY header"},
 	{"peer.cert", KindPath, "tls/peer.crt", "TLS certificate presented to the other nodes"},
 	{"peer.key", KindPath, "tls/peer.key", "private key of peer.cert"},
 	{"peer.ca", KindPath, "tls/peer-ca.crt", "CA that issues node certificates"},
 
 	{"operator.listen", KindOptional, "", "address for /livez, /readyz, /metrics and /bodies; disabled if empty"},
+	{"operator.allow", KindRanges, "", "IP address ranges that scrapers and probes may connect from; all if not set"},
+	{"operator.proxies", KindRanges, "", "IP address ranges of load balancers that send a PROXY header"},
 	{"operator.post_quantum", KindSwitch, "false", "require a post-quantum (ML-KEM) key exchange from scrapers"},
 	{"operator.cert", KindPath, "tls/operator.crt", "TLS certificate presented to operators"},
 	{"operator.key", KindPath, "tls/operator.key", "private key of operator.cert"},
@@ -136,7 +144,7 @@ func Lookup(name string) (Key, bool) {
 
 // optional reports whether a key without a default may be left out.
 func (k Key) optional() bool {
-	return k.Kind == KindOptional || k.Name == "old_root_key" || k.Name == "zone"
+	return k.Kind == KindOptional || k.Kind == KindRanges || k.Name == "old_root_key" || k.Name == "zone"
 }
 
 // variable returns the key's name in the environment.
@@ -181,6 +189,8 @@ func (k Key) Check(text string) error {
 		_, err = parsePercent(text)
 	case KindMembers:
 		_, err = parseMembers(text)
+	case KindRanges:
+		_, err = ingress.ParseRanges(text)
 	case KindLevel:
 		err = parse.OneOf(strings.ToLower(text), "debug", "info", "warn", "error")
 	case KindFormat:
@@ -320,6 +330,9 @@ func (k Key) TOML(text string) string {
 		return strconv.FormatInt(k.Number(text), 10)
 	case KindSwitch:
 		return text
+	case KindRanges:
+		ranges, _ := ingress.ParseRanges(text)
+		return ranges.TOML()
 	}
 	return strconv.Quote(text)
 }

@@ -15,13 +15,16 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
 const (
 	maxConnections      = 4096
 	maxProbeConnections = 64
+	maxProxyHeaders     = 256 // connections that wait for their PROXY header
 	maxHeaderBytes      = 32 << 10
 	// closeIdleAfter is longer than that of the common clients, so that it is they who close an unused connection.
 	closeIdleAfter = 2 * time.Minute
@@ -52,6 +55,7 @@ func (s *Sidecar) listen() (net.Listener, error) {
 			return nil, err
 		}
 	}
+	listener = s.restrict(listener, s.Ingress)
 	if certificate == nil {
 		s.url = "http://" + listener.Addr().String()
 		return listener, nil
@@ -60,6 +64,14 @@ func (s *Sidecar) listen() (net.Listener, error) {
 	return tls.NewListener(listener, &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, GetCertificate: certificate.get,
 	}), nil
+}
+
+// restrict applies an allow-list to a listener.
+func (s *Sidecar) restrict(listener net.Listener, policy ingress.Policy) net.Listener {
+	repeated := throttle.New(s.log, time.Minute)
+	return policy.Listen(listener, share.NewLobby(maxProxyHeaders), func(remote net.Addr, why error) {
+		repeated.Warn("connection refused by address", "remote", remote, "reason", why)
+	})
 }
 
 func listenOn(address, flag string) (net.Listener, error) {

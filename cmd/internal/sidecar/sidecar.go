@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/push"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/token"
+	"github.com/sealmq/sealmq/internal/ingress"
 )
 
 const (
@@ -47,7 +48,9 @@ type Config struct {
 	ListenFlag      string       // the flag that errors name for Listen; "" for --listen
 	Listener        net.Listener // replaces Listen, under the same rule
 	TLSCert, TLSKey string
-	ProbeListen     string // an address that serves nothing but the probes, without TLS; may be empty
+	Ingress         ingress.Policy // of Listen
+	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty
+	ProbeAllow      ingress.Ranges
 
 	SQSPrefix string
 	Push      push.Config
@@ -104,6 +107,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 		if probes, err = listenOn(cfg.ProbeListen, "--probe-listen"); err != nil {
 			return nil, err
 		}
+		probes = s.restrict(probes, ingress.Policy{Allow: cfg.ProbeAllow})
 		opened = append(opened, func() { probes.Close() })
 	}
 	s.backend, err = backend.New(backend.Config{

@@ -12,8 +12,15 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/clitest"
 )
 
+// inNamespace is set in the environment of a test that runs itself again, with sealmq in PATH.
+const inNamespace = "TOOLSTEST_IN_NAMESPACE"
+
 // TestMain builds sealmq and puts it first in PATH.
 func TestMain(m *testing.M) {
+	if os.Getenv(inNamespace) != "" {
+		m.Run()
+		return
+	}
 	bin, err := os.MkdirTemp("", "sealmq-bin-*")
 	if err != nil {
 		panic(err)

@@ -3,6 +3,7 @@ package sidecar
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -18,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
+	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -59,6 +61,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&cfg.Listen, "listen", sidecar.DefaultListen, "`ADDRESS` of both APIs; port 0 picks a free port")
 	flags.StringVar(&cfg.TLSCert, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
 	flags.StringVar(&cfg.TLSKey, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
+	flags.Var(rangesFlag{&cfg.Ingress.Allow}, "allow", "accept connections only from these IP address `RANGES`")
+	flags.Var(rangesFlag{&cfg.Ingress.Proxies}, "proxies", "address `RANGES` of load balancers that send a PROXY header")
+	flags.Var(rangesFlag{&cfg.ProbeAllow}, "probe-allow", "accept connections to --probe-listen only from these `RANGES`")
 	flags.StringVar(&cfg.ProbeListen, "probe-listen", "",
 		"also serve /livez and /readyz, and nothing else, on this `ADDRESS` without TLS")
 	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
@@ -68,12 +73,31 @@ func NewCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
+// rangesFlag is a flag with address ranges, separated by commas. It can be repeated.
+type rangesFlag struct{ ranges *ingress.Ranges }
+
+func (f rangesFlag) Type() string { return "ranges" }
+
+func (f rangesFlag) String() string { return f.ranges.String() }
+
+func (f rangesFlag) Set(text string) error {
+	if text == "" { // An unset shell variable must not open the port to everybody.
+		return errors.New("name a range such as 10.2.0.0/16, or leave the flag out")
+	}
+	more, err := ingress.ParseRanges(text)
+	*f.ranges = append(*f.ranges, more...)
+	return err
+}
+
 // configure completes the configuration from the flags and the context.
 func (s *command) configure() (err error) {
 	cfg := &s.config
 	if cfg.TokenFile == "" {
 		return fail.WithHint(fail.Usage("--token-file is required"),
 			"name any path, and the sidecar creates the token: --token-file sidecar.token")
+	}
+	if cfg.ProbeAllow != nil && cfg.ProbeListen == "" {
+		return fail.Usage("--probe-allow needs --probe-listen")
 	}
 	if cfg.Grace < 0 {
 		return fail.Usage("--grace must not be negative")
