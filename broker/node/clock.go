@@ -41,6 +41,7 @@ type clock struct {
 
 	confirmAfter time.Duration
 	backed       bool        // the clocks of a majority agree with the time that this one goes by; watchNodes' own
+	outvoted     bool        // off comes from the median of three or more clocks; watchNodes' own
 	compared     atomic.Bool // compared with the clocks of other nodes, if there are any
 }
 
@@ -140,8 +141,8 @@ func (c *clock) offset() time.Duration {
 }
 
 // compareClocks makes this node go by the median of all clocks if its own is far from it. Of two clocks, nobody can
-// tell which one is wrong. Then an earlier correction stays in force, and without one the earlier clock counts, because
-// a time that is too late destroys messages.
+// tell which one is wrong. Then a correction by the median stays in force, and without one the earlier clock counts,
+// because a time that is too late destroys messages.
 //
 // A node leads nothing until it knows the clocks of all nodes, or until those of a majority agree with the time that it
 // goes by. If it knows a majority's clocks and they do not agree, it may lead after disputedFor.
@@ -152,12 +153,13 @@ func (n *Node) compareClocks(reports map[string]report) {
 		all = append(all, p.wallMillis)
 	}
 	slices.Sort(all)
-	if off := n.clock.offset(); len(all) > 2 || off == 0 {
+	if off := n.clock.offset(); len(all) > 2 || off == 0 || len(all) == 2 && !n.clock.outvoted {
 		right := all[(len(all)-1)/2]
 		if off = time.Duration(right-own) * time.Millisecond; off.Abs() <= clockTolerance {
 			off = 0
 		}
 		n.clock.correct(off)
+		n.clock.outvoted = off != 0 && len(all) > 2
 		if off != 0 {
 			n.repeated.Warn("this node's clock is wrong; using the time of the other nodes", "ahead_by", -off)
 		}

@@ -146,6 +146,8 @@ func TestClocksAreCompared(t *testing.T) {
 		{[]time.Duration{0}, -time.Hour, true}, // a node is away, and the earlier correction stays
 		{[]time.Duration{time.Hour, 0}, 0, true},
 		{[]time.Duration{-time.Hour}, -time.Hour, true}, // the other clock is the earlier one
+		{nil, -time.Hour, true},
+		{[]time.Duration{0}, 0, true}, // that was no majority: both clocks may have been set at the same moment
 	} {
 		n.compareClocks(at(step.others...))
 		if n.clock.offset() != step.off || n.clock.compared.Load() != step.compared {
