@@ -351,6 +351,24 @@ func testNodeMoves(t *testing.T) {
 	f.finish()
 }
 
+// The client needs the moved node for nothing but its statement.
+func TestErasureAsksAMovedNode(t *testing.T) { simulate(t, testErasureAsksAMovedNode) }
+
+func testErasureAsksAMovedNode(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f, ctx := newFleetOf(t, 3, 1), t.Context()
+	f.create("erased")
+	id, l := try(f.ops.EraseMailbox(ctx, "erased")).in(t), f.settle()
+	moved := l.Nodes[slices.IndexFunc(l.Nodes, func(n admin.LayoutNode) bool {
+		return n.Name != l.Groups[0].Leader && n.Name != l.Groups[1].Leader
+	})].Name
+	check(t, f.stop(moved))
+	f.readdress(moved)
+	check(t, f.start(moved))
+	eventually(t, "all statements", func() bool { return unerased(try(f.ops.Erasure(ctx, "erased", id)).in(t)) == "" })
+}
+
 // The layout can get the new address only with the vote of the node that has moved.
 func TestNodeMovesWhileAnotherIsDown(t *testing.T) { simulate(t, testNodeMovesWhileAnotherIsDown) }
 

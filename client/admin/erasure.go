@@ -58,6 +58,7 @@ func (c *Client) Erasure(ctx context.Context, name string, id [16]byte) (*Erasur
 	if err := c.t.ToGroup(ctx, transport.ControlGroup, &wire.ErasureGet{Name: name, ID: id}, &first); err != nil {
 		return nil, c.needsAdmin(err)
 	}
+	c.t.Refresh(ctx) // A node may have moved. If this fails, its statement is listed as missing.
 	nodes := c.t.Members()
 	statements := make([]*wire.ErasureStatement, len(nodes))
 	var asked sync.WaitGroup
