@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
@@ -356,4 +357,33 @@ func testDoctorDiskThatHangs(t *testing.T) {
 		})
 	}()
 	p.finds(nothingFound)
+}
+
+// A node that was forced out is no member any more, but it votes until each of its groups has replaced it.
+func TestForcedNodeCountsWhileItVotes(t *testing.T) { simulate(t, testForcedNodeCountsWhileItVotes) }
+
+func testForcedNodeCountsWhileItVotes(t *testing.T) {
+	testkit.NotUnderRace(t)
+	testkit.NotWhenShort(t)
+	f, ctx := newSpreadFleet(t, 6, 4), t.Context()
+	l := f.layout()
+	inControl := func(node string) bool { return slices.Contains(l.Groups[0].Voters, node) }
+	group := slices.IndexFunc(l.Groups, func(g admin.LayoutGroup) bool {
+		return !inControl(g.Voters[0]) || !inControl(g.Voters[1])
+	})
+	dead, forced := l.Groups[group].Voters[0], l.Groups[group].Voters[1]
+	f.crash(dead, forced)
+	eventually(t, "the node to count as dead", func() bool { return f.ops.ForceOutNode(ctx, forced) == nil })
+	f.launch(forced)
+	for led, began := 0, time.Now(); led < 100; time.Sleep(20 * time.Millisecond) {
+		s := try(f.ops.Status(ctx)).in(t)
+		leaderless := func(g client.GroupStatus) bool { return g.Leader == "" || g.Leader == dead }
+		if !slices.ContainsFunc(s.Groups, leaderless) {
+			if led++; s.Health == client.HealthNoQuorum && led > 5 {
+				t.Fatalf("all groups have a leader, and the status is %+v", s)
+			}
+		} else if time.Since(began) > patience {
+			t.Fatal("the group has not elected a leader")
+		}
+	}
 }

@@ -5,10 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/storage"
 )
+
+// installWithin is how long a new node may be silent while it installs its snapshot, before it seems to have failed.
+const installWithin = 15 * time.Second
 
 const addNode = "sealmq node add NAME=HOST:PORT"
 
@@ -171,6 +175,8 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 		return fmt.Sprintf("a recovery has given up its data: reseed it, or run: sealmq node rm %s --force", n.Name)
 	case !s.Answers && n.State == storage.NodeMember && len(coming) == 0:
 		return ""
+	case !s.Answers && n.State == storage.NodeJoining && s.Seeding && s.SilentFor < installWithin:
+		return "it is copying the control group"
 	case !s.Answers && n.State != storage.NodeForced && (stays(n) || len(held) == 0):
 		return fmt.Sprintf("it does not respond: start it, or if it is dead, run: sealmq node rm %s --force", n.Name)
 	case n.State == storage.NodeJoining && s.Full:

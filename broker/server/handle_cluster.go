@@ -94,10 +94,10 @@ func handleClusterStatus(r *request, _ *wire.ClusterStatus) (wire.Message, error
 	reply.CanLose = math.MaxUint8
 	for _, g := range s.groups() {
 		at, q := g.Status(), quorums[g.ID()]
-		// While new voters are being promoted, the former ones still form the quorum.
-		if q.margin < 0 && (q.margin+q.promoting < 0 || at.Leader == "") {
+		// While voters are being replaced, the former ones still form the quorum.
+		if q.margin < 0 && (q.margin+q.unsure < 0 || at.Leader == "") {
 			reply.Health = wire.HealthNoQuorum
-		} else if at.Leader == "" && reply.Health == wire.HealthOK {
+		} else if (at.Leader == "" || q.margin < 0) && reply.Health == wire.HealthOK {
 			reply.Health = wire.HealthDegraded
 		}
 		canLose := uint8(min(max(q.margin, 0), math.MaxUint8))

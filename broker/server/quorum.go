@@ -8,9 +8,11 @@ import (
 
 // quorum describes the voters of a group as this node sees them.
 type quorum struct {
-	voters    []string // in ascending order
-	margin    int      // the working voters beyond a majority; negative if there are too few
-	promoting int      // the voters that respond, but whose present replicas have no vote yet
+	voters []string // in ascending order
+	margin int      // the working voters beyond a majority; negative if there are too few
+	// unsure counts the voters that may be part of a leader's quorum all the same: those that respond, but whose present
+	// replicas have no vote yet, and those that were forced out, and so send no reports.
+	unsure int
 }
 
 // quorums describes all groups. During a move it goes by the nodes that really vote, and not by the layout.
@@ -37,13 +39,18 @@ func (s *Server) quorums(members []node.MemberStatus, working map[string]bool) m
 			voters = s.node.Placement(g.ID()).Voters
 		}
 		q := quorum{voters: slices.Sorted(slices.Values(voters)), margin: -(len(voters)/2 + 1)}
+		for _, voter := range voters {
+			if !slices.ContainsFunc(members, func(m node.MemberStatus) bool { return m.Node == voter }) {
+				q.unsure++
+			}
+		}
 		for _, m := range members {
 			switch hasVote := !m.NoVote || votes[m.Node][g.ID()]; {
 			case !slices.Contains(voters, m.Node):
 			case working[m.Node] && hasVote:
 				q.margin++
 			case m.Reachable && !m.Stalled && !hasVote:
-				q.promoting++
+				q.unsure++
 			}
 		}
 		all[g.ID()] = q

@@ -148,6 +148,8 @@ func (d *diagnosis) withoutQuorum(sets []voterSet, out outage) []voterSet {
 	failed := slices.Concat(out.missing, out.empty, out.stalled)
 	leaderless := func(g client.GroupStatus) bool { return atRisk(g) && !d.answers(g.Leader) }
 	for _, affected := range []func(voterSet) bool{
+		// A node that waits for its vote in one group counts as failed, although it works in its other groups.
+		func(v voterSet) bool { return !v.survives(failed) && slices.ContainsFunc(v.groups, leaderless) },
 		func(v voterSet) bool { return !v.survives(failed) },
 		func(v voterSet) bool { return slices.ContainsFunc(v.groups, leaderless) },
 		func(v voterSet) bool { return slices.ContainsFunc(v.groups, atRisk) },

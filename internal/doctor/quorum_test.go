@@ -59,6 +59,12 @@ func (p placed) fail(state string, numbers ...int) placed {
 
 func (p placed) down(numbers ...int) placed { return p.fail("unreachable", numbers...) }
 
+// waits makes a node say that it lacks a vote in some group.
+func (p placed) waits(number int) placed {
+	p.Nodes[number-1].State, p.Nodes[number-1].Info.Votes = "seeding", false
+	return p
+}
+
 // split leaves a group without a leader although its nodes run.
 func (p placed) split(group int) placed {
 	p.Health, p.CanLose, p.Groups[group].CanLose, p.Groups[group].Leader = client.HealthNoQuorum, 0, 0, ""
@@ -97,6 +103,9 @@ func TestQuorumsAreThoseOfTheGroups(t *testing.T) {
 		{spread().down(1).fail("stalled", 5, 6), "no_quorum: group 2 needs 2 of 3 nodes; stalled: n5, n6"},
 		{spread().fail("seeding", 5, 6), "majority_lost: group 2 needs 2 of 3 nodes; started without data: n5, n6"},
 		{spread().fail("seeding", 1, 5).down(6), "no_quorum: group 2 needs 2 of 3 nodes; missing: n6, n5"},
+		// n2 waits for its vote in another group, and leads this one.
+		{place(5, "12345", "213", "345").down(3, 4).waits(2).split(2),
+			"no_quorum: group 2 needs 2 of 3 nodes; missing: n3, n4"},
 		{spread().down(2).split(2),
 			"no_quorum: group 2 needs 2 of 3 nodes; n4, n5, n6 are running, but too few can reach each other"},
 		{spread().behind("n1", 2), ""},
