@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -143,4 +144,29 @@ func TestGraftRefusesBadPages(t *testing.T) {
 			t.Fatalf("%s: rows were written: %v", name, err)
 		}
 	}
+}
+
+func TestClearDropsWholeTables(t *testing.T) {
+	testkit.NotUnderRace(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := openOn(t, vfs.NewMem(), true)
+		defer closeStores(t, s)
+		record, relocation := make([]byte, 1<<20), s.NewRelocation(1)
+		for index := range uint64(3 * bodyFileBytes / len(record)) {
+			relocation.Put(&Placed{Address: Address{Index: index + 1, Length: uint32(len(record))}}, record)
+			if err := relocation.Commit(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		from, to := groupBounds(1)
+		err := errors.Join(relocation.Close(), s.FlushOne(Bodies), s.dbs[Bodies].Compact(t.Context(), from, to, false),
+			s.MarkAbsent(1), s.Clear(t.Context(), 1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := s.dbs[Bodies].Metrics()
+		if left := m.Total().TablesSize; m.Compact.DeleteOnlyCount == 0 || left > 1<<20 {
+			t.Errorf("%d compactions have dropped tables unread, and %d bytes are left", m.Compact.DeleteOnlyCount, left)
+		}
+	})
 }

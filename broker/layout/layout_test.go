@@ -382,6 +382,8 @@ func TestExplain(t *testing.T) {
 			"3 groups to take; group 1: d is copying it, to replace c"},
 		{"a b c d e | abcde abc bca", "silent:e", "d", "does not move while these nodes do not respond: e"},
 		{"a:leaving b c d:added | abc abc", "silent:d", "a", "it waits for d to respond"},
+		{"a b c d:joining | abc abc", "silent:d seeding:d", "d", "it is copying the control group"},
+		{"a b c d:joining | abc abc", "dead:d seeding:d", "d", "sealmq node rm d --force"},
 		{"a:leaving b c d | abc abc", "silent:b", "a", "these do not: b"},
 		{"a:leaving b c d | bcd bcd", "silent:a", "a", "sealmq node rm a --force"},
 		{"a:forced b c d e | cde abc", "silent:ab leaderless:1", "a", "it has no leader"},

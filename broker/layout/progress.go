@@ -170,7 +170,8 @@ func (p *planner) nodeWaitsFor(n *Node, coming []int, groups []string) string {
 	case n.State == storage.NodeAdded && s.Outdated:
 		return "it runs an older version: upgrade it"
 	case n.State == storage.NodeAdded:
-		return fmt.Sprintf("it has not connected: start it, and check that the other nodes can reach %s", n.Peer)
+		return fmt.Sprintf("it has not connected: start it, and check that the other nodes can reach %s. If it is "+
+			"running, their logs say why they refuse it, for example because it belongs to another cluster", n.Peer)
 	case !s.Answers && n.Lost && n.State != storage.NodeForced:
 		return fmt.Sprintf("a recovery has given up its data: reseed it, or run: sealmq node rm %s --force", n.Name)
 	case !s.Answers && n.State == storage.NodeMember && len(coming) == 0:
