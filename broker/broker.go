@@ -55,7 +55,6 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 	b := &Broker{listening: map[string]net.Addr{}, unused: given(&o)}
 	defer func() {
 		if err != nil {
-			node.CorrectCure(err, o.node())
 			b.Close()
 		}
 	}()
@@ -72,6 +71,7 @@ func Open(ctx context.Context, o Options) (_ *Broker, err error) {
 		return nil, err
 	}
 	if err := b.startNode(ctx); err != nil {
+		node.CorrectCure(err, o.node())
 		return nil, err
 	}
 	b.server = b.newServer()

@@ -45,7 +45,7 @@ func TestConfigSaysWhatWasProvisioned(t *testing.T) {
 			t.Errorf("%s says\n%+v, not\n%+v", n.ConfigFile(), got, want)
 		}
 		for _, k := range Keys {
-			if strings.HasSuffix(k.Name, ".post_quantum") || k.Name == "zone" {
+			if strings.HasSuffix(k.Name, ".post_quantum") || k.Name == "zone" || k.Kind == KindRanges {
 				continue // a node of an older version would refuse the file
 			}
 			if s := c.settings[k.Name]; s.origin != "file" && k.Name != "old_root_key" &&
