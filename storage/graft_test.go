@@ -166,7 +166,7 @@ func TestClearDropsWholeTables(t *testing.T) {
 		}
 		m := s.dbs[Bodies].Metrics()
 		if left := m.Total().TablesSize; m.Compact.DeleteOnlyCount == 0 || left > 1<<20 {
-			t.Errorf("%d compactions have dropped tables unread, and %d bytes are left", m.Compact.DeleteOnlyCount, left)
+			t.Errorf("%d compactions dropped tables unread, and %d bytes are left", m.Compact.DeleteOnlyCount, left)
 		}
 	})
 }

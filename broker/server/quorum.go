@@ -10,8 +10,8 @@ import (
 type quorum struct {
 	voters []string // in ascending order
 	margin int      // the working voters beyond a majority; negative if there are too few
-	// unsure counts the voters that may be part of a leader's quorum all the same: those that respond, but whose present
-	// replicas have no vote yet, and those that were forced out, and so send no reports.
+	// unsure counts the voters that may be part of a leader's quorum all the same: those that respond, but whose
+	// present replicas have no vote yet, and those that were forced out, and so send no reports.
 	unsure int
 }
 

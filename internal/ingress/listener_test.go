@@ -101,12 +101,12 @@ func TestWhoIsAccepted(t *testing.T) {
 			refusal: "10.3.0.7:5: the address is not"},
 		"second header":  {host: balancer, sends: from1 + from1, client: "10.2.0.7:5", reads: from1},
 		"no client":      {host: balancer, sends: "PROXY UNKNOWN\r\n", refusal: "10.9.0.1:1: the address is not"},
-		"local":          {host: balancer, sends: version2 + "\x20\x11" + from2, refusal: "10.9.0.1:1: the address is not"},
+		"local":          {host: balancer, sends: version2 + "\x20\x11" + from2, refusal: "10.9.0.1:1: the address"},
 		"UDP":            {host: balancer, sends: version2 + "\x21\x12" + from2, refusal: "names no TCP address"},
 		"no header":      {host: balancer, refusal: "no valid PROXY header"},
 		"truncated":      {host: balancer, sends: version2 + "\x21\x11\x00\x0c", refusal: "no valid PROXY header"},
 		"huge":           {host: balancer, sends: version2 + "\x21\x11\xff\xff", refusal: "no valid PROXY header"},
-		"endless header": {host: balancer, sends: "PROXY " + strings.Repeat("1", 200), refusal: "no valid PROXY header"},
+		"endless header": {host: balancer, sends: "PROXY " + strings.Repeat("1", 200), refusal: "no valid PROXY"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -62,8 +62,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&cfg.TLSCert, "tls-cert", "", "serve HTTPS with the certificate chain in this PEM `FILE`")
 	flags.StringVar(&cfg.TLSKey, "tls-key", "", "PEM `FILE` with the private key of --tls-cert")
 	flags.Var(rangesFlag{&cfg.Ingress.Allow}, "allow", "accept connections only from these IP address `RANGES`")
-	flags.Var(rangesFlag{&cfg.Ingress.Proxies}, "proxies", "address `RANGES` of load balancers that send a PROXY header")
-	flags.Var(rangesFlag{&cfg.ProbeAllow}, "probe-allow", "accept connections to --probe-listen only from these `RANGES`")
+	flags.Var(rangesFlag{&cfg.Ingress.Proxies}, "proxies",
+		"address `RANGES` of load balancers that send a PROXY header")
+	flags.Var(rangesFlag{&cfg.ProbeAllow}, "probe-allow",
+		"accept connections to --probe-listen only from these `RANGES`")
 	flags.StringVar(&cfg.ProbeListen, "probe-listen", "",
 		"also serve /livez and /readyz, and nothing else, on this `ADDRESS` without TLS")
 	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
