@@ -65,11 +65,3 @@ func (all Ranges) String() string {
 	}
 	return strings.Join(texts, ",")
 }
-
-// TOML returns the ranges as a value in a configuration file.
-func (all Ranges) TOML() string {
-	if len(all) == 0 {
-		return `""`
-	}
-	return `["` + strings.ReplaceAll(all.String(), ",", `", "`) + `"]`
-}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/durable"
@@ -127,7 +128,7 @@ func (n *NewNode) literals() (map[string]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot copy the setting %s: %w", key, err)
 		} else if ranges != nil {
-			values[key] = ranges.TOML()
+			values[key] = `["` + strings.ReplaceAll(ranges.String(), ",", `", "`) + `"]`
 		}
 	}
 	return values, nil

@@ -109,6 +109,9 @@ func Read(file string, environment []string, flags map[string]string) (*Config, 
 		s := c.settings[k.Name]
 		if s.origin == "default" && k.Default == "" && !k.optional() {
 			wrong = append(wrong, fail.ConfigProblem{File: file, Key: k.Name, Reason: "is missing: " + k.Help})
+		} else if s.origin != "default" && k.Kind == KindRanges && s.text == "" {
+			wrong = append(wrong, c.Problem(k.Name,
+				"is an empty list, which could mean nobody or everybody; list a range, or remove it"))
 		} else if err := k.Check(s.text); err != nil {
 			wrong = append(wrong, c.Problem(k.Name, err.Error()))
 		}

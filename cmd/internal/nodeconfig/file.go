@@ -114,9 +114,6 @@ func settingText(k Key, v any) (string, error) {
 const rangesExample = `a list like ["10.2.0.0/16", "2001:db8::/32"]`
 
 func rangesText(list []any) (string, error) {
-	if len(list) == 0 {
-		return "", errors.New("is an empty list, which could mean nobody or everybody; list a range, or remove it")
-	}
 	items := make([]string, len(list))
 	for i, item := range list {
 		if items[i], _ = item.(string); items[i] == "" {

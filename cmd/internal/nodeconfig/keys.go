@@ -330,9 +330,6 @@ func (k Key) TOML(text string) string {
 		return strconv.FormatInt(k.Number(text), 10)
 	case KindSwitch:
 		return text
-	case KindRanges:
-		ranges, _ := ingress.ParseRanges(text)
-		return ranges.TOML()
 	}
 	return strconv.Quote(text)
 }
