@@ -23,7 +23,7 @@ PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
 RACED = $(filter-out ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
-SOAK = $(RANDOM) ./broker/clustertest ./broker/server ./internal/prove
+SOAK = $(RANDOM) ./client/clienttest ./broker/clustertest ./broker/server ./internal/prove
 
 # SIM builds the simulator and starts it. If EXACT is not possible with this Go, it says so and runs without.
 SIM_BUILD = $(GO) test -vet=off -c ./internal/sim

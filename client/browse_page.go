@@ -105,7 +105,7 @@ func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error)
 	}
 	if b.Message != nil {
 		r := p.readerOf(b.State)
-		err := r.name(b.Message, b.session, r.c.now())
+		err := r.name(ctx, b.Message, b.session, r.c.now())
 		if err != nil {
 			err = r.nameImported(ctx, b.Message, b.session, err)
 		}

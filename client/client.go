@@ -40,6 +40,7 @@ type Client struct {
 	receiptTargets receiptTargets
 	suspects       suspects
 	keeper         keyKeeper
+	directory      directory
 	rig            *rig.Rig  // nil but with a cluster of package clienttest
 	recorder       *recorder // nil but behind a message that a test has made
 
@@ -89,6 +90,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 			option(c)
 		}
 	}
+	c.directory.c = c
 	opts.Pins.store.LogTo(c.log)
 	known := &knownNodes{context: opts.nodesFrom, learned: opts.nodesLearned, cluster: opts.Cluster, log: c.log}
 	c.transport = transport.New(transport.Config{
@@ -275,7 +277,7 @@ func (c *Client) dropIdleMailboxLocked() {
 
 func (c *Client) sayMoved(to *pinstore.Claim) {
 	fingerprint := envelope.Fingerprint(to.Key)
-	c.log.Warn("an identity has a new key, signed by its previous key", "fingerprint", fingerprint)
+	c.log.Warn("an identity has a new key, signed by its previous key or its organisation", "fingerprint", fingerprint)
 	c.emit(Event{Kind: EventNewKey, Name: to.Name, Fingerprint: fingerprint})
 }
 

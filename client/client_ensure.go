@@ -263,6 +263,9 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	if err == nil && known.consent != consentCurrent && needsConsent(w.spec.Settings) {
 		differs = true
 	}
+	if err == nil && !known.extends && extendsKeys(w.spec.settings()) {
+		differs = true
+	}
 	if err == nil && known.staleTTL && !differs {
 		if differs = lifeToSign(w.spec.settings()) > 0; !differs {
 			known, err = box.renewTTL(ctx, known)
@@ -278,7 +281,8 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	e.answered()
 	w.ID, w.Changed = known.ref.ID, differs || known.record == nil
-	if !w.Changed && !known.behind && known.record.NotAfter.Sub(e.c.now()) > recordLength/2 {
+	if !w.Changed && !known.behind && !known.lacksExtension() &&
+		halfLeft(known.record.Signed(), known.record.UsableUntil(), e.c.now()) {
 		return nil
 	}
 	if known, err = box.rotate(ctx, known, w.spec.policy()); err != nil {
@@ -352,6 +356,11 @@ func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error
 		noteLife(k.ring, life.Truncate(time.Minute), now)
 		k.item.SignedLife, err = owner.SignLife(id, life)
 	}
+	if err == nil && extendsKeys(settings) {
+		var signed []byte
+		signed, err = extend(owner, k.record, lifeToSign(settings))
+		k.item.SetExtension(signed)
+	}
 	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
 		k.item.Keyring, err = owner.SealKeyring(id, k.ring.Marshal())
 	}
@@ -365,6 +374,8 @@ func (c *Client) storeFirstKeys(all []wanted) (keys []*firstKeys) {
 	for _, w := range all {
 		k := &firstKeys{wanted: w}
 		switch err := k.generate(c.opts.Identity, c.now()); {
+		case errs.Is(err, CodeBadRequest):
+			k.Err = err
 		case err != nil:
 			k.Err = errs.New(CodeInternal, err, "cannot generate keys")
 		case k.inCluster():

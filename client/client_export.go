@@ -35,6 +35,9 @@ type TransferOptions struct {
 	// delayed message that is in the mailbox but not in the export. Such a message was cancelled in the old cluster, or
 	// was sent after the export was created. The import does not delete it; see [Client.CancelScheduled].
 	Unmatched func(mailbox string, seq uint64)
+	// Unverified lets [Unpack] open the messages of senders that are not pinned, although the identity enforces signed
+	// names. Unpack cannot look names up, so a node may have forged such a message. The senders are not pinned.
+	Unverified bool
 }
 
 // A Transfer counts the messages of one mailbox in an export or import.
@@ -151,7 +154,8 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		return m, nil
 	}
 	// The export vouches for this very record, so it is checked apart from what the client is resolving meanwhile.
-	if shown, err := (&mailbox{c: c, name: name, slot: box.slot}).learn(&reply, c.Incarnation(), before); err != nil {
+	apart := &mailbox{c: c, name: name, slot: box.slot}
+	if shown, err := apart.learn(ctx, &reply, c.Incarnation(), before); err != nil {
 		return nil, err
 	} else if c.isNamesake(shown.signer) {
 		e := shown.signer.Namesake()
@@ -359,6 +363,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 		return errs.New(CodeConfig, err, "")
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
+	c.directory.c, c.directory.unverified = c, o.Unverified
 	defer opts.Pins.Sync()
 	var pieces spool
 	defer pieces.close()
@@ -392,7 +397,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 					Due:  transport.TimeOf(it.DueMillis),
 					Dead: it.Dead != 0, Retained: acked[it.Seq] != 0,
 				}
-				if u.Err = r.unpack(u, it.Body, &pieces); m.closed && errs.Is(u.Err, CodeNoKey) {
+				if u.Err = r.unpack(ctx, u, it.Body, &pieces); m.closed && errs.Is(u.Err, CodeNoKey) {
 					u.Err = needsFormerKey(m.record.Owner().Key)
 				}
 				if err := fn(u); err != nil {

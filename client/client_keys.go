@@ -20,11 +20,12 @@ import (
 // owner renews them. away reports that the keys expire within 10 days, which means that the owner has not done so for
 // about two weeks or more.
 func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time, away bool, err error) {
-	_, record, err := c.unpinnedRecord(ctx, mailbox)
+	reply, record, err := c.unpinnedRecord(ctx, mailbox)
 	if record == nil {
 		return time.Time{}, false, err
 	}
-	return record.NotAfter, record.NotAfter.Sub(c.now()) <= keysEndSoon, nil
+	record.Extend(reply.Extension()) // Senders too ignore an extension that is missing or invalid.
+	return record.UsableUntil(), record.UsableUntil().Sub(c.now()) <= keysEndSoon, nil
 }
 
 const (
@@ -150,7 +151,7 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	for i, item := range items {
 		results[i].Name = item.Name
 		// The record only says where to look. keep asks for it again, and checks it.
-		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record) {
+		if record, err := envelope.ParseKeyRecord(item.Record); err == nil && !c.mayBeDue(record, item.Extension()) {
 			continue
 		}
 		places <- struct{}{}
@@ -163,9 +164,13 @@ func (c *Client) renewDue(ctx context.Context, items []wire.KeyRecordItem) []Res
 	return results
 }
 
-// mayBeDue reports whether the owner may have to replace a key record.
-func (c *Client) mayBeDue(record *envelope.KeyRecord) bool {
-	return isAging(record, c.now()) || record.Version < firstVersion(c.Incarnation()) ||
+// mayBeDue reports whether the owner may have to replace or extend a key record.
+func (c *Client) mayBeDue(record *envelope.KeyRecord, extension []byte) bool {
+	aging := isAging(record, c.now())
+	if extension != nil {
+		aging = !restsOnExtension(record, extension, c.now())
+	}
+	return aging || record.Version < firstVersion(c.Incarnation()) ||
 		record.Owner().Key != c.opts.Identity.PublicKey()
 }
 
@@ -190,7 +195,7 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	if err == nil && isAging(r.known.record, c.now()) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
 		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
-			r.known.record.NotAfter.Format(time.DateOnly))
+			r.known.record.UsableUntil().Format(time.DateOnly))
 		return e
 	}
 	return err

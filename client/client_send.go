@@ -115,29 +115,20 @@ func (c *Client) Fanout(ctx context.Context, mailboxes []string, body []byte, op
 ) ([]FanoutResult, error) {
 	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
 	f.message.setOptions(opts)
-	to, err := f.run(ctx, mailboxes)
-	results := make([]FanoutResult, len(mailboxes))
-	seen := make(map[string]bool, len(to))
-	for i, name := range mailboxes {
-		results[i] = FanoutResult{Mailbox: name, Err: err}
-		if r := to[name]; r != nil {
-			results[i] = r.result(name)
-		} else if !seen[name] {
-			f.tell(results[i])
-		}
-		results[i].Repeated, seen[name] = seen[name], true
-		if f.message.then != nil {
-			f.message.then(results[i].Sent, results[i].Err)
-		}
-	}
+	results, err := f.send(ctx, mailboxes)
 	if err != nil {
 		return results, err
 	}
+	return results, firstFailure(results)
+}
+
+// firstFailure returns nil if all mailboxes have the message.
+func firstFailure(results []FanoutResult) error {
 	failed := slices.DeleteFunc(slices.Clone(results), func(r FanoutResult) bool { return r.Err == nil })
-	if len(failed) > 0 {
-		err = fmt.Errorf("%d of %d mailboxes failed; first error: %w", len(failed), len(results), failed[0].Err)
+	if len(failed) == 0 {
+		return nil
 	}
-	return results, err
+	return fmt.Errorf("%d of %d mailboxes failed; first error: %w", len(failed), len(results), failed[0].Err)
 }
 
 // Request sends a message and waits for the reply that its receiver sends with [Message.Reply]. The returned reply has

@@ -41,6 +41,7 @@ type fakeCluster struct {
 	boxes     map[string]*fakeBox
 	origins   map[[16]byte]wire.Origin // by session
 	grants    []wire.Grant
+	signed    [][]byte // the statements with which nodes answer every lookup
 	limits    wire.Limits
 	skew      time.Duration
 	ttl       time.Duration

@@ -34,7 +34,16 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 		return f.create(c.principal, m)
 	case *wire.MailboxEnsure:
 		return c.ensure(m)
+	case *wire.StatementList:
+		return &wire.StatementListReply{Statements: f.signed}
 	case *wire.MailboxList:
+		if m.Topic() != "" { // This node lists more than it was asked for.
+			reply := new(wire.MailboxListReply)
+			for _, b := range f.boxes {
+				reply.Items = append(reply.Items, *b.info())
+			}
+			return reply
+		}
 		if no := f.notLeader(c.node, m.Group); no != nil {
 			return no
 		}

@@ -17,13 +17,34 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// fanout is one call of [Client.Fanout].
+// fanout is one call of [Client.Fanout] or [Client.Publish].
 type fanout struct {
 	c       *Client
 	message Pending // what every recipient begins with
 	content envelope.Message
 	share   func() (*envelope.Shared, error) // seals content, once
 	turn    chan struct{}                    // full while the function of OnResult runs
+	topic   *subscribers                     // nil unless the message is published
+}
+
+// send returns a result for each name. After an error, nothing was sent.
+func (f *fanout) send(ctx context.Context, mailboxes []string) ([]FanoutResult, error) {
+	to, err := f.run(ctx, mailboxes)
+	results := make([]FanoutResult, len(mailboxes))
+	seen := make(map[string]bool, len(to))
+	for i, name := range mailboxes {
+		results[i] = FanoutResult{Mailbox: name, Err: err}
+		if r := to[name]; r != nil {
+			results[i] = r.result(name)
+		} else if !seen[name] {
+			f.tell(results[i])
+		}
+		results[i].Repeated, seen[name] = seen[name], true
+		if f.message.then != nil {
+			f.message.then(results[i].Sent, results[i].Err)
+		}
+	}
+	return results, err
 }
 
 // tell calls the function of [OnResult], if there is one.
@@ -251,9 +272,20 @@ func (r *recipient) prepare(ctx context.Context) error {
 		return err
 	}
 	defer r.box.require(r.extra.requiredOwner())()
+	topic := r.of.topic
+	if topic != nil {
+		done, err := topic.expect(ctx, r.box)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
 	err := r.resolve(ctx)
 	if err != nil && errs.As(err).Retryable {
 		err = r.resolve(ctx) // the leader may be known by now, and a later attempt would store the body again
+	}
+	if err == nil && topic != nil {
+		err = topic.admits(ctx, r.session.owner, r.box.name)
 	}
 	return err
 }

@@ -109,6 +109,9 @@ func (in *importer) bringSettings(ctx context.Context) error {
 	if needsConsent(m.Settings) {
 		m.SetReceiptConsent(in.info.ReceiptConsent()) // never a new one: the setting is only the old nodes' word
 	}
+	if extendsKeys(m.Settings) {
+		m.SetExtension(in.info.Extension())
+	}
 	return in.ask(ctx, m, &wire.Done{})
 }
 

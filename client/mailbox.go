@@ -51,6 +51,8 @@ type mailbox struct {
 	wanted   atomic.Pointer[pinstore.Expected] // the owner that a message demands while it waits for a session
 	warned   atomic.Int64                      // when warnAway last said something, unix nanoseconds
 
+	publishing atomic.Int32 // calls of Publish that need a signed owner, so that no other is pinned meanwhile
+
 	answers answers // see Client.Request
 
 	mu      sync.Mutex
@@ -144,11 +146,12 @@ func (b *mailbox) ask(ctx context.Context) (*resolved, error) {
 	if reply.TimeMillis != 0 {
 		b.c.transport.NoteTime(reply.TimeMillis)
 	}
-	return b.learn(&reply, conn.Hello.Incarnation, before)
+	return b.learn(ctx, &reply, conn.Hello.Incarnation, before)
 }
 
 // learn checks an answer and stores it. Calls come one at a time, through resolving.
-func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *pinstore.Record) (*resolved, error) {
+func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnation uint64, before *pinstore.Record,
+) (*resolved, error) {
 	next := &resolved{
 		ref:   wire.MailboxRef{Slot: b.slot, ID: reply.ID},
 		owner: reply.Owner, at: b.c.now(), version: reply.RecordVersion,
@@ -175,7 +178,8 @@ func (b *mailbox) learn(reply *wire.ResolveReply, incarnation uint64, before *pi
 		next.signer = new(pinstore.NewClaim(owner.Subject, owner.Key, reply.Owner, reply.Lineage()))
 		next.mayReplace = b.c.opts.Identity != nil && reply.MayReplace(b.c.opts.Identity.PublicKey())
 	}
-	if err := b.accept(next, before); err != nil {
+	next.learnExtension(reply.Extension())
+	if err := b.accept(ctx, next, before); err != nil {
 		return nil, err
 	}
 	next.consent = consentOf(b.name, reply, next.signer)
@@ -271,7 +275,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	}
 	known := b.current()
 	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
-		b.c.now().After(known.record.NotAfter) || b.c.transport.ClocksFarApart() {
+		b.c.now().After(known.record.UsableUntil()) || b.c.transport.ClocksFarApart() {
 		fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
 		switch {
 		case err == nil:
@@ -286,6 +290,11 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	if b.c.isNamesake(known.signer) && !(known.behind && b.c.is(known.newest.Owner, known.newest.Key)) {
 		b.outdated(known.ref)
 		return nil, known.signer.Namesake()
+	}
+	if known.signer != nil { // A node that stops answering must not make a statement last longer.
+		if _, err := b.c.directory.checkOwner(ctx, known.signer, b.name, false); err != nil {
+			return nil, err
+		}
 	}
 	now := b.c.now()
 	stage := b.stage.Load()
@@ -310,7 +319,7 @@ const keysEndSoon = 10 * 24 * time.Hour
 
 // warnAway logs once a day that the owner of the mailbox has not received for long.
 func (b *mailbox) warnAway(known *resolved, now time.Time) {
-	until := known.record.NotAfter
+	until := known.record.UsableUntil()
 	if until.Sub(now) > keysEndSoon || now.UnixNano()-b.warned.Load() < int64(24*time.Hour) {
 		return
 	}
@@ -373,7 +382,7 @@ func (b *mailbox) newest() (newest *pinstore.Record, err error) {
 //
 // It lets a record of a namesake pass without pinning it, so that the mailbox can be taken back. Whoever seals or opens
 // must ask isNamesake.
-func (b *mailbox) accept(next *resolved, before *pinstore.Record) error {
+func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.Record) error {
 	refused := next.follow(before, b.c.opts.Cluster)
 	if next.record == nil {
 		return refused
@@ -401,18 +410,22 @@ func (b *mailbox) accept(next *resolved, before *pinstore.Record) error {
 		}
 		return refused
 	}
-	if err := b.pinOwner(next); err != nil {
+	if err := b.pinOwner(ctx, next); err != nil {
 		return pinstore.CallError(err)
 	}
 	return refused
 }
 
-// pinOwner compares the owner of a key record with the pins, and pins what is new: owner, key and record.
-func (b *mailbox) pinOwner(next *resolved) error {
-	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&pinstore.OwnerClaim{
-		Claim: *next.signer, Cluster: b.c.opts.Cluster, Mailbox: b.name, Me: b.c.name(),
-		Wanted: b.wanted.Load(), Asker: b.c.askers.of(b.name), KnownOnly: b.c.opts.KnownOnly,
-	}, next.record, next.newest)
+// pinOwner compares the owner of a key record with what its organisation has signed, and with the pins. It pins what
+// is new: owner, key and record.
+func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
+	claim, err := b.c.directory.checkOwner(ctx, next.signer, b.name, b.publishing.Load() > 0)
+	if err != nil {
+		return err
+	}
+	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
+	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.of(b.name)
+	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.record, next.newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)
 	}
@@ -478,6 +491,9 @@ func (b *mailbox) set(ctx context.Context, id [16]byte, settings []Setting) erro
 		return err
 	}
 	if err := b.signConsent(ctx, m); err != nil {
+		return err
+	}
+	if err := b.signExtension(ctx, m); err != nil {
 		return err
 	}
 	if err := b.signLife(ctx, m); err != nil {
@@ -594,6 +610,7 @@ type resolved struct {
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
+	extends   bool          // the owner has chosen keys-last=ttl
 	consent   consent       // to signed receipts
 	shortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
 

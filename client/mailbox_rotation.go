@@ -76,7 +76,7 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
 			b.c.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
-			if known.version < known.leastVersion(ring) {
+			if known.version < known.leastVersion(ring) || known.extends {
 				pause = keepAgainAfter
 			}
 		}
@@ -127,7 +127,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	}
 	if plan := known.planKeys(ring, now); plan.waits || !plan.due && known.version >= least {
 		b.tidy(ctx, known, ring)
-		return known, nil
+		return b.renewExtension(ctx, known)
 	}
 	// The private keys must be on disk, and read back from there, before anybody can seal to them.
 	var plan keyPlan
@@ -176,7 +176,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 			"epoch", plan.epochs[len(plan.epochs)-1].Number)
 	}
 	b.tidy(ctx, known, ring)
-	return known, nil
+	return b.renewExtension(ctx, known)
 }
 
 // errOtherKeeper means that another process with the same keyring has published a key record in the meantime.

@@ -37,6 +37,7 @@ type Message struct {
 	Sender       string    // the name of the sender's identity
 	SenderKey    [32]byte
 	Trust        string // how the sender was verified: TrustPinned, TrustNew or TrustFormer
+	Signed       bool   // the sender's organisation has signed its name, and that statement has not expired
 	SentAt       time.Time
 	Body         []byte // nil for a large message; see [Large]
 	ContentType  string

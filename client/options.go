@@ -78,6 +78,9 @@ type Options struct {
 	// KnownOnly disables trust on first use: the client refuses senders and mailbox owners that are not already pinned.
 	// See [Pins.Add].
 	KnownOnly bool
+	// Organisations makes other organisations the authorities for their own names. If it is nil, a context supplies
+	// those of "sealmq trust org add". The client's own organisation is in its certificate.
+	Organisations []Organisation
 
 	// SessionFor is the lifetime of a session, the symmetric key that seals messages to one mailbox. The range is 2
 	// minutes to 24 hours. By default, the first session lasts 10 minutes and later sessions last an hour. Each session
@@ -153,7 +156,7 @@ func (o Options) fill() (Options, error) {
 			return o, err
 		}
 	}
-	if err := o.checkFormerKeys(); err != nil {
+	if err := cmp.Or(o.checkFormerKeys(), checkOrganisations(o.Organisations)); err != nil {
 		return o, err
 	}
 	if o.certificate == nil && o.Certificate != nil {
@@ -253,6 +256,11 @@ func (o Options) merge(file *Context) (Options, error) {
 	}
 	if o.KeyStore == nil {
 		if o.KeyStore, err = OpenKeyStore(filepath.Join(dir, keyringDir)); err != nil {
+			return o, err
+		}
+	}
+	if o.Organisations == nil {
+		if o.Organisations, err = ReadOrganisations(dir); err != nil {
 			return o, err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -184,7 +185,7 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no
 	}
-	if err := r.name(m, session, now); err != nil {
+	if err := r.name(ctx, m, session, now); err != nil {
 		if err = r.nameImported(ctx, m, session, err); err != nil {
 			return nil, refuseName(err, m.Attempt)
 		}
@@ -319,19 +320,25 @@ func tooNew(err error) *Error {
 // need time to get it.
 const formerFor = 24 * time.Hour
 
-// judged is what was decided about the sender of a session. It holds until the pins change.
+// judged is what was decided about the sender of a session. It holds until the pins change, or until again.
 type judged struct {
 	pinstore.Standing
 	revision uint64
+	again    time.Time
 	refused  *Error
+	signed   bool
+
+	// If the name must be signed and is only pinned, messages that were stored after storedBy fail with unsigned.
+	unsigned *Error
+	storedBy time.Time
 }
 
 // name says in a message that has opened who its sender is, or returns why it is not shown.
-func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
+func (r *reader) name(ctx context.Context, m *Message, s *acceptedSession, now time.Time) *Error {
 	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
-	if j == nil || j.revision != revision {
-		j = &judged{revision: revision}
-		if j.Standing, j.refused = r.judge(&s.sender); j.refused == nil || j.refused.Code == CodeKeyChanged {
+	if j == nil || j.revision != revision || !now.Before(j.again) {
+		j = new(r.judge(ctx, &s.sender, now))
+		if j.revision = revision; j.refused == nil || j.refused.Code == CodeKeyChanged {
 			s.judged.Store(j)
 		}
 	}
@@ -339,29 +346,33 @@ func (r *reader) name(m *Message, s *acceptedSession, now time.Time) *Error {
 		return j.refused
 	}
 	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
-	switch m.session = s; j.Trust {
-	case TrustNew:
-		m.stranger = true
-	case TrustFormer:
-		if s.imported.Load() {
-			m.Principal = ""
-		}
-		stored := m.StoredAt
-		if m.Principal == "" { // an import may have stored it anew
-			stored = m.SentAt
-		}
-		// When the message was stored is the nodes' word, so this machine's clock sets an end too.
-		if end := j.Replaced.Add(formerFor); stored.After(end) || !r.expired && now.After(end.Add(r.longestTTL())) {
-			return s.sender.Replaced()
-		}
+	m.session, m.Signed, m.stranger = s, j.signed, j.Trust == TrustNew && j.unsigned == nil
+	switch {
+	case j.Trust == TrustFormer && !r.storedBy(m, s, j.Replaced.Add(formerFor), now):
+		return s.sender.Replaced()
+	case j.unsigned != nil && r.c.transport != nil && !r.storedBy(m, s, j.storedBy, now): // Unpack is offline.
+		return j.unsigned
 	}
 	return nil
+}
+
+// storedBy reports whether a message was stored by a time. That is the nodes' word, so this machine's clock sets an end
+// too.
+func (r *reader) storedBy(m *Message, s *acceptedSession, end, now time.Time) bool {
+	if s.imported.Load() {
+		m.Principal = ""
+	}
+	stored := m.StoredAt
+	if m.Principal == "" { // an import may have stored it anew
+		stored = m.SentAt
+	}
+	return !stored.After(end) && (r.expired || !now.After(end.Add(r.longestTTL())))
 }
 
 // nameImported gives a message that name has refused a second chance, if its storage time may be that of an import. An
 // import keeps the session ids, so the client can still remember a session with the principal that it had before.
 func (r *reader) nameImported(ctx context.Context, m *Message, s *acceptedSession, refused *Error) *Error {
-	if m.Trust != TrustFormer || m.Principal == "" {
+	if m.Trust == "" || m.Principal == "" { // Nothing but the time can have refused a sender that name has set.
 		return refused
 	}
 	var reply wire.SessionGetReply
@@ -373,7 +384,7 @@ func (r *reader) nameImported(ctx context.Context, m *Message, s *acceptedSessio
 		return refused
 	}
 	s.imported.Store(true)
-	return r.name(m, s, r.c.now())
+	return r.name(ctx, m, s, r.c.now())
 }
 
 // longestTTL returns the longest TTL that a message in the mailbox can have. The setting may have been higher before.
@@ -384,19 +395,18 @@ func (r *reader) longestTTL() time.Duration {
 	return max(r.known.ttl, r.keys.Life)
 }
 
-func (r *reader) judge(sender *pinstore.Claim) (pinstore.Standing, *Error) {
+func (r *reader) judge(ctx context.Context, sender *pinstore.Claim, now time.Time) (j judged) {
 	c := r.c
-	if sender.Name == c.name() {
-		return r.judgeOwnName(sender)
+	if sender.Name != c.name() {
+		return c.directory.judgeSender(ctx, sender)
 	}
-	s, err := c.opts.Pins.store.JudgeSender(sender, c.opts.KnownOnly)
-	if err != nil {
-		return s, pinstore.CallError(err)
+	j.Standing, j.refused = r.judgeOwnName(sender)
+	if m, _ := c.opts.certificate.Membership(); m != nil && m.Name != nil && j.Trust == TrustPinned {
+		self := c.self()
+		j.signed = slices.Contains(self.Keys(), m.Name.Key) && now.Before(m.Name.Until)
 	}
-	if s.Moved {
-		c.sayMoved(sender)
-	}
-	return s, nil
+	j.again = now.Add(statementsFresh)
+	return j
 }
 
 // judgeOwnName takes the identity's key and its former ones. A host that has nothing but identity.key learns those from
@@ -447,7 +457,7 @@ func (r *reader) linked(m *Message, session *envelope.ReceiveSession, h *wire.Cl
 }
 
 // unpack opens a body that checkPage has passed.
-func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
+func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *spool) error {
 	var item wire.DeliverItem
 	item.Header, item.Sealed, _ = wire.CutClearHeader(body)
 	u.ID = MessageID(item.Header.ID)
@@ -475,7 +485,7 @@ func (r *reader) unpack(u *Unpacked, body []byte, pieces *spool) error {
 	if no := r.unseal(&m, session, &item, now); no != nil {
 		return no.err
 	}
-	if err := r.name(&m, known, now); err != nil {
+	if err := r.name(ctx, &m, known, now); err != nil {
 		return err
 	}
 	if m.large != nil {

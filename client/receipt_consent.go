@@ -85,6 +85,9 @@ func (b *mailbox) signConsent(ctx context.Context, m *wire.MailboxSet) error {
 // has signed. A consent would otherwise lapse when the former key drops out of the lineage.
 func (b *mailbox) renewSignatures(ctx context.Context, known *resolved) (*resolved, error) {
 	known, err := b.renewTTL(ctx, known)
+	if err == nil {
+		known, err = b.renewExtension(ctx, known)
+	}
 	if err != nil || known.consent != consentFormer || !b.owns(known) {
 		return known, err
 	}

@@ -281,7 +281,7 @@ func openSendSession(id *envelope.Identity, known *resolved, now time.Time, last
 	}
 	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNoEpoch) {
 		return nil, errs.NoKey(known.owner,
-			"the mailbox's keys expired on "+known.record.NotAfter.UTC().Format(time.DateOnly))
+			"the mailbox's keys expired on "+known.record.UsableUntil().UTC().Format(time.DateOnly))
 	}
 	return nil, errs.New(CodeBadSeal, err, "cannot open a session with the mailbox's key record")
 }

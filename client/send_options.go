@@ -27,6 +27,7 @@ type sendOptions struct {
 	headers              Headers
 
 	owner    *pinstore.Expected // nil: whoever the pins take
+	allowed  []string           // see AllowOwners
 	piecesTo *pinstore.Claim    // of an upload: the owner that its first piece is sealed to
 
 	order    messageOrder

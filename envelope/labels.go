@@ -16,6 +16,7 @@ const (
 	labelEpochKeyID = "sealmq/epoch-key-id/v1"
 	labelKeyRecord  = lineage.LabelKeyRecord
 	labelLife       = "sealmq/life/v1"
+	labelExtension  = "sealmq/key-extension/v1"
 	labelExport     = "sealmq/export/v1"
 	labelKeyringKey = "sealmq/kept-keys-key/v1"
 	labelKeyring    = "sealmq/kept-keys/v1"   // AAD

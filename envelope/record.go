@@ -51,6 +51,7 @@ type KeyRecord struct {
 	Statement []byte        // the owner's statement; Sign sets it
 
 	owner     *Statement
+	extended  time.Time // see Extend
 	signature [signatureBytes]byte
 	hash      [32]byte // of the signed bytes, which are not kept: a sender to many mailboxes holds many records
 	verified  uint32   // atomic: Verify or Sign has checked the signature, see Verify
@@ -214,7 +215,7 @@ func (k *KeyRecord) Hash() [32]byte {
 func (k *KeyRecord) WithoutKeys() *KeyRecord {
 	return &KeyRecord{
 		MailboxID: k.MailboxID, Name: k.Name, Version: k.Version, Previous: k.Previous, NotAfter: k.NotAfter,
-		Policy: k.Policy, owner: k.owner, hash: k.hash,
+		Policy: k.Policy, owner: k.owner, hash: k.hash, extended: k.extended,
 	}
 }
 

@@ -91,8 +91,8 @@ func newSessionHeader(rec *KeyRecord, epoch EpochPublic, now time.Time, lifetime
 		return SessionHeader{}, fmt.Errorf("session lifetime of %v: %w", lifetime, ErrTooLarge)
 	}
 	end := now.Add(lifetime)
-	if rec.NotAfter.Before(end) {
-		end = rec.NotAfter
+	if until := rec.UsableUntil(); until.Before(end) {
+		end = until
 	}
 	end = fromMinutes(minutes(end))
 	if !end.After(now) {

@@ -45,7 +45,7 @@ func (k *KeyRecord) checkVerified(now time.Time) error {
 	if _, err := k.signed(); err != nil {
 		return &RecordError{err}
 	}
-	if err := checkNotAfter(now, k.NotAfter); err != nil {
+	if err := checkNotAfter(now, k.UsableUntil()); err != nil {
 		return &RecordError{err}
 	}
 	return nil
@@ -55,7 +55,7 @@ func (k *KeyRecord) checkVerified(now time.Time) error {
 // until a newer one begins or the record expires, so senders can still send while the owner is offline for weeks.
 // Senders that keep their sessions until [SendSession.RenewAt] switch to a new epoch at different times.
 func (k *KeyRecord) Choose(now time.Time) (EpochPublic, error) {
-	if err := checkNotAfter(now, k.NotAfter); err != nil {
+	if err := checkNotAfter(now, k.UsableUntil()); err != nil {
 		return EpochPublic{}, &RecordError{err}
 	}
 	for i := len(k.Epochs) - 1; i >= 0; i-- {

@@ -50,6 +50,7 @@ const (
 	tableQuota       = 0x7a
 	tablePerson      = 0x7b
 	tableIssuer      = 0x7c
+	tableStatement   = 0x7d
 
 	tableReceipt        = 0x62
 	tableReceiptQueue   = 0x63

@@ -51,6 +51,49 @@ func (r Reader) Occupied(from uint64, limit int, fn func(*Mailbox, *MailboxState
 	return rest, err
 }
 
+// Surveyed is like [Reader.Occupied], but also calls fn with each empty mailbox whose key record may expire before a
+// time in Unix minutes.
+func (r Reader) Surveyed(from uint64, limit int, keysBefore uint32, fn func(*Mailbox, *MailboxState) error,
+) (rest uint64, err error) {
+	table := r.key(nil, tableState)
+	states, err := r.state.NewIter(&pebble.IterOptions{LowerBound: table, UpperBound: after(table)})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = closeAfter(states, err) }()
+	var (
+		buf [maxKey]byte
+		m   Mailbox
+		s   MailboxState
+	)
+	err = r.scan(r.key(nil, tableMailbox).u64(from), after(r.key(nil, tableMailbox)), func(k, row []byte) (err error) {
+		m.Number = binary.BigEndian.Uint64(k[3:])
+		if limit--; limit < 0 {
+			rest = m.Number
+			return ErrStop
+		}
+		var state []byte // A mailbox that never had a message has no such row.
+		if at := r.key(buf[:], tableState).u64(m.Number); states.SeekGE(at) && bytes.Equal(states.Key(), at) {
+			state, err = states.ValueAndErr()
+		}
+		empty := state == nil || emptyState(state)
+		lasts := len(row) > 4 && row[0] == expiryVersion && binary.BigEndian.Uint32(row[1:]) >= keysBefore
+		if err = errors.Join(err, states.Error()); err != nil || empty && lasts {
+			return err
+		}
+		if err := m.decode(row); err != nil || empty && m.KeyVersion == 0 {
+			return err
+		}
+		if s = NewMailboxState(); state != nil {
+			if err := s.decode(state); err != nil {
+				return err
+			}
+		}
+		return fn(&m, &s)
+	})
+	return rest, err
+}
+
 // Waiter is an unacknowledged message that is ready, leased, or delayed by a receiver.
 type Waiter struct {
 	Seq                uint64 // 0 if there is no such message

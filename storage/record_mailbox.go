@@ -26,7 +26,12 @@ type Mailbox struct {
 	SignedLife []byte
 	// ReceiptConsent is the owner's signed consent to signed receipts, which its receivers verify. It may be nil.
 	ReceiptConsent []byte
-	Imported       Imported
+	// KeysUntil is when the current key record expires, in Unix minutes. It is 0 if the record was published before
+	// feature level 4.
+	KeysUntil uint32
+	// Extension is the newest extension of a key record that the owner has signed, which senders verify. It may be nil.
+	Extension []byte
+	Imported  Imported
 	// IdentityMillis is when Identity replaced an earlier key, or 0 if it is the original key.
 	IdentityMillis int64
 	Lineage        []byte // of Identity, for senders to verify; nil if there is none
@@ -46,6 +51,9 @@ type Setting struct {
 }
 
 func (m *Mailbox) append(dst []byte) []byte {
+	if m.KeysUntil != 0 || len(m.Extension) > 0 {
+		dst = codec.AppendBytes8(codec.AppendU32(append(dst, expiryVersion), m.KeysUntil), m.Extension)
+	}
 	if len(m.ReceiptConsent) > 0 {
 		dst = codec.AppendBytes8(append(dst, consentVersion), m.ReceiptConsent)
 	}
@@ -82,6 +90,15 @@ func (m *Mailbox) append(dst []byte) []byte {
 
 func (m *Mailbox) decode(row []byte) error {
 	r := codec.NewReader(row)
+	var keysUntil uint32
+	var extension []byte
+	if len(row) > 0 && row[0] == expiryVersion {
+		r.U8()
+		if keysUntil, extension = r.U32(), append(extension, r.Bytes8()...); keysUntil == 0 && extension == nil {
+			r.Fail(errValue)
+		}
+		row = row[len(row)-r.Len():]
+	}
 	var consent []byte
 	if len(row) > 0 && row[0] == consentVersion {
 		r.U8()
@@ -110,6 +127,7 @@ func (m *Mailbox) decode(row []byte) error {
 	*m = Mailbox{Number: m.Number, ID: r.Array16(), Name: string(r.Bytes8()), Owner: string(r.Bytes8())}
 	m.CreatedMillis, m.KeyVersion, m.Imported = int64(r.Uvarint()), r.Uvarint(), imported
 	m.IdentityMillis, m.Lineage, m.ReceiptConsent = since, lineage, consent
+	m.KeysUntil, m.Extension = keysUntil, extension
 	if m.KeyVersion > 0 {
 		m.KeyHash, m.Identity = r.Array32(), r.Array32()
 	}

@@ -191,6 +191,11 @@ func samples() map[string]record {
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
 			Settings: []Setting{{23, 1}}, ReceiptConsent: []byte("consent"), Lineage: []byte("lineage"),
 		},
+		"mailbox with an expiry": &Mailbox{ID: id16(1), Name: "team.box", Owner: "ada", KeysUntil: 30_000_000},
+		"mailbox with an extension": &Mailbox{
+			ID: id16(1), Name: "team.box", Owner: "ada", Settings: []Setting{{23, 1}, {25, 1}},
+			ReceiptConsent: []byte("consent"), KeysUntil: 30_000_000, Extension: []byte("extension"),
+		},
 		"group with shared bodies": &GroupState{NextMailbox: 9, Bytes: 5000, Shared: 4000},
 		"mailbox state with shared bodies": &MailboxState{
 			Base: 1, Head: 1, Next: 3, Bytes: 4300, Shared: 4000, Inline: []Address{

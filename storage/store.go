@@ -415,6 +415,8 @@ const (
 	identityVersion = 4
 	// consentVersion goes before the row of a mailbox whose owner has agreed to sign receipts.
 	consentVersion = 5
+	// expiryVersion goes before the row of a mailbox that says when its keys expire.
+	expiryVersion = 6
 )
 
 var errRowVersion = errors.New("unknown row version")

@@ -170,6 +170,8 @@ func TestPageHasTheLimits(t *testing.T) {
 		"text":                                        TextBytes,
 		"detail of a nack":                            NackDetailBytes,
 		"key record":                                  KeyRecordBytes,
+		"statement of an organisation":                StatementBytes,
+		"statements of a request or page":             StatementItems,
 		"page of a listing":                           PageItems,
 		"options of a message or item":                OptionCount,
 		"value of an option":                          OptionBytes,

@@ -133,6 +133,9 @@ func FuzzAddressChangeReply(f *testing.F)   { fuzzMessage(f, TypeAddressChangeRe
 func FuzzAddressList(f *testing.F)          { fuzzMessage(f, TypeAddressList) }
 func FuzzAddressListReply(f *testing.F)     { fuzzMessage(f, TypeAddressListReply) }
 func FuzzAuditNote(f *testing.F)            { fuzzMessage(f, TypeAuditNote) }
+func FuzzStatementPut(f *testing.F)         { fuzzMessage(f, TypeStatementPut) }
+func FuzzStatementList(f *testing.F)        { fuzzMessage(f, TypeStatementList) }
+func FuzzStatementListReply(f *testing.F)   { fuzzMessage(f, TypeStatementListReply) }
 func FuzzCertificatePut(f *testing.F)       { fuzzMessage(f, TypeCertificatePut) }
 func FuzzCertificateGet(f *testing.F)       { fuzzMessage(f, TypeCertificateGet) }
 func FuzzCertificateGetReply(f *testing.F)  { fuzzMessage(f, TypeCertificateGetReply) }

@@ -194,3 +194,51 @@ func (g *Grant) Limits() GrantLimits {
 	l, _, _ := grantLimits(g.Options)
 	return l
 }
+
+// OwnName is a resource of grants and titles that depends on the principal. It stands for the mailbox that has the
+// principal's name, and for all mailboxes below that name. For the principal ann, these are ann and ann.>.
+const OwnName = "{self}"
+
+// Covers reports whether the resource of a grant or a title includes a mailbox, for a principal.
+func Covers(resource, principal, mailbox string) bool {
+	if resource != OwnName {
+		return Matches(resource, mailbox)
+	}
+	rest, has := strings.CutPrefix(mailbox, principal)
+	return has && (rest == "" || rest[0] == '.')
+}
+
+// optionOwnName, without a value, says that the resource of a grant is OwnName. It is critical in grant_add. The field
+// of the resource then has the subject followed by ".>", because earlier clients refuse anything but a pattern there.
+const optionOwnName = 3
+
+// SetResource sets the resource, which may be [OwnName]. Set the subject first.
+func (m *GrantAdd) SetResource(resource string) {
+	if m.Resource = resource; resource == OwnName {
+		m.Resource, m.Options = m.Subject+".>", m.Options.Set(OptionCritical|optionOwnName, nil)
+	}
+}
+
+// ExactResource returns the argument of [GrantAdd.SetResource].
+func (m *GrantAdd) ExactResource() string { return exactResource(m.Resource, m.Options) }
+
+// SetResource sets the resource, which may be [OwnName]. Set the subject first.
+func (m *Grant) SetResource(resource string) {
+	if m.Resource = resource; resource == OwnName {
+		m.Resource, m.Options = m.Subject+".>", m.Options.Set(optionOwnName, nil)
+	}
+}
+
+// ExactResource returns the argument of [Grant.SetResource].
+func (m *Grant) ExactResource() string { return exactResource(m.Resource, m.Options) }
+
+func exactResource(field string, options Options) string {
+	if options.has(optionOwnName) {
+		return OwnName
+	}
+	return field
+}
+
+// LiesBelow reports whether a name continues another name that matches a pattern, as ann.lee does for the pattern *.
+// Under a grant of [OwnName] to that pattern, the other name could manage the mailboxes of this one.
+func LiesBelow(name, pattern string) bool { return Matches(pattern+".>", name) }

@@ -24,6 +24,9 @@ const (
 	TroubleHandedBack
 	// TroubleHeldKey means that messages wait for a dead letter with the same ordering key.
 	TroubleHeldKey
+	// TroubleKeysEnding means that the owner's keys expire within ten days, or have expired. Sends fail after that. It
+	// is the only condition that an empty mailbox can have.
+	TroubleKeysEnding
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
@@ -33,6 +36,7 @@ const (
 
 var troubleNames = [...]string{
 	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back", "held_key",
+	"keys_ending",
 }
 
 // Names returns the names of the conditions, lowest bit first.
@@ -130,7 +134,7 @@ func (o Order) First(all []MailboxCondition, n int) []MailboxCondition {
 }
 
 // MailboxSurvey makes a group's leader scan one part of the group's mailboxes. The [MailboxSurveyReply] lists the first
-// Limit matching mailboxes that contain messages, sorted by By.
+// Limit matching mailboxes, sorted by By. It has empty mailboxes only if Troubles includes [TroubleKeysEnding].
 type MailboxSurvey struct {
 	Group    uint16
 	From     uint64 // start of the part: 0, or Rest from the previous reply

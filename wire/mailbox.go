@@ -82,6 +82,18 @@ type MailboxList struct {
 	Options Options
 }
 
+// listTopic is a critical option of a MailboxList that has a pattern.
+const listTopic = 1
+
+// SetTopic limits the list to the mailboxes that match a pattern, and to which the client may send. The client needs no
+// other permission, so the items have no counts and no settings.
+func (m *MailboxList) SetTopic(pattern string) {
+	m.Options = m.Options.Set(OptionCritical|listTopic, []byte(pattern))
+}
+
+// Topic returns the pattern of [MailboxList.SetTopic], or "".
+func (m *MailboxList) Topic() string { return string(m.Options.value(listTopic)) }
+
 // MailboxListReply is a page of mailboxes.
 type MailboxListReply struct {
 	Items   []MailboxInfo

@@ -154,6 +154,9 @@ const (
 	TypeMailboxErase         Type = 113
 	TypeErasureGet           Type = 114
 	TypeErasureStatement     Type = 115
+	TypeStatementPut         Type = 144
+	TypeStatementList        Type = 145
+	TypeStatementListReply   Type = 146
 )
 
 var types = [...]typeInfo{
@@ -301,6 +304,9 @@ var types = [...]typeInfo{
 	TypeMailboxErase:         message[MailboxErase]("mailbox_erase", fromClient),
 	TypeErasureGet:           message[ErasureGet]("erasure_get", fromClient),
 	TypeErasureStatement:     message[ErasureStatement]("erasure_statement", fromServer),
+	TypeStatementPut:         message[StatementPut]("statement_put", fromClient),
+	TypeStatementList:        message[StatementList]("statement_list", fromClient),
+	TypeStatementListReply:   message[StatementListReply]("statement_list_reply", fromServer),
 }
 
 // Type returns [TypeHello].
@@ -1048,7 +1054,7 @@ func (m *MailboxList) read(r *codec.Reader) {
 	m.After = readString(r, "after", NameBytes, checkPrefix)
 	m.Limit = uint32(readNumber(r, "limit", 1, PageItems))
 	m.Group = readGroup(r)
-	m.Options = readOptions(r, m.Options)
+	m.Options = readOptions(r, m.Options, listTopic)
 }
 
 // Type returns [TypeMailboxListReply].
@@ -2576,7 +2582,7 @@ func (m *GrantAdd) read(r *codec.Reader) {
 	m.Actions = Actions(r.U32())
 	m.checkActions(r)
 	m.Resource = readString(r, "resource", NameBytes, CheckPattern)
-	m.Options = readOptions(r, m.Options, optionGrantLimits)
+	m.Options = readOptions(r, m.Options, optionGrantLimits, optionOwnName)
 }
 
 // Type returns [TypeGrantAddReply].
@@ -4678,3 +4684,87 @@ func (m *ErasureGet) read(r *codec.Reader) {
 
 // Type returns [TypeErasureStatement].
 func (m *ErasureStatement) Type() Type { return TypeErasureStatement }
+
+// Type returns [TypeStatementPut].
+func (m *StatementPut) Type() Type { return TypeStatementPut }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *StatementPut) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeStatementPut)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *StatementPut) Append(dst []byte) []byte {
+	dst = appendSwitch(dst, m.Withdraw)
+	dst = codec.AppendUvarint(dst, uint64(len(m.Statements)))
+	for i := range m.Statements {
+		dst = codec.AppendBytes(dst, m.Statements[i])
+	}
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *StatementPut) read(r *codec.Reader) {
+	m.Withdraw = readSwitch(r)
+	m.Statements = readList(r, m.Statements, StatementItems, 1, func(r *codec.Reader, v *[]byte) {
+		*v = r.Bytes(StatementBytes)
+	})
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeStatementList].
+func (m *StatementList) Type() Type { return TypeStatementList }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *StatementList) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeStatementList)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *StatementList) Append(dst []byte) []byte {
+	dst = appendString(dst, m.Name)
+	dst = appendString(dst, m.Mailbox)
+	dst = codec.AppendBytes(dst, m.After)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *StatementList) read(r *codec.Reader) {
+	m.Name = readToken(r, "name")
+	m.Mailbox = readString(r, "mailbox", NameBytes, checkPrefix)
+	m.After = r.Bytes(32)
+	m.Options = readOptions(r, m.Options)
+}
+
+// Type returns [TypeStatementListReply].
+func (m *StatementListReply) Type() Type { return TypeStatementListReply }
+
+// Decode decodes a complete payload into m. See [Message].
+func (m *StatementListReply) Decode(payload []byte) error {
+	r := codec.NewReader(payload)
+	m.read(&r)
+	return finish(&r, TypeStatementListReply)
+}
+
+// Append appends the encoding of m to dst and returns the extended slice.
+func (m *StatementListReply) Append(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(m.Statements)))
+	for i := range m.Statements {
+		dst = codec.AppendBytes(dst, m.Statements[i])
+	}
+	dst = codec.AppendBytes(dst, m.Next)
+	dst = appendOptions(dst, m.Options)
+	return dst
+}
+
+func (m *StatementListReply) read(r *codec.Reader) {
+	m.Statements = readList(r, m.Statements, StatementItems, 1, func(r *codec.Reader, v *[]byte) {
+		*v = r.Bytes(StatementBytes)
+	})
+	m.Next = r.Bytes(32)
+	m.Options = readOptions(r, m.Options)
+}

@@ -176,6 +176,10 @@ func (g random) fit(m Message) {
 	switch m := m.(type) {
 	case *Failure:
 		m.MinVersion, m.MaxVersion = 1, 1
+	case *StatementList:
+		m.Mailbox, m.After = g.stringFor("Prefix"), g.bytes(0, 32)
+	case *StatementListReply:
+		m.Next = g.bytes(0, 32)
 	case *Pull:
 		m.EpochHigh = max(m.EpochLow, m.EpochHigh)
 	case *Subscribe:

@@ -37,6 +37,7 @@ const (
 	SettingKeepBytes    Setting = 22 // maximum total size of the retained messages
 	SettingReceipts     Setting = 23 // ReceiptsUnsigned or ReceiptsSigned
 	SettingAudit        Setting = 24 // AuditNone or AuditAccess
+	SettingKeysLast     Setting = 25 // KeysLastDefault or KeysLastTTL
 )
 
 // The values of SettingOverflow.
@@ -72,7 +73,7 @@ var settingNames = [...]string{
 	SettingTargetAge: "target-age", SettingOpens: "opens",
 	SettingOrder: "order", SettingOnDead: "on-dead",
 	SettingKeep: "keep", SettingKeepMessages: "keep-messages", SettingKeepBytes: "keep-bytes",
-	SettingReceipts: "receipts", SettingAudit: "audit",
+	SettingReceipts: "receipts", SettingAudit: "audit", SettingKeysLast: "keys-last",
 }
 
 // String returns the setting's name.
@@ -124,6 +125,7 @@ var settingWords = map[Setting][]string{
 	SettingOnDead:      {OnDeadHold: "hold", OnDeadContinue: "continue"},
 	SettingReceipts:    {ReceiptsUnsigned: "unsigned", ReceiptsSigned: "signed"},
 	SettingAudit:       {AuditNone: "none", AuditAccess: "access"},
+	SettingKeysLast:    {KeysLastDefault: "30d", KeysLastTTL: "ttl"},
 	SettingMaxMessages: {"none"},
 	SettingMaxBytes:    {"none"},
 

@@ -92,6 +92,7 @@ func (s *site) useEverything(name string) *client.Client {
 	c := s.connect(name, local.Service)
 	addGrant(ctx, c, "friend", "send", "own").in(t)
 	try(first(c.Block(ctx, "enemy"))).in(t)
+	check(t, operator.PutStatements(ctx, [][]byte{signedTitle(name, "own")}))
 
 	settings := []client.Setting{
 		client.AuditSetting(true), client.KeepSetting(time.Hour), client.DedupWindowSetting(48 * time.Hour),

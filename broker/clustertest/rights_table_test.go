@@ -1,6 +1,8 @@
 package clustertest
 
 import (
+	"crypto/ed25519"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -24,6 +27,11 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 	)
 	other, accessRecords := [16]byte{1}, &wire.AuditList{Limit: 1}
 	accessRecords.SetGroup(1)
+	topic, ownName := &wire.MailboxList{Limit: 9}, &wire.GrantAdd{Subject: "recipients.*", Actions: manage}
+	topic.SetTopic("table.>")
+	ownName.SetResource(wire.OwnName)
+	title := [][]byte{signedTitle(tableOwner, tableBox)}
+	administersOrOwns := func(a actor) bool { return onAll(admin)(a) || ownerOnly(a) }
 	return []rightsRow{
 		{&wire.Ping{}, everybody},
 		{&wire.SlotMap{}, everybody},
@@ -58,10 +66,13 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.MailboxSurvey{Group: 1, Limit: 1}, onAll(stat)},
 		{&wire.NodeShow{}, onAll(stat)},
 		{&wire.MailboxList{Limit: 9}, onBox(stat)},
+		{topic, onBox(send)},
 		{&wire.MailboxDelete{Name: name, ID: other}, onBox(manage)},
 		{&wire.MailboxSet{Name: name, ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingLease}}},
 			onBox(manage)},
 		{&wire.MailboxSet{Name: name, ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingKeys}}},
+			ownerOnly},
+		{&wire.MailboxSet{Name: name, ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingKeysLast}}},
 			ownerOnly},
 		{&wire.DeadList{Name: name, Limit: 1}, onBox(stat)},
 		{&wire.DeadMove{Mailbox: box, Seqs: ranges(1), Remove: true}, onBox(manage)},
@@ -82,6 +93,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.LabelsPut{Mailbox: box, Labels: []byte{1}}, ownerOnly},
 
 		{&wire.GrantAdd{Subject: "somebody", Actions: send, Resource: name}, onName(admin)},
+		{ownName, onAll(admin)},
 		{&wire.GrantList{Subject: "somebody", Limit: 9}, func(a actor) bool { return onName(admin)(a) || inspects(a) }},
 		{&wire.GrantRemove{ID: [8]byte{1}}, func(a actor) bool { return a.has(admin) }}, // "none that you administer"
 		{&wire.BlockAdd{Subject: "Nobody"}, onAll(admin)},
@@ -95,6 +107,11 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.AuditNote{}, operatorsOnly},
 		{&wire.CertificatePut{Certificate: []byte{1}}, func(a actor) bool { return a.name == "operator/admin" }},
 		{&wire.CertificateGet{}, func(a actor) bool { return !strings.HasPrefix(a.name, "person/") }},
+		{&wire.StatementPut{Statements: title}, administersOrOwns},
+		{&wire.StatementPut{Statements: title, Withdraw: true}, administersOrOwns},
+		{&wire.StatementPut{Statements: [][]byte{signedTitle("*", tableBox)}}, onAll(admin)},
+		{&wire.StatementList{Name: tableOwner, Mailbox: name}, everybody},
+		{&wire.StatementList{}, inspects},
 
 		{&wire.QuotaSet{Owner: "nobody"}, operatorsOnly},
 		{&wire.QuotaList{}, inspects},
@@ -128,6 +145,19 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.MailboxErase{Name: name, ID: other}, onAll(admin)},
 		{&wire.ErasureGet{Name: name}, inspects},
 	}
+}
+
+// signedTitle returns a title from some organisation. Nodes do not know which organisations count.
+func signedTitle(subject, resource string) []byte {
+	key, now := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), time.Now()
+	s := org.Statement{
+		Kind: org.Title, Subject: subject, Resource: resource, Since: now, Issued: now, Until: now.Add(time.Hour),
+		Signer: org.Signer{Key: [32]byte(key.Public().(ed25519.PublicKey))},
+	}
+	if err := s.Sign(key); err != nil {
+		panic(err)
+	}
+	return s.Marshal()
 }
 
 // ownRequests need no right: they are about a request of the same connection, and have no answer.
@@ -244,6 +274,39 @@ func TestEveryMessageHasItsRight(t *testing.T) {
 			}
 		}
 	})
+	t.Run("OperatorsPutManyStatementsOnRenewal", func(t *testing.T) {
+		m := new(wire.StatementPut)
+		for i := range wire.StatementItems {
+			m.Statements = append(m.Statements, signedTitle("many", fmt.Sprint("box", i)))
+		}
+		if answer := c.askOnRenewal(t, "all", &wire.StatementPut{Statements: m.Statements[:1]}); !isDenial(answer) {
+			t.Errorf("a service gets %+v", answer)
+		}
+		if answer := c.askOnRenewal(t, "operator/admin", m); answer.Type() != wire.TypeDone {
+			t.Fatalf("an operator gets %+v", answer)
+		}
+		page := retry[*wire.StatementListReply](t, control, &wire.StatementList{})
+		rest := retry[*wire.StatementListReply](t, control, &wire.StatementList{After: page.Next})
+		for i, want := range m.Statements {
+			is := func(b []byte) bool { return slices.Equal(b, want) }
+			if slices.ContainsFunc(page.Statements, is) == slices.ContainsFunc(rest.Statements, is) {
+				t.Fatalf("statement %d is not on exactly one page", i)
+			}
+		}
+	})
+	t.Run("ServicesLeaveRoomForTheirOrganisation", func(t *testing.T) {
+		ask := c.asker(t, "stranger")
+		put := func(i int) *wire.StatementPut {
+			return &wire.StatementPut{Statements: [][]byte{signedTitle("stranger", fmt.Sprint("box", i))}}
+		}
+		for i := range wire.StatementItems / 2 {
+			if answer := ask(put(i)); answer.Type() != wire.TypeDone {
+				t.Fatalf("statement %d: %+v", i, answer)
+			}
+		}
+		refused(t, ask(put(-1)), wire.CodeFull)
+		retry[*wire.Done](t, control, put(-1))
+	})
 	t.Run("RefusalsAreLogged", func(t *testing.T) {
 		if want := "right=send principal=stranger mailbox=" + tableBox; !strings.Contains(c.logs.String(), want) {
 			t.Errorf("the log lacks %q", want)
@@ -305,21 +368,26 @@ func (c *cluster) asker(t *testing.T, principal string) func(wire.Message) wire.
 				}
 			}
 		case wire.TypeCertificatePut, wire.TypeCertificateGet:
-			config := c.tlsConfig(c.certificate(t, principal))
-			config.NextProtos = []string{wire.RenewalALPN}
-			raw, err := dialTLS(c.nodes["n1"].Client.Address, config)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer raw.Close()
-			answer, err := newTestConn(t, raw).tryCall(m)
-			if err != nil { // The node has refused the certificate.
-				return &wire.Failure{Code: wire.CodePermissionDenied}
-			}
-			return answer
+			return c.askOnRenewal(t, principal, m)
 		}
 		return conn.call(m)
 	}
+}
+
+// askOnRenewal returns the answer to a request on a renewal connection.
+func (c *cluster) askOnRenewal(t *testing.T, principal string, m wire.Message) wire.Message {
+	config := c.tlsConfig(c.certificate(t, principal))
+	config.NextProtos = []string{wire.RenewalALPN}
+	raw, err := dialTLS(c.nodes["n1"].Client.Address, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer raw.Close()
+	answer, err := newTestConn(t, raw).tryCall(m)
+	if err != nil { // The node has refused the certificate.
+		return &wire.Failure{Code: wire.CodePermissionDenied}
+	}
+	return answer
 }
 
 // isDenial reports whether an answer is that to a principal without the right. Listings show it nothing.

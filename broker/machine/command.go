@@ -77,6 +77,8 @@ const (
 	KindPersonPut   Kind = 173
 	KindPersonStore Kind = 174
 	KindIssuerPut   Kind = 175
+
+	KindStatementPut Kind = 176
 )
 
 // commandVersion is the version of every command so far.

@@ -163,6 +163,10 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if cmd := new(IssuerPut); c.decode(cmd, r, o) {
 			c.issuerPut(cmd, o)
 		}
+	case KindStatementPut:
+		if cmd := new(StatementPut); c.decode(cmd, r, o) {
+			c.statementPut(cmd)
+		}
 	case KindForget:
 		if cmd := new(Forget); c.decode(cmd, r, o) {
 			c.forget(cmd, o)

@@ -27,7 +27,7 @@ type MailboxWithKeys struct {
 	Record     []byte   // version 1
 	Keyring    []byte   // set if and only if SettingKeys is KeysCluster
 
-	ReceiptConsent []byte // as in a MailboxSet
+	ReceiptConsent, Extension []byte // as in a MailboxSet
 }
 
 // Append appends the command to an entry.
@@ -39,7 +39,7 @@ func (c *CreateWithKeys) Append(dst []byte) []byte {
 	for i := range c.Items {
 		item := &c.Items[i]
 		dst = append(codec.AppendBytes8(dst, []byte(item.Name)), item.ID[:]...)
-		dst = appendConsent(appendSettings(dst, item.Settings, item.SignedLife), item.ReceiptConsent)
+		dst = appendSigned(appendSettings(dst, item.Settings, item.SignedLife), item.ReceiptConsent, item.Extension)
 		dst = append(dst, item.Hash[:]...)
 		dst = codec.AppendBytes(codec.AppendBytes(dst, item.Record), item.Keyring)
 	}
@@ -53,7 +53,7 @@ func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
 		item := &c.Items[i]
 		item.Name, item.ID = string(r.Bytes8()), r.Array16()
 		item.Settings, item.SignedLife = readSettings(r, nil)
-		item.ReceiptConsent = readConsent(r, item.Settings)
+		item.ReceiptConsent, item.Extension = readSigned(r, item.Settings)
 		item.Hash, item.Record, item.Keyring = r.Array32(), r.Bytes(MaxKeyRecordBytes), r.Bytes(MaxKeyringBytes)
 		keeps := SettingsOf(&storage.Mailbox{Settings: item.Settings})[SettingKeys] == KeysCluster
 		if item.Name == "" || item.ID == ([16]byte{}) || len(item.Record) == 0 || keeps != (len(item.Keyring) > 0) {
@@ -78,7 +78,8 @@ func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 	for i := 0; i < len(c.Items) && m.err == nil; i++ {
 		item, row := &c.Items[i], common
 		row.Name, row.ID, row.KeyHash = item.Name, item.ID, item.Hash
-		row.ReceiptConsent = bytes.Clone(item.ReceiptConsent)
+		row.ReceiptConsent, row.Extension = bytes.Clone(item.ReceiptConsent), bytes.Clone(item.Extension)
+		row.KeysUntil = m.expiryOf(item.Record)
 		if row.Settings = changed(nil, item.Settings); len(item.SignedLife) > 0 {
 			row.SignedLife = bytes.Clone(item.SignedLife)
 		}

@@ -158,9 +158,8 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 	if principal == owner {
 		missing &^= ownerActions
 	}
-	missing = d.use(g.bySubject.of(principal), missing, func(*rule) bool { return true }, resource)
-	missing = d.use(g.bySubject.of(anySubject), missing,
-		func(r *rule) bool { return Matches(r.Subject, principal) }, resource)
+	missing = d.use(g.bySubject.of(principal), missing, principal, resource)
+	missing = d.use(g.bySubject.of(anySubject), missing, principal, resource)
 	if missing != 0 {
 		return Decision{Version: g.version}
 	}
@@ -170,12 +169,13 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 
 // use returns those of the missing actions that the rules do not allow. It notes in d.Grant the lowest id of the rules
 // that it needed.
-func (d *Decision) use(rules []*rule, missing Actions, subject func(*rule) bool, resource string) Actions {
+func (d *Decision) use(rules []*rule, missing Actions, principal, resource string) Actions {
 	for _, r := range rules {
 		if missing == 0 {
 			break
 		}
-		if r.actions&missing == 0 || !subject(r) || !Matches(r.Resource, resource) {
+		if r.actions&missing == 0 || r.key == anySubject && !Matches(r.Subject, principal) ||
+			!covers(r.Resource, principal, resource) {
 			continue
 		}
 		missing &^= r.actions

@@ -188,3 +188,34 @@ func BenchmarkDecide(b *testing.B) {
 		}
 	}
 }
+
+// A grant for OwnName covers the principal's name and the names below it, in decisions, listings and rate limits.
+func TestDecideOwnName(t *testing.T) {
+	own := grantRow(1, "p.*", ActionManage|ActionSend, OwnName)
+	own.Limits.Messages = storage.Rate{Count: 1, PerSeconds: 1}
+	g := compile(byID(own, grantRow(2, "ann", ActionManage, OwnName)), nil, 42)
+	for _, tt := range []struct {
+		principal, mailbox string
+		allowed            bool
+	}{
+		{"p.ann", "p.ann", true}, {"p.ann", "p.ann.inbox", true}, {"p.ann", "p.ann.a.b", true},
+		{"p.ann", "p.ann2", false}, {"p.ann", "p.ann2.inbox", false}, {"p.ann", "p.ann-x", false},
+		{"p.ann2", "p.ann", false}, {"p.ann", "p.bob", false}, {"p.ann", "p", false}, {"p.ann", "x.p.ann", false},
+		{"p.ann", OwnName, false}, {"p.ann.lee", "p.ann.lee", false}, {"bob", "bob", false},
+		{"ann", "ann.inbox", true}, {"ann", "ann2", false}, {"ann", "p.ann", false},
+	} {
+		if got := Decide(g, Caller{Principal: tt.principal}, "", ActionManage, tt.mailbox); got.Allowed != tt.allowed {
+			t.Errorf("%s on %s: %+v", tt.principal, tt.mailbox, got)
+		}
+		limited := len(g.AppendLimiting(nil, tt.principal, tt.mailbox)) > 0
+		if limited != (tt.allowed && tt.principal != "ann") {
+			t.Errorf("%s on %s is limited: %v", tt.principal, tt.mailbox, limited)
+		}
+	}
+	if Decide(g, Caller{Principal: "ann"}, "", ActionSend, "ann").Allowed {
+		t.Error("the grant allows an action that it does not name")
+	}
+	if got := g.Reach("p.ann", ActionManage); !slices.Equal(got, []string{"p.ann", "p.ann.>"}) {
+		t.Errorf("the grant reaches %q", got)
+	}
+}

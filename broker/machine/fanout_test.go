@@ -48,7 +48,7 @@ func TestSharedBodyGoesWithItsLastMessage(t *testing.T) {
 		{name: "overflow", send: send(5, 0, 600, 0), ends: []command{
 			&MailboxSet{"ada", boxID(5), []storage.Setting{
 				{Number: SettingMaxBytes, Value: 10_000}, {Number: SettingOverflow, Value: OverflowDropOldest},
-			}, nil, nil},
+			}, nil, nil, nil},
 			new(send(5, 1, 600, 0)),
 		}},
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // Forget is the last step of erasing the metadata of a principal. It deletes what no other command deletes: the
-// principal's certificates, and the URL of an issuer.
+// principal's certificates and statements, and the URL of an issuer.
 type Forget struct {
 	Principal    string // who erases
 	Subject      string
@@ -43,6 +43,7 @@ func (c *Control) forget(cmd *Forget, o *Outcome) {
 		c.batch.DeleteCertificate(key)
 		c.renewed = true
 	}
+	c.batch.DeleteStatements(cmd.Subject)
 	if strings.HasPrefix(cmd.Subject, IssuerPrefix) {
 		c.batch.PutIssuer(&storage.Issuer{Principal: cmd.Subject})
 	}

@@ -179,7 +179,11 @@ func (x *grantIndex) Reach(principal string, actions Actions) (resources []strin
 		return []string{">"}
 	}
 	x.bySubject.holding(principal, func(r *rule) bool {
-		if r.actions&actions != 0 {
+		switch {
+		case r.actions&actions == 0:
+		case r.Resource == OwnName:
+			resources = append(resources, principal, principal+".>")
+		default:
 			resources = append(resources, r.Resource)
 		}
 		return true
@@ -205,7 +209,7 @@ func (x *grantIndex) AppendLimiting(dst []*storage.Grant, principal, mailbox str
 		return dst
 	}
 	x.limited.holding(principal, func(r *rule) bool {
-		if Matches(r.Resource, mailbox) {
+		if covers(r.Resource, principal, mailbox) {
 			dst = append(dst, &r.Grant)
 		}
 		return true

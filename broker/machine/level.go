@@ -48,6 +48,7 @@ const (
 	LevelDeadExpiry  = 4 // a returned message is dead-lettered when it expires, unless its sender set the TTL
 	LevelForget      = 4 // the metadata of a principal can be listed and erased
 	LevelKeep        = 4 // a mailbox can retain acknowledged messages
+	LevelKeysLast    = 4 // a mailbox records when its keys expire, and its owner can extend them
 	LevelLabels      = 4 // a mailbox can have labels
 	LevelLayout      = 4 // the control group lists the nodes, so that they can join and leave
 	LevelOrder       = 4 // a mailbox can be strictly ordered, and a lease can have several messages of an ordering key
@@ -61,6 +62,7 @@ const (
 	LevelRules       = 4 // a message can have an ordering key or a priority, and can ask for a receipt
 	LevelSetup       = 4 // backups include CAs, settings and their schedule, and a restore lists the rest
 	LevelSetTime     = 4 // a large clock jump is held until it is confirmed, and time can be set back
+	LevelStatements  = 4 // the control group stores what organisations have signed, and a grant can be for OwnName
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones are evicted to free capacity
 	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
 	LevelWholeSend   = 4 // a send evicts older messages only if its own message is stored
@@ -120,6 +122,8 @@ var kindLevels = [256]uint8{
 	KindPersonPut:   LevelPeople,
 	KindPersonStore: LevelPeople,
 	KindQuotaPut:    LevelQuotas,
+
+	KindStatementPut: LevelStatements,
 }
 
 // settingLevels has the level of each setting that does not belong to LevelSettings.
@@ -128,6 +132,7 @@ var settingLevels = [256]uint8{
 	SettingOnDead:   LevelOrder,
 	SettingReceipts: LevelRules,
 	SettingAudit:    LevelAccess,
+	SettingKeysLast: LevelKeysLast,
 
 	SettingKeep:         LevelKeep,
 	SettingKeepMessages: LevelKeep,

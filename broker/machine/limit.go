@@ -60,6 +60,9 @@ const (
 	MaxCertificates     = 65_536
 	MaxCertificatesSeen = MaxCertificates * 3 / 4
 	MaxCertificateBytes = 4_096
+	// MaxStatementItems is the maximum number of writes and deletions in a StatementPut.
+	MaxStatementItems = 4_096
+	MaxStatementBytes = 768
 
 	// MaxSessionMinutes limits the total remaining validity of a sender's live sessions on one mailbox. Each session
 	// counts for at most MaxCountedMinutes. The limit allows 64 one-hour sessions, or a program that starts every

@@ -43,6 +43,18 @@ func Matches(pattern, name string) bool {
 	}
 }
 
+// OwnName is a resource of grants that stands for the principal's own name, and for all names below it.
+const OwnName = "{self}"
+
+// covers is [Matches] for the resource of a grant that applies to a principal.
+func covers(resource, principal, name string) bool {
+	if resource != OwnName {
+		return Matches(resource, name)
+	}
+	rest, has := strings.CutPrefix(name, principal)
+	return has && (rest == "" || rest[0] == '.')
+}
+
 // isPattern reports whether a pattern can match names other than itself.
 func isPattern(p string) bool {
 	for rest, more := p, true; more; {

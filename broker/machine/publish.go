@@ -2,6 +2,7 @@ package machine
 
 import (
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -77,6 +78,7 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Out
 		return
 	}
 	row.KeyVersion, row.KeyHash, row.Identity = c.Version, c.Hash, c.Identity
+	row.KeysUntil = m.expiryOf(c.Record)
 	m.batch.PutKeyRecord(row.Number, c.Version, c.Record)
 	m.dropOldRecords(old, c.Version)
 	if old.KeyVersion == 0 || old.Identity != row.Identity {
@@ -88,6 +90,14 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Out
 	m.batch.PutMailbox(&row)
 	mb.describe(&row)
 	m.forget = append(m.forget, row.ID)
+}
+
+// expiryOf returns the value of [storage.Mailbox.KeysUntil] for a key record.
+func (m *Mail) expiryOf(record []byte) uint32 {
+	if m.level < LevelKeysLast {
+		return 0
+	}
+	return lineage.RecordExpiry(record)
 }
 
 // A mailbox keeps its last keptRecords key records, from the level LevelDropRecords on. Clients only get the newest.

@@ -1018,6 +1018,8 @@ func newCommand(k Kind) command {
 		return &PersonStore{}
 	case KindIssuerPut:
 		return &IssuerPut{}
+	case KindStatementPut:
+		return &StatementPut{}
 	case KindAddressPut:
 		return &AddressPut{}
 	case KindUnblock:

@@ -20,6 +20,8 @@ type MailboxSet struct {
 	SignedLife []byte
 	// ReceiptConsent is the owner's signed consent to signed receipts. It is set if and only if Settings turns them on.
 	ReceiptConsent []byte
+	// Extension is the owner's extension of a key record. It is set if and only if Settings has KeysLastTTL.
+	Extension []byte
 }
 
 // Append appends the command to an entry.
@@ -28,7 +30,8 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 	dst = begin(dst, KindMailboxSet)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
-	return frame(appendConsent(appendSettings(dst, c.Settings, c.SignedLife), c.ReceiptConsent), start)
+	dst = appendSettings(dst, c.Settings, c.SignedLife)
+	return frame(appendSigned(dst, c.ReceiptConsent, c.Extension), start)
 }
 
 func (c *MailboxSet) decode(r *codec.Reader, n *names) {
@@ -36,7 +39,7 @@ func (c *MailboxSet) decode(r *codec.Reader, n *names) {
 	if c.Settings, c.SignedLife = readSettings(r, c.Settings); len(c.Settings) == 0 {
 		r.Fail(errRange)
 	}
-	c.ReceiptConsent = readConsent(r, c.Settings)
+	c.ReceiptConsent, c.Extension = readSigned(r, c.Settings)
 }
 
 func appendSettings(dst []byte, all []storage.Setting, signedLife []byte) []byte {
@@ -71,21 +74,28 @@ func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setti
 	return all, signedLife
 }
 
-func appendConsent(dst, consent []byte) []byte {
-	if len(consent) == 0 {
-		return dst
-	}
-	return codec.AppendBytes8(dst, consent)
-}
-
-// readConsent reads the consent that follows settings if they turn signed receipts on.
-func readConsent(r *codec.Reader, settings []storage.Setting) (consent []byte) {
-	if slices.Contains(settings, storage.Setting{Number: SettingReceipts, Value: ReceiptsSigned}) {
-		if consent = r.Bytes8(); len(consent) == 0 {
-			r.Fail(errRange)
+// appendSigned appends the owner's signatures that some settings require.
+func appendSigned(dst, consent, extension []byte) []byte {
+	for _, signed := range [...][]byte{consent, extension} {
+		if len(signed) > 0 {
+			dst = codec.AppendBytes8(dst, signed)
 		}
 	}
-	return consent
+	return dst
+}
+
+// readSigned reads the signatures that follow settings, if they turn signed receipts on or extend the keys.
+func readSigned(r *codec.Reader, settings []storage.Setting) (consent, extension []byte) {
+	read := func(requires storage.Setting) (signed []byte) {
+		if slices.Contains(settings, requires) {
+			if signed = r.Bytes8(); len(signed) == 0 {
+				r.Fail(errRange)
+			}
+		}
+		return signed
+	}
+	return read(storage.Setting{Number: SettingReceipts, Value: ReceiptsSigned}),
+		read(storage.Setting{Number: SettingKeysLast, Value: KeysLastTTL})
 }
 
 // HasSettings reports whether the mailbox already has the given settings, which must be valid.
@@ -118,6 +128,9 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 	}
 	if len(c.ReceiptConsent) > 0 || SettingsOf(&row)[SettingReceipts] != ReceiptsSigned {
 		row.ReceiptConsent = bytes.Clone(c.ReceiptConsent)
+	}
+	if len(c.Extension) > 0 || SettingsOf(&row)[SettingKeysLast] != KeysLastTTL {
+		row.Extension = bytes.Clone(c.Extension)
 	}
 	if SettingsOf(mb.row)[SettingKeys] == KeysCluster && SettingsOf(&row)[SettingKeys] != KeysCluster {
 		if row.KeyVersion > 0 { // messages are sealed to keys that may be nowhere else

@@ -32,6 +32,7 @@ const (
 	SettingKeepBytes    = 22 // maximum total size of the body records of retained messages
 	SettingReceipts     = 23 // ReceiptsSigned if the owner has agreed to sign receipts
 	SettingAudit        = 24 // AuditAccess if the group records who sends and reads the messages
+	SettingKeysLast     = 25 // KeysLastTTL if the owner extends its key records
 )
 
 // The values of SettingOrder.
@@ -51,6 +52,9 @@ const ReceiptsSigned = 1
 
 // AuditAccess is the value of SettingAudit that turns access records on.
 const AuditAccess = 1
+
+// KeysLastTTL is the value of SettingKeysLast that comes with the extension of a key record.
+const KeysLastTTL = 1
 
 // The values of SettingKeys.
 const (
@@ -102,6 +106,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingKeepBytes:    {1, MaxLimit, 0},
 	SettingReceipts:     {ReceiptsSigned, ReceiptsSigned, 0},
 	SettingAudit:        {AuditAccess, AuditAccess, 0},
+	SettingKeysLast:     {KeysLastTTL, KeysLastTTL, 0},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.

@@ -40,8 +40,11 @@ func samples() []command {
 		&MailboxDelete{"ada", id16(1)},
 		&KeyRecordPublish{"ada", id16(1), 300, id32(2), id32(3), id32(4), []byte("signed key record")},
 		&SessionPut{"ada", id16(1), sessions},
-		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 1, Value: 3_600_000}, {Number: 4, Value: 0}}, nil, nil},
-		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 23, Value: 1}}, nil, []byte("consent")},
+		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 1, Value: 3_600_000}, {Number: 4, Value: 0}}, nil, nil,
+			nil},
+		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 23, Value: 1}}, nil, []byte("consent"), nil},
+		&MailboxSet{"ada", id16(1), []storage.Setting{{Number: 23, Value: 1}, {Number: 25, Value: 1}}, nil,
+			[]byte("consent"), []byte("extension")},
 		&Send{
 			Principal: "ada", Mailbox: id16(1), Producer: id8(2), Lowest: 1000, NewSessions: sessions,
 			Sessions: [][16]byte{id16(1), id16(2)},
@@ -115,7 +118,10 @@ func samples() []command {
 		&LabelsPut{"ada", id16(1), id32(2), id32(3), []byte("labels")},
 		&CreateWithKeys{"ada", id32(4), []byte("lineage"), []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
 			[]storage.Setting{{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster}},
-			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil}}},
+			[]byte("life"), id32(3), []byte("record"), []byte("sealed keys"), nil, nil}}},
+		&CreateWithKeys{"ada", id32(4), nil, []MailboxWithKeys{{MailboxCreateItem{"a.box", id16(1)},
+			[]storage.Setting{{Number: SettingKeysLast, Value: KeysLastTTL}},
+			nil, id32(3), []byte("record"), nil, nil, []byte("extension")}}},
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
 			[]ImportItem{
 				{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), nil, 0, 0, 104},
@@ -135,6 +141,7 @@ func samples() []command {
 		&PersonPut{"operator/root", PersonAdd, "ann", [8]byte{1}, 0, RoleViewer, [32]byte{2}},
 		&PersonStore{"issuer/web", "ann", [8]byte{1}, 1, EventEnrol, "passkey", 1, []byte("sealed")},
 		&IssuerPut{storage.Issuer{Principal: "issuer/web", URL: "https://a.example"}},
+		&StatementPut{[]StatementItem{{id32(1), nil}, {id32(2), []byte("statement")}}},
 		&Forget{"operator/root", "svc.a", [][16]byte{id16(1)}},
 		&Access{"svc.a", id16(1), ReadReplay, []SeqRange{{7, 3}}},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},
@@ -153,6 +160,12 @@ func samples() []command {
 }
 
 func nameOf(c command) string {
+	if set, ok := c.(*MailboxSet); ok && set.Extension != nil {
+		return "MailboxSetExtension"
+	}
+	if create, ok := c.(*CreateWithKeys); ok && create.Items[0].Extension != nil {
+		return "CreateWithKeysExtension"
+	}
 	if set, ok := c.(*MailboxSet); ok && set.ReceiptConsent != nil {
 		return "MailboxSetConsent"
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
 )
 
@@ -70,6 +71,20 @@ func (c *Control) Renewals() machine.Renewals { return c.machine.Renewals() }
 // KeepCertificate stores a client's certificate in the cluster, through the leader of the control group.
 func (c *Control) KeepCertificate(ctx context.Context, command *machine.CertificateSeen) (machine.Code, error) {
 	return c.askLeader(ctx, &seedQuestion{what: seedCertificate, certificate: *command})
+}
+
+// KeepStatements stores the signed name of a client, through the leader of the control group.
+func (c *Control) KeepStatements(ctx context.Context, command *machine.StatementPut) (machine.Code, error) {
+	return c.askLeader(ctx, &seedQuestion{what: seedStatements, payload: command.AppendFields(nil)})
+}
+
+func (n *Node) answerStatements(payload []byte) ([]byte, error) {
+	var command machine.StatementPut
+	r := codec.NewReader(payload)
+	if command.ReadFields(&r); r.Done() != nil {
+		return nil, errSeedMessage
+	}
+	return n.answerCommand(command.Append)
 }
 
 // askLeader has the leader propose the command in a question. After an error, it may or may not have been applied.

@@ -66,6 +66,8 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.answerCommand(q.audit.Append)
 	case seedCertificate:
 		return d.node.answerCommand(q.certificate.Append)
+	case seedStatements:
+		return d.node.answerStatements(q.payload)
 	case seedSetup:
 		return d.node.answerSetup()
 	case seedStanding:

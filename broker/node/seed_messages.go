@@ -64,6 +64,8 @@ const (
 	seedSurvey = 30
 	// seedParts asks for parts of several entries of a group.
 	seedParts = 31
+	// seedStatements asks the leader of the control group to store signed names. Its payload is the command.
+	seedStatements = 32
 )
 
 type seedQuestion struct {
@@ -86,7 +88,7 @@ type seedQuestion struct {
 // hasPayload reports whether the question consists of a group and a payload.
 func (q *seedQuestion) hasPayload() bool {
 	switch q.what {
-	case seedHoldings, seedConfirm, seedAsk, seedLoan, seedSurvey, seedParts:
+	case seedHoldings, seedConfirm, seedAsk, seedLoan, seedSurvey, seedParts, seedStatements:
 		return true
 	}
 	return false

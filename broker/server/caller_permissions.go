@@ -376,6 +376,7 @@ type query struct {
 	limit         int
 	use           wire.Actions
 	step          func() error
+	only          func(*storage.Mailbox) bool // nil for all
 }
 
 // located is a mailbox with its group.
@@ -436,7 +437,7 @@ func (c *caller) visible(g *mailGroup, q *query, reach []span) (found []located,
 			if err != nil && !errors.Is(err, storage.ErrNotFound) {
 				return nil, err
 			}
-			if err == nil && c.sees(q.use, mb.Name, mb.Owner) {
+			if err == nil && c.sees(q.use, mb.Name, mb.Owner) && (q.only == nil || q.only(&mb)) {
 				found = append(found, located{mb, g})
 			}
 		}

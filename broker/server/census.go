@@ -86,15 +86,14 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 	defer closer.Close()
 	for from, now := uint64(0), n.group.NowMillis(); ctx.Err() == nil; {
 		began := time.Now()
-		from, err = rows.Occupied(from, surveyPart/8, func(mb *storage.Mailbox, s *storage.MailboxState) error {
+		count := func(mb *storage.Mailbox, s *storage.MailboxState) error {
 			n.retained += s.Features.Retained.Messages
-			if n.retainedBytes += s.Features.Retained.Bytes; s.OnlyRetained() {
-				return nil
-			}
-			c, err := n.group.condition(rows, mb, s, now)
+			n.retainedBytes += s.Features.Retained.Bytes
+			c, err := n.group.surveyed(rows, mb, s, now)
 			n.add(&c)
 			return err
-		})
+		}
+		from, err = rows.Surveyed(from, surveyPart/8, keysEndingBefore(now), count)
 		took := min(time.Since(began), pieceMost) // a disk that hung once must not silence alerts for hours
 		if worked += took; err != nil || from == 0 {
 			return worked, err

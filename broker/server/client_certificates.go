@@ -36,6 +36,7 @@ type clientCertificates struct {
 
 	mu      sync.Mutex
 	waiting map[[16]byte]machine.CertificateSeen
+	unnamed map[string]*pki.Certificate // by principal: the cluster lacks the signed names in these
 
 	parsing sync.Mutex
 	parsed  map[[16]byte]knownCertificate // the rows of the control group, as of the last look
@@ -76,10 +77,45 @@ func (k *clientCertificates) note(shown *pki.Certificate) {
 	if len(k.waiting) < certificatesWaiting && k.waiting[command.Key].UntilMillis < command.UntilMillis {
 		k.waiting[command.Key] = command
 	}
+	k.wake()
+}
+
+func (k *clientCertificates) wake() {
 	select {
 	case k.noted <- struct{}{}:
 	default:
 	}
+}
+
+// noteName makes sure that the cluster will store the signed name in a certificate. It never waits.
+func (k *clientCertificates) noteName(shown *pki.Certificate) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.unnamed == nil {
+		k.unnamed = map[string]*pki.Certificate{}
+	}
+	if len(k.unnamed) < certificatesWaiting {
+		k.unnamed[shown.Name.Principal()] = shown
+	}
+	k.wake()
+}
+
+// keepNames stores the signed names that are waiting. It reports whether it has stored all.
+func (k *clientCertificates) keepNames(ctx context.Context) bool {
+	k.mu.Lock()
+	unnamed := maps.Clone(k.unnamed)
+	k.mu.Unlock()
+	for _, principal := range slices.Sorted(maps.Keys(unnamed)) {
+		if !k.server.keepName(ctx, unnamed[principal]) {
+			return false
+		}
+		k.mu.Lock()
+		if k.unnamed[principal] == unnamed[principal] {
+			delete(k.unnamed, principal)
+		}
+		k.mu.Unlock()
+	}
+	return true
 }
 
 // run gives the waiting certificates to the control group until ctx ends.
@@ -99,7 +135,7 @@ func (k *clientCertificates) run(ctx context.Context) {
 // keep gives the waiting certificates to the control group. If some have to wait longer, it returns for how long.
 func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
 	control := k.server.control
-	if control.Level() < machine.LevelClientCerts {
+	if control.Level() < machine.LevelClientCerts || !k.keepNames(ctx) {
 		return keepRetry
 	}
 	k.mu.Lock()

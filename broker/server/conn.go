@@ -253,6 +253,9 @@ func (c *conn) hello(request uint32, payload []byte, refused error) error {
 			NotAfterMaxMillis: uint64(timeToLive / time.Millisecond),
 		},
 	}
+	if c.hasUrgentRenewal() {
+		reply.SetUrgentRenewal()
+	}
 	rand.Read(reply.Nonce[:])
 	c.knows = h.Capabilities
 	c.window.open(h.SessionWindow())
@@ -451,6 +454,9 @@ func (c *conn) linger() {
 func (c *conn) serveRenewals() {
 	defer c.cut()
 	frames := wire.NewFrameReader(c.tls)
+	if c.isOperator() && time.Now().Before(c.certificate.Until) { // A full StatementPut must fit.
+		frames.SetLimit(wire.FrameBytes)
+	}
 	for {
 		c.tls.SetDeadline(time.Now().Add(wire.PreAuthMillis * time.Millisecond))
 		t, request, payload, err := frames.Next()

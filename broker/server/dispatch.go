@@ -73,6 +73,8 @@ var handlers = newTable(
 	unary(handlePrincipalList),
 	unary(handleAuditList),
 	unary(handleAuditNote),
+	unary(handleStatementPut),
+	unary(handleStatementList),
 	unary(handleQuotaSet),
 	unary(handleQuotaList),
 	unary(handleMetadataGet),
@@ -111,7 +113,7 @@ var handlers = newTable(
 // renewalHandlers replaces handlers on a connection for certificate renewal. These handlers must return their reply
 // directly.
 var renewalHandlers = newTable(unary(handleCertificateGet), unary(handleCertificatePut), unary(handleRenewalList),
-	unary(handleRenewalSlotMap))
+	unary(handleRenewalSlotMap), unary(handleRenewalStatementPut))
 
 // handler serves one type of request. Either serve or onConn is set.
 type handler struct {

@@ -15,7 +15,8 @@ func TestEveryRequestHasAHandler(t *testing.T) {
 		if want := isRequest && !renewalOnly[typ]; (h != nil) != want {
 			t.Errorf("%s has a handler: %v, want %v", typ, h != nil, want)
 		}
-		want := renewalOnly[typ] || typ == wire.TypePrincipalList || typ == wire.TypeSlotMap
+		want := renewalOnly[typ] || typ == wire.TypePrincipalList || typ == wire.TypeSlotMap ||
+			typ == wire.TypeStatementPut
 		if h := renewalHandlers.find(typ); (h != nil) != want || want && h.serve == nil {
 			t.Errorf("%s has the handler %+v on a connection for renewals", typ, h)
 		}

@@ -230,6 +230,10 @@ func (c *fakeControl) KeepCertificate(_ context.Context, command *machine.Certif
 	return machine.CodeOK, c.Propose(nil, node.NewCommand(command.Append, node.Nobody{}))
 }
 
+func (c *fakeControl) KeepStatements(_ context.Context, command *machine.StatementPut) (machine.Code, error) {
+	return machine.CodeOK, c.Propose(nil, node.NewCommand(command.Append, node.Nobody{}))
+}
+
 func (c *fakeControl) Audit() *machine.AuditState { return c.rules.Audit() }
 
 func (c *fakeControl) Audits(context.Context) (bool, error) {

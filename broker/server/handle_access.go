@@ -26,7 +26,12 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 		return nil, err
 	}
 	command := machine.GrantAdd{
-		Principal: r.principal, Subject: m.Subject, Actions: machine.Actions(m.Actions), Resource: m.Resource,
+		Principal: r.principal, Subject: m.Subject, Actions: machine.Actions(m.Actions), Resource: m.ExactResource(),
+	}
+	if command.Resource == machine.OwnName {
+		if err := checkOwnName(r, m); err != nil {
+			return nil, err
+		}
 	}
 	rand.Read(command.ID[:])
 	build, err := withLimits(r, &command, m)
@@ -39,7 +44,7 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 	}
 	return r.proposeControl(m.Resource, build, release, func(o *machine.Outcome) (wire.Message, error) {
 		if o.Grant == command.ID { // otherwise an equal grant existed already
-			logGrant(r, "grant added", o.Grant, m.Subject, m.Actions, m.Resource)
+			logGrant(r, "grant added", o.Grant, m.Subject, m.Actions, command.Resource)
 		}
 		late, _ := propagationFor(r).wait(addWait, false)
 		reply := &wire.GrantAddReply{ID: o.Grant, Late: late}
@@ -48,6 +53,59 @@ func handleGrantAdd(r *request, m *wire.GrantAdd) (wire.Message, error) {
 		}
 		return reply, nil
 	})
+}
+
+// checkOwnName refuses a grant for [machine.OwnName] under which one service could manage the mailboxes of another.
+func checkOwnName(r *request, m *wire.GrantAdd) error {
+	if m.Resource != m.Subject+".>" { // A valid pattern has no > before its end.
+		return refusal(wire.CodeBadRequest, "the resource of a grant for %s must be its subject followed by .>",
+			machine.OwnName)
+	}
+	control := r.server.control
+	if err := cmp.Or(needsLevel(control, machine.LevelStatements), r.mayAll(wire.ActionAdmin, m.Subject)); err != nil {
+		return err
+	}
+	var names []string
+	for _, c := range r.server.certificates.keptAndConnected() {
+		_, blocked := control.Grants().BlockOf(machine.Caller{Principal: c.principal, IssuedMillis: c.issuedMillis})
+		if !blocked && machine.IsService(c.principal) {
+			names = append(names, c.principal)
+		}
+	}
+	for g := range control.Grants().List("", [8]byte{}) {
+		if g.Resource != machine.OwnName {
+			continue
+		}
+		if names = append(names, g.Subject); mayLieBelow(m.Subject, g.Subject) {
+			return nestedNames(m.Subject, g.Subject)
+		}
+	}
+	if i := slices.IndexFunc(names, func(name string) bool { return mayLieBelow(name, m.Subject) }); i >= 0 {
+		return nestedNames(names[i], m.Subject)
+	}
+	return nil
+}
+
+// mayLieBelow reports whether a name that matches one pattern can continue a name that matches another. Neither
+// pattern ends in ">".
+func mayLieBelow(lower, upper string) bool {
+	below, above := strings.Split(lower, "."), strings.Split(upper, ".")
+	return len(below) > len(above) && slices.EqualFunc(below[:len(above)], above, func(a, b string) bool {
+		return a == b || a == "*" || b == "*"
+	})
+}
+
+func nestedNames(lower, upper string) error {
+	return &hinted{refusal(wire.CodePreconditionFailed, "%s lies below %s, so one service could manage the mailboxes "+
+		"of another", lower, upper), "Give the recipients a prefix of their own, such as 'patients.*'"}
+}
+
+// reachOf returns a pattern that covers the resources of a grant, for deciding who may see and remove it.
+func reachOf(g *storage.Grant) string {
+	if g.Resource == machine.OwnName {
+		return g.Subject + ".>"
+	}
+	return g.Resource
 }
 
 // withLimits returns what appends the command, with the limits that the request may have.
@@ -91,7 +149,7 @@ func handleGrantRemove(r *request, m *wire.GrantRemove) (wire.Message, error) {
 	}
 	// A caller that may not remove the grant gets the same reply whether or not the grant exists.
 	grant := r.server.control.Grants().ByID(m.ID)
-	if grant == nil || r.mayAll(wire.ActionAdmin, grant.Resource) != nil {
+	if grant == nil || r.mayAll(wire.ActionAdmin, reachOf(grant)) != nil {
 		if !grantsSomething(r) {
 			return nil, cmp.Or(r.mayAdminister(), r.denied(wire.ActionAdmin, ">")) // the first may be errStale
 		}
@@ -100,7 +158,7 @@ func handleGrantRemove(r *request, m *wire.GrantRemove) (wire.Message, error) {
 		return r.background(func() (wire.Message, error) { return grantNotFound(r) })
 	}
 	command := machine.GrantRemove{Principal: r.principal, ID: m.ID}
-	return r.proposeControl(grant.Resource, command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
+	return r.proposeControl(reachOf(grant), command.Append, nil, func(o *machine.Outcome) (wire.Message, error) {
 		if o.Code == machine.CodeNotFound {
 			return grantNotFound(r)
 		}
@@ -136,7 +194,7 @@ func listGrants(r *request, m *wire.GrantList, step func() error) (wire.Message,
 			return nil, err
 		}
 		if g.Subject != r.principal {
-			if err := r.mayInspect(g.Resource); errors.Is(err, errStale) {
+			if err := r.mayInspect(reachOf(g)); errors.Is(err, errStale) {
 				return nil, err // without this grant the list might be incomplete
 			} else if err != nil {
 				continue
@@ -146,7 +204,8 @@ func listGrants(r *request, m *wire.GrantList, step func() error) (wire.Message,
 			reply.Next = reply.Items[len(reply.Items)-1].ID
 			break
 		}
-		item := wire.Grant{ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions), Resource: g.Resource}
+		item := wire.Grant{ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions)}
+		item.SetResource(g.Resource)
 		item.SetLimits(wireLimits(g.Limits))
 		reply.Items = append(reply.Items, item)
 	}

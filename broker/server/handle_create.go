@@ -274,7 +274,7 @@ func (e *ensuring) piece(from, to int, then func(error)) error {
 				MailboxCreateItem: machine.MailboxCreateItem{Name: item.Name, ID: item.ID},
 				Settings:          storedSettings(item.Settings), SignedLife: item.SignedLife,
 				Hash: sha256.Sum256(item.Record), Record: item.Record, Keyring: item.Keyring,
-				ReceiptConsent: item.ReceiptConsent(),
+				ReceiptConsent: item.ReceiptConsent(), Extension: item.Extension(),
 			})
 		}
 		return c.Append
@@ -343,7 +343,8 @@ func (e *ensuring) checkForm(item *wire.MailboxWanted) error {
 	case keeps != (len(item.Keyring) > 0):
 		return refusal(wire.CodeBadRequest, "a keyring is required with keys=cluster, and is not allowed otherwise")
 	default:
-		return checkConsent(item.Settings, item.ReceiptConsent())
+		return cmp.Or(checkConsent(item.Settings, item.ReceiptConsent()),
+			checkExtension(item.Settings, item.Extension()))
 	}
 	return nil
 }

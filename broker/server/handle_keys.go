@@ -59,6 +59,7 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		if mb.SignedLife != nil {
 			reply.SetSignedLife(mb.SignedLife)
 		}
+		reply.SetExtension(mb.Extension)
 	}
 	if mb.KeyVersion != 0 {
 		addIdentity(c, g, mb, reply)
@@ -251,6 +252,7 @@ func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) 
 		}
 		mb := &found[i].Mailbox
 		item := wire.KeyRecordItem{Name: mb.Name, ID: mb.ID, RecordVersion: mb.KeyVersion}
+		item.SetExtension(mb.Extension)
 		if mb.KeyVersion != 0 {
 			item.Record, err = found[i].group.Rows().KeyRecord(mb.Number, mb.KeyVersion)
 			if errors.Is(err, storage.ErrNotFound) {
@@ -273,7 +275,7 @@ func lookUpKeys(c *caller, m *wire.KeyLookup, part scope) (wire.Message, error) 
 }
 
 // keyRecordSize returns the most that an item adds to a page.
-func keyRecordSize(item *wire.KeyRecordItem) int { return 100 + len(item.Name) + len(item.Record) }
+func keyRecordSize(item *wire.KeyRecordItem) int { return 250 + len(item.Name) + len(item.Record) }
 
 const (
 	// originMark starts a stored header that is preceded by its origin. A bare header starts with its version, which is

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -82,6 +83,7 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	if mb.ReceiptConsent != nil {
 		info.SetReceiptConsent(mb.ReceiptConsent)
 	}
+	info.SetExtension(mb.Extension)
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
 	info.Parked += state.Aside.Behind // Clients that do not know ordering keys must get the right total.
 	info.SetOrdering(orderCounts(&state))
@@ -106,6 +108,9 @@ func handleMailboxList(r *request, m *wire.MailboxList) (wire.Message, error) {
 }
 
 func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, error) {
+	if topic := m.Topic(); topic != "" {
+		return listSubscribers(c, m, topic, part)
+	}
 	found, more, err := c.page(query{
 		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, limit: int(m.Limit),
 		use: wire.ActionStat, step: part.step,
@@ -135,9 +140,35 @@ func listMailboxes(c *caller, m *wire.MailboxList, part scope) (wire.Message, er
 	return reply, nil
 }
 
+// listSubscribers lists the mailboxes that match a topic, and to which the caller may send.
+func listSubscribers(c *caller, m *wire.MailboxList, topic string, part scope) (wire.Message, error) {
+	if wire.CheckPattern(topic) != nil {
+		return nil, refusal(wire.CodeBadRequest, "the topic is not a valid pattern")
+	}
+	grants := c.server.control.Grants()
+	found, more, err := c.page(query{
+		groups: part.groups, in: storage.AllNames(), prefix: m.Prefix, after: m.After, use: wire.ActionSend,
+		limit: max(min(int(m.Limit), part.room/(450+2*wire.NameBytes)), 1), step: part.step,
+		only: func(mb *storage.Mailbox) bool {
+			return wire.Matches(topic, mb.Name) && c.allowed(grants, machine.ActionSend, mb.Name, mb.Owner)
+		},
+	})
+	reply := &wire.MailboxListReply{}
+	for _, mb := range found {
+		reply.Items = append(reply.Items, wire.MailboxInfo{
+			Name: mb.Name, ID: mb.ID, Slot: wire.SlotOf(mb.Name), Group: mb.group.ID(), Owner: mb.Owner,
+			Policy: defaultPolicy, RecordVersion: mb.KeyVersion,
+		})
+	}
+	if more {
+		reply.Next = found[len(found)-1].Name
+	}
+	return reply, err
+}
+
 // infoSize returns the most that an item adds to a page.
 func infoSize(info *wire.MailboxInfo) int {
-	return 300 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
+	return 450 + len(info.Name) + len(info.Owner) + 14*len(info.Waiting)
 }
 
 var errOtherID = refusal(wire.CodeMailboxGone, "the mailbox with this name has a different id")
@@ -179,6 +210,9 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isReceipts) {
 		err = notOwner("only the owner of the mailbox can change the receipts setting")
 	}
+	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isKeysLast) {
+		err = notOwner("only the owner of the mailbox can change the keys-last setting")
+	}
 	if err == nil && slices.Contains(m.Settings, wire.SettingValue{Setting: wire.SettingAudit}) {
 		err = r.mayEndAudit(mb)
 	}
@@ -192,6 +226,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		}
 	}
 	command.Settings, command.ReceiptConsent = storedSettings(m.Settings), m.ReceiptConsent()
+	command.Extension = m.Extension()
 	switch {
 	case err != nil:
 	case mb.Owner != r.principal && machine.RetainsMore(mb, command.Settings):
@@ -201,7 +236,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	case needsSignature(m.Settings[0]) != (len(command.SignedLife) > 0), len(command.SignedLife) > signedLifeMost:
 		err = errSignedLife
 	default:
-		err = checkConsent(m.Settings, command.ReceiptConsent)
+		err = cmp.Or(checkConsent(m.Settings, command.ReceiptConsent), checkExtension(m.Settings, command.Extension))
 	}
 	if err != nil {
 		return nil, err
@@ -220,9 +255,11 @@ func storedSettings(values []wire.SettingValue) (all []storage.Setting) {
 }
 
 // settingsAct returns the audit event for a change of settings. It returns nil if the owner makes the change before it
-// has published a key record, because that is part of creating the mailbox.
+// has published a key record, because that is part of creating the mailbox. It also returns nil if the owner only
+// extends a further key record.
 func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) *machine.Audit {
-	if mb.KeyVersion == 0 && mb.Owner == r.principal && !machine.Audited(mb) {
+	if mb.KeyVersion == 0 && mb.Owner == r.principal && !machine.Audited(mb) ||
+		mb.Extension != nil && slices.Equal(settings, []wire.SettingValue{extendsKeys}) {
 		return nil
 	}
 	var details []string
@@ -235,7 +272,7 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 		} else if isOpens(v) {
 			value = wire.Opens(v.Value)
 		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead || isReceipts(v) ||
-			v.Setting == wire.SettingAudit {
+			v.Setting == wire.SettingAudit || isKeysLast(v) {
 			value = v.Text()
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
@@ -272,6 +309,19 @@ func checkConsent(settings []wire.SettingValue, consent []byte) error {
 	if signed != (len(consent) > 0) || len(consent) > math.MaxUint8 {
 		return refusal(wire.CodeBadRequest, "the owner's signature is required for receipts=signed, and is not "+
 			"allowed otherwise: use a client that supports signed receipts")
+	}
+	return nil
+}
+
+func isKeysLast(v wire.SettingValue) bool { return v.Setting == wire.SettingKeysLast }
+
+var extendsKeys = wire.SettingValue{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
+
+// checkExtension requires the extension of a key record if and only if the settings have keys-last=ttl.
+func checkExtension(settings []wire.SettingValue, extension []byte) error {
+	if slices.Contains(settings, extendsKeys) != (len(extension) > 0) || len(extension) > math.MaxUint8 {
+		return refusal(wire.CodeBadRequest, "the owner's signature is required for keys-last=ttl, and is not "+
+			"allowed otherwise: use a client that supports this setting")
 	}
 	return nil
 }
@@ -360,11 +410,11 @@ func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, err
 	}
 	defer closer.Close()
 	reply, now, limit := new(wire.MailboxSurveyReply), g.NowMillis(), int(m.Limit)
-	reply.Rest, err = rows.Occupied(m.From, surveyPart, func(mb *storage.Mailbox, s *storage.MailboxState) error {
-		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || s.OnlyRetained() {
+	look := func(mb *storage.Mailbox, s *storage.MailboxState) error {
+		if !strings.HasPrefix(mb.Name, m.Prefix) || mb.Name <= m.After || m.Troubles == 0 && s.OnlyRetained() {
 			return nil
 		}
-		c, err := g.condition(rows, mb, s, now)
+		c, err := g.surveyed(rows, mb, s, now)
 		if err != nil || m.Troubles != 0 && c.Troubles&m.Troubles == 0 {
 			return err
 		}
@@ -373,7 +423,12 @@ func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, err
 			reply.Items = m.By.First(reply.Items, limit)
 		}
 		return nil
-	})
+	}
+	if m.Troubles&wire.TroubleKeysEnding != 0 {
+		reply.Rest, err = rows.Surveyed(m.From, surveyPart, keysEndingBefore(now), look)
+	} else {
+		reply.Rest, err = rows.Occupied(m.From, surveyPart, look)
+	}
 	reply.Items = m.By.First(reply.Items, limit)
 	return reply, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/metadata"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -121,7 +122,7 @@ func (s *metadataSearch) inControl() error {
 		s.add(metadata.Certificates, c.issuedMillis, "issued at %s, valid until %s", moment(c.issuedMillis),
 			moment(c.UntilMillis))
 	}
-	if err := s.accounts(control.Rows()); err != nil || s.Brief {
+	if err := cmp.Or(s.statements(), s.accounts(control.Rows())); err != nil || s.Brief {
 		return err
 	}
 	allowances, err := control.Rows().AuditAccounts()
@@ -158,6 +159,19 @@ func (s *metadataSearch) permissions(grants *machine.Grants) {
 	if quota := grants.Quotas()[s.Principal]; quota > 0 {
 		s.add(metadata.Quota, 0, "%d bytes", quota)
 	}
+}
+
+func (s *metadataSearch) statements() error {
+	all, err := s.server.statementsAbout(s.Principal)
+	for _, signed := range all {
+		what := fmt.Sprintf("identity key %x", signed.Key)
+		if signed.Kind == org.Title {
+			what = "title for " + signed.Resource
+		}
+		s.add(metadata.Statements, signed.Issued.UnixMilli(), "%s, valid until %s", what,
+			moment(signed.Until.UnixMilli()))
+	}
+	return err
 }
 
 func (s *metadataSearch) accounts(rows storage.Reader) error {

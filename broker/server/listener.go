@@ -112,6 +112,9 @@ func (l *listener) handle(c *conn) {
 		c.account = account
 		err = l.admit(c)
 	}
+	if err == nil && !l.server.keepName(c.ctx, c.certificate) {
+		l.server.certificates.noteName(c.certificate)
+	}
 	c.run(err)
 }
 

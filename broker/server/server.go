@@ -88,6 +88,7 @@ type Control interface {
 	Grants() *machine.Grants
 	Renewals() machine.Renewals
 	KeepCertificate(context.Context, *machine.CertificateSeen) (machine.Code, error)
+	KeepStatements(context.Context, *machine.StatementPut) (machine.Code, error)
 	Audit() *machine.AuditState
 	Audits(context.Context) (bool, error)
 	Record(context.Context, *machine.Audit) (machine.Code, error)

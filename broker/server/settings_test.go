@@ -33,7 +33,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
 		wire.SettingOpens: machine.SettingOpens,
 		wire.SettingOrder: machine.SettingOrder, wire.SettingOnDead: machine.SettingOnDead,
-		wire.SettingAudit:    machine.SettingAudit,
+		wire.SettingAudit: machine.SettingAudit, wire.SettingKeysLast: machine.SettingKeysLast,
 		wire.SettingReceipts: machine.SettingReceipts, wire.SettingKeep: machine.SettingKeep,
 		wire.SettingKeepMessages: machine.SettingKeepMessages, wire.SettingKeepBytes: machine.SettingKeepBytes,
 	} {

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -88,7 +90,45 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	if s.Dead > 0 && between(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
-	return c, nil
+	keys, err := keysTrouble(rows, mb, now)
+	c.Troubles |= keys
+	return c, err
+}
+
+// surveyed is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at the keys.
+func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
+) (c wire.MailboxCondition, err error) {
+	if !s.OnlyRetained() {
+		return g.condition(rows, mb, s, now)
+	}
+	c.Name = mb.Name
+	c.Troubles, err = keysTrouble(rows, mb, now)
+	return c, err
+}
+
+// keysEndingMillis is how long before their expiry keys are a trouble. Owners renew keys with 15 days left.
+const keysEndingMillis = 10 * 24 * 60 * 60_000
+
+// keysEndingBefore returns the Unix minute before which keys expire soon.
+func keysEndingBefore(nowMillis int64) uint32 { return uint32((nowMillis + keysEndingMillis) / 60_000) }
+
+// keysTrouble returns [wire.TroubleKeysEnding] if the keys of a mailbox expire soon. It verifies nothing.
+func keysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Troubles, error) {
+	until := mb.KeysUntil
+	if until == 0 && mb.KeyVersion > 0 {
+		record, err := rows.KeyRecord(mb.Number, mb.KeyVersion)
+		if err != nil && !errors.Is(err, storage.ErrNotFound) {
+			return 0, err
+		}
+		until = lineage.RecordExpiry(record)
+	}
+	if e, ok := lineage.ParseExtension(mb.Extension); ok && e.Record == mb.KeyHash {
+		until = max(until, e.Until)
+	}
+	if until == 0 || until >= keysEndingBefore(now) {
+		return 0, nil
+	}
+	return wire.TroubleKeysEnding, nil
 }
 
 func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }

@@ -51,7 +51,7 @@ func ParseGrantID(s string) (id GrantID, err error) {
 type GrantSpec struct {
 	Subject  string
 	Actions  string // names separated by commas, such as "send,stat"
-	Resource string
+	Resource string // a mailbox name, a pattern, or [wire.OwnName]
 	// Limits replaces the rate limits of the grant, which must allow send. If it is nil, the limits do not change.
 	Limits *GrantLimits
 }
@@ -71,7 +71,12 @@ func (c *Client) EnsureGrant(ctx context.Context, spec GrantSpec) (g Grant, late
 			spec.Subject)
 		e.Hint = fmt.Sprintf("Use 1 to %d printable ASCII characters without spaces", wire.NameBytes)
 		return Grant{}, nil, e
-	case wire.CheckPattern(spec.Resource) != nil:
+	case spec.Resource == wire.OwnName && wire.CheckPattern(spec.Subject+".>") != nil:
+		e := errs.New(errs.CodeBadRequest, nil, "a grant for %s cannot have the subject %q, because no name under "+
+			"the grant may lie below another", wire.OwnName, spec.Subject)
+		e.Hint = "Use a pattern without >, such as 'patients.*'"
+		return Grant{}, nil, e
+	case spec.Resource != wire.OwnName && wire.CheckPattern(spec.Resource) != nil:
 		e := errs.New(errs.CodeBadRequest, nil, "the resource %q is neither a mailbox name nor a pattern",
 			spec.Resource)
 		e.Hint = "Use tokens of a-z, 0-9, - and _, separated by dots. " +
@@ -80,7 +85,8 @@ func (c *Client) EnsureGrant(ctx context.Context, spec GrantSpec) (g Grant, late
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	m := &wire.GrantAdd{Subject: spec.Subject, Actions: set, Resource: spec.Resource}
+	m := &wire.GrantAdd{Subject: spec.Subject, Actions: set}
+	m.SetResource(spec.Resource)
 	if spec.Limits != nil {
 		m.SetLimits(*spec.Limits)
 	}
@@ -116,7 +122,7 @@ func (c *Client) Grants(ctx context.Context, f GrantFilter) iter.Seq2[Grant, err
 		m := &wire.GrantList{Subject: f.Subject, After: after, Limit: uint32(limit)}
 		err := c.t.ToGroup(ctx, transport.ControlGroup, m, &reply)
 		for _, g := range reply.Items {
-			all = append(all, Grant{g.ID, g.Subject, g.Actions.Names(), g.Resource, g.Limits()})
+			all = append(all, Grant{g.ID, g.Subject, g.Actions.Names(), g.ExactResource(), g.Limits()})
 		}
 		return all, reply.Next, err
 	}

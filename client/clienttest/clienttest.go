@@ -48,6 +48,9 @@ type Options struct {
 	Nodes int
 	// NoGrants creates identities without any permissions, as in production.
 	NoGrants bool
+	// EnforceNames makes clients refuse names that the organisation has not signed, as after "sealmq org enforce". The
+	// Cluster signs the identities and grants that it creates, for a year.
+	EnforceNames bool
 	// Logger receives the logs of the nodes and of the clients that the Cluster creates. If it is nil, the nodes log
 	// problems to the test's output.
 	Logger *slog.Logger
@@ -89,7 +92,9 @@ func Start(t testing.TB) *Cluster {
 func StartWith(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, o: o}
-	tree, err := local.Provision(local.Options{Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1)})
+	tree, err := local.Provision(local.Options{
+		Dir: filepath.Join(t.TempDir(), "sealmq"), Nodes: cmp.Or(o.Nodes, 1), EnforceNames: o.EnforceNames,
+	})
 	c.must(err, "creating the cluster")
 	c.tree, c.id = tree, hex.EncodeToString(tree.Nodes[0].Options.Cluster[:])
 	names := []string{c.id}

@@ -7,10 +7,12 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // operator is the identity that gives the others their rights.
@@ -61,11 +63,24 @@ func (c *Cluster) ContextOf(name string) string {
 }
 
 // Grant adds a grant, like "sealmq grant add shop send,stat billing". The grant is in effect when Grant returns.
+// For a manage or admin grant, it also signs the title.
 func (c *Cluster) Grant(subject, actions, resource string) {
 	c.t.Helper()
 	c.do("adding a grant for "+subject, func(ctx context.Context) error {
 		_, _, err := c.admin.EnsureGrant(ctx, client.GrantSpec{Subject: subject, Actions: actions, Resource: resource})
-		return err
+		if err != nil {
+			return err
+		}
+		signer, err := local.OpenOrganisation(local.CADir(c.tree.Dir))
+		if err != nil {
+			return err
+		}
+		set, _ := wire.ParseActions(actions)
+		statements, err := signer.SignGrant(subject, set, resource)
+		if err != nil {
+			return err
+		}
+		return admin.New(c.admin).PutStatements(ctx, statements)
 	})
 }
 

@@ -72,11 +72,12 @@ func newRoot(a *cli.App) *cobra.Command {
 		cluster.NewClockCommand(a), cluster.NewNodeCommand(a), cluster.NewClusterCommand(a))
 	addCommands(root, "access", access.NewIDCommand(a), access.NewContextCommand(a), access.NewGrantCommand(a),
 		access.NewBlockCommand(a), access.NewUnblockCommand(a), access.NewAddressCommand(a),
-		access.NewAccountCommand(a), access.NewQuotaCommand(a), access.NewMetadataCommand(a),
+		access.NewAccountCommand(a), access.NewOrgCommand(a), access.NewQuotaCommand(a), access.NewMetadataCommand(a),
 		access.NewIssuerCommand(a), access.NewLoginCommand(a),
 		access.NewRenewCommand(a), access.NewAuthorityCommand(a),
 		access.NewTrustCommand(a), cluster.NewKeyCommand(a), access.NewAuditCommand(a), cluster.NewReportCommand(a))
-	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewRecvCommand(a),
+	addCommands(root, "use", mailbox.NewCommand(a), message.NewSendCommand(a), message.NewPublishCommand(a),
+		message.NewRecvCommand(a),
 		message.NewWorkCommand(a), message.NewAckCommand(a), message.NewNackCommand(a), message.NewExtendCommand(a),
 		message.NewPeekCommand(a), message.NewReplayCommand(a),
 		mailbox.NewScheduledCommand(a), mailbox.NewDeadCommand(a), mailbox.NewUploadCommand(a),

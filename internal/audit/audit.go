@@ -22,6 +22,7 @@ const (
 	AddressRemove   = "address_remove"
 	Renew           = "renew"
 	Retire          = "retire"
+	TitleWithdraw   = "title_withdraw"
 	MailboxSet      = "mailbox_set"
 	MailboxDelete   = "mailbox_delete"
 	MailboxErase    = "mailbox_erase"
@@ -92,7 +93,7 @@ var Kinds = []string{
 	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
-	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace,
+	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

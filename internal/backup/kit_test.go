@@ -98,7 +98,8 @@ func TestKitHasOnlyKnownFiles(t *testing.T) {
 		return err
 	}
 	good := tar.Header{Name: "ca/client.key"}
-	if err := open(index, good); err != nil {
+	if err := open(index, good, tar.Header{Name: "ca/org.key"}, tar.Header{Name: "ca/org.pem"},
+		tar.Header{Name: "ca/signed/names/p.ann.pem"}, tar.Header{Name: "ca/signed/titles/0a.pem"}); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range []tar.Header{
@@ -106,6 +107,7 @@ func TestKitHasOnlyKnownFiles(t *testing.T) {
 		{Name: "ca/issued/client-a/../../../x.crt"}, {Name: `ca/issued/client-..\..\x.crt`}, {Name: "ca/peer.key\n"},
 		{Name: "nodes/n1/config.toml"}, {Name: kitIndexFile}, {Name: "ca/peer.key", Size: maxKitFileBytes + 1},
 		{Name: "ca/peer.key", Typeflag: tar.TypeSymlink, Linkname: "../../x"},
+		{Name: "ca/signed/names/../a.pem"}, {Name: "ca/signed/names/a/../../../x.pem"}, {Name: "ca/signed/a.pem"},
 		{Name: "ca/issued/client-" + strings.Repeat("a", 300) + ".crt"},
 	} {
 		if err := open(index, good, h); !errors.Is(err, ErrKitDamaged) {

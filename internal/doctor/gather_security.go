@@ -17,9 +17,10 @@ type Security struct {
 	Addresses  []admin.AddressRule
 	Principals *admin.Principals
 	Accounts   []admin.Account
+	Names      *Names // nil below feature level 4
 }
 
-// levelPeople is the feature level from which a cluster has accounts.
+// levelPeople is the feature level from which a cluster has accounts and signed names.
 const levelPeople = 4
 
 // ask reads who may do what, and from where. status is nil if the caller may not see it.
@@ -33,6 +34,9 @@ func (s *Security) ask(ctx context.Context, c *client.Client, status *client.Sta
 	}
 	if status == nil || len(status.Groups) == 0 || status.Groups[0].Level >= levelPeople {
 		if s.Accounts, s.Err = client.Collect(admin.New(c).Accounts(ctx, admin.AccountFilter{})); s.Err != nil {
+			return
+		}
+		if s.Names, s.Err = ReadNames(ctx, c, [32]byte{}); s.Err != nil {
 			return
 		}
 	}

@@ -39,6 +39,10 @@ func (d *diagnosis) mailboxes() {
 			continue
 		}
 		c := d.Troubled.First[i]
+		if trouble == wire.TroubleKeysEnding {
+			f.Evidence += "; the keys of " + c.Name + " expire soon or have expired, and then it refuses all sends"
+			continue
+		}
 		f.Evidence += fmt.Sprintf("; %s has %s ready, %s leased and %s dead-lettered, and the longest wait is %s",
 			c.Name,
 			count(c.Ready), count(c.Leased), count(c.Dead), span(c.WaitedMillis))

@@ -63,6 +63,7 @@ func (d *diagnosis) security() {
 		d.grants(s)
 		d.addressRules(s)
 		d.accounts(s)
+		d.names(s.Names)
 	} else if s.Err != nil {
 		d.add(securityUnchecked, "permissions", "%s", reason(s.Err)).next(again)
 	} else {
@@ -137,7 +138,8 @@ func (d *diagnosis) grants(s *Security) {
 	harmful := func(action string) bool { return action != "send" && action != "stat" }
 	for _, g := range s.Grants {
 		evidence := g.Subject + " has " + strings.Join(g.Actions, ",") + " on " + g.Resource
-		if (everything(g.Subject) || everything(g.Resource)) && slices.ContainsFunc(g.Actions, harmful) {
+		wide := everything(g.Subject) && g.Resource != wire.OwnName || everything(g.Resource)
+		if wide && slices.ContainsFunc(g.Actions, harmful) {
 			d.add(grantWide, g.ID.String(), "%s", evidence).
 				next("add grants for the services and mailboxes that need it, then: sealmq grant rm %s", g.ID)
 		}

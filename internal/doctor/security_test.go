@@ -24,7 +24,8 @@ func secure() *Facts {
 	}
 	certified := &admin.Principal{Certificates: make([]admin.PrincipalCertificate, 1)}
 	f.Security = &Security{
-		Read: true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
+		Names: &Names{Key: [32]byte{1}, Services: []Service{{"shop", f.Now.AddDate(1, 0, 0), true, f.Now}}},
+		Read:  true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
 		Principals: &admin.Principals{Complete: true, ByName: map[string]*admin.Principal{
 			"shop": certified, "operator/admin": certified, "node/n1": certified, "gone": {},
 		}},
@@ -86,10 +87,15 @@ func TestSecurityFindings(t *testing.T) {
 		{"grant_wide", grant("shop", "admin", ">")},
 		{"grant_wide", grant("shop", "send receive", "*.>")},
 		{"grant_wide", grant("*", "peek", "shop.orders")},
+		{"", grant("*", "manage", wire.OwnName)},
 		{"grant_unused", grant("gone", "send", "shop.orders")},
 		{"no_address_rule", func() { f.Security.Addresses = f.Security.Addresses[:1] }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Subject = "apps.>" }},
 		{"no_address_rule", func() { f.Security.Addresses[0].Ranges = []netip.Prefix{netip.MustParsePrefix("::/0")} }},
+
+		{"names_not_enforced", func() { f.Security.Names = nil }},
+		{"names_not_enforced", func() { f.Security.Names.Services[0].Enforces = false }},
+		{"names_unsigned", func() { f.Security.Names.Services[0].Until = time.Time{} }},
 
 		{"issuer_on_node", found(wire.RiskIssuerOnHost)},
 		{"", active},

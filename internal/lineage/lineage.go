@@ -1,6 +1,6 @@
 // Package lineage verifies the facts about identity keys that nodes and clients must agree on: which key replaced
-// which, and which key signed a key record. It holds no private keys and decrypts nothing, so nodes may import it. It
-// does not read the clock.
+// which, which key signed a key record, and when that expires. It holds no private keys and decrypts nothing, so nodes
+// may import it. It does not read the clock.
 package lineage
 
 import (

@@ -58,8 +58,11 @@ var authorityKinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
 type authorities map[pki.Kind]*pki.Authority
 
-// newAuthorities makes the three authorities and saves them in dir.
+// newAuthorities makes the three authorities and the organisation's key, and saves them in dir.
 func newAuthorities(dir string, cluster [16]byte) (authorities, error) {
+	if _, err := CreateOrganisation(dir); err != nil {
+		return nil, err
+	}
 	all := authorities{}
 	for _, kind := range authorityKinds {
 		a, err := pki.CreateAuthority(kind, cluster)
@@ -123,7 +126,8 @@ const (
 )
 
 // Issue writes client.crt and client.key, with which the identity in dir authenticates to nodes. ca is the CA
-// directory. If lifetime is 0, the certificate is valid for one year.
+// directory. If lifetime is 0, the certificate is valid for one year. If ca has an organisation, that signs the name of
+// a service for the identity key in dir, unless it has signed another key for the name.
 func Issue(ca, dir, name string, role Role, lifetime time.Duration) error {
 	return IssueReplacing(ca, dir, name, role, lifetime, pki.Replacement{})
 }
@@ -137,6 +141,15 @@ func IssueReplacing(ca, dir, name string, role Role, lifetime time.Duration, r p
 	a, err := pki.LoadAuthority(ca, kind)
 	if err != nil {
 		return err
+	}
+	if role == Service {
+		o, err := OpenOrganisation(ca)
+		if err == nil {
+			a, err = o.Member(a, name, identityKeyIn(dir, name), r.Millis != 0, lifetime)
+		}
+		if err != nil {
+			return err
+		}
 	}
 	issue := a.Replacing(r).IssueService
 	switch role {

@@ -16,7 +16,7 @@ import (
 // CAFiles is an in-memory copy of a CA directory. It maps slash-separated file names to their contents.
 type CAFiles map[string][]byte
 
-// ReadCAFiles reads the certificates and keys of the CAs in a directory.
+// ReadCAFiles reads the certificates and keys of the CAs in a directory, and the files of its organisation.
 func ReadCAFiles(dir string) (CAFiles, error) {
 	all := CAFiles{}
 	for _, kind := range authorityKinds {
@@ -31,7 +31,30 @@ func ReadCAFiles(dir string) (CAFiles, error) {
 			}
 		}
 	}
+	if err := all.addOrganisation(dir); err != nil {
+		return nil, &OptionError{"ca", dir, err.Error()}
+	}
 	return all, nil
+}
+
+func (f CAFiles) addOrganisation(dir string) error {
+	o, err := OpenOrganisation(dir)
+	if o == nil {
+		return err
+	}
+	statements, err := o.Statements()
+	paths := []string{filepath.Join(dir, orgPublicFile)}
+	if o.CanSign() {
+		paths = append(paths, filepath.Join(dir, orgKeyFile))
+	}
+	for _, s := range statements {
+		paths = append(paths, o.fileOf(s))
+	}
+	for i := 0; i < len(paths) && err == nil; i++ {
+		name, _ := filepath.Rel(dir, paths[i])
+		f[filepath.ToSlash(name)], err = files.ReadFile(paths[i])
+	}
+	return err
 }
 
 // AddIssued adds the CA directory's copies of issued certificates under their existing paths, and copies of the

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	"github.com/sealmq/sealmq/internal/durable"
@@ -131,15 +130,6 @@ func IssuedFor(ca string, role Role, name string) (Copies, error) {
 		}
 	}
 	return all, nil
-}
-
-// Lack reports whether c is not empty and contains no certificate with the same key as certPEM.
-func (c Copies) Lack(certPEM []byte) bool {
-	wanted, err := pki.ParseCertificate(certPEM)
-	return err != nil || len(c) > 0 && !slices.ContainsFunc(c, func(file string) bool {
-		have, err := ReadCertificate(file)
-		return err == nil && slices.Equal(have.PublicKey(), wanted.PublicKey())
-	})
 }
 
 // Retire marks the certificates as not to be renewed.

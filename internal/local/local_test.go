@@ -87,7 +87,7 @@ func TestProvisionKeepsSecretsApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := 3 + 2*(1+3); keys != want {
+	if want := 3 + 1 + 2*(1+3); keys != want {
 		t.Errorf("%d private keys, not %d", keys, want)
 	}
 }

@@ -34,6 +34,8 @@ type Options struct {
 	Shared bool
 	// ClassicalClients keeps Shared from requiring ML-KEM of clients.
 	ClassicalClients bool
+	// EnforceNames makes the certificates of services refuse names that the organisation has not signed.
+	EnforceNames bool
 	// Unformatted skips creating the data directories, which the nodes then create when they start.
 	Unformatted bool
 	Version     string
@@ -227,6 +229,15 @@ func makeTree(o Options, dir string, cluster [16]byte) error {
 	all, err := newAuthorities(CADir(dir), cluster)
 	if err != nil {
 		return err
+	}
+	if o.EnforceNames {
+		signer, err := OpenOrganisation(CADir(dir))
+		if err == nil {
+			err = signer.Enforce()
+		}
+		if err != nil {
+			return err
+		}
 	}
 	for _, m := range o.Members {
 		n := nodeOptions(o, NodeDir(dir, m.Node), m, cluster)

@@ -138,6 +138,16 @@ func (c *Certificate) Renew(ca string, newKey bool, lifetime time.Duration) (*Re
 	if err != nil {
 		return nil, err
 	}
+	if err := authority.Check(c.Certificate); err != nil {
+		return nil, fmt.Errorf("the certificate of %s %w", c.Name.ID, err)
+	}
+	signer, err := OpenOrganisation(ca)
+	if err == nil {
+		authority, err = signer.renewing(authority, c, lifetime)
+	}
+	if err != nil {
+		return nil, err
+	}
 	r := &Renewal{Certificate: Certificate{Files: c.Files, Found: c.Found}, old: c}
 	if r.leaf, err = authority.Renew(c.Certificate, newKey, lifetime); err != nil {
 		return nil, fmt.Errorf("the certificate of %s %w", c.Name.ID, err)

@@ -12,6 +12,7 @@ const (
 	AddressRule   = "address_rule"
 	Quota         = "quota"
 	Certificates  = "certificates"
+	Statements    = "statements"
 	Block         = "block"
 	Changes       = "changes"
 	Sessions      = "sessions"
@@ -40,6 +41,7 @@ var Kinds = []Kind{
 	{Name: AddressRule, What: "the addresses from which it may connect"},
 	{Name: Quota, What: "its storage quota"},
 	{Name: Certificates, What: "its certificates, for warnings and renewals"},
+	{Name: Statements, What: "its signed name and its titles"},
 	{Block, "the revocation of its certificates", "its certificates would work again",
 		"you run sealmq unblock, after its last certificate has expired"},
 	{Changes, "grants, blocks, rules and accounts of others that it has made", "others depend on them",

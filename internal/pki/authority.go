@@ -40,6 +40,7 @@ type Authority struct {
 	others  []*x509.Certificate // its predecessor or successor, if there is one
 
 	replacement Replacement // see Replacing
+	unit        string      // see WithUnit
 }
 
 // CreateAuthority creates a CA with a new key.
@@ -225,6 +226,9 @@ func (a *Authority) sign(
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
 	template.Subject.OrganizationalUnit = a.replacement.units()
+	if a.unit != "" {
+		template.Subject.OrganizationalUnit = append(template.Subject.OrganizationalUnit, a.unit)
+	}
 	if role == Issuing { // The CA's own path length keeps standard verifiers from accepting what it signs.
 		template.IsCA, template.MaxPathLenZero = true, true
 		template.KeyUsage |= x509.KeyUsageCertSign
@@ -257,8 +261,9 @@ func (a *Authority) leaf(der []byte, key *ecdsa.PrivateKey) (Leaf, error) {
 	}, nil
 }
 
-// NewRequest generates a key and a certificate signing request for a service, for a CA on another machine.
-func NewRequest(name string) (requestPEM, keyPEM []byte, err error) {
+// NewRequest generates a key and a certificate signing request for a service, for a CA on another machine. units
+// are the organizational units of its subject.
+func NewRequest(name string, units ...string) (requestPEM, keyPEM []byte, err error) {
 	if err := CheckID(name); err != nil {
 		return nil, nil, err
 	}
@@ -267,7 +272,7 @@ func NewRequest(name string) (requestPEM, keyPEM []byte, err error) {
 		return nil, nil, err
 	}
 	der, err := x509.CreateCertificateRequest(rand.Reader,
-		&x509.CertificateRequest{Subject: pkix.Name{CommonName: name}}, key)
+		&x509.CertificateRequest{Subject: pkix.Name{CommonName: name, OrganizationalUnit: units}}, key)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -279,27 +284,43 @@ func NewRequest(name string) (requestPEM, keyPEM []byte, err error) {
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), nil
 }
 
-// IssueRequest issues a service certificate for a signing request, and returns the service's name. It uses only the
-// name and the public key from the request.
-func (a *Authority) IssueRequest(requestPEM []byte, lifetime time.Duration) (certPEM []byte, name string, err error) {
+// ParseRequest parses a certificate signing request, and checks its signature, its key and the form of its name.
+func ParseRequest(requestPEM []byte) (*x509.CertificateRequest, error) {
 	block, rest := pem.Decode(requestPEM)
 	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(rest) != 0 {
-		return nil, "", errors.New("expected exactly one PEM certificate request")
+		return nil, errors.New("expected exactly one PEM certificate request")
 	}
 	request, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	if err := request.CheckSignature(); err != nil {
-		return nil, "", fmt.Errorf("checking the request: %w", err)
+		return nil, fmt.Errorf("checking the request: %w", err)
 	}
-	key, ok := request.PublicKey.(*ecdsa.PublicKey)
-	if !ok || key.Curve != elliptic.P256() {
-		return nil, "", errors.New("the request's key is not on the curve P-256")
+	if key, ok := request.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
+		return nil, errors.New("the request's key is not on the curve P-256")
 	}
-	der, err := a.sign(Service, request.Subject.CommonName, nil, lifetime, key)
+	return request, CheckID(request.Subject.CommonName)
+}
+
+// IssueRequest issues a service certificate for a signing request, and returns the service's name. It uses only the
+// name and the public key from the request.
+func (a *Authority) IssueRequest(requestPEM []byte, lifetime time.Duration) (certPEM []byte, name string, err error) {
+	request, err := ParseRequest(requestPEM)
+	if err != nil {
+		return nil, "", err
+	}
+	der, err := a.sign(Service, request.Subject.CommonName, nil, lifetime, request.PublicKey.(*ecdsa.PublicKey))
 	if err != nil {
 		return nil, "", err
 	}
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), request.Subject.CommonName, nil
+}
+
+// WithUnit returns a copy of the CA that adds an organizational unit to the subjects of its certificates. Package org
+// defines the unit. A renewal keeps the unit of the old certificate, unless the CA has one.
+func (a *Authority) WithUnit(unit string) *Authority {
+	with := *a
+	with.unit = unit
+	return &with
 }

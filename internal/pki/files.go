@@ -37,8 +37,39 @@ func readFile(path string) ([]byte, error) {
 	return files.ReadFile(path)
 }
 
-// readKey reads a private key, and refuses one that others may read.
+// ReadBlock returns the content of the first PEM block in a file, which must have the given type.
+func ReadBlock(path, blockType string) ([]byte, error) {
+	data, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	block, _ := pem.Decode(data)
+	if block == nil || block.Type != blockType {
+		return nil, &FileError{path, "is not a PEM file with a block of the type " + blockType}
+	}
+	return block.Bytes, nil
+}
+
 func readKey(path string) (*ecdsa.PrivateKey, error) {
+	parsed, err := ReadPrivateKey(path)
+	key, ok := parsed.(*ecdsa.PrivateKey)
+	if err == nil && !ok {
+		err = &FileError{path, "is not an ECDSA key"}
+	}
+	return key, err
+}
+
+// CreatePrivateKey writes a private key to a new file that only its owner can read.
+func CreatePrivateKey(path string, key any) error {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return err
+	}
+	return durable.Create(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+}
+
+// ReadPrivateKey reads a private key, and refuses one that others may read.
+func ReadPrivateKey(path string) (any, error) {
 	info, err := files.Stat(path)
 	if err != nil {
 		return nil, err
@@ -60,11 +91,7 @@ func readKey(path string) (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, &FileError{path, "cannot be parsed as a private key"}
 	}
-	key, ok := parsed.(*ecdsa.PrivateKey)
-	if !ok {
-		return nil, &FileError{path, "is not an ECDSA key"}
-	}
-	return key, nil
+	return parsed, nil
 }
 
 // readCerts reads one or more certificates.

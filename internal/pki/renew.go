@@ -92,6 +92,9 @@ func CheckHost(host string) error {
 // DER returns the certificate in DER form.
 func (c *Certificate) DER() []byte { return c.parsed.Raw }
 
+// X509 returns the parsed certificate. The caller must not modify it.
+func (c *Certificate) X509() *x509.Certificate { return c.parsed }
+
 // PEM returns the certificate in PEM form.
 func (c *Certificate) PEM() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.DER()})
@@ -137,6 +140,11 @@ func (a *Authority) Renew(c *Certificate, newKey bool, lifetime time.Duration) (
 		return Leaf{}, err
 	}
 	a = a.Replacing(ReplacementOf(old))
+	for _, unit := range old.Subject.OrganizationalUnit {
+		if a.unit == "" && !strings.HasPrefix(unit, replacementPrefix) {
+			a.unit = unit
+		}
+	}
 	if newKey {
 		return a.issue(name.Role, name.ID, hosts, lifetime)
 	}

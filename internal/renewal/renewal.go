@@ -37,8 +37,9 @@ type Renewal struct {
 	LoadContext func() (*client.Context, error)
 
 	register *local.Register
-	cluster  *handOver          // nil if only files are written
-	surveyed *certificateSurvey // nil if the cluster was not asked, or cannot tell
+	signer   *local.Organisation // nil if the directory has none
+	cluster  *handOver           // nil if only files are written
+	surveyed *certificateSurvey  // nil if the cluster was not asked, or cannot tell
 	report   Report
 }
 
@@ -131,6 +132,9 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 		return nil, local.NoAuthority(r.CA, local.Service, err)
 	}
 	r.register = local.OpenRegister(r.CA)
+	if r.signer, err = local.OpenOrganisation(r.CA); err != nil {
+		return nil, err
+	}
 	if !r.Offline && !r.NewKeys {
 		if r.cluster, err = r.reachCluster(); err != nil {
 			return nil, err
@@ -158,7 +162,30 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if len(args) == 0 {
 		r.report.Items = append(r.report.Items, r.missing()...)
 	}
+	if err := r.renewStatements(ctx); err != nil {
+		r.report.add("signed names and titles", err)
+	}
 	return &r.report, nil
+}
+
+// renewStatements renews the organisation's statements that are due, and gives the cluster all of them. It may lack
+// some, because they were signed offline or after the backup that it was restored from.
+func (r *Renewal) renewStatements(ctx context.Context) error {
+	if r.signer == nil || r.Retire {
+		return nil
+	}
+	valid, _, err := r.signer.Renew(r.register)
+	if err != nil || r.surveyed == nil || !r.surveyed.complete {
+		return err
+	}
+	for some := range slices.Chunk(local.Encode(valid...), wire.StatementItems) {
+		ctx, cancel := r.request(ctx)
+		err := r.cluster.call(ctx, &wire.StatementPut{Statements: some}, &wire.Done{})
+		if cancel(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // setHosts makes the renewals of a node's certificates name r.Hosts.
@@ -233,7 +260,8 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 	if err != nil {
 		return item, err
 	}
-	renew, ended := named || !current || c.Due(time.Now()), time.Now().After(c.Until)
+	outdated := r.signer.Outdates(c)
+	renew, ended := named || !current || outdated || c.Due(time.Now()), time.Now().After(c.Until)
 	if temporary && !named && renew && (ended || r.Life != own) {
 		if !ended {
 			r.Say("the certificate of %s is temporary and expires on %s. To extend it: sealmq renew %[1]s",
@@ -252,6 +280,9 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
 	}
 	next := c.Again()
+	if outdated { // A holder takes only a renewal that expires later, and certificates count in seconds.
+		time.Sleep(min(time.Until(c.Issued.Add(time.Second)), time.Second))
+	}
 	if renew {
 		if next, err = c.Renew(r.CA, r.NewKeys, cmp.Or(r.Life, own)); err != nil {
 			return item, err

@@ -14,6 +14,7 @@ var (
 	ErrNotOffered = errors.New("no other key was offered")
 	ErrWhichKey   = errors.New("a fingerprint is required to select the key to accept")
 	ErrNotPinned  = errors.New("the name is not pinned")
+	ErrUnsigned   = errors.New("the organisation has not signed the name or the title")
 )
 
 // KeyChangedError means that an identity has a different key than the pinned one. It is part of the public API, with
@@ -54,7 +55,15 @@ type NameError struct {
 	Reason    string // human-readable
 }
 
+// unsignedError is a NameError that is also ErrUnsigned.
+type unsignedError struct{ *NameError }
+
+func (e unsignedError) Unwrap() []error { return []error{e.NameError, ErrUnsigned} }
+
 func (e *NameError) Error() string {
+	if e.Key == [32]byte{} {
+		return fmt.Sprintf("%q %s", e.Name, e.Reason)
+	}
 	return fmt.Sprintf("%q with the key %s %s", e.Name, envelope.Fingerprint(e.Key), e.Reason)
 }
 
@@ -62,6 +71,13 @@ func (e *NameError) Error() string {
 func (c *Claim) refuse(reason, hint string) *errs.Error {
 	e := errs.New(errs.CodeKeyChanged, &NameError{c.Name, c.Key, c.Principal, reason}, "")
 	e.Hint = strings.ReplaceAll(hint, "NAME", errs.ShellWord(c.Name))
+	return e
+}
+
+// Unsigned returns the error for a claim that no organisation has signed. NAME in the hint stands for its name.
+func (c *Claim) Unsigned(reason, hint string) *errs.Error {
+	e := c.refuse(reason, hint)
+	e.Err = unsignedError{e.Err.(*NameError)}
 	return e
 }
 

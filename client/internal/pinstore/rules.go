@@ -47,6 +47,19 @@ type Claim struct {
 	Key       [32]byte
 	Principal string          // the nodes' word, which can only speak against the claim; empty if they give none
 	Lineage   lineage.Lineage // verified
+
+	// These are set only if the client requires the organisation's signature. Signed is since when the organisation has
+	// signed the key. Superseded is when it signed another key in place of this one.
+	Signed, Superseded time.Time
+}
+
+// Keys returns the key of a claim, and those that have signed it as their successor.
+func (c *Claim) Keys() [][32]byte {
+	keys := [][32]byte{c.Key}
+	for _, step := range c.Lineage.Steps {
+		keys = append(keys, step.From)
+	}
+	return keys
 }
 
 // NewClaim leaves out a lineage that does not verify: a node could have done that as well.
@@ -153,7 +166,9 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 		return s, nil, c.otherPrincipal()
 	case !found && knownOnly:
 		return s, nil, c.unknown()
-	case !found && len(all.pins) >= pinsMax:
+	case !c.Superseded.IsZero() && !k.Blocked && !isFormer && (k.Key == c.Key || !knownOnly):
+		return Standing{Trust: TrustFormer, Replaced: c.Superseded}, nil, nil
+	case !found && len(all.pins) >= pinsMax && c.Signed.IsZero():
 		return s, nil, c.refuse("cannot be pinned", errPinsFull.Error())
 	case !found:
 		return Standing{Trust: TrustNew}, nil, nil
@@ -173,6 +188,11 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 	if steps := c.Lineage.Since(k.Key); heard && steps != nil {
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.moved(c.Key, steps)), nil
 	}
+	// A statement from before the pin proves nothing against it: a node may have kept that of a stolen key.
+	if heard && !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) {
+		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
+		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.moved(c.Key, []lineage.Step{step})), nil
+	}
 	// If one key has two successors, one of them is a thief's, and it may be the one that came first.
 	forked := heard && slices.ContainsFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
 	k.Blocked = k.Blocked || forked
@@ -190,7 +210,9 @@ func (all *pinned) meet(c *Claim, knownOnly bool) (Standing, pinChange, error) {
 	s, change, err := all.judge(c, knownOnly)
 	switch s.Trust {
 	case TrustNew:
-		change = addName(c.first())
+		if len(all.pins) < pinsMax { // A signed name needs no pin.
+			change = addName(c.first())
+		}
 	case TrustFormer:
 		err = c.Replaced()
 	}
@@ -231,6 +253,7 @@ type owner struct{ name, offered string }
 type OwnerClaim struct {
 	Claim
 	KnownOnly bool // names that are not pinned are refused
+	Titled    bool // the organisation has signed that the name may own the mailbox
 	Cluster   string
 	Mailbox   string
 	Me        string    // the name of the client's identity
@@ -287,7 +310,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 		return nil, err
 	}
 	home := all.homeOf(c.Mailbox)
-	certain := c.Name == c.Me || c.Name == home || c.Wanted.byName()
+	certain := c.Name == c.Me || c.Name == home || c.Wanted.byName() || c.Titled
 	if home != "" && home != c.Me && !certain {
 		return all.rival(c, home)
 	}
@@ -300,7 +323,7 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 	switch {
 	case c.Name == c.Me, c.Wanted.byName():
 		room = certainOwnersMax
-	case c.Name == home, c.Wanted != nil, c.Asker != nil && notAsker == nil: // partners can name any number of these
+	case c.Name == home, c.Wanted != nil, c.Asker != nil && notAsker == nil, c.Titled: // there can be any number
 		room = ownersMax / 2
 	case len(all.owners) >= ownersMax:
 		return nil, errPinsFull

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/org"
 )
 
 // outOfDate returns the error for a certificate that has expired or is not valid yet, and nil for any other.
@@ -135,6 +136,18 @@ func (o *Certificate) leaf() *x509.Certificate {
 	}
 	leaf, _ := x509.ParseCertificate(c.Certificate[0])
 	return leaf
+}
+
+// Membership returns what the certificate says about the client's organisation, or nil. o may be nil.
+func (o *Certificate) Membership() (*org.Membership, error) {
+	if o == nil {
+		return nil, nil
+	}
+	leaf := o.leaf()
+	if leaf == nil {
+		return nil, errors.New("it cannot be parsed")
+	}
+	return org.MembershipOf(leaf)
 }
 
 // issued reports whether the certificate is that of a person. It comes from a sign-in, and is never renewed.

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -54,9 +56,9 @@ func (t *Transport) watchCertificate() {
 	}
 }
 
-// renewIfSoon is fetchRenewal for a certificate that ends soon.
+// renewIfSoon is fetchRenewal for a certificate that ends soon, or whose renewal has other rules for names.
 func (t *Transport) renewIfSoon(ctx context.Context) {
-	if _, soon := t.CertificateEnds(); soon {
+	if _, soon := t.CertificateEnds(); soon || t.Hello().UrgentRenewal() {
 		ctx, stop := context.WithTimeout(ctx, handshakeTimeout)
 		defer stop()
 		t.fetchRenewal(ctx)
@@ -150,7 +152,7 @@ func (t *Transport) askRenewal(ctx context.Context, node, address string) ([]byt
 }
 
 // checkRenewal refuses a certificate that is not from the authority that the client trusts, is not for the client's key
-// and name, or does not end later than the present one.
+// and name, does not end later than the present one, or would loosen the rules for signed names.
 func (t *Transport) checkRenewal(der []byte) (*x509.Certificate, error) {
 	renewed, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -168,6 +170,11 @@ func (t *Transport) checkRenewal(der []byte) (*x509.Certificate, error) {
 		return nil, errors.New("the certificate is for a different key or name")
 	case !renewed.NotAfter.After(old.NotAfter):
 		return nil, errors.New("the certificate does not expire later than the current one")
+	}
+	now, unread := org.MembershipOf(old)
+	next, invalid := org.MembershipOf(renewed)
+	if err := cmp.Or(unread, invalid, now.Admits(next)); err != nil {
+		return nil, fmt.Errorf("%w; if that is intended, copy the certificate to this host", err)
 	}
 	return renewed, nil
 }

@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"crypto/ecdsa"
+	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/fixture"
+	"github.com/sealmq/sealmq/internal/org"
 )
 
 // What a node hands over as the renewal of the client's certificate may be anything. Only a certificate for the same
@@ -37,6 +39,36 @@ func TestCheckRenewal(t *testing.T) {
 		{"its renewal", ca.Sign(key, "svc/alice", now.Add(-time.Minute), now.Add(time.Hour)), true},
 	} {
 		if _, err := tr.checkRenewal(tt.der); (err == nil) != tt.good {
+			t.Errorf("%s: %v", tt.what, err)
+		}
+	}
+}
+
+// Whoever can renew certificates must not become everybody's organisation.
+func TestRenewalKeepsTheOrganisation(t *testing.T) {
+	ca, now := fixture.NewCA([16]byte{1}), time.Now()
+	public, private, _ := ed25519.GenerateKey(nil)
+	own, since := org.Signer{Key: [32]byte(public)}, now.Add(-time.Hour)
+	old := ca.IssueFor("svc/alice", since, now.Add(time.Minute), (&org.Membership{Signer: own, Enforced: since}).Unit())
+	tr := trusting(ca, FixedCertificate(&old))
+	for _, tt := range []struct {
+		what string
+		next *org.Membership
+		good bool
+	}{
+		{"no organisation", nil, false},
+		{"another key", &org.Membership{Signer: org.Signer{Key: [32]byte{2}}, Enforced: since}, false},
+		{"no enforcement", &org.Membership{Signer: own}, false},
+		{"a later enforcement", &org.Membership{Signer: own, Enforced: now}, false},
+		{"the same rules", &org.Membership{Signer: own, Enforced: since}, true},
+		{"the key's successor", &org.Membership{Signer: org.Endorse(private, [32]byte{2}), Enforced: since}, true},
+	} {
+		var units []string
+		if tt.next != nil {
+			units = append(units, tt.next.Unit())
+		}
+		der := ca.Sign(old.PrivateKey.(*ecdsa.PrivateKey), "svc/alice", since, now.Add(time.Hour), units...)
+		if _, err := tr.checkRenewal(der); (err == nil) != tt.good {
 			t.Errorf("%s: %v", tt.what, err)
 		}
 	}

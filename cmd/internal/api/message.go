@@ -90,6 +90,8 @@ type Message struct {
 
 	ReplyTo     string `json:"reply_to,omitempty"`
 	Correlation string `json:"correlation,omitempty"` // in hex, like IDs, because a reply may carry a message ID here
+
+	Signed bool `json:"signed,omitempty"` // the sender's organisation has signed its name
 }
 
 // MessageOf describes a message that was received from mailbox.
@@ -102,7 +104,7 @@ func MessageOf(mailbox string, m *client.Message) Message {
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: Time(m.SentAt), Body: body, ContentType: m.ContentType,
 		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
-		Priority: PriorityOf(m.Priority),
+		Priority: PriorityOf(m.Priority), Signed: m.Signed,
 	}
 }
 
@@ -322,6 +324,7 @@ type Fanout struct {
 	Kind      string       `json:"kind"`
 	BodyBytes int          `json:"body_bytes"`
 	Items     []FanoutItem `json:"items"`
+	Skipped   []FanoutItem `json:"skipped,omitempty"` // matching mailboxes to which nothing was published
 	ReceiptTo string       `json:"receipt_to,omitempty"`
 }
 
@@ -351,7 +354,7 @@ func (d Fanout) render(p *page) {
 // FanoutItem is the outcome of a fan-out for one mailbox.
 type FanoutItem struct {
 	Mailbox   string `json:"mailbox"`
-	Result    string `json:"result"`         // stored, failed or unknown
+	Result    string `json:"result"`         // stored, failed, unknown or skipped
 	Code      string `json:"code,omitempty"` // of the error
 	ID        string `json:"id,omitempty"`
 	Seq       uint64 `json:"seq,string"`

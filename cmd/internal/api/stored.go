@@ -145,6 +145,7 @@ func UnopenedOf(err error) *Unopened {
 type Opened struct {
 	Sender      string            `json:"sender"`
 	Trust       string            `json:"trust"`
+	Signed      bool              `json:"signed,omitempty"`
 	Principal   string            `json:"principal,omitempty"`
 	SentAt      Time              `json:"sent_at"`
 	ContentType string            `json:"content_type,omitempty"`
@@ -164,7 +165,7 @@ func ContentsOf(s *client.StoredMessage) Contents {
 	}
 	if m := s.Message; m != nil {
 		c.Opened = &Opened{
-			Sender: m.Sender, Trust: m.Trust, Principal: m.Principal, SentAt: Time(m.SentAt),
+			Sender: m.Sender, Trust: m.Trust, Signed: m.Signed, Principal: m.Principal, SentAt: Time(m.SentAt),
 			ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 			Priority: PriorityOf(m.Priority), BodyBytes: m.Size(), Body: m.Body, Headers: m.Headers,
 		}
@@ -192,6 +193,7 @@ func (c *Contents) renderAfter(p *page, rows labeled) {
 		return
 	}
 	rows.add(true, "sender", "%s (%s)", o.Sender, o.Trust)
+	rows.add(o.Signed, "name", "signed by the sender's organisation")
 	rows.add(o.Principal != "" && o.Principal != o.Sender, "certificate", "%s", o.Principal)
 	rows.add(true, "sent", "%v", o.SentAt)
 	rows.add(o.ContentType != "", "content type", "%q", o.ContentType)

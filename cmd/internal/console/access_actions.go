@@ -10,9 +10,11 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/page"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/ingress"
+	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -62,7 +64,12 @@ func planGrant(v *visit) (*plan, error) {
 		Args: []string{"grant", "add", spec.Subject, spec.Actions, spec.Resource},
 		run: func(ctx context.Context) (*notice, error) {
 			_, late, err := v.admin().EnsureGrant(ctx, spec)
-			return done("Granted "+what+".", late, err)
+			n, err := done("Granted "+what+".", late, err)
+			if actions, _ := wire.ParseActions(spec.Actions); err == nil && local.CreatesMailboxes(actions) {
+				n.Hint = strings.TrimSpace(n.Hint + " To sign the ownership, run this where the organisation's key " +
+					"is: " + ops.TitleCommand(spec.Subject, spec.Resource))
+			}
+			return n, err
 		}}, nil
 }
 

@@ -310,6 +310,7 @@ func TestInbox(t *testing.T) {
 		s.post("/inbox/new", "key=K&to=shop&body="+url.QueryEscape("pay \u202e001\x1b"))
 	}
 	s.shows("/inbox/shop/1", `pay \u202e001\u001b`)
+	s.shows("/inbox/shop/1", "signed name")
 	_, err = c.shop.Send(ctx, "shop", []byte("<html>\x00"), client.ContentType("text/html"))
 	check(t, err)
 	if text := s.shows("/inbox/shop/2", "is not text"); strings.Contains(content(text), "<html>") {

@@ -66,6 +66,8 @@ var settingGroups = []settingGroup{
 			warning: "With none, nobody can tell later who has read the messages."},
 		{id: wire.SettingKeys, Name: "keys", Choices: []string{"cluster", "local"}, owners: true,
 			Help: "Where the private keys are stored. Only the owner can change it."},
+		{id: wire.SettingKeysLast, Name: "keys-last", Choices: []string{"30d", "ttl"}, owners: true,
+			Help: "How long senders can send while the owner is away. Only the owner can change it."},
 		{id: wire.SettingReceipts, Name: "receipts", Choices: []string{"unsigned", "signed"}, owners: true,
 			Help: "Whether receivers sign receipts. Only the owner can change it."},
 		{id: wire.SettingOpens, Name: "opens", owners: true,

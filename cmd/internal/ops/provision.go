@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // A Service is an identity in a local cluster, with its permissions and an optional mailbox of the same name.
@@ -77,7 +78,7 @@ func StartCluster(ctx context.Context, c *local.Cluster, name string, services [
 	if err := saveContext(draft, name, services[0].Name, c); err != nil {
 		return nil, err
 	}
-	if err := grantAll(ctx, draft, services); err != nil {
+	if err := grantAll(ctx, draft, local.CADir(c.Dir), services); err != nil {
 		return nil, err
 	}
 	for _, s := range services {
@@ -110,8 +111,14 @@ func clientAddresses(c *local.Cluster) map[string]string {
 	return nodes
 }
 
-// grantAll confirms the time after a pause, and gives the services their rights. Grants that exist stay as they are.
-func grantAll(ctx context.Context, contextFile string, services []Service) error {
+// grantAll confirms the time after a pause, and gives the services their rights and titles. Grants that exist stay as
+// they are.
+func grantAll(ctx context.Context, contextFile, ca string, services []Service) error {
+	signer, err := local.OpenOrganisation(ca)
+	if err != nil {
+		return err
+	}
+	var statements [][]byte
 	c, err := client.Connect(ctx, client.FromContext(contextFile).As(Admin.Name))
 	if err != nil {
 		return err
@@ -129,9 +136,21 @@ func grantAll(ctx context.Context, contextFile string, services []Service) error
 			if _, _, err := c.EnsureGrant(ctx, spec); err != nil {
 				return fmt.Errorf("granting %s to %s: %w", r.Actions, s.Name, err)
 			}
+			if actions, _ := wire.ParseActions(r.Actions); signer.CanSign() {
+				signed, err := signer.SignGrant(s.Name, actions, r.Resource)
+				if err != nil {
+					return err
+				}
+				statements = append(statements, signed...)
+			}
 		}
 	}
-	return nil
+	return admin.New(c).PutStatements(ctx, statements)
+}
+
+// TitleCommand returns the command that signs the title for a grant.
+func TitleCommand(subject, resource string) string {
+	return fmt.Sprintf("sealmq org title '%s' '%s'", subject, resource) // Neither can contain a quote.
 }
 
 // ensureMailbox creates the mailbox that has the name of a service. It does so as that service, which then owns the

@@ -210,6 +210,7 @@ var words = map[wire.Setting][]string{
 	wire.SettingOnDead:   {wire.OnDeadHold: "hold", wire.OnDeadContinue: "continue"},
 	wire.SettingReceipts: {wire.ReceiptsUnsigned: "unsigned", wire.ReceiptsSigned: "signed"},
 	wire.SettingAudit:    {wire.AuditNone: "none", wire.AuditAccess: "access"},
+	wire.SettingKeysLast: {wire.KeysLastDefault: "30d", wire.KeysLastTTL: "ttl"},
 }
 
 // usualName returns the spelling of a setting that help and docs use.

@@ -256,6 +256,15 @@ groups:
           summary: "{{ $value }} mailbox(es) have ordering keys that are held by dead letters"
           command: sealmq mailbox ls --trouble held_key
 
+      # The range covers leader failovers. The first sends fail 10 days after this trouble begins.
+      - alert: SealMQMailboxKeysEnding
+        expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="keys_ending"}[5m]))) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have keys that expire within 10 days, and then refuse messages"
+          command: sealmq mailbox ls --trouble keys_ending
+
       # The range covers leader failovers and short periods in which the receivers have caught up.
       - alert: SealMQMailboxTooOld
         expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="too_old"}[5m]))) > 0

@@ -521,6 +521,22 @@ tests:
               summary: "5 mailbox(es) have new dead letters"
               command: sealmq mailbox ls --trouble dead_growing
 
+  - name: Keys expire soon through a change of leaders, until their owner renews them
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n1", trouble="keys_ending"}', values: '0 2x29 stale'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", node="n2", trouble="keys_ending"}', values: '_x33 2x30 0x9'}
+    alert_rule_test:
+      - {alertname: SealMQMailboxKeysEnding, eval_time: 60m}
+      - alertname: SealMQMailboxKeysEnding
+        eval_time: 62m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "2 mailbox(es) have keys that expire within 10 days, and then refuse messages"
+              command: sealmq mailbox ls --trouble keys_ending
+      - {alertname: SealMQMailboxKeysEnding, eval_time: 71m}
+
   - name: Messages stay too old through a change of leaders
     interval: 1m
     input_series:

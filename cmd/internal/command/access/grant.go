@@ -2,16 +2,20 @@ package access
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -35,7 +39,9 @@ permits. A grant has three parts:
   admin     create grants; includes stat and manage
 
 In a pattern, * matches one token of a name, and a final > matches one or more tokens.
-Both team.* and team.> match team.orders.
+Both team.* and team.> match team.orders. The resource {self} stands for the mailbox with
+the service's own name and all mailboxes below it. Its SUBJECT cannot contain >, and no
+service's name may lie below one that matches SUBJECT.
 
 The owner of a mailbox has every permission on it except admin, without a grant, so
 removing grants does not lock an owner out. Operators have admin on all mailboxes, but
@@ -51,12 +57,17 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 	var rate, bytes string
 	c := &cobra.Command{
 		Use: "add SUBJECT ACTION[,ACTION] RESOURCE", Short: "Grant permissions to a service", Args: cobra.ExactArgs(3),
-		Long: grantHelp + "\n\n" + grantLimitsHelp,
+		Long: grantHelp + "\n\n" + grantTitleHelp + "\n\n" + grantLimitsHelp,
 		Example: `  sealmq --as admin grant add billing send 'team.orders.>'
-  sealmq --as admin grant add shop send billing --rate 100/s --bytes 1GiB/d`,
+  sealmq --as admin grant add shop send billing --rate 100/s --bytes 1GiB/d
+  sealmq --as admin grant add 'patients.*' manage '{self}'`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := wire.ParseActions(args[1]); err != nil {
+			actions, err := wire.ParseActions(args[1])
+			if err != nil {
 				return fail.Usage("%v", err)
+			}
+			if err := signerHere(a).CheckTitle(args[0], args[2]); err != nil {
+				return orgError(err)
 			}
 			limits, err := parseLimits(rate, bytes)
 			if err != nil {
@@ -76,6 +87,9 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				if len(late) > 0 {
 					a.Out.Say("%s did not respond, and may not have applied the grant yet", strings.Join(late, ", "))
 				}
+				if local.CreatesMailboxes(actions) {
+					signTitle(ctx, a, c, args[0], args[2])
+				}
 				return a.Out.Document(api.GrantOf("Grant", g))
 			})
 		},
@@ -83,6 +97,52 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&rate, "rate", "none", "rate limit in messages: `N/s`, /m, /h or /d")
 	c.Flags().StringVar(&bytes, "bytes", "none", "rate limit in sealed bytes: `SIZE/s`, /m, /h or /d")
 	return c
+}
+
+// signerHere returns the organisation beside the context's CAs, or nil if there is none or it cannot be read.
+func signerHere(a *cli.App) *local.Organisation {
+	ca, err := a.CADir("")
+	if err != nil {
+		return nil
+	}
+	signer, _ := local.OpenOrganisation(ca)
+	return signer
+}
+
+// signTitle signs the title for a grant that was made, or says how to. subject and resource are what the user has
+// typed, never what the cluster has answered.
+func signTitle(ctx context.Context, a *cli.App, c *client.Client, subject, resource string) {
+	ca, _ := a.CADir("")
+	signer, err := local.OpenOrganisation(ca)
+	if _, noCAs := os.Stat(pki.KeyFile(ca, pki.Client)); signer == nil && err == nil && noCAs == nil {
+		return // The cluster has no organisation.
+	}
+	if signer.CanSign() {
+		var statements [][]byte
+		if statements, err = signer.SignGrant(subject, wire.ActionManage, resource); err == nil {
+			if err := uploadSoon(ctx, c, signer, statements); err != nil {
+				a.Out.Say("the title is signed, but not uploaded: %s. Upload it with: sealmq org renew",
+					fail.Explain(err).Message)
+			}
+			return
+		}
+	}
+	if err != nil {
+		a.Out.Say("cannot sign the title: %v", err)
+	}
+	a.Out.Say("to sign the ownership, run this where the organisation's key is: %s",
+		ops.TitleCommand(subject, resource))
+}
+
+// uploadSoon uploads statements. While nothing is refused for lack of them, it does not wait long for a new cluster
+// whose nodes are not all up yet.
+func uploadSoon(ctx context.Context, c *client.Client, signer *local.Organisation, statements [][]byte) error {
+	if signer.Enforced.IsZero() {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, 3*time.Second)
+		defer stop()
+	}
+	return admin.New(c).PutStatements(ctx, statements)
 }
 
 // warnNoService says so if the identity of a name on this machine is one that grants do nothing for. A service
@@ -118,7 +178,7 @@ func newGrantList(a *cli.App) *cobra.Command {
 				d.Owner = box.Owner
 			}
 			for _, g := range grants {
-				if mailbox != "" && !machine.Matches(g.Resource, mailbox) {
+				if mailbox != "" && !appliesTo(g, mailbox) {
 					continue
 				}
 				d.Items = append(d.Items, api.GrantOf("", g))
@@ -129,6 +189,14 @@ func newGrantList(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&subject, "subject", "", "only grants to `SUBJECT`")
 	c.Flags().StringVar(&mailbox, "mailbox", "", "only grants that apply to `MAILBOX`; also show its owner")
 	return c
+}
+
+// appliesTo reports whether a grant gives anybody a permission on a mailbox.
+func appliesTo(g client.Grant, mailbox string) bool {
+	if g.Resource == wire.OwnName {
+		return wire.Matches(g.Subject, mailbox) || wire.LiesBelow(mailbox, g.Subject)
+	}
+	return machine.Matches(g.Resource, mailbox)
 }
 
 func newGrantRemove(a *cli.App) *cobra.Command {
@@ -153,6 +221,10 @@ func newGrantRemove(a *cli.App) *cobra.Command {
 		},
 	}
 }
+
+const grantTitleHelp = `For a manage or admin grant, the organisation's key also signs a title, which tells senders
+that the service may own these mailboxes. If the key is not on this machine, the grant is
+made, and the command prints how to sign. The title outlasts the grant: see "sealmq org".`
 
 const grantLimitsHelp = `--rate and --bytes add a rate limit to a send grant. The limit applies to each matching
 service separately, across all mailboxes that the grant covers, even if another grant

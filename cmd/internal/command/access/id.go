@@ -4,7 +4,6 @@ package access
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -18,7 +17,9 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/rekey"
 )
@@ -26,8 +27,8 @@ import (
 // NewIDCommand returns the command "sealmq id".
 func NewIDCommand(a *cli.App) *cobra.Command {
 	i := &idCommand{App: a}
-	c := cli.Group("id", "Create and show identities", idHelp, i.create(), i.show(), i.list(), i.sign(), i.passphrase(),
-		i.rekey())
+	c := cli.Group("id", "Create and show identities", idHelp, i.create(), i.show(), i.list(), newIDSign(a),
+		i.passphrase(), i.rekey())
 	c.PersistentFlags().StringVar(&i.dir, "dir", "",
 		"`DIR` with the identities (default: where the context's identity is)")
 	return c
@@ -60,7 +61,8 @@ directory next to the context file. Commands act as the context's identity, unle
 select another with --as.`
 
 const idNewHelp = `Creates an identity. The command also issues its TLS certificate if the cluster's client
-certificate authority (CA) is on this machine, in --ca DIR or next to the context file.
+certificate authority (CA) is on this machine, in --ca DIR or next to the context file. The
+organisation's key then signs the name: see "sealmq org".
 
 Otherwise it prints a certificate signing request (CSR). Sign the request with
 "sealmq id sign" on the host that has the CA, and save the certificate as client.crt in
@@ -68,9 +70,9 @@ the identity's directory.
 
 If a service has lost its identity, create a new one with --replace. The new identity
 takes over the mailboxes that belong to NAME. The messages already in those mailboxes
-can no longer be opened: see "sealmq mailbox discard". Senders must accept the new
-identity with "sealmq trust accept". If the old identity may have been stolen, revoke it
-first with "sealmq block NAME".`
+can no longer be opened: see "sealmq mailbox discard". Senders that do not enforce signed
+names must accept the new identity with "sealmq trust accept". If the old identity may
+have been stolen, revoke it first with "sealmq block NAME".`
 
 func (i *idCommand) create() *cobra.Command {
 	var operator, monitor, replace bool
@@ -112,25 +114,29 @@ func (i *idCommand) create() *cobra.Command {
 			}
 		}
 		var request []byte
-		id, err := ops.MakeIdentity(dir, name, func(dir string) (err error) {
+		id, err := ops.MakeIdentity(dir, name, func(dir string) error {
+			_, public, _, err := client.PublicIdentity(filepath.Join(dir, ops.IdentityFile))
+			if err != nil {
+				return err
+			}
 			if ca != "" {
 				var r pki.Replacement
 				if replace {
-					r.Millis = time.Now().UnixMilli()
-					if _, r.Key, _, err = client.PublicIdentity(filepath.Join(dir, ops.IdentityFile)); err != nil {
-						return err
-					}
+					r = pki.Replacement{Key: public, Millis: time.Now().UnixMilli()}
 				}
 				return local.NoAuthority(ca, role, local.IssueReplacing(ca, dir, name, role, time.Duration(life), r))
 			}
 			var key []byte
-			if request, key, err = pki.NewRequest(name); err != nil {
+			if request, key, err = pki.NewRequest(name, org.RequestUnit(public)); err != nil {
 				return err
 			}
 			return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, ops.ClientKeyFile))
 		})
 		if err != nil {
-			return err
+			return orgError(err)
+		}
+		if signer, _ := local.OpenOrganisation(ca); ca != "" && role == local.Service {
+			warnUnsigned(i.App, signer, name, id.PublicKey())
 		}
 		d := api.IdentityOf(name, id.PublicKey())
 		d.Request = string(request)
@@ -257,74 +263,6 @@ func (i *idCommand) list() *cobra.Command {
 	}
 }
 
-func (i *idCommand) sign() *cobra.Command {
-	var ca, name, replace string
-	var life lifetime
-	c := &cobra.Command{
-		Use:   "sign [FILE]",
-		Short: "Sign a certificate signing request (CSR)",
-		Long: `Signs the certificate signing request in FILE, or from standard input. The requester
-gets all permissions of the name in the request, so pass the name that you expect with
---name. Without --name, the command refuses a name that already has a certificate for
-another key.
-
-If the service has lost its identity, pass the new identity's public key to --replace.
-"sealmq id show --key" prints that key. The service can then run
-"sealmq mailbox reclaim".`,
-		Args: cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			var request []byte
-			var err error
-			if len(args) == 1 {
-				request, err = parse.SmallFile(args[0])
-			} else {
-				request, err = io.ReadAll(io.LimitReader(i.Stdin, 1<<20))
-			}
-			if err != nil {
-				return err
-			}
-			if ca, err = i.CADir(ca); err != nil {
-				return err
-			}
-			authority, err := pki.LoadAuthority(ca, pki.Client)
-			if err := local.NoAuthority(ca, local.Service, err); err != nil {
-				return err
-			}
-			if replace != "" {
-				key, err := parseIdentityKey(replace)
-				if err != nil {
-					return err
-				}
-				authority = authority.Replacing(pki.Replacement{Key: key, Millis: time.Now().UnixMilli()})
-			}
-			certificate, signed, err := authority.IssueRequest(request, time.Duration(life))
-			if err != nil {
-				return fail.Usage("%v", err)
-			}
-			if name != "" && name != signed {
-				return fail.Usage("the request is for %q, not for %q: no certificate was issued", signed, name)
-			}
-			if before, err := local.IssuedFor(ca, local.Service, signed); err != nil {
-				return err
-			} else if name == "" && before.Lack(certificate) {
-				return fail.Usage("the request is for %q, which already has a certificate for another key. If the "+
-					"request really comes from that service, add --name %[1]s", signed)
-			}
-			if err := local.KeepIssued(ca, certificate); err != nil {
-				return err
-			}
-			i.Out.Say("signed for the service %s", signed)
-			return i.Out.Document(api.Certificate{Kind: "Certificate", PEM: string(certificate)})
-		},
-	}
-	c.Flags().StringVar(&ca, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
-	c.Flags().StringVar(&replace, "replace", "",
-		"allow the identity with this `KEY` to take over the service's mailboxes")
-	c.Flags().StringVar(&name, "name", "", "refuse the request unless it is for the service `NAME`")
-	c.Flags().Var(&life, "lifetime", lifetimeUsage)
-	return c
-}
-
 const idPassphraseHelp = `Encrypts the private keys of an identity with a passphrase: its end-to-end key, its
 former keys and the keys of its mailboxes. A copy of the files then cannot open any
 message without the passphrase. With --remove, the keys are stored unencrypted again.
@@ -440,6 +378,7 @@ func (i *idCommand) rekey() *cobra.Command {
 			if d.FormerKeyFile, err = rekey.Finish(dir, id); err != nil {
 				return err
 			}
+			i.signSuccessor(cmd.Context(), dir, id)
 			i.Out.Say("earlier backups and exports can be opened only with the former key, %s, which is saved in %s",
 				old.Fingerprint, d.FormerKeyFile)
 			i.Out.Say("create a new backup (sealmq backup create), and keep that key file for as long as you need " +
@@ -447,6 +386,37 @@ func (i *idCommand) rekey() *cobra.Command {
 			return i.Out.Document(d)
 		},
 	}
+}
+
+// signSuccessor has the organisation sign the new key of an identity, or says how to. The key works without that, but
+// the old one stays signed.
+func (i *idCommand) signSuccessor(ctx context.Context, dir string, id *envelope.Identity) {
+	certificate, err := pki.ReadCertificate(filepath.Join(dir, "client.crt"))
+	if err != nil {
+		return
+	}
+	m, _ := org.MembershipOf(certificate.X509())
+	if m == nil {
+		return
+	}
+	a := *i.App
+	a.As = filepath.Base(dir)
+	if signer := signerHere(&a); signer.CanSign() && signer.Signer.SpeaksFor(m.Signer.Key) {
+		// Only a successor of the signed key is signed. Another identity may have the same name.
+		signed, _ := signer.Name(id.Name())
+		if l, _ := lineage.Verify(id.Lineage(), id.PublicKey()); signed != nil && l.Since(signed.Key) != nil {
+			if signed, err = signer.SignName(id.Name(), id.PublicKey(), signed.Until.Sub(signed.Issued)); err == nil {
+				err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
+					return uploadSoon(ctx, c, signer, local.Encode(signed))
+				})
+			}
+			if err == nil {
+				return
+			}
+		}
+	}
+	i.Out.Say("the old key stays signed until you run this where the organisation's key is: sealmq org sign %s %x",
+		id.Name(), id.PublicKey())
 }
 
 // handOver gives the mailboxes of an identity to its next key.

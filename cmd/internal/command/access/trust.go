@@ -25,9 +25,9 @@ from the service through a channel other than this cluster, and run
 
 Pins are stored in your identity's directory. They protect you from malicious nodes for
 as long as that directory is kept. A first contact has to trust the nodes, and in a
-container that starts without pins, every contact is a first contact. To avoid this, add
-the keys of your partners in advance, set mode=known, and mount the pins.* files in the
-container. They may be read-only.`
+container that starts without pins, every contact is a first contact. To avoid this, have
+the organisation sign all names: see "sealmq org". Or add the keys of your partners in
+advance, set mode=known, and mount the pins.* files, which may be read-only.`
 
 const trustAddHelp = `Pins the key of a service before the first contact. KEY is 64 hexadecimal digits. To
 print it, run "sealmq id show --key" on a host of that service.`
@@ -65,7 +65,7 @@ func NewTrustCommand(a *cli.App) *cobra.Command {
 		t.verb("ls", "List the trusted keys", "", cobra.NoArgs, t.list),
 		t.verb("show NAME", "Show the trusted key of a service, and a new one that was refused", "",
 			cobra.ExactArgs(1), t.show),
-		add,
+		add, newTrustOrg(a),
 		t.verb("accept NAME [FINGERPRINT]", "Trust the new key of a service", trustAcceptHelp,
 			cobra.RangeArgs(1, 2), t.accept),
 		t.verb("block NAME", "Distrust all keys of a service until you accept one", "", cobra.ExactArgs(1), t.block),

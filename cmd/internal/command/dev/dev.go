@@ -334,8 +334,8 @@ func startEcho(ctx context.Context, contextFile string, out *cli.Output) (*echo,
 
 const initHelp = `Creates all files of a new cluster in DIR:
 
-  ca/              the certificate authorities (CAs). Their keys can issue a certificate
-                   for any name, so keep them off the nodes and off workstations
+  ca/              the certificate authorities (CAs) and the organisation's key. They
+                   can speak for any name, so keep them off the nodes and off workstations
   nodes/NAME/      configuration, root key, certificates and data directory of a node
   id/admin/        the identity of an operator, who grants permissions
   context.toml     the context for commands, with admin as its identity
@@ -394,6 +394,8 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 	c.Flags().IntVar(&o.Groups, "groups", 0, fmt.Sprintf(
 		"number of mail groups, 1 to %d; only a restore can raise it (default %d with --nodes, %d with --member)",
 		broker.MaxGroups, local.GroupsHere, local.GroupsAcross))
+	c.Flags().BoolVar(&o.EnforceNames, "enforce-names", false,
+		"make clients refuse names that the organisation has not signed; see sealmq org")
 	c.Flags().BoolVar(&o.ClassicalClients, "classical-clients", false,
 		"admit clients without ML-KEM in TLS, such as Node.js 20; message bodies are still sealed with ML-KEM")
 	return c

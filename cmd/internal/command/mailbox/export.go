@@ -203,11 +203,14 @@ For a file from "sealmq backup export", pass the fingerprint that it printed to 
 // NewUnpackCommand returns the command "sealmq unpack".
 func NewUnpackCommand(a *cli.App) *cobra.Command {
 	var signer, dir string
+	var unverified bool
 	c := &cobra.Command{
 		Use: "unpack FILE [MAILBOX...]", Short: "Read the messages of an export", Long: unpackHelp,
 		Args: cobra.MinimumNArgs(1), Example: "  sealmq --as billing unpack billing.zst --out messages",
 	}
 	c.Flags().StringVar(&dir, "out", "", "write each decrypted body to `DIR`/MAILBOX/SEQ-ID")
+	c.Flags().BoolVar(&unverified, "unverified", false,
+		"open the messages of senders that are not pinned, although signed names are enforced")
 	c.Flags().StringVar(&signer, "signer", "", signerUsage)
 	a.FormerKeyFlag(c)
 	c.RunE = func(cmd *cobra.Command, args []string) error {
@@ -219,7 +222,7 @@ func NewUnpackCommand(a *cli.App) *cobra.Command {
 			return err
 		}
 		as, o := client.FromContext(path).As(a.As), client.TransferOptions{Mailboxes: args[1:], Signer: signer}
-		as.Passphrase, as.FormerKeyFiles = cli.AskPassphrase(), a.FormerKeys
+		as.Passphrase, as.FormerKeyFiles, o.Unverified = cli.AskPassphrase(), a.FormerKeys, unverified
 		var all, closed int64
 		var first error
 		if err := withExport(a, args[0], func(file io.ReadSeeker) error {

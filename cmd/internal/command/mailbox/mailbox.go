@@ -262,7 +262,9 @@ mailboxes by these conditions:
                  cannot open it or their handler asks for a later retry
   full           the mailbox rejects messages because of max-messages or max-bytes
   dead_growing   a message was dead-lettered within the last hour
-  held_key       messages wait for a dead letter with the same ordering key`
+  held_key       messages wait for a dead letter with the same ordering key
+  keys_ending    the owner's keys expire within 10 days, or have expired, and then all
+                 sends fail. This is also reported for an empty mailbox`
 
 var orders = []string{
 	wire.OrderName: "name", wire.OrderReady: "ready", wire.OrderBytes: "bytes", wire.OrderAge: "age",
@@ -358,6 +360,9 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
                      time can read them. Only the owner can enable or lengthen it
   keep-messages=none maximum number of retained messages; the oldest are deleted first
   keep-bytes=none    maximum total size of the retained messages
+  keys-last=30d      how long senders can send while the owner is away. With ttl, that is
+                     the mailbox's TTL, which must be above 30d. A stolen key is then
+                     useful for longer. Only the owner can set this
   receipts=unsigned  with signed, your receivers sign a proof of delivery if the sender
                      asks for a receipt; see sealmq receipt. Only the owner can set this
   audit=none         with access, the cluster records who sends and reads which messages;
@@ -390,8 +395,8 @@ func newSet(a *cli.App) *cobra.Command {
 				box, err := c.SetMailbox(ctx, args[0], settings...)
 				if err != nil && slices.ContainsFunc(settings, ownersOnly) {
 					return fail.HintOn(client.CodePermissionDenied, err,
-						"only the mailbox's owner can set keys, opens, receipts, or a ttl above 14d, and can enable "+
-							"or raise keep, keep-messages and keep-bytes")
+						"only the mailbox's owner can set keys, keys-last, opens, receipts, or a ttl above 14d, "+
+							"and can enable or raise keep, keep-messages and keep-bytes")
 				}
 				if err != nil {
 					return fail.Needs(wire.ActionManage, args[0], c, err)
@@ -413,6 +418,7 @@ func newSet(a *cli.App) *cobra.Command {
 // ownersOnly reports whether only the owner of a mailbox can set a value.
 func ownersOnly(s client.Setting) bool {
 	return s.Setting == wire.SettingKeys || s.Setting == wire.SettingOpens || s.Setting == wire.SettingReceipts ||
+		s.Setting == wire.SettingKeysLast ||
 		s.Setting == wire.SettingKeep || s.Setting == wire.SettingKeepMessages || s.Setting == wire.SettingKeepBytes ||
 		s.Setting == wire.SettingLife && s.Value > uint64(envelope.UsualLife.Milliseconds())
 }

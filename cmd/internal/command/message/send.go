@@ -41,6 +41,7 @@ day.
 
 For fan-out, MAILBOX can be a comma-separated list of up to 1,000 names. Each mailbox gets
 the message and has its own result. Mailboxes with opens=shared share one stored body.
+To send to every mailbox that matches a pattern, use "sealmq publish".
 
 If the connection breaks before the node responds, the message may or may not be stored,
 and the exit code is 12. To retry safely, set an idempotency key with --dedup-key. Sends
@@ -98,44 +99,24 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 		Args:    cobra.RangeArgs(1, 2),
 	}
 	c.RunE = func(cmd *cobra.Command, args []string) error {
-		if cmd.Flags().Changed("dedup-key") && s.key == "" {
-			return fail.Usage("--dedup-key is empty, so it would not prevent duplicates")
-		}
 		if cmd.Flags().Changed("owner") && s.owner == "" {
 			return fail.Usage("--owner is empty, so it would accept any owner")
 		}
-		if err := wire.CheckName(s.replyTo); err != nil && cmd.Flags().Changed("reply-to") {
-			return fail.Usage("--reply-to %q: %v", s.replyTo, err)
-		}
-		if err := wire.CheckName(s.receiptTo); err != nil && cmd.Flags().Changed("receipt-to") {
-			return fail.Usage("--receipt-to %q: %v", s.receiptTo, err)
-		}
-		if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
-			return fail.Usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
-		}
-		if n := len(s.orderKey); cmd.Flags().Changed("order-key") && (n == 0 || n > wire.OrderKeyBytes) {
-			return fail.Usage("--order-key must have 1 to %d bytes", wire.OrderKeyBytes)
-		}
-		if s.orderKey != "" && client.Priority(s.priority) != client.PriorityNormal {
-			return fail.Usage("--order-key and --priority cannot be combined: both decide the order of delivery")
-		}
-		s.ttlGiven = cmd.Flags().Changed("ttl")
-		for _, flag := range []string{"delay", "at"} {
-			if f := cmd.Flags().Lookup(flag); f.Changed && f.Value.String() == "" {
-				return fail.Usage("--%s is empty, so the message would be delivered immediately", flag)
-			}
-		}
-		if s.delay != "" && s.at != "" {
-			return fail.Usage("--delay and --at cannot be combined: both set the delivery time")
-		}
-		if s.delimiter != nil && len(s.delimiter) == 0 {
-			return fail.Usage(`--delimiter is empty: to send each line as a message, use '\n'`)
-		}
-		if s.delimiter != nil && s.reply {
-			return fail.Usage("--delimiter and --reply cannot be combined: --reply works with a single message")
+		if err := s.checkFlags(cmd); err != nil {
+			return err
 		}
 		return s.run(cmd.Context(), args[0], args[1:])
 	}
+	s.messageFlags(c)
+	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
+	c.Flags().Var(&s.delimiter, "delimiter", "split the input into messages at `TEXT`, such as '\\n' or '\\0'")
+	c.Flags().BoolVar(&s.reply, "reply", false,
+		"wait for a reply in your own mailbox and print it; -q prints only its body")
+	return c
+}
+
+// messageFlags adds the flags that "send" and "publish" share.
+func (s *send) messageFlags(c *cobra.Command) {
 	c.Flags().StringVarP(&s.file, "file", "f", "", "send the contents of `FILE`; - is standard input")
 	c.Flags().StringVar(&s.key, "dedup-key", "", "idempotency `KEY`: repeated sends with the same key are stored once")
 	c.Flags().StringVar(&s.orderKey, "order-key", "", "ordering `KEY`: messages with the same key are handled in order")
@@ -148,17 +129,49 @@ func NewSendCommand(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&s.at, "at", "",
 		"delay delivery until `WHEN`, in local time, such as \"2027-01-31 18:00\"")
 	c.Flags().Var(&s.priority, "priority", "deliver with priority `LEVEL`: low, normal, high or urgent")
-	c.Flags().StringVar(&s.owner, "owner", "", "send only if the mailbox belongs to the identity `NAME`")
-	c.Flags().Var(&s.delimiter, "delimiter", "split the input into messages at `TEXT`, such as '\\n' or '\\0'")
 	c.Flags().BoolVar(&s.compress, "compress", false,
 		"compress before sealing; the compressed size can reveal something about the content")
-	c.Flags().BoolVar(&s.reply, "reply", false,
-		"wait for a reply in your own mailbox and print it; -q prints only its body")
 	c.Flags().StringVar(&s.replyTo, "reply-to", "", "request the reply in `MAILBOX`, which you must own")
 	c.Flags().StringVar(&s.receiptTo, "receipt-to", "", "request a receipt in `MAILBOX`, which you must own")
 	c.Flags().BytesHexVar(&s.correlation, "correlation", nil,
 		"correlation ID in `HEX`, which the reply carries back")
-	return c
+}
+
+func (s *send) checkFlags(cmd *cobra.Command) error {
+	if cmd.Flags().Changed("dedup-key") && s.key == "" {
+		return fail.Usage("--dedup-key is empty, so it would not prevent duplicates")
+	}
+	if err := wire.CheckName(s.replyTo); err != nil && cmd.Flags().Changed("reply-to") {
+		return fail.Usage("--reply-to %q: %v", s.replyTo, err)
+	}
+	if err := wire.CheckName(s.receiptTo); err != nil && cmd.Flags().Changed("receipt-to") {
+		return fail.Usage("--receipt-to %q: %v", s.receiptTo, err)
+	}
+	if n := len(s.correlation); cmd.Flags().Changed("correlation") && (n == 0 || n > envelope.MaxCorrelationBytes) {
+		return fail.Usage("--correlation must have 1 to %d bytes", envelope.MaxCorrelationBytes)
+	}
+	if n := len(s.orderKey); cmd.Flags().Changed("order-key") && (n == 0 || n > wire.OrderKeyBytes) {
+		return fail.Usage("--order-key must have 1 to %d bytes", wire.OrderKeyBytes)
+	}
+	if s.orderKey != "" && client.Priority(s.priority) != client.PriorityNormal {
+		return fail.Usage("--order-key and --priority cannot be combined: both decide the order of delivery")
+	}
+	s.ttlGiven = cmd.Flags().Changed("ttl")
+	for _, flag := range []string{"delay", "at"} {
+		if f := cmd.Flags().Lookup(flag); f.Changed && f.Value.String() == "" {
+			return fail.Usage("--%s is empty, so the message would be delivered immediately", flag)
+		}
+	}
+	if s.delay != "" && s.at != "" {
+		return fail.Usage("--delay and --at cannot be combined: both set the delivery time")
+	}
+	if s.delimiter != nil && len(s.delimiter) == 0 {
+		return fail.Usage(`--delimiter is empty: to send each line as a message, use '\n'`)
+	}
+	if s.delimiter != nil && s.reply {
+		return fail.Usage("--delimiter and --reply cannot be combined: --reply works with a single message")
+	}
+	return nil
 }
 
 type send struct {
@@ -403,15 +416,13 @@ func (s *send) toMany(ctx context.Context, names []string, from *flow, options [
 		return err
 	}
 	return s.With(ctx, func(ctx context.Context, c *client.Client) error {
-		return s.fanout(ctx, c, names, body, options)
+		results, _ := c.Fanout(ctx, names, body, options...)
+		return s.printFanout(c, api.Fanout{Kind: "Fanout", BodyBytes: len(body), ReceiptTo: s.receiptTo}, results)
 	})
 }
 
-// fanout sends a message to many mailboxes, and prints the result for each.
-func (s *send) fanout(ctx context.Context, c *client.Client, names []string, body []byte, options []client.SendOption,
-) error {
-	results, _ := c.Fanout(ctx, names, body, options...)
-	doc := api.Fanout{Kind: "Fanout", BodyBytes: len(body), ReceiptTo: s.receiptTo}
+// printFanout prints the result for each mailbox, and returns the error for those that have failed.
+func (s *send) printFanout(c *client.Client, doc api.Fanout, results []client.FanoutResult) error {
 	var all fail.Tally
 	var unknown error
 	for _, r := range results {

@@ -44,6 +44,7 @@ These environment variables describe the message:
 
   SEALMQ_MESSAGE_ID, _SENDER, _TRUST, _MAILBOX, _SEQ, _ATTEMPT, _SENT_AT, _SIZE,
   _CONTENT_TYPE, _REPLY_TO, _CORRELATION, _PRIORITY
+  SEALMQ_MESSAGE_SIGNED    true if the sender's organisation has signed its name, or false
   SEALMQ_MESSAGE_HEADERS   all headers, as a JSON object
   SEALMQ_HEADER_TRACE_ID   the header trace-id, and likewise for other simple names
 
@@ -359,7 +360,7 @@ func messageVariables(m *client.Message) (environment []string) {
 		{"SEQ", strconv.FormatUint(m.Seq, 10)}, {"ATTEMPT", strconv.Itoa(m.Attempt)},
 		{"SENT_AT", api.Time(m.SentAt).String()}, {"SIZE", strconv.FormatInt(m.Size(), 10)},
 		{"CONTENT_TYPE", m.ContentType}, {"REPLY_TO", m.ReplyTo}, {"CORRELATION", hex.EncodeToString(m.Correlation)},
-		{"PRIORITY", m.Priority.String()},
+		{"PRIORITY", m.Priority.String()}, {"SIGNED", strconv.FormatBool(m.Signed)},
 		{"HEADERS", strings.TrimSuffix(string(api.Marshal(headers)), "\n")},
 	} {
 		set(messagePrefix+v[0], v[1])

@@ -35,6 +35,31 @@ func (b *Backend) Send(ctx context.Context, mailbox string, body []byte, opts ..
 	}
 }
 
+// Publish sends a message to the subscribers of a topic, like [client.Client.Publish].
+func (b *Backend) Publish(ctx context.Context, topic string, body []byte, opts ...client.SendOption,
+) (client.Published, error) {
+	ctx, cancel := b.Request(ctx)
+	defer cancel()
+	mayBeStored := func(r client.FanoutResult) bool { return r.Err == nil || asError(r.Err).Outcome != client.Definite }
+	for {
+		conn := b.current.Load()
+		p, err := conn.Publish(ctx, topic, body, failFast(opts)...)
+		if !slices.ContainsFunc(p.Recipients, mayBeStored) && b.rekeyed(ctx, conn, err) {
+			continue
+		}
+		for _, r := range p.Recipients {
+			count(b.metrics.sent, r.Err)
+		}
+		if len(p.Recipients) == 0 {
+			count(b.metrics.sent, err)
+		}
+		if err != nil {
+			return p, asError(err)
+		}
+		return p, nil
+	}
+}
+
 // Upload sends a body of any size as one message. length is the body's length, or -1 if that is unknown.
 func (b *Backend) Upload(ctx context.Context, mailbox string, r io.Reader, length int64, opts ...client.SendOption,
 ) (client.Uploaded, error) {

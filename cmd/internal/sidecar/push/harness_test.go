@@ -139,6 +139,7 @@ type request struct {
 	payload       []byte
 
 	Kind, Mailbox, Sender, Handle string
+	Signed                        bool
 	Attempt, Failures             int
 	Headers                       map[string]string
 	Content                       []byte `json:"body"`

@@ -33,7 +33,7 @@ func TestSignedPushAndRotation(t *testing.T) {
 		r := h.await(1)[0]
 		if r.Method != "POST" || r.RequestURI != "/hook?key=hunter2" || r.Kind != "Message" ||
 			r.Header.Get("Content-Type") != "application/json" ||
-			r.Mailbox != "bills.eu" || r.Sender != "shop" || string(r.Content) != "\x00\xff" ||
+			r.Mailbox != "bills.eu" || r.Sender != "shop" || !r.Signed || string(r.Content) != "\x00\xff" ||
 			r.Headers["Trace-ID"] != "7" || r.BodyBytes != 2 || !r.verifies(old) {
 			w.Fatalf("%s %v\n%s", r.RequestURI, r.Header, r.payload)
 		}

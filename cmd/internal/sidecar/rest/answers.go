@@ -72,6 +72,25 @@ var sentListType = object("SentList", "The results of a batch.",
 		"One result for each message, in the order of the request."),
 )
 
+var publishedItemType = object("PublishedItem", "The result for one mailbox of a topic.",
+	mailboxField, okField,
+	required("result", anyString, "stored, failed, unknown or skipped."),
+	optional("id", anyString, "The message ID in this mailbox, in hexadecimal."),
+	required("seq", anyString, "The sequence number in the mailbox, as a decimal string. It is 0 if this service may "+
+		"not see it, or if the result is not stored."),
+	required("duplicate", route.Bool, "Whether an earlier attempt had already stored the message."),
+	required("shared", route.Bool, "Whether the body is stored once for several mailboxes."),
+	optional("due_at", timeType, "When a delayed message becomes available."),
+	optional("code", anyString, "The code of the error."), errorField,
+)
+
+var publishedType = object("Published", "The results of a message to a topic.",
+	kind("Published"), required("body_bytes", anyInteger, "The length of the body."), failedField,
+	items(publishedItemType, "One result for each recipient, sorted by mailbox."),
+	required("skipped", &route.Type{Kind: route.List, Elem: publishedItemType}, "The matching mailboxes that were "+
+		"sent nothing, because their owner has no signed title or because they were deleted meanwhile."),
+)
+
 var ackListType = object("AckList", "The results of an ack, a nack or an extend.",
 	kind("AckList"), failedField,
 	items(object("AckItem", "The result for one handle.",
@@ -84,6 +103,8 @@ var ackListType = object("AckList", "The results of an ack, a nack or an extend.
 var contentFields = fields(
 	required("sender", anyString, "The name of the sender's identity, which the sidecar has verified."),
 	required("trust", anyString, "How the sender's key was verified: pinned, new (on first use) or former."),
+	optional("signed", route.Bool, "It is true if the sender's organisation has signed its name and key, and that "+
+		"statement has not expired. Otherwise it is absent."),
 	optional("principal", anyString, "The name in the sender's TLS certificate, as the nodes report it."),
 	required("sent_at", timeOrNull, "When the message was sent, by the sender's clock."),
 	required("body", &route.Type{Kind: route.Bytes, Nullable: true}, "The body in base64, or null if it is large."),

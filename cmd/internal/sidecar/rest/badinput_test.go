@@ -43,7 +43,7 @@ func guard(t *testing.T, f fixture, mailbox string) document {
 // Every route of the OpenAPI file needs the token, except for the probes.
 func testTokens(t *testing.T, f fixture) {
 	s, m := f.billing, guard(t, f, "tokens")
-	fill := strings.NewReplacer("{name}", "tokens", "{handle}", m.Handle, "{seq}", "1")
+	fill := strings.NewReplacer("{name}", "tokens", "{pattern}", "tokens", "{handle}", m.Handle, "{seq}", "1")
 	requests := append(operations(t, s), "GET /", "GET /livez/../metrics", "GET /livez/", "POST /livez")
 	for _, request := range requests {
 		if request == "GET /livez" || request == "GET /readyz" {
@@ -111,6 +111,13 @@ func testInvalid(t *testing.T, f fixture) {
 		{send, "", "Sealmq-Header: " + secret + " a=1", 400, "printable ASCII"},
 		{send, "", "Sealmq-Header: a=%ff", 400, "UTF-8"},
 		{send, "", "Sealmq-Header: a=" + strings.Repeat(secret, 200), 400, "maximum is 1024"},
+
+		{topic("patients.%3E.a"), "", "", 400, "not a mailbox name or a pattern"},
+		{topic("*"), "", "Sealmq-Owner: " + secret + ".*", 400, "not the name of a service"},
+		{topic("*"), "", "Sealmq-Owner: billing,", 400, "is empty"},
+		{topic("*") + "?owner=billing", "", "", 400, "Sealmq-Owner"},
+		{topic("*"), "", "Sealmq-Priority: high\nSealmq-Order-Key: k", 400, "both an ordering key and a priority"},
+		{send, "", "Sealmq-Owner: billing", 400, "unknown header"},
 
 		{receive + "?wait=20", "", "", 400, "such as 20s"},
 		{receive + "?wait=61s", "", "", 400, "from 0s to 1m"},

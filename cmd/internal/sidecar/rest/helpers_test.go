@@ -33,7 +33,9 @@ type document struct {
 	Outcome             string
 	Retryable           bool
 	Error               *document
-	Items               []document
+	Items, Skipped      []document
+	Result              string
+	Signed              bool
 	Failed              int
 	OK, Duplicate       bool
 	Empty, Next, State  string

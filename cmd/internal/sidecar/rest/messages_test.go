@@ -21,6 +21,7 @@ func TestMessages(t *testing.T) {
 		"bodies": testBodies, "options": testOptions, "from Go": testFromGo, "time": testDelayAndTTL,
 		"order": testOrder, "batch": testBatch, "long poll": testLongPoll, "nack": testNack, "extend": testExtend,
 		"reply": testReply, "large": testLarge, "peek": testPeek, "mailboxes": testMailboxes,
+		"signed": testSigned, "keys-last": testKeysLast,
 	})
 }
 
@@ -335,4 +336,37 @@ func testMailboxes(t *testing.T, f fixture) {
 	s.call(201, "PUT /v1/mailboxes/box.signed", `{"signed":true}`, asJSON...)
 	s.call(200, "PUT /v1/mailboxes/box.signed", `{"signed":true}`, asJSON...)
 	s.call(409, "PUT /v1/mailboxes/box", `{"signed":true}`, asJSON...)
+}
+
+func testKeysLast(t *testing.T, f fixture) {
+	s := f.billing
+	set := func(status int, mailbox, settings string) document {
+		return s.call(status, "PUT /v1/mailboxes/"+mailbox, `{"settings":{`+settings+`}}`, asJSON...)
+	}
+	const lasting = `"ttl":"200d","keys-last":"ttl"`
+	equal(t, "a new mailbox", set(201, "lasting", lasting).Settings["keys-last"], "ttl")
+	equal(t, "the same request again", set(200, "lasting", lasting).Settings["keys-last"], "ttl")
+	equal(t, "after another change", set(200, "lasting", `"ttl":"300d"`).Settings["keys-last"], "ttl")
+	equal(t, "turned off", set(200, "lasting", `"keys-last":"30d"`).Settings["keys-last"] == "ttl", false)
+	s.create("lasting.later", "")
+	says(t, set(400, "lasting.later", `"keys-last":"ttl"`), "bad_request", "TTL above 30 days")
+	equal(t, "an existing mailbox", set(200, "lasting.later", lasting).Settings["keys-last"], "ttl")
+}
+
+func testSigned(t *testing.T, f fixture) {
+	f.billing.create("names", "")
+	f.shop.send("names", "signed")
+	o := f.cluster.Identity("unsigned")
+	var err error
+	if o.Identity, err = envelope.NewIdentity("unsigned"); err != nil { // The organisation has signed another key.
+		t.Fatal(err)
+	}
+	mustSend(t, f.cluster.Connect(o), "names", "unsigned")
+	for _, request := range []string{
+		"GET /v1/mailboxes/names/messages", "POST /v1/mailboxes/names/receive?max=2&wait=1m",
+	} {
+		d := f.billing.call(200, request, "")
+		equal(t, request, list(bodies(d.Items), d.Items[0].Signed, strings.Count(d.text, `"signed"`)),
+			"[[signed unsigned] true 1]")
+	}
 }

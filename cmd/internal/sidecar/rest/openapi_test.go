@@ -37,6 +37,7 @@ func TestAnswerTypes(t *testing.T) {
 	}{
 		{sentType, api.Sent{}, []string{"receipt_to"}},
 		{sentListType, sentList{}, nil},
+		{publishedType, published{}, nil},
 		{ackListType, ackList{}, nil},
 		{messageListType, messageList{}, []string{"file"}},
 		{storedListType, api.StoredList{}, nil},

@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 )
 
-// An option of a message is a request header in a send or a reply, and a JSON field in a batch. Options are not query
+// An option of a message is a JSON field in a batch, and a request header in the other routes. Options are not query
 // parameters, because keys and headers can be confidential, and URLs end up in logs.
 type option struct {
 	header, field string
@@ -27,6 +27,7 @@ type option struct {
 const (
 	keyHeader, keyField         = "Idempotency-Key", "idempotency_key"
 	headersHeader, headersField = "Sealmq-Header", "headers"
+	ownerHeader                 = "Sealmq-Owner"
 
 	maxKeyBytes = 255
 	maxHeaders  = 128
@@ -100,6 +101,11 @@ var (
 	sendHeaders  = headerFields(func(option) bool { return true })
 	replyHeaders = headerFields(func(o option) bool { return o.inReply })
 	optionFields = jsonFields()
+
+	publishHeaders = append(slices.Clip(sendHeaders), route.Optional(ownerHeader, ownersType,
+		"The name of a service whose matching mailboxes get a copy even without a signed title, such as billing. "+
+			"Repeat it for several owners, or separate them with commas. If signed names are enforced, the owner "+
+			"still needs a title."))
 )
 
 func headerFields(wanted func(option) bool) (all []route.Field) {

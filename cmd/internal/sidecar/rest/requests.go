@@ -76,6 +76,14 @@ func grammar(check func(string) error, wrong string) *route.Type {
 	})
 }
 
+// checkOwner also refuses a pattern, which would match no owner.
+func checkOwner(name string) error {
+	if strings.ContainsAny(name, "*>") {
+		return wire.ErrText
+	}
+	return wire.CheckPrincipal(name)
+}
+
 const nameDoc = "A name consists of dot-separated parts of a-z, 0-9, - and _, such as team.orders."
 
 var (
@@ -84,6 +92,12 @@ var (
 
 	mailboxOrPattern = route.Required("name", grammar(wire.CheckPattern, "is not a mailbox name or a pattern"),
 		"The mailbox, or a wildcard pattern such as team.* or team.%3E for `team.>`. "+nameDoc)
+
+	topicParam = route.Required("pattern", grammar(wire.CheckPattern, "is not a mailbox name or a pattern"),
+		"The topic: a wildcard pattern such as orders.*.audit, or orders.created.%3E for `orders.created.>`. "+nameDoc)
+	ownersType = &route.Type{
+		Kind: route.List, Elem: grammar(checkOwner, "is not the name of a service"), Max: wire.FanoutMailboxes,
+	}
 
 	handleType  = text(maxHandleBytes, nil)
 	handleParam = route.Required("handle", handleType, "The handle of a received message. It begins with `h1.`.")

@@ -37,6 +37,17 @@ func (s *server) routes() []route.Route {
 			Doc: `Up to 100 messages in up to 8 MiB of JSON, such as {"messages":[{"text":"hello"}]}.`},
 		Answers: results(sentListType),
 	}, {
+		ID: "publish", Method: http.MethodPost, Path: "/v1/topics/{pattern}/messages", Handle: s.publish,
+		Summary: "Publish a message to a topic",
+		Doc: "A copy goes to every matching mailbox to which this service may send, if its owner has a signed title " +
+			"for it, is named in " + ownerHeader + ", or is this service. Other mailboxes are skipped, which is no " +
+			"failure. Nothing is sent if no mailbox matches (404), if all are skipped (409), or if more than 1,000 " +
+			"match (413). Each recipient has its own result. " + listDoc,
+		InPath: fields(topicParam), InHeader: publishHeaders,
+		Body: &route.Body{Optional: true, Doc: "The body of the message, as any bytes up to 1 MiB. The header " +
+			"Content-Type becomes its content type."},
+		Answers: results(publishedType),
+	}, {
 		ID: "receive", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/receive", Handle: s.receive,
 		Summary: "Receive messages",
 		Doc:     "Each message is leased. It is delivered again unless it is acknowledged before its lease expires.",

@@ -154,6 +154,20 @@ func TestInvalidMessages(t *testing.T) {
 	})
 }
 
+func TestSendsRefusePatterns(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url := w.create("jobs.eu")
+		for _, pattern := range []string{"jobs.*", "jobs.>", "jobs.%3E", "*", ">"} {
+			all := strings.TrimSuffix(url, "jobs.eu") + pattern
+			w.fails("InvalidAddress", "SendMessage", with(all, "MessageBody", "x"))
+			w.fails("InvalidAddress", "SendMessageBatch", with(all, "Entries", []obj{entry("a", "MessageBody", "x")}))
+			w.fails("InvalidParameterValue", "SendMessage",
+				with(url, "MessageBody", "x", "MessageAttributes", valueMap{"sealmq.reply-to": str(pattern)}))
+		}
+		w.holds("jobs.eu", 0)
+	})
+}
+
 func TestBatchesAsAWhole(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		url := w.create("jobs")

@@ -1,0 +1,47 @@
+package machine
+
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// StatementPut writes and deletes statements that organisations have signed. The machine does not read statements. The
+// node that proposes the command has verified them, and has chosen which older ones they replace. Two nodes that do so
+// concurrently can at most leave an older statement in place, which the organisation has signed too.
+type StatementPut struct{ Items []StatementItem }
+
+// StatementItem writes a statement, or deletes one if Statement is empty.
+type StatementItem struct {
+	ID        storage.StatementID
+	Statement []byte
+}
+
+// Append appends the command to an entry.
+func (c *StatementPut) Append(dst []byte) []byte {
+	return frame(c.AppendFields(begin(dst, KindStatementPut)), len(dst))
+}
+
+// AppendFields appends only the fields of the command, in the form that nodes use to forward it.
+func (c *StatementPut) AppendFields(dst []byte) []byte {
+	dst = codec.AppendUvarint(dst, uint64(len(c.Items)))
+	for i := range c.Items {
+		dst = codec.AppendBytes(append(dst, c.Items[i].ID[:]...), c.Items[i].Statement)
+	}
+	return dst
+}
+
+// ReadFields reads what AppendFields has written.
+func (c *StatementPut) ReadFields(r *codec.Reader) {
+	c.Items = make([]StatementItem, r.Count(MaxStatementItems, 33))
+	for i := range c.Items {
+		c.Items[i] = StatementItem{r.Array32(), r.Bytes(MaxStatementBytes)}
+	}
+}
+
+func (c *StatementPut) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
+
+func (c *Control) statementPut(cmd *StatementPut) {
+	for _, item := range cmd.Items {
+		c.batch.PutStatement(item.ID, item.Statement)
+	}
+}

@@ -1,0 +1,276 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// The control group stores the statements that organisations have signed, so that a client can look up those of a
+// name. Clients trust no node with them: a node can withhold a statement, but cannot forge one.
+
+const (
+	// statementsOfSubject limits the statements about one name, and also those about all patterns together.
+	statementsOfSubject = 1024
+	// statementsOfSelf is that limit for what a service stores about itself. It can sign those with any key, so it must
+	// leave room for its organisation's statements, in the cluster and in the reply to a lookup.
+	statementsOfSelf = wire.StatementItems / 2
+	// expiredKept is how long an expired name stays. It tells receivers until when the mail of that name was signed.
+	expiredKept = (machine.MaxLifeMillis + machine.MaxTimeToLiveMillis) * time.Millisecond
+	// nameWait is how long the first connection of a service waits until the cluster has its signed name.
+	nameWait = 2 * time.Second
+	// patternShelf is the subject under which the titles for patterns are stored.
+	patternShelf = ""
+)
+
+func shelfOf(s *org.Statement) string {
+	if s.ForMany() {
+		return patternShelf
+	}
+	return s.Subject
+}
+
+type storedStatement struct {
+	id storage.StatementID
+	*org.Statement
+}
+
+// statementsAbout returns the statements that are stored under a subject.
+func (s *Server) statementsAbout(shelf string) (all []storedStatement, err error) {
+	err = s.control.Rows().StatementsAbout(shelf, func(id storage.StatementID, b []byte) error {
+		if statement, err := org.Parse(b); err == nil { // A later version may have stored other kinds.
+			all = append(all, storedStatement{id, statement})
+		}
+		return nil
+	})
+	return all, err
+}
+
+// statementChange builds the command that stores or withdraws some statements.
+type statementChange struct {
+	server  *Server
+	author  string                       // the principal that asks, if any
+	shelves map[string][]storedStatement // as they are after the command
+	command machine.StatementPut
+}
+
+// add stores a statement, unless the cluster has it or a renewal of it. It deletes what the statement renews, and what
+// has expired long ago. With withdraw, it only deletes.
+func (c *statementChange) add(s *org.Statement, withdraw bool) (err error) {
+	shelf := shelfOf(s)
+	stored, read := c.shelves[shelf]
+	if !read {
+		if stored, err = c.server.statementsAbout(shelf); err != nil {
+			return err
+		}
+		c.shelves[shelf] = stored
+	}
+	same := func(old storedStatement) bool { return old.SaysSame(s) && old.Signer.Key == s.Signer.Key }
+	if !withdraw && slices.ContainsFunc(stored, func(old storedStatement) bool {
+		return same(old) && !old.Issued.Before(s.Issued)
+	}) {
+		return nil
+	}
+	forgotten := time.UnixMilli(c.server.node.NowMillis()).Add(-expiredKept)
+	stored = slices.DeleteFunc(stored, func(old storedStatement) bool {
+		gone := same(old) || old.Until.Before(forgotten) && len(c.command.Items) < machine.MaxStatementItems/2
+		if gone {
+			c.command.Items = append(c.command.Items, machine.StatementItem{ID: old.id})
+		}
+		return gone
+	})
+	if !withdraw {
+		if s.Subject == c.author && len(stored) >= statementsOfSelf {
+			return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
+				"to store further ones", statementsOfSelf)
+		}
+		if len(stored) >= statementsOfSubject {
+			return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
+				"with one for a pattern", statementsOfSubject, cmp.Or(shelf, "patterns"))
+		}
+		b := s.Marshal()
+		stored = append(stored, storedStatement{storage.NewStatementID(shelf, b), s})
+		c.command.Items = append(c.command.Items, machine.StatementItem{ID: stored[len(stored)-1].id, Statement: b})
+	}
+	c.shelves[shelf] = stored
+	return nil
+}
+
+func (s *Server) changeStatements() *statementChange {
+	return &statementChange{server: s, shelves: map[string][]storedStatement{}}
+}
+
+func handleStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) {
+	statements, err := readStatements(r, m)
+	if err != nil {
+		return nil, err
+	}
+	withdraw := m.Withdraw
+	return r.job(r.account.listings, func() (wire.Message, error) { return putStatements(r, statements, withdraw) })
+}
+
+// handleRenewalStatementPut is handleStatementPut for an operator who renews certificates.
+func handleRenewalStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) {
+	if err := mayRenewCertificates(r); err != nil {
+		return nil, err
+	}
+	statements, err := readStatements(r, m)
+	if err != nil {
+		return nil, err
+	}
+	return putStatements(r, statements, m.Withdraw)
+}
+
+// readStatements parses the statements of a request. A service needs no permission for those about itself, so that a
+// partner can bring the statements of its own organisation.
+func readStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err error) {
+	control := r.server.control
+	if err := cmp.Or(control.MustLead(), needsLevel(control, machine.LevelStatements)); err != nil {
+		return nil, err
+	}
+	for _, b := range m.Statements {
+		s, err := org.Parse(b)
+		switch {
+		case err != nil:
+			return nil, refusal(wire.CodeBadRequest, "%s", printable(err.Error()))
+		case m.Withdraw && s.Kind != org.Title:
+			return nil, refusal(wire.CodeBadRequest, "only a title can be withdrawn: block a name to end its access")
+		case s.Subject == r.principal:
+			err = r.mayInspectOrIs(s.Subject)
+		default:
+			err = r.mayAdminister()
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+func putStatements(r *request, all []*org.Statement, withdraw bool) (wire.Message, error) {
+	control := r.server.control
+	if err := r.catchUp([]Group{control}); err != nil {
+		return nil, err
+	}
+	change := r.server.changeStatements()
+	change.author = r.principal
+	for _, s := range all {
+		if !s.Genuine() {
+			return nil, refusal(wire.CodeBadRequest, "the signature of a statement about %s is invalid", s.Subject)
+		}
+		if err := change.add(s, withdraw); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case len(change.command.Items) == 0:
+		return &wire.Done{}, nil
+	case withdraw:
+		act := r.act(audit.TitleWithdraw, all[0].Subject, "resource=%s titles=%d", all[0].Resource, len(all))
+		return &wire.Done{}, awaitAudited(r, act, change.command.Append)
+	case !r.isOperator():
+		if err := r.server.mayStore(control); err != nil {
+			return nil, err
+		}
+	}
+	done := make(awaited, 1)
+	return &wire.Done{}, done.wait(control.ProposeNow(node.NewCommand(change.command.Append, done)))
+}
+
+// handleStatementList lets every client look up a name. Listing all statements needs the admin permission.
+func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error) {
+	s, asked := r.server, wire.StatementList{Name: m.Name, Mailbox: m.Mailbox, After: bytes.Clone(m.After)}
+	may := r.mayInspectOrIs(r.principal)
+	if m.Name == "" {
+		may = r.mayInspect(">")
+	}
+	if err := cmp.Or(may, needsLevel(s.control, machine.LevelStatements)); err != nil {
+		return nil, err
+	}
+	return r.listing([]Group{s.control}, func(func() error) (wire.Message, error) {
+		if asked.Name == "" {
+			return s.listStatements(asked.After)
+		}
+		return s.lookUpStatements(asked.Name, asked.Mailbox)
+	})
+}
+
+func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) {
+	reply := new(wire.StatementListReply)
+	return reply, s.control.Rows().Statements(after, func(id storage.StatementID, b []byte) error {
+		if reply.Statements = append(reply.Statements, bytes.Clone(b)); len(reply.Statements) < wire.StatementItems {
+			return nil
+		}
+		reply.Next = id[:]
+		return storage.ErrStop
+	})
+}
+
+// lookUpStatements returns the signed keys of a name, and its titles for a mailbox unless that is empty. It leaves out
+// other titles, because they name mailboxes that the client may not know.
+func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListReply, error) {
+	all, err := s.statementsAbout(name)
+	if err == nil && mailbox != "" {
+		var more []storedStatement
+		more, err = s.statementsAbout(patternShelf)
+		all = append(all, more...)
+	}
+	all = slices.DeleteFunc(all, func(s storedStatement) bool {
+		return s.Kind != org.Name && (mailbox == "" || !s.Entitles(name, mailbox))
+	})
+	slices.SortFunc(all, func(a, b storedStatement) int { return b.Issued.Compare(a.Issued) })
+	reply := new(wire.StatementListReply)
+	for _, statement := range all[:min(len(all), wire.StatementItems)] {
+		reply.Statements = append(reply.Statements, statement.Marshal())
+	}
+	return reply, err
+}
+
+// keepName stores the signed name in a client's certificate, unless the cluster has it. It reports whether it is done.
+func (s *Server) keepName(ctx context.Context, shown *pki.Certificate) (done bool) {
+	m, _ := org.MembershipOf(shown.X509())
+	if m == nil || m.Name == nil || shown.Name.Role != pki.Service {
+		return true
+	}
+	if s.control.Level() < machine.LevelStatements || s.control.Leader() == "" {
+		return false
+	}
+	change := s.changeStatements()
+	if err := change.add(m.Name, false); err != nil || len(change.command.Items) == 0 {
+		return true
+	}
+	// One node may ask only 1 KiB of another. The last item is the name, and the others are deletions that can wait.
+	items := &change.command.Items
+	*items = (*items)[max(len(*items)-8, 0):]
+	ctx, cancel := context.WithTimeout(ctx, nameWait)
+	defer cancel()
+	code, err := s.control.KeepStatements(ctx, &change.command)
+	return err == nil && code == machine.CodeOK
+}
+
+// hasUrgentRenewal reports whether a renewal of the caller's certificate is waiting that has other rules for names.
+func (c *caller) hasUrgentRenewal() bool {
+	shown := c.certificate
+	der := c.server.control.Renewals().Waiting(shown.PublicKey(), shown.Until.UnixMilli())
+	if der == nil {
+		return false
+	}
+	renewed, err := pki.ParseCertificateDER(der)
+	if err != nil {
+		return false
+	}
+	now, _ := org.MembershipOf(shown.X509())
+	next, _ := org.MembershipOf(renewed.X509())
+	return !now.SameRules(next)
+}

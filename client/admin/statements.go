@@ -1,0 +1,74 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// PutStatements stores signed names and titles in the cluster, where clients look them up. The call is idempotent. It
+// requires the admin permission on ">", except for statements about the principal itself, and feature level 4.
+// docs/reference/formats.md describes a statement.
+func (c *Client) PutStatements(ctx context.Context, statements [][]byte) error {
+	return c.putStatements(ctx, statements, false)
+}
+
+// WithdrawTitles removes the titles from the cluster that say the same as these, and have the same signer. A
+// compromised node can go on showing a title until it expires.
+func (c *Client) WithdrawTitles(ctx context.Context, titles [][]byte) error {
+	return c.putStatements(ctx, titles, true)
+}
+
+func (c *Client) putStatements(ctx context.Context, statements [][]byte, withdraw bool) error {
+	for some := range slices.Chunk(statements, wire.StatementItems) {
+		if err := c.askNames(ctx, &wire.StatementPut{Withdraw: withdraw, Statements: some}, &wire.Done{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Statements returns all signed names and titles that the cluster stores, unverified. It requires the admin permission
+// on ">", and feature level 4.
+func (c *Client) Statements(ctx context.Context) (all [][]byte, err error) {
+	for m := new(wire.StatementList); ; {
+		var page wire.StatementListReply
+		if err := c.askNames(ctx, m, &page); err != nil {
+			return nil, err
+		}
+		for _, b := range page.Statements {
+			all = append(all, bytes.Clone(b))
+		}
+		if bytes.Compare(page.Next, m.After) <= 0 {
+			return all, nil
+		}
+		m.After = bytes.Clone(page.Next)
+	}
+}
+
+// Certificates returns the client certificates that the cluster knows, in DER form, except for blocked and retired
+// ones. It requires the admin permission on ">".
+func (c *Client) Certificates(ctx context.Context) (all [][]byte, err error) {
+	for m := (&wire.PrincipalList{Limit: wire.PageItems, Certificates: true}); ; {
+		var page wire.PrincipalListReply
+		if err := c.askNames(ctx, m, &page); err != nil {
+			return nil, err
+		}
+		for _, item := range page.Items {
+			if len(item.Certificate) > 0 && item.Kept != wire.KeptRetired && item.IssuedMillis >= item.BlockedMillis {
+				all = append(all, bytes.Clone(item.Certificate))
+			}
+		}
+		if page.Next <= m.After {
+			return all, nil
+		}
+		m.After = page.Next
+	}
+}
+
+func (c *Client) askNames(ctx context.Context, m, reply wire.Message) error {
+	return errs.NotYet(c.askControl(ctx, m, reply))
+}

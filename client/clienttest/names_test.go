@@ -1,0 +1,230 @@
+package clienttest_test
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
+)
+
+func caOf(cluster *clienttest.Cluster) string { return local.CADir(filepath.Dir(cluster.Context)) }
+
+// enforcing starts a cluster that enforces signed names, in which ann owns the mailbox "box".
+func enforcing(t *testing.T, settings ...client.Setting) (ann, sam *service) {
+	t.Parallel()
+	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true})
+	ann, sam = serviceOf(t, cluster, "ann"), serviceOf(t, cluster, "sam")
+	sure(ann.CreateMailbox(t.Context(), "box", client.With(append(settings, client.OpensSetting(client.OpensAll))...)))
+	return ann, sam
+}
+
+// forget restarts a service without its pins and keyrings, like a new container.
+func (s *service) forget() {
+	s.Close()
+	s.remove("pins.toml", "pins.seen", "keyring")
+	s.Client = s.cluster.Client(s.name)
+}
+
+func wantSigned(t *testing.T, messages []*client.Message, want ...string) {
+	t.Helper()
+	var got []string
+	for _, m := range messages {
+		got = append(got, fmt.Sprint(m.Trust, " ", m.Signed))
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func TestSignedNamesSurviveNewKeys(t *testing.T) {
+	ann, sam := enforcing(t)
+	sam.send("first")
+	sam.rekey()
+	sam.send("second")
+	ann.rekey()
+	ann.forget()
+	sam.forget()
+	sam.send("third") // Both new keys are signed through their predecessors.
+	wantSigned(t, ann.gets("first", "second", "third"), "new true", "new true", "new true")
+
+	// Nobody has to accept an identity that the organisation has replaced.
+	sam.send("lost with its key")
+	sam.replace()
+	sam.send("from the new sam")
+	ann.restart()
+	wantSigned(t, ann.gets("lost with its key", "from the new sam"), "former false", "pinned true")
+	ann.replace("keyring")
+	sam.restart()
+	sam.send("to the new ann")
+	ann.gets("to the new ann")
+}
+
+// recertify gives a service the certificate that "sealmq renew" would.
+func (s *service) recertify() {
+	ca := caOf(s.cluster)
+	c := sure(local.ReadCertificate(s.file("client.crt")))
+	sure(0, sure(c.Renew(ca, false, 0)).Write(ca))
+	s.restart()
+}
+
+// unsignedService returns a service whose certificate is from before the organisation.
+func unsignedService(t *testing.T, cluster *clienttest.Cluster, name string) (*client.Client, [32]byte) {
+	e := sure(client.Enrol(name))
+	certificate, _, err := sure(pki.LoadAuthority(caOf(cluster), pki.Client)).IssueRequest(e.Request, 0)
+	o := cluster.Identity("ann")
+	o.Identity, o.Pins = e.Identity, client.NewPins()
+	o.Certificate = new(sure(tls.X509KeyPair(sure(certificate, err), e.KeyPEM)))
+	o.KeyStore = sure(client.OpenKeyStore(filepath.Join(caOf(cluster), "..", name)))
+	cluster.Grant(name, "send", ">")
+	return cluster.Connect(o), e.Identity.PublicKey()
+}
+
+func TestMailFromBeforeEnforcementStillOpens(t *testing.T) {
+	ann, _ := annAndSam(t, client.LifeSetting(longTTL), client.KeepSetting(longTTL))
+	ctx, cluster := t.Context(), ann.cluster
+	old, key := unsignedService(t, cluster, "old")
+	for _, body := range []string{"pins old", "dies", "waits"} {
+		sure(old.Send(ctx, "box", []byte(body)))
+	}
+	first := sure(ann.Receive(ctx, "box", client.Max(2)))
+	sure(0, first[0].Ack(ctx))
+	sure(0, first[1].Nack(ctx, client.Final()))
+	time.Sleep(5 * time.Millisecond)
+	sure(0, sure(local.OpenOrganisation(caOf(cluster))).Enforce())
+	ann.recertify()
+	export := ann.export()
+
+	opened := func(c *service) (bodies []string) {
+		for m, err := range c.Replay(ctx, "box", client.ReplayOptions{}) {
+			if sure(m, err).Err == nil && !m.Message.Signed {
+				bodies = append(bodies, string(m.Message.Body))
+			}
+		}
+		return bodies
+	}
+	all := []string{"pins old", "dies", "waits"}
+	cluster.Advance(10 * oneDay)
+	sure(ann.Requeue(ctx, "box", first[1].Seq))
+	cluster.Advance(longTTL - 11*oneDay)
+	if got := opened(ann); !slices.Equal(got, all) {
+		t.Fatalf("replayed %q", got)
+	}
+	messages := sure(ann.Receive(ctx, "box", client.Max(2)))
+	wantSigned(t, messages, "pinned false", "pinned false")
+
+	// The pin does not admit what is sent now.
+	sure(old.Send(ctx, "box", []byte("too late")))
+	_, err := ann.Receive(ctx, "box")
+	wantCode(t, err, client.CodeKeyChanged)
+
+	// Without a pin, the owner has to consent.
+	ann.forget()
+	if got := opened(ann); got != nil {
+		t.Fatalf("replayed %q without a pin", got)
+	}
+	sure(sure(client.OpenPins(ann.file("pins.toml"))).Add("old", key, "old"))
+	if ann.restart(); !slices.Equal(opened(ann), all) {
+		t.Fatalf("replayed %q after the consent", opened(ann))
+	}
+
+	signer := ann.id().Fingerprint()
+	if got := sure(ann.unpack(export, signer)); !slices.Equal(got, all) {
+		t.Fatalf("unpacked %q", got)
+	}
+	moved := ann.in(clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true}))
+	sure(0, moved.imports(export, signer))
+	wantSigned(t, moved.gets("waits"), "pinned false")
+}
+
+func TestOneGrantForEveryOwnName(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{EnforceNames: true, NoGrants: true})
+	ctx, clinic := t.Context(), cluster.Client("clinic")
+	cluster.Grant("patients.*", "manage", wire.OwnName)
+	cluster.Grant("clinic", "send", "patients.>")
+	ann := cluster.Client("patients.ann")
+	for _, name := range []string{"patients.ann", "patients.ann.results"} {
+		sure(ann.CreateMailbox(ctx, name))
+		sure(clinic.Send(ctx, name, nil))
+	}
+	for _, name := range []string{"patients.anne", "patients.bob.results", "patients", "clinic"} {
+		_, err := ann.CreateMailbox(ctx, name)
+		wantCode(t, err, client.CodePermissionDenied)
+	}
+	operator := admin.New(cluster.Admin())
+	g := sure(client.Collect(operator.Grants(ctx, client.GrantFilter{Subject: "patients.*"})))
+	if g[0].Resource != "{self}" {
+		t.Errorf("listed as %q", g[0].Resource)
+	}
+
+	err := local.Issue(caOf(cluster), t.TempDir(), "patients.ann.results", local.Service, 0)
+	if !errors.As(err, new(*local.NestedError)) {
+		t.Errorf("a name below ann's: %v", err)
+	}
+	for subject, code := range map[string]client.Code{
+		"patients.>": client.CodeBadRequest, "*": client.CodePreconditionFailed,
+		"patients": client.CodePreconditionFailed, "patients.*.*": client.CodePreconditionFailed,
+	} {
+		spec := client.GrantSpec{Subject: subject, Actions: "manage", Resource: wire.OwnName}
+		_, _, err := operator.EnsureGrant(ctx, spec)
+		wantCode(t, err, code)
+	}
+}
+
+func TestWhoMayStoreStatements(t *testing.T) {
+	ann, sam := enforcing(t)
+	ctx := t.Context()
+	partner := sure(local.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))
+	own := sure(partner.SignTitle("sam", "partner.>", 0))
+	sure(0, admin.New(sam).PutStatements(ctx, local.Encode(own)))
+	wantCode(t, admin.New(ann).PutStatements(ctx, local.Encode(own)), client.CodePermissionDenied)
+	wantCode(t, admin.New(ann).WithdrawTitles(ctx, local.Encode(own)), client.CodePermissionDenied)
+	_, err := admin.New(sam).Statements(ctx)
+	wantCode(t, err, client.CodePermissionDenied)
+
+	// A statement that only claims its signer must not displace that signer's.
+	forged := *sure(sure(local.OpenOrganisation(caOf(ann.cluster))).Name("sam"))
+	forged.Issued = forged.Issued.Add(time.Hour)
+	for _, bad := range [][]byte{forged.Marshal(), own.Marshal()[:50], {}} {
+		wantCode(t, admin.New(sam).PutStatements(ctx, [][]byte{bad}), client.CodeBadRequest)
+	}
+
+	// A renewal replaces its statement, and an older one does not come back.
+	renewed := sure(partner.SignTitle("sam", "partner.>", 0))
+	operator := admin.New(ann.cluster.Admin())
+	sure(0, operator.PutStatements(ctx, local.Encode(renewed, own)))
+	stored := func() (found []*org.Statement) {
+		for _, b := range sure(operator.Statements(ctx)) {
+			if s := sure(org.Parse(b)); s.SaysSame(own) {
+				found = append(found, s)
+			}
+		}
+		return found
+	}
+	if got := stored(); len(got) != 1 || !got[0].Issued.Equal(renewed.Issued) {
+		t.Fatalf("stored: %v", got)
+	}
+	if sure(0, admin.New(sam).WithdrawTitles(ctx, local.Encode(own))); stored() != nil {
+		t.Fatal("the title is still there")
+	}
+
+	many := make([]*org.Statement, 1024)
+	for i := range many {
+		many[i] = sure(partner.SignTitle("sam", fmt.Sprint("box-", i), 0))
+	}
+	wantCode(t, operator.PutStatements(ctx, local.Encode(many...)), client.CodeFull)
+	if n := len(sure(operator.Statements(ctx))); n <= 3*wire.StatementItems {
+		t.Errorf("%d statements are listed", n)
+	}
+}

@@ -1,0 +1,88 @@
+package clienttest_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/client/clienttest"
+	"github.com/sealmq/sealmq/internal/local"
+)
+
+func TestTopics(t *testing.T) {
+	t.Parallel()
+	cluster := clienttest.StartWith(inMemory{t}, clienttest.Options{NoGrants: true})
+	ctx, shop := t.Context(), cluster.Client("shop")
+	cluster.Grant("shop", "send", "orders.created.>")
+	publish := func(want string, opts ...client.SendOption) client.Published {
+		t.Helper()
+		p, err := shop.Publish(ctx, "orders.*.>", []byte("order"), opts...)
+		var got []string
+		for _, r := range p.Recipients {
+			got = append(got, r.Mailbox)
+		}
+		if err != nil || fmt.Sprint(got, len(p.Skipped)) != want {
+			t.Fatalf("sent to %v and skipped %d, want %s: %v", got, len(p.Skipped), want, err)
+		}
+		return p
+	}
+	subscribe := func(name, mailbox string, settings ...client.Setting) *service {
+		s := serviceOf(t, cluster, name)
+		cluster.Grant(name, "manage", mailbox)
+		sure(s.CreateMailbox(ctx, mailbox, client.With(settings...)))
+		return s
+	}
+	_, err := shop.Publish(ctx, "orders.*.>", nil)
+	wantCode(t, err, client.CodeNotFound)
+
+	billing := subscribe("billing", "orders.created.billing", client.OpensSetting(client.OpensAll))
+	subscribe("billing", "orders.paid.billing") // shop may not send there
+	publish("[orders.created.billing] 0", client.Key("17"))
+	audit := subscribe("audit", "orders.created.audit")
+	p := publish("[orders.created.audit orders.created.billing] 0", client.Key("17"))
+	if first, second := p.Recipients[0], p.Recipients[1]; first.Duplicate || !second.Duplicate || !second.Shared {
+		t.Errorf("%+v", p)
+	}
+	audit.rekey()
+	shop = cluster.Client("shop")
+	publish("[orders.created.audit orders.created.billing] 0")
+	for mailbox, owner := range map[string]*service{"orders.created.audit": audit, "orders.created.billing": billing} {
+		if got := sure(owner.Receive(ctx, mailbox, client.Max(9))); len(got) != 2 || string(got[1].Body) != "order" {
+			t.Errorf("%s has %d messages", mailbox, len(got))
+		}
+	}
+
+	// A publisher notices within five minutes that a title was withdrawn.
+	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Title("audit", "orders.created.audit"))
+	sure(0, admin.New(cluster.Admin()).WithdrawTitles(ctx, local.Encode(title)))
+	cluster.Advance(5 * time.Minute)
+	publish("[orders.created.billing] 1")
+	publish("[orders.created.audit orders.created.billing] 0", client.AllowOwners("audit"))
+	sure(0, billing.DeleteMailbox(ctx, "orders.created.billing"))
+	_, err = shop.Publish(ctx, "orders.*.>", nil)
+	wantCode(t, err, client.CodeKeyChanged)
+
+	// Only Publish takes a pattern.
+	_, err = shop.Send(ctx, "orders.created.>", nil)
+	wantCode(t, err, client.CodeBadRequest)
+	results, _ := shop.Fanout(ctx, []string{"orders.created.*"}, nil)
+	wantCode(t, results[0].Err, client.CodeBadRequest)
+	_, err = shop.Send(ctx, "orders.created.audit", nil, client.ReceiptTo("orders.>"))
+	wantCode(t, err, client.CodeBadRequest)
+	_, err = shop.Publish(ctx, "orders.>.x", nil)
+	wantCode(t, err, client.CodeBadRequest)
+
+	names := make([]string, 1000)
+	for i := range names {
+		names[i] = fmt.Sprint("orders.created.many.", i)
+	}
+	cluster.Grant("audit", "manage", "orders.created.>")
+	sure(audit.CreateMailboxes(ctx, names))
+	_, err = shop.Publish(ctx, "orders.*.>", nil)
+	wantCode(t, err, client.CodeTooLarge)
+	if n := sure(audit.ShowMailbox(ctx, "orders.created.audit")).NextSeq; n != 4 {
+		t.Errorf("the refused message has made the next number %d", n)
+	}
+}

@@ -1,0 +1,333 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/client/internal/transport"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// statementsFresh is how long the client relies on statements before it asks for them again.
+	statementsFresh = 5 * time.Minute
+	// lookUpWithin limits a lookup that a message depends on, and glanceWithin one that only sets Message.Signed.
+	lookUpWithin, glanceWithin = 5 * time.Second, time.Second
+	glanceAgain                = time.Minute // after it has failed
+	// maxNames limits how many names the directory remembers, and maxTitles how many titles for each.
+	maxNames, maxTitles = 1 << 16, 256
+)
+
+// directory looks up what organisations have signed about names, and judges claims by it. Nodes only supply the
+// statements. The keys that verify them come from the client's certificate and options, and the time from its clock.
+type directory struct {
+	c          *Client
+	unverified bool // see TransferOptions.Unverified
+
+	mu    sync.Mutex
+	names map[string]signedName
+}
+
+// signedName has the verified statements about one name. Its slices are replaced, never changed.
+type signedName struct {
+	root   [32]byte // that keys were verified against
+	at     time.Time
+	keys   []*org.Statement
+	titles []signedTitle
+}
+
+type signedTitle struct {
+	*org.Statement
+	root [32]byte // that it was verified against
+	at   time.Time
+}
+
+// authority is the organisation whose signature counts for a name or a mailbox.
+type authority struct {
+	known    bool // there is one
+	key      [32]byte
+	enforced bool // what it has not signed is refused
+	since    time.Time
+}
+
+func (d *directory) authorityOf(name string) (authority, *Error) {
+	if o := scopeOf(d.c.opts.Organisations, name); o != nil {
+		return authority{true, o.Key, true, o.Since}, nil
+	}
+	m, err := d.c.opts.certificate.Membership()
+	if err != nil {
+		return authority{}, errs.New(CodeConfig, err, "cannot use the client certificate")
+	} else if m == nil {
+		return authority{}, nil
+	}
+	return authority{true, m.Signer.Key, !m.Enforced.IsZero(), m.Enforced}, nil
+}
+
+// lookup is a question about a name, and perhaps about its title for a mailbox.
+type lookup struct {
+	name, mailbox     string
+	ofName, ofMailbox authority
+	within            time.Duration
+	// enough reports whether the answer that is remembered will do.
+	enough func(keys, titles []*org.Statement) bool
+}
+
+// find returns the verified statements for a lookup. If the cluster cannot be asked, it returns those that it
+// remembers, with the error.
+func (d *directory) find(ctx context.Context, q lookup) (keys, titles []*org.Statement, failed *Error) {
+	now := d.c.now()
+	fresh := func(at time.Time) bool { return now.Sub(at).Abs() < statementsFresh }
+	known := d.update(q, nil)
+	if titles = known.titlesFor(q, fresh); fresh(known.at) && q.enough(known.keys, titles) {
+		return known.keys, titles, nil
+	}
+	ctx, stop := context.WithTimeout(ctx, q.within)
+	defer stop()
+	var reply wire.StatementListReply
+	request := &wire.StatementList{Name: q.name, Mailbox: q.mailbox}
+	if err := d.c.toGroup(ctx, transport.ControlGroup, request, &reply); err != nil {
+		if q.within == glanceWithin { // Otherwise every session would wait for a cluster that cannot answer.
+			d.update(q, func(n signedName) signedName {
+				n.at = now.Add(glanceAgain - statementsFresh)
+				return n
+			})
+		}
+		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(errs.NotYet(err))
+	}
+	answer := q.verified(reply.Statements)
+	known = d.update(q, func(n signedName) signedName { return n.with(q, answer, now) })
+	return known.keys, known.titlesFor(q, fresh), nil
+}
+
+// update returns what is known about the name of a lookup, after a change unless that is nil.
+func (d *directory) update(q lookup, change func(signedName) signedName) signedName {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n := d.names[q.name]
+	if n.root != q.ofName.key {
+		n = signedName{root: q.ofName.key}
+	}
+	if change == nil {
+		return n
+	}
+	if d.names == nil {
+		d.names = map[string]signedName{}
+	}
+	for other := range d.names {
+		if len(d.names) < maxNames {
+			break
+		}
+		delete(d.names, other)
+	}
+	d.names[q.name] = change(n)
+	return d.names[q.name]
+}
+
+// verified returns the statements in a node's answer that the right organisation has signed. Any other counts as one
+// that the node has withheld.
+func (q *lookup) verified(answer [][]byte) (all []*org.Statement) {
+	for _, b := range answer {
+		s, err := org.Parse(b)
+		if err == nil && (s.Kind == org.Name && s.Subject == q.name && q.ofName.known && s.From(q.ofName.key) ||
+			q.mailbox != "" && s.Entitles(q.name, q.mailbox) && q.ofMailbox.known && s.From(q.ofMailbox.key)) {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func (n *signedName) titlesFor(q lookup, usable func(at time.Time) bool) (titles []*org.Statement) {
+	for _, t := range n.titles {
+		if q.mailbox != "" && t.root == q.ofMailbox.key && usable(t.at) && t.Entitles(q.name, q.mailbox) {
+			titles = append(titles, t.Statement)
+		}
+	}
+	return titles
+}
+
+// with returns what is known after a node's verified answer. Signed keys are never forgotten, so that a node cannot
+// take back the news of a replaced key.
+func (n *signedName) with(q lookup, answer []*org.Statement, now time.Time) signedName {
+	next := signedName{root: n.root, at: now, keys: slices.Clone(n.keys)}
+	for _, t := range n.titles[max(0, len(n.titles)-maxTitles):] {
+		if q.mailbox == "" || !t.Entitles(q.name, q.mailbox) {
+			next.titles = append(next.titles, t)
+		}
+	}
+	for _, s := range answer {
+		switch i := slices.IndexFunc(next.keys, s.SaysSame); {
+		case s.Kind == org.Title:
+			next.titles = append(next.titles, signedTitle{s, q.ofMailbox.key, now})
+		case i < 0:
+			next.keys = append(next.keys, s)
+		case s.Issued.After(next.keys[i].Issued):
+			next.keys[i] = s
+		}
+	}
+	return next
+}
+
+// judgeSender decides about the sender of a session, by its organisation's statements and then by the pins.
+func (d *directory) judgeSender(ctx context.Context, sender *pinstore.Claim) (j judged) {
+	c, now := d.c, d.c.now()
+	by, err := d.authorityOf(sender.Name)
+	if j.again = now.Add(statementsFresh); err != nil {
+		j.refused = err
+		return j
+	}
+	var v org.Verdict
+	var failed *Error
+	if by.known && c.transport != nil && wire.CheckPrincipal(sender.Name) == nil {
+		q := lookup{name: sender.Name, ofName: by, within: glanceWithin}
+		q.enough = func(keys, _ []*org.Statement) bool {
+			return !by.enforced || org.Judge(keys, sender.Name, sender.Keys(), now).Signed != nil
+		}
+		if by.enforced {
+			q.within = lookUpWithin
+		}
+		var keys []*org.Statement
+		keys, _, failed = d.find(ctx, q)
+		v = org.Judge(keys, sender.Name, sender.Keys(), now)
+	}
+	claim, knownOnly := *sender, c.opts.KnownOnly
+	switch {
+	case v.Signed != nil:
+		if j.again = earlier(j.again, v.Signed.Until); by.enforced {
+			claim.Signed = v.Signed.Since
+		}
+	case !by.enforced:
+	case failed != nil:
+		j.refused = failed
+		return j
+	case c.transport == nil:
+		knownOnly = knownOnly || !d.unverified
+		j.unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
+			"Pin its key with sealmq trust add. To open the message without knowing who sent it, add --unverified")
+	case !v.Replaced.IsZero():
+		claim.Superseded = v.Replaced
+	default:
+		knownOnly, j.again = true, now.Add(time.Second)
+		j.unsigned, j.storedBy = unsignedSender(sender, v), latest(by.since, v.Expired)
+	}
+	var refused error
+	if j.Standing, refused = c.opts.Pins.store.JudgeSender(&claim, knownOnly); refused != nil {
+		if j.refused = pinstore.CallError(refused); j.unsigned != nil && j.refused.Code == CodeKeyChanged {
+			j.refused = j.unsigned
+		}
+		return j
+	}
+	if j.signed = v.Signed != nil && j.Trust != TrustFormer; j.Moved {
+		c.sayMoved(sender)
+	}
+	return j
+}
+
+// checkOwner returns the claim of a mailbox's owner, with what organisations have signed about it. It fails if the
+// name or the title is not signed although the client enforces that. With always, it requires both in any case.
+func (d *directory) checkOwner(ctx context.Context, owner *pinstore.Claim, mailbox string, always bool,
+) (pinstore.OwnerClaim, error) {
+	claim, now := pinstore.OwnerClaim{Claim: *owner, Mailbox: mailbox}, d.c.now()
+	if d.c.is(owner.Name, owner.Key) {
+		return claim, nil
+	}
+	q, err := d.lookupFor(owner.Name, mailbox)
+	if err != nil {
+		return claim, err
+	}
+	needsTitle := always || q.ofMailbox.enforced
+	if !needsTitle && !q.ofName.enforced {
+		return claim, nil
+	}
+	var signed *org.Statement
+	check := func(keys, titles []*org.Statement) *Error {
+		v := org.Judge(keys, owner.Name, owner.Keys(), now)
+		if signed = v.Signed; signed == nil {
+			return unsignedOwner(owner, v)
+		}
+		if needsTitle {
+			return checkTitle(owner, mailbox, titles, now)
+		}
+		return nil
+	}
+	q.enough = func(keys, titles []*org.Statement) bool { return check(keys, titles) == nil }
+	keys, titles, failed := d.find(ctx, q)
+	if refused := check(keys, titles); refused != nil {
+		return claim, cmp.Or(failed, refused)
+	}
+	claim.Signed, claim.Titled = signed.Since, needsTitle
+	return claim, nil
+}
+
+// checkSubscriber returns an error unless the owner that a node has listed for a mailbox has a title for it. That only
+// saves work: the key that a message is sealed to must pass checkOwner.
+func (d *directory) checkSubscriber(ctx context.Context, owner, mailbox string) error {
+	q, err := d.lookupFor(owner, mailbox)
+	if err != nil {
+		return err
+	}
+	claim, now := &pinstore.Claim{Name: owner}, d.c.now()
+	q.enough = func(_, titles []*org.Statement) bool { return checkTitle(claim, mailbox, titles, now) == nil }
+	var titles []*org.Statement
+	var failed *Error
+	if q.ofMailbox.known {
+		_, titles, failed = d.find(ctx, q)
+	}
+	if refused := checkTitle(claim, mailbox, titles, now); refused != nil {
+		return cmp.Or(failed, refused)
+	}
+	return nil
+}
+
+func (d *directory) lookupFor(name, mailbox string) (q lookup, err *Error) {
+	q = lookup{name: name, mailbox: mailbox, within: lookUpWithin}
+	if q.ofName, err = d.authorityOf(name); err == nil {
+		q.ofMailbox, err = d.authorityOf(mailbox)
+	}
+	return q, err
+}
+
+func checkTitle(owner *pinstore.Claim, mailbox string, titles []*org.Statement, now time.Time) *Error {
+	reason := "has no signed title for the mailbox"
+	if title := org.TitleOf(titles, owner.Name, mailbox); title != nil && now.Before(title.Until) {
+		return nil
+	} else if title != nil {
+		reason = "has a title for the mailbox that expired on " + title.Until.Format(time.DateOnly)
+	}
+	return owner.Unsigned(reason, fmt.Sprintf("If NAME should own this mailbox, run this where the organisation's key "+
+		"is: sealmq org title NAME %s", mailbox))
+}
+
+// whyUnsigned returns why a name is not signed, and what its organisation can do about that.
+func whyUnsigned(v org.Verdict) (reason, hint string) {
+	const sign = "ask the service's owner for the output of sealmq id show --key, and run this where the " +
+		"organisation's key is: sealmq org sign NAME KEY"
+	switch {
+	case v.Other:
+		return "is not the key that the organisation has signed for this name", "If the service has a new key, " + sign
+	case !v.Expired.IsZero():
+		return "was signed only until " + v.Expired.Format(time.DateOnly),
+			"Run this where the organisation's key is: sealmq renew NAME"
+	}
+	return "is not signed by the organisation", "If the service is genuine, " + sign
+}
+
+func unsignedOwner(owner *pinstore.Claim, v org.Verdict) *Error {
+	return owner.Unsigned(whyUnsigned(v))
+}
+
+func unsignedSender(sender *pinstore.Claim, v org.Verdict) *Error {
+	reason, hint := whyUnsigned(v)
+	return sender.Unsigned(reason, fmt.Sprintf("%s. To open only its earlier messages, confirm the fingerprint %s "+
+		"with its owner, and run: sealmq trust add NAME %x", hint, envelope.Fingerprint(sender.Key), sender.Key))
+}
+
+func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }
+func latest(a, b time.Time) time.Time  { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }

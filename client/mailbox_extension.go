@@ -1,0 +1,129 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// KeysLastSetting sets whether a mailbox accepts messages for as long as its TTL while its owner is away
+// (keys-last=ttl), in place of 30 days. It needs a TTL above 30 days, and only the owner can change it.
+//
+// That has a price. All messages that arrive in that time are sealed to one key, and a compromised node can offer a
+// stolen key to new senders for that long. Senders of version 0.2.0 and older still stop after 30 days.
+func KeysLastSetting(untilTTL bool) Setting {
+	if untilTTL {
+		return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
+	}
+	return Setting{Setting: wire.SettingKeysLast, Value: wire.KeysLastDefault}
+}
+
+func extendsKeys(settings []Setting) bool {
+	return valueOf(settings, wire.SettingKeysLast) == wire.KeysLastTTL
+}
+
+// learnExtension applies the extension of the key record. The extension of an earlier record, or one that a former key
+// has signed, only shows that the owner has chosen to extend. The setting itself is a node's word.
+func (r *resolved) learnExtension(signed []byte) {
+	if signed == nil || r.record == nil {
+		return
+	}
+	r.extends = r.record.Extend(signed) == nil || slices.ContainsFunc(r.signer.Keys(), func(key [32]byte) bool {
+		return envelope.VerifyExtension(signed, key, r.ref.ID) == nil
+	})
+}
+
+// lacksExtension reports whether the owner has chosen to extend its key records, and the current one does not last for
+// the TTL.
+func (r *resolved) lacksExtension() bool {
+	return r.extends && r.signedTTL > recordLength && r.record.UsableUntil().Sub(r.record.Signed()) != r.signedTTL
+}
+
+// renewExtension extends the current key record of the client's own mailbox, if it lacks that.
+func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolved, error) {
+	if !known.lacksExtension() || !b.owns(known) {
+		return known, nil
+	}
+	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{KeysLastSetting(true)}}
+	signed, err := extend(b.c.opts.Identity, known.record, known.signedTTL)
+	if m.SetExtension(signed); err == nil {
+		err = b.c.toSlot(ctx, b.slot, m, &wire.Done{})
+	}
+	if err != nil {
+		return known, err
+	}
+	fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	if err != nil {
+		return known, err
+	}
+	return fresh, nil
+}
+
+// signExtension adds an extension to a request that sets keys-last=ttl, or that changes the TTL of such a mailbox.
+func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
+	sets := func(which wire.Setting) bool {
+		return slices.ContainsFunc(m.Settings, func(s Setting) bool { return s.Setting == which })
+	}
+	asked := extendsKeys(m.Settings)
+	if !asked && (sets(wire.SettingKeysLast) || !sets(wire.SettingLife) || b.c.opts.Identity == nil) {
+		return nil
+	}
+	known, err := b.resolve(ctx, 0)
+	switch {
+	case !asked && (err != nil || !known.extends || !b.owns(known)):
+		return nil
+	case err != nil:
+		return b.c.lacksOn(b.name, wire.ActionManage, err)
+	case !b.owns(known):
+		e := errs.New(CodePermissionDenied, nil, "keys-last=ttl must be signed by the mailbox owner, %q", known.owner)
+		e.Hint = "Change the setting as the owner"
+		return e
+	case known.record == nil:
+		e := errs.New(CodePreconditionFailed, nil, "keys-last=ttl needs a mailbox that has keys")
+		e.Hint = "Receive from the mailbox once, and then change the setting"
+		return e
+	}
+	ttl := known.signedTTL
+	if sets(wire.SettingLife) {
+		ttl = lifeToSign(m.Settings)
+	}
+	signed, err := extend(b.c.opts.Identity, known.record, ttl)
+	if m.SetExtension(signed); !asked {
+		m.Settings = ordered(append(m.Settings, KeysLastSetting(true)))
+	}
+	return err
+}
+
+func extend(owner *envelope.Identity, record *envelope.KeyRecord, ttl time.Duration) ([]byte, error) {
+	if err := checkExtendable(ttl); err != nil {
+		return nil, err
+	}
+	signed, err := owner.ExtendRecord(record, ttl.Truncate(time.Minute))
+	if err != nil {
+		return nil, errs.New(CodeBadRequest, err, "")
+	}
+	return signed, nil
+}
+
+func checkExtendable(ttl time.Duration) error {
+	if ttl.Truncate(time.Minute) > recordLength {
+		return nil
+	}
+	e := errs.New(CodeBadRequest, nil, "keys-last=ttl needs a TTL above 30 days")
+	e.Hint = "Set both together, such as ttl=200d keys-last=ttl, or set keys-last=30d"
+	return e
+}
+
+// restsOnExtension reports whether a listed key record has an extension with more than half of its time left. Nobody
+// needs to renew such a record in the background. The extension is not verified, because it only says where to look.
+func restsOnExtension(record *envelope.KeyRecord, signed []byte, now time.Time) bool {
+	e, ok := lineage.ParseExtension(signed)
+	return ok && e.Record == record.Hash() && halfLeft(record.Signed(), time.Unix(int64(e.Until)*60, 0), now)
+}
+
+func halfLeft(from, until, now time.Time) bool { return until.Sub(now) > until.Sub(from)/2 }

@@ -1,0 +1,150 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Published is the result of [Client.Publish]. Both lists are sorted by mailbox.
+type Published struct {
+	// Recipients has a result for each subscriber, as from [Client.Fanout].
+	Recipients []FanoutResult
+	// Skipped lists the matching mailboxes that were sent nothing, because their owner has no signed title for them or
+	// because they were deleted meanwhile. Err says which.
+	Skipped []FanoutResult
+}
+
+// AllowOwners lets [Client.Publish] also send to the matching mailboxes of these identities, even if they have no
+// signed title. Their keys are verified as for [Client.Send]. A client that enforces signed names still needs a title.
+func AllowOwners(names ...string) SendOption {
+	return func(p *Pending) { p.options().allowed = append(slices.Clip(p.options().allowed), names...) }
+}
+
+// Publish sends a message to every mailbox that matches a wildcard pattern, the topic, and to which the client may
+// send. A consumer subscribes by creating such a mailbox, and gets every message that is published after that.
+//
+// The nodes list the mailboxes, so a node can omit a subscriber, but it cannot add one. A copy goes only to an owner
+// that has a signed name and an unexpired title for its mailbox, to one that is named with [AllowOwners], and to the
+// client itself. "sealmq grant add NAME manage PATTERN" signs such a title.
+//
+// Publish fails with [CodeNotFound] if no mailbox matches, with [CodeKeyChanged] if it has to skip all of them, and
+// with [CodeTooLarge] if more than 1,000 match. It has then sent nothing. Otherwise it works like [Client.Fanout], and
+// skipped mailboxes are no error.
+func (c *Client) Publish(ctx context.Context, topic string, body []byte, opts ...SendOption) (Published, error) {
+	f := &fanout{c: c, message: Pending{body: body}, turn: make(chan struct{}, 1)}
+	f.message.setOptions(opts)
+	if err := f.check(ctx, nil); err != nil {
+		return Published{}, err
+	}
+	if f.message.extra.requiredOwner() != nil {
+		return Published{}, errs.New(CodeBadRequest, nil, "a topic can have many owners: use AllowOwners, not Owner")
+	}
+	ctx, stop := pace.WithDeadline(ctx)
+	defer stop()
+	names, owners, err := c.subscribers(ctx, topic)
+	if err != nil {
+		return Published{}, err
+	}
+	f.topic = &subscribers{c: c, owners: owners}
+	if o := f.message.extra; o != nil {
+		f.topic.allowed = o.allowed
+	}
+	results, err := f.send(ctx, names)
+	if err != nil {
+		return Published{}, err
+	}
+	var p Published
+	for _, r := range results {
+		if errors.Is(r.Err, pinstore.ErrUnsigned) || errs.Is(r.Err, CodeNotFound) {
+			p.Skipped = append(p.Skipped, r)
+		} else {
+			p.Recipients = append(p.Recipients, r)
+		}
+	}
+	if len(p.Recipients) == 0 {
+		e := *errs.As(p.Skipped[0].Err)
+		e.Detail = strings.TrimSuffix(fmt.Sprintf("all %d matching mailboxes were skipped: %s", len(p.Skipped),
+			e.Detail), ": ")
+		return p, &e
+	}
+	return p, firstFailure(p.Recipients)
+}
+
+// subscribers returns the sorted mailboxes that match a topic, and their owners according to the nodes.
+func (c *Client) subscribers(ctx context.Context, topic string) (names []string, owners map[string]string, err error) {
+	if wire.CheckPattern(topic) != nil {
+		return nil, nil, badPattern()
+	}
+	m := &wire.MailboxList{Prefix: topic[:strings.IndexAny(topic+">", "*>")], Limit: wire.PageItems}
+	m.SetTopic(topic)
+	for owners = map[string]string{}; ; {
+		var page wire.MailboxListReply
+		err := c.retry(ctx, func(ctx context.Context) error {
+			conn, err := c.transport.AnyNode(ctx)
+			if err != nil {
+				return err
+			}
+			return conn.RoundTrip(ctx, m, &page)
+		})
+		if err != nil {
+			return nil, nil, errs.NotYet(err)
+		}
+		for _, item := range page.Items {
+			// A title is for a mailbox, so a node must not be able to bring in a mailbox of another topic.
+			if _, listed := owners[item.Name]; !listed && wire.Matches(topic, item.Name) {
+				names, owners[item.Name] = append(names, item.Name), item.Owner
+			}
+		}
+		if len(names) > wire.FanoutMailboxes {
+			e := errs.New(CodeTooLarge, nil, "more than %d mailboxes match the topic", wire.FanoutMailboxes)
+			e.Hint = "Publish to narrower patterns, one after another"
+			return nil, nil, e
+		}
+		if page.Next <= m.After {
+			break
+		}
+		m.After = page.Next
+	}
+	if slices.Sort(names); len(names) == 0 {
+		e := errs.New(CodeNotFound, nil, "the topic has no subscriber: no mailbox that you may send to matches it")
+		e.Hint = "A consumer subscribes by creating a matching mailbox. The publisher needs this grant: sealmq grant " +
+			"add " + errs.ShellWord(c.Principal()) + " send " + errs.ShellWord(topic)
+		return nil, nil, e
+	}
+	return names, owners, nil
+}
+
+// subscribers decides who may get the copies of a published message.
+type subscribers struct {
+	c       *Client
+	owners  map[string]string // by mailbox, according to the nodes
+	allowed []string          // see AllowOwners
+}
+
+// expect returns an error if a mailbox will be skipped anyway, before its keys are fetched. If the mailbox needs a
+// signed owner, no other is pinned until done is called.
+func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), err error) {
+	owner := s.owners[box.name]
+	if owner == s.c.Principal() || slices.Contains(s.allowed, owner) {
+		return func() {}, nil
+	}
+	if err := s.c.directory.checkSubscriber(ctx, owner, box.name); err != nil {
+		return nil, err
+	}
+	box.publishing.Add(1)
+	return func() { box.publishing.Add(-1) }, nil
+}
+
+// admits returns an error unless a copy may be sealed to the owner of a mailbox.
+func (s *subscribers) admits(ctx context.Context, owner *pinstore.Claim, mailbox string) error {
+	_, err := s.c.directory.checkOwner(ctx, owner, mailbox, !slices.Contains(s.allowed, owner.Name))
+	return err
+}

@@ -1,0 +1,223 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// statementsEndSoon is how long before its end a statement in use should have been renewed, or a third of its lifetime.
+const statementsEndSoon = 60 * 24 * time.Hour
+
+// Names says how far the services and mailboxes of a cluster are signed, according to the nodes.
+type Names struct {
+	Key        [32]byte // of the organisation; zero if no certificate names one
+	Services   []Service
+	Untitled   []Untitled
+	Statements []*org.Statement // that the organisation has signed, and that have not expired
+	EndSoon    []*org.Statement // those in use that are overdue for renewal
+
+	Messages, Occupied uint64 // the stored messages, and the mailboxes that have them
+}
+
+// Service is a service that has a certificate or a mailbox.
+type Service struct {
+	Name     string
+	Until    time.Time // when its signed name expires; zero if it has none
+	Enforces bool      // its newest certificate refuses unsigned names
+
+	issued time.Time // of that certificate; zero if it has none
+}
+
+// Untitled are mailboxes of one owner for which it has no title.
+type Untitled struct {
+	Owner     string
+	Resource  string // of a title that would cover them, taken from a grant if there is one
+	Mailboxes int
+}
+
+// Command returns the command that signs the title.
+func (u Untitled) Command() string { return "sealmq org title " + u.Owner + " '" + u.Resource + "'" }
+
+// ReadNames compares the services and mailboxes of a cluster with what an organisation has signed. If key is zero, that
+// is the organisation in the newest certificate. The caller needs the admin permission on all mailboxes.
+func ReadNames(ctx context.Context, c *client.Client, key [32]byte) (*Names, error) {
+	certificates, err := admin.New(c).Certificates(ctx)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := admin.New(c).Statements(ctx)
+	if err != nil {
+		return nil, err
+	}
+	grants, err := client.Collect(c.Grants(ctx, client.GrantFilter{}))
+	if err != nil {
+		return nil, err
+	}
+	s := newNameSurvey(key, certificates, stored, time.Now())
+	for box, err := range c.Mailboxes(ctx, client.MailboxFilter{}) {
+		if err != nil {
+			return nil, err
+		}
+		s.addMailbox(&box, grants)
+	}
+	return s.result(), nil
+}
+
+type nameSurvey struct {
+	Names
+	now      time.Time
+	services map[string]*Service
+	about    map[string][]*org.Statement // by subject; "" has those for patterns
+	used     map[*org.Statement]bool
+	untitled map[Untitled]int
+}
+
+func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *nameSurvey {
+	s := &nameSurvey{
+		Names: Names{Key: key}, now: now, services: map[string]*Service{}, about: map[string][]*org.Statement{},
+		used: map[*org.Statement]bool{}, untitled: map[Untitled]int{},
+	}
+	var newest time.Time
+	for _, der := range certificates {
+		c, err := pki.ParseCertificateDER(der)
+		if err != nil || c.Name.Role != pki.Service || now.After(c.Until) {
+			continue
+		}
+		m, _ := org.MembershipOf(c.X509())
+		if service := s.service(c.Name.ID); c.Issued.After(service.issued) {
+			service.issued, service.Enforces = c.Issued, m != nil && !m.Enforced.IsZero()
+		}
+		if m != nil && key == [32]byte{} && c.Issued.After(newest) {
+			s.Key, newest = m.Signer.Key, c.Issued
+		}
+	}
+	for _, b := range stored {
+		if st, err := org.Parse(b); err == nil && now.Before(st.Until) && s.Key != [32]byte{} && st.From(s.Key) {
+			subject := st.Subject
+			if st.ForMany() {
+				subject = ""
+			}
+			s.Statements, s.about[subject] = append(s.Statements, st), append(s.about[subject], st)
+		}
+	}
+	return s
+}
+
+func (s *nameSurvey) service(name string) *Service {
+	if s.services[name] == nil {
+		s.services[name] = &Service{Name: name}
+	}
+	return s.services[name]
+}
+
+func (s *nameSurvey) addMailbox(box *client.Mailbox, grants []client.Grant) {
+	if stored := box.Ready + box.Leased + box.Parked + box.Behind + box.Dead + box.Retained; stored > 0 {
+		s.Messages, s.Occupied = s.Messages+stored, s.Occupied+1
+	}
+	if pki.CheckID(box.Owner) != nil { // An operator's mailbox never has keys.
+		return
+	}
+	s.service(box.Owner)
+	title := cmp.Or(org.TitleOf(s.about[box.Owner], box.Owner, box.Name), org.TitleOf(s.about[""], box.Owner, box.Name))
+	if title != nil {
+		s.used[title] = true
+		return
+	}
+	missing := Untitled{Owner: box.Owner, Resource: box.Name}
+	for _, g := range grants {
+		creates := slices.Contains(g.Actions, "manage") || slices.Contains(g.Actions, "admin")
+		if creates && wire.Matches(g.Subject, box.Owner) && wire.Covers(g.Resource, box.Owner, box.Name) {
+			missing.Resource = g.Resource
+		}
+	}
+	s.untitled[missing]++
+}
+
+func (s *nameSurvey) result() *Names {
+	for _, name := range slices.Sorted(maps.Keys(s.services)) {
+		var newest *org.Statement
+		for _, st := range s.about[name] {
+			if st.Kind == org.Name && (newest == nil || st.Since.After(newest.Since)) {
+				newest = st
+			}
+		}
+		if newest != nil {
+			s.services[name].Until, s.used[newest] = newest.Until, true
+		}
+		s.Services = append(s.Services, *s.services[name])
+	}
+	for _, st := range s.Statements {
+		if s.used[st] && st.Until.Sub(s.now) < min(statementsEndSoon, st.Until.Sub(st.Issued)/3) {
+			s.EndSoon = append(s.EndSoon, st)
+		}
+	}
+	for u, n := range s.untitled {
+		s.Untitled = append(s.Untitled, Untitled{u.Owner, u.Resource, n})
+	}
+	slices.SortFunc(s.Untitled, func(a, b Untitled) int {
+		return cmp.Or(strings.Compare(a.Owner, b.Owner), strings.Compare(a.Resource, b.Resource))
+	})
+	return &s.Names
+}
+
+// Unsigned returns the names of the services that are not signed.
+func (n *Names) Unsigned() []string { return n.where(func(s Service) bool { return s.Until.IsZero() }) }
+
+// Lenient returns the names of the services whose certificates accept unsigned names.
+func (n *Names) Lenient() []string {
+	return n.where(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
+}
+
+func (n *Names) where(is func(Service) bool) (names []string) {
+	for _, s := range n.Services {
+		if is(s) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// names finds what lets a node put its own key in the place of a service's, and what enforcement refuses.
+func (d *diagnosis) names(n *Names) {
+	const named = 5
+	if n == nil {
+		d.add(namesNotEnforced, "", "the cluster cannot store signed names before feature level 4").
+			next("sealmq upgrade finish, and then: sealmq org init")
+		return
+	}
+	if lenient := n.Lenient(); len(lenient) > 0 {
+		next := "sealmq org enforce"
+		if n.Key == [32]byte{} {
+			next = "sealmq org init, and then: " + next
+		}
+		d.add(namesNotEnforced, "", "%d service(s) accept any key on first contact, such as %s", len(lenient),
+			list(lenient[:min(len(lenient), named)])).next("where the CAs are: %s", next)
+	}
+	if n.Key == [32]byte{} {
+		return
+	}
+	if unsigned := n.Unsigned(); len(unsigned) > 0 {
+		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),
+			list(unsigned[:min(len(unsigned), named)])).next("sealmq org status")
+	}
+	if len(n.Untitled) > 0 {
+		first := n.Untitled[0]
+		d.add(namesUnsigned, "titles", "%d title(s) are missing, such as that of %s for %s", len(n.Untitled),
+			first.Owner, first.Resource).next("sealmq org status")
+	}
+	if len(n.EndSoon) > 0 {
+		first := slices.MinFunc(n.EndSoon, func(a, b *org.Statement) int { return a.Until.Compare(b.Until) })
+		d.add(statementsEnding, "", "%d statement(s) are overdue; one about %s expires at %s", len(n.EndSoon),
+			first.Subject, moment(first.Until.UnixMilli())).next("where the organisation's key is: sealmq renew")
+	}
+}

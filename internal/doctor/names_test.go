@@ -1,0 +1,85 @@
+package doctor
+
+import (
+	"crypto/ed25519"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// Each case has a service with one mailbox, and differs in its certificate and in what the cluster stores.
+func TestNameFindings(t *testing.T) {
+	now := time.Now()
+	_, own, _ := ed25519.GenerateKey(nil)
+	_, foreign, _ := ed25519.GenerateKey(nil)
+	signer := func(key ed25519.PrivateKey) org.Signer {
+		return org.Signer{Key: [32]byte(key.Public().(ed25519.PublicKey))}
+	}
+	ca, err := pki.CreateAuthority(pki.Client, [16]byte{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate := func(a *pki.Authority) []byte {
+		leaf, err := a.IssueService("shop", time.Hour)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := pki.ParseCertificate(leaf.CertPEM)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c.DER()
+	}
+	member := func(enforced time.Time) []byte {
+		return certificate(ca.WithUnit((&org.Membership{Signer: signer(own), Enforced: enforced}).Unit()))
+	}
+	// signed returns a title, or a signed name if resource is empty. Its times are in days from now.
+	signed := func(key ed25519.PrivateKey, subject, resource string, issued, until int) []byte {
+		s := org.Statement{Kind: org.Title, Subject: subject, Resource: resource, Signer: signer(key)}
+		if resource == "" {
+			s.Kind = org.Name
+		}
+		s.Since, s.Issued, s.Until = now.AddDate(0, 0, issued), now.AddDate(0, 0, issued), now.AddDate(0, 0, until)
+		if err := s.Sign(key); err != nil {
+			t.Fatal(err)
+		}
+		return s.Marshal()
+	}
+	enforcing, name, title := member(now), signed(own, "shop", "", 0, 365), signed(own, "shop", "shop.>", 0, 365)
+	for i, test := range []struct {
+		want, says  string
+		certificate []byte
+		stored      [][]byte
+	}{
+		{"", "", enforcing, [][]byte{name, title}},
+		{"names_not_enforced", "sealmq org init", certificate(ca), nil},
+		{"names_not_enforced", "are: sealmq org enforce", member(time.Time{}), [][]byte{name, title}},
+
+		{"names_unsigned", "no signed name, such as shop", enforcing, [][]byte{title}},
+		{"names_unsigned", "no signed name", enforcing, [][]byte{signed(foreign, "shop", "", 0, 365), title}},
+		{"names_unsigned", "no signed name", enforcing, [][]byte{signed(own, "shop", "", -9, -1), title}},
+		{"names_unsigned", "that of shop for shop.*", enforcing, [][]byte{name, title[:50]}},
+		{"names_unsigned", "title(s)", enforcing, [][]byte{name, signed(own, "shop", "other", 0, 365)}},
+		{"", "", enforcing, [][]byte{name, signed(own, "*", wire.OwnName, 0, 365)}},
+
+		{"signed_names_end_soon", "about shop", enforcing, [][]byte{signed(own, "shop", "", -300, 59), title}},
+		{"signed_names_end_soon", "sealmq renew", enforcing, [][]byte{name, signed(own, "shop", ">", -300, 59)}},
+		{"", "", enforcing, [][]byte{signed(own, "shop", "", -300, 61), title}},
+		{"", "", enforcing, [][]byte{signed(own, "shop", "", -1, 9), title}},
+		{"", "", enforcing, [][]byte{name, title, signed(own, "shop", "unused", -300, 1)}},
+	} {
+		s, f := newNameSurvey([32]byte{}, [][]byte{test.certificate}, test.stored, now), secure()
+		s.addMailbox(&client.Mailbox{Name: "shop.orders", Owner: "shop"},
+			[]client.Grant{{Subject: "shop", Actions: []string{"manage"}, Resource: "shop.*"}})
+		f.Security.Names = s.result()
+		all := Diagnose(f)
+		if ids(all) != test.want || len(all) > 0 && !strings.Contains(all[0].Evidence+all[0].Next, test.says) {
+			t.Errorf("%d: found %+v, not %q with %q", i, all, test.want, test.says)
+		}
+	}
+}

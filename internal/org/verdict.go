@@ -1,0 +1,69 @@
+package org
+
+import (
+	"slices"
+	"time"
+)
+
+// Verdict is what an organisation's statements say about a name with a key.
+type Verdict struct {
+	// Signed is the statement for the key, or for a key that has signed it as its successor. It is nil if there is no
+	// such statement, if that has expired, or if the organisation has since signed another key.
+	Signed *Statement
+	// Replaced is when the organisation signed another key, if the statement for this one has not expired.
+	Replaced time.Time
+	// Expired is when the last statement for the key expired, if no other key was signed before that.
+	Expired time.Time
+	// Other is true if the newest statement for the name is for another key.
+	Other bool
+}
+
+// Judge returns the verdict of verified statements on a name. keys are the key that claims the name, and the keys that
+// have signed it as their successor.
+func Judge(all []*Statement, name string, keys [][32]byte, now time.Time) (v Verdict) {
+	var own, other *Statement
+	for _, s := range all {
+		switch {
+		case s.Kind != Name || s.Subject != name:
+		case slices.Contains(keys, s.Key):
+			if own == nil || s.Since.After(own.Since) || s.Since.Equal(own.Since) && s.Until.After(own.Until) {
+				own = s
+			}
+		case other == nil || s.Since.After(other.Since):
+			other = s
+		}
+	}
+	v.Other = other != nil && (own == nil || other.Since.After(own.Since))
+	switch {
+	case own == nil:
+	case v.Other:
+		if v.Replaced = firstAfter(all, name, own.Since); !now.Before(own.Until) {
+			v.Expired, v.Replaced = slices.MinFunc([]time.Time{own.Until, v.Replaced}, time.Time.Compare), time.Time{}
+		}
+	case now.Before(own.Until):
+		v.Signed = own
+	default:
+		v.Expired = own.Until
+	}
+	return v
+}
+
+// firstAfter returns when the organisation first signed a key for a name after a time.
+func firstAfter(all []*Statement, name string, after time.Time) (first time.Time) {
+	for _, s := range all {
+		if s.Kind == Name && s.Subject == name && s.Since.After(after) && (first.IsZero() || s.Since.Before(first)) {
+			first = s.Since
+		}
+	}
+	return first
+}
+
+// TitleOf returns the verified title that lets a name own a mailbox for longest, or nil. It may have expired.
+func TitleOf(all []*Statement, name, mailbox string) (title *Statement) {
+	for _, s := range all {
+		if s.Entitles(name, mailbox) && (title == nil || s.Until.After(title.Until)) {
+			title = s
+		}
+	}
+	return title
+}

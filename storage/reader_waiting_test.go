@@ -1,0 +1,71 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestSurveyed(t *testing.T) {
+	s := openOn(t, vfs.NewMem(), true)
+	defer closeStores(t, s)
+	const before = 1000
+	occupied, drained := &MailboxState{Base: 1, Head: 1, Next: 3, Bytes: 9}, &MailboxState{Base: 3, Head: 3, Next: 3}
+	b, want := s.NewBatch(1), []string(nil)
+	for i, box := range []struct {
+		version uint64
+		until   uint32
+		state   *MailboxState
+		visited bool
+	}{
+		{1, before + 1, occupied, true},
+		{1, before - 1, nil, true}, // It must not get the state of a neighbour.
+		{0, 0, occupied, true},
+		{1, before, nil, false},
+		{1, before, drained, false},
+		{1, before - 1, drained, true},
+		{0, 0, nil, false},
+		{1, 0, nil, true}, // Only its key record says when it expires.
+	} {
+		m := &Mailbox{
+			Number: uint64(i + 1), ID: id16(byte(i)), Name: fmt.Sprint("box", i), Owner: "ada",
+			KeyVersion: box.version, KeysUntil: box.until,
+		}
+		state := NewMailboxState()
+		if b.PutMailbox(m); box.state != nil {
+			state = *box.state
+			b.PutState(m.Number, box.state)
+		}
+		if box.visited {
+			want = append(want, fmt.Sprint(m.Number, m.Name, state.Next, state.Bytes))
+		}
+	}
+	if err := errors.Join(b.Commit(mark(1), mark(1)), b.Close()); err != nil {
+		t.Fatal(err)
+	}
+	for limit, wantParts := range map[int]int{1: 8, 3: 3, 8: 1, 100: 1} {
+		var got []string
+		visit := func(m *Mailbox, state *MailboxState) error {
+			got = append(got, fmt.Sprint(m.Number, m.Name, state.Next, state.Bytes))
+			return nil
+		}
+		parts := 0
+		for from := uint64(0); parts == 0 || from != 0 && parts < 99; parts++ {
+			var err error
+			if from, err = s.Reader(1).Surveyed(from, limit, before, visit); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if !slices.Equal(got, want) || parts != wantParts {
+			t.Errorf("%d parts of %d have %q, want %q", parts, limit, got, want)
+		}
+	}
+	failed := errors.New("failed")
+	_, err := s.Reader(1).Surveyed(0, 9, before, func(*Mailbox, *MailboxState) error { return failed })
+	if !errors.Is(err, failed) {
+		t.Errorf("the error of the function became %v", err)
+	}
+}
