@@ -26,6 +26,7 @@ type mailbox struct {
 	settings model.Settings
 	plain    bool // the owner does not enable compressed, large and shared bodies
 	audited  bool // it has audit=access
+	extended bool // it has keys-last=ttl
 
 	labels labelState // only the operator's lane uses it
 }
@@ -149,7 +150,7 @@ func (b *mailbox) spec() client.MailboxSpec {
 		client.DropOldestSetting(s.DropOldest), client.StrictOrderSetting(s.Strict),
 		client.ContinueOnDeadSetting(s.Continue), client.KeepSetting(s.Keep),
 		client.KeepMessagesSetting(uint64(s.KeepMessages)), client.SignedReceiptsSetting(s.Signs),
-		client.AuditSetting(b.audited),
+		client.AuditSetting(b.audited), client.KeysLastSetting(b.extended),
 	}, func(s client.Setting) bool { return s.Value == 0 })
 	if !b.plain {
 		settings = append(settings, client.OpensSetting(client.OpensAll))

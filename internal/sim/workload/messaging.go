@@ -2,8 +2,10 @@ package workload
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"testing/iotest"
@@ -20,6 +22,7 @@ var (
 	fanoutShared     = world.Declare("fan-out stored with a shared body")
 	fanoutCopied     = world.Declare("fan-out stored as a copy")
 	fanoutPartial    = world.Declare("fan-out succeeded in part")
+	published        = world.Declare("message published to a topic")
 	rateLimited      = world.Declare("sender slowed by its rate limit")
 	requestAnswered  = world.Declare("request answered")
 	poisonCrashed    = world.Declare("worker crashed by a poison message")
@@ -96,6 +99,41 @@ func (t *turn) fanOut(l *letter, to []*mailbox) bool {
 		t.world.Count(fanoutPartial)
 	}
 	return err == nil
+}
+
+// publish has each owner subscribe to a new topic, and publishes a message. Every subscriber must be a recipient.
+func publish(t *turn) {
+	suffix := fmt.Sprint("topic-", t.serial.Add(1))
+	var to []*mailbox
+	for _, owner := range t.owners {
+		b := t.declare(owner, suffix, model.Settings{TTL: 60 * 24 * time.Hour})
+		if b.extended = true; !t.ensure(b) {
+			return
+		}
+		to = append(to, b)
+	}
+	l, ends := t.write(t.anySender(), t.someFeatures()...), map[string]func(client.Sent, error){}
+	for _, b := range to {
+		ends[b.name] = t.beginSend(l, b)
+	}
+	ctx, cancel := t.deadline()
+	defer cancel()
+	result, err := l.from.client().Publish(ctx, "*."+suffix, l.body, l.sendOptions()...)
+	for _, r := range slices.Concat(result.Recipients, result.Skipped) {
+		ends[r.Mailbox](r.Sent, r.Err)
+		delete(ends, r.Mailbox)
+	}
+	for _, b := range to {
+		if end := ends[b.name]; end != nil {
+			if err == nil && !t.config.Restore { // A restore may have lost the mailbox.
+				t.world.Failf("%s was left out of its topic", b.name)
+			}
+			end(client.Sent{}, cmp.Or[error](err, &client.Error{Code: client.CodeNotFound}))
+		}
+	}
+	if err == nil {
+		t.world.Count(published)
+	}
 }
 
 // overflow fills a limited mailbox, and then fans out to it and to the backlog.

@@ -29,6 +29,7 @@ var operations = []operation{
 	{name: "add to the backlog", weight: 6, run: addToBacklog},
 	{name: "repeat a key", weight: 6, run: repeatKey},
 	{name: "fan out", weight: 6, run: fanOut},
+	{name: "publish", weight: 1, run: publish},
 	{name: "send in order", weight: 6, run: sendInOrder},
 	{name: "work in order", weight: 2, run: workInOrder},
 	{name: "send by priority", weight: 1, run: sendByPriority},

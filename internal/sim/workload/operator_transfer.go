@@ -101,7 +101,7 @@ func (t *turn) export(b *mailbox) *export {
 func (t *turn) unpack(b *mailbox, x *export) bool {
 	var labels []string
 	err := client.Unpack(t.ctx, b.owner.identity.Options(), bytes.NewReader(x.file),
-		client.TransferOptions{Signer: x.signer}, func(m *client.Unpacked) (err error) {
+		client.TransferOptions{Signer: x.signer, Unverified: true}, func(m *client.Unpacked) (err error) {
 			body := m.Body
 			if err = m.Err; err == nil && m.Large != nil {
 				body, err = io.ReadAll(m.Large)

@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const adminName = "admin"
@@ -107,8 +109,20 @@ func (w *World) Admin() *client.Client {
 // Grant ensures that a grant exists. It retries until ctx is done.
 func (w *World) Grant(ctx context.Context, subject, actions, resource string) error {
 	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
+	signer, err := local.OpenOrganisation(local.CADir(w.Dir))
+	if err != nil {
+		return err
+	}
+	set, _ := wire.ParseActions(actions)
+	title, err := signer.SignGrant(subject, set, resource)
+	if err != nil {
+		return err
+	}
 	for {
 		_, _, err := w.Admin().EnsureGrant(ctx, spec)
+		if err == nil {
+			err = admin.New(w.Admin()).PutStatements(ctx, title)
+		}
 		if err == nil || errors.Is(err, client.CodeBadRequest) || !Sleep(ctx, time.Second) {
 			return err
 		}

@@ -100,7 +100,9 @@ func New(t testing.TB, c Config) *World {
 	w.network = simnet.New(t, simnet.Options{
 		Seed: c.Seed, MinLatency: minLatency, MaxLatency: maxLatency, OnWrite: w.observeWrite,
 	})
-	tree, err := local.Provision(local.Options{Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true})
+	tree, err := local.Provision(local.Options{
+		Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true, EnforceNames: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
