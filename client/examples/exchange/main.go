@@ -1,6 +1,7 @@
 // Exchange transfers documents of up to 1 MiB between organisations. Each organisation runs "serve", which saves the
-// documents from its partners and replies with a receipt. The cluster's operator can neither read a document nor
-// impersonate a partner.
+// documents from its partners and replies with a receipt. Each organisation signs its own name with its own key, and
+// trusts each partner's key for that partner's names alone. The cluster's operator therefore cannot read a document,
+// and neither it nor a partner can speak for another partner.
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/sealmq/sealmq/client"
@@ -32,6 +34,23 @@ const (
 
 func inboxOf(organisation string) string { return organisation + ".inbox" }
 
+// partners are the scopes that "sealmq trust org add" has given to other organisations.
+type partners []client.Organisation
+
+// check refuses a name unless a partner's organisation is the authority for it, and for the mailboxes under it. The
+// client leaves all other names to the organisation of the cluster's operator.
+func (p partners) check(name string) error {
+	for _, scope := range []string{name, name + ".>"} {
+		if !slices.ContainsFunc(p, func(o client.Organisation) bool { return o.Names == scope }) {
+			return fmt.Errorf("%q is %w: add its organisation with sealmq trust org add KEY --names NAME --names "+
+				"'NAME.>'", name, errNoPartner)
+		}
+	}
+	return nil
+}
+
+var errNoPartner = errors.New("not a partner")
+
 func digest(body []byte) string { return fmt.Sprintf("%x", sha256.Sum256(body)) }
 
 func main() {
@@ -44,9 +63,23 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal kills
-	if err := run(ctx, client.FromContext(*contextFile).As(*as), flag.Args()...); err != nil {
+	o, err := options(*contextFile, *as)
+	if err == nil {
+		err = run(ctx, o, flag.Args()...)
+	}
+	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+// options reads the trusted organisations itself, because they are also the list of partners.
+func options(contextFile, as string) (client.Options, error) {
+	o := client.FromContext(contextFile).As(as)
+	file, err := client.LoadContext(contextFile)
+	if err == nil {
+		o.Organisations, err = client.ReadOrganisations(file.IdentityDir(as))
+	}
+	return o, err
 }
 
 func run(ctx context.Context, o client.Options, args ...string) error {
@@ -54,7 +87,6 @@ func run(ctx context.Context, o client.Options, args ...string) error {
 	if !sends && (len(args) != 2 || args[0] != "serve") {
 		return errors.New(usage)
 	}
-	o.KnownOnly = true // only partners whose keys were added with "sealmq trust add"
 	o.OnEvent = func(e client.Event) { log.Print(e) }
 	c, err := client.Connect(ctx, o)
 	if err != nil {
@@ -62,15 +94,15 @@ func run(ctx context.Context, o client.Options, args ...string) error {
 	}
 	defer c.Close()
 	if sends {
-		return send(ctx, c, args[1], args[2])
+		return send(ctx, c, o.Organisations, args[1], args[2])
 	}
-	return serve(ctx, c, args[1])
+	return serve(ctx, c, o.Organisations, args[1])
 }
 
 // send returns when the cluster has stored the document. The idempotency key makes it safe to retry.
-func send(ctx context.Context, c *client.Client, partner, path string) error {
+func send(ctx context.Context, c *client.Client, trusted partners, partner, path string) error {
 	name := filepath.Base(path)
-	if err := checkName(name); err != nil {
+	if err := errors.Join(trusted.check(partner), checkName(name)); err != nil {
 		return err
 	}
 	body, err := os.ReadFile(path)
@@ -78,7 +110,7 @@ func send(ctx context.Context, c *client.Client, partner, path string) error {
 		return err
 	}
 	sent, err := c.Send(ctx, inboxOf(partner), body,
-		client.Owner(partner), // prevents another partner from claiming the mailbox name and reading the document
+		client.Owner(partner), // refuses any other owner, even one with a title from the partner
 		client.Key(name+" "+digest(body)),
 		client.WithHeaders(client.Headers{kindHeader: document, nameHeader: name}),
 		client.ReplyTo(inboxOf(c.Principal())))

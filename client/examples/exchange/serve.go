@@ -18,18 +18,24 @@ func setUp(ctx context.Context, c *client.Client) error {
 }
 
 // serve saves documents and receipts until ctx is done.
-func serve(ctx context.Context, c *client.Client, dir string) error {
+func serve(ctx context.Context, c *client.Client, trusted partners, dir string) error {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), setUp(ctx, c)); err != nil {
 		return err
 	}
 	log.Print("ready")
-	return c.Work(ctx, inboxOf(c.Principal()), fileIn(dir), client.Concurrency(4))
+	return c.Work(ctx, inboxOf(c.Principal()), fileIn(dir, trusted), client.Concurrency(4))
 }
 
 // fileIn returns a handler that saves each message as SENDER+KIND+DIGEST+NAME. A redelivered message therefore produces
 // the same file, and a new version of a document does not overwrite the old one.
-func fileIn(dir string) client.Handler {
+func fileIn(dir string, trusted partners) client.Handler {
 	return func(ctx context.Context, m *client.Message) error {
+		if err := trusted.check(m.Sender); err != nil {
+			return client.NeverAgain(err)
+		}
+		if !m.Signed { // A pin alone can open a message that a node claims to be old.
+			return client.NeverAgain(errors.New("the partner's organisation does not vouch for the sender's key"))
+		}
 		// The seal authenticates the headers, but their values still need validation.
 		kind, name, sum := m.Headers[kindHeader], m.Headers[nameHeader], digest(m.Body)
 		if err := errors.Join(checkName(name), checkName(m.Sender)); err != nil {
