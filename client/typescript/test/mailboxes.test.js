@@ -33,15 +33,15 @@ const viaJSON = (value) => JSON.parse(JSON.stringify(value))
 
 test('every setting means the same as in Go', async () => {
   const settings = {
-    ...{ ttl: 30 * DAY, lease: 2000, failures: 3, maxMessages: 4, maxBytes: 5000, overflow: 'drop-oldest' },
+    ...{ ttl: 31 * DAY, lease: 2000, failures: 3, maxMessages: 4, maxBytes: 5000, overflow: 'drop-oldest' },
     ...{ pause: 'receive', backoff: 6000, backoffMax: 7000, dedupWindow: HOUR, deadKeep: DAY, keys: 'local' },
     ...{ targetAge: 8000, opens: ['compressed', 'shared'], order: 'strict', onDead: 'continue', keep: 2 * HOUR },
-    ...{ keepMessages: 9, keepBytes: 10_000, audit: 'access' },
+    ...{ keepMessages: 9, keepBytes: 10_000, audit: 'access', keysLast: 'ttl' },
   }
   const words =
-    'ttl=30d lease=2s failures=3 max-messages=4 max-bytes=5000 overflow=drop-oldest pause=receive backoff=6s ' +
+    'ttl=31d lease=2s failures=3 max-messages=4 max-bytes=5000 overflow=drop-oldest pause=receive backoff=6s ' +
     'backoff-max=7s dedup-window=1h dead-keep=1d keys=local target-age=8s opens=compressed,shared order=strict ' +
-    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 audit=access'
+    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 audit=access keys-last=ttl'
   await cluster.go(`--as bob mailbox create by-go --set ${words.replaceAll(' ', ' --set ')}`)
   const box = await mailbox(settings)
   for (const name of ['by-go', box]) assert.deepEqual((await bob.showMailbox(name)).settings, settings)

@@ -2,11 +2,12 @@
 import { randomBytes } from 'node:crypto'
 import { LIFE_MAX, POLICY, USUAL_LIFE } from '../envelope/index.js'
 import { hex } from '../internal/bytes.js'
-import { type Fields, KEYS, OPTION, option, SETTING_KEYS, SETTING_LIFE } from '../wire/index.js'
+import { type Fields, KEYS, OPTION, type Option, option, SETTING_KEYS, SETTING_LIFE } from '../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, retry } from './conn/retry.js'
 import { call, locate } from './call.js'
 import { asError, fromCode, lacking, only, SealMQError, usual } from './error.js'
 import { withJSON } from './json.js'
+import { EXTEND_KEYS, extendsKeys, extensionFor } from './keys/extension.js'
 import type { Keeper } from './keys/keeper.js'
 import type { Mailbox } from './mailbox.js'
 import { decodeSettings, encodeSettings, type MailboxSettings, readSettings, type Setting } from './settings.js'
@@ -39,12 +40,18 @@ const settingsOf = (info: Fields<'mailbox_info'>) => readSettings(option(info.op
 const needsSignature = ({ setting, value }: Setting) =>
   setting === SETTING_LIFE && value > USUAL_LIFE && value <= LIFE_MAX
 
+const byNumber = (a: Setting, b: Setting) => a.setting - b.setting
+
 /** Makes one attempt to change settings. */
 async function apply(keeper: Keeper, id: Buffer, settings: Setting[]): Promise<void> {
   if (!settings.length) return
   const { box } = keeper
   const ttl = settings.find(needsSignature)
-  const options = ttl && [{ tag: OPTION.mailbox_set.life, value: await keeper.signTtl(Number(ttl.value)) }]
+  const extension = await keeper.extensionFor(settings)
+  const options: Option[] = []
+  if (ttl) options.push({ tag: OPTION.mailbox_set.life, value: await keeper.signTtl(Number(ttl.value)) })
+  if (extension) options.push({ tag: OPTION.mailbox_set.extension, value: extension })
+  if (extension && !settings.some(extendsKeys)) settings = [...settings, EXTEND_KEYS].sort(byNumber)
   await box.core.routes.ask(box, 'mailbox_set', { name: box.name, id, settings, options })
   box.outdate()
   keeper.forget()
@@ -78,6 +85,9 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
       `That service needs a grant: sealmq grant add NAME manage ${box.name}`
     throw new SealMQError('permission_denied', detail, { hint })
   }
+  const extending = wanted.some(extendsKeys)
+  const ttl = options.settings?.ttl
+  if (extending && ttl !== undefined) extensionFor(ttl)
   const item = { name: box.name, id: randomBytes(16), options: [] }
   const attempt = async () => {
     const policy = POLICY.sealed | (options.signed ? POLICY.signed : 0)
@@ -85,6 +95,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     const show = () => routes.ask(box, 'mailbox_show', { name: box.name })
     const info = await show().catch(async (e) => {
       if (asError(e).retryable) throw e
+      if (extending) extensionFor(ttl ?? USUAL_LIFE) // before a mailbox is created that cannot have the settings
       const { items } = await routes.ask(box, 'mailbox_create', { items: [item] })
       const refusal = fromCode(items[0].code)
       if (refusal.code !== 'ok' && refusal.code !== 'exists') throw refusal
@@ -94,13 +105,14 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     const present = settingsOf(info)
     const changed = wanted.filter((s) => present.get(s.setting) !== s.value)
     // Nobody can send before the first keys are published, so no message escapes the settings of a new mailbox.
-    const early = info.record_version ? [] : changed.filter((s) => !needsSignature(s))
+    const early = info.record_version ? [] : changed.filter((s) => !needsSignature(s) && !extendsKeys(s))
     await apply(keeper, info.id, early)
     const known = await keeper.keepNow(policy)
     if (!box.owns(known)) throw usual('exists', 'another identity created the keys of the mailbox')
     if (options.signed && !((known.record?.policy ?? 0) & POLICY.signed))
       throw usual('exists', 'the mailbox does not require signatures')
-    const late = changed.filter((s) => !early.includes(s))
+    // That the keys are extended is only the nodes' word, until an extension shows it.
+    const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : extendsKeys(s) && !known.extends))
     await apply(keeper, info.id, late)
     await placeKeys(keeper, late)
     return { created: known.ref.id.equals(item.id) }

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { OPTION, option } from '../wire/index.js'
 import { type CreateOptions, ensureMailbox, type MailboxInfo, setMailbox, showMailbox } from './admin.js'
 import type { Seq } from './call.js'
 import { SESSION_WINDOW } from './conn/connection.js'
@@ -16,6 +17,8 @@ import { defaultContext, identityDir, readContext, readIdentity } from './files/
 import { SavedNodes } from './files/nodes.js'
 import { KeyStore } from './keys/store.js'
 import { Mailbox } from './mailbox.js'
+import { Directory } from './org/directory.js'
+import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
 import * as parked from './parked.js'
 import { Claim } from './pins/names.js'
 import type { Expected } from './pins/owners.js'
@@ -37,6 +40,7 @@ import { Fanout, type FanoutResult } from './send/fanout.js'
 import { Outbox } from './send/outbox.js'
 import { Sender, type SenderOptions } from './send/sender.js'
 import { type BodySource, Source } from './send/source.js'
+import { type Published, type PublishOptions, publish } from './send/topic.js'
 import { Upload, type Uploaded } from './send/upload.js'
 import type { MailboxSettings } from './settings.js'
 import { Bell, within } from './wait.js'
@@ -50,6 +54,11 @@ export interface ConnectOptions extends CallOptions {
   passphrase?: string | Uint8Array
   /** Refuses senders and mailbox owners that are not pinned. This turns off trust on first use. */
   knownOnly?: boolean
+  /**
+   * Makes other organisations the authorities for their own names. Defaults to those of `sealmq trust org add`, which
+   * are in orgs.toml. The client's own organisation is in its certificate.
+   */
+  organisations?: readonly Organisation[]
 }
 
 /** The events that a client emits. The client continues to run after each of them. */
@@ -75,7 +84,8 @@ export class Client extends EventEmitter<Events> {
   /** Mailboxes with messages on their way. They are never forgotten, which would break the order. */
   readonly #sending = new Map<string, Ends>()
   readonly #sent = new Bell()
-  readonly #uploads = new Set<Promise<Uploaded>>()
+  /** Uploads and publications, which send further messages as they go. */
+  readonly #unfinished = new Set<Promise<unknown>>()
   /** Each subscription, with what waits until the program is done with it. */
   readonly #subscriptions = new Map<Subscription, () => Promise<unknown>>()
   readonly #warned = new Set<string>()
@@ -105,21 +115,25 @@ export class Client extends EventEmitter<Events> {
   }
 
   async #open(o: ConnectOptions): Promise<void> {
-    only(o, ['context', 'as', 'passphrase', 'knownOnly', ...CALL_OPTIONS])
+    only(o, ['context', 'as', 'passphrase', 'knownOnly', 'organisations', ...CALL_OPTIONS])
     const [life, emit] = [this.#life.signal, this.#emit]
     const context = readContext(o.context ?? defaultContext())
     const dir = identityDir(context, o.as)
     const credentials = new Credentials(context.ca, dir)
     const identity = await readIdentity(dir, o.passphrase)
+    const scopes = o.organisations === undefined ? readScopes(dir) : checkScopes(o.organisations)
     const saved = new SavedNodes(dir, context)
     const nodes = new Nodes(context, { cluster: context.cluster, credentials, signal: life }, saved, emit)
+    const routes = new Routes(nodes)
+    const self = new Claim(identity.name, identity.publicKey, '', identity.lineage)
     this.#core = {
       life,
       emit,
       nodes,
       identity,
-      routes: new Routes(nodes),
-      self: new Claim(identity.name, identity.publicKey, '', identity.lineage),
+      routes,
+      self,
+      directory: new Directory(life, routes, credentials, scopes, self),
       pins: new Pins(dir, o.knownOnly ?? false, life, emit),
       keyStore: new KeyStore(join(dir, 'keyring'), identity, life),
       askers: new Recent(MAILBOXES_KEPT),
@@ -137,8 +151,9 @@ export class Client extends EventEmitter<Events> {
         hint: 'Check that the cluster is running: sealmq status',
       })
     })
-    // A program that ends soon does not come to the daily look.
-    if (credentials.endsSoon) await within(nodes.renew(), o.timeout ?? Infinity, o.signal)
+    // A program that ends soon does not come to the daily look. An urgent renewal has other rules for names.
+    const urgent = option(nodes.hello.options, OPTION.hello_reply.urgent_renewal)
+    if (credentials.endsSoon || urgent) await within(nodes.renew(), o.timeout ?? Infinity, o.signal)
   }
 
   /** The name of the identity that seals messages. */
@@ -185,10 +200,10 @@ export class Client extends EventEmitter<Events> {
     try {
       const send = async (part: Draft) => this.#ends(mailbox).outbox.send(part)
       upload = new Upload(this.#ends(mailbox).inbox.box, send, source, options).run()
-      this.#uploads.add(upload)
+      this.#unfinished.add(upload)
       return await upload
     } finally {
-      if (upload) this.#uploads.delete(upload)
+      if (upload) this.#unfinished.delete(upload)
       source.close()
     }
   }
@@ -202,6 +217,23 @@ export class Client extends EventEmitter<Events> {
   async fanout(mailboxes: readonly string[], body: Body, options: SendOptions = {}): Promise<FanoutResult[]> {
     const fanout = new Fanout(mailboxes, draft(this.#core.nodes, body, options))
     return fanout.run((mailbox, part) => this.#ends(mailbox).outbox.send(part))
+  }
+
+  /**
+   * Sends a message to every mailbox that matches a wildcard pattern, the topic, and to which the client may send. A
+   * copy goes only to an owner that has a signed name and an unexpired title for its mailbox, to one that is named in
+   * `allowOwners`, and to the client itself. The other mailboxes are skipped, which is no error.
+   *
+   * It fails with `not_found` if no mailbox matches, with `key_changed` if it has to skip all of them, and with
+   * `too_large` if more than 1,000 match. It has then sent nothing. Otherwise it works like `fanout`, and throws a
+   * `PublishError` if a subscriber fails.
+   */
+  async publish(topic: string, body: Body, options: PublishOptions = {}): Promise<Published> {
+    if (this.#refusing) throw closed()
+    const send = (mailbox: string, part: Draft) => this.#ends(mailbox).outbox.send(part)
+    const publishing = publish(this.#core, send, topic, body, options)
+    this.#unfinished.add(publishing)
+    return publishing.finally(() => this.#unfinished.delete(publishing))
   }
 
   /**
@@ -375,7 +407,7 @@ export class Client extends EventEmitter<Events> {
     this.#closing.abort()
     for (const subscription of this.#subscriptions.keys()) subscription.stop()
     await Promise.allSettled([...this.#subscriptions.values()].map((done) => done()))
-    await Promise.allSettled(this.#uploads)
+    await Promise.allSettled(this.#unfinished)
     this.#refusing = true
     await this.#sent.until(() => !this.#sending.size)
     await this.#core.pins.sync()

@@ -3,6 +3,7 @@ import type { Nodes } from './conn/nodes.js'
 import type { Routes } from './conn/routes.js'
 import type { Emit } from './events.js'
 import type { KeyStore } from './keys/store.js'
+import type { Directory } from './org/directory.js'
 import type { Claim } from './pins/names.js'
 import type { Expected } from './pins/owners.js'
 import type { Pins } from './pins/store.js'
@@ -19,6 +20,7 @@ export interface Core {
   /** The claim of `identity`. */
   self: Claim
   pins: Pins
+  directory: Directory
   keyStore: KeyStore
   /** Who was first to name a mailbox for answers. */
   askers: Recent<Expected>

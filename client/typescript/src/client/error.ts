@@ -113,6 +113,10 @@ export function fromFailure(f: Fields<'failure' | 'subscription_end'>): SealMQEr
 export const usual = (code: Code, detail = '') => new SealMQError(code, detail, { hint: HINTS[code] })
 export const unreachable = (detail: string, cause?: unknown) =>
   new SealMQError('unreachable', detail, { cause, retryable: true })
+export const badPattern = () =>
+  new SealMQError('bad_request', 'invalid wildcard pattern', {
+    hint: 'Use * for exactly one token of a name, or a final > for all remaining tokens: billing.*.eu, billing.>',
+  })
 export const closed = () => new SealMQError('closed', 'the client was closed')
 export const isCode = (e: unknown, ...codes: Code[]): boolean => e instanceof SealMQError && codes.includes(e.code)
 
@@ -121,6 +125,12 @@ export const asError = (e: unknown, code: Code = 'internal', detail = ''): SealM
 
 export const amended = (e: SealMQError, parts: Parts) =>
   new SealMQError(e.code, e.detail, { ...e, cause: e.cause, ...parts })
+
+/** Says what to do about a request that the nodes do not know yet. */
+export const notYet = (e: SealMQError): SealMQError =>
+  e.code === 'unsupported'
+    ? amended(e, { hint: 'Upgrade all nodes, then have an operator run: sealmq upgrade finish --yes' })
+    : e
 
 /** Says which mailbox an error is about, if that is not the one that the program has named. */
 export const about = (mailbox: string, e: SealMQError) =>

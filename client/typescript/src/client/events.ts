@@ -8,7 +8,7 @@ export interface Notices {
   disconnect: [node: string, error: SealMQError]
   /** The cluster was restored from a backup. Resend the messages that may have been lost. */
   restore: [restore: { incarnation: bigint; at: Date }]
-  /** A pin was updated to a new key, which the pinned key had signed as its successor. */
+  /** A pin was updated to a new key, which the pinned key or the organisation has signed. */
   newKey: [name: string, fingerprint: string]
   /** The client fetched its renewed certificate. */
   certificate: [until: Date]

@@ -5,6 +5,7 @@ import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
 import { asError, isCode, SealMQError } from './error.js'
+import { learnExtension } from './keys/extension.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
@@ -28,6 +29,8 @@ export interface Known {
   ttl: number
   /** A TTL above 14 days that the mailbox is set to, and that another key than the record's has signed. */
   staleTtl?: number
+  /** Whether the owner has chosen to extend its key records to the TTL. */
+  extends?: boolean
   /** For how long a message is put aside whose handler has failed: the first time, and at most. */
   backoff: [first: number, most: number]
   /** Where the private keys are: a value of `KEYS`. */
@@ -81,14 +84,17 @@ export class Mailbox {
     this.slot = slotOf(name)
   }
 
-  /** Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. */
-  resolve(wanted?: Expected): Promise<Known> {
+  /**
+   * Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. With
+   * `needsTitle`, the owner must have a signed name and a title even if the client does not enforce that.
+   */
+  resolve(wanted?: Expected, needsTitle = false): Promise<Known> {
     return this.#turn.take(async () => {
       const before = this.#newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>
         this.#read(await c.request('resolve', { name: this.name }), c.hello.incarnation),
       )
-      await this.#accept(known, before, wanted)
+      await this.#accept(known, before, wanted, needsTitle)
       this.#latest = { known, at: performance.now() }
       return known
     })
@@ -158,7 +164,8 @@ export class Mailbox {
       strict: get('strict') !== undefined,
       mayReplace: get('may_replace')?.equals(this.core.identity.publicKey) ?? true,
     }
-    const [backoff, life] = [get('backoff'), get('life')]
+    const [backoff, life, extension] = [get('backoff'), get('life'), get('extension')]
+    if (extension && record) Object.assign(known, learnExtension(record, known.signer!.keys, extension))
     if (backoff) {
       const r = new Reader(backoff)
       known.backoff = [r.count(LEASE_MAX) || known.backoff[0], r.count(LEASE_MAX) || known.backoff[1]]
@@ -188,7 +195,7 @@ export class Mailbox {
   }
 
   /** Compares a key record with the pins, and with the newest one that was known before it was asked for. */
-  async #accept(known: Known, before: Newest | undefined, wanted?: Expected): Promise<void> {
+  async #accept(known: Known, before: Newest | undefined, wanted?: Expected, needsTitle = false): Promise<void> {
     const { record, signer, incarnation } = known
     const order = before ? compare(before, hex(known.ref.id), record, incarnation) : 'follows'
     if (order === 'behind') known.lost = before
@@ -200,7 +207,7 @@ export class Mailbox {
         if (!mine) throw awaitsOwner(known.lost)
       } else if (!this.isNamesake(signer)) {
         const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
-        await this.#pin(record, signer, newest, wanted)
+        await this.#pin(record, signer, newest, wanted, needsTitle)
         if (newest) this.#newest = { ...newest, incarnation }
       } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
         const hint =
@@ -212,16 +219,17 @@ export class Mailbox {
     if (order instanceof SealMQError) throw order
   }
 
-  /** Pins what is new: owner, key and record. */
-  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected): Promise<void> {
-    const { pins, self, askers, emit } = this.core
-    const claim = { signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name) }
+  /** Checks what the owner's organisation has signed, and pins what is new: owner, key and record. */
+  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, needsTitle = false): Promise<void> {
+    const { pins, self, askers, emit, directory } = this.core
+    const { signed, titled } = await directory.checkOwner(signer, this.name, needsTitle)
+    const claim = { signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name), titled }
     let needed = true
     try {
       const standing = await pins.decide((all, changes) => {
         needed = true
         const isNew = judgeOwner(all, changes, claim)
-        const standing = signer.name === self.name ? undefined : meet(all, changes, signer)
+        const standing = signer.name === self.name ? undefined : meet(all, changes, signer, { signed })
         if (isNew) changes.push(ownerEntry(this.name, signer.name))
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)

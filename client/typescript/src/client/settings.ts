@@ -1,6 +1,6 @@
 // The settings of a mailbox: their names and values for programs, and their numbers for nodes.
 import { Reader } from '../internal/bytes.js'
-import { OPENS, SETTING_KEYS, SETTING_LIFE } from '../wire/index.js'
+import { OPENS, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../wire/index.js'
 import { inRange, only, usual } from './error.js'
 
 /** An optional message form. `receipts` stands for the cluster's receipts, which only the Go client reads. */
@@ -42,6 +42,12 @@ export interface MailboxSettings {
   keepBytes?: number
   /** With `access`, the cluster records who sends and reads each message. Only an operator can turn that off. */
   audit?: 'none' | 'access'
+  /**
+   * For how long the mailbox accepts messages while its owner is away. `ttl` needs a TTL above 30 days. All messages of
+   * that time are then sealed to one key, and a compromised node can offer a stolen key to new senders for that long.
+   * Only the owner can set it.
+   */
+  keysLast?: '30d' | 'ttl'
 }
 
 /** A setting as the protocol has it. */
@@ -72,6 +78,7 @@ const SETTINGS: Record<keyof MailboxSettings, [number, (string | undefined)[]?]>
   keepMessages: [21],
   keepBytes: [22],
   audit: [24, ['none', 'access']],
+  keysLast: [SETTING_KEYS_LAST, ['30d', 'ttl']],
 }
 const NAMES = Object.keys(SETTINGS) as (keyof MailboxSettings)[]
 const FORMS = Object.keys(OPENS) as Form[]

@@ -101,7 +101,12 @@ export interface RecordFields {
 export interface KeyRecord extends RecordFields {
   owner: Statement
   hash: Buffer
+  /** The end of a verified extension; see `extendRecord`. */
+  extendedUntil?: number
 }
+
+/** Returns when senders stop sealing to a record. */
+export const usableUntil = (record: KeyRecord): number => Math.max(record.notAfter, record.extendedUntil ?? 0)
 
 /**
  * Parses a key record, and verifies that it belongs to the mailbox `name` and is signed by the owner that it names. An
@@ -143,8 +148,9 @@ export function signRecord(owner: Identity, k: RecordFields): Buffer {
 }
 
 /** Returns the epoch to seal to, which is the newest one that has begun. An expired record has none. */
-export function chooseEpoch({ epochs, notAfter }: KeyRecord, now = Date.now()): Epoch | undefined {
-  if (now >= notAfter) return undefined
+export function chooseEpoch(record: KeyRecord, now = Date.now()): Epoch | undefined {
+  if (now >= usableUntil(record)) return undefined
+  const { epochs } = record
   return epochs.findLast((e) => e.notBefore <= now) ?? (epochs[0].notBefore <= now + CLOCK_SKEW ? epochs[0] : undefined)
 }
 

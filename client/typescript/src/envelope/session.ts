@@ -6,7 +6,7 @@ import { type Content, padded, readContent, readPadding, writeContent } from './
 import type { Identity } from './identity.js'
 import { openError, sealError } from './lasterror.js'
 import { fail, parse, parseInside, readMinutes, readVersion } from './parse.js'
-import { chooseEpoch, type EpochKey, type KeyRecord, POLICY } from './record.js'
+import { chooseEpoch, type EpochKey, type KeyRecord, POLICY, usableUntil } from './record.js'
 import { openShared } from './shared.js'
 import { checkWindow, parseStatement, type Statement } from './statement.js'
 import { checkSignature, ENC_BYTES, encapsulate, type Exporter, nonces, seal, SUITE, unseal } from './suite.js'
@@ -49,7 +49,7 @@ export class SendSession {
   constructor(identity: Identity, record: KeyRecord, now = Date.now(), life = HOUR) {
     const to = { mailboxId: record.mailboxId, name: record.name, ownerKey: record.owner.key }
     const epoch = chooseEpoch(record, now) ?? fail('expired', 'the key record has no current key')
-    const end = minutes(Math.min(now + Math.min(Math.max(life, MINUTE), SESSION_MAX), record.notAfter))
+    const end = minutes(Math.min(now + Math.min(Math.max(life, MINUTE), SESSION_MAX), usableUntil(record)))
     const clear = new Writer().u8(1).u8(SUITE).u16(0).u32(end).u32(epoch.number).hex(epoch.id).done()
     const [enc, derive] = encapsulate(epoch.publicKey, info(to, epoch.id))
     const statement = identity.statement(now, now + SESSION_MAX)

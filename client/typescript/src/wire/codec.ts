@@ -188,8 +188,8 @@ export const CRITICAL = 0x80
 export const option = (options: Option[], number: number): Buffer | undefined =>
   options.find((o) => (o.tag & ~CRITICAL) === number)?.value
 
-/** An area of options. `known` has the length of each one that the reader knows, by number. */
-export function area(known: Record<number, number> = {}, max = 32, value = bytes(0, 4096)): Codec<Option[]> {
+/** An area of options. `known` has the length of each one that the reader knows, by number, or `any`. */
+export function area(known: Record<number, number | 'any'> = {}, max = 32, value = bytes(0, 4096)): Codec<Option[]> {
   const one = struct({ tag: u8(), value })
   return stateful(() => {
     let last = 0
@@ -197,7 +197,8 @@ export function area(known: Record<number, number> = {}, max = 32, value = bytes
       const number = o.tag & ~CRITICAL
       if (number <= last) return false
       last = number
-      return number in known ? o.value.length === known[number] : o.tag === number || refuse('option', `${number}`)
+      if (number in known) return known[number] === 'any' || o.value.length === known[number]
+      return o.tag === number || refuse('option', `${number}`)
     }
     return list8(where(one, 'form', follows), max)
   })

@@ -43,6 +43,7 @@ export const NACK = { no_key: 1, bad_seal: 2, no_session: 3, retry: 4, retry_aft
 /** The option numbers of each message. */
 export const OPTION = {
   hello: { sessions: 1 },
+  hello_reply: { urgent_renewal: 1 },
   failure: { hint: 1, oldest: 9 },
   header: { order_key: 1, not_before: 2, priority: 3, shared: 4, piece: 5, large: 6 },
   nack: { final: 1 },
@@ -59,9 +60,11 @@ export const OPTION = {
   subscribe: { workers: 1 },
   deliver_item: { history: 3 },
   origin: { principal: 1, lineage: 2 },
-  mailbox_set: { life: 1 },
+  mailbox_list: { topic: 1 },
+  mailbox_set: { life: 1, extension: 3 },
+  key_lookup_item: { extension: 1 },
   key_record_publish: { lineage: 2 },
-  resolve_reply: { lineage: 3, backoff: 4, life: 5, keys: 6, may_replace: 7, opens: 8, strict: 18 },
+  resolve_reply: { lineage: 3, backoff: 4, life: 5, keys: 6, may_replace: 7, opens: 8, strict: 18, extension: 19 },
 } as const
 
 export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, shared: 512n } as const
@@ -70,11 +73,14 @@ export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n } as const
 /** The optional message forms, as bits of the mailbox setting `opens`. */
 export const OPENS = { compressed: 1, large: 2, shared: 4, receipts: 8 } as const
 
-/** The numbers of the mailbox settings for the TTL and for the location of the private keys. */
+/** The numbers of the mailbox settings for the TTL, the location of the private keys, and how long keys last. */
 export const SETTING_LIFE = 1
 export const SETTING_KEYS = 15
+export const SETTING_KEYS_LAST = 25
 /** The values of `SETTING_KEYS`. */
 export const KEYS = { unset: 0, cluster: 1, local: 2 } as const
+/** The values of `SETTING_KEYS_LAST`. */
+export const KEYS_LAST = { default: 0, ttl: 1 } as const
 
 /** Returns the time of the restore that began an incarnation, in Unix ms, or 0 if there was no restore. */
 export const restoredAt = (incarnation: bigint): number => Number(incarnation / 1_000_000_000n) * 1000

@@ -400,6 +400,8 @@ const erasureStatement = message({
   signature: bytes(0, 256),
 })
 
+const statements = list(bytes(0, 768), 256)
+
 const ipRanges = list(token(), 32)
 const addressRule = message({ subject: token(1), ranges: ipRanges, changer: token(), changed_millis: u64() })
 const ownerUsage = message({ owner: token(1), ...each(varint(), 'used_bytes', 'quota_bytes') })
@@ -538,7 +540,7 @@ export const MESSAGES = {
   mailbox_create_reply: [49, message({ items: list(message({ code: u16(), group })) })],
   mailbox_show: [50, message({ name })],
   mailbox_info: [51, mailboxInfo],
-  mailbox_list: [52, message({ prefix, after: prefix, limit, group })],
+  mailbox_list: [52, struct({ prefix, after: prefix, limit, group, options: area({ 1: 'any' }) })],
   mailbox_list_reply: [53, message({ items: list(mailboxInfo), next: prefix })],
   mailbox_delete: [54, message({ name, id })],
   mailbox_set: [55, message({ name, id, settings })],
@@ -559,7 +561,7 @@ export const MESSAGES = {
   labels_get: [72, message({ name })],
   labels_reply: [73, message({ id, record_version: u64(), labels: bytes(0, 32_768) })],
   labels_put: [74, message({ mailbox, owner_key: fixed(32), previous_hash: fixed(32), labels: bytes(1, 32_768) })],
-  grant_add: [80, struct({ ...grant, options: area({ 2: 24 }) })],
+  grant_add: [80, struct({ ...grant, options: area({ 2: 24, 3: 'any' }) })],
   grant_add_reply: [81, message({ id: fixed(8), late })],
   grant_remove: [82, message({ id: fixed(8) })],
   grant_remove_reply: [83, message({ late })],
@@ -616,6 +618,9 @@ export const MESSAGES = {
     143,
     message({ dropped: varint(), last: varint(), hash: fixed(32), events: list(bytes(0, 4096), 1000) }),
   ],
+  statement_put: [144, message({ withdraw: bool, statements })],
+  statement_list: [145, message({ name: token(), mailbox: prefix, after: bytes(0, 32) })],
+  statement_list_reply: [146, message({ statements, next: bytes(0, 32) })],
   node_show: [150, nothing],
   node_info: [151, nodeInfo],
   mailbox_explain: [152, message({ name })],

@@ -53,11 +53,13 @@ const REPLIES = {
   extend: 'lease_reply',
   mailbox_create: 'mailbox_create_reply',
   mailbox_show: 'mailbox_info',
+  mailbox_list: 'mailbox_list_reply',
   mailbox_set: 'done',
   key_record_publish: 'done',
   key_lookup: 'key_lookup_reply',
   keyring_get: 'keyring_reply',
   keyring_put: 'done',
+  statement_list: 'statement_list_reply',
 } as const
 export type Request = keyof typeof REPLIES
 export type Reply<N extends Request> = Fields<(typeof REPLIES)[N]>

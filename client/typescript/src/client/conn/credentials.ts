@@ -6,6 +6,7 @@ import { createSecureContext, type SecureContext } from 'node:tls'
 import { DAY } from '../../internal/time.js'
 import { SealMQError } from '../error.js'
 import { readSecret, replace, stamp } from '../files/disk.js'
+import { type Membership, membershipOf, sameRules, whyNotRenewed } from '../org/membership.js'
 
 const HYBRID = 'X25519MLKEM768:SecP256r1MLKEM768'
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2'
@@ -24,9 +25,11 @@ export const postQuantumTLS: boolean = (() => {
 
 /** Reads the files again whenever one has changed. If they are not valid then, the old ones stay in use. */
 export class Credentials {
+  /** Counts the certificates that had other rules for signed names than the one before. */
+  rulesRevision = 0
   readonly #paths: { ca: string; cert: string; key: string }
   #stamp = ''
-  #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[] }
+  #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[]; membership?: Membership }
 
   constructor(ca: string, dir: string) {
     this.#paths = { ca, cert: join(dir, 'client.crt'), key: join(dir, 'client.key') }
@@ -55,6 +58,8 @@ export class Credentials {
     const ca = readFileSync(this.#paths.ca, 'utf8').match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)
     if (!ca) throw new Error(`${this.#paths.ca} contains no PEM certificate`)
     const key = readSecret(this.#paths.key)
+    const leaf = new X509Certificate(cert)
+    const before = this.#current?.membership
     this.#current = {
       secure: createSecureContext({
         ca,
@@ -63,13 +68,18 @@ export class Credentials {
         minVersion: 'TLSv1.3',
         ecdhCurve: postQuantumTLS ? HYBRID : 'auto',
       }),
-      leaf: new X509Certificate(cert),
+      leaf,
       authorities: ca.map((pem) => new X509Certificate(pem)),
+      membership: membershipOf(leaf),
     }
+    if (!sameRules(before, this.#current.membership)) this.rulesRevision++
   }
 
   get secure(): SecureContext {
     return this.#get().secure
+  }
+  get membership(): Membership | undefined {
+    return this.#get().membership
   }
   get ends(): number {
     return Date.parse(this.#get().leaf.validTo)
@@ -80,9 +90,12 @@ export class Credentials {
     return this.ends - Date.now() < Math.min(60 * DAY, (this.ends - Date.parse(this.#get().leaf.validFrom)) / 3)
   }
 
-  /** Puts a certificate into use if a trusted authority has made it for the same key and name, and it ends later. */
+  /**
+   * Puts a certificate into use if a trusted authority has made it for the same key and name, it ends later, and it
+   * does not loosen the rules for signed names.
+   */
   renew(der: Buffer): boolean {
-    const { leaf, authorities } = this.#get()
+    const { leaf, authorities, membership } = this.#get()
     const next = new X509Certificate(der)
     if (Date.parse(next.validTo) <= Math.max(this.ends, Date.now()) || Date.parse(next.validFrom) > Date.now())
       return false
@@ -91,6 +104,8 @@ export class Credentials {
     if (!next.publicKey.equals(leaf.publicKey) || next.subjectAltName !== leaf.subjectAltName)
       throw new Error('the certificate is for another key or name')
     if (!next.keyUsage?.includes(CLIENT_AUTH)) throw new Error('the certificate is not a client certificate')
+    const refusal = whyNotRenewed(membership, membershipOf(next))
+    if (refusal) throw new Error(`${refusal}; if that is intended, copy the certificate to this host`)
     this.#use(next.toString())
     return true
   }

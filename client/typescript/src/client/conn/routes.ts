@@ -31,6 +31,9 @@ export interface Place {
   incarnation?: bigint
 }
 
+/** The place of the control group, which has grants and statements, and no slots. */
+export const CONTROL: Place = { slot: -1 }
+
 export class Routes {
   #map: SlotMap = { incarnation: 0n, version: 0n, ranges: [] }
   #widened = -Infinity
@@ -116,6 +119,7 @@ export class Routes {
   }
 
   groupOf(slot: number): number {
+    if (slot === CONTROL.slot) return 0
     return this.#map.ranges.find((range) => slot <= range.last)?.group ?? 0
   }
 

@@ -1,13 +1,26 @@
 // Keeps the keys of a mailbox for its receivers. For the owner, one is always in use and the next one is published.
-import { type Epoch, EpochKey, POLICY, signLife, signRecord, USUAL_LIFE, VALIDITY_MAX } from '../../envelope/index.js'
+import {
+  type Epoch,
+  EpochKey,
+  POLICY,
+  signExtension,
+  signedAt,
+  signLife,
+  signRecord,
+  USUAL_LIFE,
+  usableUntil,
+  VALIDITY_MAX,
+} from '../../envelope/index.js'
 import { hex } from '../../internal/bytes.js'
 import { HOUR, SECOND } from '../../internal/time.js'
-import { KEYS, OPTION, SETTING_KEYS, SETTING_LIFE } from '../../wire/index.js'
+import { KEYS, OPTION, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
+import type { Setting } from '../settings.js'
 import { Shared, Turn } from '../wait.js'
 import { Copies } from './copies.js'
+import { EXTEND_KEYS, extendsKeys, extensionFor } from './extension.js'
 import { highest, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
 import { firstVersion, leastVersion, notePublished, planKeys, retiredEpochs, tidied } from './plan.js'
 
@@ -18,6 +31,9 @@ const NEW_CLUSTER_FOR = 10 * SECOND
 const NO_RECORD = Buffer.alloc(32)
 /** Stands for the hash of a record that a restore has lost. */
 const LOST_RECORD = Buffer.alloc(32).fill(1, 31)
+
+/** The TTL of a mailbox, or 0 if only a former key has signed it. */
+const ownTtl = (known: Known): number => (known.staleTtl === undefined ? known.ttl : 0)
 
 export class Keeper {
   readonly #copies: Copies
@@ -73,6 +89,12 @@ export class Keeper {
         this.#warn('the keys of a mailbox cannot be renewed', e)
         pause = KEEP_AGAIN_AFTER
       }
+      try {
+        known = await this.#renewExtension(known)
+      } catch (e) {
+        this.#warn('the keys of a mailbox cannot be extended', e)
+        pause = KEEP_AGAIN_AFTER
+      }
       this.#kept = { known, until: Date.now() + pause }
       return known
     })
@@ -119,6 +141,41 @@ export class Keeper {
       options: [{ tag: OPTION.mailbox_set.life, value: signLife(identity, ref.id, ttl) }],
     })
     return this.box.resolve()
+  }
+
+  /** Extends the current key record, if the owner has chosen that and the record does not last for the TTL. */
+  async #renewExtension(known: Known): Promise<Known> {
+    const { record, ref } = known
+    const ttl = ownTtl(known)
+    if (!known.extends || !record || ttl <= VALIDITY_MAX || !this.box.owns(known)) return known
+    if (usableUntil(record) - signedAt(record) === ttl) return known
+    const { routes, identity } = this.box.core
+    await routes.ask(known, 'mailbox_set', {
+      name: this.box.name,
+      id: ref.id,
+      settings: [EXTEND_KEYS],
+      options: [{ tag: OPTION.mailbox_set.extension, value: signExtension(identity, record, ttl) }],
+    })
+    return this.box.resolve()
+  }
+
+  /** Signs an extension for settings that have keys-last=ttl, or that change the TTL of a mailbox that has it. */
+  async extensionFor(settings: Setting[]): Promise<Buffer | undefined> {
+    const asked = settings.some(extendsKeys)
+    const ttl = settings.find((s) => s.setting === SETTING_LIFE)
+    if (!asked && (!ttl || settings.some((s) => s.setting === SETTING_KEYS_LAST))) return undefined
+    // Whoever only changes the TTL need not be the owner, or be able to verify the owner.
+    const known = await this.box.resolve().catch((e) => (asked ? Promise.reject(e) : undefined))
+    if (!known || (!asked && !(known.extends && this.box.owns(known)))) return undefined
+    if (!this.box.owns(known)) {
+      const detail = `keys-last=ttl must be signed by the mailbox owner, "${known.principal}"`
+      throw new SealMQError('permission_denied', detail, { hint: 'Change the setting as the owner' })
+    }
+    if (!known.record) {
+      const hint = 'Receive from the mailbox once, and then change the setting'
+      throw new SealMQError('precondition_failed', 'keys-last=ttl needs a mailbox that has keys', { hint })
+    }
+    return signExtension(this.box.core.identity, known.record, extensionFor(ttl ? Number(ttl.value) : ownTtl(known)))
   }
 
   /** Signs a TTL above 14 days. From now on, keys are kept for messages that live that long. */

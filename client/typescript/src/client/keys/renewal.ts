@@ -2,11 +2,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { parseRecord, VALIDITY_MAX } from '../../envelope/index.js'
 import { SECOND } from '../../internal/time.js'
-import { type Fields, matches } from '../../wire/index.js'
+import { type Fields, matches, OPTION, option } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { about, asError, isCode } from '../error.js'
 import { sleep } from '../wait.js'
+import { restsOnExtension } from './extension.js'
 import type { Keeper } from './keeper.js'
 import { firstVersion } from './plan.js'
 
@@ -20,8 +21,12 @@ type Item = Fields<'key_lookup_reply'>['items'][number]
 function mayBeDue({ nodes, identity }: Core, item: Item): boolean {
   const now = Date.now()
   try {
-    const { notAfter, epochs, version, owner } = parseRecord(item.record, item.name)
-    const aging = notAfter - now < VALIDITY_MAX / 2 || !epochs.some((e) => e.notBefore > now)
+    const record = parseRecord(item.record, item.name)
+    const { notAfter, epochs, version, owner } = record
+    const extension = option(item.options, OPTION.key_lookup_item.extension)
+    const aging = extension
+      ? !restsOnExtension(record, extension, now)
+      : notAfter - now < VALIDITY_MAX / 2 || !epochs.some((e) => e.notBefore > now)
     return aging || version < firstVersion(nodes.hello, now) || !owner.key.equals(identity.publicKey)
   } catch {
     return true

@@ -1,6 +1,7 @@
 // The rules by which a name belongs to a key; see docs/concepts/trust.md.
 import { fingerprint, parseLineage, STEPS_MAX } from '../../envelope/index.js'
 import { hex, unhex } from '../../internal/bytes.js'
+import { MINUTE, minutes, SECOND } from '../../internal/time.js'
 import { SealMQError, shellWord } from '../error.js'
 import { nameEntry } from './format.js'
 import { newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } from './state.js'
@@ -17,6 +18,16 @@ export interface Standing {
   trust: Trust
   replaced?: number
   moved?: boolean
+}
+
+/** What an organisation says of a claim. It is empty unless the client requires that organisation's signature. */
+export interface Vouched {
+  /** Since when the organisation has signed the key. */
+  signed?: number
+  /** When the organisation signed another key in place of this one. */
+  superseded?: number
+  /** The key is not signed, so a name without a pin is refused. */
+  knownOnly?: boolean
 }
 
 export const PINS_FULL = `The limit of ${PINS_MAX} pins is reached. Remove some with: sealmq trust rm`
@@ -46,6 +57,10 @@ export class Claim {
 
   get fingerprint(): string {
     return fingerprint(unhex(this.key))
+  }
+  /** The key, and those that have signed it as their successor. */
+  get keys(): string[] {
+    return [this.key, ...this.former.map((f) => f.key)]
   }
   is(name: string, key: string): boolean {
     return this.name === name && this.key === key
@@ -100,29 +115,36 @@ function changed(pin: Pin, c: Claim): SealMQError {
 }
 
 /** Compares a claim with the pins. It pins no new name. */
-export function judge(all: Pinned, changes: Change[], c: Claim): Standing {
+export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched = {}): Standing {
   const pin = all.pins.get(c.name)
   if (!c.from(pin ? pin.principal : c.name)) throw otherPrincipal(c)
+  const knownOnly = all.knownOnly || vouched.knownOnly
+  if (!pin && knownOnly) throw unknown(c)
+  const former = pin?.former.find((f) => f.key === c.key)
+  if (vouched.superseded && !pin?.blocked && !former && (pin?.key === c.key || !knownOnly))
+    return { trust: 'former', replaced: vouched.superseded }
   if (!pin) {
-    if (all.knownOnly) throw unknown(c)
-    if (all.pins.size >= PINS_MAX) throw c.refused('cannot be pinned', PINS_FULL)
+    if (all.pins.size >= PINS_MAX && !vouched.signed) throw c.refused('cannot be pinned', PINS_FULL)
     return { trust: 'new' }
   }
-  const former = pin.former.find((f) => f.key === c.key)
-  if (c.key !== pin.key && !former) return judgeOther(pin, changes, c)
+  if (c.key !== pin.key && !former) return judgeOther(pin, changes, c, vouched)
   if (pin.blocked) throw blocked(c)
   return former ? { trust: 'former', replaced: former.replaced } : { trust: 'pinned' }
 }
 
 /** Decides about a key that the name has never had. */
-function judgeOther(pin: Pin, changes: Change[], c: Claim): Standing {
+function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed }: Vouched): Standing {
   const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
   const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
-  if (heard && c.succeeds(pin.key)) {
-    const steps = c.former.slice(c.former.findIndex((f) => f.key === pin.key))
+  const move = (steps: Pin['former']): Standing => {
     put({ ...newPin(pin.name, c.key, pin.principal), former: [...pin.former, ...steps].slice(-STEPS_MAX) })
     return { trust: 'pinned', moved: true }
   }
+  if (heard && c.succeeds(pin.key)) return move(c.former.slice(c.former.findIndex((f) => f.key === pin.key)))
+  // A statement from before the pin proves nothing against it: a node may have kept that of a stolen key. The files
+  // have the time of a pin in seconds.
+  if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND)
+    return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }])
   // If one key has two successors, one of them is a thief's, and it may be the one that came first.
   const forked = heard && pin.former.some((f) => c.succeeds(f.key))
   if (forked || (pin.offers.length < OFFERS_MAX && !pin.offers.includes(c.key))) {
@@ -137,9 +159,10 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim): Standing {
 }
 
 /** Like `judge`, for a key that is to be used from now on: it pins a new name, and refuses a former key. */
-export function meet(all: Pinned, changes: Change[], c: Claim): Standing {
-  const standing = judge(all, changes, c)
+export function meet(all: Pinned, changes: Change[], c: Claim, vouched?: Vouched): Standing {
+  const standing = judge(all, changes, c, vouched)
   if (standing.trust === 'former') throw replaced(c)
-  if (standing.trust === 'new') changes.push(nameEntry(c.first()))
+  // If the pins are full, only a signed name gets here, and that needs no pin.
+  if (standing.trust === 'new' && all.pins.size < PINS_MAX) changes.push(nameEntry(c.first()))
   return standing
 }

@@ -19,6 +19,8 @@ export interface OwnerClaim {
   wanted?: Expected
   /** Who has named the mailbox for answers. */
   asker?: Expected
+  /** Whether the organisation has signed that the name may own the mailbox. */
+  titled?: boolean
 }
 
 /** An error unless the owner is the expected one. */
@@ -43,7 +45,7 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
 
   const home = all.homeOf(mailbox)
   const named = c.name === me || (wanted && !wanted.key)
-  const certain = named || c.name === home
+  const certain = named || c.name === home || claim.titled
   if (home && home !== me && !certain) throw rival(all, changes, claim, home)
   const notAsker = unexpected(asker, c)
   if (notAsker && !all.pins.has(c.name) && !certain && !wanted) throw notAsker

@@ -26,6 +26,8 @@ export abstract class Opened {
   /** The sender's identity key in hexadecimal. */
   readonly senderKey: string
   readonly trust: Trust
+  /** Whether the sender's organisation has signed its name, and that statement has not expired. */
+  readonly signed: boolean
   /** The body. For a large message, reading this property throws `too_large`: use `stream`. */
   readonly body: Buffer
   /** The length of the body in bytes. */
@@ -51,12 +53,13 @@ export abstract class Opened {
   /** The name in the sender's certificate. It is empty for an imported message. */
   readonly principal: string
 
-  constructor({ mailbox, item, content, sender, trust }: Unsealed, attempt: number) {
+  constructor({ mailbox, item, content, sender, trust, signed }: Unsealed, attempt: number) {
     this.mailbox = mailbox
     this.id = hex(item.header.id)
     this.sender = sender.name
     this.senderKey = sender.key
     this.trust = trust
+    this.signed = signed
     this.body = content.body
     this.size = content.largeBytes ?? content.body.length
     this.large = content.largeBytes !== undefined

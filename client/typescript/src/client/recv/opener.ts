@@ -17,7 +17,8 @@ import { SealMQError } from '../error.js'
 import type { Keeper } from '../keys/keeper.js'
 import { findKey } from '../keys/keyring.js'
 import { FORMER_FOR, type Known, type Mailbox } from '../mailbox.js'
-import { Claim, judge, namesake, replaced, type Standing } from '../pins/names.js'
+import type { Judged } from '../org/directory.js'
+import { Claim, namesake, replaced, type Standing } from '../pins/names.js'
 import type { Recent } from '../recent.js'
 import { ASIDE_FOR, Refusal } from './refusal.js'
 import { nack } from './settler.js'
@@ -31,8 +32,10 @@ interface Header {
 interface Accepted {
   session: ReceiveSession
   sender: Claim
-  standing?: Standing
-  revision?: number
+  judged?: Judged
+  /** The revisions of the pins and of the directory that `judged` rests on. */
+  pins?: number
+  rules?: number
 }
 
 /** By the name of the mailbox and the id of the session. */
@@ -59,14 +62,18 @@ export class Opener {
     const link = linkOf(item.header)
     if (content.largeBytes ? !link?.index || link.piece : link)
       throw new EnvelopeError('bad_seal', 'it is only one piece of a large message')
-    const { revision } = this.box.core.pins
-    let { standing } = accepted
-    if (!standing || accepted.revision !== revision) {
-      standing = await this.#judge(sender)
-      Object.assign(accepted, { standing, revision })
+    const [pins, rules] = [this.box.core.pins.revision, this.box.core.directory.revision]
+    let { judged } = accepted
+    if (!judged || accepted.pins !== pins || accepted.rules !== rules || Date.now() >= judged.again) {
+      judged = await this.#judge(sender)
+      Object.assign(accepted, { judged, pins, rules })
     }
-    const opened = { mailbox: this.box.name, item, content, session, sender, trust: standing.trust, link }
-    if (standing.trust === 'former' && this.#tooLate(opened, standing.replaced ?? 0, expired)) throw replaced(sender)
+    const { standing, signed, unsigned } = judged
+    if (!standing) throw unsigned?.error
+    const opened = { mailbox: this.box.name, item, content, session, sender, trust: standing.trust, signed, link }
+    if (standing.trust === 'former' && this.#tooLate(opened, (standing.replaced ?? 0) + FORMER_FOR, expired))
+      throw replaced(sender)
+    if (unsigned && this.#tooLate(opened, unsigned.storedBy, expired)) throw unsigned.error
     return opened
   }
 
@@ -163,13 +170,16 @@ export class Opener {
     return accepted
   }
 
-  async #judge(sender: Claim): Promise<Standing> {
-    const { self, pins, emit } = this.box.core
-    if (sender.name !== self.name) {
-      const standing = await pins.decide((all, changes) => judge(all, changes, sender))
-      if (standing.moved) emit('newKey', sender.name, sender.fingerprint)
-      return standing
-    }
+  async #judge(sender: Claim): Promise<Judged> {
+    const { self, pins, directory, emit } = this.box.core
+    if (sender.name === self.name) return directory.judgeSelf(this.#judgeOwnName(sender))
+    const judged = await directory.judgeSender(sender, pins)
+    if (judged.standing?.moved) emit('newKey', sender.name, sender.fingerprint)
+    return judged
+  }
+
+  #judgeOwnName(sender: Claim): Standing {
+    const { self } = this.box.core
     if (sender.key === self.key) return { trust: 'pinned' }
     // A host that has nothing but identity.key learns its former keys from the mailbox.
     const { signer, principal } = this.known
@@ -180,10 +190,9 @@ export class Opener {
     return { trust: 'former', replaced: former.replaced }
   }
 
-  /** When a message under a former key was stored is the nodes' word, so this machine's clock sets an end too. */
-  #tooLate({ sender, item, content }: Unsealed, replacedAt: number, expired: boolean): boolean {
+  /** Whether a message was stored after `end`. That is the nodes' word, so this machine's clock sets an end too. */
+  #tooLate({ sender, item, content }: Unsealed, end: number, expired: boolean): boolean {
     const stored = Number(sender.principal ? item.stored_millis : (content.sent ?? 0)) // an import stores it anew
-    const end = replacedAt + FORMER_FOR
     const ttl = Math.max(this.known.ttl, this.keeper.keys(this.known).life) // the setting may have been higher before
     return stored > end || (!expired && Date.now() > end + ttl)
   }

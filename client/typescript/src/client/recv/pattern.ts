@@ -3,7 +3,7 @@
 import { HOUR, MINUTE } from '../../internal/time.js'
 import { isPattern, NODE_KNOWS } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
-import { asError, SealMQError, withOutcome } from '../error.js'
+import { asError, badPattern, SealMQError, withOutcome } from '../error.js'
 import { renewKeys } from '../keys/renewal.js'
 import { ignore, Shared } from '../wait.js'
 import { type Feed, type Sink, stay } from './feed.js'
@@ -18,8 +18,7 @@ export const hasWildcard = (text: string): boolean => typeof text === 'string' &
 
 export function checkPattern(pattern: string): string {
   if (isPattern(pattern)) return pattern
-  const hint = 'Use * for exactly one token of a name, or a final > for all remaining tokens: billing.*.eu, billing.>'
-  throw new SealMQError('bad_request', 'invalid wildcard pattern', { hint })
+  throw badPattern()
 }
 
 export class PatternFeed implements Feed {

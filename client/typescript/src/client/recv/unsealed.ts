@@ -12,6 +12,8 @@ export interface Unsealed {
   session: ReceiveSession
   sender: Claim
   trust: Trust
+  /** Whether the sender's organisation has signed its name. */
+  signed: boolean
   /** Set if it is a large message. */
   link?: Link
 }

@@ -7,7 +7,7 @@ import { asError, SealMQError, usual } from '../error.js'
 import { Bell } from '../wait.js'
 import { type Draft, type FanoutPart, once, type Sent } from './draft.js'
 
-const MAILBOXES_MAX = 1000
+export const MAILBOXES_MAX = 1000
 /** So many copies are under way at most, and no more than have `COPY_BYTES` together. */
 const COPIES_MAX = 128
 const COPY_BYTES = 4 << 20
@@ -72,12 +72,16 @@ export class Fanout {
   }
 
   async run(send: (mailbox: string, draft: Draft) => Promise<Sent>): Promise<FanoutResult[]> {
-    const names = [...this.mailboxes]
-    const sending = new Map([...this.#expected].map((name) => [name, this.#sendTo(name, send)]))
-    const results = await Promise.all(names.map((name) => sending.get(name) as Promise<FanoutResult>))
+    const results = await this.results(send)
     const error = results.find((r) => r.error)?.error
     if (error) throw new FanoutError(results, error)
     return results
+  }
+
+  /** Like `run`, but failures are only reported in the results. */
+  results(send: (mailbox: string, draft: Draft) => Promise<Sent>): Promise<FanoutResult[]> {
+    const sending = new Map([...this.#expected].map((name) => [name, this.#sendTo(name, send)]))
+    return Promise.all([...this.mailboxes].map((name) => sending.get(name) as Promise<FanoutResult>))
   }
 
   async #sendTo(mailbox: string, send: (mailbox: string, draft: Draft) => Promise<Sent>): Promise<FanoutResult> {

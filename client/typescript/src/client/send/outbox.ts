@@ -37,6 +37,8 @@ interface Pending {
   counter: bigint
   sealed?: { by: Sealer; item: SendItem; at: number }
   flying: boolean
+  /** The session whose owner has passed `draft.admit`. */
+  admitted?: Sealer
   /** When the first attempt left that may have stored it. One clock stops while a machine sleeps, the other is set. */
   doubt?: Moment
   /** An earlier message with the same ordering key has failed while this one was under way. */
@@ -146,12 +148,14 @@ export class Outbox {
 
   /** Sends one batch, and returns why something has to be sent again. */
   async #attempt(): Promise<SealMQError | undefined> {
-    const [{ draft }] = this.#queue
+    const [first] = this.#queue
+    const { draft } = first
     const { owner, fanout } = draft
     let batch: Pending[] | undefined
     const began = moment()
     try {
       const sealer = await this.#prepare(draft)
+      if (draft.admit && !(await this.#admit(first, sealer))) return undefined
       const send = () =>
         this.box.core.routes.at(sealer.known, async (c) => {
           batch = this.#nextBatch(sealer, c)
@@ -163,8 +167,9 @@ export class Outbox {
       if (batch) return batch.filter((p) => this.#failed(p, e, began)).length ? e : undefined
       if (e.retryable) return e
       // Messages that demand another owner get their own answer.
-      for (const p of this.#queue)
-        if (p.draft.owner?.name === owner?.name && p.draft.owner?.key === owner?.key) this.#end(p, e)
+      const alike = (d: Draft) =>
+        d.owner?.name === owner?.name && d.owner?.key === owner?.key && !d.needsTitle === !draft.needsTitle
+      for (const p of this.#queue) if (alike(p.draft)) this.#end(p, e)
     }
   }
 
@@ -173,15 +178,29 @@ export class Outbox {
     if (draft.compressed) await loadCompression()
     let sealer = this.#sealer
     if (!sealer?.usable) {
-      const known = await this.box.resolve(draft.owner)
-      const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife)
+      const rules = this.box.core.directory.revision
+      const known = await this.box.resolve(draft.owner, draft.needsTitle)
+      const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules)
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
       this.#strict = known.strict
       this.#sessionLife = SESSION.later
     }
-    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner)
+    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner, draft.needsTitle)
     return sealer
+  }
+
+  /** Returns whether a published message may go to the owner of a session. A refusal ends only that message. */
+  async #admit(p: Pending, sealer: Sealer): Promise<boolean> {
+    try {
+      await p.draft.admit?.(sealer.known.signer!)
+      p.admitted = sealer
+      return true
+    } catch (e) {
+      if (asError(e).retryable) throw e
+      this.#end(p, asError(e))
+      return false
+    }
   }
 
   /** Whether the form of a message can be chosen now. */
@@ -201,6 +220,7 @@ export class Outbox {
       if (!p.flying && (!this.#knowsForm(p.draft) || (p.draft.fanout && !first))) break
       first = false
       if (p.flying) continue
+      if (p.draft.admit && p.admitted !== sealer) break
       try {
         if (isForgotten(p)) throw ranOut(this.#trouble)
         // A compressed body counts in full, which limits for how long a batch blocks the event loop.

@@ -1,5 +1,5 @@
 // A session with a mailbox whose owner has been checked.
-import { type Content, chooseEpoch, SendSession } from '../../envelope/index.js'
+import { type Content, chooseEpoch, SendSession, usableUntil } from '../../envelope/index.js'
 import { EMPTY, WireError, Writer } from '../../internal/bytes.js'
 import { DAY, MINUTE, minutes } from '../../internal/time.js'
 import {
@@ -44,6 +44,8 @@ export class Sealer {
     readonly box: Mailbox,
     readonly known: Known,
     life: number,
+    /** The revision of the directory's rules by which the owner was checked. */
+    readonly rules = box.core.directory.revision,
   ) {
     const { identity, nodes, self, emit } = box.core
     const { record, signer, lost, principal } = known
@@ -53,9 +55,10 @@ export class Sealer {
     if (signer && box.isNamesake(signer) && !(lost && self.is(lost.owner, lost.key))) throw namesake(signer)
     if (lost && !agrees(lost, record, now)) throw awaitsOwner(lost)
     if (!record) throw noKey(principal, 'the mailbox has no key yet')
-    const end = new Date(record.notAfter).toISOString().slice(0, 10)
+    const until = usableUntil(record)
+    const end = new Date(until).toISOString().slice(0, 10)
     if (!chooseEpoch(record, now)) throw noKey(principal, `the mailbox's keys expired on ${end}`)
-    if (record.notAfter - now < KEYS_END_SOON) emit('warning', noKey(principal, `a mailbox's keys expire on ${end}`))
+    if (until - now < KEYS_END_SOON) emit('warning', noKey(principal, `a mailbox's keys expire on ${end}`))
 
     // For nodes whose clock is ahead, a short session would be over before it begins.
     try {
@@ -69,6 +72,7 @@ export class Sealer {
 
   get usable(): boolean {
     const { hello, farApart } = this.box.core.nodes
+    if (this.rules !== this.box.core.directory.revision) return false
     // A new session compares the clocks again: the wrong one may have been corrected.
     if (farApart || this.known.incarnation !== hello.incarnation || this.#revision !== this.box.revision) return false
     return Date.now() < this.#until && this.#session.remaining > 2 * BATCH_MAX

@@ -1,0 +1,109 @@
+// One message for every mailbox that matches a topic. Nodes can omit a subscriber, but they cannot add one.
+import { CRITICAL, isPattern, matches, OPTION } from '../../wire/index.js'
+import { retry } from '../conn/retry.js'
+import type { Core } from '../core.js'
+import { asError, badPattern, isCode, notYet, SealMQError, shellWord, usual } from '../error.js'
+import { Unsigned } from '../org/directory.js'
+import type { Claim } from '../pins/names.js'
+import { type Body, type Draft, draft, type SendOptions, type Sent } from './draft.js'
+import { Fanout, FanoutError, type FanoutResult, MAILBOXES_MAX } from './fanout.js'
+
+const PAGE = 1024
+
+export interface PublishOptions extends Omit<SendOptions, 'owner'> {
+  /**
+   * Also sends to the matching mailboxes of these identities, even if they have no signed title. Their keys are
+   * verified as for `send`. A client that enforces signed names still needs a title.
+   */
+  allowOwners?: readonly string[]
+}
+
+/** The result of `publish`. Both lists are sorted by mailbox. */
+export interface Published {
+  /** One result for each subscriber. */
+  recipients: FanoutResult[]
+  /**
+   * The matching mailboxes that were sent nothing, because their owner has no signed title for them or because they
+   * were deleted meanwhile. `error` says which.
+   */
+  skipped: FanoutResult[]
+}
+
+/** The error of a `publish` that has failed for at least one subscriber. `results` has all subscribers. */
+export class PublishError extends FanoutError {
+  readonly skipped: FanoutResult[]
+
+  constructor({ recipients, skipped }: Published, first: SealMQError) {
+    super(recipients, first)
+    this.skipped = skipped
+  }
+}
+
+type Send = (mailbox: string, draft: Draft) => Promise<Sent>
+
+export async function publish(core: Core, send: Send, topic: string, body: Body, o: PublishOptions) {
+  const [allowed, options] = splitOptions(o)
+  const message = draft(core.nodes, body, options)
+  if (typeof topic !== 'string' || !isPattern(topic)) throw badPattern()
+  const owners = await subscribers(core, topic, message)
+  const results = await new Fanout([...owners.keys()].sort(), message).results(async (mailbox, part) => {
+    // A mailbox that will be skipped anyway is skipped before its keys are fetched and pinned.
+    const listed = owners.get(mailbox) ?? ''
+    const needsTitle = listed !== core.nodes.hello.principal && !allowed.has(listed)
+    if (needsTitle) await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
+    const admit = (owner: Claim) => core.directory.checkOwner(owner, mailbox, !allowed.has(owner.name))
+    return send(mailbox, { ...part, admit, needsTitle })
+  })
+  return published(results)
+}
+
+function splitOptions(o: PublishOptions): [allowed: Set<string>, options: SendOptions] {
+  if (typeof o !== 'object' || !o) throw usual('bad_request', 'options must be an object')
+  const { allowOwners = [], ...options } = o
+  if ((options as SendOptions).owner !== undefined)
+    throw usual('bad_request', 'a topic can have many owners: use the option allowOwners, not owner')
+  if (!Array.isArray(allowOwners) || !allowOwners.every((name) => typeof name === 'string' && name))
+    throw usual('bad_request', 'the option allowOwners must be an array of names')
+  return [new Set(allowOwners), options]
+}
+
+/** Retries a question for as long as the message may take. */
+const ask = <T>({ life }: Core, { signal, deadline }: Draft, attempt: () => Promise<T>): Promise<T> =>
+  retry(life, { signal, timeout: Math.max(deadline - performance.now(), 0) }, 'asks', attempt)
+
+/** Returns the mailboxes that match a topic, with their owners according to the nodes. */
+async function subscribers(core: Core, topic: string, message: Draft): Promise<Map<string, string>> {
+  const owners = new Map<string, string>()
+  const options = [{ tag: OPTION.mailbox_list.topic | CRITICAL, value: Buffer.from(topic) }]
+  const list = { prefix: topic.split(/[*>]/)[0], after: '', limit: PAGE, group: 0, options }
+  for (;;) {
+    const page = await ask(core, message, () => core.routes.ask({ slot: 0 }, 'mailbox_list', list)).catch((e) => {
+      throw notYet(asError(e))
+    })
+    // A title is for a mailbox, so a node must not be able to bring in a mailbox of another topic.
+    for (const { name, owner } of page.items) if (matches(topic, name) && !owners.has(name)) owners.set(name, owner)
+    if (owners.size > MAILBOXES_MAX) {
+      const hint = 'Publish to narrower patterns, one after another'
+      throw new SealMQError('too_large', `more than ${MAILBOXES_MAX} mailboxes match the topic`, { hint })
+    }
+    if (page.next <= list.after) break
+    list.after = page.next
+  }
+  if (owners.size) return owners
+  const hint =
+    'A consumer subscribes by creating a matching mailbox. The publisher needs this grant: ' +
+    `sealmq grant add ${shellWord(core.nodes.hello.principal)} send ${shellWord(topic)}`
+  throw new SealMQError('not_found', 'the topic has no subscriber: no mailbox that you may send to matches it', {
+    hint,
+  })
+}
+
+function published(results: FanoutResult[]): Published {
+  const isSkipped = ({ error }: FanoutResult) => error instanceof Unsigned || isCode(error, 'not_found')
+  const all = { recipients: results.filter((r) => !isSkipped(r)), skipped: results.filter(isSkipped) }
+  const first = (all.recipients.length ? all.recipients : all.skipped).find((r) => r.error)?.error
+  if (!first) return all
+  if (all.recipients.length) throw new PublishError(all, first)
+  const detail = [`all ${all.skipped.length} matching mailboxes were skipped`, first.detail].filter(Boolean).join(': ')
+  throw new SealMQError(first.code, detail, { ...first, cause: first.cause })
+}

@@ -1,0 +1,280 @@
+// Signed names, topics and key extensions. The tests share a cluster, which enforces signed names from halfway on.
+import assert from 'node:assert/strict'
+import { X509Certificate } from 'node:crypto'
+import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { after, test } from 'node:test'
+import { PublishError } from 'sealmq'
+import { Connection } from '../dist/client/conn/connection.js'
+import { Credentials } from '../dist/client/conn/credentials.js'
+import { renewKeys } from '../dist/client/keys/renewal.js'
+import { Mailbox } from '../dist/client/mailbox.js'
+import { verdictOf } from '../dist/client/org/statement.js'
+import { Claim, judge } from '../dist/client/pins/names.js'
+import { newPin, Pinned } from '../dist/client/pins/state.js'
+import { DAY } from '../dist/internal/time.js'
+import { Cluster, counts, edit, next, take } from './cluster.js'
+
+const cluster = await Cluster.start()
+after(() => cluster.end())
+const file = (name) => cluster.path(`c/id/${name}`)
+const keyOf = async (name) => (await cluster.go(`--as ${name} id show --key`)).trim()
+const mailboxes = (results) => results.map((r) => r.mailbox)
+
+/** Runs a task while the organisation's key is not on this host, so that nothing is signed. */
+async function withoutKey(task) {
+  renameSync(cluster.path('c/ca/org.key'), cluster.path('org.key'))
+  try {
+    return await task()
+  } finally {
+    renameSync(cluster.path('org.key'), cluster.path('c/ca/org.key'))
+  }
+}
+
+async function service(name, mailbox = name, options = {}) {
+  const client = await cluster.client(name)
+  await client.ensureMailbox(mailbox, options)
+  return client
+}
+
+/** Lets a test change the replies to one kind of request, as a faulty node would. */
+function changeReplies(t, name, change) {
+  const { request } = Connection.prototype
+  return t.mock.method(Connection.prototype, 'request', function (asked, ...rest) {
+    const reply = request.call(this, asked, ...rest)
+    return asked === name ? reply.then((fields) => ({ ...fields, ...change(fields) })) : reply
+  }).mock
+}
+
+// The grant of the cluster has signed a title for every name and mailbox.
+await cluster.go('org withdraw * >')
+await withoutKey(async () => {
+  for (const name of ['stray', 'known']) await cluster.identity(name)
+})
+const [ann, bob, cat] = [await cluster.client('ann'), await service('bob'), await service('cat', 'news.cat')]
+const [stray, known] = [await service('stray', 'news.stray'), await cluster.client('known')]
+await bob.ensureMailbox('news.bob')
+for (const words of ['bob bob', 'bob news.bob', 'stray news.stray']) await cluster.go(`org title ${words}`)
+
+test('without enforcement, a message says whether its sender is signed', async () => {
+  const signed = {}
+  for (const sender of [ann, bob, known]) {
+    await sender.send('bob', 'x')
+    const m = await next(bob, 'bob')
+    signed[m.sender] = m.signed
+    await m.ack()
+  }
+  assert.deepEqual(signed, { ann: true, bob: true, known: false })
+})
+
+test('a topic reaches the owners that are signed and have a title, and those that are allowed', async () => {
+  await ann.ensureMailbox('news.ann')
+  const first = await ann.publish('news.*', 'first')
+  assert.deepEqual(mailboxes(first.recipients), ['news.ann', 'news.bob'])
+  assert.deepEqual(mailboxes(first.skipped), ['news.cat', 'news.stray'])
+  assert.match(first.skipped[0].error.message, /^key_changed: "cat" has no signed title.*org title cat news\.cat$/)
+  assert.match(first.skipped[1].error.message, /"stray" with the key .* is not signed.*org sign stray KEY$/)
+  assert.deepEqual([await counts(cat, 'news.cat'), await counts(stray, 'news.stray')], [{}, {}])
+  assert.doesNotMatch(readFileSync(file('ann/pins.toml'), 'utf8'), /stray|cat/)
+  assert.equal((await cluster.json('--as bob recv news.bob'))[0].sender, 'ann')
+
+  // A refused copy does not take an ordinary message to the same mailbox with it.
+  const [second] = await Promise.all([
+    ann.publish('news.*', 'second', { allowOwners: ['cat'] }),
+    ann.send('news.stray', 'direct'),
+  ])
+  assert.deepEqual(mailboxes(second.skipped), ['news.stray'])
+  assert.deepEqual([await take(cat, 'news.cat'), await take(stray, 'news.stray')], [['second'], ['direct']])
+})
+
+test('the errors of publish', async () => {
+  await assert.rejects(ann.publish('none.>', 'x'), { code: 'not_found', hint: /grant add ann send 'none\.>'/ })
+  await assert.rejects(ann.publish('*.cat', 'x'), { code: 'key_changed', detail: /^all 1 matching mailboxes were/ })
+  for (const [topic, options] of [['a..b'], [7], ['news.*', { owner: 'bob' }], ['news.*', { allowOwners: 'cat' }]])
+    await assert.rejects(ann.publish(topic, 'x', options), { code: 'bad_request' })
+  await assert.rejects(ann.publish('news.*', 'x', { signal: AbortSignal.abort() }), { name: 'AbortError' })
+  await ann.send('news.bob', 'one body', { key: 'k' })
+  const e = await ann.publish('news.*', 'another', { key: 'k' }).catch((e) => e)
+  assert.ok(e instanceof PublishError)
+  assert.deepEqual([e.code, e.results.map((r) => !!r.sent), e.skipped.length], ['id_conflict', [true, false], 2])
+})
+
+test('a list of subscribers counts for nothing without the statements', async (t) => {
+  const listing = changeReplies(t, 'mailbox_list', ({ items }) => ({
+    items: [...items.map((item) => ({ ...item, owner: 'ann' })), { ...items[0], name: 'bob', owner: 'bob' }],
+  }))
+  const { recipients, skipped } = await ann.publish('news.*', 'x')
+  assert.deepEqual([mailboxes(recipients), skipped.length], [['news.ann', 'news.bob'], 2])
+  listing.restore()
+  changeReplies(t, 'mailbox_list', ({ items }) => ({
+    items: Array.from({ length: 1001 }, (_, i) => ({ ...items[0], name: `news.n${i}` })),
+  }))
+  await assert.rejects(ann.publish('news.*', 'x'), { code: 'too_large' })
+})
+
+test('another organisation is the only authority for its scope', async () => {
+  await withoutKey(() => cluster.go('grant add lab.a manage lab.>'))
+  const lab = await service('lab.a', 'lab.a.in')
+  await cluster.go('org title lab.a lab.>')
+  await cluster.go('org init --ca partner')
+  const key = (await cluster.go('org show --key --ca partner')).trim()
+  const as = cluster.host('ann', 'ann-lab')
+  await cluster.go(`--as ${as} trust org add ${key} --names lab.>`)
+  const organisations = [{ names: 'lab.>', key }]
+  const senders = [await cluster.client(as), await cluster.client('cat', { organisations })]
+  const refused = (why) => Promise.all(senders.map((sender) => assert.rejects(sender.send('lab.a.in', 'x'), why)))
+  await refused(/is not signed by the organisation/)
+  await cluster.go(`org sign lab.a ${await keyOf('lab.a')} --ca partner`)
+  await refused(/has no signed title/)
+  await cluster.go('org title lab.a lab.> --ca partner')
+  for (const sender of senders) await sender.send('lab.a.in', 'x')
+  assert.deepEqual(await counts(lab, 'lab.a.in'), { ready: 2 })
+
+  for (const wrong of [[{ names: 'lab.*', key }], [{ names: 'lab', key: 'ab' }], [...organisations, ...organisations]])
+    await assert.rejects(cluster.client('cat', { organisations: wrong }), { code: 'config', message: /the scope/ })
+  writeFileSync(file(`${as}/orgs.toml`), 'version = 1\n[names.lab]\nkey = "12"\n')
+  await assert.rejects(cluster.client(as), /config.*orgs\.toml:3: key must be 64/)
+})
+
+test('with keysLast, senders use keys that are older than 30 days, and the owner extends each record', async (t) => {
+  const away = await cluster.client('away')
+  const settings = { ttl: 100 * DAY, keysLast: 'ttl' }
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 40 * DAY })
+  await away.ensureMailbox('away.long', { settings })
+  await away.ensureMailbox('away.short', { settings: { ttl: settings.ttl } })
+  t.mock.timers.reset()
+  assert.equal((await away.showMailbox('away.long')).settings.keysLast, 'ttl')
+  await assert.rejects(ann.send('away.short', 'x'), /no_key.*keys expired/)
+  await ann.send('away.long', 'from Node.js')
+  await cluster.go('--as ann send away.long go')
+
+  const damage = changeReplies(t, 'resolve', ({ options }) => {
+    options.find((o) => o.tag === 19).value[4] ^= 1 // the end of the extension
+  })
+  await assert.rejects(cat.send('away.long', 'x'), /no_key.*keys expired/)
+  damage.restore()
+
+  const resolves = t.mock.method(Mailbox.prototype, 'resolve').mock
+  const days = async () => {
+    const { record } = await resolves.calls[0].this.resolve()
+    return Math.round(((record.extendedUntil ?? record.notAfter) - Date.now()) / DAY)
+  }
+  await away.setMailbox('away.long', { ttl: 120 * DAY })
+  assert.equal(await days(), 80)
+  const due = []
+  await renewKeys(resolves.calls[0].this.core, 'away.*', t.signal, (name) => ({ keepNow: async () => due.push(name) }))
+  assert.deepEqual(due, ['away.short'])
+  assert.deepEqual(await take(away, 'away.long', 2), ['from Node.js', 'go'])
+  assert.equal(await days(), 120)
+
+  const tooShort = { code: 'bad_request', detail: /needs a TTL above 30 days/ }
+  await assert.rejects(away.setMailbox('away.long', { ttl: 20 * DAY }), tooShort)
+  await assert.rejects(away.ensureMailbox('away.new', { settings: { keysLast: 'ttl' } }), tooShort)
+  assert.deepEqual(await away.ensureMailbox('away.new'), { created: true })
+  await assert.rejects(ann.setMailbox('away.long', { keysLast: 'ttl' }), { code: 'permission_denied', hint: /owner/ })
+  await away.setMailbox('away.long', { keysLast: '30d' })
+  assert.equal(await days(), 30)
+  assert.deepEqual(away.troubles, [])
+})
+
+let strict
+test('a client fetches the certificate that enforces names when it starts, and refuses unsigned owners', async () => {
+  await known.send('bob', 'before')
+  const hosts = ['ann', 'bob'].map((name) => cluster.host(name, `${name}-strict`))
+  cpSync(file('bob/pins.toml'), file('bob-strict/pins.toml'))
+  await ann.send('news.cat', 'a session from before')
+  await cluster.go('org enforce --force --yes')
+  strict = { ann: await cluster.client(hosts[0]), bob: await cluster.client(hosts[1]) }
+  assert.equal(readFileSync(file('ann-strict/client.crt'), 'utf8'), readFileSync(file('ann/client.crt'), 'utf8'))
+  await assert.rejects(strict.ann.send('news.stray', 'x'), { code: 'key_changed', detail: /is not signed/ })
+  await assert.rejects(strict.ann.send('news.cat', 'x'), { code: 'key_changed', detail: /has no signed title/ })
+  const { skipped } = await strict.ann.publish('news.*', 'x', { allowOwners: ['cat'] })
+  assert.deepEqual(mailboxes(skipped), ['news.cat', 'news.stray'])
+
+  // A running client finds the new certificate with its next check, and then ends its sessions.
+  await ann.send('lab.a.in', 'x')
+  await assert.rejects(ann.send('news.cat', 'x'), /has no signed title/)
+})
+
+test('an unsigned sender is refused, except for what it stored earlier while it was pinned', async () => {
+  const before = await next(strict.bob, 'bob')
+  assert.deepEqual([before.text(), before.trust, before.signed], ['before', 'pinned', false])
+  await before.ack()
+  for (const sender of [known, stray]) {
+    await sender.send('bob', 'after')
+    const hint = new RegExp(`org sign ${sender.name} KEY.*trust add ${sender.name} [0-9a-f]{64}$`)
+    await assert.rejects(strict.bob.receive('bob'), { code: 'key_changed', hint })
+  }
+  await strict.ann.send('bob', 'signed')
+  assert.deepEqual(await take(strict.bob, 'bob'), ['signed'])
+})
+
+test('a statement that is damaged or has expired signs nothing', async (t) => {
+  const client = await cluster.client(cluster.host('ann', 'ann-fresh'))
+  const damage = changeReplies(t, 'statement_list', ({ statements }) => {
+    for (const statement of statements) statement[statement.length - 20] ^= 1
+  })
+  await assert.rejects(client.send('bob', 'x'), /is not signed by the organisation/)
+  damage.restore()
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 400 * DAY })
+  await assert.rejects(client.send('bob', 'x'), { detail: /was signed only until/, hint: /sealmq renew bob$/ })
+})
+
+test('the pin follows a new key that the organisation signs, and the old key becomes a former one', async () => {
+  await cluster.go('id new ann --replace --dir other --ca c/ca --yes')
+  cpSync(cluster.path('other/ann'), file('ann-new'), { recursive: true })
+  const moved = []
+  strict.bob.on('newKey', (name) => moved.push(name))
+  const seen = []
+  for (const sender of [await cluster.client('ann-new'), strict.ann]) {
+    await sender.send('bob', 'x')
+    const m = await next(strict.bob, 'bob')
+    seen.push([m.trust, m.signed])
+    await m.ack()
+  }
+  assert.deepEqual(seen.flat(), ['pinned', true, 'former', false])
+  assert.deepEqual(moved, ['ann'])
+})
+
+test('a renewal may not loosen the rules, or name a key that the present one has not signed', async () => {
+  const go = (words, dir = 'e') => cluster.go(`--context ${dir}/context.toml ${words}`)
+  const copy = (from, to) => cpSync(cluster.path(from), cluster.path(to), { recursive: true })
+  await cluster.go('init --out e --nodes 1 --port 0 --enforce-names')
+  // The CA in loose knows nothing of the enforcement, whose time is in the first six bytes of org.pem.
+  copy('e', 'loose')
+  const loosen = (text) => Buffer.concat([Buffer.of(0), Buffer.from(text, 'base64').subarray(6)]).toString('base64')
+  edit(cluster.path('loose/ca/org.pem'), (pem) => pem.replace(/(?<=-\n)[^-]+(?=\n)/, loosen))
+  await go('id new dan --lifetime 10d', 'loose')
+  for (const to of ['e/id/dan', 'dan']) copy('loose/id/dan', to)
+
+  const credentials = new Credentials(cluster.path('e/client-ca.crt'), cluster.path('dan'))
+  const renew = async (days, dir = 'e') => {
+    await go(`renew dan --offline --lifetime ${days}d`, dir)
+    return credentials.renew(new X509Certificate(readFileSync(cluster.path(`${dir}/id/dan/client.crt`))).raw)
+  }
+  const { signer, enforced } = credentials.membership
+  assert.deepEqual([enforced, await renew(20)], [0, true])
+  await assert.rejects(renew(30, 'loose'), /would admit unsigned names.*copy the certificate to this host/)
+  await go('org init --replace --offline --yes')
+  assert.equal(await renew(40), true)
+  assert.notEqual(credentials.membership.signer.key, signer.key)
+  rmSync(cluster.path('e/ca/org.key'))
+  await go('org init --replace --lost --offline --yes')
+  await assert.rejects(renew(50), /names another organisation key/)
+  assert.ok(credentials.membership.enforced)
+})
+
+test('statements from before a pin do not move it, and a superseded key is a former one', () => {
+  const [a, b] = [1, 2].map((n) => new Claim('bob', Buffer.alloc(32, n), 'bob'))
+  const all = new Pinned()
+  all.pins.set('bob', newPin('bob', a.key, 'bob', 5500))
+  assert.throws(() => judge(all, [], b, { signed: 4999 }), /has changed/)
+  assert.deepEqual(judge(all, [], b, { signed: 5000 }), { trust: 'pinned', moved: true })
+  assert.deepEqual(judge(all, [], a, { superseded: 7 }), { trust: 'former', replaced: 7 })
+  const statements = [
+    { key: a.key, since: 1, until: 20 },
+    { key: b.key, since: 10, until: 30 },
+  ]
+  assert.deepEqual(verdictOf(statements, [a.key], 15), { other: true, replaced: 10 })
+  assert.deepEqual(verdictOf(statements, [a.key], 20), { other: true, expired: 10 })
+  assert.deepEqual(verdictOf(statements, [b.key, a.key], 25), { signed: statements[1] })
+})
