@@ -208,13 +208,16 @@ func (d *directory) judgeSender(ctx context.Context, sender *pinstore.Claim) (j 
 		j.refused = failed
 		return j
 	case c.transport == nil:
-		knownOnly = knownOnly || !d.unverified
+		knownOnly, claim.Unvouched = knownOnly || !d.unverified, true
+		if _, pinned, _ := c.opts.Pins.Lookup(sender.Name); pinned {
+			break
+		}
 		j.unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
 			"Pin its key with sealmq trust add. To open the message without knowing who sent it, add --unverified")
 	case !v.Replaced.IsZero():
 		claim.Superseded = v.Replaced
 	default:
-		knownOnly, j.again = true, now.Add(time.Second)
+		knownOnly, claim.Unvouched, j.again = true, true, now.Add(time.Second)
 		j.unsigned, j.storedBy = unsignedSender(sender, v), latest(by.since, v.Expired)
 	}
 	var refused error

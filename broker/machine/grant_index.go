@@ -169,6 +169,20 @@ func (x *grantIndex) List(subject string, after [8]byte) iter.Seq[*storage.Grant
 	}
 }
 
+// Above returns the subject of a grant for [OwnName] that a name lies below, or "" if there is none.
+func (x *grantIndex) Above(name string) (subject string) {
+	for end := strings.LastIndexByte(name, '.'); end > 0 && subject == ""; end = strings.LastIndexByte(name, '.') {
+		name = name[:end]
+		x.bySubject.holding(name, func(r *rule) bool {
+			if r.Resource == OwnName {
+				subject = r.Subject
+			}
+			return subject == ""
+		})
+	}
+	return subject
+}
+
 // GivenBy returns the number of grants that a service has created. It is 0 for operators.
 func (x *grantIndex) GivenBy(principal string) int { return x.given[principal] }
 

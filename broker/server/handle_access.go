@@ -95,6 +95,19 @@ func mayLieBelow(lower, upper string) bool {
 	})
 }
 
+// nested refuses a service whose name lies below the subject of a grant for [machine.OwnName]. Whoever has issued its
+// certificate may not have known the grant.
+func (c *caller) nested() error {
+	if !machine.IsService(c.principal) {
+		return nil
+	}
+	if above := c.server.control.Grants().Above(c.principal); above != "" {
+		return &hinted{refusal(wire.CodePermissionDenied, "%s lies below %s, whose services manage all mailboxes under "+
+			"their own names", c.principal, above), "Create an identity with another name"}
+	}
+	return nil
+}
+
 func nestedNames(lower, upper string) error {
 	return &hinted{refusal(wire.CodePreconditionFailed, "%s lies below %s, so one service could manage the mailboxes "+
 		"of another", lower, upper), "Give the recipients a prefix of their own, such as 'patients.*'"}

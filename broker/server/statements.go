@@ -75,7 +75,9 @@ func (c *statementChange) add(s *org.Statement, withdraw bool) (err error) {
 		}
 		c.shelves[shelf] = stored
 	}
-	same := func(old storedStatement) bool { return old.SaysSame(s) && old.Signer.Key == s.Signer.Key }
+	same := func(old storedStatement) bool { // A key also withdraws what its predecessor has signed.
+		return old.SaysSame(s) && (old.Signer.Key == s.Signer.Key || withdraw && s.Signer.SpeaksFor(old.Signer.Key))
+	}
 	if !withdraw && slices.ContainsFunc(stored, func(old storedStatement) bool {
 		return same(old) && !old.Issued.Before(s.Issued)
 	}) {

@@ -16,8 +16,8 @@ func (c *Client) PutStatements(ctx context.Context, statements [][]byte) error {
 	return c.putStatements(ctx, statements, false)
 }
 
-// WithdrawTitles removes the titles from the cluster that say the same as these, and have the same signer. A
-// compromised node can go on showing a title until it expires.
+// WithdrawTitles removes the titles from the cluster that say the same as these, and have the same signer or its
+// predecessor. A compromised node can go on showing a title until it expires.
 func (c *Client) WithdrawTitles(ctx context.Context, titles [][]byte) error {
 	return c.putStatements(ctx, titles, true)
 }

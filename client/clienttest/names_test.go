@@ -70,6 +70,27 @@ func TestSignedNamesSurviveNewKeys(t *testing.T) {
 	ann.gets("to the new ann")
 }
 
+// The organisation moves a pin from the first key to the third. Offline, the second must not look like a thief's.
+func TestUnpackOfASkippedKeyBlocksNobody(t *testing.T) {
+	ann, sam := enforcing(t, client.KeepSetting(time.Hour))
+	sam.send("first")
+	ann.gets("first")
+	sam.rekey()
+	sam.send("second")
+	sam.replace()
+	sam.send("third")
+	ann.restart()
+	export := ann.export()
+	ann.gets("second", "third")
+	ann.Close()
+	if got := sure(ann.unpack(export, ann.id().Fingerprint())); !slices.Contains(got, "second") {
+		t.Fatalf("unpacked %q", got)
+	}
+	ann.restart()
+	sam.send("fourth")
+	ann.gets("fourth")
+}
+
 // recertify gives a service the certificate that "sealmq renew" would.
 func (s *service) recertify() {
 	ca := caOf(s.cluster)

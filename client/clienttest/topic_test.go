@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
 )
 
 func TestTopics(t *testing.T) {
@@ -55,7 +56,8 @@ func TestTopics(t *testing.T) {
 	}
 
 	// A publisher notices within five minutes that a title was withdrawn.
-	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Title("audit", "orders.created.audit"))
+	like := &org.Statement{Kind: org.Title, Subject: "audit", Resource: "orders.created.audit"}
+	title := sure(sure(local.OpenOrganisation(caOf(cluster))).Registered(like))
 	sure(0, admin.New(cluster.Admin()).WithdrawTitles(ctx, local.Encode(title)))
 	cluster.Advance(5 * time.Minute)
 	publish("[orders.created.billing] 1")

@@ -8,15 +8,17 @@ import (
 	"strings"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // The digest of a recovery kit has a short hash of each thing that outdates the kit, so that it tells which one has
-// changed: the signer, the destination, and the authorities of each kind. It guards against oversights, not attacks.
+// changed: the signer, the destination, the authorities of each kind, and the organisation. It guards against
+// oversights, not attacks.
 const (
 	kitDigestVersion = 1
-	kitPartBytes     = 6
+	kitPartBytes     = 5
 	// kitLevel is the feature level from which on a cluster keeps the digest.
 	kitLevel = 4
 )
@@ -24,7 +26,7 @@ const (
 var kitAuthorities = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
 // KitDigest returns the digest of a recovery kit, which the cluster stores so that an outdated kit can be detected.
-func KitDigest(signer, destination string, authorities []pki.Life) [32]byte {
+func KitDigest(signer, destination string, authorities []pki.Life, rules *org.Membership) [32]byte {
 	digest := slices.Concat([]byte{kitDigestVersion, 0}, kitHash(signer), kitHash(destination))
 	var all []wire.CertificateInfo
 	for _, a := range authorities {
@@ -33,7 +35,14 @@ func KitDigest(signer, destination string, authorities []pki.Life) [32]byte {
 	for _, kind := range kitAuthorities {
 		digest = append(digest, kitHash(authorityIDs(all, kind))...)
 	}
-	return [32]byte(digest)
+	return [32]byte(append(digest, kitHash(rulesText(rules))...))
+}
+
+func rulesText(m *org.Membership) string {
+	if m == nil {
+		return ""
+	}
+	return fmt.Sprint(m.Signer.Key, m.Enforced.IsZero())
 }
 
 func kitHash(text string) []byte {
@@ -53,8 +62,8 @@ func authorityIDs(certificates []wire.CertificateInfo, kind pki.Kind) string {
 }
 
 // KitOutdated returns why the kit with the given digest no longer matches a cluster that has backups set up, or "" if
-// it matches. Values that are missing from the status are not compared.
-func KitOutdated(digest [32]byte, s *client.Status) string {
+// it matches. rules are those of [NewestRules]. Values that are missing are not compared.
+func KitOutdated(digest [32]byte, s *client.Status, rules *org.Membership) string {
 	differs := func(part int, now string) bool {
 		return now != "" && !bytes.Equal(digest[2+part*kitPartBytes:][:kitPartBytes], kitHash(now))
 	}
@@ -76,6 +85,9 @@ func KitOutdated(digest [32]byte, s *client.Status) string {
 	if nodes != nil {
 		reasons = append(reasons, "different CAs are trusted by "+list(nodes))
 	}
+	if differs(2+len(kitAuthorities), rulesText(rules)) {
+		reasons = append(reasons, "the services have a different organisation key or enforcement")
+	}
 	return strings.Join(reasons, ", and ")
 }
 
@@ -89,7 +101,11 @@ func (d *diagnosis) kit() {
 		d.add(notChecked, "recovery kit",
 			"a newer version of SealMQ created the kit").next("run sealmq doctor with that version")
 	default:
-		if because := KitOutdated(b.Kit.Digest, d.Status); because != "" {
+		var rules *org.Membership
+		if d.Security != nil && d.Security.Names != nil {
+			rules = d.Security.Names.Rules
+		}
+		if because := KitOutdated(b.Kit.Digest, d.Status, rules); because != "" {
 			d.add(kitOutdated, "", "the kit created at %s is outdated because %s",
 				moment(b.Kit.Made.UnixMilli()), because).
 				next(there + " --yes")

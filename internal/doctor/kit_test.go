@@ -7,6 +7,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -24,6 +25,7 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 	}
 	var s *client.Status
 	var n2 *wire.NodeInfo
+	var rules org.Membership
 	for i, test := range []struct {
 		want, evidence string
 		change         func()
@@ -39,12 +41,15 @@ func TestKitIsMissingOrOutdated(t *testing.T) {
 		{"kit_outdated", "because the cluster has a different signer", func() { s.Backups.Signer = "0b" }},
 		{"kit_outdated", "because backups go to a different destination", func() { s.Backups.Destination = "/b" }},
 		{"kit_outdated", "CAs are trusted by n2", func() { n2.Certificates = n2.Certificates[1:] }},
+		{"kit_outdated", "or enforcement", func() { rules.Signer.Key[0]++ }},
+		{"kit_outdated", "or enforcement", func() { rules.Enforced = s.Backups.Kit.Made }},
 		{"kit_outdated", "by n2", func() { n2.Certificates = append(n2.Certificates, authority("operator", 5)) }},
 	} {
 		d := &diagnosis{Facts: healthy()}
+		rules, d.Security = org.Membership{}, &Security{Names: &Names{Rules: &rules}}
 		s, n2 = d.Status, d.Status.Nodes[1].Info
 		s.Groups[0].Level, s.Backups.Signer, s.Backups.Destination = kitLevel, "0a", "/a"
-		s.Backups.Kit = admin.BackupKit{Made: d.Now, Digest: KitDigest("0a", "/a", lives)}
+		s.Backups.Kit = admin.BackupKit{Made: d.Now, Digest: KitDigest("0a", "/a", lives, &org.Membership{})}
 		for _, n := range s.Nodes {
 			n.Info.Certificates = slices.Clone(trusted)
 		}

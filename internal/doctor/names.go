@@ -20,7 +20,9 @@ const statementsEndSoon = 60 * 24 * time.Hour
 
 // Names says how far the services and mailboxes of a cluster are signed, according to the nodes.
 type Names struct {
-	Key        [32]byte // of the organisation; zero if no certificate names one
+	Key        [32]byte        // of the organisation; zero if no certificate names one
+	Rules      *org.Membership // in the newest certificate that names an organisation
+	Replaced   bool            // a successor of Key has signed something
 	Services   []Service
 	Untitled   []Untitled
 	Statements []*org.Statement // that the organisation has signed, and that have not expired
@@ -36,6 +38,7 @@ type Service struct {
 	Enforces bool      // its newest certificate refuses unsigned names
 
 	issued time.Time // of that certificate; zero if it has none
+	root   [32]byte  // the organisation's key in it
 }
 
 // Untitled are mailboxes of one owner for which it has no title.
@@ -87,7 +90,9 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		Names: Names{Key: key}, now: now, services: map[string]*Service{}, about: map[string][]*org.Statement{},
 		used: map[*org.Statement]bool{}, untitled: map[Untitled]int{},
 	}
-	var newest time.Time
+	if s.Rules = NewestRules(certificates); s.Rules != nil && key == [32]byte{} {
+		s.Key = s.Rules.Signer.Key
+	}
 	for _, der := range certificates {
 		c, err := pki.ParseCertificateDER(der)
 		if err != nil || c.Name.Role != pki.Service || now.After(c.Until) {
@@ -95,14 +100,14 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		}
 		m, _ := org.MembershipOf(c.X509())
 		if service := s.service(c.Name.ID); c.Issued.After(service.issued) {
-			service.issued, service.Enforces = c.Issued, m != nil && !m.Enforced.IsZero()
-		}
-		if m != nil && key == [32]byte{} && c.Issued.After(newest) {
-			s.Key, newest = m.Signer.Key, c.Issued
+			if *service = (Service{Name: c.Name.ID, issued: c.Issued}); m != nil {
+				service.Enforces, service.root = !m.Enforced.IsZero(), m.Signer.Key
+			}
 		}
 	}
 	for _, b := range stored {
 		if st, err := org.Parse(b); err == nil && now.Before(st.Until) && s.Key != [32]byte{} && st.From(s.Key) {
+			s.Replaced = s.Replaced || st.Signer.Key != s.Key
 			subject := st.Subject
 			if st.ForMany() {
 				subject = ""
@@ -111,6 +116,19 @@ func newNameSurvey(key [32]byte, certificates, stored [][]byte, now time.Time) *
 		}
 	}
 	return s
+}
+
+// NewestRules returns the membership in the newest of these certificates that has one, or nil.
+func NewestRules(certificates [][]byte) (rules *org.Membership) {
+	var newest time.Time
+	for _, der := range certificates {
+		if c, err := pki.ParseCertificateDER(der); err == nil && c.Issued.After(newest) {
+			if m, _ := org.MembershipOf(c.X509()); m != nil {
+				rules, newest = m, c.Issued
+			}
+		}
+	}
+	return rules
 }
 
 func (s *nameSurvey) service(name string) *Service {
@@ -178,6 +196,15 @@ func (n *Names) Lenient() []string {
 	return n.where(func(s Service) bool { return !s.Enforces && !s.issued.IsZero() })
 }
 
+// WithFormerKey returns the names of the services whose certificates name a key that has been replaced.
+func (n *Names) WithFormerKey() []string {
+	return n.where(func(s Service) bool { return s.root != [32]byte{} && (n.Replaced || s.root != n.Key) })
+}
+
+// FollowReplacement says what to do about certificates that name a replaced key.
+const FollowReplacement = "put the newest org.pem beside the CAs, and run there: sealmq org init. If you do not have " +
+	"the newest key, it is lost or a thief's: see docs/operating/organisation.md"
+
 func (n *Names) where(is func(Service) bool) (names []string) {
 	for _, s := range n.Services {
 		if is(s) {
@@ -205,6 +232,10 @@ func (d *diagnosis) names(n *Names) {
 	}
 	if n.Key == [32]byte{} {
 		return
+	}
+	if behind := n.WithFormerKey(); len(behind) > 0 {
+		d.add(formerOrgKey, "", "%d service(s) have a certificate that names a replaced key, such as %s", len(behind),
+			list(behind[:min(len(behind), named)])).next(FollowReplacement)
 	}
 	if unsigned := n.Unsigned(); len(unsigned) > 0 {
 		d.add(namesUnsigned, "names", "%d service(s) have no signed name, such as %s", len(unsigned),

@@ -24,8 +24,10 @@ func secure() *Facts {
 	}
 	certified := &admin.Principal{Certificates: make([]admin.PrincipalCertificate, 1)}
 	f.Security = &Security{
-		Names: &Names{Key: [32]byte{1}, Services: []Service{{"shop", f.Now.AddDate(1, 0, 0), true, f.Now}}},
-		Read:  true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
+		Names: &Names{Key: [32]byte{1}, Services: []Service{
+			{"shop", f.Now.AddDate(1, 0, 0), true, f.Now, [32]byte{1}},
+		}},
+		Read: true, Addresses: []admin.AddressRule{{Subject: ">"}, {Subject: "operator/admin"}},
 		Principals: &admin.Principals{Complete: true, ByName: map[string]*admin.Principal{
 			"shop": certified, "operator/admin": certified, "node/n1": certified, "gone": {},
 		}},
@@ -95,6 +97,8 @@ func TestSecurityFindings(t *testing.T) {
 
 		{"names_not_enforced", func() { f.Security.Names = nil }},
 		{"names_not_enforced", func() { f.Security.Names.Services[0].Enforces = false }},
+		{"org_key_replaced", func() { f.Security.Names.Replaced = true }},
+		{"org_key_replaced", func() { f.Security.Names.Key = [32]byte{2} }},
 		{"names_unsigned", func() { f.Security.Names.Services[0].Until = time.Time{} }},
 
 		{"issuer_on_node", found(wire.RiskIssuerOnHost)},

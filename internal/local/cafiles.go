@@ -2,6 +2,7 @@ package local
 
 import (
 	"cmp"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -47,6 +49,8 @@ func (f CAFiles) addOrganisation(dir string) error {
 	if o.CanSign() {
 		paths = append(paths, filepath.Join(dir, orgKeyFile))
 	}
+	withdrawn, _ := files.Glob(o.withdrawalOf("*"))
+	paths = append(paths, withdrawn...)
 	for _, s := range statements {
 		paths = append(paths, o.fileOf(s))
 	}
@@ -55,6 +59,16 @@ func (f CAFiles) addOrganisation(dir string) error {
 		f[filepath.ToSlash(name)], err = files.ReadFile(paths[i])
 	}
 	return err
+}
+
+// Organisation returns the key and the enforcement of the organisation, or nil if there is none.
+func (f CAFiles) Organisation() *org.Membership {
+	block, _ := pem.Decode(f[orgPublicFile])
+	if block == nil {
+		return nil
+	}
+	m, _ := org.ParseMembership(block.Bytes, "")
+	return m
 }
 
 // AddIssued adds the CA directory's copies of issued certificates under their existing paths, and copies of the

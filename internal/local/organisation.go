@@ -1,6 +1,7 @@
 package local
 
 import (
+	"cmp"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
@@ -27,12 +28,20 @@ const (
 	orgPublicFile  = "org.pem"
 	signedNames    = "signed/names"
 	signedTitles   = "signed/titles"
+	withdrawnNames = "signed/withdrawn" // Certificates still have these, and their renewals must not bring them back.
 
 	orgBlock, statementBlock = "SEALMQ ORGANISATION", "SEALMQ STATEMENT"
 )
 
 // ErrNoOrgKey means that a directory has an organisation, but not its private key.
 var ErrNoOrgKey = errors.New("the organisation's private key, " + orgKeyFile + ", is not in the directory")
+
+// ErrNoOrgRules means that a directory has the key or the register of an organisation, but not its public file.
+var ErrNoOrgRules = errors.New(orgPublicFile + " is missing. To create it again, run: sealmq org init")
+
+// ErrReplacedBefore means that a key is the successor of another, and some clients may know only that one.
+var ErrReplacedBefore = errors.New("the organisation's key has been replaced before, and clients can follow only " +
+	"one replacement")
 
 // Organisation is the key that signs names and titles, with the register of what it has signed. Renewals go by the
 // register. What a name's key is, and what it may own, is never taken from the cluster.
@@ -45,17 +54,41 @@ type Organisation struct {
 	parents []string           // the subjects of the titles for wire.OwnName; nil until they are read
 }
 
-// CreateOrganisation creates an organisation in a directory. If an interrupted call has left a key, it uses that.
+// CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
 func CreateOrganisation(dir string) (*Organisation, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	key, err := ensureOrgKey(filepath.Join(dir, orgKeyFile))
+	o := &Organisation{dir: dir}
+	signed, err := o.Statements()
 	if err != nil {
 		return nil, err
 	}
-	o := &Organisation{Signer: org.Signer{Key: publicOf(key)}, dir: dir, key: key}
+	if _, err := files.Stat(filepath.Join(dir, orgKeyFile)); err != nil && len(signed) > 0 {
+		o.Signer = signed[0].Signer // The key is elsewhere.
+		return o, o.save()
+	}
+	if o.key, err = ensureOrgKey(filepath.Join(dir, orgKeyFile)); err != nil {
+		return nil, err
+	}
+	if o.Signer.Key = publicOf(o.key); len(signed) > 0 && signed[0].Signer.Key == o.Signer.Key {
+		o.Signer = signed[0].Signer // with its endorsement
+	}
 	return o, o.save()
+}
+
+// KeepEnforcing enforces names if a certificate of the organisation does. The public file may be an older copy.
+func (o *Organisation) KeepEnforcing(certificates *Register) error {
+	if o == nil || !o.Enforced.IsZero() {
+		return nil
+	}
+	for _, c := range certificates.All() {
+		if m, _ := org.MembershipOf(c.X509()); m != nil && !m.Enforced.IsZero() && o.Signer.SpeaksFor(m.Signer.Key) {
+			o.Enforced = m.Enforced
+			return o.save()
+		}
+	}
+	return nil
 }
 
 // OpenOrganisation returns the organisation in a directory, or nil if there is none.
@@ -72,19 +105,35 @@ func openOrganisation(dir string) (*Organisation, error) {
 	path := filepath.Join(dir, orgPublicFile)
 	b, err := pki.ReadBlock(path, orgBlock)
 	if errors.Is(err, fs.ErrNotExist) {
+		for _, name := range []string{orgKeyFile, filepath.FromSlash(signedNames)} {
+			if _, err := files.Stat(filepath.Join(dir, name)); err == nil {
+				return nil, fmt.Errorf("%s: %w", dir, ErrNoOrgRules)
+			}
+		}
 		return nil, nil
-	} else if err != nil {
-		return nil, err
+	}
+	const recreate = "Delete it, and run: sealmq org init"
+	if err != nil {
+		return nil, withRemedy(err, recreate)
 	}
 	m, err := org.ParseMembership(b, "")
 	if err != nil {
-		return nil, &pki.FileError{Path: path, Reason: err.Error()}
+		return nil, &pki.FileError{Path: path, Reason: err.Error() + ". " + recreate}
 	}
 	key, err := readOrgKey(filepath.Join(dir, orgKeyFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
+		return nil, withRemedy(err, "If it is damaged and you have no copy, delete it, and run: sealmq org init "+
+			"--replace --lost")
 	}
 	return &Organisation{Signer: m.Signer, Enforced: m.Enforced, dir: dir, key: key}, nil
+}
+
+// withRemedy adds a sentence to an error about the content of a file.
+func withRemedy(err error, remedy string) error {
+	if e, is := errors.AsType[*pki.FileError](err); is {
+		return &pki.FileError{Path: e.Path, Reason: e.Reason + ". " + remedy}
+	}
+	return err
 }
 
 func readOrgKey(path string) (ed25519.PrivateKey, error) {
@@ -130,15 +179,20 @@ func (o *Organisation) Enforce() error {
 }
 
 // ReplaceOrganisationKey gives the organisation in a directory a new key, and signs the whole register with it. The old
-// key signs the new one, so that clients follow. With lost, that is not required. After an interruption, call it again.
-func ReplaceOrganisationKey(dir string, lost bool) (*Organisation, error) {
+// key signs the new one, so that clients follow. With lost, that is not required. Unless again is true, it
+// refuses to replace a successor. After an interruption, call it again.
+func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error) {
 	o, err := openOrganisation(dir)
 	if o == nil {
 		return nil, err
 	}
 	nextPath := filepath.Join(dir, orgNextKeyFile)
-	if _, err := files.Stat(nextPath); err != nil && o.key == nil && !lost {
+	switch _, noNext := files.Stat(nextPath); {
+	case noNext == nil, lost && o.key == nil:
+	case o.key == nil:
 		return nil, ErrNoOrgKey
+	case o.Signer.Endorsement != nil && !again:
+		return nil, ErrReplacedBefore
 	}
 	next, err := ensureOrgKey(nextPath)
 	if err != nil {
@@ -173,8 +227,8 @@ func (o *Organisation) fileOf(s *org.Statement) string {
 	return filepath.Join(o.dir, filepath.FromSlash(signedTitles), fmt.Sprintf("%x.pem", sum[:16]))
 }
 
-// registered returns the register's statement with the kind, subject and resource of like, or nil.
-func (o *Organisation) registered(like *org.Statement) (*org.Statement, error) {
+// Registered returns the register's statement with the kind, subject and resource of like, or nil.
+func (o *Organisation) Registered(like *org.Statement) (*org.Statement, error) {
 	s, err := o.read(o.fileOf(like))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -183,14 +237,14 @@ func (o *Organisation) registered(like *org.Statement) (*org.Statement, error) {
 }
 
 func (o *Organisation) read(path string) (*org.Statement, error) {
+	const remedy = "Delete it. sealmq org status then prints the command that signs it again"
 	b, err := pki.ReadBlock(path, statementBlock)
 	if err != nil {
-		return nil, err
+		return nil, withRemedy(err, remedy)
 	}
 	s, err := org.Parse(b)
 	if err != nil || !s.Genuine() || o.fileOf(s) != path {
-		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. Delete it, and sign it again with " +
-			"sealmq org sign or sealmq org title"}
+		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
 	}
 	return s, nil
 }
@@ -226,7 +280,7 @@ func (o *Organisation) Name(name string) (*org.Statement, error) {
 	if pki.CheckID(name) != nil {
 		return nil, nil
 	}
-	return o.registered(&org.Statement{Kind: org.Name, Subject: name})
+	return o.Registered(&org.Statement{Kind: org.Name, Subject: name})
 }
 
 // sign signs a statement as it is, and puts it into the register.
@@ -252,7 +306,7 @@ func (o *Organisation) register(s *org.Statement) error {
 
 // issue signs a statement anew. A lifetime of 0 keeps that of an earlier statement, and is otherwise a year.
 func (o *Organisation) issue(s *org.Statement, lifetime time.Duration) (*org.Statement, error) {
-	before, err := o.registered(s)
+	before, err := o.Registered(s)
 	if err != nil {
 		return nil, err
 	}
@@ -360,19 +414,31 @@ func Encode(all ...*org.Statement) (encoded [][]byte) {
 	return encoded
 }
 
-// Title returns the register's title with exactly this subject and resource, or nil.
-func (o *Organisation) Title(subject, resource string) (*org.Statement, error) {
-	return o.registered(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource})
-}
-
 // Remove takes a statement out of the register, so that it is not renewed.
 func (o *Organisation) Remove(s *org.Statement) error {
+	if s.Kind == org.Name {
+		path := o.withdrawalOf(s.Subject)
+		if err := cmp.Or(durable.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, nil)); err != nil {
+			return err
+		}
+	}
 	if err := files.Remove(o.fileOf(s)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(o.fileOf(s)))
+}
+
+// withdrawalOf returns the empty file that marks a name as withdrawn.
+func (o *Organisation) withdrawalOf(name string) string {
+	return filepath.Join(o.dir, filepath.FromSlash(withdrawnNames), name+".pem")
+}
+
+// WasWithdrawn reports whether a name was ever taken out of the register.
+func (o *Organisation) WasWithdrawn(name string) bool {
+	_, err := files.Stat(o.withdrawalOf(name))
+	return err == nil
 }
 
 // Renew signs the statements again that are due, and returns all statements that have not expired. It leaves out a
@@ -438,11 +504,15 @@ func (o *Organisation) renewing(a *pki.Authority, c *Certificate, lifetime time.
 	}
 	signed, err := o.Name(c.Name.ID)
 	if err == nil && had != nil && had.Name != nil && had.Name.From(o.Signer.Key) &&
-		(signed == nil || had.Name.Since.After(signed.Since)) {
+		(signed == nil && !o.WasWithdrawn(c.Name.ID) || signed != nil && had.Name.Since.After(signed.Since)) {
 		signed, err = had.Name, o.register(had.Name)
 	}
 	if err == nil && signed != nil && o.CanSign() {
-		signed, err = o.issue(signed, defaultTo(lifetime, pki.LeafLifetime))
+		lifetime = defaultTo(lifetime, pki.LeafLifetime)
+		if own := signed.Until.Sub(signed.Issued); own < a.Lifetime(c.Certificate)-time.Minute {
+			lifetime = min(lifetime, own) // It was chosen apart from the certificate's.
+		}
+		signed, err = o.issue(signed, lifetime)
 	}
 	m := o.rules()
 	if signed != nil && signed.Signer.Key == o.Signer.Key {
@@ -484,13 +554,14 @@ func identityKeyIn(dir, name string) [32]byte {
 // SignLocal signs the unsigned services whose identities are in the same tree as the CAs, and returns their statements.
 func (o *Organisation) SignLocal(certificates *Register) (all []*org.Statement, err error) {
 	for _, c := range certificates.All() {
-		if c.Name.Role != Service || !isWanted(c) || len(c.Files) == 0 {
+		if c.Name.Role != Service || !isWanted(c) || len(c.Files) == 0 || o.WasWithdrawn(c.Name.ID) {
 			continue
 		}
 		key := identityKeyIn(filepath.Dir(c.Files[0]), c.Name.ID)
 		signed, err := o.Name(c.Name.ID)
 		if err == nil && signed == nil && key != [32]byte{} && time.Now().Before(c.Until) {
-			signed, err = o.SignName(c.Name.ID, key, time.Until(c.Until))
+			lifetime, _, _ := c.Lifetime(o.dir)
+			signed, err = o.SignName(c.Name.ID, key, lifetime)
 			all = append(all, signed)
 		}
 		if err != nil {

@@ -154,7 +154,7 @@ func (r *Renewal) Run(ctx context.Context, args []string) (_ *Report, err error)
 	if err := checkClock(wanted); err != nil && !r.Retire {
 		return nil, err
 	}
-	if err := r.register.CopyAll(); err != nil {
+	if err := cmp.Or(r.register.CopyAll(), r.signer.KeepEnforcing(r.register)); err != nil {
 		return nil, err
 	}
 	r.report.Selected = len(wanted)

@@ -51,6 +51,7 @@ type Claim struct {
 	// These are set only if the client requires the organisation's signature. Signed is since when the organisation has
 	// signed the key. Superseded is when it signed another key in place of this one.
 	Signed, Superseded time.Time
+	Unvouched          bool // the signature is required, and the client has none for this key
 }
 
 // Keys returns the key of a claim, and those that have signed it as their successor.
@@ -193,8 +194,13 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.moved(c.Key, []lineage.Step{step})), nil
 	}
+	parent := slices.IndexFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
+	if heard && parent >= 0 && c.Unvouched { // The organisation may have moved the pin past this key.
+		s, _ = k.asFormer(k.former[parent].key)
+		return s, nil, nil
+	}
 	// If one key has two successors, one of them is a thief's, and it may be the one that came first.
-	forked := heard && slices.ContainsFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
+	forked := heard && parent >= 0
 	k.Blocked = k.Blocked || forked
 	if forked || len(k.offers) < offersMax && !slices.Contains(k.offers, c.Key) {
 		change = replaceName(k.offered(c.Key))

@@ -118,6 +118,6 @@ func (d MetadataErased) render(p *page) {
 			p.line("    the newest is from %s", item.LastAt)
 		}
 	}
-	p.line("%s: copies in backups, until they are pruned; in exports, reports and logs that you keep; and in ca/issued",
-		stays)
+	p.line("%s: copies in backups, until they are pruned; in exports, reports and logs that you keep; and in "+
+		"ca/issued and ca/signed", stays)
 }

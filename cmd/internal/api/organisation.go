@@ -85,7 +85,8 @@ type OrganisationStatus struct {
 	Untitled   []MissingTitle `json:"untitled"`
 	Lenient    []string       `json:"not_enforcing"`
 	EndSoon    []Statement    `json:"expiring"`
-	NotRenewed []Statement    `json:"not_renewed"` // titles that the cluster has, and the register lacks
+	NotRenewed []Statement    `json:"not_renewed"`     // statements that the cluster has, and the register lacks
+	FormerKey  []string       `json:"with_former_key"` // services whose certificates name a replaced key
 	Messages   uint64         `json:"stored_messages"`
 }
 
@@ -103,6 +104,7 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 		Kind: "OrganisationStatus", Services: len(n.Services), Messages: n.Messages, Untitled: []MissingTitle{},
 		Unsigned: append([]string{}, n.Unsigned()...), Lenient: append([]string{}, n.Lenient()...),
 		EndSoon: StatementsOf(n.EndSoon...).Items, NotRenewed: StatementsOf(notRenewed...).Items,
+		FormerKey: append([]string{}, n.WithFormerKey()...),
 	}
 	if n.Key != [32]byte{} {
 		d.Key = hex.EncodeToString(n.Key[:])
@@ -132,10 +134,18 @@ func (d OrganisationStatus) render(p *page) {
 		p.line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
 	}
 	if len(d.NotRenewed) > 0 {
-		p.line("\nThese titles are not in the register, so they will expire. Sign them again, or withdraw them:")
+		p.line("\nThese statements are not in the register, so they will expire. Sign those that are right:")
 	}
 	for _, s := range d.NotRenewed {
-		p.line("  sealmq org title|withdraw '%s' '%s'", s.Name, s.Owns)
+		if s.Owns == "" {
+			p.line("  sealmq org sign %s KEY", s.Name)
+		} else {
+			p.line("  sealmq org title|withdraw '%s' '%s'", s.Name, s.Owns)
+		}
+	}
+	if len(d.FormerKey) > 0 {
+		p.line("\n%d service(s) still believe a replaced key of the organisation, such as %s.\nTo change that, %s",
+			len(d.FormerKey), d.FormerKey[0], doctor.FollowReplacement)
 	}
 	if len(d.EndSoon) > 0 {
 		p.line("\n%d statement(s) expire soon. Renew them with: sealmq renew", len(d.EndSoon))

@@ -294,7 +294,7 @@ func (a *App) sayEvent(e client.Event) {
 	case client.EventWarning:
 		a.Out.Say("warning: %s: %v", cmp.Or(e.Mailbox, "nack"), e.Err)
 	case client.EventNewKey:
-		a.Out.Say("%s has a new key, signed by its previous key: %s", e.Name, e.Fingerprint)
+		a.Out.Say("%s has a new key, signed by its previous key or its organisation: %s", e.Name, e.Fingerprint)
 	}
 	if a.OnEvent != nil {
 		a.OnEvent(e)

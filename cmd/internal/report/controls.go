@@ -62,6 +62,10 @@ var rules = []rule{
 		Yours: "Protect the plaintext inside your services, and between a service and its sidecar.",
 	}, needs: "nodes", findings: "ca_on_node classical_key_exchange"},
 	{Control: Control{
+		Topic: "Signed names of senders and recipients", HIPAA: "164.312(d)", GDPR: "32(1)(b)", SOC2: "CC6.1",
+		Evidence: "findings", Yours: "Protect the organisation's key, and sign only keys that you have confirmed.",
+	}, needs: "nodes permissions", findings: "names_not_enforced names_unsigned org_key_replaced"},
+	{Control: Control{
 		Topic: "Hardened servers and boundaries", HIPAA: "164.308(a)(1)(ii)(B)", GDPR: "32(1)(b)",
 		SOC2: "CC6.6, CC7.1", Evidence: "findings",
 		Yours: "Maintain the firewalls and the operating systems, which a node cannot inspect.",

@@ -148,6 +148,8 @@ func (i *idCommand) create() *cobra.Command {
 				filepath.Join(dir, "client.crt"))
 		}
 		if replace {
+			i.Out.Say("the new identity has no pins and trusts no other organisation. If the lost one did, repeat " +
+				"sealmq trust add and sealmq trust org add")
 			if err := before.Retire(ca); err != nil {
 				return err
 			}
@@ -183,7 +185,7 @@ func (l *lifetime) Type() string   { return "time" }
 func (l *lifetime) Set(text string) error {
 	d, err := parse.Span(text)
 	if err == nil && d < time.Hour {
-		err = errors.New("the lifetime of a certificate must be at least one hour")
+		err = errors.New("the lifetime must be at least one hour")
 	}
 	*l = lifetime(d)
 	return err

@@ -141,6 +141,9 @@ func (s *requestSigner) signBatch(args []string) error {
 		if err == nil {
 			err = durable.Replace(file, certificate)
 		}
+		if err != nil && len(paths) == 1 {
+			s.Out.Line("cannot sign " + path)
+		}
 		if results.Add(path, err); err == nil {
 			d.Items = append(d.Items, api.SignedRequest{Name: name, File: file})
 		}

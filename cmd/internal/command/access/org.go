@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-
 	"slices"
 	"strings"
 	"time"
@@ -42,8 +41,9 @@ It is safe to run the command again.
 A partner that has no CAs creates its own organisation with --ca DIR, where DIR is new.
 
 --replace creates a new key, signs everything again, and renews the certificates. The old
-key signs the new one, so clients follow automatically. If the old key is lost, add
---lost. Clients then refuse the renewals, and you must copy each certificate to its host.`
+key signs the new one, so clients follow automatically. They can follow only one
+replacement, so each further one needs --again. If the old key is lost, add --lost. Clients
+then refuse the renewals, and you must copy each certificate to its host.`
 
 const orgEnforceHelp = `Renews the certificates of all services so that they refuse senders and mailbox owners
 that the organisation has not signed. The command first checks that every service is signed
@@ -124,7 +124,7 @@ func (o *orgCommand) lifetimeFlag(c *cobra.Command) *cobra.Command {
 }
 
 func (o *orgCommand) init() *cobra.Command {
-	var replace, lost bool
+	var replace, lost, again bool
 	c := &cobra.Command{
 		Use: "init", Short: "Create or replace the organisation's key", Long: orgInitHelp, Args: cobra.NoArgs,
 	}
@@ -135,24 +135,33 @@ func (o *orgCommand) init() *cobra.Command {
 		}
 		var found *local.Organisation
 		switch {
-		case lost && !replace:
-			return fail.Usage("--lost requires --replace")
+		case (lost || again) && !replace:
+			return fail.Usage("--lost and --again require --replace")
 		case replace && !o.Yes:
 			return fail.Usage("every service will need a new certificate: add --yes to confirm")
 		case replace:
-			found, err = local.ReplaceOrganisationKey(o.ca, lost)
+			found, err = local.ReplaceOrganisationKey(o.ca, lost, again)
 			if errors.Is(err, local.ErrNoOrgKey) {
 				return fail.NotFound("run the command where the key is. If it is lost, add --lost", "%v", err)
+			} else if errors.Is(err, local.ErrReplacedBefore) {
+				return fail.WithHint(fail.Usage("%v", err), "to finish the last replacement, run: sealmq org init\n"+
+					"if all services have fetched their certificates, and all partners have the present key, add --again")
 			} else if found == nil && err == nil {
 				_, err = o.open()
 			}
-		case !named && !o.hasCAs():
+		case hasCAs(local.CADir(o.ca)):
+			return fail.Usage("%s is the directory of a cluster: pass --ca %s", o.ca, local.CADir(o.ca))
+		case !named && !hasCAs(o.ca):
 			return fail.NotFound("run this where the CAs are, or pass their directory with --ca DIR",
 				"there are no CAs in %s", o.ca)
 		default:
-			if found, err = local.OpenOrganisation(o.ca); found == nil && err == nil {
+			found, err = local.OpenOrganisation(o.ca)
+			if found == nil && (err == nil || errors.Is(err, local.ErrNoOrgRules)) {
 				found, err = local.CreateOrganisation(o.ca)
 			}
+		}
+		if err == nil {
+			err = found.KeepEnforcing(local.OpenRegister(o.ca))
 		}
 		if err != nil {
 			return err
@@ -169,37 +178,42 @@ func (o *orgCommand) init() *cobra.Command {
 		if err := o.spread(cmd.Context(), found); err != nil {
 			return err
 		}
-		if o.hasCAs() {
+		if hasCAs(o.ca) {
 			o.Out.Say("create a new recovery kit. To see what is left to sign, run: sealmq org status")
 		} else {
+			if replace {
+				o.Out.Line("if this is the cluster's own organisation, its services still believe the old key. Copy " +
+					"org.pem beside the CAs, and run there: sealmq org init")
+			}
 			o.Out.Say("back up %s. Partners trust this key with: sealmq trust org add KEY --names SCOPE", o.ca)
 		}
 		return o.Out.Document(o.describe(found))
 	}
 	c.Flags().BoolVar(&replace, "replace", false, "replace the organisation's key")
 	c.Flags().BoolVar(&lost, "lost", false, "with --replace: the old key is lost, and cannot sign the new one")
+	c.Flags().BoolVar(&again, "again", false, "with --replace: all clients have followed the last replacement")
 	return o.offlineFlag(c)
 }
 
 func (o *orgCommand) describe(found *local.Organisation) api.Organisation {
 	d := api.OrganisationOf(found.Signer.Key, found.Enforced)
-	d.HasCAs = o.hasCAs()
+	d.HasCAs = hasCAs(o.ca)
 	return d
 }
 
-func (o *orgCommand) hasCAs() bool {
-	_, err := os.Stat(pki.KeyFile(o.ca, pki.Client))
+func hasCAs(dir string) bool {
+	_, err := os.Stat(pki.KeyFile(dir, pki.Client))
 	return err == nil
 }
 
 // spread renews the certificates that lack the organisation's key or its enforcement, and uploads the register.
 func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) error {
-	if !o.hasCAs() {
+	if !hasCAs(o.ca) {
 		valid, _, err := found.Renew(local.OpenRegister(o.ca))
 		if err != nil || len(valid) == 0 {
 			return err
 		}
-		return o.upload(ctx, valid...)
+		return o.upload(ctx, o.withoutBlocked(ctx, valid)...)
 	}
 	d, err := ops.Renew(ctx, withApp(&renewal.Renewal{CA: o.ca, Offline: o.offline}, o.App), nil)
 	if d != nil {
@@ -211,6 +225,32 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 			"sealmq renew")
 	}
 	return nil
+}
+
+// withoutBlocked leaves out the statements about services that are blocked and have no newer certificate, because their
+// metadata may have been erased. A partner may not ask for blocks, but cannot connect if it is blocked itself.
+func (o *orgCommand) withoutBlocked(ctx context.Context, all []*org.Statement) []*org.Statement {
+	if o.offline {
+		return all
+	}
+	blocked := map[string]bool{}
+	_ = o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		blocks, err := client.Collect(c.Blocks(ctx))
+		if err != nil || len(blocks) == 0 {
+			return err
+		}
+		certificates, err := admin.New(c).Certificates(ctx)
+		for _, b := range blocks {
+			blocked[b.Principal] = err == nil
+		}
+		for _, der := range certificates {
+			if usable, err := pki.ParseCertificateDER(der); err == nil {
+				delete(blocked, usable.Name.Principal())
+			}
+		}
+		return err
+	})
+	return slices.DeleteFunc(slices.Clone(all), func(s *org.Statement) bool { return blocked[s.Subject] })
 }
 
 func (o *orgCommand) upload(ctx context.Context, all ...*org.Statement) error {
@@ -270,10 +310,10 @@ organisation's key.`,
 			}
 			var notRenewed []*org.Statement
 			for _, s := range names.Statements {
-				if s.Kind != org.Title || !found.CanSign() {
+				if !found.CanSign() || found.WasWithdrawn(s.Subject) && s.Kind == org.Name {
 					continue
 				}
-				if kept, err := found.Title(s.Subject, s.Resource); err != nil {
+				if kept, err := found.Registered(s); err != nil {
 					return err
 				} else if kept == nil {
 					notRenewed = append(notRenewed, s)
@@ -370,8 +410,8 @@ skip the mailboxes that it covered. Senders that enforce signed names stop when 
 session ends, by default within an hour. A compromised node can go on showing the title
 until it expires.
 
-Without PATTERN, the command removes a name and its titles from the register, so that they
-expire. To end the access of a service at once, use "sealmq block".`,
+Without PATTERN, the command removes a name and its titles from the register, so that the
+name expires. To end the access of a service at once, use "sealmq block".`,
 	}
 	return o.with(c, func(ctx context.Context, found *local.Organisation, args []string) error {
 		all, err := found.Statements()
@@ -422,7 +462,7 @@ organisation's key is not beside the CAs.`,
 		}
 		valid, renewed, err := found.Renew(local.OpenRegister(o.ca))
 		if err == nil {
-			err = o.upload(ctx, valid...)
+			err = o.upload(ctx, o.withoutBlocked(ctx, valid)...)
 		}
 		if err != nil {
 			return err
@@ -438,7 +478,7 @@ func (o *orgCommand) enforce() *cobra.Command {
 	}
 	c.Flags().BoolVar(&force, "force", false, "enforce even if some services or mailboxes are not signed")
 	return o.with(c, func(ctx context.Context, found *local.Organisation, _ []string) error {
-		if !o.hasCAs() {
+		if !hasCAs(o.ca) {
 			return fail.NotFound("run this where the CAs are. Names that you add with sealmq trust org add are always "+
 				"enforced", "there are no CAs in %s", o.ca)
 		}

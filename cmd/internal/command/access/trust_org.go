@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/envelope"
 )
 
 const trustOrgHelp = `Makes another organisation the only authority for a scope of names, for this identity.
@@ -50,7 +51,7 @@ func newTrustOrg(a *cli.App) *cobra.Command {
 			"scope\nagain replaces its key.",
 		Example: `  sealmq --as clinic.orders trust org add KEY --names 'lab.>'`,
 		RunE: edit(func(all []client.Organisation, args []string) ([]client.Organisation, error) {
-			return addScopes(all, args[0], scopes)
+			return addScopes(a, all, args[0], scopes)
 		}),
 	}
 	add.Flags().StringArrayVar(&scopes, "names", nil, "`SCOPE`: a name, or a prefix followed by > (repeatable)")
@@ -62,7 +63,7 @@ func newTrustOrg(a *cli.App) *cobra.Command {
 		})
 }
 
-func addScopes(all []client.Organisation, text string, scopes []string) ([]client.Organisation, error) {
+func addScopes(a *cli.App, all []client.Organisation, text string, scopes []string) ([]client.Organisation, error) {
 	key, err := parseIdentityKey(text)
 	if err != nil {
 		return nil, fail.Usage("KEY must be 64 hexadecimal digits. The partner prints it with: sealmq org show --key")
@@ -72,6 +73,9 @@ func addScopes(all []client.Organisation, text string, scopes []string) ([]clien
 	}
 	for _, scope := range scopes {
 		if i := slices.IndexFunc(all, func(o client.Organisation) bool { return o.Names == scope }); i >= 0 {
+			if all[i].Key != key {
+				a.Out.Line("the key " + envelope.Fingerprint(all[i].Key) + " no longer signs " + scope)
+			}
 			all[i].Key = key
 		} else {
 			all = append(all, client.Organisation{Names: scope, Key: key, Since: time.Now()})

@@ -35,6 +35,7 @@ import (
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -46,8 +47,9 @@ credentials. Run this command as an operator on the host that has the CAs.
 The kit is encrypted with its own passphrase. Keep it off-site, and never on a node or
 at the destination. The cluster records only a digest of the kit and its creation time.
 
-A kit does not expire. It becomes outdated when the destination or the CAs change, and
-after a restore. "sealmq doctor" and "sealmq backup drill --kit" report an outdated kit.
+A kit does not expire. It becomes outdated when the destination, the CAs or the
+organisation's key change, and after a restore. "sealmq doctor --security" and
+"sealmq backup drill --kit" report an outdated kit.
 With --yes, the command replaces an existing kit in FILE, provided that it is for the
 same cluster and has the same passphrase.`
 
@@ -320,12 +322,25 @@ func askLiving(ctx context.Context, a *cli.App) (s *client.Status, err error) {
 
 // trustsOthers says so if the nodes do not trust exactly these authorities, and returns "" otherwise.
 func trustsOthers(s *client.Status, held []pki.Held) string {
-	return doctor.KitOutdated(doctor.KitDigest(s.Backups.Signer, s.Backups.Destination, livesOf(held)), s)
+	return doctor.KitOutdated(doctor.KitDigest(s.Backups.Signer, s.Backups.Destination, livesOf(held), nil), s, nil)
 }
 
 func kitDigest(kit *backup.Kit) ([32]byte, error) {
-	held, err := local.CAFiles(kit.CA).Authorities(kit.Cluster)
-	return doctor.KitDigest(kit.Signer.String(), kit.Destination, livesOf(held)), err
+	files := local.CAFiles(kit.CA)
+	held, err := files.Authorities(kit.Cluster)
+	return doctor.KitDigest(kit.Signer.String(), kit.Destination, livesOf(held), files.Organisation()), err
+}
+
+// askRules returns what the newest certificate of a service says about its organisation, or nil.
+func askRules(ctx context.Context, a *cli.App) (rules *org.Membership, err error) {
+	err = a.With(ctx, func(ctx context.Context, c *client.Client) error {
+		certificates, err := admin.New(c).Certificates(ctx)
+		if rules = doctor.NewestRules(certificates); errors.Is(err, client.CodeUnsupported) {
+			return nil
+		}
+		return err
+	})
+	return rules, err
 }
 
 // noteKit tells the cluster of a kit that fits it.
@@ -375,6 +390,10 @@ func (o *offsite) askAboutKit(ctx context.Context, a *cli.App, cmd *cobra.Comman
 	if err == nil {
 		now, err = askLiving(ctx, a)
 	}
+	var rules *org.Membership
+	if err == nil {
+		rules, err = askRules(ctx, a)
+	}
 	const hint = "create a new kit on the host that has the CAs: sealmq backup kit --out FILE --yes"
 	switch {
 	case err != nil:
@@ -384,7 +403,7 @@ func (o *offsite) askAboutKit(ctx context.Context, a *cli.App, cmd *cobra.Comman
 		return o.outdatedKit("the cluster has since been restored and has no backups",
 			"configure backups with sealmq backup init, then "+hint)
 	}
-	if because := doctor.KitOutdated(digest, now); because != "" {
+	if because := doctor.KitOutdated(digest, now, rules); because != "" {
 		return o.outdatedKit(because, hint)
 	}
 	if o.asked = true; !cmd.Flags().Changed("expect") {

@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const publishHelp = `Sends a message to every mailbox that matches the pattern TOPIC, and to which you may send.
@@ -71,11 +72,11 @@ func (s *send) publish(ctx context.Context, topic string, text []string, options
 		doc := api.Fanout{Kind: "Published", BodyBytes: len(body), ReceiptTo: s.receiptTo}
 		for _, r := range p.Skipped {
 			why := fail.Explain(r.Err)
-			s.Out.Say("skipped %s: %s", r.Mailbox, why.Message)
+			s.Out.Line("skipped " + r.Mailbox + ": " + why.Message)
 			doc.Skipped = append(doc.Skipped, api.FanoutItem{Mailbox: r.Mailbox, Result: "skipped", Code: why.Code})
 		}
 		if len(p.Recipients) == 0 {
-			return err
+			return fail.Needs(wire.ActionSend, topic, c, err)
 		}
 		return s.printFanout(c, doc, p.Recipients)
 	})

@@ -133,7 +133,7 @@ export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched
 }
 
 /** Decides about a key that the name has never had. */
-function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed }: Vouched): Standing {
+function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed, knownOnly }: Vouched): Standing {
   const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
   const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
   const move = (steps: Pin['former']): Standing => {
@@ -145,8 +145,11 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed }: Vouched):
   // have the time of a pin in seconds.
   if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND)
     return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }])
+  const parent = pin.former.find((f) => c.succeeds(f.key))
+  // The key is not signed, and the organisation may have moved the pin past it.
+  if (heard && parent && knownOnly) return { trust: 'former', replaced: parent.replaced }
   // If one key has two successors, one of them is a thief's, and it may be the one that came first.
-  const forked = heard && pin.former.some((f) => c.succeeds(f.key))
+  const forked = heard && parent !== undefined
   if (forked || (pin.offers.length < OFFERS_MAX && !pin.offers.includes(c.key))) {
     put({
       ...pin,
