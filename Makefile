@@ -67,9 +67,9 @@ test: ## the tests that need only Go, in under four minutes
 	$(TEST) -short $(PLAIN)
 
 test-race: export CGO_ENABLED = 1
-test-race: ## the packages with concurrent code under the race detector; needs a C compiler
+test-race: ## the packages with concurrent code under the race detector; needs a C compiler; SHORT=-short for the tests of make test
 	$(TEST) -p 2 -parallel 4 $(RACE) -short $(filter $(RANDOM:/...=),$(RACED))
-	$(TEST) -p 2 -parallel 4 $(RACE) $(filter-out $(RANDOM:/...=),$(RACED))
+	$(TEST) -p 2 -parallel 4 $(RACE) $(SHORT) $(filter-out $(RANDOM:/...=),$(RACED))
 
 test-full: ## what make test shortens: more seeds, scripts on three nodes, and the most expensive tests; RUN= for some
 	$(TEST) $(if $(RUN),-run '$(RUN)') ./cmd/sealmq ./broker/clustertest ./broker/layout ./client/clienttest ./cmd/internal/sidecar/backend $(RANDOM)
