@@ -102,8 +102,8 @@ func (c *caller) nested() error {
 		return nil
 	}
 	if above := c.server.control.Grants().Above(c.principal); above != "" {
-		return &hinted{refusal(wire.CodePermissionDenied, "%s lies below %s, whose services manage all mailboxes under "+
-			"their own names", c.principal, above), "Create an identity with another name"}
+		return &hinted{refusal(wire.CodePermissionDenied, "%s lies below %s, whose services manage all mailboxes "+
+			"under their own names", c.principal, above), "Create an identity with another name"}
 	}
 	return nil
 }
