@@ -30,6 +30,9 @@ func TestBackupsInABucket(t *testing.T) {
 	store.SetFault(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 		n, mood, bodies := requests.Add(1)%18, mood.Load(), strings.Contains(r.URL.Path, "/bodies")
 		switch {
+		// Later backups may share the bodies of a backup, but never its summary. No other fault may let this through.
+		case mood == "keeps" && r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/summary"):
+			s3test.Refuse(w, r, http.StatusForbidden, "AccessDenied")
 		case n == 0:
 			s3test.Refuse(w, r, http.StatusServiceUnavailable, "SlowDown")
 		case n == 6: // done, and the answer is lost
@@ -38,9 +41,7 @@ func TestBackupsInABucket(t *testing.T) {
 		case n == 12:
 			io.CopyN(io.Discard, r.Body, r.ContentLength/2)
 			panic(http.ErrAbortHandler)
-		case mood == "refuses" && bodies,
-			// Later backups may share the bodies of a backup, but never its summary.
-			mood == "keeps" && r.Method == http.MethodDelete && strings.Contains(r.URL.Path, "/summary"):
+		case mood == "refuses" && bodies:
 			s3test.Refuse(w, r, http.StatusForbidden, "AccessDenied")
 		case mood == "forgets" && bodies:
 			s3test.Refuse(w, r, http.StatusNotFound, "NoSuchKey")
