@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -26,6 +27,7 @@ const (
 type browsePage struct {
 	mailbox string
 	replay  bool
+	follow  bool
 	reader  *reader // nil if the reply has no bodies
 	reply   wire.BrowseReply
 
@@ -105,9 +107,15 @@ func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error)
 	}
 	if b.Message != nil {
 		r := p.readerOf(b.State)
-		err := r.name(ctx, b.Message, b.session, r.c.now())
-		if err != nil {
-			err = r.nameImported(ctx, b.Message, b.session, err)
+		name := func() *Error {
+			if err := r.name(ctx, b.Message, b.session, r.c.now()); err != nil {
+				return r.nameImported(ctx, b.Message, b.session, err)
+			}
+			return nil
+		}
+		err := name()
+		for err != nil && err.Retryable && p.follow && pace.Sleep(ctx, pace.BackoffMost) {
+			err = name() // A follower outlasts an outage of the group that has the signed names.
 		}
 		switch {
 		case err == nil:

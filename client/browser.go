@@ -139,7 +139,7 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
-	page := &browsePage{mailbox: b.box.name, replay: b.replay}
+	page := &browsePage{mailbox: b.box.name, replay: b.replay, follow: b.follow}
 	var err error
 	if page.reader, err = b.locate(ctx); err != nil {
 		return nil, err
