@@ -355,7 +355,7 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	if err != nil {
 		return err
 	}
-	known, err := to.resolving.Do(ctx, next.transport, to.ask)
+	known, err := to.resolving.Fresh(ctx, next.transport, to.ask)
 	if err != nil || known.record == nil { // the mailbox may have been made anew meanwhile
 		return err
 	}
@@ -370,7 +370,7 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	if err != nil {
 		return err
 	}
-	own, err := box.resolving.Do(ctx, c.transport, box.ask)
+	own, err := box.resolving.Fresh(ctx, c.transport, box.ask)
 	if err != nil || !box.owns(own) {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/transport"
@@ -330,4 +331,38 @@ func TestKeysOutlastALostAnswer(t *testing.T) {
 	if got, err := bob.Receive(t.Context(), "box"); len(got) != 1 {
 		t.Error(err)
 	}
+}
+
+// A call must not share the answer to a request that had left before the call began.
+func TestSlowLookupHidesNoNewMailbox(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlowFake(t)
+		alice, bob := f.client(t, "alice"), f.client(t, "bob")
+		var asked atomic.Bool
+		answer, results := make(chan struct{}), make(chan error)
+		f.onRequest(func(r *fakeRequest) (what fault) {
+			if r.t == wire.TypeResolve && !asked.Swap(true) {
+				<-answer
+				what.failure = refuseWith(wire.CodeNotFound)
+			}
+			return what
+		})
+		go alice.DescribeMailbox(t.Context(), "box")
+		synctest.Wait()
+		mustCreate(t, bob, "box")
+		calls := []func() error{
+			func() error { _, err := alice.DescribeMailbox(t.Context(), "box"); return err },
+			func() error { _, err := alice.Send(t.Context(), "box", nil); return err },
+		}
+		for _, call := range calls {
+			go func() { results <- call() }()
+		}
+		synctest.Wait()
+		close(answer)
+		for range calls {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }

@@ -74,8 +74,12 @@ func (b *mailbox) resolve(ctx context.Context, fresh time.Duration) (known *reso
 	if b.holds(known) && b.c.now().Sub(known.at) < fresh {
 		return known, nil
 	}
+	ask := b.resolving.Do
+	if fresh == 0 {
+		ask = b.resolving.Fresh
+	}
 	err = b.c.retry(ctx, func(ctx context.Context) (err error) {
-		known, err = b.resolving.Do(ctx, b.c.transport, b.ask)
+		known, err = ask(ctx, b.c.transport, b.ask)
 		return err
 	})
 	return known, err
@@ -276,7 +280,7 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	known := b.current()
 	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
 		b.c.now().After(known.record.UsableUntil()) || b.c.transport.ClocksFarApart() {
-		fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 		switch {
 		case err == nil:
 			known = fresh

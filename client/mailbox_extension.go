@@ -57,7 +57,7 @@ func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolve
 	if err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil {
 		return known, err
 	}

@@ -328,7 +328,7 @@ func (b *mailbox) takeBack(ctx context.Context, known *resolved) error {
 // reclaim publishes a key record of this identity in place of another identity's. It returns false if there is no
 // reason to.
 func (b *mailbox) reclaim(ctx context.Context) (bool, error) {
-	known, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	known, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil || known.record == nil || known.owner != b.c.Principal() {
 		return false, err
 	}

@@ -53,7 +53,7 @@ func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
 }
 
 func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
-	known, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	known, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	}
 	if ring.PublishedAfter(known.version) {
 		// Either another keeper has just published a record, or the cluster has lost one.
-		if fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask); err != nil || fresh.version != known.version {
+		if fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask); err != nil || fresh.version != known.version {
 			return fresh, err
 		}
 	}
@@ -149,7 +149,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		return plan.generate(k)
 	})
 	if errors.Is(err, errOtherKeeper) {
-		if known, err = b.resolving.Do(ctx, b.c.transport, b.ask); err == nil {
+		if known, err = b.resolving.Fresh(ctx, b.c.transport, b.ask); err == nil {
 			_, err = b.lookRing(ctx, known) // senders may be using the other's keys already
 		}
 		return known, err
@@ -232,7 +232,7 @@ func (b *mailbox) publish(ctx context.Context, known *resolved, record *envelope
 	if err != nil && !errs.Is(err, CodePreconditionFailed) {
 		return nil, err
 	}
-	fresh, asked := b.resolving.Do(ctx, b.c.transport, b.ask)
+	fresh, asked := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	switch {
 	case asked != nil:
 		return nil, asked
@@ -492,7 +492,7 @@ func (b *mailbox) renewTTL(ctx context.Context, known *resolved) (*resolved, err
 	if err := b.set(ctx, known.ref.ID, []Setting{LifeSetting(ttl)}); err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil {
 		return known, err
 	}

@@ -94,7 +94,7 @@ func (b *mailbox) renewSignatures(ctx context.Context, known *resolved) (*resolv
 	if err := b.set(ctx, known.ref.ID, []Setting{SignedReceiptsSetting(true)}); err != nil {
 		return known, err
 	}
-	fresh, err := b.resolving.Do(ctx, b.c.transport, b.ask)
+	fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil {
 		return known, err
 	}

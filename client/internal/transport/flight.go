@@ -21,11 +21,34 @@ type flying[T any] struct {
 }
 
 // Do returns the result of the work that is under way, or begins it. The work ends when the client is closed, or after
-// FlightTimeout.
+// FlightTimeout. If work that was under way finds no mailbox or no key, Do repeats it: the caller may know that they
+// have been created since.
 func (f *Flight[T]) Do(ctx context.Context, t *Transport, work func(context.Context) (T, error)) (T, error) {
+	w, joined := f.join(t, work)
+	value, err := w.wait(ctx)
+	if joined && (errs.Is(err, errs.CodeNotFound) || errs.Is(err, errs.CodeNoKey)) {
+		w, _ = f.join(t, work)
+		return w.wait(ctx)
+	}
+	return value, err
+}
+
+// Fresh is like Do, but returns only the result of work that begins after the call. That result reflects all changes
+// that the caller has made or seen.
+func (f *Flight[T]) Fresh(ctx context.Context, t *Transport, work func(context.Context) (T, error)) (T, error) {
+	w, joined := f.join(t, work)
+	if value, err := w.wait(ctx); !joined || ctx.Err() != nil {
+		return value, err
+	}
+	w, _ = f.join(t, work)
+	return w.wait(ctx)
+}
+
+// join returns the work that is under way, or begins it.
+func (f *Flight[T]) join(t *Transport, work func(context.Context) (T, error)) (w *flying[T], joined bool) {
 	f.mu.Lock()
-	w := f.now
-	if w == nil {
+	w = f.now
+	if joined = w != nil; !joined {
 		w = &flying[T]{done: make(chan struct{})}
 		f.now = w
 		f.mu.Unlock()
@@ -36,6 +59,10 @@ func (f *Flight[T]) Do(ctx context.Context, t *Transport, work func(context.Cont
 	} else {
 		f.mu.Unlock()
 	}
+	return w, joined
+}
+
+func (w *flying[T]) wait(ctx context.Context) (T, error) {
 	select {
 	case <-w.done:
 		return w.value, w.err
