@@ -305,7 +305,7 @@ func printedForms(b []byte) map[string]string {
 	return map[string]string{
 		"raw": string(b), "hex": hex.EncodeToString(b), "HEX": strings.ToUpper(hex.EncodeToString(b)),
 		"decimals": trim(fmt.Sprint(b)), "octals": trim(fmt.Sprintf("%o", b)), "bits": trim(fmt.Sprintf("%b", b)),
-		"source":              fmt.Sprintf("%#x, %#x, %#x", b[0], b[1], b[2]),
+		"source":              trim(strings.TrimPrefix(fmt.Sprintf("%#v", b), "[]byte")),
 		"base64":              base64.StdEncoding.EncodeToString(b)[:10],
 		"little-endian words": fmt.Sprint(binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])),
 		"big-endian words":    fmt.Sprint(binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])),
