@@ -81,6 +81,11 @@ test-tools: ## the tests that need root, systemd, curl, jq, HAProxy or promtool
 test-js: client/typescript/node_modules/.package-lock.json ## the Node.js client and its package; needs Node.js 20.19 or later
 	cd client/typescript && npm test && npm run test:package
 
+conformance: build client/typescript/node_modules/.package-lock.json ## one suite against the Go client, the Node.js client and the sidecar; DRIVER= adds a client; RUN= for some cases
+	cd client/typescript && npx tsc
+	$(GO) run ./client/conformance $(if $(RUN),-run '$(RUN)',$(if $(DRIVER),,-table docs/reference/clients.md $(if $(UPDATE),-update))) \
+	  'node client/typescript/test/driver.js' $(if $(DRIVER),'$(DRIVER)')
+
 %/node_modules/.package-lock.json: %/package-lock.json
 	cd $* && npm ci --include=dev --ignore-scripts
 
@@ -172,5 +177,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js interop interop-python browser check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

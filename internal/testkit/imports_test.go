@@ -200,6 +200,12 @@ var arrows = map[string][]string{
 	"internal/doctor": {"client", "internal/pki", "internal/process", "internal/human"},
 	"internal/human":  {},
 
+	"client/conformance": {"client/conformance/internal/godriver", "client/conformance/internal/httpdriver"},
+
+	"client/conformance/internal/godriver":   {"client/conformance/internal/protocol", "client"},
+	"client/conformance/internal/httpdriver": {"client/conformance/internal/protocol"},
+	"client/conformance/internal/protocol":   {},
+
 	"client/examples/exchange": {"client"},
 	"client/examples/inbox":    {"client"},
 	"client/examples/jobqueue": {"client"},
@@ -252,11 +258,11 @@ var owners = []struct {
 	{"crypto/tls", []string{"internal/pki", "client", "client/internal/transport", "client/internal/fixture", "broker",
 		"broker/server", "internal/local", "internal/renewal", "internal/sim/workload",
 		"bench", "internal/backup/destination", "cmd/internal/sidecar", "cmd/internal/sidecar/push",
-		"cmd/internal/web", "cmd/internal/web/issuer"}},
+		"cmd/internal/web", "cmd/internal/web/issuer", "client/conformance/internal/godriver"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
 		"internal/backup/destination", "internal/sim/workload", "cmd/internal/sidecar/push",
-		"cmd/internal/web/issuer", "cmd/internal/web/login", "internal/org"}},
+		"cmd/internal/web/issuer", "cmd/internal/web/login", "internal/org", "client/conformance/internal/godriver"}},
 	{"github.com/corazawaf", []string{"cmd/internal/firewall"}},
 	{"github.com/go-webauthn", []string{"cmd/internal/web/passkey"}},
 	{"github.com/coreos/go-oidc", []string{"cmd/internal/web/provider"}},

@@ -1,0 +1,282 @@
+// Package httpdriver lets the conformance suite operate a sidecar through its HTTP API.
+package httpdriver
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/client/conformance/internal/protocol"
+)
+
+type (
+	request = protocol.Request
+	object  = protocol.Object
+)
+
+var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
+	"compress", "fanout", "request", "work", "replay", "dead_letters", "scheduled", "receipts", "renew_keys", "admin",
+	"labels", "without_files",
+}}
+
+type driver struct {
+	program, tokenFile string
+	client             http.Client
+	sidecar            *exec.Cmd
+	url, token         string
+}
+
+// Serve answers requests until in ends. program is the path of sealmq.
+func Serve(program string, in io.Reader, out io.Writer) error {
+	dir, err := os.MkdirTemp("", "sealmq-token-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	d := &driver{program: program, tokenFile: filepath.Join(dir, "token")}
+	d.client.Transport = &http.Transport{} // without a proxy
+	defer d.stop()
+	return protocol.Operations{
+		"hello": func(*request) (any, error) { return hello, nil }, "connect": d.connect, "health": d.health,
+		"ensure": d.ensure, "show": d.show, "send": d.send, "reply": d.send, "publish": d.publish, "receive": d.receive,
+		"ack": d.settle, "nack": d.settle, "extend": d.settle, "peek": d.peek,
+	}.Serve(in, out)
+}
+
+func (d *driver) stop() {
+	if d.sidecar != nil {
+		d.sidecar.Process.Kill()
+		d.sidecar.Wait()
+		d.sidecar = nil
+	}
+}
+
+var sidecarURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
+
+// connect starts a sidecar, which never waits for the cluster.
+func (d *driver) connect(r *request) (any, error) {
+	d.stop()
+	sidecar := exec.Command(d.program, "--context", r.Context, "--as", r.As, "sidecar", "--token-file", d.tokenFile,
+		"--listen", "127.0.0.1:0", "--timeout", "10m")
+	sidecar.Stderr = os.Stderr
+	output, err := sidecar.StdoutPipe()
+	if err = errors.Join(err, sidecar.Start()); err != nil {
+		return nil, err
+	}
+	d.sidecar = sidecar
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if d.url = sidecarURL.FindString(lines.Text()); d.url != "" {
+			token, err := os.ReadFile(d.tokenFile)
+			d.token, _, _ = strings.Cut(string(token), "\n")
+			return nil, err
+		}
+	}
+	return nil, errors.New("the sidecar has ended")
+}
+
+// do makes a request, and decodes the answer into result. A *[]byte gets the body as it is.
+func (d *driver) do(method, path string, header http.Header, body io.Reader, result any) (status int, _ error) {
+	req, err := http.NewRequest(method, d.url+path, body)
+	if err != nil {
+		return 0, err
+	}
+	if header != nil {
+		req.Header = header
+	}
+	req.Header.Set("Authorization", "Bearer "+d.token)
+	answer, err := d.client.Do(req)
+	if err != nil {
+		return 0, err
+	}
+	defer answer.Body.Close()
+	b, err := io.ReadAll(answer.Body)
+	raw, isRaw := result.(*[]byte)
+	switch problem := new(protocol.Error); {
+	case err != nil:
+	case answer.StatusCode >= http.StatusBadRequest:
+		err = cmp.Or(json.Unmarshal(b, problem), error(problem))
+	case isRaw:
+		*raw = b
+	default:
+		err = json.Unmarshal(b, result)
+	}
+	return answer.StatusCode, err
+}
+
+func (d *driver) doJSON(method, path string, body object, result any) (status int, _ error) {
+	b, err := json.Marshal(body)
+	if err != nil {
+		return 0, err
+	}
+	return d.do(method, path, http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(b), result)
+}
+
+func mailboxPath(r *request) string { return "/v1/mailboxes/" + url.PathEscape(r.Mailbox) }
+
+// number returns the text of a number with a unit, or "" for 0.
+func number[N int | int64 | uint64](n N, unit string) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprint(n, unit)
+}
+
+// given returns the values that are not empty.
+func given(values map[string]string) object {
+	o := object{}
+	for name, value := range values {
+		if value != "" {
+			o[name] = value
+		}
+	}
+	return o
+}
+
+func query(values map[string]string) string {
+	q := url.Values{}
+	for name, value := range given(values) {
+		q.Set(name, value.(string))
+	}
+	return "?" + q.Encode()
+}
+
+func (d *driver) health(*request) (any, error) {
+	status, err := d.do(http.MethodGet, "/readyz", nil, nil, new([]byte))
+	if status == http.StatusServiceUnavailable {
+		err = nil
+	}
+	return object{"ok": status == http.StatusOK}, err
+}
+
+func (d *driver) ensure(r *request) (any, error) {
+	s := r.Settings
+	settings := given(map[string]string{"lease": number(s.Lease, "ms"), "failures": number(s.Failures, ""),
+		"opens": strings.Join(s.Opens, ","), "order": s.Order, "keep": number(s.Keep, "ms"), "receipts": s.Receipts})
+	status, err := d.doJSON(http.MethodPut, mailboxPath(r), object{"settings": settings, "signed": r.Signed}, &object{})
+	return object{"created": status == http.StatusCreated}, err
+}
+
+func (d *driver) show(r *request) (any, error) {
+	var m object
+	if _, err := d.do(http.MethodGet, mailboxPath(r), nil, nil, &m); err != nil {
+		return nil, err
+	}
+	settings, _ := m["settings"].(object)
+	lease, err := time.ParseDuration(fmt.Sprint(settings["lease"]))
+	m["lease"] = lease.Milliseconds()
+	return m, err
+}
+
+func sendHeader(r *request) http.Header {
+	h := http.Header{}
+	for name, value := range given(map[string]string{
+		"Content-Type": r.ContentType, "Idempotency-Key": r.Key, "Sealmq-Delay": number(r.Delay, "ms"),
+		"Sealmq-TTL": number(r.TTL, "ms"), "Sealmq-Order-Key": r.OrderKey, "Sealmq-Priority": r.Priority,
+		"Sealmq-Reply-To": r.ReplyTo, "Sealmq-Correlation": r.Correlation, "Sealmq-Owner": strings.Join(r.Owners, ","),
+	}) {
+		h.Set(name, value.(string))
+	}
+	for name, value := range r.Headers {
+		h.Add("Sealmq-Header", name+"="+url.PathEscape(value))
+	}
+	return h
+}
+
+func (d *driver) send(r *request) (any, error) {
+	path, body := mailboxPath(r)+"/messages", io.Reader(bytes.NewReader(r.Body))
+	if r.Op == "reply" {
+		path = "/v1/messages/" + r.Ref + "/reply"
+	}
+	if r.Stream {
+		body = io.MultiReader(body) // this hides the length, so that the request is chunked
+	}
+	var sent object
+	_, err := d.do(http.MethodPost, path, sendHeader(r), body, &sent)
+	return sent, err
+}
+
+func (d *driver) publish(r *request) (any, error) {
+	var p struct{ Items, Skipped []object }
+	path := "/v1/topics/" + url.PathEscape(r.Mailbox) + "/messages"
+	_, err := d.do(http.MethodPost, path, sendHeader(r), bytes.NewReader(r.Body), &p)
+	for _, item := range append(p.Items, p.Skipped...) {
+		item["code"] = "ok"
+		if problem, failed := item["error"].(object); failed {
+			item["code"] = problem["code"]
+		}
+	}
+	return object{"recipients": p.Items, "skipped": p.Skipped}, err
+}
+
+func (d *driver) receive(r *request) (any, error) {
+	all := []object{}
+	for first := true; first || len(all) < r.Count; first = false {
+		var list struct{ Items []object }
+		q := query(map[string]string{"max": number(r.Count-len(all), ""), "wait": number(min(r.Count, 1), "s"),
+			"lease": number(r.Lease, "ms"), "per_key": number(r.PerKey, "")})
+		if _, err := d.do(http.MethodPost, mailboxPath(r)+"/receive"+q, nil, nil, &list); err != nil {
+			return nil, err
+		}
+		for _, m := range list.Items {
+			path, large := m["body_url"].(string)
+			m["ref"], m["large"], m["signed"] = m["handle"], large, m["signed"] == true
+			if m["priority"] == nil {
+				m["priority"] = "normal"
+			}
+			if body := new([]byte); large {
+				if _, err := d.do(http.MethodGet, path, nil, nil, body); err != nil {
+					return nil, err
+				}
+				m["body"] = body
+			}
+			all = append(all, m)
+		}
+	}
+	return all, nil
+}
+
+func (d *driver) settle(r *request) (any, error) {
+	body := given(map[string]string{"lease": number(r.Lease, "ms"), "delay": number(r.Delay, "ms"), "reason": r.Reason})
+	if body["handles"] = []string{r.Ref}; r.Kind != "" && r.Kind != "retry" {
+		body[r.Kind] = true
+	}
+	status, err := d.doJSON(http.MethodPost, "/v1/"+r.Op, body, &object{})
+	if err == nil && status != http.StatusOK {
+		err = errors.New("the status is " + strconv.Itoa(status))
+	}
+	return nil, err
+}
+
+func (d *driver) peek(r *request) (any, error) {
+	var list struct {
+		Items []struct {
+			Seq, State string
+			Failures   int
+			Body       []byte
+			StoredAt   time.Time             `json:"stored_at"`
+			ExpiresAt  time.Time             `json:"expires_at"`
+			LastError  struct{ Text string } `json:"last_error"`
+		}
+	}
+	q := query(map[string]string{"state": strings.Join(r.States, ","), "max": "100"})
+	_, err := d.do(http.MethodGet, mailboxPath(r)+"/messages"+q, nil, nil, &list)
+	all := []object{}
+	for _, m := range list.Items {
+		all = append(all, object{"seq": m.Seq, "state": m.State, "failures": m.Failures, "body": m.Body,
+			"ttl": m.ExpiresAt.Sub(m.StoredAt).Milliseconds(), "last_error": m.LastError.Text})
+	}
+	return all, err
+}
