@@ -7,6 +7,7 @@ import { after, test } from 'node:test'
 import { PositionGoneError } from 'sealmq'
 import { SendSession } from 'sealmq/envelope'
 import { hashOrderKey } from 'sealmq/wire'
+import { Connection } from '../dist/client/conn/connection.js'
 import { Cluster, counts, next, range, take, until } from './cluster.js'
 
 const cluster = await Cluster.start()
@@ -36,12 +37,12 @@ test('every setting means the same as in Go', async () => {
     ...{ ttl: 31 * DAY, lease: 2000, failures: 3, maxMessages: 4, maxBytes: 5000, overflow: 'drop-oldest' },
     ...{ pause: 'receive', backoff: 6000, backoffMax: 7000, dedupWindow: HOUR, deadKeep: DAY, keys: 'local' },
     ...{ targetAge: 8000, opens: ['compressed', 'shared'], order: 'strict', onDead: 'continue', keep: 2 * HOUR },
-    ...{ keepMessages: 9, keepBytes: 10_000, audit: 'access', keysLast: 'ttl' },
+    ...{ keepMessages: 9, keepBytes: 10_000, receipts: 'signed', audit: 'access', keysLast: 'ttl' },
   }
   const words =
     'ttl=31d lease=2s failures=3 max-messages=4 max-bytes=5000 overflow=drop-oldest pause=receive backoff=6s ' +
     'backoff-max=7s dedup-window=1h dead-keep=1d keys=local target-age=8s opens=compressed,shared order=strict ' +
-    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 audit=access keys-last=ttl'
+    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 receipts=signed audit=access keys-last=ttl'
   await cluster.go(`--as bob mailbox create by-go --set ${words.replaceAll(' ', ' --set ')}`)
   const box = await mailbox(settings)
   for (const name of ['by-go', box]) assert.deepEqual((await bob.showMailbox(name)).settings, settings)
@@ -243,4 +244,49 @@ test('a replay follows through an outage, pins new senders, and ends quietly', a
   stop.abort()
   await reader.close()
   assert.deepEqual([(await waiting).done, await endless], [true, []])
+})
+
+test('mailboxes are listed, purged and deleted', async () => {
+  for (const name of ['list.a', 'list.b.c', 'listless']) await bob.ensureMailbox(name)
+  const listed = async (...args) => (await all(bob.mailboxes(...args))).map((box) => box.name)
+  assert.deepEqual([await listed('list.>'), await listed('list.*')], [['list.a', 'list.b.c'], ['list.a']])
+  assert.ok((await listed()).includes('listless'))
+  await assert.rejects(listed('a..b'), { code: 'bad_request' })
+
+  await Promise.all([ann.send('list.a', 'now'), ann.send('list.a', 'later', { delay: HOUR })])
+  await assert.rejects(bob.purgeMailbox('list.a', { states: ['old'] }), { code: 'bad_request' })
+  assert.equal(JSON.stringify(await bob.purgeMailbox('list.a', { states: ['delayed'] })), '{"removed":"1"}')
+  assert.deepEqual(await counts(bob, 'list.a'), { ready: 1 })
+  assert.deepEqual([await bob.purgeMailbox('list.a'), await counts(bob, 'list.a')], [{ removed: 1n }, {}])
+
+  // The former owner can send to whoever creates the mailbox next.
+  await bob.deleteMailbox('list.a')
+  await assert.rejects(bob.deleteMailbox('list.a'), { code: 'not_found' })
+  const cat = await cluster.client('cat')
+  await cat.ensureMailbox('list.a')
+  await bob.send('list.a', 'to the new owner')
+  assert.deepEqual(await take(cat, 'list.a'), ['to the new owner'])
+})
+
+test('renewKeys opens mailboxes again whose keys have expired', async (t) => {
+  const dan = await cluster.client('dan')
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 31 * DAY })
+  for (const name of ['away.a', 'away.b']) await dan.ensureMailbox(name)
+  t.mock.timers.reset()
+  await dan.ensureMailbox('away.c')
+  await assert.rejects(ann.send('away.a', 'x'), { code: 'no_key' })
+  assert.deepEqual(await dan.renewKeys('away.a'), [{ mailbox: 'away.a' }])
+  await ann.send('away.a', 'x')
+  await assert.rejects(ann.send('away.b', 'x'), { code: 'no_key' })
+
+  const { request } = Connection.prototype
+  const refusing = t.mock.method(Connection.prototype, 'request', function (name, fields) {
+    return name === 'key_record_publish' ? Promise.reject(new Error('refused')) : request.call(this, name, fields)
+  })
+  const results = async () => (await dan.renewKeys('away.*')).map(({ mailbox, error }) => `${mailbox} ${error?.code}`)
+  assert.deepEqual(await results(), ['away.a undefined', 'away.b internal', 'away.c undefined'])
+  refusing.mock.restore()
+  assert.equal((await results())[1], 'away.b undefined')
+  await ann.send('away.b', 'x')
+  await assert.rejects(dan.renewKeys(7), { code: 'bad_request' })
 })

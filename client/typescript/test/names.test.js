@@ -6,6 +6,7 @@ import { after, test } from 'node:test'
 import { PublishError } from 'sealmq'
 import { Connection } from '../dist/client/conn/connection.js'
 import { Credentials } from '../dist/client/conn/credentials.js'
+import { pemFile } from '../dist/client/conn/pem.js'
 import { renewKeys } from '../dist/client/keys/renewal.js'
 import { Mailbox } from '../dist/client/mailbox.js'
 import { verdictOf } from '../dist/client/org/statement.js'
@@ -161,7 +162,9 @@ test('with keysLast, senders use keys that are older than 30 days, and the owner
   await away.setMailbox('away.long', { ttl: 120 * DAY })
   assert.equal(await days(), 80)
   const due = []
-  await renewKeys(resolves.calls[0].this.core, 'away.*', t.signal, (name) => ({ keepNow: async () => due.push(name) }))
+  const keeperOf = (name) => ({ renew: async () => due.push(name) })
+  for await (const { error } of renewKeys(resolves.calls[0].this.core, 'away.*', t.signal, keeperOf))
+    assert.ifError(error)
   assert.deepEqual(due, ['away.short'])
   assert.deepEqual(await take(away, 'away.long', 2), ['from Node.js', 'go'])
   assert.equal(await days(), 120)
@@ -246,7 +249,7 @@ test('a renewal may not loosen the rules, or name a key that the present one has
   await go('id new dan --lifetime 10d', 'loose')
   for (const to of ['e/id/dan', 'dan']) copy('loose/id/dan', to)
 
-  const credentials = new Credentials(cluster.path('e/client-ca.crt'), cluster.path('dan'))
+  const credentials = Credentials.inDirectory(pemFile(cluster.path('e/client-ca.crt')), cluster.path('dan'))
   const renew = async (days, dir = 'e') => {
     await go(`renew dan --offline --lifetime ${days}d`, dir)
     return credentials.renew(new X509Certificate(readFileSync(cluster.path(`${dir}/id/dan/client.crt`))).raw)

@@ -19,12 +19,15 @@ const env = {
   SEALMQ_CONTEXT,
 }
 
-async function install(what) {
+/** `inside` is the directory of the client within the installed package. */
+async function install(what, inside) {
   const cwd = scratch()
   const command = async (...words) => (await run(words[0], words.slice(1), { cwd, env })).stdout
   writeFileSync(join(cwd, 'package.json'), '{ "type": "module" }')
   await command('npm', 'install', '--no-audit', what)
-  cpSync(join(here, 'examples'), cwd, { recursive: true })
+  const installed = join(cwd, 'node_modules/sealmq', inside)
+  assert.match(readFileSync(join(installed, 'README.md'), 'utf8'), /^# SealMQ for JavaScript/)
+  cpSync(join(installed, 'examples'), cwd, { recursive: true })
   assert.equal(await command('node', 'hello.js'), 'you says hello\n')
   const parts = ['', '/wire', '/envelope', '/testing']
   writeFileSync(join(cwd, 'old.cjs'), parts.map((part) => `require('sealmq${part}')\n`).join(''))
@@ -40,6 +43,8 @@ async function install(what) {
   }
   writeFileSync(join(cwd, 'tsconfig.json'), JSON.stringify({ compilerOptions }))
   await command(join(here, 'node_modules/.bin/tsc'))
+  cpSync(join(cwd, 'wrong.ts'), join(cwd, 'wrong.cts'))
+  await command(join(here, 'node_modules/.bin/tsc'), '--module', 'node16')
   return cwd
 }
 
@@ -79,11 +84,11 @@ async function bundle(cwd) {
 test('from npm pack, and bundled', async () => {
   const dir = scratch()
   const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', dir], { cwd: here, env })
-  await bundle(await install(join(dir, stdout.trim())))
+  await bundle(await install(join(dir, stdout.trim()), ''))
 })
 
 test('from a git URL, as in docs/start/nodejs.md', async () => {
-  await followPage(await install(`git+${pathToFileURL(source(''))}`))
+  await followPage(await install(`git+${pathToFileURL(source(''))}`, 'client/typescript'))
 })
 
 test('both manifests agree, and the lock file names no registry', () => {
@@ -91,5 +96,6 @@ test('both manifests agree, and the lock file names no registry', () => {
   const top = JSON.parse(read('package.json').replaceAll('./client/typescript/', './'))
   const own = JSON.parse(read('client/typescript/package.json'))
   for (const key of ['name', 'version', 'engines', 'exports', 'dependencies']) assert.deepEqual(top[key], own[key])
-  assert.doesNotMatch(read('client/typescript/package-lock.json'), /"resolved"/)
+  for (const dir of ['.', 'bench'])
+    assert.doesNotMatch(read(`client/typescript/${dir}/package-lock.json`), /"resolved"/)
 })

@@ -116,6 +116,15 @@ test('names, with a new process for each step', async () => {
     assert.match(await ask(openPins(dir), rule, c), want)
 })
 
+test('an unsigned key that the organisation has skipped is a former key, and blocks nothing', () => {
+  const all = new Pinned()
+  all.pins.set('bob', { ...claim([3]).first(), former: [{ key: claim([1]).key, replaced: 60_000 }] })
+  const changes = []
+  assert.deepEqual(judge(all, changes, claim([1, 2]), { knownOnly: true }), { trust: 'former', replaced: 60_000 })
+  assert.deepEqual(changes, [])
+  assert.throws(() => judge(all, changes, claim([1, 2])), /is blocked/)
+})
+
 test('owners of new mailboxes', () => {
   const all = new Pinned()
   all.setOwner('bob.in', 'bob')
@@ -143,15 +152,10 @@ test('appended pins survive the process, and a torn one hides none that follow',
   assert.equal(await openPins(dir).decide((all) => all.pins.size), 19)
 })
 
-test('read-only pins hold for the process; a full disk or a missing lock pins nothing', async (t) => {
+test('read-only pins hold for the process; a full disk pins nothing', async (t) => {
   let code = 'ENOSPC'
   const events = []
   const pins = openPins(scratch(), (event) => events.push(event))
-  const { PATH } = process.env
-  process.env.PATH = scratch()
-  if (process.platform === 'linux')
-    assert.match(await ask(pins, meet, claim([3])), /^config.*Install the program flock/)
-  process.env.PATH = PATH
   t.mock.method(fs.promises, 'rename', () => Promise.reject(Object.assign(new Error(code), { code })))
   syncBuiltinESMExports()
   t.after(() => {

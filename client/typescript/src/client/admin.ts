@@ -2,15 +2,35 @@
 import { randomBytes } from 'node:crypto'
 import { LIFE_MAX, POLICY, USUAL_LIFE } from '../envelope/index.js'
 import { hex } from '../internal/bytes.js'
-import { type Fields, KEYS, OPTION, type Option, option, SETTING_KEYS, SETTING_LIFE } from '../wire/index.js'
+import {
+  BATCH_MAX,
+  type Fields,
+  isPattern,
+  KEYS,
+  matches,
+  OPTION,
+  type Option,
+  option,
+  SETTING_KEYS,
+  SETTING_LIFE,
+} from '../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, retry } from './conn/retry.js'
 import { call, locate } from './call.js'
-import { asError, fromCode, lacking, only, SealMQError, usual } from './error.js'
+import type { Core } from './core.js'
+import { asError, badPattern, fromCode, isCode, lacking, only, SealMQError, usual } from './error.js'
 import { withJSON } from './json.js'
+import { noKeyStore } from './keys/copies.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './keys/extension.js'
 import type { Keeper } from './keys/keeper.js'
 import type { Mailbox } from './mailbox.js'
-import { decodeSettings, encodeSettings, type MailboxSettings, readSettings, type Setting } from './settings.js'
+import {
+  decodeSettings,
+  encodeSettings,
+  type MailboxSettings,
+  readSettings,
+  type Setting,
+  signsReceipts,
+} from './settings.js'
 
 export interface CreateOptions extends CallOptions {
   /** Requires senders to sign each message, so that even the mailbox's own keys cannot forge one. */
@@ -50,6 +70,8 @@ async function apply(keeper: Keeper, id: Buffer, settings: Setting[]): Promise<v
   const extension = await keeper.extensionFor(settings)
   const options: Option[] = []
   if (ttl) options.push({ tag: OPTION.mailbox_set.life, value: await keeper.signTtl(Number(ttl.value)) })
+  if (settings.some(signsReceipts))
+    options.push({ tag: OPTION.mailbox_set.consent, value: await keeper.signConsent(id) })
   if (extension) options.push({ tag: OPTION.mailbox_set.extension, value: extension })
   if (extension && !settings.some(extendsKeys)) settings = [...settings, EXTEND_KEYS].sort(byNumber)
   await box.core.routes.ask(box, 'mailbox_set', { name: box.name, id, settings, options })
@@ -85,6 +107,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
       `That service needs a grant: sealmq grant add NAME manage ${box.name}`
     throw new SealMQError('permission_denied', detail, { hint })
   }
+  if (options.settings?.keys === 'local' && !box.core.keyStore) throw noKeyStore()
   const extending = wanted.some(extendsKeys)
   const ttl = options.settings?.ttl
   if (extending && ttl !== undefined) extensionFor(ttl)
@@ -111,8 +134,9 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     if (!box.owns(known)) throw usual('exists', 'another identity created the keys of the mailbox')
     if (options.signed && !((known.record?.policy ?? 0) & POLICY.signed))
       throw usual('exists', 'the mailbox does not require signatures')
-    // That the keys are extended is only the nodes' word, until an extension shows it.
-    const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : extendsKeys(s) && !known.extends))
+    // That keys are extended or receipts are signed is only the nodes' word, until the owner's signature shows it.
+    const unproven = (s: Setting) => (extendsKeys(s) && !known.extends) || (signsReceipts(s) && !known.consent)
+    const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : unproven(s)))
     await apply(keeper, info.id, late)
     await placeKeys(keeper, late)
     return { created: known.ref.id.equals(item.id) }
@@ -126,8 +150,39 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
 
 export async function showMailbox(box: Mailbox, options: CallOptions): Promise<MailboxInfo> {
   const show = () => box.core.routes.ask(box, 'mailbox_show', { name: box.name })
-  const info = await call(box, options, 'asks', 'stat', show)
+  return infoOf(await call(box, options, 'asks', 'stat', show))
+}
+
+function infoOf(info: Fields<'mailbox_info'>): MailboxInfo {
   const { name, owner, ready, leased, parked: delayed, dead, bytes } = info
   const settings = decodeSettings(settingsOf(info))
   return withJSON({ name, id: hex(info.id), owner, ready, leased, delayed, dead, bytes, settings })
+}
+
+export async function* listMailboxes(core: Core, pattern: string, o: CallOptions): AsyncGenerator<MailboxInfo, void> {
+  only(o, CALL_OPTIONS)
+  if (typeof pattern !== 'string' || !isPattern(pattern)) throw badPattern()
+  const list = { prefix: pattern.split(/[*>]/)[0], after: '', limit: BATCH_MAX, group: 0 }
+  for (;;) {
+    const { items, next } = await retry(core.life, o, 'asks', () => core.routes.ask({ slot: 0 }, 'mailbox_list', list))
+    yield* items.filter(({ name }) => matches(pattern, name)).map(infoOf)
+    if (next <= list.after) return
+    list.after = next
+  }
+}
+
+export async function deleteMailbox(keeper: Keeper, options: CallOptions): Promise<void> {
+  const { box } = keeper
+  const { id } = await call(box, options, 'asks', 'manage', () => locate(box))
+  const remove = () => box.core.routes.ask(box, 'mailbox_delete', { name: box.name, id })
+  try {
+    await call(box, options, 'changes', 'manage', remove)
+  } catch (e) {
+    // After an attempt whose reply was lost, the mailbox is missing because that attempt has deleted it.
+    if (asError(e).outcome !== 'unknown' || !isCode(e, 'not_found', 'mailbox_gone')) throw e
+  } finally {
+    box.outdate()
+    keeper.forget()
+  }
+  await box.unpin().catch((e) => box.core.emit('warning', asError(e)))
 }

@@ -1,32 +1,37 @@
 import { randomBytes } from 'node:crypto'
 import { EventEmitter } from 'node:events'
-import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { OPTION, option } from '../wire/index.js'
-import { type CreateOptions, ensureMailbox, type MailboxInfo, setMailbox, showMailbox } from './admin.js'
+import { SignedReceipt } from '../envelope/index.js'
+import {
+  type CreateOptions,
+  deleteMailbox,
+  ensureMailbox,
+  listMailboxes,
+  type MailboxInfo,
+  setMailbox,
+  showMailbox,
+} from './admin.js'
 import type { Seq } from './call.js'
 import { SESSION_WINDOW } from './conn/connection.js'
-import { Credentials } from './conn/credentials.js'
-import { Nodes } from './conn/nodes.js'
+import { type Health, HealthChecks } from './conn/health.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf, retry } from './conn/retry.js'
-import { Routes } from './conn/routes.js'
 import type { Core } from './core.js'
 import { amended, asError, closed, inRange, only, SealMQError, unreachable, usual } from './error.js'
 import type { Notices } from './events.js'
-import { defaultContext, identityDir, readContext, readIdentity } from './files/context.js'
-import { SavedNodes } from './files/nodes.js'
-import { KeyStore } from './keys/store.js'
+import { type Renewal, renewKeys } from './keys/renewal.js'
 import { Mailbox } from './mailbox.js'
-import { Directory } from './org/directory.js'
-import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
 import * as parked from './parked.js'
-import { Claim } from './pins/names.js'
+import { TrustStore } from './pins/admin.js'
 import type { Expected } from './pins/owners.js'
-import { Pins } from './pins/store.js'
+import { type PurgeOptions, purge } from './purge.js'
+import { Receipts, signsReceipts, updateReceipt } from './receipts/reader.js'
+import type { Receipt } from './receipts/receipt.js'
+import { Signer } from './receipts/signer.js'
+import { ReceiptTracker, type TrackerOptions } from './receipts/tracker.js'
 import { Recent } from './recent.js'
 import { Answers, checkRequest, type RequestOptions } from './recv/answers.js'
 import { Browser, type PeekOptions, type ReplayOptions } from './recv/browser.js'
-import { Inbox, type Receiving } from './recv/inbox.js'
+import { Inbox, type Kind, MESSAGES, type Receiving } from './recv/inbox.js'
 import type { Message } from './recv/message.js'
 import { checkPattern, hasWildcard } from './recv/pattern.js'
 import { receive, type ReceiveOptions } from './recv/pull.js'
@@ -34,7 +39,7 @@ import { Settler } from './recv/settler.js'
 import type { StoredMessage } from './recv/stored.js'
 import { SUBSCRIBE_OPTIONS, type SubscribeOptions, Subscription } from './recv/subscription.js'
 import { Suspects } from './recv/suspects.js'
-import { type Handler, stopTimes, work, type WorkOptions } from './recv/work.js'
+import { type Handler, type Settleable, stopTimes, work, type WorkOptions } from './recv/work.js'
 import { type Body, checkMailbox, type Draft, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Fanout, type FanoutResult } from './send/fanout.js'
 import { Outbox } from './send/outbox.js'
@@ -43,31 +48,17 @@ import { type BodySource, Source } from './send/source.js'
 import { type Published, type PublishOptions, publish } from './send/topic.js'
 import { Upload, type Uploaded } from './send/upload.js'
 import type { MailboxSettings } from './settings.js'
+import { type ConnectOptions, MAILBOXES_KEPT, setUp } from './setup.js'
+import type { Storage } from './storage.js'
 import { Bell, within } from './wait.js'
-
-export interface ConnectOptions extends CallOptions {
-  /** The path of context.toml. Defaults to `$SEALMQ_CONTEXT`, or else `~/.config/sealmq/context.toml`. */
-  context?: string
-  /** The identity to use instead of the context's. This is the name of a directory next to the context's identity. */
-  as?: string
-  /** The identity's passphrase, if it has one. By default it is read from the file in `$SEALMQ_PASSPHRASE_FILE`. */
-  passphrase?: string | Uint8Array
-  /** Refuses senders and mailbox owners that are not pinned. This turns off trust on first use. */
-  knownOnly?: boolean
-  /**
-   * Makes other organisations the authorities for their own names. Defaults to those of `sealmq trust org add`, which
-   * are in orgs.toml. The client's own organisation is in its certificate.
-   */
-  organisations?: readonly Organisation[]
-}
 
 /** The events that a client emits. The client continues to run after each of them. */
 export interface Events extends Notices {
   /** A handler of `work` threw an error. */
   failed: [error: unknown, message: Message]
+  /** A handler of `workReceipts` threw an error. */
+  receiptFailed: [error: unknown, receipt: Receipt]
 }
-
-const MAILBOXES_KEPT = 16_384
 
 interface Ends {
   inbox: Inbox
@@ -87,10 +78,14 @@ export class Client extends EventEmitter<Events> {
   /** Uploads and publications, which send further messages as they go. */
   readonly #unfinished = new Set<Promise<unknown>>()
   /** Each subscription, with what waits until the program is done with it. */
-  readonly #subscriptions = new Map<Subscription, () => Promise<unknown>>()
+  readonly #subscriptions = new Map<Subscription<unknown>, () => Promise<unknown>>()
   readonly #warned = new Set<string>()
+  /** For a mailbox that work in progress needs, even while the client is closing. */
+  readonly #boxOf = (name: string): Mailbox => this.#find(name).inbox.box
+  readonly #receipts = new Receipts(this.#boxOf)
   #core!: Core
   #receiving!: Receiving
+  #health!: HealthChecks
   /** Events from before the program could listen. */
   #early?: (() => void)[] = []
   #refusing = false
@@ -115,45 +110,25 @@ export class Client extends EventEmitter<Events> {
   }
 
   async #open(o: ConnectOptions): Promise<void> {
-    only(o, ['context', 'as', 'passphrase', 'knownOnly', 'organisations', ...CALL_OPTIONS])
-    const [life, emit] = [this.#life.signal, this.#emit]
-    const context = readContext(o.context ?? defaultContext())
-    const dir = identityDir(context, o.as)
-    const credentials = new Credentials(context.ca, dir)
-    const identity = await readIdentity(dir, o.passphrase)
-    const scopes = o.organisations === undefined ? readScopes(dir) : checkScopes(o.organisations)
-    const saved = new SavedNodes(dir, context)
-    const nodes = new Nodes(context, { cluster: context.cluster, credentials, signal: life }, saved, emit)
-    const routes = new Routes(nodes)
-    const self = new Claim(identity.name, identity.publicKey, '', identity.lineage)
-    this.#core = {
-      life,
-      emit,
-      nodes,
-      identity,
-      routes,
-      self,
-      directory: new Directory(life, routes, credentials, scopes, self),
-      pins: new Pins(dir, o.knownOnly ?? false, life, emit),
-      keyStore: new KeyStore(join(dir, 'keyring'), identity, life),
-      askers: new Recent(MAILBOXES_KEPT),
-    }
+    const core = (this.#core = await setUp(o, this.#life.signal, this.#emit))
     this.#receiving = {
       sessions: new Recent(3 * SESSION_WINDOW),
-      settler: new Settler(this.#core),
+      settler: new Settler(core),
       suspects: new Suspects(),
+      signer: new Signer(core),
       answer: this.#send.bind(this),
     }
-    await this.#core.keyStore.check()
-    await retry(life, o, 'asks', () => this.#core.routes.refresh()).catch((e: SealMQError) => {
+    const health = (this.#health = new HealthChecks(core.routes))
+    const emitter = this as EventEmitter
+    emitter.on('newListener', (event) => (event === 'outage' || event === 'recovered') && health.start())
+    if (o.lazy) return health.start()
+    await retry(core.life, o, 'asks', () => core.routes.refresh()).catch((e: SealMQError) => {
       if (e.code !== 'timeout' || o.signal?.aborted) throw e
       throw amended(unreachable('no node responds', e.cause), {
         hint: 'Check that the cluster is running: sealmq status',
       })
     })
-    // A program that ends soon does not come to the daily look. An urgent renewal has other rules for names.
-    const urgent = option(nodes.hello.options, OPTION.hello_reply.urgent_renewal)
-    if (credentials.endsSoon || urgent) await within(nodes.renew(), o.timeout ?? Infinity, o.signal)
+    await within(core.routes.begin(), o.timeout ?? Infinity, o.signal)
   }
 
   /** The name of the identity that seals messages. */
@@ -164,9 +139,21 @@ export class Client extends EventEmitter<Events> {
   get principal(): string {
     return this.#core.nodes.hello.principal
   }
-  /** A number that increases each time the cluster is restored from a backup. */
+  /** A number that increases each time the cluster is restored from a backup. It is 0 until a node responds. */
   get incarnation(): bigint {
     return this.#core.nodes.hello.incarnation
+  }
+  /** The keys of other identities that this client trusts. */
+  get pins(): TrustStore {
+    return new TrustStore(this.#core.pins)
+  }
+
+  /**
+   * Returns the client's health without contacting a node, so it suits a readiness probe. After the first call, the
+   * client checks the cluster every 10 s, and whenever it loses a connection or a leader.
+   */
+  health(): Health {
+    return this.#health.read()
   }
 
   /**
@@ -198,8 +185,7 @@ export class Client extends EventEmitter<Events> {
     const source = new Source(body, this.#life.signal)
     let upload: Promise<Uploaded> | undefined
     try {
-      const send = async (part: Draft) => this.#ends(mailbox).outbox.send(part)
-      upload = new Upload(this.#ends(mailbox).inbox.box, send, source, options).run()
+      upload = new Upload(this.#ends(mailbox).inbox.box, () => this.#ends(mailbox).outbox, source, options).run()
       this.#unfinished.add(upload)
       return await upload
     } finally {
@@ -264,9 +250,13 @@ export class Client extends EventEmitter<Events> {
    * client refused every message that was delivered, the call throws the reason.
    */
   async receive(mailbox: string, options: ReceiveOptions = {}): Promise<Message[]> {
+    return this.#receive(MESSAGES, mailbox, options)
+  }
+
+  async #receive<T>(kind: Kind<T>, mailbox: string, options: ReceiveOptions): Promise<T[]> {
     if (hasWildcard(mailbox))
       throw new SealMQError('bad_request', 'receive takes no wildcard pattern', { hint: 'Use work or subscribe' })
-    const delivered = await receive(this.#ends(mailbox).inbox, this.#receiver, this.#closing.signal, options)
+    const delivered = await receive(this.#ends(mailbox).inbox, kind, this.#receiver, this.#closing.signal, options)
     return delivered.map((d) => d.message)
   }
 
@@ -277,7 +267,7 @@ export class Client extends EventEmitter<Events> {
    */
   async *subscribe(mailbox: string, options: SubscribeOptions = {}): AsyncGenerator<Message, void, undefined> {
     only(options, SUBSCRIBE_OPTIONS)
-    const subscription = this.#subscribe(mailbox, options, 1, false)
+    const subscription = this.#subscribe(MESSAGES, mailbox, options, 1, false)
     this.#subscriptions.set(subscription, () => subscription.drain())
     try {
       for (let next; (next = await subscription.next());) yield next.message
@@ -296,21 +286,68 @@ export class Client extends EventEmitter<Events> {
    * all matching mailboxes that the client may receive from, including those that are created later.
    */
   async work(mailbox: string, handler: Handler, options: WorkOptions = {}): Promise<void> {
+    return this.#work(MESSAGES, 'failed', mailbox, handler, options)
+  }
+
+  #work<T extends Settleable>(
+    kind: Kind<T>,
+    event: 'failed' | 'receiptFailed',
+    mailbox: string,
+    handler: (item: T) => unknown,
+    options: WorkOptions,
+  ): Promise<void> {
     only(options, ['concurrency', 'grace', 'stopWithin', ...SUBSCRIBE_OPTIONS])
     if (typeof handler !== 'function') throw usual('bad_request', 'the handler must be a function')
     const [workers, times] = [inRange('concurrency', options.concurrency ?? 1, 1, 10_000), stopTimes(options)]
-    const subscription = this.#subscribe(mailbox, options, workers, options.credit === undefined)
-    const failed = (...args: Events['failed']) => this.#emit('failed', ...args)
+    const subscription = this.#subscribe(kind, mailbox, options, workers, options.credit === undefined)
+    const failed = (error: unknown, item: T) => this.#emit(event, error, item)
     const done = work(subscription, handler, times, failed).finally(() => this.#subscriptions.delete(subscription))
     this.#subscriptions.set(subscription, () => done)
     return done
   }
 
-  #subscribe(mailbox: string, options: SubscribeOptions, workers: number, fair: boolean): Subscription {
+  #subscribe<T>(kind: Kind<T>, mailbox: string, o: SubscribeOptions, workers: number, fair: boolean): Subscription<T> {
     if (this.#closing.signal.aborted) throw closed()
     const inboxOf = (name: string) => this.#ends(name).inbox
     const subject = hasWildcard(mailbox) ? { pattern: checkPattern(mailbox), inboxOf } : inboxOf(mailbox)
-    return new Subscription(this.#core, this.#receiving.settler, subject, options, workers, fair)
+    return new Subscription(this.#core, this.#receiving.settler, subject, kind, o, workers, fair)
+  }
+
+  /**
+   * Like `receive`, for the receipts in a mailbox; see the option `receiptTo`. A signed receipt is refused unless it is
+   * intact, is for a message from this identity, and is signed by the owner of the mailbox that it names. Other
+   * messages go back to the mailbox for a minute.
+   */
+  async receiveReceipts(mailbox: string, options: ReceiveOptions = {}): Promise<Receipt[]> {
+    return this.#receive(this.#receipts, mailbox, options)
+  }
+
+  /** Like `work`, for the receipts in a mailbox; see `receiveReceipts`. */
+  async workReceipts(
+    mailbox: string,
+    handler: (receipt: Receipt) => unknown,
+    options: WorkOptions = {},
+  ): Promise<void> {
+    return this.#work(this.#receipts, 'receiptFailed', mailbox, handler, options)
+  }
+
+  /** Returns whether the owner of a mailbox has agreed to sign receipts. */
+  async signsReceipts(mailbox: string, options: CallOptions = {}): Promise<boolean> {
+    return signsReceipts(this.#ends(mailbox).inbox.box, options)
+  }
+
+  /**
+   * Returns a proof with the keys that its signer has had since, so that the fingerprint of the recipient's current key
+   * verifies it. It fails with `key_changed` if the mailbox now belongs to an unrelated key.
+   */
+  async updateReceipt(proof: SignedReceipt, options: CallOptions = {}): Promise<SignedReceipt> {
+    if (!(proof instanceof SignedReceipt)) throw usual('bad_request', 'the argument must be the proof of a receipt')
+    return updateReceipt(this.#ends(proof.mailbox).inbox.box, proof, options)
+  }
+
+  /** Returns the list of unconfirmed messages that is kept in a directory or a storage. Go programs can share it. */
+  receiptTracker(place: string | Storage, options: TrackerOptions = {}): ReceiptTracker {
+    return new ReceiptTracker(this.#core, (name) => this.#ends(name).inbox.box, place, options)
   }
 
   /**
@@ -332,6 +369,40 @@ export class Client extends EventEmitter<Events> {
   /** Returns a mailbox's owner, settings and message counts. It requires the `stat` permission. */
   async showMailbox(name: string, options: CallOptions = {}): Promise<MailboxInfo> {
     return showMailbox(this.#ends(name).inbox.box, options)
+  }
+
+  /**
+   * Lists the mailboxes that match a wildcard pattern and for which the client has `stat`, by name. `timeout` applies
+   * to each page.
+   */
+  async *mailboxes(pattern = '>', options: CallOptions = {}): AsyncGenerator<MailboxInfo, void, undefined> {
+    yield* listMailboxes(this.#core, pattern, options)
+  }
+
+  /**
+   * Permanently deletes the messages that a mailbox has now. Its settings and keys stay, and senders can keep sending.
+   * It is not atomic, and requires ownership or `manage`.
+   */
+  async purgeMailbox(name: string, options: PurgeOptions = {}): Promise<{ removed: bigint }> {
+    return purge(this.#ends(name).inbox.box, options)
+  }
+
+  /** Deletes a mailbox with all its messages. It requires ownership or `manage`. */
+  async deleteMailbox(name: string, options: CallOptions = {}): Promise<void> {
+    return deleteMailbox(this.#ends(name).inbox.keeper, options)
+  }
+
+  /**
+   * Renews the keys that are due, in this principal's mailboxes that match a name or a wildcard pattern. Receiving does
+   * that too. A mailbox refuses messages if its keys have not been renewed for 30 days, so call this regularly for
+   * mailboxes that are seldom read. It returns one result for each mailbox. `timeout` applies to each of them.
+   */
+  async renewKeys(pattern: string, options: CallOptions = {}): Promise<Renewal[]> {
+    only(options, CALL_OPTIONS)
+    const [keeperOf, results] = [(name: string) => this.#ends(name).inbox.keeper, [] as Renewal[]]
+    for await (const result of renewKeys(this.#core, checkPattern(pattern), this.#core.life, keeperOf, options))
+      results.push(result)
+    return results
   }
 
   /** Lists the dead letters by sequence number. It requires `stat`. To read their bodies and errors, use `peek`. */
@@ -410,18 +481,23 @@ export class Client extends EventEmitter<Events> {
     await Promise.allSettled(this.#unfinished)
     this.#refusing = true
     await this.#sent.until(() => !this.#sending.size)
+    await this.#receiving.signer.flush()
     await this.#core.pins.sync()
-    await nextTurn() // an ack follows the pin of its sender
+    await nextTurn() // an ack follows its receipt and the pin of its sender
     await this.#receiving.settler.flush()
     await this.#core.nodes.saved.sync()
   }
 
   #ends(name: string): Ends {
     if (this.#refusing) throw closed()
+    return this.#find(name)
+  }
+
+  #find(name: string): Ends {
     const found = this.#sending.get(name) ?? this.#mailboxes.get(name)
     if (found) return found
     const box = new Mailbox(this.#core, checkMailbox(name))
-    const outbox = new Outbox(box, (busy) => {
+    const outbox = new Outbox(box, this.#boxOf, (busy) => {
       if (busy) this.#sending.set(name, ends)
       else this.#sending.delete(name)
       this.#sent.ring()
@@ -439,7 +515,7 @@ export class Client extends EventEmitter<Events> {
 
   /** Trouble that nobody listens for is printed once, without names: errors may have those of mailboxes. */
   #unheard(event: keyof Events, error: unknown): void {
-    if (event !== 'warning' && event !== 'refused' && event !== 'failed') return
+    if (!['warning', 'refused', 'failed', 'receiptFailed'].includes(event)) return
     const what = error instanceof SealMQError ? error.code : 'a handler threw an error'
     const text = `${what}. For details, listen to the client's event '${event}'`
     if (!this.#warned.has(text)) process.emitWarning(text, 'SealMQWarning')

@@ -2,11 +2,11 @@ import type { Identity } from '../envelope/index.js'
 import type { Nodes } from './conn/nodes.js'
 import type { Routes } from './conn/routes.js'
 import type { Emit } from './events.js'
-import type { KeyStore } from './keys/store.js'
+import type { Keys } from './keys/store.js'
 import type { Directory } from './org/directory.js'
 import type { Claim } from './pins/names.js'
 import type { Expected } from './pins/owners.js'
-import type { Pins } from './pins/store.js'
+import type { PinStore } from './pins/store.js'
 import type { Recent } from './recent.js'
 
 /** What all parts of one client share. */
@@ -19,9 +19,10 @@ export interface Core {
   identity: Identity
   /** The claim of `identity`. */
   self: Claim
-  pins: Pins
+  pins: PinStore
   directory: Directory
-  keyStore: KeyStore
+  /** A client without files and without a storage has none. */
+  keyStore?: Keys
   /** Who was first to name a mailbox for answers. */
   askers: Recent<Expected>
 }

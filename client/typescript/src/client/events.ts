@@ -6,6 +6,10 @@ export interface Notices {
   connect: [node: string]
   /** The client lost its connection to a node. */
   disconnect: [node: string, error: SealMQError]
+  /** No node has responded, or a Raft group has had no leader, for several seconds. */
+  outage: [error: SealMQError]
+  /** An outage is over. */
+  recovered: []
   /** The cluster was restored from a backup. Resend the messages that may have been lost. */
   restore: [restore: { incarnation: bigint; at: Date }]
   /** A pin was updated to a new key, which the pinned key or the organisation has signed. */

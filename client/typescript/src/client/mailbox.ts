@@ -1,6 +1,6 @@
 // What a client knows about the mailbox with a name, checked against the pins.
-import { type KeyRecord, parseLife, parseRecord, reasonOf, USUAL_LIFE } from '../envelope/index.js'
-import { hex, Reader } from '../internal/bytes.js'
+import { isConsent, type KeyRecord, parseLife, parseRecord, reasonOf, USUAL_LIFE } from '../envelope/index.js'
+import { hex, Reader, unhex } from '../internal/bytes.js'
 import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
@@ -10,7 +10,7 @@ import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
 import { type Expected, judgeOwner } from './pins/owners.js'
-import { Turn } from './wait.js'
+import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
 export interface Known {
@@ -37,6 +37,8 @@ export interface Known {
   keys: number
   /** The optional message forms that the receivers support: bits of `OPENS`. */
   opens: number
+  /** Which key of the owner has agreed to sign receipts. A former one counts, so that the consent survives a rekey. */
+  consent?: 'current' | 'former'
   /** Whether the whole mailbox behaves like one ordering key. */
   strict: boolean
   /** The nodes let this identity take the mailbox over without a lineage. */
@@ -69,11 +71,19 @@ export function signedTtl(signed: Buffer, record: KeyRecord, known: Known): numb
   }
 }
 
+/** Verifies the consent to signed receipts in a reply. */
+export function consentOf(name: string, reply: Fields<'resolve_reply'>, owner: Claim): Known['consent'] {
+  const signed = option(reply.options, OPTION.resolve_reply.consent)
+  const key = signed && owner.keys.find((key) => isConsent(signed, unhex(key), name, reply.id))
+  return key ? (key === owner.key ? 'current' : 'former') : undefined
+}
+
 export class Mailbox {
   readonly slot: number
   /** Counts the changes that this client has made to the settings. */
   revision = 0
   readonly #turn = new Turn()
+  readonly #refreshing = new Shared<Known>()
   #newest?: Newest
   #latest?: { known: Known; at: number }
 
@@ -98,6 +108,19 @@ export class Mailbox {
       this.#latest = { known, at: performance.now() }
       return known
     })
+  }
+
+  /** Like `resolve`, but it returns the last result if that is less than `maxAge` ms old. */
+  async recent(maxAge: number): Promise<Known> {
+    const latest = this.#latest
+    const valid = latest?.known.incarnation === this.core.nodes.hello.incarnation
+    if (latest && valid && performance.now() - latest.at < maxAge) return latest.known
+    return maxAge ? this.#refreshing.run(() => this.resolve()) : this.resolve()
+  }
+
+  /** The result of the last `resolve`. */
+  get latest(): Known | undefined {
+    return this.#latest?.known
   }
 
   /** The result of the last `resolve`, unless the settings in it are too old to rely on. */
@@ -137,6 +160,14 @@ export class Mailbox {
     })
   }
 
+  /** Forgets that this identity has owned a mailbox that it has deleted, so that another may create it. */
+  unpin(): Promise<void> {
+    this.#newest = undefined
+    return this.core.pins.decide((all, changes) => {
+      if (all.owners.get(this.name)?.name === this.core.self.name) changes.push(ownerEntry(this.name, ''))
+    })
+  }
+
   #recall(): Promise<Newest | undefined> {
     const { pins, nodes, self } = this.core
     return pins.decide((all) => {
@@ -164,6 +195,7 @@ export class Mailbox {
       strict: get('strict') !== undefined,
       mayReplace: get('may_replace')?.equals(this.core.identity.publicKey) ?? true,
     }
+    known.consent = known.signer && consentOf(this.name, reply, known.signer)
     const [backoff, life, extension] = [get('backoff'), get('life'), get('extension')]
     if (extension && record) Object.assign(known, learnExtension(record, known.signer!.keys, extension))
     if (backoff) {

@@ -1,9 +1,9 @@
 // The settings of a mailbox: their names and values for programs, and their numbers for nodes.
 import { Reader } from '../internal/bytes.js'
-import { OPENS, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../wire/index.js'
+import { OPENS, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE, SETTING_RECEIPTS } from '../wire/index.js'
 import { inRange, only, usual } from './error.js'
 
-/** An optional message form. `receipts` stands for the cluster's receipts, which only the Go client reads. */
+/** An optional message form. `receipts` stands for the cluster's own receipts, in a receipt mailbox. */
 export type Form = keyof typeof OPENS
 
 /** The settings of a mailbox. Durations are in ms. The number 0 selects the default, which for limits is no limit. */
@@ -40,6 +40,11 @@ export interface MailboxSettings {
   keep?: number
   keepMessages?: number
   keepBytes?: number
+  /**
+   * With `signed`, the owner's receivers sign a receipt when they acknowledge a message that asks for one. That proves
+   * to a third party that the owner got the message, and cannot be withdrawn. Only the owner can set it.
+   */
+  receipts?: 'unsigned' | 'signed'
   /** With `access`, the cluster records who sends and reads each message. Only an operator can turn that off. */
   audit?: 'none' | 'access'
   /**
@@ -77,11 +82,17 @@ const SETTINGS: Record<keyof MailboxSettings, [number, (string | undefined)[]?]>
   keep: [20],
   keepMessages: [21],
   keepBytes: [22],
+  receipts: [SETTING_RECEIPTS, ['unsigned', 'signed']],
   audit: [24, ['none', 'access']],
   keysLast: [SETTING_KEYS_LAST, ['30d', 'ttl']],
 }
 const NAMES = Object.keys(SETTINGS) as (keyof MailboxSettings)[]
 const FORMS = Object.keys(OPENS) as Form[]
+
+export const formsOf = (bits: number): Form[] => FORMS.filter((form) => bits & OPENS[form])
+
+export const SIGN_RECEIPTS: Setting = { setting: SETTING_RECEIPTS, value: 1n }
+export const signsReceipts = ({ setting, value }: Setting): boolean => setting === SETTING_RECEIPTS && value === 1n
 
 function numberOf(name: keyof MailboxSettings, value: unknown): number {
   if (name === 'opens') {
@@ -119,7 +130,7 @@ export function decodeSettings(values: Map<number, bigint>): MailboxSettings {
   const entries = NAMES.filter((name) => values.has(SETTINGS[name][0])).map((name) => {
     const [number, words] = SETTINGS[name]
     const value = Number(values.get(number))
-    return [name, name === 'opens' ? FORMS.filter((form) => value & OPENS[form]) : words ? words[value] : value]
+    return [name, name === 'opens' ? formsOf(value) : words ? words[value] : value]
   })
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined))
 }

@@ -12,8 +12,12 @@ export type Reason =
   | 'no_key'
   | 'bad_seal'
   | 'passphrase'
+  | 'wrong_signer'
+  | 'key_replaced'
+  | 'wrong_body'
+  | 'no_salt'
 
-/** The error for a key, key record, session or message that was refused. */
+/** The error for a key, key record, session, message or receipt that was refused. */
 export class EnvelopeError extends Error {
   override name = 'EnvelopeError'
   constructor(

@@ -28,9 +28,19 @@ const initAAD = (to: Recipient, clear: Buffer, enc: Buffer) => pae('sealmq/sessi
 const initSigned = (to: Recipient, clear: Buffer, enc: Buffer, statement: Buffer, created: Buffer) =>
   pae('sealmq/session-sig/v1', clear, sha256(enc), to.mailboxId, to.name, to.ownerKey, sha256(statement), created)
 const messageKey = (derive: Exporter, id: Buffer, sender: Buffer) => derive(pae('sealmq/msg-key/v1', id, sender))
-const messageAAD = (mailboxId: Buffer, header: Buffer) => pae('sealmq/m/v1', mailboxId, header)
 const messageSigned = (mailboxId: Buffer, header: Buffer, rest: Buffer) =>
   pae('sealmq/msg/v1', mailboxId, header, sha256(rest))
+
+/** Returns a function that makes the additional data of a message. Each result is valid until the next call. */
+function messageAAD(mailboxId: Buffer): (header: Buffer) => Buffer {
+  const start = pae('sealmq/m/v1', mailboxId, '').subarray(0, -4)
+  const w = new Writer(start.length + 64).put(start)
+  return (header) => w.rewind(start.length).u32(header.length).put(header).done()
+}
+
+/** The plaintext of a small message is put together here. Sealing copies it. */
+const scratch = new Writer(32 << 10)
+const SCRATCH_BODY_MAX = 16 << 10
 
 /** Seals messages. It pads every message, and signs it if the key record requires signatures. */
 export class SendSession {
@@ -42,6 +52,7 @@ export class SendSession {
   readonly signed: boolean
   readonly #identity: Identity
   readonly #mailboxId: Buffer
+  readonly #aad: (header: Buffer) => Buffer
   readonly #key: KeyObject
   readonly #nonces = nonces()
   #sequence = 0
@@ -63,6 +74,7 @@ export class SendSession {
     this.signed = (record.policy & POLICY.signed) !== 0
     this.#identity = identity
     this.#mailboxId = to.mailboxId
+    this.#aad = messageAAD(to.mailboxId)
     this.#key = messageKey(derive, this.id, identity.publicKey)
   }
 
@@ -74,12 +86,13 @@ export class SendSession {
   /** Seals a message. `header` must be the exact bytes of its clear header. */
   seal(header: Buffer, content: Content): Buffer {
     if (!this.remaining) fail('expired', 'the session has reached its message limit')
-    const w = new Writer(padded(content.body.length + 128))
+    const { length } = content.body
+    const w = length <= SCRATCH_BODY_MAX ? scratch.rewind() : new Writer(padded(length + 128))
     if (this.signed) w.zeros(64)
     writeContent(w.count(this.#sequence++), content)
     const plain = w.zeros(padded(w.length) - w.length).done()
     if (this.signed) plain.set(this.#identity.sign(messageSigned(this.#mailboxId, header, plain.subarray(64))))
-    return seal(this.#key, plain, messageAAD(this.#mailboxId, header), this.#nonces.next().value)
+    return seal(this.#key, plain, this.#aad(header), this.#nonces.next().value)
   }
 }
 
@@ -104,6 +117,7 @@ export class ReceiveSession {
   readonly epoch: number
   readonly sender: Statement
   readonly #mailboxId: Buffer
+  readonly #aad: (header: Buffer) => Buffer
   readonly #key: KeyObject
   readonly #errorKey: KeyObject
 
@@ -123,6 +137,7 @@ export class ReceiveSession {
     this.id = sessionId(to.mailboxId, init)
     this.epoch = epoch
     this.#mailboxId = Buffer.from(to.mailboxId)
+    this.#aad = messageAAD(to.mailboxId)
     this.#key = messageKey(derive, this.id, this.sender.key)
     const context = pae('sealmq/error-key/v1', this.id)
     this.#errorKey = key.derive(derive(context), context)
@@ -142,7 +157,7 @@ export class ReceiveSession {
    * message has a shared body, `sealed` is the per-mailbox part and `shared` is the rest.
    */
   open(header: Buffer, sealed: Buffer, form: { signed?: boolean; padded?: boolean }, shared?: Buffer): Content {
-    const own = parseInside(unseal(this.#key, sealed, messageAAD(this.#mailboxId, header)), (r) => {
+    const own = parseInside(unseal(this.#key, sealed, this.#aad(header)), (r) => {
       if (form.signed) {
         const signed = messageSigned(this.#mailboxId, header, r.bytes.subarray(64))
         checkSignature(this.sender.key, signed, r.take(64), 'a message')

@@ -141,6 +141,11 @@ export class Writer {
     for (; n > 0x7f; n >>>= 7) this.u8((n & 0x7f) | 0x80)
     return this.u8(n)
   }
+  /** Goes back to an earlier length. What is written next overwrites the results of `done`. */
+  rewind(length = 0): this {
+    this.length = length
+    return this
+  }
   /** All that has been written so far. */
   done(): Buffer {
     return this.#bytes.subarray(0, this.length)
@@ -151,8 +156,17 @@ const bytesOf = (v: Uint8Array | string): Uint8Array => (typeof v === 'string' ?
 export const hex = (b: Buffer): string => b.toString('hex')
 export const unhex = (digits: string): Buffer => Buffer.from(digits, 'hex')
 export const sha256 = (b: Uint8Array | string): Buffer => createHash('sha256').update(b).digest()
-export const isZero = (b: Uint8Array): boolean => b.every((x) => x === 0)
-export const times = <T>(n: number, item: () => T): T[] => Array.from({ length: n }, item)
+
+export function isZero(b: Uint8Array): boolean {
+  for (let i = 0; i < b.length; i++) if (b[i] !== 0) return false
+  return true
+}
+
+export function times<T>(n: number, item: () => T): T[] {
+  const all: T[] = []
+  while (all.length < n) all.push(item())
+  return all
+}
 
 /** The one encoding of all that is signed, derived or authenticated. */
 export function pae(label: string, ...fields: (Uint8Array | string)[]): Buffer {

@@ -163,7 +163,7 @@ function deliverItem(sessions: SessionRef[], producers: Buffer[]): Codec<Deliver
         attempts: flags & DELIVER.attempts ? attempts.read(r) : 1,
         stored_millis: (stored = BigInt.asIntN(64, stored + signed.read(r))),
         birth: flags & DELIVER.birth ? birth.read(r) : ZERO_ID,
-        header: readHeader(r, ref.id, whole ? id.read(r) : readCounted(r, producer)),
+        header: readHeader(r, ref.id, whole ? id.read(r) : readCounted(r, producer), true),
         sealed: sealed.read(r),
         options: flags & DELIVER.options ? someOptions.read(r) : [],
       }

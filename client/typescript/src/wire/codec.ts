@@ -17,8 +17,9 @@ export function decode<T>(codec: Codec<T>, b: Buffer): T {
   return v
 }
 
-export function encode<T>(codec: Codec<T>, v: T): Buffer {
-  const w = new Writer()
+/** `room` is the expected length. */
+export function encode<T>(codec: Codec<T>, v: T, room?: number): Buffer {
+  const w = new Writer(room)
   codec.write(w, v)
   return w.done()
 }

@@ -45,11 +45,11 @@ export const OPTION = {
   hello: { sessions: 1 },
   hello_reply: { urgent_renewal: 1 },
   failure: { hint: 1, oldest: 9 },
-  header: { order_key: 1, not_before: 2, priority: 3, shared: 4, piece: 5, large: 6 },
+  header: { order_key: 1, not_before: 2, priority: 3, shared: 4, piece: 5, large: 6, receipt: 7 },
   nack: { final: 1 },
   lease_reply: { dead: 1, requeued: 2 },
   send_reply: { strict: 2 },
-  mailbox_info: { settings: 1 },
+  mailbox_info: { settings: 1, pieces: 6, receipts: 7, retained: 20 },
   dead: { failed: 1, id: 2 },
   scheduled: { id: 1 },
   browse: { replay: 1 },
@@ -58,24 +58,37 @@ export const OPTION = {
   send: { lineage: 1 },
   send_item: { life: 1, due: 2 },
   subscribe: { workers: 1 },
+  /** Of pull, subscribe and pattern_subscribe. */
+  receive: { receipts: 7 },
   deliver_item: { history: 3 },
   origin: { principal: 1, lineage: 2 },
   mailbox_list: { topic: 1 },
-  mailbox_set: { life: 1, extension: 3 },
+  mailbox_set: { life: 1, consent: 2, extension: 3 },
   key_lookup_item: { extension: 1 },
   key_record_publish: { lineage: 2 },
-  resolve_reply: { lineage: 3, backoff: 4, life: 5, keys: 6, may_replace: 7, opens: 8, strict: 18, extension: 19 },
+  resolve_reply: {
+    lineage: 3,
+    backoff: 4,
+    life: 5,
+    keys: 6,
+    may_replace: 7,
+    opens: 8,
+    consent: 13,
+    strict: 18,
+    extension: 19,
+  },
 } as const
 
 export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, shared: 512n } as const
-export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n } as const
+export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, receipts: 2048n } as const
 
 /** The optional message forms, as bits of the mailbox setting `opens`. */
 export const OPENS = { compressed: 1, large: 2, shared: 4, receipts: 8 } as const
 
-/** The numbers of the mailbox settings for the TTL, the location of the private keys, and how long keys last. */
+/** The numbers of the mailbox settings for the TTL, the place of the private keys, receipts, and how long keys last. */
 export const SETTING_LIFE = 1
 export const SETTING_KEYS = 15
+export const SETTING_RECEIPTS = 23
 export const SETTING_KEYS_LAST = 25
 /** The values of `SETTING_KEYS`. */
 export const KEYS = { unset: 0, cluster: 1, local: 2 } as const

@@ -6,6 +6,8 @@ import { OPTION } from './codes.js'
 export const FLAG = { signed: 1, options: 2, replace: 4, padded: 8 } as const
 export const BODY_SEALED = 1
 const BODY_PLAIN = 3
+/** One of the cluster's receipts, which is not sealed. Only nodes create it. */
+export const BODY_RECEIPT = 5
 
 export interface ClearHeader {
   type: number
@@ -24,11 +26,11 @@ const anyOptions = area({ 1: 8, 2: 4, 3: 1, 5: 36, 6: 36 }, 16, {
 const fewOptions = where(anyOptions, 'limit', (all) => all.reduce((n, o) => n + 2 + o.value.length, 0) <= 256)
 const options = where(fewOptions, 'form', (all) => all.length > 0)
 
-/** A batch leaves session and id out of its headers: then the caller gives them. */
-export function readHeader(r: Reader, session?: Buffer, messageId?: Buffer): ClearHeader {
+/** A batch leaves session and id out of its headers: then the caller gives them. Only a delivery may have receipts. */
+export function readHeader(r: Reader, session?: Buffer, messageId?: Buffer, delivered = false): ClearHeader {
   if (r.u8() !== 1) refuse('version')
   const type = r.u8()
-  if (type !== BODY_SEALED) refuse(type === BODY_PLAIN ? 'plain' : 'body_type')
+  if (type !== BODY_SEALED && !(delivered && type === BODY_RECEIPT)) refuse(type === BODY_PLAIN ? 'plain' : 'body_type')
   const flags = r.u16()
   if (flags > 15) refuse('flags')
   return {

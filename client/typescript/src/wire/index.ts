@@ -20,6 +20,7 @@ export * from './handle.js'
 export {
   addLink,
   addOption,
+  BODY_RECEIPT,
   BODY_SEALED,
   type ClearHeader,
   clearHeader,
@@ -36,3 +37,4 @@ export {
   slotOf,
 } from './header.js'
 export * from './messages.js'
+export * from './receipt.js'

@@ -670,5 +670,10 @@ export function decodeMessage(type: number, payload: Buffer): Decoded {
   return { name: key, fields: decode(codecOf(key), payload) } as Decoded
 }
 
-export const encodeMessage = <N extends Name>(key: N, fields: Input<N>): Buffer =>
-  encode(codecOf(key), { ...fields, options: fields.options ?? [] })
+/** A batch is long, so growing its buffer step by step would copy it several times. */
+const roomFor = ({ items }: Input<'send'>): number => items.reduce((n, item) => n + item.sealed.length + 64, 4096)
+
+export function encodeMessage<N extends Name>(key: N, fields: Input<N>): Buffer {
+  const room = key === 'send' ? roomFor(fields as unknown as Input<'send'>) : undefined
+  return encode(codecOf(key), { ...fields, options: fields.options ?? [] }, room)
+}

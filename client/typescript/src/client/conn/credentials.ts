@@ -1,12 +1,13 @@
 // The client's certificate, and the authorities that it trusts.
 import { X509Certificate } from 'node:crypto'
-import { readFileSync, realpathSync, statSync } from 'node:fs'
+import { realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { DAY } from '../../internal/time.js'
 import { SealMQError } from '../error.js'
-import { readSecret, replace, stamp } from '../files/disk.js'
+import { replace, stamp } from '../files/disk.js'
 import { type Membership, membershipOf, sameRules, whyNotRenewed } from '../org/membership.js'
+import { type Pem, pemFile } from './pem.js'
 
 const HYBRID = 'X25519MLKEM768:SecP256r1MLKEM768'
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2'
@@ -23,41 +24,46 @@ export const postQuantumTLS: boolean = (() => {
   }
 })()
 
-/** Reads the files again whenever one has changed. If they are not valid then, the old ones stay in use. */
+/** Reads its sources again whenever one has changed. If they are not valid then, the old ones stay in use. */
 export class Credentials {
   /** Counts the certificates that had other rules for signed names than the one before. */
   rulesRevision = 0
-  readonly #paths: { ca: string; cert: string; key: string }
+  readonly #sources: { ca: Pem; cert: Pem; key: Pem }
   #stamp = ''
   #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[]; membership?: Membership }
 
-  constructor(ca: string, dir: string) {
-    this.#paths = { ca, cert: join(dir, 'client.crt'), key: join(dir, 'client.key') }
-    if (!stamp(this.#paths.cert)) {
+  static inDirectory(ca: Pem, dir: string): Credentials {
+    const cert = join(dir, 'client.crt')
+    if (!stamp(cert)) {
       const hint =
         "Ask the holder of the cluster's CA to sign the request that sealmq id new printed, with: " +
         'sealmq id sign. Then save the certificate at that path'
-      throw new SealMQError('config', `the client certificate ${this.#paths.cert} does not exist`, { hint })
+      throw new SealMQError('config', `the client certificate ${cert} does not exist`, { hint })
     }
+    return new Credentials(ca, pemFile(cert), pemFile(join(dir, 'client.key'), true))
+  }
+
+  constructor(ca: Pem, cert: Pem, key: Pem) {
+    this.#sources = { ca, cert, key }
     this.#get()
   }
 
   #get() {
+    const { ca, cert, key } = this.#sources
     try {
-      const now = Object.values(this.#paths).map(stamp).join()
-      if (now !== this.#stamp) this.#use(readFileSync(this.#paths.cert, 'utf8'))
+      const now = [ca.stamp(), cert.stamp(), key.stamp()].join()
+      if (now !== this.#stamp) this.#use(cert.read())
       this.#stamp = now
     } catch (cause) {
-      if (!this.#current)
-        throw new SealMQError('config', `the certificate ${this.#paths.cert} cannot be used`, { cause })
+      if (!this.#current) throw new SealMQError('config', `the certificate ${cert.name} cannot be used`, { cause })
     }
     return this.#current!
   }
 
   #use(cert: string): void {
-    const ca = readFileSync(this.#paths.ca, 'utf8').match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)
-    if (!ca) throw new Error(`${this.#paths.ca} contains no PEM certificate`)
-    const key = readSecret(this.#paths.key)
+    const ca = this.#sources.ca.read().match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g)
+    if (!ca) throw new Error(`the CA ${this.#sources.ca.name} contains no PEM certificate`)
+    const key = this.#sources.key.read()
     const leaf = new X509Certificate(cert)
     const before = this.#current?.membership
     this.#current = {
@@ -80,6 +86,12 @@ export class Credentials {
   }
   get membership(): Membership | undefined {
     return this.#get().membership
+  }
+  /** The name that grants refer to. */
+  get principal(): string {
+    const { subjectAltName = '' } = this.#get().leaf
+    const [, role, id = ''] = /URI:spiffe:\/\/[^/]+\/([^/]+)\/([^\s,]+)/.exec(subjectAltName) ?? []
+    return !role || role === 'svc' ? id : `${role}/${id}`
   }
   get ends(): number {
     return Date.parse(this.#get().leaf.validTo)
@@ -110,9 +122,10 @@ export class Credentials {
     return true
   }
 
-  /** Writes the certificate that is in use over the old file. */
+  /** Writes the certificate that is in use over the old file, if there is one. */
   async save(): Promise<void> {
-    const path = realpathSync(this.#paths.cert)
+    if (!this.#sources.cert.path) return
+    const path = realpathSync(this.#sources.cert.path)
     await replace(path, this.#get().leaf.toString(), { locked: false, mode: statSync(path).mode & 0o777 })
   }
 }

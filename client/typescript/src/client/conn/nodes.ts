@@ -1,7 +1,8 @@
 // The nodes of a cluster: a connection to each, their incarnation and clock, and the certificate that they renew.
 
+import { BODY_MAX } from '../../envelope/index.js'
 import { DAY, HOUR, MINUTE } from '../../internal/time.js'
-import { type Fields, restoredAt } from '../../wire/index.js'
+import { BATCH_MAX, type Fields, OPTION, option, restoredAt } from '../../wire/index.js'
 import { amended, asError, isCode, SealMQError, unreachable, withOutcome } from '../error.js'
 import type { Emit } from '../events.js'
 import { ANY_NODE, type Context, readContext } from '../files/context.js'
@@ -29,19 +30,28 @@ interface Node {
   connecting: Shared<Connection>
 }
 
+/** What a node says about itself and the client. */
+type Hello = Pick<Fields<'hello_reply'>, 'principal' | 'incarnation' | 'capabilities' | 'options'> & {
+  limits: Pick<Fields<'hello_reply'>['limits'], 'body_bytes' | 'batch_items' | 'wait_millis'>
+}
+
 export class Nodes {
-  /** That of the newest connection. */
-  hello!: Fields<'hello_reply'>
+  /** That of the newest connection. Until there is one, it has the certificate's name and the protocol's limits. */
+  hello: Hello
   /** The nodes' clock minus this machine's. */
   skew = 0
   onRestore: () => void = ignore
   onSuspect: (c: Connection) => void = ignore
+  /** Called when a connection or a leader is lost. */
+  onDoubt: () => void = ignore
 
   readonly #all = new Map<string, Node>()
   readonly #renewing = new Shared<void>()
   /** The nodes of the newest slot map. */
   #members?: Addresses
   #lookedForRenewal = 0
+  /** Whether a node has ever responded. */
+  #found = false
 
   constructor(
     readonly context: Context,
@@ -49,6 +59,8 @@ export class Nodes {
     readonly saved: SavedNodes,
     readonly emit: Emit,
   ) {
+    const limits = { body_bytes: BODY_MAX, batch_items: BATCH_MAX, wait_millis: 0 }
+    this.hello = { principal: how.credentials.principal, incarnation: 0n, capabilities: 0n, options: [], limits }
     this.#configure(context.nodes)
     for (const [name, address] of saved.nodes) this.add(name, address)
     const timer = setInterval(() => Date.now() - this.#lookedForRenewal >= DAY && this.renew(), HOUR).unref()
@@ -98,6 +110,7 @@ export class Nodes {
 
   /** Adds the nodes that the context names by now. That is how a cluster is found that was restored elsewhere. */
   readContext(): void {
+    if (!this.context.path) return
     try {
       const { cluster, nodes } = readContext(this.context.path)
       if (cluster === this.context.cluster) this.#configure(nodes)
@@ -109,6 +122,11 @@ export class Nodes {
   connected(name: string): Connection | undefined {
     const c = this.#all.get(name)?.connection
     return c?.usable ? c : undefined
+  }
+
+  /** Whether the client has had a connection to a node, and has none now. */
+  wasLost(name: string): boolean {
+    return this.#all.get(name)?.connection?.usable === false
   }
 
   async connect(name: string): Promise<Connection> {
@@ -127,7 +145,7 @@ export class Nodes {
         return c
       } catch (e) {
         // One wrong address must not end the calls of a client that has found its cluster.
-        first ??= e instanceof NotTheNode && this.hello ? amended(e, { retryable: true }) : asError(e)
+        first ??= e instanceof NotTheNode && this.#found ? amended(e, { retryable: true }) : asError(e)
       }
     }
     throw withOutcome(first ?? unreachable(`node ${node.name} has no address`), false)
@@ -156,7 +174,10 @@ export class Nodes {
     }
     this.#add(c.node).connection = c
     c.onSuspect = () => this.onSuspect(c)
-    c.onEnd = (e) => isCode(e, 'closed') || this.emit('disconnect', c.node, e)
+    c.onEnd = (e) => {
+      if (!isCode(e, 'closed')) this.emit('disconnect', c.node, e)
+      this.onDoubt()
+    }
     this.emit('connect', c.node)
     return c
   }
@@ -164,12 +185,13 @@ export class Nodes {
   /** Refuses a node that is left over from before a restore: messages would be spread over two clusters. */
   #adopt(hello: Fields<'hello_reply'>): void {
     const { incarnation } = hello
-    const before = this.hello?.incarnation ?? incarnation
+    const before = this.#found ? this.hello.incarnation : incarnation
     if (incarnation < before) {
       const hint = 'Stop the old nodes. If they are the correct cluster, restart this program'
       throw amended(unreachable(`node ${hello.node} is left over from before a restore`), { hint })
     }
     this.hello = hello
+    this.#found = true
     this.noteTime(hello.time_millis)
     if (incarnation === before) return
     for (const node of this.#all.values()) node.connection?.end(unreachable('the cluster was restored from a backup'))
@@ -197,6 +219,11 @@ export class Nodes {
     if (Math.abs(this.skew) <= SKEW_IGNORED) return undefined
     const detail = `the local and cluster clocks differ by ${Math.round(Math.abs(this.skew) / MINUTE)} minutes`
     return new SealMQError('clock_skew', detail, { hint: 'Correct the clock that is wrong' })
+  }
+
+  /** Whether the certificate must be renewed before the daily check. An urgent renewal has other rules for names. */
+  get needsRenewal(): boolean {
+    return this.how.credentials.endsSoon || option(this.hello.options, OPTION.hello_reply.urgent_renewal) !== undefined
   }
 
   /** Puts a renewed certificate into use, if the cluster has one. It never fails. */

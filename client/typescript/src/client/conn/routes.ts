@@ -2,7 +2,7 @@
 import { MINUTE, SECOND } from '../../internal/time.js'
 import type { Fields, Input } from '../../wire/index.js'
 import { asError, isCode, leaderNamed, SealMQError, unreachable, withOutcome } from '../error.js'
-import { Bell, ignore, onAbort, within } from '../wait.js'
+import { Bell, ignore, onAbort, Shared, within } from '../wait.js'
 import type { Connection, Reply, Request } from './connection.js'
 import { ENOUGH_ANSWERS, type Nodes } from './nodes.js'
 
@@ -39,6 +39,10 @@ export class Routes {
   #widened = -Infinity
   readonly #leaders = new Map<number, { node: string; term: bigint }>()
   readonly #asking = new Map<string, Promise<void>>()
+  readonly #beginning = new Shared<void>()
+  #begun = false
+  /** When a node last said that every group has a leader, by `performance.now`. */
+  #ledAt = -Infinity
 
   constructor(readonly nodes: Nodes) {
     const timer = setInterval(() => this.refresh().catch(ignore), NODES_EVERY).unref()
@@ -49,6 +53,24 @@ export class Routes {
       const leave = () => c.suspect && c.end(unreachable(`node ${c.node} does not respond, and is no longer a leader`))
       this.refresh(replaced).then(leave, ignore)
     }
+  }
+
+  /** Makes one attempt at what precedes all requests: a slot map, and a certificate with the present rules. */
+  async begin(): Promise<void> {
+    if (this.#begun) return
+    await this.#beginning.run(async () => {
+      if (!this.#map.ranges.length) await this.refresh()
+      if (this.nodes.needsRenewal) await this.nodes.renew()
+      this.#begun = true
+    })
+  }
+
+  /** Throws unless a node says that every group has a leader, and the leaders that were lost respond again. */
+  async probe(): Promise<void> {
+    const began = performance.now()
+    await this.begin()
+    await this.refresh(() => this.#ledAt >= began)
+    for (const { node } of [...this.#leaders.values()]) if (this.nodes.wasLost(node)) await this.nodes.connect(node)
   }
 
   /** Asks for the slot map, and returns as soon as it has heard enough. */
@@ -104,7 +126,7 @@ export class Routes {
     return asking
   }
 
-  #learn({ version, ranges, nodes, leaders }: Fields<'slot_map_reply'>, incarnation: bigint): void {
+  #learn({ version, groups, ranges, nodes, leaders }: Fields<'slot_map_reply'>, incarnation: bigint): void {
     if (incarnation !== this.nodes.hello.incarnation) return
     for (const n of nodes) this.nodes.add(n.node, n.address)
     // A restored cluster may have more groups, and its versions begin anew.
@@ -112,6 +134,7 @@ export class Routes {
       this.#map = { incarnation, version, ranges }
       this.nodes.setMembers(new Map(nodes.map((n) => [n.node, n.address])))
     }
+    if (leaders.filter((leader) => leader.node).length >= groups) this.#ledAt = performance.now()
     for (const leader of leaders) {
       if (leader.node && leader.term >= (this.#leaders.get(leader.group)?.term ?? 0n))
         this.#leaders.set(leader.group, leader)
@@ -131,6 +154,7 @@ export class Routes {
   /** Calls `use` with the connection to the leader, once, and learns from its failure. */
   async at<T>({ slot, incarnation }: Place, use: (c: Connection) => Promise<T>): Promise<T> {
     const leader = (): string | undefined => this.#leaders.get(this.groupOf(slot))?.node
+    if (!this.#begun) await this.begin()
     let node = leader()
     while (!node) {
       await this.refresh(leader)
@@ -153,6 +177,7 @@ export class Routes {
   /** Forgets that a node leads a group, and follows its hint at the new leader if it has given one. */
   #leaderLost(group: number, node: string, error: SealMQError): void {
     this.#leaders.delete(group)
+    this.nodes.onDoubt()
     const hint = leaderNamed.get(error)
     if (!hint || hint.node === node) return
     this.nodes.add(hint.node, hint.address)

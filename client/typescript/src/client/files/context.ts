@@ -8,6 +8,7 @@ import { readIfThere, readSecret, stamp } from './disk.js'
 import { parseTOML } from './toml.js'
 
 export interface Context {
+  /** The three paths are empty if the program has described the cluster itself. */
   path: string
   cluster: string
   ca: string
@@ -66,8 +67,7 @@ export function identityDir(context: Context, as?: string): string {
 
 export async function readIdentity(dir: string, passphrase?: string | Uint8Array): Promise<Identity> {
   const [keyPath, formerPath] = [join(dir, 'identity.key'), join(dir, 'identity.former')]
-  const ask = () => (passphrase === undefined ? givenPassphrase() : Buffer.from(passphrase))
-  const identity = await Identity.open(readSecret(keyPath), ask).catch((e) => {
+  const identity = await Identity.open(readSecret(keyPath), passphraseOf(passphrase)).catch((e) => {
     throw asError(e, 'config', keyPath)
   })
   const former = readIfThere(formerPath)
@@ -80,6 +80,10 @@ export async function readIdentity(dir: string, passphrase?: string | Uint8Array
   }
   return identity
 }
+
+/** Returns the function that supplies the passphrase of an identity that has one. */
+export const passphraseOf = (passphrase?: string | Uint8Array) => (): Buffer =>
+  passphrase === undefined ? givenPassphrase() : Buffer.from(passphrase)
 
 /** What an editor adds does not count: a byte order mark, and newlines at the end. */
 function givenPassphrase(): Buffer {

@@ -2,7 +2,7 @@
 // they are read synchronously; whatever waits for the disk does not block.
 import { randomUUID } from 'node:crypto'
 import { accessSync, closeSync, constants, fstatSync, openSync, readFileSync, type Stats, statSync } from 'node:fs'
-import { type FileHandle, open, rename, rm } from 'node:fs/promises'
+import { type FileHandle, mkdir, open, rename, rm } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 
 export const errno = (e: unknown): string => (e as NodeJS.ErrnoException | undefined)?.code ?? ''
@@ -81,6 +81,14 @@ export async function adopt(f: FileHandle, like: string): Promise<void> {
 
 export async function syncDir(dir: string): Promise<void> {
   if (process.platform !== 'win32') await withFile(open(dir, 'r'), (f) => f.sync())
+}
+
+/** Creates a directory that only its owner can enter, unless it exists. */
+export async function makeDir(dir: string): Promise<void> {
+  if (stamp(dir)) return
+  await mkdir(dir, { mode: 0o700 }).catch((e) => stamp(dir) || Promise.reject(e))
+  await withFile(open(dir, 'r'), (f) => adopt(f, dirname(dir)))
+  await syncDir(dirname(dir))
 }
 
 /**

@@ -1,12 +1,13 @@
 // The lock that Go programs take: flock(2). Node has no call for it. But such a lock belongs to the open file, not to
 // the process that took it. So flock(1) takes it on a descriptor that it inherits, and exits; the lock then lasts until
-// this process closes the file or dies.
+// this process closes the file or dies. Where that program is missing, claims.ts takes its place.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { constants, type FileHandle, open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { SealMQError } from '../error.js'
 import { sleep } from '../wait.js'
+import { withClaim } from './claims.js'
 import { adopt, errno, withFile } from './disk.js'
 
 /** Systems where opening a file can lock it: O_EXLOCK with O_NONBLOCK, and on Windows a file that is not shared. */
@@ -22,8 +23,7 @@ export function withLock<T>(path: string, signal: AbortSignal, change: () => Pro
   const flags = OPEN_LOCKED[process.platform] ?? 0
   return withFile(openWhenFree(path, flags, signal), async (f) => {
     await adopt(f, dirname(path))
-    if (!flags) await flock(f, path, signal)
-    return change()
+    return flags || (await flock(f, path, signal)) ? change() : withClaim(`${path}.claims`, signal, change)
   })
 }
 
@@ -39,16 +39,19 @@ async function openWhenFree(path: string, flags: number, signal: AbortSignal): P
   }
 }
 
-async function flock(f: FileHandle, path: string, signal: AbortSignal): Promise<void> {
+/** Returns false if there is no program flock, or if this process may not start programs. */
+async function flock(f: FileHandle, path: string, signal: AbortSignal): Promise<boolean> {
   try {
     const [status] = await once(
       spawn('flock', ['-x', '3'], { stdio: ['ignore', 'ignore', 'ignore', f.fd], signal }),
       'exit',
     )
     if (status !== 0) throw new Error(`flock exited with status ${status}`)
+    return true
   } catch (cause) {
     signal.throwIfAborted()
-    const hint = "Install the program flock (util-linux or BusyBox), or mount the identity's directory read-only"
+    if (errno(cause) === 'ENOENT' || errno(cause) === 'ERR_ACCESS_DENIED') return false
+    const hint = "Put the identity's directory on a file system that has locks, or mount it read-only"
     throw new SealMQError('config', `${path} cannot be locked`, { cause, hint })
   }
 }

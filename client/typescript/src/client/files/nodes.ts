@@ -21,9 +21,9 @@ export class SavedNodes {
   readonly #context: Context
   readonly #writing = new Turn()
 
-  /** `dir` is the directory of the identity. */
-  constructor(dir: string, context: Context) {
-    this.#path = join(dir, 'nodes.toml')
+  /** `dir` is the directory of the identity. Without one, nothing is saved. */
+  constructor(dir: string | undefined, context: Context) {
+    this.#path = dir ? join(dir, 'nodes.toml') : ''
     this.#context = context
     try {
       this.nodes = this.#read()
@@ -49,7 +49,7 @@ export class SavedNodes {
   /** Writes the file in the background, unless it adds nothing to the context. A read-only directory is no error. */
   save(nodes: Addresses): void {
     const unchanged = this.nodes.size === nodes.size && hasAll(this.nodes, nodes)
-    if (unchanged || (!this.nodes.size && hasAll(this.#context.nodes, nodes))) return
+    if (!this.#path || unchanged || (!this.nodes.size && hasAll(this.#context.nodes, nodes))) return
     this.nodes = nodes
     const text = [
       '# The nodes that the cluster last named. The client rewrites this file, and you can delete it.',

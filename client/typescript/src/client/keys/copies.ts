@@ -1,4 +1,5 @@
-// The two places of a mailbox's private keys. If the cluster keeps them, sealed to the owner, the file is a copy.
+// The two places of a mailbox's private keys. If the cluster keeps them, sealed to the owner, the key store is a copy.
+import { SECOND } from '../../internal/time.js'
 import { KEYS } from '../../wire/index.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import { isReadOnly } from '../files/disk.js'
@@ -26,31 +27,58 @@ interface Fetched {
   closed: boolean
 }
 
+export function noKeyStore(): SealMQError {
+  const hint = 'Set the option storage, or give the mailbox the setting keys=cluster'
+  return new SealMQError('config', 'this client has no place for the private keys of the mailbox', { hint })
+}
+
 export class Copies {
   #last?: { ring: Keyring; incarnation: bigint }
+  /** What the key store had at a time. */
+  #local?: { ring: Keyring; at: number }
   constructor(readonly box: Mailbox) {}
 
   #inCluster(known: Known): boolean {
     return known.keys === KEYS.cluster && this.box.owns(known)
   }
 
-  /** The keys that are there without asking the cluster. */
-  atHand(known: Known): Keyring {
-    const ring = this.#last?.ring
-    return ring?.mailbox.equals(known.ref.id) ? ring : this.box.core.keyStore.read(known.ref.id, this.box.name)
+  /** The keys that the last `load`, `look` or `change` has returned. */
+  atHand({ ref: { id } }: Known): Keyring {
+    return [this.#last?.ring, this.#local?.ring].find((r) => r?.mailbox.equals(id)) ?? emptyKeyring(id, this.box.name)
+  }
+
+  /** The keys that are there without asking the cluster. It reads the key store at most once a second. */
+  async load(known: Known): Promise<Keyring> {
+    const { id } = known.ref
+    const recent = this.#local?.ring.mailbox.equals(id) && performance.now() - this.#local.at < SECOND
+    return recent || this.#last?.ring.mailbox.equals(id) ? this.atHand(known) : this.#read(known)
   }
 
   /** The keys as they are now. Each place gets what it lacks. */
   async look(known: Known): Promise<Keyring> {
     if (this.#inCluster(known)) return this.change(known, (ring) => ring)
+    const ring = await this.#read(known)
     this.#last = undefined
-    return this.atHand(known)
+    return ring
+  }
+
+  async #read({ ref: { id } }: Known): Promise<Keyring> {
+    const { core, name } = this.box
+    return this.#note((await core.keyStore?.read(id, name)) ?? emptyKeyring(id, name))
+  }
+
+  #note(ring: Keyring): Keyring {
+    this.#local = { ring, at: performance.now() }
+    return ring
   }
 
   /** Edits the keys, perhaps more than once. When it returns, they are stored. */
   async change(known: Known, edit: (ring: Keyring) => Keyring): Promise<Keyring> {
     const { keyStore, routes, identity } = this.box.core
-    if (!this.#inCluster(known)) return keyStore.change(known.ref.id, this.box.name, edit)
+    if (!this.#inCluster(known)) {
+      if (!keyStore) throw noKeyStore()
+      return this.#note(await keyStore.change(known.ref.id, this.box.name, edit))
+    }
     for (let i = 0; i < CHANGES_MAX; i++) {
       const { version, kept, local, all } = await this.fetch(known)
       const ring = edit(all)
@@ -72,7 +100,7 @@ export class Copies {
 
   /** Reads both places. Either one is enough, if it has the present keys. */
   async fetch(known: Known): Promise<Fetched> {
-    const { keyStore, routes, identity, emit } = this.box.core
+    const { routes, identity, emit } = this.box.core
     const { ref, record } = known
     const { version, keyring } = await routes.ask(known, 'keyring_get', { mailbox: ref })
     let kept = emptyKeyring(ref.id, this.box.name)
@@ -85,7 +113,7 @@ export class Copies {
       unread = new SealMQError('bad_seal', "the mailbox's keyring in the cluster cannot be decrypted", { cause, hint })
     }
     try {
-      local = keyStore.read(ref.id, this.box.name)
+      local = await this.#read(known)
     } catch (e) {
       if (unread || !version) throw e
       emit('warning', asError(e))
@@ -107,7 +135,7 @@ export class Copies {
     // A program that does not know of the cluster's copy may have made keys since, and may be publishing them.
     const newer = (now: Keyring) => ({ ...ring, keys: now.keys.filter((k) => !hasKey(read, k)) })
     try {
-      await keyStore.change(ring.mailbox, this.box.name, (now) => merged(newer(now), ring, known.record))
+      await keyStore?.change(ring.mailbox, this.box.name, (now) => merged(newer(now), ring, known.record))
     } catch (e) {
       if (!isReadOnly(asError(e).cause)) emit('warning', asError(e))
     }

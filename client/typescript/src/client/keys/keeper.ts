@@ -3,6 +3,7 @@ import {
   type Epoch,
   EpochKey,
   POLICY,
+  signConsent,
   signExtension,
   signedAt,
   signLife,
@@ -11,13 +12,13 @@ import {
   usableUntil,
   VALIDITY_MAX,
 } from '../../envelope/index.js'
-import { hex } from '../../internal/bytes.js'
+import { hex, Reader } from '../../internal/bytes.js'
 import { HOUR, SECOND } from '../../internal/time.js'
-import { KEYS, OPTION, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../../wire/index.js'
+import { KEYS, OPTION, option, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE } from '../../wire/index.js'
 import { retry } from '../conn/retry.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
-import type { Setting } from '../settings.js'
+import { type Setting, SIGN_RECEIPTS } from '../settings.js'
 import { Shared, Turn } from '../wait.js'
 import { Copies } from './copies.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './extension.js'
@@ -45,8 +46,14 @@ export class Keeper {
     this.#copies = new Copies(box)
   }
 
+  /** The keys that were loaded last. */
   keys(known: Known): Keyring {
     return this.#copies.atHand(known)
+  }
+
+  /** The keys that are there without asking the cluster. */
+  load(known: Known): Promise<Keyring> {
+    return this.#copies.load(known)
   }
 
   /** Finds keys that another process has made. They are stored before they are published. */
@@ -66,8 +73,13 @@ export class Keeper {
     return this.#keeping.run(() => this.keepNow())
   }
 
+  /** Like `keepNow`, but it fails if the keys cannot be renewed, even if the present ones are still valid. */
+  renew(): Promise<Known> {
+    return this.keepNow(POLICY.sealed, true)
+  }
+
   /** The first record gets `policy`; later ones keep theirs. */
-  keepNow(policy: number = POLICY.sealed): Promise<Known> {
+  keepNow(policy: number = POLICY.sealed, strict = false): Promise<Known> {
     return this.#turn.take(async () => {
       let known = await this.box.resolve()
       let pause = KEEP_EVERY
@@ -76,15 +88,15 @@ export class Keeper {
         known = { ...(await this.#rotate({ ...known, reclaims: true }, policy)), reclaims: false }
       }
       try {
-        known = await this.#renewTtl(known)
+        known = await this.#renewConsent(await this.#renewTtl(known))
       } catch (e) {
-        this.#warn('the TTL of a mailbox cannot be signed again', e)
+        this.#warn('the settings of a mailbox cannot be signed again', e)
         pause = KEEP_AGAIN_AFTER
       }
       try {
         if (this.box.owns(known)) known = await this.#rotate(await this.#choosePlace(known), policy)
       } catch (e) {
-        if (!known.record || !this.keys(known).keys.length) throw e
+        if (strict || !known.record || !(await this.load(known)).keys.length) throw e
         // The keys that were published before are good for weeks, so receiving can go on.
         this.#warn('the keys of a mailbox cannot be renewed', e)
         pause = KEEP_AGAIN_AFTER
@@ -92,6 +104,7 @@ export class Keeper {
       try {
         known = await this.#renewExtension(known)
       } catch (e) {
+        if (strict) throw e
         this.#warn('the keys of a mailbox cannot be extended', e)
         pause = KEEP_AGAIN_AFTER
       }
@@ -112,8 +125,8 @@ export class Keeper {
     if (known.version >= firstVersion(known, Date.now()) || !(known.mayReplace || self.succeeds(signer.key)))
       return false
     if (lost) return self.is(lost.owner, lost.key)
-    const ring =
-      known.keys === KEYS.cluster ? (await this.#copies.fetch({ ...known, reclaims: true })).all : this.keys(known)
+    const inCluster = known.keys === KEYS.cluster
+    const ring = inCluster ? (await this.#copies.fetch({ ...known, reclaims: true })).all : await this.load(known)
     return ring.keys.some((k) => k.former && hex(k.former) === signer.key)
   }
 
@@ -141,6 +154,23 @@ export class Keeper {
       options: [{ tag: OPTION.mailbox_set.life, value: signLife(identity, ref.id, ttl) }],
     })
     return this.box.resolve()
+  }
+
+  /** Signs a former key's consent to receipts again. It would lapse when that key drops out of the lineage. */
+  async #renewConsent(known: Known): Promise<Known> {
+    if (known.consent !== 'former' || !this.box.owns(known)) return known
+    const { name, core } = this.box
+    const options = [{ tag: OPTION.mailbox_set.consent, value: signConsent(core.identity, name, known.ref.id) }]
+    await core.routes.ask(known, 'mailbox_set', { name, id: known.ref.id, settings: [SIGN_RECEIPTS], options })
+    return this.box.resolve()
+  }
+
+  /** Signs the consent to receipts for the mailbox with this id. */
+  async signConsent(id: Buffer): Promise<Buffer> {
+    const known = await this.box.resolve()
+    if (this.box.owns(known)) return signConsent(this.box.core.identity, this.box.name, id)
+    const detail = `receipts=signed must be signed by the mailbox owner, "${known.principal}"`
+    throw new SealMQError('permission_denied', detail, { hint: 'Change the setting as the owner' })
   }
 
   /** Extends the current key record, if the owner has chosen that and the record does not last for the TTL. */
@@ -310,8 +340,11 @@ export class Keeper {
     if (!epochs.length) return []
     const info = await this.box.core.routes.ask(known, 'mailbox_show', { name: this.box.name })
     // If the counts leave messages out, those may need any of the keys.
-    const counted = info.waiting.reduce((n, w) => n + w.messages, 0n)
-    if (!info.id.equals(known.ref.id) || counted !== info.ready + info.leased + info.parked + info.dead) return []
+    const count = (tag: number) => new Reader(option(info.options, tag) ?? Buffer.of(0)).varint()
+    const { receipts, pieces, retained } = OPTION.mailbox_info
+    const counted = info.waiting.reduce((n, w) => n + w.messages, count(receipts))
+    const stored = info.ready + info.leased + info.parked + info.dead + count(pieces) + count(retained)
+    if (!info.id.equals(known.ref.id) || counted !== stored) return []
     return epochs.filter((epoch) => !info.waiting.some((w) => w.epoch === epoch && w.messages))
   }
 }

@@ -2,10 +2,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { parseRecord, VALIDITY_MAX } from '../../envelope/index.js'
 import { SECOND } from '../../internal/time.js'
-import { type Fields, matches, OPTION, option } from '../../wire/index.js'
-import { retry } from '../conn/retry.js'
+import { type Fields, isName, matches, OPTION, option } from '../../wire/index.js'
+import { type CallOptions, retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
-import { about, asError, isCode } from '../error.js'
+import { asError, isCode, type SealMQError } from '../error.js'
 import { sleep } from '../wait.js'
 import { restsOnExtension } from './extension.js'
 import type { Keeper } from './keeper.js'
@@ -33,43 +33,48 @@ function mayBeDue({ nodes, identity }: Core, item: Item): boolean {
   }
 }
 
-async function* ownMailboxes(core: Core, pattern: string, stop: AbortSignal): AsyncGenerator<Item> {
-  const prefix = pattern.slice(0, pattern.search(/[*>]/))
+async function* ownMailboxes(core: Core, pattern: string, stop: AbortSignal, call: CallOptions): AsyncGenerator<Item> {
+  const prefix = pattern.split(/[*>]/)[0]
   const { principal } = core.nodes.hello
-  for (let after = prefix; ; ) {
+  for (let after = isName(prefix) ? prefix.slice(0, -1) : prefix; ; ) {
     const lookup = { by: 1, principal, identity_key: Buffer.alloc(32), group: 0, after, limit: PAGE }
-    const { items, next } = await retry(stop, {}, 'asks', () => core.routes.ask({ slot: 0 }, 'key_lookup', lookup))
+    const { items, next } = await retry(stop, call, 'asks', () => core.routes.ask({ slot: 0 }, 'key_lookup', lookup))
     yield* items.filter((item) => matches(pattern, item.name))
-    if (next <= after || !next.startsWith(prefix)) return
+    if (next <= after || (next > prefix && !next.startsWith(prefix))) return
     after = next
   }
 }
 
-/** Reports failures as warnings, and returns false if it is worth trying again soon. */
-export async function renewKeys(
+/** The result of `renewKeys` for one mailbox, whether its keys were due or not. */
+export interface Renewal {
+  mailbox: string
+  error?: SealMQError
+}
+
+/** Yields a result for each mailbox. It throws if the mailboxes cannot be listed. */
+export async function* renewKeys(
   core: Core,
   pattern: string,
   stop: AbortSignal,
   keeperOf: (name: string) => Keeper,
-): Promise<boolean> {
-  let whole = true
-  const failed = (name: string, thrown: unknown) => {
-    whole &&= !asError(thrown).retryable
-    if (!stop.aborted && !isCode(thrown, 'not_found')) core.emit('warning', about(name, asError(thrown)))
-  }
-  const renew = (name: string) =>
-    retry(stop, {}, 'changes', () => keeperOf(name).keepNow()).catch((e) => failed(name, e))
-  const keyless: string[] = []
-  try {
-    for await (const item of ownMailboxes(core, pattern, stop)) {
-      await nextTurn()
-      if (!item.record_version) keyless.push(item.name)
-      else if (mayBeDue(core, item)) await renew(item.name)
+  call: CallOptions = {},
+): AsyncGenerator<Renewal, void, undefined> {
+  async function* renew(mailbox: string): AsyncGenerator<Renewal> {
+    try {
+      await retry(stop, call, 'changes', () => keeperOf(mailbox).renew())
+      yield { mailbox }
+    } catch (e) {
+      if (stop.aborted || call.signal?.aborted) throw e
+      if (!isCode(e, 'not_found')) yield { mailbox, error: asError(e) }
     }
-  } catch (e) {
-    failed(pattern, e)
   }
-  if (keyless.length) await sleep(KEYLESS_GRACE, stop)
-  for (const name of keyless) await renew(name)
-  return whole
+  const keyless: string[] = []
+  for await (const item of ownMailboxes(core, pattern, stop, call)) {
+    await nextTurn()
+    if (!item.record_version) keyless.push(item.name)
+    else if (mayBeDue(core, item)) yield* renew(item.name)
+    else yield { mailbox: item.name }
+  }
+  if (keyless.length) await sleep(KEYLESS_GRACE, stop, call.signal)
+  for (const name of keyless) yield* renew(name)
 }

@@ -7,7 +7,7 @@ import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
 import { asError, isCode, notYet, SealMQError, shellWord } from '../error.js'
 import { type Claim, judge, type Standing, type Vouched } from '../pins/names.js'
-import type { Pins } from '../pins/store.js'
+import type { PinStore } from '../pins/store.js'
 import { Recent } from '../recent.js'
 import { type Scope, scopeOf } from './scopes.js'
 import { entitles, isFrom, isPrincipal, parseStatement, type Statement, type Verdict, verdictOf } from './statement.js'
@@ -94,7 +94,7 @@ export class Directory {
   }
 
   /** Decides about a sender with another name than the client's, by its organisation and then by the pins. */
-  async judgeSender(sender: Claim, pins: Pins): Promise<Judged> {
+  async judgeSender(sender: Claim, pins: PinStore): Promise<Judged> {
     const now = Date.now()
     const by = this.#authorityOf(sender.name)
     const verdictOn = ({ keys }: Found) => verdictOf(keys, sender.keys, now)

@@ -21,7 +21,35 @@ export type Change = Buffer | ((all: Pinned) => unknown)
 /** Changes nothing itself, but adds to `changes`. They are made even if it throws. It may be asked twice. */
 export type Rule<T> = (all: Pinned, changes: Change[]) => T
 
-export class Pins {
+/** Where a client keeps its pins. */
+export interface PinStore {
+  /** Stays the same for as long as what was decided holds. */
+  readonly revision: number
+  /** Asks a rule, and returns its answer once its changes are stored. */
+  decide<T>(rule: Rule<T>): Promise<T>
+  /** Resolves when all pins are stored for good. */
+  sync(): Promise<void>
+}
+
+export function askRule<T>(all: Pinned, rule: Rule<T>): { changes: Change[]; value?: T; refusal?: unknown } {
+  const changes: Change[] = []
+  try {
+    return { changes, value: rule(all, changes) }
+  } catch (refusal) {
+    return { changes, refusal }
+  }
+}
+
+/** Makes changes in memory, and returns those that are entries. */
+export function applyChanges(all: Pinned, changes: Change[]): Buffer[] {
+  for (const change of changes) {
+    if (typeof change === 'function') change(all)
+    else readAppended(all, change)
+  }
+  return changes.filter((change) => typeof change !== 'function')
+}
+
+export class Pins implements PinStore {
   readonly #toml: string
   readonly #seen: string
   readonly #known: string
@@ -47,7 +75,7 @@ export class Pins {
     this.#refresh()
   }
 
-  /** Stays the same for as long as what was decided holds. It looks at the files once a second. */
+  /** It looks at the files once a second. */
   get revision(): number {
     if (performance.now() - this.#lookedAt >= SECOND && !this.#turn.busy) {
       this.#lookedAt = performance.now()
@@ -60,7 +88,6 @@ export class Pins {
     return this.#revision
   }
 
-  /** Asks a rule, and returns its answer once its changes are written. */
   decide<T>(rule: Rule<T>): Promise<T> {
     return this.#turn.take(async () => {
       let verdict = this.#ask(rule)
@@ -96,28 +123,18 @@ export class Pins {
     })
   }
 
-  #ask<T>(rule: Rule<T>): { changes: Change[]; value?: T; refusal?: unknown } {
+  #ask<T>(rule: Rule<T>) {
     this.#refresh()
-    const changes: Change[] = []
-    try {
-      return { changes, value: rule(this.#all, changes) }
-    } catch (refusal) {
-      return { changes, refusal }
-    }
+    return askRule(this.#all, rule)
   }
 
   #locked(change: () => Promise<void>): Promise<void> {
     return withLock(`${this.#toml}.lock`, this.life, change)
   }
 
-  /** Makes changes in memory, and returns those that are entries. */
   #apply(changes: Change[]): Buffer[] {
-    for (const change of changes) {
-      if (typeof change === 'function') change(this.#all)
-      else readAppended(this.#all, change)
-      this.#revision++
-    }
-    return changes.filter((change) => typeof change !== 'function')
+    this.#revision += changes.length
+    return applyChanges(this.#all, changes)
   }
 
   async #write(changes: Change[]): Promise<void> {

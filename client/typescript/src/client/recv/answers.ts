@@ -8,7 +8,7 @@ import { retry } from '../conn/retry.js'
 import { about, asError, closed, ranOut, SealMQError, withOutcome } from '../error.js'
 import type { Draft, SendOptions, Sent } from '../send/draft.js'
 import { ignore, sleep, within } from '../wait.js'
-import type { Delivered, Inbox } from './inbox.js'
+import { type Delivered, type Inbox, MESSAGES } from './inbox.js'
 import type { Message } from './message.js'
 import { receive } from './pull.js'
 import { ASIDE_FOR } from './refusal.js'
@@ -97,7 +97,7 @@ export class Answers {
     this.#trouble = undefined
     while (this.#waiting.size && !life.aborted) {
       try {
-        for (const delivered of await receive(this.inbox, this.receiver, life, RECEIVE)) this.#hand(delivered)
+        for (const reply of await receive(this.inbox, MESSAGES, this.receiver, life, RECEIVE)) this.#hand(reply)
       } catch (e) {
         this.#trouble = asError(e)
         await sleep(AGAIN_AFTER, life)

@@ -16,8 +16,8 @@ import {
   lastErrorOf,
   type MessageState,
   metadataOf,
-  STATES,
   type StoredMessage,
+  stateBits,
   Unleased,
 } from './stored.js'
 import type { Sealed, Unsealed } from './unsealed.js'
@@ -89,10 +89,7 @@ export class Browser {
 
   peek(o: PeekOptions): AsyncGenerator<StoredMessage, void, undefined> {
     only(o, ['states', 'after', 'limit', 'metadata', ...CALL_OPTIONS])
-    const { states = [] } = o
-    if (!Array.isArray(states) || !states.every((state) => STATES.includes(state)))
-      throw usual('bad_request', `the option states must be an array with any of ${STATES.join(', ')}`)
-    this.#request.states = states.reduce((bits, state) => bits | (2 << STATES.indexOf(state)), 0)
+    this.#request.states = stateBits(o.states === undefined ? [] : o.states)
     this.#request.from = checkSeq('the option after', o.after ?? 0) + 1n
     this.#request.bodies = !checkFlag('metadata', o.metadata)
     this.#left = inRange('limit', o.limit ?? Infinity, 1, Infinity)

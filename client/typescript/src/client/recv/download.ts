@@ -1,7 +1,7 @@
 // The body of a large message as a stream. It hands out only what the message's sender has sealed for that place of the
 // upload, and the last piece only if all of them are those that the message names.
 import { Readable } from 'node:stream'
-import { EnvelopeError, type ReceiveSession } from '../../envelope/index.js'
+import { BodyHash, EnvelopeError, type ReceiveSession } from '../../envelope/index.js'
 import { EMPTY, Reader } from '../../internal/bytes.js'
 import {
   type ClearHeader,
@@ -44,6 +44,8 @@ export class Download extends Readable {
   readonly #call: CallOptions
   readonly #stop = new AbortController()
   readonly #ahead: Promise<Fetched>[] = []
+  /** Set if a receipt is owed. */
+  readonly #hash?: BodyHash
   #cleanups?: (() => void)[]
   /** The session and the id of the piece before. */
   #session: ReceiveSession
@@ -60,6 +62,12 @@ export class Download extends Readable {
     this.#call = call
     this.#session = message.session
     this.#left = message.content.largeBytes ?? 0
+    const { owed } = message
+    if (!owed) return
+    this.#hash = new BodyHash()
+    this.once('end', () => {
+      owed.body = this.#hash
+    })
   }
 
   override _read(): void {
@@ -106,6 +114,7 @@ export class Download extends Readable {
     if (largeBytes || !body.length || this.#left < 0 || last !== (this.#left === 0))
       throw this.#bad('does not match the length of the body')
     this.#index++
+    this.#hash?.update(body)
     this.#previous = Buffer.from(piece.header.id)
     return body
   }

@@ -4,7 +4,7 @@ import type { Fields } from '../../wire/index.js'
 import type { Core } from '../core.js'
 import type { SealMQError } from '../error.js'
 import { backoff, sleep } from '../wait.js'
-import type { Inbox } from './inbox.js'
+import type { Inbox, Kind } from './inbox.js'
 import type { Settler } from './settler.js'
 
 export interface Credit {
@@ -27,6 +27,7 @@ export interface Feed {
 export interface Sink {
   readonly core: Core
   readonly settler: Settler
+  readonly kind: Kind<unknown>
   readonly receiver: Buffer
   /** The lease to ask for, or 0. */
   readonly lease: number

@@ -63,8 +63,8 @@ export class GroupStream {
     group: number,
     resumes: boolean,
   ) {
-    const { receiver, lease, workers, stopping } = feed.sink
-    const fields = { group, pattern: feed.pattern, receiver, resumes, lease_millis: lease, workers }
+    const { receiver, lease, workers, stopping, kind } = feed.sink
+    const fields = { group, pattern: feed.pattern, receiver, resumes, lease_millis: lease, workers, options: kind.asks }
     const unwatch = onAbort(stopping, () => {
       this.#over.abort()
       connection.tell('unsubscribe', this.#id, {})

@@ -2,7 +2,7 @@ import { SECOND } from '../../internal/time.js'
 import { type DeliverItem, NACK } from '../../wire/index.js'
 import { asError, isCode, type SealMQError } from '../error.js'
 import { ignore } from '../wait.js'
-import { type Lease, nack, type Settler, type Verdict } from './settler.js'
+import { type Lease, nack, type SealedReceipt, type Settler, type Verdict } from './settler.js'
 
 /** How often leases are checked, in ms. */
 export const LEASES_EVERY = 150
@@ -16,6 +16,8 @@ export class Held {
   extending = false
   /** The ack or nack, once there is one. */
   verdict?: Verdict
+  /** The signed receipt that goes with the ack. */
+  receipt?: SealedReceipt
   /** Whether the node has confirmed the verdict. */
   settled = false
   /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
@@ -137,7 +139,8 @@ export class Held {
     for (;;) {
       const lease = this.#lease
       try {
-        return await this.settler.settle(lease, this.item.seq, verdict)
+        const receipt = verdict.kind === 'ack' ? this.receipt : undefined
+        return await this.settler.settle(lease, this.item.seq, verdict, receipt)
       } catch (e) {
         if (lease === this.#lease || !isCode(e, 'lease_lost')) throw e
       }

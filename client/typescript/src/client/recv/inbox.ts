@@ -1,6 +1,7 @@
 // Turns what a mailbox delivers into messages, and gives back what must not be shown.
 import type { Readable } from 'node:stream'
-import { type Fields, NACK } from '../../wire/index.js'
+import { BodyHash } from '../../envelope/index.js'
+import { type Fields, NACK, type Option, receiptToOf } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
 import { amended, asError, checkFlag, lacking, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
@@ -8,7 +9,8 @@ import { Keeper } from '../keys/keeper.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { type Claim, meet, namesake } from '../pins/names.js'
 import { awaitsOwner, sameOwner } from '../pins/newest.js'
-import { ignore } from '../wait.js'
+import { SIGNED_ACK, type Signer } from '../receipts/signer.js'
+import { ignore, within } from '../wait.js'
 import { Download } from './download.js'
 import { Held } from './held.js'
 import { type Answer, askerOf, checkLease, Message, type Origin } from './message.js'
@@ -37,9 +39,35 @@ export function checkLeaseOptions(o: LeaseOptions): number {
   return checkLease(o.lease)
 }
 
-export interface Delivered {
-  message: Message
+export interface Delivered<T = Message> {
+  message: T
   held: Held
+}
+
+/** What a receiver takes from a mailbox: messages or receipts. */
+export interface Kind<T> {
+  /** The options that ask the nodes for them. */
+  readonly asks: Option[]
+  /** Throws for an item that the program must not see. */
+  open(inbox: Inbox, held: Held, options: LeaseOptions): Promise<T>
+}
+
+export const MESSAGES: Kind<Message> = {
+  asks: [],
+  async open(inbox, held, options) {
+    const unsealed = await inbox.opener.open(held.item, options.expired ?? false)
+    const { body, contentType, replyTo, largeBytes } = unsealed.content
+    if (contentType === SIGNED_ACK) throw isReceipt()
+    if (largeBytes && !options.large) throw tooLarge(largeBytes)
+    const { askers } = inbox.box.core
+    if (replyTo && !askers.get(replyTo)) askers.set(replyTo, askerOf(unsealed))
+    const target = receiptToOf(held.item.header)
+    if (target) {
+      const hash = largeBytes ? undefined : new BodyHash().update(body)
+      unsealed.owed = { target, mailboxId: inbox.opener.known.ref.id, body: hash }
+    }
+    return new Message(inbox, held, unsealed)
+  },
 }
 
 /** What the inboxes of one client share. */
@@ -47,6 +75,7 @@ export interface Receiving {
   sessions: Sessions
   settler: Settler
   suspects: Suspects
+  signer: Signer
   answer: Answer
 }
 
@@ -76,7 +105,7 @@ export class Inbox implements Origin {
       throw new SealMQError('no_key', 'another identity with this name created the mailbox keys', { hint })
     }
     if (signer && this.box.isNamesake(signer)) throw namesake(signer)
-    const { keys } = this.keeper.keys(known)
+    const { keys } = await this.keeper.load(known)
     if (!record || !keys.length) throw this.opener.missingKeys(known)
     this.opener.known = known
     return { known, epochs: { epoch_low: keys[0].key.number, epoch_high: keys.at(-1)!.key.number } }
@@ -103,20 +132,15 @@ export class Inbox implements Origin {
   /**
    * Returns the message, or why it has been given back. It returns nothing for a suspect that has to wait for others.
    */
-  async open(held: Held, options: LeaseOptions): Promise<Message | SealMQError | undefined> {
+  async open<T>(held: Held, options: LeaseOptions, kind: Kind<T>): Promise<T | SealMQError | undefined> {
     if (!this.shared.suspects.admit(held)) return undefined
     const { item } = held
-    const { askers, emit } = this.box.core
     try {
-      const unsealed = await this.opener.open(item, options.expired ?? false)
-      const { replyTo, largeBytes } = unsealed.content
-      if (largeBytes && !options.large) throw tooLarge(largeBytes)
-      if (replyTo && !askers.get(replyTo)) askers.set(replyTo, askerOf(unsealed))
-      return new Message(this, held, unsealed)
+      return await kind.open(this, held, options)
     } catch (e) {
       const { error, verdict } = refusalOf(e, item.attempts)
       held.decide(verdict).catch(ignore)
-      emit('refused', error, withJSON({ mailbox: this.box.name, seq: item.seq }))
+      this.box.core.emit('refused', error, withJSON({ mailbox: this.box.name, seq: item.seq }))
       return error
     }
   }
@@ -129,6 +153,13 @@ export class Inbox implements Origin {
       refuse: (verdict: Verdict) => void held.decide(verdict).catch(ignore),
     }
     return new Download(this.opener, message, access, call)
+  }
+
+  beforeAck(held: Held, message: Unsealed): Promise<void> | undefined {
+    const { trust, sender, owed } = message
+    // A storage that hangs must not cost the lease.
+    const pinning = trust === 'new' ? within(this.pin(sender), (held.ends - performance.now()) / 2) : undefined
+    return owed ? Promise.all([pinning, this.shared.signer.sign(this.box, held, message, owed)]).then(ignore) : pinning
   }
 
   /** Pins a new sender. A failure is only reported: the program has handled the message by now. */
@@ -148,4 +179,10 @@ function tooLarge(size: number): Refusal {
   const detail = `this receiver does not accept large messages, and a message has a body of ${size} bytes`
   const hint = 'Receive with the option large, and read bodies with Message.stream'
   return new Refusal(new SealMQError('too_large', detail, { hint }), nack(NACK.retry_after, ASIDE_FOR))
+}
+
+function isReceipt(): Refusal {
+  const detail = 'this receiver does not accept receipts, and the mailbox contains one'
+  const hint = 'Read it with receiveReceipts or workReceipts, and use a separate mailbox for receipts'
+  return new Refusal(new SealMQError('config', detail, { hint }), nack(NACK.retry_after, ASIDE_FOR))
 }

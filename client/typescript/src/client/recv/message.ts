@@ -4,7 +4,6 @@ import { SECOND } from '../../internal/time.js'
 import { LEASE_MAX, NACK } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
 import { inRange, only, usual } from '../error.js'
-import type { Claim } from '../pins/names.js'
 import type { Expected } from '../pins/owners.js'
 import type { Body, SendOptions, Sent } from '../send/draft.js'
 import type { Held } from './held.js'
@@ -25,9 +24,44 @@ export type Answer = (mailbox: string, body: Body, options: SendOptions, asker: 
 /** What a message needs of the inbox that it came from. */
 export interface Origin {
   answer: Answer
-  pin(sender: Claim): Promise<void>
+  /** Pins a new sender and signs a receipt, if an ack has to wait for that. It never fails. */
+  beforeAck(held: Held, message: Unsealed): Promise<void> | undefined
   backoff(attempt: number): number
   download(held: Held, message: Unsealed, call: CallOptions): Readable
+}
+
+export interface RejectOptions {
+  delay?: number
+  code?: number
+  final?: boolean
+  cause?: unknown
+}
+
+function checkDelay(options: { delay?: number }): number | undefined {
+  only(options, ['delay'])
+  return inRange('delay', options.delay, 0, LEASE_MAX)
+}
+
+export function retrying(options: { delay?: number }): Verdict {
+  const delay = checkDelay(options)
+  return nack(delay ? NACK.retry_after : NACK.retry, delay)
+}
+
+export const releasing = (options: { delay?: number }): Verdict => nack(NACK.release, checkDelay(options))
+
+/** `backoff` is the delay if the options have none. The cause is sealed in the session of `message`. */
+export function rejection(options: RejectOptions, backoff: number, message?: Unsealed): Verdict {
+  only(options, ['delay', 'code', 'final', 'cause'])
+  const { cause } = options
+  const delay = inRange('delay', options.delay, 0, LEASE_MAX) ?? backoff
+  const verdict = nack(NACK.reject, delay, inRange('code', options.code, 0, 0xffff_ffff), options.final)
+  if (cause === undefined || !message || verdict.kind !== 'nack') return verdict
+  try {
+    const text = String(cause instanceof Error ? cause.message : cause)
+    return { ...verdict, detail: message.session.sealError(message.item.header.id, verdict.app_code, text) }
+  } catch {
+    return verdict // a cause that has no text must not prevent the nack
+  }
 }
 
 /**
@@ -63,17 +97,17 @@ export class Message extends Opened {
     return new Date(Date.now() + this.#held.ends - performance.now())
   }
 
-  /** Acknowledges the message, which deletes it. If the sender is new, it is pinned. */
+  /**
+   * Acknowledges the message, which deletes it. If the sender is new, it is pinned. If the sender has asked for a
+   * receipt and the mailbox has `receipts: 'signed'`, it is signed. A large body must first be read to its end.
+   */
   ack(): Promise<void> {
-    const pins = this.trust === 'new' && !this.#held.verdict
-    return this.#held.decide(ACK, pins ? this.#origin.pin(this.#unsealed.sender) : undefined)
+    return this.#held.decide(ACK, this.#held.verdict ? undefined : this.#origin.beforeAck(this.#held, this.#unsealed))
   }
 
   /** Returns the message for redelivery, immediately or after `delay` ms. This does not count as a failure. */
   async retry(options: { delay?: number } = {}): Promise<void> {
-    only(options, ['delay'])
-    const delay = inRange('delay', options.delay, 0, LEASE_MAX)
-    return this.#held.decide(nack(delay ? NACK.retry_after : NACK.retry, delay))
+    return this.#held.decide(retrying(options))
   }
 
   /**
@@ -81,28 +115,13 @@ export class Message extends Opened {
    * becomes a dead letter when it reaches the mailbox's failure limit, or immediately with `final`. `code` is a number
    * that the application defines. The text of `cause` is sealed, and stored as the message's last error.
    */
-  async reject(options: { delay?: number; code?: number; final?: boolean; cause?: unknown } = {}): Promise<void> {
-    only(options, ['delay', 'code', 'final', 'cause'])
-    const delay = inRange('delay', options.delay, 0, LEASE_MAX) ?? this.#origin.backoff(this.attempt)
-    const code = inRange('code', options.code, 0, 0xffff_ffff)
-    return this.#held.decide(this.#explained(nack(NACK.reject, delay, code, options.final), options.cause))
-  }
-
-  #explained(verdict: Verdict, cause: unknown): Verdict {
-    if (cause === undefined || verdict.kind !== 'nack') return verdict
-    const { session, item } = this.#unsealed
-    try {
-      const text = String(cause instanceof Error ? cause.message : cause)
-      return { ...verdict, detail: session.sealError(item.header.id, verdict.app_code, text) }
-    } catch {
-      return verdict // a cause that has no text must not prevent the nack
-    }
+  async reject(options: RejectOptions = {}): Promise<void> {
+    return this.#held.decide(rejection(options, this.#origin.backoff(this.attempt), this.#unsealed))
   }
 
   /** Returns the message as if it had never been delivered, immediately or after `delay` ms. */
   async release(options: { delay?: number } = {}): Promise<void> {
-    only(options, ['delay'])
-    return this.#held.decide(nack(NACK.release, inRange('delay', options.delay, 0, LEASE_MAX)))
+    return this.#held.decide(releasing(options))
   }
 
   /** Extends the lease to `lease` ms from now. The default is the mailbox's lease. */

@@ -45,6 +45,8 @@ export class Opener {
   readonly box: Mailbox
   /** Set before any message is opened. It has a record. */
   known!: Known
+  /** Saves looking a session up by its name for every message. */
+  readonly #accepted = new WeakMap<Buffer, Accepted>()
 
   constructor(
     readonly keeper: Keeper,
@@ -55,8 +57,10 @@ export class Opener {
 
   /** Opens a message. With `expired`, it also opens one whose TTL has expired. */
   async open(item: Sealed, expired: boolean): Promise<Unsealed> {
-    const found = this.sessions.get(this.#keyOf(item.header.session))
+    const id = item.header.session // the messages of a delivery share this buffer
+    const found = this.#accepted.get(id) ?? this.sessions.get(this.#keyOf(id))
     const accepted = found && 'session' in found ? found : await this.#accept(item, found)
+    this.#accepted.set(id, accepted)
     const { session, sender } = accepted
     const content = await this.unseal(session, item, expired)
     const link = linkOf(item.header)

@@ -3,9 +3,9 @@
 import { HOUR, MINUTE } from '../../internal/time.js'
 import { isPattern, NODE_KNOWS } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
-import { asError, badPattern, SealMQError, withOutcome } from '../error.js'
+import { about, asError, badPattern, SealMQError, withOutcome } from '../error.js'
 import { renewKeys } from '../keys/renewal.js'
-import { ignore, Shared } from '../wait.js'
+import { ignore, Shared, within } from '../wait.js'
 import { type Feed, type Sink, stay } from './feed.js'
 import { GroupStream } from './group.js'
 import type { Inbox } from './inbox.js'
@@ -17,7 +17,7 @@ const RENEW_AGAIN_AFTER = MINUTE
 export const hasWildcard = (text: string): boolean => typeof text === 'string' && /[*>]/.test(text)
 
 export function checkPattern(pattern: string): string {
-  if (isPattern(pattern)) return pattern
+  if (typeof pattern === 'string' && isPattern(pattern)) return pattern
   throw badPattern()
 }
 
@@ -36,6 +36,9 @@ export class PatternFeed implements Feed {
   ) {}
 
   async run(): Promise<void> {
+    const { core, stopping } = this.sink
+    const begin = () => within(core.routes.begin(), Infinity, stopping).then(() => false)
+    await stay(this.sink, begin, asError)
     this.#followAll()
     this.#renewSoon()
     while (this.#following.size) await Promise.all(this.#following.values())
@@ -70,10 +73,20 @@ export class PatternFeed implements Feed {
 
   /** Mailboxes without messages are never reported, but their keys expire too. */
   #renewSoon(): void {
-    if (Date.now() < this.#renewAt) return
     const { core, stopping } = this.sink
+    if (Date.now() < this.#renewAt || !core.routes.groups.size) return
     const renew = async () => {
-      const whole = await renewKeys(core, this.pattern, stopping, (name) => this.inboxOf(name).keeper)
+      let whole = true
+      const failed = (name: string, e: SealMQError) => {
+        whole &&= !e.retryable
+        if (!stopping.aborted) core.emit('warning', about(name, e))
+      }
+      try {
+        for await (const { mailbox, error } of renewKeys(core, this.pattern, stopping, (n) => this.inboxOf(n).keeper))
+          if (error) failed(mailbox, error)
+      } catch (e) {
+        failed(this.pattern, asError(e))
+      }
       this.#renewAt = Date.now() + (whole ? RENEW_EVERY : RENEW_AGAIN_AFTER)
     }
     this.#renewing.run(renew).catch(ignore)

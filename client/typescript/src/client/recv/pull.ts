@@ -4,8 +4,7 @@ import { CALL_OPTIONS, type CallOptions, deadlineOf, DEFAULT_TIMEOUT, retry } fr
 import { inRange, only, SealMQError } from '../error.js'
 import { backoff, ignore, sleep, within } from '../wait.js'
 import type { Held } from './held.js'
-import { checkLeaseOptions, type Delivered, type Inbox, LEASE_OPTIONS, type LeaseOptions } from './inbox.js'
-import { Message } from './message.js'
+import { checkLeaseOptions, type Delivered, type Inbox, type Kind, LEASE_OPTIONS, type LeaseOptions } from './inbox.js'
 
 export interface ReceiveOptions extends LeaseOptions, CallOptions {
   /** The maximum number of messages to return. Defaults to 1. */
@@ -17,12 +16,13 @@ export interface ReceiveOptions extends LeaseOptions, CallOptions {
 const PULL_BYTES = 8 << 20
 
 /** `closing` ends the call. */
-export async function receive(
+export async function receive<T>(
   inbox: Inbox,
+  kind: Kind<T>,
   receiver: Buffer,
   closing: AbortSignal,
   o: ReceiveOptions,
-): Promise<Delivered[]> {
+): Promise<Delivered<T>[]> {
   only(o, ['max', 'wait', ...LEASE_OPTIONS, ...CALL_OPTIONS])
   const max = inRange('max', o.max ?? 1, 1, BATCH_MAX)
   const wait = inRange('wait', o.wait ?? 0, 0, Infinity)
@@ -41,9 +41,8 @@ export async function receive(
         max_bytes: PULL_BYTES,
         wait_millis: Math.min(left(until), wait_millis),
       }
-      return inbox.take(
-        await routes.ask(known, 'pull', { mailbox: known.ref, attempt, receiver, lease_millis, ...epochs, ...limits }),
-      )
+      const fields = { mailbox: known.ref, attempt, receiver, lease_millis, ...epochs, ...limits, options: kind.asks }
+      return inbox.take(await routes.ask(known, 'pull', fields))
     } catch (e) {
       throw inbox.failed(e)
     }
@@ -61,9 +60,9 @@ export async function receive(
     })
     const messages = []
     for (const held of delivered) {
-      const m = await inbox.open(held, o)
-      if (m instanceof Message) messages.push({ message: m, held })
-      else refused = m ?? refused
+      const m = await inbox.open(held, o, kind)
+      if (m instanceof SealMQError) refused = m
+      else if (m) messages.push({ message: m, held })
     }
     if (messages.length) return messages
     // The program may end after this call, and what is not given back by then would stay leased.

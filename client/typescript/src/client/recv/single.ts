@@ -84,7 +84,7 @@ export class MailboxFeed implements Feed {
         lease_millis: sink.lease,
         credit_messages: stream.messages,
         credit_bytes: stream.bytes,
-        options: [{ tag: OPTION.subscribe.workers, value: new Writer().count(sink.workers).done() }],
+        options: [{ tag: OPTION.subscribe.workers, value: new Writer().count(sink.workers).done() }, ...sink.kind.asks],
       }
       const hear = (m: Decoded) => {
         if (m.name !== 'deliver') return

@@ -4,7 +4,7 @@ import { EMPTY, Reader } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
 import { type Fields, type MailboxRef, OPTION, option } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
-import { asError, type SealMQError } from '../error.js'
+import { asError, type SealMQError, usual } from '../error.js'
 import { withJSON } from '../json.js'
 import { type DeadReason, deadReason, type Failures, failuresOf, type Listed, listed } from '../parked.js'
 import { Download } from './download.js'
@@ -16,6 +16,13 @@ import type { Unsealed } from './unsealed.js'
 export const STATES = ['ready', 'leased', 'delayed', 'dead', 'waiting', 'retained'] as const
 /** `waiting` is behind an earlier message with the same ordering key, and `retained` was acknowledged. */
 export type MessageState = (typeof STATES)[number]
+
+/** Checks the option `states`, and returns it as the protocol has it. */
+export function stateBits(states: MessageState[]): number {
+  if (!Array.isArray(states) || !states.every((state) => STATES.includes(state)))
+    throw usual('bad_request', `the option states must be an array with any of ${STATES.join(', ')}`)
+  return states.reduce((bits, state) => bits | (2 << STATES.indexOf(state)), 0)
+}
 
 /** The reason that a receiver gave when it last returned a message with a reason. */
 export interface LastError {

@@ -6,12 +6,11 @@ import { SECOND } from '../../internal/time.js'
 import { CREDIT_BYTES_MAX, CREDIT_MESSAGES_MAX, type Fields } from '../../wire/index.js'
 import { checkSignal } from '../conn/retry.js'
 import type { Core } from '../core.js'
-import { asError, closed, inRange, type SealMQError, usual } from '../error.js'
+import { asError, closed, inRange, SealMQError, usual } from '../error.js'
 import { backoff, Bell, onAbort, Shared, sleep } from '../wait.js'
 import type { Credit, Feed, Sink } from './feed.js'
 import { type Held, LEASES_EVERY } from './held.js'
-import { checkLeaseOptions, type Delivered, type Inbox, LEASE_OPTIONS, type LeaseOptions } from './inbox.js'
-import { Message } from './message.js'
+import { checkLeaseOptions, type Delivered, type Inbox, type Kind, LEASE_OPTIONS, type LeaseOptions } from './inbox.js'
 import { PatternFeed } from './pattern.js'
 import type { Settler } from './settler.js'
 import { Share } from './share.js'
@@ -29,12 +28,12 @@ export const SUBSCRIBE_OPTIONS = ['signal', 'credit', 'creditBytes', ...LEASE_OP
 
 const KEYS_EVERY = 10 * SECOND
 /** For how long messages are handed out before timers and sockets get their turn. */
-const YIELD_AFTER = 5
+const YIELD_AFTER = 2
 
 /** One mailbox, or all that match a pattern. */
 export type Subject = Inbox | { pattern: string; inboxOf(name: string): Inbox }
 
-export class Subscription implements Sink {
+export class Subscription<T> implements Sink {
   readonly receiver = randomBytes(16)
   readonly lease: number
   readonly creditBytes: number
@@ -65,6 +64,7 @@ export class Subscription implements Sink {
     readonly core: Core,
     readonly settler: Settler,
     subject: Subject,
+    readonly kind: Kind<T>,
     readonly options: SubscribeOptions,
     readonly workers: number,
     fair: boolean,
@@ -108,7 +108,7 @@ export class Subscription implements Sink {
   }
 
   /** The next message, or none once it has been stopped. One call at a time. */
-  async next(): Promise<Delivered | undefined> {
+  async next(): Promise<Delivered<T> | undefined> {
     for (let refusals = 0; ;) {
       if (performance.now() - this.#yieldedAt > YIELD_AFTER) {
         await nextTurn()
@@ -121,11 +121,11 @@ export class Subscription implements Sink {
       const { held, from } = this.#queue[0]
       // Only the nodes know whether a lease that looks over still holds.
       if (!held.lost && performance.now() >= held.ends) await held.extend(this.lease).catch((e) => held.lose(e))
-      const message = held.lost ? undefined : await from.open(held, this.options)
+      const message = held.lost ? undefined : await from.open(held, this.options, this.kind)
       if (this.#stopped || this.#queue[0]?.held !== held) continue
       this.#queue.shift()
       this.#begun++
-      if (message instanceof Message) return { message, held }
+      if (message && !(message instanceof SealMQError)) return { message, held }
       this.finish(held)
       if (message && !this.#queue.length) await sleep(backoff(refusals++), this.stopping) // it may come again at once
     }

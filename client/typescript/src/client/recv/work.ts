@@ -12,6 +12,8 @@ import type { SubscribeOptions, Subscription } from './subscription.js'
  */
 export type Handler = (message: Message) => unknown
 
+export type Settleable = Pick<Message, 'ack' | 'reject' | 'release'>
+
 export interface WorkOptions extends SubscribeOptions {
   /** The number of concurrent handlers. Defaults to 1, which handles messages in the order of delivery. */
   concurrency?: number
@@ -68,11 +70,11 @@ export function stopTimes(o: WorkOptions): StopTimes {
 }
 
 /** Runs handlers until the subscription is stopped, and ends it. `onFailed` hears of each handler that fails. */
-export async function work(
-  subscription: Subscription,
-  handler: Handler,
+export async function work<T extends Settleable>(
+  subscription: Subscription<T>,
+  handler: (message: T) => unknown,
   times: StopTimes,
-  onFailed: (error: unknown, message: Message) => void,
+  onFailed: (error: unknown, message: T) => void,
 ): Promise<void> {
   const { emit, life } = subscription.core
   const { stopping, abandoned, options } = subscription
@@ -86,7 +88,7 @@ export async function work(
     (stopping.aborted && ((e as Error)?.name === 'AbortError' || (e !== undefined && e === options.signal?.reason)))
 
   // The next handler does not wait for the answer to a verdict.
-  const handle = async ({ message, held }: Delivered) => {
+  const handle = async ({ message, held }: Delivered<T>) => {
     running.add(held)
     try {
       await handler(message)

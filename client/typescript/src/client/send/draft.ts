@@ -40,6 +40,12 @@ export interface SendOptions extends CallOptions {
   compress?: boolean
   /** Fails at once with `full` or `paused`, instead of retrying until the timeout. */
   failFast?: boolean
+  /**
+   * Asks for a receipt that says how the message ended, in this mailbox. This identity must own it, and should use it
+   * for nothing else. The receipt is signed if the recipient's mailbox has `receipts: 'signed'`. The cluster's own
+   * receipts arrive only if the receipt mailbox has `receipts` in its setting `opens`. Nodes see this option.
+   */
+  receiptTo?: string
   /** Application headers, about 1 KiB in total. The headers and all following options are sealed with the body. */
   headers?: Record<string, string>
   contentType?: string
@@ -48,7 +54,7 @@ export interface SendOptions extends CallOptions {
   correlation?: Body
   traceContext?: Body
 }
-const TEXTS = ['key', 'orderKey', 'owner', 'contentType', 'replyTo'] as const
+const TEXTS = ['key', 'orderKey', 'owner', 'contentType', 'replyTo', 'receiptTo'] as const
 const FLAGS = ['compress', 'failFast'] as const
 const OTHERS = ['ttl', 'delay', 'priority', 'headers', 'correlation', 'traceContext'] as const
 const NAMES = [...TEXTS, ...FLAGS, ...OTHERS, ...CALL_OPTIONS]
@@ -75,6 +81,7 @@ export interface Draft {
   signal?: AbortSignal
   failFast?: boolean
   orderKey?: string
+  receiptTo?: string
   /** Not set for a normal priority, which needs no option, so that any node accepts it. */
   priority?: Priority
   /** The `Sender` that it came from. If it fails, so do that sender's later messages with the same ordering key. */
@@ -187,6 +194,7 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions): Draft {
     signal: o.signal,
     failFast: o.failFast,
     orderKey: o.orderKey,
+    receiptTo: o.receiptTo && checkMailbox(o.receiptTo),
     priority: o.priority === 'normal' ? undefined : o.priority,
     compressed: o.compress ? once(() => compressed(content)) : undefined,
   }

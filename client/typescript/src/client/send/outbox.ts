@@ -5,11 +5,13 @@ import { setImmediate } from 'node:timers/promises'
 import { compressionLoaded, loadCompression } from '../../envelope/index.js'
 import { hex } from '../../internal/bytes.js'
 import { HOUR, MINUTE } from '../../internal/time.js'
-import { countedId, type Fields, OPTION, option, type SendItem, ZERO_ID } from '../../wire/index.js'
+import { countedId, type Fields, type MailboxRef, OPTION, option, type SendItem, ZERO_ID } from '../../wire/index.js'
 import type { Connection } from '../conn/connection.js'
 import { asError, closed, fromCode, isCode, lacking, ranOut, SealMQError, withOutcome } from '../error.js'
 import { withJSON } from '../json.js'
 import type { Mailbox } from '../mailbox.js'
+import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
+import { Recent } from '../recent.js'
 import { backoff, ignore, onAbort, sleep, Turn } from '../wait.js'
 import type { Draft, Sent } from './draft.js'
 import { isKeyed, Sealer } from './sealer.js'
@@ -28,6 +30,11 @@ const FRAME_ROOM = 4096
 const ITEM_ROOM = 96
 /** A longer queue goes in halves, so that the cluster works on one while the client seals the other. */
 const HALVE_ABOVE = 128
+/** A longer batch would block the event loop for too long, here and in its receiver. */
+const BATCH_ITEMS = 512
+/** For how many ms messages are sealed before timers and sockets get their turn. */
+const SEAL_FOR = 2
+const RECEIPT_MAILBOXES_KEPT = 64
 
 /** Opening a session takes milliseconds of processor time, so only one is opened in each turn of the event loop. */
 const opening = new Turn()
@@ -60,12 +67,15 @@ export class Outbox {
   #sessionLife = SESSION.first
   #running = false
   #strict = false
+  /** The receipt mailboxes that messages have named, and until when each counts as found. */
+  #receiptMailboxes?: Recent<{ ref: MailboxRef; until: number }>
   /** Why messages are held up. */
   #trouble?: SealMQError
 
   /** `onBusy` hears when the first message comes, and when the last one has its result. */
   constructor(
     readonly box: Mailbox,
+    readonly boxOf: (name: string) => Mailbox,
     readonly onBusy: (busy: boolean) => void,
   ) {}
 
@@ -166,9 +176,9 @@ export class Outbox {
       const e = asError(thrown)
       if (batch) return batch.filter((p) => this.#failed(p, e, began)).length ? e : undefined
       if (e.retryable) return e
-      // Messages that demand another owner get their own answer.
-      const alike = (d: Draft) =>
-        d.owner?.name === owner?.name && d.owner?.key === owner?.key && !d.needsTitle === !draft.needsTitle
+      // Messages that demand another owner or another receipt get their own answer.
+      const sameOwner = (d: Draft) => d.owner?.name === owner?.name && d.owner?.key === owner?.key
+      const alike = (d: Draft) => sameOwner(d) && !d.needsTitle === !draft.needsTitle && d.receiptTo === draft.receiptTo
       for (const p of this.#queue) if (alike(p.draft)) this.#end(p, e)
     }
   }
@@ -186,8 +196,22 @@ export class Outbox {
       this.#strict = known.strict
       this.#sessionLife = SESSION.later
     }
+    await this.findReceiptMailbox(draft)
     if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner, draft.needsTitle)
     return sealer
+  }
+
+  /** Makes sure that the receipt that a message asks for can arrive. */
+  async findReceiptMailbox({ receiptTo, owner, needsTitle }: Draft): Promise<void> {
+    if (!receiptTo || this.#knowsReceiptMailbox(receiptTo)) return
+    const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner, needsTitle)
+    const ref = await receiptRoute(this.box, this.boxOf(receiptTo), resolve)
+    this.#receiptMailboxes ??= new Recent(RECEIPT_MAILBOXES_KEPT)
+    this.#receiptMailboxes.set(receiptTo, { ref, until: performance.now() + ROUTE_FOR })
+  }
+
+  #knowsReceiptMailbox(name: string): boolean {
+    return performance.now() < (this.#receiptMailboxes?.get(name)?.until ?? 0)
   }
 
   /** Returns whether a published message may go to the owner of a session. A refusal ends only that message. */
@@ -204,14 +228,15 @@ export class Outbox {
   }
 
   /** Whether the form of a message can be chosen now. */
-  #knowsForm({ compressed, fanout }: Draft): boolean {
-    if (compressed && !compressionLoaded()) return false
+  #knowsForm({ compressed, fanout, receiptTo }: Draft): boolean {
+    if ((compressed && !compressionLoaded()) || (receiptTo && !this.#knowsReceiptMailbox(receiptTo))) return false
     return !(compressed || fanout) || this.box.fresh !== undefined
   }
 
-  /** Seals the oldest messages that are not under way, as many as a frame takes. */
+  /** Seals the oldest messages that are not under way, as many as a frame takes and `SEAL_FOR` allows. */
   #nextBatch(sealer: Sealer, { hello: { limits } }: Connection): Pending[] {
-    const most = Math.min(limits.batch_items, Math.max(HALVE_ABOVE, this.#queue.size / 2))
+    const deadline = performance.now() + SEAL_FOR
+    const most = Math.min(limits.batch_items, BATCH_ITEMS, Math.max(HALVE_ABOVE, this.#queue.size / 2))
     const batch: Pending[] = []
     let bytes = FRAME_ROOM
     let first = true
@@ -221,6 +246,7 @@ export class Outbox {
       first = false
       if (p.flying) continue
       if (p.draft.admit && p.admitted !== sealer) break
+      if (batch.length && !p.sealed && performance.now() > deadline) break
       try {
         if (isForgotten(p)) throw ranOut(this.#trouble)
         // A compressed body counts in full, which limits for how long a batch blocks the event loop.
@@ -236,12 +262,13 @@ export class Outbox {
   #seal(sealer: Sealer, p: Pending): SendItem {
     const at = Date.now()
     if (p.sealed?.by !== sealer || Math.abs(at - p.sealed.at) > SEALED_FOR) {
-      const { key, content, upload } = p.draft
+      const { key, content, upload, receiptTo } = p.draft
       const { id, tag } =
         key === undefined
           ? { id: upload?.id ?? countedId(this.#producer, p.counter), tag: ZERO_ID }
           : this.box.core.identity.keyed(sealer.known.ref.id, key, content.body, Number(content.sent))
-      p.sealed = { by: sealer, item: sealer.seal(p.draft, id, tag), at }
+      const home = receiptTo === undefined ? undefined : this.#receiptMailboxes!.get(receiptTo)!.ref
+      p.sealed = { by: sealer, item: sealer.seal(p.draft, id, tag, home), at }
     }
     return p.sealed.item
   }
@@ -260,8 +287,17 @@ export class Outbox {
       fanout && option(send.items[0].header.options, OPTION.header.shared)
         ? fanout.sendShared(c, this.box.core.routes.groupOf(this.box.slot), send)
         : c.request('send', send)
-    this.#nextBatch(sealer, c)
+    void this.#sealAhead(sealer, c, batch[0])
     return reply
+  }
+
+  /** Seals the next batch in slices, for as long as `first` is under way. */
+  async #sealAhead(sealer: Sealer, c: Connection, first: Pending): Promise<void> {
+    for (let sealed = 0; first.flying && this.#queue.has(first) && sealer === this.#sealer; await setImmediate()) {
+      const before = sealed
+      sealed = this.#nextBatch(sealer, c).length
+      if (sealed <= before) return
+    }
   }
 
   #land(sealer: Sealer, batch: Pending[], began: Moment, reply: Fields<'send_reply'>): SealMQError | undefined {
@@ -298,6 +334,12 @@ export class Outbox {
     if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
       if (e.code === 'session_unknown') p.sealed!.by.stored = false
       else this.#sealer = undefined
+      again = ++p.fixes <= FIXES_MAX
+    } else if (isCode(e, 'receipt_mailbox', 'receipt_undeliverable') && p.draft.receiptTo) {
+      // The receipt mailbox may have been created again. If not, looking it up gives the better error.
+      this.boxOf(p.draft.receiptTo).outdate()
+      this.box.outdate()
+      this.#receiptMailboxes = undefined
       again = ++p.fixes <= FIXES_MAX
     } else if (e.code === 'session_limit') {
       this.#sealer = undefined

@@ -5,6 +5,7 @@ import { DAY, MINUTE, minutes } from '../../internal/time.js'
 import {
   addLink,
   addOption,
+  addReceiptTo,
   BATCH_MAX,
   BODY_SEALED,
   type ClearHeader,
@@ -14,6 +15,7 @@ import {
   FLAG,
   hashOrderKey,
   type Input,
+  type MailboxRef,
   NODE_KNOWS,
   OPENS,
   OPTION,
@@ -96,7 +98,7 @@ export class Sealer {
     return box.opens(OPENS.compressed) || !compressed?.().compressedFrom
   }
 
-  seal(draft: Draft, id: Buffer, body_tag: Buffer): SendItem {
+  seal(draft: Draft, id: Buffer, body_tag: Buffer, receiptTo?: MailboxRef): SendItem {
     const refusal = unexpected(draft.owner, this.known.signer!)
     if (refusal) throw refusal
     const ahead = this.box.core.nodes.ahead()
@@ -119,6 +121,7 @@ export class Sealer {
       addOption(header, OPTION.header.order_key | CRITICAL, hashOrderKey(this.known.ref.id, draft.orderKey))
     if (draft.priority)
       addOption(header, OPTION.header.priority | CRITICAL, Buffer.of(PRIORITIES.indexOf(draft.priority) + 1))
+    if (receiptTo) addReceiptTo(header, receiptTo)
     if (draft.upload) this.#link(header, draft.upload)
     try {
       const content = this.#contentOf(draft, header)

@@ -10,8 +10,10 @@ import { asError, HINTS, isCode, lacking, ranOut, SealMQError, withOutcome } fro
 import { withJSON } from '../json.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import type { Claim } from '../pins/names.js'
+import { formsOf } from '../settings.js'
 import { ignore, onAbort } from '../wait.js'
 import { type Draft, draft, type SendOptions, type Sent } from './draft.js'
+import type { Outbox } from './outbox.js'
 import { Sealer } from './sealer.js'
 import type { Source } from './source.js'
 
@@ -49,32 +51,38 @@ export class Upload {
 
   constructor(
     readonly box: Mailbox,
-    readonly send: (draft: Draft) => Promise<Sent>,
+    /** Returns the outbox of `box`. */
+    readonly outbox: () => Outbox,
     readonly source: Source,
     readonly options: SendOptions,
   ) {}
 
   async run(): Promise<Uploaded> {
     const { source, options } = this
-    const { nodes } = this.box.core
+    const { nodes, routes, life } = this.box.core
     const rehearsal = draft(nodes, EMPTY, options)
+    await retry(life, options, 'asks', () => routes.begin()) // the limit of the nodes decides about pieces
     const limit = nodes.hello.limits.body_bytes
     const start = await source.read(limit + 1, options.signal)
     if (start.length <= limit)
       return withJSON({
-        ...(await this.send(draft(nodes, start, options))),
+        ...(await this.#send(draft(nodes, start, options))),
         bytes: start.length,
         resumed: 0,
         pieces: 0,
       })
     source.unread(start)
     try {
-      await retry(this.box.core.life, options, 'asks', () => this.#begin(rehearsal))
+      await retry(life, options, 'asks', () => this.#begin(rehearsal))
       const sent = await this.#store(Math.min(Math.max(limit, 1), PIECE_BYTES))
       return withJSON({ ...sent, bytes: this.#bytes, resumed: this.#resumed, pieces: this.#next.index })
     } catch (e) {
       throw lacking(explained(asError(e), this.box.name), nodes.hello.principal, 'send', this.box.name)
     }
+  }
+
+  async #send(draft: Draft): Promise<Sent> {
+    return this.outbox().send(draft)
   }
 
   /** Refuses what would otherwise fail after the last piece, and finds out what the cluster has. */
@@ -84,6 +92,7 @@ export class Upload {
     const known = await box.resolve(rehearsal.owner)
     if (!(known.opens & OPENS.large)) throw notEnabled(box.name, known)
     new Sealer(box, known, 2 * MINUTE).seal(rehearsal, ZERO_ID, ZERO_ID)
+    await this.outbox().findReceiptMailbox(rehearsal)
     this.#known = known
     this.#owner = known.signer as Claim
     if (options.key !== undefined) {
@@ -114,7 +123,7 @@ export class Upload {
       await this.#sendPieces(pieceBytes)
       const last = draft(this.box.core.nodes, this.#next.previous, { ...this.options, compress: false })
       last.content.largeBytes = this.#bytes
-      return await this.send({ ...last, upload: { link: { ...this.#next, piece: false }, ownerKey: this.#owner.key } })
+      return await this.#send({ ...last, upload: { link: { ...this.#next, piece: false }, ownerKey: this.#owner.key } })
     } catch (e) {
       if (this.options.key === undefined || isCode(e, 'too_large', 'id_conflict')) await this.#takeBack()
       throw e
@@ -157,7 +166,7 @@ export class Upload {
     const { key, owner, compress, failFast, timeout } = this.options
     const ttl = key === undefined ? WAITS.plain : WAITS.keyed
     const piece = draft(nodes, content, { owner, compress, failFast, timeout, ttl, signal: this.#stop.signal })
-    const sent = this.send({ ...piece, upload: { link, id, ownerKey: this.#owner.key } })
+    const sent = this.#send({ ...piece, upload: { link, id, ownerKey: this.#owner.key } })
     sent.catch(ignore) // `#land` reports it, unless an earlier piece has failed
     this.#flying.push(sent)
   }
@@ -177,8 +186,7 @@ export class Upload {
 }
 
 function notEnabled(mailbox: string, { opens, principal }: Known): SealMQError {
-  const forms = Object.entries(OPENS).flatMap(([name, bit]) => (bit & (opens | OPENS.large) ? [name] : []))
-  const command = `sealmq mailbox set ${mailbox} opens=${forms.join()}`
+  const command = `sealmq mailbox set ${mailbox} opens=${formsOf(opens | OPENS.large).join()}`
   const hint = `If all its receivers support them, ask ${principal} to run: ${command}`
   return new SealMQError('too_large', 'the mailbox owner has not enabled large messages', { hint })
 }

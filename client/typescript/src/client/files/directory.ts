@@ -1,0 +1,48 @@
+// A storage with one file for each name. Go programs and other processes can share it.
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { hex, sha256 } from '../../internal/bytes.js'
+import { asError } from '../error.js'
+import type { Storage } from '../storage.js'
+import { Turn } from '../wait.js'
+import { makeDir, readIfThere, replace, syncDir } from './disk.js'
+import { withLock } from './lock.js'
+
+const VALUE_MAX = 64 << 20
+
+const versionOf = (value?: Buffer): string => (value?.length ? hex(sha256(value)) : '')
+
+export class DirectoryStorage implements Storage {
+  readonly #turn = new Turn()
+
+  constructor(readonly dir: string) {}
+
+  async load(name: string): ReturnType<Storage['load']> {
+    const value = this.#read(name)
+    return value && { value, version: versionOf(value) }
+  }
+
+  async save(name: string, value: Buffer, version: string, signal: AbortSignal): Promise<string | false> {
+    const path = join(this.dir, name)
+    const swap = async () => {
+      if (versionOf(this.#read(name)) !== version) return false
+      if (value.length) await replace(path, value)
+      else await rm(path, { force: true }).then(() => syncDir(this.dir))
+      return versionOf(value)
+    }
+    try {
+      await makeDir(this.dir)
+      return await this.#turn.take(() => withLock(join(this.dir, 'LOCK'), signal, swap))
+    } catch (e) {
+      throw asError(e, 'config', `${path} cannot be written`)
+    }
+  }
+
+  #read(name: string): Buffer | undefined {
+    try {
+      return readIfThere(join(this.dir, name), VALUE_MAX)
+    } catch (e) {
+      throw asError(e, 'config', `${this.dir} cannot be read`)
+    }
+  }
+}

@@ -1,0 +1,201 @@
+// The options of `connect`, and the parts of a client that follow from them. Nothing here contacts a node.
+import { join } from 'node:path'
+import { Identity } from '../envelope/index.js'
+import { Credentials } from './conn/credentials.js'
+import { Nodes } from './conn/nodes.js'
+import { type Pem, type PemValue, pemFile, pemOption } from './conn/pem.js'
+import { CALL_OPTIONS, type CallOptions, deadlineOf } from './conn/retry.js'
+import { Routes } from './conn/routes.js'
+import type { Core } from './core.js'
+import { asError, checkFlag, only, ranOut, SealMQError, usual } from './error.js'
+import type { Emit } from './events.js'
+import {
+  ADDRESS,
+  ANY_NODE,
+  type Context,
+  defaultContext,
+  identityDir,
+  passphraseOf,
+  readContext,
+  readIdentity,
+} from './files/context.js'
+import { SavedNodes } from './files/nodes.js'
+import { StoredKeys } from './keys/storage.js'
+import { KeyStore } from './keys/store.js'
+import { Directory } from './org/directory.js'
+import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
+import { Claim } from './pins/names.js'
+import { StoredPins } from './pins/storage.js'
+import { Pins } from './pins/store.js'
+import { Recent } from './recent.js'
+import { checkStorage, memoryStorage, type Storage } from './storage.js'
+import { within } from './wait.js'
+
+export interface ConnectOptions extends CallOptions {
+  /** The path of context.toml. Defaults to `$SEALMQ_CONTEXT`, or else `~/.config/sealmq/context.toml`. */
+  context?: string
+  /** The identity to use instead of the context's. This is the name of a directory next to the context's identity. */
+  as?: string
+  /** Describes the cluster in place of a context file. It requires `credentials`. */
+  cluster?: ClusterAddress
+  /** Replaces the identity's directory. Without `storage`, pins then last only as long as the process. */
+  credentials?: IdentityFiles
+  /** Holds the pins and the private keys of mailboxes in place of the identity's directory. */
+  storage?: Storage
+  /** The identity's passphrase, if it has one. By default it is read from the file in `$SEALMQ_PASSPHRASE_FILE`. */
+  passphrase?: string | Uint8Array
+  /** Refuses senders and mailbox owners that are not pinned. This turns off trust on first use. */
+  knownOnly?: boolean
+  /**
+   * Makes other organisations the authorities for their own names. Defaults to those of `sealmq trust org add`, which
+   * are in orgs.toml. The client's own organisation is in its certificate.
+   */
+  organisations?: readonly Organisation[]
+  /**
+   * Makes `connect` resolve without waiting for a node, so that a service can start while the cluster is down. The
+   * client connects in the background, and calls wait as they do during an outage. `health` reports the state.
+   */
+  lazy?: boolean
+}
+
+/** What a context file says about a cluster. It needs `nodes`, `address` or both. */
+export interface ClusterAddress {
+  /** The cluster's id: 32 hexadecimal digits. */
+  id: string
+  /** The certificates of the client CA. */
+  ca: PemValue
+  /** The `host:port` of nodes by their names. One that responds is enough to discover the others. */
+  nodes?: Record<string, string>
+  /** A `host:port` that stands for the whole cluster, such as a load balancer. */
+  address?: string
+}
+
+/** The contents of the files in an identity's directory. */
+export interface IdentityFiles {
+  /** identity.key, which is binary. */
+  identity: Uint8Array
+  /** identity.former, which exists after `sealmq id rekey`. */
+  former?: Uint8Array
+  /** client.crt */
+  certificate: PemValue
+  /** client.key */
+  key: PemValue
+}
+
+const NAMES = [
+  'context',
+  'as',
+  'cluster',
+  'credentials',
+  'storage',
+  'passphrase',
+  'knownOnly',
+  'organisations',
+] as const
+
+export const MAILBOXES_KEPT = 16_384
+
+export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): Promise<Core> {
+  only(o, [...NAMES, 'lazy', ...CALL_OPTIONS])
+  checkFlag('lazy', o.lazy)
+  const [context, ca] = clusterOf(o)
+  const { dir, credentials, identity } = await identityOf(o, context, ca)
+  const scopes = o.organisations !== undefined ? checkScopes(o.organisations) : dir ? readScopes(dir) : []
+  const nodes = new Nodes(
+    context,
+    { cluster: context.cluster, credentials, signal: life },
+    new SavedNodes(dir, context),
+    emit,
+  )
+  const routes = new Routes(nodes)
+  const self = new Claim(identity.name, identity.publicKey, '', identity.lineage)
+  return {
+    life,
+    emit,
+    nodes,
+    identity,
+    routes,
+    self,
+    directory: new Directory(life, routes, credentials, scopes, self),
+    ...(await storesOf(o, dir, { identity, life, emit })),
+    askers: new Recent(MAILBOXES_KEPT),
+  }
+}
+
+function clusterOf(o: ConnectOptions): [Context, ca: Pem] {
+  if (o.cluster === undefined) {
+    const context = readContext(o.context ?? defaultContext())
+    return [context, pemFile(context.ca)]
+  }
+  if (o.context !== undefined) throw usual('bad_request', 'set either the option context or the option cluster')
+  if (o.credentials === undefined) throw usual('bad_request', 'the option cluster requires the option credentials')
+  only(o.cluster, ['id', 'ca', 'nodes', 'address'])
+  const { id, ca, address, nodes = {} } = o.cluster
+  if (typeof id !== 'string' || !/^[0-9a-f]{32}$/.test(id))
+    throw usual('bad_request', 'the option cluster.id must be 32 hexadecimal digits in lower case')
+  if (typeof nodes !== 'object' || !nodes || Symbol.iterator in nodes || ANY_NODE in nodes)
+    throw usual('bad_request', "the option cluster.nodes must be an object such as { n1: 'host:port' }")
+  const all = new Map(Object.entries(nodes))
+  if (address !== undefined) all.set(ANY_NODE, address)
+  if (!all.size || ![...all.values()].every((at) => typeof at === 'string' && ADDRESS.test(at)))
+    throw usual('bad_request', 'the option cluster needs nodes or an address, each in the form host:port')
+  return [{ path: '', cluster: id, ca: '', identity: '', nodes: all }, pemOption('cluster.ca', ca)]
+}
+
+async function identityOf(
+  o: ConnectOptions,
+  context: Context,
+  ca: Pem,
+): Promise<{ dir?: string; credentials: Credentials; identity: Identity }> {
+  if (o.credentials === undefined) {
+    const dir = identityDir(context, o.as)
+    return { dir, credentials: Credentials.inDirectory(ca, dir), identity: await readIdentity(dir, o.passphrase) }
+  }
+  if (o.as !== undefined) throw usual('bad_request', 'set either the option as or the option credentials')
+  only(o.credentials, ['identity', 'former', 'certificate', 'key'])
+  const { certificate, key, former } = o.credentials
+  const bytes = (name: string, value: Uint8Array): Buffer => {
+    if (value instanceof Uint8Array) return Buffer.from(value)
+    const hint = "To keep it in a variable, encode it with base64, and pass Buffer.from(text, 'base64')"
+    throw new SealMQError('bad_request', `the option credentials.${name} must be the bytes of its file`, { hint })
+  }
+  const [cert, secret] = [pemOption('credentials.certificate', certificate), pemOption('credentials.key', key)]
+  const credentials = new Credentials(ca, cert, secret)
+  const identity = await Identity.open(bytes('identity', o.credentials.identity), passphraseOf(o.passphrase)).catch(
+    (e) => Promise.reject(asError(e, 'config', 'the option credentials.identity')),
+  )
+  try {
+    if (former !== undefined) identity.readFormer(bytes('former', former))
+  } catch (e) {
+    throw asError(e, 'bad_seal', 'the option credentials.former')
+  }
+  return { credentials, identity }
+}
+
+async function storesOf(
+  o: ConnectOptions,
+  dir: string | undefined,
+  { identity, life, emit }: Pick<Core, 'identity' | 'life' | 'emit'>,
+): Promise<Pick<Core, 'pins' | 'keyStore'>> {
+  const knownOnly = Boolean(o.knownOnly)
+  if (o.storage !== undefined) {
+    const pins = new StoredPins(checkStorage(o.storage), knownOnly, life, emit)
+    // A lazy client starts during an outage of the storage too. Its calls then wait for the pins.
+    const loaded = () => pins.decide(() => true)
+    if (!o.lazy && !(await within(loaded(), deadlineOf(o) - performance.now(), o.signal)))
+      throw ranOut(undefined, o.signal)
+    return { pins, keyStore: new StoredKeys(o.storage, identity, life) }
+  }
+  if (dir) {
+    const [pins, keyStore] = [new Pins(dir, knownOnly, life, emit), new KeyStore(join(dir, 'keyring'), identity, life)]
+    await keyStore.check()
+    return { pins, keyStore }
+  }
+  let warned = knownOnly // such a program pins its partners itself at every start
+  const warn = () => {
+    const hint = 'To keep them, set the option storage. Or set knownOnly, and call pins.add at the start'
+    if (!warned) emit('warning', new SealMQError('config', 'new pins are lost when the process exits', { hint }))
+    warned = true
+  }
+  return { pins: new StoredPins(memoryStorage(warn), knownOnly, life, emit) }
+}

@@ -1,0 +1,47 @@
+// The text of a receipt file: up to three blocks in PEM format, and nothing else that a reader could take for signed.
+import { fail } from './parse.js'
+
+const FILE_MAX = 64 << 10
+
+export interface Blocks {
+  /** The fields and their signature. It does not cover the other two blocks. */
+  signed: Buffer
+  /** The recipient's newest key, followed by its lineage. */
+  keys?: Buffer
+  salt?: Buffer
+}
+
+const TITLES = { signed: 'SEALMQ RECEIPT', keys: 'SEALMQ RECEIPT LINEAGE', salt: 'SEALMQ RECEIPT SALT' }
+const KINDS = Object.keys(TITLES) as (keyof Blocks)[]
+
+export const formatBlocks = (blocks: Blocks): string =>
+  KINDS.map((kind) => {
+    const lines = blocks[kind]?.toString('base64').replace(/.{1,64}/g, '$&\n')
+    return lines ? `-----BEGIN ${TITLES[kind]}-----\n${lines}-----END ${TITLES[kind]}-----\n` : ''
+  }).join('')
+
+/** Removes the UTF-16 encoding that Windows programs add. */
+function textOf(file: string | Uint8Array): string {
+  if (typeof file !== 'string' && !(file instanceof Uint8Array)) fail('malformed', 'a receipt must be text or bytes')
+  if (file.length > FILE_MAX) fail('malformed', 'the file is too large for a receipt')
+  const b = Buffer.from(file)
+  const wide = ['fffe', 'feff'].includes(b.toString('hex', 0, 2))
+  return wide ? b.toString('latin1', 2).replaceAll('\0', '') : b.toString()
+}
+
+export function parseBlocks(file: string | Uint8Array): Blocks {
+  const blocks: Partial<Blocks> = {}
+  // White space includes the byte order mark.
+  for (let text = textOf(file).replace(/\s/g, ''); text; ) {
+    const [block, title, encoded] =
+      /^-----BEGIN([A-Z]+)-----([^-]*)-----END\1-----/.exec(text) ??
+      fail('malformed', 'the file is truncated, or has other text outside the BEGIN and END lines')
+    const kind = KINDS.find((kind) => TITLES[kind].replaceAll(' ', '') === title)
+    if (!kind || blocks[kind]) fail('malformed', 'the file has a block that is unknown or repeated')
+    blocks[kind] = Buffer.from(encoded, 'base64')
+    if (blocks[kind].toString('base64') !== encoded) fail('malformed', `the block ${TITLES[kind]} is not valid base64`)
+    text = text.slice(block.length)
+  }
+  const { signed = fail('malformed', `the file does not contain the line -----BEGIN ${TITLES.signed}-----`) } = blocks
+  return { ...blocks, signed }
+}
