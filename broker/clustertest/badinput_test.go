@@ -286,6 +286,7 @@ func TestFramesThatEndTheConnection(t *testing.T) {
 func TestGarbage(t *testing.T) { simulate(t, testGarbage) }
 
 func testGarbage(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	unharmed := bystander(t, c)
 	random := rand.New(rand.NewPCG(1, 2))
@@ -446,6 +447,7 @@ func pipelineWithoutReading(t *testing.T, c *cluster, requests int) {
 func TestTooManyRequestsInFlight(t *testing.T) { simulate(t, testTooManyRequestsInFlight) }
 
 func testTooManyRequestsInFlight(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	c.grant(t, "flight", wire.ActionManage, "flight.*")
 	var boxes []wire.MailboxRef // Ending the pulls that wait for one mailbox takes quadratic time.

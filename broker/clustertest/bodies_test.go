@@ -51,6 +51,7 @@ func testRelocatedBodiesThatRot(t *testing.T) {
 func TestCheckReadsTheDisk(t *testing.T) { simulate(t, testCheckReadsTheDisk) }
 
 func testCheckReadsTheDisk(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCluster(t, 3, 1, func(o *broker.Options) {
 		o.JournalSegmentBytes, o.JournalBytes = smallSegment, 64*smallSegment
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/broker/server"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -271,6 +272,7 @@ func testReplayPositions(t *testing.T) {
 func TestReplayOfUnconsumedLogs(t *testing.T) { simulate(t, testReplayOfUnconsumedLogs) }
 
 func testReplayOfUnconsumedLogs(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s := newSite(t, 1, 1)
 	keep, ttl := client.KeepSetting(time.Hour), client.LifeSetting(time.Minute)
 	aging := []largeBox{s.largeBox(t, "plain", ttl), s.largeBox(t, "kept", ttl, keep)}
@@ -303,6 +305,7 @@ func testReplayOfUnconsumedLogs(t *testing.T) {
 func TestFollowers(t *testing.T) { simulate(t, testFollowers) }
 
 func testFollowers(t *testing.T) {
+	testkit.NotInShortRace(t)
 	var spy mailSpy
 	s := newSite(t, 3, 1, spy.install)
 	b := s.largeBox(t, "log", client.KeepSetting(time.Hour))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // The rows of all nodes are compared under load, and are the same. Then one node gets a row that the others lack. It
@@ -13,6 +14,7 @@ import (
 func TestChecksums(t *testing.T) { simulate(t, testChecksums) }
 
 func testChecksums(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c, needs := seeded(t, func(o *broker.Options) { o.Testing.ChecksumEvery = 100 * time.Millisecond })
 	b := newBoxes(t, c)
 	b.fill(t, 400, 8)

@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/metadata"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -121,6 +122,7 @@ func (s *site) useEverything(name string) *client.Client {
 func TestMetadataShowMissesNoTable(t *testing.T) { simulate(t, testMetadataShowMissesNoTable) }
 
 func testMetadataShowMissesNoTable(t *testing.T) {
+	testkit.NotInShortRace(t)
 	const service = "a-service-with-a-long-name"
 	s, ctx := newSite(t, 1, 2, withSmallPieces), t.Context()
 	c, d := s.useEverything(service), s.desk("a-long-issuer")

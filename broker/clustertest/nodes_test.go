@@ -25,6 +25,7 @@ import (
 func TestFromOneToFiveNodesAndBack(t *testing.T) { simulate(t, testFromOneToFiveNodesAndBack) }
 
 func testFromOneToFiveNodesAndBack(t *testing.T) {
+	testkit.NotInShortRace(t)
 	f, ctx := newFleet(t, 1), t.Context()
 	f.add("n2")
 	f.reaches("n1 (n2)") // with two voters, either would stop the cluster
@@ -90,6 +91,7 @@ func testDamagedFirstNodeIsReseeded(t *testing.T) {
 func TestAllowListsWhileNodesJoin(t *testing.T) { simulate(t, testAllowListsWhileNodesJoin) }
 
 func testAllowListsWhileNodesJoin(t *testing.T) {
+	testkit.NotInShortRace(t)
 	f := newFleet(t, 1, func(o *broker.Options) {
 		o.Client.Ingress.Allow = try(ingress.ParseRanges("127.0.0.0/8")).in(t)
 		o.Peer.Ingress = o.Client.Ingress

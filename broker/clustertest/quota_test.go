@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // quotaLag is longer than the nodes need to notice a change of an owner's usage.
@@ -29,6 +30,7 @@ func TestQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 }
 
 func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
+	testkit.NotInShortRace(t)
 	s, ctx := newSite(t, 3, 3, withSmallPieces), t.Context()
 	operator, names := admin.New(s.admin), oneInEachGroup("box", 3)
 	var boxes []largeBox

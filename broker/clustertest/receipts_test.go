@@ -148,6 +148,7 @@ func receiptPairIn(t *testing.T, c *cluster) (lab, inbox *postbox) {
 func TestReceiptsTellEveryOutcome(t *testing.T) { simulate(t, testReceiptsTellEveryOutcome) }
 
 func testReceiptsTellEveryOutcome(t *testing.T) {
+	testkit.NotInShortRace(t)
 	_, lab, inbox := receiptPair(t, nil)
 	tellEveryOutcome(t, lab, inbox)
 }

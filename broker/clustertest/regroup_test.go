@@ -202,6 +202,7 @@ func TestErasuresHoldAcrossNumbersOfGroups(t *testing.T) {
 }
 
 func testErasuresHoldAcrossNumbersOfGroups(t *testing.T) {
+	testkit.NotInShortRace(t)
 	old, ctx := newSite(t, 1, 2), t.Context()
 	early, late, newer := nameInGroup("early", 6, 6), nameInGroup("late", 5, 6), nameInGroup("newer", 3, 6)
 	kept := nameInGroup("kept", 1, 6)

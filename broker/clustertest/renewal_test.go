@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -143,6 +144,7 @@ func testClusterOutlivesItsCertificates(t *testing.T) {
 func TestNewKeyOfANode(t *testing.T) { simulate(t, testNewKeyOfANode) }
 
 func testNewKeyOfANode(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCluster(t, 3, 1, nil)
 	a, err := pki.LoadAuthority(local.CADir(c.dir), pki.Peer)
 	if err != nil {

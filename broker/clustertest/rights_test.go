@@ -9,6 +9,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/broker/server"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -249,6 +250,7 @@ func testRightsNeedAQuorum(t *testing.T) {
 func TestRevocationHoldsEverywhere(t *testing.T) { simulate(t, testRevocationHoldsEverywhere) }
 
 func testRevocationHoldsEverywhere(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c := startCommon(t)
 	control := c.leader(t, "operator/admin", 0)
 	conns := map[string]*testConn{}

@@ -15,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -204,6 +205,7 @@ func TestOneGrantForEveryOwnName(t *testing.T) {
 }
 
 func TestWhoMayStoreStatements(t *testing.T) {
+	testkit.NotInShortRace(t)
 	ann, sam := enforcing(t)
 	ctx := t.Context()
 	partner := sure(local.CreateOrganisation(filepath.Join(caOf(ann.cluster), "..", "partner")))

@@ -42,6 +42,15 @@ func NotUnderRace(t testing.TB) {
 	}
 }
 
+// NotInShortRace skips a test that is expensive under the race detector, if that runs with -short as it does in CI.
+// make test runs the test without the race detector, and make test-race without SHORT runs it with it.
+func NotInShortRace(t testing.TB) {
+	t.Helper()
+	if Race && testing.Short() {
+		t.Skip("make test-race runs this test, unless SHORT is set")
+	}
+}
+
 // NotWhenShort skips an expensive test in make test. Its package must be among those of make test-full.
 func NotWhenShort(t testing.TB) {
 	t.Helper()
