@@ -45,10 +45,18 @@ func startShop(t *testing.T) *testCluster {
 	return c
 }
 
+// auditHead returns the number of the last audit event. It first waits for the event in which a new cluster records its
+// members, so that only the test's own requests add events.
 func (c *testCluster) auditHead() uint64 {
-	log, err := c.admin.AuditLog(c.t.Context(), 0, time.Time{})
-	check(c.t, err)
-	return log.Last
+	for deadline := time.Now().Add(5 * time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		log, err := c.admin.AuditLog(c.t.Context(), 0, time.Time{})
+		check(c.t, err)
+		if slices.ContainsFunc(log.Events, func(e client.AuditEvent) bool { return e.Act == "members" }) {
+			return log.Last
+		}
+	}
+	c.t.Fatal("the cluster has not recorded its members")
+	return 0
 }
 
 // An example is a valid form of an action.
