@@ -224,7 +224,7 @@ test('a statement that is damaged or has expired signs nothing', async (t) => {
 
 test('the pin follows a new key that the organisation signs, and the old key becomes a former one', async () => {
   await cluster.go('id new ann --replace --dir other --ca c/ca --yes')
-  cpSync(cluster.path('other/ann'), file('ann-new'), { recursive: true })
+  renameSync(cluster.path('other/ann'), file('ann-new'))
   const moved = []
   strict.bob.on('newKey', (name) => moved.push(name))
   const seen = []
