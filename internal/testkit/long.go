@@ -25,7 +25,7 @@ func Size[T any](t testing.TB, short, usual, long T) T {
 }
 
 // Short reports whether the tests run with -short, as in make test. Use it instead of [testing.Short]: it notes in the
-// test's log that there is more to run, and CI repeats only such tests in make test-full.
+// test's log that make test-full has more to run.
 func Short(t testing.TB) bool {
 	if testing.Short() {
 		t.Log("make test-full runs more of this test")
@@ -51,7 +51,8 @@ func NotInShortRace(t testing.TB) {
 	}
 }
 
-// NotWhenShort skips an expensive test in make test. Its package must be among those of make test-full.
+// NotWhenShort skips an expensive test in make test. Its package must be among those of make test-full. CI finds such
+// tests by the text of the skip, and runs them.
 func NotWhenShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
