@@ -110,9 +110,10 @@ export const usableUntil = (record: KeyRecord): number => Math.max(record.notAft
 
 /**
  * Parses a key record, and verifies that it belongs to the mailbox `name` and is signed by the owner that it names. An
- * expired record is accepted, because it still identifies the owner. `chooseEpoch` returns no epoch for it.
+ * expired record is accepted, because it still identifies the owner. `chooseEpoch` returns no epoch for it. With
+ * `null` as the name, the caller must compare `mailboxId` instead.
  */
-export function parseRecord(bytes: Buffer, name?: string, now = Date.now()): KeyRecord {
+export function parseRecord(bytes: Buffer, name: string | null, now = Date.now()): KeyRecord {
   return parse(bytes, (r) => {
     readVersion(r, 'a key record')
     const policy = r.u16()
@@ -130,7 +131,7 @@ export function parseRecord(bytes: Buffer, name?: string, now = Date.now()): Key
     const epochs = times(r.count(EPOCHS_MAX), () => readEpoch(r))
     if (!epochs.length || epochs.some((e, i) => i && e.number <= epochs[i - 1].number))
       fail('malformed', 'invalid epochs')
-    if (name !== undefined && k.name !== name) fail('wrong_name', 'the key record belongs to another mailbox')
+    if (name !== null && k.name !== name) fail('wrong_name', 'the key record belongs to another mailbox')
     const owner = parseStatement(r.take(r.u16()))
     checkWindow(owner, Math.min(now, k.notAfter))
     checkSignature(owner.key, pae('sealmq/key-record/v1', r.before), r.take(64), 'a key record')

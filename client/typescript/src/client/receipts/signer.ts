@@ -110,7 +110,7 @@ export class Signer {
     const reply = await routes.ask(lease.mailbox, 'receipt_resolve', ask)
     if (!reply.record_version) throw new SealMQError('no_key', 'the receipt mailbox has no key')
     try {
-      const record = parseRecord(Buffer.from(reply.record))
+      const record = parseRecord(Buffer.from(reply.record), null)
       if (!record.mailboxId.equals(ref.id)) throw new Error('the key record belongs to another mailbox')
       const lineage = option(reply.options, OPTION.resolve_reply.lineage)
       const session = new SendSession(identity, record, Date.now(), HOUR + Math.max(nodes.skew, 0))
