@@ -145,6 +145,23 @@ for (const place of ['cluster', 'local']) {
   })
 }
 
+test('retained messages keep only the keys that they need', async (t) => {
+  const owner = await cluster.client('keeper')
+  const epochsAfter = async (days) => {
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + days * DAY })
+    await owner.ensureMailbox('keeper', { settings: { keep: 7 * DAY } })
+    t.mock.timers.reset()
+    const { id } = await owner.showMailbox('keeper')
+    return parseKeyring(readFileSync(file(`keeper/keyring/${id}.keys`))).keys.map((k) => k.key.number)
+  }
+  assert.deepEqual(await epochsAfter(-20), [1, 2])
+  await ann.send('keeper', 'retained')
+  await (await owner.receive('keeper', { wait: Infinity }))[0].ack()
+  assert.deepEqual(await epochsAfter(0), [1, 2, 3, 4])
+  assert.deepEqual(await epochsAfter(2), [2, 3, 4])
+  for await (const stored of owner.replay('keeper')) assert.equal(stored.message.text(), 'retained')
+})
+
 test('a running subscription renews its keys', async (t) => {
   const jan = await cluster.client('jan')
   const now = Date.now()
