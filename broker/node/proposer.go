@@ -3,6 +3,8 @@ package node
 import (
 	"bytes"
 	"context"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,12 +18,14 @@ const (
 	// entryClosesAt is the size at which an open entry is closed, however many entries are on their way. Half of it is
 	// a little slower.
 	entryClosesAt = 1 << 20
-	// entriesUnderWay is how many entries of a group may be on their way. If there is none, the next entry leaves at
-	// once. Otherwise it leaves when it has grown to entryGoesAt. So small commands gather while a disk is writing, and
-	// large ones do not wait for the disk. With only one entry on its way, processors would be idle while a disk
-	// writes; two and eight are no faster than four.
+	// entriesUnderWay is how many entries of a group may be on their way. If there is none, the next entry leaves as
+	// soon as it has stopped gathering. Otherwise it leaves when it has grown to entryGoesAt. So small commands gather
+	// while a disk is writing, and large ones do not wait for the disk. With only one entry on its way, processors would
+	// be idle while a disk writes; two and eight are no faster than four.
 	entriesUnderWay = 4
 	entryGoesAt     = 128 << 10
+	// gatherTime is how long after an entry has left the next one may still wait for more commands.
+	gatherTime = 2 * time.Millisecond
 	// admitTime is how long a command waits for room before it is refused. Meanwhile the node reads nothing more from
 	// the connection that the command came from, and so slows its client down.
 	admitTime = 2 * time.Second
@@ -64,8 +68,8 @@ type proposerOptions struct {
 	limitBytes int                    // bytes of the group that may be on their way; twice as many with relief
 }
 
-// proposer fills a group's open entry and hands entries to the log, a few at a time. It needs no timer: a single
-// command leaves at once, and the commands of a busy group gather in entries by themselves.
+// proposer fills a group's open entry and hands entries to the log, a few at a time. A single command leaves at once,
+// and the commands of a busy group gather in entries.
 type proposer struct {
 	proposerOptions
 
@@ -75,6 +79,11 @@ type proposer struct {
 	underWay int          // entries on their way
 	bytes    int          // of all entries that are not complete
 	closed   bool
+
+	// recent has the number of commands that the group had when each of the last entries landed, including that entry's.
+	recent   [4]int
+	left     time.Time   // when the last entry left
+	gathered *time.Timer // wakes take when the open entry must not wait any longer
 
 	finished chan struct{} // closed when all entries are complete and no more can come
 }
@@ -122,6 +131,11 @@ type goingEntry struct {
 func newProposer(o proposerOptions) *proposer {
 	p := &proposer{proposerOptions: o, finished: make(chan struct{})}
 	p.changed = sync.NewCond(&p.mu)
+	p.gathered = time.AfterFunc(gatherTime, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.changed.Broadcast()
+	})
 	go p.run()
 	return p
 }
@@ -181,7 +195,7 @@ func (p *proposer) addLocked(commands ...Command) error {
 	if p.closed {
 		return ErrStopping
 	}
-	could := p.canGo()
+	could, gathered := p.canGo(), p.gathering()
 	for _, c := range commands {
 		var e *openEntry
 		if n := len(p.queue); n > 0 && len(p.queue[n-1].data) < entryClosesAt {
@@ -196,7 +210,7 @@ func (p *proposer) addLocked(commands ...Command) error {
 		e.waiting = append(e.waiting, c.Completion)
 		p.bytes += len(e.data) - before
 	}
-	if !could && p.canGo() {
+	if p.canGo() && (!could || gathered && !p.gathering()) {
 		p.changed.Broadcast()
 	}
 	return nil
@@ -223,7 +237,7 @@ func (p *proposer) complete(going <-chan goingEntry) {
 		result, _, _, err := e.Wait(context.Background())
 		p.asked.Add(-1)
 		p.commit.Observe(time.Since(e.begun).Seconds())
-		p.landed(len(e.data))
+		p.landed(e.openEntry)
 		e.tell(result, err, p.freed)
 	}
 }
@@ -232,6 +246,34 @@ func (p *proposer) complete(going <-chan goingEntry) {
 func (p *proposer) canGo() bool {
 	return len(p.queue) > 0 &&
 		(p.underWay == 0 || p.underWay < entriesUnderWay && len(p.queue[0].data) >= entryGoesAt)
+}
+
+// gathering reports whether the open entry should wait for more commands. An entry costs every node a write, an fsync
+// and several wake-ups, whatever its size, and at moderate load that is most of a node's work. So a small entry waits
+// until it has as many commands as the group has recently had at the least. Clients that wait for their answers reach
+// that number as soon as all of them have sent again. Under a steady stream the number keeps growing, until entries
+// leave gatherTime apart. The caller holds the lock.
+func (p *proposer) gathering() bool {
+	return len(p.queue) == 1 && !p.closed && len(p.queue[0].data) < entryGoesAt &&
+		len(p.queue[0].waiting) < slices.Min(p.recent[:])
+}
+
+// gather waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
+func (p *proposer) gather() {
+	defer p.gathered.Stop()
+	for waited := false; p.gathering(); waited = true {
+		if rest := gatherTime - time.Since(p.left); rest > 0 {
+			p.gathered.Reset(rest)
+			p.changed.Wait()
+			continue
+		}
+		if waited { // Often a request has woken the node, and the timer has run before that request was read.
+			p.mu.Unlock()
+			runtime.Gosched()
+			p.mu.Lock()
+		}
+		return
+	}
 }
 
 // take waits until an entry may leave, and returns it. It returns nil when the proposer is closed and its queue is
@@ -245,6 +287,8 @@ func (p *proposer) take() *openEntry {
 		}
 		p.changed.Wait()
 	}
+	p.gather()
+	p.left = time.Now()
 	e := p.queue[0]
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
@@ -276,10 +320,15 @@ func (e *openEntry) tell(result any, err error, freed func(*machine.Outcome)) {
 }
 
 // landed gives back the room that an entry took.
-func (p *proposer) landed(bytes int) {
+func (p *proposer) landed(e *openEntry) {
 	p.mu.Lock()
 	p.underWay--
-	p.bytes -= bytes
+	p.bytes -= len(e.data)
+	copy(p.recent[1:], p.recent[:])
+	p.recent[0] = len(e.waiting)
+	if len(p.queue) > 0 {
+		p.recent[0] += len(p.queue[0].waiting)
+	}
 	p.mu.Unlock()
 	p.changed.Broadcast()
 }

@@ -327,3 +327,89 @@ func TestProposerKeepsTogether(t *testing.T) {
 }
 
 func stampOne() (int64, *machine.SetTime) { return 1, nil }
+
+// timedLog commits every entry after commitTime, and counts entries.
+type timedLog struct{ entries atomic.Int64 }
+
+const commitTime = 700 * time.Microsecond
+
+func (l *timedLog) proposer() *proposer {
+	return newProposer(proposerOptions{
+		control: func() uint64 { return 7 }, stamp: stampOne, asked: new(atomic.Int64),
+		commit: prometheus.NewHistogram(prometheus.HistogramOpts{}), limitBytes: 1 << 20,
+		propose: func([]byte) proposal {
+			l.entries.Add(1)
+			p := &fakeProposal{done: make(chan struct{})}
+			time.AfterFunc(commitTime, func() { close(p.done) })
+			return p
+		},
+	})
+}
+
+type answered chan struct{}
+
+func (s answered) Done(*machine.Outcome, error) { close(s) }
+
+// timed proposes a command, and returns how long its answer took.
+func timed(t *testing.T, p *proposer) time.Duration {
+	begun, done := time.Now(), make(answered)
+	if err := p.addAll(nil, Command{say("command"), done}); err != nil {
+		t.Error(err)
+		return 0
+	}
+	<-done
+	return time.Since(begun)
+}
+
+// A steady stream shares entries, at a bounded cost in latency. A command that comes after the stream does not wait.
+func TestProposerGathersASteadyStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log timedLog
+		p := log.proposer()
+		defer p.close()
+		var all sync.WaitGroup
+		for range 2000 {
+			all.Go(func() {
+				if took := timed(t, p); took > gatherTime+commitTime {
+					t.Errorf("a command took %v", took)
+				}
+			})
+			time.Sleep(499 * time.Microsecond)
+		}
+		all.Wait()
+		if n, most := log.entries.Load(), int64(time.Second/gatherTime)+20; n > most {
+			t.Errorf("2,000 commands in a second made %d entries, want at most %d", n, most)
+		}
+		time.Sleep(gatherTime)
+		if took := timed(t, p); took != commitTime {
+			t.Errorf("a single command took %v, want %v", took, commitTime)
+		}
+	})
+}
+
+// Clients that wait for their answers share one entry, which leaves when the last of them has sent again.
+func TestProposerDoesNotDelayWaitingClients(t *testing.T) {
+	for _, clients := range []int{1, 2, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			var log timedLog
+			p := log.proposer()
+			defer p.close()
+			const rounds, spacing = 100, 20 * time.Microsecond
+			var all sync.WaitGroup
+			for c := range clients {
+				all.Go(func() {
+					for round := range rounds {
+						time.Sleep(time.Duration(1+c) * spacing)
+						took := timed(t, p)
+						settled := round >= 10 && round < rounds-10
+						if want := commitTime + time.Duration(clients-1-c)*spacing; settled && took != want {
+							t.Errorf("client %d of %d waited %v in round %d, want %v", c+1, clients, took, round, want)
+							return
+						}
+					}
+				})
+			}
+			all.Wait()
+		})
+	}
+}

@@ -17,7 +17,7 @@ func (j *Journal) Rest() {
 	s := j.spares
 	s.mu.Lock()
 	begins := !s.resting
-	s.resting, s.fill = true, false
+	s.resting, s.fill = true, 0
 	s.mu.Unlock()
 	if begins {
 		s.signal()

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// fillStep and fillPause limit the writing of zeros to about 64 MiB/s, synced piece by piece, so that it hardly
-	// slows the flushes beside it.
-	fillStep  = 1 << 20
-	fillPause = 15 * time.Millisecond
+	// fillStep is how many zeros are written and synced at a time. A flush may have to wait for one such step.
+	fillStep = 128 << 10
+	// The pauses between the steps are within these bounds, which allow 2.5 to 64 MiB/s.
+	leastFillPause = 2 * time.Millisecond
+	mostFillPause  = 50 * time.Millisecond
 	// retrySpace is how long the journal waits on a full disk before it tries again to reserve a segment.
 	retrySpace = 5 * time.Second
 )
@@ -38,7 +39,7 @@ type spares struct {
 	wake chan struct{} // a spare was taken, segments were given up, or a filled spare is wanted
 	quit chan struct{}
 	done chan struct{}
-	fill bool
+	fill time.Duration // the pause between the steps of the fill that is wanted; 0 if none is
 }
 
 type spare struct {
@@ -186,10 +187,11 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// wantFilled asks for a filled spare, before the open segment is full.
-func (s *spares) wantFilled() {
+// wantFilled asks for a filled spare. The zeros are spread over the given time, so that they hardly slow the flushes.
+func (s *spares) wantFilled(within time.Duration) {
+	pause := within / time.Duration(1+s.o.SegmentBytes/fillStep)
 	s.mu.Lock()
-	s.fill, s.resting = true, false
+	s.fill, s.resting = min(max(pause, leastFillPause), mostFillPause), false
 	s.mu.Unlock()
 	s.signal()
 }
@@ -276,8 +278,8 @@ func (s *spares) stopped() bool {
 // fillOne writes zeros over a spare if one is wanted and none is filled. Meanwhile nobody can take that spare.
 func (s *spares) fillOne() error {
 	s.mu.Lock()
-	wanted := s.fill
-	s.fill = false
+	wanted, pause := s.fill > 0, s.fill
+	s.fill = 0
 	for _, r := range s.ready {
 		wanted = wanted && !r.filled
 	}
@@ -288,7 +290,7 @@ func (s *spares) fillOne() error {
 	r := s.ready[0]
 	s.ready = s.ready[1:]
 	s.mu.Unlock()
-	err := s.writeOver(r.name)
+	err := s.writeOver(r.name, pause)
 	if err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("filling a spare segment: %w", err)
 	}
@@ -298,7 +300,7 @@ func (s *spares) fillOne() error {
 	return nil
 }
 
-func (s *spares) writeOver(name string) error {
+func (s *spares) writeOver(name string, pause time.Duration) error {
 	f, err := s.o.FS.OpenWrite(s.o.path(name))
 	if err != nil {
 		return err
@@ -309,7 +311,7 @@ func (s *spares) writeOver(name string) error {
 			err = f.SyncData()
 		}
 		if err == nil {
-			s.pause()
+			pause = s.pause(pause)
 		}
 	}
 	if closeErr := f.Close(); err == nil {
@@ -318,13 +320,19 @@ func (s *spares) writeOver(name string) error {
 	return err
 }
 
-func (s *spares) pause() {
-	t := time.NewTimer(fillPause)
+// pause waits between two steps of a fill, and returns the next pause. That is the least one if other work is waiting,
+// for example because the load has risen and a spare was taken.
+func (s *spares) pause(d time.Duration) time.Duration {
+	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
 	case <-t.C:
 	case <-s.quit:
 	}
+	if len(s.wake) > 0 {
+		return leastFillPause
+	}
+	return d
 }
 
 func (s *spares) setNoSpace(full bool) {

@@ -82,3 +82,38 @@ func TestSparesShrinkWithTheJournal(t *testing.T) {
 		}
 	})
 }
+
+// A flush may have to wait for a write of zeros. So these writes are short, and as far apart as the load allows.
+func TestFillingASpareFollowsTheLoad(t *testing.T) {
+	for _, test := range []struct{ between, least, most time.Duration }{
+		{0, time.Millisecond, 100 * time.Millisecond},
+		{2 * time.Millisecond, 400 * time.Millisecond, 600 * time.Millisecond},
+		{time.Second, time.Second, 2 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			files := testkit.NewCrashFS()
+			o := options(t, files)
+			o.SegmentBytes, o.SpareSegments = 4<<20, 2
+			j := openNew(t, o)
+			defer j.Close()
+			synctest.Wait()
+			var first, last atomic.Pointer[time.Time]
+			files.Hook(func(op testkit.Op, name string) testkit.Fault {
+				if op == testkit.OpWrite && strings.HasSuffix(name, ".spare") {
+					last.Store(new(time.Now()))
+					first.CompareAndSwap(nil, last.Load())
+				}
+				return testkit.Fault{}
+			})
+			for i := range 260 {
+				appendOne(t, j, uint64(i+1), make([]byte, 4<<10))
+				time.Sleep(test.between)
+			}
+			time.Sleep(time.Minute)
+			if took := last.Load().Sub(*first.Load()); took < test.least || took > test.most {
+				t.Errorf("with %v between flushes the fill took %v, want %v to %v", test.between, took, test.least,
+					test.most)
+			}
+		})
+	}
+}

@@ -222,7 +222,7 @@ func (w *writer) writeOut() error {
 	if !w.active.prepared && int64(w.active.end) > w.j.o.SegmentBytes/4 {
 		w.active.prepared = true
 		if w.active.worthFilling() {
-			w.j.spares.wantFilled()
+			w.j.spares.wantFilled(time.Since(w.active.made)) // as long as this quarter took
 		}
 	}
 	return nil
