@@ -46,7 +46,7 @@ type Client struct {
 
 	mu       sync.Mutex
 	boxes    map[string]*mailbox
-	settlers map[uint16]*settler
+	settlers map[settleLane]*settler
 	unable   atomic.Bool // the cluster could not keep the private keys of a new mailbox
 }
 
@@ -82,7 +82,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 	defer stop()
 	c := &Client{
 		opts: opts, log: opts.Logger, accepted: newAcceptedSessions(), rig: rigOf(&opts),
-		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[uint16]*settler{},
+		receiver: newID(), boxes: map[string]*mailbox{}, settlers: map[settleLane]*settler{},
 		suspects: suspects{isolating: make(chan struct{}, 1)},
 	}
 	for _, option := range more {

@@ -442,12 +442,12 @@ func (c *Client) settle(key settleKey, op settleOp) {
 	if c.suspects.some.Load() {
 		op = c.suspects.follow(key, op)
 	}
-	group := c.transport.KnownGroup(key.mailbox.Slot)
+	lane := laneOf(c.transport.KnownGroup(key.mailbox.Slot), key.mailbox)
 	c.mu.Lock()
-	s := c.settlers[group]
+	s := c.settlers[lane]
 	if s == nil {
-		s = &settler{c: c, group: group}
-		c.settlers[group] = s
+		s = &settler{c: c, group: lane.group}
+		c.settlers[lane] = s
 	}
 	c.mu.Unlock()
 	s.mu.Lock()

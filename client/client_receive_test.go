@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -522,6 +524,34 @@ func TestConsumersShareAMailbox(t *testing.T) {
 		}
 		if got.Load() != 50 {
 			t.Errorf("%d messages were acked", got.Load())
+		}
+	})
+}
+
+// An ack that gets no answer does not hold up the acks of a mailbox in another lane.
+func TestAcksOfMailboxesDoNotWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		alice, bob := pair(t, f)
+		lanes := map[byte]*Message{}
+		for i := 0; len(lanes) < 2; i++ {
+			name := "box." + strconv.Itoa(i)
+			mustCreate(t, bob, name)
+			mustSend(t, alice, name, "1")
+			ms, err := bob.Receive(t.Context(), name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			lanes[laneOf(0, ms[0].lease.Load().mailbox).number] = ms[0]
+		}
+		ms := slices.Collect(maps.Values(lanes))
+		f.onRequest(nth(wire.TypeAck, 1, fault{mute: true}))
+		for i, wantErr := range []bool{true, false} {
+			short, cancel := context.WithTimeout(t.Context(), time.Second)
+			if err := ms[i].Ack(short); (err != nil) != wantErr {
+				t.Errorf("ack %d: %v", i+1, err)
+			}
+			cancel()
 		}
 	})
 }

@@ -38,8 +38,22 @@ type settleOp struct {
 	receipt *sealedReceipt // goes with an ack, may be nil
 }
 
-// settler sends the verdicts on messages of one group. Verdicts that arrive while a round is under way are sent
-// together in the next one, so a busy client needs fewer frames for each verdict.
+// settleLanes is how many settlers share the mailboxes of a group. With only one, the verdicts of each mailbox would
+// wait for the rounds of all others, which costs a quarter of the throughput with four mailboxes.
+const settleLanes = 8
+
+// settleLane selects a settler. All verdicts on a mailbox take the same lane, so they stay in order.
+type settleLane struct {
+	group  uint16
+	number byte
+}
+
+func laneOf(group uint16, mailbox wire.MailboxRef) settleLane {
+	return settleLane{group, mailbox.ID[len(mailbox.ID)-1] % settleLanes} // ids are random
+}
+
+// settler sends the verdicts of one lane. Verdicts that arrive while a round is under way are sent together in the next
+// one, so a busy client needs fewer frames for each verdict.
 type settler struct {
 	c     *Client
 	group uint16
