@@ -430,10 +430,10 @@ func (r *readClock) last() time.Time { return r.born.Add(time.Duration(r.since.L
 // that the node led, keep ends the connection without waiting for the timeout: the node may hang, and its clients would
 // hang with it.
 func (c *Conn) keep() {
-	tick := time.NewTicker(c.lookEvery)
+	tick := time.NewTimer(c.lookEvery)
 	defer tick.Stop()
 	var asked time.Time
-	for {
+	for ; ; tick.Reset(max(c.lookEvery, c.untilPing())) {
 		select {
 		case <-c.dead:
 			return
@@ -453,6 +453,11 @@ func (c *Conn) keep() {
 			c.End(fmt.Errorf("the node did not respond for %v and lost its leadership", silent.Round(time.Second)))
 		}
 	}
+}
+
+// untilPing returns the time before which no ping can be due.
+func (c *Conn) untilPing() time.Duration {
+	return min(AskAfter, c.quiet()) - time.Since(c.lastRead.last())
 }
 
 // quiet returns how long the node may be silent before it is pinged.
