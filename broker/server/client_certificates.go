@@ -20,6 +20,9 @@ import (
 const (
 	// certificatesWaiting bounds the certificates that a node has seen and the cluster does not keep yet.
 	certificatesWaiting = 4096
+	// certificatesAtOnce is how many are proposed together. They then share an entry, after which every node copies
+	// its table of all certificates.
+	certificatesAtOnce = 64
 	// seenBytesMost lets a certificate fit into the 1 KiB that one node may ask of another. Those that SealMQ signs for
 	// clients are smaller.
 	seenBytesMost = 960
@@ -141,28 +144,41 @@ func (k *clientCertificates) keep(ctx context.Context) (retry time.Duration) {
 	k.mu.Lock()
 	waiting := slices.Collect(maps.Values(k.waiting))
 	k.mu.Unlock()
-	for _, command := range waiting {
-		if !control.Renewals().Has(&command) {
-			switch code, err := control.KeepCertificate(ctx, &command); {
-			case err == nil && code == machine.CodeFull:
-				k.server.log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
-					"certificates, so keep a current copy of ca/issued")
-				return fullRetry
-			case err != nil || code != machine.CodeOK:
-				retry = keepRetry
-				if ctx.Err() != nil || control.Leader() == "" {
-					return retry
-				}
-				continue
-			}
+	for some := range slices.Chunk(waiting, certificatesAtOnce) {
+		retries := make([]time.Duration, len(some))
+		var all sync.WaitGroup
+		for i := range some {
+			all.Go(func() { retries[i] = k.keepOne(ctx, &some[i]) })
 		}
-		k.mu.Lock()
-		if k.waiting[command.Key].UntilMillis == command.UntilMillis {
-			delete(k.waiting, command.Key)
+		all.Wait()
+		if retry = max(retry, slices.Max(retries)); retry == fullRetry {
+			k.server.log.Warn("the cluster cannot store more client certificates; backups will not contain new " +
+				"certificates, so keep a current copy of ca/issued")
+			break
 		}
-		k.mu.Unlock()
+		if retry > 0 && (ctx.Err() != nil || control.Leader() == "") {
+			break
+		}
 	}
 	return retry
+}
+
+// keepOne is keep for one certificate.
+func (k *clientCertificates) keepOne(ctx context.Context, command *machine.CertificateSeen) (retry time.Duration) {
+	if control := k.server.control; !control.Renewals().Has(command) {
+		switch code, err := control.KeepCertificate(ctx, command); {
+		case err == nil && code == machine.CodeFull:
+			return fullRetry
+		case err != nil || code != machine.CodeOK:
+			return keepRetry
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.waiting[command.Key].UntilMillis == command.UntilMillis {
+		delete(k.waiting, command.Key)
+	}
+	return 0
 }
 
 func parseKnown(der []byte) (knownCertificate, bool) {
