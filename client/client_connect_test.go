@@ -434,3 +434,29 @@ func TestSubscriptionTellsOfAnOutage(t *testing.T) {
 		}
 	})
 }
+
+// A node that has no room for more handshakes closes new connections. Its clients must not come back at once.
+func TestCrowdedNodeIsDialledRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		o := f.options(t, "alice")
+		var dials atomic.Int64
+		crowdedUntil := time.Now().Add(20 * time.Second)
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if time.Now().After(crowdedUntil) {
+				return f.dial(ctx, address)
+			}
+			dials.Add(1)
+			near, far := net.Pipe()
+			go func() {
+				defer far.Close()
+				_, _ = far.Read(make([]byte, 16<<10))
+			}()
+			return near, nil
+		}
+		connect(t, o)
+		if n, late := dials.Load(), time.Since(crowdedUntil); n > 24 || late > 5*time.Second {
+			t.Errorf("the client dialled %d times in 20 s, and connected %v after that", n, late)
+		}
+	})
+}

@@ -74,9 +74,11 @@ var (
 
 // enter gives a new connection a place among the strangers, for which another one may have to go.
 func (l *listener) enter(c *conn) error {
-	if !l.lobby.Enter(socketOf(c.tls).Conn) {
+	s := socketOf(c.tls)
+	if !l.lobby.Enter(s.Conn) {
 		return errCrowded
 	}
+	s.replying = func() { l.lobby.Begin(s.Conn) }
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {

@@ -14,6 +14,7 @@ type socket struct {
 
 	turn     sync.Mutex // held while writing to the network, so that no alert overtakes gathered records
 	gathered *[]byte    // nil unless gathering
+	replying func()     // called before the first write, which is the node's part of the key exchange; may be nil
 }
 
 var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -21,6 +22,10 @@ var recordBuffers = sync.Pool{New: func() any { return new([]byte) }}
 func (s *socket) Write(b []byte) (int, error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
+	if s.replying != nil {
+		s.replying()
+		s.replying = nil
+	}
 	if s.gathered == nil {
 		return s.Conn.Write(b)
 	}

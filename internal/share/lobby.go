@@ -13,8 +13,8 @@ const Patience = 500 * time.Millisecond
 
 // Lobby limits the number of unauthenticated connections. When it is full, it evicts the oldest connection of the host
 // with the most connections. It does so immediately for a host with fewer connections, and otherwise only once the old
-// connection has waited for [Patience]. Idle connections therefore cannot lock anyone out, and a flood from one host
-// does not affect other hosts. A Lobby is safe for concurrent use.
+// connection has waited for [Patience] without [Lobby.Begin]. Idle connections therefore cannot lock anyone out, and a
+// flood from one host does not affect other hosts. A Lobby is safe for concurrent use.
 type Lobby struct {
 	places func() int
 
@@ -26,6 +26,7 @@ type Lobby struct {
 type guest struct {
 	conn  net.Conn
 	since time.Time
+	begun bool
 }
 
 // NewLobby returns a lobby for the given number of connections.
@@ -39,7 +40,7 @@ func NewLobbyOf(places func() int) *Lobby {
 // Enter adds a connection unless it is already in the lobby, and closes any connection that it evicts. If there is no
 // space, it closes c and returns false. Closing a connection must not block.
 func (l *Lobby) Enter(c net.Conn) bool {
-	out := l.enter(hostOf(c), guest{c, time.Now()}, l.places())
+	out := l.enter(hostOf(c), guest{conn: c, since: time.Now()}, l.places())
 	if out != nil {
 		out.Close()
 	}
@@ -57,15 +58,31 @@ func (l *Lobby) enter(host netip.Addr, g guest, places int) (out net.Conn) {
 	}
 	if l.count >= places {
 		busiest, its := l.busiest()
-		if len(its) <= len(l.hosts[host])+1 && g.since.Sub(its[0].since) <= Patience {
-			return g.conn
+		i := 0
+		if len(its) <= len(l.hosts[host])+1 {
+			i = slices.IndexFunc(its, func(g guest) bool { return !g.begun })
+			if i < 0 || g.since.Sub(its[i].since) <= Patience {
+				return g.conn
+			}
 		}
-		out = its[0].conn
-		l.remove(busiest, 0)
+		out = its[i].conn
+		l.remove(busiest, i)
 	}
 	l.hosts[host] = append(l.hosts[host], g)
 	l.count++
 	return out
+}
+
+// Begin notes that a connection's handshake has cost a key exchange. The connection is then not evicted for its
+// age, so its owner must give it a deadline. When thousands of clients come at once, handshakes take longer than
+// [Patience]. If each were evicted for the next one, none would be completed.
+func (l *Lobby) Begin(c net.Conn) {
+	host := hostOf(c)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := l.find(host, c); i >= 0 {
+		l.hosts[host][i].begun = true
+	}
 }
 
 // Trim closes the excess connections of a lobby that has shrunk, in eviction order.

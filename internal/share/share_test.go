@@ -75,3 +75,31 @@ func TestLobbyKeepsAFloodToItsHost(t *testing.T) {
 		}
 	})
 }
+
+// In a rush every handshake takes longer than Patience. Those that are under way must be left to finish.
+func TestLobbyKeepsHandshakesThatHaveBegun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewLobby(3)
+		come := func(from string) *visitor {
+			v := &visitor{from: from}
+			l.Enter(v)
+			return v
+		}
+		first, second, idle := come("192.0.2.1"), come("192.0.2.1"), come("192.0.2.1")
+		l.Begin(first)
+		l.Begin(second)
+		time.Sleep(2 * Patience)
+		third := come("192.0.2.1")
+		if first.closed || second.closed || !idle.closed || third.closed {
+			t.Fatal("a connection that has begun makes room before an idle one")
+		}
+		l.Begin(third)
+		time.Sleep(2 * Patience)
+		if !come("192.0.2.1").closed || first.closed {
+			t.Error("a connection that has begun makes room for its own host")
+		}
+		if come("192.0.2.2").closed || !first.closed {
+			t.Error("one host's handshakes keep another host out")
+		}
+	})
+}

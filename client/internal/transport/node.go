@@ -1,10 +1,12 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +22,10 @@ const redialAfter = 50 * time.Millisecond
 // redialMost is what that time grows to while a node turns the client away after the handshake, which is costly for
 // both. A restored cluster may do so for hours, to all its clients.
 const redialMost = 5 * time.Second
+
+// A node closes connections during the handshake if thousands of clients come at once. The time before the next dial
+// is then random, up to a bound that doubles from crowdedFirst to crowdedMost.
+const crowdedFirst, crowdedMost = 500 * time.Millisecond, 4 * time.Second
 
 // maxAddresses limits how many addresses the client remembers for a node, including those that other nodes hinted at.
 const maxAddresses = 4
@@ -38,8 +44,10 @@ type Node struct {
 	conn         *Conn
 	failed       error
 	failedAt     time.Time
-	turnedAwayAt time.Time // since when the node turns the client away; zero if it did not the last time
-	refusedAt    time.Time // since when every address has refused connections; zero if one did not the last time
+	pause        time.Duration // after failedAt, before the next dial
+	crowded      time.Duration // the bound for pause; zero unless the node closed the last connection in the handshake
+	turnedAwayAt time.Time     // since when the node turns the client away; zero if it did not the last time
+	refusedAt    time.Time     // since when every address has refused connections; zero if one did not the last time
 }
 
 // suggest adds an address. It is trusted only once the server there has shown a certificate that names the node.
@@ -73,11 +81,7 @@ func (n *Node) Connect(ctx context.Context) (*Conn, error) {
 	}
 	n.mu.Lock()
 	failed := n.failed
-	pause := redialAfter
-	if !n.turnedAwayAt.IsZero() {
-		pause = min(max(n.failedAt.Sub(n.turnedAwayAt)/2, redialAfter), redialMost)
-	}
-	recent := time.Since(n.failedAt) < pause && !n.t.Certificate.renewedSince(n.failedAt)
+	recent := time.Since(n.failedAt) < n.pause && !n.t.Certificate.renewedSince(n.failedAt)
 	n.mu.Unlock()
 	if failed != nil && recent {
 		return nil, failed
@@ -117,11 +121,7 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 	n.mu.Lock()
 	again := n.failed != nil
 	n.failed, n.failedAt = err, time.Now()
-	if !errs.Is(err, errs.CodeUnavailable) && !errors.Is(err, errs.ErrRestored) {
-		n.turnedAwayAt = time.Time{}
-	} else if n.turnedAwayAt.IsZero() {
-		n.turnedAwayAt = n.failedAt
-	}
+	n.pause = n.nextPause()
 	if refused == 0 || refused < len(addresses) {
 		n.refusedAt = time.Time{}
 	} else if n.refusedAt.IsZero() {
@@ -135,6 +135,21 @@ func (n *Node) dial(ctx context.Context) (*Conn, error) {
 		n.t.Log.Warn("cannot connect", "node", n.ID, "error", err)
 	}
 	return c, err
+}
+
+// nextPause returns how long not to dial after the attempt that has just ended. The caller holds the lock.
+func (n *Node) nextPause() time.Duration {
+	crowded, since := n.crowded, cmp.Or(n.turnedAwayAt, n.failedAt)
+	n.crowded, n.turnedAwayAt = 0, time.Time{}
+	switch {
+	case errs.Is(n.failed, errs.CodeUnavailable), errors.Is(n.failed, errs.ErrRestored):
+		n.turnedAwayAt = since
+		return min(max(n.failedAt.Sub(since)/2, redialAfter), redialMost)
+	case errors.As(n.failed, new(*closedError)):
+		n.crowded = min(max(2*crowded, crowdedFirst), crowdedMost)
+		return n.crowded/4 + rand.N(n.crowded*3/4)
+	}
+	return redialAfter
 }
 
 // open connects to the node at one address.

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"reflect"
 	"strings"
@@ -125,6 +126,11 @@ type refusedError struct{ error }
 
 func (e *refusedError) Unwrap() error { return e.error }
 
+// closedError means that the other side accepted the connection, and closed it during the handshake without a reason.
+type closedError struct{ error }
+
+func (e *closedError) Unwrap() error { return e.error }
+
 func timedOut(err error) bool {
 	var slow interface{ Timeout() bool }
 	return errors.As(err, &slow) && slow.Timeout()
@@ -148,6 +154,10 @@ func handshakeError(err error) error {
 	var header tls.RecordHeaderError
 	if errors.As(err, &header) {
 		return fmt.Errorf("the server does not use TLS: %w", err)
+	}
+	_, failed := errors.AsType[*net.OpError](err)
+	if errors.Is(err, io.EOF) || failed && !timedOut(err) && !isAlert(err) {
+		return &closedError{err}
 	}
 	return err
 }
