@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -146,6 +147,26 @@ func get(from pebble.Reader, k []byte, decode func(row []byte) error) error {
 		return err
 	}
 	return closeAfter(closer, decode(row))
+}
+
+// mostlyAbsent makes SeekPrefixGE consult the filters of the last level too. Pebble otherwise assumes that a row exists
+// if no level above has it, and reads a block for it.
+var mostlyAbsent = &pebble.IterOptions{UseL6Filters: true}
+
+// getMostlyAbsent is get for a row that often does not exist.
+func getMostlyAbsent(from pebble.Reader, k []byte, decode func(row []byte) error) error {
+	iter, err := from.NewIter(mostlyAbsent)
+	if err != nil {
+		return err
+	}
+	if !iter.SeekPrefixGE(k) {
+		return closeAfter(iter, cmp.Or(iter.Error(), ErrNotFound))
+	}
+	row, err := iter.ValueAndErr()
+	if err == nil {
+		err = decode(row)
+	}
+	return closeAfter(iter, err)
 }
 
 func closeAfter(c io.Closer, err error) error {

@@ -210,7 +210,7 @@ func (r Reader) Expiries(bucket uint32, number uint64, before uint32, fn func(ui
 // Secret reads a generation of a mailbox's secret from keys/.
 func (r Reader) Secret(id [16]byte, generation uint32) (secret [32]byte, err error) {
 	var k [maxKey]byte
-	err = get(r.keys, r.key(k[:], tableSecret).bytes(id[:]).u32(generation), func(row []byte) error {
+	err = getMostlyAbsent(r.keys, r.key(k[:], tableSecret).bytes(id[:]).u32(generation), func(row []byte) error {
 		if len(row) != 1+len(secret) || row[0] != rowVersion {
 			return damaged("secret", errValue)
 		}

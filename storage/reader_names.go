@@ -93,7 +93,7 @@ func (r Reader) Unused(names []string, ids [][16]byte) (unused bool, err error) 
 		keys = append(keys, r.key(nil, tableID).bytes(id[:]))
 	}
 	slices.SortFunc(keys, slices.Compare)
-	iter, err := r.state.NewIter(nil)
+	iter, err := r.state.NewIter(mostlyAbsent)
 	if err != nil {
 		return false, err
 	}
