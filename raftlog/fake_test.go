@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sort"
 	"sync"
 	"testing"
 
@@ -152,6 +153,19 @@ func (l *memLog) ReadAt(index, term uint64, off, n int) ([]byte, error) {
 		return nil, journal.ErrNotFound
 	}
 	return e.Data[off : off+n], nil
+}
+
+func (l *memLog) ReadPart(index, term uint64, part int) (data []byte, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e, err := l.find(index)
+	if err != nil || e.Term != term {
+		return nil, journal.ErrNotFound
+	}
+	start := func(part int) int {
+		return sort.Search(len(e.Data), func(off int) bool { p, _ := journal.PartOf(off); return p >= part })
+	}
+	return e.Data[start(part):start(part+1)], nil
 }
 
 func (l *memLog) TermOf(index uint64) (uint64, error) {

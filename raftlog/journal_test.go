@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -123,4 +124,69 @@ func TestPowerCuts(t *testing.T) {
 			must(t, n.journal.Close())
 		}
 	})
+}
+
+// countedLog counts the reads of bodies.
+type countedLog struct {
+	Log
+	reads int
+}
+
+func (l *countedLog) ReadAt(index, term uint64, off, n int) ([]byte, error) {
+	l.reads++
+	return l.Log.ReadAt(index, term, off, n)
+}
+
+func (l *countedLog) ReadPart(index, term uint64, part int) ([]byte, error) {
+	l.reads++
+	return l.Log.ReadPart(index, term, part)
+}
+
+// The journal decrypts 32 KiB for any read, so the bodies of a backlog must not each have a read of their own.
+func TestNeighbouringBodiesShareARead(t *testing.T) {
+	const size, bodies = 1000, 200
+	data := make([]byte, size*bodies)
+	for i := range data {
+		data[i] = byte(rand.Uint32())
+	}
+	rings, err := atrest.NewRings(plainRoot{})
+	must(t, err)
+	d := &disks{ring: rings.Ring(atrest.RingJournal), fs: map[string]*testkit.CrashFS{"a": testkit.NewCrashFS()}}
+	o := d.options("a")
+	must(t, journal.Create(o))
+	j, err := journal.Open(o)
+	must(t, err)
+	defer j.Close()
+	log := &countedLog{Log: j.Group(4)}
+	must(t, log.SetTerm(1))
+	must(t, log.Append([]journal.Entry{{Index: 1, Term: 1, Data: data}}))
+	s, _ := newStores(nil)
+	s.log = log
+	read := func(off, n int, want []byte) {
+		t.Helper()
+		if got, err := s.body(1, 1, off, n); err != nil || !bytes.Equal(got, want) {
+			t.Fatalf("%d bytes at %d are wrong: %v", n, off, err)
+		}
+	}
+	for off := 0; off < len(data); off += size {
+		read(off, size, data[off:][:size])
+	}
+	last, _ := journal.PartOf(len(data) - 1)
+	if log.reads != last+1 {
+		t.Errorf("%d reads for %d parts", log.reads, last+1)
+	}
+	for off := range len(data) - 2 { // across every boundary
+		read(off, 3, data[off:][:3])
+	}
+	for _, wrong := range [][3]int{{1, len(data) - 1, 2}, {1, len(data), 1}, {1, 2 * len(data), 1}, {2, 0, 1}} {
+		if _, err := s.body(1, uint64(wrong[0]), wrong[1], wrong[2]); err == nil {
+			t.Errorf("there is a body with the term, offset and size %v", wrong)
+		}
+	}
+	// The log's next entry at this index has another term, and other data.
+	must(t, log.SetTerm(2))
+	must(t, log.Append([]journal.Entry{{Index: 1, Term: 2, Data: data[1:]}}))
+	if got, err := s.body(1, 2, 0, size); err != nil || !bytes.Equal(got, data[1:][:size]) {
+		t.Errorf("the body of a replaced entry is wrong: %v", err)
+	}
 }

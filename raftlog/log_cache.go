@@ -12,7 +12,8 @@ const slotOverheadBytes = 192
 
 // cache holds recent entries of all groups of a node. An entry stays from its append until it is applied, however much
 // memory that takes, and then as long as the limit allows; the least recently read go first. Entries that are read from
-// the log for a follower that is far behind do not enter the cache.
+// the log for a follower that is far behind do not enter the cache. Parts of older entries that were read for their
+// bodies do, and are evicted like entries.
 type cache struct {
 	limit int64
 
@@ -25,6 +26,7 @@ type cache struct {
 type slotKey struct {
 	group uint16
 	index uint64
+	part  int // 0 for the whole entry, else 1 more than the number of a part
 }
 
 type slot struct {
@@ -45,7 +47,11 @@ func (s *slot) size() int64 { return int64(cap(s.data)) + slotOverheadBytes }
 // add puts an entry in. If pinned, the entry is not applied yet and stays until release. If not, it was read from the
 // log, and does not replace an entry in the cache: the log may have been written since the read.
 func (c *cache) add(group uint16, l *raft.Log, pinned bool) {
-	s := &slot{key: slotKey{group, l.Index}, term: l.Term, kind: l.Type, data: l.Data}
+	c.put(&slot{key: slotKey{group: group, index: l.Index}, term: l.Term, kind: l.Type, data: l.Data}, pinned)
+}
+
+// put is add for an entry or a part.
+func (c *cache) put(s *slot, pinned bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !pinned && c.slots[s.key] != nil {
@@ -65,7 +71,7 @@ func (c *cache) release(group uint16, first, last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := first; i <= last; i++ {
-		if s := c.slots[slotKey{group, i}]; s != nil && s.idle == nil {
+		if s := c.slots[slotKey{group: group, index: i}]; s != nil && s.idle == nil {
 			s.idle = c.idle.PushFront(s)
 		}
 	}
@@ -81,7 +87,7 @@ func (c *cache) drop(group uint16, first, last uint64) {
 	}
 	if last-first < uint64(len(c.slots)) {
 		for i := first; i <= last; i++ {
-			c.remove(slotKey{group, i})
+			c.remove(slotKey{group: group, index: i})
 		}
 		return
 	}
@@ -96,7 +102,7 @@ func (c *cache) drop(group uint16, first, last uint64) {
 func (c *cache) fill(group uint16, index uint64, l *raft.Log) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.slots[slotKey{group, index}]
+	s := c.slots[slotKey{group: group, index: index}]
 	if s == nil {
 		return false
 	}
@@ -104,11 +110,11 @@ func (c *cache) fill(group uint16, index uint64, l *raft.Log) bool {
 	return true
 }
 
-// body returns the data of the entry with this index and term, if the cache has it.
-func (c *cache) body(group uint16, index, term uint64) ([]byte, bool) {
+// body returns the data of an entry or a part, if the cache has it with this term.
+func (c *cache) body(key slotKey, term uint64) ([]byte, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.slots[slotKey{group, index}]
+	s := c.slots[key]
 	if s == nil || s.term != term {
 		return nil, false
 	}

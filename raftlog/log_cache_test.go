@@ -29,7 +29,7 @@ func TestCacheAgainstAModel(t *testing.T) {
 	}
 	for range 20_000 {
 		g, i := uint16(rng.IntN(3)), 1+rng.Uint64N(40)
-		k := slotKey{g, i}
+		k := slotKey{group: g, index: i}
 		switch rng.IntN(6) {
 		case 0, 1:
 			h := held{rng.Uint64(), strings.Repeat("x", rng.IntN(1500)), rng.IntN(2) == 0}
@@ -42,9 +42,9 @@ func TestCacheAgainstAModel(t *testing.T) {
 		case 2:
 			c.release(g, i, i+3)
 			for j := i; j <= i+3; j++ {
-				if h, ok := model[slotKey{g, j}]; ok {
+				if h, ok := model[slotKey{group: g, index: j}]; ok {
 					h.pinned = false
-					model[slotKey{g, j}] = h
+					model[slotKey{group: g, index: j}] = h
 				}
 			}
 		case 3:
@@ -57,11 +57,11 @@ func TestCacheAgainstAModel(t *testing.T) {
 			}
 		case 4:
 			h, ok := model[k]
-			b, hit := c.body(g, i, h.term)
+			b, hit := c.body(slotKey{group: g, index: i}, h.term)
 			if hit && (!ok || string(b) != h.data) || !hit && h.pinned {
 				t.Fatalf("body of %v: hit %v, model %v", k, hit, ok)
 			}
-			if _, hit := c.body(g, i, h.term+1); hit {
+			if _, hit := c.body(slotKey{group: g, index: i}, h.term+1); hit {
 				t.Fatalf("body of %v with another term", k)
 			}
 		case 5:
@@ -89,12 +89,12 @@ func TestCacheKeepsWhatIsRead(t *testing.T) {
 	for i := range uint64(10) {
 		c.add(1, &raft.Log{Index: i, Data: make([]byte, 1000)}, false)
 	}
-	c.body(1, 0, 0)
+	c.body(slotKey{group: 1, index: 0}, 0)
 	var l raft.Log
 	c.fill(1, 1, &l) // Raft's reads do not count as use
 	c.add(1, &raft.Log{Index: 10, Data: make([]byte, 1000)}, false)
-	_, read := c.body(1, 0, 0)
-	_, filled := c.body(1, 1, 0)
+	_, read := c.body(slotKey{group: 1, index: 0}, 0)
+	_, filled := c.body(slotKey{group: 1, index: 1}, 0)
 	if !read || filled {
 		t.Errorf("the entry that was read is held: %v, the one that Raft read: %v", read, filled)
 	}

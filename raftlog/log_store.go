@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,6 +30,8 @@ type Log interface {
 	// ReadAt returns n bytes at offset off of an entry's data. It returns [journal.ErrNotFound] if the entry at index
 	// has a different term.
 	ReadAt(index, term uint64, off, n int) ([]byte, error)
+	// ReadPart is ReadAt for a whole part of an entry's data; see [journal.PartOf].
+	ReadPart(index, term uint64, part int) ([]byte, error)
 	// Base returns the first retained index, which is 1 before any compaction, and the term of the preceding entry.
 	Base() (first, prevTerm uint64)
 	// TermOf returns the term of an entry. It also works for the entry immediately before the first one.
@@ -271,13 +274,54 @@ func (s *logStore) body(index, term uint64, off, n int) ([]byte, error) {
 	if off < 0 || n < 0 {
 		return nil, ErrNotFound
 	}
-	if data, ok := s.host.cache.body(s.group, index, term); ok {
+	if data, ok := s.host.cache.body(slotKey{group: s.group, index: index}, term); ok {
 		if off > len(data) || n > len(data)-off {
 			return nil, ErrNotFound
 		}
 		return data[off : off+n : off+n], nil
 	}
+	if n <= smallBodyBytes {
+		if data, ok := s.smallBody(index, term, off, n); ok {
+			return data, nil
+		}
+	}
 	return s.durableBody(index, term, off, n)
+}
+
+// smallBodyBytes is the size up to which a read takes whole parts of an entry into the cache. The journal has to
+// decrypt a whole part for any body in it, and the bodies beside it are usually the next ones that are needed.
+const smallBodyBytes = 8 << 10
+
+// smallBody is body for a range in one or two parts. It returns false if the log does not have them.
+func (s *logStore) smallBody(index, term uint64, off, n int) ([]byte, bool) {
+	part, at := journal.PartOf(off)
+	first := s.part(index, term, part, n)
+	if at >= len(first) {
+		return nil, false
+	}
+	if first = first[at:]; n <= len(first) {
+		return first[:n:n], true
+	}
+	if next, rest := s.part(index, term, part+1, n), n-len(first); rest <= len(next) {
+		return slices.Concat(first, next[:rest]), true
+	}
+	return nil, false
+}
+
+// part returns a part of an entry, or nil if it cannot be read. It caches the part unless the caller needs half of it.
+func (s *logStore) part(index, term uint64, part, needed int) []byte {
+	key := slotKey{group: s.group, index: index, part: 1 + part}
+	if data, ok := s.host.cache.body(key, term); ok {
+		return data
+	}
+	data, err := s.log.ReadPart(index, term, part)
+	if err != nil {
+		return nil
+	}
+	if 2*needed < len(data) {
+		s.host.cache.put(&slot{key: key, term: term, data: data}, false)
+	}
+	return data
 }
 
 // durableBody is like body, but reads only from the log.

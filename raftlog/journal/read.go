@@ -180,6 +180,28 @@ func (g *Group) ReadAt(index, term uint64, off, n int) (data []byte, err error) 
 	return data, err
 }
 
+// PartOf returns the number of the part that has byte off of an entry's data, and the byte's offset in that part. A
+// part is what one chunk holds of an entry, so it costs as much to read as any single byte of it.
+func PartOf(off int) (part, at int) {
+	if part, at = dataPart(entryHeadBytes, off); part == 0 {
+		return 0, off
+	}
+	return part, at
+}
+
+// ReadPart is [Group.ReadAt] for a whole part; see [PartOf].
+func (g *Group) ReadPart(index, term uint64, part int) (data []byte, err error) {
+	err = g.visit(index, func(h *handle, at slot) error {
+		from, to := max(part*roomBytes-entryHeadBytes, 0), min((part+1)*roomBytes-entryHeadBytes, int(at.length))
+		if at.term != term || from >= to {
+			return ErrNotFound
+		}
+		data, err = h.readData(g.id, at, from, to-from)
+		return err
+	})
+	return data, err
+}
+
 // Uncache advises the operating system to drop from the page cache the part of a segment that precedes an entry. Call
 // it during a full scan of the journal, so that the scan does not evict other cached data.
 func (g *Group) Uncache(index uint64) {
