@@ -275,6 +275,10 @@ func (a authorities) makeNode(ca, dir string, o broker.Options, m broker.Member,
 	return durable.Replace(filepath.Join(dir, "config.toml"), []byte(config))
 }
 
+// SharedConnections is limits.connections for a cluster that several services share. It allows 10,000 services, with
+// room for those that reconnect before the node has noticed the end of their old connections.
+const SharedConnections = 16_000
+
 // nodeOptions returns the options of a node with the directory dir. The node's config.toml says the same.
 func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broker.Options {
 	tlsFiles := func(name string) broker.TLSFiles {
@@ -293,7 +297,7 @@ func nodeOptions(o Options, dir string, m broker.Member, cluster [16]byte) broke
 	}
 	n.ClassicalClients = !o.Shared || o.ClassicalClients
 	if o.Shared {
-		n.SharePercent, n.Connections = 25, 4000
+		n.SharePercent, n.Connections = 25, SharedConnections
 	}
 	n.Client.TLS.OperatorCA = n.Operator.TLS.CA
 	return n
