@@ -139,10 +139,15 @@ bench: build ## every workload on a real three-node cluster, in under four minut
 	bin/sealmq bench backup --runs 1 --duration 2s --warmup 1s --backlog 128MiB
 	bin/sealmq bench layers --runs 3 --duration 1s --warmup 1s
 
-bench-peers: build ## the same load on SealMQ and other brokers by turns, for 30 minutes; PEERS= for other flags
-	cd bench/peers && $(GO) run . compare --out ../results/$$(date +%F-%H%M)-peers.json $(PEERS)
-	cd bench/peers && $(GO) run . compare --out ../results/$$(date +%F-%H%M)-patterns.json $(PEERS) \
-	  --workloads patterns --mailboxes 1000 --peers nats-r3-default,nats-r3-sync
+COMPARE = cd bench/peers && $(GO) run . compare $(PEERS)
+NATS = --peers nats-r3-default,nats-r3-sync
+bench-peers: build ## the same load on SealMQ and other brokers by turns, for 35 minutes; PEERS= for other flags
+	$(COMPARE) --out ../results/peers.json
+	$(COMPARE) --out ../results/patterns.json $(NATS) --workloads patterns --mailboxes 1000
+	$(COMPARE) --out ../results/single.json $(NATS) --workloads single
+	$(COMPARE) --out ../results/cloud.json $(NATS) --workloads single --round-trip 1ms --fsync-delay 2ms
+	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
+	$(GO) test ./bench -run Figures -update
 
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)

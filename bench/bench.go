@@ -15,7 +15,10 @@ package bench
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/local"
 )
 
 // Target is a broker under load. Its methods are called from one goroutine.
@@ -72,6 +75,10 @@ type Workload struct {
 	Unused []string
 	// Define adds the flags that only this workload has. It may be nil.
 	Define func(*Options, Flags)
+	// CheckOwn checks those flags, and the number of nodes to start. It may be nil.
+	CheckOwn func(o *Options, nodes int) error
+	// Settings are TOML literals for the configuration of the nodes.
+	Settings map[string]string
 
 	// The defaults of this workload.
 	Rate      int
@@ -105,6 +112,12 @@ once they have opened the first message from each sender to each mailbox.`,
 measured from that time, so that a stall counts for every message that it delays.`,
 		},
 		{
+			Name: "single", Short: "Send one message at a time", Run: Single,
+			Unused: []string{"senders", "inflight", "mailboxes", "rate"},
+			Long: `One sender waits for each answer, so the latency is that of one commit. To see how it
+depends on the network and the disks, try --round-trip 1ms --fsync-delay 2ms.`,
+		},
+		{
 			Name: "drain", Short: "Receive a large backlog", Run: Drain, Own: true, Fills: true, Receives: true,
 			Backlog: "1GiB", // more than a node keeps in memory
 			Unused:  []string{"rate", "duration", "warmup"},
@@ -129,8 +142,26 @@ memory that an idle mailbox uses. Try --runs 1 --up-to 1000000, with 25 GB of di
 			},
 		},
 		{
+			Name: "connections", Short: "Connect many services", Run: Connections, Own: true, Receives: true,
+			Rate: 200, Mailboxes: 10_000, Unused: []string{"senders", "keyed"}, CheckOwn: checkConnections,
+			Settings: map[string]string{ // as init writes them for nodes on separate hosts
+				"limits.connections": strconv.Itoa(local.SharedConnections), "limits.share": `"25%"`,
+			},
+			Long: `Starts a service for each of --mailboxes, with its own certificate, grant and connection.
+Each service subscribes to its mailbox. Together they send --rate messages per second,
+each to its own mailbox. Latency ends when the subscription gets the message.
+
+After the last run, the command prints the memory per connection, which is how much more
+the leader uses than the smallest node. Then it kills the leader, so that all services
+reconnect at once, and prints when each has sent and received a message again. The open
+file limit must be twice the number of services, and 10,000 of them need 6 GB of memory.`,
+			Define: func(o *Options, f Flags) {
+				f.IntVar(&o.Handshakes, "handshakes", 256, "most TLS handshakes of all services at the same time")
+			},
+		},
+		{
 			Name: "recover", Short: "Kill nodes under load", Run: Recover, Own: true, Fills: true, Receives: true,
-			Rate: latencyRate,
+			Rate: latencyRate, CheckOwn: (*Options).CheckFailovers,
 			Long: `Sends at a fixed rate. In each run, the leader of the first mailbox is killed, and is
 restarted after --duration. Then all nodes are killed at once and restarted. The figures
 for failover and restart are the longest times that a message waited for its
@@ -192,15 +223,17 @@ type Options struct {
 	Runs      int
 	Seed      uint64
 
-	Kills, Hangs int           // leaders that Recover kills or suspends, instead of its usual runs
-	Rest         time.Duration // how long Idle leaves the nodes idle
-	UpTo         int           // the number of mailboxes after an extra run of Mailboxes
-	Bare         int           // how many of these are created without keys before that run
-	OrderKeys    int           // how many ordering keys the feature "keys" uses
-	Blocked      int           // how many messages wait behind another key in the feature "blocked"
-	Receivers    int           // how many receivers each mailbox has behind a sidecar
-	Polls        int           // how many long polls wait while a sidecar's memory is measured
-	LargeBody    int64         // the size of the body that passes through a sidecar while its memory is measured
+	Kills, Hangs  int           // leaders that Recover kills or suspends, instead of its usual runs
+	Rest          time.Duration // how long Idle leaves the nodes idle
+	UpTo          int           // the number of mailboxes after an extra run of Mailboxes
+	Bare          int           // how many of these are created without keys before that run
+	Handshakes    int           // how many TLS handshakes the services of Connections have under way at once
+	BusyMailboxes int           // the usual number of mailboxes in Growth
+	OrderKeys     int           // how many ordering keys the feature "keys" uses
+	Blocked       int           // how many messages wait behind another key in the feature "blocked"
+	Receivers     int           // how many receivers each mailbox has behind a sidecar
+	Polls         int           // how many long polls wait while a sidecar's memory is measured
+	LargeBody     int64         // the size of the body that passes through a sidecar while its memory is measured
 
 	// Usage returns the target's resource usage so far. It is nil if this process cannot measure it.
 	Usage func() (Usage, error)

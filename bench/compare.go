@@ -92,6 +92,9 @@ func (s *Settings) load() string {
 	if s.JournalBytes > 0 {
 		text += fmt.Sprintf(", journal %d B", s.JournalBytes)
 	}
+	if s.RoundTripUS+s.FsyncDelayUS > 0 {
+		text += fmt.Sprintf(", round trip +%d us, fsync +%d us", s.RoundTripUS, s.FsyncDelayUS)
+	}
 	return fmt.Sprintf("%s, %d nodes", text, s.Nodes)
 }
 

@@ -21,6 +21,10 @@ type FeatureTarget interface {
 	OrderedReceiver(ctx context.Context, mailbox int) (Receiver, error)
 	// Replayer returns a receiver that reads a mailbox from its oldest message. Its Ack does nothing.
 	Replayer(ctx context.Context, mailbox int) (Receiver, error)
+	// Rejecter returns a receiver whose Ack makes dead letters of the messages.
+	Rejecter(ctx context.Context, mailbox int) (Receiver, error)
+	// Requeuer returns a receiver that gets the dead letters of a mailbox.
+	Requeuer(ctx context.Context, mailbox int) (Receiver, error)
 }
 
 // OrderedSender is the sender of a [FeatureTarget].
@@ -40,10 +44,6 @@ type Feature struct {
 
 // Features returns all features. Each comes after its base.
 func Features() []Feature {
-	plain := func(run func(context.Context, Target, Options) (*Report, error),
-	) func(context.Context, FeatureTarget, Options) (*Report, error) {
-		return func(ctx context.Context, t FeatureTarget, o Options) (*Report, error) { return run(ctx, t, o) }
-	}
 	return []Feature{
 		{Name: "e2e", Run: plain(EndToEnd)},
 		{Name: "keep", Base: "e2e", Run: retained},
@@ -60,6 +60,11 @@ func Features() []Feature {
 		{Name: "drain", Run: plain(Drain)},
 		{Name: "replay", Base: "drain", Run: replay},
 	}
+}
+
+func plain(run func(context.Context, Target, Options) (*Report, error),
+) func(context.Context, FeatureTarget, Options) (*Report, error) {
+	return func(ctx context.Context, t FeatureTarget, o Options) (*Report, error) { return run(ctx, t, o) }
 }
 
 // retained is [EndToEnd] on mailboxes that retain their acknowledged messages.
@@ -105,17 +110,17 @@ func replay(ctx context.Context, t FeatureTarget, o Options) (*Report, error) {
 		if err := t.Retain(ctx); err != nil {
 			return err
 		}
-		return acknowledgeAll(ctx, t, filled)
+		return settleAll(ctx, t.Receiver, filled)
 	})
 }
 
-// acknowledgeAll receives and acknowledges the backlog of a load, which can then receive it once more.
-func acknowledgeAll(ctx context.Context, t Target, filled *load) error {
-	filled.o.Progress("acknowledging them")
+// settleAll receives and settles the backlog of a load, which can then receive it once more.
+func settleAll(ctx context.Context, open openReceiver, filled *load) error {
+	filled.o.Progress("settling them")
 	l, ctx := newLoad(ctx, filled.o, 1, filled.flows[0].most, true, false)
 	defer l.fail(nil)
 	l.id = filled.id
-	err := l.receive(ctx, t.Receiver)
+	err := l.receive(ctx, open)
 	defer l.stopReceivers()
 	if err != nil {
 		return err

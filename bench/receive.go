@@ -43,13 +43,21 @@ func (l *load) receiveAll(ctx context.Context, t PatternTarget) error {
 	if err == nil {
 		err = l.startReceivers(ctx, len(all), func(i int) (Receiver, error) { return all[i], nil })
 	}
-	want, came, since := int64(l.o.Senders*l.o.Mailboxes), int64(0), time.Now()
+	if err != nil {
+		return err
+	}
+	return l.awaitUncounted(ctx, int64(l.o.Senders*l.o.Mailboxes))
+}
+
+// awaitUncounted waits until the receivers have had this many messages that are of no run.
+func (l *load) awaitUncounted(ctx context.Context, want int64) (err error) {
+	came, since := int64(0), time.Now()
 	for err == nil && came < want {
 		time.Sleep(10 * time.Millisecond)
 		if now := l.uncounted.Load(); now > came {
 			came, since = now, time.Now()
 		} else if time.Since(since) > patience {
-			return fmt.Errorf("%d first messages did not arrive within %v", want-came, patience)
+			return fmt.Errorf("%d messages did not arrive within %v", want-came, patience)
 		}
 		err = context.Cause(ctx)
 	}

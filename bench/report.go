@@ -25,7 +25,8 @@ type Report struct {
 	Failovers []Failovers `json:"failovers,omitempty"` // only for recover with kills or hangs
 	Idle      []IdleNode  `json:"idle,omitempty"`      // only for idle
 
-	MemorySlope *MemorySlope `json:"memory_slope,omitempty"` // only for mailboxes with several runs
+	MemorySlope *MemorySlope    `json:"memory_slope,omitempty"` // only for mailboxes with several runs
+	Connections *ConnectionsRun `json:"connections,omitempty"`  // only for connections
 
 	// Only workloads with sidecars set these. They are the mean number of messages in a request, with the warm-up.
 	PerSend    float64 `json:"messages_per_send,omitempty"`
@@ -49,7 +50,10 @@ type Settings struct {
 	Nodes     int     `json:"nodes,omitempty"`
 	Groups    int     `json:"groups,omitempty"` // mail groups; absent for an existing cluster
 	// JournalBytes is the size limit of each node's journal. It is absent if the limit is a tenth of the disk.
-	JournalBytes int64  `json:"journal_bytes,omitempty"`
+	JournalBytes int64 `json:"journal_bytes,omitempty"`
+	// RoundTripUS and FsyncDelayUS are the [Delays] that were asked for. [Limits] has the measured ones.
+	RoundTripUS  int64  `json:"round_trip_us,omitempty"`
+	FsyncDelayUS int64  `json:"fsync_delay_us,omitempty"`
 	Cluster      string `json:"cluster"` // "own" if the benchmark started it, otherwise the context's name
 	// Placement maps "client" and the nodes' names to the CPUs that they were pinned to. It is absent without pinning.
 	Placement map[string]int `json:"placement,omitempty"`
@@ -70,6 +74,7 @@ type Limits struct {
 	AESGCMMBps      float64 `json:"aes_gcm_mbps,omitempty"`      // AES-256-GCM on one CPU, 16 KiB at a time
 	LoopbackTLSMBps float64 `json:"loopback_tls_mbps,omitempty"` // one connection, with one CPU at each end
 	MemoryReadNS    float64 `json:"memory_read_ns,omitempty"`    // one word, when 8 MiB are read in random order
+	RoundTripP50US  float64 `json:"round_trip_p50_us,omitempty"` // between two servers, if a delay was added
 }
 
 // Run is the result of one run.

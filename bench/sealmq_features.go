@@ -7,6 +7,8 @@ import (
 	"iter"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/sealmq/sealmq/client"
 )
 
@@ -88,6 +90,59 @@ func (r *sealmqReplayer) Receive(ctx context.Context, most int) ([]Received, err
 func (r *sealmqReplayer) Ack(context.Context, []Received) error { return nil }
 
 func (r *sealmqReplayer) Close() error {
+	r.stop()
+	return nil
+}
+
+// Rejecter returns a receiver whose Ack nacks with [client.Final].
+func (s *SealMQ) Rejecter(_ context.Context, mailbox int) (Receiver, error) {
+	return sealmqRejecter{&sealmqReceiver{client: s.owner(mailbox), name: s.names[mailbox]}}, nil
+}
+
+type sealmqRejecter struct{ *sealmqReceiver }
+
+func (sealmqRejecter) Ack(ctx context.Context, messages []Received) error {
+	var all errgroup.Group
+	for _, m := range messages {
+		all.Go(func() error { return m.(sealmqMessage).Nack(ctx, client.Final()) })
+	}
+	return all.Wait()
+}
+
+// Requeuer returns a receiver that lists, requeues and receives dead letters, a batch at a time.
+func (s *SealMQ) Requeuer(ctx context.Context, mailbox int) (Receiver, error) {
+	r := &sealmqRequeuer{sealmqReceiver: sealmqReceiver{client: s.owner(mailbox), name: s.names[mailbox]}}
+	r.next, r.stop = iter.Pull2(r.client.DeadMessages(ctx, client.DeadFilter{Mailbox: r.name}))
+	return r, nil
+}
+
+type sealmqRequeuer struct {
+	sealmqReceiver
+	next func() (client.DeadMessage, error, bool)
+	stop func()
+}
+
+func (r *sealmqRequeuer) Receive(ctx context.Context, most int) ([]Received, error) {
+	var seqs []uint64
+	for len(seqs) < most {
+		dead, err, ok := r.next()
+		if !ok {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		seqs = append(seqs, dead.Seq)
+	}
+	if len(seqs) > 0 {
+		if _, err := r.client.Requeue(ctx, r.name, seqs...); err != nil {
+			return nil, err
+		}
+	}
+	return r.sealmqReceiver.Receive(ctx, most)
+}
+
+func (r *sealmqRequeuer) Close() error {
 	r.stop()
 	return nil
 }

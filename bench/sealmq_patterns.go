@@ -18,17 +18,23 @@ const batchesAtOnce = 2
 // PatternReceivers has each owner subscribe to all its mailboxes with [client.Client.WorkBatch].
 func (s *SealMQ) PatternReceivers(ctx context.Context) (all []Receiver, err error) {
 	for i, c := range s.owners {
-		ctx, stop := context.WithCancelCause(ctx)
-		r := &patternReceiver{client: c, ctx: ctx, stop: stop, batches: make(chan []Received)}
-		r.working.Go(func() {
-			stop(c.WorkBatch(ctx, fmt.Sprintf("bench.%d.>", i), r.handle, client.Concurrency(batchesAtOnce),
-				client.Batch(receiveMost, 0), client.Prefetch(4*receiveMost, 64<<20)))
-		})
+		r := subscribe(ctx, c, fmt.Sprintf("bench.%d.>", i))
 		for range batchesAtOnce {
 			all = append(all, r)
 		}
 	}
 	return all, nil
+}
+
+// subscribe returns a receiver for a mailbox or a pattern.
+func subscribe(ctx context.Context, c *client.Client, name string) Receiver {
+	ctx, stop := context.WithCancelCause(ctx)
+	r := &patternReceiver{client: c, ctx: ctx, stop: stop, batches: make(chan []Received)}
+	r.working.Go(func() {
+		stop(c.WorkBatch(ctx, name, r.handle, client.Concurrency(batchesAtOnce),
+			client.Batch(receiveMost, 0), client.Prefetch(4*receiveMost, 64<<20)))
+	})
+	return r
 }
 
 // patternReceiver hands the batches of a subscription to the load.

@@ -14,6 +14,12 @@ func FixedRate(ctx context.Context, t Target, o Options) (*Report, error) {
 	return sends(ctx, t, "latency", o)
 }
 
+// Single measures durable sends of one sender that waits for each answer.
+func Single(ctx context.Context, t Target, o Options) (*Report, error) {
+	o.Senders, o.InFlight, o.Mailboxes = 1, 1, 1
+	return sends(ctx, t, "single", o)
+}
+
 func sends(ctx context.Context, t Target, name string, o Options) (*Report, error) {
 	if err := o.Check(); err != nil {
 		return nil, err

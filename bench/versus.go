@@ -18,7 +18,7 @@ type Versus struct {
 
 // VersusRow is one load on SealMQ and on one peer. A ratio above 1 means that SealMQ was better.
 type VersusRow struct {
-	Workload     string  `json:"workload"` // latency_p99 is in microseconds, the others in messages per second
+	Workload     string  `json:"workload"` // latency_p99 and single_p50 are in microseconds, the others per second
 	Size         int     `json:"size"`
 	Mailboxes    int     `json:"mailboxes"`
 	Peer         string  `json:"peer"`
@@ -29,6 +29,14 @@ type VersusRow struct {
 	RatioMin     float64 `json:"ratio_min"`
 	RatioMax     float64 `json:"ratio_max"`
 	Rounds       int     `json:"rounds"`
+}
+
+// format returns one of the row's figures for people. Latencies are in milliseconds.
+func (r *VersusRow) format(figure float64) string {
+	if r.Workload == "latency_p99" || r.Workload == "single_p50" {
+		return fmt.Sprintf("%.1f", figure/1000)
+	}
+	return thousands(figure)
 }
 
 // Missing is a load that could not be measured.
@@ -48,12 +56,16 @@ func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
 	row := VersusRow{Workload: workload, Peer: peer, PeerSettings: settings, Rounds: len(rounds)}
 	figure := func(r *Report) float64 { return r.PerSecMedian }
 	lessIsBetter := false
-	if workload == "latency" {
+	if workload == "latency" || workload == "single" {
 		row.Workload, lessIsBetter = "latency_p99", true
+		of := func(l Latency) int64 { return l.P99 }
+		if workload == "single" {
+			row.Workload, of = "single_p50", func(l Latency) int64 { return l.P50 }
+		}
 		figure = func(r *Report) float64 {
 			var all []float64
 			for _, run := range r.Runs {
-				all = append(all, float64(run.LatencyUS.P99))
+				all = append(all, float64(of(run.LatencyUS)))
 			}
 			return median(all)
 		}
@@ -73,6 +85,23 @@ func NewVersusRow(workload, peer, settings string, rounds []Round) VersusRow {
 	return row
 }
 
+// Figure returns a broker's median for a workload. SealMQ runs once for every two peers, so its figure is the median
+// of its figures in all rows.
+func (v *Versus) Figure(broker, workload string) (float64, error) {
+	var all []float64
+	for _, r := range v.Rows {
+		if r.Workload == workload && r.Peer == broker {
+			all = append(all, r.PeerMedian)
+		} else if r.Workload == workload && broker == "sealmq" {
+			all = append(all, r.OursMedian)
+		}
+	}
+	if len(all) == 0 {
+		return 0, fmt.Errorf("the comparison has no %s for %s", workload, broker)
+	}
+	return median(all), nil
+}
+
 // MedianLimits returns the median speed of the machine over several results.
 func MedianLimits(all []*Report) (l Limits) {
 	of := func(get func(*Limits) float64) float64 {
@@ -88,6 +117,7 @@ func MedianLimits(all []*Report) (l Limits) {
 		AESGCMMBps:      of(func(l *Limits) float64 { return l.AESGCMMBps }),
 		LoopbackTLSMBps: of(func(l *Limits) float64 { return l.LoopbackTLSMBps }),
 		MemoryReadNS:    of(func(l *Limits) float64 { return l.MemoryReadNS }),
+		RoundTripP50US:  of(func(l *Limits) float64 { return l.RoundTripP50US }),
 	}
 }
 
@@ -96,13 +126,14 @@ var workloadNames = map[string]string{
 	"send": "durable sends a second", "e2e": "sent, received and acknowledged a second",
 	"patterns":    "sent, received by pattern and acknowledged a second",
 	"latency_p99": "99th percentile of latency at a fixed rate, ms",
+	"single_p50":  "median latency of one sender that waits, ms",
 }
 
 // Markdown returns a table for each workload.
 func (v *Versus) Markdown() string {
 	var b strings.Builder
 	rows := slices.Clone(v.Rows)
-	order := []string{"send", "e2e", "patterns", "latency_p99"}
+	order := []string{"send", "e2e", "patterns", "latency_p99", "single_p50"}
 	slices.SortStableFunc(rows, func(a, b VersusRow) int {
 		return cmp.Or(cmp.Compare(slices.Index(order, a.Workload), slices.Index(order, b.Workload)),
 			cmp.Compare(a.Size, b.Size), cmp.Compare(a.Mailboxes, b.Mailboxes))
@@ -117,10 +148,7 @@ func (v *Versus) Markdown() string {
 				"|---|---|---|---|---|\n",
 				workloadNames[r.Workload], size(r.Size), thousands(float64(r.Mailboxes)))
 		}
-		ours, theirs := thousands(r.OursMedian), thousands(r.PeerMedian)
-		if r.Workload == "latency_p99" {
-			ours, theirs = fmt.Sprintf("%.1f", r.OursMedian/1000), fmt.Sprintf("%.1f", r.PeerMedian/1000)
-		}
+		ours, theirs := r.format(r.OursMedian), r.format(r.PeerMedian)
 		fmt.Fprintf(&b, "| %s: %s | %s | %s | **%.1f** (%.1f to %.1f) | %d |\n", r.Peer, r.PeerSettings, ours, theirs,
 			r.RatioMedian,
 			r.RatioMin, r.RatioMax, r.Rounds)

@@ -62,6 +62,8 @@ func compare(ctx context.Context, args []string) error {
 	f.IntVar(&c.rounds, "rounds", 5, "number of `times` to repeat each measurement")
 	duration := f.Duration("duration", 3*time.Second, "`time` of each measurement")
 	warmup := f.Duration("warmup", time.Second, "`time` under load before each measurement")
+	var delays bench.Delays
+	delays.Define(f)
 	f.StringVar(&c.out, "out", "", "`file` for the BenchCompare document (default: standard output)")
 	if err := f.Parse(args); err != nil {
 		return err
@@ -90,6 +92,9 @@ func compare(ctx context.Context, args []string) error {
 		return err
 	}
 	c.load = []string{"--runs", "1", "--duration", duration.String(), "--warmup", warmup.String()}
+	if delays.RoundTrip != 0 || delays.Fsync != 0 { // earlier builds of SealMQ lack these flags
+		c.load = append(c.load, "--round-trip", delays.RoundTrip.String(), "--fsync-delay", delays.Fsync.String())
+	}
 	return c.run(ctx)
 }
 
@@ -142,7 +147,10 @@ func (c *comparison) measure(ctx context.Context, round int, names []string, siz
 	reports, failures := map[row]*bench.Report{}, map[string]error{}
 	for _, name := range names {
 		for _, command := range c.commands(name) {
-			command = append(command, "--size", strconv.Itoa(size), "--mailboxes", strconv.Itoa(mailboxes))
+			command = append(command, "--size", strconv.Itoa(size))
+			if !slices.Contains(command, "single") { // which has one mailbox
+				command = append(command, "--mailboxes", strconv.Itoa(mailboxes))
+			}
 			if name == ours { // `peers run` rests before each workload by itself
 				rest(ctx)
 			}

@@ -7,7 +7,7 @@ toolchain go1.26.8
 require (
 	github.com/nats-io/nats.go v1.56.0
 	github.com/rabbitmq/amqp091-go v1.17.0
-	github.com/redis/go-redis/v9 v9.24.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/sealmq/sealmq v0.0.0
 	gonum.org/v1/plot v0.17.0
 )

@@ -2,7 +2,7 @@
 //
 //	peers compare [flags]             alternates between SealMQ and its peers; writes a BenchCompare and a table
 //	peers run PEER WORKLOADS [flags]  runs workloads (e2e,latency,send) on one peer; writes BenchRun documents
-//	peers plot [flags] FILES          draws charts of BenchRun documents
+//	peers plot [flags] FILES          draws charts of BenchRun documents, or of one BenchCompare
 //
 // The peer no-broker is not a broker. It does only the minimum work that SealMQ's guarantees require, which shows what
 // those guarantees cost on a machine and how far the brokers are from that limit.
@@ -80,6 +80,8 @@ func run(ctx context.Context, args []string) error {
 		return compare(ctx, args[1:])
 	case len(args) > 0 && args[0] == "node":
 		return runNode(args[1:])
+	case len(args) > 0 && args[0] == "delay":
+		return bench.ServeDelay(args[1:])
 	case len(args) > 2 && args[0] == "run":
 		return runPeer(ctx, args[1], args[2], args[3:])
 	case len(args) > 0 && args[0] == "plot":
@@ -112,6 +114,11 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 			fmt.Fprintln(os.Stderr, "peers: cannot apply the same system settings as for SealMQ:", err)
 		}
 	}
+	delays := &loads[0].delays
+	defer delays.Close()
+	if err := delays.SlowFsync(); err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "peers-*")
 	if err != nil {
 		return err
@@ -121,7 +128,7 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 	if err != nil {
 		return err
 	}
-	s := &servers{dir: dir}
+	s := &servers{dir: dir, delays: delays}
 	defer s.stop()
 	target, err := p.start(ctx, s)
 	if err != nil {
@@ -144,6 +151,7 @@ func runPeer(ctx context.Context, name, workloads string, args []string) error {
 		}
 		r.Target, r.Version, r.Machine.Limits = name, s.version, limits
 		r.Settings.Cluster, r.Settings.Nodes, r.Settings.Placement = "own", len(s.dirs), placement
+		delays.Note(r)
 		if err := json.NewEncoder(os.Stdout).Encode(r); err != nil {
 			return err
 		}
@@ -168,6 +176,7 @@ func rest(ctx context.Context) {
 type load struct {
 	workload bench.Workload
 	options  bench.Options
+	delays   bench.Delays
 }
 
 func newLoad(p *peer, name string, args []string) (*load, error) {
@@ -176,14 +185,18 @@ func newLoad(p *peer, name string, args []string) (*load, error) {
 	if w < 0 {
 		return nil, fmt.Errorf("there is no workload %q for peers", name)
 	}
-	l := &load{workloads[w], bench.Options{Rate: workloads[w].Rate}}
+	l := &load{workloads[w], bench.Options{Rate: workloads[w].Rate}, bench.Delays{Helper: []string{"delay"}}}
 	f := flag.NewFlagSet("run", flag.ContinueOnError)
 	l.options.Define(f)
+	l.delays.Define(f)
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
 	if l.options.Keyed && !strings.HasPrefix(p.name, "nats") {
 		return nil, fmt.Errorf("%s does not support idempotency keys", p.name)
 	}
-	return l, l.workload.Check(&l.options)
+	if l.delays.RoundTrip > 0 && !strings.HasPrefix(p.name, "nats") {
+		return nil, fmt.Errorf("a round trip can be added only to NATS, not to %s", p.name)
+	}
+	return l, errors.Join(l.workload.Check(&l.options), l.delays.Check())
 }

@@ -52,9 +52,16 @@ func startNATS(o natsOptions) func(context.Context, *servers) (bench.Target, err
 			tls = fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q }", c.cert, c.key, c.authority)
 			t.options = append(t.options, nats.RootCAs(c.authority))
 		}
-		var peers []string
+		var listen, peers []string
 		for _, port := range routes {
-			peers = append(peers, fmt.Sprintf("nats://127.0.0.1:%d", port))
+			listen = append(listen, fmt.Sprintf("127.0.0.1:%d", port))
+		}
+		dial, err := s.delays.Forward(listen)
+		if err != nil {
+			return nil, err
+		}
+		for _, address := range dial {
+			peers = append(peers, "nats://"+address)
 		}
 		for i := range nodes {
 			name := fmt.Sprintf("n%d", i+1)
@@ -67,8 +74,8 @@ func startNATS(o natsOptions) func(context.Context, *servers) (bench.Target, err
 			if o.sealed {
 				config += "  cipher: aes\n  key: \"a key of this benchmark only\"\n"
 			}
-			config += fmt.Sprintf("}\ncluster {\n  name: bench\n  listen: 127.0.0.1:%d\n  routes: [%s]\n%s\n}\n",
-				routes[i], strings.Join(peers, ", "), tls)
+			config += fmt.Sprintf("}\ncluster {\n  name: bench\n  listen: %s\n  advertise: %q\n  routes: [%s]\n%s\n}\n",
+				listen[i], dial[i], strings.Join(peers, ", "), tls)
 			file := filepath.Join(s.dir, name+".conf")
 			if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 				return nil, err

@@ -28,7 +28,7 @@ func TestPeers(t *testing.T) {
 	}
 	for _, p := range peers {
 		t.Run(p.name, func(t *testing.T) {
-			s := &servers{dir: t.TempDir()}
+			s := &servers{dir: t.TempDir(), delays: new(bench.Delays)}
 			defer s.stop()
 			target, err := p.start(t.Context(), s)
 			if err != nil && strings.Contains(err.Error(), "not installed") {

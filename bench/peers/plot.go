@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,7 +19,7 @@ import (
 )
 
 // drawPlots draws two pictures of BenchRun files: latency against load, from results with different rates, and
-// throughput over time.
+// throughput over time. For a BenchCompare file it draws the charts of that comparison instead.
 func drawPlots(args []string) error {
 	f := flag.NewFlagSet("plot", flag.ContinueOnError)
 	dir := f.String("out", ".", "`directory` for the charts")
@@ -27,12 +29,14 @@ func drawPlots(args []string) error {
 	}
 	var all []bench.Report
 	for _, path := range f.Args() {
-		file, err := os.Open(path)
+		b, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		reports, err := bench.ReadReports(file)
-		file.Close()
+		if v := new(bench.Versus); f.NArg() == 1 && json.Unmarshal(b, v) == nil && v.Kind == "BenchCompare" {
+			return drawCharts(v, *dir, *format)
+		}
+		reports, err := bench.ReadReports(bytes.NewReader(b))
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}

@@ -22,6 +22,7 @@ import (
 type servers struct {
 	dir     string
 	version string // of their software, with its name
+	delays  *bench.Delays
 	all     []*server
 	dirs    []string // with their data
 }

@@ -20,8 +20,8 @@ const (
 	entryClosesAt = 1 << 20
 	// entriesUnderWay is how many entries of a group may be on their way. If there is none, the next entry leaves as
 	// soon as it has stopped gathering. Otherwise it leaves when it has grown to entryGoesAt. So small commands gather
-	// while a disk is writing, and large ones do not wait for the disk. With only one entry on its way, processors would
-	// be idle while a disk writes; two and eight are no faster than four.
+	// while a disk is writing, and large ones do not wait for the disk. With only one entry on its way, processors
+	// would be idle while a disk writes; two and eight are no faster than four.
 	entriesUnderWay = 4
 	entryGoesAt     = 128 << 10
 	// gatherTime is how long after an entry has left the next one may still wait for more commands.
@@ -80,7 +80,7 @@ type proposer struct {
 	bytes    int          // of all entries that are not complete
 	closed   bool
 
-	// recent has the number of commands that the group had when each of the last entries landed, including that entry's.
+	// recent says how many commands the group had when each of the last entries landed, including that entry's.
 	recent   [4]int
 	left     time.Time   // when the last entry left
 	gathered *time.Timer // wakes take when the open entry must not wait any longer

@@ -261,7 +261,7 @@ var owners = []struct {
 		"cmd/internal/web", "cmd/internal/web/issuer", "client/conformance/internal/godriver"}},
 	{"crypto/x509", []string{"internal/pki", "client", "client/admin", "client/internal/transport",
 		"client/internal/fixture", "broker", "cmd/internal/command/backup", "cmd/internal/command/mailbox",
-		"internal/backup/destination", "internal/sim/workload", "cmd/internal/sidecar/push",
+		"internal/backup/destination", "internal/sim/workload", "cmd/internal/sidecar/push", "bench",
 		"cmd/internal/web/issuer", "cmd/internal/web/login", "internal/org", "client/conformance/internal/godriver"}},
 	{"github.com/corazawaf", []string{"cmd/internal/firewall"}},
 	{"github.com/go-webauthn", []string{"cmd/internal/web/passkey"}},

@@ -32,6 +32,9 @@ func (d Bench) render(p *page) {
 	if s.JournalBytes > 0 {
 		cluster += " with " + human.Bytes(s.JournalBytes) + " for the journal"
 	}
+	if s.RoundTripUS > 0 {
+		cluster += fmt.Sprintf(" with a round trip of %.0f us", m.RoundTripP50US)
+	}
 	p.line("%s on %s", cluster, strings.TrimSpace(fmt.Sprintf("%d cores  %s", m.Cores, m.CPU)))
 	what := "msg/s"
 	if d.Workload == "mailboxes" {
@@ -49,6 +52,11 @@ func (d Bench) render(p *page) {
 	if s := d.MemorySlope; s != nil {
 		p.line("from %s to %s mailboxes, %s of them without keys, the largest node grew by %.0f B for each",
 			count(s.From), count(s.To), count(s.Bare), s.BytesPerMailbox)
+	}
+	if c := d.Connections; c != nil {
+		p.line("each connection takes %s of the leader's memory", human.Bytes(int64(c.BytesEach)))
+		p.line("all were back %.1f s after the leader was killed, and the highest term rose by %d", c.BackS, c.Terms)
+		p.line("that took %.1f s of CPU time on the nodes, and %.1f s in the services", c.NodesCPUS, c.ClientCPUS)
 	}
 	p.line("%s", machineLine(&m))
 }
@@ -231,9 +239,9 @@ func (d BenchFeatures) render(p *page) {
 			ratio = fmt.Sprintf("%.2f of %s (%.2f to %.2f)", f.Ratio, f.Base, f.RatioMin, f.RatioMax)
 		}
 		rows[i] = []string{f.Feature, count(f.PerSecMedian), measured("%.1f", f.CPUPerMillion),
-			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio}
+			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio, human.Bytes(int64(f.RSSBytes))}
 	}
-	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO"}, rows)
+	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS"}, rows)
 	p.line("%s", machineLine(&d.Machine))
 }
 
@@ -243,8 +251,9 @@ type FeatureRate struct {
 	PerSecMedian  float64 `json:"per_s_median"`
 	CPUPerMillion float64 `json:"cpu_s_per_million"`
 	LatencyP99US  float64 `json:"latency_p99_us"`
-	Base          string  `json:"base,omitempty"`  // the workload that the feature is compared with
-	Ratio         float64 `json:"ratio,omitempty"` // the feature's rate, divided by that of Base in the same round
+	RSSBytes      float64 `json:"rss_bytes,omitempty"` // of the largest node
+	Base          string  `json:"base,omitempty"`      // the workload that the feature is compared with
+	Ratio         float64 `json:"ratio,omitempty"`     // the feature's rate, divided by that of Base in the same round
 	RatioMin      float64 `json:"ratio_min,omitempty"`
 	RatioMax      float64 `json:"ratio_max,omitempty"`
 }

@@ -43,7 +43,7 @@ result shows which. The result also shows the speed of the machine itself.`
 )
 
 // startFlags are the flags that describe the nodes that a benchmark starts.
-var startFlags = []string{"nodes", "groups", "journal"}
+var startFlags = []string{"nodes", "groups", "journal", "round-trip", "fsync-delay"}
 
 // NewCommand returns the command "sealmq bench".
 func NewCommand(a *cli.App) *cobra.Command {
@@ -52,12 +52,12 @@ func NewCommand(a *cli.App) *cobra.Command {
 		all = append(all, newWorkload(a, w))
 	}
 	return cli.Group("bench", "Measure the throughput and latency of a cluster", benchHelp,
-		append(all, newLayers(a), newFeatures(a), newScale(a), newSidecar(a), newCompare(a), newNode(a),
-			newProfiledSidecar(a))...)
+		append(all, newLayers(a), newFeatures(a), newGrowth(a), newScale(a), newSidecar(a), newCompare(a),
+			newNode(a), newProfiledSidecar(a), newDelay())...)
 }
 
 func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
-	b := &benchRun{App: a, workload: w}
+	b := &benchRun{App: a, workload: w, settings: w.Settings}
 	b.o.Rate, b.o.Mailboxes = w.Rate, w.Mailboxes
 	where := ""
 	if w.Own {
@@ -88,6 +88,10 @@ func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
 	b.flags(c)
 	if w.Mailboxes > 0 { // its default is a number
 		c.Flags().Lookup("mailboxes").Usage = "number of mailboxes"
+	}
+	if !w.Own {
+		b.delays.Helper = []string{"bench", "delay"}
+		b.delays.Define(c.Flags())
 	}
 	if w.Define != nil {
 		w.Define(&b.o, c.Flags())
@@ -135,6 +139,7 @@ type benchRun struct {
 	o        bench.Options
 	nodes    int
 	groups   int
+	delays   bench.Delays
 	layer    *layer            // the layer that is changed; nil if none is
 	settings map[string]string // for the configuration of the nodes, as TOML literals
 
@@ -154,6 +159,7 @@ func (b *benchRun) run(ctx context.Context) error {
 			return nil, err
 		}
 		report.Machine.Limits = limits
+		b.delays.Note(report)
 		return api.Bench{Report: report}, nil
 	})
 }
@@ -172,6 +178,10 @@ func (b *benchRun) prepared(
 	}
 	if err := process.HeapOnHugePages(benchHeapBytes); err != nil { // as every node does
 		b.Out.Say("cannot use huge pages, which may reduce throughput: %v", err)
+	}
+	defer b.delays.Close()
+	if err := b.delays.SlowFsync(); err != nil {
+		return err
 	}
 	disk, err := os.MkdirTemp(b.dir, "sealmq-bench-*")
 	if err != nil {
@@ -220,7 +230,11 @@ func (b *benchRun) check() (err error) {
 		}
 	}
 	b.o.Progress = b.Out.Step
-	if err := errors.Join(b.workload.Check(&b.o), b.o.CheckFailovers(b.nodes)); err != nil {
+	err = errors.Join(b.workload.Check(&b.o), b.delays.Check())
+	if b.workload.CheckOwn != nil {
+		err = errors.Join(err, b.workload.CheckOwn(&b.o, b.nodes))
+	}
+	if err != nil {
 		return fail.Usage("%v", err)
 	}
 	return ops.FlagError(cmp.Or(local.CheckNodes(b.nodes), local.CheckGroups(b.groups)), "dir")
@@ -323,20 +337,32 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 	b.Out.Step("starting %d nodes", b.nodes)
 	changed := b.layer != nil && b.layer.node != ""
 	members := make([]broker.Member, b.nodes)
+	listen := make([]string, b.nodes)
 	for i := range members {
 		if members[i], err = local.FreeMember(fmt.Sprint("n", i+1)); err != nil {
 			return nil, err
 		}
+		listen[i] = members[i].Peer
+	}
+	dial, err := b.delays.Forward(listen)
+	if err != nil {
+		return nil, err
+	}
+	for i := range members {
+		members[i].Peer = dial[i]
 	}
 	// The timeout is that of clusters on several hosts, so that failovers take as long as they do there.
 	cluster, err := ops.Provision(local.Options{
 		Dir: tree, Members: members, Groups: b.groups, RaftTimeout: local.TimeoutAcross, JournalBytes: b.journalBytes,
 		Unformatted: changed,
 	}, "dir")
-	if err == nil && b.settings != nil {
-		err = cluster.Configure(b.settings)
-	}
 	if err != nil {
+		return nil, err
+	}
+	for i, n := range cluster.Nodes {
+		n.Options.Peer.Address = listen[i]
+	}
+	if err := cluster.Configure(b.settings); err != nil {
 		return nil, err
 	}
 	cluster.Binary = binary
@@ -366,6 +392,15 @@ func (b *benchRun) nodeArguments(n *local.Node, sockets string) []string {
 }
 
 func profileSocket(dir string, n *local.Node) string { return filepath.Join(dir, n.Name+".sock") }
+
+// newDelay returns the hidden command that adds the delays of --round-trip and --fsync-delay.
+func newDelay() *cobra.Command {
+	return &cobra.Command{
+		Use: "delay KIND TIME [ADDRESS...]", Short: "Delay the nodes of a benchmark", Hidden: true,
+		Args: cobra.MinimumNArgs(2), Long: "Benchmarks start this command for --round-trip and --fsync-delay.",
+		RunE: func(_ *cobra.Command, args []string) error { return bench.ServeDelay(args) },
+	}
+}
 
 const compareHelp = `Compares two result files that were written with --out. For each metric, it prints the
 median of the runs in each file, the ratio of the medians, and whether the difference is

@@ -37,7 +37,7 @@ func newFeatures(a *cli.App) *cobra.Command {
 		Use: "features", Short: "Measure ordering keys, retention and replay", Args: cobra.NoArgs,
 		Long: featuresHelp + ownHelp + MoreHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			features, err := selectFeatures(only)
+			features, err := selectFeatures("features", bench.Features(), only)
 			if err != nil {
 				return err
 			}
@@ -56,9 +56,46 @@ func newFeatures(a *cli.App) *cobra.Command {
 	return c
 }
 
+const growthHelp = `Measures what becomes slower when a cluster holds ten times as much. Each round runs these
+workloads at the usual size and at ten times that size, each on new nodes. --runs sets the
+number of rounds.
+
+  backlog    "bench drain" with --backlog
+  mailboxes  "bench patterns" with --busy-mailboxes
+  keys       "bench e2e" with --order-keys ordering keys
+  kept       a replay of --backlog of acknowledged messages
+  dead       listing, requeueing and receiving a tenth of --backlog as dead letters
+
+`
+
+func newGrowth(a *cli.App) *cobra.Command {
+	b := &benchRun{App: a, workload: bench.Workload{Name: "growth", Own: true, Receives: true}}
+	var only []string
+	c := &cobra.Command{
+		Use: "growth", Short: "Measure workloads at ten times their usual size", Args: cobra.NoArgs,
+		Long: growthHelp + ownHelp + MoreHelp,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			features, err := selectFeatures("growth", bench.Growth(), only)
+			if err != nil {
+				return err
+			}
+			if b.o.OrderKeys < 1 || b.o.BusyMailboxes < 1 {
+				return fail.Usage("--order-keys and --busy-mailboxes must be above zero")
+			}
+			return b.runFeatures(cmd.Context(), features)
+		},
+	}
+	b.flags(c)
+	f := c.Flags()
+	f.StringSliceVar(&only, "only", nil, "run only the workloads with these `NAMES`")
+	f.IntVar(&b.o.OrderKeys, "order-keys", 1000, "usual number of ordering keys")
+	f.IntVar(&b.o.BusyMailboxes, "busy-mailboxes", 1000, "usual number of mailboxes in the workload mailboxes")
+	f.StringVar(&b.backlog, "backlog", "100MiB", "usual total `SIZE` of the stored messages")
+	return c
+}
+
 // selectFeatures returns the named features and their bases, or all features if there are no names.
-func selectFeatures(names []string) ([]bench.Feature, error) {
-	all := bench.Features()
+func selectFeatures(command string, all []bench.Feature, names []string) ([]bench.Feature, error) {
 	if len(names) == 0 {
 		return all, nil
 	}
@@ -66,7 +103,7 @@ func selectFeatures(names []string) ([]bench.Feature, error) {
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(f bench.Feature) bool { return f.Name == name })
 		if i < 0 {
-			return nil, fail.Usage("--only: there is no workload %q; sealmq bench features --help lists them", name)
+			return nil, fail.Usage("--only: there is no workload %q; sealmq bench %s --help lists them", name, command)
 		}
 		wanted = append(wanted, all[i].Base)
 	}
@@ -109,13 +146,13 @@ func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) er
 // newFeatureRate summarizes the rounds of a feature. base has the same rounds of its base, or is nil.
 func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureRate, error) {
 	rate := api.FeatureRate{Feature: f.Name}
-	var rates, cpu, p99, ratios []float64
+	var rates, cpu, p99, rss, ratios []float64
 	for i, r := range rounds {
 		if r.PerSecMedian == 0 {
 			return rate, errEmptyRun
 		}
 		rates, cpu = append(rates, r.PerSecMedian), append(cpu, r.Runs[0].CPUPerMillion)
-		p99 = append(p99, float64(r.Runs[0].LatencyUS.P99))
+		p99, rss = append(p99, float64(r.Runs[0].LatencyUS.P99)), append(rss, float64(r.Runs[0].RSSBytes))
 		if base != nil {
 			rate.Base, ratios = f.Base, append(ratios, r.PerSecMedian/base[i].PerSecMedian)
 		}
@@ -123,6 +160,7 @@ func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureR
 	rate.PerSecMedian, _, _ = bench.Spread(rates)
 	rate.CPUPerMillion, _, _ = bench.Spread(cpu)
 	rate.LatencyP99US, _, _ = bench.Spread(p99)
+	rate.RSSBytes, _, _ = bench.Spread(rss)
 	rate.Ratio, rate.RatioMin, rate.RatioMax = bench.Spread(ratios)
 	return rate, nil
 }

@@ -1,0 +1,15 @@
+//go:build !linux
+
+package bench
+
+import (
+	"errors"
+	"os"
+	"time"
+)
+
+func sleepExactly(d time.Duration) { time.Sleep(d) }
+
+func interceptFsync() (*os.File, error) { return nil, errors.ErrUnsupported }
+
+func delayCalls(uintptr, time.Duration) error { return errors.ErrUnsupported }

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"fmt"
+	"image/color"
+	"path/filepath"
+	"slices"
+
+	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/plotter"
+	"gonum.org/v1/plot/vg"
+
+	"github.com/sealmq/sealmq/bench"
+)
+
+// series is one bar for each broker.
+type series struct {
+	workload, legend string
+	unit             float64 // of the axis, in the units of the result
+	format           string
+	color            color.Color
+}
+
+// drawCharts draws the throughput and the latency of all brokers in a comparison.
+func drawCharts(v *bench.Versus, dir, format string) error {
+	blue, orange := color.RGBA{R: 31, G: 119, B: 180, A: 255}, color.RGBA{R: 230, G: 140, B: 40, A: 255}
+	for _, c := range []struct {
+		file, title, axis string
+		series            []series
+	}{
+		{"peers-throughput", "Throughput (higher is better)", "thousand messages per second", []series{
+			{"send", "sent", 1000, "%.0f", blue}, {"e2e", "sent, received and acknowledged", 1000, "%.0f", orange},
+		}},
+		{"peers-latency", "p99 latency at 2,000 sends per second (lower is better)", "milliseconds", []series{
+			{"latency_p99", "", 1000, "%.1f", blue},
+		}},
+	} {
+		p := plot.New()
+		p.Title.Text, p.X.Label.Text = c.title, c.axis
+		if err := addBars(p, v, c.series); err != nil {
+			return err
+		}
+		path := filepath.Join(dir, c.file+"."+format)
+		if err := p.Save(7*vg.Inch, 3.5*vg.Inch, path); err != nil {
+			return err
+		}
+		fmt.Println(path)
+	}
+	return nil
+}
+
+func addBars(p *plot.Plot, v *bench.Versus, all []series) error {
+	const width = vg.Length(11)
+	names := []string{ours}
+	for _, r := range v.Rows {
+		if !slices.Contains(names, r.Peer) {
+			names = append(names, r.Peer)
+		}
+	}
+	slices.Sort(names[1:])
+	slices.Reverse(names) // the axis begins at the bottom
+	for i, s := range all {
+		values, labels := make(plotter.Values, len(names)), plotter.XYLabels{}
+		for at, name := range names {
+			figure, err := v.Figure(name, s.workload)
+			if err != nil {
+				return err
+			}
+			values[at] = figure / s.unit
+			labels.XYs = append(labels.XYs, plotter.XY{X: values[at], Y: float64(at)})
+			labels.Labels = append(labels.Labels, fmt.Sprintf(s.format, values[at]))
+		}
+		bars, err := plotter.NewBarChart(values, width)
+		if err != nil {
+			return err
+		}
+		bars.Horizontal, bars.Color, bars.LineStyle.Width = true, s.color, 0
+		bars.Offset = width * (vg.Length(len(all)-1)/2 - vg.Length(i))
+		numbers, err := plotter.NewLabels(labels)
+		if err != nil {
+			return err
+		}
+		numbers.Offset = vg.Point{X: 3, Y: bars.Offset - 3}
+		p.Add(bars, numbers)
+		if s.legend != "" {
+			p.Legend.Add(s.legend, bars)
+		}
+	}
+	p.X.Max *= 1.06
+	p.NominalY(names...)
+	return nil
+}
