@@ -40,7 +40,7 @@ type settleOp struct {
 
 // settleLanes is how many settlers share the mailboxes of a group. With only one, the verdicts of each mailbox would
 // wait for the rounds of all others, which costs a quarter of the throughput with four mailboxes.
-const settleLanes = 8
+const settleLanes = 32
 
 // settleLane selects a settler. All verdicts on a mailbox take the same lane, so they stay in order.
 type settleLane struct {

@@ -25,7 +25,7 @@ const (
 	entriesUnderWay = 4
 	entryGoesAt     = 128 << 10
 	// gatherTime is how long after an entry has left the next one may still wait for more commands.
-	gatherTime = 2 * time.Millisecond
+	gatherTime = 2500 * time.Microsecond
 	// admitTime is how long a command waits for room before it is refused. Meanwhile the node reads nothing more from
 	// the connection that the command came from, and so slows its client down.
 	admitTime = 2 * time.Second
@@ -81,7 +81,7 @@ type proposer struct {
 	closed   bool
 
 	// recent says how many commands the group had when each of the last entries landed, including that entry's.
-	recent   [4]int
+	recent   [3]int
 	left     time.Time   // when the last entry left
 	gathered *time.Timer // wakes take when the open entry must not wait any longer
 
