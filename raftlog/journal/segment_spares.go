@@ -320,8 +320,8 @@ func (s *spares) writeOver(name string, pause time.Duration) error {
 	return err
 }
 
-// pause waits between two steps of a fill, and returns the next pause. That is the least one if other work is waiting,
-// for example because the load has risen and a spare was taken.
+// pause waits between two steps of a fill, and returns the next pause. That is the least one if other work is waiting.
+// If the load has risen and a spare was taken, pause replaces that at once.
 func (s *spares) pause(d time.Duration) time.Duration {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -330,6 +330,7 @@ func (s *spares) pause(d time.Duration) time.Duration {
 	case <-s.quit:
 	}
 	if len(s.wake) > 0 {
+		_ = s.top() // run tries again after the fill, and handles the error
 		return leastFillPause
 	}
 	return d

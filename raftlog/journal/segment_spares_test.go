@@ -117,3 +117,29 @@ func TestFillingASpareFollowsTheLoad(t *testing.T) {
 		})
 	}
 }
+
+// A slow fill holds a spare back. If a burst takes another one meanwhile, that one is replaced before the fill ends.
+func TestSparesAreReplacedDuringAFill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		files := testkit.NewCrashFS()
+		o := options(t, files)
+		o.SegmentBytes, o.SpareSegments = 16<<20, 4
+		j := openNew(t, o)
+		defer j.Close()
+		index := uint64(1)
+		for ; index < 80; index++ {
+			appendOne(t, j, index, make([]byte, 64<<10))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if ready := j.Stats().SpareSegments; ready != 3 {
+			t.Fatalf("%d spares are ready, so none is being filled", ready)
+		}
+		for ; j.Stats().Rolls == 0; index++ {
+			appendOne(t, j, index, make([]byte, 1<<20))
+		}
+		time.Sleep(60 * time.Millisecond)
+		if ready := j.Stats().SpareSegments; ready < 3 {
+			t.Errorf("%d spares are ready", ready)
+		}
+	})
+}
