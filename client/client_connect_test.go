@@ -7,6 +7,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -447,16 +448,57 @@ func TestCrowdedNodeIsDialledRarely(t *testing.T) {
 				return f.dial(ctx, address)
 			}
 			dials.Add(1)
-			near, far := net.Pipe()
-			go func() {
-				defer far.Close()
-				_, _ = far.Read(make([]byte, 16<<10))
-			}()
-			return near, nil
+			return closingConn(), nil
 		}
 		connect(t, o)
 		if n, late := dials.Load(), time.Since(crowdedUntil); n > 24 || late > 5*time.Second {
 			t.Errorf("the client dialled %d times in 20 s, and connected %v after that", n, late)
 		}
 	})
+}
+
+// A proxy closes connections while its node is down. That must not delay the client once the node leads.
+func TestElectedNodeIsDialledAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		f.lead("n1")
+		o := f.options(t, "alice")
+		var down atomic.Bool
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address != f.nodes["n2"].address || !down.Load() {
+				return f.dial(ctx, address)
+			}
+			return closingConn(), nil
+		}
+		down.Store(true)
+		c := connect(t, o)
+		mustCreate(t, c, "box")
+		nodes := c.transport.KnownNodes()
+		n2 := nodes[slices.IndexFunc(nodes, func(n *transport.Node) bool { return n.ID == "n2" })]
+		for range 5 {
+			time.Sleep(4 * time.Second)
+			if _, err := n2.Connect(t.Context()); err == nil {
+				t.Fatal("n2 is not down")
+			}
+		}
+		down.Store(false)
+		f.lead("n2")
+		f.mu.Lock()
+		f.elections++
+		f.mu.Unlock()
+		began := time.Now()
+		if mustSend(t, c, "box", "1"); time.Since(began) > 500*time.Millisecond {
+			t.Errorf("the send took %v", time.Since(began))
+		}
+	})
+}
+
+// closingConn returns a connection whose other end closes it when the handshake begins.
+func closingConn() net.Conn {
+	near, far := net.Pipe()
+	go func() {
+		defer far.Close()
+		_, _ = far.Read(make([]byte, 16<<10))
+	}()
+	return near
 }

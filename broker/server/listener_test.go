@@ -32,18 +32,22 @@ func TestStrangersMakeRoom(t *testing.T) {
 		if err := come(); !errors.Is(err, errCrowded) {
 			t.Errorf("one too many: %v", err)
 		}
+		answered := conns[0] // the node's answer to its handshake gives it more time
+		conns = conns[1:]
+		socketOf(answered.tls).SetWriteDeadline(time.Now())
+		socketOf(answered.tls).Write([]byte("answer"))
 		time.Sleep(share.Patience + 1)
 		if err := come(); err != nil {
 			t.Errorf("later: %v", err)
 		}
 		closed := func(c *conn) bool { return c.tls.SetDeadline(time.Time{}) != nil }
-		if !closed(conns[0]) || closed(conns[1]) {
-			t.Error("not just the first was closed")
+		if closed(answered) || !closed(conns[0]) || closed(conns[1]) {
+			t.Error("not just the first idle one was closed")
 		}
 		if err := l.admit(conns[2]); err != nil || l.count() != 1 || come() != nil || closed(conns[1]) {
 			t.Errorf("admitted: %v; %d clients, and its place must be free", err, l.count())
 		}
-		for _, c := range conns {
+		for _, c := range append(conns, answered) {
 			l.remove(c)
 		}
 		if l.count() != 0 || len(l.strangers) != 0 {

@@ -11,10 +11,13 @@ import (
 // Patience is longer than a legitimate handshake takes.
 const Patience = 500 * time.Millisecond
 
+// begunPatience takes the place of Patience after [Lobby.Begin]. Clients give up on a handshake after this time.
+const begunPatience = 5 * time.Second
+
 // Lobby limits the number of unauthenticated connections. When it is full, it evicts the oldest connection of the host
 // with the most connections. It does so immediately for a host with fewer connections, and otherwise only once the old
-// connection has waited for [Patience] without [Lobby.Begin]. Idle connections therefore cannot lock anyone out, and a
-// flood from one host does not affect other hosts. A Lobby is safe for concurrent use.
+// connection has waited for [Patience], or longer after [Lobby.Begin]. Idle connections therefore cannot lock anyone
+// out, and a flood from one host does not affect other hosts. A Lobby is safe for concurrent use.
 type Lobby struct {
 	places func() int
 
@@ -60,12 +63,11 @@ func (l *Lobby) enter(host netip.Addr, g guest, places int) (out net.Conn) {
 		busiest, its := l.busiest()
 		i := 0
 		if len(its) <= len(l.hosts[host])+1 {
-			i = slices.IndexFunc(its, func(g guest) bool { return !g.begun })
-			if i < 0 || g.since.Sub(its[i].since) <= Patience {
+			if busiest, i = l.overdue(len(its), g.since); i < 0 {
 				return g.conn
 			}
 		}
-		out = its[i].conn
+		out = l.hosts[busiest][i].conn
 		l.remove(busiest, i)
 	}
 	l.hosts[host] = append(l.hosts[host], g)
@@ -73,9 +75,26 @@ func (l *Lobby) enter(host netip.Addr, g guest, places int) (out net.Conn) {
 	return out
 }
 
-// Begin notes that a connection's handshake has cost a key exchange. The connection is then not evicted for its
-// age, so its owner must give it a deadline. When thousands of clients come at once, handshakes take longer than
-// [Patience]. If each were evicted for the next one, none would be completed.
+// overdue returns the oldest connection that has had its time, among the hosts that have this many. i is -1 if there is
+// none.
+func (l *Lobby) overdue(many int, now time.Time) (host netip.Addr, i int) {
+	i = -1
+	for h, guests := range l.hosts {
+		if len(guests) < many {
+			continue
+		}
+		at := slices.IndexFunc(guests, func(g guest) bool {
+			return now.Sub(g.since) > begunPatience || !g.begun && now.Sub(g.since) > Patience
+		})
+		if at >= 0 && (i < 0 || guests[at].since.Before(l.hosts[host][i].since)) {
+			host, i = h, at
+		}
+	}
+	return host, i
+}
+
+// Begin notes that the node has answered a connection's handshake, which then has more time. When thousands of clients
+// come at once, handshakes take longer than [Patience]. If each were evicted for the next one, none would be completed.
 func (l *Lobby) Begin(c net.Conn) {
 	host := hostOf(c)
 	l.mu.Lock()

@@ -101,5 +101,26 @@ func TestLobbyKeepsHandshakesThatHaveBegun(t *testing.T) {
 		if come("192.0.2.2").closed || !first.closed {
 			t.Error("one host's handshakes keep another host out")
 		}
+		if time.Sleep(begunPatience); come("192.0.2.1").closed || !second.closed {
+			t.Error("a connection that has begun keeps its place for ever")
+		}
+	})
+}
+
+func TestLobbyFindsTheIdleOneAmongManyHosts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := NewLobby(3)
+		var all []*visitor
+		for _, from := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"} {
+			all = append(all, &visitor{from: from})
+			l.Enter(all[len(all)-1])
+			l.Begin(all[0])
+			time.Sleep(Patience + 1)
+		}
+		for i, v := range all {
+			if v.closed != (i == 1) {
+				t.Errorf("connection %d: closed is %v", i+1, v.closed)
+			}
+		}
 	})
 }

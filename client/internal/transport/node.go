@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -36,6 +37,7 @@ type Node struct {
 	ID         string // AnyName for the cluster's own address, which never has a connection of its own
 	configured bool   // guarded by the lock of the routes
 
+	elected  atomic.Bool // it has won an election since the last dial, so a crowded pause ends
 	dialling Flight[*Conn]
 	keeping  sync.Mutex // held while a new connection is started; taken before mu
 
@@ -82,6 +84,9 @@ func (n *Node) Connect(ctx context.Context) (*Conn, error) {
 	n.mu.Lock()
 	failed := n.failed
 	recent := time.Since(n.failedAt) < n.pause && !n.t.Certificate.renewedSince(n.failedAt)
+	if n.elected.Swap(false) && n.crowded > 0 { // a proxy closes connections in the same way while its node is down
+		recent, n.pause = false, 0
+	}
 	n.mu.Unlock()
 	if failed != nil && recent {
 		return nil, failed

@@ -30,6 +30,7 @@ type routes struct {
 	groups  int
 	slots   [wire.Slots]uint16
 	leaders map[uint16]leader
+	terms   map[uint16]uint64 // the highest of each group, which outlasts ForgetLeader
 	nodes   map[string]*Node  // those of the configuration, the newest slot map and later hints
 	members map[string]string // the addresses in the newest slot map
 	widened time.Time         // see widen
@@ -41,7 +42,7 @@ type leader struct {
 }
 
 func newRoutes(t *Transport, addresses map[string]string) *routes {
-	r := &routes{t: t, leaders: map[uint16]leader{}, nodes: map[string]*Node{}}
+	r := &routes{t: t, leaders: map[uint16]leader{}, terms: map[uint16]uint64{}, nodes: map[string]*Node{}}
 	r.configure(addresses)
 	return r
 }
@@ -161,6 +162,7 @@ func (r *routes) forget() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.leaders)
+	clear(r.terms)
 	r.version = 0
 }
 
@@ -381,6 +383,10 @@ func (r *routes) learn(m *wire.SlotMapReply, incarnation uint64) (all bool, chan
 	for _, l := range m.Leaders {
 		if old, ok := r.leaders[l.Group]; l.Node != "" && (!ok || l.Term >= old.term) {
 			r.leaders[l.Group] = leader{l.Node, l.Term}
+		}
+		if n := r.nodes[l.Node]; n != nil && l.Node != "" && l.Term > r.terms[l.Group] {
+			r.terms[l.Group] = l.Term
+			n.elected.Store(true)
 		}
 	}
 	return len(r.leaders) >= r.groups, changed
