@@ -139,13 +139,13 @@ bench: build ## every workload on a real three-node cluster, in under four minut
 	bin/sealmq bench backup --runs 1 --duration 2s --warmup 1s --backlog 128MiB
 	bin/sealmq bench layers --runs 3 --duration 1s --warmup 1s
 
-COMPARE = cd bench/peers && $(GO) run . compare $(PEERS)
+COMPARE = cd bench/peers && $(GO) run . compare
 NATS = --peers nats-r3-default,nats-r3-sync
 bench-peers: build ## the same load on SealMQ and other brokers by turns, for 35 minutes; PEERS= for other flags
-	$(COMPARE) --out ../results/peers.json
-	$(COMPARE) --out ../results/patterns.json $(NATS) --workloads patterns --mailboxes 1000
-	$(COMPARE) --out ../results/single.json $(NATS) --workloads single
-	$(COMPARE) --out ../results/cloud.json $(NATS) --workloads single --round-trip 1ms --fsync-delay 2ms
+	$(COMPARE) --out ../results/peers.json $(PEERS)
+	$(COMPARE) --out ../results/patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
+	$(COMPARE) --out ../results/single.json $(PEERS) $(NATS) --workloads single
+	$(COMPARE) --out ../results/cloud.json $(PEERS) $(NATS) --workloads single --round-trip 1ms --fsync-delay 2ms
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 

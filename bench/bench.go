@@ -143,7 +143,7 @@ memory that an idle mailbox uses. Try --runs 1 --up-to 1000000, with 25 GB of di
 		},
 		{
 			Name: "connections", Short: "Connect many services", Run: Connections, Own: true, Receives: true,
-			Rate: 200, Mailboxes: 10_000, Unused: []string{"senders", "keyed"}, CheckOwn: checkConnections,
+			Rate: 200, Mailboxes: 10_000, Unused: []string{"senders", "keyed", "groups"}, CheckOwn: checkConnections,
 			Settings: map[string]string{ // as init writes them for nodes on separate hosts
 				"limits.connections": strconv.Itoa(local.SharedConnections), "limits.share": `"25%"`,
 			},
@@ -153,8 +153,9 @@ each to its own mailbox. Latency ends when the subscription gets the message.
 
 After the last run, the command prints the memory per connection, which is how much more
 the leader uses than the smallest node. Then it kills the leader, so that all services
-reconnect at once, and prints when each has sent and received a message again. The open
-file limit must be twice the number of services, and 10,000 of them need 6 GB of memory.`,
+reconnect, and prints when each has sent and received a message again. The services share
+this machine's CPUs, so only --handshakes of them connect at the same time. The open file
+limit must be twice the number of services, and 10,000 of them need 6 GB of memory.`,
 			Define: func(o *Options, f Flags) {
 				f.IntVar(&o.Handshakes, "handshakes", 256, "most TLS handshakes of all services at the same time")
 			},

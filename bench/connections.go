@@ -15,7 +15,8 @@ type ConnectionsRun struct {
 	// BytesEach is the memory that the leader of the first mailbox has more than the smallest node, per connection.
 	BytesEach float64 `json:"bytes_each"`
 	// BackS is the time from the kill of that leader until every service has sent and received a message again.
-	BackS float64 `json:"back_s,omitempty"`
+	BackS      float64 `json:"back_s,omitempty"`
+	Handshakes int     `json:"handshakes"` // the most that the services had under way
 	// NodesCPUS and ClientCPUS are the CPU time of the nodes and of the services meanwhile.
 	NodesCPUS  float64 `json:"nodes_cpu_s,omitempty"`
 	ClientCPUS float64 `json:"client_cpu_s,omitempty"`
@@ -97,13 +98,13 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 			own = f.RSSBytes
 		}
 	}
-	r := &ConnectionsRun{BytesEach: float64(own-least) / float64(l.o.Mailboxes)}
+	r := &ConnectionsRun{BytesEach: float64(own-least) / float64(l.o.Mailboxes), Handshakes: l.o.Handshakes}
 	before, err := all.operator.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
 	l.o.Progress("killing %s", leader)
-	had := l.uncounted.Load()
+	all.counting.Store(true)
 	killed, err := takeSample(&l.o)
 	if err != nil {
 		return nil, err
@@ -122,7 +123,7 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 			}
 		})
 	}
-	if err := l.awaitUncounted(ctx, had+int64(l.o.Mailboxes)); err != nil {
+	if err := awaitMessages(ctx, &all.heard, int64(l.o.Mailboxes)); err != nil {
 		return nil, fmt.Errorf("after the failover: %w", err)
 	}
 	back, err := takeSample(&l.o)

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -46,15 +47,15 @@ func (l *load) receiveAll(ctx context.Context, t PatternTarget) error {
 	if err != nil {
 		return err
 	}
-	return l.awaitUncounted(ctx, int64(l.o.Senders*l.o.Mailboxes))
+	return awaitMessages(ctx, &l.uncounted, int64(l.o.Senders*l.o.Mailboxes))
 }
 
-// awaitUncounted waits until the receivers have had this many messages that are of no run.
-func (l *load) awaitUncounted(ctx context.Context, want int64) (err error) {
+// awaitMessages waits until a count of received messages has reached want.
+func awaitMessages(ctx context.Context, count *atomic.Int64, want int64) (err error) {
 	came, since := int64(0), time.Now()
 	for err == nil && came < want {
 		time.Sleep(10 * time.Millisecond)
-		if now := l.uncounted.Load(); now > came {
+		if now := count.Load(); now > came {
 			came, since = now, time.Now()
 		} else if time.Since(since) > patience {
 			return fmt.Errorf("%d messages did not arrive within %v", want-came, patience)

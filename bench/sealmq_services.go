@@ -34,6 +34,9 @@ type services struct {
 
 	clients []*client.Client
 	senders []*client.Sender
+
+	counting atomic.Bool
+	heard    atomic.Int64 // services that have received a message while counting was set
 }
 
 // servicesAtOnce is how many services are set up at the same time.
@@ -127,9 +130,24 @@ func (s *services) Send(ctx context.Context, mailbox int, body []byte, _ string,
 // Receiver subscribes to a mailbox. It then makes a request, so that subscriptions start at the pace of the node.
 func (s *services) Receiver(ctx context.Context, mailbox int) (Receiver, error) {
 	c, name := s.clients[mailbox], serviceMailbox(mailbox)
-	r := subscribe(ctx, c, name)
+	r := &serviceReceiver{Receiver: subscribe(ctx, c, name), all: s}
 	_, err := c.ShowMailbox(ctx, name)
 	return r, err
+}
+
+type serviceReceiver struct {
+	Receiver
+	all   *services
+	heard bool
+}
+
+func (r *serviceReceiver) Receive(ctx context.Context, most int) ([]Received, error) {
+	got, err := r.Receiver.Receive(ctx, most)
+	if len(got) > 0 && !r.heard && r.all.counting.Load() {
+		r.heard = true
+		r.all.heard.Add(1)
+	}
+	return got, err
 }
 
 func (s *services) Close() error {

@@ -14,6 +14,9 @@ type Versus struct {
 	Machine Machine     `json:"machine"` // with the median of its limits over all rounds
 	Rows    []VersusRow `json:"rows"`
 	Missing []Missing   `json:"missing,omitempty"`
+	// RoundTripUS and FsyncDelayUS are the [Delays] that were added.
+	RoundTripUS  int64 `json:"round_trip_us,omitempty"`
+	FsyncDelayUS int64 `json:"fsync_delay_us,omitempty"`
 }
 
 // VersusRow is one load on SealMQ and on one peer. A ratio above 1 means that SealMQ was better.
@@ -152,6 +155,9 @@ func (v *Versus) Markdown() string {
 		fmt.Fprintf(&b, "| %s: %s | %s | %s | **%.1f** (%.1f to %.1f) | %d |\n", r.Peer, r.PeerSettings, ours, theirs,
 			r.RatioMedian,
 			r.RatioMin, r.RatioMax, r.Rounds)
+	}
+	if v.RoundTripUS+v.FsyncDelayUS > 0 {
+		fmt.Fprintf(&b, "\nAdded delays: %d us per round trip, %d us per fsync.\n", v.RoundTripUS, v.FsyncDelayUS)
 	}
 	for _, m := range v.Missing {
 		fmt.Fprintf(&b, "\n%s was not measured: %s\n", strings.TrimSpace(m.Peer+" "+m.Workload), m.Why)

@@ -252,6 +252,7 @@ func reportsOf(ctx context.Context, command []string) ([]bench.Report, error) {
 func (c *comparison) report() error {
 	v := bench.Versus{Kind: "BenchCompare", Version: c.ours[0].Version, Machine: c.ours[0].Machine, Missing: c.missing}
 	v.Machine.Limits = bench.MedianLimits(c.ours)
+	v.RoundTripUS, v.FsyncDelayUS = c.ours[0].Settings.RoundTripUS, c.ours[0].Settings.FsyncDelayUS
 	for _, l := range c.order {
 		rounds := c.rows[l]
 		settings := ""

@@ -56,7 +56,8 @@ func (d Bench) render(p *page) {
 	if c := d.Connections; c != nil {
 		p.line("each connection takes %s of the leader's memory", human.Bytes(int64(c.BytesEach)))
 		p.line("all were back %.1f s after the leader was killed, and the highest term rose by %d", c.BackS, c.Terms)
-		p.line("that took %.1f s of CPU time on the nodes, and %.1f s in the services", c.NodesCPUS, c.ClientCPUS)
+		p.line("that took %.1f s of CPU time on the nodes and %.1f s in the services, at most %d handshakes at a time",
+			c.NodesCPUS, c.ClientCPUS, c.Handshakes)
 	}
 	p.line("%s", machineLine(&m))
 }
