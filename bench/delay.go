@@ -60,10 +60,17 @@ func (d *Delays) SlowFsync() error {
 }
 
 // Forward returns the addresses at which servers must dial each other to have the round trip. Without one, these are
-// the servers' own addresses.
-func (d *Delays) Forward(servers []string) (addresses []string, err error) {
+// the servers' own addresses. The servers must not run yet. others are the other addresses that they will listen on.
+func (d *Delays) Forward(servers, others []string) (addresses []string, err error) {
 	if d.RoundTrip == 0 {
 		return servers, nil
+	}
+	for _, address := range slices.Concat(servers, others) { // so that the system does not choose it for a forwarder
+		held, err := network.Listen(address)
+		if err != nil {
+			return nil, err
+		}
+		defer held.Close()
 	}
 	echo, err := network.Listen("127.0.0.1:0")
 	if err != nil {

@@ -52,11 +52,12 @@ func startNATS(o natsOptions) func(context.Context, *servers) (bench.Target, err
 			tls = fmt.Sprintf("tls { cert_file: %q, key_file: %q, ca_file: %q }", c.cert, c.key, c.authority)
 			t.options = append(t.options, nats.RootCAs(c.authority))
 		}
-		var listen, peers []string
-		for _, port := range routes {
-			listen = append(listen, fmt.Sprintf("127.0.0.1:%d", port))
+		var listen, serve, peers []string
+		for i := range nodes {
+			listen = append(listen, fmt.Sprintf("127.0.0.1:%d", routes[i]))
+			serve = append(serve, fmt.Sprintf("127.0.0.1:%d", clients[i]))
 		}
-		dial, err := s.delays.Forward(listen)
+		dial, err := s.delays.Forward(listen, serve)
 		if err != nil {
 			return nil, err
 		}

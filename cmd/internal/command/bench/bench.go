@@ -337,14 +337,14 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 	b.Out.Step("starting %d nodes", b.nodes)
 	changed := b.layer != nil && b.layer.node != ""
 	members := make([]broker.Member, b.nodes)
-	listen := make([]string, b.nodes)
+	listen, serve := make([]string, b.nodes), make([]string, b.nodes)
 	for i := range members {
 		if members[i], err = local.FreeMember(fmt.Sprint("n", i+1)); err != nil {
 			return nil, err
 		}
-		listen[i] = members[i].Peer
+		listen[i], serve[i] = members[i].Peer, members[i].Client
 	}
-	dial, err := b.delays.Forward(listen)
+	dial, err := b.delays.Forward(listen, serve)
 	if err != nil {
 		return nil, err
 	}
