@@ -141,7 +141,7 @@ bench: build ## every workload on a real three-node cluster, in under four minut
 
 COMPARE = cd bench/peers && $(GO) run . compare
 NATS = --peers nats-r3-default,nats-r3-sync
-bench-peers: build ## the same load on SealMQ and other brokers by turns, for 35 minutes; PEERS= for other flags
+bench-peers: build ## the same load on SealMQ and other brokers by turns, for 33 minutes; PEERS= for other flags
 	$(COMPARE) --out ../results/peers.json $(PEERS)
 	$(COMPARE) --out ../results/patterns.json $(PEERS) $(NATS) --workloads patterns --mailboxes 1000
 	$(COMPARE) --out ../results/single.json $(PEERS) $(NATS) --workloads single

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -22,133 +21,101 @@ var readmePeers = []struct{ peer, name string }{
 	{"redis-streams", "Redis Streams, one server, no replica, fsync always"},
 }
 
-// column is a load that a broker is measured with.
-type column struct{ size, mailboxes int }
-
-// ratiosOf returns how many times better SealMQ is than a peer, from every comparison that has it.
-func ratiosOf(all []Versus, l column, peer, workload string) (ratios []float64) {
-	for _, v := range all {
-		for _, r := range v.Rows {
-			if r.Peer == peer && r.Workload == workload && r.Size == l.size && r.Mailboxes == l.mailboxes {
-				ratios = append(ratios, r.RatioMedian)
-			}
-		}
+// result reads a comparison that make bench-peers has written.
+func result(t *testing.T, name string) *Versus {
+	v := new(Versus)
+	b, err := os.ReadFile(filepath.Join("results", name+".json"))
+	if err == nil {
+		err = json.Unmarshal(b, v)
 	}
-	return ratios
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.HasSuffix(v.Version, "dirty") || len(v.Missing) > 0 {
+		t.Fatalf("%s is of the version %s and lacks %v: run make bench-peers on a clean commit", name, v.Version,
+			v.Missing)
+	}
+	return v
 }
 
-// workloadColumns has the workloads in the order of the columns of both tables.
-var workloadColumns = []string{"send", "e2e", "latency_p99"}
+func commitOf(v *Versus) string { return v.Version[strings.LastIndex(v.Version, "-")+1:] }
 
-// readmeTable returns the table for bodies of 1 KiB and few mailboxes. It has the median of all comparisons, and if
-// there are several, also the least and the greatest.
-func readmeTable(all []Versus) (string, error) {
+func rowOf(t *testing.T, v *Versus, peer, workload string) VersusRow {
+	i := slices.IndexFunc(v.Rows, func(r VersusRow) bool { return r.Peer == peer && r.Workload == workload })
+	if i < 0 {
+		t.Fatalf("there is no result for %s on %s", workload, peer)
+	}
+	return v.Rows[i]
+}
+
+func ratioOf(r VersusRow) string {
+	return fmt.Sprintf("%.1f x (%.1f to %.1f)", r.RatioMedian, r.RatioMin, r.RatioMax)
+}
+
+// readmeFigures returns the ratios for the best-known peers.
+func readmeFigures(t *testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Compared with | Send throughput | End-to-end throughput | p99 latency at 2,000/s |\n")
 	b.WriteString("|---|---|---|---|\n")
+	v := result(t, "peers")
 	for _, p := range readmePeers {
 		fmt.Fprintf(&b, "| %s", p.name)
-		for _, workload := range workloadColumns {
-			ratios := ratiosOf(all, column{1 << 10, 4}, p.peer, workload)
-			if len(ratios) != len(all) {
-				return "", fmt.Errorf("of %d comparisons in results/, %d have %s beside %s: parts of one need another "+
-					"name than *-peers.json", len(all), len(ratios), workload, p.peer)
-			}
-			middle, least, most := Spread(ratios)
-			fmt.Fprintf(&b, " | %.1f x", middle)
-			if len(all) > 1 {
-				fmt.Fprintf(&b, " (%.1f to %.1f)", least, most)
-			}
+		for _, workload := range []string{"send", "e2e", "latency_p99"} {
+			fmt.Fprintf(&b, " | %s", ratioOf(rowOf(t, v, p.peer, workload)))
 		}
 		b.WriteString(" |\n")
 	}
-	return b.String(), nil
+	fmt.Fprintf(&b, "\n`make bench-peers` measured [these results](bench/results/peers.json) on commit %s.\n",
+		commitOf(v))
+	return b.String()
 }
 
-// loadsTable returns a table with a column for each load, for readers with small or large messages, or with many
-// mailboxes.
-func loadsTable(all []Versus) (string, error) {
-	var loads []column
-	var peers, missing []string
-	for _, v := range all {
-		for _, r := range v.Rows {
-			loads, peers = append(loads, column{r.Size, r.Mailboxes}), append(peers, r.Peer)
-		}
-		for _, m := range v.Missing {
-			missing = append(missing, fmt.Sprintf("\nNot measured: %s %s, %s, %s mailboxes.\n", m.Peer, m.Workload,
-				size(m.Size), thousands(float64(m.Mailboxes))))
-		}
-	}
-	slices.SortFunc(loads, func(a, b column) int {
-		return cmp.Or(cmp.Compare(a.mailboxes, b.mailboxes), cmp.Compare(a.size, b.size))
-	})
-	slices.Sort(peers)
-	loads, peers = slices.Compact(loads), slices.Compact(peers)
-
+// performanceFigures returns all rows of all comparisons.
+func performanceFigures(t *testing.T) string {
 	var b strings.Builder
-	b.WriteString("| Compared with |")
-	for _, l := range loads {
-		fmt.Fprintf(&b, " %s, %s |", size(l.size), thousands(float64(l.mailboxes)))
-	}
-	b.WriteString("\n|---|" + strings.Repeat("---|", len(loads)) + "\n")
-	for _, peer := range peers {
-		fmt.Fprintf(&b, "| %s |", peer)
-		for _, l := range loads {
-			var cell []string
-			for _, workload := range workloadColumns {
-				text := "-"
-				if ratios := ratiosOf(all, l, peer, workload); len(ratios) > 0 {
-					text = fmt.Sprintf("%.1f", median(ratios))
-				}
-				cell = append(cell, text)
-			}
-			fmt.Fprintf(&b, " %s |", strings.Join(cell, " / "))
+	v, cloud := result(t, "peers"), result(t, "cloud")
+	fmt.Fprintf(&b, "`make bench-peers` measured [these results](../../bench/results) on commit %s.\n", commitOf(v))
+	b.WriteString("\n| Peer | Setup |\n|---|---|\n")
+	for _, r := range v.Rows {
+		if r.Workload == "send" {
+			fmt.Fprintf(&b, "| %s | %s |\n", r.Peer, r.PeerSettings)
 		}
-		b.WriteString("\n")
 	}
-	slices.Sort(missing)
-	b.WriteString(strings.Join(slices.Compact(missing), ""))
-	return b.String(), nil
+	for _, table := range []struct{ title, result, workload string }{
+		{"Sends per second", "peers", "send"},
+		{"Messages per second, end to end", "peers", "e2e"},
+		{"The same with wildcard subscriptions on 1,000 mailboxes", "patterns", "patterns"},
+		{"p99 at 2,000 sends per second, ms", "peers", "latency_p99"},
+		{"p50 of one sender that waits, ms", "single", "single_p50"},
+		{"The same under cloud conditions", "cloud", "single_p50"},
+	} {
+		of := result(t, table.result)
+		if of.Version != v.Version {
+			t.Errorf("%s is of the version %s, and peers of %s", table.result, of.Version, v.Version)
+		}
+		fmt.Fprintf(&b, "\n| %s | Peer | SealMQ | Times better |\n|---|---|---|---|\n", table.title)
+		for _, r := range of.Rows {
+			if r.Workload == table.workload {
+				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", r.Peer, r.format(r.PeerMedian), r.format(r.OursMedian),
+					ratioOf(r))
+			}
+		}
+	}
+	single := result(t, "single")
+	before, after := rowOf(t, single, "nats-r3-sync", "single_p50"), rowOf(t, cloud, "nats-r3-sync", "single_p50")
+	trip, fsync := cloud.Machine.RoundTripP50US, cloud.Machine.FdatasyncP50US-single.Machine.FdatasyncP50US
+	fmt.Fprintf(&b, "\nUnder cloud conditions, a round trip took %.2f ms, and an fsync took %.2f ms longer.\n"+
+		"SealMQ's p50 rose by %.2f times the sum of the two, and that of nats-r3-sync by %.2f times.\n",
+		trip/1000, fsync/1000, (after.OursMedian-before.OursMedian)/(trip+fsync),
+		(after.PeerMedian-before.PeerMedian)/(trip+fsync))
+	return b.String()
 }
 
 // TestFigures: the documents must have the figures of the comparisons in results/, so that they cannot become outdated.
 // Whoever makes SealMQ faster or slower replaces these comparisons with new ones.
 func TestFigures(t *testing.T) {
-	for _, doc := range []struct {
-		path, results string // relative to this directory
-		toRoot        string // path from the document to the repository's root
-		table         func([]Versus) (string, error)
-	}{
-		{"../README.md", "-peers.json", "", readmeTable},
-		{"../docs/concepts/performance.md", "-loads.json", "../../", loadsTable},
-	} {
-		t.Run(doc.path, func(t *testing.T) {
-			files, err := filepath.Glob("results/*" + doc.results)
-			if err != nil || len(files) == 0 {
-				t.Fatal("results/ holds no comparison", err)
-			}
-			all, from := make([]Versus, len(files)), make([]string, len(files))
-			for i, file := range files {
-				b, err := os.ReadFile(file)
-				if err == nil {
-					err = json.Unmarshal(b, &all[i])
-				}
-				if err != nil {
-					t.Fatalf("%s: %v", file, err)
-				}
-				commit := all[i].Version[strings.LastIndex(all[i].Version, "-")+1:]
-				commit = strings.Replace(commit, "+dirty", " with uncommitted changes", 1)
-				from[i] = fmt.Sprintf("- [%s](%sbench/%s), commit %s\n",
-					strings.TrimSuffix(filepath.Base(file), doc.results), doc.toRoot, file, commit)
-			}
-			table, err := doc.table(all)
-			if err != nil {
-				t.Fatal(err)
-			}
-			table += "\nThe results, with their spreads and settings:\n\n"
-			writeFigures(t, doc.path, table+strings.Join(from, ""))
-		})
-	}
+	writeFigures(t, "../README.md", readmeFigures(t))
+	writeFigures(t, "../docs/concepts/performance.md", performanceFigures(t))
 }
 
 // writeFigures checks that a document has text where its figures belong. With -update it writes the text there.
@@ -167,7 +134,7 @@ func writeFigures(t *testing.T, path, text string) {
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o644)
 	} else if want != string(b) {
-		t.Error("it does not say what results/ does: go test ./bench -run Figures -update")
+		t.Errorf("%s does not say what results/ does: go test ./bench -run Figures -update", path)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -87,6 +87,7 @@ func addBars(p *plot.Plot, v *bench.Versus, all []series) error {
 		}
 	}
 	p.X.Max *= 1.06
+	p.Legend.YOffs = vg.Inch // beside the short bars
 	p.NominalY(names...)
 	return nil
 }
