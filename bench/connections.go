@@ -68,15 +68,10 @@ func Connections(ctx context.Context, t Target, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.start(ctx, senders)
-	runs, err := l.measure(ctx)
-	if ended := l.end(ctx); err == nil {
-		err = ended
-	}
+	report, err := l.report(ctx, "connections", senders)
 	if err != nil {
 		return nil, err
 	}
-	report := l.finish(newReport("connections", o), runs)
 	report.Connections, err = l.measureConnections(ctx, all)
 	return report, err
 }

@@ -201,13 +201,18 @@ func forward(l net.Listener, target string, delay time.Duration) error {
 			near.Close()
 			continue
 		}
-		go copyLate(far, near, delay)
-		go copyLate(near, far, delay)
+		Relay(near, far, func() time.Duration { return delay })
 	}
 }
 
+// Relay joins two connections until one ends. It calls delay for the time that each piece of data takes.
+func Relay(a, b net.Conn, delay func() time.Duration) {
+	go copyLate(a, b, delay)
+	go copyLate(b, a, delay)
+}
+
 // copyLate passes bytes on after a delay, and goes on reading meanwhile, as a long cable does.
-func copyLate(to, from net.Conn, delay time.Duration) {
+func copyLate(to, from net.Conn, delay func() time.Duration) {
 	type piece struct {
 		bytes []byte
 		due   time.Time
@@ -223,6 +228,6 @@ func copyLate(to, from net.Conn, delay time.Duration) {
 	}()
 	buf := make([]byte, 64<<10)
 	for n, err := from.Read(buf); err == nil; n, err = from.Read(buf) {
-		pieces <- piece{bytes.Clone(buf[:n]), time.Now().Add(delay)}
+		pieces <- piece{bytes.Clone(buf[:n]), time.Now().Add(delay())}
 	}
 }

@@ -41,15 +41,7 @@ func endToEnd(ctx context.Context, name string, t Target, o Options, receive fun
 	if err != nil {
 		return nil, err
 	}
-	l.start(ctx, senders)
-	runs, err := l.measure(ctx)
-	if ended := l.end(ctx); err == nil {
-		err = ended
-	}
-	if err != nil {
-		return nil, err
-	}
-	return l.finish(newReport(name, o), runs), nil
+	return l.report(ctx, name, senders)
 }
 
 // checkReceived is Check for workloads that receive their own messages and recognise them.

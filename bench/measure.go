@@ -61,6 +61,19 @@ type stretch struct {
 	after     sample
 }
 
+// report starts the senders, measures all runs, ends the load and returns its report.
+func (l *load) report(ctx context.Context, workload string, senders []Sender) (*Report, error) {
+	l.start(ctx, senders)
+	runs, err := l.measure(ctx)
+	if ended := l.end(ctx); err == nil {
+		err = ended
+	}
+	if err != nil {
+		return nil, err
+	}
+	return l.finish(newReport(workload, l.o), runs), nil
+}
+
 // measure waits for the warm-up and then for each run, and takes a sample before and after every run.
 func (l *load) measure(ctx context.Context) (runs []stretch, err error) {
 	l.o.Progress("warming up for %v", l.o.Warmup)

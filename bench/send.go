@@ -35,13 +35,5 @@ func sends(ctx context.Context, t Target, name string, o Options) (*Report, erro
 	if err := l.touch(ctx, senders); err != nil {
 		return nil, err
 	}
-	l.start(ctx, senders)
-	runs, err := l.measure(ctx)
-	if ended := l.end(ctx); err == nil {
-		err = ended
-	}
-	if err != nil {
-		return nil, err
-	}
-	return l.finish(newReport(name, o), runs), nil
+	return l.report(ctx, name, senders)
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/sealmq/sealmq/bench"
 )
 
 // A test with a network runs itself again in a network namespace that has the clients and a bridge. Each host is one
@@ -172,29 +174,7 @@ func forward(t *testing.T, address string) {
 		if node, err := net.Dial("tcp", address+peerPort); err != nil {
 			outside.Close()
 		} else {
-			go copyLate(node, outside, &delay)
-			go copyLate(outside, node, &delay)
+			bench.Relay(node, outside, func() time.Duration { return time.Duration(delay.Load()) })
 		}
-	}
-}
-
-// copyLate passes bytes on after a delay, and goes on reading meanwhile, as a long cable does.
-func copyLate(to, from net.Conn, delay *atomic.Int64) {
-	type piece struct {
-		bytes []byte
-		due   time.Time
-	}
-	pieces := make(chan piece, 1024)
-	defer close(pieces)
-	go func() {
-		defer to.Close()
-		for p := range pieces {
-			time.Sleep(time.Until(p.due))
-			to.Write(p.bytes) // if it fails, the other direction ends both
-		}
-	}()
-	buf := make([]byte, 64<<10)
-	for n, err := from.Read(buf); err == nil; n, err = from.Read(buf) {
-		pieces <- piece{bytes.Clone(buf[:n]), time.Now().Add(time.Duration(delay.Load()))}
 	}
 }
