@@ -22,14 +22,7 @@ func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {
 	s := r.server
 	// Slots are assigned to groups when a cluster is made, so only the nodes can change.
 	reply := &wire.SlotMapReply{Version: 1 + s.node.LayoutVersion(), Groups: uint16(len(s.mail) + 1)}
-	for slot := range wire.Slots {
-		id := slotGroup(uint16(slot), len(s.mail))
-		if n := len(reply.Ranges); n > 0 && reply.Ranges[n-1].Group == id {
-			reply.Ranges[n-1].Last = uint16(slot)
-		} else {
-			reply.Ranges = append(reply.Ranges, wire.SlotRange{First: uint16(slot), Last: uint16(slot), Group: id})
-		}
-	}
+	reply.Ranges = slotRanges(len(s.mail))
 	for _, m := range s.node.Members() {
 		reply.Nodes = append(reply.Nodes, wire.NodeAddress{Node: m.Node, Address: s.address(m.Node)})
 	}

@@ -77,6 +77,16 @@ func (g *mailGroup) perKey(n uint16) uint16 {
 // slotGroup returns the mail group of a slot. Each group has one run of slots, and all runs are about equally long.
 func slotGroup(slot uint16, groups int) uint16 { return 1 + uint16(int(slot)*groups/wire.Slots) }
 
+// slotRanges returns the run of slots of each mail group. It is the inverse of slotGroup.
+func slotRanges(groups int) []wire.SlotRange {
+	first := func(i int) int { return (i*wire.Slots + groups - 1) / groups }
+	ranges := make([]wire.SlotRange, groups)
+	for i := range ranges {
+		ranges[i] = wire.SlotRange{First: uint16(first(i)), Last: uint16(first(i+1) - 1), Group: uint16(1 + i)}
+	}
+	return ranges
+}
+
 // confirmedMillis returns the time by which the messages of a mailbox expire.
 func (s *Server) confirmedMillis(mailbox string) int64 {
 	g := s.groupOf(mailbox)

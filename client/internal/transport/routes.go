@@ -320,8 +320,9 @@ func (r *routes) ask(ctx context.Context) error {
 			}
 			askAnother()
 		case <-next.C:
-			askAnother()
-			next.Reset(askNext)
+			if askAnother(); asked < len(nodes) {
+				next.Reset(askNext)
+			}
 		case <-enough:
 			return nil
 		}
