@@ -2,8 +2,10 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -78,6 +80,53 @@ func TestOneWriteForEachNewCertificate(t *testing.T) {
 	writes(2, 1)
 	if n.control.Renewals().Waiting(shown.PublicKey(), 0) != nil {
 		t.Error("a certificate that nobody has handed over can be fetched")
+	}
+}
+
+// oneByOne is a control group that takes one certificate at a time, and can refuse every third one.
+type oneByOne struct {
+	Control
+	mu      sync.Mutex
+	refuses bool
+	calls   int
+}
+
+func (c *oneByOne) KeepCertificate(ctx context.Context, command *machine.CertificateSeen) (machine.Code, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.calls++; c.refuses && c.calls%3 == 0 {
+		return 0, context.DeadlineExceeded
+	}
+	return c.Control.KeepCertificate(ctx, command)
+}
+
+// Certificates are proposed in batches. Those that a batch fails to store must be proposed again, and no others.
+func TestManyNewCertificates(t *testing.T) {
+	const services = 3 * (certificatesAtOnce + 1)
+	n := newCertifying(t, machine.Level)
+	control := &oneByOne{Control: n.s.control, refuses: true}
+	for i := range services {
+		leaf, err := n.authority.IssueService(fmt.Sprint("service-", i), 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		shown, err := pki.ParseCertificate(leaf.CertPEM)
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.s.certificates.note(shown)
+	}
+	n.s.control = control
+	before := n.control.Status().Applied
+	if retry := n.s.certificates.keep(t.Context()); retry != keepRetry {
+		t.Errorf("after failures, it retries in %v", retry)
+	}
+	control.refuses = false
+	if retry := n.s.certificates.keep(t.Context()); retry != 0 {
+		t.Errorf("after no failure, it retries in %v", retry)
+	}
+	if writes := n.control.Status().Applied - before; writes != services || control.calls != services+services/3 {
+		t.Errorf("%d proposals made %d writes for %d certificates", control.calls, writes, services)
 	}
 }
 
