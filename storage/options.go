@@ -147,6 +147,7 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 		MemTableSize:                size.memTable,
 		MemTableStopWritesThreshold: size.memTables,
 		L0CompactionThreshold:       size.l0,
+		L0CompactionFileThreshold:   l0Files,
 		L0StopWritesThreshold:       size.l0Stop,
 		LBaseMaxBytes:               size.base,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, size.compactions },

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// cancelOn is a log that cancels a context when it gets a message.
+type cancelOn struct {
+	slog.Handler
+	message string
+	cancel  func()
+}
+
+func (cancelOn) Enabled(context.Context, slog.Level) bool { return true }
+
+func (c cancelOn) Handle(_ context.Context, r slog.Record) error {
+	if r.Message == c.message {
+		c.cancel()
+	}
+	return nil
+}
+
+func TestBusyNodeDrainsL0(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	n := startLoneNode(t, testkit.NewCrashFS())
+	const unusedGroup = 2
+	b := n.stores.NewBatch(unusedGroup)
+	defer b.Close()
+	for number := range uint64(150) {
+		b.PutKeyRecord(number, 1, []byte("record"))
+		b.PutKeyring(number, &storage.Keyring{Version: 1})
+		if err := errors.Join(b.Commit(&storage.Marks{}, nil), n.stores.FlushOne(storage.State)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	flusher := &Node{journal: n.journal, stores: n.stores, o: n.o,
+		log: slog.New(cancelOn{slog.DiscardHandler, "moved files out of L0", cancel})}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		flusher.flush(ctx)
+	}()
+	for rng := rand.New(rand.NewPCG(1, 1)); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		if err := n.fill(t.Context(), rng); err != nil {
+			t.Error(err)
+		}
+	}
+	if <-done; !errors.Is(ctx.Err(), context.Canceled) {
+		t.Error("no file was moved")
+	}
+}
