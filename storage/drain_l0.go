@@ -10,8 +10,9 @@ import (
 // l0Files is the number of files in L0 at which Pebble compacts, however few of them overlap.
 const l0Files = 500
 
-// DrainL0 moves the files of state/ that overlap no other file out of L0, once L0 has half of l0Files. Moving rewrites
-// nothing. DrainL0 returns how many files it has moved. Call it every few seconds while rows are written.
+// DrainL0 moves the files of state/ that overlap no other file out of L0, once L0 has half of l0Files. A file is
+// rewritten only if it has newer rows above it by then. DrainL0 returns how many files it has moved. Call it every few
+// seconds while rows are written.
 //
 // Rows that are appended in key order, such as the key records of new mailboxes, make such files. Pebble prefers files
 // that overlap, so it would leave these in L0 until there are l0Files of them. From then on it would compact after

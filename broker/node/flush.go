@@ -20,9 +20,6 @@ func (n *Node) flush(ctx context.Context) {
 	last, lastBytes := time.Now(), n.journal.Stats().FlushedBytes
 	for nextLook(ctx, flushLook) == nil {
 		written := n.journal.Stats().FlushedBytes
-		if written != lastBytes {
-			n.drainL0(ctx)
-		}
 		if !flushDue(written-lastBytes, time.Since(last)) {
 			continue
 		}
@@ -30,15 +27,6 @@ func (n *Node) flush(ctx context.Context) {
 		if err := n.flushStores(ctx); err != nil && ctx.Err() == nil {
 			n.fatal(fmt.Errorf("flushing the stores: %w", err))
 		}
-	}
-}
-
-// drainL0 tidies up after the flushes so far: see [storage.Stores.DrainL0].
-func (n *Node) drainL0(ctx context.Context) {
-	if moved, err := n.stores.DrainL0(ctx); err != nil && ctx.Err() == nil {
-		n.fatal(fmt.Errorf("compacting the stores: %w", err))
-	} else if moved > 0 {
-		n.log.Debug("moved files out of L0", "files", moved)
 	}
 }
 
@@ -56,4 +44,21 @@ func (n *Node) flushStores(ctx context.Context) error {
 		}
 	}
 	return n.stores.Flush(ctx)
+}
+
+// drainL0 tidies up after flushes while the journal grows: see [storage.Stores.DrainL0]. It may have to wait for other
+// compactions, so it does not run in flush.
+func (n *Node) drainL0(ctx context.Context) {
+	for last := uint64(0); nextLook(ctx, flushLook) == nil; {
+		written := n.journal.Stats().FlushedBytes
+		if written == last || n.space.isFull(n.o.Node) {
+			continue
+		}
+		last = written
+		if moved, err := n.stores.DrainL0(ctx); err != nil && ctx.Err() == nil {
+			n.fatal(fmt.Errorf("compacting the stores: %w", err))
+		} else if moved > 0 {
+			n.log.Debug("moved files out of L0", "files", moved)
+		}
+	}
 }

@@ -42,12 +42,12 @@ func TestBusyNodeDrainsL0(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	flusher := &Node{journal: n.journal, stores: n.stores, o: n.o,
+	drainer := &Node{journal: n.journal, stores: n.stores, o: n.o,
 		log: slog.New(cancelOn{slog.DiscardHandler, "moved files out of L0", cancel})}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		flusher.flush(ctx)
+		drainer.drainL0(ctx)
 	}()
 	for rng := rand.New(rand.NewPCG(1, 1)); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		if err := n.fill(t.Context(), rng); err != nil {
