@@ -4,7 +4,10 @@ import "context"
 
 // Erase compacts deleted key material out of the files on disk: mailbox secrets and old versions of keyrings. Without
 // Erase, a small store could retain them in its files for months. groups is the number of mail groups.
-func (s *Stores) Erase(ctx context.Context, groups int) error {
+//
+// Compacting whole tables is the cheap way to remove many keys, but it keeps those that a snapshot can see. Erase
+// therefore ends with [Stores.Scrub], which gets wait.
+func (s *Stores) Erase(ctx context.Context, groups int, wait func() error) error {
 	if err := s.Flush(ctx); err != nil {
 		return err
 	}
@@ -17,5 +20,5 @@ func (s *Stores) Erase(ctx context.Context, groups int) error {
 			return err
 		}
 	}
-	return nil
+	return s.Scrub(ctx, groups, wait)
 }

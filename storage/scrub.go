@@ -12,9 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
-// Scrub removes from the files on disk the secrets and keyrings that were deleted before the call. It returns only
-// after it has read the tables and verified that none remain. [Stores.Erase] cannot guarantee that, because compactions
-// keep the data that a snapshot can see, and a table is not deleted while it has readers. Scrub calls wait whenever
+// Scrub removes from the files on disk the secrets and keyrings that were deleted or replaced before the call. It
+// returns only after it has read the tables and verified that none remain. A compaction cannot guarantee that, because
+// it keeps the data that a snapshot can see, and a table is not deleted while it has readers. Scrub calls wait whenever
 // such a reader blocks it. If wait returns an error, Scrub stops and returns that error.
 func (s *Stores) Scrub(ctx context.Context, groups int, wait func() error) error {
 	if err := s.Flush(ctx); err != nil {
@@ -61,16 +61,20 @@ func (s *Stores) scrub(ctx context.Context, k Kind, prefix []byte, wait func() e
 	return err
 }
 
-// remnants returns the keys of deleted rows with a prefix that have a value in one of the store's present tables. If
-// among is not nil, it looks for those alone.
+// remnants returns the keys of rows with a prefix that have a deleted or replaced value in one of the store's present
+// tables. If among is not nil, it looks for those alone.
 func (s *Stores) remnants(ctx context.Context, k Kind, prefix []byte, among map[string]bool) (map[string]bool, error) {
 	found := map[string]bool{}
-	look := func(row []byte) error {
+	look := func(row, value []byte) error {
 		if among != nil && !among[string(row)] {
 			return nil
 		}
-		err := get(s.dbs[k], row, func([]byte) error { return nil })
-		if errors.Is(err, ErrNotFound) {
+		replaced := false
+		err := get(s.dbs[k], row, func(current []byte) error {
+			replaced = !bytes.Equal(current, value)
+			return nil
+		})
+		if replaced || errors.Is(err, ErrNotFound) {
 			found[string(row)], err = true, nil
 		}
 		return errors.Join(err, ctx.Err())
@@ -108,8 +112,10 @@ func (s *Stores) tables(k Kind, options ...pebble.SSTablesOption) (names []strin
 	return names, err
 }
 
-// eachValue calls look with the key of every value with a prefix in a table, whatever has become of it since.
-func (s *Stores) eachValue(ctx context.Context, k Kind, name string, prefix []byte, look func([]byte) error) error {
+// eachValue calls look with every value with a prefix in a table, whatever has become of it since.
+func (s *Stores) eachValue(
+	ctx context.Context, k Kind, name string, prefix []byte, look func(key, value []byte) error,
+) error {
 	disk := s.disks[k]
 	f, err := disk.Open(disk.PathJoin(disk.dir, name))
 	if err != nil {
@@ -133,7 +139,10 @@ func (s *Stores) eachValue(ctx context.Context, k Kind, name string, prefix []by
 			break
 		}
 		if kv.Kind() == pebble.InternalKeyKindSet || kv.Kind() == pebble.InternalKeyKindSetWithDelete {
-			err = look(kv.K.UserKey)
+			var value []byte
+			if value, _, err = kv.Value(nil); err == nil {
+				err = look(kv.K.UserKey, value)
+			}
 		}
 	}
 	return errors.Join(err, rows.Error(), rows.Close())

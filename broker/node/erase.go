@@ -22,7 +22,7 @@ func (n *Node) erase(ctx context.Context) {
 		if time.Since(last) < eraseEvery || destroyed == erased && !last.IsZero() {
 			continue
 		}
-		if err := n.stores.Erase(ctx, n.o.Groups); err != nil {
+		if err := n.stores.Erase(ctx, n.o.Groups, func() error { return pause(ctx, eraseLook) }); err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot remove destroyed keys from the disk", "err", err)
 			}
