@@ -127,11 +127,12 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 claims: ## the tests of everything that docs/concepts/threat-model.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
 
-bench: build ## every workload on a real three-node cluster, in under four minutes
+bench: build ## the main workloads on a real three-node cluster, in under four minutes
 	bin/sealmq bench send --runs 1 --duration 5s
 	bin/sealmq bench e2e --runs 1 --duration 5s
 	bin/sealmq bench patterns --runs 1 --duration 5s
 	bin/sealmq bench latency --runs 1 --duration 5s
+	bin/sealmq bench single --runs 1 --duration 2s --warmup 1s
 	bin/sealmq bench drain --runs 1 --backlog 512MiB --journal 256MiB
 	bin/sealmq bench mailboxes --runs 1 --mailboxes 10000
 	bin/sealmq bench recover --runs 1 --duration 5s

@@ -152,10 +152,11 @@ Each service subscribes to its mailbox. Together they send --rate messages per s
 each to its own mailbox. Latency ends when the subscription gets the message.
 
 After the last run, the command prints the memory per connection, which is how much more
-the leader uses than the smallest node. Then it kills the leader, so that all services
-reconnect, and prints when each has sent and received a message again. The services share
-this machine's CPUs, so only --handshakes of them connect at the same time. The open file
-limit must be twice the number of services, and 10,000 of them need 6 GB of memory.`,
+the leader uses than the smallest node. With fewer than 1,000 services, that is mostly
+noise. Then it kills the leader, so that all services reconnect, and prints when each has
+sent and received a message again. The services share this machine's CPUs, so only
+--handshakes of them connect at the same time. 10,000 services need 6 GB of memory and an
+open file limit of 20,000.`,
 			Define: func(o *Options, f Flags) {
 				f.IntVar(&o.Handshakes, "handshakes", 256, "most TLS handshakes of all services at the same time")
 			},
@@ -274,14 +275,17 @@ func (o *Options) Check() error {
 		o.Mailboxes = o.Senders
 	}
 	for _, n := range []struct {
-		name  string
-		value int
+		name        string
+		value, most int
 	}{
-		{"size", o.Size}, {"senders", o.Senders}, {"inflight", o.InFlight}, {"mailboxes", o.Mailboxes},
-		{"runs", o.Runs},
+		{"size", o.Size, 1 << 30}, {"senders", o.Senders, 1 << 20}, {"inflight", o.InFlight, 1 << 24},
+		{"mailboxes", o.Mailboxes, 1 << 30}, {"runs", o.Runs, 1 << 20},
 	} {
 		if n.value <= 0 {
 			return fmt.Errorf("%s must be above zero", n.name)
+		}
+		if n.value > n.most {
+			return fmt.Errorf("%s must be at most %d", n.name, n.most)
 		}
 	}
 	if o.Duration <= 0 || o.Warmup < 0 || o.Rate < 0 || o.Backlog < 0 {

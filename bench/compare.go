@@ -62,17 +62,22 @@ var ErrNothingAlike = errors.New("the two files have no results with the same wo
 
 // ReadReports reads a sequence of results in the format that `sealmq bench` writes.
 func ReadReports(r io.Reader) (all []Report, err error) {
+	skipped := ""
 	for d := json.NewDecoder(r); ; {
 		var report Report
 		switch err := d.Decode(&report); {
 		case errors.Is(err, io.EOF) && len(all) > 0:
 			return all, nil
+		case errors.Is(err, io.EOF) && skipped != "":
+			return nil, fmt.Errorf("the file contains a %s, which has only medians; use the results of single "+
+				"workloads, such as bench e2e", skipped)
 		case errors.Is(err, io.EOF):
 			return nil, errors.New("the file is empty")
 		case err != nil:
 			return nil, fmt.Errorf("not a benchmark result: %w", err)
 		case slices.Contains([]string{"BenchLayers", "BenchFeatures", "BenchScale", "BenchSidecar"}, report.Kind):
-			continue // these may be in the same file
+			skipped = report.Kind // these may be in the same file
+			continue
 		case report.Kind != "BenchRun":
 			return nil, fmt.Errorf("the file contains a %q, not a BenchRun", report.Kind)
 		}
@@ -152,7 +157,7 @@ func compare(f figure, before, after []Run) (d Delta, measured bool) {
 		b = append(b, f.of(&after[i]))
 	}
 	d = Delta{Figure: f.name, A: median(a), B: median(b), RunsA: len(a), RunsB: len(b)}
-	if d.A <= 0 || d.B <= 0 {
+	if stalled := f.more && len(b) > 0; d.A <= 0 || d.B <= 0 && !stalled { // a rate of zero was measured
 		return d, false
 	}
 	d.Ratio = d.B / d.A

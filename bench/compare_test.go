@@ -63,6 +63,10 @@ func TestCompare(t *testing.T) {
 	if v := verdicts([]Report{slow}, []Report{slow}); v["per_s"] != VerdictNoise {
 		t.Error(v)
 	}
+	stalled := Report{Workload: "send", Settings: slow.Settings, Runs: make([]Run, 4)}
+	if v := verdicts([]Report{slow}, []Report{stalled}); len(v) != 1 || v["per_s"] != VerdictWorse {
+		t.Errorf("runs without any message: %v", v)
+	}
 	// Two results with two runs each must count as much as one with four.
 	a, b := reportOf("send", 100, 101), reportOf("send", 200, 201)
 	if v := verdicts([]Report{a}, []Report{b}); v["per_s"] != VerdictTooFew {
@@ -85,6 +89,10 @@ func TestReadReports(t *testing.T) {
 		if _, err := ReadReports(strings.NewReader(text)); err == nil {
 			t.Errorf("%q was read", text)
 		}
+	}
+	if _, err := ReadReports(strings.NewReader(`{"kind":"BenchFeatures"}`)); err == nil ||
+		!strings.Contains(err.Error(), "only medians") {
+		t.Error(err)
 	}
 	all, err := ReadReports(strings.NewReader(`{"kind":"BenchRun","workload":"a"}` + "\n" +
 		`{"kind":"BenchRun","workload":"b"}`))

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/process"
 )
 
 // ConnectionsRun is what many connections cost a node, and how they get over a failover.
@@ -30,6 +31,11 @@ func checkConnections(o *Options, nodes int) error {
 	}
 	if o.Handshakes < 1 {
 		return errors.New("handshakes must be above zero")
+	}
+	// A service may connect to two nodes, and a node reserves descriptors for its files and for handshakes.
+	if need, have := o.Mailboxes+max(o.Mailboxes, 4000), process.FileLimit(); have < need {
+		return fmt.Errorf("%d services need an open file limit of %d, and it is %d: raise it with ulimit -n, or "+
+			"lower --mailboxes", o.Mailboxes, need, have)
 	}
 	return nil
 }

@@ -1,12 +1,20 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
+	"html"
 	"image/color"
+	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 
 	"gonum.org/v1/plot"
+	"gonum.org/v1/plot/font"
 	"gonum.org/v1/plot/plotter"
 	"gonum.org/v1/plot/vg"
 
@@ -24,6 +32,7 @@ type series struct {
 // drawCharts draws the throughput and the latency of all brokers in a comparison.
 func drawCharts(v *bench.Versus, dir, format string) error {
 	blue, orange := color.RGBA{R: 31, G: 119, B: 180, A: 255}, color.RGBA{R: 230, G: 140, B: 40, A: 255}
+	drawn := false
 	for _, c := range []struct {
 		file, title, axis string
 		series            []series
@@ -35,17 +44,59 @@ func drawCharts(v *bench.Versus, dir, format string) error {
 			{"latency_p99", "", 1000, "%.1f", blue},
 		}},
 	} {
+		measured := slices.DeleteFunc(c.series, func(s series) bool {
+			return !slices.ContainsFunc(v.Rows, func(r bench.VersusRow) bool { return r.Workload == s.workload })
+		})
+		if len(measured) == 0 {
+			continue
+		}
 		p := plot.New()
 		p.Title.Text, p.X.Label.Text = c.title, c.axis
-		if err := addBars(p, v, c.series); err != nil {
+		p.X.Tick.Marker = plot.ConstantTicks(nil) // each bar has its number
+		if err := addBars(p, v, measured); err != nil {
 			return err
 		}
 		path := filepath.Join(dir, c.file+"."+format)
-		if err := p.Save(7*vg.Inch, 3.5*vg.Inch, path); err != nil {
+		if err := save(p, 7*vg.Inch, 3.5*vg.Inch, path); err != nil {
 			return err
 		}
-		fmt.Println(path)
+		drawn = true
 	}
+	if !drawn {
+		return errors.New("the charts show the workloads send, e2e and latency, and the comparison has none of them")
+	}
+	return nil
+}
+
+// svgText matches the end of a text element: its font size, and the text.
+var svgText = regexp.MustCompile(`font-size:([0-9.]+)px">([^<]*)</text>`)
+
+// save writes a picture and prints its path. In SVG, each text gets its width, so that it fits in whichever font the
+// reader has.
+func save(p *plot.Plot, width, height vg.Length, path string) error {
+	format := strings.TrimPrefix(filepath.Ext(path), ".")
+	picture, err := p.WriterTo(width, height, format)
+	if err != nil {
+		return err
+	}
+	var b bytes.Buffer
+	if _, err := picture.WriteTo(&b); err != nil {
+		return err
+	}
+	content := b.Bytes()
+	if format == "svg" {
+		content = svgText.ReplaceAllFunc(content, func(element []byte) []byte {
+			parts := svgText.FindSubmatch(element)
+			size, _ := strconv.ParseFloat(string(parts[1]), 64) // it was printed from a number
+			face := font.DefaultCache.Lookup(plot.DefaultFont, font.Length(size))
+			return fmt.Appendf(nil, `font-size:%spx" textLength="%.1f" lengthAdjust="spacingAndGlyphs">%s</text>`,
+				parts[1], face.Width(html.UnescapeString(string(parts[2]))), parts[2])
+		})
+	}
+	if err := os.WriteFile(path, content, 0o644); err != nil {
+		return err
+	}
+	fmt.Println(path)
 	return nil
 }
 

@@ -65,7 +65,7 @@ func compare(ctx context.Context, args []string) error {
 	var delays bench.Delays
 	delays.Define(f)
 	f.StringVar(&c.out, "out", "", "`file` for the BenchCompare document (default: standard output)")
-	if err := f.Parse(args); err != nil {
+	if err := cmp.Or(f.Parse(args), noArguments(f)); err != nil {
 		return err
 	}
 	c.peers, c.workloads = strings.Split(*names, ","), strings.Split(*workloads, ",")
@@ -80,6 +80,12 @@ func compare(ctx context.Context, args []string) error {
 			return fmt.Errorf("unknown peer %q; the peers are %s", name, strings.Join(all, ", "))
 		}
 	}
+	c.load = []string{"--runs", "1", "--duration", duration.String(), "--warmup", warmup.String()}
+	for _, workload := range c.workloads {
+		if _, err := newLoad(new(peer), workload, c.load); err != nil {
+			return err
+		}
+	}
 	c.sealmq, err = filepath.Abs(c.sealmq)
 	c.self, failed = os.Executable()
 	if err := errors.Join(err, failed); err != nil {
@@ -91,7 +97,6 @@ func compare(ctx context.Context, args []string) error {
 	if err := os.MkdirAll(filepath.Dir(c.out), 0o755); err != nil { // fail before anything is measured
 		return err
 	}
-	c.load = []string{"--runs", "1", "--duration", duration.String(), "--warmup", warmup.String()}
 	if delays.RoundTrip != 0 || delays.Fsync != 0 { // earlier builds of SealMQ lack these flags
 		c.load = append(c.load, "--round-trip", delays.RoundTrip.String(), "--fsync-delay", delays.Fsync.String())
 	}
@@ -114,6 +119,9 @@ func (c *comparison) run(ctx context.Context) error {
 	err := c.measureAll(ctx)
 	if len(c.ours) == 0 {
 		return errors.Join(err, errors.New("nothing was measured"))
+	}
+	if len(c.rows) == 0 {
+		err = errors.Join(err, errors.New("no peer was measured"))
 	}
 	return errors.Join(err, c.report())
 }
@@ -194,13 +202,20 @@ func (c *comparison) add(r row, pair bench.Round, round int) {
 	c.rows[r] = append(c.rows[r], pair)
 	v := bench.NewVersusRow(r.workload, r.peer, "", []bench.Round{pair})
 	fmt.Fprintf(os.Stderr, "round %d of %d: %s, %d B, %d mailboxes: %.0f, %s %.0f, ratio %.2f\n", round+1, c.rounds,
-		v.Workload, r.size, r.mailboxes, v.OursMedian, r.peer, v.PeerMedian, v.RatioMedian)
+		v.Workload, r.size, pair.Ours.Settings.Mailboxes, v.OursMedian, r.peer, v.PeerMedian, v.RatioMedian)
 }
 
 // commands returns the commands that run all workloads on a system.
 func (c *comparison) commands(name string) (all [][]string) {
 	if name != ours {
-		return [][]string{{c.self, "run", name, strings.Join(c.workloads, ",")}}
+		if slices.Contains(c.workloads, "single") { // it takes other flags than the rest
+			all = append(all, []string{c.self, "run", name, "single"})
+		}
+		rest := slices.DeleteFunc(slices.Clone(c.workloads), func(w string) bool { return w == "single" })
+		if len(rest) > 0 {
+			all = append(all, []string{c.self, "run", name, strings.Join(rest, ",")})
+		}
+		return all
 	}
 	for _, workload := range c.workloads {
 		all = append(all, []string{c.sealmq, "bench", workload, "-o", "json"})

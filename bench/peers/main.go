@@ -19,6 +19,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -192,6 +193,15 @@ func newLoad(p *peer, name string, args []string) (*load, error) {
 	if err := f.Parse(args); err != nil {
 		return nil, err
 	}
+	var unused error
+	f.Visit(func(given *flag.Flag) {
+		if slices.Contains(l.workload.Unused, given.Name) {
+			unused = fmt.Errorf("--%s does not apply to %s", given.Name, name)
+		}
+	})
+	if err := cmp.Or(unused, noArguments(f)); err != nil {
+		return nil, err
+	}
 	if l.options.Keyed && !strings.HasPrefix(p.name, "nats") {
 		return nil, fmt.Errorf("%s does not support idempotency keys", p.name)
 	}
@@ -199,4 +209,12 @@ func newLoad(p *peer, name string, args []string) (*load, error) {
 		return nil, fmt.Errorf("a round trip can be added only to NATS, not to %s", p.name)
 	}
 	return l, errors.Join(l.workload.Check(&l.options), l.delays.Check())
+}
+
+// noArguments refuses a word among the flags, after which package flag ignores all further flags.
+func noArguments(f *flag.FlagSet) error {
+	if f.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q", f.Arg(0))
+	}
+	return nil
 }

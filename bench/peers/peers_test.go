@@ -78,3 +78,17 @@ func TestCompareHasAPlaceForItsResult(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestWrongArguments(t *testing.T) {
+	for args, want := range map[string]string{
+		"compare stray --rounds 1":             `unexpected argument "stray"`,
+		"compare --workloads nope":             `no workload "nope"`,
+		"compare --duration -1s":               "duration must be above zero",
+		"run no-broker single --senders 2":     "--senders does not apply to single",
+		"run no-broker send stray --senders 2": `unexpected argument "stray"`,
+	} {
+		if err := run(t.Context(), strings.Fields(args)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", args, err)
+		}
+	}
+}

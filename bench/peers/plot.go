@@ -55,11 +55,9 @@ func drawPlots(args []string) error {
 		if p == nil {
 			continue
 		}
-		path := filepath.Join(*dir, name+"."+*format)
-		if err := p.Save(8*vg.Inch, 5*vg.Inch, path); err != nil {
+		if err := save(p, 8*vg.Inch, 5*vg.Inch, filepath.Join(*dir, name+"."+*format)); err != nil {
 			return err
 		}
-		fmt.Println(path)
 	}
 	return nil
 }
@@ -79,7 +77,9 @@ func latencyPlot(all []bench.Report) (*plot.Plot, error) {
 			for _, run := range r.Runs {
 				values = append(values, of(run.LatencyUS))
 			}
-			slices.Sort(values)
+			if slices.Sort(values); len(values) == 0 || values[0] <= 0 {
+				return nil, fmt.Errorf("a latency result of %q has no %s", r.Target, name)
+			}
 			key := fmt.Sprintf("%s %s, %d B, %d mailboxes", r.Target, name, r.Settings.Size, r.Settings.Mailboxes)
 			lines[key] = append(lines[key], plotter.XY{
 				X: float64(r.Settings.Rate), Y: float64(values[len(values)/2]) / 1000,

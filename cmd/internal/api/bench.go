@@ -35,6 +35,9 @@ func (d Bench) render(p *page) {
 	if s.RoundTripUS > 0 {
 		cluster += fmt.Sprintf(" with a round trip of %.0f us", m.RoundTripP50US)
 	}
+	if s.FsyncDelayUS > 0 {
+		cluster += fmt.Sprintf(" with each fsync delayed by %d us", s.FsyncDelayUS)
+	}
 	p.line("%s on %s", cluster, strings.TrimSpace(fmt.Sprintf("%d cores  %s", m.Cores, m.CPU)))
 	what := "msg/s"
 	if d.Workload == "mailboxes" {

@@ -36,7 +36,8 @@ it. The identity then needs these permissions:
 No protection is disabled. Messages are sealed, and are acknowledged when a majority of
 the nodes have stored them on disk, encrypted. If there are fewer CPUs than processes and
 the processes divide evenly among the CPUs, each process is pinned to one CPU, and the
-result shows which. The result also shows the speed of the machine itself.`
+result shows which. The result also shows the speed of the machine itself. Its network
+bytes per message (WIRE B/MSG) include all other traffic on the loopback interface.`
 	ownHelp = "This benchmark always starts its own nodes.\n\n"
 	// MoreHelp is the last paragraph of the help of every benchmark.
 	MoreHelp = `See "sealmq bench --help" for how benchmarks are run.`
@@ -86,6 +87,7 @@ func newWorkload(a *cli.App, w bench.Workload) *cobra.Command {
 		},
 	}
 	b.flags(c)
+	c.Flags().Lookup("out").Usage += " for bench compare"
 	if w.Mailboxes > 0 { // its default is a number
 		c.Flags().Lookup("mailboxes").Usage = "number of mailboxes"
 	}
@@ -115,7 +117,7 @@ func (b *benchRun) flags(c *cobra.Command) {
 	f.StringVar(&b.journal, "journal", "", "journal `SIZE` of each node that is started (default 10% of the disk)")
 	f.StringVar(&b.dir, "dir", "",
 		"create the temporary directory in `DIR` (default: the system's temporary directory)")
-	f.StringVar(&b.outFile, "out", "", "`FILE` to append the result to, as JSON for bench compare")
+	f.StringVar(&b.outFile, "out", "", "`FILE` to append the result to, as JSON")
 	f.StringVar(&b.profiles, "profile", "", "`DIR` for profiles of the last run, for go tool pprof and go tool trace")
 }
 
@@ -190,7 +192,7 @@ func (b *benchRun) prepared(
 	defer func() { err = errors.Join(err, os.RemoveAll(disk)) }()
 	b.Out.Step("measuring the machine")
 	limits, err := bench.MeasureLimits(disk)
-	if err != nil {
+	if err := cmp.Or(ctx.Err(), err); err != nil { // a signal may also have ended the process that delays fsync
 		return err
 	}
 	d, err := do(ctx, disk, limits)
@@ -223,6 +225,12 @@ func (b *benchRun) check() (err error) {
 		if b.o.Backlog, err = parse.Size(b.backlog); err != nil {
 			return fail.Usage("--backlog: %v", err)
 		}
+	}
+	if b.delays.RoundTrip > 0 && b.nodes == 1 {
+		return fail.Usage("--round-trip delays the traffic between nodes, so it needs more than one")
+	}
+	if _, err := os.Stat(filepath.Dir(b.outFile)); err != nil {
+		return fail.Usage("--out %s: %s", b.outFile, fail.FileReason(err))
 	}
 	if b.profiles != "" {
 		if b.profiles, err = profileDir(b.profiles); err != nil {
@@ -296,7 +304,10 @@ func (b *benchRun) measureOwn(
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, home.Remove()) }() // its files take gigabytes, and another cluster may follow
+	defer func() { // its files take gigabytes, and another cluster may follow
+		b.Out.Step("removing the nodes")
+		err = errors.Join(err, home.Remove())
+	}()
 	target.Connect = client.FromContext(home.Context)
 	if b.profiles != "" {
 		all := slices.Clone(b.sockets)

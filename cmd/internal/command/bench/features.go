@@ -66,6 +66,9 @@ number of rounds.
   kept       a replay of --backlog of acknowledged messages
   dead       listing, requeueing and receiving a tenth of --backlog as dead letters
 
+backlog, kept and dead run until all messages are read, so --duration and --warmup apply
+only to the other two. --mailboxes applies to all except the workload mailboxes.
+
 `
 
 func newGrowth(a *cli.App) *cobra.Command {
@@ -79,6 +82,9 @@ func newGrowth(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("rate") {
+				return fail.Usage("--rate does not apply to bench growth")
+			}
 			if b.o.OrderKeys < 1 || b.o.BusyMailboxes < 1 {
 				return fail.Usage("--order-keys and --busy-mailboxes must be above zero")
 			}
@@ -87,6 +93,7 @@ func newGrowth(a *cli.App) *cobra.Command {
 	}
 	b.flags(c)
 	f := c.Flags()
+	f.Lookup("rate").Hidden = true
 	f.StringSliceVar(&only, "only", nil, "run only the workloads with these `NAMES`")
 	f.IntVar(&b.o.OrderKeys, "order-keys", 1000, "usual number of ordering keys")
 	f.IntVar(&b.o.BusyMailboxes, "busy-mailboxes", 1000, "usual number of mailboxes in the workload mailboxes")
