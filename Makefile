@@ -150,7 +150,7 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 33
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 
-prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: up to 45 minutes; LONG=-long for hours, PROOF= for a small part
+prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about an hour; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
 sim: ## whole clusters through faults in simulated time, for two or three CPU minutes; SEED= repeats one; SEEDS=, FOR= or CUTS= for more; EXACT=1 for exact replay
