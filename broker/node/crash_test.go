@@ -91,7 +91,11 @@ const loneBoxes, messagesInBox = 5, 8
 
 func startLoneNode(t *testing.T, files *testkit.CrashFS) *loneNode {
 	t.Helper()
-	n := newLoneNode(t)
+	return startOn(t, newLoneNode(t), files)
+}
+
+func startOn(t *testing.T, n *Node, files *testkit.CrashFS) *loneNode {
+	t.Helper()
 	log, stores := n.onDisk(files)
 	err := errors.Join(journal.Create(log), storage.Create(stores))
 	if err == nil {

@@ -31,7 +31,9 @@ func (c cancelOn) Handle(_ context.Context, r slog.Record) error {
 func TestBusyNodeDrainsL0(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	n := startLoneNode(t, testkit.NewCrashFS())
+	stopped := newLoneNode(t)
+	stopped.log = slog.New(cancelOn{slog.DiscardHandler, "moved files out of L0", cancel})
+	n := startOn(t, stopped, testkit.NewCrashFS())
 	const unusedGroup = 2
 	b := n.stores.NewBatch(unusedGroup)
 	defer b.Close()
@@ -42,19 +44,13 @@ func TestBusyNodeDrainsL0(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	drainer := &Node{journal: n.journal, stores: n.stores, o: n.o,
-		log: slog.New(cancelOn{slog.DiscardHandler, "moved files out of L0", cancel})}
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		drainer.drainL0(ctx)
-	}()
+	n.keepUp()
 	for rng := rand.New(rand.NewPCG(1, 1)); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		if err := n.fill(t.Context(), rng); err != nil {
 			t.Error(err)
 		}
 	}
-	if <-done; !errors.Is(ctx.Err(), context.Canceled) {
+	if !errors.Is(ctx.Err(), context.Canceled) {
 		t.Error("no file was moved")
 	}
 }

@@ -46,6 +46,14 @@ func newCertifying(t *testing.T, level uint8) *certifying {
 // connects has a service with a new certificate come, and returns that certificate.
 func (n *certifying) connects(t *testing.T, name string, lifetime time.Duration) *pki.Certificate {
 	t.Helper()
+	shown := n.shows(t, name, lifetime)
+	n.s.certificates.keep(t.Context())
+	return shown
+}
+
+// shows is connects without storing the certificate.
+func (n *certifying) shows(t *testing.T, name string, lifetime time.Duration) *pki.Certificate {
+	t.Helper()
 	leaf, err := n.authority.IssueService(name, lifetime)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +63,6 @@ func (n *certifying) connects(t *testing.T, name string, lifetime time.Duration)
 		t.Fatal(err)
 	}
 	n.s.certificates.note(shown)
-	n.s.certificates.keep(t.Context())
 	return shown
 }
 
@@ -106,15 +113,7 @@ func TestManyNewCertificates(t *testing.T) {
 	n := newCertifying(t, machine.Level)
 	control := &oneByOne{Control: n.s.control, refuses: true}
 	for i := range services {
-		leaf, err := n.authority.IssueService(fmt.Sprint("service-", i), 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		shown, err := pki.ParseCertificate(leaf.CertPEM)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.s.certificates.note(shown)
+		n.shows(t, fmt.Sprint("service-", i), 0)
 	}
 	n.s.control = control
 	before := n.control.Status().Applied
