@@ -34,9 +34,9 @@ func LimitMemory(ctx context.Context, bytes int64) {
 	}
 }
 
-// leastLimit returns the memory in use after the last collection, and half as much again for garbage.
+// leastLimit returns the heap in use after the last collection, half as much again for garbage, and the stacks.
 func leastLimit() int64 {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	return int64(live[0].Value.Uint64()) / 2 * 3
+	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
+	metrics.Read(used)
+	return int64(used[0].Value.Uint64()/2*3 + used[1].Value.Uint64())
 }

@@ -71,3 +71,27 @@ func TestLimitMemoryLeavesOff(t *testing.T) {
 		}
 	})
 }
+
+// A node with thousands of connections has about as much memory in stacks as on its heap. Go counts both against the
+// limit, and would collect without a pause if the stacks took the space that is meant for garbage.
+func TestLimitMemoryLeavesRoomBesideStacks(t *testing.T) {
+	const inUse, goroutines = 64 << 20, 1024
+	synctest.Test(t, func(t *testing.T) {
+		for range goroutines {
+			go func() {
+				var frame [inUse / goroutines / 2]byte // Stacks grow to the next power of two.
+				<-t.Context().Done()
+				runtime.KeepAlive(&frame)
+			}()
+		}
+		held := make([]byte, inUse)
+		synctest.Wait()
+		runtime.GC()
+		go LimitMemory(t.Context(), inUse)
+		synctest.Wait()
+		if got := goal(); got < inUse/4*5 || got > inUse/4*7 {
+			t.Errorf("with %d MiB in use, Go collects at %d MiB", inUse>>20, got>>20)
+		}
+		runtime.KeepAlive(held)
+	})
+}
