@@ -25,15 +25,14 @@ func AppendFrame(dst []byte, request uint32, m Message) []byte {
 	return dst
 }
 
-// smallBufferBytes is enough for any frame that may arrive before an identity is proved. An idle connection keeps no
-// larger buffer.
-const smallBufferBytes = frameLengthBytes + PreAuthFrameBytes
+// smallBufferBytes is the size of the only buffer that an idle connection keeps.
+const smallBufferBytes = 2 << 10
 
 // emptyReads is how many times in a row a source may return neither bytes nor an error.
 const emptyReads = 100
 
 // FrameReader reads frames from a connection. It is not safe for concurrent use. Its memory grows with the bytes that
-// actually arrive, not with the length that a frame announces. An idle connection uses 8 KiB.
+// actually arrive, not with the length that a frame announces. An idle connection uses 2 KiB.
 type FrameReader struct {
 	src        io.Reader
 	limit      int
@@ -175,8 +174,12 @@ func foreignProtocol(b []byte) string {
 	return ""
 }
 
-// bufferBytes are the sizes of large buffers. The last one holds any frame.
-var bufferBytes = [...]int{32 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10, frameLengthBytes + FrameBytes}
+// bufferBytes are the sizes of large buffers. The first one holds any frame that may arrive before an identity is
+// proved, and the last one holds any frame.
+var bufferBytes = [...]int{
+	frameLengthBytes + PreAuthFrameBytes, 32 << 10, 64 << 10, 128 << 10, 256 << 10, 512 << 10,
+	frameLengthBytes + FrameBytes,
+}
 
 // bufferPools keeps the large buffers that no connection is using, one pool for each size.
 var bufferPools [len(bufferBytes)]sync.Pool
