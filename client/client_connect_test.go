@@ -502,3 +502,69 @@ func closingConn() net.Conn {
 	}()
 	return near
 }
+
+// While the leader is overloaded, its clients must not keep the other nodes busy with questions. They must still notice
+// if another node takes over.
+func TestFailingLeaderIsAskedAboutRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 2)
+		alice, _ := pair(t, f)
+		f.lead("n1")
+		mustSend(t, alice, "box", "1")
+		synctest.Wait()
+		live := surely(alice.transport.LeaderOf(t.Context(), transport.ControlGroup))
+		alice.transport.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address == f.nodes["n1"].address {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return f.dial(ctx, address)
+		}
+		live.End(errs.ErrNotSent)
+		sent := alice.Sender("box").Send(t.Context(), []byte("2"))
+		time.Sleep(6 * time.Second) // the first dial has failed
+		before := len(taken[*wire.SlotMap](f))
+		time.Sleep(10 * time.Second)
+		if n := len(taken[*wire.SlotMap](f)) - before; n > 10 {
+			t.Errorf("the client asked %d times in 10 s", n)
+		}
+		f.lead("n2")
+		began := time.Now()
+		if _, err := sent.Wait(t.Context()); err != nil || time.Since(began) > 2500*time.Millisecond {
+			t.Errorf("the send ended %v after the election: %v", time.Since(began), err)
+		}
+	})
+}
+
+// A slow answer is no reason to dial a node that has just failed, but a node that hangs is.
+func TestFailingNodeIsAskedLate(t *testing.T) {
+	for _, hangs := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFake(t, 2)
+			f.lead("n1")
+			f.setDown("n2", true)
+			c := f.client(t, "alice")
+			n2 := c.transport.KnownNodes()[1]
+			if _, err := n2.Connect(t.Context()); err == nil {
+				t.Fatal("n2 is not down")
+			}
+			f.setDown("n2", false)
+			var asked atomic.Bool
+			f.onRequest(func(r *fakeRequest) fault {
+				if r.node.id == "n2" {
+					asked.Store(true)
+					return fault{}
+				}
+				time.Sleep(time.Second)
+				return fault{silent: hangs}
+			})
+			began := time.Now()
+			err := c.transport.Refresh(t.Context())
+			if took := time.Since(began); err != nil || asked.Load() != hangs || took > 2*time.Second {
+				t.Errorf("n1 hangs: %v, n2 was asked: %v, took %v: %v", hangs, asked.Load(), took, err)
+			}
+			f.onRequest(func(*fakeRequest) fault { return fault{} })
+			time.Sleep(2 * time.Second)
+		})
+	}
+}

@@ -28,6 +28,9 @@ const redialMost = 5 * time.Second
 // is then random, up to a bound that doubles from crowdedFirst to crowdedMost.
 const crowdedFirst, crowdedMost = 500 * time.Millisecond, 4 * time.Second
 
+// hedgeFailingAfter is the result of hedgeAfter for a failing node. It bounds what a node that hangs can cost then.
+const hedgeFailingAfter = 2 * time.Second
+
 // maxAddresses limits how many addresses the client remembers for a node, including those that other nodes hinted at.
 const maxAddresses = 4
 
@@ -259,6 +262,22 @@ const alertNoProtocol = 120
 // certificateAlerts are the TLS alerts about the client's certificate: bad_certificate to certificate_unknown,
 // unknown_ca, access_denied and certificate_required.
 var certificateAlerts = []uint64{42, 43, 44, 45, 46, 48, 49, 116}
+
+// failing reports whether the last dial failed, and did so recently.
+func (n *Node) failing() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.failed != nil && time.Since(n.failedAt) < handshakeTimeout
+}
+
+// hedgeAfter returns how long to wait before a second, parallel attempt that involves the node. That is the usual time,
+// unless the node is failing: thousands of clients would then add work to a cluster that is already overloaded.
+func (n *Node) hedgeAfter(usual time.Duration) time.Duration {
+	if n.failing() {
+		return hedgeFailingAfter
+	}
+	return usual
+}
 
 // wasLost reports whether the client has wanted a connection to the node, and has none.
 func (n *Node) wasLost() bool {

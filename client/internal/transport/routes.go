@@ -121,7 +121,7 @@ func (r *routes) connectLeader(ctx context.Context, group uint16, n *Node) (*Nod
 		waiting, stop := context.WithCancel(ctx)
 		successor, old := make(chan *Node, 1), n
 		r.t.Go(func() {
-			for pace.Sleep(waiting, SuspectAfter) {
+			for pace.Sleep(waiting, old.hedgeAfter(SuspectAfter)) {
 				r.Refresh(waiting) // if it fails, the leader stays
 				if now := r.Leader(group); now != nil && now != old {
 					successor <- now
@@ -285,12 +285,16 @@ func (r *routes) ask(ctx context.Context) error {
 	nodes := r.KnownNodes()
 	answers := make(chan answer, len(nodes))
 	asked, answered, heard := 0, 0, 0
+	next := time.NewTimer(askNext)
+	defer next.Stop()
 	askAnother := func() {
 		if asked == len(nodes) || !r.worthAsking(nodes[asked], heard) {
 			return
 		}
 		n := nodes[asked]
-		asked++
+		if asked++; asked < len(nodes) {
+			next.Reset(nodes[asked].hedgeAfter(askNext))
+		}
 		if !r.t.Go(func() {
 			all, err := r.askOne(ctx, n)
 			answers <- answer{all, err}
@@ -298,8 +302,6 @@ func (r *routes) ask(ctx context.Context) error {
 			answers <- answer{false, errs.New(errs.CodeClosed, errs.ErrClosed, "")}
 		}
 	}
-	next := time.NewTimer(askNext)
-	defer next.Stop()
 	var failed error
 	var enough <-chan time.Time
 	for askAnother(); answered < asked; {
@@ -320,9 +322,7 @@ func (r *routes) ask(ctx context.Context) error {
 			}
 			askAnother()
 		case <-next.C:
-			if askAnother(); asked < len(nodes) {
-				next.Reset(askNext)
-			}
+			askAnother()
 		case <-enough:
 			return nil
 		}

@@ -71,8 +71,8 @@ func (r *routes) isRemovedLocked(id string) bool {
 }
 
 // KnownNodes returns the nodes in the order in which to try them: those with a connection, the cluster's own address,
-// the other members, and last those that were removed. Until the members are known, the configured nodes stand in for
-// them. Within each class, the order is random.
+// the other members, those that were removed, and last those that are failing. Until the members are known, the
+// configured nodes stand in for them. Within each class, the order is random.
 func (r *routes) KnownNodes() []*Node {
 	r.mu.Lock()
 	nodes := slices.Collect(maps.Values(r.nodes))
@@ -86,6 +86,8 @@ func (r *routes) KnownNodes() []*Node {
 	for _, n := range nodes {
 		switch {
 		case n.live() != nil:
+		case n.failing():
+			class[n] = 4
 		case n.ID == AnyName:
 			class[n] = 1
 		case likely[n]:
