@@ -568,3 +568,34 @@ func TestFailingNodeIsAskedLate(t *testing.T) {
 		})
 	}
 }
+
+// A request for any node dials one node at a time. A member that was down for a moment must still come before a removed
+// node, whose address may hang.
+func TestRecoveredNodeComesBeforeRemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t, 1)
+		o := f.options(t, "alice")
+		o.Nodes["n9"] = "n9:7420"
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address == "n9:7420" {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return f.dial(ctx, address)
+		}
+		c := connect(t, o)
+		time.Sleep(time.Minute)
+		n1 := c.transport.KnownNodes()[0]
+		f.setDown("n1", true)
+		synctest.Wait()
+		if _, err := n1.Connect(t.Context()); err == nil {
+			t.Fatal("n1 is not down")
+		}
+		f.setDown("n1", false)
+		time.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		if _, err := c.transport.AnyNode(t.Context()); err != nil || time.Since(began) > time.Second {
+			t.Errorf("connecting took %v: %v", time.Since(began), err)
+		}
+	})
+}

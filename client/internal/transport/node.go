@@ -28,7 +28,7 @@ const redialMost = 5 * time.Second
 // is then random, up to a bound that doubles from crowdedFirst to crowdedMost.
 const crowdedFirst, crowdedMost = 500 * time.Millisecond, 4 * time.Second
 
-// hedgeFailingAfter is the result of hedgeAfter for a failing node. It bounds what a node that hangs can cost then.
+// hedgeFailingAfter is the result of hedgeAfter for a failing node. Each node that hangs can cost that much.
 const hedgeFailingAfter = 2 * time.Second
 
 // maxAddresses limits how many addresses the client remembers for a node, including those that other nodes hinted at.

@@ -282,7 +282,7 @@ func (r *routes) ask(ctx context.Context) error {
 		err error
 	}
 	r.configure(r.t.MoreAddresses())
-	nodes := r.KnownNodes()
+	nodes := failingLast(r.KnownNodes())
 	answers := make(chan answer, len(nodes))
 	asked, answered, heard := 0, 0, 0
 	next := time.NewTimer(askNext)

@@ -71,8 +71,8 @@ func (r *routes) isRemovedLocked(id string) bool {
 }
 
 // KnownNodes returns the nodes in the order in which to try them: those with a connection, the cluster's own address,
-// the other members, those that were removed, and last those that are failing. Until the members are known, the
-// configured nodes stand in for them. Within each class, the order is random.
+// the other members, and last those that were removed. Until the members are known, the configured nodes stand in for
+// them. Within each class, the order is random.
 func (r *routes) KnownNodes() []*Node {
 	r.mu.Lock()
 	nodes := slices.Collect(maps.Values(r.nodes))
@@ -86,8 +86,6 @@ func (r *routes) KnownNodes() []*Node {
 	for _, n := range nodes {
 		switch {
 		case n.live() != nil:
-		case n.failing():
-			class[n] = 4
 		case n.ID == AnyName:
 			class[n] = 1
 		case likely[n]:
@@ -98,6 +96,20 @@ func (r *routes) KnownNodes() []*Node {
 	}
 	slices.SortStableFunc(nodes, func(a, b *Node) int { return cmp.Compare(class[a], class[b]) })
 	return nodes
+}
+
+// failingLast moves the failing nodes to the end. That order suits only a caller that hedges: one that dials in turn
+// would wait for every address that hangs before it reached a node that has recovered.
+func failingLast(nodes []*Node) []*Node {
+	var first, last []*Node
+	for _, n := range nodes {
+		if n.failing() {
+			last = append(last, n)
+		} else {
+			first = append(first, n)
+		}
+	}
+	return append(first, last...)
 }
 
 const (
