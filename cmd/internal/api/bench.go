@@ -33,7 +33,7 @@ func (d Bench) render(p *page) {
 		cluster += " with " + human.Bytes(s.JournalBytes) + " for the journal"
 	}
 	if s.RoundTripUS > 0 {
-		cluster += fmt.Sprintf(" with a round trip of %.0f us", m.RoundTripP50US)
+		cluster += fmt.Sprintf(" with a measured round trip of %.0f us", m.RoundTripP50US)
 	}
 	if s.FsyncDelayUS > 0 {
 		cluster += fmt.Sprintf(" with each fsync delayed by %d us", s.FsyncDelayUS)

@@ -187,7 +187,7 @@ func (b *benchRun) prepared(
 	}
 	disk, err := os.MkdirTemp(b.dir, "sealmq-bench-*")
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot create the nodes' directory; name a writable one with --dir: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(disk)) }()
 	b.Out.Step("measuring the machine")
