@@ -34,9 +34,18 @@ func LimitMemory(ctx context.Context, bytes int64) {
 	}
 }
 
-// leastLimit returns the heap in use after the last collection, half as much again for garbage, and the stacks.
+// leastLimit returns the heap in use after the last collection, half as much again for garbage, and everything else
+// that Go counts against the limit: stacks, its own metadata and the gaps between objects.
 func leastLimit() int64 {
-	used := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
-	metrics.Read(used)
-	return int64(used[0].Value.Uint64()/2*3 + used[1].Value.Uint64())
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(samples)
+	live, other := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	for _, heap := range samples[2:] {
+		other -= heap.Value.Uint64()
+	}
+	return int64(live/2*3 + other)
 }

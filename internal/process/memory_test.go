@@ -95,3 +95,24 @@ func TestLimitMemoryLeavesRoomBesideStacks(t *testing.T) {
 		runtime.KeepAlive(held)
 	})
 }
+
+// Handshakes leave a few lasting objects among many dead ones. Go counts the gaps against the limit.
+func TestLimitMemoryLeavesRoomBesideGaps(t *testing.T) {
+	const inUse, objectBytes = 64 << 20, 1024
+	synctest.Test(t, func(t *testing.T) {
+		held := make([]*[objectBytes]byte, 2*inUse/objectBytes)
+		for i := range held {
+			held[i] = new([objectBytes]byte)
+		}
+		for i := 0; i < len(held); i += 2 {
+			held[i] = nil
+		}
+		debug.FreeOSMemory()
+		go LimitMemory(t.Context(), inUse)
+		synctest.Wait()
+		if got := goal(); got < inUse/4*5 || got > inUse/4*7 {
+			t.Errorf("with %d MiB in use, Go collects at %d MiB", inUse>>20, got>>20)
+		}
+		runtime.KeepAlive(held)
+	})
+}
