@@ -27,8 +27,8 @@ const (
 	subscriptionsPerConn = 16 << 10
 )
 
-// conn is the connection of one client. One goroutine reads and dispatches requests, and another writes the outbox.
-// While there are messages to deliver, a third goroutine reads their bodies.
+// conn is the connection of one client. One goroutine reads and dispatches requests. The outbox and the delivery
+// queue each have another one while they have work.
 type conn struct {
 	caller
 	tls        *tls.Conn
@@ -112,21 +112,20 @@ func (c *conn) readIssuance(state tls.ConnectionState) error {
 	return nil
 }
 
-// run serves the connection from the end of the handshake until it is closed. If refused is not nil, the hello is
-// answered with that error and the connection is closed.
-func (c *conn) run(refused error) {
-	var writing sync.WaitGroup
-	writing.Go(func() {
-		if c.out.run(pieceWriter{c.tls}) != nil {
-			c.cut() // so that the reader ends too
-		}
-	})
-	err := c.read(refused)
+// run serves the connection from the end of the handshake until it is closed, and then calls done. It may return before
+// that. If refused is not nil, the hello is answered with that error and the connection is closed.
+func (c *conn) run(refused error, done func()) {
+	c.out.open(pieceWriter{c.tls}, c.cut) // a failed write ends the reader too
+	newReader(c, refused, done).run()
+}
+
+// finish closes the connection once reading has stopped. If err is not nil, the client is told.
+func (c *conn) finish(err error) {
 	told := c.refuse(err)
 	c.endReceivers()
 	c.out.close()
 	c.deliveries.close()
-	writing.Wait()
+	c.out.wait()
 	if told {
 		c.linger()
 	} else {
@@ -134,45 +133,6 @@ func (c *conn) run(refused error) {
 	}
 	c.cut()
 	c.jobs.all.Wait()
-}
-
-// read reads and dispatches frames until the connection closes. An error that it returns must be sent to the client.
-func (c *conn) read(refused error) error {
-	from := &source{from: c.tls, deadline: c.frameDeadline, gone: c.ctx.Done()}
-	defer from.leave()
-	frames := wire.NewFrameReader(from)
-	phase := wire.PhaseNew
-	for took := -1; ; {
-		from.next(took)
-		t, request, payload, err := frames.Next()
-		if err != nil {
-			return c.broken(err)
-		}
-		took = len(payload)
-		if err := wire.CheckFromClient(phase, t, request); err != nil {
-			// A request of an unknown type does not end the connection: dispatch answers that this node does not serve
-			// it.
-			if phase != wire.PhaseOpen || !errors.Is(err, wire.ErrUnknownType) || request == 0 {
-				return err
-			}
-		}
-		if phase == wire.PhaseNew {
-			if err := c.hello(request, payload, refused); err != nil {
-				return err
-			}
-			phase = wire.PhaseOpen
-			from.large = c.account.largeFrames
-			frames.SetLimit(wire.FrameBytes)
-			c.greet()
-			continue
-		}
-		if c.out.room() != nil {
-			return nil
-		}
-		if err := c.dispatch(t, request, payload); err != nil {
-			return fmt.Errorf("%s: %w", t, err)
-		}
-	}
 }
 
 // broken converts a read error into the error for the client. It returns nil if the client has disconnected or was

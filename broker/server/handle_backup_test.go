@@ -31,7 +31,7 @@ func TestBackupRequestOutlivesItsFrame(t *testing.T) {
 	s, kits := n.server(), kitsNoted{digests: make(chan [32]byte, 1)}
 	s.o.Backups = kits
 	c := connOf(t, s, "operator/admin")
-	go c.out.run(io.Discard)
+	c.out.open(io.Discard, c.cut)
 	defer hangUp(c)
 
 	var m wire.BackupVerified

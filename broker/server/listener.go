@@ -90,34 +90,39 @@ func (l *listener) enter(c *conn) error {
 }
 
 func (l *listener) handle(c *conn) {
-	defer l.done.Done()
-	defer l.remove(c)
+	release := func() {}
+	done := func() {
+		release()
+		l.remove(c)
+		l.done.Done()
+	}
 	if err := c.shake(); err != nil {
 		answerHTTP(err)
 		c.linger()
 		c.cut()
+		done()
 		return
 	}
 	if c.tls.ConnectionState().NegotiatedProtocol == wire.RenewalALPN {
 		c.serveRenewals()
+		done()
 		return
 	}
 	// A certificate that is blocked must not use up the share of the one that replaces it.
 	if err := c.blocked(); err != nil {
-		c.run(err)
+		c.run(err, done)
 		return
 	}
 	l.server.certificates.note(c.certificate)
 	account, disconnect, err := l.server.shares.connect(c.principal)
 	if err == nil {
-		defer disconnect()
-		c.account = account
+		c.account, release = account, disconnect
 		err = l.admit(c)
 	}
 	if err == nil && !l.server.keepName(c.ctx, c.certificate) {
 		l.server.certificates.noteName(c.certificate)
 	}
-	c.run(err)
+	c.run(err, done)
 }
 
 // answerHTTP tells a browser, or another client that speaks plain HTTP, what this port is for. Anything else that is

@@ -25,21 +25,40 @@ var outboxBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // outbox collects the frames that wait to be written to one connection. A goroutine with an answer only appends it.
 // Another one writes all that has gathered in one go, so that many answers on a busy connection share a TLS record and
-// a system call.
+// a system call. That goroutine exists only while there is something to write.
 type outbox struct {
 	all *budget // shared by all outboxes of the node
 
 	mu      sync.Mutex
+	to      io.Writer // nil before open
+	failed  func()
+	running bool    // the goroutine that writes exists
 	waiting *[]byte // nil if nothing waits
 	writing int     // bytes that are being written
 	closed  bool
-	wake    *sync.Cond // wakes the writer when there is something to write, and callers of room when there may be some
+	wake    *sync.Cond // wakes the callers of room and wait
 }
 
 func newOutbox(all *budget) *outbox {
 	o := &outbox{all: all}
 	o.wake = sync.NewCond(&o.mu)
 	return o
+}
+
+// open lets the outbox write to w. The first error closes the outbox and calls failed.
+func (o *outbox) open(w io.Writer, failed func()) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.to, o.failed = w, failed
+	o.start()
+}
+
+// start starts the goroutine that writes, if one is needed. The caller holds the lock.
+func (o *outbox) start() {
+	if !o.running && o.to != nil && o.waiting != nil {
+		o.running = true
+		go o.run()
+	}
 }
 
 // append calls build, which appends frames to the buffer. It never blocks, so that a slow client cannot hold up the
@@ -57,7 +76,7 @@ func (o *outbox) append(build func(dst []byte) []byte) error {
 	before := len(*o.waiting)
 	*o.waiting = build(*o.waiting)
 	o.all.add(len(*o.waiting) - before)
-	o.wake.Broadcast()
+	o.start()
 	return nil
 }
 
@@ -79,7 +98,7 @@ func (o *outbox) room() error {
 	return errOutboxClosed
 }
 
-// close makes append and room fail. run writes what has gathered by then, and returns.
+// close makes append and room fail. What has gathered by then is still written.
 func (o *outbox) close() {
 	o.mu.Lock()
 	o.closed = true
@@ -95,33 +114,35 @@ func (o *outbox) bytes() int {
 	return o.writing + len(*o.waiting)
 }
 
-// run writes to w until close or the first error, which it returns.
-func (o *outbox) run(w io.Writer) error {
-	for {
-		out := o.take()
-		if out == nil {
-			return nil
-		}
-		_, err := w.Write(*out)
-		o.written(out, err)
-		if err != nil {
-			return err
+// wait returns when nothing is being written. After close, nothing more will be.
+func (o *outbox) wait() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.running {
+		o.wake.Wait()
+	}
+}
+
+func (o *outbox) run() {
+	for out := o.take(); out != nil; out = o.take() {
+		_, err := o.to.Write(*out)
+		if o.written(out, err); err != nil {
+			o.failed()
 		}
 	}
 }
 
-// take waits for something to write. It returns nil once the outbox is closed and empty.
+// take returns what waits to be written. If that is nil, run must return.
 func (o *outbox) take() *[]byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for o.waiting == nil && !o.closed {
-		o.wake.Wait()
-	}
 	out := o.waiting
-	o.waiting = nil
-	if out != nil {
-		o.writing = len(*out)
+	if out == nil {
+		o.running = false
+		o.wake.Broadcast()
+		return nil
 	}
+	o.waiting, o.writing = nil, len(*out)
 	return out
 }
 

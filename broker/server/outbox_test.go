@@ -30,9 +30,12 @@ func TestOutboxWritesAllInOrder(t *testing.T) {
 	all := &budget{limitBytes: 1 << 20}
 	o := newOutbox(all)
 	var got bytes.Buffer
-	done := make(chan error)
-	go func() { done <- o.run(&got) }()
-	var want bytes.Buffer
+	want := bytes.NewBufferString("early")
+	o.append(say("early"))
+	o.open(&got, func() { t.Error("a write failed") })
+	if o.wait(); got.String() != "early" {
+		t.Errorf("of what came before open, %q is written", got.String())
+	}
 	var mu sync.Mutex
 	var writers sync.WaitGroup
 	for i := range 10 {
@@ -47,8 +50,8 @@ func TestOutboxWritesAllInOrder(t *testing.T) {
 	}
 	writers.Wait()
 	o.close()
-	if err := <-done; err != nil || got.String() != want.String() {
-		t.Errorf("%v; %d of %d bytes in order", err, got.Len(), want.Len())
+	if o.wait(); got.String() != want.String() {
+		t.Errorf("%d of %d bytes in order", got.Len(), want.Len())
 	}
 	if o.append(say("x")) == nil || o.room() == nil {
 		t.Error("a closed outbox takes more")
@@ -63,8 +66,8 @@ func TestOutboxRoom(t *testing.T) {
 		all := &budget{limitBytes: 10 << 20}
 		o := newOutbox(all)
 		w := &slowWriter{go_: make(chan error)}
-		ended := make(chan error, 1)
-		go func() { ended <- o.run(w) }()
+		failures := 0
+		o.open(w, func() { failures++ })
 		big := string(make([]byte, outboxBytes))
 		o.append(say(big))
 		synctest.Wait() // it is being written now
@@ -100,8 +103,8 @@ func TestOutboxRoom(t *testing.T) {
 		if err := <-room; !errors.Is(err, errOutboxClosed) {
 			t.Errorf("room: %v", err)
 		}
-		if err := <-ended; !errors.Is(err, io.ErrClosedPipe) {
-			t.Errorf("run: %v", err)
+		if o.wait(); failures != 1 {
+			t.Errorf("%d failures were reported", failures)
 		}
 		if used := all.used.Load(); used != 20<<20 {
 			t.Errorf("%d bytes are still counted", used-20<<20)

@@ -76,7 +76,7 @@ func newPatternRig(t *testing.T, mailboxes, sealedBytes int) *patternRig {
 // subscribe subscribes on a new connection, always as the same receiver, and joins what is found.
 func (r *patternRig) subscribe() *patternReceiver {
 	c, m := connOf(r.t, r.server, "owner"), wire.PatternSubscribe{Group: 1, Pattern: "m.*", Resumes: true}
-	go c.out.run(io.Discard)
+	c.out.open(io.Discard, c.cut)
 	r.t.Cleanup(func() { hangUp(c) })
 	if err := c.dispatch(m.Type(), 1, m.Append(nil)); err != nil {
 		r.t.Fatal(err)
