@@ -536,14 +536,22 @@ func TestFailingLeaderIsAskedAboutRarely(t *testing.T) {
 	})
 }
 
-// A slow answer is no reason to dial a node that has just failed, but a node that hangs is.
+// A slow answer is no reason to dial a node that has just timed out, but a node that hangs is.
 func TestFailingNodeIsAskedLate(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFake(t, 2)
 			f.lead("n1")
 			f.setDown("n2", true)
-			c := f.client(t, "alice")
+			o := f.options(t, "alice")
+			o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				conn, err := f.dial(ctx, address)
+				if err != nil {
+					err = context.DeadlineExceeded
+				}
+				return conn, err
+			}
+			c := connect(t, o)
 			n2 := c.transport.KnownNodes()[1]
 			if _, err := n2.Connect(t.Context()); err == nil {
 				t.Fatal("n2 is not down")
@@ -569,8 +577,7 @@ func TestFailingNodeIsAskedLate(t *testing.T) {
 	}
 }
 
-// A request for any node dials one node at a time. A member that was down for a moment must still come before a removed
-// node, whose address may hang.
+// A member that was down for a moment must not wait behind a removed node, whose address may hang.
 func TestRecoveredNodeComesBeforeRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake(t, 1)
@@ -598,4 +605,44 @@ func TestRecoveredNodeComesBeforeRemovedNode(t *testing.T) {
 			t.Errorf("connecting took %v: %v", time.Since(began), err)
 		}
 	})
+}
+
+// One address hangs, and the other nodes refuse connections for a moment.
+func TestHungAddressDoesNotProlongShortOutage(t *testing.T) {
+	for name, use := range map[string]func(*testing.T, *Client){
+		"the leader": func(t *testing.T, c *Client) { mustSend(t, c, "box", "2") },
+		"any node": func(t *testing.T, c *Client) {
+			if _, err := c.transport.AnyNode(t.Context()); err != nil {
+				t.Error(err)
+			}
+		},
+	} {
+		for range 10 { // The order of the nodes is random.
+			synctest.Test(t, func(t *testing.T) {
+				f := newFake(t, 3)
+				pair(t, f)
+				f.lead("n1")
+				o := f.options(t, "alice")
+				o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+					if address == "n3:7420" {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return f.dial(ctx, address)
+				}
+				c := connect(t, o)
+				mustSend(t, c, "box", "1")
+				time.Sleep(time.Minute)
+				for _, node := range []string{"n1", "n2"} {
+					f.setDown(node, true)
+					time.AfterFunc(300*time.Millisecond, func() { f.setDown(node, false) })
+				}
+				synctest.Wait()
+				began := time.Now()
+				if use(t, c); time.Since(began) > time.Second {
+					t.Errorf("reaching %s took %v", name, time.Since(began))
+				}
+			})
+		}
+	}
 }

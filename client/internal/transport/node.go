@@ -212,6 +212,11 @@ func (n *Node) refuses() (since time.Time, why error) {
 	return n.refusedAt, n.failed
 }
 
+func (n *Node) refusing() bool {
+	since, _ := n.refuses()
+	return !since.IsZero()
+}
+
 func (n *Node) works(address string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -271,9 +276,10 @@ func (n *Node) failing() bool {
 }
 
 // hedgeAfter returns how long to wait before a second, parallel attempt that involves the node. That is the usual time,
-// unless the node is failing: thousands of clients would then add work to a cluster that is already overloaded.
+// unless the node is failing: thousands of clients would then add work to a cluster that is already overloaded. A
+// refused connection is no sign of overload.
 func (n *Node) hedgeAfter(usual time.Duration) time.Duration {
-	if n.failing() {
+	if n.failing() && !n.refusing() {
 		return hedgeFailingAfter
 	}
 	return usual

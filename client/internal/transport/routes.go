@@ -67,6 +67,12 @@ func (r *routes) refused() (since time.Time, why error) {
 
 // AnyNode returns a connection to some node.
 func (r *routes) AnyNode(ctx context.Context) (*Conn, error) {
+	if !r.t.hasConn() {
+		// Refresh dials in parallel, so that an address that hangs does not hold up the call.
+		if err := r.Refresh(ctx); err != nil {
+			return nil, err
+		}
+	}
 	var refused error
 	for _, n := range r.KnownNodes() {
 		c, err := n.Connect(ctx)
@@ -283,7 +289,7 @@ func (r *routes) ask(ctx context.Context) error {
 	}
 	r.configure(r.t.MoreAddresses())
 	nodes := failingLast(r.KnownNodes())
-	answers := make(chan answer, len(nodes))
+	answers, recovered := make(chan answer, len(nodes)), make(chan struct{}, len(nodes))
 	asked, answered, heard := 0, 0, 0
 	next := time.NewTimer(askNext)
 	defer next.Stop()
@@ -298,6 +304,9 @@ func (r *routes) ask(ctx context.Context) error {
 		if !r.t.Go(func() {
 			all, err := r.askOne(ctx, n)
 			answers <- answer{all, err}
+			if err != nil && r.askAgain(ctx, n) {
+				recovered <- struct{}{}
+			}
 		}) {
 			answers <- answer{false, errs.New(errs.CodeClosed, errs.ErrClosed, "")}
 		}
@@ -323,6 +332,8 @@ func (r *routes) ask(ctx context.Context) error {
 			askAnother()
 		case <-next.C:
 			askAnother()
+		case <-recovered:
+			return nil
 		case <-enough:
 			return nil
 		}
@@ -331,6 +342,17 @@ func (r *routes) ask(ctx context.Context) error {
 		return nil
 	}
 	return failed
+}
+
+// askAgain keeps asking a node that refuses connections, and reports whether it has answered. A node can restart in
+// much less time than ask waits for another one that hangs.
+func (r *routes) askAgain(ctx context.Context, n *Node) bool {
+	for pause := askPatience; n.refusing() && pace.Sleep(ctx, pause); pause *= 2 {
+		if _, err := r.askOne(ctx, n); err == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // askOne asks one node. It reports whether the leader of every group is known now.
