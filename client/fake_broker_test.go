@@ -25,6 +25,8 @@ import (
 // fakeCluster is a cluster of nodes that speak the protocol over TLS and share their mailboxes in memory. To a client
 // it behaves like a real cluster, but it has no log. Hooks on requests cause faults.
 type fakeCluster struct {
+	pong wire.Pong // has the options of every pong; set it before clients connect
+
 	id      [16]byte
 	ca      *fixture.CA
 	groups  int

@@ -15,7 +15,7 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 	f := c.node.f
 	switch m := m.(type) {
 	case *wire.Ping:
-		return &wire.Pong{TimeMillis: f.now().UnixMilli()}
+		return &wire.Pong{TimeMillis: f.now().UnixMilli(), Options: f.pong.Options}
 	case *wire.Pong, *wire.PatternSubscribe, *wire.PatternCredit:
 		return nil
 	case *wire.SlotMap:

@@ -185,6 +185,24 @@ type Pong struct {
 	Options    Options
 }
 
+// pongInterval is the option of a pong that says when to ping again: u32, milliseconds.
+const pongInterval uint8 = 1
+
+// SetIntervalMillis asks the client to allow that much silence before its next ping, while only subscriptions are open.
+func (m *Pong) SetIntervalMillis(millis uint32) {
+	m.Options = m.Options.Set(pongInterval, codec.AppendU32(nil, millis))
+}
+
+// IntervalMillis returns the value of [Pong.SetIntervalMillis], or 0 if there is none or it is malformed.
+func (m *Pong) IntervalMillis() uint32 {
+	value, _ := m.Options.Get(pongInterval)
+	r := codec.NewReader(value)
+	if millis := r.U32(); r.Done() == nil {
+		return millis
+	}
+	return 0
+}
+
 // GoAway announces that the node is about to close the connection. The node still replies to the requests that it has
 // already read.
 type GoAway struct {

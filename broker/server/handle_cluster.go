@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"math"
+	"math/rand/v2"
+	"runtime"
 	"slices"
 	"time"
 
@@ -15,7 +17,24 @@ import (
 )
 
 func handlePing(r *request, _ *wire.Ping) (wire.Message, error) {
-	return &wire.Pong{TimeMillis: r.server.node.NowMillis()}, nil
+	pong := &wire.Pong{TimeMillis: r.server.node.NowMillis()}
+	if millis := pingIntervalMillis(r.server.clients.count(), runtime.GOMAXPROCS(0)); millis > 0 {
+		pong.SetIntervalMillis(millis)
+	}
+	return pong, nil
+}
+
+// pingIntervalMillis returns how long an idle subscriber should wait before its next ping, or 0 for the usual time.
+//
+// A node asks for at most 500 pings per second and CPU. If it hangs, its subscribers notice at that rate, which is
+// about as fast as the next leader can accept them. The random part separates clients that once pinged together.
+func pingIntervalMillis(connections, cpus int) uint32 {
+	const pingsPerCPU, usualMillis, mostMillis = 500, 2000, 20_000
+	mean := min(1000*connections/(pingsPerCPU*cpus), mostMillis)
+	if mean <= usualMillis {
+		return 0
+	}
+	return uint32(mean*3/4 + rand.N(mean/2))
 }
 
 func handleSlotMap(r *request, _ *wire.SlotMap) (wire.Message, error) {

@@ -2,6 +2,8 @@ package server
 
 import (
 	"errors"
+	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -217,5 +219,36 @@ func TestLeaseTimeLeft(t *testing.T) {
 	m, passed, err := g.delivery(nil, wire.MailboxRef{}, late, make([]machine.Delivery, 7))
 	if m != nil || passed != 7 || err != nil {
 		t.Errorf("of a lease that is over comes %v, %d, %v", m, passed, err)
+	}
+}
+
+func TestPingIntervalGrowsWithConnections(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for _, test := range []struct {
+		connections, cpus int
+		least, most       uint32
+	}{
+		{2000, 2, 0, 0},
+		{10_000, 16, 0, 0},
+		{10_000, 2, 7500, 12_500},
+		{16_000, 1, 15_000, 25_000},
+	} {
+		runtime.GOMAXPROCS(test.cpus)
+		s := &Server{node: newFakeNode(t), clients: &listener{conns: map[*conn]struct{}{}}}
+		for range test.connections {
+			s.clients.conns[new(conn)] = struct{}{}
+		}
+		var got []uint32
+		for range 200 {
+			reply, err := handlePing(&request{caller: &caller{server: s}}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, reply.(*wire.Pong).IntervalMillis())
+		}
+		least, most := slices.Min(got), slices.Max(got)
+		if least < test.least || most > test.most || most-least < (test.most-test.least)/2 {
+			t.Errorf("%+v: the intervals range from %d to %d ms", test, least, most)
+		}
 	}
 }

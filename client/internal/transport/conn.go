@@ -76,6 +76,8 @@ type Conn struct {
 	full     bool // the writer waits for answers before it sends more
 	draining bool
 	err      error
+	interval time.Duration // between pings, as the last pong has asked
+	dozing   *time.Timer   // the timer of keep, while it is set too late for a new request
 
 	lastRead readClock
 
@@ -277,6 +279,10 @@ func (c *Conn) Register(request uint32, w Waiter, bytes int) bool {
 	}
 	c.calls.put(request, w, bytes)
 	c.bytes += bytes
+	if c.dozing != nil {
+		c.dozing.Reset(c.lookEvery)
+		c.dozing = nil
+	}
 	return true
 }
 
@@ -404,7 +410,7 @@ func (c *Conn) RoundTrip(ctx context.Context, m, reply wire.Message) error {
 
 const (
 	// The client pings a node that has been silent for AskAfter if requests wait for its answers, else for
-	// askIdleAfter.
+	// askIdleAfter. If only subscriptions wait, a node with many connections can choose a time between the two.
 	AskAfter     = 2 * time.Second
 	askIdleAfter = 30 * time.Second
 	// AnswerTimeout is how long a node may be silent in all, while requests wait for its answers, before the client
@@ -433,7 +439,7 @@ func (c *Conn) keep() {
 	tick := time.NewTimer(c.lookEvery)
 	defer tick.Stop()
 	var asked time.Time
-	for ; ; tick.Reset(max(c.lookEvery, c.untilPing())) {
+	for ; ; c.schedule(tick) {
 		select {
 		case <-c.dead:
 			return
@@ -444,7 +450,10 @@ func (c *Conn) keep() {
 		switch open := now.Sub(asked); {
 		case asked.IsZero() || !last.Before(asked):
 			asked = time.Time{}
-			if silent >= c.quiet() && c.Enqueue(ping{}) {
+			c.mu.Lock()
+			due := silent >= c.quiet()
+			c.mu.Unlock()
+			if due && c.Enqueue(ping{}) {
 				asked = now
 			}
 		case open >= AnswerTimeout-AskAfter:
@@ -455,20 +464,30 @@ func (c *Conn) keep() {
 	}
 }
 
-// untilPing returns the time before which no ping can be due.
-func (c *Conn) untilPing() time.Duration {
-	return min(AskAfter, c.quiet()) - time.Since(c.lastRead.last())
+// schedule sets the timer of keep to when the next ping is due.
+func (c *Conn) schedule(tick *time.Timer) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	quiet := c.quiet()
+	tick.Reset(max(c.lookEvery, quiet-time.Since(c.lastRead.last())))
+	if c.dozing = nil; quiet > AskAfter {
+		c.dozing = tick
+	}
 }
 
-// quiet returns how long the node may be silent before it is pinged.
+// quiet returns how long the node may be silent before it is pinged. The caller holds the lock.
 func (c *Conn) quiet() time.Duration {
-	if c.Pending() > 0 {
-		return AskAfter
-	}
+	idle := askIdleAfter
 	if most := time.Duration(c.Hello.Limits.IdleMillis) * time.Millisecond; most > 0 {
-		return min(askIdleAfter, most/2)
+		idle = min(idle, most/2)
 	}
-	return askIdleAfter
+	switch c.calls.taken {
+	case 0:
+		return idle
+	case c.calls.subscriptions:
+		return max(AskAfter, min(c.interval, idle))
+	}
+	return AskAfter
 }
 
 // ping asks whether the node still answers. Any bytes from the node count as an answer.
@@ -477,10 +496,19 @@ type ping struct{}
 func (ping) Frame(dst []byte, _ *Conn, request uint32) ([]byte, Waiter, bool) {
 	return wire.AppendFrame(dst, request, &wire.Ping{}), ping{}, false
 }
-func (ping) Dropped(*Conn, error)                   {}
-func (ping) Answer(*Conn, wire.Type, []byte, error) {}
-func (ping) Subscribed() bool                       { return false }
-func (ping) urgent()                                {}
+func (ping) Dropped(*Conn, error) {}
+func (ping) Subscribed() bool     { return false }
+func (ping) urgent()              {}
+
+func (ping) Answer(c *Conn, t wire.Type, payload []byte, _ error) {
+	var m wire.Pong
+	if t != wire.TypePong || m.Decode(payload) != nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.interval = time.Duration(m.IntervalMillis()) * time.Millisecond
+}
 
 // pong answers a ping from the node, whose request id it holds.
 type pong uint32

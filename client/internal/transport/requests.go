@@ -3,9 +3,10 @@ package transport
 // requests holds the requests of a connection that wait for answers. The low bits of a request's id select its slot.
 // Ids are given out in sequence, so the slot of the next id is nearly always free.
 type requests struct {
-	slots []underWay // the length is a power of two; at most half are taken
-	taken int
-	last  uint32 // the id that was given out last
+	slots         []underWay // the length is a power of two; at most half are taken
+	taken         int
+	subscriptions int    // how many of the taken slots hold one
+	last          uint32 // the id that was given out last
 }
 
 type underWay struct {
@@ -44,6 +45,9 @@ func (r *requests) slot(request uint32) *underWay { return &r.slots[int(request)
 func (r *requests) put(request uint32, w Waiter, bytes int) {
 	*r.slot(request) = underWay{request, bytes, w}
 	r.taken++
+	if w.Subscribed() {
+		r.subscriptions++
+	}
 }
 
 // find returns the slot of a request, or nil if nobody waits for its answer.
@@ -58,6 +62,9 @@ func (r *requests) find(request uint32) *underWay {
 }
 
 func (r *requests) remove(u *underWay) {
+	if u.waiter.Subscribed() {
+		r.subscriptions--
+	}
 	*u = underWay{}
 	r.taken--
 }

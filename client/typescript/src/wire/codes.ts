@@ -44,6 +44,7 @@ export const NACK = { no_key: 1, bad_seal: 2, no_session: 3, retry: 4, retry_aft
 export const OPTION = {
   hello: { sessions: 1 },
   hello_reply: { urgent_renewal: 1 },
+  pong: { interval: 1 },
   failure: { hint: 1, oldest: 9 },
   header: { order_key: 1, not_before: 2, priority: 3, shared: 4, piece: 5, large: 6, receipt: 7 },
   nack: { final: 1 },

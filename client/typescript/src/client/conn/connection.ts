@@ -16,6 +16,7 @@ import {
   MESSAGES,
   type Name,
   OPTION,
+  option,
 } from '../../wire/index.js'
 import { amended, asError, closed, fromFailure, SealMQError, unreachable, withOutcome } from '../error.js'
 import { Bell, ignore, onAbort } from '../wait.js'
@@ -98,6 +99,8 @@ export class Connection {
   #bytes = 0
   #silent = 0
   #pingedAt?: number
+  /** The time between pings that the last pong has asked for. It applies while only subscriptions are open. */
+  #interval = 0
 
   /** Connects to a node of the cluster. The caller must check that `node` is the one that it has meant. */
   static async open(meant: string, address: string, protocol: Protocol, how: Dialing): Promise<Connection> {
@@ -236,6 +239,11 @@ export class Connection {
     switch (m.name) {
       case 'ping':
         return this.tell('pong', request_id, { time_millis: BigInt(Date.now()) })
+      case 'pong': {
+        const interval = option(m.fields.options, OPTION.pong.interval)
+        this.#interval = interval?.length === 4 ? interval.readUInt32BE() : 0
+        return
+      }
       case 'goaway':
         this.#leaving = true
         return this.#changed.ring()
@@ -262,7 +270,8 @@ export class Connection {
     this.#silent += TICK
     if (this.hello && this.#pingedAt === undefined) {
       const idle = Math.min(PING_IDLE_AFTER, this.hello.limits.idle_millis / 2 || Infinity)
-      if (this.#silent < (this.#open.size ? PING_AFTER : idle)) return
+      const waiting = this.#requests ? PING_AFTER : Math.max(PING_AFTER, Math.min(this.#interval, idle))
+      if (this.#silent < (this.#open.size ? waiting : idle)) return
       this.#pingedAt = this.#silent
       this.tell('ping', this.#nextId(), {})
     } else if (this.#silent - (this.#pingedAt ?? 0) >= GIVE_UP_AFTER) {

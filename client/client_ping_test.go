@@ -1,0 +1,83 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+// idleSubscriber returns the only client of a cluster whose pongs have a value for option 1, the ping interval.
+func idleSubscriber(t *testing.T, interval []byte) (*fakeCluster, *Client) {
+	f := newFake(t, 2)
+	if interval != nil {
+		f.pong.Options = f.pong.Options.Set(1, interval)
+	}
+	f.lead("n1")
+	alice, bob := pair(t, f)
+	if err := alice.Close(); err != nil {
+		t.Fatal(err)
+	}
+	subscribed(t, bob)
+	return f, bob
+}
+
+var tenSeconds = []byte{0, 0, 0x27, 0x10}
+
+func TestSubscriberPingsAsTheNodeAsks(t *testing.T) {
+	for name, test := range map[string]struct {
+		interval []byte
+		want     time.Duration
+	}{
+		"none":        {nil, 2 * time.Second},
+		"ten seconds": {tenSeconds, 10 * time.Second},
+		"too short":   {[]byte{0, 0, 0, 1}, 2 * time.Second},
+		"too long":    {[]byte{255, 255, 255, 255}, 30 * time.Second},
+		"malformed":   {[]byte{0, 0, 0x27, 0x10, 0}, 2 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, _ := idleSubscriber(t, test.interval)
+			pings := make(chan time.Time, 100)
+			f.onRequest(func(r *fakeRequest) fault {
+				if r.t == wire.TypePing && r.node.id == "n1" {
+					pings <- time.Now()
+				}
+				return fault{}
+			})
+			first := <-pings
+			if got := (<-pings).Sub(first); got != test.want {
+				t.Errorf("%s: pings are %v apart, want %v", name, got, test.want)
+			}
+		})
+	}
+}
+
+// A long ping interval delays the failover only of a client that does nothing but wait.
+func TestHungLeaderWithLongPingInterval(t *testing.T) {
+	for sends, most := range map[bool]time.Duration{true: 3 * time.Second, false: 11 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f, bob := idleSubscriber(t, tenSeconds)
+			time.Sleep(2500 * time.Millisecond) // The first pong has just arrived.
+			moved := make(chan time.Time, 100)
+			f.onRequest(func(r *fakeRequest) fault {
+				if r.t == wire.TypeSubscribe && r.node.id == "n2" {
+					moved <- time.Now()
+				}
+				return fault{silent: r.node.id == "n1"}
+			})
+			f.mu.Lock()
+			for group := range f.leaders { // Unlike lead, this does not end the subscription.
+				f.leaders[group] = "n2"
+			}
+			f.mu.Unlock()
+			began := time.Now()
+			if sends {
+				mustSend(t, bob, "box", "1")
+			}
+			if took := (<-moved).Sub(began); took > most || took < most/2 {
+				t.Errorf("sending %v: the subscription moved after %v, want almost %v", sends, took, most)
+			}
+		})
+	}
+}
