@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -20,6 +21,23 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/process"
 )
+
+// Unlike main, init is sure to run on the first thread. An exec from another thread would make the process appear to
+// have exited for a moment.
+func init() {
+	if runsNode(os.Args[1:]) {
+		process.RelaxTimers()
+	}
+}
+
+// runsNode reports whether a command line makes this process a node.
+func runsNode(args []string) bool {
+	if !slices.Contains(args, "server") && !slices.Contains(args, "bench") {
+		return false
+	}
+	command, _, err := newRoot(&cli.App{Out: cli.NewOutput(io.Discard, io.Discard)}).Find(args)
+	return err == nil && (command.CommandPath() == "sealmq server" || command.CommandPath() == "sealmq bench node")
+}
 
 func main() {
 	process.CrashWithSignal() // exit code 2 would say that nothing was done, and keep a node from being started again

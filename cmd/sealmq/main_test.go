@@ -81,3 +81,14 @@ func TestHelp(t *testing.T) {
 	}
 	walk(newRoot(&cli.App{Out: cli.NewOutput(new(bytes.Buffer), new(bytes.Buffer))}))
 }
+
+func TestRunsNode(t *testing.T) {
+	for line, want := range map[string]bool{
+		"server --config c": true, "-o json server --config c": true, "bench node --config c": true,
+		"send server hello": false, "--as server status": false, "help server": false, "bench send": false, "": false,
+	} {
+		if got := runsNode(strings.Fields(line)); got != want {
+			t.Errorf("%q: %v", line, got)
+		}
+	}
+}

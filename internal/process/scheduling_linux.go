@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"strconv"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,6 +22,34 @@ func threadAsBatch(thread int) error {
 	}
 	attr.Policy, attr.Runtime = unix.SCHED_BATCH, 0 // 0 is the system's default time slice
 	return unix.SchedSetAttr(thread, attr, 0)
+}
+
+// RelaxTimers lets the kernel end this process's sleeps up to 250 µs late instead of 50 µs. While a Go program runs,
+// its monitor thread wakes after every 20 µs plus that slack, and hands the work of a thread in a system call to
+// another one. With more slack, it wakes half as often, and most writes return before it intervenes.
+//
+// Without privileges, a thread can set only its own slack, and the monitor thread starts before any Go code. So
+// RelaxTimers executes the program again, and must be called before the program has done anything. It returns if the
+// slack is not the kernel's default, or cannot be changed.
+func RelaxTimers() {
+	const defaultNanos, relaxedNanos = 50_000, 250_000
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	var files syscall.Rlimit
+	if timerSlack() != defaultNanos || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files) != nil {
+		return
+	}
+	if unix.Prctl(unix.PR_SET_TIMERSLACK, relaxedNanos, 0, 0, 0) != nil || timerSlack() != relaxedNanos {
+		return
+	}
+	_ = Replace(Program())                               // If that fails, the program only needs more CPU time.
+	_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &files) // Go has lowered the limit for the new program.
+}
+
+// timerSlack returns the timer slack of this thread in nanoseconds, or 0 if it is unknown.
+func timerSlack() int {
+	nanos, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+	return nanos
 }
 
 // Processors returns the CPUs that this process may use.

@@ -10,6 +10,9 @@ import (
 // ScheduleAsBatch does nothing: only Linux has such a policy.
 func ScheduleAsBatch() error { return nil }
 
+// RelaxTimers does nothing: only Linux has a timer slack.
+func RelaxTimers() {}
+
 // Processors returns [errors.ErrUnsupported]: it is implemented only on Linux.
 func Processors() ([]int, error) { return nil, errors.ErrUnsupported }
 
