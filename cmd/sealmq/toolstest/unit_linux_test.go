@@ -2,6 +2,7 @@ package toolstest
 
 import (
 	"bytes"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -82,6 +83,27 @@ func TestUnitWithALateAddress(t *testing.T) {
 	h.OK(late.SetInet4Addr([]byte{10, 0, 0, 1}))
 	h.OK(unix.IoctlIfreq(socket, unix.SIOCSIFADDR, late))
 	h.Says("ready n1")
+	h.Stop()
+}
+
+func TestEveryThreadOfANodeHasItsTimerSlack(t *testing.T) {
+	testkit.NeedRoot(t) // to read the slack of another process
+	h := clitest.NewHost(t, "1")
+	runtime.LockOSThread() // The node inherits this thread's slack. The thread ends with the test.
+	h.OK(unix.Prctl(unix.PR_SET_TIMERSLACK, 50_000, 0, 0, 0))
+	h.Start()
+	h.Says("ready n1")
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", h.Server.Process.Pid))
+	h.OK(err)
+	for _, thread := range threads {
+		slack, err := os.ReadFile("/proc/" + thread.Name() + "/timerslack_ns")
+		if os.IsPermission(err) {
+			t.Skip("this test needs CAP_SYS_NICE")
+		}
+		if string(slack) != "250000\n" && !os.IsNotExist(err) { // A thread may have ended.
+			t.Errorf("thread %s has a slack of %q, %v", thread.Name(), slack, err)
+		}
+	}
 	h.Stop()
 }
 
