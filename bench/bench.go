@@ -288,11 +288,19 @@ func (o *Options) Check() error {
 			return fmt.Errorf("%s must be at most %d", n.name, n.most)
 		}
 	}
-	if o.Duration <= 0 || o.Warmup < 0 || o.Rate < 0 || o.Backlog < 0 {
-		return fmt.Errorf("duration must be above zero, and warmup, rate and backlog must not be negative")
+	if o.Duration <= 0 {
+		return fmt.Errorf("duration must be above zero")
 	}
-	if o.Kills < 0 || o.Hangs < 0 || o.Rest < 0 {
-		return fmt.Errorf("kills, hangs and rest must not be negative")
+	for _, n := range []struct {
+		name     string
+		negative bool
+	}{
+		{"warmup", o.Warmup < 0}, {"rate", o.Rate < 0}, {"backlog", o.Backlog < 0},
+		{"kills", o.Kills < 0}, {"hangs", o.Hangs < 0}, {"rest", o.Rest < 0},
+	} {
+		if n.negative {
+			return fmt.Errorf("%s must not be negative", n.name)
+		}
 	}
 	if o.UpTo != 0 && o.UpTo <= o.Runs*o.Mailboxes {
 		return fmt.Errorf("up-to must be above the %d mailboxes that the runs create", o.Runs*o.Mailboxes)

@@ -38,10 +38,13 @@ func (d *Delays) Define(f Flags) {
 	f.DurationVar(&d.Fsync, "fsync-delay", 0, "delay to add to each fsync, on Linux")
 }
 
+// maxDelay leaves time for the fsyncs and round trips of an election within the Raft timeout.
+const maxDelay = 200 * time.Millisecond
+
 // Check rejects invalid delays.
 func (d *Delays) Check() error {
-	if d.RoundTrip < 0 || d.Fsync < 0 {
-		return errors.New("round-trip and fsync-delay must not be negative")
+	if min(d.RoundTrip, d.Fsync) < 0 || max(d.RoundTrip, d.Fsync) > maxDelay {
+		return fmt.Errorf("round-trip and fsync-delay must be between 0 and %v", maxDelay)
 	}
 	return nil
 }
