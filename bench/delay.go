@@ -38,7 +38,7 @@ func (d *Delays) Define(f Flags) {
 	f.DurationVar(&d.Fsync, "fsync-delay", 0, "delay to add to each fsync, on Linux")
 }
 
-// maxDelay leaves time for the fsyncs and round trips of an election within the Raft timeout.
+// maxDelay catches a wrong unit. An fsync delay near it already makes the setup take more than a minute.
 const maxDelay = 200 * time.Millisecond
 
 // Check rejects invalid delays.

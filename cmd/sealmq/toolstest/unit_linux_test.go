@@ -100,7 +100,8 @@ func TestEveryThreadOfANodeHasItsTimerSlack(t *testing.T) {
 		if os.IsPermission(err) {
 			t.Skip("this test needs CAP_SYS_NICE")
 		}
-		if string(slack) != "250000\n" && !os.IsNotExist(err) { // A thread may have ended.
+		ended := os.IsNotExist(err) && thread.Name() != fmt.Sprint(h.Server.Process.Pid) // The first thread stays.
+		if string(slack) != "250000\n" && !ended {
 			t.Errorf("thread %s has a slack of %q, %v", thread.Name(), slack, err)
 		}
 	}
