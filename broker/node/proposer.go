@@ -260,20 +260,19 @@ func (p *proposer) gathering() bool {
 
 // gather waits until the oldest entry has stopped gathering, or its time is over. The caller holds the lock.
 func (p *proposer) gather() {
-	defer p.gathered.Stop()
-	for waited := false; p.gathering(); waited = true {
-		if rest := gatherTime - time.Since(p.left); rest > 0 {
-			p.gathered.Reset(rest)
-			p.changed.Wait()
-			continue
+	for p.gathering() {
+		rest := gatherTime - time.Since(p.left)
+		if rest <= 0 {
+			break
 		}
-		if waited { // Often a request has woken the node, and the timer has run before that request was read.
-			p.mu.Unlock()
-			runtime.Gosched()
-			p.mu.Lock()
-		}
-		return
+		p.gathered.Reset(rest)
+		p.changed.Wait()
 	}
+	p.gathered.Stop()
+	// Go runs a woken goroutine first, ahead of the readers of other requests that have already arrived.
+	p.mu.Unlock()
+	runtime.Gosched()
+	p.mu.Lock()
 }
 
 // take waits until an entry may leave, and returns it. It returns nil when the proposer is closed and its queue is

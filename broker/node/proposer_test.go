@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -383,6 +384,28 @@ func TestProposerGathersASteadyStream(t *testing.T) {
 		time.Sleep(gatherTime)
 		if took := timed(t, p); took != commitTime {
 			t.Errorf("a single command took %v, want %v", took, commitTime)
+		}
+	})
+}
+
+// Requests that arrive together share an entry. Go's scheduler sometimes departs from its order, hence the margin.
+func TestProposerLetsRunnableCommandsJoin(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		var log timedLog
+		p := log.proposer()
+		defer p.close()
+		const rounds = 200
+		for range rounds {
+			time.Sleep(2 * gatherTime)
+			var all sync.WaitGroup
+			for range 4 {
+				all.Go(func() { timed(t, p) })
+			}
+			all.Wait()
+		}
+		if n := log.entries.Load(); n > rounds*5/4 {
+			t.Errorf("%d bursts of commands made %d entries", rounds, n)
 		}
 	})
 }

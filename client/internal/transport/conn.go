@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,9 @@ const (
 	// writeBytes is how much a connection gathers before it writes: enough to spread the cost of a system call over
 	// many frames, and little enough that the first frame does not wait long.
 	writeBytes = 128 << 10
+	// busyWithin is how soon after a write the next one lets other goroutines go first. It is Go's time slice, so that
+	// in a program whose goroutines use up their slices, an occasional request does not queue behind all of them.
+	busyWithin = 10 * time.Millisecond
 	// SpareRequests is how many of the requests that a node allows are reserved for urgent sources, which find out
 	// whether the node is alive.
 	SpareRequests = 8
@@ -185,6 +189,9 @@ func (c *Conn) write() {
 		case <-c.wake:
 		case <-c.dead:
 			return
+		}
+		if c.Rig.Now().Sub(c.Gathering) < busyWithin {
+			runtime.Gosched() // Go runs a woken goroutine first, ahead of those that are about to add their requests.
 		}
 		for {
 			buf = c.gather(buf[:0])

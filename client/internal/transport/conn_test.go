@@ -6,7 +6,10 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
@@ -107,6 +110,55 @@ func TestNotSentIsNotWritten(t *testing.T) {
 		if string(buf) != "before" {
 			t.Errorf("%s: %q is written", name, buf)
 		}
+	}
+}
+
+// silentSource has nothing to send.
+type silentSource struct{}
+
+func (silentSource) Frame(dst []byte, _ *Conn, _ uint32) ([]byte, Waiter, bool) {
+	return dst, nil, false
+}
+func (silentSource) Dropped(*Conn, error) {}
+
+// countingPacker counts how often the writer has finished gathering.
+type countingPacker struct {
+	sources, writes int
+}
+
+func (p *countingPacker) Pack(buf []byte, _ int, _ Waiter) ([]byte, bool) {
+	p.sources++
+	return buf, false
+}
+
+func (p *countingPacker) Flush(dst []byte) []byte {
+	p.writes += min(p.sources, 1)
+	p.sources = 0
+	return dst
+}
+
+// On a busy connection, the requests of all runnable goroutines share a write. On a quiet one, the first request waits
+// for nobody. Go's scheduler sometimes departs from its order, hence the margin.
+func TestOnlyABusyWriterYields(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	for pause, wantShared := range map[time.Duration]bool{time.Millisecond: true, 20 * time.Millisecond: false} {
+		synctest.Test(t, func(t *testing.T) {
+			var p countingPacker
+			c := &Conn{packer: &p, wake: make(chan struct{}, 1), dead: make(chan struct{})}
+			defer close(c.dead)
+			go c.write()
+			const rounds = 400
+			for range rounds {
+				time.Sleep(pause)
+				for range 4 {
+					go c.Enqueue(silentSource{})
+				}
+				synctest.Wait()
+			}
+			if shared := p.writes <= rounds*5/4; shared != wantShared || p.writes < rounds {
+				t.Errorf("%d bursts of requests, %v apart, made %d writes", rounds, pause, p.writes)
+			}
+		})
 	}
 }
 
