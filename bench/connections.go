@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"runtime/debug"
 	"slices"
 
@@ -74,12 +75,28 @@ func Connections(ctx context.Context, t Target, o Options) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	resume := postponeCollections()
 	report, err := l.report(ctx, "connections", senders)
+	resume()
 	if err != nil {
 		return nil, err
 	}
 	report.Connections, err = l.measureConnections(ctx, all)
 	return report, err
+}
+
+// postponeCollections collects garbage now, and then only if the process grows by 1 GiB or reaches GOMEMLIMIT, until
+// resume is called. Go otherwise collects every two minutes, which delays 10,000 services for a second.
+func postponeCollections() (resume func()) {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	limit := debug.SetMemoryLimit(min(debug.SetMemoryLimit(-1), int64(m.Sys-m.HeapReleased)+1<<30))
+	percent := debug.SetGCPercent(-1)
+	return func() {
+		debug.SetGCPercent(percent)
+		debug.SetMemoryLimit(limit)
+	}
 }
 
 // measureConnections compares the memory of the nodes, and then kills the leader of the first mailbox.
