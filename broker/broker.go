@@ -216,6 +216,9 @@ func turnAway(l net.Listener) (stop func()) {
 // grants are up to date, it has compared its clock with the other nodes, and its certificates are valid.
 func (b *Broker) Ready() bool { return b.obstacle(false) == "" }
 
+// Connections returns the number of client connections.
+func (b *Broker) Connections() int { return b.server.Connections() }
+
 // ClientAddress returns the address of the client listener.
 func (b *Broker) ClientAddress() net.Addr { return b.listening["client"] }
 

@@ -55,6 +55,9 @@ func (m *Metrics) failures(code wire.Code) prometheus.Counter {
 	return m.failedBy[code]
 }
 
+// Connections returns the number of client connections.
+func (s *Server) Connections() int { return s.clients.count() }
+
 // activity returns the counters that a node reports to clients.
 func (s *Server) activity() wire.Activity {
 	read := func(c prometheus.Counter) uint64 {

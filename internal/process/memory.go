@@ -10,11 +10,12 @@ import (
 )
 
 // LimitMemory sets Go's soft memory limit, which covers heap and stacks, until ctx is done. Go then collects garbage
-// early if it would otherwise reach the limit. A limit set with GOMEMLIMIT takes precedence.
+// early if it would otherwise reach the limit. A limit set with GOMEMLIMIT takes precedence. LimitMemory calls
+// bytes every second for the current limit.
 //
 // If live memory alone approaches the limit, LimitMemory raises it to leave space for garbage. Otherwise Go would spend
 // most of its time collecting.
-func LimitMemory(ctx context.Context, bytes int64) {
+func LimitMemory(ctx context.Context, bytes func() int64) {
 	if os.Getenv("GOMEMLIMIT") == "off" || debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return
 	}
@@ -22,7 +23,7 @@ func LimitMemory(ctx context.Context, bytes int64) {
 	second := time.NewTicker(time.Second)
 	defer second.Stop()
 	for limit := int64(0); ; {
-		if now := max(bytes, leastLimit()); now != limit {
+		if now := max(bytes(), leastLimit()); now != limit {
 			limit = now
 			debug.SetMemoryLimit(limit)
 		}

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +18,22 @@ func goal() uint64 {
 	s := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}}
 	metrics.Read(s)
 	return s[0].Value.Uint64()
+}
+
+func fixed(bytes int64) func() int64 { return func() int64 { return bytes } }
+
+func TestLimitMemoryFollowsChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var limit atomic.Int64
+		go LimitMemory(t.Context(), limit.Load)
+		for _, want := range []int64{2 << 30, 3 << 30, 1 << 30} {
+			limit.Store(want)
+			time.Sleep(2 * time.Second)
+			if got := debug.SetMemoryLimit(-1); got != want {
+				t.Errorf("the limit is %d, want %d", got, want)
+			}
+		}
+	})
 }
 
 func TestLimitMemory(t *testing.T) {
@@ -33,7 +50,7 @@ func TestLimitMemory(t *testing.T) {
 		t.Run(test.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
-				go LimitMemory(ctx, test.limit)
+				go LimitMemory(ctx, fixed(test.limit))
 				held := make([]byte, inUse)
 				runtime.GC()
 				time.Sleep(2 * time.Second)
@@ -55,7 +72,7 @@ func TestLimitMemory(t *testing.T) {
 func TestLimitMemoryLeavesAnothersLimit(t *testing.T) {
 	const another = 1 << 40
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(another))
-	LimitMemory(t.Context(), 1<<30)
+	LimitMemory(t.Context(), fixed(1<<30))
 	if got := debug.SetMemoryLimit(-1); got != another {
 		t.Errorf("the limit became %d", got)
 	}
@@ -64,7 +81,7 @@ func TestLimitMemoryLeavesAnothersLimit(t *testing.T) {
 func TestLimitMemoryLeavesOff(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "off")
 	synctest.Test(t, func(t *testing.T) {
-		go LimitMemory(t.Context(), 1<<30)
+		go LimitMemory(t.Context(), fixed(1<<30))
 		synctest.Wait()
 		if got := debug.SetMemoryLimit(-1); got != math.MaxInt64 {
 			t.Errorf("the limit became %d", got)
@@ -87,7 +104,7 @@ func TestLimitMemoryLeavesRoomBesideStacks(t *testing.T) {
 		held := make([]byte, inUse)
 		synctest.Wait()
 		runtime.GC()
-		go LimitMemory(t.Context(), inUse)
+		go LimitMemory(t.Context(), fixed(inUse))
 		synctest.Wait()
 		if got := goal(); got < inUse/4*5 || got > inUse/4*7 {
 			t.Errorf("with %d MiB in use, Go collects at %d MiB", inUse>>20, got>>20)
@@ -108,7 +125,7 @@ func TestLimitMemoryLeavesRoomBesideGaps(t *testing.T) {
 			held[i] = nil
 		}
 		debug.FreeOSMemory()
-		go LimitMemory(t.Context(), inUse)
+		go LimitMemory(t.Context(), fixed(inUse))
 		synctest.Wait()
 		if got := goal(); got < inUse/4*5 || got > inUse/4*7 {
 			t.Errorf("with %d MiB in use, Go collects at %d MiB", inUse>>20, got>>20)

@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -93,7 +94,7 @@ type server struct {
 	change func(*broker.Options) error // changes the options for a benchmark; nil if there is nothing to change
 	level  slog.LevelVar
 	log    *slog.Logger
-	broker *broker.Broker
+	broker atomic.Pointer[broker.Broker]
 	closed context.CancelFunc // ends what waits for the open node to be ready
 
 	program installedProgram // without a path if this process cannot restart
@@ -109,6 +110,21 @@ func Serve(ctx context.Context, a *cli.App, file string, change func(*broker.Opt
 // besideMemoryBytes is how much memory Go may take beside limits.memory. docs/operating/deploy.md promises that the
 // whole process takes at most 128 MiB beside it. The difference is for the program itself.
 const besideMemoryBytes = 96 << 20
+
+// connectionMemoryBytes is Go's part of the 60 kB that the same page allows for each client connection. About half is
+// room for garbage. Every connection makes a collection longer, and the room makes collections rarer in return.
+const connectionMemoryBytes = 55_000
+
+// memoryLimit returns a function that says how much memory Go may take at present, given limits.memory.
+func (s *server) memoryLimit(configured int64) func() int64 {
+	return func() int64 {
+		limit := configured + besideMemoryBytes
+		if b := s.broker.Load(); b != nil {
+			limit += int64(b.Connections()) * connectionMemoryBytes
+		}
+		return limit
+	}
+}
 
 func (s *server) run(ctx context.Context) (err error) {
 	stop := make(chan os.Signal, 2)
@@ -140,7 +156,7 @@ func (s *server) run(ctx context.Context) (err error) {
 	}
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go process.LimitMemory(limited, o.MemoryBytes+besideMemoryBytes)
+	go process.LimitMemory(limited, s.memoryLimit(o.MemoryBytes))
 	o.Logger, o.NextRootKey, o.Posture = s.log, s.nextRootKey, c.Posture()
 	o.Fatal = func(err error) { failed <- err }
 	if s.program.path != "" {
@@ -158,7 +174,7 @@ func (s *server) run(ctx context.Context) (err error) {
 	}
 	ready, err := s.open(ctx, o, stop, failed)
 	for {
-		if err != nil || s.broker == nil {
+		if err != nil || s.broker.Load() == nil {
 			return c.Place(err)
 		}
 		select {
@@ -238,7 +254,7 @@ func (s *server) open(
 	opened := make(chan error, 1)
 	go func() {
 		b, err := s.awaitAddresses(opening, o)
-		s.broker = b
+		s.broker.Store(b)
 		opened <- err
 	}()
 	select {
@@ -265,7 +281,7 @@ func (s *server) open(
 	if err != nil {
 		return nil, err
 	}
-	return announceReady(ctx, s.broker), nil
+	return announceReady(ctx, s.broker.Load()), nil
 }
 
 func announceReady(ctx context.Context, b *broker.Broker) chan struct{} {
@@ -289,7 +305,7 @@ func announceReady(ctx context.Context, b *broker.Broker) chan struct{} {
 func (s *server) reload(running *nodeconfig.Config) {
 	c, err := s.load()
 	if err == nil {
-		err = c.Place(s.broker.Reload())
+		err = c.Place(s.broker.Load().Reload())
 	}
 	if err != nil {
 		s.log.Error("reload refused; nothing was changed", "error", err)
@@ -399,7 +415,7 @@ func (s *server) beginShutdown(ctx context.Context) <-chan struct{} {
 		defer close(done)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), StopWithin)
 		defer cancel()
-		if err := s.broker.Shutdown(ctx); err != nil {
+		if err := s.broker.Load().Shutdown(ctx); err != nil {
 			s.log.Warn("stopped before the graceful shutdown completed", "error", err)
 		}
 	}()
