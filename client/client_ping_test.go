@@ -81,3 +81,25 @@ func TestHungLeaderWithLongPingInterval(t *testing.T) {
 		})
 	}
 }
+
+// Other traffic prevents pings, and so the pongs that would tell the client that the node is no longer crowded.
+func TestPingIntervalExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, bob := idleSubscriber(t, tenSeconds)
+		time.Sleep(2500 * time.Millisecond) // The first pong has just arrived.
+		pings := make(chan struct{}, 100)
+		f.onRequest(func(r *fakeRequest) fault {
+			if r.t == wire.TypePing && r.node.id == "n1" {
+				pings <- struct{}{}
+			}
+			return fault{}
+		})
+		for range 20 {
+			mustSend(t, bob, "box", "1")
+			time.Sleep(5 * time.Second)
+		}
+		if len(pings) != 1 {
+			t.Errorf("the client sent %d pings in 100 s, want 1", len(pings))
+		}
+	})
+}

@@ -81,6 +81,7 @@ type Conn struct {
 	draining bool
 	err      error
 	interval time.Duration // between pings, as the last pong has asked
+	pongAt   time.Time     // when that pong arrived
 	dozing   *time.Timer   // the timer of keep, while it is set too late for a new request
 
 	lastRead readClock
@@ -426,6 +427,9 @@ const (
 	// SuspectAfter is how long a ping or a handshake may go unanswered before the client asks other nodes whether they
 	// now lead this node's groups.
 	SuspectAfter = 500 * time.Millisecond
+	// intervalTTL is how long the ping interval of a pong applies. A connection with occasional traffic never stays
+	// silent for a long interval, so it would otherwise get no further pong and keep that interval forever.
+	intervalTTL = time.Minute
 )
 
 // readClock says when a connection has last read something. It goes by the monotonic clock, so setting the system's
@@ -492,7 +496,9 @@ func (c *Conn) quiet() time.Duration {
 	case 0:
 		return idle
 	case c.calls.subscriptions:
-		return max(AskAfter, min(c.interval, idle))
+		if time.Since(c.pongAt) < intervalTTL {
+			return max(AskAfter, min(c.interval, idle))
+		}
 	}
 	return AskAfter
 }
@@ -514,7 +520,7 @@ func (ping) Answer(c *Conn, t wire.Type, payload []byte, _ error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.interval = time.Duration(m.IntervalMillis()) * time.Millisecond
+	c.interval, c.pongAt = time.Duration(m.IntervalMillis())*time.Millisecond, time.Now()
 }
 
 // pong answers a ping from the node, whose request id it holds.

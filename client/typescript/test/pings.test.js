@@ -23,7 +23,7 @@ function afterPong(t, options) {
     for (; !pinged && millis < 60_000; millis += 500) t.mock.timers.tick(500)
     return millis
   }
-  return { connection, untilPing }
+  return { connection, socket, untilPing }
 }
 
 const interval = (hex) => [{ tag: 1, value: Buffer.from(hex, 'hex') }]
@@ -42,5 +42,15 @@ for (const [name, options, millis] of [
 test("the node's interval does not apply while a request waits for its reply", (t) => {
   const { connection, untilPing } = afterPong(t, interval('00002710'))
   void connection.request('slot_map', {})
+  assert.equal(untilPing(), 2000)
+})
+
+test("the node's interval expires if other traffic prevents pings for a minute", (t) => {
+  const { socket, untilPing } = afterPong(t, interval('00002710'))
+  const payload = encodeMessage('ping', {})
+  for (let millis = 0; millis < 59_500; millis += 500) {
+    t.mock.timers.tick(500)
+    if (millis % 5000 === 4000) socket.emit('data', encodeFrame({ type: MESSAGES.ping[0], request_id: 98, payload }))
+  }
   assert.equal(untilPing(), 2000)
 })

@@ -30,6 +30,8 @@ export const SESSION_WINDOW = 4096
 const TICK = SECOND / 2
 const PING_AFTER = 2 * SECOND
 const PING_IDLE_AFTER = 30 * SECOND
+/** Occasional traffic prevents pings, so without a TTL, no further pong would replace a long interval. */
+const INTERVAL_TTL = 60 * SECOND
 const SUSPECT_AFTER = SECOND
 const GIVE_UP_AFTER = 8 * SECOND
 
@@ -101,6 +103,7 @@ export class Connection {
   #pingedAt?: number
   /** The time between pings that the last pong has asked for. It applies while only subscriptions are open. */
   #interval = 0
+  #intervalAge = 0
 
   /** Connects to a node of the cluster. The caller must check that `node` is the one that it has meant. */
   static async open(meant: string, address: string, protocol: Protocol, how: Dialing): Promise<Connection> {
@@ -242,6 +245,7 @@ export class Connection {
       case 'pong': {
         const interval = option(m.fields.options, OPTION.pong.interval)
         this.#interval = interval?.length === 4 ? interval.readUInt32BE() : 0
+        this.#intervalAge = 0
         return
       }
       case 'goaway':
@@ -268,6 +272,8 @@ export class Connection {
   #tick(): void {
     if (this.#leaving && !this.#open.size) return this.end(unreachable(`node ${this.node} accepts no more requests`))
     this.#silent += TICK
+    this.#intervalAge += TICK
+    if (this.#intervalAge >= INTERVAL_TTL) this.#interval = 0
     if (this.hello && this.#pingedAt === undefined) {
       const idle = Math.min(PING_IDLE_AFTER, this.hello.limits.idle_millis / 2 || Infinity)
       const waiting = this.#requests ? PING_AFTER : Math.max(PING_AFTER, Math.min(this.#interval, idle))
