@@ -49,7 +49,11 @@ func rowOf(t *testing.T, v *Versus, peer, workload string) VersusRow {
 }
 
 func ratioOf(r VersusRow) string {
-	return fmt.Sprintf("%.1f x (%.1f to %.1f)", r.RatioMedian, r.RatioMin, r.RatioMax)
+	digits := 1
+	if r.RatioMin < 0.1 {
+		digits = 2
+	}
+	return fmt.Sprintf("%.1f x (%.*f to %.1f)", r.RatioMedian, digits, r.RatioMin, r.RatioMax)
 }
 
 // readmeFigures returns the ratios for the best-known peers.

@@ -26,7 +26,7 @@ func handlePing(r *request, _ *wire.Ping) (wire.Message, error) {
 
 // pingIntervalMillis returns how long an idle subscriber should wait before its next ping, or 0 for the usual time.
 //
-// A node asks for at most 500 pings per second and CPU. If it hangs, its subscribers notice at that rate, which is
+// A node aims at 500 pings per second and CPU. If it hangs, its subscribers notice at that rate, which is
 // about as fast as the next leader can accept them. The random part separates clients that once pinged together.
 func pingIntervalMillis(connections, cpus int) uint32 {
 	const pingsPerCPU, usualMillis, mostMillis = 500, 2000, 20_000
