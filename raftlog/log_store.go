@@ -240,6 +240,14 @@ func (s *logStore) lastIndex() uint64 {
 	return 0
 }
 
+// commitIndex returns the last index that Raft counts as committed, 0 before Raft has started.
+func (s *logStore) commitIndex() uint64 {
+	if r := s.raft.Load(); r != nil {
+		return r.CommitIndex()
+	}
+	return 0
+}
+
 // behind returns the AppendEntries that comes after sent, with entries up to last. It returns false if there are no
 // more entries, or if this node may have stopped leading: the log may then hold another leader's entries.
 func (s *logStore) behind(sent *raft.AppendEntriesRequest, last uint64) (raft.AppendEntriesRequest, bool) {

@@ -19,6 +19,7 @@ type flow struct {
 	room     room // taken by requests without an answer
 	sent     chan *inFlight
 	answered chan raft.AppendFuture
+	pacer    *pacer
 
 	told     told // by the last request
 	repeated int  // how many requests in a row were not sent
@@ -50,7 +51,7 @@ func (f *inFlight) Response() *raft.AppendEntriesResponse { return f.resp }
 
 func newFlow(t *transport, id raft.ServerID, target raft.ServerAddress) *flow {
 	f := &flow{
-		transport: t, id: id, target: target,
+		transport: t, id: id, target: target, pacer: newPacer(),
 		room: make(room, roomForAppends), sent: make(chan *inFlight, roomForAppends),
 		answered: make(chan raft.AppendFuture), over: make(chan struct{}), left: make(chan struct{}),
 	}
@@ -60,7 +61,8 @@ func newFlow(t *transport, id raft.ServerID, target raft.ServerAddress) *flow {
 
 // AppendEntries sends the entries of args and all that follow them in the log. Raft calls it once for everything that
 // has come since its last call, though args holds only what one request may carry. AppendEntries waits while too much
-// is under way. When it returns, args holds the entries that were sent last, and Raft goes on after those.
+// is under way, and for the pacer. When it returns, args holds the entries that were sent last, and Raft goes on after
+// those.
 func (f *flow) AppendEntries(args *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if f.repeats(args) {
@@ -70,10 +72,13 @@ func (f *flow) AppendEntries(args *raft.AppendEntriesRequest,
 	f.repeated = 0
 	last := f.transport.logs.lastIndex()
 	a, err := f.send(*args, resp)
-	for err == nil {
+	for sentBytes := 0; err == nil; {
+		sentBytes += bytesOf(a.req.Entries)
 		more, ok := f.transport.logs.behind(&a.req, last)
 		if !ok {
-			args.Entries = a.req.Entries
+			if args.Entries = a.req.Entries; len(args.Entries) > 0 {
+				f.pacer.pause(sentBytes, f.over)
+			}
 			return a, nil
 		}
 		a, err = f.send(more, new(raft.AppendEntriesResponse))
@@ -117,6 +122,9 @@ func (f *flow) take() {
 			// believe that the follower lives.
 			f.end()
 			return
+		}
+		if n := len(a.req.Entries); n > 0 { // before Raft counts this answer
+			f.pacer.answered(a.req.Entries[n-1].Index <= f.transport.logs.commitIndex())
 		}
 		select {
 		case f.answered <- a:

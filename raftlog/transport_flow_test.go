@@ -156,6 +156,7 @@ func TestFollowerTakesEntriesWhileItWrites(t *testing.T) {
 		slow := c.nodes[rest[0]]
 		c.net.cut(rest[1], testNodes...)
 		defer c.net.heal()
+		c.propose(0, "the follower is no longer spare")
 		release := slow.logs[0].stall()
 		defer release()
 		var under []*Proposal

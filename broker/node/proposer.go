@@ -25,7 +25,7 @@ const (
 	entriesUnderWay = 4
 	entryGoesAt     = 128 << 10
 	// gatherTime is how long after an entry has left the next one may still wait for more commands.
-	gatherTime = 2500 * time.Microsecond
+	gatherTime = 2 * time.Millisecond
 	// admitTime is how long a command waits for room before it is refused. Meanwhile the node reads nothing more from
 	// the connection that the command came from, and so slows its client down.
 	admitTime = 2 * time.Second
