@@ -121,6 +121,7 @@ func (l *load) measureConnections(ctx context.Context, all *services) (*Connecti
 	if err != nil {
 		return nil, err
 	}
+	runtime.GC() // the postponed collection would otherwise count as part of the failover
 	l.o.Progress("killing %s", leader)
 	all.counting.Store(true)
 	killed, err := takeSample(&l.o)
