@@ -127,7 +127,7 @@ func (g *Group) canvass(leader string, v vote) bool {
 }
 
 // succession returns the voters in the order in which they stand if their logs are equal. Odd groups reverse
-// it, so that the groups of a dead node do not all go to the same other node.
+// it, so that the groups of a dead node do not all go to the same other node. Under load, logs are rarely equal.
 func (g *Group) succession() []raft.Server {
 	voters := slices.DeleteFunc(slices.Clone(g.raft.GetConfiguration().Configuration().Servers),
 		func(s raft.Server) bool { return s.Suffrage != raft.Voter })

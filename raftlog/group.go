@@ -165,6 +165,9 @@ func (g *Group) TransferLeadership(node string) error {
 		}
 		transfer = func() raft.Future { return g.raft.LeadershipTransferToServer(successor.ID, successor.Address) }
 	}
+	g.transport.transfers.Add(1)
+	defer g.transport.transfers.Add(-1)
+	g.logs.growth.wake() // for the pacers
 	defer g.pipeline.hold(g.host.o.Timeout)()
 	answer := make(chan error, 1)
 	go func() { answer <- transfer().Error() }()

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -35,6 +36,8 @@ type transport struct {
 	stop  <-chan struct{} // closed when the group stops
 	// leader returns the current term and its leader, "" if unknown, as far as this node knows.
 	leader func() (term uint64, node string)
+	// transfers counts the transfers of leadership under way. Meanwhile, no pacer holds entries back.
+	transfers atomic.Int32
 }
 
 // timeoutNow is Raft's TimeoutNow with the term of the leader that sent it.

@@ -19,7 +19,7 @@ type flow struct {
 	room     room // taken by requests without an answer
 	sent     chan *inFlight
 	answered chan raft.AppendFuture
-	pacer    *pacer
+	pacer    pacer
 
 	told     told // by the last request
 	repeated int  // how many requests in a row were not sent
@@ -51,7 +51,7 @@ func (f *inFlight) Response() *raft.AppendEntriesResponse { return f.resp }
 
 func newFlow(t *transport, id raft.ServerID, target raft.ServerAddress) *flow {
 	f := &flow{
-		transport: t, id: id, target: target, pacer: newPacer(),
+		transport: t, id: id, target: target, pacer: pacer{transport: t},
 		room: make(room, roomForAppends), sent: make(chan *inFlight, roomForAppends),
 		answered: make(chan raft.AppendFuture), over: make(chan struct{}), left: make(chan struct{}),
 	}
@@ -77,7 +77,7 @@ func (f *flow) AppendEntries(args *raft.AppendEntriesRequest,
 		more, ok := f.transport.logs.behind(&a.req, last)
 		if !ok {
 			if args.Entries = a.req.Entries; len(args.Entries) > 0 {
-				f.pacer.pause(sentBytes, f.over)
+				f.pacer.pause(args.Entries[len(args.Entries)-1].Index, sentBytes)
 			}
 			return a, nil
 		}
@@ -123,8 +123,8 @@ func (f *flow) take() {
 			f.end()
 			return
 		}
-		if n := len(a.req.Entries); n > 0 { // before Raft counts this answer
-			f.pacer.answered(a.req.Entries[n-1].Index <= f.transport.logs.commitIndex())
+		if n := len(a.req.Entries); n > 0 {
+			f.pacer.answered(a.req.Entries[n-1].Index)
 		}
 		select {
 		case f.answered <- a:

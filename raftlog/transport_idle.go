@@ -43,8 +43,13 @@ func (f *flow) doze() {
 	if f.repeated++; f.repeated < dozeAfter || f.told.commit < f.told.last {
 		return
 	}
+	last, grown := f.transport.logs.growth.next()
+	if last != f.told.last {
+		f.repeated = 0
+		return
+	}
 	select {
-	case <-f.transport.logs.growth.beyond(f.told.last):
+	case <-grown:
 		f.repeated = 0
 	case <-f.told.conn.dead:
 	case <-f.transport.stop:
@@ -61,24 +66,27 @@ type growth struct {
 
 func (g *growth) note(last uint64) {
 	g.mu.Lock()
+	g.last = last
+	g.mu.Unlock()
+	g.wake()
+}
+
+// wake ends all waits.
+func (g *growth) wake() {
+	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.last = last; g.grown != nil {
+	if g.grown != nil {
 		close(g.grown)
 		g.grown = nil
 	}
 }
 
-// beyond returns a channel that is closed when the log no longer ends at index.
-func (g *growth) beyond(index uint64) <-chan struct{} {
+// next returns the end of the log, and a channel that is closed at the latest when that changes.
+func (g *growth) next() (last uint64, grown <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.last != index {
-		now := make(chan struct{})
-		close(now)
-		return now
-	}
 	if g.grown == nil {
 		g.grown = make(chan struct{})
 	}
-	return g.grown
+	return g.last, g.grown
 }

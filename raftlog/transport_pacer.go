@@ -6,59 +6,73 @@ import (
 )
 
 const (
-	// spareInterval is how far apart a spare follower gets the entries of a steady stream. It is also the longest that
-	// a commit waits for that follower to be asked, if another one stalls.
+	// spareInterval is how far apart a spare follower gets the entries of a steady stream.
 	spareInterval = 10 * time.Millisecond
-	// After heavyBytes have left at once, entries are not held back for heavyTime. Such batches gain nothing by
-	// growing, and a follower that is catching up must not be slowed.
+	// overdueAfter is how long an entry may stay uncommitted before spare followers get it too. A group whose commits
+	// always take longer does not batch.
+	overdueAfter = 2 * time.Millisecond
+	// When heavyBytes have left at once, batching stops for heavyTime. Such requests gain nothing by growing, and a
+	// follower that is catching up must not be slowed.
 	heavyBytes = 128 << 10
 	heavyTime  = time.Second
 )
 
 // pacer batches the entries for a spare follower, which is one whose last answer came after the entries were committed.
-// A request costs a follower a write, an fsync and several wake-ups, whatever its size, and no client waits for a spare
-// follower.
+// A request costs a follower a write, an fsync and several wake-ups, whatever its size.
 //
-// The followers that committed the newest entry answered before that commit, so they are not spare. The leader thus
-// always has a majority that gets entries at once. If one of them stalls, a spare follower's next answer comes first,
-// and the two change roles. A pacer only delays requests, as a network may, so Raft's guarantees do not depend on it.
+// The followers that committed the newest entry answered before that commit, so they are not spare and get the next
+// entry at once. If one of them stalls or fails, that entry becomes overdue, a spare follower answers first, and the
+// two change roles. A pacer only delays requests, as a network may, so Raft's guarantees do not depend on it.
 type pacer struct {
-	spare  atomic.Bool
-	needed chan struct{} // gets a token when the follower stops being spare
+	transport *transport
+	spare     atomic.Bool
 
 	// These belong to the goroutine that sends.
 	resumed time.Time // when pause last returned
 	heavy   time.Time // when heavyBytes last left at once
 }
 
-func newPacer() *pacer { return &pacer{needed: make(chan struct{}, 1)} }
+// answered notes that the follower has the entries up to last. Call it before Raft counts that answer.
+func (p *pacer) answered(last uint64) { p.spare.Store(p.committed(last)) }
 
-// answered notes whether the entries that the follower has just acknowledged were committed without it.
-func (p *pacer) answered(committed bool) {
-	if p.spare.Swap(committed) && !committed {
-		select {
-		case p.needed <- struct{}{}:
-		default:
-		}
-	}
-}
+func (p *pacer) committed(index uint64) bool { return index <= p.transport.logs.commitIndex() }
 
-// pause is called when entries have been sent, and waits until the next ones may follow, or stop is closed.
-func (p *pacer) pause(sentBytes int, stop <-chan struct{}) {
+// pause is called when the entries up to last have been sent, and returns when the next ones may follow.
+func (p *pacer) pause(last uint64, sentBytes int) {
 	now := time.Now()
 	if sentBytes >= heavyBytes {
 		p.heavy = now
 	}
-	select {
-	case <-p.needed: // it is older than the state that is read next
-	default:
-	}
 	if p.spare.Load() && now.Sub(p.resumed) < spareInterval && now.Sub(p.heavy) >= heavyTime {
-		select {
-		case <-time.After(spareInterval):
-		case <-p.needed:
-		case <-stop:
-		}
+		p.wait(last)
 	}
 	p.resumed = time.Now()
+}
+
+// wait returns after spareInterval, or when the follower is needed. It times one entry after the other, beginning with
+// watched. If entries overlap, it can therefore take twice overdueAfter to notice a stall.
+func (p *pacer) wait(watched uint64) {
+	over, overdue := time.NewTimer(spareInterval), time.NewTimer(overdueAfter)
+	defer over.Stop()
+	defer overdue.Stop()
+	for {
+		last, grown := p.transport.logs.growth.next()
+		if !p.spare.Load() || p.transport.transfers.Load() > 0 {
+			return
+		}
+		if last > watched && p.committed(watched) {
+			watched = last
+			overdue.Reset(overdueAfter)
+		}
+		select {
+		case <-grown:
+		case <-overdue.C:
+			if !p.committed(watched) {
+				p.spare.Store(false)
+				return
+			}
+		case <-over.C:
+			return
+		}
+	}
 }

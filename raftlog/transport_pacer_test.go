@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ const fastDisk, slowDisk = 700 * time.Microsecond, 3 * time.Millisecond
 // timedLog is a log whose appends take time.
 type timedLog struct {
 	Log
+	node    string
 	delay   atomic.Int64
 	appends atomic.Int64
 	newest  atomic.Uint64 // the last index that it was given
@@ -66,7 +68,7 @@ func newUnevenGroup(t *testing.T, more []string) *unevenGroup {
 	}
 	logs := map[string]*timedLog{}
 	g.tune = func(o *Options) {
-		l := &timedLog{Log: o.Log(0)}
+		l := &timedLog{Log: o.Log(0), node: o.Node}
 		logs[o.Node], o.Log = l, func(uint16) Log { return l }
 	}
 	g.start(g.names...)
@@ -101,6 +103,15 @@ func (g *unevenGroup) stream(entries, sizeBytes int) (longest time.Duration, lag
 	return longest, lag
 }
 
+// holdBack commits entries until a slow follower lacks some.
+func (g *unevenGroup) holdBack() {
+	for tries, lag := 0, uint64(0); lag < 2; tries++ {
+		if _, lag = g.stream(1, 100); tries == 100 {
+			g.t.Fatal("no entry was held back")
+		}
+	}
+}
+
 func TestSpareFollowerGetsBatches(t *testing.T) {
 	withUnevenGroups(t, func(t *testing.T, g *unevenGroup) {
 		before := g.slow[0].appends.Load()
@@ -111,7 +122,7 @@ func TestSpareFollowerGetsBatches(t *testing.T) {
 		if n := g.slow[0].appends.Load() - before; n > 100 {
 			t.Errorf("a spare follower got 500 entries in %d appends", n)
 		}
-		if most := uint64(spareInterval/fastDisk) + 1; lag > most {
+		if most := uint64(10*time.Millisecond/fastDisk) + 1; lag > most {
 			t.Errorf("a spare follower lacked %d entries, want at most %d", lag, most)
 		}
 	})
@@ -119,17 +130,49 @@ func TestSpareFollowerGetsBatches(t *testing.T) {
 
 func TestSpareFollowerReplacesAStalledOne(t *testing.T) {
 	withUnevenGroups(t, func(t *testing.T, g *unevenGroup) {
-		g.fast[0].delay.Store(int64(200 * time.Millisecond))
-		if first, _ := g.stream(1, 100); first > spareInterval+slowDisk {
-			t.Errorf("the first commit took %v", first)
+		for phase := range 15 {
+			g.fast[0].delay.Store(int64(50 * time.Millisecond))
+			if first, _ := g.stream(1, 100); first > 2*time.Millisecond+slowDisk {
+				t.Errorf("the first commit took %v", first)
+			}
+			if longest, _ := g.stream(5, 100); longest != slowDisk {
+				t.Errorf("a later commit took %v, want %v", longest, slowDisk)
+			}
+			g.fast[0].delay.Store(int64(fastDisk))
+			g.stream(30, 100)
+			if longest, lag := g.stream(20+phase, 100); longest != fastDisk || lag == 0 {
+				t.Errorf("after the recovery, a commit took %v, and %d entries were held back", longest, lag)
+			}
 		}
-		if longest, _ := g.stream(100, 100); longest != slowDisk {
-			t.Errorf("a later commit took %v, want %v", longest, slowDisk)
+	})
+}
+
+func TestSpareFollowerStepsInWhileEntriesOverlap(t *testing.T) {
+	withUnevenGroups(t, func(t *testing.T, g *unevenGroup) {
+		var all sync.WaitGroup
+		for i := range 1000 {
+			g.fast[0].delay.Store(int64(fastDisk))
+			if i%100 == 2*(i/100) { // each time at another point of the pause
+				g.fast[0].delay.Store(int64(time.Duration(15+i/100) * time.Millisecond))
+			}
+			all.Go(func() {
+				if took, _ := g.stream(1, 100); took > 4*time.Millisecond+slowDisk {
+					t.Errorf("commit %d took %v", i, took)
+				}
+			})
+			time.Sleep(500 * time.Microsecond)
 		}
-		g.fast[0].delay.Store(int64(fastDisk))
-		g.stream(200, 100)
-		if longest, _ := g.stream(100, 100); longest != fastDisk {
-			t.Errorf("after the fast follower had recovered, a commit took %v, want %v", longest, fastDisk)
+		all.Wait()
+	})
+}
+
+func TestTransferToASpareFollower(t *testing.T) {
+	withUnevenGroups(t, func(t *testing.T, g *unevenGroup) {
+		g.holdBack()
+		begun := time.Now()
+		must(t, g.lead.groups[0].TransferLeadership(g.slow[0].node))
+		if took := time.Since(begun); took > slowDisk {
+			t.Errorf("the transfer took %v", took)
 		}
 	})
 }
@@ -163,11 +206,7 @@ func TestOccasionalEntriesAreNotHeldBack(t *testing.T) {
 
 func TestLeaderIsLostWhileEntriesAreHeldBack(t *testing.T) {
 	withUnevenGroups(t, func(t *testing.T, g *unevenGroup) {
-		for tries, lag := 0, uint64(0); lag < 2; tries++ {
-			if _, lag = g.stream(1, 100); tries == 100 {
-				t.Fatal("no entry was held back")
-			}
-		}
+		g.holdBack()
 		want, lost := len(g.lead.machines[0].texts()), time.Now()
 		g.net.cut(g.lead.name, g.names...)
 		defer g.net.heal()
