@@ -77,12 +77,27 @@ func OnlyCommands(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q for %q%s", args[0], cmd.CommandPath(), fail.DidYouMean(near))
 }
 
+// acceptedValues describes the values of pflag's types, whose own errors are those of Go's parsers.
+var acceptedValues = map[string]string{
+	"bool":     "true or false",
+	"duration": "a number with the unit ms, s, m or h, such as 30s or 12h",
+	"float":    "a number such as 10 or 0.5",
+	"int":      "a whole number without a unit",
+	"intSlice": "whole numbers with commas between them",
+	"uint":     "a whole number that is not negative",
+}
+
 // SuggestFlag adds suggestions to the error for an unknown flag. If the flag follows a mistyped command, it reports the
-// command instead. For an invalid duration, it gives examples.
+// command instead. For an invalid value, it says what the flag accepts.
 func SuggestFlag(cmd *cobra.Command, err error) error {
-	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && bad.GetFlag().Value.Type() == "duration" {
-		return fmt.Errorf("--%s %q: use a number with the unit ms, s, m or h, such as 30s or 12h",
-			bad.GetFlag().Name, bad.GetValue())
+	if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
+		name, value := bad.GetFlag().Name, bad.GetValue()
+		if errors.Is(err, strconv.ErrRange) {
+			return fmt.Errorf("--%s %q: the number is out of range", name, value)
+		}
+		if accepted, ok := acceptedValues[strings.TrimRight(bad.GetFlag().Value.Type(), "0123456789")]; ok {
+			return fmt.Errorf("--%s %q: use %s", name, value, accepted)
+		}
 	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {

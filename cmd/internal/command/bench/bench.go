@@ -216,6 +216,9 @@ func (b *benchRun) check() (err error) {
 	if b.groups < 1 { // package local takes 0 for the default
 		return cli.FewGroups(b.groups)
 	}
+	if b.workload.Mailboxes > 0 && b.o.Mailboxes == 0 { // for other workloads, 0 stands for the number of senders
+		return fail.Usage("mailboxes must be above zero")
+	}
 	if b.journal != "" {
 		if b.journalBytes, err = parse.Size(b.journal); err != nil {
 			return fail.Usage("--journal: %v", err)

@@ -35,8 +35,8 @@ const (
 )
 
 func newScale(a *cli.App) *cobra.Command {
-	b := &benchRun{App: a, workload: bench.Workload{Name: "scale", Own: true, Rate: 1000}}
-	b.o.Rate, b.o.Mailboxes = b.workload.Rate, 1200
+	b := &benchRun{App: a, workload: bench.Workload{Name: "scale", Own: true, Rate: 1000, Mailboxes: 1200}}
+	b.o.Rate, b.o.Mailboxes = b.workload.Rate, b.workload.Mailboxes
 	var sizes []int
 	var only string
 	unused := []string{"nodes", "journal", "profile"}
