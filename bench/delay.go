@@ -35,7 +35,7 @@ type helper struct {
 // Define adds a flag for each delay.
 func (d *Delays) Define(f Flags) {
 	f.DurationVar(&d.RoundTrip, "round-trip", 0, "delay to add to each round trip between two nodes, up to 200ms")
-	f.DurationVar(&d.Fsync, "fsync-delay", 0, "delay to add to each fsync on Linux, up to 200ms")
+	f.DurationVar(&d.Fsync, "fsync-delay", 0, "delay to add to each fsync on Linux, also in the setup, up to 200ms")
 }
 
 // maxDelay catches a wrong unit. An fsync delay near it already makes the setup take more than a minute.

@@ -15,6 +15,9 @@ func (d Bench) render(p *page) {
 	s, m := d.Settings, d.Machine
 	load := fmt.Sprintf("%d B bodies, %d senders with %d in flight each, %s mailboxes, %s ids", s.Size, s.Senders,
 		s.InFlight, count(s.Mailboxes), s.IDs)
+	if d.Connections != nil {
+		load = fmt.Sprintf("%d B bodies, %s services", s.Size, count(s.Mailboxes))
+	}
 	if s.Rate > 0 {
 		load += fmt.Sprintf(", %s a second", count(s.Rate))
 	}

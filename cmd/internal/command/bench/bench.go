@@ -36,8 +36,16 @@ it. The identity then needs these permissions:
 No protection is disabled. Messages are sealed, and are acknowledged when a majority of
 the nodes have stored them on disk, encrypted. If there are fewer CPUs than processes and
 the processes divide evenly among the CPUs, each process is pinned to one CPU, and the
-result shows which. The result also shows the speed of the machine itself. Its network
-bytes per message (WIRE B/MSG) include all other traffic on the loopback interface.`
+result shows which. The result also shows the speed of the machine itself.
+
+Besides the rate and the latencies in milliseconds, a run has these columns:
+
+  CPU S/M      CPU seconds per million messages, which equals microseconds per message
+  WIRE B/MSG   bytes per message on the loopback interface, including all other traffic
+  DISK B/B     bytes that all nodes together write per byte of message bodies
+  RSS          resident memory of the largest node
+  ALLOCS       the client's heap allocations per message
+  OTHERS' CPU  share of the machine's CPU time that other processes used`
 	ownHelp = "This benchmark always starts its own nodes.\n\n"
 	// MoreHelp is the last paragraph of the help of every benchmark.
 	MoreHelp = `See "sealmq bench --help" for how benchmarks are run.`
@@ -197,7 +205,7 @@ func (b *benchRun) prepared(
 	}
 	d, err := do(ctx, disk, limits)
 	if err != nil {
-		return err
+		return cmp.Or(ctx.Err(), err)
 	}
 	if b.outFile != "" {
 		if err := appendResult(b.outFile, d); err != nil {
