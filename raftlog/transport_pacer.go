@@ -8,8 +8,8 @@ import (
 const (
 	// spareInterval is how far apart a spare follower gets the entries of a steady stream.
 	spareInterval = 10 * time.Millisecond
-	// overdueAfter is how long an entry may stay uncommitted before spare followers get it too. A group whose commits
-	// always take longer does not batch.
+	// overdueAfter is how long an entry may stay uncommitted before spare followers get it too. If commits always
+	// take longer, every pause ends after about this time.
 	overdueAfter = 2 * time.Millisecond
 	// When heavyBytes have left at once, batching stops for heavyTime. Such requests gain nothing by growing, and a
 	// follower that is catching up must not be slowed.
