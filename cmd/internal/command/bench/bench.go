@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -205,7 +206,7 @@ func (b *benchRun) prepared(
 	}
 	d, err := do(ctx, disk, limits)
 	if err != nil {
-		return cmp.Or(ctx.Err(), err)
+		return cmp.Or(ctx.Err(), nameFlag(err))
 	}
 	if b.outFile != "" {
 		if err := appendResult(b.outFile, d); err != nil {
@@ -213,6 +214,19 @@ func (b *benchRun) prepared(
 		}
 	}
 	return b.Out.Document(d)
+}
+
+// nameFlag says which flag to change if the cluster has rejected the value of one.
+func nameFlag(err error) error {
+	var option *broker.ConfigError
+	var rejected *client.Error
+	switch {
+	case errors.As(err, &option) && option.Option == "journal.max":
+		return fail.Advise(err, "use a larger --journal, such as 1GiB")
+	case errors.As(err, &rejected) && rejected.Code == client.CodeTooLarge:
+		return fail.Advise(err, "use a smaller --size")
+	}
+	return err
 }
 
 // check reads and checks the settings before anything is started.
@@ -240,7 +254,9 @@ func (b *benchRun) check() (err error) {
 	if b.delays.RoundTrip > 0 && b.nodes == 1 {
 		return fail.Usage("--round-trip delays the traffic between nodes, so it needs more than one")
 	}
-	if _, err := os.Stat(filepath.Dir(b.outFile)); err != nil {
+	if _, err := os.Stat(filepath.Dir(b.outFile)); errors.Is(err, fs.ErrNotExist) {
+		return fail.Usage("--out %s: the directory %s does not exist", b.outFile, filepath.Dir(b.outFile))
+	} else if err != nil {
 		return fail.Usage("--out %s: %s", b.outFile, fail.FileReason(err))
 	}
 	if b.profiles != "" {
