@@ -224,6 +224,7 @@ func (s *stretch) row(o *Options) Run {
 			r.SidecarCPUPerMillion = sidecars.Seconds() / n * 1e6
 			r.CPUPerMillion = r.ClientCPUPerMillion + r.SidecarCPUPerMillion + r.NodesCPUPerMillion
 			r.OthersCPUShare = othersShare(s.after.busy-s.before.busy-client-sidecars-nodes, wall)
+			r.NodesAllocatedBytesPerMessage = float64(s.after.usage.AllocatedBytes-s.before.usage.AllocatedBytes) / n
 			written := s.after.usage.WrittenBytes - s.before.usage.WrittenBytes
 			r.DiskBytesPerPayloadByte = float64(written) / (n * float64(o.Size))
 			r.WireBytesPerMessage = float64(s.after.wire-s.before.wire) / n

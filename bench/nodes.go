@@ -12,6 +12,8 @@ import (
 type Nodes struct {
 	Cluster   *local.Cluster
 	Placement Placement // the CPU of each node and of the client; nil if they are not pinned
+	// Sockets are where the nodes report their allocations: see [Profiler.Serve]. Without them, Usage has none.
+	Sockets []string
 	// AddOperator adds an operator to a restored cluster, with a context that uses it.
 	AddOperator func(*local.Cluster) error
 
@@ -41,6 +43,9 @@ func (n *Nodes) Usage() (Usage, error) {
 		pids = append(pids, pid)
 	}
 	u, err := UsageOf(pids, n.dirs())
+	if err == nil {
+		u.AllocatedBytes, err = Allocated(n.Sockets)
+	}
 	u.CPU += n.spent.CPU
 	u.WrittenBytes += n.spent.WrittenBytes
 	return u, err

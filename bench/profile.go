@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"runtime/pprof"
 	"runtime/trace"
+	"strconv"
 	"time"
 )
 
@@ -83,7 +84,8 @@ func (p *Profiler) Stop() error {
 	return err
 }
 
-// Serve lets another process start and stop the profiles over a Unix socket, until this process exits.
+// Serve lets another process start and stop the profiles over a Unix socket, and ask for [Allocated], until this
+// process exits.
 func (p *Profiler) Serve(socket string) error {
 	if info, err := os.Lstat(socket); err == nil && info.Mode()&os.ModeSocket != 0 {
 		os.Remove(socket) // left by the process before this one
@@ -92,6 +94,12 @@ func (p *Profiler) Serve(socket string) error {
 	if err != nil {
 		return err
 	}
+	server := &http.Server{Handler: p.handler(), ReadHeaderTimeout: time.Second}
+	go server.Serve(l)
+	return nil
+}
+
+func (p *Profiler) handler() http.Handler {
 	mux := http.NewServeMux()
 	for path, do := range map[string]func() error{"POST /start": p.Start, "POST /stop": p.Stop} {
 		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
@@ -100,9 +108,12 @@ func (p *Profiler) Serve(socket string) error {
 			}
 		})
 	}
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
-	go server.Serve(l)
-	return nil
+	mux.HandleFunc("POST /allocated", func(w http.ResponseWriter, _ *http.Request) {
+		var mem runtime.MemStats
+		runtime.ReadMemStats(&mem)
+		fmt.Fprint(w, mem.TotalAlloc)
+	})
+	return mux
 }
 
 // Profile returns a function for [Options.Measuring]. It starts the profiles of this process and of those that serve at
@@ -111,14 +122,15 @@ func Profile(dir string, sockets []string) func() (stop func() error, err error)
 	own := &Profiler{Dir: dir, Name: clientName}
 	return func() (func() error, error) {
 		for _, s := range sockets {
-			if err := tell(s, "start"); err != nil {
+			if _, err := ask(s, "start"); err != nil {
 				return nil, err
 			}
 		}
 		stop := func() error {
 			err := own.Stop()
 			for _, s := range sockets {
-				err = errors.Join(err, tell(s, "stop"))
+				_, stopped := ask(s, "stop")
+				err = errors.Join(err, stopped)
 			}
 			return err
 		}
@@ -126,8 +138,25 @@ func Profile(dir string, sockets []string) func() (stop func() error, err error)
 	}
 }
 
-// tell has the profiler behind a socket start or stop.
-func tell(socket, what string) error {
+// Allocated returns how many bytes the processes that serve at the sockets have allocated on their heaps since they
+// started, including the bytes that are free again.
+func Allocated(sockets []string) (sum int64, err error) {
+	for _, s := range sockets {
+		answer, err := ask(s, "allocated")
+		if err != nil {
+			return 0, err
+		}
+		n, err := strconv.ParseInt(answer, 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("profiling: %w", err)
+		}
+		sum += n
+	}
+	return sum, nil
+}
+
+// ask sends a request to the profiler behind a socket, and returns its answer.
+func ask(socket, what string) (string, error) {
 	transport := &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
@@ -136,12 +165,15 @@ func tell(socket, what string) error {
 	c := http.Client{Transport: transport, Timeout: time.Minute}
 	r, err := c.Post("http://profiler/"+what, "", nil)
 	if err != nil {
-		return fmt.Errorf("profiling: %w", err)
+		return "", fmt.Errorf("profiling: %w", err)
 	}
 	defer r.Body.Close()
-	if r.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(r.Body, 1<<10))
-		return fmt.Errorf("profiling: %s", text)
+	text, err := io.ReadAll(io.LimitReader(r.Body, 1<<10))
+	if err != nil {
+		return "", fmt.Errorf("profiling: %w", err)
 	}
-	return nil
+	if r.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("profiling: %s", text)
+	}
+	return string(text), nil
 }

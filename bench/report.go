@@ -95,6 +95,8 @@ type Run struct {
 	SidecarCPUPerMillion float64 `json:"sidecar_cpu_s_per_million,omitempty"`
 	RSSBytes             int64   `json:"rss_bytes,omitempty"` // of the largest node at the end of the run
 	AllocsPerMessage     float64 `json:"allocs_per_message"`  // of the client
+	// NodesAllocatedBytesPerMessage is the heap memory that all nodes together allocated, if they report it.
+	NodesAllocatedBytesPerMessage float64 `json:"nodes_allocated_bytes_per_message,omitempty"`
 	// OthersCPUShare is the fraction of the machine's CPU time that processes outside the benchmark used.
 	OthersCPUShare float64 `json:"others_cpu_share,omitempty"`
 

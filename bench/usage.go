@@ -14,6 +14,8 @@ type Usage struct {
 	DiskBytes int64         // disk space of all its files
 	// WrittenBytes counts what its processes have written to disks.
 	WrittenBytes int64
+	// AllocatedBytes counts what its processes have allocated on their heaps. It is 0 unless they report it.
+	AllocatedBytes int64
 	// SidecarCPU is the CPU time of its sidecars, which count in no other field.
 	SidecarCPU time.Duration
 }

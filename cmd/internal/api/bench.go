@@ -246,9 +246,10 @@ func (d BenchFeatures) render(p *page) {
 			ratio = fmt.Sprintf("%.2f of %s (%.2f to %.2f)", f.Ratio, f.Base, f.RatioMin, f.RatioMax)
 		}
 		rows[i] = []string{f.Feature, count(f.PerSecMedian), measured("%.1f", f.CPUPerMillion),
-			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio, human.Bytes(int64(f.RSSBytes))}
+			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio, human.Bytes(int64(f.RSSBytes)),
+			measured("%.0f", f.AllocatedBytes)}
 	}
-	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS"}, rows)
+	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS", "ALLOC B/MSG"}, rows)
 	p.line("%s", machineLine(&d.Machine))
 }
 
@@ -263,6 +264,8 @@ type FeatureRate struct {
 	Ratio         float64 `json:"ratio,omitempty"`     // the feature's rate, divided by that of Base in the same round
 	RatioMin      float64 `json:"ratio_min,omitempty"`
 	RatioMax      float64 `json:"ratio_max,omitempty"`
+	// AllocatedBytes is the heap memory that all nodes together allocate per message.
+	AllocatedBytes float64 `json:"nodes_allocated_bytes_per_message,omitempty"`
 }
 
 func machineLine(m *bench.Machine) string {

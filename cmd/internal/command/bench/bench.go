@@ -158,6 +158,7 @@ type benchRun struct {
 	journal, backlog       string
 	journalBytes           int64
 	sockets                []string // of the processes to profile besides the client and the nodes
+	allocations            bool     // whether the nodes report what they allocate; none may be stopped then
 }
 
 // benchHeapBytes is how much heap is kept on huge pages: as much as a load on 10,000 mailboxes takes.
@@ -336,14 +337,17 @@ func (b *benchRun) measureOwn(
 		err = errors.Join(err, home.Remove())
 	}()
 	target.Connect = client.FromContext(home.Context)
+	var ofNodes []string
+	for _, n := range home.Nodes {
+		ofNodes = append(ofNodes, profileSocket(sockets, n))
+	}
 	if b.profiles != "" {
-		all := slices.Clone(b.sockets)
-		for _, n := range home.Nodes {
-			all = append(all, profileSocket(sockets, n))
-		}
-		b.o.Measuring = bench.Profile(b.profiles, all)
+		b.o.Measuring = bench.Profile(b.profiles, slices.Concat(b.sockets, ofNodes))
 	}
 	b.o.Nodes = bench.NewNodes(home.Cluster, target.Connect.As(ops.Admin.Name))
+	if b.allocations {
+		b.o.Nodes.Sockets = ofNodes
+	}
 	b.o.Usage, b.o.Nodes.AddOperator = b.o.Nodes.Usage, ops.AddAdmin
 	if _, err := b.o.Usage(); errors.Is(err, errors.ErrUnsupported) {
 		b.o.Usage = nil
@@ -404,7 +408,7 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 		return nil, err
 	}
 	cluster.Binary = binary
-	if changed || b.profiles != "" {
+	if changed || b.profiles != "" || b.allocations {
 		cluster.Arguments = func(n *local.Node) []string { return b.nodeArguments(n, sockets) }
 	}
 	home, err := ops.StartCluster(ctx, cluster, "bench", []ops.Service{
@@ -424,7 +428,10 @@ func (b *benchRun) nodeArguments(n *local.Node, sockets string) []string {
 		arguments = append(arguments, "--layers", b.layer.node)
 	}
 	if b.profiles != "" {
-		arguments = append(arguments, "--profile", b.profiles, "--socket", profileSocket(sockets, n))
+		arguments = append(arguments, "--profile", b.profiles)
+	}
+	if b.profiles != "" || b.allocations {
+		arguments = append(arguments, "--socket", profileSocket(sockets, n))
 	}
 	return slices.Clip(arguments)
 }

@@ -30,12 +30,19 @@ The receivers fail if the messages of an ordering key arrive out of order.
 
 `
 
+const featureColumnsHelp = `Each figure is the median of the rounds. CPU S/M is the CPU time of the client and the nodes
+in seconds per million messages. RATIO compares the rate with that of another workload in the
+same round. RSS is the resident memory of the largest node, and ALLOC B/MSG is the heap
+memory that all nodes together allocate per message, in bytes.
+
+`
+
 func newFeatures(a *cli.App) *cobra.Command {
 	b := &benchRun{App: a, workload: bench.Workload{Name: "features", Own: true, Receives: true}}
 	var only []string
 	c := &cobra.Command{
 		Use: "features", Short: "Measure ordering keys, retention and replay", Args: cobra.NoArgs,
-		Long: featuresHelp + ownHelp + MoreHelp,
+		Long: featuresHelp + featureColumnsHelp + ownHelp + MoreHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			features, err := selectFeatures("features", bench.Features(), only)
 			if err != nil {
@@ -76,7 +83,7 @@ func newGrowth(a *cli.App) *cobra.Command {
 	var only []string
 	c := &cobra.Command{
 		Use: "growth", Short: "Measure workloads at ten times their usual size", Args: cobra.NoArgs,
-		Long: growthHelp + ownHelp + MoreHelp,
+		Long: growthHelp + featureColumnsHelp + ownHelp + MoreHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			features, err := selectFeatures("growth", bench.Growth(), only)
 			if err != nil {
@@ -118,6 +125,7 @@ func selectFeatures(command string, all []bench.Feature, names []string) ([]benc
 }
 
 func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) error {
+	b.allocations = true
 	return b.prepared(ctx, func(ctx context.Context, disk string, limits bench.Limits) (api.Document, error) {
 		rounds := b.o.Runs
 		b.o.Runs = 1
@@ -153,13 +161,14 @@ func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) er
 // newFeatureRate summarizes the rounds of a feature. base has the same rounds of its base, or is nil.
 func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureRate, error) {
 	rate := api.FeatureRate{Feature: f.Name}
-	var rates, cpu, p99, rss, ratios []float64
+	var rates, cpu, p99, rss, allocated, ratios []float64
 	for i, r := range rounds {
 		if r.PerSecMedian == 0 {
 			return rate, errEmptyRun
 		}
 		rates, cpu = append(rates, r.PerSecMedian), append(cpu, r.Runs[0].CPUPerMillion)
 		p99, rss = append(p99, float64(r.Runs[0].LatencyUS.P99)), append(rss, float64(r.Runs[0].RSSBytes))
+		allocated = append(allocated, r.Runs[0].NodesAllocatedBytesPerMessage)
 		if base != nil {
 			rate.Base, ratios = f.Base, append(ratios, r.PerSecMedian/base[i].PerSecMedian)
 		}
@@ -168,6 +177,7 @@ func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureR
 	rate.CPUPerMillion, _, _ = bench.Spread(cpu)
 	rate.LatencyP99US, _, _ = bench.Spread(p99)
 	rate.RSSBytes, _, _ = bench.Spread(rss)
+	rate.AllocatedBytes, _, _ = bench.Spread(allocated)
 	rate.Ratio, rate.RatioMin, rate.RatioMax = bench.Spread(ratios)
 	return rate, nil
 }

@@ -24,9 +24,9 @@ func newNode(a *cli.App) *cobra.Command {
 	var n benchNode
 	c := &cobra.Command{
 		Use: "node --config FILE", Short: "Run a node of a benchmark", Args: cobra.NoArgs, Hidden: true,
-		Long: `Runs a node for "bench --profile" and "bench layers". With --layers, the node creates its
-own data directory, which must not contain data, and deletes it on exit. This prevents
-running such a node on real data.`,
+		Long: `Runs a node for benchmarks that profile it, count its allocations or change its layers. With
+--layers, the node creates its own data directory, which must not contain data, and deletes
+it on exit. This prevents running such a node on real data.`,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			defer func() { err = errors.Join(err, n.forget()) }()
 			return node.Serve(cmd.Context(), a, n.config, n.change)
@@ -35,7 +35,7 @@ running such a node on real data.`,
 	f := c.Flags()
 	f.StringVar(&n.config, "config", "", "configuration `FILE`")
 	f.StringVar(&n.profiler.Dir, "profile", "", "`DIR` for profiles")
-	f.StringVar(&n.socket, "socket", "", "socket `FILE` through which profiling is started")
+	f.StringVar(&n.socket, "socket", "", "socket `FILE` through which profiling is started and allocations are read")
 	f.StringSliceVar(&n.layers, "layers", nil,
 		"`NAMES` of the layers to apply twice or disable: "+strings.Join(nodeLayers, ", "))
 	return c
@@ -59,7 +59,7 @@ type benchNode struct {
 
 // change applies the flags to a node's options.
 func (n *benchNode) change(o *broker.Options) (err error) {
-	if n.profiler.Dir != "" {
+	if n.socket != "" {
 		n.profiler.Name = o.Node
 		if err := n.profiler.Serve(n.socket); err != nil {
 			return err
