@@ -247,9 +247,9 @@ func (d BenchFeatures) render(p *page) {
 		}
 		rows[i] = []string{f.Feature, count(f.PerSecMedian), measured("%.1f", f.CPUPerMillion),
 			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio, human.Bytes(int64(f.RSSBytes)),
-			measured("%.0f", f.AllocatedBytes)}
+			measured("%.0f", f.AllocatedBytes), measured("%.0f %%", 100*f.OthersCPUShare)}
 	}
-	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS", "ALLOC B/MSG"}, rows)
+	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS", "ALLOC B/MSG", "OTHERS' CPU"}, rows)
 	p.line("%s", machineLine(&d.Machine))
 }
 
@@ -266,6 +266,7 @@ type FeatureRate struct {
 	RatioMax      float64 `json:"ratio_max,omitempty"`
 	// AllocatedBytes is the heap memory that all nodes together allocate per message.
 	AllocatedBytes float64 `json:"nodes_allocated_bytes_per_message,omitempty"`
+	OthersCPUShare float64 `json:"others_cpu_share,omitempty"` // see [bench.Run]
 }
 
 func machineLine(m *bench.Machine) string {

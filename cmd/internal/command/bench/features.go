@@ -33,7 +33,8 @@ The receivers fail if the messages of an ordering key arrive out of order.
 const featureColumnsHelp = `Each figure is the median of the rounds. CPU S/M is the CPU time of the client and the nodes
 in seconds per million messages. RATIO compares the rate with that of another workload in the
 same round. RSS is the resident memory of the largest node, and ALLOC B/MSG is the heap
-memory that all nodes together allocate per message, in bytes.
+memory that all nodes together allocate per message, in bytes. OTHERS' CPU is the share of
+the machine that other processes or virtual machines took. If it is high, repeat the benchmark.
 
 `
 
@@ -161,7 +162,7 @@ func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) er
 // newFeatureRate summarizes the rounds of a feature. base has the same rounds of its base, or is nil.
 func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureRate, error) {
 	rate := api.FeatureRate{Feature: f.Name}
-	var rates, cpu, p99, rss, allocated, ratios []float64
+	var rates, cpu, p99, rss, allocated, others, ratios []float64
 	for i, r := range rounds {
 		if r.PerSecMedian == 0 {
 			return rate, errEmptyRun
@@ -169,6 +170,7 @@ func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureR
 		rates, cpu = append(rates, r.PerSecMedian), append(cpu, r.Runs[0].CPUPerMillion)
 		p99, rss = append(p99, float64(r.Runs[0].LatencyUS.P99)), append(rss, float64(r.Runs[0].RSSBytes))
 		allocated = append(allocated, r.Runs[0].NodesAllocatedBytesPerMessage)
+		others = append(others, r.Runs[0].OthersCPUShare)
 		if base != nil {
 			rate.Base, ratios = f.Base, append(ratios, r.PerSecMedian/base[i].PerSecMedian)
 		}
@@ -178,6 +180,7 @@ func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureR
 	rate.LatencyP99US, _, _ = bench.Spread(p99)
 	rate.RSSBytes, _, _ = bench.Spread(rss)
 	rate.AllocatedBytes, _, _ = bench.Spread(allocated)
+	rate.OthersCPUShare, _, _ = bench.Spread(others)
 	rate.Ratio, rate.RatioMin, rate.RatioMax = bench.Spread(ratios)
 	return rate, nil
 }
