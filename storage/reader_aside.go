@@ -1,11 +1,9 @@
 package storage
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -28,7 +26,12 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 		return nil, err
 	}
 	if s.Aside.Dead > 0 {
-		out, err = r.deadAside(number, after, limit)
+		err = r.AsideIn(number, AsideKey{AsideDead, 0, after}, func(a *Aside) error {
+			if out = append(out, deadOf(a.message(), &a.Page.Spans[0])); len(out) == limit {
+				return ErrStop
+			}
+			return nil
+		})
 	}
 	if err != nil || s.Dead == s.Aside.Dead {
 		return out, err
@@ -37,37 +40,6 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	out = append(out, inLine...)
 	slices.SortFunc(out, func(a, b Dead) int { return cmp.Compare(a.Seq, b.Seq) })
 	return out[:min(len(out), limit)], err
-}
-
-// deadAside returns the dead letters that are parked. Their index has the same order as their rows, so one iterator
-// reads them all. [Reader.AsideIn] would search every level of the store for each.
-func (r Reader) deadAside(number, after uint64, limit int) (out []Dead, err error) {
-	lower, upper := r.key(nil, tableAside).u64(number), r.key(nil, tableAside).u64(number).u64(math.MaxUint64)
-	rows, err := r.state.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-	if err != nil {
-		return nil, err
-	}
-	from, before := AsideKey{AsideDead, 0, after + 1}, AsideKey{Order: AsideDead + 1}
-	err = r.AsideKeys(number, from, before, func(k AsideKey) error {
-		var buf [maxKey]byte
-		want := r.key(buf[:], tableAside).u64(number).u64(k.Seq)
-		if !rows.SeekGE(want) || !bytes.Equal(rows.Key(), want) {
-			return cmp.Or(rows.Error(), damaged("index of parked messages", ErrNotFound))
-		}
-		a := Aside{Seq: k.Seq}
-		row, err := rows.ValueAndErr()
-		if err == nil {
-			err = a.decode(row)
-		}
-		if err != nil {
-			return err
-		}
-		if out = append(out, deadOf(a.message(), &a.Page.Spans[0])); len(out) == limit {
-			return ErrStop
-		}
-		return nil
-	})
-	return out, closeAfter(rows, err)
 }
 
 // deadInLine returns messages that died before the cluster had feature level 3.

@@ -8,6 +8,24 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// parked returns a parked message in the state of span.
+func parked(seq uint64, span Span) *Aside {
+	span.First, span.Last = uint8(seq), uint8(seq)
+	address := Address{Index: seq, Term: 1, StoredMillis: 1, Length: 10, Epoch: 1, NotAfterMinutes: 1}
+	return &Aside{Seq: seq, Address: address, Page: Page{Spans: []Span{span}}}
+}
+
+// deadSeqs lists dead letters that [parked] has made. It takes their numbers from the rows instead of the index.
+func deadSeqs(r Reader, number, after uint64, limit int) (seqs []uint64, err error) {
+	err = r.AsideIn(number, AsideKey{AsideDead, 0, after}, func(a *Aside) error {
+		if seqs = append(seqs, a.Address.Index); len(seqs) == limit {
+			return ErrStop
+		}
+		return nil
+	})
+	return seqs, err
+}
+
 // TestDeadAside: a listing skips other parked messages and other mailboxes, and never takes the next row for a missing
 // one.
 func TestDeadAside(t *testing.T) {
@@ -15,16 +33,11 @@ func TestDeadAside(t *testing.T) {
 	defer closeStores(t, s)
 	b := s.NewBatch(1)
 	defer b.Close()
-	put := func(number, seq uint64, span Span) {
-		span.First, span.Last = uint8(seq), uint8(seq)
-		address := Address{Index: seq, Term: 1, StoredMillis: 1, Length: 10, Epoch: 1, NotAfterMinutes: 1}
-		b.PutAside(number, &Aside{Seq: seq, Address: address, Page: Page{Spans: []Span{span}}}, AsideRows{})
-	}
 	for number := uint64(1); number <= 3; number++ {
 		for _, seq := range []uint64{2, 3, 5, 9} {
-			put(number, seq, Span{State: SpanDead, Reason: DeadVerdict})
+			b.PutAside(number, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), AsideRows{})
 		}
-		put(number, 4, Span{State: SpanDelayed, Due: 1})
+		b.PutAside(number, parked(4, Span{State: SpanDelayed, Due: 1}), AsideRows{})
 	}
 	if err := errors.Join(b.Commit(mark(1), nil), s.FlushOne(State)); err != nil {
 		t.Fatal(err)
@@ -34,11 +47,7 @@ func TestDeadAside(t *testing.T) {
 		limit int
 		want  []uint64
 	}{{0, 10, []uint64{2, 3, 5, 9}}, {2, 2, []uint64{3, 5}}, {4, 1, []uint64{5}}, {9, 10, nil}} {
-		found, err := s.Reader(1).deadAside(2, c.after, c.limit)
-		var got []uint64
-		for _, d := range found {
-			got = append(got, d.Address.Index)
-		}
+		got, err := deadSeqs(s.Reader(1), 2, c.after, c.limit)
 		if err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%d after %d: got %v and %v, want %v", c.limit, c.after, got, err, c.want)
 		}
@@ -50,8 +59,30 @@ func TestDeadAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, after := range []uint64{2, 5} {
-		if _, err := s.Reader(1).deadAside(2, after, 1); !errors.Is(err, ErrDamaged) {
+		if _, err := deadSeqs(s.Reader(1), 2, after, 1); !errors.Is(err, ErrDamaged) {
 			t.Errorf("the missing row after %d gave %v", after, err)
+		}
+	}
+}
+
+// BenchmarkDeadAside reads 100,000 dead letters in pages of 256.
+func BenchmarkDeadAside(b *testing.B) {
+	const dead, page = 100_000, 256
+	s := openOn(b, vfs.NewMem(), true)
+	defer closeStores(b, s)
+	batch := s.NewBatch(1)
+	defer batch.Close()
+	for seq := uint64(1); seq <= dead; seq++ {
+		batch.PutAside(1, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), AsideRows{})
+		if seq%1000 == 0 {
+			if err := batch.Commit(mark(seq), nil); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	for after := uint64(0); b.Loop(); after = (after + page) % (dead - page) {
+		if found, err := deadSeqs(s.Reader(1), 1, after, page); err != nil || len(found) != page {
+			b.Fatalf("found %d dead letters after %d: %v", len(found), after, err)
 		}
 	}
 }

@@ -1,9 +1,13 @@
 package storage
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -295,10 +299,21 @@ func (r Reader) AsideKeys(number uint64, from, before AsideKey, fn func(AsideKey
 }
 
 // AsideIn calls fn with the parked messages of a mailbox in the index after.Order whose keys follow after.
-func (r Reader) AsideIn(number uint64, after AsideKey, fn func(a *Aside) error) error {
+func (r Reader) AsideIn(number uint64, after AsideKey, fn func(a *Aside) error) (err error) {
+	read := func(seq uint64) (Aside, error) { return r.Aside(number, seq) }
+	if after.Order == AsideDead {
+		// This index has the order of the rows, so one iterator reads them all. A lookup searches every level again.
+		lower, upper := r.key(nil, tableAside).u64(number), r.key(nil, tableAside).u64(number).u64(math.MaxUint64)
+		var rows *pebble.Iterator
+		if rows, err = r.state.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
+			return err
+		}
+		defer func() { err = closeAfter(rows, err) }()
+		read = func(seq uint64) (Aside, error) { return r.seekAside(rows, number, seq) }
+	}
 	after.Seq += min(1, math.MaxUint64-after.Seq)
 	return r.AsideKeys(number, after, AsideKey{Order: after.Order + 1}, func(k AsideKey) error {
-		a, err := r.Aside(number, k.Seq)
+		a, err := read(k.Seq)
 		if errors.Is(err, ErrNotFound) {
 			err = damaged("index of parked messages", err)
 		}
@@ -307,4 +322,18 @@ func (r Reader) AsideIn(number uint64, after AsideKey, fn func(a *Aside) error) 
 		}
 		return fn(&a)
 	})
+}
+
+// seekAside is like [Reader.Aside], but reads through an iterator.
+func (r Reader) seekAside(rows *pebble.Iterator, number, seq uint64) (Aside, error) {
+	var k [maxKey]byte
+	a, want := Aside{Seq: seq}, r.key(k[:], tableAside).u64(number).u64(seq)
+	if !rows.SeekGE(want) || !bytes.Equal(rows.Key(), want) {
+		return a, cmp.Or(rows.Error(), ErrNotFound)
+	}
+	row, err := rows.ValueAndErr()
+	if err == nil {
+		err = a.decode(row)
+	}
+	return a, err
 }
