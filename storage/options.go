@@ -175,6 +175,8 @@ func (o Options) pebble(k Kind, s shared) *pebble.Options {
 		p.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
 	}
 	if k == State {
+		// TombstoneDenseCompactionThreshold keeps its default. A higher one speeds up large requeues, but slows down
+		// Reader.Front: see BenchmarkFront.
 		p.Experimental.SpanPolicyFunc = stateSpanPolicy
 	}
 	if k == Bodies {

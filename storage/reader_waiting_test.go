@@ -69,3 +69,39 @@ func TestSurveyed(t *testing.T) {
 		t.Errorf("the error of the function became %v", err)
 	}
 }
+
+// BenchmarkFront looks for the oldest of 2,000 parked messages, each time after 50,000 more have passed through the
+// mailbox. Run it with -benchtime 20x.
+func BenchmarkFront(b *testing.B) {
+	const waiting, passing = 2000, 50_000
+	s := openOn(b, vfs.NewMem(), true)
+	defer closeStores(b, s)
+	batch := s.NewBatch(1)
+	defer batch.Close()
+	message := func(seq uint64) *Aside {
+		a := parked(seq, Span{State: SpanReturned})
+		a.Wait.SinceMillis = int64(seq)
+		return a
+	}
+	var state MailboxState
+	state.Aside.Ready = waiting
+	for last := uint64(0); b.Loop(); {
+		b.StopTimer()
+		for range passing {
+			last++
+			batch.PutAside(1, message(last), AsideRows{})
+			if last > waiting {
+				batch.DeleteAside(1, message(last-waiting).Rows())
+			}
+			if last%1000 == 0 {
+				if err := batch.Commit(mark(last), nil); err != nil {
+					b.Fatal(err)
+				}
+			}
+		}
+		b.StartTimer()
+		if f, err := s.Reader(1).Front(1, &state); err != nil || f.Oldest.Seq != last-waiting+1 {
+			b.Fatalf("the oldest message up to %d is %d: %v", last, f.Oldest.Seq, err)
+		}
+	}
+}
