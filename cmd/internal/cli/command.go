@@ -400,3 +400,9 @@ func (a *App) mailboxNames(cmd *cobra.Command, prefixes ...string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }
+
+// AfterUsage returns the help of the flag --after for a list of numbered items, such as messages.
+func AfterUsage(item string) string {
+	return "start after this " + item + " `NUMBER`, the last one of the previous page;\n" +
+		`JSON output has it in the field "next", which is 0 on the last page`
+}

@@ -51,7 +51,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 			return a.Out.Page(d, next != 0, next)
 		}),
 	}
-	c.Flags().Uint64Var(&after, "after", 0, "start after this message `NUMBER`, the last one of the previous page")
+	c.Flags().Uint64Var(&after, "after", 0, cli.AfterUsage("message"))
 	cli.LimitFlag(c, &limit)
 	return c
 }

@@ -50,7 +50,7 @@ func newUploadList(a *cli.App) *cobra.Command {
 			return a.Out.Page(d, more, d.Next)
 		}),
 	}
-	c.Flags().Uint64Var(&after, "after", 0, "start after this upload `NUMBER`, the last one of the previous page")
+	c.Flags().Uint64Var(&after, "after", 0, cli.AfterUsage("upload"))
 	cli.LimitFlag(c, &limit)
 	return c
 }

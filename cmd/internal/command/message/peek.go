@@ -49,7 +49,7 @@ func NewPeekCommand(a *cli.App) *cobra.Command {
 	var states []string
 	f := c.Flags()
 	f.StringSliceVar(&states, "state", nil, "list only messages in these `STATES`, separated by commas")
-	f.Uint64Var(&p.filter.After, "after", 0, "start after this message `NUMBER`, the last one of the previous page")
+	f.Uint64Var(&p.filter.After, "after", 0, cli.AfterUsage("message"))
 	f.BoolVar(&p.filter.Metadata, "metadata", false, "do not fetch or open the messages")
 	f.BoolVar(&p.body, "body", false, "with NUMBER: "+cli.BodyFlagUsage)
 	cli.LimitFlag(c, &p.limit)
