@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -43,10 +44,13 @@ const maxDelay = 200 * time.Millisecond
 
 // Check rejects invalid delays.
 func (d *Delays) Check() error {
-	if min(d.RoundTrip, d.Fsync) < 0 || max(d.RoundTrip, d.Fsync) > maxDelay {
-		return fmt.Errorf("round-trip and fsync-delay must be between 0 and %v", maxDelay)
+	check := func(flag string, delay time.Duration) error {
+		if delay < 0 || delay > maxDelay {
+			return fmt.Errorf("--%s %v: must be between 0 and %v", flag, delay, maxDelay)
+		}
+		return nil
 	}
-	return nil
+	return cmp.Or(check("round-trip", d.RoundTrip), check("fsync-delay", d.Fsync))
 }
 
 // SlowFsync adds the delay to each fsync of this process and of the processes that it starts. That cannot be undone:

@@ -52,8 +52,8 @@ func (o *Options) checkReceived() error {
 	if o.Size < stampedBytes {
 		return fmt.Errorf("size must be at least %d, because received bodies carry a checksum", stampedBytes)
 	}
-	if o.Backlog > 0 && o.Backlog < int64(o.Size*o.Senders) {
-		return fmt.Errorf("the backlog must hold at least one message per sender")
+	if least := int64(o.Size * o.Senders); o.Backlog > 0 && o.Backlog < least {
+		return fmt.Errorf("--backlog must be at least %d bytes, which is one message of --size per sender", least)
 	}
 	return nil
 }

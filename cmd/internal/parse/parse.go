@@ -29,7 +29,10 @@ func Size(text string) (int64, error) {
 			continue
 		}
 		n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-		if err != nil || n <= 0 || n > (1<<62)/u.bytes {
+		if err == nil && n <= 0 {
+			return 0, fmt.Errorf("the size %q must be above zero", text)
+		}
+		if err != nil || n > (1<<62)/u.bytes {
 			break
 		}
 		return n * u.bytes, nil
