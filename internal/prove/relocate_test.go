@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,7 @@ const (
 	steadyEvery = 500 * time.Microsecond // between two messages
 	steadyBytes = 8 << 10
 	leftShare   = 4 // one message in this many is left to be relocated
+	takenAtOnce = 1000
 	// relocatedLeast is more than an empty store of bodies takes.
 	relocatedLeast = 1 << 20
 	farTooSlow     = 3 // generous, because the machine may do other things too
@@ -46,7 +48,7 @@ func TestSendsBesideRelocating(t *testing.T) {
 	var taking sync.WaitGroup
 	taking.Go(func() {
 		err := service.Subscribe(ctx, "prove.taken", func(context.Context, *client.Message) error { return nil },
-			client.Prefetch(1000, 64<<20))
+			client.Prefetch(takenAtOnce, 64<<20))
 		if err != nil {
 			t.Error(err)
 		}
@@ -63,8 +65,12 @@ func TestSendsBesideRelocating(t *testing.T) {
 	before, between := curve(steady(t, service, leftShare, all)), wrote()
 	left := all
 	for c.bytesOf("n1", "bodies/*.sst") < relocatedLeast { // until the node relocates bodies
+		if holds := c.bytesOf("n1", "journal/*.seg"); holds > 4*quickJournalBytes {
+			t.Fatalf("the receiver keeps up, but n1 relocates nothing, and its journal has %d MiB", holds>>20)
+		}
 		steady(t, service, leftShare, time.Second)
 		left += time.Second
+		awaitReceiver(t, service)
 	}
 	relocated, then := c.bytesOf("n1", "bodies/*.sst"), wrote()
 	beside := curve(steady(t, service, leftShare, all))
@@ -98,6 +104,25 @@ func TestSendsBesideRelocating(t *testing.T) {
 		}
 		if time.Now().After(until) {
 			t.Fatalf("with %d MiB of bodies that live n1 holds %d MiB, and may hold %d", live>>20, holds>>20, bound>>20)
+		}
+	}
+}
+
+// awaitReceiver waits until the receiver of prove.taken has caught up. On a busy machine it may be slower than the
+// sender. Then most of each segment is live, so the nodes rightly relocate nothing, and their disks fill.
+func awaitReceiver(t *testing.T, c *client.Client) {
+	t.Helper()
+	for least, until := uint64(math.MaxUint64), time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		box, err := c.ShowMailbox(t.Context(), "prove.taken")
+		must(t, err)
+		switch backlog := box.Ready + box.Leased + box.Parked + box.Dead; {
+		case backlog <= takenAtOnce:
+			return
+		case backlog < least:
+			least, until = backlog, time.Now().Add(readyWithin)
+		case time.Now().After(until):
+			t.Fatalf("the receiver has acknowledged nothing for %v: %d messages are ready, %d leased, %d delayed "+
+				"and %d dead", readyWithin, box.Ready, box.Leased, box.Parked, box.Dead)
 		}
 	}
 }
