@@ -132,13 +132,15 @@ func TestNoNeedlessElection(t *testing.T) {
 		c.propose(0, "first")
 		leader := c.leader(0).name
 		rest, term := c.others(leader), c.nodes[leader].groups[0].Status().Term
+		// With instant dials, broken connections would be back before a follower could act on their loss.
+		c.net.dialTime.Store(int64(defaultTimeout / 40))
 		for name, fault := range map[string]func(){
 			"one follower cannot reach the leader": func() { c.net.cut(leader, rest[0]) },
 			"the other one cannot":                 func() { c.net.cut(leader, rest[1]) },
 			"one follower does not hear it":        func() { c.net.freeze(leader, rest[0]) },
 			"the other one does not":               func() { c.net.freeze(leader, rest[1]) },
 			"a follower is cut off from all":       func() { c.net.cut(rest[0], testNodes...) },
-			"all connections break once":           func() { c.net.cut(leader, rest...); c.net.heal() },
+			"all connections break once":           func() { c.net.reset(leader, rest...) },
 			"the leader's disk is slow":            func() { slow(c, leader, leader) },
 			"all disks are slow":                   func() { slow(c, leader, testNodes...) },
 		} {

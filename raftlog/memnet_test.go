@@ -6,11 +6,15 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 )
 
 // memNet is a network in memory. Connections are synchronous pipes. The path between two nodes can be cut (connections
 // break, and dialling fails) or frozen (nothing moves, and neither end notices).
 type memNet struct {
+	dialTime atomic.Int64 // how long a dial takes, as a time.Duration
+
 	mu        sync.Mutex
 	listeners map[string]*memListener
 	cutPaths  map[[2]string]bool
@@ -80,18 +84,17 @@ func (a memAddr) String() string  { return string(a) }
 // dialer returns the Dial of a node.
 func (n *memNet) dialer(from string) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, _, address string) (net.Conn, error) {
+		time.Sleep(time.Duration(n.dialTime.Load()))
 		n.mu.Lock()
 		l := n.listeners[address]
-		bad := l == nil || n.cutPaths[path(from, l.node)]
-		n.mu.Unlock()
-		if bad {
+		if l == nil || n.cutPaths[path(from, l.node)] {
+			n.mu.Unlock()
 			return nil, errors.New("connection refused")
 		}
 		a, b := net.Pipe()
 		near := &memConn{Conn: a, net: n, local: from, remote: l.node, closed: make(chan struct{})}
 		far := &memConn{Conn: b, net: n, local: l.node, remote: from, closed: make(chan struct{})}
-		n.mu.Lock()
-		n.conns[near], n.conns[far] = struct{}{}, struct{}{}
+		n.conns[near], n.conns[far] = struct{}{}, struct{}{} // under the same lock, or a cut could miss them
 		n.mu.Unlock()
 		select {
 		case l.queue <- far:
@@ -168,9 +171,19 @@ func (c *memConn) Close() error {
 // cut breaks the paths between a node and the others.
 func (n *memNet) cut(node string, others ...string) {
 	n.mu.Lock()
-	var broken []*memConn
 	for _, o := range others {
 		n.cutPaths[path(node, o)] = true
+	}
+	n.mu.Unlock()
+	n.reset(node, others...)
+}
+
+// reset breaks the connections between a node and the others, but refuses no new one. A cut that is healed at once is
+// no substitute: a node may dial in between, and a refused dial tells it that its peer is dead.
+func (n *memNet) reset(node string, others ...string) {
+	n.mu.Lock()
+	var broken []*memConn
+	for _, o := range others {
 		for c := range n.conns {
 			if path(c.local, c.remote) == path(node, o) {
 				broken = append(broken, c)
