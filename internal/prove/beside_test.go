@@ -43,6 +43,7 @@ func TestBesideGreedyClients(t *testing.T) {
 	}
 	c := &cluster{Cluster: tree, t: t, context: local.ContextFile(tree.Dir)}
 	t.Cleanup(c.Close)
+	t.Cleanup(c.showLogsIfFailed)
 	c.start()
 	c.people("owner", "nobody", "few")
 	admin := c.connect("admin")

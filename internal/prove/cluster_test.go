@@ -70,6 +70,7 @@ func newCluster(t *testing.T, journal string) *cluster {
 		c.configure(n, journal)
 	}
 	t.Cleanup(c.Close)
+	t.Cleanup(c.showLogsIfFailed)
 	c.start()
 	c.people()
 	return c
@@ -212,6 +213,18 @@ func (c *cluster) logs() (lines []string) {
 	return lines
 }
 
+// showLogsIfFailed prints the end of each node's log, which is deleted with the test's directory.
+func (c *cluster) showLogsIfFailed() {
+	if !c.t.Failed() {
+		return
+	}
+	const shownBytes = 8 << 10
+	for _, n := range slices.Concat(c.Nodes, c.former) {
+		text := read(n.LogFile())
+		c.t.Logf("the log of %s ends with:\n%s", n.Name, text[max(len(text)-shownBytes, 0):])
+	}
+}
+
 // openCluster returns a cluster whose tree `sealmq init` has made.
 func openCluster(t *testing.T, binary, dir string) *cluster {
 	t.Helper()
@@ -228,5 +241,6 @@ func openCluster(t *testing.T, binary, dir string) *cluster {
 	c := &cluster{Cluster: local.Open(dir, nodes), t: t, context: file}
 	c.Binary = binary
 	t.Cleanup(c.Close)
+	t.Cleanup(c.showLogsIfFailed)
 	return c
 }

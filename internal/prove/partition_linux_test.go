@@ -142,12 +142,8 @@ func clusterOn(t *testing.T, hosts []*host) *cluster {
 		node := hosts[i].command(*nodeBinary, "server", "--config", n.ConfigFile())
 		node.Stderr = log
 		keepRunning(t, node)
-		t.Cleanup(func() {
-			if text := read(n.LogFile()); t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", n.Name, text[max(len(text)-2000, 0):])
-			}
-		})
 	}
+	t.Cleanup(c.showLogsIfFailed)
 	c.people()
 	return c
 }
