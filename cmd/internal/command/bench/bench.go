@@ -230,6 +230,18 @@ func nameFlag(err error) error {
 	return err
 }
 
+// aboveZero returns a usage error for the first of the named integer flags that is zero or negative.
+func aboveZero(cmd *cobra.Command, flags ...string) error {
+	for _, name := range flags {
+		if n, err := cmd.Flags().GetInt(name); err != nil {
+			return err
+		} else if n < 1 {
+			return fail.Usage("--%s must be above zero", name)
+		}
+	}
+	return nil
+}
+
 // check reads and checks the settings before anything is started.
 func (b *benchRun) check() (err error) {
 	if b.workload.Own && b.ContextPath != "" {

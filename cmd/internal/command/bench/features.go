@@ -49,8 +49,8 @@ func newFeatures(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if b.o.OrderKeys < 1 || b.o.Blocked < 1 {
-				return fail.Usage("--order-keys and --blocked must be above zero")
+			if err := aboveZero(cmd, "order-keys", "blocked"); err != nil {
+				return err
 			}
 			return b.runFeatures(cmd.Context(), features)
 		},
@@ -93,8 +93,8 @@ func newGrowth(a *cli.App) *cobra.Command {
 			if cmd.Flags().Changed("rate") {
 				return fail.Usage("--rate does not apply to bench growth")
 			}
-			if b.o.OrderKeys < 1 || b.o.BusyMailboxes < 1 {
-				return fail.Usage("--order-keys and --busy-mailboxes must be above zero")
+			if err := aboveZero(cmd, "order-keys", "busy-mailboxes"); err != nil {
+				return err
 			}
 			return b.runFeatures(cmd.Context(), features)
 		},

@@ -65,6 +65,9 @@ func newSidecar(a *cli.App) *cobra.Command {
 		Use: "sidecar", Short: "Compare the HTTP and SQS APIs with the Go client", Args: cobra.NoArgs,
 		Long: sidecarHelp + ownHelp + MoreHelp,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := aboveZero(cmd, "receivers", "polls"); err != nil {
+				return err
+			}
 			if err := b.checkFlags(); err != nil {
 				return err
 			}
@@ -91,8 +94,6 @@ func (b *sidecarRun) checkFlags() (err error) {
 	switch {
 	case b.o.Keyed:
 		return fail.Usage("--keyed does not apply to bench sidecar")
-	case b.o.Receivers < 1 || b.o.Polls < 1 || b.o.LargeBody < 1:
-		return fail.Usage("--receivers, --polls and --large must be above zero")
 	case b.o.Size < sidecarMinSize || b.o.Size > sidecarMaxSize:
 		return fail.Usage("--size must be from %d to %d", sidecarMinSize, sidecarMaxSize)
 	}
