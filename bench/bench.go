@@ -262,7 +262,11 @@ func (o *Options) Define(f Flags) {
 	f.IntVar(&o.InFlight, "inflight", 500, "messages in flight per sender")
 	f.IntVar(&o.Mailboxes, "mailboxes", o.Mailboxes, "number of mailboxes (defaults to the number of senders)")
 	f.BoolVar(&o.Keyed, "keyed", false, "send with idempotency keys, as --dedup-key does")
-	f.IntVar(&o.Rate, "rate", o.Rate, "total messages per second of all senders; 0 is as fast as possible")
+	rate := "total messages per second of all senders"
+	if o.Rate == 0 { // a workload with a default rate needs one
+		rate += "; 0 is as fast as possible"
+	}
+	f.IntVar(&o.Rate, "rate", o.Rate, rate)
 	f.DurationVar(&o.Duration, "duration", 10*time.Second, "length of a run")
 	f.DurationVar(&o.Warmup, "warmup", 3*time.Second, "time under load before the first run")
 	f.IntVar(&o.Runs, "runs", 3, "number of consecutive runs")
@@ -304,6 +308,9 @@ func (o *Options) Check() error {
 	}
 	if o.UpTo != 0 && o.UpTo <= o.Runs*o.Mailboxes {
 		return fmt.Errorf("up-to must be above the %d mailboxes that the runs create", o.Runs*o.Mailboxes)
+	}
+	if o.Bare > 0 && o.UpTo == 0 {
+		return fmt.Errorf("--bare applies to the mailboxes that --up-to adds, so it needs --up-to")
 	}
 	if o.Bare < 0 || o.Bare > 0 && o.Bare >= o.UpTo-o.Runs*o.Mailboxes {
 		return fmt.Errorf("bare must not be negative, and must be less than the number of mailboxes that up-to adds")
