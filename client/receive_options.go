@@ -26,11 +26,12 @@ type receiveFunc func(*receiveOptions)
 
 func (f receiveFunc) receive(o *receiveOptions) { f(o) }
 
-// Max sets the maximum number of messages that Receive returns. The default is 1.
+// Max sets the maximum number of messages that Receive returns. The default is 1. A node leases at most 256 messages or
+// 512 KiB at a time, so a shorter result does not mean that the mailbox is empty.
 func Max(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.max = n }) }
 
 // MaxBytes sets the maximum total size of the sealed messages that Receive returns. The default is 8 MiB. A single
-// larger message is still returned.
+// larger message is still returned. The node's own limit also applies; see [Max].
 func MaxBytes(n int) ReceiveOption { return receiveFunc(func(o *receiveOptions) { o.bytes = n }) }
 
 // Wait enables long polling: Receive waits up to d for the first message. By default, Receive does not wait.

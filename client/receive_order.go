@@ -8,7 +8,8 @@ import (
 )
 
 // PerKey sets how many messages with the same [OrderKey] a receiver may lease at a time, from 1 to 1,024. A mailbox
-// with [StrictOrderSetting] counts as one key. PerKey is both a [ReceiveOption] and a [SubscribeOption].
+// with [StrictOrderSetting] counts as one key. PerKey is both a [ReceiveOption] and a [SubscribeOption]. The node's
+// own limit for a lease also applies; see [Max].
 //
 // For [Client.Receive], the default is 1. With more, handle and acknowledge the messages of a key in the order of the
 // result, and stop at the first one that fails. A nack also returns the later messages of its key. An ack that would

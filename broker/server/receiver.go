@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// leaseMessages and leaseBytes bound what one lease command takes: enough to keep a receiver busy during a commit,
-	// and little enough to fit into one frame and to leave messages for other receivers.
+	// leaseMessages and leaseBytes bound what one lease command takes: little enough to fit into one frame and to leave
+	// messages for other receivers. That is also the most that one receiver gets in the time of a commit.
 	leaseMessages = 256
 	leaseBytes    = 512 << 10
 )

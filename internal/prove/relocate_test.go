@@ -108,9 +108,9 @@ func TestSendsBesideRelocating(t *testing.T) {
 	}
 }
 
-// awaitReceiver waits until the receiver of prove.taken has caught up. It gets about 60 messages for each lease, so it is
-// slower than the sender if a lease takes more than 40 ms. Then most of each segment is live, so the nodes rightly
-// relocate nothing, and their disks fill.
+// awaitReceiver waits until the receiver of prove.taken has caught up. It gets 59 messages with each lease, so it is
+// slower than the sender if a lease takes 40 ms. Then most of each segment is live, so the nodes rightly relocate
+// nothing, and their disks fill.
 func awaitReceiver(t *testing.T, c *client.Client) {
 	t.Helper()
 	for least, until := uint64(math.MaxUint64), time.Now(); ; time.Sleep(100 * time.Millisecond) {
