@@ -10,11 +10,11 @@ import (
 // Level is the highest feature level that this build supports. Any command, row or effect that an earlier release does
 // not support belongs to a higher level than that release's. Until the group is raised to that level, every replica
 // rejects the new command and keeps the old behaviour, even if it supports the new one.
-const Level = 4
+const Level = 5
 
 // The feature level that introduces each feature. Features that are not listed belong to level 1.
 //
-// Levels 2 and 3 are released and frozen, so the behaviour of their commands never changes.
+// Levels 2 to 4 are released and frozen, so the behaviour of their commands never changes.
 const (
 	LevelChecksums = 2 // replicas compare their rows
 
@@ -66,6 +66,12 @@ const (
 	LevelUploads     = 4 // unfinished uploads can be discarded, and idle ones are evicted to free capacity
 	LevelWholeImport = 4 // an import drops no message, shortens no TTL, and stores no message without its pieces
 	LevelWholeSend   = 4 // a send evicts older messages only if its own message is stored
+
+	LevelAdmission    = 5 // receipts and imports follow the rules of sends, and room is made under a quota
+	LevelKeyDates     = 5 // an owner can replace a key record that is dated in the future
+	LevelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
+	LevelPastSenders  = 5 // the statements about a sender stay for as long as its messages can
+	LevelRetainedGaps = 5 // a mailbox records every message that a replay would miss
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
