@@ -35,6 +35,9 @@ type TransferOptions struct {
 	// delayed message that is in the mailbox but not in the export. Such a message was cancelled in the old cluster, or
 	// was sent after the export was created. The import does not delete it; see [Client.CancelScheduled].
 	Unmatched func(mailbox string, seq uint64)
+	// UnmatchedDead is like Unmatched, for each dead letter in the mailbox that is not one in the export. It may have
+	// been requeued or discarded in the old cluster, and holds its ordering key here until you do the same.
+	UnmatchedDead func(mailbox string, seq uint64)
 	// Unverified lets [Unpack] open the messages of senders that are not pinned, although the identity enforces signed
 	// names. Unpack cannot look names up, so a node may have forged such a message. The senders are not pinned.
 	Unverified bool

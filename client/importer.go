@@ -25,6 +25,8 @@ type importer struct {
 	before   uint64        // what through was when this import began
 	whole    bool          // see [wire.ImportReply.Whole]
 	stored   *storedPieces // nil until it is needed
+
+	dead map[MessageID][]uint64 // the dead letters of the mailbox that the export has not matched so far
 }
 
 func (in *importer) ask(ctx context.Context, m, reply wire.Message) error {
@@ -32,8 +34,8 @@ func (in *importer) ask(ctx context.Context, m, reply wire.Message) error {
 }
 
 // prepare makes the mailbox ready for messages. It keeps its id and name, to which they are sealed.
-func (in *importer) prepare(ctx context.Context) error {
-	ctx, stop := in.o.request(ctx)
+func (in *importer) prepare(whole context.Context) error {
+	ctx, stop := in.o.request(whole)
 	defer stop()
 	ring, err := in.c.ownKeys(in.exportedMailbox)
 	if err != nil {
@@ -55,7 +57,10 @@ func (in *importer) prepare(ctx context.Context) error {
 	if err := in.bringSettings(ctx); err != nil || in.record == nil {
 		return err
 	}
-	return in.bringKeys(ctx, ring)
+	if err := in.bringKeys(ctx, ring); err != nil {
+		return err
+	}
+	return in.listDead(whole)
 }
 
 func inTheWay(why string) error {
@@ -225,6 +230,7 @@ func adoptKeys(k, other *keystore.Ring, now time.Time) (clashes []uint32) {
 // got past come again, because they may have expired since, or were left out for lack of their message.
 func (in *importer) store(ctx context.Context, page *wire.PeekReply) error {
 	defer func() { in.o.report(*in.counts) }()
+	in.matchDead(page)
 	var again, items []wire.StoredItem
 	for _, it := range page.Items {
 		link, message := linkOf(it.Body), in.contents.parts[it.Seq].message
@@ -288,6 +294,10 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 func importRefused(code wire.Code) error {
 	e := errs.FromCode(code, 0, "the mailbox rejected the next message")
 	e.Hint = "Raise its limits or TTL or unpause it with sealmq mailbox set, or receive from it. Then import again"
+	if code == wire.CodeFull {
+		e.Hint = "Raise its limits with sealmq mailbox set, or receive from it. Retained messages count too, and an " +
+			"import deletes none. Then import again"
+	}
 	if code == wire.CodePreconditionFailed {
 		e.Detail, e.Hint = "the pieces of the next message were removed during the import", "Import again"
 	}
@@ -301,6 +311,7 @@ func (in *importer) finish(ctx context.Context) error {
 			return err
 		}
 	}
+	in.reportDead()
 	incomplete := in.contents.incomplete
 	if len(incomplete) == 0 {
 		return nil

@@ -219,19 +219,28 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 	if err == nil {
 		err = record.Verify(now, record.Name)
 	}
+	if errors.Is(err, envelope.ErrExpired) { // As for a send, opening the session decides whether it was extended.
+		err = record.Verify(record.NotAfter, record.Name)
+	}
 	if err == nil && record.MailboxID != t.ref.ID {
 		err = envelope.ErrWrongMailbox
 	}
-	if errors.Is(err, envelope.ErrExpired) {
-		return nil, errs.New(CodeNoKey, err, "")
-	} else if err != nil {
+	if err != nil {
 		return nil, errs.New(CodeBadSeal, err, "")
 	}
 	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, reply.Owner, reply.Lineage())
 	if err := sender.Check(&owner); err != nil {
 		return nil, pinstore.CallError(err)
 	}
-	known := &resolved{ref: t.ref, record: record, signer: &owner, ttl: defaultTTL, incarnation: c.Incarnation()}
+	known := &resolved{
+		ref: t.ref, record: record, signer: &owner, owner: reply.Owner, at: now, ttl: defaultTTL,
+		incarnation: c.Incarnation(),
+	}
+	known.newest = known.asNewest(c.opts.Cluster)
+	known.learnExtension(reply.Extension())
+	if reply.TTLMillis > uint64(defaultTTL.Milliseconds()) { // Otherwise the nodes may drop a receipt with a long TTL.
+		known.learnTTL(reply.SignedLife())
+	}
 	lasts, ahead := c.sessionLasts(c.opts.SessionFor)
 	s, err := openSendSession(c.opts.Identity, known, now, lasts)
 	if err == nil {

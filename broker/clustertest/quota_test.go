@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/wire"
 )
 
 // quotaLag is longer than the nodes need to notice a change of an owner's usage.
@@ -21,8 +22,14 @@ func (s *site) usage(owner string) admin.Usage {
 	return try(first(admin.New(s.admin).Quotas(s.t.Context(), owner))).in(s.t)[0]
 }
 
-func (s *site) trySend(mailbox string) got[client.Sent] {
-	return try(s.owner.Send(s.t.Context(), mailbox, []byte("one more"), client.FailFast()))
+// connectSender returns a client that may send to all mailboxes. Unlike their owner, it has no reserve.
+func (s *site) connectSender() *client.Client {
+	addGrant(s.t.Context(), s.admin, "sender", "send", ">").in(s.t)
+	return s.connect("sender", local.Service)
+}
+
+func sendOnce(t *testing.T, c *client.Client, mailbox string, size int) got[client.Sent] {
+	return try(c.Send(t.Context(), mailbox, make([]byte, size), client.FailFast()))
 }
 
 func TestQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
@@ -53,13 +60,14 @@ func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 		t.Errorf("the usage is %+v, and the mailboxes have %d bytes", u, want)
 	}
 
+	sender := s.connectSender()
 	refusesAll := func() {
 		t.Helper()
 		for _, name := range names[:2] {
-			s.trySend(name).fails(t, client.CodeFull)
+			sendOnce(t, sender, name, 8).fails(t, client.CodeFull)
 		}
-		boxes[0].send(sealed(3*smallPiece), io.EOF, client.FailFast()).fails(t, client.CodeFull)
-		results, _ := s.owner.Fanout(ctx, []string{names[0], "other"}, sealed(2000), client.FailFast())
+		largeBox{t, sender, names[0]}.send(sealed(3*smallPiece), io.EOF, client.FailFast()).fails(t, client.CodeFull)
+		results, _ := sender.Fanout(ctx, []string{names[0], "other"}, sealed(2000), client.FailFast())
 		if len(results) != 2 || !errors.Is(results[0].Err, client.CodeFull) || results[1].Err != nil {
 			t.Errorf("a fan-out has the results %+v", results)
 		}
@@ -75,13 +83,14 @@ func testQuotaCoversAllMailboxesOfAnOwner(t *testing.T) {
 	s.backUp()
 	next, _ := s.lose()
 	time.Sleep(quotaLag)
-	next.trySend(names[1]).fails(t, client.CodeFull)
+	sender = next.connectSender()
+	sendOnce(t, sender, names[1], 8).fails(t, client.CodeFull)
 	dead := next.lease(names[1], 1)[0]
 	check(t, dead.Nack(ctx, client.Final()))
 	try(next.owner.RequeueDead(ctx, names[1], dead.Seq)).in(t)
 	next.consume(names[0], 10)
 	time.Sleep(quotaLag)
-	next.trySend(names[1]).in(t)
+	sendOnce(t, sender, names[1], 8).in(t)
 }
 
 func TestDefaultQuota(t *testing.T) { simulate(t, testDefaultQuota) }
@@ -91,7 +100,9 @@ func testDefaultQuota(t *testing.T) {
 	operator := admin.New(s.admin)
 	b := s.largeBox(t, "box", client.KeepSetting(time.Hour))
 	s.send("box", 0, 2, 1000)
-	s.send("box", 2, 3, 1000, client.Key("stored"))
+	s.largeBox(t, "other")
+	sender := s.connectSender()
+	try(sender.Send(ctx, "box", nil, client.Key("stored"))).in(t)
 	for _, step := range []struct {
 		owner string
 		bytes uint64
@@ -102,12 +113,12 @@ func testDefaultQuota(t *testing.T) {
 	} {
 		check(t, operator.SetQuota(ctx, step.owner, step.bytes))
 		time.Sleep(quotaLag)
-		if err := s.trySend("box").err; errors.Is(err, client.CodeFull) != step.full {
+		if err := sendOnce(t, sender, "box", 8).err; errors.Is(err, client.CodeFull) != step.full {
 			t.Errorf("after %+v: %v", step, err)
 		}
 	}
-	s.send("box", 2, 3, 1000, client.Key("stored"), client.FailFast()) // A repeat stores nothing.
-	try(s.owner.Send(ctx, "box", nil, client.Key("new"), client.FailFast())).fails(t, client.CodeFull)
+	try(sender.Send(ctx, "box", nil, client.Key("stored"), client.FailFast())).in(t) // A repeat stores nothing.
+	try(sender.Send(ctx, "box", nil, client.Key("new"), client.FailFast())).fails(t, client.CodeFull)
 	if n := s.node("n1").Metric("sealmq_owners_over_quota", ""); n != 1 {
 		t.Errorf("the metric counts %v owners", n)
 	}
@@ -115,7 +126,7 @@ func testDefaultQuota(t *testing.T) {
 	// Retained messages take space, so they count until they are deleted.
 	s.consume("box", 5)
 	time.Sleep(quotaLag)
-	s.trySend("box").fails(t, client.CodeFull)
+	sendOnce(t, sender, "other", 8).fails(t, client.CodeFull)
 	b.remove()
 	if all := try(first(admin.New(s.owner).Quotas(ctx, siteOwner))).in(t); !slices.Equal(all,
 		[]admin.Usage{{Owner: siteOwner, Quota: 2000}}) {
@@ -125,4 +136,70 @@ func testDefaultQuota(t *testing.T) {
 		try(0, operator.SetQuota(ctx, owner, 1)).fails(t, client.CodeBadRequest)
 	}
 	try(0, operator.SetQuota(ctx, "nobody", 0)).fails(t, client.CodeNotFound)
+}
+
+func TestRetainedMessagesGiveWayUnderAQuota(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s, ctx := newSite(t, 1, 2), t.Context()
+		log, sender := s.largeBox(t, "log", client.KeepSetting(time.Hour)), s.connectSender()
+		s.largeBox(t, "other")
+		s.send("log", 0, 4, 10_000)
+		s.consume("log", 4)
+		check(t, admin.New(s.admin).SetQuota(ctx, siteOwner, 40_000))
+		time.Sleep(quotaLag)
+		found := try(s.admin.SurveyMailboxes(ctx, client.SurveyOptions{Troubles: wire.TroubleFull, Limit: 9})).in(t)
+		if len(found.First) != 1 || found.First[0].Name != "log" || found.First[0].QuotaReached() != 40_000 {
+			t.Errorf("the survey has found %+v", found)
+		}
+		sendOnce(t, sender, "other", 8).fails(t, client.CodeFull)
+		sendOnce(t, sender, "log", 50_000).fails(t, client.CodeFull)
+		try(sender.Fanout(ctx, []string{"log"}, sealed(2000), client.FailFast())).in(t)
+		for range 5 {
+			sendOnce(t, sender, "log", 8).in(t)
+		}
+		if shown := log.show(); shown.Retained != 3 || shown.Ready != 6 {
+			t.Errorf("one retained message has room for all sends, but the mailbox is %+v", shown)
+		}
+	})
+}
+
+func TestOwnerAtItsQuotaCanDrain(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSite(t, 1, 2)
+		s.largeBox(t, "scans")
+		s.largeBox(t, "results")
+		s.send("scans", 0, 8, 300<<10) // This exceeds the quota by more than the reserve.
+		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, 1<<20))
+		time.Sleep(quotaLag)
+		s.send("scans", 8, 10, 300<<10, client.FailFast())
+		time.Sleep(quotaLag)
+		sendOnce(t, s.owner, "scans", 8).fails(t, client.CodeFull)
+		for _, m := range s.lease("scans", 10) { // Together, the results need more than their share of the reserve.
+			sendOnce(t, s.owner, "results", 100<<10).in(t)
+			check(t, m.Ack(t.Context()))
+			time.Sleep(quotaLag)
+		}
+	})
+}
+
+func TestUploadsDoNotHoldAQuota(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSite(t, 1, 2, withSmallPieces)
+		names, sender := oneInEachGroup("box", 2), s.connectSender()
+		files, uploads := s.largeBox(t, names[0]), largeBox{t, sender, names[0]}
+		s.largeBox(t, names[1])
+		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, 40*smallPiece))
+		uploads.send(sealed(60*smallPiece), io.EOF, client.Key("huge")).fails(t, client.CodeTooLarge)
+		if left := files.show().Bytes; left != 0 {
+			t.Fatalf("an upload that cannot be finished has left %d bytes", left)
+		}
+
+		time.Sleep(quotaLag)
+		uploads.send(sealed(30*smallPiece), io.ErrClosedPipe, client.Key("abandoned"))
+		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, 2*smallPiece))
+		time.Sleep(4 * time.Minute)
+		sendOnce(t, sender, names[1], 8).fails(t, client.CodeFull)
+		time.Sleep(70 * time.Second)
+		sendOnce(t, sender, names[1], 8).in(t)
+	})
 }

@@ -275,9 +275,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	switch {
 	case rows.past(notAfter):
 		if it.Link != nil {
-			if newest := s.newest(it.Link); newest != nil {
-				mb.removePiece(rows, newest)
-			}
+			s.removeUpload(it.Link)
 		}
 		return CodeExpired
 	case notAfter < it.NotAfterMinutes && it.DueMillis >= int64(notAfter)*minuteMillis:

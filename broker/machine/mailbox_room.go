@@ -13,11 +13,13 @@ type claim struct {
 	// Of a piece or a large message: the number of the newest piece of its upload, the bytes of the pieces before it,
 	// and the bytes of the pieces that it replaces.
 	upload, before, replaced uint64
+
+	quota QuotaTerms
 }
 
 // makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
 // Those that are retained or have expired always do. The others do if the mailbox is set to drop them and that is
-// enough, and so do idle uploads.
+// enough, and so do idle uploads. From LevelAdmission on, only what has expired gives way to an import.
 //
 // From LevelWholeSend on, whatever has removed something that had not expired is stored. A piece therefore drops no
 // message, because its own may never come: a mailbox that drops messages has its limit of bytes once for messages, and
@@ -26,6 +28,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	set, whole := mb.settings, rows.level >= LevelWholeSend
 	drops := set.dropOldest && !(c.imported && rows.level >= LevelWholeImport)
 	apart := drops && whole // uploads are counted apart from messages
+	sparesRetained := apart && c.piece || c.imported && rows.level >= LevelAdmission
 	most, mostBytes := set.messages, set.bytes-c.size
 	if c.piece && drops {
 		most = math.MaxUint64
@@ -51,7 +54,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 			continue
 		}
 		// Retained messages give way first, unless that would be in vain.
-		if r := &mb.features.Retained; r.Messages > 0 && before-waiting < MaxDropped && !(apart && c.piece) &&
+		if r := &mb.features.Retained; r.Messages > 0 && before-waiting < MaxDropped && !sparesRetained &&
 			(messages-r.Messages < most && bytes-min(bytes, r.Bytes) <= mostBytes ||
 				drops && leasesLeaveRoom(uncounted)) {
 			mb.removeOldestRetained(rows)

@@ -137,13 +137,21 @@ func (s *sending) admit(it *SendItem) Code {
 		return CodeProducerWindow
 	}
 	room := claim{size: uint64(it.Record.Length)}
+	if len(it.Options) > 0 && s.rows.level >= LevelAdmission {
+		room.quota = readQuotaTerms(it.Options)
+	}
 	if it.Link != nil {
 		if code := s.follow(it.Link, &room); code != CodeOK {
 			return code
 		}
+		if room.outgrowsQuota() {
+			s.removeUpload(it.Link)
+			return CodeTooLarge
+		}
 	}
 	epochs := &s.mailbox.epochs
-	if s.mailbox.settings != defaultSettings && epochs.canAdd(it.Epoch, s.mailbox.settings) {
+	restricted := s.mailbox.settings != defaultSettings || room.quota.Ceiling != 0
+	if restricted && epochs.canAdd(it.Epoch, s.mailbox.settings) {
 		if code := s.allowed(room); code != CodeOK {
 			return code
 		}
@@ -154,9 +162,9 @@ func (s *sending) admit(it *SendItem) Code {
 	return CodeOK
 }
 
-// allowed says whether the settings of the mailbox allow another message or piece, after making room if that is
-// possible. Once a message was refused for lack of room, those behind it are refused too: a smaller one would overtake
-// it.
+// allowed says whether the mailbox's settings and its owner's quota allow another message or piece, after making room
+// if that is possible. Sends, fan-outs, uploads, receipts and imports all pass here. Once a message was refused for
+// lack of room, those behind it are refused too: a smaller one would overtake it.
 func (s *sending) allowed(c claim) Code {
 	set := s.mailbox.settings
 	switch {
@@ -164,11 +172,15 @@ func (s *sending) allowed(c claim) Code {
 		return CodePaused
 	case c.size > set.bytes:
 		return CodeTooLarge
-	case s.full:
+	case s.full, s.mailbox.excessOf(&c) > s.mailbox.features.Retained.Bytes:
+		s.full = true
 		return CodeFull
 	case set.limited() && !s.mailbox.makeRoom(s.rows, c):
 		s.full, s.uploads = true, s.mailbox.crowded(c)
 		return CodeFull
+	}
+	if excess := s.mailbox.excessOf(&c); excess > 0 {
+		s.mailbox.evictRetained(s.rows, excess)
 	}
 	return CodeOK
 }

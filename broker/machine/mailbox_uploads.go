@@ -57,6 +57,18 @@ func (mb *mailbox) uploads(rows mailboxRows) uploads {
 	return *as.uploads
 }
 
+// UploadIsIdle reports whether an upload whose newest piece was stored at a time gives way to other messages.
+func UploadIsIdle(storedMillis, confirmedMillis int64) bool {
+	return confirmedMillis-storedMillis >= UploadIdleMillis
+}
+
+// removeUpload removes the pieces that were stored for the upload of a link.
+func (s *sending) removeUpload(l *Link) {
+	if newest := s.newest(l); newest != nil {
+		s.mailbox.removePiece(s.rows, newest)
+	}
+}
+
 // giveWay removes the uploads that have been idle for longest, if that frees the bytes that are needed. It spares the
 // upload whose newest piece has the number own.
 func (mb *mailbox) giveWay(rows mailboxRows, needed, own uint64) bool {
@@ -66,7 +78,7 @@ func (mb *mailbox) giveWay(rows mailboxRows, needed, own uint64) bool {
 	var idle []uint64
 	var freed uint64
 	for _, u := range mb.uploads(rows) {
-		if freed < needed && u.seq != own && rows.confirmed()-u.storedMillis >= UploadIdleMillis {
+		if freed < needed && u.seq != own && UploadIsIdle(u.storedMillis, rows.confirmed()) {
 			idle, freed = append(idle, u.seq), freed+u.bytes
 		}
 	}

@@ -12,9 +12,11 @@ import (
 type ownerBytes struct {
 	reading chan struct{} // holds a value during a call of OwnerBytes
 	// stored has the sums of what is in the store. While the first call reads the store, it has only the changes since
-	// that call's snapshot. Both fields require Mail.turn.
+	// that call's snapshot. The following fields require Mail.turn.
 	stored  map[string]int64
 	started bool
+	// uploading has the owners of the mailboxes with unfinished uploads, by the number of the mailbox.
+	uploading map[uint64]string
 }
 
 // unwrittenBytes returns by how much the size of a mailbox's messages has changed since the last write.
@@ -35,8 +37,42 @@ func addBytes(sums map[string]int64, owner string, bytes int64) {
 func (u *ownerBytes) written(mb *mailbox) {
 	if u.started {
 		addBytes(u.stored, mb.row.Owner, mb.unwrittenBytes())
+		u.noteUploads(mb)
 	}
 	mb.storedBytes = mb.counts.bytes
+}
+
+func (u *ownerBytes) noteUploads(mb *mailbox) {
+	if mb.counts.aside.UploadBytes > 0 && !mb.deleted {
+		u.uploading[mb.number] = mb.row.Owner
+	} else {
+		delete(u.uploading, mb.number)
+	}
+}
+
+// MailboxesWithUploads returns the owner of each mailbox that may have unfinished uploads, by the mailbox's number. It
+// returns none until [Mail.OwnerBytes] has been called.
+func (m *Mail) MailboxesWithUploads() map[uint64]string {
+	m.turn.Lock()
+	defer m.turn.Unlock()
+	if !m.ownerBytes.started {
+		return nil
+	}
+	for _, mb := range m.touched {
+		m.ownerBytes.noteUploads(mb)
+	}
+	return maps.Clone(m.ownerBytes.uploading)
+}
+
+// MailboxBytes returns the size of a mailbox's messages, and the part that is retained. It includes pending changes.
+func (m *Mail) MailboxBytes(number uint64) (all, retained uint64, err error) {
+	m.turn.Lock()
+	defer m.turn.Unlock()
+	if mb := m.cache.byNumber[number]; mb != nil {
+		return mb.counts.bytes, mb.features.Retained.Bytes, nil
+	}
+	s, err := m.reader.MailboxState(number)
+	return s.Bytes, s.Features.Retained.Bytes, err
 }
 
 // OwnerBytes returns the size of the body records of all live messages, by the owner of their mailbox. It includes
@@ -64,13 +100,16 @@ func (m *Mail) startOwnerBytes() error {
 		return nil
 	}
 	rows, closer := m.stores.Snapshot(m.number)
-	u.stored, u.started = map[string]int64{}, true
+	u.stored, u.uploading, u.started = map[string]int64{}, map[uint64]string{}, true
 	m.turn.Unlock()
 	defer closer.Close()
 
-	before := map[string]int64{}
+	before, uploading := map[string]int64{}, map[uint64]string{}
 	_, err := rows.Occupied(0, math.MaxInt, func(mb *storage.Mailbox, s *storage.MailboxState) error {
 		before[mb.Owner] += int64(s.Bytes)
+		if s.Aside.UploadBytes > 0 {
+			uploading[mb.Number] = mb.Owner
+		}
 		return nil
 	})
 	m.turn.Lock()
@@ -78,6 +117,7 @@ func (m *Mail) startOwnerBytes() error {
 	for owner, bytes := range before {
 		addBytes(u.stored, owner, bytes)
 	}
+	maps.Copy(u.uploading, uploading)
 	u.started = err == nil
 	return err
 }

@@ -164,7 +164,11 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 	if form == it.Sealed && mb.sessions.keepForReceipt(rows, c.Sessions[form.Session], mb.line.next) {
 		taken.LateSeq = mb.line.next
 	}
-	latest := uint32((rows.now + MaxTimeToLiveMillis + clockSlackMillis) / minuteMillis)
+	ttl := mb.settings.mostMillis
+	if rows.level < LevelAdmission {
+		ttl = MaxTimeToLiveMillis
+	}
+	latest := uint32((rows.now + ttl + clockSlackMillis) / minuteMillis)
 	mb.append(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + form.offset,
 		Length: uint32(len(form.Record)), Epoch: epoch, Digest: form.Digest,

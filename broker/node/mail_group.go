@@ -345,6 +345,22 @@ func (g *MailGroup) Owned(owner [16]byte) int {
 	return 0
 }
 
+// MailboxBytes is [machine.Mail.MailboxBytes].
+func (g *MailGroup) MailboxBytes(number uint64) (all, retained uint64, err error) {
+	if r := g.replica.Load(); r != nil {
+		return r.machine.MailboxBytes(number)
+	}
+	return 0, 0, storage.ErrAbsent
+}
+
+// MailboxesWithUploads is [machine.Mail.MailboxesWithUploads].
+func (g *MailGroup) MailboxesWithUploads() map[uint64]string {
+	if r := g.replica.Load(); r != nil {
+		return r.machine.MailboxesWithUploads()
+	}
+	return nil
+}
+
 // OwnerBytes is [machine.Mail.OwnerBytes].
 func (g *MailGroup) OwnerBytes() (map[string]int64, error) {
 	if r := g.replica.Load(); r != nil {

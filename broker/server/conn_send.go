@@ -131,7 +131,8 @@ func (c *conn) onlyRepeats(g *mailGroup, m *wire.Send, mb *storage.Mailbox) bool
 func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mailbox, nowMinutes uint32,
 	done *sendDone) error {
 	g := done.group
-	if err := c.server.quotas.mayAdd(mb); err != nil && !c.onlyRepeats(g, m, mb) {
+	ceiling, err := c.admitUnderQuota(g, m, mb)
+	if err != nil {
 		return err
 	}
 	allowed, bill, wait, err := c.withinLimits(m, mb)
@@ -157,10 +158,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		}
 		command.NewSessions = append(command.NewSessions, item)
 	}
-	life := timeToLive
-	if mb.SignedLife != nil {
-		life = millis(machine.SettingsOf(mb)[machine.SettingLife])
-	}
+	life := sealedTTL(mb)
 	headers := c.decoded.headers[:0]
 	var refused machine.Refusals
 	for i := range allowed {
@@ -206,6 +204,9 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		if len(item.Options) > 0 && !link.IsPiece() && senderSetsTTL(item, mb) {
 			out.Options = machine.SenderTTLOptions
 		}
+		if ceiling != 0 || link != nil {
+			c.server.quotas.addTerms(&out, mb, ceiling)
+		}
 		if item.Keyed {
 			out.ID, out.Tag = item.Header.ID, item.BodyTag
 		} else {
@@ -219,6 +220,14 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 	}
 	c.decoded.headers = headers[:0]
 	return nil
+}
+
+// sealedTTL returns the TTL with which messages and receipts for a mailbox are dated.
+func sealedTTL(mb *storage.Mailbox) time.Duration {
+	if mb.SignedLife == nil {
+		return timeToLive
+	}
+	return millis(machine.SettingsOf(mb)[machine.SettingLife])
 }
 
 // senderSetsTTL reports whether the sender has chosen a TTL that the mailbox's TTL does not shorten.

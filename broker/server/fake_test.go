@@ -270,6 +270,12 @@ func (g *fakeMail) Owners() map[[16]byte]int { return g.rules.Owners() }
 
 func (g *fakeMail) OwnerBytes() (map[string]int64, error) { return g.rules.OwnerBytes() }
 
+func (g *fakeMail) MailboxesWithUploads() map[uint64]string { return g.rules.MailboxesWithUploads() }
+
+func (g *fakeMail) MailboxBytes(number uint64) (all, retained uint64, err error) {
+	return g.rules.MailboxBytes(number)
+}
+
 func (g *fakeMail) Owned(owner [16]byte) int { return g.rules.Owned(owner) }
 
 func (g *fakeMail) Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool {

@@ -247,21 +247,13 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 	var items []wire.UploadItem
 	now := r.server.confirmedMillis(m.Name)
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
-		state, err := rows.MailboxState(mb.Number)
-		left := state.Aside.UploadBytes
-		if err != nil || left == 0 {
-			return err
-		}
-		return rows.Uploads(mb.Number, func(a *storage.Aside) bool {
-			seq := r.server.numbers.out(a.Link.First)
-			if seq > m.After && int64(a.Address.NotAfterMinutes)*60_000 > now {
+		return eachUpload(rows, mb.Number, now, func(a *storage.Aside) {
+			if seq := r.server.numbers.out(a.Link.First); seq > m.After {
 				items = append(items, wire.UploadItem{
 					Seq: seq, Pieces: a.Link.Pieces, Bytes: a.Link.Bytes, StoredMillis: a.Address.StoredMillis,
 					NotAfterMinutes: a.Address.NotAfterMinutes,
 				})
 			}
-			left -= a.Link.Bytes
-			return left > 0
 		})
 	})
 	if err != nil {
@@ -273,6 +265,22 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 		reply.Items, reply.Next = items[:m.Limit], items[m.Limit-1].Seq
 	}
 	return reply, nil
+}
+
+// eachUpload calls visit with the newest piece of each unfinished upload that has not expired.
+func eachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func(newest *storage.Aside)) error {
+	state, err := rows.MailboxState(mailbox)
+	left := state.Aside.UploadBytes
+	if err != nil || left == 0 {
+		return err
+	}
+	return rows.Uploads(mailbox, func(a *storage.Aside) bool {
+		if int64(a.Address.NotAfterMinutes)*60_000 > nowMillis {
+			visit(a)
+		}
+		left -= a.Link.Bytes
+		return left > 0
+	})
 }
 
 // handleUploadDiscard deletes unfinished uploads.

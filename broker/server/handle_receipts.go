@@ -3,7 +3,6 @@ package server
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
@@ -15,7 +14,7 @@ var (
 	errReceiptMailbox = refusal(wire.CodeReceiptMailbox,
 		"the receipt mailbox does not exist, or does not belong to the sender")
 	errReceiptUndeliverable = refusal(wire.CodeReceiptUndeliverable,
-		"the recipient signs no receipts, and the receipt mailbox does not accept the cluster's")
+		"no signed receipt can arrive, and the receipt mailbox does not accept the cluster's")
 	errReceiptGroup = refusal(wire.CodeUnavailable, "this node cannot read the receipt mailbox's mail group at present")
 )
 
@@ -32,7 +31,8 @@ func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage
 		switch {
 		case to.Owner != c.principal:
 			return errReceiptMailbox
-		case !machine.AcceptsReceipts(to) && (!signsReceipts(mb) || to.KeyVersion == 0):
+		case machine.AcceptsReceipts(to):
+		case !signsReceipts(mb), !c.server.hasValidKeys(to, c.server.confirmedMillis(mb.Name)):
 			return errReceiptUndeliverable
 		}
 		return nil
@@ -41,6 +41,15 @@ func (c *conn) askReceipt(rules *storage.Rules, h *wire.ClearHeader, mb *storage
 		return nil, err
 	}
 	return to.addTo(rules, h.ID), nil
+}
+
+// hasValidKeys reports whether a receipt can be sealed for a mailbox. Keys whose expiry is unknown count as valid.
+func (s *Server) hasValidKeys(mb *storage.Mailbox, nowMillis int64) bool {
+	until := mb.KeysUntil // In the answer of another node, this includes an extension.
+	if g := s.groupOf(mb.Name); g.isLocal() {
+		until, _ = keysUntil(g.Rows(), mb)
+	}
+	return mb.KeyVersion != 0 && (until == 0 || int64(until)*60_000 >= nowMillis)
 }
 
 // signsReceipts reports whether the owner of a mailbox has opted in to signing receipts.
@@ -161,7 +170,8 @@ func (c *conn) attachReceipts(command *machine.AckReceipts, m *wire.AckReceipts)
 		return false
 	}
 	command.Target = to.target()
-	latest := to.group.nowMinutes() + uint32(timeToLive/time.Minute) + clockSkewMinutes
+	// The signer may not know yet that the TTL was shortened. The receipt gets the current one when it is stored.
+	latest := to.group.nowMinutes() + machine.MaxLifeMillis/60_000 + clockSkewMinutes
 	for _, it := range m.Items {
 		h, sealed, err := wire.CutClearHeader(it.Body)
 		seq := c.server.numbers.after(it.Seq)

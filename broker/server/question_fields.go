@@ -64,6 +64,13 @@ func optionalField[T any](f *fields, v **T, value func(*T)) {
 	value(*v)
 }
 
+// trailingNumber visits a last field that an earlier version does not send. It is left out if it is 0.
+func (f *fields) trailingNumber(v *uint32) {
+	if f.in == nil && *v != 0 || f.in != nil && f.in.Len() > 0 {
+		numberField(f, v)
+	}
+}
+
 func (f *fields) flag(v *bool) {
 	switch {
 	case f.in != nil:

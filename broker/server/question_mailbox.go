@@ -38,6 +38,7 @@ func (q *mailboxQuestion) answered(f *fields) {
 			numberField(f, &s.Number)
 			numberField(f, &s.Value)
 		})
+		f.trailingNumber(&mb.KeysUntil)
 	})
 }
 
@@ -55,6 +56,9 @@ func (q *mailboxQuestion) answer(ctx context.Context, g *mailGroup) (err error) 
 	}
 	if errors.Is(err, storage.ErrNotFound) {
 		q.found, err = nil, nil
+	} else if err == nil {
+		q.found = new(*q.found) // The row of a lookup is shared.
+		q.found.KeysUntil, err = keysUntil(g.Rows(), q.found)
 	}
 	return err
 }

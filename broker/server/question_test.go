@@ -54,6 +54,13 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 	}
 }
 
+func TestMailboxAnswerHasTheExpiryOfKeys(t *testing.T) {
+	sent, got := mailboxQuestion{found: &storage.Mailbox{KeysUntil: 300}}, mailboxQuestion{}
+	if err := decodeFields(encodeFields(nil, sent.answered), got.answered); err != nil || got.found.KeysUntil != 300 {
+		t.Errorf("decoded %+v: %v", got.found, err)
+	}
+}
+
 // Groups return pages of any length. Following the cursor must still give every name once, in order.
 func TestMergedPagesSkipNothing(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))

@@ -21,18 +21,36 @@ const quotasEvery = time.Second
 // sent until the next sum. While the cluster has no quota, it does nothing.
 type quotas struct {
 	server  *Server
-	changed chan struct{}                   // has room for one signal, that the quotas or the leaders may have changed
-	full    atomic.Pointer[map[string]bool] // by owner; nil if no owner is full
+	changed chan struct{}                         // has room for one signal, that a new sum is needed
+	full    atomic.Pointer[map[string]*fullOwner] // by name; nil if no owner is full
+	evicted time.Time                             // when run last looked for idle uploads
 }
 
 var errQuota = &hinted{
 	refusal(wire.CodeFull, "the owner of the mailbox has reached its storage quota"),
-	"Wait until the owner has consumed messages. An operator can see and raise the quota: sealmq quota ls",
+	"The owner can see what uses the space: sealmq mailbox explain MAILBOX. An operator can see and raise the " +
+		"quota: sealmq quota ls",
+}
+
+// findFull returns nil unless an owner has reached its quota.
+func (q *quotas) findFull(owner string) *fullOwner {
+	if full := q.full.Load(); full != nil {
+		return (*full)[owner]
+	}
+	return nil
+}
+
+// flagReached adds to the condition of a mailbox that its owner has reached its quota, if it has.
+func (q *quotas) flagReached(c *wire.MailboxCondition, mb *storage.Mailbox) {
+	if q.findFull(mb.Owner) != nil {
+		c.Troubles |= wire.TroubleFull
+		c.SetQuotaReached(q.server.control.Grants().Quotas().Of(mb.Owner))
+	}
 }
 
 // mayAdd returns an error if the owner of a mailbox has reached its quota.
 func (q *quotas) mayAdd(mb *storage.Mailbox) error {
-	if full := q.full.Load(); full != nil && (*full)[mb.Owner] {
+	if q.findFull(mb.Owner) != nil {
 		return errQuota
 	}
 	return nil
@@ -70,6 +88,7 @@ func (q *quotas) run(ctx context.Context) {
 				return nil
 			})
 			q.judge(sumBytes(known))
+			q.evictUploads()
 		} else {
 			q.full.Store(nil)
 			clear(known)
@@ -84,10 +103,11 @@ func (q *quotas) run(ctx context.Context) {
 }
 
 func (q *quotas) judge(used map[string]uint64) {
-	limits, full := q.server.control.Grants().Quotas(), map[string]bool{}
+	limits, full := q.server.control.Grants().Quotas(), map[string]*fullOwner{}
 	for owner, bytes := range used {
 		if quota := limits.Of(owner); quota > 0 && bytes >= quota {
-			full[owner] = true
+			full[owner] = cmp.Or(q.findFull(owner), newFullOwner(bytes))
+			full[owner].noteUsage(quota, bytes)
 		}
 	}
 	if len(full) == 0 {

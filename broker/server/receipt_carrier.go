@@ -271,11 +271,15 @@ func (g *mailGroup) clusterReceipt(row *storage.Receipt, notAfterMinutes uint32)
 	} else if !errors.Is(err, storage.ErrNotFound) {
 		return machine.ReceiptForm{}, err
 	}
+	return clusterForm(&receipt, notAfterMinutes), nil
+}
+
+func clusterForm(receipt *wire.ClusterReceipt, notAfterMinutes uint32) machine.ReceiptForm {
 	header := receipt.Header(notAfterMinutes)
 	record := receipt.Append(wire.AppendClearHeader([]byte{machine.SchemeSealed}, &header))
 	return machine.ReceiptForm{
 		NotAfterMinutes: notAfterMinutes, Digest: machine.StoredDigest(record), Record: record,
-	}, nil
+	}
 }
 
 // offered decides when a target is offered receipts next. more says that the queue had

@@ -309,5 +309,8 @@ func (q *resolveQuestion) answer(ctx context.Context, g *mailGroup) error {
 		return err
 	}
 	q.reply, err = resolveReply(&caller{server: g.server}, g, to)
+	if reply, ok := q.reply.(*wire.ResolveReply); ok && g.Level() >= machine.LevelAdmission {
+		reply.TTLMillis = uint64(sealedTTL(to).Milliseconds()) // Older nodes drop a receipt with more than 14 days.
+	}
 	return err
 }

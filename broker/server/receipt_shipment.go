@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"math/rand/v2"
@@ -156,6 +157,9 @@ func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 		if p.puts[i].Target.Group != g.ID() {
 			return refusal(wire.CodeBadRequest, "the receipts are for another group")
 		}
+		if err := g.dateReceipts(&p.puts[i]); err != nil {
+			return err
+		}
 		commands[i] = node.NewCommand(p.puts[i].Append, completion(func(o *machine.Outcome, err error) {
 			if err == nil {
 				results[i] = g.receiptsStored(o)
@@ -177,6 +181,28 @@ func (p *shipment) answer(ctx context.Context, g *mailGroup) error {
 		}
 	}
 	p.results = results
+	return nil
+}
+
+// dateReceipts gives the cluster's own receipts the TTL of their target, which the leader of the outbox does not know.
+func (g *mailGroup) dateReceipts(put *machine.ReceiptsPut) error {
+	to, err := g.targetMailbox(&put.Target)
+	if err != nil || to == nil || sealedTTL(to) <= timeToLive || g.Level() < machine.LevelAdmission {
+		return err
+	}
+	notAfter := g.nowMinutes() + uint32(sealedTTL(to)/time.Minute)
+	for i := range put.Items {
+		form := &put.Items[i].Cluster
+		_, body, err := wire.CutClearHeader(bytes.TrimPrefix(form.Record, []byte{machine.SchemeSealed}))
+		if err != nil {
+			return err
+		}
+		receipt, err := wire.ParseClusterReceipt(body)
+		if err != nil {
+			return err
+		}
+		*form = clusterForm(&receipt, notAfter)
+	}
 	return nil
 }
 

@@ -112,6 +112,8 @@ type Mail interface {
 	Owners() map[[16]byte]int
 	Owned(owner [16]byte) int
 	OwnerBytes() (map[string]int64, error)
+	MailboxBytes(number uint64) (all, retained uint64, err error)
+	MailboxesWithUploads() map[uint64]string
 	MayRemember(mb *storage.Mailbox, principal string, id [16]byte) bool
 	Remembers(mb *storage.Mailbox, principal string, id [16]byte) bool
 	WriteOut() error

@@ -83,10 +83,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	if refuses(settings[:], s) {
 		c.Troubles |= wire.TroubleFull
 	}
-	if g.server.quotas.mayAdd(mb) != nil {
-		c.Troubles |= wire.TroubleFull
-		c.SetQuotaReached(g.server.control.Grants().Quotas().Of(mb.Owner))
-	}
+	g.server.quotas.flagReached(&c, mb)
 	if s.Dead > 0 && between(max(front.DiedMillis, seen.diedAfter), now) < deadGrowsMillis {
 		c.Troubles |= wire.TroubleDeadGrowing
 	}
@@ -95,7 +92,8 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	return c, err
 }
 
-// surveyed is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at the keys.
+// surveyed is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at the keys,
+// and at the quota if the mailbox uses some of it.
 func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 ) (c wire.MailboxCondition, err error) {
 	if !s.OnlyRetained() {
@@ -103,6 +101,10 @@ func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storag
 	}
 	c.Name = mb.Name
 	c.Troubles, err = keysTrouble(rows, mb, now)
+	if s.Bytes > 0 {
+		c.Bytes = s.Bytes
+		g.server.quotas.flagReached(&c, mb)
+	}
 	return c, err
 }
 
@@ -114,6 +116,15 @@ func keysEndingBefore(nowMillis int64) uint32 { return uint32((nowMillis + keysE
 
 // keysTrouble returns [wire.TroubleKeysEnding] if the keys of a mailbox expire soon. It verifies nothing.
 func keysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Troubles, error) {
+	until, err := keysUntil(rows, mb)
+	if until == 0 || until >= keysEndingBefore(now) {
+		return 0, err
+	}
+	return wire.TroubleKeysEnding, nil
+}
+
+// keysUntil returns the Unix minute at which the keys of a mailbox expire, or 0 if that is unknown.
+func keysUntil(rows storage.Reader, mb *storage.Mailbox) (uint32, error) {
 	until := mb.KeysUntil
 	if until == 0 && mb.KeyVersion > 0 {
 		record, err := rows.KeyRecord(mb.Number, mb.KeyVersion)
@@ -125,10 +136,7 @@ func keysTrouble(rows storage.Reader, mb *storage.Mailbox, now int64) (wire.Trou
 	if e, ok := lineage.ParseExtension(mb.Extension); ok && e.Record == mb.KeyHash {
 		until = max(until, e.Until)
 	}
-	if until == 0 || until >= keysEndingBefore(now) {
-		return 0, nil
-	}
-	return wire.TroubleKeysEnding, nil
+	return until, nil
 }
 
 func between(fromMillis, toMillis int64) uint64 { return uint64(max(toMillis-fromMillis, 0)) }

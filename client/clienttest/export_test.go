@@ -164,6 +164,23 @@ func TestUploadBetweenExports(t *testing.T) {
 	}
 }
 
+func TestImportNamesRequeuedDeadLetters(t *testing.T) {
+	m := newMove(t)
+	for _, key := range []string{"stays", "requeued"} {
+		sure(m.from.Send(m.ctx, "box", nil, client.OrderKey(key)))
+		sure(0, sure(m.from.Receive(m.ctx, "box"))[0].Nack(m.ctx, client.Final()))
+	}
+	var unmatched []uint64
+	o := client.TransferOptions{UnmatchedDead: func(_ string, seq uint64) { unmatched = append(unmatched, seq) }}
+	sure(m.owner.Import(m.ctx, m.export(), o))
+	sure(m.from.Requeue(m.ctx, "box", 2))
+	sure(0, sure(m.from.Receive(m.ctx, "box"))[0].Ack(m.ctx))
+	sure(m.owner.Import(m.ctx, m.export(), o))
+	if !slices.Equal(unmatched, []uint64{2}) {
+		t.Errorf("unmatched are %v", unmatched)
+	}
+}
+
 func TestImportNamesCancelledMessages(t *testing.T) {
 	m := newMove(t)
 	for _, hours := range []time.Duration{1, 1, 1, 2, 3} {

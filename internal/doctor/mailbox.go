@@ -29,6 +29,9 @@ func (d *diagnosis) mailboxes() {
 		if n == 1 && i >= 0 {
 			if at, again := described[d.Troubled.First[i].Name]; again {
 				d.findings[at].Evidence += "; it is also flagged as " + name
+				if trouble == wire.TroubleFull && d.Troubled.First[i].QuotaReached() > 0 {
+					d.findings[at].Evidence += ", because its owner has reached its storage quota"
+				}
 				continue
 			}
 			described[d.Troubled.First[i].Name] = len(d.findings)
@@ -39,6 +42,11 @@ func (d *diagnosis) mailboxes() {
 			continue
 		}
 		c := d.Troubled.First[i]
+		if trouble == wire.TroubleFull && c.QuotaReached() > 0 {
+			f.Evidence += "; the owner of " + c.Name + " has reached its storage quota"
+			f.next("sealmq mailbox explain %s", c.Name)
+			continue
+		}
 		if trouble == wire.TroubleKeysEnding {
 			f.Evidence += "; the keys of " + c.Name + " expire soon or have expired, and then it refuses all sends"
 			continue
@@ -61,6 +69,8 @@ type Mailbox struct {
 	Scheduled  bool      // some of the delayed messages were sent with a delay
 
 	LifeUnsigned bool // the owner's current key has not signed the mailbox's TTL
+
+	spaceUses []spaceUse // of the owner's quota, the largest first
 }
 
 // LeasedMost is the maximum number of messages in one mailbox that can be leased at the same time.
@@ -213,9 +223,7 @@ func (e *explanation) senders() {
 			next("sealmq mailbox set %s pause=none", e.Name)
 	}
 	if quota := e.QuotaReached(); quota > 0 {
-		e.cause("quota", true, "the owner has reached its storage quota, so sends are refused",
-			"the mailboxes of %s use %s or more", e.Shown.Owner, human.Bytes(int64(quota))).
-			next("consume messages, or as an operator: sealmq quota set %s SIZE", e.Shown.Owner)
+		e.quotaReached(quota)
 	} else if e.Troubles&wire.TroubleFull != 0 {
 		messages, limit := e.Ready+e.Leased+e.Delayed+e.Dead+e.Ordering().Behind, wire.SettingMaxMessages
 		if most := e.setting(limit); most == 0 || messages < most {

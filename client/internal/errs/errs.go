@@ -134,8 +134,9 @@ var hints = map[wire.Code]string{
 	wire.CodeWrongCluster:       "The node at this address belongs to a different cluster. Check the context",
 
 	wire.CodeReceiptMailbox: "Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME",
-	wire.CodeReceiptUndeliverable: "The recipient signs no receipts, and the receipt mailbox does not accept the " +
-		"cluster's. Add receipts to its opens setting: sealmq mailbox set NAME opens=receipts",
+	wire.CodeReceiptUndeliverable: "The recipient signs no receipts, or the keys of the receipt mailbox have " +
+		"expired. Renew them with sealmq receipt recv NAME, or accept the cluster's receipts: " +
+		"sealmq mailbox set NAME opens=receipts",
 }
 
 // FromCode turns a code of the protocol into an error.

@@ -9,7 +9,9 @@ import { BodyHash, Identity, isConsent } from 'sealmq/envelope'
 import { Connection } from '../dist/client/conn/connection.js'
 import { SealMQError } from '../dist/client/error.js'
 import { SIGNED_ACK } from '../dist/client/receipts/signer.js'
+import { Reader } from '../dist/internal/bytes.js'
 import { DAY } from '../dist/internal/time.js'
+import { clearHeader } from '../dist/wire/index.js'
 import { Cluster, counts, next, range, scratch, source, until } from './cluster.js'
 
 const cluster = await Cluster.start(1, undefined, 2)
@@ -79,6 +81,45 @@ test('a signed receipt attests the body as it was sent, and the command line ver
   const verify = `receipt verify proof --fingerprint ${await fingerprintOf('clinic')} --document body`
   assert.match(await cluster.go(verify), /the document is exactly what was acknowledged/)
   assert.deepEqual([lab.troubles, clinic.troubles], [[], []])
+})
+
+test('a signed receipt has the TTL of its mailbox, if the nodes can store it for so long', async (t) => {
+  const { request } = Connection.prototype
+  let [older, body] = [false, undefined]
+  t.mock.method(Connection.prototype, 'request', async function (name, fields) {
+    if (name === 'ack_receipts') body = fields.items[0].body
+    const reply = await request.call(this, name, fields)
+    return name === 'receipt_resolve' && older ? { ...reply, ttl_millis: BigInt(14 * DAY) } : reply
+  })
+  for (const days of [200, 14]) {
+    older = days === 14
+    const [box, asking] = await pair()
+    await cluster.go(`--as lab mailbox set ${asking.receiptTo} ttl=200d keys-last=ttl`)
+    await lab.send(box, 'results', asking)
+    await (await next(clinic, box)).ack()
+    assert.ok((await nextReceipt(asking)).proof)
+    const expires = clearHeader.read(new Reader(body)).not_after_minutes * 60_000
+    assert.equal(Math.round((expires - Date.now()) / DAY), days)
+  }
+})
+
+test('a receipt is sealed to extended keys after their record has expired', async (t) => {
+  const late = await cluster.client('late')
+  const [box, asking] = await pair(undefined, undefined, late)
+  await cluster.go(`--as lab mailbox set ${asking.receiptTo} ttl=200d keys-last=ttl`)
+  await lab.send(box, 'results', asking)
+  const { request } = Connection.prototype
+  const later = Date.now() + 40 * DAY
+  let clock
+  const requests = t.mock.method(Connection.prototype, 'request', async function (name, fields) {
+    clock?.mock.restore()
+    const reply = await request.call(this, name, fields)
+    if (name === 'receipt_resolve') clock = t.mock.method(Date, 'now', () => later)
+    return reply
+  })
+  await (await next(late, box)).ack()
+  assert.ok(requests.mock.calls.some((call) => call.arguments[0] === 'ack_receipts'))
+  await lab.deleteMailbox(asking.receiptTo)
 })
 
 test('workers sign many receipts, which a worker reads by a pattern', async () => {

@@ -300,6 +300,12 @@ func (d Imported) render(p *page) {
 				it.Mailbox, count(len(it.Unmatched)))
 			p.line("  sealmq scheduled cancel %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.Unmatched), "[]"))
 		}
+		if len(it.UnmatchedDead) > 0 {
+			p.line("%s has %s dead letter(s) that are not dead in the export, and that may hold their ordering keys. "+
+				"Discard those that were handled in the old cluster, and requeue the others:",
+				it.Mailbox, count(len(it.UnmatchedDead)))
+			p.line("  sealmq dead requeue %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.UnmatchedDead), "[]"))
+		}
 	}
 }
 
@@ -311,6 +317,8 @@ type ImportedItem struct {
 	Expired  uint64 `json:"expired"`
 	// Unmatched are the numbers of scheduled messages that the mailbox has and the export lacks.
 	Unmatched []Uint64 `json:"unmatched,omitempty"`
+	// UnmatchedDead are the numbers of the mailbox's dead letters that are not dead letters in the export.
+	UnmatchedDead []Uint64 `json:"unmatched_dead,omitempty"`
 	// ReceiptsDropped counts the stored messages that ask for a receipt and will get none.
 	ReceiptsDropped uint64 `json:"receipts_dropped,omitempty"`
 }

@@ -274,6 +274,14 @@ groups:
           summary: "{{ $value }} mailbox(es) have messages that have waited longer than their target-age"
           command: sealmq mailbox ls --trouble too_old
 
+      - alert: SealMQQuotaReached
+        expr: max by (job) (max_over_time(sealmq_owners_over_quota[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} owner(s) have reached their storage quota"
+          command: sealmq quota ls
+
       # A mailbox whose receivers are too slow is full only at some scrapes.
       - alert: SealMQMailboxFull
         expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="full"}[3m]))) > 0

@@ -566,6 +566,20 @@ tests:
               summary: "1 mailbox(es) are full and refuse messages"
               command: sealmq mailbox ls --trouble full
 
+  - name: An owner keeps reaching its storage quota
+    interval: 1m
+    input_series:
+      - {series: 'sealmq_owners_over_quota{job="sealmq", node="n1"}', values: '1 0x8 1 0 1 0 1 0'}
+    alert_rule_test:
+      - {alertname: SealMQQuotaReached, eval_time: 5m}
+      - alertname: SealMQQuotaReached
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "1 owner(s) have reached their storage quota"
+              command: sealmq quota ls
+
   - name: The leader of a group stops counting
     interval: 1m
     input_series:

@@ -72,8 +72,8 @@ export const HINTS: Partial<Record<Code, string>> = {
   wrong_cluster: 'The node at this address belongs to a different cluster. Check the context',
   receipt_mailbox: 'Receipts go only to an existing mailbox that the sender owns: sealmq mailbox show NAME',
   receipt_undeliverable:
-    "The recipient signs no receipts, and the receipt mailbox does not accept the cluster's. " +
-    'Add receipts to its opens setting: sealmq mailbox set NAME opens=receipts',
+    'The recipient signs no receipts, or the keys of the receipt mailbox have expired. Renew them with ' +
+    "sealmq receipt recv NAME, or accept the cluster's receipts: sealmq mailbox set NAME opens=receipts",
 }
 
 /** The error for a node's code. One that is not known may have had an effect, and is not retried. */

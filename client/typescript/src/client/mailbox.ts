@@ -54,7 +54,7 @@ export const FORMER_FOR = DAY
 const SETTINGS_FOR = MINUTE
 
 /** Record and TTL change in two steps, so former keys count for a while. Sets `staleTtl`. */
-export function signedTtl(signed: Buffer, record: KeyRecord, known: Known): number {
+export function signedTtl(signed: Buffer, record: KeyRecord, known: Pick<Known, 'signer' | 'staleTtl'>): number {
   try {
     return parseLife(signed, record)
   } catch (e) {

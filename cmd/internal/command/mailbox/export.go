@@ -118,13 +118,16 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 	c.RunE = func(cmd *cobra.Command, args []string) error {
 		var done []client.Transfer
 		var importer string
-		unmatched := map[string][]api.Uint64{}
+		unmatched, dead := map[string][]api.Uint64{}, map[string][]api.Uint64{}
 		err := withExport(a, args[0], func(file io.ReadSeeker) error {
 			return transfer(cmd.Context(), a, func(ctx context.Context, c *client.Client, o client.TransferOptions,
 			) (err error) {
 				o.Mailboxes, o.Signer, importer = args[1:], signer, c.Principal()
 				o.Unmatched = func(mailbox string, seq uint64) {
 					unmatched[mailbox] = append(unmatched[mailbox], api.Uint64(seq))
+				}
+				o.UnmatchedDead = func(mailbox string, seq uint64) {
+					dead[mailbox] = append(dead[mailbox], api.Uint64(seq))
 				}
 				done, err = c.Import(ctx, file, o)
 				return err
@@ -136,7 +139,8 @@ func NewImportCommand(a *cli.App) *cobra.Command {
 		d := api.Imported{Kind: "Imported", Items: []api.ImportedItem{}}
 		for _, t := range done {
 			d.Items = append(d.Items, api.ImportedItem{Mailbox: t.Mailbox, Messages: t.Messages, Present: t.Present,
-				Expired: t.Expired, Unmatched: unmatched[t.Mailbox], ReceiptsDropped: t.ReceiptsDropped})
+				Expired: t.Expired, Unmatched: unmatched[t.Mailbox], UnmatchedDead: dead[t.Mailbox],
+				ReceiptsDropped: t.ReceiptsDropped})
 			if t.ReceiptsDropped > 0 {
 				a.Out.Line(fmt.Sprintf(receiptsDroppedWarning, t.Mailbox, t.ReceiptsDropped, importer))
 			}

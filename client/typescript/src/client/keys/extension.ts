@@ -17,11 +17,11 @@ import type { Setting } from '../settings.js'
 export const EXTEND_KEYS: Setting = { setting: SETTING_KEYS_LAST, value: BigInt(KEYS_LAST.ttl) }
 export const extendsKeys = (s: Setting): boolean => s.setting === EXTEND_KEYS.setting && s.value === EXTEND_KEYS.value
 
-function attempt<T>(verify: () => T): T | undefined {
+export function attempt<T>(verify: () => T): T | undefined {
   try {
     return verify()
   } catch {
-    return undefined // an extension that does not verify is none: a node could have left it out as well
+    return undefined // a signature that does not verify is none: a node could have left it out as well
   }
 }
 

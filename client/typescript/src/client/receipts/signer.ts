@@ -8,7 +8,8 @@ import { BODY_SEALED, clearHeader, encode, FLAG, type MailboxRef, OPTION, option
 import { type CallOptions, retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { about, asError, isCode, ranOut, SealMQError } from '../error.js'
-import type { Mailbox } from '../mailbox.js'
+import { attempt, learnExtension } from '../keys/extension.js'
+import { type Mailbox, signedTtl } from '../mailbox.js'
 import { Claim } from '../pins/names.js'
 import { unexpected } from '../pins/owners.js'
 import { Recent } from '../recent.js'
@@ -32,6 +33,7 @@ interface Session {
   owner: Claim
   incarnation: bigint
   until: number
+  ttl: number
 }
 
 interface Target {
@@ -74,7 +76,7 @@ export class Signer {
     held.receipt = this.#seal(await this.#sessionFor(held, message, owed.target, call), message, owed, owed.body)
   }
 
-  async #sessionFor(held: Held, { sender }: Unsealed, ref: MailboxRef, call: CallOptions): Promise<SendSession> {
+  async #sessionFor(held: Held, { sender }: Unsealed, ref: MailboxRef, call: CallOptions): Promise<Session> {
     const { life, nodes } = this.core
     const key = hex(ref.id)
     const target: Target = this.#targets.get(key) ?? this.#targets.set(key, { opening: new Shared(), restUntil: 0 })
@@ -99,7 +101,7 @@ export class Signer {
       target.current = s
     }
     if (refusal(s)) throw new SealMQError('key_changed', 'its sender does not own the receipt mailbox')
-    return s.session
+    return s
   }
 
   /** The sender has sealed the mailbox's id into its message, and the owner has signed that id in the key record. */
@@ -110,23 +112,24 @@ export class Signer {
     const reply = await routes.ask(lease.mailbox, 'receipt_resolve', ask)
     if (!reply.record_version) throw new SealMQError('no_key', 'the receipt mailbox has no key')
     try {
-      const record = parseRecord(Buffer.from(reply.record), null)
+      let record = parseRecord(Buffer.from(reply.record), null)
       if (!record.mailboxId.equals(ref.id)) throw new Error('the key record belongs to another mailbox')
-      const lineage = option(reply.options, OPTION.resolve_reply.lineage)
+      const get = (name: keyof typeof OPTION.resolve_reply) => option(reply.options, OPTION.resolve_reply[name])
+      const owner = new Claim(record.owner.name, record.owner.key, reply.owner, get('lineage'))
+      const extension = get('extension')
+      if (extension) record = learnExtension(record, owner.keys, extension).record
+      // Nodes that name no long TTL may drop a receipt that has one.
+      const life = reply.ttl_millis > USUAL_LIFE ? get('life') : undefined
+      const ttl = (life && attempt(() => signedTtl(life, record, { signer: owner }))) ?? USUAL_LIFE
       const session = new SendSession(identity, record, Date.now(), HOUR + Math.max(nodes.skew, 0))
       const until = Math.min(Date.now() + HOUR, session.notAfter) - 5 * MINUTE
-      return {
-        session,
-        incarnation,
-        until,
-        owner: new Claim(record.owner.name, record.owner.key, reply.owner, lineage),
-      }
+      return { session, incarnation, until, owner, ttl }
     } catch (e) {
       throw asError(e, reasonOf(e) === 'expired' ? 'no_key' : 'bad_seal', 'the keys of the receipt mailbox')
     }
   }
 
-  #seal(session: SendSession, { mailbox, item, sender }: Unsealed, owed: Owed, body: BodyHash): SealedReceipt {
+  #seal({ session, ttl }: Session, { mailbox, item, sender }: Unsealed, owed: Owed, body: BodyHash): SealedReceipt {
     const { identity, nodes } = this.core
     const at = new Date()
     const ids = { cluster: nodes.context.cluster, mailboxId: hex(owed.mailboxId), messageId: hex(item.header.id) }
@@ -135,7 +138,7 @@ export class Signer {
     const header = encode(clearHeader, {
       type: BODY_SEALED,
       flags: FLAG.padded | (session.signed ? FLAG.signed : 0),
-      not_after_minutes: minutes(at.getTime() + nodes.ahead() + USUAL_LIFE),
+      not_after_minutes: minutes(at.getTime() + nodes.ahead() + ttl),
       epoch: session.epoch,
       session: session.id,
       id: randomBytes(16),
