@@ -39,7 +39,7 @@ func Span(seconds int64) string {
 	return fmt.Sprintf("%d days", seconds/(24*3600))
 }
 
-// Version formats the version that a node reports. The first two releases report only their commit, which Version
+// Version formats the version that a node reports. The releases up to 0.3.0 report their commit, which Version
 // translates to the release number.
 func Version(reported string) string {
 	switch reported {
@@ -47,6 +47,8 @@ func Version(reported string) string {
 		return "v0.1.0"
 	case "v0.0.0-20261226025747-994fcfddd8cc":
 		return "v0.2.0"
+	case "v0.3.0-dev.20261231074435-4fd92e214bb5":
+		return "v0.3.0"
 	}
 	return reported
 }

@@ -23,7 +23,7 @@ func (d Version) render(p *page) {
 }
 
 // sourceVersion is the version of this source tree. Between releases it names the next one, and ends in "-dev".
-const sourceVersion = "v0.3.0-dev"
+const sourceVersion = "v0.4.0-dev"
 
 // pseudoVersion matches the version that Go gives a commit without a tag. It ends in the commit's time and hash.
 var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)

@@ -34,13 +34,14 @@ func TestVersionOfABuild(t *testing.T) {
 	}
 }
 
-// Nodes of 0.1.0 and 0.2.0 name only their commit, and are shown with the number of their release.
+// Nodes of the releases up to 0.3.0 name their commit, and are shown with the number of their release.
 func TestReleasesAreShownByNumber(t *testing.T) {
 	for says, want := range map[string]string{
 		"v0.0.0-20261220221524-5ac0023f1717":       "v0.1.0",
 		"v0.0.0-20261226025747-994fcfddd8cc":       "v0.2.0",
 		"v0.0.0-20261226025747-994fcfddd8cc+dirty": "v0.0.0-20261226025747-994fcfddd8cc+dirty",
-		"v0.3.0-dev": "v0.3.0-dev",
+		"v0.3.0-dev.20261231074435-4fd92e214bb5":   "v0.3.0",
+		"v0.3.0-dev":                               "v0.3.0-dev",
 	} {
 		s := &client.Status{Nodes: []client.NodeStatus{{Node: "n1", State: "ok", Version: says}}}
 		if got := [2]string{UpgradeOf(s).Nodes[0].Version, StatusOf(s).Nodes[0].Version}; got != [2]string{want, want} {
