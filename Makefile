@@ -20,7 +20,8 @@ RACE = -race -tags pebblegozstd $(foreach p,crypto/internal github.com/klauspost
 PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
 PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
-RACED = $(filter-out ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit %/metamorphictest,$(PLAIN))
+SERVERS = $(filter $(addprefix ./cmd/internal/,sidecar% console web% route page firewall),$(PLAIN))
+RACED = $(filter-out ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit% %/metamorphictest,$(PLAIN)) $(SERVERS)
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./client/clienttest ./broker/clustertest ./broker/server ./internal/prove
@@ -124,6 +125,10 @@ check: ## formatting, vet, staticcheck, borders, links, the released API, FIPS m
 	$(GO) test -count=1 -vet=off ./internal/testkit -systems '$(filter-out linux/amd64,$(SYSTEMS))'
 	GODEBUG=fips140=only $(GO) test ./envelope ./internal/atrest
 
+promises: client/typescript/node_modules/.package-lock.json ## for a release: add what is new to the lists of what programs can rely on
+	SEALMQ_RELEASE=1 $(GO) test -count=1 -run '^TestReleasedAPI$$' ./internal/testkit ./cmd/sealmq ./cmd/internal/sidecar/...
+	cd client/typescript && npx tsc && SEALMQ_RELEASE=1 node --test test/released.test.js
+
 claims: ## the tests of everything that docs/concepts/threat-model.md says an adversary cannot do
 	@$(GO) test -count=1 -timeout 30m -v -run '^TestClaims$$' ./internal/testkit -claims
 
@@ -183,5 +188,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check promises claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

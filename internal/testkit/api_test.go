@@ -2,7 +2,6 @@ package testkit
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"go/importer"
 	"go/token"
@@ -14,55 +13,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
-)
 
-var update = flag.Bool("update", false, "add what is new to the released API, for a release")
+	"github.com/sealmq/sealmq/internal/testkit/released"
+)
 
 // apiPackages are the packages that programs import.
 var apiPackages = []string{"client", "client/admin", "client/clienttest", "envelope", "wire"}
 
-const (
-	apiFile   = "testdata/api.txt"
-	apiHeader = `# What the last release exported to programs, one promise a line.
-# Later releases keep every line and may add some. For a release, add what is new and commit this file with it:
-#
-#	go test ./internal/testkit -run TestReleasedAPI -update
-#
-# That takes nothing away: a promise that a release ends on purpose is deleted here by hand first.
-`
-)
-
 // A program that compiles with one release compiles with every later one.
 func TestReleasedAPI(t *testing.T) {
-	is := exported(t)
-	text, err := os.ReadFile(apiFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	promises := 0
-	for line := range strings.Lines(string(text)) {
-		line = strings.TrimSuffix(line, "\n")
-		if strings.HasPrefix(line, "#") {
-			continue
-		}
-		promises++
-		if !slices.Contains(is, line) {
-			t.Errorf("released, and gone or changed: %s", line)
-		}
-	}
-	for _, line := range is {
+	present := exported(t)
+	for _, line := range present {
 		if strings.Contains(line, "client/internal/") {
 			t.Errorf("exported, but programs cannot name its type: %s", line)
 		}
 	}
-	if promises == 0 && !*update {
-		t.Errorf("%s promises nothing", apiFile)
-	}
-	if *update && !t.Failed() {
-		if err := os.WriteFile(apiFile, []byte(apiHeader+strings.Join(is, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	released.Check(t, "testdata/api.txt", present)
 }
 
 // exported returns what the packages export now. It reads the export data that the compiler has written.
@@ -101,7 +67,6 @@ func exported(t *testing.T) []string {
 			}
 		}
 	}
-	slices.Sort(a.lines)
 	return a.lines
 }
 

@@ -169,7 +169,10 @@ var arrows = map[string][]string{
 	"internal/ingress":  {"internal/share"},
 	"internal/network":  {},
 	"internal/testkit":  {"raftlog/journal", "storage/diskfs", "internal/sim/simdisk"},
-	"internal/prove":    {}, // tests only: they take a real cluster apart
+
+	"internal/testkit/released": {},
+
+	"internal/prove": {}, // tests only: they take a real cluster apart
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
 	"internal/backup/destination": {"internal/network", "internal/durable"},

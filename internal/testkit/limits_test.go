@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"go/ast"
 	"go/constant"
@@ -19,6 +20,8 @@ import (
 	"text/template"
 	"time"
 )
+
+var update = flag.Bool("update", false, "write docs/reference/limits.md")
 
 // TestLimits checks that docs/reference/limits.md shows the values in the code. With -update it writes the page. The
 // text of the page is in testdata/limits.tmpl, which also explains how to refer to a value.

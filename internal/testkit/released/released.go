@@ -1,0 +1,82 @@
+// Package released checks that an interface keeps what the releases have promised to programs.
+//
+// A test describes the interface in lines, one for each thing that a program can rely on, so that an addition never
+// changes an existing line. A file has the lines of the last release.
+package released
+
+import (
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const header = `# What the last release offered to programs, one promise a line. Later releases keep every line and may add some.
+# For a release, "make promises" adds what is new. It takes nothing away.
+`
+
+// Check fails the test for each line of a file that is not among the present lines. If SEALMQ_RELEASE is set and no
+// line is missing, it writes the present lines to the file.
+func Check(t testing.TB, file string, present []string) {
+	t.Helper()
+	present = slices.Compact(slices.Sorted(slices.Values(present)))
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	promises := 0
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimRight(line, "\r\n")
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		promises++
+		if _, found := slices.BinarySearch(present, line); !found {
+			t.Errorf("released, and gone or changed: %s", line)
+		}
+	}
+	if os.Getenv("SEALMQ_RELEASE") != "" && !t.Failed() {
+		if err := os.WriteFile(file, []byte(header+strings.Join(present, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	} else if promises == 0 {
+		t.Errorf("%s promises nothing", file)
+	}
+}
+
+// JSONFields returns a line for each value in the JSON form of a type, with its path and its kind.
+func JSONFields(path string, t reflect.Type) (lines []string) {
+	if _, custom := t.MethodByName("MarshalJSON"); custom {
+		return []string{path}
+	}
+	switch t.Kind() {
+	case reflect.Pointer:
+		return JSONFields(path, t.Elem())
+	case reflect.Slice, reflect.Array:
+		if t.Elem().Kind() == reflect.Uint8 {
+			return []string{path + " bytes"}
+		}
+		return JSONFields(path+"[]", t.Elem())
+	case reflect.Map:
+		return JSONFields(path+".*", t.Elem())
+	case reflect.String, reflect.Bool, reflect.Interface:
+		return []string{path + " " + t.Kind().String()}
+	case reflect.Struct:
+		for _, f := range reflect.VisibleFields(t) {
+			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+			if f.Anonymous && name == "" || !f.IsExported() || name == "-" {
+				continue
+			}
+			if name == "" {
+				name = f.Name
+			}
+			if strings.Contains(options, "string") {
+				f.Type = reflect.TypeFor[string]()
+			}
+			lines = append(lines, JSONFields(path+"."+name, f.Type)...)
+		}
+		return lines
+	}
+	return []string{path + " number"}
+}
