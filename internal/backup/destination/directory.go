@@ -182,11 +182,34 @@ func (d *directory) sweep(root files.Root) {
 		return
 	}
 	entries, _ := fs.ReadDir(root.FS(), unfinished)
+	if len(entries) == 0 {
+		return
+	}
+	now, err := readShareTime(root)
+	if err != nil {
+		return
+	}
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+		if info, err := e.Info(); err == nil && now.Sub(info.ModTime()) > staleAfter {
 			root.Remove(path.Join(unfinished, e.Name()))
 		}
 	}
+}
+
+// readShareTime returns the time of the clock that dates the files, which on a network share is not this host's. If
+// the share is too full for an empty file, it returns the time of the last change among the unfinished files.
+func readShareTime(root files.Root) (time.Time, error) {
+	dated, probe := unfinished, path.Join(unfinished, rand.Text())
+	if f, err := root.OpenFile(probe, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode); err == nil {
+		f.Close()
+		defer root.Remove(probe)
+		dated = probe
+	}
+	info, err := root.Lstat(dated)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
 }
 
 func (d *directory) Get(ctx context.Context, name string, limit int64) ([]byte, error) {

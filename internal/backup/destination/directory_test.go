@@ -59,6 +59,19 @@ func TestUnfinishedFilesAreHiddenAndSwept(t *testing.T) {
 	check(t, failure(os.Stat(filepath.Join(dir, "new"))))
 }
 
+// A share has its own clock, and a node whose clock is ahead of it must not delete what another node is writing.
+func TestSweepFollowsTheDirectorysClock(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), unfinished)
+	check(t, os.Mkdir(dir, 0o700))
+	check(t, os.WriteFile(filepath.Join(dir, "new"), nil, 0o600))
+	ahead := time.Now().AddDate(0, 0, 49)
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(ahead))
+		check(t, openDirectory(filepath.Dir(dir)).Put(t.Context(), "a", []byte("x"), never))
+	})
+	holds(t, dir, 1)
+}
+
 func TestDirectoryThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, back := openDirectory(t.TempDir()), make(chan struct{})
