@@ -5,8 +5,10 @@ package parse
 import (
 	"fmt"
 	"io"
+	"math/big"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,27 +19,38 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// Size reads a positive number of bytes, such as 512KiB.
-func Size(text string) (int64, error) {
-	units := []struct {
-		suffix string
-		bytes  int64
-	}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}, {"B", 1}, {"", 1}}
-	for _, u := range units {
-		digits, ok := strings.CutSuffix(text, u.suffix)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(strings.TrimSpace(digits), 10, 64)
-		if err == nil && n <= 0 {
-			return 0, fmt.Errorf("the size %q must be above zero", text)
-		}
-		if err != nil || n > (1<<62)/u.bytes {
-			break
-		}
-		return n * u.bytes, nil
+var (
+	sizeForm = regexp.MustCompile(`^([-+]?\d+(?:\.\d+)?) ?([A-Za-z]*)$`)
+	// sizeUnits lacks KB, which some people read as 1,000 bytes and others as 1,024.
+	sizeUnits = map[string]int64{
+		"": 1, "B": 1,
+		"kB": 1e3, "MB": 1e6, "GB": 1e9, "TB": 1e12,
+		"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40,
+		"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40,
 	}
-	return 0, fmt.Errorf("%q is not a size like 512KiB, 32MiB or 1GiB", text)
+)
+
+// Size reads a positive number of bytes, such as 512KiB or 1.5 GB. It rounds down to whole bytes.
+func Size(text string) (int64, error) {
+	wrong := fmt.Errorf("%q is not a size like 512KiB, 32MiB or 1.5GB", text)
+	match := sizeForm.FindStringSubmatch(strings.Join(strings.Fields(text), " "))
+	if match == nil {
+		return 0, wrong
+	}
+	amount, ok := new(big.Rat).SetString(match[1])
+	unit := sizeUnits[match[2]]
+	if !ok || unit == 0 || unit == 1 && strings.Contains(match[1], ".") {
+		return 0, wrong
+	}
+	bytes := new(big.Int).Mul(amount.Num(), big.NewInt(unit))
+	bytes.Quo(bytes, amount.Denom())
+	if bytes.Sign() <= 0 {
+		return 0, fmt.Errorf("the size %q must be above zero", text)
+	}
+	if !bytes.IsInt64() || bytes.Int64() > 1<<62 {
+		return 0, wrong
+	}
+	return bytes.Int64(), nil
 }
 
 // Count reads a positive 32-bit integer.

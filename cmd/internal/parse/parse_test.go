@@ -34,3 +34,16 @@ func TestParseWhen(t *testing.T) {
 		}
 	}
 }
+
+// Every size that the program prints is also accepted.
+func TestSize(t *testing.T) {
+	for text, want := range map[string]int64{
+		"17": 17, "999 B": 999, "512KiB": 512 << 10, "1 GiB": 1 << 30, "1.5GiB": 3 << 29, "512Mi": 512 << 20,
+		"1.0 kB": 1000, "500MB": 500e6, "1.1 GB": 11e8, "5000.0 TB": 5e15, "010": 10, "4611686018427387904": 1 << 62,
+		"": 0, "0": 0, "-1GB": 0, "1.5": 0, "1,5GB": 0, "1e3": 0, "1/2GB": 0, "1KB": 0, "1Gb": 0, "9999999TiB": 0,
+	} {
+		if got, err := Size(text); got != want || (err != nil) != (want == 0) {
+			t.Errorf("%q: %d, %v", text, got, err)
+		}
+	}
+}
