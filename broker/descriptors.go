@@ -136,6 +136,7 @@ func (b *Broker) fitDescriptors(last int) (limit int) {
 	}
 	d.files.Store(int64(files))
 	a := d.allot(limit)
+	b.node.SetAdmitsClients(a.services > 0)
 	if limit != last && a.services < d.connections {
 		plenty := d.fullReserve() - d.tables + storage.OpenTables + allLobbies + d.mostOf(d.connections) +
 			server.OperatorConnections

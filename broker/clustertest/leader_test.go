@@ -438,3 +438,34 @@ func testOneLeaderOfATerm(t *testing.T) {
 		}
 	}
 }
+
+// A leader whose open file limit admits no client hands its groups over. It gets them back only with a higher limit.
+func TestLeaderWithoutRoomForClientsHandsOver(t *testing.T) {
+	simulate(t, testLeaderWithoutRoomForClientsHandsOver)
+}
+
+func testLeaderWithoutRoomForClientsHandsOver(t *testing.T) {
+	const group, home = 1, "n2"
+	var limit atomic.Int64
+	limit.Store(1 << 20)
+	c := startCluster(t, 3, 1, func(o *broker.Options) {
+		o.Testing.LeadAfter = time.Second
+		if o.Node == home {
+			o.Testing.FileLimit = func() int { return int(limit.Load()) }
+		}
+	})
+	atHome := func() bool { return c.leaderOf(t, group) == home }
+	eventually(t, "the preferred leader", atHome)
+
+	limit.Store(57)
+	eventually(t, "another leader", func() bool { return !atHome() })
+	for range 100 {
+		time.Sleep(100 * time.Millisecond)
+		if atHome() {
+			t.Fatal("the group went back to a node that admits no client")
+		}
+	}
+
+	limit.Store(1 << 20)
+	eventually(t, "the preferred leader again", atHome)
+}

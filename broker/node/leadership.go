@@ -34,6 +34,9 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 	for nextLook(ctx, reportLook) == nil {
 		reports := n.reports()
 		for g := range n.groups() {
+			if n.noClients.Load() && g.MustLead() == nil {
+				g.transferToHealthyVoter(ctx, reports)
+			}
 			preferred := n.Placement(g.id).Voters[0]
 			if preferred == n.o.Node || g.MustLead() != nil || !n.well(preferred, reports) {
 				delete(instead, g.id)
@@ -47,6 +50,20 @@ func (n *Node) leadWherePreferred(ctx context.Context) {
 			if seen && time.Since(before.since) >= after && g.giveTo(ctx, preferred, before.commit) {
 				delete(instead, g.id)
 			}
+		}
+	}
+}
+
+// SetAdmitsClients tells the node whether any client can connect to it. If none can, the node hands over the groups
+// that it leads, and other nodes give it none back.
+func (n *Node) SetAdmitsClients(admits bool) { n.noClients.Store(!admits) }
+
+// transferToHealthyVoter hands leadership to the first voter that could lead. Without one, this node keeps it.
+func (g *Group) transferToHealthyVoter(ctx context.Context, reports map[string]report) {
+	n := g.node
+	for _, voter := range n.Placement(g.id).Voters {
+		if voter != n.o.Node && n.well(voter, reports) && g.giveTo(ctx, voter, 0) {
+			return
 		}
 	}
 }
@@ -82,7 +99,8 @@ func (n *Node) HandOver(ctx context.Context) {
 // meanwhile.
 func (n *Node) well(node string, reports map[string]report) bool {
 	r, heard := reports[node]
-	return heard && r.lacks == LacksNothing && !r.noVote && !n.space.isFull(node) && n.host.Reachable(node)
+	return heard && r.lacks == LacksNothing && !r.noVote && !r.noClients && !n.space.isFull(node) &&
+		n.host.Reachable(node)
 }
 
 // giveTo hands leadership to a node if that node has applied the log up to index. It reports whether it has tried to.

@@ -77,6 +77,7 @@ type Node struct {
 	upkeep     sync.WaitGroup
 	checking   sync.Mutex  // held while bodies are checked
 	seeded     atomic.Bool // it has started with a seed
+	noClients  atomic.Bool // see SetAdmitsClients
 	stopping   atomic.Bool
 	leaving    atomic.Bool // for a restart
 	wiped      atomic.Bool // its keys are destroyed

@@ -20,7 +20,8 @@ const (
 
 	// Reports of reportOldest end behind the level.
 	reportOldest, reportVersion = 3, 4
-	flagNoVote, flagStalled     = 1, 2
+
+	flagNoVote, flagStalled, flagNoClients = 1, 2, 4
 
 	// stalledAfter is how long a write to the journal may be pending before the node counts as not at work.
 	stalledAfter = 5 * time.Second
@@ -36,6 +37,7 @@ type report struct {
 	noVote     bool
 	stalled    bool
 	settings   digests
+	noClients  bool // see [Node.SetAdmitsClients]
 }
 
 // Lack identifies the data that a node still has to copy from other nodes.
@@ -58,6 +60,9 @@ func (r *report) append(dst []byte) []byte {
 	if r.stalled {
 		flags |= flagStalled
 	}
+	if r.noClients {
+		flags |= flagNoClients
+	}
 	dst = append(dst, byte(r.lacks), r.level, flags)
 	for _, d := range r.settings {
 		dst = codec.AppendU32(dst, d)
@@ -76,6 +81,7 @@ func parseReport(b []byte) (report, bool) {
 	if version >= reportVersion {
 		flags := r.U8()
 		said.noVote, said.stalled = flags&flagNoVote != 0, flags&flagStalled != 0
+		said.noClients = flags&flagNoClients != 0
 		for i := range said.settings {
 			said.settings[i] = r.U32()
 		}
@@ -87,6 +93,7 @@ func parseReport(b []byte) (report, bool) {
 func (n *Node) report() []byte {
 	r := report{
 		n.clock.wall().UnixMilli(), n.space.disk(), n.Lacks(), machine.Level, n.noVote(), n.Stalled(), n.ownSettings(),
+		n.noClients.Load(),
 	}
 	return r.append(nil)
 }
