@@ -18,6 +18,7 @@ func TestNothingIsDoneThatTheAuditLogLacks(t *testing.T) {
 	for _, m := range []wire.Message{
 		&wire.MailboxSet{Name: "a.box", ID: box.ID, Settings: []wire.SettingValue{{Setting: wire.SettingLease}}},
 		&wire.DeadMove{Mailbox: box, Seqs: one, Remove: true},
+		&wire.DeadMove{Mailbox: box, Seqs: one},
 		&wire.ScheduledCancel{Mailbox: box, Seqs: one},
 		&wire.UploadDiscard{Mailbox: box, Seqs: one},
 		&wire.MailboxPurge{Mailbox: box, States: 1 << wire.StateDead, Before: 1},

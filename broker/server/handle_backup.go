@@ -92,7 +92,9 @@ func handleBackupCreate(r *request, m *wire.BackupCreate) (wire.Message, error) 
 		if err := checkRate(m.RateBytes); err != nil {
 			return nil, err
 		}
-		return nil, b.Ask(ctx, m.Full, m.RateBytes)
+		act := r.act(audit.BackupCreate, "", "full=%t", m.Full)
+		act.Routine = true // An operator who has used its allowance of events can still take a backup.
+		return nil, r.audited(act, func() error { return b.Ask(ctx, m.Full, m.RateBytes) })
 	})
 }
 

@@ -56,6 +56,10 @@ func handleDeadMove(r *request, m *wire.DeadMove) (wire.Message, error) {
 		return nil, err
 	}
 	if !m.Remove { // requeuing reads up to 1,024 bodies
+		if c.mailbox.Owner != r.principal { // For the owner, a requeue is a part of receiving.
+			c.act = r.mailboxAct(audit.DeadRequeue, c.mailbox, m.Seqs)
+			c.act.Routine = true // It destroys nothing, so no number of requeues is refused.
+		}
 		return r.job(r.account.messageLists, func() (wire.Message, error) { return requeue(r, c, ranges) })
 	}
 	command := machine.Move{Principal: r.principal, Mailbox: c.mailbox.ID, To: machine.MoveRemoved, Ranges: ranges}

@@ -29,11 +29,13 @@ const (
 	MailboxPurge    = "mailbox_purge"
 	MailboxRekey    = "mailbox_rekey"
 	DeadDiscard     = "dead_discard"
+	DeadRequeue     = "dead_requeue"
 	ScheduledCancel = "scheduled_cancel"
 	UploadDiscard   = "upload_discard"
 	RetainedDiscard = "retained_discard"
 	BackupInit      = "backup_init"
 	BackupSchedule  = "backup_schedule"
+	BackupCreate    = "backup_create"
 	BackupCancel    = "backup_cancel"
 	BackupRestore   = "backup_restore"
 	BackupOpen      = "backup_open"
@@ -53,7 +55,7 @@ const (
 	Recover         = "recover"
 	Failed          = "failed"  // an act that was logged in advance did not take effect
 	Refused         = "refused" // counts requests that were denied permission
-	Routine         = "routine" // counts an owner's acts on its own mailboxes
+	Routine         = "routine" // counts acts that are never refused, such as an owner's on its own mailboxes
 )
 
 // The kinds of acts that concern quotas, metadata and the accounts of people.
@@ -93,7 +95,8 @@ var Kinds = []string{
 	NodeRestart, NodeAdmit, Members, Recover, Failed, Refused, Routine, UploadDiscard, ClockConfirm, Retire,
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
-	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw,
+	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
+	BackupCreate,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.
