@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Send seals a message, sends it, and returns when a majority of the nodes has written it to disk. For higher
+// Send seals a message, sends it, and returns when a majority of replicas has written it to disk. For higher
 // throughput, use [Client.Sender], which does not wait for each message.
 //
 // Send retries with the same message ID until ctx is done, or for 30 seconds if ctx has no deadline. After an attempt

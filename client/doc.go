@@ -22,7 +22,7 @@
 //
 // # Sending
 //
-// [Client.Send] returns when a majority of the nodes has the message on disk. An idempotency [Key] makes it safe to
+// [Client.Send] returns when a majority of replicas has the message on disk. An idempotency [Key] makes it safe to
 // retry a send, because sends with the same key within the deduplication window are stored once:
 //
 //	_, err = c.Send(ctx, "billing.orders", body, client.Key("order-17"))

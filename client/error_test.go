@@ -148,7 +148,7 @@ func TestNoLeader(t *testing.T) {
 			e := asErrorOrNil(err)
 			if e == nil || e.Code != "not_leader" || e.Outcome != Definite ||
 				!strings.Contains(e.Hint, "sealmq status") ||
-				e.Detail != "no leader: a majority of the nodes is unreachable" ||
+				e.Detail != "no leader: a majority of the group's replicas is unreachable" ||
 				strings.Contains(err.Error(), "last attempt") {
 				t.Errorf("%s: %v", name, err)
 			}

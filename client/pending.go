@@ -19,7 +19,7 @@ type MessageID [16]byte
 // String returns the ID in hexadecimal.
 func (id MessageID) String() string { return hexString(id[:]) }
 
-// Sent describes a stored message. A majority of the nodes has written it to disk.
+// Sent describes a stored message. A majority of replicas has written it to disk.
 type Sent struct {
 	ID MessageID
 	// Seq is the sequence number of the message in its mailbox. It is 0 if the sender lacks permission to see it.

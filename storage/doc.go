@@ -53,6 +53,8 @@
 //	        g 31 mb[8] first seq[8]            addresses of consecutive messages, all in one page
 //	        g 32 mb[8] seq[8]                  parked message: see Aside
 //	        g 33 mb[8] order[1] by[8] seq[8]   index of parked messages: see AsideOrder
+//	        g 34 mb[8] key[8]                  ordering key
+//	        g 35 mb[8] block[8]                retained messages
 //	        g 36 mb[8] id[16]                  message that was sent with a delay and is not due yet
 //	        g 40 day[4] mb[8] 0 sender[16]     live sessions of a sender
 //	        g 40 day[4] mb[8] 1 session[16]    session header
@@ -73,12 +75,14 @@
 //	        g 73                               backups
 //	        g 74, g 74 number[8]               ledger: its head, its entries
 //	        g 75 group[2] id[16]               hash of the name of an erased mailbox
+//	        g 76                               layout: the nodes, and the replicas of each group
 //	        g 77 hash(subject)[16]             address rule
 //	        g 78, g 78 number[8]               audit log, or access records of a mail group: head, events
 //	        g 79 principal                     audit account
 //	        g 7a hash(owner)[16]               storage quota
 //	        g 7b name                          account of a person
 //	        g 7c principal                     issuer
+//	        g 7d id[32]                        signed statement: see StatementID
 //	        ffff 00                            format of the store
 //	        ffff 01                            secret multipliers of the hash that partitions keyed ids
 //	        ffff 02 g                          entries whose bodies this node may lack

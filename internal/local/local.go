@@ -1,8 +1,8 @@
 // Package local runs a whole cluster on this machine. It creates the cluster's directory tree, chooses ports, starts
 // the nodes in this process or as child processes, kills and restarts them, and cleans up afterwards.
 //
-// The package must not depend on clients, end-to-end keys or messages. Other code creates the identities and adds them
-// to the tree.
+// The package must not depend on clients or messages. Of package envelope, it uses what the organisation needs to sign
+// names. Other code creates the identities and adds them to the tree.
 //
 // The package maintains these invariants:
 //

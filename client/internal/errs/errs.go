@@ -205,7 +205,7 @@ func Ended(cause error, last *Error, unknown bool) *Error {
 		e.Code, e.RetryAfter, e.Detail, e.Hint = last.Code, last.RetryAfter, last.Detail, last.Hint
 	case last.failure != nil && last.failure.Code == wire.CodeNotLeader && last.failure.Leader.Node == "":
 		e.Code, e.RetryAfter, e.Hint = last.Code, last.RetryAfter, "To see which nodes are down, run: sealmq status"
-		e.Detail = "no leader: a majority of the nodes is unreachable"
+		e.Detail = "no leader: a majority of the group's replicas is unreachable"
 	case last.Code != CodeTimeout:
 		e.RetryAfter, e.Hint = last.RetryAfter, last.Hint
 		e.Detail = "the last attempt failed with " + string(last.Code)

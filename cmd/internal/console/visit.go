@@ -79,7 +79,7 @@ func (v *visit) needQuorum() error {
 	s, err := v.status()
 	if err == nil && s.Health == client.HealthNoQuorum {
 		return &page.Error{Status: http.StatusServiceUnavailable, Title: "The cluster has no quorum",
-			Text: "This page needs a majority of the nodes.", Hint: "The overview says which nodes are missing.",
+			Text: "This page needs a majority of replicas.", Hint: "The overview says which nodes are missing.",
 			Next: page.Link{Text: "Go to the overview", URL: v.Site.Link("/")}}
 	}
 	return err

@@ -20,7 +20,7 @@ tolerate, then lists its nodes and groups. For operators, this works without a q
 In any state other than OK or DEGRADED, the cluster cannot store messages and the exit
 code is 5:
 
-  NO_QUORUM     fewer than a majority of the nodes are up and connected
+  NO_QUORUM     a group has no majority of its replicas up and connected
   NO_LEADER     a group has no leader that responds
   FULL          a node's disk is nearly full; receiving still works
   CLOSED        the cluster was restored and has not been opened yet

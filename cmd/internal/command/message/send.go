@@ -28,7 +28,7 @@ import (
 )
 
 const sendHelp = `Seals (encrypts) a message for the owner of MAILBOX and sends it. The command returns when
-a majority of the nodes have stored the message on disk.
+a majority of replicas have stored the message on disk.
 
 The body is TEXT, the contents of a file (-f FILE), or standard input. Do not pass secrets
 as TEXT. Every user of this machine can see it in the process list, and your shell saves

@@ -23,7 +23,7 @@ func (s *server) routes() []route.Route {
 	return []route.Route{{
 		ID: "send", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/messages", Handle: s.send,
 		Summary: "Send a message",
-		Doc:     "The answer comes when a majority of the nodes has the message on disk.",
+		Doc:     "The answer comes when a majority of replicas has the message on disk.",
 		InPath:  fields(mailboxName), InHeader: sendHeaders,
 		Body: &route.Body{Optional: true, Doc: "The body of the message, as any bytes. The header Content-Type " +
 			"becomes its content type. A body above 1 MiB is streamed, and needs the mailbox setting opens=large."},

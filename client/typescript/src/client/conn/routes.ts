@@ -83,7 +83,7 @@ export class Routes {
     if (heard === undefined) throw unreachable('a node is slow to respond')
     if (!round.answers) throw round.errors.find((e) => !e.retryable) ?? round.errors[0]
     const hint = 'To see which nodes are down, run: sealmq status'
-    throw new SealMQError('not_leader', 'no leader: a majority of the nodes is down', { retryable: true, hint })
+    throw new SealMQError('not_leader', 'no leader: a majority of replicas is down', { retryable: true, hint })
   }
 
   /** Asks one node after the other. A node that is slow holds the next one up only for a moment. */
