@@ -20,6 +20,10 @@ var releasedKinds = map[uint8][]Kind{
 	1: {1, 2, 10, 11, 12, 13, 20, 21, 22, 23, 24, 25, 26, 27, 30, 40, 41},
 	2: {31},
 	3: {14, 15, 18, 28, 32, 33, 35, 36, 37, 38, 42, 43, 44, 45, 46, 47, 50, 53, 60, 64, 69, 91},
+	4: {
+		19, 100, 110, 115, 120, 121, 131, 132, 133, 134, 140, 145, 146, 155, 160, 161, 162, 163, 170, 171, 172, 173,
+		174, 175, 176,
+	},
 }
 
 // Every released command keeps its level, and a group at a released level refuses every other command without reading
@@ -66,7 +70,7 @@ func TestReleasedLevelsAreFrozen(t *testing.T) {
 				seen[kind] = true
 			}
 		}
-		t.Run(filepath.Base(file), func(t *testing.T) {
+		t.Run(filepath.Base(filepath.Dir(file))+"/"+filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			for _, run := range []int{1, 37} { // in longer runs, changes wait in memory
 				if run == 1 && testkit.Short(t) { // a digest after every entry is expensive

@@ -1,13 +1,14 @@
 package machine
 
 // This file records histories for TestReleasedLevelsAreFrozen. It belongs into broker/machine of the release's source
-// tree, as README.md beside it describes.
+// tree, where record.sh puts it.
 
 import (
 	"bytes"
 	"compress/gzip"
 	"crypto/ed25519"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -61,7 +62,9 @@ func (r *recorder) record(name string, size int, upgraded bool,
 		switch {
 		case upgraded && i == size/8:
 			commands = []command{&Raise{2}}
-		case upgraded && i == size/4, !upgraded && i == 0:
+		case upgraded && i == size/4:
+			commands = []command{&Raise{3}}
+		case upgraded && i == size/2, !upgraded && i == 0:
 			commands = []command{&Raise{Level}}
 		case r.IntN(20) == 0:
 			commands = []command{&Tick{}}
@@ -127,16 +130,21 @@ func (r *recorder) mailCommands() (commands []command) {
 		case n < 40:
 			commands = append(commands, r.set())
 		case n < 41:
-			commands = append(commands, &MailboxSet{"ada", box, []storage.Setting{
+			commands = append(commands, &MailboxSet{Principal: "ada", Mailbox: box, Settings: []storage.Setting{
 				{Number: SettingLife, Value: 90 * dayMillis}, {Number: SettingDeadKeep, Value: 3_600_000},
 				{Number: SettingOpens, Value: 7},
-			}, []byte("signed")})
+			}, SignedLife: []byte("signed")})
 		case n < 42:
 			commands = append(commands, &Discard{box, []SeqRange{{1 + r.Uint64N(200), 10}}})
+		case n < 43:
+			commands = append(commands, &Access{"ada", box, ReadReplay, some})
 		case n < 45:
 			commands = append(commands, r.proven(row.Owner, box, row.KeyVersion, row.KeyHash))
 		default:
 			c := r.command()
+			if extend, ok := c.(*Extend); ok {
+				extend.Alone = r.IntN(2) == 0
+			}
 			if f, ok := c.(*Fanout); ok {
 				clear(f.Shared) // so that the file is small
 				f.Sends = f.Sends[:min(len(f.Sends), 4)]
@@ -270,7 +278,44 @@ func (r *recorder) proven(owner string, box [16]byte, version uint64, previous [
 	return c
 }
 
+// level4ControlCommand returns one of the commands that level 4 has added to the control group.
+func (r *recorder) level4ControlCommand(c *Control) command {
+	by, name, key := r.principal(), r.principal(), r.box()
+	switch r.IntN(13) {
+	case 0:
+		return &CertificateSeen{key, r.log.now + int64(r.IntN(10*dayMillis)), []byte("seen")}
+	case 1:
+		return &Retire{key}
+	case 2:
+		ranges := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
+		return &AddressPut{by, name, ranges[:r.IntN(2)], ranges[:r.IntN(2)]}
+	case 3:
+		return &LayoutPut{storage.Layout{
+			Version: c.layout.Version + r.Uint64N(2), Copies: 3,
+			Nodes:  []storage.LayoutNode{{Name: "n1", State: storage.NodeMember}},
+			Groups: []storage.Placement{{Voters: []string{"n1"}}},
+		}}
+	case 4:
+		return &QuotaPut{by, storage.Quota{Owner: name, Bytes: r.Uint64N(3) << 20}}
+	case 5:
+		return &Forget{by, name, [][16]byte{key}}
+	case 6:
+		return &IssuerPut{storage.Issuer{Principal: "issuer/web", URL: "https://" + name + ".example"}}
+	case 7, 8:
+		return &PersonPut{by, PersonAction(1 + r.IntN(5)), name, leaseID(r.Uint64N(3)), 0, RoleViewer, id32(2)}
+	case 9, 10:
+		p, _ := c.person(name)
+		return &PersonStore{"issuer/web", name, p.ID, p.Version, PersonEvent(r.IntN(6)), "passkey", 1, []byte("sealed")}
+	}
+	id, subject := id32(byte(r.IntN(3))), storage.Hash16(name)
+	copy(id[:], subject[:])
+	return &StatementPut{[]StatementItem{{id, []byte("statement")[:r.IntN(5)]}}}
+}
+
 func (r *recorder) controlCommand(c *Control) command {
+	if r.IntN(2) == 0 {
+		return r.level4ControlCommand(c)
+	}
 	by, id, box := r.principal(), [8]byte{byte(1 + r.IntN(12))}, r.box()
 	grant := GrantAdd{by, id, r.principal(), ActionSend | Actions(r.IntN(64)), []string{"a.>", "a.*", "a.b"}[r.IntN(3)]}
 	switch r.IntN(14) {
