@@ -261,22 +261,6 @@ func (t *turn) awaitRepair() {
 	}
 }
 
-// mayReplace reports whether the other nodes are enough for all copies, without a majority in one zone.
-func (t *turn) mayReplace(n *world.Node, copies int) bool {
-	if len(t.world.Zones) == 0 {
-		return len(t.staying()) > copies
-	}
-	room := 0
-	for _, zone := range t.world.Zones {
-		nodes := t.inZone(zone)
-		if zone == n.Options().Zone {
-			nodes--
-		}
-		room += min(nodes, copies/2)
-	}
-	return room >= copies
-}
-
 // mailGroupsOf returns how many mail groups the layout gives to a node, or -1 if no running node has a layout.
 func (t *turn) mailGroupsOf(n *world.Node) (groups int) {
 	l := t.world.Layout()
@@ -307,4 +291,33 @@ func (t *turn) loseNode(candidates func() []*world.Node) (n *world.Node, release
 		release()
 	}
 	return n, release
+}
+
+// mayReplace reports whether the other nodes are enough to take over the copies of n.
+func (t *turn) mayReplace(n *world.Node, copies int) bool {
+	if len(t.world.Zones) == 0 {
+		return len(t.staying()) > copies
+	}
+	var left []int
+	for _, zone := range t.world.Zones {
+		nodes := t.inZone(zone)
+		if zone == n.Options().Zone {
+			nodes--
+		}
+		left = append(left, nodes)
+	}
+	return zonesCanHold(left, copies)
+}
+
+// zonesCanHold reports whether the cluster moves all copies into zones with these numbers of nodes. No zone may get a
+// majority. Two zones are never enough, not even for four copies, because the loss of either would stop the group.
+func zonesCanHold(nodes []int, copies int) bool {
+	room, zones := 0, 0
+	for _, n := range nodes {
+		room += min(n, copies/2)
+		if n > 0 {
+			zones++
+		}
+	}
+	return room >= copies && zones >= 3
 }

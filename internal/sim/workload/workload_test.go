@@ -51,3 +51,18 @@ func TestDrainNoticesALoss(t *testing.T) {
 		}
 	})
 }
+
+func TestNoRepairIsExpectedIntoTwoZones(t *testing.T) {
+	for _, c := range []struct {
+		nodes  []int
+		copies int
+		want   bool
+	}{
+		{[]int{2, 2, 0}, 4, false}, {[]int{2, 2, 0}, 3, false}, {[]int{3, 1, 1}, 5, false},
+		{[]int{1, 1, 1}, 3, true}, {[]int{2, 1, 1}, 4, true}, {[]int{2, 2, 1}, 5, true},
+	} {
+		if got := zonesCanHold(c.nodes, c.copies); got != c.want {
+			t.Errorf("zonesCanHold(%v, %d) = %v", c.nodes, c.copies, got)
+		}
+	}
+}
