@@ -13,6 +13,11 @@ func (x *message) sharesKey(y *message) bool {
 	return x != y && x.ordered() && (x.box.Strict || x.OrderKey == y.OrderKey)
 }
 
+// mayHaveWaited reports whether another message of its key may have been stored before x.
+func (x *message) mayHaveWaited() bool {
+	return slices.ContainsFunc(x.box.messages, func(y *message) bool { return x.sharesKey(y) && !x.storedBefore(y) })
+}
+
 // predecessors returns the messages that have the key of x, and that were certainly stored before the copy of x that
 // was delivered as d.
 func (x *message) predecessors(d *Delivery) (all []*message) {

@@ -151,7 +151,8 @@ func checkDeadLetters(x *message) string {
 			_, most := x.failureBounds(x.era(s.at), s.Attempts, s.at)
 			explained = s.Failures == x.box.Failures && s.Failures <= most
 		case "expired":
-			explained = x.mayHaveExpired(s.at, s.skew) && s.Attempts > 0 && (x.TTL == 0 || x.era(s.at) > 0)
+			explained = x.mayHaveExpired(s.at, s.skew) && (s.Attempts > 0 || x.mayHaveWaited()) &&
+				(x.TTL == 0 || x.era(s.at) > 0)
 		}
 		if !explained && !x.mayRepeat() {
 			return fmt.Sprintf("nothing explains %+v", s.DeadLetter)

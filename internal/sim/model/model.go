@@ -35,12 +35,14 @@ type Model struct {
 	receivers []*Receiver
 	restores  []rewind
 	receipts  map[string][]receipt // by message id
+	quotas    map[string][]*Call   // by owner
 	found     []Violation          // violations that were evident when they were recorded
 }
 
 // New returns an empty model. clock returns the true time, and skew describes the period from since until now.
 func New(clock func() time.Time, skew func(since time.Time) Skew) *Model {
-	return &Model{clock: clock, skew: skew, mailboxes: map[string]*mailbox{}, receipts: map[string][]receipt{}}
+	return &Model{clock: clock, skew: skew, mailboxes: map[string]*mailbox{}, receipts: map[string][]receipt{},
+		quotas: map[string][]*Call{}}
 }
 
 // now returns the true time. It never returns the same time twice, so times also order the records of one instant.

@@ -38,6 +38,13 @@ func (h *script) overtake(n, after int) {
 }
 
 var orderHistories = []history{
+	{"message dies behind another key", "dead letter", Settings{TTL: time.Hour}, func(h *script, broken bool) {
+		h.sendAs(Message{Label: "a", OrderKey: "k"}, Succeeded)
+		h.sendAs(Message{Label: "b", OrderKey: either(broken, "k", "other")}, Succeeded)
+		h.settle(h.get("a", 1, 0), Final)
+		h.wait(2 * time.Hour)
+		h.dead("b", "expired", 0, 0)
+	}},
 	{"retry is overtaken", "one at a time", Settings{}, func(h *script, broken bool) {
 		h.sendKeyed("a", "b")
 		h.settle(h.get("a", 1, 0), either(broken, Ack, Reject))

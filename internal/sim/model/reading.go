@@ -180,8 +180,9 @@ func (r *Reading) Gone() {
 	trimmed := func(x *message) bool {
 		seq, known := x.seqAt(now)
 		deleted, _ := x.deleted(now)
-		return (!known || seq >= r.position() || x.mayRepeat()) && x.mayHaveBeenAcked(now) &&
-			(deleted != no || !x.retentionLasts(now) || x.mayBeUnreadable(now))
+		_, why := x.presentUnless(no, "", now, nil)
+		ended := x.mayHaveBeenAcked(now) && (deleted != no || !x.retentionLasts(now) || x.mayBeUnreadable(now))
+		return (!known || seq >= r.position() || x.mayRepeat()) && (ended || why == Expired || why == DeadKeep)
 	}
 	if b.Keep > 0 && !b.rewoundBetween(r.Learned, now) && !slices.ContainsFunc(b.messages, trimmed) {
 		r.breaks(positions, "lost the position %d at %s, although no retention has ended there", r.position(),

@@ -143,6 +143,20 @@ var readingHistories = []history{
 		r.Gone()
 		r.End(Refused)
 	}},
+	{"position of a dead letter is gone", "position_gone", Settings{Keep: time.Hour, DeadKeep: day},
+		func(h *script, broken bool) {
+			h.send("a")
+			h.settle(h.get("a", 1, 0), Final)
+			h.wait(either(broken, day, time.Hour))
+			r := h.Read(box, Query{Replay: true, From: 1, Learned: h.time})
+			r.Gone()
+			r.End(Refused)
+		}},
+	{"retained message gives way to another owner", "counts of a mailbox", keeping, func(h *script, broken bool) {
+		h.consume("a")
+		h.finish(h.ReachQuota(either(broken, "bob", "alice")), Succeeded)
+		h.Census(box, Counts{})
+	}},
 	{"follower misses a restore", "position_gone", keeping, func(h *script, broken bool) {
 		h.consume("a")
 		r := h.Read(box, Query{Replay: true})

@@ -6,7 +6,7 @@ import "time"
 // (docs/guides/replay.md, "When retention ends").
 func (x *message) retentionLasts(t time.Time) bool {
 	b, skew := x.box, x.box.model.skew(x.sent())
-	if b.Keep == 0 || b.MaxMessages > 0 || b.MaxBytes > 0 || x.mayHaveExpired(t, skew) {
+	if b.Keep == 0 || b.MaxMessages > 0 || b.MaxBytes > 0 || x.mayHaveExpired(t, skew) || x.mayHaveMetQuota(t) {
 		return false
 	}
 	for _, d := range x.deliveries {

@@ -5,26 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/sim/model"
 	"github.com/sealmq/sealmq/internal/sim/world"
 )
 
 var (
 	usageCompared  = world.Declare("usage of owners compared with their mailboxes")
+	quotaReached   = world.DeclareRare("send refused at a quota")
 	accountRemoved = world.Declare("account removed")
 )
 
 // personName is the account that the operator adds and removes.
 const personName = "ann"
 
-// changeTenancy sets a storage quota that no owner reaches, so that the nodes add up the sizes through all later
-// faults. It also adds an account, and mostly removes it again.
+// changeTenancy lets an owner reach its quota for a while. A high quota stays, so that the nodes add up the sizes
+// through all later faults. It also adds an account, and mostly removes it again.
 func (t *turn) changeTenancy() {
-	if !t.repeat("setting a quota", func(ctx context.Context) error {
-		return t.admin().SetQuota(ctx, admin.EveryOwner, 1<<40)
-	}) {
+	if !t.setQuota(admin.EveryOwner, 1<<40) || !t.reachQuota() {
 		return
 	}
 	t.operator.personRemoved = false
@@ -39,6 +40,26 @@ func (t *turn) changeTenancy() {
 	})
 	t.audited("account_remove")
 	t.world.Count(accountRemoved)
+}
+
+func (t *turn) setQuota(owner string, bytes uint64) bool {
+	return t.repeat("setting a quota", func(ctx context.Context) error { return t.admin().SetQuota(ctx, owner, bytes) })
+}
+
+// reachQuota keeps the owner of the backlog at its quota for some seconds, while traffic and faults go on.
+func (t *turn) reachQuota() bool {
+	owner := t.backlog.owner.name
+	defer t.model.ReachQuota(owner).End(model.Succeeded)
+	if !t.setQuota(owner, 1<<10) {
+		return false
+	}
+	t.pause(2*time.Second, 4*time.Second)
+	for _, b := range []*mailbox{t.pulled[0], t.backlog} { // The first one retains messages.
+		if errors.Is(t.post(t.write(t.anySender(), option(client.FailFast())), b), client.CodeFull) {
+			t.world.Count(quotaReached)
+		}
+	}
+	return t.setQuota(owner, 1<<40)
 }
 
 func ignoring(code client.Code, err error) error {
