@@ -41,7 +41,12 @@ func TestReleasedAPI(t *testing.T) {
 			t.Fatalf("this test lacks the method of %s", a.name)
 		}
 		lines = append(lines, released.JSONFields(a.name+" input", method.In(1))...)
-		lines = append(lines, released.JSONFields(a.name+" output", method.Out(0))...)
+		if a.name != "ReceiveMessage" { // Its output has no type. TestReleasedData compares it with a release's.
+			lines = append(lines, released.JSONFields(a.name+" output", method.Out(0))...)
+		}
+	}
+	for _, a := range systemAttributes {
+		lines = append(lines, "system attribute "+a.name)
 	}
 	for _, a := range attributes {
 		if a.source != absent {
