@@ -79,16 +79,9 @@ func TestNewRelease(t *testing.T) {
 	if *release == "" {
 		t.Skip("not asked for with -release")
 	}
-	binary := buildWithClock(t, sourceOf(t, *release))
-	dir := filepath.Join(t.TempDir(), "cluster")
 	begin := time.Now()
 	setClock(t, begin.Add(-aMonthBefore))
-	initialize(t, binary, dir, 1)
-	c := openCluster(t, binary, dir)
-	c.configure(c.Nodes[0], smallestJournal)
-	file := c.Nodes[0].ConfigFile()
-	must(t, os.WriteFile(file, bytes.Replace(read(file), []byte("[limits]\n"), []byte(smallBodies), 1), 0o600))
-	c.start()
+	c := startSmallCluster(t)
 	c.commands("id new billing", "id new shop", "grant add billing manage billing.>", "grant add shop send billing.*",
 		"--as billing mailbox create billing.long --set life=400d --set dedup-window=7d --set max-messages=50",
 		"--as shop send billing.long old", "--as shop send billing.long due --delay 35d",
@@ -128,22 +121,41 @@ func TestNewRelease(t *testing.T) {
 	c.commands("--as billing nack "+c.lease("billing", "billing.orders"), "--as shop send billing.orders fourth",
 		"--as shop send billing.later later", "--as shop send billing.orders fifth --dedup-key five")
 	c.command("--as billing nack --delay " + putOffFor + " " + c.lease("billing", "billing.later"))
-	must(t, c.Stop(t.Context()))
+	c.saveRelease("", time.Now().Add(aWeekLater), fmt.Sprintf(asked, leased, signer))
+}
 
+// startSmallCluster starts one node of the new release, whose files take little room. The flags are for init.
+func startSmallCluster(t *testing.T, flags ...string) *cluster {
+	binary := buildWithClock(t, sourceOf(t, *release))
+	dir := filepath.Join(t.TempDir(), "cluster")
+	initialize(t, binary, dir, 1, flags...)
+	c := openCluster(t, binary, dir)
+	c.configure(c.Nodes[0], smallestJournal)
+	file := c.Nodes[0].ConfigFile()
+	must(t, os.WriteFile(file, bytes.Replace(read(file), []byte("[limits]\n"), []byte(smallBodies), 1), 0o600))
+	c.start()
+	return c
+}
+
+// saveRelease stops the cluster, whose time is now, and writes its archive and its answers to the lines of commands.
+// The names of both files begin with a prefix.
+func (c *cluster) saveRelease(prefix string, now time.Time, commands string) {
+	t := c.t
+	must(t, c.Stop(t.Context()))
 	to := filepath.Join(releasedData, *release)
 	must(t, os.MkdirAll(to, 0o777))
-	archive := filepath.Join(to, clusterFile)
-	pack := exec.Command("tar", "-czf", archive, "--owner=0", "--group=0", "--exclude=log", "-C", dir, ".")
+	archive := filepath.Join(to, prefix+clusterFile)
+	pack := exec.Command("tar", "-czf", archive, "--owner=0", "--group=0", "--exclude=log", "-C", c.Dir, ".")
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("packing: %v %s", err, out)
 	}
-	day := time.Now().Add(aWeekLater + shortlyAfter).UTC().Truncate(time.Second)
+	must(t, os.RemoveAll(c.Dir)) // No answer may depend on files outside the archive.
+	day := now.Add(shortlyAfter).UTC().Truncate(time.Second)
 	text := day.Format(time.RFC3339) + "\n"
-	commands := strings.Split(fmt.Sprintf(asked, leased, signer), "\n")
-	for _, a := range openPast(t, binary, archive, day).ask(commands) {
+	for _, a := range openPast(t, c.Binary, archive, day).ask(strings.Split(commands, "\n")) {
 		text += fmt.Sprintf("\n%s%s\n%s", prompt, a.command, a)
 	}
-	must(t, os.WriteFile(filepath.Join(to, answersFile), []byte(text), 0o666))
+	must(t, os.WriteFile(filepath.Join(to, prefix+answersFile), []byte(text), 0o666))
 }
 
 // storeEveryForm stores large, compressed, signed, shared and dead messages, and exports and deletes a mailbox.
@@ -197,9 +209,10 @@ func (c *cluster) commands(lines ...string) {
 }
 
 // initialize makes a cluster with a given build, as its users do.
-func initialize(t *testing.T, binary, dir string, nodes int) {
+func initialize(t *testing.T, binary, dir string, nodes int, flags ...string) {
 	t.Helper()
 	init := exec.Command(binary, "init", "--out", dir, "--nodes", strconv.Itoa(nodes), "--port", "0")
+	init.Args = append(init.Args, flags...)
 	if out, err := init.CombinedOutput(); err != nil {
 		t.Fatalf("init: %v %s", err, out)
 	}

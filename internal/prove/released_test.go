@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,8 +19,8 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 )
 
-// Each release has a directory in testdata/released, which is named after its commit. It holds a cluster that the
-// release has left, and what the release's commands answered about that cluster.
+// Each release has a directory in testdata/released, which is named after its commit. It holds clusters that the
+// release has left, and what the release's commands answered about each of them.
 const (
 	releasedData = "testdata/released"
 	clusterFile  = "cluster.tar.gz"
@@ -35,17 +36,16 @@ const (
 // That holds at the feature level of the release, and also after the upgrade is finished.
 func TestReleasedData(t *testing.T) {
 	binary := buildWithClock(t, "../..")
-	for _, commit := range releases(t) {
-		t.Run(commit, func(t *testing.T) {
-			dir := filepath.Join(releasedData, commit)
-			day, released := parseAnswers(t, string(read(filepath.Join(dir, answersFile))))
+	for _, answers := range answerFiles(t) {
+		t.Run(strings.TrimPrefix(filepath.ToSlash(answers), releasedData+"/"), func(t *testing.T) {
+			day, released := parseAnswers(t, string(read(answers)))
 			var commands []string
 			for _, a := range released {
 				commands = append(commands, a.command)
 				leaveOutChance(a.documents)
 			}
 			for _, finished := range []bool{false, true} {
-				c := openPast(t, binary, filepath.Join(dir, clusterFile), day)
+				c := openPast(t, binary, strings.TrimSuffix(answers, answersFile)+clusterFile, day)
 				if finished {
 					c.command("upgrade finish --yes")
 				}
@@ -70,15 +70,21 @@ func TestReleasedData(t *testing.T) {
 // releases returns the commits of the releases whose promises must be kept.
 func releases(t *testing.T) (commits []string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(releasedData, "*", answersFile))
-	must(t, err)
-	for _, file := range files {
+	for _, file := range answerFiles(t) {
 		commits = append(commits, filepath.Base(filepath.Dir(file)))
 	}
-	if len(commits) == 0 {
+	return slices.Compact(commits)
+}
+
+// answerFiles returns the file of answers about each cluster of each release.
+func answerFiles(t *testing.T) []string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(releasedData, "*", "*"+answersFile))
+	must(t, err)
+	if len(files) == 0 {
 		t.Fatalf("%s has no release", releasedData)
 	}
-	return commits
+	return files
 }
 
 // answer is what a command printed.
@@ -153,7 +159,9 @@ const longText = 100
 
 // byChance names the fields that differ from run to run: durations, paths, estimates, the lease that a command has
 // taken, and the end of the audit log, to which an upgrade adds.
-var byChance = []string{"stored_ms", "took_ms", "age_s", "file", "destination", "disk_bytes", "handle", "head"}
+var byChance = []string{
+	"stored_ms", "took_ms", "age_s", "file", "destination", "disk_bytes", "handle", "ReceiptHandle", "head",
+}
 
 // leaveOutChance removes those fields from a document.
 func leaveOutChance(document any) {
@@ -175,9 +183,14 @@ func leaveOutChance(document any) {
 	}
 }
 
-// command runs a command of the program on the cluster and returns what it prints.
+// command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" stands for a
+// request to the program's sidecar.
 func (c *cluster) command(line string) (documents []any) {
 	c.t.Helper()
+	if request, ok := strings.CutPrefix(line, "sqs "); ok {
+		action, input, _ := strings.Cut(request, " ")
+		return []any{c.callSQS(action, input)}
+	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
 	line = strings.ReplaceAll(line, treeName, c.Dir)

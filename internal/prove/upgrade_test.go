@@ -23,7 +23,7 @@ import (
 // A cluster that a release has made is upgraded node by node, under load. The promises are the same as after power
 // cuts. The release's own commands work with every mixture of nodes, and nodes log no warnings but those of restarts.
 // Until an operator finishes the upgrade, a node can go back to the release; from then on the cluster has what is new.
-// If the release has level 3, its features are used while versions are mixed, and replicas then compare their rows.
+// The features of the release's levels are used while versions are mixed, and replicas then compare their rows.
 func TestRollingUpgrade(t *testing.T) {
 	for _, commit := range releases(t) {
 		t.Run(commit, func(t *testing.T) {
@@ -39,6 +39,7 @@ func TestRollingUpgrade(t *testing.T) {
 			program.commands("id new prove", "grant add prove manage prove.>", "--as prove mailbox create prove.old")
 			newer, level3 := openCluster(t, present, dir), commit != firstRelease
 			level := newer.level()
+			level4 := commit != firstRelease && commit != secondRelease
 			c.checkFinalNack("prove.old", level3)
 			if level3 {
 				program.newVault()
@@ -53,6 +54,9 @@ func TestRollingUpgrade(t *testing.T) {
 				// A new node asks the leader, which may be an old one, whether a deletion has to be audited.
 				gone := "prove.gone." + n.Name
 				program.commands("--as prove mailbox create "+gone, "--as prove mailbox rm "+gone+" --yes")
+				if level4 && i < len(c.Nodes)-1 {
+					program.useLevel4("prove." + n.Name)
+				}
 				if level3 && i < len(c.Nodes)-1 {
 					program.useLevel3("prove." + n.Name)
 					program.compareReplicas()
@@ -65,6 +69,9 @@ func TestRollingUpgrade(t *testing.T) {
 				c.start()
 				program.commands("--as prove send prove.old message", "--as prove recv prove.old --exit-empty")
 				tr.await(200)
+				if level4 && binary == released {
+					newer.useLevel4("prove.newer")
+				}
 				if level3 && binary == released {
 					newer.useLevel3("prove.newer")
 					newer.compareReplicas()
@@ -78,7 +85,9 @@ func TestRollingUpgrade(t *testing.T) {
 			if c.checkFinalNack("prove.old", level3); c.level() != level {
 				t.Errorf("the cluster has left level %d by itself", level)
 			}
-			c.checkOrderKeysAreRefused("prove.old")
+			if !level4 {
+				c.checkOrderKeysAreRefused("prove.old")
+			}
 			newer.commands("upgrade finish --yes", "--as prove mailbox set prove.old life=1h",
 				"--as prove mailbox create prove.new --set max-messages=1", "--as prove send prove.new message")
 			tr.await(200)
@@ -88,6 +97,9 @@ func TestRollingUpgrade(t *testing.T) {
 			if level3 {
 				for _, prefix := range []string{"prove.n1", "prove.n2", "prove.newer"} {
 					program.drainLevel3(prefix)
+					if level4 {
+						program.drainLevel4(prefix)
+					}
 				}
 			}
 			c.checkReleasedReceiverKeepsOrder(program, "prove.ordered")
@@ -133,12 +145,47 @@ func (c *cluster) useLevel3(prefix string) {
 // drainLevel3 receives the messages that useLevel3 has left ready.
 func (c *cluster) drainLevel3(prefix string) {
 	c.t.Helper()
-	for box, want := range map[string]int{"forms": 3, "shared": 1, "small": 1, "dead": 1, "moved": 1} {
+	c.drainMailboxes(prefix, map[string]int{"forms": 3, "shared": 1, "small": 1, "dead": 1, "moved": 1})
+}
+
+// drainMailboxes checks how many messages can be received from each of some mailboxes.
+func (c *cluster) drainMailboxes(prefix string, counts map[string]int) {
+	c.t.Helper()
+	for box, want := range counts {
 		got := c.command(fmt.Sprintf("--as prove recv %s.%s --max 10 --out %s", prefix, box, c.t.TempDir()))
 		if len(got) != want {
 			c.t.Errorf("%s.%s has %d messages, want %d", prefix, box, len(got), want)
 		}
 	}
+}
+
+// useLevel4 is like useLevel3. It includes the cases that level 5 handles differently: a held key that loses its first
+// message, a log with a gap, receipts with a long TTL, and an erased sender.
+func (c *cluster) useLevel4(prefix string) {
+	c.t.Helper()
+	sender := strings.ReplaceAll(prefix, ".", "-") + "-sender"
+	do := func(lines ...string) {
+		c.t.Helper()
+		for _, line := range lines {
+			c.command("--as prove " + strings.ReplaceAll(line, "@", prefix+"."))
+		}
+	}
+	do("mailbox create @keyed --set max-messages=2 --set overflow=drop-oldest --set keep=1d",
+		"mailbox create @log --set keep=7d --set receipts=signed --set audit=access",
+		"mailbox create @receipts --set opens=receipts --set ttl=90d --set keys-last=ttl", "mailbox label @log team=a",
+		"send @keyed create --order-key k --receipt-to @receipts", "send @keyed pay --order-key k",
+		"send @log signed --receipt-to @receipts", "recv @log", "send @log purged --priority high",
+		"mailbox purge @log --yes")
+	do("nack --final "+c.lease("prove", prefix+".keyed"), "send @keyed drops-the-dead-letter")
+	c.commands("id new "+sender, "grant add "+sender+" send "+prefix+".log", "quota set "+sender+" 1GiB",
+		"--as "+sender+" send "+prefix+".log letter", "metadata erase "+sender+" --confirm "+sender)
+}
+
+// drainLevel4 receives the messages that useLevel4 has left ready.
+func (c *cluster) drainLevel4(prefix string) {
+	c.t.Helper()
+	c.drainMailboxes(prefix, map[string]int{"keyed": 2, "log": 1})
+	c.command(fmt.Sprintf("--as prove receipt recv %s.receipts --exit-empty --out %s", prefix, c.t.TempDir()))
 }
 
 // compareReplicas makes a backup, for which all replicas of every group compute a digest of their rows. It waits until

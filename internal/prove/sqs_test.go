@@ -1,0 +1,76 @@
+package prove
+
+import (
+	"bufio"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+const sidecarToken = "a-token-for-tests-only-0123456789abcdefghijklmn"
+
+// callSQS starts a sidecar of the service shop, and returns its answer to one action of the SQS API. In the input,
+// $QUEUES stands for the part of a queue's URL before its name.
+func (c *cluster) callSQS(action, input string) any {
+	c.t.Helper()
+	tokenFile := filepath.Join(c.t.TempDir(), "token")
+	must(c.t, os.WriteFile(tokenFile, []byte(sidecarToken+"\n"), 0o600))
+	sidecar := exec.Command(c.Binary, "--context", c.context, "--as", "shop", "--output", "json", "sidecar",
+		"--listen", "127.0.0.1:0", "--sqs-prefix", "shop.", "--token-file", tokenFile)
+	stdout, err := sidecar.StdoutPipe()
+	must(c.t, err)
+	must(c.t, sidecar.Start())
+	defer sidecar.Wait()
+	defer sidecar.Process.Signal(os.Interrupt)
+	ready, err := bufio.NewReader(stdout).ReadString('\n')
+	must(c.t, err)
+	url := field(document(c.t, ready), "url")
+
+	// The signature must have the sidecar's time, which can be that of a release.
+	response, err := http.Head(url)
+	must(c.t, err)
+	response.Body.Close()
+	now, err := http.ParseTime(response.Header.Get("Date"))
+	must(c.t, err)
+
+	input = strings.ReplaceAll(input, "$QUEUES", url+"/000000000000")
+	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodPost, url+"/", strings.NewReader(input))
+	must(c.t, err)
+	request.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	request.Header.Set("X-Amz-Target", "AmazonSQS."+action)
+	signRequest(request, input, now)
+	response, err = http.DefaultClient.Do(request)
+	must(c.t, err)
+	defer response.Body.Close()
+	output, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		c.t.Fatalf("%s: %s %s %v", action, response.Status, output, err)
+	}
+	return document(c.t, string(output))
+}
+
+// signRequest adds an AWS Signature Version 4.
+func signRequest(r *http.Request, body string, now time.Time) {
+	const signed = "host;x-amz-date;x-amz-target"
+	date := now.Format("20060102T150405Z")
+	scope := date[:8] + "/sealmq/sqs/aws4_request"
+	canonical := fmt.Appendf(nil, "POST\n/\n\nhost:%s\nx-amz-date:%s\nx-amz-target:%s\n\n%s\n%x",
+		r.Host, date, r.Header.Get("X-Amz-Target"), signed, sha256.Sum256([]byte(body)))
+	toSign := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", date, scope, sha256.Sum256(canonical))
+	key := []byte("AWS4" + sidecarToken)
+	for _, text := range append(strings.Split(scope, "/"), toSign) {
+		mac := hmac.New(sha256.New, key)
+		mac.Write([]byte(text))
+		key = mac.Sum(nil)
+	}
+	r.Header.Set("X-Amz-Date", date)
+	r.Header.Set("Authorization",
+		fmt.Sprintf("AWS4-HMAC-SHA256 Credential=shop/%s, SignedHeaders=%s, Signature=%x", scope, signed, key))
+}
