@@ -107,6 +107,7 @@ func (f *fanout) run(ctx context.Context, mailboxes []string) (map[string]*recip
 			continue
 		}
 		r := f.newRecipient(name)
+		r.index = len(all)
 		if all[name] = r; !r.ended {
 			to = append(to, r)
 		}
@@ -158,12 +159,50 @@ const (
 	fanoutCopyBytes = 4 << 20
 )
 
+// gatherFor is how long the prepared recipients of a group wait for the next one. They then leave without the rest,
+// which costs another copy of a shared body.
+const gatherFor = 500 * time.Millisecond
+
 // attempt tries once to store the message for recipients in a group.
 func (f *fanout) attempt(ctx context.Context, group uint16, to []*recipient) {
-	to = sideBySide(to, fanoutAtOnce, func(r *recipient) error { return r.prepare(ctx) })
-	if len(to) == 0 {
-		return
+	prepared := make(chan *recipient, len(to))
+	go func() {
+		defer close(prepared)
+		sideBySide(to, fanoutAtOnce, func(r *recipient) error {
+			err := r.prepare(ctx)
+			if err == nil {
+				prepared <- r
+			}
+			return err
+		})
+	}()
+	for first := range prepared {
+		ready := gatherRecipients(first, prepared)
+		slices.SortFunc(ready, func(a, b *recipient) int { return a.index - b.index })
+		f.sendPrepared(ctx, group, ready)
 	}
+}
+
+// gatherRecipients returns first and those that follow it, until there are no more or none has come for gatherFor.
+func gatherRecipients(first *recipient, more <-chan *recipient) []*recipient {
+	all, stalled := []*recipient{first}, time.NewTimer(gatherFor)
+	defer stalled.Stop()
+	for {
+		select {
+		case r, ok := <-more:
+			if !ok {
+				return all
+			}
+			all = append(all, r)
+			stalled.Reset(gatherFor)
+		case <-stalled.C:
+			return all
+		}
+	}
+}
+
+// sendPrepared makes the requests for recipients that have their sessions.
+func (f *fanout) sendPrepared(ctx context.Context, group uint16, to []*recipient) {
 	conn, err := f.c.transport.LeaderOf(ctx, group)
 	if _, unknown := f.c.transport.TryGroups(ctx); cmp.Or(err, unknown) != nil {
 		failAll(to, cmp.Or(err, unknown))
@@ -221,6 +260,7 @@ func failAll(to []*recipient, err error) {
 type recipient struct {
 	Pending
 	of     *fanout
+	index  int // its place among the recipients
 	box    *mailbox
 	sealer *sealer  // its own until it has ended
 	named  [16]byte // the mailbox that a keyed id was made for

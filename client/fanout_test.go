@@ -131,3 +131,21 @@ func TestFanoutComparesClocksAgain(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestFanoutLeavesAStalledMailboxBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, alice, names := fanoutFake(t, wire.CapFanout)
+		f.onRequest(func(r *fakeRequest) fault {
+			m, ok := r.message.(*wire.Resolve)
+			return fault{mute: ok && m.Name == names[0]}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*gatherFor)
+		defer cancel()
+		results, _ := alice.Fanout(ctx, names, nil)
+		for i, r := range results {
+			if (r.Err != nil) != (i == 0) {
+				t.Errorf("%s: %v", r.Mailbox, r.Err)
+			}
+		}
+	})
+}

@@ -148,6 +148,21 @@ test('a fan-out shares the body where it may, and sends copies elsewhere', async
   for (const box of sharing) assert.deepEqual(await take(bob, box), ['again'])
 })
 
+test('a mailbox that is being retried holds up no later fan-out', async (t) => {
+  const [box, full] = [await mailbox('shared'), await mailbox('shared', ' --set max-messages=1')]
+  await ann.fanout([box, full], 'first')
+  const sends = onReply(t, 'send', () => {})
+  const retried = ann.send(full, 'second')
+  await until(() => sends.mock.calls.filter((call) => call.arguments[0] === 'send').length > 1)
+  const timers = t.mock.method(globalThis, 'setTimeout')
+  const e = await ann.fanout([box, full], 'x', { failFast: true }).catch((e) => e)
+  assert.deepEqual([e.results[0].error, e.results[1].error.code], [undefined, 'full'])
+  const gathering = timers.mock.calls.filter(({ arguments: [task] }) => String(task).includes('#flush'))
+  assert.equal(gathering[0].arguments[1], 0)
+  await take(bob, full)
+  await retried
+})
+
 test('a fan-out reports each mailbox, and retries only what has failed', async (t) => {
   const [box, full] = [await mailbox('shared'), await mailbox('shared', ' --set max-messages=1')]
   await ann.send(full, 'first')

@@ -23,12 +23,17 @@ with a title for its mailbox: see "sealmq org". --owner names further owners. Ot
 mailboxes are skipped, and the command says so. If no mailbox matches, or all are skipped,
 the command fails and nothing is sent.
 
+A subscriber that is full or paused is retried until --timeout. The others get their
+copies in the meantime. With --fail-fast, the command reports such a subscriber at once.
+Either way, the exit code is 9 if only some subscribers have got the message.
+
 The body and the flags are those of "sealmq send". To retry safely, use --dedup-key.`
 
 // NewPublishCommand returns the command "sealmq publish".
 func NewPublishCommand(a *cli.App) *cobra.Command {
 	s := &send{App: a}
 	var owners []string
+	var failFast bool
 	c := &cobra.Command{
 		Use: "publish TOPIC [TEXT]", Short: "Send a message to every mailbox that matches a pattern", Long: publishHelp,
 		Example: `  sealmq publish 'orders.created.>' -f order.json --dedup-key order-17`,
@@ -41,10 +46,14 @@ func NewPublishCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if failFast {
+				options = append(options, client.FailFast())
+			}
 			return s.publish(cmd.Context(), args[0], args[1:], append(options, client.AllowOwners(owners...)))
 		},
 	}
 	s.messageFlags(c)
+	c.Flags().BoolVar(&failFast, "fail-fast", false, "report a full or paused subscriber at once, without retrying")
 	c.Flags().StringArrayVar(&owners, "owner", nil,
 		"also send to the mailboxes of the identity `NAME`, even without a title (repeatable)")
 	return c

@@ -113,6 +113,8 @@ export interface FanoutPart {
   sendShared(c: Connection, group: number, send: Input<'send'>): Promise<Fields<'send_reply'>>
   /** Runs a task that seals and sends a copy, once there is room for that in memory. */
   sendCopy<T>(task: () => Promise<T>): Promise<T>
+  /** Lets the parts of the other mailboxes leave without this one. */
+  fallBehind(): void
 }
 
 /** Returns a function that calls `make` the first time, and then repeats its result. */

@@ -99,6 +99,9 @@ export class Fanout {
         this.#arrived(mailbox)
         return this.#withRoom(task)
       },
+      fallBehind: () => {
+        if (this.#expected.has(mailbox)) this.#arrived(mailbox)
+      },
     }
     try {
       return { mailbox, sent: await send(mailbox, { ...this.draft, fanout }), shared }

@@ -95,6 +95,7 @@ export class Outbox {
     const p: Pending = { draft, counter, sealed: undefined, flying: false, fixes: 0, settle, unwatch: ignore }
     if (signal) p.unwatch = onAbort(signal, () => this.#end(p, ranOut(this.#trouble, signal)))
     if (this.#queue.add(p).size === 1) this.onBusy(true)
+    if (this.#trouble) draft.fanout?.fallBehind()
     if (!this.#running) void this.#run()
   }
 
@@ -139,6 +140,7 @@ export class Outbox {
       await setImmediate() // what is sent in one turn of the event loop goes together
       if (!this.#queue.size) break
       this.#trouble = await this.#attempt()
+      if (this.#trouble) this.#releaseFanouts(this.#trouble)
       if (this.#trouble) await sleep(backoff(failures++, this.#trouble.retryAfter), life)
       else failures = 0
     }
@@ -146,6 +148,16 @@ export class Outbox {
     clearInterval(sweeper)
     this.#running = false
     this.#trouble = undefined
+  }
+
+  /** Keeps the trouble of this mailbox from holding up the fan-outs whose parts wait in its queue. */
+  #releaseFanouts(trouble: SealMQError): void {
+    // Such trouble affects the whole group, whose parts should still share one request afterwards.
+    if (isCode(trouble, 'not_leader', 'unavailable')) return
+    for (const p of this.#queue) {
+      if (p.draft.fanout && failsFast(p.draft, trouble)) this.#end(p, trouble)
+      else p.draft.fanout?.fallBehind()
+    }
   }
 
   #sweep(): void {
@@ -330,7 +342,7 @@ export class Outbox {
   #failed(p: Pending, e: SealMQError, began: Moment): boolean {
     p.flying = false
     if (e.outcome === 'unknown') p.doubt ??= began
-    let again = e.retryable && !(p.draft.failFast && isCode(e, 'full', 'paused'))
+    let again = e.retryable && !failsFast(p.draft, e)
     if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
       if (e.code === 'session_unknown') p.sealed!.by.stored = false
       else this.#sealer = undefined
@@ -375,5 +387,7 @@ function predecessorFailed(cause: SealMQError): SealMQError {
   const hint = 'Handle the earlier failure first, then send the messages again in their order'
   return new SealMQError('predecessor_failed', detail, { hint })
 }
+
+const failsFast = (draft: Draft, e: SealMQError) => draft.failFast && isCode(e, 'full', 'paused')
 
 const isForgotten = (p: Pending) => p.doubt !== undefined && since(p.doubt) > REPEAT_FOR
