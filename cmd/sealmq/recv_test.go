@@ -244,6 +244,21 @@ func TestRecvBoundsUnacknowledged(t *testing.T) {
 	})
 }
 
+func TestRecvWithoutABoundPrintsAllBeforeAnAck(t *testing.T) {
+	simulateJobs(t, []string{"lease=1m"}, func(t *testing.T, j *jobs) {
+		for i := range 50 {
+			j.send(fmt.Sprint(i))
+		}
+		printed := j.documents("--max-unacked", "0")
+		for range 50 {
+			j.next(printed)
+		}
+		if box := j.show(); box.Leased != 50 {
+			t.Errorf("%d are leased", box.Leased)
+		}
+	})
+}
+
 func TestRecvLetsSkippedMessagesComeAgain(t *testing.T) {
 	simulateJobs(t, []string{"lease=1s"}, func(t *testing.T, j *jobs) {
 		j.send("skipped")

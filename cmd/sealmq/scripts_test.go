@@ -47,6 +47,7 @@ func TestScripts(t *testing.T) {
 		Cmds: clitest.Commands{
 			"lasts": lasts, "aged": aged, "ended": endedCertificate, "printed": printed, "capture": capture,
 			"noprocess": noProcess, "weaken": weaken, "rewrite": rewrite, "hosts": certificateHosts,
+			"unmarked": unmarked,
 		},
 	})
 }
@@ -97,6 +98,13 @@ func aged(ts *testscript.TestScript, neg bool, args []string) {
 			leaf.RawSubject, leaf.Subject.SerialNumber = nil, issued.AddDate(0, 0, -days).Format(form)
 		}
 	})
+}
+
+// unmarked AUTHORITY CERTIFICATE...: signs certificates again with a serial number as 0.3.0 and earlier chose them.
+func unmarked(ts *testscript.TestScript, neg bool, args []string) {
+	for _, file := range args[1:] {
+		signAgain(ts, file, args[0], func(leaf *x509.Certificate) { leaf.SerialNumber.Rsh(leaf.SerialNumber, 2) })
+	}
 }
 
 // ended CERTIFICATE AUTHORITY: signs a certificate again so that it has ended a minute ago.

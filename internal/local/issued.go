@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/sealmq/sealmq/internal/durable"
@@ -24,12 +25,30 @@ const (
 	found      shelf = "found"   // it came from the cluster: whoever has stolen an authority's key can sign, too
 	retired    shelf = "retired" // its key was replaced, or its holder is out of use
 	blocked    shelf = "blocked" // a second copy of one that was blocked when the cluster was last asked
+	deleted    shelf = "deleted" // a second copy of one that was found after somebody had deleted its files here
 )
 
 // issuedFile returns where the copy of a certificate lies that was signed here. Two keys of one name have a file each.
 func issuedFile(ca string, c *Certificate) string {
 	key := c.Key()
 	return filepath.Join(issuedDir(ca), fmt.Sprintf("%s-%s-%x.crt", c.Name.Kind, c.Name.ID, key[:4]))
+}
+
+// traceFile returns the empty file that outlasts the copy of a certificate that was signed here.
+func traceFile(ca string, c *Certificate) string {
+	return filepath.Join(issuedDir(ca), "traces", strings.TrimSuffix(filepath.Base(issuedFile(ca, c)), ".crt"))
+}
+
+// leaveTrace creates the traceFile of a service. It is not synced, because every renewal creates a missing one.
+func (c *Certificate) leaveTrace(ca string) error {
+	file := traceFile(ca, c)
+	if _, err := files.Stat(file); err == nil || c.Name.Role != Service {
+		return nil
+	}
+	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	return files.WriteFile(file, nil, 0o600)
 }
 
 func (s shelf) file(ca string, c *Certificate) string {
@@ -58,8 +77,8 @@ func (c *Certificate) shelve(ca string, on shelf) error {
 		return err
 	}
 	c.Copy = on.file(ca, c)
-	for _, other := range []shelf{signedHere, found, retired, blocked} {
-		if other == on {
+	for _, other := range []shelf{signedHere, found, retired, blocked, deleted} {
+		if other == on || other == deleted && on == found {
 			continue
 		}
 		if err := other.remove(ca, c); err != nil {
@@ -74,7 +93,10 @@ func (c *Certificate) keepCopy(ca string) error {
 	if c.Found {
 		return unlessLocked(c.shelve(ca, found))
 	}
-	return unlessLocked(c.shelve(ca, signedHere))
+	if err := c.shelve(ca, signedHere); err != nil {
+		return unlessLocked(err)
+	}
+	return unlessLocked(c.leaveTrace(ca))
 }
 
 // unlessLocked drops the error of a medium on which nothing can be written.

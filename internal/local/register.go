@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/pki"
@@ -20,6 +21,8 @@ type Register struct {
 	ca          string
 	byKey       map[[sha256.Size]byte]*Certificate
 	byPrincipal map[string][]*Certificate
+
+	organisedSince func() time.Time
 }
 
 // OpenRegister reads the [Certificates] of the CAs in a directory.
@@ -28,6 +31,7 @@ func OpenRegister(ca string) *Register {
 	r := &Register{
 		Unread: unread, ca: ca, byKey: map[[sha256.Size]byte]*Certificate{}, byPrincipal: map[string][]*Certificate{},
 	}
+	r.organisedSince = sync.OnceValue(r.findOrganisedSince)
 	for i := range all {
 		r.add(&all[i])
 	}
@@ -70,6 +74,11 @@ func (r *Register) Check(c *pki.Certificate) error {
 // CopyAll creates any missing copies, so that the CA directory alone lists all certificates to renew.
 func (r *Register) CopyAll() error {
 	for _, c := range r.byKey {
+		if !c.Found {
+			if err := unlessLocked(c.leaveTrace(r.ca)); err != nil {
+				return err
+			}
+		}
 		if c.Copy != "" || r.Check(c.Certificate) != nil {
 			continue
 		}
@@ -107,6 +116,11 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 	case err != nil:
 		return err
 	case known == nil:
+		if c.Deleted = r.wasDeleted(c); c.Deleted {
+			if err := unlessLocked(deleted.put(r.ca, c)); err != nil {
+				return err
+			}
+		}
 		r.add(c)
 		known, err = c, c.keepCopy(r.ca)
 	case reported.Issued.After(known.Issued) && (current || known.Found):
@@ -163,6 +177,8 @@ func (r *Register) Doubt(c *Certificate) string {
 		return "it is an operator certificate"
 	case time.Now().After(c.Until):
 		return "it has expired"
+	case c.Deleted:
+		return "its files were deleted from this machine"
 	}
 	return ""
 }

@@ -143,3 +143,39 @@ func TestReportsExtendNoAccess(t *testing.T) {
 		t.Error("a key that a newer one may have replaced would be renewed")
 	}
 }
+
+func TestRegisterRecognisesLegacyCertificates(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ca := CADir(t.TempDir())
+	own, err := newAuthorities(ca, [16]byte{1})
+	must(err)
+	_, err = CreateOrganisation(ca)
+	must(err)
+	unmarked := func(name string, age time.Duration) *Certificate {
+		leaf, err := own[pki.Client].IssueService(name, 0)
+		must(err)
+		c, err := pki.ParseCertificate(leaf.CertPEM)
+		must(err)
+		c.X509().SerialNumber.SetInt64(1)
+		c.Issued = c.Issued.Add(-age)
+		return &Certificate{Certificate: c}
+	}
+	r := OpenRegister(ca)
+	if r.MayBeLegacy(unmarked("recent", 0)) {
+		t.Error("a certificate that is younger than the organisation may be from 0.2.0")
+	}
+	r.add(unmarked("kept", 2*time.Hour))
+	for name, age := range map[string]time.Duration{"deleted": 3 * time.Hour, "later": time.Hour} {
+		c := unmarked(name, age).Certificate
+		must(r.Learn(c, false))
+		again := OpenRegister(ca)
+		if doubt := again.Doubt(again.ForKey(c)); (doubt != "") != (name == "deleted") {
+			t.Errorf("%s: the doubt is %q", name, doubt)
+		}
+	}
+}

@@ -24,6 +24,7 @@ type Certificate struct {
 	Found   bool // it was found only in the cluster, and no operator has confirmed it
 	Retired bool // it must not be renewed
 	Blocked bool // it was blocked when the cluster was last queried
+	Deleted bool // it was found after somebody had deleted its files here
 }
 
 // Key returns the hash of the public key.
@@ -91,6 +92,10 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 		slices.Sort(c.Files)
 		_, err := files.Stat(blocked.file(ca, &c))
 		c.Blocked = err == nil
+		if c.Found {
+			_, err = files.Stat(deleted.file(ca, &c))
+			c.Deleted = err == nil
+		}
 		all = append(all, c)
 	}
 	slices.SortFunc(all, func(a, b Certificate) int {

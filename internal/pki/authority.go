@@ -74,12 +74,15 @@ func CreateAuthority(kind Kind, cluster [16]byte) (*Authority, error) {
 	return &Authority{kind: kind, cluster: cluster, cert: cert, key: key}, nil
 }
 
+// markBit is set in every serial number; see [Certificate.IsMarked].
+const markBit = 128
+
 func serial() *big.Int {
 	n, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		panic(err) // crypto/rand does not fail
 	}
-	return n.Add(n, big.NewInt(1))
+	return n.SetBit(n, markBit, 1)
 }
 
 // CertFile returns the path of the certificate of a CA that was saved in dir.

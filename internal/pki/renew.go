@@ -89,6 +89,9 @@ func CheckHost(host string) error {
 	return nil
 }
 
+// IsMarked reports whether the serial number shows that a version after SealMQ 0.3.0 has issued the certificate.
+func (c *Certificate) IsMarked() bool { return c.parsed.SerialNumber.Bit(markBit) == 1 }
+
 // DER returns the certificate in DER form.
 func (c *Certificate) DER() []byte { return c.parsed.Raw }
 

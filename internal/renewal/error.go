@@ -13,7 +13,7 @@ type Kind int
 const (
 	Refused     Kind = iota // the arguments are invalid, or a condition of this step is not met
 	NotFound                // there is no such certificate
-	Unconfirmed             // only the cluster has the certificate, and an operator must confirm it
+	Unconfirmed             // an operator must decide whether the certificate is renewed
 	Unreachable             // no node answered in time; a retry may succeed
 	Denied                  // a node rejected the request
 )

@@ -262,6 +262,7 @@ type certificateSurvey struct {
 	kept     map[string]keptCertificate // by public key
 	blocks   map[string]int64           // by principal: certificates that were issued before are refused
 	entitled []string                   // principals that have grants or mailboxes, and are not blocked
+	owners   map[string]bool            // principals that have mailboxes
 	refused  []Failure                  // certificates that the register has not taken
 }
 

@@ -230,7 +230,7 @@ func (r *Renewal) renewAll(ctx context.Context, wanted []*local.Certificate, nam
 	for _, c := range wanted {
 		item, err := r.renew(ctx, c, named)
 		r.report.add(strings.Join(append([]string{c.Name.Principal()}, c.Files...), " "), err)
-		if err == nil || item.Unconfirmed {
+		if err == nil || item.Unconfirmed || item.Temporary {
 			items = append(items, item)
 		} else if errors.Is(err, errAway) {
 			return items // the others would fail, too
@@ -263,11 +263,14 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 	outdated := r.signer.Outdates(c)
 	renew, ended := named || !current || outdated || c.Due(time.Now()), time.Now().After(c.Until)
 	if temporary && !named && renew && (ended || r.Life != own) {
+		item.Temporary = true
+		if (!current || c.Due(time.Now())) && !c.Found && r.register.MayBeLegacy(c) {
+			return item, undecided(c)
+		}
 		if !ended {
 			r.Say("the certificate of %s is temporary and expires on %s. To extend it: sealmq renew %[1]s",
 				item.Name, c.Until.UTC().Format(time.DateOnly))
 		}
-		item.Temporary = true
 		return item, nil
 	}
 	if doubt := r.register.Doubt(c); doubt != "" {
@@ -284,6 +287,10 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 		time.Sleep(min(time.Until(c.Issued.Add(time.Second)), time.Second))
 	}
 	if renew {
+		if temporary && r.Life == 0 && r.register.MayBeLegacy(c) {
+			r.Say("the certificate of %s stays temporary, so only a renewal by name extends it. To change that: "+
+				"sealmq renew %[1]s --lifetime 365d", item.Name)
+		}
 		if next, err = c.Renew(r.CA, r.NewKeys, cmp.Or(r.Life, own)); err != nil {
 			return item, err
 		}
@@ -310,6 +317,14 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 		r.Say("%s does not fetch renewals automatically: replace its client.crt with %s", item.Name, next.Copy)
 	}
 	return item, nil
+}
+
+// undecided returns the error for a short-lived certificate that is due, and whose holder may rely on routine renewals.
+func undecided(c *local.Certificate) error {
+	return &Error{Kind: Unconfirmed, Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
+		"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
+		"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
+		cmp.Or(c.Copy, placesOf(c)[0]))}
 }
 
 // isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
@@ -448,11 +463,15 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 			"missing from the CA directory")
 	}
 	s := &certificateSurvey{complete: list.Complete, kept: map[string]keptCertificate{}, blocks: map[string]int64{}}
+	s.owners = map[string]bool{}
 	for _, item := range list.Items {
 		person := strings.HasPrefix(item.Principal, string(pki.Person)+"/") // People sign in, and get no renewals.
 		s.blocks[item.Principal] = item.BlockedMillis
 		if item.Grants+item.Mailboxes > 0 && item.BlockedMillis == 0 && !person {
 			s.entitled = append(s.entitled, item.Principal)
+		}
+		if item.Mailboxes > 0 {
+			s.owners[item.Principal] = true
 		}
 		if item.IssuedMillis == 0 || person {
 			continue
@@ -541,7 +560,11 @@ func (r *Renewal) missing() (items []Item) {
 			r.Say("%s", message)
 			continue
 		}
-		r.report.add(name, &Error{Kind: NotFound, Message: message})
+		if r.surveyed.owners[name] {
+			r.report.add(name, &Error{Kind: NotFound, Message: message})
+		} else { // A grant can be made before its service exists.
+			r.Say("%s", message)
+		}
 		items = append(items, Item{Name: name, Missing: true})
 	}
 	return items

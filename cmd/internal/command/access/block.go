@@ -32,8 +32,8 @@ with a new certificate: see "sealmq renew --new-keys NAME". If your own operator
 certificate was stolen, renew it first and then block your own name. That revokes all
 certificates older than the one you are using.
 
-If NAME has no grant, mailbox, connection or certificate, it is probably mistyped, and
-the command requires --yes. Grants to a pattern do not count for this check.
+If NAME has no grant, mailbox, connection or certificate, it may be mistyped. The command
+blocks it and prints a warning. Grants to a pattern do not count for this check.
 
 NAME can also be person/NAME, who then cannot sign in, or issuer/NAME, which ends the
 access of everybody who has signed in there.
@@ -82,12 +82,6 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name string) error
 		near = nearPrincipals(name, names)
 	}
 	nothing := fmt.Sprintf("%s has no grant, mailbox, connection or certificate here%s", name, fail.DidYouMean(near))
-	if unknown && unchecked == nil && known.Complete && !a.Yes {
-		return &fail.Error{
-			Exit: fail.ExitUsage, Code: "usage", Message: nothing,
-			Hint: "nothing was blocked. To block this name anyway, add --yes",
-		}
-	}
 	before, late, err := c.Block(ctx, name)
 	if err != nil {
 		return fail.NeedsAdmin(c, err)
@@ -101,7 +95,7 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name string) error
 		a.Out.Say("%s\nuntil you run \"sealmq upgrade finish\", nodes track only the certificates of open connections",
 			nothing)
 	case unknown:
-		a.Out.Say("%s", nothing)
+		a.Out.Line("warning: " + nothing + "\nif the name is mistyped, the service that you meant still has access")
 	case !certified:
 		a.Out.Say("no certificate of %s was found%s", name, fail.DidYouMean(near))
 	}

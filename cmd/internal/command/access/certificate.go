@@ -34,14 +34,17 @@ listed as "unconfirmed", and is not renewed, in any of these cases:
   - It has expired.
   - A former CA issued it.
   - Another certificate has the same name but a different key.
+  - Its files were deleted from this machine.
 
 If you recognize such a certificate, confirm it by running "sealmq renew FILE" once with
 its saved copy. The exit code is 9 while any certificate is unconfirmed, or while a name
-with grants or mailboxes has no certificate.
+with mailboxes has no certificate. A name that has only grants causes a warning.
 
 A certificate keeps its lifetime unless you set --lifetime. A service or operator
 certificate with a lifetime of less than a year is temporary. It is renewed only if you
 pass it as an argument, or if it has not expired and --lifetime equals its lifetime.
+If one is due that SealMQ 0.2.0 may have issued, the exit code is 9 until you renew or
+retire it, because that version renewed certificates of any lifetime.
 
 The new certificates are uploaded to the cluster, and nodes and services fetch them
 automatically. A node does so within a minute. A service does so within a day, or

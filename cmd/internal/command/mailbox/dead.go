@@ -61,7 +61,7 @@ sender, headers and body, and the last error: the code and the text with which a
 returned the message. Others need the stat permission and see only metadata.`
 
 func newDeadShow(a *cli.App) *cobra.Command {
-	var body bool
+	var body, metadata bool
 	c := &cobra.Command{
 		Use: "show MAILBOX NUMBER", Short: "Show a dead letter, with its body and last error", Long: deadShowHelp,
 		Args: cobra.ExactArgs(2),
@@ -73,10 +73,13 @@ func newDeadShow(a *cli.App) *cobra.Command {
 			if body && a.Out.JSON {
 				return cli.ErrBodyWithJSON
 			}
+			if body && metadata {
+				return fail.Usage("--body and --metadata cannot be combined")
+			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				request, cancel := a.Request(ctx)
 				defer cancel()
-				dead, stored, err := readDead(request, c, args[0], seq)
+				dead, stored, err := readDead(request, c, args[0], seq, metadata)
 				switch {
 				case err != nil:
 					return err
@@ -90,12 +93,13 @@ func newDeadShow(a *cli.App) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&body, "body", false, cli.BodyFlagUsage)
+	c.Flags().BoolVar(&metadata, "metadata", false, "print only metadata, and do not fetch or open the message")
 	return c
 }
 
 // readDead returns the metadata and the contents of a dead letter. If only the contents cannot be read, as while an
 // upgrade is unfinished, their Err says why.
-func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64,
+func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64, onlyMetadata bool,
 ) (*client.DeadMessage, *client.StoredMessage, error) {
 	found, _, err := deadPage(ctx, c, mailbox, seq-1, 1)
 	switch {
@@ -104,6 +108,8 @@ func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64,
 	case len(found) == 0 || found[0].Seq != seq:
 		return nil, nil, fail.NotFound("sealmq dead ls "+mailbox+" lists the dead letters",
 			"message %d of %s is not in the dead-letter queue", seq, mailbox)
+	case onlyMetadata:
+		return &found[0], &client.StoredMessage{}, nil
 	}
 	stored, err := ops.PeekOne(ctx, c, client.PeekFilter{Mailbox: mailbox}, seq)
 	if err != nil {

@@ -291,7 +291,7 @@ func (r *recv) awaitRoom(ctx context.Context) {
 		}
 		if !r.saidFull && time.Since(began) > 10*time.Second {
 			r.saidFull = true
-			r.Out.Say("waiting for sealmq ack or nack: --max-unacked is %d", r.maxUnacked)
+			r.Out.Say("waiting for sealmq ack or nack: --max-unacked is %d, and 0 removes the limit", r.maxUnacked)
 		}
 	}
 }
