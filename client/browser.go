@@ -27,8 +27,11 @@ type browser struct {
 	replay, follow bool
 	left           int     // how many more messages are wanted; 0 for all
 	position       *uint64 // see [ReplayOptions.Position]; only the program's goroutine writes to it
+	cursor         *Cursor // likewise
+	wantedTag      string  // that of the cursor at the start
 
 	request    wire.Browse // the next one
+	tag        string      // see cursorTagOf; it does not change after the first page
 	closed     error       // why a peek that wanted bodies reads only metadata
 	unreadable int         // how often the body at request.From was missing
 	stale      bool        // the name was looked up again
@@ -91,12 +94,15 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 
 // reached tells the program the position that follows the first n messages of a page.
 func (b *browser) reached(page *browsePage, n int) {
-	switch {
-	case b.position == nil:
-	case n < len(page.reply.Items):
-		*b.position = page.reply.Items[n].Seq
-	default:
-		*b.position = page.reply.Next
+	next := page.reply.Next
+	if n < len(page.reply.Items) {
+		next = page.reply.Items[n].Seq
+	}
+	if b.position != nil {
+		*b.position = next
+	}
+	if b.cursor != nil {
+		*b.cursor = Cursor{next, b.tag}
 	}
 }
 
@@ -111,7 +117,7 @@ func (b *browser) fetchAll(ctx context.Context, pages chan<- *browsePage) error 
 			}
 			return err
 		}
-		if len(page.messages) == 0 && b.position == nil {
+		if len(page.messages) == 0 && b.position == nil && b.cursor == nil {
 			continue
 		}
 		page.openAhead(ctx)
@@ -143,6 +149,11 @@ func (b *browser) fetch(ctx context.Context) (*browsePage, error) {
 	var err error
 	if page.reader, err = b.locate(ctx); err != nil {
 		return nil, err
+	}
+	if b.replay && !m.Continues {
+		if err := b.identifyMailbox(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if m.Limit = wire.BatchItems; b.left > 0 {
 		m.Limit = uint32(min(b.left, wire.BatchItems))
@@ -202,6 +213,21 @@ func (b *browser) locate(ctx context.Context) (*reader, error) {
 		m.Mailbox = wire.MailboxRef{Slot: b.box.slot, ID: info.ID}
 	}
 	return nil, nil
+}
+
+// identifyMailbox ties a replay to the mailbox that has the name now, and refuses the cursor of any other.
+func (b *browser) identifyMailbox(ctx context.Context) error {
+	c := b.box.c
+	var info wire.MailboxInfo
+	if err := c.toSlot(ctx, b.box.slot, &wire.MailboxShow{Name: b.box.name}, &info); err != nil {
+		return c.lacksOn(b.box.name, wire.ActionPeek|wire.ActionStat, err)
+	}
+	b.tag = cursorTagOf(&info)
+	if b.wantedTag != "" && b.wantedTag != b.tag {
+		return foreignCursor()
+	}
+	b.request.SetCreated(info.CreatedMillis)
+	return nil
 }
 
 // notOwner returns the error for a client that does not have the identity of the mailbox's owner.

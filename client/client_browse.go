@@ -78,6 +78,15 @@ type ReplayOptions struct {
 	// Position, if it is not nil, is set to the From with which to continue after the messages that were yielded. It is
 	// also set if there are none. Unlike Seq plus one, it is past the gap that may follow a message.
 	Position *uint64
+
+	// Cursor, if it is not nil, is where the replay starts, and is advanced like Position. Prefer it to From, because
+	// another mailbox refuses it with [CodePreconditionFailed]. From and Since apply only while its Seq is 0.
+	Cursor *Cursor
+
+	// Strict also reports the gaps that somebody has caused on purpose: messages that were cancelled, purged or
+	// discarded, that have reached their sender's TTL, or that were acknowledged and not retained, and abandoned
+	// uploads. Without a start, it requires every message that the mailbox has ever had.
+	Strict bool
 }
 
 // Replay reads a mailbox like a log. It yields, in order of sequence number, every message that the mailbox still has,
@@ -87,9 +96,9 @@ type ReplayOptions struct {
 // Without Follow, Replay ends with the last message that was stored when it began. With Follow, it continues through
 // failovers and outages, and ends without an error when ctx is done.
 //
-// Replay does not skip the oldest messages when they leave the mailbox. When the reader gets to a place where messages
-// are missing, the iteration ends with a [PositionGoneError]. A start in the future is [CodePreconditionFailed].
-// Sequence numbers have gaps, for example where a message was cancelled or a large body has its pieces.
+// When the reader gets to a place where the cluster has removed messages, the iteration ends with a
+// [PositionGoneError]. It passes over messages that were deleted on purpose, unless [ReplayOptions.Strict] is set. The
+// pieces of a large body take sequence numbers too. A start in the future is [CodePreconditionFailed].
 //
 // Messages are verified as by [Client.Receive]. One that cannot be opened, or is past its TTL, is yielded with
 // [StoredMessage.Err] set. If the fault is the reader's, the iteration ends before the message instead: with
@@ -98,16 +107,23 @@ type ReplayOptions struct {
 // the mailbox or have the peek and stat permissions.
 func (c *Client) Replay(ctx context.Context, mailbox string, o ReplayOptions) iter.Seq2[*StoredMessage, error] {
 	return c.browse(ctx, mailbox, func(b *browser) error {
+		o := o // The iterator can be used again.
+		if o.Cursor != nil && o.Cursor.Seq != 0 {
+			o.From, o.Since, b.wantedTag = o.Cursor.Seq, time.Time{}, o.Cursor.tag
+		}
 		b.replay, b.follow, b.request.Bodies, b.request.From = true, o.Follow, true, o.From
-		b.position = o.Position
+		b.position, b.cursor = o.Position, o.Cursor
 		b.request.SetReplay()
+		if o.Strict {
+			b.request.SetStrict()
+		}
 		if !o.Since.IsZero() {
 			if o.From != 0 {
 				return errs.New(CodeBadRequest, nil, "set either ReplayOptions.From or ReplayOptions.Since")
 			}
 			b.request.SinceMillis = max(o.Since.Add(time.Millisecond-1).UnixMilli(), 1)
 		}
-		if o.From != 0 || !o.Since.IsZero() {
+		if o.From != 0 || !o.Since.IsZero() || o.Strict {
 			b.request.CompleteFrom = 1
 		}
 		return nil
@@ -115,7 +131,7 @@ func (c *Client) Replay(ctx context.Context, mailbox string, o ReplayOptions) it
 }
 
 // PositionGoneError is the cause of a [CodePositionGone] from [Client.Replay]: messages from the reader's position on
-// have been removed. To accept the loss, replay again from Oldest.
+// have been removed. To accept the loss, replay again from Oldest, or with Oldest as the cursor's Seq.
 type PositionGoneError struct {
 	Oldest uint64 // the position of the oldest message that is left from the reader's position on
 }

@@ -134,11 +134,33 @@ func (m *PieceGet) SetUnleased() { m.Options = m.Options.Set(pieceUnleased, nil)
 // the same permissions as a Browse with bodies.
 func (m *PieceGet) Unleased() bool { return m.Options.has(pieceUnleased) }
 
-// browseReplay is the option of a Browse that marks it as part of a replay. It has no value.
-const browseReplay = 1
+// The options of a Browse.
+const (
+	browseReplay  = 1 // no value
+	browseCreated = 2 // an i64
+	browseStrict  = 3 // critical; no value
+)
 
 // SetReplay marks the request as part of a replay. That only decides how access records name it.
 func (m *Browse) SetReplay() { m.Options = m.Options.Set(browseReplay, nil) }
 
 // IsReplay reports whether the request is part of a replay.
 func (m *Browse) IsReplay() bool { return m.CompleteFrom != 0 || m.Options.has(browseReplay) }
+
+// SetCreated makes the request fail with [CodeMailboxGone] unless the mailbox has this [MailboxInfo.CreatedMillis]. An
+// imported mailbox has the id of its source, but other sequence numbers.
+func (m *Browse) SetCreated(millis int64) {
+	m.Options = m.Options.Set(browseCreated, codec.AppendU64(nil, uint64(millis)))
+}
+
+// Created returns the time that [Browse.SetCreated] has set.
+func (m *Browse) Created() (millis int64, ok bool) {
+	ok = readOption(m.Options, browseCreated, func(r *codec.Reader) { millis = int64(r.U64()) })
+	return millis, ok
+}
+
+// SetStrict makes [Browse.IsStrict] true.
+func (m *Browse) SetStrict() { m.Options = m.Options.Set(OptionCritical|browseStrict, nil) }
+
+// IsStrict reports whether a replay fails at every missing message, even one that was deleted on purpose.
+func (m *Browse) IsStrict() bool { return m.Options.has(browseStrict) }

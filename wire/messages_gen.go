@@ -2159,7 +2159,7 @@ func (m *Browse) read(r *codec.Reader) {
 	m.WaitMillis = uint32(readNumber(r, "wait_millis", 0, WaitMillis))
 	m.Bodies = readSwitch(r)
 	m.Continues = readSwitch(r)
-	m.Options = readOptions(r, m.Options)
+	m.Options = readOptions(r, m.Options, browseStrict)
 }
 
 // Type returns [TypeBrowseReply].

@@ -42,12 +42,17 @@ func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMi
 	var b *retainedBlock
 	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
 		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
+		if rows.level < LevelRetainedGaps {
+			m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.mostMillis))
+		}
 		// A requeued dead letter can be delivered after its sealed expiry time, but is not retained after it.
-		m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.mostMillis))
 		if p.aside != nil && p.aside.sealedMinutes != 0 {
 			m.Address.NotAfterMinutes = min(m.Address.NotAfterMinutes, p.aside.sealedMinutes)
 		}
 		if t.Ended(&m) {
+			if rows.level >= LevelRetainedGaps {
+				mb.noteTrimmed(rows, &m)
+			}
 			continue
 		}
 		if p.aside != nil && p.aside.link.Pieces > 0 {
@@ -139,14 +144,16 @@ func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
 }
 
 // trimUnread is called for unacknowledged messages that are about to expire or be dropped. In a log without a consumer,
-// all messages end that way. Dead letters are left out, because they can end long before the messages around them.
+// all messages end that way.
 func (mb *mailbox) trimUnread(rows mailboxRows, p *page, piece storage.Span) {
-	if mb.line.readAddresses(rows, p); rows.err != nil || piece.State == storage.SpanDead ||
+	dead := piece.State == storage.SpanDead
+	if mb.line.readAddresses(rows, p); rows.err != nil || dead && rows.level < LevelRetainedGaps ||
 		piece.State == storage.SpanPiece {
 		return
 	}
 	first := p.seq(piece.First)
 	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
+		a.SenderTTL = a.SenderTTL && !dead // The mailbox decides when a dead letter ends.
 		mb.noteTrimmed(rows, &storage.Retained{Seq: first + uint64(i), Address: a})
 	}
 }

@@ -92,8 +92,12 @@ func (b *limitBox) hasHeader() (found bool) {
 
 // newKeepBox returns a mailbox whose session header is kept only for as long as a message needs it.
 func newKeepBox(t *testing.T, settings ...storage.Setting) *limitBox {
+	return newKeepBoxAt(t, Level, settings...)
+}
+
+func newKeepBoxAt(t *testing.T, level uint8, settings ...storage.Setting) *limitBox {
 	b := &limitBox{t: t, m: newMail(t), log: testLog{now: testNow}}
-	b.run(&Raise{Level})
+	b.run(&Raise{level})
 	b.run(
 		&MailboxCreate{"ada", []MailboxCreateItem{{"box", boxID(1)}}},
 		&SessionPut{"ada", boxID(1), []SessionItem{{sessionID(1), minutes(testNow) + 600, nil}}},
@@ -213,6 +217,35 @@ func TestRequeuedMessageIsNotRetainedBeyondItsSealedExpiry(t *testing.T) {
 	}
 	b.consume(1)
 	b.retains(0)
+}
+
+func TestLowerTTLDoesNotShortenRetention(t *testing.T) {
+	const day = 24 * 60
+	for level, want := range map[uint8][]uint64{LevelRetainedGaps - 1: nil, LevelRetainedGaps: {1}} {
+		b := newKeepBoxAt(t, level, keepFor(100*day))
+		long := []storage.Setting{{Number: SettingLife, Value: 100 * dayMillis}}
+		b.run(&MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: long, SignedLife: []byte{1}})
+		b.run(b.send(1, 1, 100*day))
+		b.pass(22 * day)
+		b.set(storage.Setting{Number: SettingLife, Value: dayMillis})
+		b.consume(1)
+		b.retains(uint64(len(want)), want...)
+	}
+}
+
+func TestRetentionRecordsTheGapsOfDeadLetters(t *testing.T) {
+	for level, want := range map[uint8][2]uint64{LevelRetainedGaps - 1: {1, 1}, LevelRetainedGaps: {2, 3}} {
+		b := newKeepBoxAt(t, level, keepFor(1_000))
+		b.run(b.send(2, 1, 100))
+		lease := b.run(b.lease(2))[0].Lease
+		b.run(&Nack{Principal: "ada", Mailbox: boxID(1), Lease: lease, Reason: NackFinal, Ranges: []SeqRange{{1, 2}}})
+		b.run(&Requeue{"ada", boxID(1), []SeqRange{{1, 1}}, []uint32{minutes(testNow) + 100}})
+		b.pass(110)
+		b.consume(1) // The first is acknowledged after its sealed expiry time.
+		b.oldestIs(want[0])
+		b.pass(15 * 24 * 60) // The second reaches dead-keep.
+		b.oldestIs(want[1])
+	}
 }
 
 func TestRetainedMessagesGiveWay(t *testing.T) {

@@ -39,6 +39,9 @@ func handleBrowse(r *request, m *wire.Browse) (wire.Message, error) {
 	if err := needsLevel(b.mail, machine.LevelBrowse); err != nil {
 		return nil, err
 	}
+	if created, ok := m.Created(); ok && created != b.row.CreatedMillis {
+		return nil, refusal(wire.CodeMailboxGone, "the mailbox was deleted and imported again")
+	}
 	if m.SinceMillis != 0 && (m.From != 0 || m.Continues) || m.WaitMillis > 0 && !m.Continues {
 		return nil, refusal(wire.CodeBadRequest, "only a first request can have a time, and only a later one can wait")
 	}
@@ -234,7 +237,7 @@ func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
 
 func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
-	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()))
+	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()), b.IsStrict())
 	if err != nil {
 		return nil, err
 	}
@@ -254,6 +257,14 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	if missed && b.CompleteFrom != 0 || b.isBeforeRestore() {
 		return b.gone(log, q.From)
 	}
+	page := browsePage{group: g, mailbox: b.row, bodies: b.Bodies}
+	page.reply.Oldest = numbers.out(oldest)
+	if log.strict {
+		oldest = log.state.Next
+	}
+	if max(q.From, complete) < oldest {
+		q.States |= storage.StatesOf(storage.SpanPiece) // Their numbers are not gaps.
+	}
 	found, next, err := rows.Browse(b.row.Number, q)
 	if err != nil {
 		return nil, err
@@ -262,7 +273,6 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	if b.Before != 0 {
 		before = numbers.after(b.Before)
 	}
-	page := browsePage{group: g, mailbox: b.row, bodies: b.Bodies}
 	next = min(next, before)
 	// Some messages below oldest may have outlasted their neighbours. The rows do not say why a number is missing
 	// between those, so each such gap counts as a loss.
@@ -270,10 +280,10 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	lostBefore := func(seq uint64) bool { return max(at, complete) < min(seq, oldest) }
 	for i := 0; i < len(found) && found[i].Seq < before; i++ {
 		p := &found[i]
-		if missed = lostBefore(p.Seq) || log.agedOut(p) && p.Seq >= complete; missed {
+		if missed = lostBefore(p.Seq) || log.lost(p) && p.Seq >= complete; missed {
 			break
 		}
-		if !log.expired(p) && !page.add(p) {
+		if p.State != storage.SpanPiece && !log.expired(p) && !page.add(p) {
 			next = p.Seq
 			break
 		}
@@ -286,7 +296,6 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	}
 	reply := &page.reply
 	reply.Next, reply.End = numbers.out(max(next, q.From)), numbers.out(log.state.Next)
-	reply.Oldest = numbers.out(oldest)
 	return reply, page.addSessions()
 }
 

@@ -15,11 +15,12 @@ type logView struct {
 	state     storage.MailboxState
 	nowMillis int64
 	retention storage.Retention
+	strict    bool // messages that were deleted on purpose count as lost too
 }
 
-func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64) (*logView, error) {
+func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, strict bool) (*logView, error) {
 	state, err := rows.MailboxState(mb.Number)
-	return &logView{rows, mb.Number, state, nowMillis, machine.RetentionOf(mb, nowMillis)}, err
+	return &logView{rows, mb.Number, state, nowMillis, machine.RetentionOf(mb, nowMillis), strict}, err
 }
 
 // expired reports whether a message must not be shown, because it is removed within minutes. A message that has been
@@ -32,6 +33,12 @@ func (v *logView) expired(p *storage.Peeked) bool {
 // agedOut reports whether a message has expired at the mailbox's TTL, so that a reader before it has fallen behind.
 func (v *logView) agedOut(p *storage.Peeked) bool {
 	return v.expired(p) && !p.SenderTTL && p.State != storage.SpanDead && p.State != storage.SpanPiece
+}
+
+// lost reports whether a replay must report a message that has expired and is not removed yet.
+func (v *logView) lost(p *storage.Peeked) bool {
+	reported := v.strict || p.State == storage.SpanDead && v.retention.KeepMinutes > 0
+	return v.agedOut(p) || reported && v.expired(p) && p.State != storage.SpanPiece
 }
 
 // first returns the first message or piece from a number on. If there is none, it has only the mailbox's next number.
@@ -78,7 +85,7 @@ func (v *logView) afterAgedOut(from uint64) (uint64, error) {
 // nextLeftPages limits the work of nextLeft.
 const nextLeftPages = 256
 
-// nextLeft returns the number of the first message from a number on that has not aged out, or the mailbox's next
+// nextLeft returns the number of the first message from a number on that has not expired, or the mailbox's next
 // number. If the search is too long, it returns a lower number. It never passes a message that a replay would return.
 func (v *logView) nextLeft(from uint64) (uint64, error) {
 	q := storage.Query{From: from, Limit: storage.PageSeqs, States: storage.AllMessages, Retention: v.retention}
@@ -88,7 +95,7 @@ func (v *logView) nextLeft(from uint64) (uint64, error) {
 			return 0, err
 		}
 		for i := range found {
-			if !v.agedOut(&found[i]) {
+			if !v.expired(&found[i]) {
 				return found[i].Seq, nil
 			}
 		}
@@ -98,11 +105,16 @@ func (v *logView) nextLeft(from uint64) (uint64, error) {
 }
 
 // positionAt returns the number of the first message that was stored at or after a time. missed reports whether
-// retention has removed messages that were stored since then.
+// messages that were stored since then may have been lost before that one.
 func (v *logView) positionAt(millis int64) (seq uint64, missed bool, err error) {
 	trim, err := v.rows.Trimmed(v.number, v.retention)
 	if err == nil {
 		seq, err = v.rows.SeqAt(v.number, millis)
 	}
-	return seq, trim.Seq > 0 && millis <= trim.StoredMillis, err
+	suspect := v.strict || trim.Seq > 0 && millis <= trim.StoredMillis
+	if err != nil || !suspect || seq == 1 {
+		return seq, false, err
+	}
+	previous, _, err := v.first(seq - 1)
+	return seq, previous.Seq != seq-1, err
 }

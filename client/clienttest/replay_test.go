@@ -1,7 +1,9 @@
 package clienttest_test
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"iter"
 	"path/filepath"
 	"slices"
@@ -27,6 +29,14 @@ func (s *service) seqsOf(o client.ReplayOptions) (seqs []uint64, resume uint64) 
 		seqs = append(seqs, m.Seq)
 	}
 	return seqs, 0
+}
+
+// replays checks the results of seqsOf.
+func (s *service) replays(o client.ReplayOptions, want string) {
+	s.t.Helper()
+	if got := fmt.Sprint(s.seqsOf(o)); got != want {
+		s.t.Errorf("%+v: got %s, want %s", o, got, want)
+	}
 }
 
 // A reader that still has the former key of its identity stops, and calls no message forged.
@@ -109,9 +119,7 @@ func TestReplayAroundRemovedMessages(t *testing.T) {
 		if !slices.Equal(positions, []uint64{2, 4, 6, 7, 8}) {
 			t.Errorf("the positions are %v", positions)
 		}
-		if _, resume := ann.seqsOf(client.ReplayOptions{Since: time.Unix(1, 0)}); resume != 1 {
-			t.Errorf("a start by time is sent to %d", resume)
-		}
+		ann.replays(client.ReplayOptions{Since: time.Unix(1, 0)}, "[1 2] 4")
 	})
 }
 
@@ -128,5 +136,76 @@ func TestPagedReplayPassesOldGaps(t *testing.T) {
 		if !slices.Equal(seqs, []uint64{1, 3, 5, 6}) || resume != 0 {
 			t.Errorf("got %v and then %d", seqs, resume)
 		}
+	})
+}
+
+// The gap is reported before and after the dead letter's row is deleted. The pieces before it are not a gap.
+func TestReplayReportsAnExpiredDeadLetter(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		ann, sam := tellingAnn(t, cluster, client.KeepSetting(oneDay), timeSetting(wire.SettingDeadKeep, time.Hour),
+			client.OpensSetting(client.OpensAll))
+		large := sure(sam.SendReader(t.Context(), "box", bytes.NewReader(largeBody()), client.After(oneDay))).Seq
+		sam.send("dies")
+		noError(t, sure(ann.Receive(t.Context(), "box"))[0].Nack(t.Context(), client.Final()))
+		sam.send("stays")
+		for _, wait := range []time.Duration{61 * time.Minute, time.Hour} {
+			cluster.Advance(wait)
+			ann.replays(client.ReplayOptions{From: 1}, fmt.Sprintf("[%d] %d", large, large+2))
+			ann.replays(client.ReplayOptions{From: large + 2}, fmt.Sprintf("[%d] 0", large+2))
+		}
+	})
+}
+
+func TestStrictReplayReportsDeliberateGaps(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		ann, sam := tellingAnn(t, cluster, client.KeepSetting(oneDay))
+		sam.send("stays")
+		sam.send("expires", client.TTL(time.Minute))
+		sam.send("stays")
+		ann.replays(client.ReplayOptions{Strict: true}, "[1 2 3] 0")
+		for _, wait := range []time.Duration{3 * time.Minute, time.Hour} {
+			cluster.Advance(wait)
+			ann.replays(client.ReplayOptions{From: 1}, "[1 3] 0")
+			ann.replays(client.ReplayOptions{Strict: true}, "[1] 3")
+			ann.replays(client.ReplayOptions{From: 3, Strict: true}, "[3] 0")
+		}
+	})
+}
+
+func TestReplayCursorNamesItsMailbox(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+		ann, sam := tellingAnn(t, cluster)
+		ctx, cursor := t.Context(), client.Cursor{Seq: 1}
+		o := client.ReplayOptions{Cursor: &cursor}
+		sam.send("one")
+		ann.replays(o, "[1] 0")
+		saved := sure(cursor.MarshalText())
+		for range 5 { // These are more pages than a replay fetches ahead.
+			sam.send(strings.Repeat("x", wire.BodyBytes))
+		}
+		ann.replays(o, "[2 3 4 5 6] 0")
+		noError(t, cursor.UnmarshalText(saved))
+		running, stop := iter.Pull2(ann.Replay(ctx, "box", client.ReplayOptions{}))
+		defer stop()
+		running()
+		time.Sleep(time.Second)
+
+		export := ann.export()
+		noError(t, ann.DeleteMailbox(ctx, "box"))
+		noError(t, ann.imports(export, ""))
+		_, err := client.Collect(ann.Replay(ctx, "box", o))
+		wantCode(t, err, client.CodePreconditionFailed)
+		for m := new(client.StoredMessage); m != nil; {
+			m, err, _ = running()
+		}
+		wantCode(t, err, client.CodeMailboxGone)
+
+		noError(t, ann.DeleteMailbox(ctx, "box"))
+		sure(ann.CreateMailbox(ctx, "box"))
+		ann.send("one")
+		ann.send("two")
+		_, err = client.Collect(ann.Replay(ctx, "box", o))
+		wantCode(t, err, client.CodePreconditionFailed)
+		ann.replays(client.ReplayOptions{From: cursor.Seq}, "[2] 0")
 	})
 }

@@ -228,6 +228,19 @@ test('a replay reads acknowledged messages, resumes, and skips nothing in silenc
   assert.deepEqual([gone.code, gone.oldest, viaJSON(gone).oldest], ['position_gone', b.seq, '2'])
 })
 
+test('a replay refuses the cursor of another mailbox, and a strict one reports every gap', async () => {
+  const [box, other] = [await mailbox({ keep: HOUR }, 'a', 'b'), await mailbox({}, 'x', 'y')]
+  const [{ cursor }] = await all(bob.replay(box))
+  assert.deepEqual(await texts(bob.replay(box, { from: cursor, strict: true })), ['b'])
+  assert.equal(await cluster.go(`--as bob replay ${box} --from ${cursor}`).then((out) => out.trim()), 'b')
+  await assert.rejects(all(bob.replay(other, { from: cursor })), { code: 'precondition_failed' })
+  await assert.rejects(all(bob.replay(box, { from: '2@zz' })), { code: 'bad_request' })
+
+  await bob.send(box, 'c', { delay: HOUR }).then(({ seq }) => bob.cancelScheduled(box, [seq]))
+  assert.deepEqual(await texts(bob.replay(box, { from: cursor })), ['b'])
+  await assert.rejects(all(bob.replay(box, { from: cursor, strict: true })), { code: 'position_gone', oldest: 4n })
+})
+
 test('a replay follows through an outage, pins new senders, and ends quietly', async () => {
   const box = await mailbox()
   const [eve, reader] = [await cluster.client('eve'), await cluster.client('bob')]

@@ -86,7 +86,8 @@ type Stored struct {
 	Mailbox string `json:"mailbox"`
 	Next    Uint64 `json:"next,omitzero"` // with "replay": the --from that continues after this message
 	StoredItem
-	File string `json:"file,omitempty"` // the file that --out wrote
+	File   string `json:"file,omitempty"`   // the file that --out wrote
+	Cursor string `json:"cursor,omitempty"` // like Next, but another mailbox refuses it
 }
 
 // StoredOf describes a message that was read without a lease.

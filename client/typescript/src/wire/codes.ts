@@ -53,7 +53,7 @@ export const OPTION = {
   mailbox_info: { settings: 1, pieces: 6, receipts: 7, retained: 20 },
   dead: { failed: 1, id: 2 },
   scheduled: { id: 1 },
-  browse: { replay: 1 },
+  browse: { replay: 1, created: 2, strict: 3 },
   browsed: { id: 1, last_error: 2 },
   piece_get: { unleased: 1 },
   send: { lineage: 1 },

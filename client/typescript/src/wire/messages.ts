@@ -234,7 +234,7 @@ const mailboxPurgeReply = message({
   cursor: bytes(0, 64),
 })
 
-const browse = message({
+const browse = struct({
   mailbox,
   states: varint32(),
   from: varint(),
@@ -245,6 +245,7 @@ const browse = message({
   wait_millis: wait,
   bodies: bool,
   continues: bool,
+  options: area({ [OPTION.browse.strict]: 'any' }),
 })
 const browsed = message({
   seq: varint(1n),

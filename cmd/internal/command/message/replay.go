@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,14 +28,17 @@ not, in the order in which they were stored. Nothing is leased or changed, so an
 of readers can replay a mailbox. A mailbox retains acknowledged messages only if its keep
 setting says so: sealmq mailbox set MAILBOX keep=7d
 
---from takes a message number, a local date or time, or a duration such as 2h, which means
-that long ago. Without it, replay starts with the oldest message. The cluster does not
-remember positions. When replay ends, it prints the --from with which to continue to
-standard error. With -o json, each message also has that position as "next".
+--from takes a cursor, a message number, a local date or time, or a duration such as 2h,
+which means that long ago. Without it, replay starts with the oldest message. The cluster
+does not remember positions. When replay ends, it prints the position at which to continue
+to standard error, as a cursor and as a number. With -o json, each message has them as
+"cursor" and "next". Prefer the cursor: it names its mailbox, so a mailbox that was created
+again or imported refuses it.
 
-When a replay with --from or --follow gets to a place where messages are no longer
-retained, it fails with position_gone and names the next message that is left. A start in
-the future is an error too.
+When a replay with --from or --follow gets to a place where the cluster has removed
+messages, it fails with position_gone and names the next message that is left. --strict
+also fails where messages were deleted on purpose, and without --from it requires every
+message that the mailbox has ever had. A start in the future is an error too.
 
 The output is that of "sealmq recv": bodies on standard output, and a line about each
 message on standard error. A message that cannot be opened is reported and passed over,
@@ -55,8 +58,9 @@ func NewReplayCommand(a *cli.App) *cobra.Command {
 	}
 	var from string
 	f := c.Flags()
-	f.StringVar(&from, "from", "", "start at this `SEQ|TIME` (default: the oldest message)")
+	f.StringVar(&from, "from", "", "start at this `CURSOR|SEQ|TIME` (default: the oldest message)")
 	f.BoolVar(&r.options.Follow, "follow", false, "wait for new messages until interrupted or until --max is reached")
+	f.BoolVar(&r.options.Strict, "strict", false, "fail at every gap, even that of a cancelled or purged message")
 	f.IntVar(&r.max, "max", 0, "stop after `N` messages (default: no limit)")
 	f.StringVar(&r.outDir, "out", "", "write each body to a file named SEQ-ID in `DIR`")
 	f.Var(&r.bodies.delimiter, "delimiter",
@@ -85,16 +89,19 @@ type replay struct {
 	bodies  bodies
 
 	count    int
-	position uint64 // after the message that is being written
-	next     uint64 // the position with which to continue when the replay has ended
-	unopened error  // of the first message that was passed over
+	cursor   client.Cursor // after the message that is being written
+	byCursor bool          // --from is a cursor
+	unopened error         // of the first message that was passed over
 }
 
 // setStart reads the value of --from.
 func (r *replay) setStart(text string) error {
-	if seq, err := strconv.ParseUint(text, 10, 64); err == nil {
-		r.options.From = seq
+	r.byCursor = strings.Contains(text, "@")
+	if cursor, err := client.ParseCursor(text); err == nil {
+		r.cursor = cursor
 		return nil
+	} else if r.byCursor {
+		return fail.Usage("--from %q is not a cursor such as 1200@0123456789abcdef", text)
 	}
 	if ago, err := parse.Span(text); err == nil {
 		r.options.Since = time.Now().Add(-ago)
@@ -128,12 +135,16 @@ func (r *replay) run(ctx context.Context, mailbox string) error {
 		}
 	}
 	return r.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		err := r.replay(ctx, c, mailbox)
+		next, err := r.replay(ctx, c, mailbox)
 		if gone, ok := errors.AsType[*client.PositionGoneError](err); ok {
-			return fail.Advise(err, "to accept the loss and go on: sealmq replay %s --from %d", mailbox, gone.Oldest)
+			next.Seq = gone.Oldest
+			return fail.Advise(err, "to accept the loss and go on: sealmq replay %s --from %v", mailbox, r.asFrom(next))
 		}
-		if r.next != 0 {
-			r.Out.Say("to continue: --from %d", r.next)
+		if next.Seq != 0 && !errors.Is(err, client.CodePreconditionFailed) {
+			if next != r.asFrom(next) {
+				r.Out.Say("cursor: %v", next)
+			}
+			r.Out.Say("to continue: --from %v", r.asFrom(next))
 		}
 		if err != nil {
 			return fail.Needs(wire.ActionPeek|wire.ActionStat, mailbox, c, err)
@@ -142,39 +153,48 @@ func (r *replay) run(ctx context.Context, mailbox string) error {
 	})
 }
 
-func (r *replay) replay(ctx context.Context, c *client.Client, mailbox string) error {
+// asFrom returns a position as a bare number, unless the user has given a cursor.
+func (r *replay) asFrom(position client.Cursor) client.Cursor {
+	if r.byCursor {
+		return position
+	}
+	return client.Cursor{Seq: position.Seq}
+}
+
+// replay writes the messages, and returns the position at which to continue.
+func (r *replay) replay(ctx context.Context, c *client.Client, mailbox string) (client.Cursor, error) {
 	request, cancel := r.Request(ctx)
 	defer cancel()
 	info, err := c.ShowMailbox(request, mailbox)
 	if err != nil {
-		return err
+		return client.Cursor{}, err
 	}
 	keeps := func(s client.Setting) bool { return s.Setting == wire.SettingKeep && s.Value > 0 }
 	if !slices.ContainsFunc(info.Settings, keeps) && !r.Out.JSON {
 		r.Out.Say("%s does not keep acknowledged messages: see sealmq mailbox set --help", mailbox)
 	}
-	r.position, r.options.Position = r.options.From, &r.position
+	r.options.Cursor = &r.cursor
 	for m, err := range c.Replay(ctx, mailbox, r.options) {
 		if err != nil {
-			r.next = r.position
-			return err
+			return r.cursor, err
 		}
 		if err := unlessBlocked(ctx, func() error { return r.write(ctx, m) }); err != nil {
-			r.next = m.Seq
-			return err
+			again := r.cursor
+			again.Seq = m.Seq
+			return again, err
 		}
 		if r.count++; r.count == r.max {
 			break
 		}
 	}
-	r.next = r.position
-	return nil
+	return r.cursor, nil
 }
 
 // write writes one message to stdout or a file.
 func (r *replay) write(ctx context.Context, s *client.StoredMessage) error {
 	doc, m := api.StoredOf(s), s.Message
-	if doc.Next = api.Uint64(r.position); m == nil {
+	doc.Next, doc.Cursor = api.Uint64(r.cursor.Seq), r.cursor.String()
+	if m == nil {
 		return r.passOver(doc, s.Err)
 	}
 	opened := m.Open(ctx)

@@ -2,13 +2,14 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { EMPTY, hex, Reader, sessionId } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
-import { BATCH_MAX, clearHeader, type Fields, type Input, OPTION, ZERO_ID } from '../../wire/index.js'
+import { BATCH_MAX, CRITICAL, clearHeader, type Fields, type Input, OPTION, ZERO_ID } from '../../wire/index.js'
 import { checkSeq, explain, type Seq } from '../call.js'
 import { CALL_OPTIONS, type CallOptions, DEFAULT_TIMEOUT, deadlineOf, retry } from '../conn/retry.js'
 import { asError, checkFlag, closed, inRange, isCode, only, ranOut, SealMQError, usual } from '../error.js'
 import { findKey } from '../keys/keyring.js'
 import type { Mailbox } from '../mailbox.js'
 import { sleep } from '../wait.js'
+import { cursorTagOf, foreignCursor, parseCursor } from './cursor.js'
 import type { Inbox } from './inbox.js'
 import { refusalOf } from './refusal.js'
 import {
@@ -36,12 +37,17 @@ export interface PeekOptions extends CallOptions {
 
 /** Without `from` and `since`, a replay starts with the oldest message. `timeout` applies to each page of messages. */
 export interface ReplayOptions extends CallOptions {
-  /** The first sequence number. To resume, pass `next` of the last message that you have handled. */
+  /** A cursor, or the first sequence number. To resume, pass `cursor` of the last message that you have handled. */
   from?: Seq
   /** Starts with the first message that was stored at or after this time. */
   since?: Date
   /** Waits for new messages, through outages, until the signal is aborted or the client is closed. */
   follow?: boolean
+  /**
+   * Also reports the gaps that somebody has caused on purpose, such as cancelled or purged messages. Without a start,
+   * it requires every message that the mailbox has ever had.
+   */
+  strict?: boolean
 }
 
 /** For how long one request waits for a new message. */
@@ -71,6 +77,10 @@ export class Browser {
   #call: CallOptions = {}
   #replay = false
   #follow = false
+  #strict = false
+  /** The tag of the cursor at which a replay starts, and that of the mailbox which it reads. */
+  #wantedTag?: string
+  #tag?: string
   #left = Infinity
   /** Why a peek that wanted bodies reads only metadata. */
   #noBodies?: SealMQError
@@ -97,17 +107,19 @@ export class Browser {
   }
 
   replay(o: ReplayOptions): AsyncGenerator<StoredMessage, void, undefined> {
-    only(o, ['from', 'since', 'follow', ...CALL_OPTIONS])
+    only(o, ['from', 'since', 'follow', 'strict', ...CALL_OPTIONS])
     const request = this.#request
-    request.from = checkSeq('the option from', o.from ?? 0)
+    const start = parseCursor(o.from ?? 0)
+    request.from = start.seq
+    this.#wantedTag = start.tag
+    this.#strict = checkFlag('strict', o.strict)
     if (o.since !== undefined) {
       if (request.from) throw usual('bad_request', 'set either the option from or the option since')
       if (!(o.since instanceof Date) || Number.isNaN(o.since.getTime()))
         throw usual('bad_request', 'the option since must be a Date')
       request.since_millis = BigInt(Math.max(o.since.getTime(), 1))
     }
-    request.complete_from = request.from || request.since_millis ? 1n : 0n
-    request.options = [{ tag: OPTION.browse.replay, value: EMPTY }]
+    request.complete_from = request.from || request.since_millis || this.#strict ? 1n : 0n
     this.#replay = true
     this.#follow = checkFlag('follow', o.follow)
     return this.#run(o)
@@ -136,6 +148,7 @@ export class Browser {
       if (performance.now() - yieldedAt > YIELD_AFTER) yieldedAt = await nextTurn().then(() => performance.now())
       if (this.#stopped) throw this.closing.aborted ? closed() : ranOut(undefined, this.#call.signal)
       const stored = metadataOf(this.#box.name, item, items[i + 1]?.seq ?? next)
+      if (this.#tag) stored.cursor = `${stored.next}@${this.#tag}`
       const opened = this.#request.bodies ? await this.#open(item, stored) : this.#noBodies
       if (opened instanceof SealMQError) stored.error = opened
       else if (opened) stored.message = new Unleased(this.inbox.opener, this.#request.mailbox, opened, item.attempts)
@@ -170,6 +183,7 @@ export class Browser {
   async #ask(): Promise<Page> {
     const request = this.#request
     await this.#locate()
+    if (this.#replay && !request.continues) await this.#identifyMailbox()
     try {
       return await this.#box.core.routes.ask(this.#box, 'browse', {
         ...request,
@@ -207,6 +221,20 @@ export class Browser {
     if (request.continues) return
     const { slot, id } = await this.#box.core.routes.ask(this.#box, 'mailbox_show', { name: this.#box.name })
     request.mailbox = { slot, id }
+  }
+
+  /** Ties a replay to the mailbox that has the name now, and refuses the cursor of any other. */
+  async #identifyMailbox(): Promise<void> {
+    const info = await this.#box.core.routes.ask(this.#box, 'mailbox_show', { name: this.#box.name })
+    const created = Buffer.alloc(8)
+    created.writeBigInt64BE(info.created_millis)
+    this.#tag = cursorTagOf(info.id, created)
+    if (this.#wantedTag && this.#wantedTag !== this.#tag) throw foreignCursor()
+    this.#request.options = [
+      { tag: OPTION.browse.replay, value: EMPTY },
+      { tag: OPTION.browse.created, value: created },
+      ...(this.#strict ? [{ tag: OPTION.browse.strict | CRITICAL, value: EMPTY }] : []),
+    ]
   }
 
   /** Checks a page, and prepares the request that follows it. */

@@ -48,6 +48,8 @@ export interface StoredMessage extends Listed, Failures {
   lastError?: LastError
   /** The value of `from` with which a replay continues after this message. */
   next: bigint
+  /** In a replay, `next` together with its mailbox. A mailbox that was created again or imported refuses it. */
+  cursor?: string
 }
 
 export type Browsed = Fields<'browse_reply'>['items'][number]
