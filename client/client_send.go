@@ -73,12 +73,17 @@ type Uploaded struct {
 // If an upload has stored no piece for five minutes, the cluster may evict its pieces to free space for another send. A
 // call that is still running then fails with [CodePreconditionFailed] and stores nothing.
 //
-// An error from r is wrapped in an [Error] with [CodeBadRequest]. ctx does not interrupt a call to r.Read.
+// If the call fails, it returns an [io.Seeker] such as a file to where it was, so that the call can be repeated. Open
+// any other body again: a later call that recognises the rest of r fails with [CodeBadRequest], and a [bufio.Reader]
+// yields nothing more until it is reset.
+//
+// An error from r is wrapped in an [Error] with [CodeBadRequest]. When ctx is done, the call abandons a read from a
+// pipe or a network connection, which you should then close. It waits for the current Read of any other reader.
 func (c *Client) SendReader(ctx context.Context, mailbox string, r io.Reader, opts ...SendOption) (Uploaded, error) {
-	u := &upload{c: c, from: r}
+	u := &upload{c: c}
 	u.asked.setOptions(opts)
 	u.asked.options()
-	err := u.send(ctx, mailbox, append(slices.Clip(opts), Then(nil)))
+	err := u.send(ctx, mailbox, r, append(slices.Clip(opts), Then(nil)))
 	if u.asked.then != nil {
 		u.asked.then(u.Sent, err)
 	}

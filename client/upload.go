@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
@@ -34,7 +35,7 @@ type upload struct {
 	c     *Client
 	asked Pending // only holds the options
 
-	from   io.Reader // nil once it has ended
+	source *uploadSource
 	unsent bytes.Buffer
 
 	ids  *envelope.Dedup
@@ -47,11 +48,11 @@ type upload struct {
 	flying []*Pending
 }
 
-func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) error {
+func (u *upload) send(ctx context.Context, mailbox string, r io.Reader, opts []SendOption) error {
 	switch err := cmp.Or(u.c.usable(ctx), u.asked.checkOptions()); {
 	case err != nil:
 		return err
-	case u.from == nil:
+	case r == nil:
 		return errs.New(CodeBadRequest, nil, "the reader is nil")
 	}
 	first, stop := u.step(ctx)
@@ -59,8 +60,18 @@ func (u *upload) send(ctx context.Context, mailbox string, opts []SendOption) er
 	if err := u.c.reached(first); err != nil {
 		return err
 	}
-	size, limit := lengthOf(u.from), int(u.c.limits().BodyBytes)
-	if err := u.read(limit + 1); err != nil {
+	u.source = newUploadSource(ctx, r, u.asked.key)
+	err := u.sendBody(ctx, mailbox, opts)
+	if err != nil {
+		u.source.rewindOrSpend()
+	}
+	return err
+}
+
+// sendBody sends the source as an ordinary message, or in pieces.
+func (u *upload) sendBody(ctx context.Context, mailbox string, opts []SendOption) error {
+	size, limit := lengthOf(u.source.from), int(u.c.limits().BodyBytes)
+	if err := u.source.fillFirst(&u.unsent, limit+1); err != nil {
 		return err
 	}
 	if u.unsent.Len() <= limit {
@@ -104,21 +115,6 @@ func lengthOf(r io.Reader) int64 {
 		}
 	}
 	return 0
-}
-
-// read reads until n bytes are unsent, or the body has ended.
-func (u *upload) read(n int) error {
-	if u.from == nil {
-		return nil
-	}
-	// Not io.CopyN or io.ReadFull: they drop an error that comes together with the last bytes.
-	if _, err := u.unsent.ReadFrom(io.LimitReader(u.from, int64(n-u.unsent.Len()))); err != nil {
-		return errs.New(CodeBadRequest, err, "reading the body")
-	}
-	if u.unsent.Len() < n {
-		u.from = nil
-	}
-	return nil
 }
 
 // step returns the context of one request.
@@ -194,7 +190,7 @@ func (u *upload) look(ctx context.Context) error {
 // sendPieces returns when all pieces are stored.
 func (u *upload) sendPieces(ctx context.Context, size int) error {
 	for ctx.Err() == nil {
-		if err := u.read(size); err != nil {
+		if err := u.source.fill(&u.unsent, size); err != nil {
 			return err
 		}
 		if u.unsent.Len() == 0 {
@@ -293,8 +289,11 @@ func explainUpload(mailbox string, err error) error {
 	e := *errs.As(err)
 	switch errs.Failure(&e).Code {
 	case wire.CodeTooLarge:
-		e.Detail = "the body is larger than the mailbox's total capacity"
+		e.Detail = cmp.Or(errs.Failure(&e).Detail, "the body is larger than the mailbox's total capacity")
 		e.Hint = "Ask its owner to run: sealmq mailbox set " + mailbox + " max-bytes=SIZE"
+		if strings.Contains(e.Detail, "quota") { // Nodes use one code for both limits.
+			e.Hint = "Ask an operator to run: sealmq quota set OWNER SIZE"
+		}
 	case wire.CodeUnsupported:
 		e.Detail = "the mailbox has stopped accepting large messages"
 		e.Hint = "Ask its owner to run: sealmq mailbox set " + mailbox + " opens=large"
