@@ -8,6 +8,7 @@ import { connect, FanoutError, SealMQError } from 'sealmq'
 const patient = { timeout: Infinity }
 const held = []
 let client
+let lastSource
 
 async function each(items, convert) {
   const all = []
@@ -35,6 +36,18 @@ const sendOptions = (r) => ({
   receiptTo: r.receipt_to,
 })
 
+async function* breakAfter(body) {
+  yield body
+  throw new Error('the stream broke')
+}
+
+const sources = { once: (body) => Readable.from([body]), sized: (body) => body, broken: breakAfter }
+
+function sourceOf({ source = 'once', body }) {
+  if (source !== 'used') lastSource = sources[source](body)
+  return lastSource
+}
+
 const recipients = (results) =>
   results.map(({ mailbox, error, shared }) => ({ mailbox, code: error?.code ?? 'ok', shared }))
 
@@ -43,6 +56,7 @@ async function describe(m) {
   return {
     ...{ ref: `${held.push(m) - 1}`, seq: `${m.seq}`, body: (await buffer(m.stream(patient))).toString('base64') },
     ...{ mailbox, id, sender, trust, signed, attempt, priority, large, headers },
+    ...{ failures: m.failures, last_try: m.lastTry },
     ...{ content_type: m.contentType, reply_to: m.replyTo, correlation: m.correlation?.toString('hex') },
   }
 }
@@ -79,7 +93,7 @@ const operations = {
 
   send: (r) =>
     r.stream
-      ? client.sendStream(r.mailbox, Readable.from([r.body]), sendOptions(r))
+      ? client.sendStream(r.mailbox, sourceOf(r), sendOptions(r))
       : client.send(r.mailbox, r.body, sendOptions(r)),
   fanout: (r) =>
     client
@@ -103,11 +117,12 @@ const operations = {
     } while (all.length < count)
     return all
   },
-  async work({ mailbox, count, reason }) {
+  async work({ mailbox, count, reason, kind, delay }) {
     const [all, stop] = [[], new AbortController()]
     const handler = async (m) => {
       if (all.push(await describe(m)) === count) stop.abort()
-      if (reason && m.attempt === 1) throw new Error(reason)
+      if (kind) await operations.nack({ ref: all.at(-1).ref, kind, delay, reason }).catch(() => {})
+      else if (reason && m.attempt === 1) throw new Error(reason)
     }
     await client.work(mailbox, handler, { signal: stop.signal })
     return all

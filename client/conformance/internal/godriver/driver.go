@@ -25,9 +25,10 @@ type (
 )
 
 type driver struct {
-	ctx  context.Context
-	c    *client.Client
-	held []*client.Message // by their ref
+	ctx    context.Context
+	c      *client.Client
+	held   []*client.Message // by their ref
+	source io.Reader         // of the last stream
 }
 
 // Serve answers requests until in ends. No operation has a time limit of its own, because the runner has one.
@@ -208,7 +209,10 @@ func sent(s client.Sent) object {
 
 func (d *driver) send(r *request) (any, error) {
 	if r.Stream {
-		u, err := d.c.SendReader(d.ctx, r.Mailbox, bytes.NewReader(r.Body), sendOptions(r)...)
+		if r.Source != "used" {
+			d.source = r.OpenStream()
+		}
+		u, err := d.c.SendReader(d.ctx, r.Mailbox, d.source, sendOptions(r)...)
 		return sent(u.Sent), err
 	}
 	s, err := d.c.Send(d.ctx, r.Mailbox, r.Body, sendOptions(r)...)
@@ -257,7 +261,7 @@ func (d *driver) describe(m *client.Message) (object, error) {
 		"ref": strconv.Itoa(len(d.held) - 1), "mailbox": m.Mailbox, "id": m.ID.String(), "seq": seqText(m.Seq),
 		"sender": m.Sender, "trust": m.Trust, "signed": m.Signed, "attempt": m.Attempt, "priority": m.Priority.String(),
 		"body": body, "large": m.IsLarge(), "headers": m.Headers, "content_type": m.ContentType, "reply_to": m.ReplyTo,
-		"correlation": hex.EncodeToString(m.Correlation),
+		"correlation": hex.EncodeToString(m.Correlation), "failures": m.Failures, "last_try": m.LastTry,
 	}, err
 }
 
@@ -298,7 +302,9 @@ func (d *driver) work(r *request) (any, error) {
 		if all = append(all, described); len(all) == r.Count {
 			stop()
 		}
-		if err == nil && r.Reason != "" && m.Attempt == 1 {
+		if r.Kind != "" {
+			_ = d.nack(m, r) // The handler stands for one that only logs this error.
+		} else if err == nil && r.Reason != "" && m.Attempt == 1 {
 			return errors.New(r.Reason)
 		}
 		return err
@@ -334,17 +340,21 @@ func (d *driver) settle(r *request) (any, error) {
 		s, err := m.Reply(d.ctx, r.Body)
 		return sent(s), err
 	default:
-		opts := map[string][]client.NackOption{
-			"fail": {client.Fail(0)}, "final": {client.Final()}, "release": {client.Release()},
-		}[r.Kind]
-		if r.Delay != 0 {
-			opts = append(opts, client.Delay(millis(r.Delay)))
-		}
-		if r.Reason != "" {
-			opts = append(opts, client.Cause(errors.New(r.Reason)))
-		}
-		return nil, m.Nack(d.ctx, opts...)
+		return nil, d.nack(m, r)
 	}
+}
+
+func (d *driver) nack(m *client.Message, r *request) error {
+	opts := map[string][]client.NackOption{
+		"fail": {client.Fail(0)}, "final": {client.Final()}, "release": {client.Release()},
+	}[r.Kind]
+	if r.Delay != 0 {
+		opts = append(opts, client.Delay(millis(r.Delay)))
+	}
+	if r.Reason != "" {
+		opts = append(opts, client.Cause(errors.New(r.Reason)))
+	}
+	return m.Nack(d.ctx, opts...)
 }
 
 func stored(s *client.StoredMessage) any {

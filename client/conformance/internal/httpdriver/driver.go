@@ -29,7 +29,7 @@ type (
 
 var hello = protocol.Hello{Name: "HTTP sidecar", Lacks: []string{
 	"compress", "fanout", "request", "work", "replay", "dead_letters", "scheduled", "receipts", "renew_keys", "admin",
-	"labels", "without_files",
+	"labels", "without_files", "used_streams",
 }}
 
 type driver struct {
@@ -201,7 +201,7 @@ func (d *driver) send(r *request) (any, error) {
 		path = "/v1/messages/" + r.Ref + "/reply"
 	}
 	if r.Stream {
-		body = io.MultiReader(body) // this hides the length, so that the request is chunked
+		body = r.OpenStream()
 	}
 	var sent object
 	_, err := d.do(http.MethodPost, path, sendHeader(r), body, &sent)

@@ -3,10 +3,12 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"testing/iotest"
 )
 
 // Request asks a driver for one operation. Durations are in milliseconds, and bodies are in base64.
@@ -26,6 +28,7 @@ type Request struct {
 
 	Body        []byte            `json:"body"`
 	Stream      bool              `json:"stream"`
+	Source      string            `json:"source"` // of a stream: once, sized, broken or used
 	Key         string            `json:"key"`
 	OrderKey    string            `json:"order_key"`
 	Priority    string            `json:"priority"`
@@ -47,6 +50,18 @@ type Request struct {
 	Reason string   `json:"reason"`
 	States []string `json:"states"`
 	Seq    string   `json:"seq"`
+}
+
+// OpenStream returns the body as the kind of stream that Source names.
+func (r *Request) OpenStream() io.Reader {
+	switch body := bytes.NewReader(r.Body); r.Source {
+	case "sized":
+		return body
+	case "broken":
+		return io.MultiReader(body, iotest.ErrReader(errors.New("the stream broke")))
+	default:
+		return io.MultiReader(body) // This hides the length.
+	}
 }
 
 // Credentials are the contents of a context and of an identity's files.

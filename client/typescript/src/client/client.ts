@@ -43,7 +43,7 @@ import { type Handler, type Settleable, stopTimes, work, type WorkOptions } from
 import { type Body, checkMailbox, type Draft, draft, type SendOptions, type Sent } from './send/draft.js'
 import { Fanout, type FanoutResult } from './send/fanout.js'
 import { Outbox } from './send/outbox.js'
-import { Sender, type SenderOptions } from './send/sender.js'
+import { type Enqueue, Sender, type SenderOptions, Unreported } from './send/sender.js'
 import { type BodySource, Source } from './send/source.js'
 import { type Published, type PublishOptions, publish } from './send/topic.js'
 import { Upload, type Uploaded } from './send/upload.js'
@@ -75,6 +75,7 @@ export class Client extends EventEmitter<Events> {
   /** Mailboxes with messages on their way. They are never forgotten, which would break the order. */
   readonly #sending = new Map<string, Ends>()
   readonly #sent = new Bell()
+  readonly #unreported = new Unreported()
   /** Uploads and publications, which send further messages as they go. */
   readonly #unfinished = new Set<Promise<unknown>>()
   /** Each subscription, with what waits until the program is done with it. */
@@ -179,7 +180,8 @@ export class Client extends EventEmitter<Events> {
    * Reads a stream to its end, and sends the content as one message. Only a few MiB are in memory at a time. A body
    * above 1 MiB is sent in pieces, which requires `large` in the mailbox's setting `opens`. Receivers see the message
    * only when all of it is stored. `timeout` applies to each piece. With `key`, a later call with the same key and body
-   * resumes an upload that has failed. If the call fails, the stream is destroyed.
+   * resumes an upload that has failed. If the call fails, the stream is destroyed. Open the body again for each call:
+   * a stream that an earlier call has used is refused with `bad_request`.
    */
   async sendStream(mailbox: string, body: BodySource, options: SendOptions = {}): Promise<Uploaded> {
     const source = new Source(body, this.#life.signal)
@@ -188,6 +190,9 @@ export class Client extends EventEmitter<Events> {
       upload = new Upload(this.#ends(mailbox).inbox.box, () => this.#ends(mailbox).outbox, source, options).run()
       this.#unfinished.add(upload)
       return await upload
+    } catch (e) {
+      source.noteFailure()
+      throw e
     } finally {
       if (upload) this.#unfinished.delete(upload)
       source.close()
@@ -237,11 +242,12 @@ export class Client extends EventEmitter<Events> {
   /** Returns a `Sender`, which applies backpressure. Use it when the messages would not all fit in memory. */
   sender(mailbox: string, options: SenderOptions = {}): Sender {
     checkMailbox(mailbox)
-    const sender: Sender = new Sender((body, o, settle) => {
+    const enqueue: Enqueue = (body, o, settle) => {
       const message = draft(this.#core.nodes, body, o)
       message.line = sender
       this.#ends(mailbox).outbox.add(message, settle)
-    }, options)
+    }
+    const sender = new Sender(enqueue, options, this.#unreported)
     return sender
   }
 
@@ -465,6 +471,8 @@ export class Client extends EventEmitter<Events> {
     } catch (e) {
       throw asError(e, 'config', 'the pins cannot be written')
     } finally {
+      const lost = this.#unreported.toWarning()
+      if (lost) this.#emit('warning', lost)
       this.#refusing = true
       this.#life.abort(closed())
     }

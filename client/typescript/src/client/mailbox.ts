@@ -27,6 +27,8 @@ export interface Known {
   /** A newer record than `record` that the client has seen, as after a restore. */
   lost?: Newest
   ttl: number
+  /** The nodes' word for a TTL below 14 days, or 0. It is used only for warnings. */
+  shortTtl?: number
   /** A TTL above 14 days that the mailbox is set to, and that another key than the record's has signed. */
   staleTtl?: number
   /** Whether the owner has chosen to extend its key records to the TTL. */
@@ -189,6 +191,7 @@ export class Mailbox {
       signer: record && new Claim(record.owner.name, record.owner.key, reply.owner, get('lineage')),
       version: reply.record_version,
       ttl: Math.min(Number(reply.ttl_millis) || USUAL_LIFE, USUAL_LIFE), // a longer one takes the owner's word
+      shortTtl: Number(new Reader(get('short_ttl') ?? Buffer.of(0)).varint()),
       backoff: [SECOND, 5 * MINUTE],
       keys: get('keys')?.[0] ?? KEYS.unset,
       opens: Number(new Reader(get('opens') ?? Buffer.of(0)).varint() & 0xffn),

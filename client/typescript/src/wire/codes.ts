@@ -74,6 +74,7 @@ export const OPTION = {
     keys: 6,
     may_replace: 7,
     opens: 8,
+    short_ttl: 12,
     consent: 13,
     strict: 18,
     extension: 19,

@@ -1,6 +1,7 @@
 import type { SignedReceipt } from '../../envelope/index.js'
 import type { Held } from '../recv/held.js'
-import { checkLease, type Origin, type RejectOptions, rejection, releasing, retrying } from '../recv/message.js'
+import { checkLease, type Origin, type RejectOptions } from '../recv/message.js'
+import { Nacks } from '../recv/nacks.js'
 import { ACK } from '../recv/settler.js'
 import type { Unsealed } from '../recv/unsealed.js'
 
@@ -61,21 +62,25 @@ export class Receipt {
 
   /** Like `Message.retry`. */
   async retry(options: { delay?: number } = {}): Promise<void> {
-    return this.#held.decide(retrying(options))
+    return this.#nacks.retry(options)
   }
 
   /** Like `Message.reject`. The cluster's receipts are not sealed, and so cannot store a `cause`. */
-  async reject(options: RejectOptions = {}): Promise<void> {
-    return this.#held.decide(rejection(options, this.#origin.backoff(this.#held.item.attempts), this.#carrier))
+  async reject(options: RejectOptions | Error = {}): Promise<void> {
+    return this.#nacks.reject(options)
   }
 
   /** Like `Message.release`. */
   async release(options: { delay?: number } = {}): Promise<void> {
-    return this.#held.decide(releasing(options))
+    return this.#nacks.release(options)
   }
 
   /** Like `Message.extend`. */
   async extend(lease?: number): Promise<void> {
     return this.#held.extend(checkLease(lease))
+  }
+
+  get #nacks(): Nacks {
+    return new Nacks(this.#origin, this.#held, this.#carrier)
   }
 }

@@ -16,6 +16,8 @@ export class Held {
   extending = false
   /** The ack or nack, once there is one. */
   verdict?: Verdict
+  /** The nack that the program has asked for with invalid options. */
+  intended?: Verdict
   /** The signed receipt that goes with the ack. */
   receipt?: SealedReceipt
   /** Whether the node has confirmed the verdict. */

@@ -1,14 +1,16 @@
 import type { Readable } from 'node:stream'
 import { hex } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
-import { LEASE_MAX, NACK } from '../../wire/index.js'
+import { LEASE_MAX } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
-import { inRange, only, usual } from '../error.js'
+import { inRange, usual } from '../error.js'
 import type { Expected } from '../pins/owners.js'
 import type { Body, SendOptions, Sent } from '../send/draft.js'
 import type { Held } from './held.js'
+import { historyOf } from './history.js'
+import { Nacks } from './nacks.js'
 import { Opened } from './opened.js'
-import { ACK, nack, type Verdict } from './settler.js'
+import { ACK } from './settler.js'
 import type { Unsealed } from './unsealed.js'
 
 export const checkLease = (lease?: number): number => inRange('lease', lease, SECOND, LEASE_MAX) ?? 0
@@ -35,33 +37,6 @@ export interface RejectOptions {
   code?: number
   final?: boolean
   cause?: unknown
-}
-
-function checkDelay(options: { delay?: number }): number | undefined {
-  only(options, ['delay'])
-  return inRange('delay', options.delay, 0, LEASE_MAX)
-}
-
-export function retrying(options: { delay?: number }): Verdict {
-  const delay = checkDelay(options)
-  return nack(delay ? NACK.retry_after : NACK.retry, delay)
-}
-
-export const releasing = (options: { delay?: number }): Verdict => nack(NACK.release, checkDelay(options))
-
-/** `backoff` is the delay if the options have none. The cause is sealed in the session of `message`. */
-export function rejection(options: RejectOptions, backoff: number, message?: Unsealed): Verdict {
-  only(options, ['delay', 'code', 'final', 'cause'])
-  const { cause } = options
-  const delay = inRange('delay', options.delay, 0, LEASE_MAX) ?? backoff
-  const verdict = nack(NACK.reject, delay, inRange('code', options.code, 0, 0xffff_ffff), options.final)
-  if (cause === undefined || !message || verdict.kind !== 'nack') return verdict
-  try {
-    const text = String(cause instanceof Error ? cause.message : cause)
-    return { ...verdict, detail: message.session.sealError(message.item.header.id, verdict.app_code, text) }
-  } catch {
-    return verdict // a cause that has no text must not prevent the nack
-  }
 }
 
 /**
@@ -92,6 +67,14 @@ export class Message extends Opened {
   get signal(): AbortSignal {
     return this.#held.signal
   }
+  /** The number of earlier failures, as the nodes report it. A `retry` is not a failure. */
+  get failures(): number {
+    return historyOf(this.#held.item)?.failures ?? 0
+  }
+  /** Whether one more failure makes the message a dead letter. */
+  get lastTry(): boolean {
+    return historyOf(this.#held.item)?.lastTry ?? false
+  }
   /** The time at which the lease expires unless it is extended. */
   get leaseEnds(): Date {
     return new Date(Date.now() + this.#held.ends - performance.now())
@@ -107,26 +90,31 @@ export class Message extends Opened {
 
   /** Returns the message for redelivery, immediately or after `delay` ms. This does not count as a failure. */
   async retry(options: { delay?: number } = {}): Promise<void> {
-    return this.#held.decide(retrying(options))
+    return this.#nacks.retry(options)
   }
 
   /**
    * Counts a failure, and returns the message for redelivery after `delay` ms or the mailbox's backoff. The message
    * becomes a dead letter when it reaches the mailbox's failure limit, or immediately with `final`. `code` is a number
-   * that the application defines. The text of `cause` is sealed, and stored as the message's last error.
+   * that the application defines. The text of `cause` is sealed, and stored as the message's last error. An
+   * `Error` in place of the options is the cause.
    */
-  async reject(options: RejectOptions = {}): Promise<void> {
-    return this.#held.decide(rejection(options, this.#origin.backoff(this.attempt), this.#unsealed))
+  async reject(options: RejectOptions | Error = {}): Promise<void> {
+    return this.#nacks.reject(options)
   }
 
   /** Returns the message as if it had never been delivered, immediately or after `delay` ms. */
   async release(options: { delay?: number } = {}): Promise<void> {
-    return this.#held.decide(releasing(options))
+    return this.#nacks.release(options)
   }
 
   /** Extends the lease to `lease` ms from now. The default is the mailbox's lease. */
   async extend(lease?: number): Promise<void> {
     return this.#held.extend(checkLease(lease))
+  }
+
+  get #nacks(): Nacks {
+    return new Nacks(this.#origin, this.#held, this.#unsealed)
   }
 
   /**

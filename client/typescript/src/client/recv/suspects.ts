@@ -1,10 +1,10 @@
 // Keeps apart the suspected poison messages that a client holds. The nodes do that within each mailbox, but only the
 // client knows that one process handles the messages of several mailboxes.
-import { Reader } from '../../internal/bytes.js'
 import { SECOND } from '../../internal/time.js'
-import { type DeliverItem, NACK, OPTION, option } from '../../wire/index.js'
+import { NACK } from '../../wire/index.js'
 import { ignore } from '../wait.js'
 import type { Held } from './held.js'
+import { historyOf } from './history.js'
 import { nack } from './settler.js'
 
 /** The stage in which a suspect must be the only one. 0 means that a message is not a suspect. */
@@ -14,18 +14,6 @@ const MAX_SUSPECTS = 100
 /** The longest delay of a suspect that the client cannot take. */
 const MAX_DELAY = 10 * SECOND
 
-function stageOf(item: DeliverItem): number {
-  const history = option(item.options, OPTION.deliver_item.history)
-  if (!history) return 0
-  try {
-    const r = new Reader(history)
-    r.varint() // the number of failures
-    return (r.u8() >> 2) & 3
-  } catch {
-    return 0
-  }
-}
-
 export class Suspects {
   /** The suspects that the program has been given. All are in the same stage. */
   readonly #held = new Set<Held>()
@@ -33,7 +21,7 @@ export class Suspects {
 
   /** Whether the program may have a message now. A suspect that has to wait for others is released with a delay. */
   admit(held: Held): boolean {
-    const stage = stageOf(held.item)
+    const stage = historyOf(held.item)?.stage
     if (!stage) return true
     // Until the node has the verdict, a crash would still count against a message.
     for (const other of this.#held) if (other.settled || other.ends <= performance.now()) this.#held.delete(other)

@@ -69,6 +69,11 @@ export function stopTimes(o: WorkOptions): StopTimes {
   return { grace, givingUp: rest - verdicts, verdicts }
 }
 
+/** A handler that has asked for a nack gets one of that kind, even if its call was refused. */
+function sendIntended(held: Held): void {
+  if (held.intended && !held.verdict) held.decide(held.intended).catch(ignore)
+}
+
 /** Runs handlers until the subscription is stopped, and ends it. `onFailed` hears of each handler that fails. */
 export async function work<T extends Settleable>(
   subscription: Subscription<T>,
@@ -92,10 +97,12 @@ export async function work<T extends Settleable>(
     running.add(held)
     try {
       await handler(message)
+      sendIntended(held)
       if (!held.verdict) void message.ack()
     } catch (e) {
       const failed = !gaveUp(held, e)
       if (failed) onFailed(e, message)
+      if (!held.lost) sendIntended(held)
       if (!held.verdict && !held.lost) (failed ? message.reject({ cause: e }) : message.release()).catch(ignore)
     }
     held.answer?.catch(warn)

@@ -77,6 +77,9 @@ export interface Draft {
   /** When its own life ends, and when it is due. A number is by this machine's clock, a date by that of the nodes. */
   ends?: number
   due?: number | Date
+  /** The TTL and the delay that the program has asked for, in ms. */
+  ttl?: number
+  delay: number
   deadline: number
   signal?: AbortSignal
   failFast?: boolean
@@ -192,6 +195,8 @@ export function draft(nodes: Nodes, body: Body, o: SendOptions): Draft {
     owner: o.owner ? { name: o.owner } : undefined,
     ends: ttl && now + ttl,
     due: o.delay instanceof Date ? new Date(o.delay) : delay > 0 ? now + delay : undefined,
+    ttl,
+    delay,
     deadline: deadlineOf(o),
     signal: o.signal,
     failFast: o.failFast,

@@ -14,6 +14,7 @@ import { ROUTE_FOR, receiptRoute } from '../receipts/request.js'
 import { Recent } from '../recent.js'
 import { backoff, ignore, onAbort, sleep, Turn } from '../wait.js'
 import type { Draft, Sent } from './draft.js'
+import { warnOfEarlyExpiry } from './expiry.js'
 import { isKeyed, Sealer } from './sealer.js'
 
 /** Nodes remember ids for 10 minutes. A message that may be stored is not repeated after that. */
@@ -323,6 +324,7 @@ export class Outbox {
       const error = code ? fromCode(code, reply.retry_after_millis) : undefined
       if (!error && !duplicate) sealer.stored = true
       batch.slice(at, (at += count)).forEach((p, i) => {
+        if (!error && !duplicate) warnOfEarlyExpiry(sealer, p.draft)
         if (!error)
           this.#end(p, withJSON({ id: hex(p.sealed!.item.header.id), seq: seq && seq + BigInt(i), duplicate }))
         else if (isCode(error, 'predecessor_failed') || (trouble && isCode(error, 'precondition_failed'))) this.#wait(p)

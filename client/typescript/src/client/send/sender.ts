@@ -12,6 +12,25 @@ export interface SenderOptions {
 /** Queues a message, or throws. `settle` gets the result of one that was queued. */
 export type Enqueue = (body: Body, options: SendOptions, settle: (result: Sent | SealMQError) => void) => void
 
+/** What the senders of one client have not told the program yet. */
+export class Unreported {
+  /** The number of messages without a result. */
+  pending = 0
+  /** The number of senders whose failure no call has thrown, and the newest such failure. */
+  failures = 0
+  last?: SealMQError
+
+  /** Returns the warning for a client that is closed now, if one is due. */
+  toWarning(): SealMQError | undefined {
+    const hint = 'Await flush before you close the client'
+    if (this.pending)
+      return new SealMQError('closed', 'messages of a sender may not be stored', { outcome: 'unknown', hint })
+    if (!this.failures || !this.last) return undefined
+    const { code, outcome } = this.last
+    return new SealMQError(code, 'a message of a sender has failed', { cause: this.last, outcome, hint })
+  }
+}
+
 /** Sends many messages to one mailbox in order, and applies backpressure when the cluster cannot keep up. */
 export class Sender {
   readonly #enqueue: Enqueue
@@ -21,11 +40,15 @@ export class Sender {
   #messages = 0
   #bytes = 0
   #failure?: SealMQError
+  readonly #unreported: Unreported
+  /** Whether `#failure` has not been thrown yet. */
+  #unseen = false
 
   /** Use `Client.sender`. */
-  constructor(enqueue: Enqueue, options: SenderOptions) {
+  constructor(enqueue: Enqueue, options: SenderOptions, unreported = new Unreported()) {
     only(options, ['window', 'windowBytes'])
     this.#enqueue = enqueue
+    this.#unreported = unreported
     this.#window = inRange('window', options.window ?? 2048, 1, Infinity)
     this.#windowBytes = inRange('windowBytes', options.windowBytes ?? 8 << 20, 1, Infinity)
   }
@@ -40,16 +63,17 @@ export class Sender {
    * a message has failed, `write` queues nothing and throws that error until `flush` has reported it.
    */
   async write(body: Body, options: SendOptions = {}): Promise<void> {
-    if (this.#failure) throw this.#failure
+    if (this.#failure) this.#throwFailure(this.#failure)
     this.#enqueue(body, options, (result) => {
       this.#messages--
+      this.#unreported.pending--
       this.#bytes -= bytes
-      // That a message may be stored is the news that must not be lost.
-      if (result instanceof SealMQError && (!this.#failure || result.outcome === 'unknown')) this.#failure = result
+      if (result instanceof SealMQError) this.#noteFailure(result)
       this.#answered.ring()
     })
     const bytes = Buffer.byteLength(body)
     this.#messages++
+    this.#unreported.pending++
     this.#bytes += bytes
     while (this.#messages >= this.#window || this.#bytes >= this.#windowBytes) await this.#answered.next()
   }
@@ -62,6 +86,22 @@ export class Sender {
     await this.#answered.until(() => this.#messages === 0)
     const failure = this.#failure
     this.#failure = undefined
-    if (failure) throw failure
+    if (failure) this.#throwFailure(failure)
+  }
+
+  #noteFailure(failure: SealMQError): void {
+    if (!this.#failure) {
+      this.#unseen = true
+      this.#unreported.failures++
+      this.#unreported.last = failure
+    }
+    // That a message may be stored is the news that must not be lost.
+    if (!this.#failure || failure.outcome === 'unknown') this.#failure = failure
+  }
+
+  #throwFailure(failure: SealMQError): never {
+    if (this.#unseen) this.#unreported.failures--
+    this.#unseen = false
+    throw failure
   }
 }

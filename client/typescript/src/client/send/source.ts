@@ -11,11 +11,36 @@ export type BodySource = Body | AsyncIterable<Body>
 const view = (b: Body): Buffer =>
   typeof b === 'string' ? Buffer.from(b) : Buffer.from(b.buffer, b.byteOffset, b.byteLength)
 
+/** The streams and iterators that a call has taken. It reads them to their end, or closes them. */
+const taken = new WeakSet<object>()
+/** The iterables that are not known to be empty, and whose last upload has failed. They may wrap a stream. */
+const failed = new WeakSet<object>()
+
+const spent = () =>
+  new SealMQError('bad_request', 'the body would be incomplete: an earlier call has read from this source', {
+    hint: 'Open the body again, and pass a new stream that starts at its beginning',
+  })
+
+/** An iterable that makes a new iterator for each call can be sent again, unless it is a stream. */
+function takeChunks(from: AsyncIterable<Body>): AsyncIterator<Body> {
+  if (taken.has(from)) throw spent()
+  let chunks: AsyncIterator<Body>
+  try {
+    chunks = from[Symbol.asyncIterator]()
+  } catch (cause) {
+    throw failed.has(from) ? spent() : new SealMQError('bad_request', 'the body cannot be read', { cause })
+  }
+  if (taken.has(chunks)) throw spent()
+  taken.add('unpipe' in from || 'getReader' in from ? from : chunks)
+  return chunks
+}
+
 export class Source {
   /** The length of the body if it is known in advance, and otherwise 0. */
   readonly length: number = 0
   #chunks?: AsyncIterator<Body>
   #unread: Buffer[] = []
+  #empty = true
 
   constructor(
     readonly from: BodySource,
@@ -26,11 +51,7 @@ export class Source {
       this.length = this.#unread[0].length
     } else if (typeof from?.[Symbol.asyncIterator] === 'function') {
       if (from instanceof Readable) from.on('error', ignore) // the next read reports it
-      try {
-        this.#chunks = from[Symbol.asyncIterator]()
-      } catch (cause) {
-        throw new SealMQError('bad_request', 'the body cannot be read', { cause })
-      }
+      this.#chunks = takeChunks(from)
     } else {
       throw usual('bad_request', 'the body must be a stream, an async iterable, a string, a Buffer or a Uint8Array')
     }
@@ -54,6 +75,11 @@ export class Source {
     this.#unread.push(bytes)
   }
 
+  /** Keeps a retry from taking what this upload has left of the source for an empty body. */
+  noteFailure(): void {
+    if (this.#chunks || !this.#empty) failed.add(this.from as object)
+  }
+
   /** Ends a stream that was not read to its end. */
   close(): void {
     const chunks = this.#chunks
@@ -73,6 +99,11 @@ export class Source {
       throw new SealMQError('bad_request', 'the body cannot be read', { cause })
     }
     if (!next) throw this.life.aborted ? closed() : ranOut(undefined, signal)
+    if (next.done && this.#empty && failed.has(this.from as object)) throw spent()
+    if (!next.done) {
+      this.#empty = false
+      failed.delete(this.from as object)
+    }
     if (next.done) this.#chunks = undefined
     else if (!isBody(next.value)) throw usual('bad_request', 'a stream must yield strings, Buffers or Uint8Arrays')
     return next.done ? EMPTY : view(next.value)

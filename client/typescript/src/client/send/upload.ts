@@ -199,7 +199,10 @@ function explained(e: SealMQError, mailbox: string): SealMQError {
   const set = `Ask its owner to run: sealmq mailbox set ${mailbox}`
   switch (e.code) {
     case 'too_large':
-      return e.cause ? e : instead("the body is larger than the mailbox's total capacity", `${set} max-bytes=SIZE`)
+      if (e.cause) return e
+      // Nodes use one code for both limits.
+      if (e.detail.includes('quota')) return instead(e.detail, 'Ask an operator to run: sealmq quota set OWNER SIZE')
+      return instead(e.detail || "the body is larger than the mailbox's total capacity", `${set} max-bytes=SIZE`)
     case 'unsupported':
       return instead('the mailbox has stopped accepting large messages', `${set} opens=large`)
     case 'precondition_failed':
