@@ -256,7 +256,7 @@ func (d DeadMoved) Notes() (lines []string) {
 		lines = append(lines, "past their sealed expiry time: "+count(d.Expired),
 			"  Ordinary receivers return these messages for a minute each time. Stop those receivers, then run:",
 			"  sealmq recv "+d.Mailbox+" --expired --wait 2m",
-			"  In a Go program, use the option client.Expired.")
+			"  To process them, use work --expired, sidecar --push-expired, or client.Expired in Go.")
 	}
 	if d.Shortened > 0 {
 		lines = append(lines, "removed at the end of dead-keep, before their TTL: "+count(d.Shortened),

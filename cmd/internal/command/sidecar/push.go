@@ -13,8 +13,8 @@ import (
 const pushHelp = `With --push, the sidecar posts each message of a mailbox to a webhook as JSON, signed as
 Standard Webhooks specifies. A 2xx status acknowledges the message, and 429 and 503 postpone
 it. Any other answer or a timeout is a failure: the message is retried after the mailbox's
-backoff, and finally becomes a dead letter. While the webhook accepts no connections,
-pushing pauses and no message fails.`
+backoff, and finally becomes a dead letter. While the webhook accepts no connections, or
+different messages in a row get no answer, pushing pauses and no further message fails.`
 
 // pushFlags are the flags of the webhooks.
 type pushFlags struct {
@@ -36,6 +36,7 @@ func (p *pushFlags) define(f *pflag.FlagSet) {
 		"up to `N` concurrent requests to each webhook")
 	f.DurationVar(&p.Timeout, "push-timeout", push.DefaultTimeout, "how long a webhook may take to answer")
 	f.StringVar(&p.maxBody, "push-max-body", "64MiB", "a message above this `SIZE` is not pushed, but dead-lettered")
+	f.BoolVar(&p.Expired, "push-expired", false, "also push requeued messages that are past their TTL")
 }
 
 // config returns the configuration that the flags describe. Package push checks the rest.

@@ -28,6 +28,7 @@ const (
 var (
 	errUnreachable = errors.New("no connection could be opened") // the webhook has seen nothing of the request
 	errTimeout     = errors.New("the webhook did not answer in time")
+	errClosed      = errors.New("the connection ended")
 	errUnread      = errors.New("the webhook answered before it had read the body")
 )
 
@@ -121,10 +122,11 @@ func (x *exchange) end() {
 
 func (x *exchange) do(header http.Header, payload io.Reader, size int64) (*answer, error) {
 	// The transport asks for a second connection only if it has written nothing to the first.
-	var connected atomic.Bool
+	var connected, answering atomic.Bool
 	ctx := httptrace.WithClientTrace(x.ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { connected.Store(false) },
-		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+		GetConn:              func(string) { connected.Store(false) },
+		GotConn:              func(httptrace.GotConnInfo) { connected.Store(true) },
+		GotFirstResponseByte: func() { answering.Store(true) },
 	})
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, x.url.String(), payload)
 	if err != nil {
@@ -140,6 +142,8 @@ func (x *exchange) do(header http.Header, payload io.Reader, size int64) (*answe
 		return nil, fmt.Errorf("%w: %v", errUnreachable, err)
 	case context.Cause(x.ctx) == errTimeout:
 		return nil, errTimeout
+	case !answering.Load():
+		return nil, fmt.Errorf("%w: %w", errClosed, err)
 	default:
 		return nil, err
 	}

@@ -55,6 +55,7 @@ func New(c Config, b *backend.Backend, registry prometheus.Registerer, log *slog
 		log := log.With("webhook", i+1)
 		p.webhooks = append(p.webhooks, &webhook{
 			name: fmt.Sprint("webhook ", number), mailbox: to.mailbox, concurrency: s.concurrency, maxBody: s.maxBody,
+			expired: c.Expired, slots: make(chan struct{}, s.concurrency),
 			backend: b, secrets: p.secrets, endpoint: newEndpoint(to.url, d, s.concurrency, s.timeout),
 			metrics: newMetrics(registry, number), warnings: throttle.New(log, warnEvery),
 		})

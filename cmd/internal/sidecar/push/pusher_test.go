@@ -111,8 +111,14 @@ func TestAnswers(t *testing.T) {
 			"crash":       "without a valid answer",
 		}
 		for body := range errorTexts {
-			w.send("bills", body)
+			if body != "crash" && body != "plain 200" {
+				w.send("bills", body)
+			}
 		}
+		w.awaitOnlyDead("bills", 9)
+		w.send("bills", "plain 200") // Without an answer between them, "hang" and "crash" would be an outage.
+		w.awaitOnlyDead("bills", 9)
+		w.send("bills", "crash")
 		w.awaitOnlyDead("bills", 10)
 		dead := w.stored("bills")
 		for body, want := range errorTexts {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,12 +32,16 @@ const (
 // errRelease returns a message as if it had not been delivered.
 var errRelease = client.NackWith(nil, client.Release())
 
+// errSilent is the reason for a pause while the breaker is open.
+var errSilent = errors.New("different messages in a row got no answer")
+
 // A webhook pushes the messages of one mailbox or pattern to one endpoint.
 type webhook struct {
 	name        string // for errors, as in "webhook 2"
 	mailbox     string
 	concurrency int
 	maxBody     int64
+	expired     bool
 
 	backend  *backend.Backend
 	secrets  *secretFile
@@ -45,6 +50,11 @@ type webhook struct {
 	warnings *throttle.Log
 
 	overloads atomic.Int32 // consecutive results that suggest an overloaded webhook
+	breaker   breaker
+	recovered atomic.Bool // the breaker has closed since the last pause
+	// A worker that has paused finishes its requests beside the next one. All share one slot for each request.
+	workers sync.WaitGroup
+	slots   chan struct{}
 }
 
 // run is [Pusher.Run] for one webhook.
@@ -53,6 +63,7 @@ type webhook struct {
 // other replicas of its service get all messages.
 func (w *webhook) run(ctx, finishing context.Context) {
 	defer w.endpoint.transport.CloseIdleConnections()
+	defer w.workers.Wait()
 	for pauses := 1; ; pauses++ {
 		began := time.Now()
 		err := w.endpoint.probe(ctx)
@@ -64,7 +75,8 @@ func (w *webhook) run(ctx, finishing context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if w.metrics.paused.Set(1); time.Since(began) > 2*lastPause {
+		w.metrics.paused.Set(1)
+		if w.recovered.Swap(false) || time.Since(began) > 2*lastPause {
 			pauses = 1
 		}
 		w.warn(err)
@@ -78,6 +90,8 @@ func (w *webhook) run(ctx, finishing context.Context) {
 func (w *webhook) warn(err error) {
 	e, ofCluster := errors.AsType[*client.Error](err)
 	switch {
+	case errors.Is(err, errSilent):
+		w.warnings.Warn("pushing is paused until the webhook answers", "error", err)
 	case !ofCluster:
 		w.warnings.Warn("pushing is paused until the webhook accepts connections", "error", err)
 	case e.Code == client.CodeNotFound || e.Code == client.CodeMailboxGone:
@@ -88,19 +102,27 @@ func (w *webhook) warn(err error) {
 	}
 }
 
-// work pushes until ctx is done or pushing must pause, and returns the reason.
+// work pushes until ctx is done or pushing must pause, and returns the reason. It does not wait for the requests that
+// are under way.
 func (w *webhook) work(ctx, finishing context.Context) error {
 	taking, pause := context.WithCancelCause(ctx)
-	defer pause(nil)
-	// The gauge would flap if it were reset before each attempt that fails at once.
-	defer time.AfterFunc(firstPause, func() { w.metrics.paused.Set(0) }).Stop()
 	handle := func(handling context.Context, m *client.Message) error {
+		select {
+		case w.slots <- struct{}{}:
+			defer func() { <-w.slots }()
+		case <-taking.Done():
+			return errRelease
+		}
 		handling, cancel := context.WithCancel(handling)
 		defer cancel()
 		defer context.AfterFunc(finishing, cancel)()
+		request, began := w.breaker.beginRequest(), time.Now()
 		a, err := w.push(handling, m)
 		switch {
 		case err == nil:
+			if w.breaker.noteAnswer(request, webhookID(m)) {
+				w.recovered.Store(true)
+			}
 		case handling.Err() != nil:
 			return errRelease
 		case errors.Is(err, errUnreachable):
@@ -108,6 +130,12 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 			return errRelease
 		case ctx.Err() != nil && !errors.Is(err, errTimeout): // the webhook was probably stopped with the sidecar
 			return errRelease
+		case errors.Is(err, errTimeout), errors.Is(err, errClosed):
+			if w.breaker.noteSilence(webhookID(m)) {
+				pause(errSilent)
+				delay := w.breaker.chooseDelay(m.Attempt, time.Since(began))
+				return client.NackWith(nil, client.Delay(delay), client.Cause(w.resultOf(m, a, err)))
+			}
 		}
 		if m.Failures >= manyFailures {
 			w.warnings.Warn("a message has failed many times and is not a dead letter: limit failures and raise " +
@@ -116,17 +144,35 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 		w.slowDown(taking, a, err)
 		return w.resultOf(m, a, err)
 	}
-	err := w.backend.Use(taking, func(ctx context.Context, c *client.Client) error {
-		return c.Work(ctx, w.mailbox, handle,
-			client.Concurrency(w.concurrency), client.Large(), client.Observe(w.metrics.hooks()),
-			client.PerKey(1),              // a crash then repeats only the last message of a key
-			client.Grace(client.MaxLease), // a pause aborts no request; the timeout and finishing do
-		)
-	})
-	if taking.Err() != nil {
-		return context.Cause(taking)
+	options := []client.SubscribeOption{
+		client.Concurrency(w.concurrency), client.Large(), client.Observe(w.metrics.hooks()),
+		client.PerKey(1),              // a crash then repeats only the last message of a key
+		client.Grace(client.MaxLease), // a pause aborts no request; the timeout and finishing do
 	}
-	return err
+	if w.expired {
+		options = append(options, client.Expired())
+	}
+	w.workers.Go(func() {
+		pause(w.backend.Use(taking, func(ctx context.Context, c *client.Client) error {
+			return c.Work(ctx, w.mailbox, handle, options...)
+		}))
+	})
+	if w.awaitRecovery(taking) {
+		w.metrics.paused.Set(0)
+	}
+	<-taking.Done()
+	return context.Cause(taking)
+}
+
+// awaitRecovery reports whether an attempt to resume has succeeded before ctx ends: it has not failed at once, and the
+// breaker is closed or has long had no message to try.
+func (w *webhook) awaitRecovery(ctx context.Context) bool {
+	for began := time.Now(); sleep(ctx, firstPause); {
+		if !w.breaker.isOpen() || len(w.slots) == 0 && time.Since(began) > maxOutageDelay {
+			return true
+		}
+	}
+	return false
 }
 
 // errTooLarge means that a message exceeds --push-max-body.
