@@ -93,6 +93,27 @@ func TestWorkVerdicts(t *testing.T) {
 	}
 }
 
+func TestWorkAcknowledgesDespiteChildren(t *testing.T) {
+	j := startJobs(t, "failures=1")
+	j.create("answers")
+	j.work(`eval "$(cat)"`, "--record-stderr", "--reply", "--concurrency", "3")
+	for _, job := range []string{
+		"printf done; sleep 600 >/dev/null &", "printf done; sleep 600 &", "printf do; (sleep 0.1; printf ne) &",
+	} {
+		j.send(job, client.ReplyTo("answers"))
+	}
+	box := j.WaitIdle("jobs")
+	answers, err := j.owner.Receive(t.Context(), "answers", client.Max(10))
+	if j.must(err); box.Dead != 0 || len(answers) != 3 {
+		t.Errorf("%d answers; %+v", len(answers), box)
+	}
+	for _, answer := range answers {
+		if string(answer.Body) != "done" {
+			t.Errorf("an answer is %q", answer.Body)
+		}
+	}
+}
+
 func TestWorkBodiesByPattern(t *testing.T) {
 	j := startJobs(t, "failures=1")
 	bodies := map[string]string{}

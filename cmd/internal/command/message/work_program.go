@@ -1,0 +1,129 @@
+package message
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"time"
+)
+
+const (
+	// killAfter is how long a program has between the request to terminate and being killed. Client.Work gives back
+	// the message a second after that.
+	killAfter = 2 * time.Second
+	// outputWithin is how long after a program's exit the processes that it started may add to its answer.
+	outputWithin = 5 * time.Second
+	// These limit the wait for the rest of the output once the process group is dead. Only a process that has left the
+	// group uses them up. The output of a failure gets more time, because it becomes the last error.
+	drainAfterSuccess = 100 * time.Millisecond
+	drainAfterFailure = 2 * time.Second
+)
+
+// A program is one run of the program of "sealmq work", with all processes that it starts.
+type program struct {
+	group          *processGroup
+	stdin          *os.File
+	stdout, stderr *relay
+	exited         chan error
+}
+
+// A programSet starts programs, and knows whose exits are yet to be collected.
+type programSet struct {
+	guard    *guard
+	starting sync.RWMutex // held for reading until a new process is in running
+	running  sync.Map     // has process IDs as its keys
+}
+
+func (s *programSet) startProgram(cmd *exec.Cmd) (*program, error) {
+	stdout, err := startRelay(cmd.Stdout)
+	if err != nil {
+		return nil, err
+	}
+	defer stdout.closePipe()
+	stderr, err := startRelay(cmd.Stderr)
+	if err != nil {
+		return nil, err
+	}
+	defer stderr.closePipe()
+	r, w, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = r, stdout.stream(), stderr.stream()
+	s.starting.RLock()
+	defer s.starting.RUnlock()
+	group, err := s.guard.start(cmd)
+	if err != nil {
+		w.Close()
+		return nil, err
+	}
+	p := &program{group: group, stdin: w, stdout: stdout, stderr: stderr, exited: make(chan error, 1)}
+	pid := cmd.Process.Pid
+	s.running.Store(pid, p)
+	go func() {
+		p.exited <- cmd.Wait()
+		s.running.CompareAndDelete(pid, p)
+	}()
+	return p, nil
+}
+
+// finish gives the program its input, and returns when none of its processes is left. exit is the result of
+// exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, or ctx has ended. reply
+// says that standard output is a reply, which may still be on its way through a filter.
+func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit, err error) {
+	defer body.Close()
+	input := &watchedReader{from: body}
+	fed, broken := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(fed)
+		io.Copy(p.stdin, input) // a program need not read its input
+		if input.err != nil {
+			close(broken) // stdin stays open: the program must not take a part of the body for all of it
+		} else {
+			p.stdin.Close()
+		}
+	}()
+	select {
+	case exit = <-p.exited:
+	case <-broken:
+		err = input.err
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err != nil {
+		p.end(ctx.Err() != nil)
+	} else if exit == nil && reply {
+		err = p.stdout.awaitEnd(ctx, outputWithin)
+	}
+	p.group.close()
+	p.stdin.Close()
+	drain := drainAfterSuccess
+	if exit != nil {
+		drain = drainAfterFailure
+	}
+	p.stdout.awaitEnd(ctx, drain)
+	p.stderr.awaitEnd(ctx, drain)
+	if err == nil && exit == nil { // only a body that opens to its end may be acknowledged
+		<-fed
+		io.Copy(io.Discard, input)
+		err = input.err
+	}
+	return exit, err
+}
+
+// end ends a program that is still running. If gently is set, the program has a moment to clean up.
+func (p *program) end(gently bool) {
+	if gently {
+		p.group.terminate()
+		select {
+		case <-p.exited:
+			return
+		case <-time.After(killAfter):
+		}
+	}
+	p.group.kill()
+	<-p.exited
+}
