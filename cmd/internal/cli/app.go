@@ -261,6 +261,7 @@ func (a *App) Request(ctx context.Context) (context.Context, context.CancelFunc)
 func (a *App) WithClient(ctx context.Context, do func(context.Context, *client.Client) error) error {
 	ctx, stop := UntilSignal(ctx)
 	defer stop()
+	defer a.Out.interruptWrites(ctx)()
 	c, err := a.Connect(ctx)
 	if err != nil {
 		return err

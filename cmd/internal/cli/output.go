@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unicode"
@@ -41,6 +42,8 @@ type Output struct {
 	Verbose bool
 
 	stdoutTurn sync.Mutex // keeps writes to stdout apart; taken before mu
+
+	interruptible atomic.Pointer[interruptibleWriter] // set while the command catches signals
 
 	mu       sync.Mutex // keeps lines of several goroutines apart; a leaf
 	progress int        // the number of rows at the end of stderr that show progress, and must be wiped
@@ -109,7 +112,7 @@ func (o *Output) Body(b []byte) error {
 	} else {
 		o.mu.Unlock() // a pipe that blocks must not keep errors from being printed
 	}
-	_, err := o.Stdout.Write(b)
+	_, err := o.results().Write(b)
 	return err
 }
 
@@ -195,7 +198,7 @@ func (o *Output) DocumentWith(d api.Document, body io.Reader) error {
 	const field = `,"body":"`
 	text := api.Marshal(d)
 	at := bytes.Index(text, []byte(field)) + len(field)
-	w := bufio.NewWriterSize(o.Stdout, 64<<10) // which keeps its first error
+	w := bufio.NewWriterSize(o.results(), 64<<10) // which keeps its first error
 	w.Write(text[:at])
 	encoder := base64.NewEncoder(base64.StdEncoding, w)
 	if _, err := io.Copy(encoder, body); err != nil {
@@ -238,7 +241,7 @@ func (a *App) WriteExport(path string, write func(io.Writer) error) error {
 		if err := a.Out.Received(); err != nil {
 			return err
 		}
-		return write(a.Out.Stdout)
+		return write(a.Out.results())
 	}
 	if _, err := os.Lstat(path); err == nil {
 		return fail.Exists(path+" already exists", "choose another name, or remove it")

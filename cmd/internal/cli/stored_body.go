@@ -26,6 +26,6 @@ func (o *Output) StoredBody(ctx context.Context, m *client.StoredMessage) error 
 	}
 	body := m.Message.Open(ctx)
 	defer body.Close()
-	_, err := io.Copy(o.Stdout, body)
+	_, err := io.Copy(o.results(), body)
 	return err
 }

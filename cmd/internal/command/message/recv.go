@@ -347,21 +347,13 @@ func (r *recv) write(m *client.Message, doc api.Message, body *flow) error {
 var errOutputBlocked = &fail.Error{Exit: fail.ExitFailure, Code: "interrupted", Err: context.Canceled,
 	Message: "interrupted while the output was blocked: the last message may be truncated, and it stays in the mailbox"}
 
-// unlessBlocked waits for write until a moment after ctx has ended. A write to a pipe cannot be cancelled.
+// unlessBlocked is [cli.UnlessBlocked] for the write of a message.
 func unlessBlocked(ctx context.Context, write func() error) error {
-	written := make(chan error, 1)
-	go func() { written <- write() }()
-	select {
-	case err := <-written:
-		return err
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-written:
-		return err
-	case <-time.After(2 * time.Second):
+	err := cli.UnlessBlocked(ctx, write)
+	if err == cli.ErrOutputBlocked {
 		return errOutputBlocked
 	}
+	return err
 }
 
 // setAside gives back a message whose body cannot be read. It returns an error if a part of the body is on stdout,

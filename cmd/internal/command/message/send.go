@@ -615,7 +615,7 @@ func (e *sendEach) round(ctx context.Context, sender *client.Sender, first []byt
 				return err
 			}
 		} else if e.receiptTo != "" && !e.Out.Quiet { // a receipt names its message only by the id
-			if _, err := fmt.Fprintf(e.Out.Stdout, "message %d  id %s\n", e.read, sent.ID); err != nil {
+			if err := e.Out.Body(fmt.Appendf(nil, "message %d  id %s\n", e.read, sent.ID)); err != nil {
 				return err
 			}
 		}
