@@ -1,7 +1,7 @@
 import type { SignedReceipt } from '../../envelope/index.js'
 import type { Held } from '../recv/held.js'
-import { checkLease, type Origin, type RejectOptions } from '../recv/message.js'
-import { Nacks } from '../recv/nacks.js'
+import { checkLease, type Origin } from '../recv/message.js'
+import { Nacks, type RejectOptions } from '../recv/nacks.js'
 import { ACK } from '../recv/settler.js'
 import type { Unsealed } from '../recv/unsealed.js'
 

@@ -8,7 +8,7 @@ import type { Expected } from '../pins/owners.js'
 import type { Body, SendOptions, Sent } from '../send/draft.js'
 import type { Held } from './held.js'
 import { historyOf } from './history.js'
-import { Nacks } from './nacks.js'
+import { Nacks, type RejectOptions } from './nacks.js'
 import { Opened } from './opened.js'
 import { ACK } from './settler.js'
 import type { Unsealed } from './unsealed.js'
@@ -30,13 +30,6 @@ export interface Origin {
   beforeAck(held: Held, message: Unsealed): Promise<void> | undefined
   backoff(attempt: number): number
   download(held: Held, message: Unsealed, call: CallOptions): Readable
-}
-
-export interface RejectOptions {
-  delay?: number
-  code?: number
-  final?: boolean
-  cause?: unknown
 }
 
 /**

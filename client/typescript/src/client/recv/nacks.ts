@@ -5,9 +5,15 @@ import { checkFlag, inRange, only, SealMQError, usual } from '../error.js'
 import { formatSpan, warnRarely } from '../warnings.js'
 import type { Held } from './held.js'
 import { historyOf } from './history.js'
-import type { Origin, RejectOptions } from './message.js'
 import { nack, type Verdict } from './settler.js'
 import type { Unsealed } from './unsealed.js'
+
+export interface RejectOptions {
+  delay?: number
+  code?: number
+  final?: boolean
+  cause?: unknown
+}
 
 /** A last error has room for only a few nested errors. */
 const MAX_CAUSES = 4
@@ -32,7 +38,7 @@ function describeCause(cause: unknown, depth = 0): string {
 export class Nacks {
   /** A cause is sealed in the session of `message`. */
   constructor(
-    readonly origin: Origin,
+    readonly origin: { backoff(attempt: number): number },
     readonly held: Held,
     readonly message?: Unsealed,
   ) {}
