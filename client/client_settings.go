@@ -74,6 +74,16 @@ func StrictOrderSetting(strict bool) Setting {
 	return Setting{Setting: wire.SettingOrder, Value: wire.OrderByKey}
 }
 
+// FailOnLeaseExpirySetting sets what an expired lease counts as. If fail is true (lease-expiry=failure), it is a
+// failure of each message that the receiver was handling, so a poison message can take healthy ones with it to the
+// dead-letter queue. If it is false (lease-expiry=crash, the default), poison messages are isolated first.
+func FailOnLeaseExpirySetting(fail bool) Setting {
+	if fail {
+		return Setting{Setting: wire.SettingLeaseExpiry, Value: wire.LeaseExpiryFailure}
+	}
+	return Setting{Setting: wire.SettingLeaseExpiry, Value: wire.LeaseExpiryCrash}
+}
+
 // ContinueOnDeadSetting sets what happens to the later messages of an ordering key when a message is dead-lettered. If
 // proceed is false (on-dead=hold, the default), they wait until the dead letter is requeued, discarded or expired. If
 // it is true (on-dead=continue), they are delivered, including those that are already waiting.

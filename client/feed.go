@@ -541,7 +541,7 @@ func (p *patternPull) open(ctx context.Context, got []incoming) (messages []*Mes
 			back.came(i, nil)
 			continue
 		}
-		again = again || no.says.nack == wire.NackRelease || no.says.nack == wire.NackNoSession
+		again = again || no.says == released || no.says.nack == wire.NackNoSession
 		c.emit(Event{Kind: EventError, Mailbox: in.from.name, Err: no.err})
 		c.refuseOne(in.lease, in.seq, no, func(err error) { back.came(i, err) })
 	}

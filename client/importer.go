@@ -276,6 +276,7 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 	m.SetOrigins(origins)
 	m.SetAcked(page.Acked())
 	m.SetLastErrors(page)
+	m.SetAfterGaps(page)
 	if err := in.ask(ctx, m, &reply); err != nil {
 		return err
 	}

@@ -55,6 +55,9 @@ type Message struct {
 	// dead-letter queue. Nodes of version 0.2.0 set neither field.
 	Failures int
 	LastTry  bool
+	// AfterGap reports that the cluster has removed at least one message that preceded this one in its ordering key or
+	// strict mailbox, and that nobody had acknowledged. It needs feature level 5.
+	AfterGap bool
 	// Priority is the priority that the sender chose. Unlike the fields around it, it is authenticated end to end.
 	Priority Priority
 	StoredAt time.Time

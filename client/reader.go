@@ -212,6 +212,7 @@ func (r *reader) newMessage(item *wire.DeliverItem) *Message {
 	}
 	if h, ok := item.History(); ok {
 		m.Failures, m.LastTry, m.counted = int(h.Failures), h.LastTry, true
+		m.AfterGap = h.AfterGap
 	}
 	return m
 }
@@ -266,7 +267,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	if now.After(until.Add(expiredAfter)) && !r.expired {
 		e := errs.New(Code(wire.CodeExpired.String()), nil, "the message expired at %s",
 			until.UTC().Format(time.RFC3339))
-		return refuse(e, wire.NackRetryAfter, refusedDelay)
+		return refuse(e, wire.NackRelease, refusedDelay) // An attempt would turn the message into a dead letter.
 	}
 	var form envelope.Form
 	if item.Header.Flags&wire.HeaderSigned != 0 {

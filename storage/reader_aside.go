@@ -117,7 +117,7 @@ type Scheduled struct {
 func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Scheduled, err error) {
 	err = r.AsideIn(number, AsideKey{AsideDelayed, uint64(after.DueMillis), after.Seq}, func(a *Aside) error {
 		span := &a.Page.Spans[0]
-		if span.Attempts > 0 {
+		if span.Attempts > 0 || a.Wait.HandedBack {
 			return nil // a receiver has put it off
 		}
 		if out = append(out, Scheduled{a.message(), span.Due}); len(out) == limit {

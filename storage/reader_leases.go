@@ -110,6 +110,7 @@ type Message struct {
 	Address
 	Attempts, Failures uint32
 	Crashes            uint8
+	AfterGap           bool // see [Aside.AfterGap]
 	Key                KeyTag
 }
 

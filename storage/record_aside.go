@@ -29,6 +29,8 @@ type Aside struct {
 	LastError *LastError // nil if there is none
 	// SealedMinutes is the expiry time that the sender sealed, if a requeue has given the message a later one.
 	SealedMinutes uint32
+	// AfterGap means that the cluster has removed a message that preceded this one in its key. See [Gaps].
+	AfterGap bool
 }
 
 // Wait records since when a parked message has been waiting for an ack. It is zero for pieces, dead letters, messages
@@ -114,7 +116,7 @@ func (a *Aside) message() Message {
 	s := &a.Page.Spans[0]
 	return Message{
 		Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes,
-		Key: a.Rules.Tag(),
+		Key: a.Rules.Tag(), AfterGap: a.AfterGap,
 	}
 }
 
@@ -145,9 +147,12 @@ func (a *Aside) append(dst []byte) []byte {
 		dst[flags] |= asideError
 		dst = a.LastError.Append(dst)
 	}
-	if a.Turn != DeadQueued {
+	if a.Turn != DeadQueued || a.AfterGap {
 		dst[flags] |= asideTurn
 		dst = append(dst, byte(a.Turn))
+		if a.AfterGap {
+			dst[len(dst)-1] |= turnAfterGap
+		}
 	}
 	if a.SealedMinutes != 0 {
 		dst[flags] |= asideSealed
@@ -169,6 +174,9 @@ const (
 
 	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
 )
+
+// turnAfterGap is the bit for Aside.AfterGap in the byte that asideTurn announces.
+const turnAfterGap = 1 << 7
 
 func (a *Aside) decode(row []byte) error {
 	r := codec.NewReader(row)
@@ -204,8 +212,11 @@ func (a *Aside) decode(row []byte) error {
 	if a.LastError = nil; flags&asideError != 0 {
 		a.LastError = ReadLastError(&r)
 	}
-	if a.Turn = DeadQueued; flags&asideTurn != 0 {
-		if a.Turn = DeadTurn(r.U8()); a.Turn == DeadQueued || a.Turn > DeadPassed || !a.Rules.Ordered {
+	a.Turn, a.AfterGap = DeadQueued, false
+	if flags&asideTurn != 0 {
+		turn := r.U8()
+		a.Turn, a.AfterGap = DeadTurn(turn&^turnAfterGap), turn&turnAfterGap != 0
+		if turn == 0 || a.Turn > DeadPassed || a.Turn != DeadQueued && !a.Rules.Ordered {
 			r.Fail(errValue)
 		}
 	}

@@ -3,19 +3,23 @@ package storage
 import "github.com/sealmq/sealmq/internal/codec"
 
 // FeatureCounts contains the counts of features that most mailboxes do not use. In a mailbox that stores nothing,
-// all are zero except for the [Trim].
+// all are zero except for the [Trim] and the [Gaps].
 type FeatureCounts struct {
 	// Low, High and Urgent count the ready messages of each priority. [AsideCounts.Ready] includes them.
 	Low, High, Urgent uint64
 
 	Retained RetainedCounts
 	Order    OrderCounts
+	Gaps     Gaps
 	// Receipts counts the messages whose senders get a receipt when they end.
 	Receipts uint64
 }
 
 // taggedVersion begins a state row that has tagged counts. A row of an earlier version follows the counts.
 const taggedVersion = piecesVersion + 1
+
+// openKeysTag is the last tag. Bytes follow it instead of a count.
+const openKeysTag = 255
 
 // taggedCount is a count that a state row contains only while it is not zero.
 type taggedCount struct {
@@ -41,6 +45,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{13, &s.Features.Order.StrictDead},
 		{14, &s.Features.Order.StrictDelayed},
 		{15, &s.Features.Order.StrictRun},
+		{16, &s.Features.Order.StrictStalledUntil},
 
 		// Retention has the tags 20 to 29.
 		{20, &s.Features.Retained.Messages},
@@ -53,6 +58,12 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 
 		// Receipts have the tags 30 to 39.
 		{30, &s.Features.Receipts},
+
+		// Gaps have the tags 40 to 49.
+		{40, &s.Features.Gaps.Removed},
+		{41, &s.Features.Gaps.LastSeq},
+		{42, &s.Features.Gaps.LastMillis},
+		{43, &s.Features.Gaps.StrictOpen},
 	} {
 		if v := fn(c.tag, *c.count); v != *c.count {
 			*c.count = v
@@ -72,6 +83,12 @@ func (s *MailboxState) appendTagged(dst []byte) []byte {
 		}
 		return count
 	})
+	if keys := s.Features.Gaps.OpenKeys; keys != "" {
+		if len(dst) == start {
+			dst = append(dst, taggedVersion)
+		}
+		dst = codec.AppendBytes(append(dst, openKeysTag), []byte(keys))
+	}
 	if len(dst) > start {
 		dst = append(dst, 0)
 	}
@@ -96,6 +113,10 @@ func (s *MailboxState) readTagged(r *codec.Reader) {
 		}
 		return count
 	})
+	if next == openKeysTag {
+		s.Features.Gaps.OpenKeys.read(r)
+		next = r.U8()
+	}
 	if next != 0 { // The tag is unknown or out of order.
 		r.Fail(errValue)
 	}

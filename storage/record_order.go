@@ -13,6 +13,9 @@ import (
 type OrderKey struct {
 	First uint64 // the lowest sequence number in the queue
 	Count uint64
+	Dead  uint64 // how many of its messages became dead letters at feature level 5 or above
+	// StalledUntil is the Unix minute in which a message that was dead or handed back last left the queue, or 0.
+	StalledUntil uint64
 }
 
 // DeadTurn is the relation between a dead letter and the queue of its ordering key.
@@ -34,6 +37,8 @@ type OrderCounts struct {
 	// StrictRun is 1 while the mailbox has a lease that got several messages in strict order. It is 0 for leases from
 	// before the mailbox became strict, whose receivers acknowledge in any order.
 	StrictRun uint64
+	// StrictStalledUntil is [OrderKey.StalledUntil] for a strict mailbox.
+	StrictStalledUntil uint64
 }
 
 // KeyIndex returns the position of a message with an ordering key in the index [AsideByKey].
@@ -57,7 +62,11 @@ func (u *Rules) Tag() KeyTag {
 }
 
 func (k *OrderKey) append(dst []byte) []byte {
-	return codec.AppendUvarint(codec.AppendUvarint(append(dst, rowVersion), k.First), k.Count)
+	dst = codec.AppendUvarint(codec.AppendUvarint(append(dst, rowVersion), k.First), k.Count)
+	if k.Dead == 0 && k.StalledUntil == 0 {
+		return dst
+	}
+	return codec.AppendUvarint(codec.AppendUvarint(dst, k.Dead), k.StalledUntil)
 }
 
 func (k *OrderKey) decode(row []byte) error {
@@ -65,6 +74,13 @@ func (k *OrderKey) decode(row []byte) error {
 	version(&r)
 	if k.First, k.Count = r.Uvarint(), r.Uvarint(); k.First == 0 || k.Count == 0 {
 		r.Fail(errValue)
+	}
+	k.Dead, k.StalledUntil = 0, 0
+	if r.Len() > 0 {
+		k.Dead, k.StalledUntil = r.Uvarint(), r.Uvarint()
+		if k.Dead == 0 && k.StalledUntil == 0 {
+			r.Fail(errValue)
+		}
 	}
 	return damaged("ordering key", r.Done())
 }

@@ -27,7 +27,7 @@ const (
 	DeadFailures DeadReason = 1 // failed too often
 	DeadBadSeal  DeadReason = 2
 	DeadVerdict  DeadReason = 3 // a receiver dead-lettered it
-	DeadExpired  DeadReason = 4 // it expired after a receiver had returned it
+	DeadExpired  DeadReason = 4 // it expired after a receiver had returned it, or while its key was held up
 )
 
 // Page holds the delivery states of 256 sequence numbers, run-length coded, so that the lease or the ack of a whole

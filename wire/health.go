@@ -22,11 +22,14 @@ const (
 	// TroubleHandedBack is only set together with TroubleTooOld. It means that receivers delay an old message without
 	// counting a failure, because they cannot open it or because their handler asks to retry later.
 	TroubleHandedBack
-	// TroubleHeldKey means that messages wait for a dead letter with the same ordering key.
+	// TroubleHeldKey means that messages wait for a dead letter with the same ordering key, or for a requeued one that
+	// receivers refuse as expired.
 	TroubleHeldKey
-	// TroubleKeysEnding means that the owner's keys expire within ten days, or have expired. Sends fail after that. It
-	// is the only condition that an empty mailbox can have.
+	// TroubleKeysEnding means that the owner's keys expire within ten days, or have expired. Sends fail after that. An
+	// empty mailbox can have this condition too.
 	TroubleKeysEnding
+	// TroubleOrderGap means that the cluster has left a gap in an ordering key within the last hour; see [Gaps].
+	TroubleOrderGap
 
 	// KnownTroubles contains all conditions that this version defines.
 	KnownTroubles Troubles = 1<<iota - 1
@@ -36,7 +39,7 @@ const (
 
 var troubleNames = [...]string{
 	"no_receiver", "no_progress", "no_key", "too_old", "full", "dead_growing", "handed_back", "held_key",
-	"keys_ending",
+	"keys_ending", "order_gap",
 }
 
 // Names returns the names of the conditions, lowest bit first.
@@ -134,7 +137,7 @@ func (o Order) First(all []MailboxCondition, n int) []MailboxCondition {
 }
 
 // MailboxSurvey makes a group's leader scan one part of the group's mailboxes. The [MailboxSurveyReply] lists the first
-// Limit matching mailboxes, sorted by By. It has empty mailboxes only if Troubles includes [TroubleKeysEnding].
+// Limit matching mailboxes, sorted by By. It has empty mailboxes only if they have one of the Troubles.
 type MailboxSurvey struct {
 	Group    uint16
 	From     uint64 // start of the part: 0, or Rest from the previous reply

@@ -10,7 +10,7 @@ const (
 	DeadFailures DeadReason = 1 // the message reached the mailbox's limit of failures
 	DeadBadSeal  DeadReason = 2 // the message's seal does not verify
 	DeadVerdict  DeadReason = 3 // a receiver dead-lettered the message explicitly
-	DeadExpired  DeadReason = 4 // the message expired after a receiver had returned it
+	DeadExpired  DeadReason = 4 // the message expired after a receiver had returned it, or while its key was held up
 )
 
 // String returns the reason's name.

@@ -141,6 +141,8 @@ const (
 	historySuspect = 1 << 0
 	historyLastTry = 1 << 1
 	historyStageAt = 2 // the position of two bits
+
+	historyAfterGap = 1 << 4
 )
 
 // SetIsolates declares that the receiver handles each suspected poison message ([History.Suspect]) in isolation, after
@@ -169,6 +171,7 @@ type History struct {
 	Suspect  bool // receivers have crashed repeatedly while the message was leased to them
 	LastTry  bool // the next failure dead-letters the message
 	Stage    SuspectStage
+	AfterGap bool // the cluster has removed a message that preceded this one in its ordering key or strict mailbox
 }
 
 // SuspectStage says how a mailbox keeps a suspected poison message apart from others, for receivers that do not isolate
@@ -190,6 +193,9 @@ func (it *DeliverItem) SetHistory(h History) {
 	if h.Suspect {
 		flags |= historySuspect
 	}
+	if h.AfterGap {
+		flags |= historyAfterGap
+	}
 	if h.LastTry {
 		flags |= historyLastTry
 	}
@@ -209,6 +215,6 @@ func (it *DeliverItem) History() (h History, ok bool) {
 	}
 	return History{
 		Failures: uint32(failures), Suspect: flags&historySuspect != 0, LastTry: flags&historyLastTry != 0,
-		Stage: SuspectStage(flags >> historyStageAt & 3),
+		Stage: SuspectStage(flags >> historyStageAt & 3), AfterGap: flags&historyAfterGap != 0,
 	}, true
 }

@@ -38,6 +38,13 @@ const (
 	SettingReceipts     Setting = 23 // ReceiptsUnsigned or ReceiptsSigned
 	SettingAudit        Setting = 24 // AuditNone or AuditAccess
 	SettingKeysLast     Setting = 25 // KeysLastDefault or KeysLastTTL
+	SettingLeaseExpiry  Setting = 26 // LeaseExpiryCrash or LeaseExpiryFailure
+)
+
+// The values of SettingLeaseExpiry, which decides what an expired lease counts as.
+const (
+	LeaseExpiryCrash   = 0 // a crash, and a failure only for a message that was kept apart from others
+	LeaseExpiryFailure = 1 // a failure of each message that the receiver was handling
 )
 
 // The values of SettingOverflow.
@@ -74,6 +81,7 @@ var settingNames = [...]string{
 	SettingOrder: "order", SettingOnDead: "on-dead",
 	SettingKeep: "keep", SettingKeepMessages: "keep-messages", SettingKeepBytes: "keep-bytes",
 	SettingReceipts: "receipts", SettingAudit: "audit", SettingKeysLast: "keys-last",
+	SettingLeaseExpiry: "lease-expiry",
 }
 
 // String returns the setting's name.
@@ -126,6 +134,7 @@ var settingWords = map[Setting][]string{
 	SettingReceipts:    {ReceiptsUnsigned: "unsigned", ReceiptsSigned: "signed"},
 	SettingAudit:       {AuditNone: "none", AuditAccess: "access"},
 	SettingKeysLast:    {KeysLastDefault: "30d", KeysLastTTL: "ttl"},
+	SettingLeaseExpiry: {LeaseExpiryCrash: "crash", LeaseExpiryFailure: "failure"},
 	SettingMaxMessages: {"none"},
 	SettingMaxBytes:    {"none"},
 

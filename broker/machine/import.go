@@ -155,6 +155,9 @@ const importLink = 0x80
 // of the reason.
 const ImportSenderTTL storage.DeadReason = 0x40
 
+// ImportAfterGap is a flag like [ImportSenderTTL] which means that the message follows a gap. It needs LevelOrderGaps.
+const ImportAfterGap storage.DeadReason = 0x20
+
 func (c *Import) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
@@ -257,6 +260,10 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	if senderTTL {
 		it.Dead &^= ImportSenderTTL
 	}
+	afterGap := rows.level >= LevelOrderGaps && it.Dead&ImportAfterGap != 0
+	if afterGap {
+		it.Dead &^= ImportAfterGap
+	}
 	notAfter := s.importedUntil(it)
 	if it.AckedMinutes != 0 {
 		*it = ImportItem{
@@ -269,11 +276,12 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		}
 	}
 	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
-		rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, &storage.Address{SenderTTL: senderTTL}) {
+		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
 		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
 	}
 	switch {
 	case rows.past(notAfter):
+		s.addImportGap(it, mb.line.next)
 		if it.Link != nil {
 			s.removeUpload(it.Link)
 		}
@@ -309,6 +317,9 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	if link != nil {
 		s.link(link, seq)
 	}
+	if afterGap {
+		s.addImportGap(it, seq)
+	}
 	if m := mb.aside.changed[seq]; m != nil {
 		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
 	}
@@ -316,6 +327,25 @@ func (s *sending) bringIn(it *ImportItem) Code {
 		mb.retainImported(rows, seq, it.AckedMinutes)
 	}
 	return CodeOK
+}
+
+// diesOnImport reports whether a message that has expired since its export becomes a dead letter.
+func (s *sending) diesOnImport(it *ImportItem, a *storage.Address) bool {
+	mb := s.mailbox
+	return s.rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, a) ||
+		s.hasPlace(it) && expiredInStall(a, mb.stalledUntil(s.rows, it.Rules, mb.line.next))
+}
+
+// addImportGap records a gap in the key of an item, before a sequence number.
+func (s *sending) addImportGap(it *ImportItem, before uint64) {
+	if s.rows.level >= LevelOrderGaps && s.hasPlace(it) {
+		s.mailbox.addGap(s.rows, it.Rules, before-1)
+	}
+}
+
+// hasPlace reports whether the later messages of its key, if it has one, would wait for an item.
+func (s *sending) hasPlace(it *ImportItem) bool {
+	return it.AckedMinutes == 0 && !it.Link.IsPiece() && (it.Dead == 0 || !s.mailbox.settings.passDead)
 }
 
 // importedUntil returns the not-after of an imported message or piece.

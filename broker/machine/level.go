@@ -69,6 +69,7 @@ const (
 
 	LevelAdmission    = 5 // receipts and imports follow the rules of sends, and room is made under a quota
 	LevelKeyDates     = 5 // an owner can replace a key record that is dated in the future
+	LevelLeaseExpiry  = 5 // a mailbox can count every expired lease as a failure
 	LevelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
 	LevelPastSenders  = 5 // the statements about a sender stay for as long as its messages can
 	LevelRetainedGaps = 5 // a mailbox records every message that a replay would miss
@@ -143,6 +144,8 @@ var settingLevels = [256]uint8{
 	SettingKeep:         LevelKeep,
 	SettingKeepMessages: LevelKeep,
 	SettingKeepBytes:    LevelKeep,
+
+	SettingLeaseExpiry: LevelLeaseExpiry,
 }
 
 // SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.

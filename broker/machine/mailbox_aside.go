@@ -41,6 +41,7 @@ type asideMessage struct {
 
 	lastError     *storage.LastError
 	sealedMinutes uint32 // see storage.Aside
+	afterGap      bool   // likewise
 
 	// inline holds the states of the page, so that a message that is leased once needs a single allocation.
 	inline struct {
@@ -64,7 +65,7 @@ func newAsideMessage(a *storage.Aside) *asideMessage {
 	m := parkedMessage(a.Seq, &a.Address, a.Page.Spans[0])
 	m.Leases = append(m.Leases, a.Page.Leases...)
 	m.id, m.link, m.wait, m.rules, m.turn = a.ID, a.Link, a.Wait, a.Rules, a.Turn
-	m.lastError, m.sealedMinutes = a.LastError, a.SealedMinutes
+	m.lastError, m.sealedMinutes, m.afterGap = a.LastError, a.SealedMinutes, a.AfterGap
 	return m
 }
 
@@ -78,6 +79,7 @@ func (m *asideMessage) row() *storage.Aside {
 		LastError:     m.lastError,
 		SealedMinutes: m.sealedMinutes,
 		Turn:          m.turn,
+		AfterGap:      m.afterGap,
 	}
 }
 

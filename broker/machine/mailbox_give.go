@@ -16,7 +16,7 @@ type giving struct {
 
 	left      uint64 // how many more messages it may get
 	bytesLeft uint64
-	full      bool // the next message is larger than bytesLeft, or the command has reached its work limit
+	full      bool // the next message is too large or must wait, or the command has reached its work limit
 	given     int
 	highest   uint64 // number of all that were given
 
@@ -161,16 +161,21 @@ func (mb *mailbox) leaveBehind(rows mailboxRows, number uint64) {
 			if piece.State == storage.SpanDone {
 				continue
 			}
-			to := piece
-			if to.State == spanFresh {
-				to.State = storage.SpanReturned
-			}
-			mb.moveTo(rows, p, piece, to, true)
+			mb.parkPiece(rows, p, piece)
 			left -= int(piece.Last-piece.First) + 1
 		}
 		left -= MaxLeftBehind / 64
 		mb.line.advance(rows)
 	}
+}
+
+// parkPiece takes messages out of the line, and leaves them in their state.
+func (mb *mailbox) parkPiece(rows mailboxRows, p *page, piece storage.Span) {
+	to := piece
+	if to.State == spanFresh {
+		to.State = storage.SpanReturned
+	}
+	mb.moveTo(rows, p, piece, to, true)
 }
 
 // take leases the messages of s, which are all in the page p and in one state, until the command has enough. Messages
@@ -197,7 +202,7 @@ func (g *giving) take(p *page, s seqSpan) {
 			g.fresh = s.first
 		}
 		if expired {
-			mb.expired(g.rows, p, part)
+			g.expire(p, part)
 		} else {
 			g.hold(p, part)
 		}
@@ -275,7 +280,7 @@ func (g *giving) deliver(p *page, s storage.Span) {
 			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
 			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures, Key: key,
-			Stage: g.mailbox.stageOf(&s),
+			Stage: g.mailbox.stageOf(&s), AfterGap: p.aside != nil && p.aside.afterGap,
 		})
 	}
 }

@@ -28,12 +28,15 @@ func (mb *mailbox) expired(rows mailboxRows, p *page, piece storage.Span) {
 }
 
 // expiredAs deals with messages whose not-after has passed, and that would have the state as otherwise. Those that
-// were handed back become dead letters: see [transaction.diesOnExpiry]. The others are removed.
+// were handed back become dead letters (see [transaction.diesOnExpiry]), and so do those whose key was stalled. The
+// others are removed.
 func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) {
 	remove := func(part storage.Span) {
 		mb.end(rows, p, part, storage.Ended{Expired: uint64(part.Last-part.First) + 1})
 	}
-	if piece.Attempts = as.Attempts; !rows.diesOnExpiry(piece, &storage.Address{}) {
+	stalledUntil := mb.pieceStalledUntil(rows, p, piece)
+	ended := storage.Span{State: piece.State, Attempts: as.Attempts}
+	if stalledUntil == 0 && !rows.diesOnExpiry(ended, &storage.Address{}) {
 		remove(piece)
 		return
 	}
@@ -42,7 +45,7 @@ func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) 
 		as.LastFailed = max(as.LastFailed, uint32(rows.now/1000)) // a message is dead since it last failed
 		as.FirstFailed = cmp.Or(as.FirstFailed, as.LastFailed)
 	}
-	dies := func(a *storage.Address) bool { return rows.diesOnExpiry(piece, a) }
+	dies := func(a *storage.Address) bool { return rows.diesOnExpiry(ended, a) || expiredInStall(a, stalledUntil) }
 	mb.byAddress(rows, p, piece, dies, func(part storage.Span, dies bool) {
 		if dies {
 			mb.move(rows, p, part, as)
@@ -58,6 +61,12 @@ func (t *transaction) diesOnExpiry(s storage.Span, a *storage.Address) bool {
 	return t.level >= LevelDeadExpiry && s.Attempts > 0 && s.State != storage.SpanDead && !a.SenderTTL
 }
 
+// goneByExpiry reports whether a message of a piece has expired, and is not to become a dead letter.
+func (mb *mailbox) goneByExpiry(rows mailboxRows, p *page, piece storage.Span, a *storage.Address) bool {
+	return rows.past(a.NotAfterMinutes) && !rows.diesOnExpiry(piece, a) &&
+		!expiredInStall(a, mb.pieceStalledUntil(rows, p, piece))
+}
+
 // dropped removes messages that nobody has acknowledged, to make room for another.
 func (mb *mailbox) dropped(rows mailboxRows, p *page, piece storage.Span) {
 	mb.end(rows, p, piece, storage.Ended{Dropped: uint64(piece.Last-piece.First) + 1})
@@ -71,6 +80,7 @@ func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended stor
 	if mb.settings.keepMinutes > 0 {
 		mb.trimUnread(rows, p, piece)
 	}
+	mb.noteRemoved(rows, p, piece)
 	done := storage.Span{State: storage.SpanDone, Ref: storage.NoRef}
 	if p.aside != nil && ended.Expired > 0 {
 		done.Reason = storage.DeadExpired // This is for the receipt. The state is never stored.
@@ -91,6 +101,10 @@ func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, asi
 	to.First, to.Last = piece.First, piece.Last
 	if mb.line.readAddresses(rows, p); rows.err != nil {
 		return
+	}
+	if done := to.State == storage.SpanDone; (p.aside != nil || mb.settings.strict) &&
+		(done || to.State == storage.SpanDead && mb.settings.passDead) {
+		mb.noteLeaving(rows, p, piece, done && to.Ref != storage.NoRef)
 	}
 	if p.aside != nil && p.aside.rules.Ordered {
 		to.State = mb.takeTurn(rows, p.aside, piece.State, to.State)

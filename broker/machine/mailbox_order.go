@@ -29,6 +29,7 @@ type ordering struct {
 	freed       bool        // a message that waited for its key has become ready
 	moved       []*keyQueue // the queues that resume must examine
 	cuts        []leaseCut  // only in a strict mailbox
+	gaps        []gap
 
 	// strictFrom is a sequence number below which no message has a place in strict order.
 	strictFrom uint64
@@ -75,6 +76,7 @@ func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	if order.filled < mb.features.Order.Keys {
 		if row, err := rows.reader.OrderKey(rows.mailbox, key); rows.found(err) {
 			q.stored, q.count, q.seqs, q.unread = row, row.Count, []uint64{row.First}, row.First+1
+			q.dead, q.stalledUntil = row.Dead, row.StalledUntil
 			order.filled++
 		}
 	}
@@ -107,6 +109,10 @@ func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.
 	stays := to != storage.SpanDone
 	if mb.setTurn(rows, m, storage.DeadQueued); to == storage.SpanDead && mb.settings.passDead {
 		m.turn, stays = storage.DeadPassed, false
+	}
+	order.countDead(rows, q, queued && from == storage.SpanDead, stays && to == storage.SpanDead)
+	if from == spanFresh && stays && mb.features.Gaps.OpenKeys.Remove(q.key) {
+		m.afterGap = true
 	}
 	switch {
 	case stays && !queued:
@@ -145,6 +151,7 @@ func (mb *mailbox) dequeue(q *keyQueue, seq uint64) {
 	if q.remove(seq); q.count == 0 {
 		mb.features.Order.Keys--
 		mb.order.filled--
+		q.dead, q.stalledUntil = 0, 0
 	}
 	mb.order.noteChanged(q)
 }
@@ -290,6 +297,7 @@ func (mb *mailbox) resume(rows mailboxRows) {
 		}
 	}
 	mb.findStrictFront(rows)
+	mb.markGaps(rows)
 }
 
 // resumeKey gives the first message of a queue the state that it must have.
@@ -319,6 +327,8 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 		}
 		switch state := m.span().State; {
 		case state == storage.SpanDead && mb.settings.passDead && *budget > 0:
+			mb.noteLeaving(rows, &m.page, *m.span(), false)
+			mb.order.countDead(rows, q, true, false)
 			mb.setTurn(rows, m, storage.DeadPassed)
 			mb.dequeue(q, seq)
 		case state == storage.SpanDead && q.count > 1:
@@ -362,7 +372,7 @@ func (order *ordering) write(rows mailboxRows) {
 		return
 	}
 	for _, q := range order.changed {
-		row := storage.OrderKey{Count: q.count}
+		row := storage.OrderKey{Count: q.count, Dead: q.dead, StalledUntil: q.stalledUntil}
 		if q.count > 0 {
 			row.First = q.seqs[0]
 		}

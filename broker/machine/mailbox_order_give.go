@@ -23,8 +23,20 @@ func (g *giving) pickOrdered() {
 			break
 		}
 	}
-	if mb.counts.aside.Behind > 0 && !mb.settings.strict {
+	if mb.settings.strict {
+		g.reportMarks()
+	} else if mb.counts.aside.Behind > 0 {
 		g.pickBehind()
+	}
+}
+
+// expire deals with expired messages that the command has found. It ends the command if one of them then holds a strict
+// mailbox as a dead letter.
+func (g *giving) expire(p *page, piece storage.Span) {
+	mb, dead := g.mailbox, g.mailbox.counts.dead
+	mb.expired(g.rows, p, piece)
+	if mb.counts.dead > dead && mb.settings.strict && !mb.settings.passDead && g.rows.level >= LevelOrderGaps {
+		g.full = true
 	}
 }
 

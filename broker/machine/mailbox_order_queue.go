@@ -21,6 +21,8 @@ type keyQueue struct {
 	leased []uint64 // ascending; all have the same lease
 	stored storage.OrderKey
 
+	dead, stalledUntil uint64 // see storage.OrderKey
+
 	changed bool // the queue is in ordering.changed
 
 	// These fields describe the current command.
@@ -70,13 +72,40 @@ func (q *keyQueue) at(rows mailboxRows, as *aside, i int) uint64 {
 	return q.seqs[i]
 }
 
+// findAfter returns the lowest number of the queue above seq, without reading the numbers before it.
+func (q *keyQueue) findAfter(rows mailboxRows, as *aside, seq uint64) (next uint64, ok bool) {
+	if i, _ := slices.BinarySearch(q.seqs, seq+1); i < len(q.seqs) {
+		return q.seqs[i], true
+	}
+	next = math.MaxUint64
+	if i, _ := slices.BinarySearch(q.added, seq+1); i < len(q.added) {
+		next = q.added[i]
+	}
+	if uint64(len(q.seqs)+len(q.added)) < q.count {
+		rows.failed(rows.reader.Queued(rows.mailbox, q.key, max(seq+1, q.unread), func(stored uint64) error {
+			if !as.stillQueued(stored) {
+				return nil
+			}
+			next = min(next, stored)
+			return storage.ErrStop
+		}))
+	}
+	return next, next != math.MaxUint64
+}
+
+// stillQueued reports whether a message that the store has in a queue has not left it since the last write.
+func (as *aside) stillQueued(seq uint64) bool {
+	m := as.changed[seq]
+	return m == nil || !m.done() && m.turn != storage.DeadPassed
+}
+
 // readAhead moves the next part of the queue into seqs.
 func (q *keyQueue) readAhead(rows mailboxRows, as *aside) {
 	known, from, left := len(q.seqs), q.unread, keyAhead
 	q.unread = math.MaxUint64
 	if uint64(known+len(q.added)) < q.count {
 		rows.failed(rows.reader.Queued(rows.mailbox, q.key, from, func(seq uint64) error {
-			if m := as.changed[seq]; m == nil || !m.done() && m.turn != storage.DeadPassed {
+			if as.stillQueued(seq) {
 				q.seqs = append(q.seqs, seq)
 			}
 			if left--; left > 0 {

@@ -176,6 +176,9 @@ func (w *orderWorld) send(box [16]byte, size int) *Send {
 		if w.IntN(4) == 0 { // Some of these are refused.
 			it.NotAfterMinutes = now + w.Uint32N(12)
 		}
+		if it.Counter%5 == 0 {
+			it.Options = SenderTTLOptions
+		}
 		if w.IntN(12) == 0 {
 			it.DueMillis = w.entries.now + w.Int64N(10_000)
 		}
@@ -263,6 +266,7 @@ func (w *orderWorld) apply(c command) {
 		check := orderCheck{before: &before, now: &now, past: w.m.past}
 		check.queues(r, w.m, n)
 		check.wakes(o, boxID(n))
+		check.marks(c)
 		switch c := c.(type) {
 		case *Lease:
 			check.leased(c, o)
@@ -448,6 +452,7 @@ func (c *orderCheck) leased(command *Lease, o *Outcome) {
 		}
 		c.that(ofKey <= max(1, int(command.PerKey)), "the lease has %d messages of one key", ofKey)
 		c.that((d.Key != 0) == (c.now.strict || m.key != 0), "%d has the tag %d", m.Seq, d.Key)
+		c.that(d.AfterGap == m.AfterGap, "the delivery of %d has the wrong mark", m.Seq)
 		given = append(given, m)
 	}
 	for _, m := range c.before.due() {
@@ -512,6 +517,37 @@ func (c *orderCheck) returned(named []SeqRange) {
 				crashes := max(was.Crashes, min(was.Crashes+1, trialCrashes))
 				c.that(now.Attempts == was.Attempts-1 && now.Failures == was.Failures && now.Crashes <= crashes,
 					"%d was blamed", was.Seq)
+			}
+		}
+	}
+}
+
+// marks checks that the next message is marked if the cluster has removed one, or if a marked one has left without an
+// ack. It also checks that no message is deleted on expiry behind a dead letter.
+func (c *orderCheck) marks(by command) {
+	var asked, drops bool
+	switch by.(type) {
+	case *MailboxSet, *MailboxDelete, *Ack:
+		return
+	case *Move, *Purge, *Cancel, *Discard:
+		asked = true
+	case *Send, *Fanout:
+		drops = true
+	}
+	for i, was := range c.before.messages {
+		if c.now.find(was.Seq) != nil || c.before.passed(&was) || asked && !was.AfterGap {
+			continue
+		}
+		for _, earlier := range c.before.messages[:i] {
+			held := earlier.Dead != 0 && !c.before.passDead && !c.before.passed(&earlier) &&
+				c.before.related(&was, &earlier)
+			c.that(!held || asked || drops || was.SenderTTL || was.Dead != 0, "%d was deleted behind %d", was.Seq,
+				earlier.Seq)
+		}
+		for _, later := range c.before.messages[i+1:] {
+			if next := c.now.find(later.Seq); next != nil && c.now.related(&was, next) && !c.now.passed(next) {
+				c.that(next.AfterGap, "%d does not report that %d is gone", next.Seq, was.Seq)
+				break
 			}
 		}
 	}

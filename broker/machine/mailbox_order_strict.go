@@ -30,29 +30,58 @@ func (mb *mailbox) strictlyBlocked() bool {
 // Each call has messages of one page that are in one state. It reads up to ahead parked messages at a time.
 func (mb *mailbox) inStrictOrder(rows mailboxRows, ahead int, fn func(p *page, piece storage.Span) bool) {
 	order, found := mb.orderState(), false
-	goesOn := func(p *page, piece storage.Span) bool {
-		if piece.State == storage.SpanPiece || piece.State == storage.SpanDone ||
-			piece.State == storage.SpanDead && mb.settings.passDead {
+	mb.walkLive(rows, max(order.strictFrom, 1), ahead, func(p *page, piece storage.Span) bool {
+		if !mb.hasStrictPlace(piece.State) {
+			if p.aside != nil && p.aside.afterGap { // It died before the mailbox was set to pass dead letters.
+				mb.addGap(rows, nil, p.aside.seq())
+			}
 			return true
 		}
 		if !found {
 			order.strictFrom, found = p.seq(piece.First), true
 		}
 		return fn(p, piece)
+	})
+	if !found {
+		order.strictFrom = mb.line.next
 	}
-	for seq := max(order.strictFrom, 1); seq < mb.line.next && rows.err == nil; {
+}
+
+// hasStrictPlace reports whether a live message in a state has a place in strict order.
+func (mb *mailbox) hasStrictPlace(s storage.SpanState) bool {
+	return s != storage.SpanPiece && (s != storage.SpanDead || !mb.settings.passDead)
+}
+
+// countStrictPlaces returns how many messages have a place in strict order.
+func (mb *mailbox) countStrictPlaces() uint64 {
+	c := &mb.counts
+	n := mb.epochs.ready() + c.leased + c.delayed + c.aside.Behind
+	if !mb.settings.passDead {
+		n += c.dead
+	}
+	return n
+}
+
+// walkLive is inStrictOrder for all live messages and pieces from a number on.
+func (mb *mailbox) walkLive(rows mailboxRows, seq uint64, ahead int, fn func(p *page, piece storage.Span) bool) {
+	// A search in a wide range visits every changed message, so the range starts narrow.
+	width := uint64(ahead) + 16
+	for seq < mb.line.next && rows.err == nil {
 		last, parked := mb.line.head-1, true
 		if seq > last {
 			p := mb.line.states(rows, pageOf(seq))
 			piece := p.piece(p.offset(seq), p.offset(min(p.end(), mb.line.next-1)))
-			if last, parked = p.seq(piece.Last), piece.State == storage.SpanDone; !goesOn(p, piece) {
+			last, parked = p.seq(piece.Last), piece.State == storage.SpanDone
+			if !parked && !fn(p, piece) {
 				return
 			}
 		}
 		if parked && mb.counts.aside.Any() {
+			last = min(last, seq+width)
+			width = min(width*16, mb.line.next)
 			some := mb.aside.between(rows, seq, last, ahead)
 			for _, m := range some {
-				if m = mb.aside.current(m); !goesOn(&m.page, *m.span()) {
+				if m = mb.aside.current(m); !m.done() && !fn(&m.page, *m.span()) {
 					return
 				}
 			}
@@ -60,9 +89,7 @@ func (mb *mailbox) inStrictOrder(rows mailboxRows, ahead int, fn func(p *page, p
 				last, ahead = some[ahead-1].seq(), max(ahead, asideAhead)
 			}
 		}
-		if seq = last + 1; !found {
-			order.strictFrom = seq
-		}
+		seq = last + 1
 	}
 }
 
@@ -86,7 +113,14 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 		})
 	}
 	if counts := &mb.features.Order; counts.StrictDead != dead || counts.StrictDelayed != delayed {
+		if counts.StrictDead != 0 && mb.settings.strict && rows.level >= LevelOrderGaps {
+			mb.endStall(rows, nil)
+		}
 		counts.StrictDead, counts.StrictDelayed, mb.dirty = dead, delayed, true
+	}
+	if until := &mb.features.Order.StrictStalledUntil; *until != 0 &&
+		(!mb.settings.strict || mb.countStrictPlaces() == 0) {
+		*until, mb.dirty = 0, true
 	}
 }
 

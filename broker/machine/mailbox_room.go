@@ -69,7 +69,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		if ok = ok && !(apart && c.piece); ok {
 			addresses = p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
 		}
-		gone := func(a *storage.Address) bool { return rows.past(a.NotAfterMinutes) && !rows.diesOnExpiry(piece, a) }
+		gone := func(a *storage.Address) bool { return mb.goneByExpiry(rows, p, piece, a) }
 		past := ok && gone(&addresses[0])
 		if !past && (!ok || !drops || !leasesLeaveRoom(uncounted)) {
 			if removed || c.imported || messages >= most || apart && !c.piece ||

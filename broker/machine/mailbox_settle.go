@@ -136,7 +136,7 @@ func (mb *mailbox) free(rows mailboxRows, o *Outcome, ranges []SeqRange) {
 		}
 		counts := leased && mb.settings.paused&PauseReceiving == 0
 		if leased {
-			started, crashed := false, counts && p.Leases[piece.Ref].Blame == storage.BlameShared
+			started, crashed := false, counts && mb.blameOf(&p.Leases[piece.Ref]) == storage.BlameShared
 			if piece, started = mb.returnUnstarted(rows, p, piece, crashed); !started {
 				return CodeOK
 			}

@@ -91,6 +91,9 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	if p.seq(s.First) != r.First || p.seq(s.Last) != last || !by.holds(p, *s) || slices.Contains(p.Acked, by.lease) {
 		return false
 	}
+	if mb.settings.strict && stalls(*s, nil) {
+		return false
+	}
 	before, size := mb.load(), uint64(0)
 	addresses := p.addressesOf(r.First, last)
 	for i := range addresses {

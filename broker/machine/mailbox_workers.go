@@ -22,6 +22,14 @@ type party struct{ principal, receiver [16]byte }
 
 func partyOf(l *storage.PageLease) party { return party{l.Principal, l.Receiver} }
 
+// blameOf returns how the expiry of a lease counts in this mailbox.
+func (mb *mailbox) blameOf(l *storage.PageLease) storage.Blame {
+	if mb.settings.expiryFails && l.Blame != storage.BlameAlone {
+		return storage.BlameUnknown
+	}
+	return l.Blame
+}
+
 // blame gives back the messages of a piece whose lease has run out.
 func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page, piece storage.Span) {
 	if p.aside != nil {
@@ -37,7 +45,7 @@ func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page
 		}
 		mb.giveBack(rows, p, part, to)
 	}
-	blame := p.Leases[piece.Ref].Blame
+	blame := mb.blameOf(&p.Leases[piece.Ref])
 	if blame == storage.BlameAlone { // the delay lets the messages go first that waited behind it
 		back(piece, fate{failed: true, dueMillis: rows.now + int64(SettingsOf(mb.row)[SettingBackOff])})
 		return

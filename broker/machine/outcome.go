@@ -108,6 +108,7 @@ type Delivery struct {
 	Failures        uint32
 	Crashes         uint8          // see mailbox_suspects.go
 	LastTry         bool           // one more failure dead-letters the message
+	AfterGap        bool           // see mailbox_order_gaps.go
 	Stage           Stage          // of a suspect
 	Key             storage.KeyTag // messages with the same nonzero tag must reach the receiver in order
 }

@@ -33,6 +33,7 @@ const (
 	SettingReceipts     = 23 // ReceiptsSigned if the owner has agreed to sign receipts
 	SettingAudit        = 24 // AuditAccess if the group records who sends and reads the messages
 	SettingKeysLast     = 25 // KeysLastTTL if the owner extends its key records
+	SettingLeaseExpiry  = 26 // LeaseExpiryFailure if every expired lease counts as a failure
 )
 
 // The values of SettingOrder.
@@ -55,6 +56,9 @@ const AuditAccess = 1
 
 // KeysLastTTL is the value of SettingKeysLast that comes with the extension of a key record.
 const KeysLastTTL = 1
+
+// LeaseExpiryFailure is the value of SettingLeaseExpiry that turns the isolation of poison messages off.
+const LeaseExpiryFailure = 1
 
 // The values of SettingKeys.
 const (
@@ -107,6 +111,7 @@ var settingBounds = [...]struct{ least, most, byDefault uint64 }{
 	SettingReceipts:     {ReceiptsSigned, ReceiptsSigned, 0},
 	SettingAudit:        {AuditAccess, AuditAccess, 0},
 	SettingKeysLast:     {KeysLastTTL, KeysLastTTL, 0},
+	SettingLeaseExpiry:  {LeaseExpiryFailure, LeaseExpiryFailure, 0},
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.
@@ -136,6 +141,7 @@ type settings struct {
 	strict      bool // all messages are delivered in order
 	passDead    bool // a dead letter does not hold the messages behind it
 	audited     bool // sends and reads get access records
+	expiryFails bool // an expired lease is a failure, and no crash
 	paused      uint64
 
 	keepMinutes             uint32 // how long acknowledged messages are retained; 0: not at all
@@ -174,7 +180,7 @@ func newSettings(row *storage.Mailbox) *settings {
 		messages:   cmp.Or(v[SettingMaxMessages], math.MaxUint64), bytes: cmp.Or(v[SettingMaxBytes], math.MaxUint64),
 		dropOldest: v[SettingOverflow] == OverflowDropOldest, paused: v[SettingPause],
 		strict: v[SettingOrder] == OrderStrict, passDead: v[SettingOnDead] == OnDeadContinue,
-		audited: v[SettingAudit] == AuditAccess,
+		audited: v[SettingAudit] == AuditAccess, expiryFails: v[SettingLeaseExpiry] == LeaseExpiryFailure,
 	}
 	s.keepMinutes = minutesUp(int64(v[SettingKeep]))
 	s.keepMessages = cmp.Or(v[SettingKeepMessages], math.MaxUint64)

@@ -136,7 +136,7 @@ func (g *mailGroup) item(d *machine.Delivery) (wire.DeliverItem, error) {
 	}
 	history := wire.History{
 		Failures: d.Failures, Suspect: d.Crashes >= machine.SuspectCrashes, LastTry: d.LastTry,
-		Stage: wire.SuspectStage(d.Stage),
+		Stage: wire.SuspectStage(d.Stage), AfterGap: d.AfterGap,
 	}
 	if d.Attempts > 1 || history != (wire.History{}) {
 		item.SetHistory(history)
@@ -237,7 +237,7 @@ func (g *mailGroup) heldBy(c *conn, mb *storage.Mailbox, receiver [16]byte,
 				StoredMillis: m.StoredMillis, Epoch: m.Epoch, NotAfterMinutes: m.NotAfterMinutes,
 				Attempts: m.Attempts, Failures: m.Failures, Shared: m.Shared, Crashes: m.Crashes,
 				LastTry: uint64(m.Failures)+1 >= failures, Key: m.Key,
-				Stage: machine.StageOf(m.Crashes, failures),
+				Stage: machine.StageOf(m.Crashes, failures), AfterGap: m.AfterGap,
 			})
 		}
 		if len(o.Deliveries) > 0 {

@@ -75,6 +75,9 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]
 	values := make([]wire.SettingValue, 0, len(settings))
 	for n, value := range settings {
+		if n == machine.SettingLeaseExpiry && value == 0 {
+			continue // Clients that do not know the setting would show it by its number.
+		}
 		if _, _, ok := machine.SettingBounds(uint8(n)); ok {
 			values = append(values, wire.SettingValue{Setting: wire.Setting(n), Value: value})
 		}
@@ -272,7 +275,7 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 		} else if isOpens(v) {
 			value = wire.Opens(v.Value)
 		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead || isReceipts(v) ||
-			v.Setting == wire.SettingAudit || isKeysLast(v) {
+			v.Setting == wire.SettingAudit || isKeysLast(v) || v.Setting == wire.SettingLeaseExpiry {
 			value = v.Text()
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
@@ -379,7 +382,11 @@ func (g *mailGroup) explain(mb *storage.Mailbox) (wire.MailboxCondition, error) 
 	if err != nil {
 		return wire.MailboxCondition{}, err
 	}
-	return g.condition(rows, mb, &state, g.NowMillis())
+	c, err := g.condition(rows, mb, &state, g.NowMillis())
+	if err == nil {
+		err = g.addBlockers(&c, rows, mb, &state)
+	}
+	return c, err
 }
 
 // surveyPart is the number of mailboxes that one survey request scans.

@@ -31,7 +31,7 @@ func TestNumbersOfSettingsAndReasons(t *testing.T) {
 		wire.SettingPause: machine.SettingPause, wire.SettingBackOff: machine.SettingBackOff,
 		wire.SettingBackOffMost: machine.SettingBackOffMost, wire.SettingDedupWindow: machine.SettingDedupWindow,
 		wire.SettingDeadKeep: machine.SettingDeadKeep, wire.SettingTargetAge: machine.SettingTargetAge,
-		wire.SettingOpens: machine.SettingOpens,
+		wire.SettingOpens: machine.SettingOpens, wire.SettingLeaseExpiry: machine.SettingLeaseExpiry,
 		wire.SettingOrder: machine.SettingOrder, wire.SettingOnDead: machine.SettingOnDead,
 		wire.SettingAudit: machine.SettingAudit, wire.SettingKeysLast: machine.SettingKeysLast,
 		wire.SettingReceipts: machine.SettingReceipts, wire.SettingKeep: machine.SettingKeep,
@@ -75,7 +75,7 @@ func TestMailboxSet(t *testing.T) {
 	n.mail.apply(t, &machine.Raise{Level: 3})
 	answer[*wire.Done](owner, set(hour, wire.SettingValue{Setting: wire.SettingMaxMessages, Value: 7}))
 	info := answer[*wire.MailboxInfo](owner, &wire.MailboxShow{Name: "a.box"})
-	if s := info.Settings(); len(s) != len(wire.Settings()) || s[0] != hour || s[3].Value != 7 || s[2].Value != 20 {
+	if s := info.Settings(); len(s) != len(wire.Settings())-1 || s[0] != hour || s[3].Value != 7 || s[2].Value != 20 {
 		t.Errorf("the mailbox says that it has %v", s)
 	}
 	if info.TTLMillis != hour.Value {

@@ -37,6 +37,10 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 		return c, err
 	}
 	c.SetOrdering(order)
+	refused, err := waitsForExpired(rows, mb, s, now)
+	if err != nil {
+		return c, err
+	}
 	// Receivers are not at fault if the order of the messages leaves nothing for them.
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
 		order.HeldKeys > 0 && c.Ready+c.Leased == 0
@@ -77,7 +81,8 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 			c.Troubles |= wire.TroubleHandedBack
 		}
 	}
-	if order.HeldKeys > 0 {
+	g.addGaps(&c, s, now)
+	if order.HeldKeys > 0 || refused {
 		c.Troubles |= wire.TroubleHeldKey
 	}
 	if refuses(settings[:], s) {
@@ -93,7 +98,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 }
 
 // surveyed is condition for a scan of many mailboxes. Of a mailbox without live messages, it looks only at the keys,
-// and at the quota if the mailbox uses some of it.
+// at its gaps, and at the quota if the mailbox uses some of it.
 func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64,
 ) (c wire.MailboxCondition, err error) {
 	if !s.OnlyRetained() {
@@ -105,6 +110,7 @@ func (g *mailGroup) surveyed(rows storage.Reader, mb *storage.Mailbox, s *storag
 		c.Bytes = s.Bytes
 		g.server.quotas.flagReached(&c, mb)
 	}
+	g.addGaps(&c, s, now)
 	return c, err
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -39,4 +40,95 @@ func (g *mailGroup) ordering(rows storage.Reader, mb *storage.Mailbox, s *storag
 		order.Held = []wire.HeldKey{{Strict: true, Seq: numbers.out(dead), Waiting: heldStrictly(s)}}
 	}
 	return order, nil
+}
+
+// orderGapMillis is how long a mailbox is in trouble after the cluster has left a gap in one of its keys.
+const orderGapMillis = 3_600_000
+
+// addGaps adds the gaps that a mailbox has had to its condition.
+func (g *mailGroup) addGaps(c *wire.MailboxCondition, s *storage.MailboxState, now int64) {
+	gaps := &s.Features.Gaps
+	if gaps.Removed == 0 {
+		return
+	}
+	at := int64(gaps.LastMillis)
+	c.SetGaps(wire.Gaps{Removed: gaps.Removed, LastSeq: g.server.numbers.out(gaps.LastSeq), LastMillis: at})
+	if max(now-at, at-now) < orderGapMillis { // The time may have been set back since.
+		c.Troubles |= wire.TroubleOrderGap
+	}
+}
+
+// refusedAsExpired reports whether ordinary receivers refuse a requeued message. a is nil if it is not parked.
+func refusedAsExpired(a *storage.Aside, now int64) bool {
+	return a != nil && a.SealedMinutes != 0 && int64(a.SealedMinutes)*60_000 <= now
+}
+
+func passesDead(mb *storage.Mailbox) bool {
+	return machine.SettingsOf(mb)[machine.SettingOnDead] == machine.OnDeadContinue
+}
+
+// waitsForExpired reports whether messages wait for a requeued one that ordinary receivers refuse.
+func waitsForExpired(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64) (bool, error) {
+	var found []storage.Blocker
+	var err error
+	refused := func(a *storage.Aside) bool { return refusedAsExpired(a, now) }
+	switch {
+	case s.Aside.Ready+s.Aside.Leased+s.Aside.Delayed == 0:
+	case machine.Strict(mb):
+		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
+	case s.Aside.Behind > 0:
+		found, err = rows.KeyBlockers(mb.Number, 1, refused, storage.AsideHandedBack, storage.AsideWaiting)
+	}
+	return len(found) > 0 && refused(found[0].Parked), err
+}
+
+// addBlockers adds to a mailbox's condition which messages hold up their keys, and until when.
+func (g *mailGroup) addBlockers(
+	c *wire.MailboxCondition, rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState,
+) (err error) {
+	var found []storage.Blocker
+	strict := machine.Strict(mb)
+	if strict {
+		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
+	} else if s.Features.Order.Keys > 0 {
+		found, err = rows.KeyBlockers(mb.Number, wire.HeldKeyItems, func(*storage.Aside) bool { return true },
+			storage.AsideHolding, storage.AsideHandedBack, storage.AsideWaiting, storage.AsideDelayed)
+	}
+	if err != nil {
+		return err
+	}
+	all := make([]wire.Blocker, len(found))
+	for i := range found {
+		next, err := rows.FirstToExpire(mb.Number, &found[i], strict)
+		if err != nil {
+			return err
+		}
+		all[i] = g.describeBlocker(&found[i], &next, strict)
+	}
+	c.SetBlockers(all)
+	return nil
+}
+
+func (g *mailGroup) describeBlocker(b *storage.Blocker, next *storage.Message, strict bool) wire.Blocker {
+	numbers := g.server.numbers
+	out := wire.Blocker{
+		HeldKey: wire.HeldKey{Strict: strict, Seq: numbers.out(b.Seq), Waiting: b.Waiting},
+		Cause:   wire.BlockerReturned, EndMinutes: b.NotAfterMinutes,
+	}
+	if !strict {
+		out.Key = b.Parked.Rules.Key
+	}
+	switch {
+	case b.State == storage.SpanDead:
+		out.Cause = wire.BlockerDead
+	case refusedAsExpired(b.Parked, g.NowMillis()):
+		out.Cause = wire.BlockerExpired
+	case !b.Stalls() && b.Parked != nil && b.Parked.Wait.SinceMillis == 0:
+		out.Cause, out.EndMinutes = wire.BlockerDelayed, uint32((b.DueMillis+59_999)/60_000)
+	}
+	if next.Seq != 0 {
+		out.NextSeq, out.NextMinutes = numbers.out(next.Seq), next.NotAfterMinutes
+		out.NextKept = !next.SenderTTL && (next.Attempts > 0 || b.Stalls() && g.Level() >= machine.LevelOrderGaps)
+	}
+	return out
 }

@@ -289,7 +289,7 @@ func TestWorkEnvironment(t *testing.T) {
 	for _, want := range []string{
 		"KEPT=yes", "SEALMQ_MESSAGE_ID=" + sent.ID.String(), "SEALMQ_MESSAGE_SENDER=test", "SEALMQ_MESSAGE_SIZE=4",
 		"SEALMQ_MESSAGE_MAILBOX=jobs", "SEALMQ_MESSAGE_REPLY_TO=", "SEALMQ_MESSAGE_CORRELATION=00ff",
-		"SEALMQ_MESSAGE_SIGNED=true",
+		"SEALMQ_MESSAGE_SIGNED=true", "SEALMQ_MESSAGE_AFTER_GAP=false",
 		`SEALMQ_MESSAGE_HEADERS={"A_B":"2","PATH":"/evil","a-b":"1","nul":"a\u0000b","trace-id":"$(touch x) ` +
 			"`y`" + `","x;y":"3"}`,
 	} {

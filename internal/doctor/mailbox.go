@@ -87,6 +87,9 @@ func Explain(m *Mailbox) []Finding {
 	e := &explanation{Mailbox: m}
 	e.handedBack()
 	e.heldKeys()
+	e.blockers()
+	e.gaps()
+	e.fullOfHeld()
 	e.ready()
 	e.behind()
 	e.others()
@@ -128,10 +131,13 @@ func (e *explanation) handedBack() {
 		advice = "read receipts with sealmq receipt recv %[1]s, and other messages with sealmq recv %[1]s. Each " +
 			"returns the other kind, so use this mailbox only for receipts"
 	}
+	deliveries := ""
+	if attempts > 0 { // A refusal of an expired message is not counted.
+		deliveries = " after " + count(attempts) + " deliveries"
+	}
 	e.cause("handed_back", e.Troubles&wire.TroubleHandedBack != 0,
 		"a receiver cannot open a message, or its handler keeps postponing it",
-		"message %d has waited for %s and is still being returned after %s deliveries",
-		seq, span(waited), count(attempts)).
+		"message %d has waited for %s and is still being returned%s", seq, span(waited), deliveries).
 		next(advice, e.Name)
 }
 

@@ -1,7 +1,7 @@
 package doctor
 
 import (
-	"fmt"
+	"slices"
 
 	"github.com/sealmq/sealmq/wire"
 )
@@ -9,13 +9,19 @@ import (
 // heldKeys names the ordering keys whose messages wait for a dead letter, each with the command that frees it.
 func (e *explanation) heldKeys() {
 	order := e.Ordering()
-	for _, k := range order.Held {
-		summary, what := "a dead letter holds up its ordering key", fmt.Sprintf("the key with the hash %x", k.Key)
-		if k.Strict {
-			summary, what = "a dead letter holds up the strictly ordered mailbox", "the mailbox"
+	held, deadlines := order.Held, map[uint64]string{}
+	for _, b := range e.Blockers() {
+		deadlines[b.Seq] = describeDeadlines(b)
+		if b.Strict && b.Cause == wire.BlockerDead { // It also counts if only dead letters are behind it.
+			held = []wire.HeldKey{b.HeldKey}
 		}
-		e.cause("held_key", true, summary, "dead letter %d holds %s, with %s message(s) waiting", k.Seq, what,
-			count(k.Waiting)).
+	}
+	for _, k := range held {
+		summary := "a dead letter holds up its ordering key"
+		if k.Strict {
+			summary = "a dead letter holds up the strictly ordered mailbox"
+		}
+		e.cause("held_key", true, summary, "dead letter %s%s", describeHold(k), deadlines[k.Seq]).
 			next("to retry it: sealmq dead requeue %s %d; to skip it: sealmq dead discard %[1]s %[2]d --yes", e.Name,
 				k.Seq)
 	}
@@ -29,8 +35,9 @@ func (e *explanation) heldKeys() {
 // waitsInStrictOrder reports whether the ready messages of a strict mailbox wait for an earlier message, and not for a
 // receiver. A receiver that is waiting would have taken them otherwise.
 func (e *explanation) waitsInStrictOrder() bool {
+	blocked := slices.ContainsFunc(e.Blockers(), func(b wire.Blocker) bool { return b.Cause != wire.BlockerReturned })
 	return e.setting(wire.SettingOrder) == wire.OrderStrict && e.Ready > 0 &&
-		(e.Leased > 0 || e.Ordering().HeldKeys > 0 || e.Delayed > 0 && e.Receivers > 0)
+		(blocked || e.Leased > 0 || e.Ordering().HeldKeys > 0 || e.Delayed > 0 && e.Receivers > 0)
 }
 
 // behind accounts for the messages that wait for their turn.

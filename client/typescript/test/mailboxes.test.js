@@ -38,11 +38,13 @@ test('every setting means the same as in Go', async () => {
     ...{ pause: 'receive', backoff: 6000, backoffMax: 7000, dedupWindow: HOUR, deadKeep: DAY, keys: 'local' },
     ...{ targetAge: 8000, opens: ['compressed', 'shared'], order: 'strict', onDead: 'continue', keep: 2 * HOUR },
     ...{ keepMessages: 9, keepBytes: 10_000, receipts: 'signed', audit: 'access', keysLast: 'ttl' },
+    leaseExpiry: 'failure',
   }
   const words =
     'ttl=31d lease=2s failures=3 max-messages=4 max-bytes=5000 overflow=drop-oldest pause=receive backoff=6s ' +
     'backoff-max=7s dedup-window=1h dead-keep=1d keys=local target-age=8s opens=compressed,shared order=strict ' +
-    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 receipts=signed audit=access keys-last=ttl'
+    'on-dead=continue keep=2h keep-messages=9 keep-bytes=10000 receipts=signed audit=access keys-last=ttl ' +
+    'lease-expiry=failure'
   await cluster.go(`--as bob mailbox create by-go --set ${words.replaceAll(' ', ' --set ')}`)
   const box = await mailbox(settings)
   for (const name of ['by-go', box]) assert.deepEqual((await bob.showMailbox(name)).settings, settings)
@@ -51,6 +53,16 @@ test('every setting means the same as in Go', async () => {
   await cluster.go(`--as ann send ${box} x`)
   const [stored] = await all(bob.peek(box))
   assert.ok(stored.expires - Date.now() > 29 * DAY)
+})
+
+test('the message after a dropped one of its key says so', async () => {
+  const box = await mailbox({ maxMessages: 2, overflow: 'drop-oldest' })
+  for (const body of ['create', 'pay', 'ship']) await ann.send(box, body, { orderKey: 'k' })
+  for (const body of ['pay', 'ship']) {
+    const message = await next(bob, box)
+    assert.deepEqual([message.text(), message.afterGap], [body, body === 'pay'])
+    await message.ack()
+  }
 })
 
 test('settings change in a running client, and others keep their values', async () => {

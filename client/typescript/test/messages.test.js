@@ -133,6 +133,7 @@ test('delays and lives', async (t) => {
   await (await next(bob, box, { expired: true })).release()
   await assert.rejects(bob.receive(box), { code: 'expired' })
   assert.deepEqual(await counts(bob, box), { delayed: 2 })
+  for await (const stored of bob.peek(box)) assert.equal(stored.message.attempt, 0)
   await ann.send(box, 'by a clock that has jumped')
   t.mock.timers.reset()
   await ann.send(box, 'and back')

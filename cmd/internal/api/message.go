@@ -92,6 +92,8 @@ type Message struct {
 	Correlation string `json:"correlation,omitempty"` // in hex, like IDs, because a reply may carry a message ID here
 
 	Signed bool `json:"signed,omitempty"` // the sender's organisation has signed its name
+
+	AfterGap bool `json:"after_gap,omitempty"` // the cluster has removed an earlier message of its ordering key
 }
 
 // MessageOf describes a message that was received from mailbox.
@@ -104,7 +106,7 @@ func MessageOf(mailbox string, m *client.Message) Message {
 		Kind: "Message", Mailbox: mailbox, Seq: m.Seq, Handle: m.Handle(), ID: m.ID.String(), Sender: m.Sender,
 		Trust: m.Trust, Attempt: m.Attempt, SentAt: Time(m.SentAt), Body: body, ContentType: m.ContentType,
 		Principal: m.Principal, Headers: m.Headers, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
-		Priority: PriorityOf(m.Priority), Signed: m.Signed,
+		Priority: PriorityOf(m.Priority), Signed: m.Signed, AfterGap: m.AfterGap,
 	}
 }
 

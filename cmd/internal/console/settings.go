@@ -43,6 +43,8 @@ var settingGroups = []settingGroup{
 	}},
 	{"Failures", []setting{
 		{id: wire.SettingFailures, Name: "failures", Help: "After so many, a message becomes a dead letter."},
+		{id: wire.SettingLeaseExpiry, Name: "lease-expiry", Choices: []string{"crash", "failure"},
+			Help: "What an expired lease counts as. With crash, poison messages are isolated first."},
 		{id: wire.SettingBackOff, Name: "backoff", Help: "The delay after the first failure. It then doubles."},
 		{id: wire.SettingBackOffMost, Name: "backoff-max", Help: "The longest delay after a failure."},
 		{id: wire.SettingDeadKeep, Name: "dead-keep", Help: "How long dead letters are kept, up to 14d."},

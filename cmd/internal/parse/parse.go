@@ -227,6 +227,8 @@ var words = map[wire.Setting][]string{
 	wire.SettingReceipts: {wire.ReceiptsUnsigned: "unsigned", wire.ReceiptsSigned: "signed"},
 	wire.SettingAudit:    {wire.AuditNone: "none", wire.AuditAccess: "access"},
 	wire.SettingKeysLast: {wire.KeysLastDefault: "30d", wire.KeysLastTTL: "ttl"},
+
+	wire.SettingLeaseExpiry: {wire.LeaseExpiryCrash: "crash", wire.LeaseExpiryFailure: "failure"},
 }
 
 // usualName returns the spelling of a setting that help and docs use.

@@ -256,6 +256,14 @@ groups:
           summary: "{{ $value }} mailbox(es) have ordering keys that are held by dead letters"
           command: sealmq mailbox ls --trouble held_key
 
+      - alert: SealMQMailboxOrderGap
+        expr: sum by (job) (sealmq_mailboxes{trouble="order_gap"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} mailbox(es) have lost messages of ordering keys to expiry or overflow"
+          command: sealmq mailbox ls --trouble order_gap
+
       # The range covers leader failovers. The first sends fail 10 days after this trouble begins.
       - alert: SealMQMailboxKeysEnding
         expr: sum by (job) (max by (job, group) (max_over_time(sealmq_mailboxes{trouble="keys_ending"}[5m]))) > 0

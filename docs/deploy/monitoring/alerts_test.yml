@@ -471,6 +471,7 @@ tests:
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="handed_back"}', values: '0x2 4x2'}
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="dead_growing"}', values: '0x2 5x2'}
       - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="held_key"}', values: '0x2 6x2'}
+      - {series: 'sealmq_mailboxes{job="sealmq", group="1", trouble="order_gap"}', values: '0x2 7x2'}
     alert_rule_test:
       - {alertname: SealMQMailboxNoReceiver, eval_time: 4m}
       - alertname: SealMQMailboxNoReceiver
@@ -512,6 +513,14 @@ tests:
             exp_annotations:
               summary: "6 mailbox(es) have ordering keys that are held by dead letters"
               command: sealmq mailbox ls --trouble held_key
+      - {alertname: SealMQMailboxOrderGap, eval_time: 4m}
+      - alertname: SealMQMailboxOrderGap
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: sealmq}
+            exp_annotations:
+              summary: "7 mailbox(es) have lost messages of ordering keys to expiry or overflow"
+              command: sealmq mailbox ls --trouble order_gap
       - {alertname: SealMQMailboxDeadGrowing, eval_time: 4m}
       - alertname: SealMQMailboxDeadGrowing
         eval_time: 5m

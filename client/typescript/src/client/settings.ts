@@ -53,6 +53,8 @@ export interface MailboxSettings {
    * Only the owner can set it.
    */
   keysLast?: '30d' | 'ttl'
+  /** With `failure`, every expired lease counts as a failure. Nodes report the setting only if it has that value. */
+  leaseExpiry?: 'crash' | 'failure'
 }
 
 /** A setting as the protocol has it. */
@@ -85,6 +87,7 @@ const SETTINGS: Record<keyof MailboxSettings, [number, (string | undefined)[]?]>
   receipts: [SETTING_RECEIPTS, ['unsigned', 'signed']],
   audit: [24, ['none', 'access']],
   keysLast: [SETTING_KEYS_LAST, ['30d', 'ttl']],
+  leaseExpiry: [26, ['crash', 'failure']],
 }
 const NAMES = Object.keys(SETTINGS) as (keyof MailboxSettings)[]
 const FORMS = Object.keys(OPENS) as Form[]

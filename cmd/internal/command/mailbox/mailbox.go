@@ -262,7 +262,10 @@ mailboxes by these conditions:
                  cannot open it or their handler asks for a later retry
   full           the mailbox rejects messages because of max-messages or max-bytes
   dead_growing   a message was dead-lettered within the last hour
-  held_key       messages wait for a dead letter with the same ordering key
+  held_key       messages wait for a dead letter with the same ordering key, or for a
+                 requeued one that is past its TTL
+  order_gap      within the last hour, a message expired or was dropped while its
+                 ordering key had other messages
   keys_ending    the owner's keys expire within 10 days, or have expired, and then all
                  sends fail. This is also reported for an empty mailbox`
 
@@ -333,6 +336,8 @@ const setHelp = `Changes the settings of a mailbox. The mailbox can stay in use.
                      Only the owner can set more than 14d
   lease=30s          visibility timeout for receivers that do not set their own, 1s to 12h
   failures=20        number of failures after which a message is dead-lettered
+  lease-expiry=crash what an expired lease counts as: a crash, so that poison messages are
+                     isolated before they fail, or always a failure
   max-messages=none  maximum number of messages, in any state
   max-bytes=none     maximum total size of the sealed messages, such as 500MiB
   overflow=reject    what a full mailbox does: reject new messages, or drop-oldest

@@ -438,6 +438,14 @@ func (r *recv) print(doc api.Message, body *flow) error {
 	return r.bodies.end()
 }
 
+// aboutGap returns an addition to the line about a message that follows a gap.
+func aboutGap(m *client.Message) string {
+	if m.AfterGap {
+		return ", after a gap (an earlier message of its key expired or was dropped)"
+	}
+	return ""
+}
+
 // about returns the line for stderr.
 func (r *recv) about(m *client.Message) string {
 	size := human.Bytes(m.Size())
@@ -451,7 +459,7 @@ func (r *recv) about(m *client.Message) string {
 	if m.Priority != client.PriorityNormal {
 		text += ", priority " + m.Priority.String()
 	}
-	text += aboutHeaders(m.Headers)
+	text += aboutGap(m) + aboutHeaders(m.Headers)
 	if m.Principal != "" && m.Principal != m.Sender {
 		text += ", with the certificate of " + m.Principal
 	}

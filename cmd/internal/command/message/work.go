@@ -45,6 +45,7 @@ These environment variables describe the message:
   SEALMQ_MESSAGE_ID, _SENDER, _TRUST, _MAILBOX, _SEQ, _ATTEMPT, _SENT_AT, _SIZE,
   _CONTENT_TYPE, _REPLY_TO, _CORRELATION, _PRIORITY
   SEALMQ_MESSAGE_SIGNED    true if the sender's organisation has signed its name, or false
+  SEALMQ_MESSAGE_AFTER_GAP true if an earlier message of its ordering key was lost, or false
   SEALMQ_MESSAGE_HEADERS   all headers, as a JSON object
   SEALMQ_HEADER_TRACE_ID   the header trace-id, and likewise for other simple names
 
@@ -315,7 +316,7 @@ func (w *work) sayWorkEvent(e client.Event) {
 }
 
 func aboutJob(m *client.Message) string {
-	return fmt.Sprintf("%s: seq %d from %s, attempt %d", m.Mailbox, m.Seq, m.Sender, m.Attempt)
+	return fmt.Sprintf("%s: seq %d from %s, attempt %d", m.Mailbox, m.Seq, m.Sender, m.Attempt) + aboutGap(m)
 }
 
 // answerBuffer collects a program's output, up to the size of one message.
@@ -361,6 +362,7 @@ func messageVariables(m *client.Message) (environment []string) {
 		{"SENT_AT", api.Time(m.SentAt).String()}, {"SIZE", strconv.FormatInt(m.Size(), 10)},
 		{"CONTENT_TYPE", m.ContentType}, {"REPLY_TO", m.ReplyTo}, {"CORRELATION", hex.EncodeToString(m.Correlation)},
 		{"PRIORITY", m.Priority.String()}, {"SIGNED", strconv.FormatBool(m.Signed)},
+		{"AFTER_GAP", strconv.FormatBool(m.AfterGap)},
 		{"HEADERS", strings.TrimSuffix(string(api.Marshal(headers)), "\n")},
 	} {
 		set(messagePrefix+v[0], v[1])

@@ -123,6 +123,7 @@ var messageType = object("Message", "A received message.", append(fields(
 	required("attempt", anyInteger, "The number of deliveries, including this one."),
 	required("failures", anyInteger, "The number of earlier failures."),
 	required("last_try", route.Bool, "Whether one more failure moves the message to the dead-letter queue."),
+	optional("after_gap", route.Bool, "True if the cluster has removed an earlier message of its ordering key."),
 	required("lease_ends_at", timeType, "When the lease expires."),
 	optional("body_url", anyString, "The path from which to download the body of a large message."),
 ), contentFields...)...)

@@ -20,7 +20,7 @@ func TestFailures(t *testing.T) {
 	run(t, map[string]func(*testing.T, fixture){
 		"unknown outcome": testUnknownOutcome, "refusals": testRefusals, "permissions": testPermissions,
 		"resumed upload": testResumedUpload, "lost download": testLostDownload, "lost answer": testLostAnswer,
-		"untrusted sender": testUntrustedSender, "expired": testRequeuedAfterTTL,
+		"untrusted sender": testUntrustedSender, "expired": testRequeuedAfterTTL, "gap": testAfterGap,
 	})
 }
 
@@ -174,6 +174,19 @@ func testRequeuedAfterTTL(t *testing.T, f fixture) {
 	got := s.call(200, "POST /v1/mailboxes/requeued/receive?expired=true&wait=1m&lease=1h", "").Items
 	equal(t, "the messages", bodies(got), "[late]")
 	s.settle(200, "ack", "", got...)
+}
+
+func testAfterGap(t *testing.T, f fixture) {
+	s := f.billing
+	s.create("gap", `"order":"strict","max-messages":"2","overflow":"drop-oldest"`)
+	for _, body := range []string{"create", "pay", "ship"} {
+		f.shop.send("gap", body)
+	}
+	for _, want := range []bool{true, false} {
+		got := s.call(200, "POST /v1/mailboxes/gap/receive?wait=1m&lease=1h", "")
+		equal(t, "the mark", strings.Contains(got.text, `"after_gap":true`), want)
+		s.settle(200, "ack", "", got.Items...)
+	}
 }
 
 func TestClusterDown(t *testing.T) {

@@ -67,7 +67,7 @@ func messageOf(m *client.Message, handle string) message {
 			Kind: "Message", Mailbox: m.Mailbox, Seq: m.Seq, Handle: handle, ID: m.ID.String(), Sender: m.Sender,
 			Trust: m.Trust, Attempt: m.Attempt, SentAt: api.Time(m.SentAt), ContentType: m.ContentType,
 			Principal: m.Principal, Headers: m.Headers, Priority: api.PriorityOf(m.Priority), ReplyTo: m.ReplyTo,
-			Correlation: hex.EncodeToString(m.Correlation), Signed: m.Signed,
+			Correlation: hex.EncodeToString(m.Correlation), Signed: m.Signed, AfterGap: m.AfterGap,
 		},
 		BodyBytes: m.Size(), Failures: m.Failures, LastTry: m.LastTry, LeaseEndsAt: api.Time(m.LeaseEnds()),
 	}

@@ -5,6 +5,7 @@ import { type DeliverItem, OPTION, option } from '../../wire/index.js'
 export interface History {
   failures: number
   lastTry: boolean
+  afterGap: boolean
   /** How a suspected poison message is kept apart from others, or 0. */
   stage: number
 }
@@ -17,7 +18,7 @@ export function historyOf(item: DeliverItem): History | undefined {
     const r = new Reader(history)
     const failures = Number(r.varint())
     const flags = r.u8()
-    return { failures, lastTry: (flags & 2) !== 0, stage: (flags >> 2) & 3 }
+    return { failures, lastTry: (flags & 2) !== 0, afterGap: (flags & 16) !== 0, stage: (flags >> 2) & 3 }
   } catch {
     return undefined
   }

@@ -64,6 +64,13 @@ export class Message extends Opened {
   get failures(): number {
     return historyOf(this.#held.item)?.failures ?? 0
   }
+  /**
+   * Whether the cluster has removed an unacknowledged message that preceded this one in its ordering key or strict
+   * mailbox. The nodes report this, and the client cannot verify it.
+   */
+  get afterGap(): boolean {
+    return historyOf(this.#held.item)?.afterGap ?? false
+  }
   /** Whether one more failure makes the message a dead letter. */
   get lastTry(): boolean {
     return historyOf(this.#held.item)?.lastTry ?? false

@@ -118,7 +118,7 @@ export class Opener {
     const end = header.not_after_minutes * MINUTE
     if (!expired && Date.now() > end + CLOCK_SKEW) {
       const error = new SealMQError('expired', `the message expired at ${new Date(end).toISOString()}`)
-      throw new Refusal(error, nack(NACK.retry_after, ASIDE_FOR))
+      throw new Refusal(error, nack(NACK.release, ASIDE_FOR)) // An attempt would turn it into a dead letter.
     }
     const form = { signed: (header.flags & FLAG.signed) !== 0, padded: (header.flags & FLAG.padded) !== 0 }
     if (!form.signed && (this.known.record?.policy ?? 0) & POLICY.signed)

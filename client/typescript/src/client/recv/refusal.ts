@@ -16,7 +16,7 @@ export class Refusal {
 
   /** Whether the fault is temporary, and not that of the message. */
   get passes(): boolean {
-    return this.verdict.kind === 'nack' && this.verdict.code === NACK.release
+    return this.verdict.kind === 'nack' && this.verdict.code === NACK.release && this.verdict.delay_millis === 0
   }
 }
 

@@ -1,0 +1,81 @@
+package doctor
+
+import (
+	"fmt"
+
+	"github.com/sealmq/sealmq/wire"
+)
+
+func minute(unixMinutes uint32) string { return moment(int64(unixMinutes) * 60_000) }
+
+// describeHold says what a message holds up.
+func describeHold(k wire.HeldKey) string {
+	what := fmt.Sprintf("the key with the hash %x", k.Key)
+	if k.Strict {
+		what = "the mailbox"
+	}
+	return fmt.Sprintf("%d holds %s, with %s message(s) waiting", k.Seq, what, count(k.Waiting))
+}
+
+// describeDeadlines says what happens to a blocker and to the messages behind it if nobody acts, and when.
+func describeDeadlines(b wire.Blocker) string {
+	text := "; it expires at " + minute(b.EndMinutes)
+	switch b.Cause {
+	case wire.BlockerDead:
+		text = "; it is deleted at " + minute(b.EndMinutes) + ", which leaves a gap"
+	case wire.BlockerDelayed:
+		text = "; it is due by " + minute(b.EndMinutes)
+	}
+	if b.NextSeq == 0 || b.NextMinutes > b.EndMinutes {
+		return text
+	}
+	result := "is deleted"
+	if b.NextKept {
+		result = "becomes a dead letter"
+	}
+	return fmt.Sprintf("%s; message %d expires behind it at %s and %s", text, b.NextSeq, minute(b.NextMinutes), result)
+}
+
+// blockers names the messages that hold up their keys and are not dead letters.
+func (e *explanation) blockers() {
+	for _, b := range e.Blockers() {
+		evidence := "message " + describeHold(b.HeldKey) + describeDeadlines(b)
+		switch b.Cause {
+		case wire.BlockerExpired:
+			e.cause("held_key", true, "a requeued message is past its TTL, so ordinary receivers refuse it", "%s",
+				evidence).
+				next("run its worker with the option expired, or consume it yourself: sealmq recv %s --expired", e.Name)
+		case wire.BlockerReturned:
+			e.cause("order_retry", e.Troubles&wire.TroubleTooOld != 0, "messages wait for the retry of an earlier one",
+				"%s", evidence).next("check the receiver's log")
+		case wire.BlockerDelayed:
+			e.cause("order_delay", b.Strict || b.NextSeq != 0 && b.NextMinutes <= b.EndMinutes,
+				"messages wait for an earlier one that was sent with a delay", "%s", evidence).
+				next("wait, or delete it: sealmq scheduled cancel %s %d", e.Name, b.Seq)
+		}
+	}
+}
+
+// gaps reports that the cluster has removed messages from ordering keys.
+func (e *explanation) gaps() {
+	g := e.Gaps()
+	if g.Removed == 0 {
+		return
+	}
+	e.cause("order_gap", e.Troubles&wire.TroubleOrderGap != 0, "ordered messages were deleted unacknowledged",
+		"%s message(s) expired or were dropped while their key had others; the last was message %d at %s",
+		count(g.Removed), g.LastSeq, moment(g.LastMillis)).
+		next("the next message of each such key is marked after_gap. Reconcile those keys with their senders")
+}
+
+// fullOfHeld reports that messages which no receiver can get use the room of a full mailbox.
+func (e *explanation) fullOfHeld() {
+	var held uint64
+	for _, b := range e.Blockers() {
+		held += 1 + b.Waiting
+	}
+	if held > 0 && e.Troubles&wire.TroubleFull != 0 {
+		e.cause("held_room", true, "keys that are held up use room that other messages need",
+			"they have %s message(s)", count(held)).next("free these keys, as their findings describe")
+	}
+}
