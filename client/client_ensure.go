@@ -189,7 +189,15 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 		return all, errs.Ended(context.Cause(ctx), nil, false)
 	}
 	c, id := e.c, e.c.opts.Identity
-	keys := c.storeFirstKeys(all)
+	if len(all) == 0 {
+		return nil, nil
+	}
+	now, err := c.askClocks(ctx, wire.SlotOf(all[0].Name))
+	if err != nil {
+		return all, err
+	}
+	c.warnOfClocks(now)
+	keys := c.storeFirstKeys(all, now)
 	m := wire.MailboxEnsure{OwnerKey: id.PublicKey(), Lineage: id.Lineage()}
 	for _, k := range keys {
 		m.Items = append(m.Items, k.item)
@@ -281,7 +289,7 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 	}
 	e.answered()
 	w.ID, w.Changed = known.ref.ID, differs || known.record == nil
-	if !w.Changed && !known.behind && !known.lacksExtension() &&
+	if !w.Changed && !known.behind && !known.lacksExtension() && !known.clocks.misdates(known.record) &&
 		halfLeft(known.record.Signed(), known.record.UsableUntil(), e.c.now()) {
 		return nil
 	}
@@ -329,6 +337,7 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 // record has version 1, so the keyring is written once, as it will be when the record is published.
 type firstKeys struct {
 	wanted
+	clocks clocks
 	item   wire.MailboxWanted
 	ring   *keystore.Ring // until it is stored
 	record *envelope.KeyRecord
@@ -336,15 +345,16 @@ type firstKeys struct {
 
 func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
 
-func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error) {
+func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
 	id, settings := newID(), ordered(append([]Setting{KeysSetting(true)}, k.spec.settings()...))
 	k.item, k.ring = wire.MailboxWanted{Name: k.Name, ID: id, Settings: settings},
 		&keystore.Ring{Mailbox: id, Name: k.Name}
-	plan := planKeys(nil, nil, now)
+	empty := &resolved{ref: wire.MailboxRef{ID: id}, clocks: k.clocks}
+	plan := empty.planKeys(nil)
 	if err := plan.generate(k.ring); err != nil {
 		return err
 	}
-	k.record = nextRecord(k.Name, &resolved{ref: wire.MailboxRef{ID: id}}, plan.epochs, now, k.spec.policy())
+	k.record = nextRecord(k.Name, empty, plan.epochs, plan.date, k.spec.policy())
 	if k.item.Record, err = k.record.Sign(owner); err != nil {
 		return err
 	}
@@ -353,7 +363,7 @@ func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error
 		k.item.SetReceiptConsent(owner.SignReceiptConsent(k.Name, id))
 	}
 	if life := lifeToSign(settings); life > 0 {
-		noteLife(k.ring, life.Truncate(time.Minute), now)
+		noteLife(k.ring, life.Truncate(time.Minute), keyringTime(k.clocks, life))
 		k.item.SignedLife, err = owner.SignLife(id, life)
 	}
 	if err == nil && extendsKeys(settings) {
@@ -368,12 +378,12 @@ func (k *firstKeys) generate(owner *envelope.Identity, now time.Time) (err error
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
-func (c *Client) storeFirstKeys(all []wanted) (keys []*firstKeys) {
+func (c *Client) storeFirstKeys(all []wanted, now clocks) (keys []*firstKeys) {
 	var copies []*keystore.Ring
 	var alone []*firstKeys
 	for _, w := range all {
-		k := &firstKeys{wanted: w}
-		switch err := k.generate(c.opts.Identity, c.now()); {
+		k := &firstKeys{wanted: w, clocks: now}
+		switch err := k.generate(c.opts.Identity); {
 		case errs.Is(err, CodeBadRequest):
 			k.Err = err
 		case err != nil:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -20,12 +21,37 @@ import (
 // owner renews them. away reports that the keys expire within 10 days, which means that the owner has not done so for
 // about two weeks or more.
 func (c *Client) KeysUntil(ctx context.Context, mailbox string) (until time.Time, away bool, err error) {
+	s, err := c.PublishedKeys(ctx, mailbox)
+	return s.Until, s.Away, err
+}
+
+// PublishedKeys describes the published keys of a mailbox. It is zero if there are none.
+type PublishedKeys struct {
+	From, Until time.Time // the period in which the keys are valid
+	// Away reports that the keys expire within 10 days; see [Client.KeysUntil].
+	Away bool
+	// Misdated reports that a wrong clock has put From in the future. Sends can fail until the owner receives from the
+	// mailbox on a host with a correct clock, which replaces the keys.
+	Misdated bool
+	// ExtensionUnsigned reports that [KeysLastSetting] has no effect, because a lost identity has signed it.
+	ExtensionUnsigned bool
+}
+
+// PublishedKeys returns the status of a mailbox's published keys. It is for diagnosis, and does not check the pins.
+func (c *Client) PublishedKeys(ctx context.Context, mailbox string) (PublishedKeys, error) {
 	reply, record, err := c.unpinnedRecord(ctx, mailbox)
 	if record == nil {
-		return time.Time{}, false, err
+		return PublishedKeys{}, err
 	}
-	record.Extend(reply.Extension()) // Senders too ignore an extension that is missing or invalid.
-	return record.UsableUntil(), record.UsableUntil().Sub(c.now()) <= keysEndSoon, nil
+	owner := pinstore.NewClaim(record.Owner().Subject, record.Owner().Key, "", reply.Lineage())
+	known := resolved{ref: wire.MailboxRef{ID: reply.ID}, record: record, signer: &owner}
+	known.learnExtension(reply.Extension())
+	now := c.readClocks(reply.TimeMillis, reply.HeldMillis())
+	return PublishedKeys{
+		From: record.Signed(), Until: record.UsableUntil(), Away: record.UsableUntil().Sub(now.local) <= keysEndSoon,
+		Misdated:          record.Signed().Sub(now.cluster) > envelope.ClockSkew,
+		ExtensionUnsigned: reply.Extension() != nil && !known.extends,
+	}, nil
 }
 
 const (
@@ -67,7 +93,7 @@ func (c *Client) beginRenewal(pattern string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.renewals, func(_ string, r renewal) bool {
-		return r.incarnation != now.incarnation || now.at.Sub(r.at) >= keepEvery
+		return r.incarnation != now.incarnation || now.at.Sub(r.at).Abs() >= keepEvery
 	})
 	if _, recent := s.renewals[pattern]; recent {
 		return false
@@ -170,7 +196,8 @@ func (c *Client) mayBeDue(record *envelope.KeyRecord, extension []byte) bool {
 	if extension != nil {
 		aging = !restsOnExtension(record, extension, c.now())
 	}
-	return aging || record.Version < firstVersion(c.Incarnation()) ||
+	misdated := record.Signed().Sub(c.now()) > envelope.ClockSkew
+	return aging || misdated || record.Version < firstVersion(c.Incarnation()) ||
 		record.Owner().Key != c.opts.Identity.PublicKey()
 }
 
@@ -192,7 +219,7 @@ func (c *Client) renewMailbox(ctx context.Context, name string) error {
 	}
 	box.keepSoon()
 	r, err := box.reader(ctx)
-	if err == nil && isAging(r.known.record, c.now()) {
+	if err == nil && isAging(r.known.record, r.known.clocks.earliest()) {
 		e := errs.New(CodeNoKey, nil, "the mailbox's keys are due for renewal, but this host could not renew them")
 		e.Hint = fmt.Sprintf("See the client's log for the cause. Sends to the mailbox will fail from %s",
 			r.known.record.UsableUntil().Format(time.DateOnly))
@@ -271,6 +298,9 @@ func (c *Client) HandOver(ctx context.Context, next *Client) (names []string, er
 		return nil, err
 	}
 	if !next.follows(c.opts.Identity.PublicKey()) {
+		if err := c.checkRekeyClock(ctx); err != nil {
+			return nil, err
+		}
 		if err := next.opts.Identity.Succeed(c.opts.Identity, time.Now()); err != nil {
 			return nil, errs.New(CodeBadRequest, err, "")
 		}
@@ -419,7 +449,7 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	if err != nil {
 		return box, nil, err
 	}
-	if known.keys != wire.KeysCluster && foreign(known.record, ring, c.now()) {
+	if known.keys != wire.KeysCluster && foreign(known.record, ring, known.clocks.earliest()) {
 		e := errs.New(CodeNoKey, nil, "another host has keys for this mailbox and may be able to open all its messages")
 		e.Hint = "Run the command on that host, or copy its keyring directory to this host"
 		return box, nil, e

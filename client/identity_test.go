@@ -242,7 +242,7 @@ func TestSealedKeyringFilesOpenAfterRekey(t *testing.T) {
 		keys.store.BelongTo(id)
 		return keys
 	}
-	plan, mailbox := planKeys(nil, nil, time.Now()), newID()
+	plan, mailbox := planEpochs(nil, nil, time.Now()), newID()
 	_, err := store(old).store.Change(mailbox, "box", plan.generate)
 	succeeds(t, errors.Join(err, WriteIdentity(path, old), SetPassphrase(dir, nil, []byte("a passphrase"))))
 	_, err = SaveFormerKey(dir)
@@ -265,7 +265,7 @@ func TestPassphrase(t *testing.T) {
 	if err := WriteIdentity(filepath.Join(dir, identityFile), id); err != nil {
 		t.Fatal(err)
 	}
-	ring, plan := new(keystore.Ring), planKeys(nil, nil, time.Now())
+	ring, plan := new(keystore.Ring), planEpochs(nil, nil, time.Now())
 	succeeds(t, plan.generate(ring))
 	stored := func(s *KeyStore, mailbox [16]byte) {
 		t.Helper()

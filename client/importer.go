@@ -9,6 +9,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -124,8 +125,8 @@ func (in *importer) bringSettings(ctx context.Context) error {
 // which a later export may bring.
 const importSkipsEpochs = keystore.MaxKeys
 
-// bringKeys stores the private keys, and then publishes the key record as it was. A record of a former identity key is
-// not published: the mailbox gets new epoch keys instead.
+// bringKeys stores the private keys, and then publishes the key record as it was. A record of a former identity key or
+// from the future is not published: the mailbox gets new epoch keys instead.
 //
 // In the cluster that the export is from, senders may have seen later records, of this mailbox or of another with its
 // name, and take no older one. So a new record follows there, as after a restore. Its version is at least the current
@@ -149,25 +150,26 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 		return inTheWay("the mailbox has a different owner or policy in this cluster")
 	}
 	if _, err = box.changeRing(ctx, known, func(k *keystore.Ring) error {
-		in.clashes = adoptKeys(k, ring, box.c.now())
+		in.clashes = adoptKeys(k, ring, keyringTime(known.clocks, ring.Life))
 		return nil
 	}); err != nil {
 		return errs.As(err)
 	}
 	switch {
 	case known.record != nil:
-	case in.c.isSelf(in.record.Owner()):
+	case in.c.isSelf(in.record.Owner()) && in.record.Signed().Sub(known.clocks.cluster) <= envelope.ClockSkew:
 		known, err = box.publish(ctx, known, in.record, in.rawRecord)
 	default:
 		first := *known
 		if first.skipEpochs = importSkipsEpochs; in.cluster == in.c.Cluster() {
-			first.minVersion = uint64(in.c.now().UnixMilli())
+			first.minVersion = uint64(known.clocks.running().UnixMilli())
 		}
 		known, err = box.rotate(ctx, &first, in.record.Policy)
 	}
 	if err == nil && in.cluster == in.c.Cluster() && known.record != nil && known.record.Hash() == in.record.Hash() {
 		old := *known
-		old.behind, old.skipEpochs, old.minVersion = true, importSkipsEpochs, uint64(in.c.now().UnixMilli())
+		old.behind, old.skipEpochs = true, importSkipsEpochs
+		old.minVersion = uint64(known.clocks.running().UnixMilli())
 		known, err = box.rotate(ctx, &old, in.record.Policy)
 	}
 	if err == nil {

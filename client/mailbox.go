@@ -164,6 +164,7 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 		keys:  reply.Keys(), forms: reply.Opens(), incarnation: incarnation, strict: reply.Strict(),
 
 		shortTTL: time.Duration(reply.ShortTTL()) * time.Millisecond,
+		clocks:   b.c.readClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
 	if next.ttl <= 0 || next.ttl > defaultTTL {
 		next.ttl = defaultTTL // nobody takes a node's word for a longer one
@@ -175,7 +176,7 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 	}
 	var err error
 	if reply.RecordVersion != 0 {
-		if next.record, err = b.verify(reply); err != nil {
+		if next.record, err = b.verify(reply, next.clocks); err != nil {
 			return nil, err
 		}
 		owner := next.record.Owner()
@@ -196,15 +197,16 @@ func (b *mailbox) learn(ctx context.Context, reply *wire.ResolveReply, incarnati
 	return next, nil
 }
 
-// verify checks that a key record belongs to this mailbox, is valid now, and is signed by whom it names. It accepts
-// an expired record, because that still says who the owner is; no session can be opened with such a record.
-func (b *mailbox) verify(reply *wire.ResolveReply) (*envelope.KeyRecord, error) {
+// verify checks that a key record belongs to this mailbox, and is signed by whom it names. It accepts a record that has
+// expired or is misdated, because that still says who the owner is, and the owner must be able to replace it. Sessions
+// need an epoch that is valid now.
+func (b *mailbox) verify(reply *wire.ResolveReply, t clocks) (*envelope.KeyRecord, error) {
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
-		err = record.Verify(b.c.now(), b.name)
+		err = record.Verify(t.local, b.name)
 	}
-	if errors.Is(err, envelope.ErrExpired) {
-		// Check everything else as of the last moment at which the record was valid.
+	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNotYetValid) && t.misdates(record) {
+		// Check everything else as of the last moment at which the record is valid.
 		err = record.Verify(record.NotAfter, b.name)
 	}
 	if err == nil && (record.MailboxID != reply.ID || record.Version != reply.RecordVersion) {
@@ -279,7 +281,8 @@ func (b *mailbox) open(ctx context.Context) (*sendSession, error) {
 	}
 	known := b.current()
 	if !known.opens() || !b.holds(known) || known.behind || b.c.now().Sub(known.at) > recordFresh ||
-		b.c.now().After(known.record.UsableUntil()) || b.c.transport.ClocksFarApart() {
+		b.c.now().After(known.record.UsableUntil()) || known.clocks.misdates(known.record) ||
+		b.c.transport.ClocksFarApart() {
 		fresh, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 		switch {
 		case err == nil:
@@ -524,7 +527,7 @@ func (b *mailbox) signLife(ctx context.Context, m *wire.MailboxSet) error {
 	}
 	// From now on, keys must be kept for messages that live that long.
 	_, err = b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		noteLife(k, life, b.c.now())
+		noteLife(k, life, keyringTime(known.clocks, life))
 		return nil
 	})
 	if err != nil {
@@ -607,6 +610,7 @@ type resolved struct {
 	ttl     time.Duration
 	delays  failureDelays // of messages whose handler failed
 	at      time.Time
+	clocks  clocks // when the nodes answered
 	version uint64
 	keys    uint8 // where the owner's private keys are: a value of wire.SettingKeys
 	forms   Opens // the newer ones that its receivers open
@@ -638,14 +642,14 @@ type resolved struct {
 func (r *resolved) opens() bool { return r != nil && r.record != nil && len(r.record.Epochs) > 0 }
 
 func (r *resolved) asNewest(cluster string) *pinstore.Record {
-	return pinstore.NewRecord(r.record, r.signer, cluster, r.ref.ID, r.version, r.incarnation)
+	return pinstore.NewRecord(r.record, r.signer, cluster, r.ref.ID, r.version, r.incarnation, r.clocks.local)
 }
 
 // follow compares the key record with the newest one that was known before, and sets newest and behind. An older record
 // is an error, unless the cluster may have been restored, or the mailbox imported, since it had the newer one.
 func (r *resolved) follow(before *pinstore.Record, cluster string) error {
 	if r.newest = before; before != nil && (before.Mailbox == r.ref.ID || before.SameOwner(r.record)) {
-		switch err := before.Admits(r.record); {
+		switch err := before.Admits(r.record, r.clocks.local); {
 		case err == nil:
 		case r.incarnation > before.Incarnation, before.Recalled, before.Mailbox != r.ref.ID:
 			r.behind = true
@@ -716,12 +720,4 @@ func (r *resolved) inherited(k *keystore.Ring) *keystore.Ring {
 		return k.FormerlyOf(r.record)
 	}
 	return k.Formerly(r.former)
-}
-
-// planKeys does not wait for the record of an identity that this client replaces.
-func (r *resolved) planKeys(ring *keystore.Ring, now time.Time) keyPlan {
-	if r.reclaims {
-		return planEpochs(r.record, ring, now)
-	}
-	return planKeys(r.record, ring, now)
 }

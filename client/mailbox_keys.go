@@ -57,7 +57,7 @@ func (b *mailbox) lookRing(ctx context.Context, known *resolved) (*keystore.Ring
 // recentRing is lookRing, unless the client has looked a moment ago.
 func (b *mailbox) recentRing(ctx context.Context) (*keystore.Ring, error) {
 	known := b.current()
-	if b.c.now().UnixNano()-b.lookedAt.Load() < int64(keystore.CacheFor) {
+	if time.Duration(b.c.now().UnixNano()-b.lookedAt.Load()).Abs() < keystore.CacheFor {
 		return b.ring(known)
 	}
 	return b.looking.Do(ctx, b.c.transport, func(ctx context.Context) (*keystore.Ring, error) {
@@ -112,7 +112,8 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 		return nil, errs.New(CodeConfig, err, "")
 	case err != nil:
 		b.c.log.Warn("cannot read the local copy of a mailbox's keys; using the cluster's copy", "error", err)
-	case unread != nil && (local == nil || known.record == nil || foreign(known.record, local, b.c.now())):
+	case unread != nil && (local == nil || known.record == nil ||
+		foreign(known.record, local, known.clocks.earliest())):
 		e := errs.New(CodeBadSeal, unread, "cannot decrypt the mailbox keys that are stored in the cluster")
 		e.Hint = "If sealmq id rekey was interrupted on a host of this service, run it again on that host"
 		return nil, e
@@ -225,7 +226,7 @@ func (b *mailbox) created(k *firstKeys, self *pinstore.Claim) *pinstore.Record {
 	first := &resolved{
 		ref: wire.MailboxRef{Slot: b.slot, ID: k.ID}, record: k.record, signer: self, owner: b.c.Principal(),
 		version: k.record.Version, keys: uint8(valueOf(k.item.Settings, wire.SettingKeys)),
-		ttl: defaultTTL, delays: defaultDelays, incarnation: b.c.Incarnation(),
+		ttl: defaultTTL, delays: defaultDelays, incarnation: b.c.Incarnation(), clocks: k.clocks,
 	}
 	first.newest = first.asNewest(b.c.opts.Cluster)
 	if before := b.current(); before != nil {

@@ -177,7 +177,9 @@ func (b *mailbox) verifyLabels(s *storedLabels) (envelope.Labels, error) {
 // writeLabels replaces resolved labels of the given version. The new version is at least the current time in
 // milliseconds, so it is also above the versions that a restore or an import has lost.
 func (b *mailbox) writeLabels(ctx context.Context, s *storedLabels, version uint64, values map[string]string) error {
-	version = max(version+1, s.seen.versionFor(s.known)+1, uint64(b.c.now().UnixMilli()))
+	ahead := s.known.clocks.local.Sub(s.known.clocks.running())
+	now := max(b.c.now().Add(-ahead).UnixMilli(), 0)
+	version = max(version+1, s.seen.versionFor(s.known)+1, uint64(now))
 	signed, err := b.c.opts.Identity.SignLabels(b.name, s.ID, envelope.Labels{Version: version, Values: values})
 	if errors.Is(err, envelope.ErrTooLarge) {
 		e := errs.New(CodeTooLarge, err, "")

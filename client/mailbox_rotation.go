@@ -23,16 +23,11 @@ const (
 	keepEvery = time.Hour
 	// keepAgainAfter is how soon it tries again while senders may be waiting for a key record.
 	keepAgainAfter = 10 * time.Second
-	// drainedAfter is how long after a key was replaced senders may still seal to it. Sessions last a day at most.
-	drainedAfter = envelope.MaxSessionLifetime + time.Hour
 	// takeOverAfter is how long a client leaves a key record alone that was made with another keyring. Without that
 	// delay, two keyrings that share a mailbox by mistake would replace each other's records for ever.
 	takeOverAfter = 24 * time.Hour
-	// delayMost is how much longer than its life a message may wait before a receiver gets it: it may die on its last
-	// day, and is kept for up to 14 days more.
-	delayMost = 15 * 24 * time.Hour
-	// noteLifeEvery is how old the note of a mailbox's life may be.
-	noteLifeEvery = 24 * time.Hour
+	// recordLeftLeast is for how long senders must still be able to use a key record during a clock hold.
+	recordLeftLeast = 24 * time.Hour
 )
 
 // keep returns what is known about the mailbox. If this client owns the mailbox, keep also renews its keys, so that one
@@ -40,7 +35,9 @@ const (
 func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
 	b.mu.Lock()
 	known = b.known
-	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation && b.c.now().Before(b.keepAt)
+	left := b.keepAt.Sub(b.c.now()) // It is above keepEvery if the clock was set back.
+	fresh := b.holds(known) && b.keptID == known.ref.ID && b.keptIn == known.incarnation &&
+		left > 0 && left <= keepEvery
 	b.mu.Unlock()
 	if fresh {
 		return known, nil
@@ -53,6 +50,7 @@ func (b *mailbox) keep(ctx context.Context) (known *resolved, err error) {
 }
 
 func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
+	began := b.c.now()
 	known, err := b.resolving.Fresh(ctx, b.c.transport, b.ask)
 	if err != nil {
 		return nil, err
@@ -76,13 +74,17 @@ func (b *mailbox) keepNow(ctx context.Context) (*resolved, error) {
 		default:
 			// The keys that were published before are valid for weeks, so receiving can go on.
 			b.c.log.Warn("cannot renew the keys of a mailbox", "error", pinstore.Nameless(err))
-			if known.version < known.leastVersion(ring) || known.extends {
+			if known.version < known.leastVersion(ring) || known.extends || known.clocks.misdates(known.record) {
 				pause = keepAgainAfter
 			}
 		}
 	}
+	again := began.Add(keepEvery) // A clock that has jumped meanwhile makes the next look due.
+	if pause < keepEvery {
+		again = b.c.now().Add(pause)
+	}
 	b.mu.Lock()
-	b.keepAt, b.keptID, b.keptIn = b.c.now().Add(pause), known.ref.ID, known.incarnation
+	b.keepAt, b.keptID, b.keptIn = again, known.ref.ID, known.incarnation
 	b.mu.Unlock()
 	return known, nil
 }
@@ -115,8 +117,9 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	}
 	least, last := known.leastVersion(ring), max(known.version, ring.LastPublished())
 	ring = known.inherited(ring)
-	now := b.c.now()
-	lacks := known.record != nil && !known.reclaims && last == known.version && foreign(known.record, ring, now)
+	b.c.warnOfClocks(known.clocks)
+	lacks := known.record != nil && !known.reclaims && last == known.version &&
+		foreign(known.record, ring, known.clocks.earliest())
 	if lacks && known.keys == wire.KeysLocal {
 		b.c.log.Warn("not creating keys for a mailbox because its private keys are on another host")
 		return known, nil // new ones would take that host's messages away
@@ -125,7 +128,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		b.c.log.Warn("this host lacks keys that its identity published; to store them in the cluster, run: sealmq " +
 			"mailbox set NAME keys=cluster")
 	}
-	if plan := known.planKeys(ring, now); plan.waits || !plan.due && known.version >= least {
+	if plan := known.planKeys(ring); plan.waits || !plan.due && known.version >= least {
 		b.tidy(ctx, known, ring)
 		return b.renewExtension(ctx, known)
 	}
@@ -136,13 +139,11 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 			return errOtherKeeper
 		}
 		*k = *known.inherited(k)
-		if known.reclaims {
-			noteLife(k, known.signedTTL, now)
-		}
+		noteInUse(k, known)
 		// Note which keys the current record published before the next record replaces it: after that, no record says
 		// so.
 		notePublished(k, known)
-		if plan = known.planKeys(k, now); plan.waits {
+		if plan = known.planKeys(k); plan.waits {
 			return errOtherKeeper
 		}
 		plan.highest += known.skipEpochs
@@ -158,14 +159,14 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	} else if err != nil {
 		return nil, errs.New(CodeConfig, err, "")
 	}
-	record := nextRecord(b.name, known, plan.epochs, now, policy)
+	record := nextRecord(b.name, known, plan.epochs, plan.date, policy)
 	if record.Version = max(record.Version, least); record.Version > 1 && known.record == nil {
 		record.Previous = lostRecord
 	}
 	next, err := b.signAndPublish(ctx, known, record)
 	if errs.Is(err, CodePreconditionFailed) && record.Version > known.version+1 && (plan.due || known.behind) {
 		// Versions were lost, or signed for a node that claimed a restore, and this cluster lets none be skipped.
-		record = nextRecord(b.name, known, plan.epochs, now, policy)
+		record = nextRecord(b.name, known, plan.epochs, plan.date, policy)
 		next, err = b.signAndPublish(ctx, known, record)
 	}
 	if known = next; err != nil {
@@ -184,19 +185,18 @@ var errOtherKeeper = errors.New("another keeper was first")
 
 // notePublished notes which keys are in a record. It assumes that keys with lower numbers were in an earlier record,
 // because a process may have ended before it noted that: keeping a useless key costs less than losing one that messages
-// wait for. It reports whether anything changed.
-func notePublished(k *keystore.Ring, known *resolved) (changed bool) {
+// wait for.
+func notePublished(k *keystore.Ring, known *resolved) {
 	if known.record == nil {
-		return false
+		return
 	}
 	highest := known.record.Epochs[len(known.record.Epochs)-1].Number
 	for i := range k.Keys {
 		key := &k.Keys[i]
 		if key.Published == 0 && key.Number() <= highest && !second(known.record, *key) {
-			key.Published, changed = known.version, true
+			key.Published = known.version
 		}
 	}
-	return changed
 }
 
 // second reports whether a record has a different key under the number of this key. Only then is it certain that two
@@ -250,19 +250,53 @@ type keyPlan struct {
 	epochs  []envelope.EpochPublic
 	missing []epochSpan // later epochs, whose keys must still be generated
 	highest uint32      // the highest number ever used
+	date    time.Time   // of the record
 	due     bool        // a new record must be published
 	waits   bool        // the record is of another keyring, and is left alone for now
 }
 
 type epochSpan struct{ from, until time.Time }
 
-// planKeys is planEpochs, but leaves a young record of another keyring alone.
-func planKeys(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) keyPlan {
-	if record != nil && ring != nil && len(ring.Keys) > 0 && foreign(record, ring, now) &&
-		now.Before(record.NotAfter.Add(takeOverAfter-recordLength)) && !ring.PublishedAfter(record.Version) {
-		return keyPlan{waits: true}
+// planKeys decides what the next key record holds, and how it is dated.
+func (r *resolved) planKeys(ring *keystore.Ring) keyPlan {
+	now, running := r.clocks.earliest(), r.clocks.running()
+	date, misdated := now, r.clocks.misdates(r.record)
+	if r.record != nil && !misdated {
+		// Senders take a record that is dated before the previous one for a rollback.
+		date = laterOf(now, r.record.Signed())
+		now = laterOf(now, r.record.Epochs[0].NotBefore)
+		if !r.reclaims && isYoungAndForeign(r.record, ring, now) {
+			return keyPlan{waits: true}
+		}
 	}
-	return planEpochs(record, ring, now)
+	plan := planEpochs(r.record, ring, now)
+	plan.date = date
+	needed := running.Add(recordLeftLeast)
+	switch {
+	case misdated, r.record == nil, r.record.UsableUntil().Before(needed):
+		plan.due = true
+	case date.After(now.Add(epochLength)) && !r.clocks.agree():
+		plan.due = r.reclaims || foreign(r.record, ring, now) // The record was made for this clock hold, as below.
+	}
+	if date.Add(recordLength).Before(needed) {
+		// The clock hold is so long that a record of the confirmed time would have expired. This one serves whichever
+		// time is right. Its keys are new, or nodes could have old ones signed for ever by claiming a hold.
+		plan.date = running
+		plan.epochs = nil
+		plan.missing = []epochSpan{epochFrom(now), epochFrom(running)}
+	}
+	return plan
+}
+
+func epochFrom(t time.Time) epochSpan {
+	begin := t.Truncate(time.Minute)
+	return epochSpan{begin, begin.Add(epochLength)}
+}
+
+// isYoungAndForeign reports whether a record was made with another keyring, and must be left alone for now.
+func isYoungAndForeign(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) bool {
+	return ring != nil && len(ring.Keys) > 0 && foreign(record, ring, now) &&
+		now.Before(record.Signed().Add(takeOverAfter)) && !ring.PublishedAfter(record.Version)
 }
 
 // planEpochs decides what the next key record holds: the current epoch and the next one, both with keys in this
@@ -280,14 +314,15 @@ func planEpochs(record *envelope.KeyRecord, ring *keystore.Ring, now time.Time) 
 	if current < 0 {
 		// No epoch covers the present. A later one may exist, but a new epoch for the present would get a higher number
 		// than that one, so both are made anew.
-		begin := now.Truncate(time.Minute)
-		next := begin.Add(epochLength)
-		plan.missing = []epochSpan{{begin, next}, {next, next.Add(epochLength)}}
+		plan.missing = []epochSpan{epochFrom(now), epochFrom(now.Add(epochLength))}
 	} else {
-		plan.epochs = usable[current:min(current+2, len(usable))]
-		if len(plan.epochs) == 1 {
-			end := usable[current].NotAfter
-			plan.missing = []epochSpan{{end, end.Add(epochLength)}}
+		plan.epochs = []envelope.EpochPublic{usable[current]}
+		// A key that begins only after a gap was made by a wrong clock, and is passed over.
+		end, later := usable[current].NotAfter, usable[current+1:]
+		if i := slices.IndexFunc(later, func(e envelope.EpochPublic) bool { return !e.NotBefore.After(end) }); i >= 0 {
+			plan.epochs = append(plan.epochs, later[i])
+		} else {
+			plan.missing = []epochSpan{epochFrom(end)}
 		}
 	}
 	plan.due = len(plan.missing) > 0 || record == nil || record.NotAfter.Sub(now) < recordLength/2 ||
@@ -369,104 +404,6 @@ func nextRecord(name string, known *resolved, epochs []envelope.EpochPublic, now
 		r.Policy = known.newest.Policy
 	}
 	return r
-}
-
-// tidy notes in the keyring which keys were published and replaced, and destroys those that nobody needs any more. If
-// it fails, the next check tries again.
-func (b *mailbox) tidy(ctx context.Context, known *resolved, ring *keystore.Ring) {
-	if known.record == nil || ring == nil {
-		return
-	}
-	now := b.c.now()
-	drained := b.drained(ctx, known, ring, now)
-	if next := tidied(ring, known, drained, now); next == nil {
-		return
-	}
-	_, err := b.changeRing(ctx, known, func(k *keystore.Ring) error {
-		if next := tidied(k, known, drained, now); next != nil {
-			k.Keys, k.Life, k.Seen = next.Keys, next.Life, next.Seen
-		}
-		return nil
-	})
-	if err != nil {
-		b.c.log.Warn("cannot update a keyring", "error", err)
-	}
-}
-
-// noteLife notes how long messages of the mailbox may live, so that their keys are kept even if that is less later. It
-// reports whether anything changed.
-func noteLife(k *keystore.Ring, life time.Duration, now time.Time) (changed bool) {
-	switch since := now.Sub(k.Seen); {
-	case life > envelope.UsualLife && (life > k.Life || life == k.Life && since >= noteLifeEvery):
-		k.Life, k.Seen = life, now.UTC().Truncate(time.Millisecond)
-	case k.Life > 0 && since > noteLifeEvery+drainedAfter+k.Life+delayMost:
-		k.Life, k.Seen = 0, time.Time{}
-	default:
-		return false
-	}
-	return true
-}
-
-// tidied returns the keyring as it should be, or nil if nothing needs to change.
-func tidied(k *keystore.Ring, known *resolved, drained []uint32, now time.Time) *keystore.Ring {
-	current, err := known.record.Choose(now)
-	k = k.Clone()
-	changed := notePublished(k, known)
-	changed = !known.staleTTL && noteLife(k, known.ttl, now) || changed
-	life := max(known.ttl, k.Life)
-	k.Keys = slices.DeleteFunc(k.Keys, func(key keystore.Key) bool {
-		e, missing := known.record.Epoch(key.Number())
-		inRecord := missing == nil && e.ID() == key.ID()
-		overdue := !key.Replaced.IsZero() && now.Sub(key.Replaced) > drainedAfter+life+delayMost
-		never := key.Published == 0 && second(known.record, key)
-		gone := !inRecord && (overdue || never || slices.Contains(drained, key.Number()))
-		changed = changed || gone
-		return gone
-	})
-	for i := range k.Keys {
-		key := &k.Keys[i]
-		if err == nil && key.Number() < current.Number && key.Published != 0 && key.Replaced.IsZero() {
-			key.Replaced, changed = now.UTC().Truncate(time.Millisecond), true
-		}
-	}
-	if !changed {
-		return nil
-	}
-	return k
-}
-
-// drained returns the replaced epochs for which, according to the nodes, no message waits any more. A cluster
-// speaks only for keys that were published to it: a restored copy may run beside the one whose messages need the
-// others.
-func (b *mailbox) drained(ctx context.Context, known *resolved, ring *keystore.Ring, now time.Time) []uint32 {
-	var old []uint32
-	for _, key := range ring.Keys {
-		here := key.Published >= firstVersion(known.incarnation) && key.Published <= known.version
-		if here && !key.Replaced.IsZero() && now.Sub(key.Replaced) > drainedAfter {
-			old = append(old, key.Number())
-		}
-	}
-	if len(old) == 0 {
-		return nil
-	}
-	var info wire.MailboxInfo
-	err := b.c.toSlot(ctx, b.slot, &wire.MailboxShow{Name: b.name}, &info)
-	if err != nil || info.ID != known.ref.ID || known.incarnation != b.c.Incarnation() {
-		return nil
-	}
-	counted := info.ClusterReceipts()
-	for _, w := range info.Waiting {
-		counted += w.Messages
-		if w.Messages > 0 {
-			old = slices.DeleteFunc(old, func(n uint32) bool { return n == w.Epoch })
-		}
-	}
-	retained, _ := info.Retained()
-	// If the counts leave out messages, those may need any of the old keys, so none is destroyed.
-	if pieces, _ := info.Pieces(); counted != info.Ready+info.Leased+info.Parked+info.Dead+pieces+retained {
-		return nil
-	}
-	return old
 }
 
 // renewTTL signs the TTL of the client's own mailbox again if the signature is another key's. It signs no more than the

@@ -402,7 +402,7 @@ func TestTidied(t *testing.T) {
 	}
 	first, fourth := made(1, now.Add(-2*epochLength)), made(4, now.Add(2*epochLength))
 	second, third := made(2, now.Add(-epochLength/2)), made(3, now.Add(epochLength/2))
-	known := &resolved{version: 5, ttl: day, record: &envelope.KeyRecord{
+	known := &resolved{version: 5, ttl: day, clocks: clocksAt(now), record: &envelope.KeyRecord{
 		NotAfter: now.Add(recordLength), Epochs: []envelope.EpochPublic{second.Public(), third.Public()},
 	}}
 	tests := []struct {
@@ -425,7 +425,7 @@ func TestTidied(t *testing.T) {
 	}
 	for _, tt := range tests {
 		k := &keystore.Ring{Keys: []keystore.Key{tt.key}}
-		next := tidied(k, known, tt.drained, now)
+		next := tidied(k, known, tt.drained)
 		if k.Keys[0] != tt.key {
 			t.Errorf("%s: the keyring that others see was changed", tt.name)
 		}
@@ -437,7 +437,7 @@ func TestTidied(t *testing.T) {
 		} else if !gone && (next.Keys[0].Published != tt.published || next.Keys[0].Replaced.IsZero() == tt.replaced) {
 			t.Errorf("%s: published in %d, replaced at %v", tt.name, next.Keys[0].Published, next.Keys[0].Replaced)
 		}
-		if again := tidied(next, known, tt.drained, now); again != nil {
+		if again := tidied(next, known, tt.drained); again != nil {
 			t.Errorf("%s: a second look changes something: %+v", tt.name, again.Keys)
 		}
 	}
@@ -460,8 +460,8 @@ func TestKeysOutliveALife(t *testing.T) {
 	k := &keystore.Ring{Name: "box", Keys: []keystore.Key{{EpochKey: key, Published: 1, Replaced: now.Add(-50 * day)}}}
 	look := func(ttl, later time.Duration) {
 		t.Helper()
-		known.ttl = ttl
-		if tidy := tidied(k, known, nil, now.Add(later)); tidy != nil {
+		known.ttl, known.clocks = ttl, clocksAt(now.Add(later))
+		if tidy := tidied(k, known, nil); tidy != nil {
 			if k, err = keystore.ParseRing(tidy.Marshal()); err != nil {
 				t.Fatal(err)
 			}

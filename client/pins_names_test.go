@@ -583,7 +583,7 @@ func TestNodesCannotKeepAKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	ring := &keystore.Ring{Keys: []keystore.Key{{EpochKey: old, Published: 1, Replaced: now.Add(-393 * day)}}}
-	if next := tidied(ring, known, nil, now); next == nil || len(next.Keys) != 0 {
+	if next := tidied(ring, known, nil); next == nil || len(next.Keys) != 0 {
 		t.Error("a key is kept that was replaced 393 days ago")
 	}
 }

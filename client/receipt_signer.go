@@ -217,9 +217,7 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 	now := c.now()
 	record, err := envelope.ParseKeyRecord(reply.Record)
 	if err == nil {
-		err = record.Verify(now, record.Name)
-	}
-	if errors.Is(err, envelope.ErrExpired) { // As for a send, opening the session decides whether it was extended.
+		// As for a send, opening the session decides whether the record has a key for the present.
 		err = record.Verify(record.NotAfter, record.Name)
 	}
 	if err == nil && record.MailboxID != t.ref.ID {
@@ -234,7 +232,7 @@ func (t *receiptTarget) open(c *Client, reply *wire.ResolveReply, sender *pinsto
 	}
 	known := &resolved{
 		ref: t.ref, record: record, signer: &owner, owner: reply.Owner, at: now, ttl: defaultTTL,
-		incarnation: c.Incarnation(),
+		incarnation: c.Incarnation(), clocks: c.readClocks(reply.TimeMillis, reply.HeldMillis()),
 	}
 	known.newest = known.asNewest(c.opts.Cluster)
 	known.learnExtension(reply.Extension())

@@ -279,6 +279,10 @@ func openSendSession(id *envelope.Identity, known *resolved, now time.Time, last
 			return s, nil
 		}
 	}
+	if errors.Is(err, envelope.ErrNoEpoch) && known.record.Signed().After(now) {
+		return nil, errs.NoKey(known.owner,
+			"a wrong clock has dated the mailbox's keys "+known.record.Signed().UTC().Format(time.RFC3339))
+	}
 	if errors.Is(err, envelope.ErrExpired) || errors.Is(err, envelope.ErrNoEpoch) {
 		return nil, errs.NoKey(known.owner,
 			"the mailbox's keys expired on "+known.record.UsableUntil().UTC().Format(time.DateOnly))

@@ -506,11 +506,10 @@ func TestClockThatIsBehindIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply := &wire.ResolveReply{Record: raw, RecordVersion: record.Version, ID: record.MailboxID}
-	for skew, want := range map[time.Duration]Code{0: CodeBadSeal, 10 * time.Minute: CodeClockSkew} {
-		alice.transport.NoteTime(time.Now().Add(skew).UnixMilli())
-		if _, err := box.verify(reply); !errs.Is(err, want) {
-			t.Errorf("%v behind: %v, want %s", skew, err, want)
-		}
+	there := time.Now().Add(10 * time.Minute).UnixMilli()
+	alice.transport.NoteTime(there)
+	if _, err := box.verify(reply, alice.readClocks(there, 0)); !errs.Is(err, CodeClockSkew) {
+		t.Error(err)
 	}
 }
 

@@ -55,7 +55,7 @@ func TestSurveyed(t *testing.T) {
 		parts := 0
 		for from := uint64(0); parts == 0 || from != 0 && parts < 99; parts++ {
 			var err error
-			if from, err = s.Reader(1).Surveyed(from, limit, before, visit); err != nil {
+			if from, err = s.Reader(1).Surveyed(from, limit, before, ^uint32(0), visit); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -64,7 +64,7 @@ func TestSurveyed(t *testing.T) {
 		}
 	}
 	failed := errors.New("failed")
-	_, err := s.Reader(1).Surveyed(0, 9, before, func(*Mailbox, *MailboxState) error { return failed })
+	_, err := s.Reader(1).Surveyed(0, 9, before, 0, func(*Mailbox, *MailboxState) error { return failed })
 	if !errors.Is(err, failed) {
 		t.Errorf("the error of the function became %v", err)
 	}

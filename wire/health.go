@@ -25,8 +25,8 @@ const (
 	// TroubleHeldKey means that messages wait for a dead letter with the same ordering key, or for a requeued one that
 	// receivers refuse as expired.
 	TroubleHeldKey
-	// TroubleKeysEnding means that the owner's keys expire within ten days, or have expired. Sends fail after that. An
-	// empty mailbox can have this condition too.
+	// TroubleKeysEnding means that the owner's keys expire within ten days, have expired, or are dated in the future.
+	// Sends need valid keys. An empty mailbox can have this condition too.
 	TroubleKeysEnding
 	// TroubleOrderGap means that the cluster has left a gap in an ordering key within the last hour; see [Gaps].
 	TroubleOrderGap

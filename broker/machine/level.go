@@ -68,7 +68,6 @@ const (
 	LevelWholeSend   = 4 // a send evicts older messages only if its own message is stored
 
 	LevelAdmission    = 5 // receipts and imports follow the rules of sends, and room is made under a quota
-	LevelKeyDates     = 5 // an owner can replace a key record that is dated in the future
 	LevelLeaseExpiry  = 5 // a mailbox can count every expired lease as a failure
 	LevelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
 	LevelPastSenders  = 5 // the statements about a sender stay for as long as its messages can

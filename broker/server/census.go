@@ -93,7 +93,7 @@ func (n *groupCount) read(ctx context.Context) (worked time.Duration, err error)
 			n.add(&c)
 			return err
 		}
-		from, err = rows.Surveyed(from, surveyPart/8, keysEndingBefore(now), count)
+		from, err = rows.Surveyed(from, surveyPart/8, keysEndingBefore(now), latestExpiry(now), count)
 		took := min(time.Since(began), pieceMost) // a disk that hung once must not silence alerts for hours
 		if worked += took; err != nil || from == 0 {
 			return worked, err

@@ -16,8 +16,13 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-func handlePing(r *request, _ *wire.Ping) (wire.Message, error) {
+func handlePing(r *request, m *wire.Ping) (wire.Message, error) {
 	pong := &wire.Pong{TimeMillis: r.server.node.NowMillis()}
+	if slot, ok := m.Slot(); ok {
+		g := r.server.mail[slotGroup(slot, len(r.server.mail))-1]
+		pong.TimeMillis = g.NowMillis()
+		pong.SetHeldMillis(g.heldMillis())
+	}
 	if millis := pingIntervalMillis(r.server.clients.count(), runtime.GOMAXPROCS(0)); millis > 0 {
 		pong.SetIntervalMillis(millis)
 	}

@@ -344,7 +344,8 @@ func (e *ensuring) checkForm(item *wire.MailboxWanted) error {
 		return refusal(wire.CodeBadRequest, "a keyring is required with keys=cluster, and is not allowed otherwise")
 	default:
 		return cmp.Or(checkConsent(item.Settings, item.ReceiptConsent()),
-			checkExtension(item.Settings, item.Extension()))
+			checkExtension(item.Settings, item.Extension()),
+			checkRecordDate(item.Record, e.OwnerKey, e.group.NowMillis()))
 	}
 	return nil
 }

@@ -40,6 +40,7 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		TimeMillis:    g.NowMillis(),
 		RecordVersion: mb.KeyVersion,
 	}
+	reply.SetHeldMillis(g.heldMillis())
 	if len(mb.Settings) > 0 {
 		settings := machine.SettingsOf(mb)
 		reply.SetBackOff(settings[machine.SettingBackOff], settings[machine.SettingBackOffMost])
@@ -80,6 +81,9 @@ func handleKeyRecordPublish(r *request, m *wire.KeyRecordPublish) (wire.Message,
 	}
 	if err == nil {
 		err = r.mayRenew(g, mb, len(m.Record))
+	}
+	if err == nil {
+		err = checkRecordDate(m.Record, m.OwnerKey, g.latestRecordDate(mb, m))
 	}
 	if err != nil {
 		return nil, err

@@ -432,7 +432,7 @@ func (g *mailGroup) survey(m *wire.MailboxSurvey) (*wire.MailboxSurveyReply, err
 		return nil
 	}
 	if m.Troubles&wire.TroubleKeysEnding != 0 {
-		reply.Rest, err = rows.Surveyed(m.From, surveyPart, keysEndingBefore(now), look)
+		reply.Rest, err = rows.Surveyed(m.From, surveyPart, keysEndingBefore(now), latestExpiry(now), look)
 	} else {
 		reply.Rest, err = rows.Occupied(m.From, surveyPart, look)
 	}

@@ -240,7 +240,7 @@ func TestPingIntervalGrowsWithConnections(t *testing.T) {
 		}
 		var got []uint32
 		for range 200 {
-			reply, err := handlePing(&request{caller: &caller{server: s}}, nil)
+			reply, err := handlePing(&request{caller: &caller{server: s}}, new(wire.Ping))
 			if err != nil {
 				t.Fatal(err)
 			}

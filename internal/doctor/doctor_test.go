@@ -98,7 +98,9 @@ func TestExplain(t *testing.T) {
 	for want, m := range map[string]Mailbox{
 		"keys_lost":             {Unreadable: 1},
 		"life_unsigned":         {LifeUnsigned: true},
-		"keys_end":              {KeysUntil: time.Now()},
+		"keys_end":              {Keys: client.PublishedKeys{Until: time.Now(), Away: true}},
+		"keys_misdated":         {Keys: client.PublishedKeys{From: time.Now(), Misdated: true}},
+		"keys_last_unsigned":    {Keys: client.PublishedKeys{ExtensionUnsigned: true}},
 		"no_key":                {Condition: client.Condition{Ready: 1, Receivers: 1, Keyless: 1}},
 		"lease_limit leased":    {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: LeasedMost}},
 		"receivers_busy leased": {Condition: client.Condition{Ready: 1, Receivers: 1, Leased: 1}},

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/human"
@@ -48,7 +47,7 @@ func (d *diagnosis) mailboxes() {
 			continue
 		}
 		if trouble == wire.TroubleKeysEnding {
-			f.Evidence += "; the keys of " + c.Name + " expire soon or have expired, and then it refuses all sends"
+			f.Evidence += "; the keys of " + c.Name + " expire soon or are not valid, and then it refuses all sends"
 			continue
 		}
 		f.Evidence += fmt.Sprintf("; %s has %s ready, %s leased and %s dead-lettered, and the longest wait is %s",
@@ -64,9 +63,9 @@ func (d *diagnosis) mailboxes() {
 type Mailbox struct {
 	client.Condition
 	Shown      client.Mailbox
-	Unreadable uint64    // messages whose keys are lost; known only to the owner
-	KeysUntil  time.Time // when the published keys expire, if that is soon
-	Scheduled  bool      // some of the delayed messages were sent with a delay
+	Unreadable uint64 // messages whose keys are lost; known only to the owner
+	Keys       client.PublishedKeys
+	Scheduled  bool // some of the delayed messages were sent with a delay
 
 	LifeUnsigned bool // the owner's current key has not signed the mailbox's TTL
 
@@ -256,13 +255,22 @@ func (e *explanation) senders() {
 		e.cause("life_unsigned", true, "new messages expire after 14 days", "the owner's key has not signed the TTL").
 			next("as %s: sealmq mailbox set %s ttl=TIME", e.Shown.Owner, e.Name)
 	}
+	if e.Keys.ExtensionUnsigned {
+		e.cause("keys_last_unsigned", true, "the mailbox's keys expire after 30 days",
+			"the owner's key has not signed keys-last=ttl").
+			next("as %s: sealmq mailbox set %s keys-last=ttl", e.Shown.Owner, e.Name)
+	}
 	publish := fmt.Sprintf("as %s: sealmq recv %s", e.Shown.Owner, e.Name)
 	if e.Shown.RecordVersion == 0 {
 		e.cause("no_keys_published", true, "the mailbox cannot accept messages yet",
 			"the owner has not published any keys").Next = publish
-	} else if !e.KeysUntil.IsZero() {
+	} else if e.Keys.Misdated {
+		e.cause("keys_misdated", true, "a wrong clock has dated the mailbox's keys in the future",
+			"sends can fail until %s", moment(e.Keys.From.UnixMilli())).
+			next("as %s, with a correct clock: sealmq mailbox create %s --ensure", e.Shown.Owner, e.Name)
+	} else if e.Keys.Away {
 		e.cause("keys_end", true, "the mailbox's keys expire because the owner has not received for a long time",
 			"sends fail from %s on",
-			moment(e.KeysUntil.UnixMilli())).Next = publish
+			moment(e.Keys.Until.UnixMilli())).Next = publish
 	}
 }

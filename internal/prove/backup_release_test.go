@@ -33,6 +33,7 @@ func releaseAfterARestore(t *testing.T, commit string) {
 	c.Close()
 	setClock(t, time.Now()) // the next keys are due
 	c.start()
+	c.command("clock confirm")
 	v := c.newVault()
 	c.command("backup create")
 

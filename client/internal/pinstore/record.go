@@ -15,17 +15,26 @@ type keyUse struct {
 }
 
 // NewRecord returns what the pins remember of a verified key record. The other arguments are what the node has
-// reported.
+// reported, and the time. A record from the future is remembered as signed now, so that its successors are later.
 func NewRecord(r *envelope.KeyRecord, owner *Claim, cluster string, mailbox [16]byte, version, incarnation uint64,
+	now time.Time,
 ) *Record {
 	n := &Record{
 		cluster: cluster, Owner: owner.Name, Key: owner.Key, Mailbox: mailbox, hash: r.Hash(),
-		Version: version, notAfter: r.NotAfter, Policy: r.Policy, Incarnation: incarnation,
+		Version: version, notAfter: r.NotAfter, Policy: r.Policy, Incarnation: incarnation, seen: now,
+	}
+	if isFromFuture(r.NotAfter, now) {
+		n.notAfter = now.Add(envelope.MaxValidity).Truncate(time.Minute)
 	}
 	for _, e := range r.Epochs {
 		n.keys = append(n.keys, keyUse{e.ID(), e.NotBefore})
 	}
 	return n
+}
+
+// isFromFuture reports whether a key record that expires at notAfter is not valid yet.
+func isFromFuture(notAfter, now time.Time) bool {
+	return notAfter.Sub(now) > envelope.MaxValidity+envelope.ClockSkew
 }
 
 func (n *Record) marshal() []byte {
@@ -52,12 +61,14 @@ type Record struct {
 	Policy   envelope.Policy
 	keys     []keyUse
 
-	Incarnation uint64 // of the last node that had it
-	Recalled    bool   // it is from the pins, and no node has shown it to this client
+	seen        time.Time // when NewRecord made it; not stored
+	Incarnation uint64    // of the last node that had it
+	Recalled    bool      // it is from the pins, and no node has shown it to this client
 }
 
-// Admits returns an error unless a record, which may be nil, is this one or a later one.
-func (n *Record) Admits(next *envelope.KeyRecord) error {
+// Admits returns an error unless a record, which may be nil, is this one or a later one. A date in the future says
+// nothing about that.
+func (n *Record) Admits(next *envelope.KeyRecord, now time.Time) error {
 	if next == nil {
 		return envelope.ErrRollback
 	}
@@ -68,11 +79,11 @@ func (n *Record) Admits(next *envelope.KeyRecord) error {
 		return envelope.ErrIdentityMismatch
 	case !n.SameOwner(next):
 		follows = true // the owner has a new identity: the pins decide about that
-	case next.NotAfter.After(n.notAfter.Add(envelope.ClockSkew)):
+	case next.NotAfter.After(n.notAfter.Add(envelope.ClockSkew)) && !isFromFuture(next.NotAfter, now):
 		follows = true // the owner has signed it later, for a cluster that has lost some versions
 	case next.MailboxID != n.Mailbox, next.Version > n.Version+1:
 		// A node may have kept it: of a mailbox that was deleted, or from a restore that it claimed to the owner.
-		follows = !earlier
+		follows = !earlier || next.MailboxID == n.Mailbox && isFromFuture(n.notAfter, now)
 	default:
 		follows = next.Hash() == n.hash || next.Version == n.Version+1 && next.Previous == n.hash
 	}

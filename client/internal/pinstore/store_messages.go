@@ -92,7 +92,7 @@ func (p *Store) PinOwner(c *OwnerClaim, record *envelope.KeyRecord, n *Record,
 		}
 		stored := all.record(c.Cluster, c.Mailbox)
 		if found && n.hash == record.Hash() &&
-			(stored == nil || stored.hash != n.hash && (stored.Key != n.Key || stored.Admits(record) == nil)) {
+			(stored == nil || stored.hash != n.hash && (stored.Key != n.Key || stored.Admits(record, n.seen) == nil)) {
 			change = change.and(putRecord(c.Mailbox, n))
 		}
 		return change, nil

@@ -293,6 +293,40 @@ test('mailboxes are listed, purged and deleted', async () => {
   assert.deepEqual(await take(cat, 'list.a'), ['to the new owner'])
 })
 
+test('a new mailbox accepts no message before its long TTL applies', async (t) => {
+  const { request } = Connection.prototype
+  let name
+  t.mock.method(Connection.prototype, 'request', async function (asked, fields) {
+    const reply = await request.call(this, asked, fields)
+    if (['mailbox_ensure', 'key_record_publish'].includes(asked)) {
+      await ann.send(name, 'at once')
+      await ann.send(name, 'in time', { delay: 199 * DAY })
+    }
+    return reply
+  })
+  await cluster.go('--as bob mailbox create long.bare --no-keys')
+  const cases = { 'long.new': {}, 'long.local': { keys: 'local' }, 'long.bare': {} }
+  for (name in cases) {
+    await bob.ensureMailbox(name, { settings: { ttl: 200 * DAY, ...cases[name] } })
+    assert.deepEqual(await take(bob, name), ['at once'])
+    assert.deepEqual(await counts(bob, name), { delayed: 1 })
+  }
+})
+
+test('showMailbox counts what waits behind a dead letter, and what was dropped', async () => {
+  const box = await mailbox()
+  assert.equal((await bob.showMailbox(box)).oldestAt, undefined)
+  for (const body of 'abc') await ann.send(box, body, { orderKey: 'k' })
+  await (await next(bob, box)).reject({ final: true })
+  const { delayed, behind, heldKeys, oldestAt } = await bob.showMailbox(box)
+  assert.deepEqual([delayed, behind, heldKeys], [0n, 2n, 1n])
+  assert.ok(Math.abs(oldestAt - Date.now()) < HOUR)
+  const { expired, dropped } = await bob.showMailbox(
+    await mailbox({ maxMessages: 1, overflow: 'drop-oldest' }, 'a', 'b'),
+  )
+  assert.deepEqual([expired, dropped], [0n, 1n])
+})
+
 test('renewKeys opens mailboxes again whose keys have expired', async (t) => {
   const dan = await cluster.client('dan')
   t.mock.timers.enable({ apis: ['Date'], now: Date.now() - 31 * DAY })

@@ -143,6 +143,7 @@ test('with keysLast, senders use keys that are older than 30 days, and the owner
   await away.ensureMailbox('away.long', { settings })
   await away.ensureMailbox('away.short', { settings: { ttl: settings.ttl } })
   t.mock.timers.reset()
+  assert.equal(away.troubles.shift().code, 'clock_skew')
   assert.equal((await away.showMailbox('away.long')).settings.keysLast, 'ttl')
   await assert.rejects(ann.send('away.short', 'x'), /no_key.*keys expired/)
   await ann.send('away.long', 'from Node.js')

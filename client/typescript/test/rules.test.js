@@ -8,7 +8,9 @@ import { EpochKey, Identity } from 'sealmq/envelope'
 import { readContext } from '../dist/client/files/context.js'
 import { readSecret } from '../dist/client/files/disk.js'
 import { emptyKeyring, formatKeyring, merged, parseKeyring } from '../dist/client/keys/keyring.js'
-import { leastVersion, planKeys, retiredEpochs, tidied } from '../dist/client/keys/plan.js'
+import { Clocks } from '../dist/client/keys/clocks.js'
+import { retiredEpochs, tidied } from '../dist/client/keys/destruction.js'
+import { leastVersion, planKeys } from '../dist/client/keys/plan.js'
 import { formatPins, formatSeen, readPins, readSeen } from '../dist/client/pins/format.js'
 import { Claim, judge, meet } from '../dist/client/pins/names.js'
 import { agrees, compare, newestOf } from '../dist/client/pins/newest.js'
@@ -170,6 +172,8 @@ test('read-only pins hold for the process; a full disk pins nothing', async (t) 
 })
 
 const day = (n) => (20_000 + n) * DAY
+/** The clocks on these days: the local one, the cluster's, and its confirmed time. */
+const on = (...days) => new Clocks(...days.map(day))
 const week = (number) => new EpochKey({ number, notBefore: day(7 * number - 7), notAfter: day(7 * number) })
 const [k1, k2, k3, other3] = [1, 2, 3, 3].map(week)
 const mailboxId = Buffer.alloc(16, 1)
@@ -192,17 +196,18 @@ test('an older key record is used only after a restore, and while its key is sti
 
 test('which keys are made', () => {
   const ring = ringOf([k1, 1n], [k2, 1n])
-  assert.equal(planKeys(first, ring, day(6)).due, false)
-  assert.deepEqual(planKeys(first, ring, day(8)).missing, [{ ...k3 }])
+  assert.equal(planKeys(first, ring, on(6)).due, false)
+  assert.deepEqual(planKeys(first, ring, on(8)).missing, [{ ...k3 }])
   assert.deepEqual(
-    planKeys(first, ring, day(40)).missing.map((e) => [e.number, e.notBefore]),
+    planKeys(first, ring, on(40)).missing.map((e) => [e.number, e.notBefore]),
     [
       [3, day(40)],
       [4, day(47)],
     ],
   )
-  assert.deepEqual(planKeys(first, ringOf([k2, 1n], [k3, 0n]), day(8)), { epochs: [k2, k3], missing: [], due: true })
-  assert.equal(planKeys(second, ring, day(8.5)), undefined, 'another keyring has just made the record')
+  const resumed = planKeys(first, ringOf([k2, 1n], [k3, 0n]), on(8))
+  assert.deepEqual(resumed, { epochs: [k2, k3], missing: [], due: true, date: day(8) })
+  assert.equal(planKeys(second, ring, on(8.5)), undefined, 'another keyring has just made the record')
   for (const [a, b] of [
     [k3, other3],
     [other3, k3],
@@ -210,14 +215,41 @@ test('which keys are made', () => {
     assert.equal(merged(ringOf([a, 0n]), ringOf([b, 0n]), second).keys[0].key, k3)
 })
 
+test('how a key record is dated while the clocks differ', () => {
+  const ring = ringOf([k1, 1n], [k2, 1n])
+  const dates = ({ due, date, missing }) => due && [date, ...missing.map((e) => e.notBefore)]
+  assert.equal(dates(planKeys(first, ring, on(45, 6))), false)
+  assert.deepEqual(dates(planKeys(first, ring, on(45, 8))), [8, 14].map(day))
+  assert.deepEqual(dates(planKeys(first, ring, on(8, 45))), [8, 14].map(day))
+  assert.equal(dates(planKeys(first, ring, on(20, 20, 6))), false, 'a clock hold')
+  assert.deepEqual(dates(planKeys(first, ring, on(45, 45, 6))), [45, 6, 45].map(day), 'a hold that outlasts a record')
+  assert.deepEqual(dates(planKeys(second, ring, on(1))), [1, 1, 8].map(day), 'a record from the future')
+})
+
+const tidy = (ring, clocks, drained = [], ttl = 14 * DAY) => tidied(ring, { record: second, clocks, ttl, drained })
+
+test('clocks that differ postpone a destruction, but only once', () => {
+  const kept = (...looks) => looks.reduce((r, clocks) => tidy(r, clocks, [1]), ringOf([k1, 1n, day(8)])).keys.length
+  assert.deepEqual([kept(on(10)), kept(on(10, 8)), kept(on(8, 99)), kept(on(10, 10, 8))], [0, 1, 1, 1])
+  assert.deepEqual([kept(on(900, 8), on(929, 8)), kept(on(900, 8), on(931, 8))], [1, 0])
+  assert.deepEqual([kept(on(900, 8), on(9)), kept(on(900, 8), on(9), on(11))], [1, 0])
+  assert.equal(tidy(ringOf([k1, 1n]), on(8, 20)).keys[0].replaced, day(20))
+})
+
+test('a long TTL is remembered for as long as a key from its time is left', () => {
+  const ring = { ...ringOf([k1, 1n, day(150)]), life: 200 * DAY, seen: day(0) }
+  assert.equal(tidy(tidy(ring, on(230)), on(350)).keys.length, 1)
+  assert.deepEqual(tidy(ring, on(367)), ringOf())
+})
+
 test('which keys are destroyed', () => {
   const ring = ringOf([k1, 1n, day(8)], [k2, 1n])
-  const left = (r, at, drained = []) => tidied(r, second, 14 * DAY, drained, day(at)).keys.map((k) => k.key.number)
+  const left = (r, at, drained = []) => tidy(r, on(at), drained).keys.map((k) => k.key.number)
   const retired = (at, incarnation = 1n) => retiredEpochs({ incarnation, version: 2n }, ring, day(at))
   assert.deepEqual([retired(9), retired(10), retired(10, 10n ** 18n)], [[], [1], []])
   assert.deepEqual([left(ring, 10, [1, 2]), left(ring, 38), left(ring, 39)], [[2], [1, 2], [2]])
   assert.deepEqual(
-    left(tidied(ring, second, 100 * DAY, [], day(9)), 39),
+    left(tidy(ring, on(9), [], 100 * DAY), 39),
     [1, 2],
     'messages may have a longer life from before',
   )

@@ -6,6 +6,7 @@ import { chmodSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } fr
 import { after, test } from 'node:test'
 import { connect, postQuantumTLS } from 'sealmq'
 import { withLock } from '../dist/client/files/lock.js'
+import { Clocks } from '../dist/client/keys/clocks.js'
 import { parseKeyring } from '../dist/client/keys/keyring.js'
 import { DAY } from '../dist/internal/time.js'
 import { Cluster, counts, next, program, range, take, until } from './cluster.js'
@@ -116,8 +117,41 @@ test('both languages pin at once, and no pin is lost', async () => {
   assert.equal(readFileSync(file('ivy/pins.toml'), 'utf8').match(/^\[/gm).length, 24)
 })
 
+/** Makes clients believe that the cluster's time follows theirs. */
+const shareClock = (t) => t.mock.method(Clocks, 'read', () => new Clocks(Date.now()))
+
+test('a clock that is ahead dates no key and destroys none, and the node refuses what it dates', async (t) => {
+  const owner = await cluster.client('hasty')
+  const ensureAfter = async (days, name) => {
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + days * DAY })
+    await owner.ensureMailbox(name).finally(() => t.mock.timers.reset())
+  }
+  await ensureAfter(-20, 'hasty')
+  await ann.send('hasty', 'old')
+  for (const days of [0, 45, 45]) await ensureAfter(days, 'hasty')
+  await cluster.go('--as ann send hasty new')
+  assert.deepEqual(await take(owner, 'hasty', 2), ['old', 'new'])
+  assert.match(String(owner.troubles), /keys are dated by the earlier one/)
+  await ensureAfter(8, 'hasty.new')
+  await cluster.go('--as ann send hasty.new x')
+  shareClock(t)
+  await assert.rejects(ensureAfter(8, 'hasty.refused'), { code: 'clock_skew' })
+})
+
+test('the owner replaces a key record from the future', async (t) => {
+  const owner = await service('early')
+  await cluster.go('--as ann send early before')
+  shareClock(t)
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() - DAY / 24 })
+  await assert.rejects(ann.send('early', 'x'), { code: 'no_key', message: /a wrong clock/ })
+  assert.deepEqual(await owner.renewKeys('early'), [{ mailbox: 'early' }])
+  await ann.send('early', 'after')
+  assert.deepEqual(await take(owner, 'early', 2), ['before', 'after'])
+})
+
 for (const place of ['cluster', 'local']) {
   test(`keys=${place} are renewed by racing receivers, and destroyed when nothing needs them`, async (t) => {
+    shareClock(t)
     const name = `keys-${place}`
     const owner = await cluster.client(name)
     await cluster.go(`--as ${name} mailbox create ${name} --no-keys --set keys=${place}`)
@@ -146,6 +180,7 @@ for (const place of ['cluster', 'local']) {
 }
 
 test('retained messages keep only the keys that they need', async (t) => {
+  shareClock(t)
   const owner = await cluster.client('keeper')
   const epochsAfter = async (days) => {
     t.mock.timers.enable({ apis: ['Date'], now: Date.now() + days * DAY })

@@ -75,6 +75,10 @@ type MailboxDetails struct {
 	Unreadable uint64 `json:"unreadable"`
 	// KeysUntil is set if the owner has not received for a long time. Sends fail after this time.
 	KeysUntil Time `json:"keys_until,omitzero"`
+	// KeysFrom is set if a wrong clock has dated the keys in the future. Sends can fail until this time.
+	KeysFrom Time `json:"keys_from,omitzero"`
+	// KeysLastUnsigned reports that senders ignore keys-last=ttl, because a lost identity has signed the setting.
+	KeysLastUnsigned bool `json:"keys_last_unsigned,omitempty"`
 	// LifeUnsigned reports that senders ignore a TTL above 14 days, because the owner's current key has not signed it.
 	LifeUnsigned bool `json:"life_unsigned,omitempty"`
 	// ReceiptsUnsigned reports that receivers ignore receipts=signed, because a lost identity has signed the setting.
@@ -122,6 +126,14 @@ func (d MailboxDetails) render(p *page) {
 	if d.ReceiptsUnsigned {
 		p.line("receipts are not signed, because the key of %s has not signed that setting. As %[1]s, run: "+
 			"sealmq mailbox set %s receipts=signed", d.Owner, d.Name)
+	}
+	if d.KeysLastUnsigned {
+		p.line("keys expire after 30 days, because the key of %s has not signed keys-last=ttl. As %[1]s, run: "+
+			"sealmq mailbox set %s keys-last=ttl", d.Owner, d.Name)
+	}
+	if at := time.Time(d.KeysFrom); !at.IsZero() {
+		p.line("sends can fail, because a wrong clock has dated the keys %s. As %s, with a correct clock, run: "+
+			"sealmq mailbox create %s --ensure", at.UTC().Format(time.RFC3339), d.Owner, d.Name)
 	}
 	if at := time.Time(d.KeysUntil); !at.IsZero() {
 		p.line("%s has not received for a long time: sends will fail from %s until it receives again", d.Owner,

@@ -28,8 +28,13 @@ func ShowMailbox(ctx context.Context, c *client.Client, name string) (d api.Mail
 		signs, err := c.SignsReceipts(ctx, name)
 		d.ReceiptsUnsigned = err == nil && !signs
 	}
-	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {
-		d.KeysUntil = api.Time(until)
+	keys, _ := c.PublishedKeys(ctx, name)
+	d.KeysLastUnsigned = keys.ExtensionUnsigned
+	if keys.Away {
+		d.KeysUntil = api.Time(keys.Until)
+	}
+	if keys.Misdated {
+		d.KeysFrom = api.Time(keys.From)
 	}
 	labels, err := c.Labels(ctx, box.Name)
 	if d.Labels = labels; err != nil && !errors.Is(err, client.CodeUnsupported) {
@@ -104,9 +109,7 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	}
 	m.Unreadable, _ = c.Unreadable(ctx, name) // only its owner can tell
 	m.LifeUnsigned, _ = c.LifeUnsigned(ctx, name)
-	if until, away, err := c.KeysUntil(ctx, name); err == nil && away {
-		m.KeysUntil = until
-	}
+	m.Keys, _ = c.PublishedKeys(ctx, name)
 	causes := api.FindingsOf(append(obstacles, doctor.Explain(&m)...))
 	condition := api.ConditionOf("Explanation", m.Shown, m.Condition)
 	return api.Explanation{Condition: condition, Causes: causes, Held: api.HeldKeysOf(m.Condition)}, nil

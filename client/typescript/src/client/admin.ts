@@ -1,7 +1,6 @@
 // What a service does with mailboxes besides sending and receiving.
-import { randomBytes } from 'node:crypto'
-import { LIFE_MAX, POLICY, USUAL_LIFE } from '../envelope/index.js'
-import { hex } from '../internal/bytes.js'
+import { POLICY, USUAL_LIFE } from '../envelope/index.js'
+import { hex, Reader } from '../internal/bytes.js'
 import {
   BATCH_MAX,
   type Fields,
@@ -12,21 +11,23 @@ import {
   type Option,
   option,
   SETTING_KEYS,
-  SETTING_LIFE,
 } from '../wire/index.js'
 import { CALL_OPTIONS, type CallOptions, retry } from './conn/retry.js'
 import { call, locate } from './call.js'
 import type { Core } from './core.js'
-import { asError, badPattern, fromCode, isCode, lacking, only, SealMQError, usual } from './error.js'
+import { asError, badPattern, isCode, lacking, only, SealMQError, usual } from './error.js'
 import { withJSON } from './json.js'
 import { noKeyStore } from './keys/copies.js'
+import { Creation } from './keys/creation.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './keys/extension.js'
 import type { Keeper } from './keys/keeper.js'
 import type { Mailbox } from './mailbox.js'
 import {
+  byNumber,
   decodeSettings,
   encodeSettings,
   type MailboxSettings,
+  needsSignature,
   readSettings,
   type Setting,
   signsReceipts,
@@ -48,19 +49,23 @@ export interface MailboxInfo {
   ready: bigint
   leased: bigint
   delayed: bigint
+  /** Messages that wait for an earlier one with the same ordering key. They count as neither ready nor delayed. */
+  behind: bigint
+  /** The number of ordering keys that wait for a dead letter. */
+  heldKeys: bigint
   dead: bigint
   bytes: bigint
+  /** The total of messages that were deleted unread because their TTL had passed. */
+  expired: bigint
+  /** The total of messages that were deleted unread to make room. */
+  dropped: bigint
+  /** When the oldest message was stored, if there is one. */
+  oldestAt?: Date
   /** The values that apply, including defaults. */
   settings: MailboxSettings
 }
 
 const settingsOf = (info: Fields<'mailbox_info'>) => readSettings(option(info.options, OPTION.mailbox_info.settings))
-
-/** The cluster refuses a TTL that is too long, with or without a signature. */
-const needsSignature = ({ setting, value }: Setting) =>
-  setting === SETTING_LIFE && value > USUAL_LIFE && value <= LIFE_MAX
-
-const byNumber = (a: Setting, b: Setting) => a.setting - b.setting
 
 /** Makes one attempt to change settings. */
 async function apply(keeper: Keeper, id: Buffer, settings: Setting[]): Promise<void> {
@@ -111,24 +116,27 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
   const extending = wanted.some(extendsKeys)
   const ttl = options.settings?.ttl
   if (extending && ttl !== undefined) extensionFor(ttl)
-  const item = { name: box.name, id: randomBytes(16), options: [] }
+  const policy = POLICY.sealed | (options.signed ? POLICY.signed : 0)
+  const creation = new Creation(box, wanted, policy)
   const attempt = async () => {
-    const policy = POLICY.sealed | (options.signed ? POLICY.signed : 0)
     // Asking first takes no right to manage, leaves nothing in the audit log, and pins no other owner.
     const show = () => routes.ask(box, 'mailbox_show', { name: box.name })
     const info = await show().catch(async (e) => {
       if (asError(e).retryable) throw e
       if (extending) extensionFor(ttl ?? USUAL_LIFE) // before a mailbox is created that cannot have the settings
-      const { items } = await routes.ask(box, 'mailbox_create', { items: [item] })
-      const refusal = fromCode(items[0].code)
+      const refusal = await creation.attempt()
       if (refusal.code !== 'ok' && refusal.code !== 'exists') throw refusal
       return show().catch((e) => Promise.reject(asError(e).retryable || refusal.code === 'ok' ? e : refusal))
     })
     if (info.owner !== nodes.hello.principal) throw usual('exists', `the mailbox belongs to ${info.owner}`)
+    if (info.id.equals(creation.id)) {
+      await box.repin()
+      box.outdate()
+    }
     const present = settingsOf(info)
     const changed = wanted.filter((s) => present.get(s.setting) !== s.value)
-    // Nobody can send before the first keys are published, so no message escapes the settings of a new mailbox.
-    const early = info.record_version ? [] : changed.filter((s) => !needsSignature(s) && !extendsKeys(s))
+    // Nobody can send before the first keys are published, so no message escapes the settings of a bare mailbox.
+    const early = info.record_version ? [] : changed.filter((s) => !extendsKeys(s))
     await apply(keeper, info.id, early)
     const known = await keeper.keepNow(policy)
     if (!box.owns(known)) throw usual('exists', 'another identity created the keys of the mailbox')
@@ -139,7 +147,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : unproven(s)))
     await apply(keeper, info.id, late)
     await placeKeys(keeper, late)
-    return { created: known.ref.id.equals(item.id) }
+    return { created: known.ref.id.equals(creation.id) }
   }
   try {
     return await retry(life, options, 'changes', attempt)
@@ -154,9 +162,18 @@ export async function showMailbox(box: Mailbox, options: CallOptions): Promise<M
 }
 
 function infoOf(info: Fields<'mailbox_info'>): MailboxInfo {
-  const { name, owner, ready, leased, parked: delayed, dead, bytes } = info
+  const { name, owner, ready, leased, parked, dead, bytes } = info
+  const readPair = (tag: number) => {
+    const r = new Reader(option(info.options, tag) ?? Buffer.of(0, 0))
+    return [r.varint(), r.varint()]
+  }
+  const [behind, heldKeys] = readPair(OPTION.mailbox_info.order)
+  const [expired, dropped] = readPair(OPTION.mailbox_info.ended)
+  const delayed = parked > behind ? parked - behind : 0n
+  const counts = { ready, leased, delayed, behind, heldKeys, dead, bytes, expired, dropped }
+  const oldest = info.oldest_millis ? { oldestAt: new Date(Number(info.oldest_millis)) } : {}
   const settings = decodeSettings(settingsOf(info))
-  return withJSON({ name, id: hex(info.id), owner, ready, leased, delayed, dead, bytes, settings })
+  return withJSON({ name, id: hex(info.id), owner, ...counts, ...oldest, settings })
 }
 
 export async function* listMailboxes(core: Core, pattern: string, o: CallOptions): AsyncGenerator<MailboxInfo, void> {

@@ -1,10 +1,12 @@
 // What a client knows about the mailbox with a name, checked against the pins.
 import { isConsent, type KeyRecord, parseLife, parseRecord, reasonOf, USUAL_LIFE } from '../envelope/index.js'
+import { checkWindow } from '../envelope/statement.js'
 import { hex, Reader, unhex } from '../internal/bytes.js'
 import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
 import { asError, isCode, SealMQError } from './error.js'
+import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
@@ -20,7 +22,9 @@ export interface Known {
   incarnation: bigint
   /** The owner's principal, by the nodes' word. */
   principal: string
-  /** Verified, but perhaps expired. */
+  /** What the clocks showed when the nodes answered. */
+  clocks: Clocks
+  /** Verified, but perhaps expired or misdated. */
   record?: KeyRecord
   signer?: Claim
   version: bigint
@@ -181,12 +185,14 @@ export class Mailbox {
   #read(reply: Fields<'resolve_reply'>, incarnation: bigint): Known {
     const get = (name: keyof typeof OPTION.resolve_reply) => option(reply.options, OPTION.resolve_reply[name])
     this.core.nodes.noteTime(reply.time_millis)
-    const record = reply.record_version ? this.#verify(reply) : undefined
+    const clocks = Clocks.read(reply.time_millis, get('held'))
+    const record = reply.record_version ? this.#verify(reply, clocks) : undefined
     const known: Known = {
       ref: { slot: this.slot, id: Buffer.from(reply.id) },
       slot: this.slot,
       incarnation,
       principal: reply.owner,
+      clocks,
       record,
       signer: record && new Claim(record.owner.name, record.owner.key, reply.owner, get('lineage')),
       version: reply.record_version,
@@ -216,9 +222,11 @@ export class Mailbox {
     return known
   }
 
-  #verify(reply: Fields<'resolve_reply'>): KeyRecord {
+  /** A misdated record passes, so that the owner can replace it. Sessions need an epoch that is valid now. */
+  #verify(reply: Fields<'resolve_reply'>, clocks: Clocks): KeyRecord {
     try {
-      const record = parseRecord(Buffer.from(reply.record), this.name)
+      const record = parseRecord(Buffer.from(reply.record), this.name, Infinity)
+      if (!clocks.misdates(record)) checkWindow(record.owner, Math.min(clocks.local, record.notAfter))
       if (record.mailboxId.equals(reply.id) && record.version === reply.record_version) return record
       throw new Error('its id or version differs from what the node reported')
     } catch (e) {

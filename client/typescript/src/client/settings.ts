@@ -1,4 +1,5 @@
 // The settings of a mailbox: their names and values for programs, and their numbers for nodes.
+import { LIFE_MAX, USUAL_LIFE } from '../envelope/index.js'
 import { Reader } from '../internal/bytes.js'
 import { OPENS, SETTING_KEYS, SETTING_KEYS_LAST, SETTING_LIFE, SETTING_RECEIPTS } from '../wire/index.js'
 import { inRange, only, usual } from './error.js'
@@ -137,3 +138,9 @@ export function decodeSettings(values: Map<number, bigint>): MailboxSettings {
   })
   return Object.fromEntries(entries.filter(([, value]) => value !== undefined))
 }
+
+/** The cluster refuses a TTL that is too long, with or without a signature. */
+export const needsSignature = ({ setting, value }: Setting): boolean =>
+  setting === SETTING_LIFE && value > USUAL_LIFE && value <= LIFE_MAX
+
+export const byNumber = (a: Setting, b: Setting): number => a.setting - b.setting

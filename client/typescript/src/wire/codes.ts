@@ -44,13 +44,14 @@ export const NACK = { no_key: 1, bad_seal: 2, no_session: 3, retry: 4, retry_aft
 export const OPTION = {
   hello: { sessions: 1 },
   hello_reply: { urgent_renewal: 1 },
-  pong: { interval: 1 },
+  ping: { slot: 1 },
+  pong: { interval: 1, held: 2 },
   failure: { hint: 1, oldest: 9 },
   header: { order_key: 1, not_before: 2, priority: 3, shared: 4, piece: 5, large: 6, receipt: 7 },
   nack: { final: 1 },
   lease_reply: { dead: 1, requeued: 2 },
   send_reply: { strict: 2 },
-  mailbox_info: { settings: 1, pieces: 6, receipts: 7, retained: 20 },
+  mailbox_info: { settings: 1, ended: 2, pieces: 6, receipts: 7, order: 18, retained: 20 },
   dead: { failed: 1, id: 2 },
   scheduled: { id: 1 },
   browse: { replay: 1, created: 2, strict: 3 },
@@ -65,6 +66,7 @@ export const OPTION = {
   origin: { principal: 1, lineage: 2 },
   mailbox_list: { topic: 1 },
   mailbox_set: { life: 1, consent: 2, extension: 3 },
+  mailbox_ensure_item: { consent: 1, extension: 2 },
   key_lookup_item: { extension: 1 },
   key_record_publish: { lineage: 2 },
   resolve_reply: {
@@ -78,11 +80,12 @@ export const OPTION = {
     consent: 13,
     strict: 18,
     extension: 19,
+    held: 24,
   },
 } as const
 
 export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, shared: 512n } as const
-export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, receipts: 2048n } as const
+export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, ensure: 1024n, receipts: 2048n } as const
 
 /** The optional message forms, as bits of the mailbox setting `opens`. */
 export const OPENS = { compressed: 1, large: 2, shared: 4, receipts: 8 } as const

@@ -188,6 +188,8 @@ var mailboxType = object("Mailbox", "A mailbox with its settings and message cou
 	optional("retained_bytes", anyInteger, "The part of bytes that belongs to retained messages."),
 	optional("upload_bytes", anyInteger, "The part of bytes that belongs to unfinished uploads."),
 	required("disk_bytes", anyInteger, "The approximate disk space that the messages use on each node."),
+	optional("keys_from", timeType, "The date of keys that a wrong clock has dated in the future."),
+	optional("keys_last_unsigned", route.Bool, "Whether senders ignore keys-last=ttl, which the owner has not signed."),
 	optional("keys_until", timeType, "When sends begin to fail, if the owner has not renewed the keys for long."),
 	optional("life_unsigned", route.Bool, "Whether senders ignore a TTL above 14 days that the owner has not signed."),
 	optional("receipts_unsigned", route.Bool, "Whether receivers ignore receipts=signed, because the owner's current "+

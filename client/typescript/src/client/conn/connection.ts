@@ -37,6 +37,7 @@ const GIVE_UP_AFTER = 8 * SECOND
 
 const REPLIES = {
   hello: 'hello_reply',
+  ping: 'pong',
   certificate_get: 'certificate_get_reply',
   slot_map: 'slot_map_reply',
   resolve: 'resolve_reply',
@@ -56,6 +57,7 @@ const REPLIES = {
   receipt_resolve: 'resolve_reply',
   nack: 'lease_reply',
   extend: 'lease_reply',
+  mailbox_ensure: 'mailbox_ensure_reply',
   mailbox_create: 'mailbox_create_reply',
   mailbox_show: 'mailbox_info',
   mailbox_list: 'mailbox_list_reply',
@@ -246,7 +248,7 @@ export class Connection {
         const interval = option(m.fields.options, OPTION.pong.interval)
         this.#interval = interval?.length === 4 ? interval.readUInt32BE() : 0
         this.#intervalAge = 0
-        return
+        return this.#open.get(request_id)?.(m)
       }
       case 'goaway':
         this.#leaving = true

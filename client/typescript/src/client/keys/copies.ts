@@ -119,7 +119,7 @@ export class Copies {
       emit('warning', asError(e))
     }
     if (unread && !known.reclaims) {
-      if (!local.keys.length || !record || isForeign(record, local, Date.now())) throw unread
+      if (!local.keys.length || !record || isForeign(record, local, known.clocks.earliest)) throw unread
       emit('warning', unread)
     }
     let all = merged(kept, local, record)

@@ -20,10 +20,12 @@ import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { type Setting, SIGN_RECEIPTS } from '../settings.js'
 import { Shared, Turn } from '../wait.js'
+import { warnOfClocks } from './clocks.js'
 import { Copies } from './copies.js'
+import { noteInUse, noteLife, retiredEpochs, tidied } from './destruction.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './extension.js'
 import { highest, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
-import { firstVersion, leastVersion, notePublished, planKeys, retiredEpochs, tidied } from './plan.js'
+import { firstVersion, leastVersion, notePublished, planKeys } from './plan.js'
 
 const KEEP_EVERY = HOUR
 const KEEP_AGAIN_AFTER = 10 * SECOND
@@ -69,7 +71,9 @@ export class Keeper {
   /** Returns what is known about the mailbox, and renews its keys if they are due. */
   async keep(): Promise<Known> {
     const kept = this.#kept
-    if (kept?.known.incarnation === this.box.core.nodes.hello.incarnation && Date.now() < kept.until) return kept.known
+    const left = (kept?.until ?? 0) - Date.now() // It is above KEEP_EVERY if the clock was set back.
+    const recent = left > 0 && left <= KEEP_EVERY
+    if (recent && kept?.known.incarnation === this.box.core.nodes.hello.incarnation) return kept.known
     return this.#keeping.run(() => this.keepNow())
   }
 
@@ -216,7 +220,8 @@ export class Keeper {
         const detail = `a TTL above 14 days must be signed by the mailbox owner, "${known.principal}"`
         throw new SealMQError('permission_denied', detail, { hint: 'Set the TTL as the owner' })
       }
-      await this.#copies.change(known, (ring) => (ttl > ring.life ? { ...ring, life: ttl, seen: Date.now() } : ring))
+      // A mailbox without keys may have no place for a keyring yet. Publishing its first keys notes the TTL.
+      if (known.record) await this.#copies.change(known, (ring) => noteLife(ring, ttl, known.clocks))
       return signLife(this.box.core.identity, known.ref.id, ttl)
     })
   }
@@ -241,7 +246,7 @@ export class Keeper {
   }
 
   async #rotate(known: Known, policy: number): Promise<Known> {
-    const { record, version } = known
+    const { record, version, clocks } = known
     const ring = await this.#copies.look(known)
     const last = highest(version, lastPublished(ring))
     if (last > version) {
@@ -249,19 +254,19 @@ export class Keeper {
       const fresh = await this.box.resolve()
       if (fresh.version !== version) return fresh
     }
-    const now = Date.now()
-    if (record && !known.reclaims && last === version && isForeign(record, ring, now)) {
+    warnOfClocks(this.box.core, clocks)
+    if (record && !known.reclaims && last === version && isForeign(record, ring, clocks.earliest)) {
       const hint = 'To store them in the cluster, run: sealmq mailbox set NAME keys=cluster'
       this.#warn('this host lacks private keys for a key record that this identity published', undefined, hint)
       if (known.keys === KEYS.local) return known // new ones would take the other host's messages away
     }
-    const least = leastVersion(known, ring, now)
-    const plan = planKeys(record, ring, now)
+    const least = leastVersion(known, ring, clocks.local)
+    const plan = planKeys(record, ring, clocks)
     if (!plan || (!plan.due && version >= least)) return this.#tidy(known, ring)
 
-    const epochs = await this.#makeKeys(known, last, now)
+    const epochs = await this.#makeKeys(known, last)
     const publish = async (next: bigint) => {
-      if (epochs) await this.#publish(known, epochs, next, policy, now)
+      if (epochs) await this.#publish(known, epochs, next, policy, plan.date)
       return this.box.resolve()
     }
     let fresh = await publish(highest(version + 1n, least))
@@ -273,11 +278,12 @@ export class Keeper {
   }
 
   /** Stores the keys of the next record before anybody can seal to them. Returns none if another keeper was first. */
-  async #makeKeys(known: Known, last: bigint, now: number): Promise<Epoch[] | undefined> {
+  async #makeKeys(known: Known, last: bigint): Promise<Epoch[] | undefined> {
     let epochs: Epoch[] | undefined
     await this.#copies.change(known, (stored) => {
-      const ring = notePublished(stored, known.record)
-      const plan = lastPublished(stored) > last ? undefined : planKeys(known.record, ring, now)
+      const noted = noteLife(stored, known.reclaims ? 0 : ownTtl(known), known.clocks)
+      const ring = notePublished(noteInUse(noted, known), known.record)
+      const plan = lastPublished(stored) > last ? undefined : planKeys(known.record, ring, known.clocks)
       const made = plan?.missing.map((span) => new EpochKey(span)) ?? []
       epochs = plan && [...plan.epochs, ...made]
       return plan
@@ -288,7 +294,7 @@ export class Keeper {
   }
 
   /** Stores a record if the one before it is still the newest. */
-  async #publish(known: Known, epochs: Epoch[], version: bigint, firstPolicy: number, now: number): Promise<void> {
+  async #publish(known: Known, epochs: Epoch[], version: bigint, firstPolicy: number, date: number): Promise<void> {
     const {
       name,
       core: { identity, routes },
@@ -299,7 +305,7 @@ export class Keeper {
       name,
       version,
       epochs,
-      notAfter: now + VALIDITY_MAX,
+      notAfter: date + VALIDITY_MAX,
       previous: before?.hash ?? (version > 1n ? LOST_RECORD : NO_RECORD),
       policy: lost?.mailbox === hex(ref.id) ? lost.policy : (before?.policy ?? firstPolicy),
     })
@@ -321,13 +327,12 @@ export class Keeper {
 
   /** If this fails, the next look tries again. */
   async #tidy(known: Known, ring: Keyring): Promise<Known> {
-    const { record } = known
+    const { record, clocks } = known
     const ttl = known.staleTtl === undefined ? known.ttl : USUAL_LIFE // the keyring notes no former key's word
     if (!record) return known
     try {
-      const now = Date.now()
-      const drained = await this.#drained(known, retiredEpochs(known, ring, now))
-      const tidy = (stored: Keyring) => tidied(stored, record, ttl, drained, now)
+      const drained = await this.#drained(known, retiredEpochs(known, ring, clocks.local))
+      const tidy = (stored: Keyring) => tidied(stored, { record, clocks, ttl, drained })
       if (!sameKeyring(ring, tidy(ring))) await this.#copies.change(known, tidy)
     } catch (e) {
       this.box.core.emit('warning', asError(e))

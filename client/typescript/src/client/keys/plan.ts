@@ -1,23 +1,14 @@
-// When keys are made and destroyed. These rules read no clock and change nothing.
-import {
-  chooseEpoch,
-  type Epoch,
-  type KeyRecord,
-  SESSION_MAX,
-  type Span,
-  USUAL_LIFE,
-  VALIDITY_MAX,
-} from '../../envelope/index.js'
-import { DAY, HOUR, MINUTE, minutes } from '../../internal/time.js'
+// When keys are made. These rules read no clock and change nothing.
+import { type Epoch, type KeyRecord, signedAt, type Span, usableUntil, VALIDITY_MAX } from '../../envelope/index.js'
+import { DAY, MINUTE, minutes } from '../../internal/time.js'
 import { restoredAt } from '../../wire/index.js'
 import type { Known } from '../mailbox.js'
+import type { Clocks } from './clocks.js'
 import { epochIn, findKey, highest, isForeign, type Keyring, lastPublished, type RingKey } from './keyring.js'
 
-const EPOCH = 7 * DAY
-/** For how long senders may still seal to a key that was replaced. */
-const DRAINED_AFTER = SESSION_MAX + HOUR
-/** How much longer than its life a message may wait: it may die on its last day, and is kept after that. */
-const KEPT_DEAD = 15 * DAY
+export const EPOCH = 7 * DAY
+/** For how long senders must still be able to use a key record during a clock hold. */
+const RECORD_LEFT_MIN = DAY
 /** More than the records without a new key that can follow one with a new key. A keyring does not note them. */
 const LOST_RENEWALS = 100n
 
@@ -27,13 +18,42 @@ export interface Plan {
   /** Later epochs, whose keys must still be made. */
   missing: Span[]
   due: boolean
+  /** The start of the record's validity. */
+  date: number
 }
 
 /** Has no plan for a day after another keyring has made the record: two would replace each other's for ever. */
-export function planKeys(record: KeyRecord | undefined, ring: Keyring, now: number): Plan | undefined {
-  const young = record && now < record.notAfter - VALIDITY_MAX + DAY
-  if (young && ring.keys.length && isForeign(record, ring, now) && lastPublished(ring) <= record.version)
-    return undefined
+export function planKeys(record: undefined, ring: Keyring, clocks: Clocks): Plan
+export function planKeys(record: KeyRecord | undefined, ring: Keyring, clocks: Clocks): Plan | undefined
+export function planKeys(record: KeyRecord | undefined, ring: Keyring, clocks: Clocks): Plan | undefined {
+  const sound = record && !clocks.misdates(record) ? record : undefined
+  // Senders take a record that is dated before the previous one for a rollback.
+  const date = Math.max(clocks.earliest, sound ? signedAt(sound) : 0)
+  const now = Math.max(clocks.earliest, sound?.epochs[0].notBefore ?? 0)
+  const young = sound && now < signedAt(sound) + DAY
+  if (young && ring.keys.length && isForeign(sound, ring, now) && lastPublished(ring) <= sound.version) return undefined
+
+  const plan = { ...planEpochs(record, ring, now), date }
+  const needed = clocks.running + RECORD_LEFT_MIN
+  const madeForThisHold = date > now + EPOCH && !clocks.agree
+  if (!sound || usableUntil(sound) < needed) plan.due = true
+  else if (madeForThisHold) plan.due = isForeign(sound, ring, now)
+  if (date + VALIDITY_MAX >= needed) return plan
+  // The clock hold is so long that a record of the confirmed time would have expired. This one serves whichever time
+  // is right. Its keys are new, or nodes could have old ones signed for ever by claiming a hold.
+  const missing = [now, clocks.running].map((from, i) => epochFrom(nextNumber(record, ring) + i, from))
+  return { epochs: [], missing, due: plan.due, date: clocks.running }
+}
+
+const nextNumber = (record: KeyRecord | undefined, ring: Keyring): number =>
+  Math.max(record?.epochs.at(-1)?.number ?? 0, ring.keys.at(-1)?.key.number ?? 0) + 1
+
+function epochFrom(number: number, time: number): Span {
+  const notBefore = minutes(time) * MINUTE
+  return { number, notBefore, notAfter: notBefore + EPOCH }
+}
+
+function planEpochs(record: KeyRecord | undefined, ring: Keyring, now: number): Omit<Plan, 'date'> {
   const published = record?.epochs ?? []
   const last = published.at(-1)?.number ?? 0
   const usable = [
@@ -43,12 +63,13 @@ export function planKeys(record: KeyRecord | undefined, ring: Keyring, now: numb
     .filter((k) => !k.former && k.key.notAfter > now)
     .map((k) => k.key)
   const current = usable.findLastIndex((e) => e.notBefore <= now)
-  const epochs = current < 0 ? [] : usable.slice(current, current + 2)
+  // A key that begins only after a gap was made by a wrong clock, and is passed over.
+  const follows = (e: Epoch, i: number) => i >= current && e.notBefore <= usable[current].notAfter
+  const epochs = current < 0 ? [] : usable.filter(follows).slice(0, 2)
 
   const missing: Span[] = []
-  let number = Math.max(last, ring.keys.at(-1)?.key.number ?? 0)
-  for (let from = epochs[0]?.notAfter ?? minutes(now) * MINUTE; epochs.length + missing.length < 2; from += EPOCH) {
-    missing.push({ number: ++number, notBefore: from, notAfter: from + EPOCH })
+  for (let from = epochs[0]?.notAfter ?? now; epochs.length + missing.length < 2; from += EPOCH) {
+    missing.push(epochFrom(nextNumber(record, ring) + missing.length, from))
   }
   const due =
     !record || missing.length > 0 || record.notAfter - now < VALIDITY_MAX / 2 || epochs.some((e) => e.number > last)
@@ -72,7 +93,7 @@ export function leastVersion(known: Known, ring: Keyring, now: number): bigint {
 }
 
 /** Whether the record has another key for the same epoch. Only then is it certain that this one was not published. */
-function lostRace(record: KeyRecord, k: RingKey): boolean {
+export function lostRace(record: KeyRecord, k: RingKey): boolean {
   const epoch = epochIn(record, k)
   return epoch !== undefined && epoch.id !== k.key.id
 }
@@ -82,27 +103,4 @@ export function notePublished(ring: Keyring, record?: KeyRecord): Keyring {
   if (!record) return ring
   const isNew = (k: RingKey) => !k.published && k.key.number <= record.epochs.at(-1)!.number && !lostRace(record, k)
   return { ...ring, keys: ring.keys.map((k) => (isNew(k) ? { ...k, published: record.version } : k)) }
-}
-
-/** The epochs that nobody seals to any more. A cluster speaks only for keys that were published to it. */
-export const retiredEpochs = (known: Known, ring: Keyring, now: number): number[] =>
-  ring.keys
-    .filter((k) => k.published >= firstVersion(known, now) && k.published <= known.version)
-    .filter((k) => k.replaced && now - k.replaced > DRAINED_AFTER)
-    .map((k) => k.key.number)
-
-/** Notes which keys were published and replaced, and drops those that no message can need. */
-export function tidied(ring: Keyring, record: KeyRecord, ttl: number, drained: number[], now: number): Keyring {
-  let { life, seen } = ring
-  if (ttl > USUAL_LIFE && (ttl > life || (ttl === life && now - seen >= DAY))) [life, seen] = [ttl, now]
-  else if (life && now - seen > DAY + DRAINED_AFTER + life + KEPT_DEAD) [life, seen] = [0, 0]
-
-  const needed = (k: RingKey) => {
-    const overdue = k.replaced && now - k.replaced > DRAINED_AFTER + Math.max(ttl, life) + KEPT_DEAD
-    const useless = overdue || (!k.published && lostRace(record, k)) || drained.includes(k.key.number)
-    return !useless || epochIn(record, k)?.id === k.key.id
-  }
-  const current = chooseEpoch(record, now)?.number ?? 0
-  const noted = (k: RingKey) => (k.key.number < current && k.published && !k.replaced ? { ...k, replaced: now } : k)
-  return { ...ring, life, seen, keys: notePublished(ring, record).keys.filter(needed).map(noted) }
 }

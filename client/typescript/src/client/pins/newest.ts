@@ -1,7 +1,8 @@
 // The newest key record that a client has accepted for a mailbox. It never goes back, whatever nodes say: older keys
 // may have been stolen since.
-import { chooseEpoch, CLOCK_SKEW, type KeyRecord } from '../../envelope/index.js'
+import { chooseEpoch, CLOCK_SKEW, type KeyRecord, VALIDITY_MAX } from '../../envelope/index.js'
 import { hex } from '../../internal/bytes.js'
+import { MINUTE, minutes } from '../../internal/time.js'
 import { SealMQError, unreachable } from '../error.js'
 
 export interface Newest {
@@ -18,6 +19,9 @@ export interface Newest {
   incarnation?: bigint
 }
 
+const isFromFuture = (r: { notAfter: number }): boolean => r.notAfter - Date.now() > VALIDITY_MAX + CLOCK_SKEW
+
+/** A record from the future is remembered as signed now, so that its successors are later. */
 export const newestOf = (r: KeyRecord, cluster: string): Newest => ({
   cluster,
   owner: r.owner.name,
@@ -25,19 +29,20 @@ export const newestOf = (r: KeyRecord, cluster: string): Newest => ({
   mailbox: hex(r.mailboxId),
   hash: hex(r.hash),
   version: r.version,
-  notAfter: r.notAfter,
+  notAfter: isFromFuture(r) ? minutes(Date.now()) * MINUTE + VALIDITY_MAX : r.notAfter,
   policy: r.policy,
   epochs: r.epochs.map(({ id, notBefore }) => ({ id, notBefore })),
 })
 
 export const sameOwner = (n: Newest, r?: KeyRecord): boolean => r?.owner.name === n.owner && hex(r.owner.key) === n.key
 
-/** Whether a record is the newest one, or a later one. */
+/** Whether a record is the newest one, or a later one. A date in the future says nothing about that. */
 export function admits(n: Newest, next: KeyRecord): boolean {
   if (!sameOwner(n, next)) return next.version > n.version // the pins decide about a new identity
-  if (next.notAfter > n.notAfter + CLOCK_SKEW) return true // signed later, for a cluster that has lost some versions
+  // The owner may have signed it later, for a cluster that has lost some versions.
+  if (next.notAfter > n.notAfter + CLOCK_SKEW && !isFromFuture(next)) return true
   if (hex(next.mailboxId) !== n.mailbox || next.version > n.version + 1n)
-    return next.notAfter >= n.notAfter - CLOCK_SKEW
+    return next.notAfter >= n.notAfter - CLOCK_SKEW || (hex(next.mailboxId) === n.mailbox && isFromFuture(n))
   return hex(next.hash) === n.hash || (next.version === n.version + 1n && hex(next.previous) === n.hash)
 }
 

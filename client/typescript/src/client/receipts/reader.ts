@@ -83,7 +83,7 @@ async function unpinnedOwner(box: Mailbox, o: CallOptions) {
   const reply = await call(box, o, 'asks', 'send', () => box.core.routes.ask(box, 'resolve', { name: box.name }))
   const lineage = option(reply.options, OPTION.resolve_reply.lineage)
   try {
-    const owner = reply.record_version ? parseRecord(Buffer.from(reply.record), box.name).owner : undefined
+    const owner = reply.record_version ? parseRecord(Buffer.from(reply.record), box.name, Infinity).owner : undefined
     return { reply, lineage, owner }
   } catch (e) {
     throw asError(e, 'bad_seal', "the mailbox's key record was refused")

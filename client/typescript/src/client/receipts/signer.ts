@@ -112,7 +112,7 @@ export class Signer {
     const reply = await routes.ask(lease.mailbox, 'receipt_resolve', ask)
     if (!reply.record_version) throw new SealMQError('no_key', 'the receipt mailbox has no key')
     try {
-      let record = parseRecord(Buffer.from(reply.record), null)
+      let record = parseRecord(Buffer.from(reply.record), null, Infinity) // The session checks the dates.
       if (!record.mailboxId.equals(ref.id)) throw new Error('the key record belongs to another mailbox')
       const get = (name: keyof typeof OPTION.resolve_reply) => option(reply.options, OPTION.resolve_reply[name])
       const owner = new Claim(record.owner.name, record.owner.key, reply.owner, get('lineage'))

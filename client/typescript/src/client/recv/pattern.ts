@@ -74,7 +74,8 @@ export class PatternFeed implements Feed {
   /** Mailboxes without messages are never reported, but their keys expire too. */
   #renewSoon(): void {
     const { core, stopping } = this.sink
-    if (Date.now() < this.#renewAt || !core.routes.groups.size) return
+    const left = this.#renewAt - Date.now() // It is above RENEW_EVERY if the clock was set back.
+    if ((left > 0 && left <= RENEW_EVERY) || !core.routes.groups.size) return
     const renew = async () => {
       let whole = true
       const failed = (name: string, e: SealMQError) => {

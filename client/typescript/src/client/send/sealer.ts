@@ -59,7 +59,10 @@ export class Sealer {
     if (!record) throw noKey(principal, 'the mailbox has no key yet')
     const until = usableUntil(record)
     const end = new Date(until).toISOString().slice(0, 10)
-    if (!chooseEpoch(record, now)) throw noKey(principal, `the mailbox's keys expired on ${end}`)
+    if (!chooseEpoch(record, now)) {
+      const misdated = `a wrong clock has dated the mailbox's keys ${new Date(record.owner.notBefore).toISOString()}`
+      throw noKey(principal, now < until ? misdated : `the mailbox's keys expired on ${end}`)
+    }
     if (until - now < KEYS_END_SOON) emit('warning', noKey(principal, `a mailbox's keys expire on ${end}`))
 
     // For nodes whose clock is ahead, a short session would be over before it begins.

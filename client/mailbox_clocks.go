@@ -1,0 +1,107 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// clocksAgreeWithin is how far the local clock may be from the cluster's confirmed time and still date keys. It is
+	// below what senders and nodes tolerate.
+	clocksAgreeWithin = 2 * time.Minute
+	// rekeyClocksWithin is how far the local clock may be from the nodes' when it dates a new identity key.
+	rekeyClocksWithin = time.Hour
+)
+
+// clocks has what the clocks showed at one moment. Any of them may be wrong, and the nodes may lie.
+type clocks struct {
+	local     time.Time
+	cluster   time.Time
+	confirmed time.Time // earlier than cluster during a clock hold
+}
+
+// readClocks compares the local clock with the time in a reply that has just arrived.
+func (c *Client) readClocks(timeMillis, heldMillis int64) clocks {
+	now := c.now()
+	if timeMillis == 0 {
+		return clocks{now, now, now}
+	}
+	return clocks{now, time.UnixMilli(timeMillis), time.UnixMilli(timeMillis - heldMillis)}
+}
+
+// askClocks compares the local clock with the time of the mail group that has a slot.
+func (c *Client) askClocks(ctx context.Context, slot uint16) (clocks, error) {
+	var ping wire.Ping
+	var pong wire.Pong
+	ping.SetSlot(slot)
+	err := c.toSlot(ctx, slot, &ping, &pong)
+	return c.readClocks(pong.TimeMillis, pong.HeldMillis()), err
+}
+
+// agree reports whether the local clock and the cluster show the same time, and that time is confirmed.
+func (t clocks) agree() bool { return t.difference() <= clocksAgreeWithin }
+
+func (t clocks) difference() time.Duration {
+	return max(t.local.Sub(t.confirmed).Abs(), t.local.Sub(t.cluster).Abs())
+}
+
+// earliest returns the time that has come by all clocks.
+func (t clocks) earliest() time.Time { return t.notAfter(t.confirmed) }
+
+// running is like earliest, but believes the jump that has caused a clock hold, as senders do.
+func (t clocks) running() time.Time { return t.notAfter(t.cluster) }
+
+func (t clocks) notAfter(other time.Time) time.Time {
+	if t.local.Sub(other) > clocksAgreeWithin {
+		return other
+	}
+	return t.local
+}
+
+// latest returns the latest time that it may be. The nodes' word counts for no more than the given lead.
+func (t clocks) latest(lead time.Duration) time.Time {
+	if ahead := t.cluster.Sub(t.local); ahead > clocksAgreeWithin {
+		return t.local.Add(min(ahead, lead))
+	}
+	return t.local
+}
+
+// misdates reports whether a key record, which may be nil, is from the future by both the local clock and the nodes'.
+func (t clocks) misdates(record *envelope.KeyRecord) bool {
+	return record != nil && record.Signed().Sub(t.local) > envelope.ClockSkew &&
+		record.Signed().Sub(t.cluster) > clocksAgreeWithin
+}
+
+func laterOf(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// warnOfClocks says what an owner does differently unless the clocks agree.
+func (c *Client) warnOfClocks(t clocks) {
+	if !t.agree() {
+		c.warn("", "the local clock and the cluster's confirmed time differ by %v, so keys are dated by the earlier "+
+			"one and old keys are kept longer", t.difference().Round(time.Minute))
+	}
+}
+
+// checkRekeyClock returns an error if the local clock must not date a new identity key. That date cannot be corrected.
+// An early one would close mail that the old key has sent, and a late one would keep the old key valid.
+func (c *Client) checkRekeyClock(ctx context.Context) error {
+	t, err := c.askClocks(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if apart := t.local.Sub(t.cluster).Abs(); apart > rekeyClocksWithin {
+		e := errs.New(CodeClockSkew, nil, "the local and cluster clocks differ by %v", apart.Round(time.Minute))
+		e.Hint = "Correct the clock that is wrong, and try again"
+		return e
+	}
+	return nil
+}

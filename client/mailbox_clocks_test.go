@@ -1,0 +1,142 @@
+package client
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/rig"
+)
+
+func clocksAt(now time.Time) clocks { return clocks{now, now, now} }
+
+// replicaOf connects an owner on a host that starts empty, and whose clock is ahead by a time.
+func (f *fakeCluster) replicaOf(t *testing.T, owner *Client, ahead time.Duration) *Client {
+	o := f.optionsFor(owner.name(), owner.opts.Identity, surely(OpenKeyStore(keysInMemory(t))))
+	c := connect(t, o)
+	c.rig = new(rig.Rig)
+	c.rig.Move(ahead)
+	return c
+}
+
+// keepOn looks after the keys of "box" on such a replica, and returns them.
+func (f *fakeCluster) keepOn(t *testing.T, owner *Client, ahead time.Duration) *keystore.Ring {
+	replica := f.replicaOf(t, owner, ahead)
+	defer replica.Close()
+	box := surely(replica.mailbox("box"))
+	return surely(box.ring(surely(box.keep(t.Context()))))
+}
+
+func (f *fakeCluster) setSkew(skew time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.skew = skew
+}
+
+func wantMessages(t *testing.T, c *Client, n int) {
+	t.Helper()
+	if got, err := c.Receive(t.Context(), "box", Max(9)); err != nil || len(got) != n {
+		t.Fatalf("%d messages, want %d: %v", len(got), n, err)
+	}
+}
+
+func TestClockAheadDoesNoLastingHarm(t *testing.T) {
+	for _, ahead := range []time.Duration{20 * time.Minute, 8 * day, 37 * day, 3000 * day} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newSlowFake(t)
+			alice, bob := f.client(t, "alice"), f.client(t, "bob")
+			mustCreate(t, f.replicaOf(t, bob, ahead), "box")
+			mustSend(t, alice, "box", "old")
+			time.Sleep(8 * day)
+			for _, by := range []time.Duration{ahead, 0, ahead, ahead} {
+				f.keepOn(t, bob, by)
+			}
+			if r := f.recordOf(t, "box"); r.Version != 2 || r.Signed().After(time.Now()) {
+				t.Errorf("%v ahead: record %d is dated %v", ahead, r.Version, r.Signed())
+			}
+			mustSend(t, alice, "box", "new")
+			wantMessages(t, f.replicaOf(t, bob, 0), 2)
+			time.Sleep(31 * day)
+			if f.keepOn(t, bob, 0).Has(1) {
+				t.Errorf("%v ahead: the first key outlives its maximum age", ahead)
+			}
+		})
+	}
+}
+
+// Senders use the second key until day 29. A clock that shows day 15 must not start its age then.
+func TestClockBehindHastensNoDestruction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newSlowFake(t)
+		_, bob := pair(t, f)
+		time.Sleep(29 * day)
+		f.keepOn(t, bob, -14*day)
+		if !f.keepOn(t, bob, 0).Has(2) {
+			t.Error("the key was destroyed while sessions may use it")
+		}
+	})
+}
+
+func TestNodesTimePostponesDestructionOnce(t *testing.T) {
+	for _, skew := range []time.Duration{-time.Hour, 100 * day} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newSlowFake(t)
+			_, bob := pair(t, f)
+			time.Sleep(8 * day)
+			f.keepOn(t, bob, 0)
+			f.setSkew(skew)
+			for i, days := range []time.Duration{2, 29, 29, 2} {
+				time.Sleep(days * day)
+				if kept := f.keepOn(t, bob, 0).Has(1); kept != (i < 3) {
+					t.Errorf("skew %v, look %d: the key is kept: %v", skew, i, kept)
+				}
+			}
+		})
+	}
+}
+
+func TestOwnerReplacesRecordFromTheFuture(t *testing.T) {
+	for name, repair := range map[string]func(*testing.T, *Client){
+		"receive": func(t *testing.T, c *Client) { surely(surely(c.mailbox("box")).reader(t.Context())) },
+		"ensure":  func(t *testing.T, c *Client) { surely(c.EnsureMailboxes(t.Context(), MailboxSpec{Name: "box"})) },
+		"renew":   func(t *testing.T, c *Client) { surely(c.RenewKeys(t.Context(), ">")) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newSlowFake(t)
+			alice, bob := pair(t, f)
+			carol := f.client(t, "carol")
+			mustSend(t, alice, "box", "before")
+			time.Sleep(time.Hour)
+			f.setSkew(10 * day)
+			f.keepOn(t, bob, 10*day)
+			f.setSkew(0)
+			for _, c := range []*Client{alice, carol} {
+				_, err := c.Send(t.Context(), "box", nil)
+				if !errs.Is(err, CodeNoKey) || !surely(c.PublishedKeys(t.Context(), "box")).Misdated {
+					t.Fatalf("%s: a send to the closed mailbox: %v", name, err)
+				}
+			}
+			repair(t, f.replicaOf(t, bob, 0))
+			mustSend(t, alice, "box", "after")
+			// Carol misses the repair, and next sees a record that is dated before the wrong one.
+			time.Sleep(8 * day)
+			f.keepOn(t, bob, 0)
+			time.Sleep(3 * day)
+			mustSend(t, carol, "box", "later")
+			wantMessages(t, f.replicaOf(t, bob, 0), 3)
+		})
+	}
+}
+
+func TestWrongClockDatesNoIdentityKey(t *testing.T) {
+	f := newSlowFake(t)
+	_, bob := pair(t, f)
+	next := connect(t, f.optionsFor("bob", surely(envelope.NewIdentity("bob")), bob.opts.KeyStore))
+	f.setSkew(2 * day)
+	if _, err := bob.HandOver(t.Context(), next); !errs.Is(err, CodeClockSkew) || next.opts.Identity.Lineage() != nil {
+		t.Error(err)
+	}
+}
