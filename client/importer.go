@@ -279,6 +279,7 @@ func (in *importer) send(ctx context.Context, after uint64, page *wire.PeekReply
 	m.SetAcked(page.Acked())
 	m.SetLastErrors(page)
 	m.SetAfterGaps(page)
+	m.SetPassed(page)
 	if err := in.ask(ctx, m, &reply); err != nil {
 		return err
 	}
@@ -298,8 +299,8 @@ func importRefused(code wire.Code) error {
 	e := errs.FromCode(code, 0, "the mailbox rejected the next message")
 	e.Hint = "Raise its limits or TTL or unpause it with sealmq mailbox set, or receive from it. Then import again"
 	if code == wire.CodeFull {
-		e.Hint = "Raise its limits with sealmq mailbox set, or receive from it. Retained messages count too, and an " +
-			"import deletes none. Then import again"
+		e.Hint = "Raise its limits with sealmq mailbox set, and import again. Receiving from it makes room too, " +
+			"unless it retains messages: an import deletes none of those"
 	}
 	if code == wire.CodePreconditionFailed {
 		e.Detail, e.Hint = "the pieces of the next message were removed during the import", "Import again"

@@ -96,14 +96,7 @@ func (m *MailboxCondition) Blockers() (all []Blocker) {
 
 // AddAfterGap records that the item with a sequence number follows a gap; see [History.AfterGap]. If the option is
 // full, AddAfterGap returns false and leaves m unchanged.
-func (m *PeekReply) AddAfterGap(seq uint64) bool {
-	value := codec.AppendUvarint(m.Options.value(storedAfterGap), seq)
-	if len(value) > OptionBytes {
-		return false
-	}
-	m.Options = m.Options.Set(storedAfterGap, value)
-	return true
-}
+func (m *PeekReply) AddAfterGap(seq uint64) bool { return m.Options.addSeq(storedAfterGap, seq) }
 
 // SetAfterGaps copies from the page that the items come from which of them follow a gap.
 func (m *Import) SetAfterGaps(page *PeekReply) {
@@ -111,14 +104,4 @@ func (m *Import) SetAfterGaps(page *PeekReply) {
 }
 
 // AfterGaps returns the sequence numbers of the items that follow a gap. It ignores a malformed option.
-func (m *Import) AfterGaps() map[uint64]bool {
-	all := map[uint64]bool{}
-	if !readOption(m.Options, storedAfterGap, func(r *codec.Reader) {
-		for r.Err() == nil && r.Len() > 0 {
-			all[r.Uvarint()] = true
-		}
-	}) {
-		return nil
-	}
-	return all
-}
+func (m *Import) AfterGaps() map[uint64]bool { return m.Options.readSeqs(storedAfterGap) }

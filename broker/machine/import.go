@@ -158,6 +158,9 @@ const ImportSenderTTL storage.DeadReason = 0x40
 // ImportAfterGap is a flag like [ImportSenderTTL] which means that the message follows a gap. It needs LevelOrderGaps.
 const ImportAfterGap storage.DeadReason = 0x20
 
+// ImportPassed is another such flag, for a dead letter that its ordering key has passed. It needs LevelAdmission.
+const ImportPassed storage.DeadReason = 0x10
+
 func (c *Import) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
@@ -264,6 +267,11 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	if afterGap {
 		it.Dead &^= ImportAfterGap
 	}
+	passed := false
+	if rows.level >= LevelAdmission && it.Dead&ImportPassed != 0 {
+		it.Dead &^= ImportPassed
+		passed = it.Dead != 0 && it.AckedMinutes == 0 && it.Rules != nil && it.Rules.Ordered
+	}
 	notAfter := s.importedUntil(it)
 	if it.AckedMinutes != 0 {
 		*it = ImportItem{
@@ -281,7 +289,9 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	}
 	switch {
 	case rows.past(notAfter):
-		s.addImportGap(it, mb.line.next)
+		if !passed || mb.settings.strict {
+			s.addImportGap(it, mb.line.next)
+		}
 		if it.Link != nil {
 			s.removeUpload(it.Link)
 		}
@@ -322,6 +332,9 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	}
 	if m := mb.aside.changed[seq]; m != nil {
 		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
+		if passed && m.turn != storage.DeadPassed {
+			mb.passDeadLetter(rows, mb.queueFor(rows, m), m)
+		}
 	}
 	if it.AckedMinutes != 0 {
 		mb.retainImported(rows, seq, it.AckedMinutes)

@@ -105,3 +105,18 @@ func TestImportStoresNoMessageWithoutItsPieces(t *testing.T) {
 	b.leaves(b.importOf(b.upload(1, "abc.", 0), 1), CodeOK, 3) // a request that is repeated starts no upload
 	b.holds(1, 0)
 }
+
+func TestImportedDeadLetterStaysPassed(t *testing.T) {
+	for level, ready := range map[uint8]uint64{LevelAdmission - 1: 0, LevelAdmission: 1} {
+		b := newPiecesBoxAt(t, level)
+		c := b.importOf(b.send(4, 1, 60), 1)
+		for i := range c.Items {
+			c.Items[i].Rules = &storage.Rules{Ordered: true, Key: [8]byte{1}}
+		}
+		c.Items[0].Dead, c.Items[2].Dead = storage.DeadExpired|ImportPassed, storage.DeadExpired|ImportPassed
+		c.Items[3].Dead = ImportPassed // The flag means nothing for a message that is not dead.
+		b.answers(c, CodeOK, ready, 0)
+		b.consume(1)
+		b.answers(c, CodeOK, ready, 0)
+	}
+}

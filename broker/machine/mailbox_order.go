@@ -327,10 +327,7 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 		}
 		switch state := m.span().State; {
 		case state == storage.SpanDead && mb.settings.passDead && *budget > 0:
-			mb.noteLeaving(rows, &m.page, *m.span(), false)
-			mb.order.countDead(rows, q, true, false)
-			mb.setTurn(rows, m, storage.DeadPassed)
-			mb.dequeue(q, seq)
+			mb.passDeadLetter(rows, q, m)
 		case state == storage.SpanDead && q.count > 1:
 			mb.setTurn(rows, m, storage.DeadHolding)
 			return
@@ -348,6 +345,14 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 		}
 		*budget--
 	}
+}
+
+// passDeadLetter takes a dead letter out of its queue, so that its key continues.
+func (mb *mailbox) passDeadLetter(rows mailboxRows, q *keyQueue, m *asideMessage) {
+	mb.noteLeaving(rows, &m.page, *m.span(), false)
+	mb.order.countDead(rows, q, true, false)
+	mb.setTurn(rows, m, storage.DeadPassed)
+	mb.dequeue(q, m.seq())
 }
 
 // queued returns a message that is in a queue. It returns nil only after a failure.

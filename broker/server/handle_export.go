@@ -128,6 +128,12 @@ func (g *peekPage) add(p *storage.Peeked, seq uint64, record []byte, stored func
 		g.origins, g.sessions = origins, append(g.sessions, header.Session)
 		g.reply.Inits, g.size = append(g.reply.Inits, init), g.size+2+len(init)
 	}
+	if p.Parked != nil && p.Parked.Turn == storage.DeadPassed {
+		if !g.reply.AddPassed(seq) {
+			return false, nil
+		}
+		g.size += binary.MaxVarintLen64
+	}
 	if p.AfterGap {
 		if !g.reply.AddAfterGap(seq) {
 			return false, nil
@@ -185,7 +191,7 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		sessions, command.Sessions = append(sessions, item.ID), append(command.Sessions, item)
 	}
 	done := &importDone{group: g, through: mb.Imported.Through}
-	acked, lastErrors, afterGaps := m.Acked(), m.LastErrors(), m.AfterGaps()
+	acked, lastErrors, afterGaps, passed := m.Acked(), m.LastErrors(), m.AfterGaps(), m.Passed()
 	if len(acked) > 0 {
 		if err := needsLevel(g, machine.LevelKeep); err != nil {
 			return nil, err
@@ -202,6 +208,9 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 		}
 		if g.Level() >= machine.LevelOrderGaps && afterGaps[item.Seq] {
 			item.Dead |= machine.ImportAfterGap
+		}
+		if g.Level() >= machine.LevelAdmission && passed[item.Seq] {
+			item.Dead |= machine.ImportPassed
 		}
 		if g.Level() >= machine.LevelKeep {
 			noteRetention(&item, &m.Items[i], acked[item.Seq])
@@ -259,7 +268,7 @@ func importItem(r *request, g *mailGroup, mb *storage.Mailbox, it *wire.StoredIt
 	return machine.ImportItem{
 		Seq: it.Seq, Epoch: header.Epoch, NotAfterMinutes: it.NotAfterMinutes, Attempts: it.Attempts,
 		Failures: it.Failures, DueMillis: it.DueMillis,
-		Dead: min(storage.DeadReason(it.Dead), machine.ImportAfterGap-1),
+		Dead: min(storage.DeadReason(it.Dead), machine.ImportPassed-1),
 
 		Digest: machine.StoredDigest(record), Record: record, Link: linkOf(&header), Rules: rules,
 	}, nil

@@ -164,6 +164,19 @@ func TestUploadBetweenExports(t *testing.T) {
 	}
 }
 
+func TestImportKeepsAPassedKeyOpen(t *testing.T) {
+	m := newMove(t, client.ContinueOnDeadSetting(true))
+	for range 2 {
+		sure(m.from.Send(m.ctx, "box", nil, client.OrderKey("k")))
+	}
+	sure(0, sure(m.from.Receive(m.ctx, "box"))[0].Nack(m.ctx, client.Final()))
+	sure(m.from.SetMailbox(m.ctx, "box", client.ContinueOnDeadSetting(false)))
+	sure(m.owner.Import(m.ctx, m.export(), client.TransferOptions{}))
+	if got := sure(m.owner.ShowMailbox(m.ctx, "box")); got.Ready != 1 || got.Dead != 1 || got.HeldKeys != 0 {
+		t.Errorf("the imported mailbox is %+v", got)
+	}
+}
+
 func TestImportNamesRequeuedDeadLetters(t *testing.T) {
 	m := newMove(t)
 	for _, key := range []string{"stays", "requeued"} {
