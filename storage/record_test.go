@@ -238,7 +238,7 @@ func samples() map[string]record {
 			Address: Address{Index: 1, Term: 1, Length: 100, SenderTTL: true}, Wait: Wait{1_700_000_000_000, true},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Attempts: 1, Due: 1_800_000_000_000}}},
 		},
-		"ordering key": &OrderKey{300, 2},
+		"ordering key": &OrderKey{First: 300, Count: 2},
 		"message behind its key": &Aside{
 			Address: Address{Index: 1, Term: 1, Length: 100}, Rules: Rules{Ordered: true, Key: id8(1)},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanBehind}}},
