@@ -95,6 +95,10 @@ var below = regexp.MustCompile(`client/(admin|internal/\w+)\.\w+`)
 func (a *api) object(o types.Object) {
 	switch o := o.(type) {
 	case *types.Const:
+		if o.Name() == "KnownTroubles" { // It is documented to grow. Each of its bits is guarded by itself.
+			a.add("const %s %s", o.Name(), a.typ(o.Type()))
+			return
+		}
 		a.add("const %s %s = %s", o.Name(), a.typ(o.Type()), o.Val().ExactString())
 	case *types.Var:
 		a.add("var %s %s", o.Name(), a.typ(o.Type()))
