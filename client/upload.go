@@ -293,6 +293,9 @@ func explainUpload(mailbox string, err error) error {
 		e.Hint = "Ask its owner to run: sealmq mailbox set " + mailbox + " max-bytes=SIZE"
 		if strings.Contains(e.Detail, "quota") { // Nodes use one code for both limits.
 			e.Hint = "Ask an operator to run: sealmq quota set OWNER SIZE"
+		} else if !strings.Contains(e.Detail, "max-bytes") { // The refusal of a piece has no reason.
+			e.Hint = "The limit is the owner's storage quota (sealmq quota ls) or max-bytes. To raise the latter, " +
+				"the owner can run: sealmq mailbox set " + mailbox + " max-bytes=SIZE"
 		}
 	case wire.CodeUnsupported:
 		e.Detail = "the mailbox has stopped accepting large messages"

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -189,7 +190,11 @@ func TestUploadsDoNotHoldAQuota(t *testing.T) {
 		files, uploads := s.largeBox(t, names[0]), largeBox{t, sender, names[0]}
 		s.largeBox(t, names[1])
 		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, 40*smallPiece))
-		uploads.send(sealed(60*smallPiece), io.EOF, client.Key("huge")).fails(t, client.CodeTooLarge)
+		huge := uploads.send(sealed(60*smallPiece), io.EOF, client.Key("huge"))
+		huge.fails(t, client.CodeTooLarge)
+		if e := new(client.Error); !errors.As(huge.err, &e) || !strings.Contains(e.Hint, "quota") {
+			t.Errorf("the advice for %v does not name the quota", huge.err)
+		}
 		if left := files.show().Bytes; left != 0 {
 			t.Fatalf("an upload that cannot be finished has left %d bytes", left)
 		}

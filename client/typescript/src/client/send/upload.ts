@@ -202,7 +202,12 @@ function explained(e: SealMQError, mailbox: string): SealMQError {
       if (e.cause) return e
       // Nodes use one code for both limits.
       if (e.detail.includes('quota')) return instead(e.detail, 'Ask an operator to run: sealmq quota set OWNER SIZE')
-      return instead(e.detail || "the body is larger than the mailbox's total capacity", `${set} max-bytes=SIZE`)
+      if (e.detail.includes('max-bytes')) return instead(e.detail, `${set} max-bytes=SIZE`)
+      return instead(
+        e.detail || "the body is larger than the mailbox's total capacity", // The refusal of a piece has no reason.
+        "The limit is the owner's storage quota (sealmq quota ls) or max-bytes. To raise the latter, " +
+          `the owner can run: sealmq mailbox set ${mailbox} max-bytes=SIZE`,
+      )
     case 'unsupported':
       return instead('the mailbox has stopped accepting large messages', `${set} opens=large`)
     case 'precondition_failed':
