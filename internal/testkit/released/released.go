@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const header = `# What the last release offered to programs, one promise a line. Later releases keep every line and may add some.
+const header = `# What the last release offered to programs, one promise a line. Later releases keep every line.
 # For a release, "make promises" adds what is new. It takes nothing away.
 `
 
