@@ -107,15 +107,10 @@ func (p *browsePage) message(ctx context.Context, i int) (*StoredMessage, error)
 	}
 	if b.Message != nil {
 		r := p.readerOf(b.State)
-		name := func() *Error {
-			if err := r.name(ctx, b.Message, b.session, r.c.now()); err != nil {
-				return r.nameImported(ctx, b.Message, b.session, err)
-			}
-			return nil
-		}
-		err := name()
+		accept := func() *Error { return r.acceptSender(ctx, b.Message, b.session, r.c.now()) }
+		err := accept()
 		for err != nil && err.Retryable && p.follow && pace.Sleep(ctx, pace.BackoffMost) {
-			err = name() // A follower outlasts an outage of the group that has the signed names.
+			err = accept() // A follower outlasts an outage of the group that has the signed names.
 		}
 		switch {
 		case err == nil:

@@ -11,7 +11,6 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -135,7 +134,7 @@ func (d *directory) update(q lookup, change func(signedName) signedName) signedN
 // that the node has withheld.
 func (q *lookup) verified(answer [][]byte) (all []*org.Statement) {
 	for _, b := range answer {
-		s, err := org.Parse(b)
+		s, err := org.ParseAny(b)
 		if err == nil && (s.Kind == org.Name && s.Subject == q.name && q.ofName.known && s.From(q.ofName.key) ||
 			q.mailbox != "" && s.Entitles(q.name, q.mailbox) && q.ofMailbox.known && s.From(q.ofMailbox.key)) {
 			all = append(all, s)
@@ -168,69 +167,65 @@ func (n *signedName) with(q lookup, answer []*org.Statement, now time.Time) sign
 			next.titles = append(next.titles, signedTitle{s, q.ofMailbox.key, now})
 		case i < 0:
 			next.keys = append(next.keys, s)
-		case s.Issued.After(next.keys[i].Issued):
+		case !s.Issued.Before(next.keys[i].Issued): // A past statement follows its plain form in the answer.
 			next.keys[i] = s
 		}
 	}
 	return next
 }
 
-// judgeSender decides about the sender of a session, by its organisation's statements and then by the pins.
-func (d *directory) judgeSender(ctx context.Context, sender *pinstore.Claim) (j judged) {
-	c, now := d.c, d.c.now()
-	by, err := d.authorityOf(sender.Name)
-	if j.again = now.Add(statementsFresh); err != nil {
-		j.refused = err
-		return j
+// verdictOn returns what an organisation says of a claim. It fails only if the client requires a signature, remembers
+// no valid one, and cannot ask the cluster.
+func (d *directory) verdictOn(ctx context.Context, claim *pinstore.Claim, by authority) (org.Verdict, *Error) {
+	if !by.known || d.c.transport == nil || wire.CheckPrincipal(claim.Name) != nil {
+		return org.Verdict{}, nil
 	}
-	var v org.Verdict
-	var failed *Error
-	if by.known && c.transport != nil && wire.CheckPrincipal(sender.Name) == nil {
-		q := lookup{name: sender.Name, ofName: by, within: glanceWithin}
-		q.enough = func(keys, _ []*org.Statement) bool {
-			return !by.enforced || org.Judge(keys, sender.Name, sender.Keys(), now).Signed != nil
-		}
-		if by.enforced {
-			q.within = lookUpWithin
-		}
-		var keys []*org.Statement
-		keys, _, failed = d.find(ctx, q)
-		v = org.Judge(keys, sender.Name, sender.Keys(), now)
+	now := d.c.now()
+	judge := func(keys []*org.Statement) org.Verdict { return org.Judge(keys, claim.Name, claim.Keys(), now) }
+	q := lookup{name: claim.Name, ofName: by, within: glanceWithin}
+	q.enough = func(keys, _ []*org.Statement) bool { return len(keys) == 0 || judge(keys).EverSigned() }
+	if by.enforced {
+		q.within = lookUpWithin
+		q.enough = func(keys, _ []*org.Statement) bool { return judge(keys).Signed != nil }
 	}
-	claim, knownOnly := *sender, c.opts.KnownOnly
-	switch {
-	case v.Signed != nil:
-		if j.again = earlier(j.again, v.Signed.Until); by.enforced {
-			claim.Signed = v.Signed.Since
-		}
-	case !by.enforced:
-	case failed != nil:
-		j.refused = failed
-		return j
-	case c.transport == nil:
-		knownOnly, claim.Unvouched = knownOnly || !d.unverified, true
-		if _, pinned, _ := c.opts.Pins.Lookup(sender.Name); pinned {
-			break
-		}
-		j.unsigned = sender.Unsigned("is not pinned, and its signed name cannot be looked up without the cluster",
-			"Pin its key with sealmq trust add. To open the message without knowing who sent it, add --unverified")
-	case !v.Replaced.IsZero():
-		claim.Superseded = v.Replaced
-	default:
-		knownOnly, claim.Unvouched, j.again = true, true, now.Add(time.Second)
-		j.unsigned, j.storedBy = unsignedSender(sender, v), latest(by.since, v.Expired)
+	keys, _, failed := d.find(ctx, q)
+	v := judge(keys)
+	if v.Signed != nil || !by.enforced {
+		return v, nil
 	}
-	var refused error
-	if j.Standing, refused = c.opts.Pins.store.JudgeSender(&claim, knownOnly); refused != nil {
-		if j.refused = pinstore.CallError(refused); j.unsigned != nil && j.refused.Code == CodeKeyChanged {
-			j.refused = j.unsigned
+	return v, failed
+}
+
+// signedUntil returns until when organisations have vouched for a claim, and also for its title for a mailbox unless
+// that is empty. It is zero if they never have.
+func (d *directory) signedUntil(ctx context.Context, claim *pinstore.Claim, mailbox string) (time.Time, *Error) {
+	q, err := d.lookupFor(claim.Name, mailbox)
+	if err != nil || !q.ofName.known || wire.CheckPrincipal(claim.Name) != nil {
+		return time.Time{}, err
+	}
+	end := func(keys, titles []*org.Statement) time.Time {
+		v := org.Judge(keys, claim.Name, claim.Keys(), d.c.now())
+		if v.Signed != nil {
+			v.Until = v.Signed.Until
 		}
-		return j
+		if mailbox == "" {
+			return v.Until
+		}
+		var titled time.Time
+		for _, title := range titles {
+			// A title for everything, or for everybody, must not let a running service pose as an earlier owner.
+			if v.Signed == nil || title.Resource == wire.OwnName || title.Resource != ">" && !title.ForMany() {
+				titled = latest(titled, title.CoversUntil())
+			}
+		}
+		return earlier(v.Until, titled)
 	}
-	if j.signed = v.Signed != nil && j.Trust != TrustFormer; j.Moved {
-		c.sayMoved(sender)
+	q.enough = func(keys, titles []*org.Statement) bool { return !end(keys, titles).IsZero() }
+	keys, titles, failed := d.find(ctx, q)
+	if until := end(keys, titles); !until.IsZero() || failed == nil || !failed.Retryable {
+		return until, nil
 	}
-	return j
+	return time.Time{}, failed
 }
 
 // checkOwner returns the claim of a mailbox's owner, with what organisations have signed about it. It fails if the
@@ -253,7 +248,7 @@ func (d *directory) checkOwner(ctx context.Context, owner *pinstore.Claim, mailb
 	check := func(keys, titles []*org.Statement) *Error {
 		v := org.Judge(keys, owner.Name, owner.Keys(), now)
 		if signed = v.Signed; signed == nil {
-			return unsignedOwner(owner, v)
+			return owner.Unsigned(whyUnsigned(v))
 		}
 		if needsTitle {
 			return checkTitle(owner, mailbox, titles, now)
@@ -315,21 +310,11 @@ func whyUnsigned(v org.Verdict) (reason, hint string) {
 	switch {
 	case v.Other:
 		return "is not the key that the organisation has signed for this name", "If the service has a new key, " + sign
-	case !v.Expired.IsZero():
-		return "was signed only until " + v.Expired.Format(time.DateOnly),
-			"Run this where the organisation's key is: sealmq renew NAME"
+	case !v.Until.IsZero():
+		return "was signed only until " + v.Until.Format(time.DateOnly),
+			"If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
 	}
 	return "is not signed by the organisation", "If the service is genuine, " + sign
-}
-
-func unsignedOwner(owner *pinstore.Claim, v org.Verdict) *Error {
-	return owner.Unsigned(whyUnsigned(v))
-}
-
-func unsignedSender(sender *pinstore.Claim, v org.Verdict) *Error {
-	reason, hint := whyUnsigned(v)
-	return sender.Unsigned(reason, fmt.Sprintf("%s. To open only its earlier messages, confirm the fingerprint %s "+
-		"with its owner, and run: sealmq trust add NAME %x", hint, envelope.Fingerprint(sender.Key), sender.Key))
 }
 
 func earlier(a, b time.Time) time.Time { return slices.MinFunc([]time.Time{a, b}, time.Time.Compare) }

@@ -23,9 +23,8 @@ const (
 	TrustPinned = pinstore.TrustPinned
 	// TrustNew means that the sender's name is not pinned yet. Acknowledging the message pins it.
 	TrustNew = pinstore.TrustNew
-	// TrustFormer means that the sender used a key that has since been replaced, and that the message was stored no
-	// later than one day after the replacement. If the key was replaced because it was stolen, the message may be
-	// forged.
+	// TrustFormer means that the sender's key was valid when the message was stored, and has since been replaced, or
+	// has lost the organisation's signature. If the key was stolen, the message may be forged.
 	TrustFormer = pinstore.TrustFormer
 )
 

@@ -1,6 +1,10 @@
 package client
 
-import "github.com/sealmq/sealmq/client/internal/pinstore"
+import (
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+)
 
 // Pins is a trust store, similar to SSH's known_hosts. It records the key of each identity, and the owner and newest
 // key record of each mailbox. A mailbox owner is pinned before the first message is sealed to it. A sender is pinned
@@ -72,6 +76,7 @@ func (p *Pins) Accept(name string) (Pin, error) { return p.AcceptKey(name, "") }
 
 // AcceptKey pins a previously refused identity key or mailbox owner, provided that the key has the given fingerprint.
 // Obtain the fingerprint from the key's owner. AcceptKey also lifts a [Pins.Block], and returns the identity's pin.
+// Stored messages of the name's other keys then need [Pins.AllowEarlier].
 func (p *Pins) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 	return p.store.AcceptKey(name, fingerprint)
 }
@@ -80,6 +85,14 @@ func (p *Pins) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 // when a key may have been stolen. Sessions that this client has already opened to that identity remain in use until
 // they expire.
 func (p *Pins) Block(name string) (blocked Pin, err error) { return p.store.Block(name) }
+
+// AllowEarlier consents to opening the messages that a key of a pinned name has stored before a time, although the key
+// is distrusted by [Pins.Block] or [Pins.AcceptKey], or was never signed. If the key was stolen, pass a time before the
+// theft. A zero time stands for when another key was accepted, or else for now. AllowEarlier returns the time that
+// applies, in whole minutes. The next Block or AcceptKey ends the consent.
+func (p *Pins) AllowEarlier(name string, key [32]byte, before time.Time) (time.Time, error) {
+	return p.store.AllowEarlier(name, key, before)
+}
 
 // Remove deletes the pins of the identity and the mailbox with this name. The next contact with either is trusted on
 // first use again.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -185,10 +184,8 @@ func (r *reader) open(ctx context.Context, d *delivery, i int) (*Message, *refus
 	if no := r.unseal(m, session.opened, item, now); no != nil {
 		return nil, no
 	}
-	if err := r.name(ctx, m, session, now); err != nil {
-		if err = r.nameImported(ctx, m, session, err); err != nil {
-			return nil, refuseName(err, m.Attempt)
-		}
+	if err := r.acceptSender(ctx, m, session, now); err != nil {
+		return nil, refuseName(err, m.Attempt)
 	}
 	if r.receipts || m.ContentType == signedAckType {
 		if no := r.openSignedReceipt(ctx, m); no != nil {
@@ -317,114 +314,12 @@ func tooNew(err error) *Error {
 	return e
 }
 
-// formerFor is how long after an identity has got a new key messages may still be stored under the old one: its hosts
-// need time to get it.
-const formerFor = 24 * time.Hour
-
-// judged is what was decided about the sender of a session. It holds until the pins change, or until again.
-type judged struct {
-	pinstore.Standing
-	revision uint64
-	again    time.Time
-	refused  *Error
-	signed   bool
-
-	// If the name must be signed and is only pinned, messages that were stored after storedBy fail with unsigned.
-	unsigned *Error
-	storedBy time.Time
-}
-
-// name says in a message that has opened who its sender is, or returns why it is not shown.
-func (r *reader) name(ctx context.Context, m *Message, s *acceptedSession, now time.Time) *Error {
-	j, revision := s.judged.Load(), r.c.opts.Pins.store.Revision(now)
-	if j == nil || j.revision != revision || !now.Before(j.again) {
-		j = new(r.judge(ctx, &s.sender, now))
-		if j.revision = revision; j.refused == nil || j.refused.Code == CodeKeyChanged {
-			s.judged.Store(j)
-		}
-	}
-	if j.refused != nil {
-		return j.refused
-	}
-	m.Sender, m.SenderKey, m.Principal, m.Trust = s.sender.Name, s.sender.Key, s.sender.Principal, j.Trust
-	m.session, m.Signed, m.stranger = s, j.signed, j.Trust == TrustNew && j.unsigned == nil
-	switch {
-	case j.Trust == TrustFormer && !r.storedBy(m, s, j.Replaced.Add(formerFor), now):
-		return s.sender.Replaced()
-	case j.unsigned != nil && r.c.transport != nil && !r.storedBy(m, s, j.storedBy, now): // Unpack is offline.
-		return j.unsigned
-	}
-	return nil
-}
-
-// storedBy reports whether a message was stored by a time. That is the nodes' word, so this machine's clock sets an end
-// too.
-func (r *reader) storedBy(m *Message, s *acceptedSession, end, now time.Time) bool {
-	if s.imported.Load() {
-		m.Principal = ""
-	}
-	stored := m.StoredAt
-	if m.Principal == "" { // an import may have stored it anew
-		stored = m.SentAt
-	}
-	return !stored.After(end) && (r.expired || !now.After(end.Add(r.longestTTL())))
-}
-
-// nameImported gives a message that name has refused a second chance, if its storage time may be that of an import. An
-// import keeps the session ids, so the client can still remember a session with the principal that it had before.
-func (r *reader) nameImported(ctx context.Context, m *Message, s *acceptedSession, refused *Error) *Error {
-	if m.Trust == "" || m.Principal == "" { // Nothing but the time can have refused a sender that name has set.
-		return refused
-	}
-	var reply wire.SessionGetReply
-	request := wire.SessionGet{Mailbox: r.known.ref, IDs: [][16]byte{s.opened.ID()}}
-	if err := r.c.toSlot(ctx, r.known.ref.Slot, &request, &reply); err != nil {
-		return errs.As(err)
-	}
-	if len(reply.Items) != 1 || len(reply.Items[0].Init) == 0 || wire.OriginOf(reply.Options).Principal != "" {
-		return refused
-	}
-	s.imported.Store(true)
-	return r.name(ctx, m, s, r.c.now())
-}
-
 // longestTTL returns the longest TTL that a message in the mailbox can have. The setting may have been higher before.
 func (r *reader) longestTTL() time.Duration {
 	if r.keys == nil {
 		return r.known.ttl
 	}
 	return max(r.known.ttl, r.keys.Life)
-}
-
-func (r *reader) judge(ctx context.Context, sender *pinstore.Claim, now time.Time) (j judged) {
-	c := r.c
-	if sender.Name != c.name() {
-		return c.directory.judgeSender(ctx, sender)
-	}
-	j.Standing, j.refused = r.judgeOwnName(sender)
-	if m, _ := c.opts.certificate.Membership(); m != nil && m.Name != nil && j.Trust == TrustPinned {
-		self := c.self()
-		j.signed = slices.Contains(self.Keys(), m.Name.Key) && now.Before(m.Name.Until)
-	}
-	j.again = now.Add(statementsFresh)
-	return j
-}
-
-// judgeOwnName takes the identity's key and its former ones. A host that has nothing but identity.key learns those from
-// the mailbox.
-func (r *reader) judgeOwnName(sender *pinstore.Claim) (pinstore.Standing, *Error) {
-	c := r.c
-	if c.is(sender.Name, sender.Key) {
-		return pinstore.Standing{Trust: TrustPinned}, nil
-	}
-	self := c.self()
-	if owner := r.known.signer; self.Lineage.Steps == nil && owner != nil && owner.Key == self.Key {
-		self = *owner
-	}
-	if s, is := self.AsFormer(sender.Key); is && (sender.From(self.Name) || sender.From(r.known.owner)) {
-		return s, nil
-	}
-	return pinstore.Standing{}, sender.Namesake()
 }
 
 // refuseName rejects a message with a delay that doubles. So forged messages die after some days, and a person has
@@ -486,7 +381,7 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 	if no := r.unseal(&m, session, &item, now); no != nil {
 		return no.err
 	}
-	if err := r.name(ctx, &m, known, now); err != nil {
+	if err := r.acceptSender(ctx, &m, known, now); err != nil {
 		return err
 	}
 	if m.large != nil {
@@ -546,7 +441,7 @@ type acceptedSession struct {
 
 	judged   atomic.Pointer[judged]
 	replyTo  atomic.Pointer[string] // the last that a message has named
-	imported atomic.Bool            // the node no longer reports the principal in sender; see reader.nameImported
+	imported atomic.Bool            // the node no longer reports the principal in sender; see reader.noteImport
 }
 
 func newAcceptedSessions() *acceptedSessions {

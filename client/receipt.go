@@ -173,16 +173,14 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 	case err != nil:
 	case proof.Recipient != m.Sender || proof.RecipientKey != m.SenderKey:
 		err = errors.New("the receipt is not signed by its sender")
-	case !hasHadKey(r.known.signer, proof.Sender, proof.SenderKey):
-		err = errors.New("the receipt is for a message of another identity")
 	}
 	if err != nil {
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
-	if err := r.c.checkRecipient(ctx, proof, m.Trust); err != nil && err.Retryable {
-		return refuse(err, wire.NackRelease, 0)
+	if err := r.acceptReceipt(ctx, m, proof); errs.Is(err, CodeBadSeal) {
+		return refuse(errs.As(err), wire.NackBadSeal, 0)
 	} else if err != nil {
-		return refuse(err, wire.NackReject, doublingDelay(m.Attempt))
+		return refuseName(errs.As(err), m.Attempt)
 	}
 	m.Body, m.receipt = nil, &Receipt{
 		Mailbox: proof.Mailbox, ID: proof.MessageID, Outcome: ReceiptAcknowledged, At: proof.At,
@@ -194,33 +192,4 @@ func (r *reader) openSignedReceipt(ctx context.Context, m *Message) *refusal {
 // hasHadKey reports whether an identity, which may be nil, has a name and has or has had a key.
 func hasHadKey(identity *pinstore.Claim, name string, key [32]byte) bool {
 	return identity != nil && identity.Name == name && (identity.Key == key || identity.Lineage.Since(key) != nil)
-}
-
-// checkRecipient returns an error unless the signer of a receipt owns the mailbox that the receipt names. Without this
-// check, a node could confirm any message with an identity of its own. trust is what the pins say of the signer's key.
-func (c *Client) checkRecipient(ctx context.Context, proof *envelope.Receipt, trust string) *Error {
-	pinned, err := c.opts.Pins.store.OwnerOf(proof.Mailbox)
-	if err != nil {
-		return errs.As(pinstore.CallError(err))
-	}
-	if pinned == proof.Recipient && trust != TrustNew {
-		return nil // even if the mailbox has been deleted since
-	}
-	box, err := c.mailbox(proof.Mailbox)
-	var known *resolved
-	if err == nil {
-		ctx, stop := context.WithTimeout(ctx, signWithin)
-		defer stop()
-		known, err = box.resolve(ctx, lifeFresh)
-	}
-	if err == nil && hasHadKey(known.signer, proof.Recipient, proof.RecipientKey) {
-		return nil
-	}
-	if err != nil && errs.As(err).Retryable {
-		return errs.As(err)
-	}
-	e := errs.New(CodeKeyChanged, err, "a receipt is signed by an identity that is not known to own its mailbox")
-	e.Hint = "The receipt may be forged. If the mailbox was deleted, read the receipt on the host that sent the " +
-		"message, whose pins name the owner"
-	return e
 }

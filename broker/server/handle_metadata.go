@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/metadata"
 	"github.com/sealmq/sealmq/internal/org"
@@ -16,6 +18,9 @@ import (
 
 // detailsMost limits the records of one kind that a reply describes, except for mailboxes, which fill a page.
 const detailsMost = 100
+
+// deletedListed is how long a deleted mailbox is listed. By then, daily backups have dropped its secret.
+const deletedListed = 8 * 24 * time.Hour
 
 // handleMetadataGet lists what a group holds about a principal. Every principal may ask about itself.
 func handleMetadataGet(r *request, m *wire.MetadataGet) (wire.Message, error) {
@@ -110,6 +115,9 @@ func (s *metadataSearch) events(kind string, rows storage.Reader, head storage.A
 		if err == nil && (e.Principal == s.Principal || e.Subject == s.Principal) {
 			words := []string{moment(e.TimeMillis), e.Principal, e.Kind, e.Subject, e.Detail}
 			s.add(kind, e.TimeMillis, "%s", strings.Join(strings.Fields(strings.Join(words, " ")), " "))
+			if e.Kind == audit.MailboxDelete && s.server.node.NowMillis()-e.TimeMillis < deletedListed.Milliseconds() {
+				s.add(metadata.DeletedMailboxes, e.TimeMillis, "deleted at %s, %s", moment(e.TimeMillis), e.Detail)
+			}
 		}
 		return cmp.Or(err, s.step())
 	})
@@ -122,7 +130,9 @@ func (s *metadataSearch) inControl() error {
 		s.add(metadata.Certificates, c.issuedMillis, "issued at %s, valid until %s", moment(c.issuedMillis),
 			moment(c.UntilMillis))
 	}
-	if err := cmp.Or(s.statements(), s.accounts(control.Rows())); err != nil || s.Brief {
+	err := cmp.Or(s.statements(metadata.Statements, s.Principal),
+		s.statements(metadata.PastStatements, erasedShelf(s.Principal)), s.accounts(control.Rows()))
+	if err != nil || s.Brief {
 		return err
 	}
 	allowances, err := control.Rows().AuditAccounts()
@@ -161,15 +171,14 @@ func (s *metadataSearch) permissions(grants *machine.Grants) {
 	}
 }
 
-func (s *metadataSearch) statements() error {
-	all, err := s.server.statementsAbout(s.Principal)
+func (s *metadataSearch) statements(kind, shelf string) error {
+	all, err := s.server.statementsAbout(shelf)
 	for _, signed := range all {
 		what := fmt.Sprintf("identity key %x", signed.Key)
 		if signed.Kind == org.Title {
 			what = "title for " + signed.Resource
 		}
-		s.add(metadata.Statements, signed.Issued.UnixMilli(), "%s, valid until %s", what,
-			moment(signed.Until.UnixMilli()))
+		s.add(kind, signed.Issued.UnixMilli(), "%s, valid until %s", what, moment(signed.CoversUntil().UnixMilli()))
 	}
 	return err
 }
@@ -242,7 +251,15 @@ func handleMetadataErase(r *request, m *wire.MetadataErase) (wire.Message, error
 	for key := range r.server.certificatesOf(m.Principal) {
 		command.Certificates = append(command.Certificates, key)
 	}
-	return r.proposeControl(">", command.Append, nil, func(*machine.Outcome) (wire.Message, error) {
-		return &wire.Done{}, nil
+	return r.job(r.account.listings, func() (wire.Message, error) {
+		if err := r.catchUp([]Group{r.server.control}); err != nil {
+			return nil, err
+		}
+		if err := r.server.keepPastStatements(command.Subject); err != nil {
+			return nil, err
+		}
+		done := make(awaited, 1)
+		forget := node.NewCommand(command.Append, done)
+		return &wire.Done{}, done.wait(r.proposeIf(r.mayAdminister, r.server.control, forget))
 	})
 }

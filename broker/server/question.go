@@ -38,13 +38,15 @@ const (
 	kindDelayed
 	kindShipment
 	kindBytes
+
+	kindSenders questionKind = 16
 )
 
 // newQuestion returns an empty question of a kind, or nil if the kind is unknown.
 func newQuestion(kind questionKind) question {
 	for _, q := range []question{
 		new(pageQuestion), new(ownersQuestion), new(usageQuestion), new(mailboxQuestion), new(resolveQuestion),
-		new(sealQuestion), new(delayedQuestion), new(shipment), new(bytesQuestion),
+		new(sealQuestion), new(delayedQuestion), new(shipment), new(bytesQuestion), new(sendersQuestion),
 	} {
 		if q.kind() == kind {
 			return q

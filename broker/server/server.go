@@ -254,6 +254,7 @@ func (s *Server) Serve() {
 	s.upkeep.Go(func() { s.recordRefusals(ctx) })
 	s.upkeep.Go(func() { s.watchBlocks(ctx) })
 	s.upkeep.Go(func() { s.watchCertificates(ctx) })
+	s.upkeep.Go(func() { s.watchPastStatements(ctx) })
 	s.upkeep.Go(func() { s.certificates.run(ctx) })
 	for _, g := range s.mail {
 		g.OnAsk(g.answerPeer)

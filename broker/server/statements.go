@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -34,6 +33,9 @@ const (
 )
 
 func shelfOf(s *org.Statement) string {
+	if !s.Ended.IsZero() {
+		return erasedShelf(s.Subject)
+	}
 	if s.ForMany() {
 		return patternShelf
 	}
@@ -48,7 +50,7 @@ type storedStatement struct {
 // statementsAbout returns the statements that are stored under a subject.
 func (s *Server) statementsAbout(shelf string) (all []storedStatement, err error) {
 	err = s.control.Rows().StatementsAbout(shelf, func(id storage.StatementID, b []byte) error {
-		if statement, err := org.Parse(b); err == nil { // A later version may have stored other kinds.
+		if statement, err := org.ParseAny(b); err == nil { // A later version may have stored other kinds.
 			all = append(all, storedStatement{id, statement})
 		}
 		return nil
@@ -61,6 +63,7 @@ type statementChange struct {
 	server  *Server
 	author  string                       // the principal that asks, if any
 	shelves map[string][]storedStatement // as they are after the command
+	erases  bool                         // No limit may stop an erasure.
 	command machine.StatementPut
 }
 
@@ -96,11 +99,14 @@ func (c *statementChange) add(s *org.Statement, withdraw bool) (err error) {
 			return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
 				"to store further ones", statementsOfSelf)
 		}
-		if len(stored) >= statementsOfSubject {
+		if len(stored) >= statementsOfSubject && !c.erases {
 			return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
 				"with one for a pattern", statementsOfSubject, cmp.Or(shelf, "patterns"))
 		}
 		b := s.Marshal()
+		if !s.Ended.IsZero() {
+			b = s.MarshalPast(s.Ended)
+		}
 		stored = append(stored, storedStatement{storage.NewStatementID(shelf, b), s})
 		c.command.Items = append(c.command.Items, machine.StatementItem{ID: stored[len(stored)-1].id, Statement: b})
 	}
@@ -141,11 +147,11 @@ func readStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err
 		return nil, err
 	}
 	for _, b := range m.Statements {
-		s, err := org.Parse(b)
+		s, err := org.ParseAny(b)
 		switch {
 		case err != nil:
 			return nil, refusal(wire.CodeBadRequest, "%s", printable(err.Error()))
-		case m.Withdraw && s.Kind != org.Title:
+		case m.Withdraw && (s.Kind != org.Title || org.IsPast(b)):
 			return nil, refusal(wire.CodeBadRequest, "only a title can be withdrawn: block a name to end its access")
 		case s.Subject == r.principal:
 			err = r.mayInspectOrIs(s.Subject)
@@ -171,7 +177,13 @@ func putStatements(r *request, all []*org.Statement, withdraw bool) (wire.Messag
 		if !s.Genuine() {
 			return nil, refusal(wire.CodeBadRequest, "the signature of a statement about %s is invalid", s.Subject)
 		}
-		if err := change.add(s, withdraw); err != nil {
+		var err error
+		if s.Ended.IsZero() {
+			err = change.add(s, withdraw)
+		} else {
+			err = change.addSignedAnew(s)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -186,8 +198,7 @@ func putStatements(r *request, all []*org.Statement, withdraw bool) (wire.Messag
 			return nil, err
 		}
 	}
-	done := make(awaited, 1)
-	return &wire.Done{}, done.wait(control.ProposeNow(node.NewCommand(change.command.Append, done)))
+	return &wire.Done{}, r.server.commitStatements(&change.command)
 }
 
 // handleStatementList lets every client look up a name. Listing all statements needs the admin permission.
@@ -211,6 +222,9 @@ func handleStatementList(r *request, m *wire.StatementList) (wire.Message, error
 func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) {
 	reply := new(wire.StatementListReply)
 	return reply, s.control.Rows().Statements(after, func(id storage.StatementID, b []byte) error {
+		if org.IsPast(b) {
+			return nil
+		}
 		if reply.Statements = append(reply.Statements, bytes.Clone(b)); len(reply.Statements) < wire.StatementItems {
 			return nil
 		}
@@ -223,6 +237,9 @@ func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) 
 // other titles, because they name mailboxes that the client may not know.
 func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListReply, error) {
 	all, err := s.statementsAbout(name)
+	if err == nil {
+		all, err = s.withPastStatements(name, all)
+	}
 	if err == nil && mailbox != "" {
 		var more []storedStatement
 		more, err = s.statementsAbout(patternShelf)
@@ -233,9 +250,16 @@ func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListRepl
 	})
 	slices.SortFunc(all, func(a, b storedStatement) int { return b.Issued.Compare(a.Issued) })
 	reply := new(wire.StatementListReply)
-	for _, statement := range all[:min(len(all), wire.StatementItems)] {
-		reply.Statements = append(reply.Statements, statement.Marshal())
+	for _, statement := range all {
+		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
+		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" {
+			reply.Statements = append(reply.Statements, statement.Marshal())
+		}
+		if !statement.Ended.IsZero() {
+			reply.Statements = append(reply.Statements, statement.MarshalPast(statement.Ended))
+		}
 	}
+	reply.Statements = reply.Statements[:min(len(reply.Statements), wire.StatementItems)]
 	return reply, err
 }
 

@@ -67,6 +67,8 @@ type Mailbox struct {
 	Keys       client.PublishedKeys
 	Scheduled  bool // some of the delayed messages were sent with a delay
 
+	RefusedSender *client.Error // why the failing message is not shown; known only to the owner
+
 	LifeUnsigned bool // the owner's current key has not signed the mailbox's TTL
 
 	spaceUses []spaceUse // of the owner's quota, the largest first
@@ -190,12 +192,16 @@ func (e *explanation) ready() {
 
 // others accounts for the messages that are not ready.
 func (e *explanation) others() {
-	if e.Failures > 0 {
+	if no := e.RefusedSender; no != nil {
+		e.cause("refused_sender", true, "the receiver refuses the sender of a message", "message %d: %v", e.Seq, no.Err).
+			next("%s", cmp.Or(no.Hint, "compare the fingerprints: sealmq trust ls"))
+	} else if e.Failures > 0 {
 		e.cause("failing", true, "a handler is failing or takes longer than its lease",
 			"message %d has failed %d time(s) in %d deliveries and becomes a dead letter after %d failures",
 			e.Seq, e.Failures, e.Attempts,
 			e.setting(wire.SettingFailures)).
-			next("check the receiver's log. If the handler needs more time: sealmq mailbox set %s lease=TIME", e.Name)
+			next("check the receiver's log, also for a refused sender. If the handler needs more time: "+
+				"sealmq mailbox set %s lease=TIME", e.Name)
 	}
 	if e.Leased > 0 {
 		late := e.Troubles&wire.TroubleTooOld != 0 && e.HeldMillis > 0

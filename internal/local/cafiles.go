@@ -50,7 +50,8 @@ func (f CAFiles) addOrganisation(dir string) error {
 		paths = append(paths, filepath.Join(dir, orgKeyFile))
 	}
 	withdrawn, _ := files.Glob(o.withdrawalOf("*"))
-	paths = append(paths, withdrawn...)
+	history, _ := files.Glob(filepath.Join(dir, filepath.FromSlash(signedHistory), "[^.]*.pem"))
+	paths = append(append(paths, withdrawn...), history...)
 	for _, s := range statements {
 		paths = append(paths, o.fileOf(s))
 	}

@@ -194,6 +194,9 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	case o.Signer.Endorsement != nil && !again:
 		return nil, ErrReplacedBefore
 	}
+	if err := o.completeHistory(); err != nil {
+		return nil, err
+	}
 	next, err := ensureOrgKey(nextPath)
 	if err != nil {
 		return nil, err
@@ -209,6 +212,9 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	all, err := o.Statements()
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = o.sign(all[i])
+	}
+	if err == nil {
+		err = o.signHistoryAnew(all)
 	}
 	if err == nil {
 		err = o.save()
@@ -243,7 +249,7 @@ func (o *Organisation) read(path string) (*org.Statement, error) {
 		return nil, withRemedy(err, remedy)
 	}
 	s, err := org.Parse(b)
-	if err != nil || !s.Genuine() || o.fileOf(s) != path {
+	if err != nil || !s.Genuine() || o.fileOf(s) != path && o.historyFileOf(s) != path {
 		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
 	}
 	return s, nil
@@ -296,7 +302,13 @@ func (o *Organisation) sign(s *org.Statement) error {
 }
 
 func (o *Organisation) register(s *org.Statement) error {
-	path := o.fileOf(s)
+	if err := o.archiveReplaced(s); err != nil {
+		return err
+	}
+	return writeStatement(o.fileOf(s), s)
+}
+
+func writeStatement(path string, s *org.Statement) error {
 	err := durable.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
 		err = durable.Replace(path, pem.EncodeToMemory(&pem.Block{Type: statementBlock, Bytes: s.Marshal()}))
@@ -417,6 +429,9 @@ func Encode(all ...*org.Statement) (encoded [][]byte) {
 // Remove takes a statement out of the register, so that it is not renewed.
 func (o *Organisation) Remove(s *org.Statement) error {
 	if s.Kind == org.Name {
+		if err := o.archive(s); err != nil {
+			return err
+		}
 		path := o.withdrawalOf(s.Subject)
 		if err := cmp.Or(durable.MkdirAll(filepath.Dir(path), 0o700), durable.Replace(path, nil)); err != nil {
 			return err

@@ -23,6 +23,9 @@ const (
 	Allowance     = "audit_allowance"
 	Ledger        = "ledger"
 	Other         = "other"
+
+	PastStatements   = "past_statements"
+	DeletedMailboxes = "deleted_mailboxes"
 )
 
 // Kind describes a kind of metadata.
@@ -42,6 +45,11 @@ var Kinds = []Kind{
 	{Name: Quota, What: "its storage quota"},
 	{Name: Certificates, What: "its certificates, for warnings and renewals"},
 	{Name: Statements, What: "its signed name and its titles"},
+	{PastStatements, "its signed name and its titles from before an erasure",
+		"the recipients need them to verify its messages and receipts",
+		"no such message can be stored any more: 7 to 416 days after the erasure"},
+	{DeletedMailboxes, "mailboxes that it has recently deleted, which sealmq backup export can still recover",
+		"a deleted mailbox cannot be erased", "7 days after each deletion, if you create a backup daily"},
 	{Block, "the revocation of its certificates", "its certificates would work again",
 		"you run sealmq unblock, after its last certificate has expired"},
 	{Changes, "grants, blocks, rules and accounts of others that it has made", "others depend on them",

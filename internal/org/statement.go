@@ -83,6 +83,9 @@ type Statement struct {
 
 	Signer    Signer
 	signature [ed25519.SignatureSize]byte
+
+	// Ended is zero except in a past statement; see [Statement.MarshalPast]. It is not signed.
+	Ended time.Time
 }
 
 // Sign signs s with the private key of s.Signer. It fails if [Parse] would refuse the result.

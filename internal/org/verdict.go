@@ -5,15 +5,18 @@ import (
 	"time"
 )
 
+// Overlap is how long after an identity has got a new key messages may still be stored under the old one: its hosts
+// need time to get it.
+const Overlap = 24 * time.Hour
+
 // Verdict is what an organisation's statements say about a name with a key.
 type Verdict struct {
 	// Signed is the statement for the key, or for a key that has signed it as its successor. It is nil if there is no
 	// such statement, if that has expired, or if the organisation has since signed another key.
 	Signed *Statement
-	// Replaced is when the organisation signed another key, if the statement for this one has not expired.
-	Replaced time.Time
-	// Expired is when the last statement for the key expired, if no other key was signed before that.
-	Expired time.Time
+	// If the key was signed in the past only, Since is when that began, and the statement counts for the messages that
+	// were stored by Until.
+	Since, Until time.Time
 	// Other is true if the newest statement for the name is for another key.
 	Other bool
 }
@@ -36,17 +39,16 @@ func Judge(all []*Statement, name string, keys [][32]byte, now time.Time) (v Ver
 	v.Other = other != nil && (own == nil || other.Since.After(own.Since))
 	switch {
 	case own == nil:
-	case v.Other:
-		if v.Replaced = firstAfter(all, name, own.Since); !now.Before(own.Until) {
-			v.Expired, v.Replaced = slices.MinFunc([]time.Time{own.Until, v.Replaced}, time.Time.Compare), time.Time{}
-		}
-	case now.Before(own.Until):
+	case !v.Other && own.ValidAt(now):
 		v.Signed = own
 	default:
-		v.Expired = own.Until
+		v.Since, v.Until = own.Since, withOverlap(firstAfter(all, name, own.Since), own.CoversUntil())
 	}
 	return v
 }
+
+// EverSigned reports whether the organisation signs the key, or did so in the past.
+func (v Verdict) EverSigned() bool { return v.Signed != nil || !v.Until.IsZero() }
 
 // firstAfter returns when the organisation first signed a key for a name after a time.
 func firstAfter(all []*Statement, name string, after time.Time) (first time.Time) {
@@ -61,7 +63,7 @@ func firstAfter(all []*Statement, name string, after time.Time) (first time.Time
 // TitleOf returns the verified title that lets a name own a mailbox for longest, or nil. It may have expired.
 func TitleOf(all []*Statement, name, mailbox string) (title *Statement) {
 	for _, s := range all {
-		if s.Entitles(name, mailbox) && (title == nil || s.Until.After(title.Until)) {
+		if s.Entitles(name, mailbox) && s.Ended.IsZero() && (title == nil || s.Until.After(title.Until)) {
 			title = s
 		}
 	}

@@ -178,7 +178,21 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err != nil || r.surveyed == nil || !r.surveyed.complete {
 		return err
 	}
-	for some := range slices.Chunk(local.Encode(valid...), wire.StatementItems) {
+	if err := r.putStatements(ctx, local.Encode(valid...)); err != nil {
+		return err
+	}
+	past, err := r.signer.PastStatements(valid)
+	if err == nil {
+		err = r.putStatements(ctx, past)
+	}
+	if e, is := errors.AsType[*Error](err); is && e.Code == wire.CodeBadRequest {
+		return nil // The node knows no past statements. The first renewal after its upgrade brings them.
+	}
+	return err
+}
+
+func (r *Renewal) putStatements(ctx context.Context, statements [][]byte) error {
+	for some := range slices.Chunk(statements, wire.StatementItems) {
 		ctx, cancel := r.request(ctx)
 		err := r.cluster.call(ctx, &wire.StatementPut{Statements: some}, &wire.Done{})
 		if cancel(); err != nil {

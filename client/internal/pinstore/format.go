@@ -187,7 +187,7 @@ func cutSeen(b []byte) (entry, rest []byte, ok bool) {
 func marshalSeen(all *pinned) []byte {
 	b := bytes.Clone(seenHead)
 	for _, name := range slices.Sorted(maps.Keys(all.pins)) {
-		if k, _ := all.known(name); k.Principal != "" || k.Blocked || len(k.former)+len(k.offers) > 0 {
+		if k, _ := all.known(name); k.Principal != "" || k.Blocked || !k.isEmpty() {
 			b = appendSeen(b, seenName, "", k.marshal())
 		}
 	}
@@ -274,8 +274,9 @@ func (k knownName) marshal() []byte {
 	if k.Blocked {
 		b[len(b)-1] = 1
 	}
-	b = append(b, byte(len(k.former)))
-	for _, f := range k.former {
+	former := k.storedFormer()
+	b = append(b, byte(len(former)))
+	for _, f := range former {
 		b = codec.AppendU32(append(b, f.key[:]...), f.minute)
 	}
 	b = append(b, byte(len(k.offers)))
@@ -285,11 +286,25 @@ func (k knownName) marshal() []byte {
 	return b
 }
 
+// storedFormer returns the list of former keys in the file: the distrusted keys, a key of zeros with the time of the
+// acceptance, and the keys that have signed their successors. If there are too many, it leaves out the first ones.
+func (n pinNote) storedFormer() []formerKey {
+	if !n.decided() {
+		return n.former
+	}
+	former := lastOf(n.former, distrustedMax)
+	return slices.Concat(lastOf(n.distrusted, distrustedMax-len(former)), []formerKey{{minute: n.accepted}}, former)
+}
+
 func readKnownName(r *codec.Reader) (k knownName) {
 	k.Name, k.Key, k.FirstSeen = string(r.Bytes(seenEntryBytes)), r.Array32(), readSeconds(r)
 	k.Principal, k.Blocked = string(r.Bytes8()), r.U8() != 0
 	for range r.Count(lineage.MaxSteps, 36) {
-		k.former = append(k.former, formerKey{r.Array32(), r.U32()})
+		if f := (formerKey{r.Array32(), r.U32()}); f.key == [32]byte{} {
+			k.decisions, k.former = decisions{f.minute, k.former}, nil
+		} else {
+			k.former = append(k.former, f)
+		}
 	}
 	for range r.Count(offersMax, 32) {
 		k.offers = append(k.offers, r.Array32())

@@ -102,7 +102,7 @@ func seenSample() *pinned {
 	all, at := newPinned(), time.Date(2026, 11, 23, 10, 0, 0, 0, time.UTC)
 	all.put(knownName{
 		Pin{Name: "billing", Key: key(1), FirstSeen: at, Principal: "billing", Blocked: true},
-		pinNote{[]formerKey{{key(2), 7}}, [][32]byte{key(3)}},
+		pinNote{former: []formerKey{{key(2), 7}}, offers: [][32]byte{key(3)}},
 	})
 	stranger := knownName{Pin: Pin{Name: "shop", Key: key(4), FirstSeen: at}}
 	offerOwner("billing.in", "billing", stranger)(&all, &pinWrite{})

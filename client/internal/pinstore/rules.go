@@ -48,10 +48,9 @@ type Claim struct {
 	Principal string          // the nodes' word, which can only speak against the claim; empty if they give none
 	Lineage   lineage.Lineage // verified
 
-	// These are set only if the client requires the organisation's signature. Signed is since when the organisation has
-	// signed the key. Superseded is when it signed another key in place of this one.
-	Signed, Superseded time.Time
-	Unvouched          bool // the signature is required, and the client has none for this key
+	// These are set only if the client requires the organisation's signature.
+	Signed    time.Time // since when the organisation has signed the key
+	Unvouched bool      // the client has no valid signature for this key
 }
 
 // Keys returns the key of a claim, and those that have signed it as their successor.
@@ -86,7 +85,10 @@ type knownName struct {
 type pinNote struct {
 	former []formerKey
 	offers [][32]byte // refused keys
+	decisions
 }
+
+func (n pinNote) isEmpty() bool { return len(n.former)+len(n.offers) == 0 && !n.decided() }
 
 // formerKey is a key that has signed its successor.
 type formerKey struct {
@@ -109,7 +111,7 @@ func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 	}
 	return knownName{
 		Pin{Name: k.Name, Key: key, FirstSeen: now, Principal: k.Principal},
-		pinNote{former: former[max(0, len(former)-lineage.MaxSteps):]},
+		pinNote{former: former[max(0, len(former)-lineage.MaxSteps):], decisions: k.decisions},
 	}
 }
 
@@ -149,7 +151,7 @@ type Standing struct {
 func (k knownName) asFormer(key [32]byte) (Standing, bool) {
 	for _, f := range k.former {
 		if f.key == key {
-			return Standing{Trust: TrustFormer, Replaced: time.Unix(int64(f.minute)*60, 0)}, true
+			return Standing{Trust: TrustFormer, Replaced: timeOfMinute(f.minute)}, true
 		}
 	}
 	return Standing{}, false
@@ -167,8 +169,6 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 		return s, nil, c.otherPrincipal()
 	case !found && knownOnly:
 		return s, nil, c.unknown()
-	case !c.Superseded.IsZero() && !k.Blocked && !isFormer && (k.Key == c.Key || !knownOnly):
-		return Standing{Trust: TrustFormer, Replaced: c.Superseded}, nil, nil
 	case !found && len(all.pins) >= pinsMax && c.Signed.IsZero():
 		return s, nil, c.refuse("cannot be pinned", errPinsFull.Error())
 	case !found:

@@ -55,7 +55,7 @@ func (all *pinned) known(name string) (knownName, bool) {
 
 func (all *pinned) put(k knownName) {
 	all.pins[k.Name] = k.Pin
-	if delete(all.notes, k.Name); len(k.former)+len(k.offers) > 0 {
+	if delete(all.notes, k.Name); !k.isEmpty() {
 		all.notes[k.Name] = k.pinNote
 	}
 }

@@ -90,13 +90,18 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 		if k.Blocked {
 			keys = append(keys, k.Key)
 		}
+		if fingerprint != "" { // A person can take back an acceptance.
+			for _, d := range k.distrusted {
+				keys = append(keys, d.key)
+			}
+		}
 		i, box := slices.IndexFunc(keys, meant), all.owners[name]
 		switch {
 		case fingerprint == "" && (len(keys) > 1 || k.Blocked):
 			return ErrWhichKey
 		case i >= 0:
 			accepted = Pin{Name: name, Key: keys[i], FirstSeen: pinTime(), Principal: k.Principal}
-			all.put(knownName{Pin: accepted})
+			all.put(knownName{accepted, pinNote{decisions: k.distrustAllBut(accepted.Key)}})
 		case box.offered != "" && meant(all.rivals[name].Key):
 			if _, found := all.pins[box.offered]; !found && all.rivals[name].Name == box.offered {
 				all.put(all.rivals[name])
@@ -114,12 +119,13 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 // Block refuses every key under a name until AcceptKey is called.
 func (p *Store) Block(name string) (blocked Pin, err error) {
 	err = p.byHand(func(all *pinned) error {
-		var found bool
-		if blocked, found = all.pins[name]; !found {
+		k, found := all.known(name)
+		if !found {
 			return ErrNotPinned
 		}
-		blocked.Blocked = true
-		all.pins[name] = blocked
+		k.Blocked, k.distrusted = true, withoutConsent(k.distrusted)
+		all.put(k)
+		blocked = k.Pin
 		return nil
 	})
 	return blocked, err

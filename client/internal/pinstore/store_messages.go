@@ -10,15 +10,6 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
-// JudgeSender compares the sender of a session with the pins. It does not pin a new name.
-func (p *Store) JudgeSender(sender *Claim, knownOnly bool) (s Standing, err error) {
-	err = p.decide(func(all *pinned) (change pinChange, err error) {
-		s, change, err = all.judge(sender, knownOnly || all.knownOnly)
-		return change, err
-	})
-	return s, err
-}
-
 // PinSender pins a sender if its name is new. It fails only if the pins cannot be read or written.
 func (p *Store) PinSender(sender *Claim) error {
 	return p.decide(func(all *pinned) (pinChange, error) {

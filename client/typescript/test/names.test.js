@@ -205,7 +205,8 @@ test('an unsigned sender is refused, except for what it stored earlier while it 
   await before.ack()
   for (const sender of [known, stray]) {
     await sender.send('bob', 'after')
-    const hint = new RegExp(`org sign ${sender.name} KEY.*trust add ${sender.name} [0-9a-f]{64}$`)
+    const command = sender === known ? 'allow-earlier' : 'add'
+    const hint = new RegExp(`org sign ${sender.name} KEY.*trust ${command} ${sender.name} [0-9a-f]{64}$`)
     await assert.rejects(strict.bob.receive('bob'), { code: 'key_changed', hint })
   }
   await strict.ann.send('bob', 'signed')
@@ -267,18 +268,17 @@ test('a renewal may not loosen the rules, or name a key that the present one has
   assert.ok(credentials.membership.enforced)
 })
 
-test('statements from before a pin do not move it, and a superseded key is a former one', () => {
+test('statements from before a pin do not move it, and a replaced key counts for the past', () => {
   const [a, b] = [1, 2].map((n) => new Claim('bob', Buffer.alloc(32, n), 'bob'))
   const all = new Pinned()
   all.pins.set('bob', newPin('bob', a.key, 'bob', 5500))
   assert.throws(() => judge(all, [], b, { signed: 4999 }), /has changed/)
   assert.deepEqual(judge(all, [], b, { signed: 5000 }), { trust: 'pinned', moved: true })
-  assert.deepEqual(judge(all, [], a, { superseded: 7 }), { trust: 'former', replaced: 7 })
   const statements = [
-    { key: a.key, since: 1, until: 20 },
+    { key: a.key, since: 1, until: 2 * DAY },
     { key: b.key, since: 10, until: 30 },
   ]
-  assert.deepEqual(verdictOf(statements, [a.key], 15), { other: true, replaced: 10 })
-  assert.deepEqual(verdictOf(statements, [a.key], 20), { other: true, expired: 10 })
+  for (const now of [15, 3 * DAY])
+    assert.deepEqual(verdictOf(statements, [a.key], now), { other: true, past: { since: 1, until: 10 + DAY } })
   assert.deepEqual(verdictOf(statements, [b.key, a.key], 25), { signed: statements[1] })
 })

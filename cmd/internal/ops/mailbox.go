@@ -103,6 +103,7 @@ func ExplainMailbox(ctx context.Context, c *client.Client, name string) (d api.E
 	if m.QuotaReached() > 0 {
 		m.FindSpaceUses(c.Mailboxes(ctx, client.MailboxFilter{}))
 	}
+	m.RefusedSender = findRefusedSender(ctx, c, &m)
 	if m.Delayed > 0 {
 		first, _, err := Page(c.ScheduledMessages(ctx, client.ScheduledFilter{Mailbox: name}), 1)
 		m.Scheduled = len(first) > 0 && err == nil

@@ -67,6 +67,8 @@ func similarNames(ctx context.Context, a *cli.App, c *client.Client, name string
 const metadataEraseHelp = `Blocks a name, erases the mailboxes that it owns with all their messages, and removes its
 grants, account, address rule, quota and stored certificates. It then lists what has to
 stay, why, and until when. The command needs an operator, and asks you to confirm the name.
+Messages that the name has sent stay readable, so its signed name and titles stay as past
+statements for as long as such a message can be stored.
 
 If the command is interrupted, run it again. "sealmq erasure show MAILBOX" gives the
 certificate of each erased mailbox.`

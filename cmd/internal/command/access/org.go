@@ -210,10 +210,10 @@ func hasCAs(dir string) bool {
 func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) error {
 	if !hasCAs(o.ca) {
 		valid, _, err := found.Renew(local.OpenRegister(o.ca))
-		if err != nil || len(valid) == 0 {
+		if err != nil {
 			return err
 		}
-		return o.upload(ctx, o.withoutBlocked(ctx, valid)...)
+		return o.uploadRegister(ctx, found, valid)
 	}
 	d, err := ops.Renew(ctx, withApp(&renewal.Renewal{CA: o.ca, Offline: o.offline}, o.App), nil)
 	if d != nil {
@@ -225,6 +225,29 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 			"sealmq renew")
 	}
 	return nil
+}
+
+// uploadRegister uploads the valid statements, and all others as past ones.
+func (o *orgCommand) uploadRegister(ctx context.Context, found *local.Organisation, valid []*org.Statement) error {
+	if len(valid) > 0 {
+		valid = o.withoutBlocked(ctx, valid)
+		if err := o.upload(ctx, valid...); err != nil {
+			return err
+		}
+	}
+	past, err := found.PastStatements(valid)
+	if err != nil || len(past) == 0 || o.offline {
+		return err
+	}
+	return o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
+		err := admin.New(c).PutStatements(ctx, past)
+		if !errors.Is(err, client.CodeBadRequest) && !errors.Is(err, client.CodePermissionDenied) {
+			return err
+		}
+		o.Out.Say("the history was not uploaded, which takes upgraded nodes and the admin permission. If the " +
+			"organisation's key was replaced, the messages of former senders need it")
+		return nil
+	})
 }
 
 // withoutBlocked leaves out the statements about services that are blocked and have no newer certificate, because their
@@ -283,8 +306,13 @@ func (o *orgCommand) show() *cobra.Command {
 
 func (o *orgCommand) list() *cobra.Command {
 	c := &cobra.Command{Use: "ls", Short: "List the signed names and titles", Args: cobra.NoArgs}
+	history := c.Flags().Bool("history", false, "list the names that were replaced or withdrawn instead")
 	return o.with(c, func(_ context.Context, found *local.Organisation, _ []string) error {
-		all, err := found.Statements()
+		read := found.Statements
+		if *history {
+			read = found.History
+		}
+		all, err := read()
 		if err != nil {
 			return err
 		}
@@ -462,7 +490,7 @@ organisation's key is not beside the CAs.`,
 		}
 		valid, renewed, err := found.Renew(local.OpenRegister(o.ca))
 		if err == nil {
-			err = o.upload(ctx, o.withoutBlocked(ctx, valid)...)
+			err = o.uploadRegister(ctx, found, valid)
 		}
 		if err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/parse"
 )
 
 const trustHelp = `The key of a service is pinned when you first send to the service or acknowledge one of
@@ -36,7 +38,17 @@ const trustAcceptHelp = `Pins a key that was refused, if it matches FINGERPRINT.
 "sealmq id show" on a host of that service. If NAME is a mailbox, the command accepts
 the mailbox's new owner.
 
-Without FINGERPRINT, the refused key is accepted unverified, if there is only one.`
+Without FINGERPRINT, the refused key is accepted unverified, if there is only one.
+
+Stored messages of the service's other keys then need "sealmq trust allow-earlier".`
+
+const trustAllowHelp = `After "sealmq trust block" or "sealmq trust accept", the stored messages of a service's
+old key are refused, because a thief may have sent them. This command consents to opening
+those that were stored before the acceptance, or else before now. They are marked as
+"former". The error of a refused message has the KEY.
+
+If the key was stolen, pass a time before the theft with --before. The next block or
+acceptance ends the consent.`
 
 const trustSetHelp = `Sets whether an identity trusts services whose keys it has not pinned yet:
 
@@ -54,6 +66,7 @@ type trustCommand struct {
 	*cli.App
 	pins      *client.Pins
 	principal string
+	before    *string // nil without the flag
 }
 
 // NewTrustCommand returns the command "sealmq trust".
@@ -61,11 +74,17 @@ func NewTrustCommand(a *cli.App) *cobra.Command {
 	t := &trustCommand{App: a}
 	add := t.verb("add NAME KEY", "Trust a key before the first contact", trustAddHelp, cobra.ExactArgs(2), t.add)
 	add.Flags().StringVar(&t.principal, "principal", "", "`NAME` in the service's certificate, if different; * for any")
+	allow := t.verb("allow-earlier NAME KEY", "Open the stored messages of a key that you have distrusted",
+		trustAllowHelp, cobra.ExactArgs(2), t.allowEarlier)
+	allow.Flags().Func("before", "open only the messages that were stored before this `TIME`", func(text string) error {
+		t.before = &text
+		return nil
+	})
 	return cli.Group("trust", "Show and accept the keys of other services", trustHelp,
 		t.verb("ls", "List the trusted keys", "", cobra.NoArgs, t.list),
 		t.verb("show NAME", "Show the trusted key of a service, and a new one that was refused", "",
 			cobra.ExactArgs(1), t.show),
-		add, newTrustOrg(a),
+		add, allow, newTrustOrg(a),
 		t.verb("accept NAME [FINGERPRINT]", "Trust the new key of a service", trustAcceptHelp,
 			cobra.RangeArgs(1, 2), t.accept),
 		t.verb("block NAME", "Distrust all keys of a service until you accept one", "", cobra.ExactArgs(1), t.block),
@@ -151,6 +170,10 @@ func (t *trustCommand) accept(args []string) error {
 	if len(args) == 2 && fingerprint == "" {
 		return fail.Usage("FINGERPRINT is empty: any key would be accepted")
 	}
+	old, _, err := t.pins.Lookup(name)
+	if err != nil {
+		return err
+	}
 	pin, err := t.pins.AcceptKey(name, fingerprint)
 	switch {
 	case errors.Is(err, client.ErrWhichKey):
@@ -167,6 +190,10 @@ func (t *trustCommand) accept(args []string) error {
 		return err
 	}
 	t.Out.Say(refusedComeAgain)
+	if old.Name == pin.Name && old.Key != pin.Key {
+		t.Out.Say("stored messages of the old key are refused. If it was not stolen, open them with: "+
+			"sealmq trust allow-earlier %s %x", name, old.Key)
+	}
 	if pin.Name == name {
 		return t.print(pin, nil)
 	}
@@ -174,6 +201,26 @@ func (t *trustCommand) accept(args []string) error {
 		t.Out.Say("the mailbox now belongs to %s, with the key %s", pin.Name, pin.Fingerprint())
 	}
 	return t.Out.Document(api.DoneOf("accepted", name))
+}
+
+func (t *trustCommand) allowEarlier(args []string) error {
+	key, err := parseIdentityKey(args[1])
+	if err != nil {
+		return err
+	}
+	var before time.Time
+	if t.before != nil {
+		if before, _, err = parse.Time(*t.before); err != nil {
+			return fail.Usage("--before: %v", err)
+		}
+	}
+	until, err := t.pins.AllowEarlier(args[0], key, before)
+	if err != nil {
+		return err
+	}
+	t.Out.Say("messages of this key open if they were stored by %s", api.Time(until))
+	t.Out.Say(refusedComeAgain)
+	return t.Out.Document(api.DoneOf("allowed", args[0]))
 }
 
 func (t *trustCommand) block(args []string) error { return t.print(t.pins.Block(args[0])) }

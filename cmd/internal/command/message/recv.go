@@ -449,7 +449,7 @@ func aboutGap(m *client.Message) string {
 // about returns the line for stderr.
 func (r *recv) about(m *client.Message) string {
 	size := human.Bytes(m.Size())
-	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, m.Trust, size, m.Attempt)
+	text := fmt.Sprintf("seq %d from %s (%s), %s, attempt %d", m.Seq, m.Sender, api.DescribeTrust(m), size, m.Attempt)
 	if r.byPattern {
 		text = m.Mailbox + ": " + text
 	}

@@ -5,15 +5,25 @@ import { MINUTE, SECOND } from '../../internal/time.js'
 import type { Credentials } from '../conn/credentials.js'
 import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
-import { asError, isCode, notYet, SealMQError, shellWord } from '../error.js'
-import { type Claim, judge, type Standing, type Vouched } from '../pins/names.js'
-import type { PinStore } from '../pins/store.js'
+import { asError, notYet, SealMQError, shellWord } from '../error.js'
+import type { Claim } from '../pins/names.js'
+import type { Evidence } from '../pins/senders.js'
 import { Recent } from '../recent.js'
 import { type Scope, scopeOf } from './scopes.js'
-import { entitles, isFrom, isPrincipal, parseStatement, type Statement, type Verdict, verdictOf } from './statement.js'
+import {
+  coversUntil,
+  entitles,
+  isFrom,
+  isPrincipal,
+  isSpecific,
+  parseStatement,
+  type Statement,
+  type Verdict,
+  verdictOf,
+} from './statement.js'
 
 /** For how long the client relies on statements before it asks for them again. */
-const FRESH_FOR = 5 * MINUTE
+export const FRESH_FOR = 5 * MINUTE
 /** The limit for a lookup that a message depends on. */
 const LOOK_UP_WITHIN = 5 * SECOND
 /** The limit for a lookup that only sets `Message.signed`, and the pause after it has failed. */
@@ -33,16 +43,6 @@ export class Unsigned extends SealMQError {
 interface Named {
   name: string
   fingerprint?: string
-}
-
-/** What was decided about the sender of a session. It holds until the pins or the rules change, or until `again`. */
-export interface Judged {
-  /** It is missing if the sender is refused, with `unsigned.error`. */
-  standing?: Standing
-  signed: boolean
-  again: number
-  /** Set if the name must be signed and is not. If it is pinned, messages that were stored by a time still open. */
-  unsigned?: { error: Unsigned; storedBy: number }
 }
 
 /** The organisation whose signature counts for a name or a mailbox. */
@@ -93,43 +93,44 @@ export class Directory {
     return this.credentials.rulesRevision
   }
 
-  /** Decides about a sender with another name than the client's, by its organisation and then by the pins. */
-  async judgeSender(sender: Claim, pins: PinStore): Promise<Judged> {
+  /** Returns what a sender's organisation says of it, and what the client requires. */
+  async collectEvidence(sender: Claim): Promise<Evidence> {
     const now = Date.now()
     const by = this.#authorityOf(sender.name)
-    const verdictOn = ({ keys }: Found) => verdictOf(keys, sender.keys, now)
-    let found: Found = { keys: [], titles: [] }
-    if (by && isPrincipal(sender.name)) {
-      const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !by.enforced }
-      found = await this.#find(lookup, (known) => !by.enforced || verdictOn(known).signed !== undefined)
+    if (!by) return { verdict: {}, enforced: false }
+    const { enforced } = by
+    const enough = ({ keys }: Found) => {
+      const { signed, past } = verdictOf(keys, sender.keys, now)
+      return Boolean(signed || (!enforced && (past || !keys.length)))
     }
-    const verdict = verdictOn(found)
-    const judged: Judged = { signed: false, again: Math.min(now + FRESH_FOR, verdict.signed?.until ?? Infinity) }
-    const vouched: Vouched = {}
-    if (by?.enforced) {
-      if (verdict.signed) vouched.signed = verdict.signed.since
-      else if (found.failed) throw found.failed
-      else if (verdict.replaced) vouched.superseded = verdict.replaced
-      else {
-        vouched.knownOnly = true
-        judged.again = now + SECOND
-        judged.unsigned = { error: unsignedSender(sender, verdict), storedBy: Math.max(by.since, verdict.expired ?? 0) }
-      }
-    }
-    try {
-      judged.standing = await pins.decide((all, changes) => judge(all, changes, sender, vouched))
-      judged.signed = verdict.signed !== undefined && judged.standing.trust !== 'former'
-    } catch (e) {
-      if (!judged.unsigned || !isCode(e, 'key_changed')) throw e
-    }
-    return judged
+    const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !enforced }
+    const found = isPrincipal(sender.name) ? await this.#find(lookup, enough) : undefined
+    const verdict = verdictOf(found?.keys ?? [], sender.keys, now)
+    if (verdict.signed || !enforced) return { verdict, enforced }
+    if (found?.failed) throw found.failed
+    const error = new Unsigned(sender, ...whyUnsigned(verdict))
+    return { verdict, enforced, unsigned: { error, pinCountsUntil: by.since } }
   }
 
-  /** Completes the decision about a sender with the client's own name. The certificate says whether that is signed. */
-  judgeSelf(standing: Standing): Judged {
-    const [now, name] = [Date.now(), this.credentials.membership?.name]
-    const signed = standing.trust === 'pinned' && !!name?.key && this.self.keys.includes(name.key) && now < name.until
-    return { standing, signed, again: now + FRESH_FOR }
+  /** Whether the client's own name is signed, according to its certificate. */
+  get signsSelf(): boolean {
+    const name = this.credentials.membership?.name
+    return !!name?.key && this.self.keys.includes(name.key) && Date.now() < name.until
+  }
+
+  /** Until when organisations have vouched for a key, and for its title if there is a mailbox. It is 0 for never. */
+  async signedUntil(claim: Pick<Claim, 'name' | 'keys'>, mailbox = ''): Promise<number> {
+    const lookup = this.#lookupFor(claim.name, mailbox)
+    if (!lookup.ofName || !isPrincipal(claim.name)) return 0
+    const end = ({ keys, titles }: Found) => {
+      const { signed, past } = verdictOf(keys, claim.keys, Date.now())
+      // A title for everything, or for everybody, must not let a running service pose as an earlier owner.
+      const counted = signed ? titles.filter(isSpecific) : titles
+      return Math.min((signed ?? past)?.until ?? 0, mailbox ? Math.max(0, ...counted.map(coversUntil)) : Infinity)
+    }
+    const found = await this.#find(lookup, (known) => end(known) > 0)
+    if (!end(found) && found.failed?.retryable) throw found.failed
+    return end(found)
   }
 
   /**
@@ -214,7 +215,8 @@ function merged(before: Remembered, q: Lookup, answer: Buffer[], now: number): R
   const titles = before.titles.slice(-TITLES_KEPT).filter((t) => !entitles(t.title, q.name, q.mailbox))
   for (const s of answer.flatMap(parsed)) {
     if (s.key && s.subject === q.name && q.ofName) {
-      if (s.issued > (keys.get(s.key)?.issued ?? -1) && isFrom(s, q.ofName.key)) keys.set(s.key, s)
+      // A past statement follows its plain form in the answer.
+      if (s.issued >= (keys.get(s.key)?.issued ?? -1) && isFrom(s, q.ofName.key)) keys.set(s.key, s)
     } else if (q.ofMailbox && entitles(s, q.name, q.mailbox) && isFrom(s, q.ofMailbox.key)) {
       titles.push({ title: s, root: q.ofMailbox.key, at: now })
     }
@@ -234,7 +236,7 @@ const dateOf = (time: number): string => new Date(time).toISOString().slice(0, 1
 
 /** Returns an error unless one of an owner's titles for a mailbox is still valid. */
 function untitled(owner: Named, mailbox: string, titles: Statement[], now: number): Unsigned | undefined {
-  const until = Math.max(0, ...titles.map((title) => title.until))
+  const until = Math.max(0, ...titles.map((title) => (title.ended === undefined ? title.until : 0)))
   if (now < until) return undefined
   return new Unsigned(
     owner,
@@ -244,21 +246,13 @@ function untitled(owner: Named, mailbox: string, titles: Statement[], now: numbe
 }
 
 /** Says why a name is not signed, and what its organisation can do about that. */
-function whyUnsigned({ other, expired }: Verdict): [reason: string, hint: string] {
+function whyUnsigned({ other, past }: Verdict): [reason: string, hint: string] {
   const sign =
     "ask the service's owner for the output of sealmq id show --key, and run this where the organisation's key is: " +
     'sealmq org sign NAME KEY'
   if (other)
     return ['is not the key that the organisation has signed for this name', `If the service has a new key, ${sign}`]
-  if (expired)
-    return [`was signed only until ${dateOf(expired)}`, "Run this where the organisation's key is: sealmq renew NAME"]
+  const renew = "If the service should still have access, run this where the organisation's key is: sealmq renew NAME"
+  if (past) return [`was signed only until ${dateOf(past.until)}`, renew]
   return ['is not signed by the organisation', `If the service is genuine, ${sign}`]
-}
-
-function unsignedSender(sender: Claim, verdict: Verdict): Unsigned {
-  const [reason, hint] = whyUnsigned(verdict)
-  const earlier =
-    `To open only its earlier messages, confirm the fingerprint ${sender.fingerprint} with its owner, and run: ` +
-    `sealmq trust add NAME ${sender.key}`
-  return new Unsigned(sender, reason, `${hint}. ${earlier}`)
 }

@@ -6,6 +6,10 @@ import { DAY } from '../../internal/time.js'
 import { isPattern, matches } from '../../wire/index.js'
 
 const VERSION = 1
+/** The first byte of a past statement, which counts only for messages from before it ended. */
+const PAST = 0x80
+/** How long after an identity has got a new key messages may still be stored under the old one. */
+export const OVERLAP = DAY
 const KIND = { name: 1, title: 2 }
 const LIFETIME_MAX = 400 * DAY
 /** The end of the year 9999. */
@@ -33,6 +37,8 @@ export interface Statement {
   until: number
   signer: Signer
   signature: Buffer
+  /** Only a past statement has this. It is the nodes' word, which can only speak against the subject. */
+  ended?: number
 }
 
 export const isPrincipal = (name: string): boolean => /^[!-~]{1,255}$/.test(name)
@@ -51,13 +57,14 @@ export function readSigner(r: Reader): Signer {
 /** Parses a statement and checks its form, but not its signature. */
 export function parseStatement(bytes: Buffer): Statement {
   const r = new Reader(bytes)
+  const past = bytes[0] === PAST && r.u8() ? { ended: readTime(r) } : {}
   const [version, kind] = [r.u8(), r.u8()]
   if (version !== VERSION) throw new Error(`the statement has the unknown version ${version}`)
   if (kind !== KIND.name && kind !== KIND.title) throw new Error(`the statement has the unknown kind ${kind}`)
   const text = () => r.bytes8().toString('latin1')
   const head = { ...readTimes(r), subject: text() }
   const says = kind === KIND.name ? { key: hex(r.take(32)) } : { resource: text() }
-  const statement = { ...head, ...says, signer: readSigner(r), signature: readSignature(r) }
+  const statement = { ...past, ...head, ...says, signer: readSigner(r), signature: readSignature(r) }
   r.end()
   return checkStatement(statement)
 }
@@ -102,14 +109,18 @@ export function entitles(s: Statement, name: string, mailbox: string): boolean {
   return s.resource === OWN_NAME ? `${mailbox}.`.startsWith(`${name}.`) : matches(s.resource, mailbox)
 }
 
+/** Whether a title is neither for all mailboxes, nor shared by several names. */
+export const isSpecific = (s: Statement): boolean => s.resource === OWN_NAME || (s.resource !== '>' && !forMany(s))
+
+/** By when a message must have been stored for a statement to count for it. */
+export const coversUntil = (s: Statement): number => Math.min(s.until, (s.ended ?? Infinity) + OVERLAP)
+
 /** What an organisation's statements say about a name with a key. */
 export interface Verdict {
   /** The statement for the key, unless it has expired or the organisation has since signed another key. */
   signed?: Statement
-  /** When the organisation signed another key, if the statement for this one has not expired. */
-  replaced?: number
-  /** When the last statement for the key expired, or when another key was signed if that was earlier. */
-  expired?: number
+  /** If the key was signed in the past only: since when, and by when its messages must have been stored. */
+  past?: { since: number; until: number }
   /** Whether the newest statement for the name is for another key. */
   other?: boolean
 }
@@ -120,6 +131,6 @@ export function verdictOf(all: readonly Statement[], keys: readonly string[], no
   if (!own) return { other: all.length > 0 }
   const replaced = all.reduce((first, s) => (s.since > own.since ? Math.min(first, s.since) : first), Infinity)
   const other = replaced < Infinity
-  if (now >= own.until) return { other, expired: Math.min(own.until, replaced) }
-  return other ? { other, replaced } : { signed: own }
+  if (!other && own.ended === undefined && now < own.until) return { signed: own }
+  return { other, past: { since: own.since, until: Math.min(coversUntil(own), replaced + OVERLAP) } }
 }

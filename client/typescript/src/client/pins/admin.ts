@@ -4,6 +4,7 @@ import { checkKey } from '../../envelope/suite.js'
 import { isZero, unhex } from '../../internal/bytes.js'
 import { only, SealMQError, usual } from '../error.js'
 import { isPrincipal } from '../org/statement.js'
+import { withAcceptedKey, withBlock, withConsent } from './decisions.js'
 import { PINS_FULL } from './names.js'
 import { newPin, PINS_MAX, type Pin, type Pinned, withOffer } from './state.js'
 import type { PinStore } from './store.js'
@@ -91,7 +92,7 @@ export class TrustStore {
 
   /**
    * Pins an identity key or a mailbox owner that was refused, if its key has this fingerprint. Get the fingerprint from
-   * the key's owner. It also lifts a `block`.
+   * the key's owner. It also lifts a `block`. Stored messages of the name's other keys then need `allowEarlier`.
    */
   async accept(name: string, fingerprint: string): Promise<PinInfo> {
     checkName('a name', name)
@@ -99,9 +100,10 @@ export class TrustStore {
     const meant = (key: string) => plain(fingerprintOf(key)) === plain(fingerprint)
     return this.#pins.decide((all, changes) => {
       const [known, rival] = [all.pins.get(name), all.owners.get(name)?.rival]
-      const key = known && [...known.offers, ...(known.blocked ? [known.key] : [])].find(meant)
+      const earlier = known?.distrusted.map((d) => d.key) ?? []
+      const key = known && [...known.offers, ...(known.blocked ? [known.key] : []), ...earlier].find(meant)
       if (key) {
-        const pin = newPin(name, key, known.principal)
+        const pin = withAcceptedKey(known, key)
         changes.push((all) => all.pins.set(name, pin))
         return infoOf(pin)
       }
@@ -124,7 +126,29 @@ export class TrustStore {
     checkName('a name', name)
     return this.#put(name, (_, known) => {
       if (!known) throw notPinned(name)
-      return { ...known, blocked: true }
+      return withBlock(known)
+    })
+  }
+
+  /**
+   * Consents to opening the messages that a key of a pinned name has stored before a time, although `block` or `accept`
+   * has distrusted the key, or it was never signed. If the key was stolen, pass a time before the theft. The default is
+   * when another key was accepted, or else now. It returns the time that applies, in whole minutes. The next `block` or
+   * `accept` ends the consent.
+   */
+  async allowEarlier(name: string, key: string, options: { before?: Date } = {}): Promise<Date> {
+    only(options, ['before'])
+    checkName('a name', name)
+    const given = checkIdentityKey(key)
+    const { before } = options
+    if (before !== undefined && !(before instanceof Date && before.getFullYear() >= 2000 && +before <= Date.now()))
+      throw usual('bad_request', 'before must be a Date between the year 2000 and now')
+    return this.#pins.decide((all, changes) => {
+      const known = all.pins.get(name)
+      if (!known) throw notPinned(name)
+      const { pin, until } = withConsent(known, given, before?.getTime())
+      changes.push((all) => all.pins.set(name, pin))
+      return new Date(until)
     })
   }
 

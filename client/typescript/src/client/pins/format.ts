@@ -4,6 +4,7 @@ import { EPOCHS_MAX, STEPS_MAX } from '../../envelope/index.js'
 import { EMPTY, Reader, times, Writer } from '../../internal/bytes.js'
 import { MINUTE, minutes } from '../../internal/time.js'
 import { parseTOML, quote, type Table } from '../files/toml.js'
+import { joinFormer, splitFormer } from './decisions.js'
 import type { Newest } from './newest.js'
 import { newPin, OFFERS_MAX, type Pin, type Pinned, withOffer } from './state.js'
 
@@ -71,8 +72,9 @@ function entry(kind: number, about: string, value: Buffer): Buffer {
 
 function formatPin(pin: Pin): Buffer {
   const w = new Writer().bytes(pin.name).hex(pin.key).u64(seconds(pin.firstSeen)).bytes8(pin.principal)
-  w.u8(Number(pin.blocked)).u8(pin.former.length)
-  for (const f of pin.former) w.hex(f.key).u32(minutes(f.replaced))
+  const former = joinFormer(pin)
+  w.u8(Number(pin.blocked)).u8(former.length)
+  for (const f of former) w.hex(f.key).u32(minutes(f.replaced))
   return w.u8(pin.offers.length).hex(pin.offers.join('')).done()
 }
 
@@ -82,7 +84,7 @@ const readPin = (r: Reader): Pin => ({
   firstSeen: readTime(r),
   principal: r.bytes8().toString(),
   blocked: r.u8() !== 0,
-  former: times(r.count(STEPS_MAX), () => ({ key: r.hex(32), replaced: r.u32() * MINUTE })),
+  ...splitFormer(times(r.count(STEPS_MAX), () => ({ key: r.hex(32), replaced: r.u32() * MINUTE }))),
   offers: times(r.count(OFFERS_MAX), () => r.hex(32)),
 })
 
@@ -112,7 +114,7 @@ export function recordEntry(mailbox: string, n: Newest): Buffer {
 export function formatSeen(all: Pinned): Buffer {
   const w = new Writer().put(HEAD)
   for (const [, pin] of sorted(all.pins)) {
-    if (pin.principal || pin.blocked || pin.former.length || pin.offers.length) w.put(nameEntry(pin))
+    if (pin.principal || pin.blocked || joinFormer(pin).length || pin.offers.length) w.put(nameEntry(pin))
   }
   for (const [mailbox, { rival, records }] of sorted(all.owners)) {
     if (rival) w.put(entry(KIND.rival, mailbox, formatPin(rival)))
@@ -163,8 +165,9 @@ function readEntry(all: Pinned, bytes: Buffer, appended: boolean): void {
     const seen = readPin(r)
     const pin = all.pins.get(seen.name)
     if (pin) {
-      const { blocked, former, offers } = seen.key === pin.key ? seen : newPin(pin.name, pin.key)
-      Object.assign(pin, { principal: seen.principal, blocked, former, offers: withOffer(offers, pin.offered?.key) })
+      const { blocked, former, accepted, distrusted, offers } = seen.key === pin.key ? seen : newPin(pin.name, pin.key)
+      Object.assign(pin, { principal: seen.principal, blocked, former, accepted, distrusted })
+      pin.offers = withOffer(offers, pin.offered?.key)
     } else if (appended) {
       all.pins.set(seen.name, seen)
     }

@@ -9,7 +9,7 @@ import type { Change } from './store.js'
 
 /**
  * How well a sender is known. `pinned`: the key matches the pin for the name. `new`: this is a first contact, and an
- * ack pins the key. `former`: the sender has since replaced the key with a successor.
+ * ack pins the key. `former`: the key has since been replaced, or has lost the organisation's signature.
  */
 export type Trust = 'pinned' | 'new' | 'former'
 
@@ -24,8 +24,6 @@ export interface Standing {
 export interface Vouched {
   /** Since when the organisation has signed the key. */
   signed?: number
-  /** When the organisation signed another key in place of this one. */
-  superseded?: number
   /** The key is not signed, so a name without a pin is refused. */
   knownOnly?: boolean
 }
@@ -102,7 +100,7 @@ const unknown = (c: Claim) =>
     'is not pinned, and this client trusts only pinned identities',
     'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
   )
-const blocked = (c: Claim) =>
+export const blocked = (c: Claim) =>
   c.refused(
     'is blocked, either manually or because one of its keys has two successors',
     'Ask that service which key is correct, and run: sealmq trust accept NAME FINGERPRINT',
@@ -121,8 +119,6 @@ export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched
   const knownOnly = all.knownOnly || vouched.knownOnly
   if (!pin && knownOnly) throw unknown(c)
   const former = pin?.former.find((f) => f.key === c.key)
-  if (vouched.superseded && !pin?.blocked && !former && (pin?.key === c.key || !knownOnly))
-    return { trust: 'former', replaced: vouched.superseded }
   if (!pin) {
     if (all.pins.size >= PINS_MAX && !vouched.signed) throw c.refused('cannot be pinned', PINS_FULL)
     return { trust: 'new' }
@@ -137,7 +133,8 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed, knownOnly }
   const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
   const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
   const move = (steps: Pin['former']): Standing => {
-    put({ ...newPin(pin.name, c.key, pin.principal), former: [...pin.former, ...steps].slice(-STEPS_MAX) })
+    const former = [...pin.former, ...steps].slice(-STEPS_MAX)
+    put({ ...newPin(pin.name, c.key, pin.principal), former, accepted: pin.accepted, distrusted: pin.distrusted })
     return { trust: 'pinned', moved: true }
   }
   if (heard && c.succeeds(pin.key)) return move(c.former.slice(c.former.findIndex((f) => f.key === pin.key)))

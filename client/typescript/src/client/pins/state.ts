@@ -13,6 +13,13 @@ export interface Pin {
   principal: string
   blocked: boolean
   former: { key: string; replaced: number }[]
+  /** When a person last accepted a key for the name, rounded up to a minute, or 0. */
+  accepted: number
+  /**
+   * The keys whose messages open only with consent. `replaced` is 0 without that. Otherwise the consent covers what was
+   * stored by the end of the overlap after that time, which is how older programs read it too.
+   */
+  distrusted: Pin['former']
   /** Keys that were refused under the name. `offered` is the last of them. */
   offers: string[]
   offered?: { key: string; at: number }
@@ -35,6 +42,8 @@ export const newPin = (name: string, key: string, principal = '', firstSeen = Da
   principal,
   blocked: false,
   former: [],
+  accepted: 0,
+  distrusted: [],
   offers: [],
 })
 

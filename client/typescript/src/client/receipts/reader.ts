@@ -13,15 +13,11 @@ import type { Held } from '../recv/held.js'
 import type { Inbox, Kind } from '../recv/inbox.js'
 import { ASIDE_FOR, Refusal } from '../recv/refusal.js'
 import { nack } from '../recv/settler.js'
-import type { Unsealed } from '../recv/unsealed.js'
 import { OUTCOMES, Receipt, type Reported } from './receipt.js'
 import { CONSENT_FOR, SIGNED_ACK } from './signer.js'
 
 /** The limit for finding the owner of the mailbox that a receipt names. */
 const OWNER_WITHIN = 10 * SECOND
-
-const hasHadKey = (identity: Claim | undefined, name: string, key: string): boolean =>
-  identity?.name === name && identity.keys.includes(key)
 
 export class Receipts implements Kind<Receipt> {
   readonly asks = [{ tag: OPTION.receive.receipts, value: EMPTY }]
@@ -39,31 +35,11 @@ export class Receipts implements Kind<Receipt> {
     const proof = SignedReceipt.parse(carrier.content.body)
     if (!carrier.sender.is(proof.recipient, proof.recipientKey))
       throw new EnvelopeError('bad_seal', 'the receipt is not signed by its sender')
-    if (!hasHadKey(inbox.opener.known.signer, proof.sender, proof.senderKey))
-      throw new EnvelopeError('bad_seal', 'the receipt is for a message of another identity')
-    await this.#checkRecipient(inbox, proof, carrier)
+    const find = async () => (await this.boxOf(proof.mailbox).recent(CONSENT_FOR)).signer
+    const findOwner = () => retry(inbox.box.core.life, { timeout: OWNER_WITHIN }, 'asks', find)
+    await inbox.opener.senders.acceptReceipt(proof, carrier, expired, findOwner)
     const { mailbox, messageId: id, at } = proof
     return new Receipt(inbox, held, { mailbox, id, outcome: 'acknowledged', at: new Date(at), proof }, carrier)
-  }
-
-  /** Without this check, a node could confirm any message with an identity of its own. */
-  async #checkRecipient({ box: { core } }: Inbox, proof: SignedReceipt, { trust }: Unsealed): Promise<void> {
-    const pinned = await core.pins.decide((all) => all.owners.get(proof.mailbox)?.name)
-    if (pinned === proof.recipient && trust !== 'new') return // even if the mailbox has been deleted since
-    let cause: SealMQError | undefined
-    try {
-      const find = async () => this.boxOf(proof.mailbox).recent(CONSENT_FOR)
-      const { signer } = await retry(core.life, { timeout: OWNER_WITHIN }, 'asks', find)
-      if (hasHadKey(signer, proof.recipient, proof.recipientKey)) return
-    } catch (e) {
-      cause = asError(e)
-      if (cause.retryable || cause.code === 'closed') throw cause
-    }
-    const detail = 'a receipt is signed by an identity that is not known to own its mailbox'
-    const hint =
-      'The receipt may be forged. If the mailbox was deleted, read the receipt on the host that sent the message, ' +
-      'whose pins name the owner'
-    throw new SealMQError('key_changed', detail, { cause, hint })
   }
 }
 

@@ -16,11 +16,11 @@ import { clearHeader, cutShared, encode, FLAG, linkOf, NACK, OPTION, type Option
 import { SealMQError } from '../error.js'
 import type { Keeper } from '../keys/keeper.js'
 import { findKey } from '../keys/keyring.js'
-import { FORMER_FOR, type Known, type Mailbox } from '../mailbox.js'
-import type { Judged } from '../org/directory.js'
-import { Claim, namesake, replaced, type Standing } from '../pins/names.js'
+import type { Known, Mailbox } from '../mailbox.js'
+import { Claim, type Trust } from '../pins/names.js'
 import type { Recent } from '../recent.js'
 import { ASIDE_FOR, Refusal } from './refusal.js'
+import { type Judged, Senders } from './senders.js'
 import { nack } from './settler.js'
 import type { Sealed, Unsealed } from './unsealed.js'
 
@@ -33,9 +33,6 @@ interface Accepted {
   session: ReceiveSession
   sender: Claim
   judged?: Judged
-  /** The revisions of the pins and of the directory that `judged` rests on. */
-  pins?: number
-  rules?: number
 }
 
 /** By the name of the mailbox and the id of the session. */
@@ -43,6 +40,7 @@ export type Sessions = Recent<Header | Accepted>
 
 export class Opener {
   readonly box: Mailbox
+  readonly senders: Senders = new Senders(this)
   /** Set before any message is opened. It has a record. */
   known!: Known
   /** Saves looking a session up by its name for every message. */
@@ -66,19 +64,20 @@ export class Opener {
     const link = linkOf(item.header)
     if (content.largeBytes ? !link?.index || link.piece : link)
       throw new EnvelopeError('bad_seal', 'it is only one piece of a large message')
-    const [pins, rules] = [this.box.core.pins.revision, this.box.core.directory.revision]
-    let { judged } = accepted
-    if (!judged || accepted.pins !== pins || accepted.rules !== rules || Date.now() >= judged.again) {
-      judged = await this.#judge(sender)
-      Object.assign(accepted, { judged, pins, rules })
+    if (!accepted.judged || !this.senders.holds(accepted.judged)) accepted.judged = await this.senders.judge(sender)
+    const { judged } = accepted
+    let trust: Trust
+    try {
+      trust = this.senders.accept(judged, { sender, item, content }, expired)
+    } catch (refusal) {
+      if (judged.outcome === refusal || !sender.principal) throw refusal
+      // An import keeps the session ids, so the session may be remembered with the principal that it had before.
+      const header = await this.#fetch(item)
+      if (header.principal) throw refusal
+      this.#accepted.set(id, await this.#accept(item, header))
+      return this.open(item, expired)
     }
-    const { standing, signed, unsigned } = judged
-    if (!standing) throw unsigned?.error
-    const opened = { mailbox: this.box.name, item, content, session, sender, trust: standing.trust, signed, link }
-    if (standing.trust === 'former' && this.#tooLate(opened, (standing.replaced ?? 0) + FORMER_FOR, expired))
-      throw replaced(sender)
-    if (unsigned && this.#tooLate(opened, unsigned.storedBy, expired)) throw unsigned.error
-    return opened
+    return { mailbox: this.box.name, item, content, session, sender, trust, signed: judged.signed, link }
   }
 
   /** Notes the header of a session, and returns it unless it belongs to another session than `id`. */
@@ -172,32 +171,5 @@ export class Opener {
     const accepted = { session, sender: new Claim(session.sender.name, session.sender.key, principal, lineage) }
     this.sessions.set(this.#keyOf(item.header.session), accepted)
     return accepted
-  }
-
-  async #judge(sender: Claim): Promise<Judged> {
-    const { self, pins, directory, emit } = this.box.core
-    if (sender.name === self.name) return directory.judgeSelf(this.#judgeOwnName(sender))
-    const judged = await directory.judgeSender(sender, pins)
-    if (judged.standing?.moved) emit('newKey', sender.name, sender.fingerprint)
-    return judged
-  }
-
-  #judgeOwnName(sender: Claim): Standing {
-    const { self } = this.box.core
-    if (sender.key === self.key) return { trust: 'pinned' }
-    // A host that has nothing but identity.key learns its former keys from the mailbox.
-    const { signer, principal } = this.known
-    const former = (!self.former.length && signer?.key === self.key ? signer : self).former.find(
-      (f) => f.key === sender.key,
-    )
-    if (!former || !(sender.from(self.name) || sender.from(principal))) throw namesake(sender)
-    return { trust: 'former', replaced: former.replaced }
-  }
-
-  /** Whether a message was stored after `end`. That is the nodes' word, so this machine's clock sets an end too. */
-  #tooLate({ sender, item, content }: Unsealed, end: number, expired: boolean): boolean {
-    const stored = Number(sender.principal ? item.stored_millis : (content.sent ?? 0)) // an import stores it anew
-    const ttl = Math.max(this.known.ttl, this.keeper.keys(this.known).life) // the setting may have been higher before
-    return stored > end || (!expired && Date.now() > end + ttl)
   }
 }

@@ -1,0 +1,201 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// The statements about an erased name become past statements. Receivers verify the name's stored messages and receipts
+// with them, and they are deleted when no such message can be left.
+
+const (
+	// pastKeptLeast covers receipts that are on their way, and deleted mailboxes that a backup can still bring back.
+	pastKeptLeast = 7 * 24 * time.Hour
+	// The leader of the control group looks every pastLook whether the last sweep was pastSweep ago.
+	pastLook, pastSweep = time.Hour, 24 * time.Hour
+	// sendersAsked limits the senders in one question.
+	sendersAsked = questionRoom / 16
+)
+
+// erasedShelf returns the subject under which the past statements about a name are stored. No name has a space.
+func erasedShelf(name string) string { return "erased " + name }
+
+// keepPastStatements copies the statements about a name that is about to be erased. A repeat changes nothing.
+func (s *Server) keepPastStatements(name string) error {
+	if s.control.Level() < machine.LevelPastSenders {
+		return nil
+	}
+	all, err := s.statementsAbout(name)
+	if err != nil {
+		return err
+	}
+	change, now := s.changeStatements(), time.UnixMilli(s.control.NowMillis())
+	change.erases = true
+	for _, stored := range all {
+		stored.Ended = now
+		if err := change.add(stored.Statement, false); err != nil {
+			return err
+		}
+	}
+	return s.commitStatements(&change.command)
+}
+
+// addSignedAnew stores a past statement only beside one that says the same, and in that one's state. So a new key of an
+// organisation can sign its whole history, and brings back nothing that was erased or withdrawn.
+func (c *statementChange) addSignedAnew(s *org.Statement) error {
+	s.Ended = time.Time{}
+	for _, shelf := range []string{shelfOf(s), erasedShelf(s.Subject)} {
+		stored, err := c.server.statementsAbout(shelf)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(stored, func(old storedStatement) bool { return old.SaysSame(s) }); i >= 0 {
+			s.Ended = stored[i].Ended
+			return c.add(s, false)
+		}
+	}
+	return nil
+}
+
+// withPastStatements adds the past statements about a name to its others, unless they were stored again since.
+func (s *Server) withPastStatements(name string, all []storedStatement) ([]storedStatement, error) {
+	past, err := s.statementsAbout(erasedShelf(name))
+	return append(all, slices.DeleteFunc(past, func(p storedStatement) bool {
+		return slices.ContainsFunc(all, func(again storedStatement) bool {
+			return again.SaysSame(p.Statement) && again.Signer.Key == p.Signer.Key
+		})
+	})...), err
+}
+
+func (s *Server) commitStatements(command *machine.StatementPut) error {
+	if len(command.Items) == 0 {
+		return nil
+	}
+	done := make(awaited, 1)
+	return done.wait(s.control.ProposeNow(node.NewCommand(command.Append, done)))
+}
+
+func (s *Server) watchPastStatements(ctx context.Context) {
+	look := time.NewTicker(pastLook)
+	defer look.Stop()
+	for swept := (time.Time{}); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		if s.control.MustLead() != nil || s.control.Level() < machine.LevelPastSenders {
+			continue
+		}
+		now := time.UnixMilli(s.control.NowMillis())
+		if now.Sub(swept).Abs() < pastSweep {
+			continue
+		}
+		if err := s.sweepPastStatements(ctx, now); err != nil {
+			s.repeated.Warn("cannot delete the statements about erased names", "err", err)
+			continue
+		}
+		swept = now
+	}
+}
+
+// sweepPastStatements deletes the past statements that no message can need.
+func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
+	var outlived []machine.StatementItem
+	bySender := map[[16]byte][]machine.StatementItem{}
+	err := s.control.Rows().Statements(nil, func(id storage.StatementID, b []byte) error {
+		if !org.IsPast(b) {
+			return nil
+		}
+		switch past, err := org.ParseAny(b); {
+		case err != nil:
+		case now.Sub(past.CoversUntil()) > expiredKept:
+			outlived = append(outlived, machine.StatementItem{ID: id})
+		case now.Sub(past.Ended) > pastKeptLeast:
+			sender := storage.Hash16(past.Subject)
+			bySender[sender] = append(bySender[sender], machine.StatementItem{ID: id})
+		}
+		return nil
+	})
+	if err == nil {
+		err = s.deleteStatements(outlived)
+	}
+	if err != nil {
+		return err
+	}
+	for some := range slices.Chunk(slices.Collect(maps.Keys(bySender)), sendersAsked) {
+		for i := 0; i < len(s.mail) && len(some) > 0; i++ {
+			q := sendersQuestion{senders: some}
+			if err := s.mail[i].consult(ctx, slowAnswer, &q); err != nil {
+				return err
+			}
+			some = q.absent
+		}
+		var unneeded []machine.StatementItem
+		for _, sender := range some {
+			unneeded = append(unneeded, bySender[sender]...)
+		}
+		if err := s.deleteStatements(unneeded); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteStatements does not wait for the outcome, because the next sweep finds what is left.
+func (s *Server) deleteStatements(items []machine.StatementItem) error {
+	for some := range slices.Chunk(items, machine.MaxStatementItems) {
+		command := machine.StatementPut{Items: some}
+		if err := s.control.ProposeNow(node.NewCommand(command.Append, node.Nobody{})); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendersQuestion asks which of some principals cannot have a message in a group.
+type sendersQuestion struct {
+	senders [][16]byte // the hashes of the principals
+
+	absent [][16]byte
+}
+
+func (*sendersQuestion) kind() questionKind { return kindSenders }
+
+func (q *sendersQuestion) asked(f *fields) { listField(f, &q.senders, sendersAsked, f.id) }
+
+func (q *sendersQuestion) answered(f *fields) { listField(f, &q.absent, sendersAsked, f.id) }
+
+func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
+	if err := g.CatchUp(ctx); err != nil {
+		return errNotCurrent(g)
+	}
+	rows, closer, err := g.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	absent := map[[16]byte]bool{}
+	for _, sender := range q.senders {
+		absent[sender] = true
+	}
+	err = rows.SessionSenders(func(sender [16]byte) error {
+		delete(absent, sender)
+		if sender == [16]byte{} { // An imported message or a receipt may be from anybody.
+			clear(absent)
+		}
+		if len(absent) == 0 {
+			return storage.ErrStop
+		}
+		return ctx.Err()
+	})
+	q.absent = slices.Collect(maps.Keys(absent))
+	return err
+}

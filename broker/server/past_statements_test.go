@@ -1,0 +1,68 @@
+package server
+
+import (
+	"crypto/ed25519"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/storage"
+)
+
+func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
+	sams, others := storage.Hash16("sam"), storage.Hash16("other")
+	for name, tt := range map[string]struct {
+		level   uint8
+		session [16]byte // the sender of the only session
+		goneOn  int      // the day
+	}{
+		"below the level":        {machine.LevelPastSenders - 1, sams, 0},
+		"no message":             {machine.LevelPastSenders, others, 8},
+		"a message":              {machine.LevelPastSenders, sams, 416},
+		"an import or a receipt": {machine.LevelPastSenders, [16]byte{}, 416},
+	} {
+		t.Run(name, func(t *testing.T) {
+			succeeds := func(errs ...error) {
+				t.Helper()
+				if err := errors.Join(errs...); err != nil {
+					t.Fatal(err)
+				}
+			}
+			n := newFakeNode(t)
+			s, now := n.server(), time.UnixMilli(n.NowMillis())
+			apply := func(command func([]byte) []byte) {
+				succeeds(n.control.ProposeNow(node.NewCommand(command, node.Nobody{})))
+			}
+			apply((&machine.Raise{Level: tt.level}).Append)
+			batch, applied := n.mail.stores.NewBatch(1), &storage.Marks{Applied: storage.Applied{Index: 1, Term: 1}}
+			batch.PutHeader(1, [16]byte{1}, &storage.Session{Sender: tt.session, Header: []byte{1}})
+			succeeds(batch.Commit(applied, applied), batch.Close())
+
+			public, key, _ := ed25519.GenerateKey(nil)
+			signed := &org.Statement{
+				Kind: org.Name, Subject: "sam", Since: now, Issued: now, Until: now.Add(org.MaxLifetime),
+				Signer: org.Signer{Key: [32]byte(public)},
+			}
+			change := s.changeStatements()
+			succeeds(signed.Sign(key), change.add(signed, false), s.commitStatements(&change.command))
+			for range 2 {
+				succeeds(s.keepPastStatements("sam"))
+				apply((&machine.Forget{Principal: "operator/root", Subject: "sam"}).Append)
+			}
+			for _, days := range []int{0, 6, 8, 414, 416} {
+				succeeds(s.sweepPastStatements(t.Context(), now.AddDate(0, 0, days)))
+				reply, err := s.lookUpStatements("sam", "")
+				if got := len(reply.Statements); err != nil || (got == 0) != (days >= tt.goneOn) {
+					t.Fatalf("%d statements on day %d: %v", got, days, err)
+				}
+			}
+			again := s.changeStatements()
+			if succeeds(again.addSignedAnew(signed)); len(again.command.Items) > 0 {
+				t.Error("an upload of the history has brought the name back")
+			}
+		})
+	}
+}

@@ -1,0 +1,163 @@
+package pinstore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
+)
+
+// This file has the rule that decides which messages of a sender are accepted. It judges a message by what was true
+// when it was stored, unless a person has distrusted its key since.
+
+// SenderClaim is the claim of a session, with all that the client knows about it besides the pins.
+type SenderClaim struct {
+	Claim
+	Verdict   org.Verdict
+	KnownOnly bool // names that are not pinned are refused
+
+	// Unsigned is set if the client requires the organisation's signature, and has no valid one. It is the error for
+	// the messages that are refused for that reason.
+	Unsigned *errs.Error
+	// A pin can stand in for that signature, for messages that were stored by PinCountsUntil. Zero sets no end.
+	PinCountsUntil time.Time
+	Unverified     bool // the user also wants the messages of senders that have neither a signature nor a pin
+}
+
+// Acceptance says which messages of a sender are accepted, and as what.
+type Acceptance struct {
+	Trust string
+	Moved bool // the pin has moved to the sender's key
+	// Unless Until is zero, Trust holds only for messages that were stored by then. A later one is refused with Late,
+	// or is a first contact if that is nil.
+	Until time.Time
+	Late  *errs.Error
+}
+
+// JudgeSender decides about the sender of a session. It does not pin a new name.
+func (p *Store) JudgeSender(c *SenderClaim) (a Acceptance, err error) {
+	err = p.decide(func(all *pinned) (change pinChange, err error) {
+		a, change, err = all.judgeSender(c)
+		return change, err
+	})
+	return a, err
+}
+
+// judgeSender lets a person's decisions overrule the organisation and the pins.
+func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
+	a, change, err := all.judgeByEvidence(c)
+	k, found := all.known(c.Name)
+	if !found || !c.From(k.Principal) {
+		return a, change, err
+	}
+	consent, distrusted := k.consentFor(c.Key)
+	_, isFormer := k.asFormer(c.Key)
+	known := c.Key == k.Key || isFormer
+	switch {
+	case err == nil && (known || a.Moved):
+		if !a.Until.IsZero() && consent.After(a.Until) {
+			a.Until = consent
+		}
+	case !consent.IsZero():
+		return Acceptance{Trust: TrustFormer, Until: consent, Late: c.distrusted()}, nil, nil
+	case k.Blocked && known:
+		return Acceptance{}, nil, c.adviseConsent(c.blocked())
+	case distrusted, err == nil && !c.Verdict.Until.IsZero() && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
+		return Acceptance{}, nil, c.distrusted()
+	}
+	return a, change, err
+}
+
+// judgeByEvidence decides by the organisation's statements and by the pins.
+func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error) {
+	knownOnly := c.KnownOnly || all.knownOnly
+	if a, ok := all.judgeByPastStatement(c, knownOnly); ok {
+		return a, nil, nil
+	}
+	needsPin := c.Unsigned != nil && !c.Unverified
+	s, change, err := all.judge(&c.Claim, knownOnly || needsPin)
+	if err != nil {
+		if _, found := all.pins[c.Name]; c.Unsigned != nil && (!found || !c.PinCountsUntil.IsZero()) {
+			err = c.refuseUnsigned(found)
+		}
+		return Acceptance{}, change, err
+	}
+	a := c.Accept(s)
+	if c.Unsigned == nil || c.PinCountsUntil.IsZero() {
+		return a, change, nil
+	}
+	until := slices.MaxFunc([]time.Time{c.PinCountsUntil, c.Verdict.Until}, time.Time.Compare)
+	if a.Until.IsZero() || until.Before(a.Until) {
+		a.Until, a.Late = until, c.refuseUnsigned(true)
+	}
+	if c.wasReplaced() {
+		a.Trust = TrustFormer
+	}
+	return a, change, nil
+}
+
+// judgeByPastStatement accepts the earlier messages of a key that was signed, and that the pins do not know.
+func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Acceptance, ok bool) {
+	if c.Verdict.Until.IsZero() || knownOnly || c.Unsigned == nil && !c.wasReplaced() {
+		return a, false
+	}
+	a = Acceptance{Trust: TrustFormer, Until: c.Verdict.Until, Late: c.Unsigned}
+	k, found := all.known(c.Name)
+	if !found {
+		return a, c.From(c.Name)
+	}
+	if _, isFormer := k.asFormer(c.Key); isFormer || k.Blocked || slices.Contains(c.Keys(), k.Key) {
+		return a, false
+	}
+	a.Late = cmp.Or(a.Late, c.Replaced())
+	// A node may be hiding that the pinned key has replaced this one.
+	if end := k.FirstSeen.Add(org.Overlap); !c.wasReplaced() && c.Verdict.Since.Before(k.FirstSeen) &&
+		end.Before(a.Until) {
+		a.Until = end
+	}
+	// A key that descends from a former one, and has no statement of its own, may be a thief's.
+	forks := slices.ContainsFunc(k.former, func(f formerKey) bool {
+		return c.Lineage.Since(f.key) != nil && !c.Verdict.Since.After(timeOfMinute(f.minute))
+	})
+	return a, c.From(k.Principal) && !forks
+}
+
+func (c *SenderClaim) wasReplaced() bool { return c.Verdict.Other && !c.Verdict.Until.IsZero() }
+
+// Accept returns the acceptance that follows from the standing of a claim.
+func (c *Claim) Accept(s Standing) Acceptance {
+	if s.Trust == TrustFormer {
+		return Acceptance{Trust: TrustFormer, Until: s.Replaced.Add(org.Overlap), Late: c.Replaced()}
+	}
+	return Acceptance{Trust: s.Trust, Moved: s.Moved}
+}
+
+// refuseUnsigned returns Unsigned with the next step that opens the sender's earlier messages.
+func (c *SenderClaim) refuseUnsigned(pinned bool) *errs.Error {
+	switch {
+	case c.PinCountsUntil.IsZero():
+		return c.Unsigned
+	case pinned:
+		return c.adviseConsent(c.Unsigned)
+	}
+	return c.advise(c.Unsigned, "add")
+}
+
+func (c *Claim) distrusted() *errs.Error {
+	return c.adviseConsent(c.refuse("is distrusted, because the name was blocked or another key was accepted for it",
+		"If this key was stolen, its messages may be forged"))
+}
+
+func (c *Claim) adviseConsent(e *errs.Error) *errs.Error { return c.advise(e, "allow-earlier") }
+
+// advise returns a copy of e whose hint also names a subcommand of "sealmq trust".
+func (c *Claim) advise(e *errs.Error, command string) *errs.Error {
+	advised := *e
+	advised.Hint += fmt.Sprintf(". To open only its earlier messages, confirm the fingerprint %s with its owner, and "+
+		"run: sealmq trust %s %s %x", envelope.Fingerprint(c.Key), command, errs.ShellWord(c.Name), c.Key)
+	return &advised
+}

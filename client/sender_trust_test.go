@@ -1,0 +1,96 @@
+package client
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+)
+
+// sendDated sends a message for which the nodes report a storage time of their choice.
+func (f *fakeCluster) sendDated(t *testing.T, from *Client, stored time.Time) {
+	t.Helper()
+	f.change(func() {
+		for i := range f.boxes["box"].messages {
+			f.boxes["box"].messages[i].state = stateDead
+		}
+	})
+	mustSend(t, from, "box", "x")
+	f.change(func() {
+		messages := f.boxes["box"].messages
+		messages[len(messages)-1].item.StoredMillis = stored.UnixMilli()
+	})
+}
+
+func wantKeyChanged(t *testing.T, c *Client) {
+	t.Helper()
+	if ms, err := c.Receive(t.Context(), "box"); !errs.Is(err, CodeKeyChanged) {
+		t.Fatalf("%d messages, %v", len(ms), err)
+	}
+}
+
+func TestBackdatingEndsAfterOneTTL(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		job := newIdentity(t, "job")
+		p.name(job, time.Hour)
+		thief, inTime := f.host(t, job), time.Now()
+		time.Sleep(defaultTTL)
+		wantRefused(t, thief, p.bob)
+		f.sendDated(t, thief, inTime)
+		if wantTrust(t, p.bob, TrustFormer).Signed {
+			t.Error("the message is shown as signed")
+		}
+		if pins, _ := p.bob.opts.Pins.List(); len(pins) > 0 {
+			t.Errorf("pinned: %v", pins)
+		}
+		time.Sleep(2 * time.Hour)
+		f.sendDated(t, thief, inTime)
+		wantKeyChanged(t, p.bob)
+	})
+}
+
+func TestDistrustedKeyNeedsConsent(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		time.Sleep(day)
+		path := filepath.Join(t.TempDir(), "pins.toml")
+		bob := p.start(p.bob.opts.Identity, func(o *Options) { o.Pins = openPins(t, path) })
+		decide := func(_ any, err error) {
+			t.Helper()
+			succeeds(t, err)
+			time.Sleep(2 * time.Second)
+		}
+		pins, next := openPins(t, path), newIdentity(t, "alice")
+		old, present, early := f.host(t, p.alice), f.host(t, next), time.Now()
+		p.name(next, year)
+		exchange(t, present, bob)
+		f.sendDated(t, old, early)
+		wantTrust(t, bob, TrustFormer)
+		time.Sleep(time.Hour)
+
+		decide(pins.Block("alice"))
+		for _, sender := range []*Client{old, present} {
+			f.sendDated(t, sender, early)
+			wantKeyChanged(t, bob)
+			decide(pins.AllowEarlier("alice", sender.opts.Identity.PublicKey(), early.Add(10*time.Minute)))
+			f.sendDated(t, sender, early)
+			wantTrust(t, bob, TrustFormer)
+			wantRefused(t, sender, bob)
+		}
+		decide(pins.Block("alice"))
+		f.sendDated(t, old, early)
+		wantKeyChanged(t, bob)
+
+		// An acceptance also distrusts a signed key that the pins have never seen.
+		decide(nil, pins.Remove("alice"))
+		exchange(t, present, bob)
+		decide(pins.Block("alice"))
+		decide(pins.AcceptKey("alice", next.Fingerprint()))
+		f.sendDated(t, old, early)
+		wantKeyChanged(t, bob)
+		exchange(t, present, bob)
+		if _, err := pins.AllowEarlier("alice", next.PublicKey(), time.Now().Add(day)); !errs.Is(err, CodeBadRequest) {
+			t.Errorf("a consent for the future: %v", err)
+		}
+	})
+}

@@ -1,0 +1,93 @@
+// The rule that decides which messages of a sender are accepted. It judges a message by what was true when it was
+// stored, unless a person has distrusted its key since.
+import { SealMQError, shellWord } from '../error.js'
+import { OVERLAP, type Verdict } from '../org/statement.js'
+import { consentFor } from './decisions.js'
+import { blocked, type Claim, judge, replaced, type Standing, type Trust } from './names.js'
+import type { Pinned } from './state.js'
+import { askRule, type Change } from './store.js'
+
+/** What the client knows about a sender besides the pins. */
+export interface Evidence {
+  verdict: Verdict
+  /** Whether the client requires the organisation's signature. */
+  enforced: boolean
+  /** Set if it does, and has no valid one. A pin can stand in for it, for messages that were stored by a time. */
+  unsigned?: { error: SealMQError; pinCountsUntil: number }
+}
+
+/** Which messages of a sender are accepted, and as what. */
+export interface Acceptance {
+  trust: Trust
+  moved?: boolean
+  /** `trust` holds for messages that were stored by then. A later one fails with `late`, or else is a first contact. */
+  until: number
+  late?: SealMQError
+}
+
+/** Decides about a sender, and pins no new name. A person's decisions overrule the organisation and the pins. */
+export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
+  const pin = all.pins.get(c.name)
+  if (!pin || !c.from(pin.principal)) return judgeByEvidence(all, changes, c, evidence)
+  const found = askRule(all, (all, changes) => judgeByEvidence(all, changes, c, evidence))
+  const accepted = found.value
+  const consent = consentFor(pin, c.key)
+  const known = c.key === pin.key || pin.former.some((f) => f.key === c.key)
+  if (!accepted || !(known || accepted.moved)) {
+    if (consent) return { trust: 'former', until: consent, late: distrusted(c) }
+    if (pin.blocked && known) throw advise(c, blocked(c), 'allow-earlier')
+    if (consent === 0 || (accepted && (evidence.verdict.past?.since ?? Infinity) < pin.accepted)) throw distrusted(c)
+  }
+  changes.push(...found.changes)
+  if (!accepted) throw found.refusal
+  return { ...accepted, until: Math.max(accepted.until, consent ?? 0) }
+}
+
+function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
+  const { verdict, enforced, unsigned } = evidence
+  const byStatement = judgeByPastStatement(all, c, evidence)
+  if (byStatement) return byStatement
+  if (!unsigned) return acceptanceOf(c, judge(all, changes, c, enforced ? { signed: verdict.signed?.since } : {}))
+  const late = advise(c, unsigned.error, all.pins.has(c.name) ? 'allow-earlier' : 'add')
+  let byPin: Acceptance
+  try {
+    byPin = acceptanceOf(c, judge(all, changes, c, { knownOnly: true }))
+  } catch {
+    throw late
+  }
+  if (verdict.past && verdict.other) byPin.trust = 'former'
+  const until = Math.max(unsigned.pinCountsUntil, verdict.past?.until ?? 0)
+  return until < byPin.until ? { ...byPin, until, late } : byPin
+}
+
+/** Accepts the earlier messages of a key that was signed, and that the pins do not know. */
+function judgeByPastStatement(all: Pinned, c: Claim, { verdict, unsigned }: Evidence): Acceptance | undefined {
+  const { past, other } = verdict
+  if (!past || all.knownOnly || !(unsigned || other)) return undefined
+  const pin = all.pins.get(c.name)
+  if (!c.from(pin ? pin.principal : c.name)) return undefined
+  if (!pin) return { trust: 'former', until: past.until, late: unsigned?.error }
+  if (pin.blocked || c.keys.includes(pin.key)) return undefined
+  // A key that descends from a former one, and has no statement of its own, may be a thief's.
+  if (pin.former.some((f) => f.key === c.key || (c.succeeds(f.key) && past.since <= f.replaced))) return undefined
+  // A node may be hiding that the pinned key has replaced this one.
+  const end = !other && past.since < pin.firstSeen ? pin.firstSeen + OVERLAP : Infinity
+  return { trust: 'former', until: Math.min(past.until, end), late: unsigned?.error ?? replaced(c) }
+}
+
+export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Standing): Acceptance {
+  return trust === 'former' ? { trust, until: at + OVERLAP, late: replaced(c) } : { trust, moved, until: Infinity }
+}
+
+function distrusted(c: Claim): SealMQError {
+  const reason = 'is distrusted, because the name was blocked or another key was accepted for it'
+  return advise(c, c.refused(reason, 'If this key was stolen, its messages may be forged'), 'allow-earlier')
+}
+
+/** Adds the subcommand of `sealmq trust` that opens a sender's earlier messages to the hint of an error. */
+function advise(c: Claim, e: SealMQError, command: string): SealMQError {
+  const hint =
+    `${e.hint}. To open only its earlier messages, confirm the fingerprint ${c.fingerprint} with its owner, and run: ` +
+    `sealmq trust ${command} ${shellWord(c.name)} ${c.key}`
+  return new SealMQError(e.code, e.detail, { hint })
+}
