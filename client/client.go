@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/rig"
@@ -148,7 +149,7 @@ func (c *Client) Close() error {
 	}
 	c.transport.Close()
 	c.events.close()
-	if err := c.opts.Pins.Sync(); err != nil {
+	if err := c.opts.Pins.store.Sync(); err != nil && !store.IsLocked(err) { // Appended pins are not lost.
 		return errs.New(CodeConfig, err, "cannot write the pins")
 	}
 	return nil

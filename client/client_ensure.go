@@ -197,7 +197,7 @@ func (e *ensuring) create(ctx context.Context, all []wanted) (left []wanted, err
 		return all, err
 	}
 	c.warnOfClocks(now)
-	keys := c.storeFirstKeys(all, now)
+	keys := c.storeFirstKeys(ctx, all, now)
 	m := wire.MailboxEnsure{OwnerKey: id.PublicKey(), Lineage: id.Lineage()}
 	for _, k := range keys {
 		m.Items = append(m.Items, k.item)
@@ -378,7 +378,7 @@ func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
 }
 
 // storeFirstKeys makes keys for mailboxes and puts them into the key store. It leaves out those that get an error.
-func (c *Client) storeFirstKeys(all []wanted, now clocks) (keys []*firstKeys) {
+func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (keys []*firstKeys) {
 	var copies []*keystore.Ring
 	var alone []*firstKeys
 	for _, w := range all {
@@ -399,7 +399,11 @@ func (c *Client) storeFirstKeys(all []wanted, now clocks) (keys []*firstKeys) {
 		c.log.Warn("cannot copy the keys of new mailboxes to the key store", "error", err)
 	}
 	pace.SeveralAtOnce(alone, func(k *firstKeys) {
-		if err := c.opts.KeyStore.store.Replace(k.ring); err != nil {
+		if ctx.Err() != nil {
+			k.Err = errs.Ended(context.Cause(ctx), nil, false)
+			return
+		}
+		if err := store.RetryLocked(ctx, func() error { return c.opts.KeyStore.store.Replace(k.ring) }); err != nil {
 			k.Err = errs.New(CodeConfig, err, "")
 		}
 	})

@@ -367,7 +367,7 @@ func Unpack(ctx context.Context, opts Options, export io.ReadSeeker, o TransferO
 	}
 	c := &Client{opts: opts, log: opts.Logger, accepted: newAcceptedSessions()} // never connected
 	c.directory.c, c.directory.unverified = c, o.Unverified
-	defer opts.Pins.Sync()
+	defer opts.Pins.store.Sync()
 	var pieces spool
 	defer pieces.close()
 	check := func(m *exportedMailbox) (pageVisitor, error) {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -188,7 +189,8 @@ func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error 
 			return err
 		}
 	}
-	if err := keys.store.Reseal(passphrase != nil); err != nil {
+	reseal := func() error { return keys.store.Reseal(passphrase != nil) }
+	if err := store.RetryLocked(context.Background(), reseal); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
 	for path, id := range former {

@@ -140,7 +140,12 @@ const changesMost = 8
 func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*keystore.Ring) error,
 ) (*keystore.Ring, error) {
 	if !b.inCluster(known) {
-		return b.c.opts.KeyStore.store.Change(known.ref.ID, b.name, edit)
+		var ring *keystore.Ring
+		err := store.RetryLocked(ctx, func() (err error) {
+			ring, err = b.c.opts.KeyStore.store.Change(known.ref.ID, b.name, edit)
+			return err
+		})
+		return ring, err
 	}
 	for range changesMost {
 		kept, err := b.fetchRing(ctx, known)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/pinstore"
@@ -18,8 +19,13 @@ type Pins struct{ store pinstore.Store }
 
 // OpenPins opens a pin file. If the file does not exist, it is created when the first pin is added, together with
 // auxiliary files in the same directory.
-func OpenPins(path string) (*Pins, error) {
+func OpenPins(path string) (*Pins, error) { return OpenPinsContext(context.Background(), path) }
+
+// OpenPinsContext is like [OpenPins]. While another process has locked the file, methods that change the pins wait
+// until ctx ends, or for 30 seconds if it has no deadline. The calls of a [Client] go by their own contexts.
+func OpenPinsContext(ctx context.Context, path string) (*Pins, error) {
 	p := new(Pins)
+	p.store.Context = ctx
 	return p, p.store.Open(path)
 }
 
@@ -61,7 +67,7 @@ func (p *Pins) CheckOwner(mailbox, name string) error { return p.store.CheckOwne
 // Sync writes all pins durably to the main pin file, where older client versions can also read them. This also happens
 // automatically within seconds, and in [Client.Close]. New pins survive a process exit even without Sync. If no client
 // uses the pins, call Sync before you remove their directory, because the automatic write would create files in it.
-func (p *Pins) Sync() error { return p.store.Sync() }
+func (p *Pins) Sync() error { return p.store.RetryLocked(p.store.Sync) }
 
 // Add pins a key that you obtained from its owner, which avoids trust on first use. principal is the name in the
 // owner's TLS certificate, and is usually the same as name. An empty principal allows any principal. If a different key

@@ -129,7 +129,7 @@ func (c *Client) judgeOtherKey(ctx context.Context, sender *pinstore.Claim, now 
 		j.again = now.Add(time.Second)
 	}
 	var err error
-	if j.Acceptance, err = c.opts.Pins.store.JudgeSender(claim); err != nil {
+	if j.Acceptance, err = c.opts.Pins.store.JudgeSender(ctx, claim); err != nil {
 		j.refused = pinstore.CallError(err)
 		return j
 	}

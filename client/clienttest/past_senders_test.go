@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/internal/local"
 )
 
-// replays checks the body, the trust level and the signature of every message in "box".
-func (s *service) replays(want ...string) {
+// replaysAs checks the body, the trust level and the signature of every message in "box".
+func (s *service) replaysAs(want ...string) {
 	s.t.Helper()
 	var got []string
 	for m, err := range s.Replay(s.t.Context(), "box", client.ReplayOptions{}) {
@@ -72,14 +72,14 @@ func TestEarlierMailOpensWithoutPins(t *testing.T) {
 			end(sam)
 			ann.forget()
 			wantSigned(t, ann.gets("waits"), "former false")
-			ann.replays("kept former false", "waits former false")
+			ann.replaysAs("kept former false", "waits former false")
 
 			next := sure(local.ReplaceOrganisationKey(caOf(ann.cluster), false, false))
 			ann.recertify()
-			ann.replays("refused", "refused")
+			ann.replaysAs("refused", "refused")
 			ann.putStatements(sure(next.PastStatements(nil)))
 			ann.forget()
-			ann.replays("kept former false", "waits former false")
+			ann.replaysAs("kept former false", "waits former false")
 		})
 	}
 }
@@ -129,11 +129,11 @@ func TestAcceptedKeyNeedsConsentForHistory(t *testing.T) {
 	sam.replace()
 	sam.send("new")
 	ann.restart()
-	ann.replays("old pinned false", "refused")
+	ann.replaysAs("old pinned false", "refused")
 	export, pins := ann.export(), sure(client.OpenPins(ann.file("pins.toml")))
 	sure(pins.Accept("sam"))
 	ann.restart()
-	ann.replays("refused", "new pinned true")
+	ann.replaysAs("refused", "new pinned true")
 	_, err := ann.unpack(export, ann.id().Fingerprint())
 	if advice := fmt.Sprintf("trust allow-earlier sam %x", old); !strings.Contains(fmt.Sprint(err), advice) {
 		t.Fatal(err)
@@ -141,11 +141,11 @@ func TestAcceptedKeyNeedsConsentForHistory(t *testing.T) {
 
 	sure(pins.AllowEarlier("sam", old, time.Time{}))
 	ann.restart()
-	ann.replays("old former false", "new pinned true")
+	ann.replaysAs("old former false", "new pinned true")
 	sure(ann.unpack(export, ann.id().Fingerprint()))
 
 	// A replica that starts empty does not pin the old key, and still opens its mail when it has pinned the new one.
 	ann.forget()
-	ann.replays("old former false", "new new true")
-	ann.replays("old former false", "new pinned true")
+	ann.replaysAs("old former false", "new new true")
+	ann.replaysAs("old former false", "new pinned true")
 }

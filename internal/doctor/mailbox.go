@@ -193,7 +193,7 @@ func (e *explanation) ready() {
 // others accounts for the messages that are not ready.
 func (e *explanation) others() {
 	if no := e.RefusedSender; no != nil {
-		e.cause("refused_sender", true, "the receiver refuses the sender of a message", "message %d: %v", e.Seq, no.Err).
+		e.cause("refused_sender", true, "the receiver refuses a sender", "message %d: %v", e.Seq, no.Err).
 			next("%s", cmp.Or(no.Hint, "compare the fingerprints: sealmq trust ls"))
 	} else if e.Failures > 0 {
 		e.cause("failing", true, "a handler is failing or takes longer than its lease",

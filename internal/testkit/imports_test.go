@@ -137,7 +137,7 @@ var arrows = map[string][]string{
 		"internal/export"},
 	"client/admin":              {"client/internal/transport", "internal/audit"},
 	"client/internal/transport": {"client/internal/store", "internal/network", "internal/rig", "internal/org"},
-	"client/internal/pinstore":  {"client/internal/store", "client/internal/minitoml", "envelope"},
+	"client/internal/pinstore":  {"client/internal/store", "client/internal/minitoml", "envelope", "internal/org"},
 	"client/internal/keystore":  {"client/internal/store", "envelope"},
 	"client/internal/store": {"client/internal/errs", "client/internal/pace", "internal/durable",
 		"internal/filelock"},

@@ -11,6 +11,7 @@ import (
 // other processes get their turn in between.
 type storeLock struct {
 	mailboxes [64]sync.Mutex // which also bounds the files that are open
+	file      store.Lock
 
 	mu   sync.Mutex
 	next *lockRound // waits for the lock file
@@ -56,7 +57,7 @@ func (l *storeLock) hold(path string, round *lockRound) {
 		round.members.Wait()
 		return nil
 	}
-	if err := store.WithLock(path, run); err != nil {
+	if err := l.file.With(path, run); err != nil {
 		round.err = err
 		run()
 	}

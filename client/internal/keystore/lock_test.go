@@ -16,7 +16,7 @@ func TestKeysOfManyMailboxesChangeAtOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "LOCK")
 	var l storeLock
 	var first, second *lockRound
-	if err := store.WithLock(path, func() error {
+	if err := new(store.Lock).With(path, func() error {
 		first, second = l.join(path), l.join(path)
 		return nil
 	}); err != nil {

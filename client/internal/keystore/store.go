@@ -285,7 +285,7 @@ func (s *Store) Reseal(sealed bool) error {
 	if s.unmade != nil {
 		return s.unmade
 	}
-	return store.WithLock(filepath.Join(s.dir, "LOCK"), func() error {
+	return s.lock.file.With(filepath.Join(s.dir, "LOCK"), func() error {
 		var err error
 		if mark := filepath.Join(s.dir, sealedMark); sealed {
 			err = durable.ReplaceAlone(mark, nil)

@@ -68,7 +68,8 @@ func (p *Store) AllowEarlier(name string, key [32]byte, before time.Time) (until
 			until = timeOfMinute(minuteAfter(time.Now()))
 		}
 		consent := formerKey{key, uint32(until.Add(-org.Overlap).Unix() / 60)}
-		k.distrusted = lastOf(append(slices.DeleteFunc(slices.Clone(k.distrusted), hasKey(key)), consent), distrustedMax)
+		others := slices.DeleteFunc(slices.Clone(k.distrusted), hasKey(key))
+		k.distrusted = lastOf(append(others, consent), distrustedMax)
 		k.former = lastOf(k.former, distrustedMax-len(k.distrusted))
 		all.put(k)
 		return nil

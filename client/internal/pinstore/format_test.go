@@ -167,7 +167,7 @@ func TestAppendedPinsSurvive(t *testing.T) {
 	}
 	running.Wait()
 	p := openPins(t, path)
-	store.WithLock(path+".lock", func() error {
+	new(store.Lock).With(path+".lock", func() error {
 		b, _ := os.ReadFile(p.beside(seenSuffix))
 		os.WriteFile(p.beside(seenSuffix), append(b, 90, seenName, 0), 0o600)
 		older, _, _ := readPins(path)

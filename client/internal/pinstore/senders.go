@@ -2,11 +2,13 @@ package pinstore
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 )
@@ -39,11 +41,12 @@ type Acceptance struct {
 }
 
 // JudgeSender decides about the sender of a session. It does not pin a new name.
-func (p *Store) JudgeSender(c *SenderClaim) (a Acceptance, err error) {
-	err = p.decide(func(all *pinned) (change pinChange, err error) {
+func (p *Store) JudgeSender(ctx context.Context, c *SenderClaim) (a Acceptance, err error) {
+	rule := func(all *pinned) (change pinChange, err error) {
 		a, change, err = all.judgeSender(c)
 		return change, err
-	})
+	}
+	err = store.RetryLocked(ctx, func() error { return p.decide(rule) })
 	return a, err
 }
 

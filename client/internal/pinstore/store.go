@@ -3,6 +3,8 @@
 package pinstore
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -43,6 +45,10 @@ type Store struct {
 	changes atomic.Uint64 // rises whenever a sender may stand otherwise
 	looked  atomic.Int64  // when revision last looked at the files, unix nanoseconds
 	log     atomic.Pointer[slog.Logger]
+
+	Context context.Context // ends the wait of a person's change for the lock; may be nil
+	lock    store.Lock      // taken before turn, so that readers do not wait for another process
+	syncing sync.Mutex      // held during Sync
 
 	turn       sync.Mutex // held while the files are read or written
 	all        pinned
@@ -102,28 +108,31 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 	}
 	var w pinWrite
 	apply := sync.OnceFunc(func() {
+		if change, refused = rule(&p.all); change == nil { // Another goroutine or process was first.
+			return
+		}
 		if change(&p.all, &w); w.names {
 			p.changes.Add(1)
 		}
 	})
 	if p.path != "" && !p.readOnly {
 		err := p.locked(func() error {
-			if change, refused = rule(&p.all); change == nil { // another process was first
+			if apply(); change == nil {
 				return nil
 			}
-			apply()
 			return p.write(&w)
 		})
 		if err == nil {
 			return refused
 		}
+		warned := p.readOnly
 		if p.readOnly = store.IsReadOnly(err); !p.readOnly {
-			if p.loaded = false; refused != nil {
+			if p.loaded = p.loaded && store.IsLocked(err); refused != nil {
 				return refused
 			}
 			return fmt.Errorf("%w: %w", errUnwritten, err)
 		}
-		if log := p.log.Load(); log != nil {
+		if log := p.log.Load(); log != nil && !warned {
 			log.Warn("cannot write the pins; new pins will be lost when this process exits", "error", err)
 		}
 	}
@@ -144,17 +153,25 @@ func (p *Store) byHand(edit func(*pinned) error) error {
 	if p.path == "" {
 		return edit(&p.all)
 	}
-	return p.locked(func() error {
+	change := func() error {
 		all := p.all.clone()
 		if err := edit(&all); err != nil {
 			return err
 		}
 		return p.replace(all)
-	})
+	}
+	return p.RetryLocked(func() error { return p.locked(change) })
+}
+
+// RetryLocked is [store.RetryLocked] with the context of p.
+func (p *Store) RetryLocked(attempt func() error) error {
+	return store.RetryLocked(cmp.Or(p.Context, context.Background()), attempt)
 }
 
 // Sync writes the appended pins to pins.toml.
 func (p *Store) Sync() error {
+	p.syncing.Lock()
+	defer p.syncing.Unlock()
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	if p.soon != nil {
@@ -170,9 +187,14 @@ func (p *Store) Sync() error {
 	return nil
 }
 
-// locked calls f with fresh pins, and keeps other processes from changing them.
+// locked calls f with fresh pins, and keeps other processes from changing them. The caller holds p.turn, which is
+// released during the wait for the lock.
 func (p *Store) locked(f func() error) error {
-	return store.WithLock(p.path+".lock", func() error {
+	p.turn.Unlock()
+	resume := sync.OnceFunc(p.turn.Lock)
+	defer resume()
+	return p.lock.With(p.path+".lock", func() error {
+		resume()
 		if err := p.refresh(); err != nil {
 			return err
 		}

@@ -32,9 +32,14 @@ func (p *Store) Lookup(name string) (pin Pin, found bool, err error) {
 	return pin, found, err
 }
 
+// decidePatiently is decide for a caller that does not retry.
+func (p *Store) decidePatiently(rule func(*pinned) (pinChange, error)) error {
+	return p.RetryLocked(func() error { return p.decide(rule) })
+}
+
 // Check compares a key with the pin of its name, and pins it if the name is new.
 func (p *Store) Check(name string, key [32]byte) (isNew bool, err error) {
-	err = p.decide(func(all *pinned) (pinChange, error) {
+	err = p.decidePatiently(func(all *pinned) (pinChange, error) {
 		s, change, err := all.meet(&Claim{Name: name, Key: key}, false)
 		isNew = s.Trust == TrustNew
 		return change, err
@@ -44,7 +49,7 @@ func (p *Store) Check(name string, key [32]byte) (isNew bool, err error) {
 
 // CheckOwner compares the owner of a mailbox with the pinned one, and pins the first owner.
 func (p *Store) CheckOwner(mailbox, name string) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
+	return p.decidePatiently(func(all *pinned) (pinChange, error) {
 		return all.judgeOwner(&OwnerClaim{Mailbox: mailbox, Claim: Claim{Name: name}})
 	})
 }

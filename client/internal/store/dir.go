@@ -16,7 +16,7 @@ const dirValueBytes = 64 << 20
 // Dir is a [Storage] with one file for each name. Several processes can share it.
 type Dir struct {
 	path string
-	turn chan struct{} // full while this process saves, so that only one of its threads waits for the lock file
+	lock Lock
 }
 
 // OpenDir returns the storage in a directory, which it creates if necessary.
@@ -24,7 +24,7 @@ func OpenDir(path string) (*Dir, error) {
 	if path == "" {
 		return nil, errors.New("the name of the directory is empty")
 	}
-	return &Dir{path, make(chan struct{}, 1)}, durable.MakeDir(path)
+	return &Dir{path: path}, durable.MakeDir(path)
 }
 
 // Load returns the content of a file. Its version is the hash of the content.
@@ -38,13 +38,7 @@ func (d *Dir) Load(_ context.Context, name string) (value []byte, version string
 
 // Save replaces a file if it still has the given version. An empty value removes the file.
 func (d *Dir) Save(ctx context.Context, name string, value []byte, version string) (newVersion string, err error) {
-	select {
-	case d.turn <- struct{}{}:
-		defer func() { <-d.turn }()
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
-	}
-	return versionOf(value), WithLock(filepath.Join(d.path, "LOCK"), func() error {
+	swap := func() error {
 		switch _, current, err := d.Load(ctx, name); {
 		case err != nil:
 			return err
@@ -54,7 +48,8 @@ func (d *Dir) Save(ctx context.Context, name string, value []byte, version strin
 			return durable.RemoveAlone(filepath.Join(d.path, name))
 		}
 		return durable.ReplaceAlone(filepath.Join(d.path, name), value)
-	})
+	}
+	return versionOf(value), RetryLocked(ctx, func() error { return d.lock.With(filepath.Join(d.path, "LOCK"), swap) })
 }
 
 func versionOf(value []byte) string {

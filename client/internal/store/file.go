@@ -11,25 +11,8 @@ import (
 	"syscall"
 
 	"github.com/sealmq/sealmq/internal/durable"
-	"github.com/sealmq/sealmq/internal/filelock"
 	"github.com/sealmq/sealmq/internal/files"
 )
-
-// WithLock runs change while no other process holds the lock file.
-func WithLock(path string, change func() error) error {
-	f, err := files.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if err := durable.Adopt(f); err != nil {
-		return err
-	}
-	if err := filelock.Lock(f); err != nil {
-		return fmt.Errorf("locking %s: %w", path, err)
-	}
-	return change()
-}
 
 // IsReadOnly reports whether an error means that this process may not write there, as where secrets are mounted.
 func IsReadOnly(err error) bool {

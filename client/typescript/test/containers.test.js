@@ -8,7 +8,7 @@ import { setTimeout } from 'node:timers/promises'
 import { connect } from 'sealmq'
 import { Identity } from 'sealmq/envelope'
 import { DirectoryStorage } from '../dist/client/files/directory.js'
-import { withLock } from '../dist/client/files/lock.js'
+import { tryLock } from '../dist/client/files/lock.js'
 import { memoryStorage } from '../dist/client/storage.js'
 import { Cluster, counts, next, range, run, scratch, source, take, until } from './cluster.js'
 
@@ -250,15 +250,15 @@ test('without flock, processes still exclude each other', { skip: process.platfo
   await Promise.all(['a', 'b', 'c'].map((part) => run(process.execPath, args(part), options)))
   assert.equal((await names(await cluster.client('lea'))).length, 45)
 
-  // A claim counts until it has not been renewed for a while.
+  // A claim counts until it is old.
   const [{ PATH }, lock] = [process.env, join(scratch(), 'LOCK')]
   process.env.PATH = scratch()
   t.after(() => Object.assign(process.env, { PATH }))
   mkdirSync(`${lock}.claims`)
   writeFileSync(`${lock}.claims/other`, '')
-  await assert.rejects(withLock(lock, AbortSignal.timeout(200), assert.fail), { name: 'TimeoutError' })
+  await assert.rejects(tryLock(lock, t.signal, assert.fail), /another process holds the lock/)
   utimesSync(`${lock}.claims/other`, 1, 1)
-  await withLock(lock, t.signal, async () => assert.equal(readdirSync(`${lock}.claims`).length, 1))
+  await tryLock(lock, t.signal, () => assert.equal(readdirSync(`${lock}.claims`).length, 1))
   assert.deepEqual(readdirSync(`${lock}.claims`), [])
 })
 

@@ -158,7 +158,9 @@ test('read-only pins hold for the process; a full disk pins nothing', async (t) 
   let code = 'ENOSPC'
   const events = []
   const pins = openPins(scratch(), (event) => events.push(event))
-  t.mock.method(fs.promises, 'rename', () => Promise.reject(Object.assign(new Error(code), { code })))
+  t.mock.method(fs, 'renameSync', () => {
+    throw Object.assign(new Error(code), { code })
+  })
   syncBuiltinESMExports()
   t.after(() => {
     t.mock.restoreAll()

@@ -1,11 +1,13 @@
 // Pins, keys and certificates, in directories that Go programs use too.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { chmodSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { after, test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import { connect, postQuantumTLS } from 'sealmq'
-import { withLock } from '../dist/client/files/lock.js'
+import { tryLock } from '../dist/client/files/lock.js'
 import { Clocks } from '../dist/client/keys/clocks.js'
 import { parseKeyring } from '../dist/client/keys/keyring.js'
 import { DAY } from '../dist/internal/time.js'
@@ -91,21 +93,47 @@ test('after id rekey, pins move and what waits stays readable', async () => {
   await assert.rejects(old.send('fay', 'x'), { code: 'key_changed' })
 })
 
-test('the locks keep a Go process waiting', { skip: !existsSync('/proc/locks') }, async () => {
+const onLinux = { skip: process.platform !== 'linux' }
+
+test('a Go process waits for the locks until its timeout', onLinux, async (t) => {
   await service('hal')
   for (const [lock, words] of [
     ['pins.toml.lock', `trust add ann ${await keyOf('ann')}`],
     ['keyring/LOCK', 'mailbox create hal.2 --set keys=local'],
   ]) {
-    let go
-    await withLock(file(`hal/${lock}`), new AbortController().signal, async () => {
-      go = cluster.go(`--as hal ${words}`)
-      const waits = new RegExp(`-> FLOCK .* ${go.child.pid} `)
-      await until(() => go.child.exitCode !== null || waits.test(readFileSync('/proc/locks', 'utf8')))
-      assert.equal(go.child.exitCode, null)
-    })
-    await go
+    let said = ''
+    // A busy machine needs longer to get to the lock.
+    for (let seconds = 1; !said.includes(lock); seconds *= 2) {
+      const args = ['--context', cluster.context, ...`--as hal --timeout ${seconds}s ${words}`.split(' ')]
+      const { status, stderr } = await tryLock(file(`hal/${lock}`), t.signal, () => spawnSync(program, args))
+      said = `${stderr}`
+      assert.ok(status > 0 && seconds < 16, said)
+    }
+    await cluster.go(`--as hal ${words}`)
   }
+})
+
+test('a lock is never held across turns, and a wait for one obeys the timeout', onLinux, async () => {
+  await service('uma')
+  const [client, lock] = [await cluster.client('tom'), file('tom/pins.toml.lock')]
+  let pinned = false
+  const pinning = client.pins.add('ann', await keyOf('ann')).finally(() => (pinned = true))
+  for (; !pinned; await setImmediate()) assert.equal(spawnSync('flock', ['-n', lock, 'true']).status, 0)
+  await pinning
+
+  const holder = spawn('flock', [lock, 'sh', '-c', 'echo held; cat'])
+  try {
+    await once(holder.stdout, 'data')
+    let said = ''
+    for (let timeout = 1500; !said.includes(lock); timeout *= 2) {
+      said = await client.send('uma', 'x', { timeout }).then(assert.fail, String)
+      assert.ok(timeout < 20_000, said)
+    }
+    assert.equal((await client.pins.list()).length, 1)
+  } finally {
+    holder.stdin.end()
+  }
+  await client.send('uma', 'x')
 })
 
 test('both languages pin at once, and no pin is lost', async () => {

@@ -6,6 +6,7 @@ import { DAY, MINUTE, SECOND } from '../internal/time.js'
 import { type Fields, KEYS, LEASE_MAX, type MailboxRef, OPTION, option, slotOf } from '../wire/index.js'
 import type { Core } from './core.js'
 import { asError, isCode, SealMQError } from './error.js'
+import { PATIENCE } from './files/lock.js'
 import { Clocks } from './keys/clocks.js'
 import { learnExtension } from './keys/extension.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
@@ -283,7 +284,7 @@ export class Mailbox {
           if (newer) changes.push(recordEntry(this.name, newest))
         }
         return standing
-      })
+      }, PATIENCE.attempt)
       if (standing?.moved) emit('newKey', signer.name, signer.fingerprint)
     } catch (e) {
       if (needed || !isCode(e, 'config')) throw e

@@ -96,12 +96,15 @@ func NewTrustCommand(a *cli.App) *cobra.Command {
 
 func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run func([]string) error) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Long: long, Args: n}
-	c.RunE = func(_ *cobra.Command, args []string) error {
+	c.RunE = func(cmd *cobra.Command, args []string) error {
 		dir, err := t.IdentityDir()
 		if err != nil {
 			return err
 		}
-		if t.pins, err = client.OpenPins(filepath.Join(dir, ops.PinsFile)); errors.As(err, new(*client.Error)) {
+		ctx, cancel := t.Request(cmd.Context())
+		defer cancel()
+		t.pins, err = client.OpenPinsContext(ctx, filepath.Join(dir, ops.PinsFile))
+		if errors.As(err, new(*client.Error)) {
 			return err
 		} else if err != nil {
 			return &fail.Error{Exit: fail.ExitUsage, Code: "config", Message: err.Error(), Err: err}

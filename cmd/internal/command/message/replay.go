@@ -222,8 +222,8 @@ func (r *replay) write(ctx context.Context, s *client.StoredMessage) error {
 		}
 	}
 	if err == nil && !r.Out.JSON {
-		r.Out.Say("seq %d from %s (%s), %s, %s%s", m.Seq, m.Sender, api.DescribeTrust(m), human.Bytes(m.Size()), s.State,
-			aboutHeaders(m.Headers))
+		r.Out.Say("seq %d from %s (%s), %s, %s%s", m.Seq, m.Sender, api.DescribeTrust(m), human.Bytes(m.Size()),
+			s.State, aboutHeaders(m.Headers))
 	}
 	return err
 }

@@ -126,6 +126,6 @@ export class Credentials {
   async save(): Promise<void> {
     if (!this.#sources.cert.path) return
     const path = realpathSync(this.#sources.cert.path)
-    await replace(path, this.#get().leaf.toString(), { locked: false, mode: statSync(path).mode & 0o777 })
+    replace(path, this.#get().leaf.toString(), { locked: false, mode: statSync(path).mode & 0o777 })
   }
 }

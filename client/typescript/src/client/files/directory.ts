@@ -1,12 +1,12 @@
 // A storage with one file for each name. Go programs and other processes can share it.
-import { rm } from 'node:fs/promises'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { hex, sha256 } from '../../internal/bytes.js'
 import { asError } from '../error.js'
 import type { Storage } from '../storage.js'
 import { Turn } from '../wait.js'
 import { makeDir, readIfThere, replace, syncDir } from './disk.js'
-import { withLock } from './lock.js'
+import { retryLocked, tryLock } from './lock.js'
 
 const VALUE_MAX = 64 << 20
 
@@ -24,15 +24,18 @@ export class DirectoryStorage implements Storage {
 
   async save(name: string, value: Buffer, version: string, signal: AbortSignal): Promise<string | false> {
     const path = join(this.dir, name)
-    const swap = async () => {
+    const swap = () => {
       if (versionOf(this.#read(name)) !== version) return false
-      if (value.length) await replace(path, value)
-      else await rm(path, { force: true }).then(() => syncDir(this.dir))
+      if (value.length) replace(path, value)
+      else {
+        rmSync(path, { force: true })
+        syncDir(this.dir)
+      }
       return versionOf(value)
     }
     try {
-      await makeDir(this.dir)
-      return await this.#turn.take(() => withLock(join(this.dir, 'LOCK'), signal, swap))
+      makeDir(this.dir)
+      return await retryLocked(this.#turn, signal, () => tryLock(join(this.dir, 'LOCK'), signal, swap))
     } catch (e) {
       throw asError(e, 'config', `${path} cannot be written`)
     }

@@ -1,8 +1,23 @@
 // Files of an identity's directory, with the rules that Go programs have for them. They are small and seldom change, so
-// they are read synchronously; whatever waits for the disk does not block.
+// they are read and written synchronously, which also keeps a lock within one turn of the event loop.
 import { randomUUID } from 'node:crypto'
-import { accessSync, closeSync, constants, fstatSync, openSync, readFileSync, type Stats, statSync } from 'node:fs'
-import { type FileHandle, mkdir, open, rename, rm } from 'node:fs/promises'
+import {
+  accessSync,
+  closeSync,
+  constants,
+  fchmodSync,
+  fchownSync,
+  fstatSync,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  type Stats,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 
 export const errno = (e: unknown): string => (e as NodeJS.ErrnoException | undefined)?.code ?? ''
@@ -63,56 +78,59 @@ export function readIfThere(path: string, limit?: number): Buffer | undefined {
   }
 }
 
-export async function withFile<T>(file: Promise<FileHandle>, use: (f: FileHandle) => Promise<T>): Promise<T> {
-  const f = await file
+export function withFile<T>(fd: number, use: (fd: number) => T): T {
   try {
-    return await use(f)
+    return use(fd)
   } finally {
-    await f.close()
+    closeSync(fd)
   }
 }
 
 /** Root leaves a file to the owner of what is at `like`, or of its directory: else it would lock the service out. */
-export async function adopt(f: FileHandle, like: string): Promise<void> {
+export function adopt(fd: number, like: string): void {
   if (process.geteuid?.() !== 0) return
   const { uid, gid } = statSync(like, { throwIfNoEntry: false }) ?? statSync(dirname(like))
-  if (uid !== 0) await f.chown(uid, gid)
+  if (uid !== 0) fchownSync(fd, uid, gid)
 }
 
-export async function syncDir(dir: string): Promise<void> {
-  if (process.platform !== 'win32') await withFile(open(dir, 'r'), (f) => f.sync())
+export function syncDir(dir: string): void {
+  if (process.platform !== 'win32') withFile(openSync(dir, 'r'), fsyncSync)
 }
 
 /** Creates a directory that only its owner can enter, unless it exists. */
-export async function makeDir(dir: string): Promise<void> {
+export function makeDir(dir: string): void {
   if (stamp(dir)) return
-  await mkdir(dir, { mode: 0o700 }).catch((e) => stamp(dir) || Promise.reject(e))
-  await withFile(open(dir, 'r'), (f) => adopt(f, dirname(dir)))
-  await syncDir(dirname(dir))
+  try {
+    mkdirSync(dir, { mode: 0o700 })
+  } catch (e) {
+    if (!stamp(dir)) throw e
+  }
+  withFile(openSync(dir, 'r'), (fd) => adopt(fd, dirname(dir)))
+  syncDir(dirname(dir))
 }
 
 /**
  * Replaces a file so that a crash leaves the old bytes or the new ones. Under a lock the unfinished file has a fixed
  * name, so that the next writer removes what a dead one has left.
  */
-export async function replace(
+export function replace(
   path: string,
   bytes: Buffer | string,
   { locked = true, mode = 0o600 } = {},
-): Promise<void> {
+): void {
   const unfinished = join(dirname(path), `.${basename(path)}.${locked ? 'new' : randomUUID()}`)
-  await rm(unfinished, { force: true })
+  rmSync(unfinished, { force: true })
   try {
-    await withFile(open(unfinished, 'wx', 0o600), async (f) => {
-      await adopt(f, path)
-      if (mode !== 0o600) await f.chmod(mode)
-      await f.writeFile(bytes)
-      await f.sync()
+    withFile(openSync(unfinished, 'wx', 0o600), (fd) => {
+      adopt(fd, path)
+      if (mode !== 0o600) fchmodSync(fd, mode)
+      writeFileSync(fd, bytes)
+      fsyncSync(fd)
     })
-    await rename(unfinished, path)
+    renameSync(unfinished, path)
   } catch (e) {
-    await rm(unfinished, { force: true })
+    rmSync(unfinished, { force: true })
     throw e
   }
-  await syncDir(dirname(path))
+  syncDir(dirname(path))
 }

@@ -5,7 +5,7 @@ import type { Identity } from '../../envelope/index.js'
 import { hex, Writer } from '../../internal/bytes.js'
 import { asError } from '../error.js'
 import { howToProtect, isExposed, isReadOnly, makeDir, readIfThere, readSecret, replace, stamp } from '../files/disk.js'
-import { withLock } from '../files/lock.js'
+import { retryLocked, tryLock } from '../files/lock.js'
 import { Turn } from '../wait.js'
 import {
   emptyKeyring,
@@ -49,7 +49,7 @@ export class KeyStore implements Keys {
   /** Refuses a directory that others may enter. Where none may be made, the store is empty. */
   async check(): Promise<void> {
     try {
-      await makeDir(this.dir)
+      makeDir(this.dir)
     } catch (e) {
       if (isReadOnly(e)) return
       throw e
@@ -63,6 +63,10 @@ export class KeyStore implements Keys {
   }
 
   async read(mailbox: Buffer, name: string): Promise<Keyring> {
+    return this.#read(mailbox, name)
+  }
+
+  #read(mailbox: Buffer, name: string): Keyring {
     try {
       const b = readIfThere(this.#path(mailbox))
       return b ? readKeyring(this.identity, mailbox, b) : emptyKeyring(mailbox, name)
@@ -72,24 +76,24 @@ export class KeyStore implements Keys {
   }
 
   async change(mailbox: Buffer, name: string, edit: (ring: Keyring) => Keyring): Promise<Keyring> {
-    const change = async () => {
-      const before = await this.read(mailbox, name)
+    const change = () => {
+      const before = this.#read(mailbox, name)
       const ring = edit(before)
-      if (!sameKeyring(before, ring)) await this.#write(ring)
+      if (!sameKeyring(before, ring)) this.#write(ring)
       return ring
     }
     try {
-      await makeDir(this.dir)
-      return await this.#turn.take(() => withLock(join(this.dir, 'LOCK'), this.life, change))
+      makeDir(this.dir)
+      return await retryLocked(this.#turn, this.life, () => tryLock(join(this.dir, 'LOCK'), this.life, change))
     } catch (e) {
       throw asError(e, 'config', 'the keys of a mailbox cannot be written')
     }
   }
 
-  async #write(ring: Keyring): Promise<void> {
+  #write(ring: Keyring): void {
     const path = this.#path(ring.mailbox)
     const b = stamp(join(this.dir, 'SEALED')) ? sealedKeyring(this.identity, ring) : formatKeyring(ring)
-    await replace(path, b)
+    replace(path, b)
     if (!readSecret(path).equals(b)) throw new Error(`${path} differs from what was just written to it`)
   }
 }

@@ -1,11 +1,11 @@
 // Keeps the pins in step with their files, which other processes change too.
-import { appendFile } from 'node:fs/promises'
+import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { SECOND } from '../../internal/time.js'
 import { asError, SealMQError } from '../error.js'
 import type { Emit } from '../events.js'
 import { isReadOnly, readIfThere, replace, stamp } from '../files/disk.js'
-import { withLock } from '../files/lock.js'
+import { Locked, PATIENCE, retryLocked, tryLock } from '../files/lock.js'
 import { TOML_MAX } from '../files/toml.js'
 import { ignore, Turn } from '../wait.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
@@ -25,8 +25,8 @@ export type Rule<T> = (all: Pinned, changes: Change[]) => T
 export interface PinStore {
   /** Stays the same for as long as what was decided holds. */
   readonly revision: number
-  /** Asks a rule, and returns its answer once its changes are stored. */
-  decide<T>(rule: Rule<T>): Promise<T>
+  /** Asks a rule, and returns its answer once its changes are stored. `patience` limits the wait for a lock. */
+  decide<T>(rule: Rule<T>, patience?: number): Promise<T>
   /** Resolves when all pins are stored for good. */
   sync(): Promise<void>
 }
@@ -59,6 +59,7 @@ export class Pins implements PinStore {
   #revision = 0
   #lookedAt = 0
   #appendable = false
+  #appended = false
   #folding?: NodeJS.Timeout
   /** Set once the files have proved to be read-only: what would have been appended. */
   #unwritten?: Buffer[]
@@ -88,13 +89,14 @@ export class Pins implements PinStore {
     return this.#revision
   }
 
-  decide<T>(rule: Rule<T>): Promise<T> {
-    return this.#turn.take(async () => {
+  decide<T>(rule: Rule<T>, patience?: number): Promise<T> {
+    const attempt = async () => {
       let verdict = this.#ask(rule)
       try {
         if (verdict.changes.length && !this.#unwritten)
           await this.#locked(() => this.#write((verdict = this.#ask(rule)).changes))
       } catch (e) {
+        if (e instanceof Locked) throw e
         this.#stamp = ''
         if (!isReadOnly(e)) throw verdict.refusal ?? asError(e, 'config', 'the pins cannot be written')
         this.emit(
@@ -107,20 +109,28 @@ export class Pins implements PinStore {
       this.#unwritten?.push(...this.#apply(verdict.changes))
       if (verdict.refusal) throw verdict.refusal
       return verdict.value as T
-    })
+    }
+    return retryLocked(this.#turn, this.life, attempt, patience)
   }
 
   /** Puts what was appended safely on the disk, where older programs find it too. */
-  sync(): Promise<void> {
-    return this.#turn.take(async () => {
-      if (!this.#folding) return
+  async sync(): Promise<void> {
+    const attempt = async () => {
       clearTimeout(this.#folding)
       this.#folding = undefined
+      if (!this.#appended) return
       await this.#locked(() => {
         this.#refresh()
-        return this.#replace()
+        this.#replace()
       })
-    })
+    }
+    try {
+      await retryLocked(this.#turn, this.life, attempt, PATIENCE.optional)
+    } catch (e) {
+      if (e instanceof Locked) return // Appended pins are not lost.
+      this.#appended = false // The next new pin tries again.
+      throw e
+    }
   }
 
   #ask<T>(rule: Rule<T>) {
@@ -128,8 +138,8 @@ export class Pins implements PinStore {
     return askRule(this.#all, rule)
   }
 
-  #locked(change: () => Promise<void>): Promise<void> {
-    return withLock(`${this.#toml}.lock`, this.life, change)
+  #locked(change: () => void): Promise<void> {
+    return tryLock(`${this.#toml}.lock`, this.life, change)
   }
 
   #apply(changes: Change[]): Buffer[] {
@@ -137,24 +147,29 @@ export class Pins implements PinStore {
     return applyChanges(this.#all, changes)
   }
 
-  async #write(changes: Change[]): Promise<void> {
+  #write(changes: Change[]): void {
     if (!changes.length) return // another process was first
     const entries = this.#apply(changes)
     const pins = this.#all.pins.size + this.#all.owners.size
-    if (entries.length < changes.length || pins <= FEW_PINS || !this.#appendable) return this.#replace()
-    await appendFile(this.#seen, Buffer.concat(entries), { mode: 0o600 })
+    if (entries.length < changes.length || pins <= FEW_PINS || !this.#appendable) {
+      this.#replace()
+      return
+    }
+    this.#appended = true
+    appendFileSync(this.#seen, Buffer.concat(entries), { mode: 0o600 })
     this.#stamp = this.#stampNow()
     this.#folding ??= setTimeout(() => this.sync().catch(ignore), SECOND + pins / 2).unref()
   }
 
   /** pins.toml is written first and read last: so nobody misses a pin on its way from one file to the other. */
-  async #replace(): Promise<void> {
+  #replace(): void {
     const toml = Buffer.from(formatPins(this.#all))
     if (toml.length > TOML_MAX) throw new Error(`${this.#toml} would be too large: remove some pins`)
-    await replace(this.#toml, toml)
-    await replace(this.#seen, formatSeen(this.#all))
+    replace(this.#toml, toml)
+    replace(this.#seen, formatSeen(this.#all))
     this.#stamp = this.#stampNow()
     this.#appendable = true
+    this.#appended = false
   }
 
   #stampNow(): string {

@@ -4,6 +4,7 @@ import { BodyHash } from '../../envelope/index.js'
 import { type Fields, NACK, type Option, receiptToOf } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
 import { amended, asError, checkFlag, lacking, SealMQError, withOutcome } from '../error.js'
+import { PATIENCE } from '../files/lock.js'
 import { withJSON } from '../json.js'
 import { Keeper } from '../keys/keeper.js'
 import type { Known, Mailbox } from '../mailbox.js'
@@ -165,7 +166,9 @@ export class Inbox implements Origin {
   /** Pins a new sender. A failure is only reported: the program has handled the message by now. */
   pin(sender: Claim): Promise<void> {
     const { pins, emit } = this.box.core
-    return pins.decide((all, changes) => meet(all, changes, sender)).then(ignore, (e) => emit('warning', asError(e)))
+    return pins
+      .decide((all, changes) => meet(all, changes, sender), PATIENCE.optional)
+      .then(ignore, (e) => emit('warning', asError(e)))
   }
 
   /** The delay after a failure. It is shortened by one of a few random amounts, so that nacks still share frames. */

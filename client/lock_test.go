@@ -1,0 +1,40 @@
+package client
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/store"
+)
+
+// It runs in real time, because virtual time stands still while a thread waits for a lock.
+func TestLockedPinsObeyTheDeadline(t *testing.T) {
+	t.Parallel()
+	f, path := newFake(t, 1), filepath.Join(t.TempDir(), "pins.toml")
+	alice, _ := pair(t, f)
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	pins, err := OpenPinsContext(ended, path)
+	succeeds(t, err)
+	alice.opts.Pins = pins
+	succeeds(t, new(store.Lock).With(path+".lock", func() error {
+		if _, err := pins.Check("carol", key(1)); err == nil || !strings.Contains(err.Error(), path+".lock") {
+			t.Errorf("a change by hand: %v", err)
+		}
+		for timeout := 3 * time.Second / 2; ; timeout *= 2 { // A busy machine needs longer to get to the lock.
+			ctx, stop := context.WithTimeout(t.Context(), timeout)
+			_, err := alice.Send(ctx, "box", nil)
+			if stop(); err == nil || timeout > 20*time.Second {
+				t.Fatalf("a first contact: %v", err)
+			} else if strings.Contains(err.Error(), path+".lock") {
+				return alice.Close()
+			}
+		}
+	}))
+	pins.store.Context = t.Context()
+	_, err = pins.Check("carol", key(1))
+	succeeds(t, err)
+}
