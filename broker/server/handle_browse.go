@@ -237,7 +237,7 @@ func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
 
 func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
-	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()), b.IsStrict())
+	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()), g.Level(), b.IsStrict())
 	if err != nil {
 		return nil, err
 	}
@@ -247,6 +247,9 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 		complete = numbers.after(b.CompleteFrom)
 	}
 	oldest, err := log.oldest(!b.Continues)
+	if err == nil && b.IsReplay() && b.CompleteFrom == 0 { // The later requests will be complete from oldest on.
+		oldest, err = log.afterExpiredDead(oldest)
+	}
 	missed := false
 	if err == nil && b.SinceMillis != 0 {
 		q.From, missed, err = log.positionAt(b.SinceMillis)
@@ -265,7 +268,7 @@ func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	if max(q.From, complete) < oldest {
 		q.States |= storage.StatesOf(storage.SpanPiece) // Their numbers are not gaps.
 	}
-	found, next, err := rows.Browse(b.row.Number, q)
+	found, next, err := log.browse(q)
 	if err != nil {
 		return nil, err
 	}

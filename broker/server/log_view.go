@@ -16,18 +16,43 @@ type logView struct {
 	nowMillis int64
 	retention storage.Retention
 	strict    bool // messages that were deleted on purpose count as lost too
+	level     uint8
+	stalls    logStalls
 }
 
-func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, strict bool) (*logView, error) {
+func newLogView(rows storage.Reader, mb *storage.Mailbox, nowMillis int64, level uint8, strict bool) (*logView, error) {
 	state, err := rows.MailboxState(mb.Number)
-	return &logView{rows, mb.Number, state, nowMillis, machine.RetentionOf(mb, nowMillis), strict}, err
+	v := &logView{
+		rows: rows, number: mb.Number, state: state, nowMillis: nowMillis,
+		retention: machine.RetentionOf(mb, nowMillis), strict: strict, level: level,
+	}
+	v.stalls = logStalls{rows: rows, mailbox: mb, state: &v.state}
+	return v, err
+}
+
+// browse is [storage.Reader.Browse] for messages that the view will judge.
+func (v *logView) browse(q storage.Query) (found []storage.Peeked, next uint64, err error) {
+	found, next, err = v.rows.Browse(v.number, q)
+	for i := 0; i < len(found) && err == nil; i++ {
+		err = v.checkStall(&found[i])
+	}
+	return found, next, err
+}
+
+// checkStall reads what expired must know about the key of a message.
+func (v *logView) checkStall(p *storage.Peeked) error {
+	if v.level < machine.LevelOrderGaps || !v.agedOut(p) {
+		return nil
+	}
+	return v.stalls.noteExpired(p)
 }
 
 // expired reports whether a message must not be shown, because it is removed within minutes. A message that has been
-// delivered becomes a dead letter instead, unless its sender chose the TTL.
+// delivered, or whose key is stalled, becomes a dead letter instead, unless its sender chose the TTL.
 func (v *logView) expired(p *storage.Peeked) bool {
 	dies := p.Attempts > 0 && !p.SenderTTL && p.State != storage.SpanDead
-	return int64(p.NotAfterMinutes)*60_000 <= v.nowMillis && p.State != storage.SpanLeased && !dies
+	return int64(p.NotAfterMinutes)*60_000 <= v.nowMillis && p.State != storage.SpanLeased && !dies &&
+		!v.stalls.dying[p.Seq]
 }
 
 // agedOut reports whether a message has expired at the mailbox's TTL, so that a reader before it has fallen behind.
@@ -48,7 +73,7 @@ func (v *logView) first(from uint64) (p storage.Peeked, ok bool, err error) {
 		p.Seq = v.state.Next
 		return p, false, err
 	}
-	return found[0], true, nil
+	return found[0], true, v.checkStall(&found[0])
 }
 
 // oldest returns the position from which no message is missing. Unless exact is set, that may be a message that has
@@ -82,6 +107,28 @@ func (v *logView) afterAgedOut(from uint64) (uint64, error) {
 	return from, nil
 }
 
+// expiredDeadRows limits the work of afterExpiredDead.
+const expiredDeadRows = 8 << 10
+
+// afterExpiredDead returns what oldest becomes once the dead letters that have expired are removed.
+func (v *logView) afterExpiredDead(oldest uint64) (uint64, error) {
+	if v.state.Aside.Dead == 0 || v.retention.KeepMinutes == 0 {
+		return oldest, nil
+	}
+	read := 0
+	err := v.rows.AsideIn(v.number, storage.AsideKey{Order: storage.AsideEnds}, func(a *storage.Aside) error {
+		read++
+		if read > expiredDeadRows || a.Address.NotAfterMinutes > v.retention.NowMinutes {
+			return storage.ErrStop
+		}
+		if a.Page.Spans[0].State == storage.SpanDead {
+			oldest = max(oldest, a.Seq+1)
+		}
+		return nil
+	})
+	return oldest, err
+}
+
 // nextLeftPages limits the work of nextLeft.
 const nextLeftPages = 256
 
@@ -90,7 +137,7 @@ const nextLeftPages = 256
 func (v *logView) nextLeft(from uint64) (uint64, error) {
 	q := storage.Query{From: from, Limit: storage.PageSeqs, States: storage.AllMessages, Retention: v.retention}
 	for n := 0; n < nextLeftPages && q.From < v.state.Next; n++ {
-		found, next, err := v.rows.Browse(v.number, q)
+		found, next, err := v.browse(q)
 		if err != nil {
 			return 0, err
 		}
