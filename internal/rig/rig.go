@@ -1,8 +1,8 @@
 // Package rig connects a test cluster to the nodes and clients in its process, so that a test can advance their clocks
 // and make requests fail. It must not depend on nodes or clients.
 //
-// Only package clienttest creates a Rig. No option, file or environment variable can enable one. Outside such tests,
-// [Of] returns a nil Rig, which reports the system time and changes nothing.
+// Only package clienttest and the simulator create a Rig. No option, file or environment variable can enable one.
+// Outside such tests, [Of] returns a nil Rig, which reports the system time and changes nothing.
 package rig
 
 import (

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/sim/months"
 	"github.com/sealmq/sealmq/internal/sim/world"
 )
 
@@ -66,7 +67,7 @@ func TestSchedules(t *testing.T) {
 	writeResult(t, b.summary)
 	// One profile, or fewer seeds than usual, cannot be expected to reach everything. But many schedules of the
 	// membership profile must reach its own events.
-	complete := *profileFlag == "" && b.Schedules >= defaultSeeds ||
+	complete := requiresEvents() && b.Schedules >= defaultSeeds ||
 		*profileFlag == membershipProfile.name && b.Schedules >= longSeeds
 	if b.Schedules == 0 {
 		t.Error("no schedule was run")
@@ -77,6 +78,9 @@ func TestSchedules(t *testing.T) {
 		t.Errorf("these events never happened: %s", strings.Join(missing, "; "))
 	}
 }
+
+// requiresEvents reports whether the default number of schedules must reach all events of their kind.
+func requiresEvents() bool { return *profileFlag == "" || *profileFlag == monthsProfile.name }
 
 // batch is a run of many schedules.
 type batch struct {
@@ -94,7 +98,7 @@ func (b *batch) nextSeed() (seed uint64, ok bool) {
 	defer b.mu.Unlock()
 	seeds := *seedsFlag
 	if seeds == 0 && *forFlag == 0 && *cutsFlag == 0 {
-		if seeds = defaultSeeds; *profileFlag == "" && len(b.missing()) > 0 {
+		if seeds = defaultSeeds; requiresEvents() && len(b.missing()) > 0 {
 			seeds = spareSeeds
 		}
 	}
@@ -112,7 +116,8 @@ func (b *batch) missing() (names []string) {
 	for _, e := range world.Declared() {
 		exempt := b.Schedules < longSeeds || strings.HasPrefix(e.Name, "excused") ||
 			slices.Contains(yearsMustReach, e.Name)
-		ofOthers := *profileFlag == membershipProfile.name && !strings.HasPrefix(e.Name, world.NodesPrefix)
+		ofOthers := *profileFlag == membershipProfile.name && !strings.HasPrefix(e.Name, world.NodesPrefix) ||
+			(*profileFlag == monthsProfile.name) != strings.HasPrefix(e.Name, months.EventPrefix)
 		if b.Events[e.Name] == 0 && !(e.Rare && exempt) && !ofOthers {
 			names = append(names, e.Name)
 		}

@@ -67,6 +67,9 @@ var smokeProfile = profile{
 	name: "smoke", nodes: 3, groups: 1, drawn: 4, hasty: true, load: workload.Config{Pace: 3 * time.Second},
 }
 
+// monthsProfile injects no faults, and runs package months instead of the workload.
+var monthsProfile = profile{name: "months", nodes: 1, groups: 2}
+
 // longestPause bounds the pause before a fault, and the time for which a node stays down.
 func (p profile) longestPause() time.Duration {
 	if p.hasty {
@@ -81,7 +84,7 @@ func profileOf(name string, seed uint64) (profile, error) {
 		return rotation[seed%uint64(len(rotation))].vary(seed), nil
 	}
 	var names []string
-	for _, p := range append(slices.Clone(rotation), smokeProfile) {
+	for _, p := range append(slices.Clone(rotation), monthsProfile, smokeProfile) {
 		if p.name == name {
 			return p.vary(seed), nil
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/sim/bubble"
+	"github.com/sealmq/sealmq/internal/sim/months"
 	"github.com/sealmq/sealmq/internal/sim/world"
 )
 
@@ -63,6 +64,9 @@ func TestSchedule(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // as in a batch, whose failure this run may repeat
 	c := world.Config{Seed: seed, Nodes: p.nodes, Groups: p.groups, Zones: p.zones, Trace: openTrace(t)}
 	c.Changing = p.load.Membership
+	if p.name == monthsProfile.name {
+		months.Configure(&c)
+	}
 	hash := sha256.New()
 	if *hashFlag {
 		c.OnWrite = func(from, to netip.AddrPort, data []byte) {
@@ -99,6 +103,11 @@ func TestSchedule(t *testing.T) {
 func runToEnd(w *world.World, p profile) result {
 	res, ended := result{Seed: w.Seed, Profile: p.name}, make(chan time.Duration, 1)
 	w.Go(func() {
+		if p.name == monthsProfile.name {
+			months.Run(w)
+			ended <- 0
+			return
+		}
 		r, err := newRun(w, p)
 		if err != nil {
 			w.Failf("cannot create the probe: %v", err)

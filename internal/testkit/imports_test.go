@@ -190,8 +190,11 @@ var arrows = map[string][]string{
 
 	"internal/sim/simdisk": {"internal/files"},
 
-	"internal/sim":       {"internal/sim/workload"},
-	"internal/sim/world": {"client", "internal/local", "internal/sim/simdisk", "internal/sim/simnet"},
+	"internal/sim":       {"internal/sim/workload", "internal/sim/months"},
+	"internal/sim/world": {"client", "internal/local", "internal/rekey", "internal/sim/simdisk", "internal/sim/simnet"},
+
+	"internal/sim/lifetimes": {}, // like the model
+	"internal/sim/months":    {"internal/sim/lifetimes", "internal/sim/world", "internal/renewal"},
 
 	"internal/sim/model": {}, // it must not share a mistake with the product
 	"internal/sim/workload": {"internal/sim/model", "internal/sim/world", "internal/rekey", "internal/renewal",

@@ -36,7 +36,7 @@ func TestOnlyTestClustersHaveARig(t *testing.T) {
 			}
 		}
 	}
-	if !slices.Equal(found, []string{"clienttest.go"}) {
+	if slices.Sort(found); !slices.Equal(found, []string{"client_clock.go", "clienttest.go"}) {
 		t.Errorf("a rig is installed in %v", found)
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/files"
-	"github.com/sealmq/sealmq/internal/rekey"
 	"github.com/sealmq/sealmq/internal/sim/world"
 )
 
@@ -24,9 +23,6 @@ var (
 	epochKeyDestroyed = world.DeclareRare("key of an old epoch destroyed")
 	epochKeyKept      = world.DeclareRare("key of an old epoch kept for a waiting message")
 )
-
-// maxRekeys is how many consecutive rekeys a partner can follow (docs/reference/limits.md).
-const maxRekeys = 8
 
 // fingerprint returns the fingerprint of the key in a service's directory.
 func (t *turn) fingerprint(s *service) string {
@@ -75,12 +71,12 @@ func (t *turn) rekeyService(s *service) bool {
 	if o.rekeys == nil {
 		o.rekeys = map[string]int{}
 	}
-	if o.rekeys[s.name]++; o.rekeys[s.name] > maxRekeys {
+	if o.rekeys[s.name]++; o.rekeys[s.name] > world.MaxRekeys {
 		return false
 	}
 	former := t.fingerprint(s)
 	s.restart(func() {
-		t.repeat("rekeying "+s.name, func(ctx context.Context) error { return rekeyIdentity(ctx, s.identity) })
+		t.repeat("rekeying "+s.name, s.identity.Rekey)
 	})
 	t.world.Logf("operator: rekeyed %s", s.name)
 	if t.ctx.Err() == nil && t.fingerprint(s) == former {
@@ -106,23 +102,6 @@ func (t *turn) rekeyService(s *service) bool {
 		}
 		return nil
 	})
-}
-
-// rekeyIdentity is one run of "sealmq id rekey".
-func rekeyIdentity(ctx context.Context, id *world.Identity) error {
-	next, err := rekey.Begin(id.Dir, id.Name)
-	if err != nil {
-		return err
-	}
-	c, err := client.Connect(ctx, id.Options())
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	if _, err = rekey.HandOver(ctx, c, id.Options(), next); err == nil {
-		_, err = rekey.Finish(id.Dir, next)
-	}
-	return err
 }
 
 // renewKeys does what an owner's client does every hour while it receives, for all mailboxes of the owner.

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/rekey"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -31,13 +32,18 @@ type Identity struct {
 
 // NewIdentity creates the files of an identity. It adds no grants.
 func (w *World) NewIdentity(name string, role local.Role) (*Identity, error) {
+	return w.NewTemporaryIdentity(name, role, 0)
+}
+
+// NewTemporaryIdentity is like [World.NewIdentity], with a lifetime for the certificate. 0 selects the default.
+func (w *World) NewTemporaryIdentity(name string, role local.Role, lifetime time.Duration) (*Identity, error) {
 	id := &Identity{Name: name, Dir: local.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
 	key, err := envelope.NewIdentity(name)
 	if err == nil {
 		err = errors.Join(
 			files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
 			client.WriteIdentity(filepath.Join(id.Dir, "identity.key"), key),
-			local.Issue(local.CADir(w.Dir), id.Dir, name, role, 0),
+			local.Issue(local.CADir(w.Dir), id.Dir, name, role, lifetime),
 		)
 	}
 	if err != nil {
@@ -83,6 +89,26 @@ func (id *Identity) Connect(ctx context.Context, change ...func(*client.Options)
 	defer id.world.mu.Unlock()
 	id.world.clients = append(id.world.clients, c)
 	return c, nil
+}
+
+// MaxRekeys is how many consecutive rekeys a partner can follow (docs/reference/limits.md).
+const MaxRekeys = 8
+
+// Rekey is one run of "sealmq id rekey".
+func (id *Identity) Rekey(ctx context.Context) error {
+	next, err := rekey.Begin(id.Dir, id.Name)
+	if err != nil {
+		return err
+	}
+	c, err := client.Connect(ctx, id.Options())
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if _, err = rekey.HandOver(ctx, c, id.Options(), next); err == nil {
+		_, err = rekey.Finish(id.Dir, next)
+	}
+	return err
 }
 
 // Admin returns a shared client of the operator "admin", whose links are never cut. Callers must not close it, and must

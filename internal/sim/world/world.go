@@ -5,7 +5,7 @@
 //
 // The package must not depend on a workload or on a schedule of faults.
 //
-// Inside the bubble, time.Now is the true time, and it is the time of all clients. Only nodes have wrong clocks. Code
+// Inside the bubble, time.Now is the true time. Nodes and the clients of [Identity.ConnectAhead] can be wrong. Code
 // that runs in a world must never hold a sync.Mutex while it waits, because virtual time stands still while another
 // goroutine waits for that mutex. All methods are safe for concurrent use.
 package world
@@ -41,6 +41,8 @@ type Config struct {
 	Zones []string
 	// Changing is true if nodes will be added and removed.
 	Changing bool
+	// Unenforced is true if clients accept names that the organisation has not signed.
+	Unenforced bool
 	// Tune, if set, changes the options of a node at each of its starts.
 	Tune func(*broker.Options)
 	// Trace, if set, receives each line of the trace at once.
@@ -101,7 +103,7 @@ func New(t testing.TB, c Config) *World {
 		Seed: c.Seed, MinLatency: minLatency, MaxLatency: maxLatency, OnWrite: w.observeWrite,
 	})
 	tree, err := local.Provision(local.Options{
-		Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true, EnforceNames: true,
+		Dir: w.Dir, Nodes: c.Nodes, Groups: c.Groups, Unformatted: true, EnforceNames: !c.Unenforced,
 	})
 	if err != nil {
 		t.Fatal(err)
