@@ -73,6 +73,9 @@ func (o *Organisation) completeHistory() error {
 		return nil
 	}
 	for _, c := range OpenRegister(o.dir).All() {
+		if c.Found { // A thief of the keys may have made it.
+			continue
+		}
 		m, _ := org.MembershipOf(c.X509())
 		if m == nil || m.Name == nil || m.Signer.Key != o.Signer.Key || !m.Name.Genuine() {
 			continue
