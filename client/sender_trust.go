@@ -88,7 +88,7 @@ func (r *reader) noteImport(ctx context.Context, m *Message) *Error {
 func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now time.Time) judged {
 	c := r.c
 	if sender.Name != c.name() {
-		return c.judgeOtherKey(ctx, sender, now)
+		return c.judgeOtherKey(ctx, sender, nil, now)
 	}
 	j, self := judged{again: now.Add(statementsFresh)}, c.self()
 	if sender.Key == self.Key {
@@ -106,7 +106,7 @@ func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now ti
 		return j
 	}
 	// Any other key with the client's own name counts only as one that was lost and replaced.
-	j = c.judgeOtherKey(ctx, sender, now)
+	j = c.judgeOtherKey(ctx, sender, &self, now)
 	j.Late = sender.Namesake()
 	if j.Trust != TrustFormer && (j.refused == nil || j.refused.Code == CodeKeyChanged) {
 		j.refused = j.Late
@@ -114,14 +114,15 @@ func (r *reader) judgeSender(ctx context.Context, sender *pinstore.Claim, now ti
 	return j
 }
 
-// judgeOtherKey decides about a key that is not the client's own.
-func (c *Client) judgeOtherKey(ctx context.Context, sender *pinstore.Claim, now time.Time) judged {
+// judgeOtherKey decides about a key that is not the client's own. self is nil unless the name is.
+func (c *Client) judgeOtherKey(ctx context.Context, sender, self *pinstore.Claim, now time.Time) judged {
 	j := judged{again: now.Add(statementsFresh)}
 	claim, failed := c.collectEvidence(ctx, sender)
 	if failed != nil {
 		j.refused = failed
 		return j
 	}
+	claim.Self = self
 	signed := claim.Verdict.Signed
 	if signed != nil {
 		j.again = earlier(j.again, signed.Until)

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/org"
 )
 
 // sendDated sends a message for which the nodes report a storage time of their choice.
@@ -91,6 +94,47 @@ func TestDistrustedKeyNeedsConsent(t *testing.T) {
 		exchange(t, present, bob)
 		if _, err := pins.AllowEarlier("alice", next.PublicKey(), time.Now().Add(day)); !errs.Is(err, CodeBadRequest) {
 			t.Errorf("a consent for the future: %v", err)
+		}
+	})
+}
+
+// A pin that moved to such a key would be newer than the statement for the true key, and would refuse that.
+func TestSuccessorOfAReplacedKeyMovesNoPin(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		old, next := f.host(t, p.alice), newIdentity(t, "alice")
+		exchange(t, old, p.bob)
+		successor := f.host(t, successorOf(t, old))
+		mustSend(t, successor, "box", "x")
+		p.name(next, year)
+		time.Sleep(2 * day)
+		wantTrust(t, p.bob, TrustFormer)
+		wantRefused(t, successor, p.bob)
+		f.sendDated(t, f.host(t, next), time.Now())
+		wantTrust(t, p.bob, TrustPinned)
+	})
+}
+
+func TestOwnLostKeyNeedsProofOfItsReplacement(t *testing.T) {
+	withSigned(t, func(t *testing.T, f *fakeCluster, p *signedPair) {
+		lost := newIdentity(t, "bob")
+		statement, err := org.Parse(p.name(lost, year))
+		succeeds(t, err)
+		present := p.name(p.bob.opts.Identity, year)
+		judge := func(sender *envelope.Identity, shown ...[]byte) judged {
+			f.showOnly(shown...)
+			r := reader{c: p.start(p.bob.opts.Identity), known: new(resolved)}
+			claim := pinstore.NewClaim("bob", sender.PublicKey(), "bob", sender.Lineage())
+			return r.judgeSender(t.Context(), &claim, time.Now())
+		}
+		past := statement.MarshalPast(statement.Until)
+		if j := judge(lost, past, present); j.refused != nil || time.Until(j.Until) > day {
+			t.Errorf("with the proof: until %v, %v", j.Until, j.refused)
+		}
+		if j := judge(lost, past); j.refused == nil {
+			t.Errorf("a node that hides the replacement keeps the key alive until %v", j.Until)
+		}
+		if j := judge(successorOf(t, p.bob), p.bobName, past); j.refused == nil {
+			t.Errorf("an unknown successor of the client's own key is accepted until %v", j.Until)
 		}
 	})
 }

@@ -21,6 +21,9 @@ type SenderClaim struct {
 	Claim
 	Verdict   org.Verdict
 	KnownOnly bool // names that are not pinned are refused
+	// Self is the client's own claim if the sender has its name. The client then knows that the sender's key is not
+	// the present one, so a node must show the statement that has replaced it.
+	Self *Claim
 
 	// Unsigned is set if the client requires the organisation's signature, and has no valid one. It is the error for
 	// the messages that are refused for that reason.
@@ -52,6 +55,9 @@ func (p *Store) JudgeSender(ctx context.Context, c *SenderClaim) (a Acceptance, 
 
 // judgeSender lets a person's decisions overrule the organisation and the pins.
 func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
+	if c.Self != nil && (!c.wasReplaced() || c.sharesKeyWith(c.Self)) {
+		return Acceptance{}, nil, c.Namesake()
+	}
 	a, change, err := all.judgeByEvidence(c)
 	k, found := all.known(c.Name)
 	if !found || !c.From(k.Principal) {
@@ -61,7 +67,7 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 	_, isFormer := k.asFormer(c.Key)
 	known := c.Key == k.Key || isFormer
 	switch {
-	case err == nil && (known || a.Moved):
+	case err == nil && (known || a.Moved || c.Lineage.Since(k.Key) != nil):
 		if !a.Until.IsZero() && consent.After(a.Until) {
 			a.Until = consent
 		}
@@ -98,7 +104,8 @@ func (all *pinned) judgeByEvidence(c *SenderClaim) (Acceptance, pinChange, error
 		a.Until, a.Late = until, c.refuseUnsigned(true)
 	}
 	if c.wasReplaced() {
-		a.Trust = TrustFormer
+		// A pin that moved to this key would be newer than the statement for its replacement, and would refuse that.
+		return Acceptance{Trust: TrustFormer, Until: a.Until, Late: a.Late}, nil, nil
 	}
 	return a, change, nil
 }
@@ -130,6 +137,11 @@ func (all *pinned) judgeByPastStatement(c *SenderClaim, knownOnly bool) (a Accep
 }
 
 func (c *SenderClaim) wasReplaced() bool { return c.Verdict.Other && !c.Verdict.Until.IsZero() }
+
+func (c *Claim) sharesKeyWith(other *Claim) bool {
+	keys := other.Keys()
+	return slices.ContainsFunc(c.Keys(), func(key [32]byte) bool { return slices.Contains(keys, key) })
+}
 
 // Accept returns the acceptance that follows from the standing of a claim.
 func (c *Claim) Accept(s Standing) Acceptance {

@@ -96,3 +96,30 @@ test('a node that hides a replacement gains nothing after the pin of the new key
   all.knownOnly = true
   assert.throws(() => judgeSender(all, [], stolen, evidence), /has expired/)
 })
+
+/** A successor of a key, with the evidence that the organisation has replaced that key. */
+function replacedSuccessor() {
+  const [old, successor] = [1, 2].map((n) => new Claim('bob', Buffer.alloc(32, n), 'bob'))
+  successor.former.push({ key: old.key, replaced: 2 * DAY })
+  const verdict = { other: true, past: { since: DAY, until: 4 * DAY } }
+  const unsigned = { error: successor.refused('is not signed', ''), pinCountsUntil: 0 }
+  return { old, successor, evidence: { verdict, enforced: true, unsigned } }
+}
+
+test('the successor of a replaced key moves no pin', () => {
+  const { old, successor, evidence } = replacedSuccessor()
+  const [all, changes] = [new Pinned(), []]
+  all.pins.set('bob', { ...newPin('bob', old.key, 'bob', 2 * DAY), accepted: 2 * DAY })
+  const { trust, moved, until } = judgeSender(all, changes, successor, evidence)
+  assert.deepEqual([trust, moved, until, changes], ['former', false, 4 * DAY, []])
+})
+
+test("another key with the client's own name needs proof of its replacement", () => {
+  const { old, successor, evidence } = replacedSuccessor()
+  const judge = (...ownKeys) => judgeSender(new Pinned(), [], successor, { ...evidence, ownKeys })
+  const present = '03'.repeat(32)
+  assert.equal(judge(present).until, 4 * DAY)
+  assert.throws(() => judge(present, old.key), /has the name of this identity/)
+  evidence.verdict.other = false
+  assert.throws(() => judge(present), /has the name of this identity/)
+})

@@ -3,7 +3,7 @@
 import { SealMQError, shellWord } from '../error.js'
 import { OVERLAP, type Verdict } from '../org/statement.js'
 import { consentFor } from './decisions.js'
-import { blocked, type Claim, judge, replaced, type Standing, type Trust } from './names.js'
+import { blocked, type Claim, judge, namesake, replaced, type Standing, type Trust } from './names.js'
 import type { Pinned } from './state.js'
 import { askRule, type Change } from './store.js'
 
@@ -14,6 +14,8 @@ export interface Evidence {
   enforced: boolean
   /** Set if it does, and has no valid one. A pin can stand in for it, for messages that were stored by a time. */
   unsigned?: { error: SealMQError; pinCountsUntil: number }
+  /** The client's own keys if the sender has its name. A node must then show what has replaced the sender's key. */
+  ownKeys?: readonly string[]
 }
 
 /** Which messages of a sender are accepted, and as what. */
@@ -25,18 +27,22 @@ export interface Acceptance {
   late?: SealMQError
 }
 
+const wasReplaced = ({ past, other }: Verdict): boolean => Boolean(past && other)
+
 /** Decides about a sender, and pins no new name. A person's decisions overrule the organisation and the pins. */
 export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
+  const { ownKeys, verdict } = evidence
+  if (ownKeys && (!wasReplaced(verdict) || c.keys.some((key) => ownKeys.includes(key)))) throw namesake(c)
   const pin = all.pins.get(c.name)
   if (!pin || !c.from(pin.principal)) return judgeByEvidence(all, changes, c, evidence)
   const found = askRule(all, (all, changes) => judgeByEvidence(all, changes, c, evidence))
   const accepted = found.value
   const consent = consentFor(pin, c.key)
   const known = c.key === pin.key || pin.former.some((f) => f.key === c.key)
-  if (!accepted || !(known || accepted.moved)) {
+  if (!accepted || !(known || accepted.moved || c.succeeds(pin.key))) {
     if (consent) return { trust: 'former', until: consent, late: distrusted(c) }
     if (pin.blocked && known) throw advise(c, blocked(c), 'allow-earlier')
-    if (consent === 0 || (accepted && (evidence.verdict.past?.since ?? Infinity) < pin.accepted)) throw distrusted(c)
+    if (consent === 0 || (accepted && (verdict.past?.since ?? Infinity) < pin.accepted)) throw distrusted(c)
   }
   changes.push(...found.changes)
   if (!accepted) throw found.refusal
@@ -49,13 +55,17 @@ function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evi
   if (byStatement) return byStatement
   if (!unsigned) return acceptanceOf(c, judge(all, changes, c, enforced ? { signed: verdict.signed?.since } : {}))
   const late = advise(c, unsigned.error, all.pins.has(c.name) ? 'allow-earlier' : 'add')
+  const proposed: Change[] = []
   let byPin: Acceptance
   try {
-    byPin = acceptanceOf(c, judge(all, changes, c, { knownOnly: true }))
+    byPin = acceptanceOf(c, judge(all, proposed, c, { knownOnly: true }))
   } catch {
+    changes.push(...proposed)
     throw late
   }
-  if (verdict.past && verdict.other) byPin.trust = 'former'
+  // A pin that moved to a replaced key would be newer than the statement for its replacement, and would refuse that.
+  if (wasReplaced(verdict)) byPin = { ...byPin, trust: 'former', moved: false }
+  else changes.push(...proposed)
   const until = Math.max(unsigned.pinCountsUntil, verdict.past?.until ?? 0)
   return until < byPin.until ? { ...byPin, until, late } : byPin
 }

@@ -32,6 +32,13 @@ export class Senders {
     return this.of.keeper.box.core
   }
 
+  /** A host that has nothing but identity.key learns its former keys from the mailbox. */
+  get #self(): Claim {
+    const { self } = this.#core
+    const { signer } = this.of.known
+    return !self.former.length && signer?.key === self.key ? signer : self
+  }
+
   holds(judged: Judged): boolean {
     const { pins, directory } = this.#core
     return judged.pins === pins.revision && judged.rules === directory.revision && Date.now() < judged.again
@@ -45,6 +52,7 @@ export class Senders {
     if (own) return { ...basis, outcome: own, signed: own.trust === 'pinned' && directory.signsSelf }
 
     const evidence = await directory.collectEvidence(sender)
+    if (sender.name === self.name) evidence.ownKeys = this.#self.keys
     const { signed } = evidence.verdict
     // The organisation may sign an unsigned name at any moment.
     basis.again = evidence.unsigned ? now + SECOND : Math.min(basis.again, signed?.until ?? Infinity)
@@ -115,10 +123,8 @@ export class Senders {
     const { self } = this.#core
     if (sender.name !== self.name) return undefined
     if (sender.key === self.key) return acceptanceOf(sender, { trust: 'pinned' })
-    // A host that has nothing but identity.key learns its former keys from the mailbox.
-    const { signer, principal } = this.of.known
-    const lineage = !self.former.length && signer?.key === self.key ? signer.former : self.former
-    const former = lineage.find((f) => f.key === sender.key)
+    const { principal } = this.of.known
+    const former = this.#self.former.find((f) => f.key === sender.key)
     if (!former || !(sender.from(self.name) || sender.from(principal))) return undefined
     return acceptanceOf(sender, { trust: 'former', replaced: former.replaced })
   }
