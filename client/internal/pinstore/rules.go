@@ -115,6 +115,16 @@ func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 	}
 }
 
+// withPredecessors returns k with the former keys of a claim, whose messages may still wait. A key that k knows already
+// keeps its standing, and a lineage pushes out no former key.
+func (k knownName) withPredecessors(c *Claim) knownName {
+	unknown := slices.DeleteFunc(c.first().former, func(f formerKey) bool {
+		return slices.ContainsFunc(k.former, hasKey(f.key)) || slices.ContainsFunc(k.distrusted, hasKey(f.key))
+	})
+	k.former = slices.Concat(k.former, lastOf(unknown, lineage.MaxSteps-len(k.former)))
+	return k
+}
+
 // offered returns k with one more refused key.
 func (k knownName) offered(key [32]byte) knownName {
 	k.Offered, k.OfferedAt = key, pinTime()
@@ -192,7 +202,8 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 	// A statement from before the pin proves nothing against it: a node may have kept that of a stolen key.
 	if heard && !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) {
 		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
-		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.moved(c.Key, []lineage.Step{step})), nil
+		next := k.moved(c.Key, []lineage.Step{step}).withPredecessors(c)
+		return Standing{Trust: TrustPinned, Moved: true}, replaceName(next), nil
 	}
 	parent := slices.IndexFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
 	if heard && parent >= 0 && c.Unvouched { // The organisation may have moved the pin past this key.

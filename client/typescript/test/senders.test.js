@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { renameSync } from 'node:fs'
 import { after, test } from 'node:test'
-import { Claim } from '../dist/client/pins/names.js'
+import { Claim, judge } from '../dist/client/pins/names.js'
 import { judgeSender } from '../dist/client/pins/senders.js'
 import { newPin, Pinned } from '../dist/client/pins/state.js'
 import { DAY } from '../dist/internal/time.js'
@@ -122,4 +122,13 @@ test("another key with the client's own name needs proof of its replacement", ()
   assert.throws(() => judge(present, old.key), /has the name of this identity/)
   evidence.verdict.other = false
   assert.throws(() => judge(present), /has the name of this identity/)
+})
+
+test('a pin that the organisation moves keeps the predecessors of the new key', () => {
+  const { old, successor } = replacedSuccessor()
+  const [all, changes] = [new Pinned(), []]
+  all.pins.set('bob', newPin('bob', '03'.repeat(32), 'bob', 0))
+  judge(all, changes, successor, { signed: DAY })
+  for (const change of changes) change(all)
+  assert.deepEqual(judge(all, [], old), { trust: 'former', replaced: 2 * DAY })
 })

@@ -128,6 +128,16 @@ export function judge(all: Pinned, changes: Change[], c: Claim, vouched: Vouched
   return former ? { trust: 'former', replaced: former.replaced } : { trust: 'pinned' }
 }
 
+/**
+ * The former keys of a claim that a moved pin takes over, because their messages may still wait. A key that the pin
+ * knows already keeps its standing, and a lineage pushes out no former key.
+ */
+function predecessors(pin: Pin, c: Claim): Pin['former'] {
+  const known = new Set([...pin.former, ...pin.distrusted].map((f) => f.key))
+  const room = STEPS_MAX - pin.former.length - 1
+  return room > 0 ? c.former.filter((f) => !known.has(f.key)).slice(-room) : []
+}
+
 /** Decides about a key that the name has never had. */
 function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed, knownOnly }: Vouched): Standing {
   const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
@@ -141,7 +151,7 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed, knownOnly }
   // A statement from before the pin proves nothing against it: a node may have kept that of a stolen key. The files
   // have the time of a pin in seconds.
   if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND)
-    return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }])
+    return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }, ...predecessors(pin, c)])
   const parent = pin.former.find((f) => c.succeeds(f.key))
   // The key is not signed, and the organisation may have moved the pin past it.
   if (heard && parent && knownOnly) return { trust: 'former', replaced: parent.replaced }
