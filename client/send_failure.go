@@ -13,6 +13,10 @@ import (
 // missing session header. The next such rejection is final.
 const fixesMost = 4
 
+// newSessionAfter is the number of repairs after which a session that the node still does not know is given up. An
+// import may have stored its header, which then belongs to no sender.
+const newSessionAfter = 2
+
 // askForRoomEvery is how long a message waits after a mailbox has rejected even the shortest session. Sessions expire
 // at whole minutes, and many processes may be waiting.
 const askForRoomEvery = time.Second
@@ -61,6 +65,8 @@ func (p *Pending) classify(e *Error, box *mailbox, s *sendSession) sendDecision 
 	case s == nil:
 
 	// A node rejected the message.
+	case code == wire.CodeSessionUnknown && p.fixed == newSessionAfter:
+		d.retry, d.repair = retryNow, repairNewSession
 	case code == wire.CodeSessionUnknown:
 		d.retry, d.repair = retryNow, repairSessionHeader
 	case code == wire.CodeMailboxGone: // it may have been created again

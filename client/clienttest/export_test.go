@@ -164,6 +164,19 @@ func TestUploadBetweenExports(t *testing.T) {
 	}
 }
 
+// An imported session belongs to no sender, so a sender that still has it must open another.
+func TestSenderOutlastsAnImport(t *testing.T) {
+	m := newMove(t)
+	sam := m.old.Client("sam")
+	sure(sam.Send(m.ctx, "box", []byte("before")))
+	export := m.export()
+	sure(0, m.from.DeleteMailbox(m.ctx, "box"))
+	sure(m.from.Import(m.ctx, export, client.TransferOptions{}))
+	if _, err := sam.Send(m.ctx, "box", []byte("after")); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestImportKeepsAPassedKeyOpen(t *testing.T) {
 	m := newMove(t, client.ContinueOnDeadSetting(true))
 	for range 2 {

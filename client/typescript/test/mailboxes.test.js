@@ -349,3 +349,12 @@ test('renewKeys opens mailboxes again whose keys have expired', async (t) => {
   await ann.send('away.b', 'x')
   await assert.rejects(dan.renewKeys(7), { code: 'bad_request' })
 })
+
+test('a sender opens another session when an import has taken its own', async () => {
+  const box = await mailbox({}, 'before')
+  await cluster.go(`--as bob export ${box} --to ${box}.zst`)
+  await cluster.go(`--as bob mailbox rm ${box} --yes`)
+  await cluster.go(`--as bob import ${box}.zst`)
+  await ann.send(box, 'after')
+  assert.equal((await bob.showMailbox(box)).ready, 2)
+})

@@ -23,6 +23,8 @@ const REPEAT_FOR = 9 * MINUTE
 const SEALED_FOR = MINUTE
 /** How often in a row a message may fail for reasons that the sender removes at once. */
 const FIXES_MAX = 4
+/** After this many fixes, a session that the node still does not know is given up. */
+const NEW_SESSION_AFTER = 2
 /** The first session is short, so that processes that end soon leave little behind. */
 const SESSION = { shortest: 2 * MINUTE, first: 10 * MINUTE, later: HOUR }
 const SWEEP_EVERY = 100
@@ -346,7 +348,8 @@ export class Outbox {
     if (e.outcome === 'unknown') p.doubt ??= began
     let again = e.retryable && !failsFast(p.draft, e)
     if (isCode(e, 'session_unknown', 'mailbox_gone', 'expired', 'clock_skew')) {
-      if (e.code === 'session_unknown') p.sealed!.by.stored = false
+      // If the header does not help, an import may have stored it, and the session then belongs to no sender.
+      if (e.code === 'session_unknown' && p.fixes !== NEW_SESSION_AFTER) p.sealed!.by.stored = false
       else this.#sealer = undefined
       again = ++p.fixes <= FIXES_MAX
     } else if (isCode(e, 'receipt_mailbox', 'receipt_undeliverable') && p.draft.receiptTo) {
