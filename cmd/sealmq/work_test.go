@@ -98,13 +98,14 @@ func TestWorkAcknowledgesDespiteChildren(t *testing.T) {
 	j.create("answers")
 	j.work(`eval "$(cat)"`, "--record-stderr", "--reply", "--concurrency", "3")
 	for _, job := range []string{
-		"printf done; sleep 600 >/dev/null &", "printf done; sleep 600 &", "printf do; (sleep 0.1; printf ne) &",
+		"printf done; sleep 600 >/dev/null &", "printf do; (sleep 0.1; printf ne) &",
+		"printf do; (sleep 600; printf ne) &", // Only this job fails, because a part of a reply is no reply.
 	} {
 		j.send(job, client.ReplyTo("answers"))
 	}
 	box := j.WaitIdle("jobs")
 	answers, err := j.owner.Receive(t.Context(), "answers", client.Max(10))
-	if j.must(err); box.Dead != 0 || len(answers) != 3 {
+	if j.must(err); box.Dead != 1 || len(answers) != 2 {
 		t.Errorf("%d answers; %+v", len(answers), box)
 	}
 	for _, answer := range answers {

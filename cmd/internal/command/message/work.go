@@ -227,6 +227,9 @@ func (w *work) handle(ctx context.Context, m *client.Message) error {
 	switch {
 	case ctx.Err() != nil && (err != nil || exit != nil):
 		return ctx.Err()
+	case errors.Is(err, errStreamOpen):
+		return errors.New("the reply may be incomplete, because a child process keeps the program's standard output " +
+			"open: make the program wait for that process, or redirect its output")
 	case err != nil:
 		return client.NackWith(fmt.Errorf("the body cannot be read: %w", err), stepAside(err)...)
 	case output.overflow:

@@ -71,8 +71,8 @@ func (s *programSet) startProgram(cmd *exec.Cmd) (*program, error) {
 }
 
 // finish gives the program its input, and returns when none of its processes is left. exit is the result of
-// exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, or ctx has ended. reply
-// says that standard output is a reply, which may still be on its way through a filter.
+// exec.Cmd.Wait. err says that exit means nothing: the body could not be read to its end, the reply has no end,
+// or ctx has ended. reply says that standard output is a reply, which may still be on its way through a filter.
 func (p *program) finish(ctx context.Context, body io.ReadCloser, reply bool) (exit, err error) {
 	defer body.Close()
 	input := &watchedReader{from: body}

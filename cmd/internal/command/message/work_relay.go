@@ -2,11 +2,14 @@ package message
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"sync"
 	"time"
 )
+
+var errStreamOpen = errors.New("a process keeps the stream open")
 
 // A relay copies an output stream of a program to a writer. With the pipes of exec.Cmd, the program's exit would be
 // noticed only when its child processes have closed the stream too.
@@ -59,11 +62,13 @@ func (r *relay) Write(b []byte) (int, error) {
 	return r.to.Write(b)
 }
 
-// awaitEnd waits up to limit for all processes to close the stream. It returns an error if ctx ends first.
+// awaitEnd waits up to limit for all processes to close the stream. It returns errStreamOpen if one has not, and
+// another error if ctx ends first.
 func (r *relay) awaitEnd(ctx context.Context, limit time.Duration) error {
 	select {
 	case <-r.ended:
 	case <-time.After(limit):
+		return errStreamOpen
 	case <-ctx.Done():
 		return ctx.Err()
 	}
