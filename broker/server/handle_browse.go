@@ -237,7 +237,7 @@ func (b *browse) snapshot() (storage.Reader, io.Closer, error) {
 
 func (b *browse) readIn(rows storage.Reader) (wire.Message, error) {
 	g, numbers := b.mail, b.server.numbers
-	log, err := newLogView(rows, b.row, g.Clock().Confirmed(g.NowMillis()), g.Level(), b.IsStrict())
+	log, err := newLogView(rows, b.row, confirmedNow(g), g.Level(), b.IsStrict())
 	if err != nil {
 		return nil, err
 	}
@@ -349,7 +349,7 @@ func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Aside, error) {
 	rows, closer := g.WrittenMessages()
 	defer closer.Close()
-	retention := machine.RetentionOf(mb, g.Clock().Confirmed(g.NowMillis()))
+	retention := machine.RetentionOf(mb, confirmedNow(g))
 	p, err := rows.Find(mb.Number, g.server.numbers.after(m.Seq), retention)
 	switch {
 	case err != nil:

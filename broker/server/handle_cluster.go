@@ -172,7 +172,7 @@ func handleClockConfirm(r *request, m *wire.ClockConfirm) (wire.Message, error) 
 	if err != nil {
 		return nil, err
 	}
-	act := r.act(audit.ClockConfirm, "", "group=%d from=%s to=%s", g.ID(), moment(g.Clock().Confirmed(g.NowMillis())),
+	act := r.act(audit.ClockConfirm, "", "group=%d from=%s to=%s", g.ID(), moment(confirmedNow(g)),
 		moment(now))
 	return r.background(func() (wire.Message, error) {
 		err := r.audited(act, g.ConfirmTime)

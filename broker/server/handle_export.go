@@ -29,7 +29,7 @@ func handlePeek(r *request, m *wire.Peek) (wire.Message, error) {
 		numbers := r.server.numbers
 		var retention storage.Retention
 		if m.WantsRetained() {
-			retention = machine.RetentionOf(mb, g.Clock().Confirmed(g.NowMillis()))
+			retention = machine.RetentionOf(mb, confirmedNow(g))
 		}
 		found, err := rows.Peek(mb.Number, numbers.after(m.After), wire.BatchItems, retention)
 		if err == nil {

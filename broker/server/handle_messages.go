@@ -240,7 +240,7 @@ func handleUploadShow(r *request, m *wire.UploadShow) (wire.Message, error) {
 	}
 	reply, name := &wire.UploadInfo{}, machine.UploadName(r.principal, m.Upload)
 	return reply, r.snapshot(g, func(rows storage.Reader) (err error) {
-		reply.IDs, err = rows.Uploaded(mb.Number, name, g.Clock().Confirmed(g.NowMillis()), m.From, wire.PageItems)
+		reply.IDs, err = rows.Uploaded(mb.Number, name, confirmedNow(g), m.From, wire.PageItems)
 		return err
 	})
 }

@@ -88,9 +88,12 @@ func slotRanges(groups int) []wire.SlotRange {
 }
 
 // confirmedMillis returns the time by which the messages of a mailbox expire.
-func (s *Server) confirmedMillis(mailbox string) int64 {
-	g := s.groupOf(mailbox)
-	return g.Clock().Confirmed(g.NowMillis())
+func (s *Server) confirmedMillis(mailbox string) int64 { return confirmedNow(s.groupOf(mailbox)) }
+
+// confirmedNow returns the time by which a group's messages expire. It also leaves out a jump of the clock that the
+// group will hold with its next entry, as after a long outage.
+func confirmedNow(g Group) (unixMillis int64) {
+	return g.NowMillis() - g.TimeState().Held.Milliseconds()
 }
 
 // follow is told whether this node leads the group. When it begins to lead, receivers may wait here, and the deadlines

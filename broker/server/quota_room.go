@@ -169,7 +169,7 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 		return err
 	}
 	defer closer.Close()
-	now := g.Clock().Confirmed(g.NowMillis())
+	now := confirmedNow(g)
 	for _, number := range slices.Sorted(maps.Keys(owners)) {
 		mb, err := rows.Mailbox(number)
 		if errors.Is(err, storage.ErrNotFound) {
