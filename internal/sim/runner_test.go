@@ -36,7 +36,7 @@ const (
 	// defaultSeeds take about a minute of CPU time.
 	defaultSeeds = 12
 	// Some events depend on the order of goroutines, so the default run goes on to spareSeeds while one is missing.
-	spareSeeds = 35
+	spareSeeds = 56
 	// A run of this many schedules must also reach the rare events.
 	longSeeds = 200
 	// Only failed schedules make no progress towards -cuts, so -keep-going gives up after this many.
