@@ -21,7 +21,11 @@ PACKAGES = $(patsubst github.com/sealmq/sealmq/%,./%,$(shell $(GO) list ./...))
 TOOLS = $(filter %/toolstest,$(PACKAGES))
 PLAIN = $(filter-out %/toolstest ./internal/prove,$(PACKAGES))
 SERVERS = $(filter $(addprefix ./cmd/internal/,sidecar% console web% route page firewall),$(PLAIN))
-RACED = $(filter-out ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit% %/metamorphictest,$(PLAIN)) $(SERVERS)
+# With SHORT, these packages meet the race detector only inside clusters and clients: their own tests are slow under
+# it, and nearly all run in one goroutine.
+RACED_INDIRECTLY = $(if $(SHORT),./broker/machine ./envelope ./storage ./storage/sealedfs ./internal/sim/%)
+UNRACED = ./broker/layout ./cmd/% ./wire% ./internal/sim ./internal/testkit% %/metamorphictest $(RACED_INDIRECTLY)
+RACED = $(filter-out $(UNRACED),$(PLAIN)) $(SERVERS)
 # Packages whose randomized tests have several sizes (testkit.Size), and all packages whose tests take -long.
 RANDOM = ./broker/machine ./broker/node ./raftlog ./raftlog/journal ./storage ./storage/sealedfs/... ./wire
 SOAK = $(RANDOM) ./client/clienttest ./broker/clustertest ./broker/server ./internal/prove

@@ -1,9 +1,9 @@
 package clustertest
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/testkit"
 )
 
 // fingerprint describes the files in a directory: their names, modes and contents.
@@ -37,7 +38,7 @@ func fingerprint(t *testing.T, dir string) string {
 			if err != nil {
 				return err
 			}
-			sum = fmt.Sprintf("%x", sha256.Sum256(b))
+			sum = fmt.Sprintf("%x", crc32.ChecksumIEEE(b))
 		}
 		all = append(all, fmt.Sprint(path, info.Mode(), info.Size(), sum))
 		return nil
@@ -90,6 +91,7 @@ func keyError() any    { return new(*broker.KeyError) }
 // TestOpenRefusesOptions checks that Open refuses options that are wrong in themselves or do not fit the data
 // directory.
 func TestOpenRefusesOptions(t *testing.T) {
+	testkit.NotInShortRace(t)
 	c, right := stopped(t)
 	otherKey := filepath.Join(tempDir(t), "root.key")
 	if err := atrest.NewKeyFile(otherKey); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/page"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -270,6 +271,7 @@ func (s *testSite) rows(path, pattern string) (all []string, pages int) {
 }
 
 func TestPaging(t *testing.T) {
+	testkit.NotInShortRace(t)
 	t.Parallel()
 	c, ctx := startCluster(t, local.Options{Nodes: 1}, ""), t.Context()
 	var names []string
