@@ -29,13 +29,32 @@ func (mb *mailbox) hasPlace(p *page, piece storage.Span) bool {
 
 // noteRemoved is called before the cluster removes messages that nobody has acknowledged.
 func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, piece storage.Span) {
-	if rows.level < LevelOrderGaps || !mb.hasPlace(p, piece) {
+	if rows.level >= LevelOrderGaps && mb.hasPlace(p, piece) && !mb.isAloneInKey(rows, p) {
+		mb.recordGap(rows, p, piece)
+	}
+}
+
+// noteDisplaced is called before messages are dropped to make room for one with the given rules, which may be nil.
+// That message has no place in its key yet, so noteRemoved does not see that it follows.
+func (mb *mailbox) noteDisplaced(rows mailboxRows, p *page, piece storage.Span, by *storage.Rules) {
+	if rows.level < LevelOrderGaps || !mb.hasPlace(p, piece) || !mb.isAloneInKey(rows, p) {
 		return
 	}
-	if mb.settings.strict && mb.countStrictPlaces() == 1 ||
-		!mb.settings.strict && mb.queueFor(rows, p.aside).count == 1 {
-		return
+	if mb.settings.strict || by != nil && by.Ordered && by.Key == p.aside.rules.Key {
+		mb.recordGap(rows, p, piece)
 	}
+}
+
+// isAloneInKey reports whether a message that has a place in a key is the only one there.
+func (mb *mailbox) isAloneInKey(rows mailboxRows, p *page) bool {
+	if mb.settings.strict {
+		return mb.countStrictPlaces() == 1
+	}
+	return mb.queueFor(rows, p.aside).count == 1
+}
+
+// recordGap counts the messages of a piece as missing from their key, and adds the gap that they leave.
+func (mb *mailbox) recordGap(rows mailboxRows, p *page, piece storage.Span) {
 	gaps := &mb.features.Gaps
 	gaps.Removed += uint64(piece.Last-piece.First) + 1
 	gaps.LastSeq, gaps.LastMillis = p.seq(piece.Last), uint64(rows.now)

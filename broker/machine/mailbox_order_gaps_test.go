@@ -69,6 +69,7 @@ func TestOrderHasNoSilentGaps(t *testing.T) {
 	}
 	sendMore := func(b gapBox) { b.store(500, 500) }
 	waitLong := func(b gapBox) { b.wait(80) }
+	holdOne := func(b gapBox) { b.setOne(SettingMaxMessages, 1) }
 	passDead := func(b gapBox) { b.setOne(SettingOnDead, OnDeadContinue) }
 	dropOldest := func(b gapBox) {
 		b.setOne(SettingMaxMessages, 3)
@@ -98,6 +99,7 @@ func TestOrderHasNoSilentGaps(t *testing.T) {
 		"the sender's TTL":      {steps{held(NackFinal, 30, 9, -9, 500)}, "R 1 3", "R 1 !3"},
 		"the last of its key":   {steps{held(NackFinal, 30, 9, -9), sendMore}, "R 1 3 4", "R 1 !3 4"},
 		"the only one":          {steps{held(NackRelease, 30, 9), sendMore}, "2 3", "2 3"},
+		"dropped for the next":  {steps{dropOldest, holdOne, sendMore}, "2", "!2"},
 		"the end of dead-keep":  {steps{held(NackFinal, 80, 9, 500, 500)}, "2 3", "!2 3"},
 		"both in one tick":      {steps{held(NackFinal, 80, 9, 9, 500)}, "3", "R !2 3"},
 		"a mark is discarded":   {steps{held(NackFinal, 80, 9, 9, 500), discard(2)}, "3", "!3"},

@@ -15,6 +15,7 @@ type claim struct {
 	upload, before, replaced uint64
 
 	quota QuotaTerms
+	rules *storage.Rules // of a message that is sent, if it has any
 }
 
 // makeRoom reports whether a mailbox can meet a claim, after the oldest messages that nobody has leased have made room.
@@ -88,6 +89,7 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 		if past {
 			mb.expired(rows, p, piece)
 		} else {
+			mb.noteDisplaced(rows, p, piece, c.rules)
 			mb.dropped(rows, p, piece)
 			removed = whole
 		}

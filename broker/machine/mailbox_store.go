@@ -136,7 +136,7 @@ func (s *sending) admit(it *SendItem) Code {
 	if !it.Keyed && s.producer.full() {
 		return CodeProducerWindow
 	}
-	room := claim{size: uint64(it.Record.Length)}
+	room := claim{size: uint64(it.Record.Length), rules: it.Rules}
 	if len(it.Options) > 0 && s.rows.level >= LevelAdmission {
 		room.quota = readQuotaTerms(it.Options)
 	}
