@@ -60,7 +60,7 @@ func (p *browsePage) acceptSessions() bool {
 		key := sessionKey{r.known.ref.ID, envelope.SessionID(r.known.ref.ID, s.Init)}
 		r.c.accepted.learn(key, s.Init, wire.OriginOf(s.Options))
 		if session := r.c.accepted.get(key); session != nil {
-			_, err := session.open(key.mailbox, r.mailbox, r.owner, r.keys)
+			_, err := session.open(key.mailbox, &r.addressee, r.keys)
 			all = all && (err == nil || errors.Is(err, envelope.ErrUnsupported))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -26,15 +27,32 @@ type MailboxDescription struct {
 // enough, whereas [Client.ShowMailbox] needs stat. Like a send, it checks the mailbox's owner against the pins, and
 // pins an owner that is new.
 func (c *Client) DescribeMailbox(ctx context.Context, name string) (MailboxDescription, error) {
+	return c.describeMailbox(ctx, name, nil)
+}
+
+// DescribeMailboxOf is like [Client.DescribeMailbox], but requires an owner, as the option [Owner] does. If another
+// identity has signed the mailbox's keys, it fails with [CodeKeyChanged] and does not pin that identity.
+func (c *Client) DescribeMailboxOf(ctx context.Context, owner, name string) (MailboxDescription, error) {
+	return c.describeMailbox(ctx, name, &pinstore.Expected{Name: owner})
+}
+
+func (c *Client) describeMailbox(ctx context.Context, name string, owner *pinstore.Expected,
+) (MailboxDescription, error) {
 	box, err := c.mailbox(name)
 	if err != nil {
 		return MailboxDescription{}, err
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
+	defer box.require(owner)()
 	known, err := box.resolve(ctx, 0)
 	if err != nil {
 		return MailboxDescription{}, c.lacksOn(name, wire.ActionSend, err)
+	}
+	if known.signer != nil {
+		if err := owner.Check(known.signer); err != nil {
+			return MailboxDescription{}, pinstore.CallError(err)
+		}
 	}
 	return MailboxDescription{
 		ID: known.ref.ID, Owner: known.owner, Own: known.record != nil && c.isSelf(known.record.Owner()),

@@ -332,7 +332,7 @@ func (v *verdicts) wait(ctx context.Context) []error {
 //	Seq         uint64          // the message's sequence number
 type Handle = wire.Handle
 
-// ParseHandle parses the text of [Message.Handle].
+// ParseHandle parses the text of [Message.Handle]. The result lacks the message's digest, so pass on the text itself.
 func ParseHandle(text string) (Handle, error) {
 	h, err := wire.ParseHandle(text)
 	if err != nil {

@@ -19,6 +19,9 @@ const resumedLease = 30 * time.Second
 // Resume fails with [CodeLeaseLost] if the message is not leased. It cannot tell whether the message was delivered
 // again under a newer handle; settling it then fails with that code. Resume needs the same permissions as
 // [Client.Peek], and fails with [CodeUnsupported] while a cluster upgrade is unfinished.
+//
+// A handle contains the message's [Message.Digest], and Resume fails with [CodeLeaseLost] if the nodes return any other
+// message. A handle of version 0.3.0 or earlier has no digest, so the nodes decide which message it stands for.
 func (c *Client) Resume(ctx context.Context, mailbox, handle string) (*Message, error) {
 	if err := c.reached(ctx); err != nil {
 		return nil, err
@@ -49,6 +52,13 @@ func (c *Client) Resume(ctx context.Context, mailbox, handle string) (*Message, 
 		return nil, stored.Err
 	}
 	m := stored.Message
+	_, digest := wire.CutHandle(handle)
+	if digest != "" && m.Digest() != digest {
+		e := errs.New(CodeLeaseLost, nil, "the cluster has another message under the handle's sequence number")
+		e.Hint = "If the handle is unchanged and the mailbox was not imported again, notify the operator: a node " +
+			"may be compromised"
+		return nil, e
+	}
 	header, _, _ := wire.CutClearHeader(page.reply.Items[0].Body) // opening the message has parsed it
 	page.reader.oweReceipt(m, &header)
 	l := &lease{mailbox: h.Mailbox, id: h.Lease, incarnation: h.Incarnation, rig: c.rig}

@@ -195,7 +195,7 @@ func (p *pieceReader) next() ([]byte, error) {
 // accept opens the session of the next piece.
 func (p *pieceReader) accept(init []byte) (err error) {
 	r, s := &p.reader, acceptedSession{init: init}
-	open := func() { p.session, err = s.open(r.known.ref.ID, r.mailbox, r.known.record.Owner().Key, r.keys) }
+	open := func() { p.session, err = s.open(r.mailboxID, &r.addressee, r.keys) }
 	if open(); errors.Is(err, envelope.ErrNoKey) && p.newerKeys != nil {
 		if r.keys, err = p.newerKeys(); err != nil {
 			return errs.As(err)

@@ -32,6 +32,8 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 			return no
 		}
 		return f.create(c.principal, m)
+	case *wire.Browse:
+		return c.onRef(m.Mailbox, func(b *fakeBox) wire.Message { return b.showLeased(m) })
 	case *wire.MailboxEnsure:
 		return c.ensure(m)
 	case *wire.StatementList:

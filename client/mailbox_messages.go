@@ -283,9 +283,7 @@ func (b *mailbox) reader(ctx context.Context) (*reader, error) {
 		}
 		return nil, e
 	}
-	r := newReader(b, known, keys)
-	r.owner = known.record.Owner().Key
-	return r, nil
+	return newReader(b, known, keys), nil
 }
 
 // receiving is reader for a call that receives from the mailbox by its name. Whoever lacks both the keys and the right

@@ -66,6 +66,7 @@ type Message struct {
 
 	counted  bool             // the node has said Failures
 	stranger bool             // the sender is not pinned
+	mark     sealMark         // see Digest
 	session  *acceptedSession // nil unless the message was received
 	replyKey *[32]byte        // see ReplyToOther
 	large    *largeBody
@@ -128,6 +129,7 @@ func (m *Message) Handle() string {
 	handle := wire.EncodeHandle(wire.Handle{
 		Incarnation: l.incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
 	})
+	handle = wire.JoinHandle(handle, m.Digest())
 	m.handedOut(handle)
 	return handle
 }

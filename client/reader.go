@@ -106,13 +106,12 @@ func refuse(err *Error, code wire.NackCode, delay time.Duration) *refusal {
 type reader struct {
 	box   *mailbox
 	known *resolved
-	owner [32]byte
 	keys  *keystore.Ring
 
 	// These repeat what every message needs of box and known, which are far from the processor if mailboxes are many.
-	c       *Client
-	mailbox string
-	policy  envelope.Policy
+	c *Client
+	addressee
+	policy envelope.Policy
 
 	expired bool // also opens messages whose life is over
 	large   bool // also opens large messages
@@ -121,10 +120,18 @@ type reader struct {
 	receipts bool // opens receipts, and nothing else
 }
 
+// addressee is the mailbox in which a message is opened.
+type addressee struct {
+	mailbox   string
+	mailboxID [16]byte
+	owner     [32]byte
+}
+
 func newReader(b *mailbox, known *resolved, keys *keystore.Ring) *reader {
-	r := &reader{box: b, known: known, keys: keys, c: b.c, mailbox: b.name}
+	r := &reader{box: b, known: known, keys: keys, c: b.c}
+	r.mailbox, r.mailboxID = b.name, known.ref.ID
 	if known.record != nil { // an export may have a mailbox that never had keys
-		r.policy = known.record.Policy
+		r.policy, r.owner = known.record.Policy, known.record.Owner().Key
 	}
 	return r
 }
@@ -233,7 +240,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 			return nil, refuse(e, wire.NackNoSession, 0)
 		}
 	}
-	_, err := known.open(birth, r.mailbox, r.owner, r.keys)
+	_, err := known.open(birth, &r.addressee, r.keys)
 	if errors.Is(err, envelope.ErrNoKey) {
 		// A key is stored before it is published, so a fresh look at the key store finds it if the store ever got it.
 		keys, looked := r.box.recentRing(ctx)
@@ -241,7 +248,7 @@ func (r *reader) session(ctx context.Context, mailbox wire.MailboxRef, item *wir
 			return nil, refuse(errs.As(looked), wire.NackRelease, 0)
 		}
 		if keys != r.keys {
-			_, err = known.open(birth, r.mailbox, r.owner, keys)
+			_, err = known.open(birth, &r.addressee, keys)
 		}
 	}
 	switch {
@@ -280,7 +287,8 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	var o envelope.Opened
 	body := make([]byte, 0, len(item.Sealed)-envelope.Overhead)
 	var err error
-	if own, shared := item.Header.CutShared(item.Sealed); len(shared) > 0 {
+	own, shared := item.Header.CutShared(item.Sealed)
+	if len(shared) > 0 {
 		err = session.OpenShared(&o, body, header, own, shared, form)
 	} else {
 		err = session.OpenInto(&o, body, header, own, form)
@@ -291,6 +299,7 @@ func (r *reader) unseal(m *Message, session *envelope.ReceiveSession, item *wire
 	case err != nil:
 		return refuse(badSeal(err), wire.NackBadSeal, 0)
 	}
+	m.mark.set(&item.Header, header, own)
 	m.Mailbox, m.Headers, m.Expires = r.mailbox, o.Headers, time.Unix(int64(item.End())*60, 0).UTC()
 	m.Body, m.SentAt, m.replyKey = o.Body, o.Sent, o.ReplyKey
 	m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext = o.ContentType, o.ReplyTo, o.Correlation, o.TraceContext
@@ -368,7 +377,7 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 	if known == nil || r.known.record == nil {
 		return badSeal(errors.New("its session header or key record is missing"))
 	}
-	session, err := known.open(r.known.ref.ID, r.box.name, r.known.record.Owner().Key, r.keys)
+	session, err := known.open(r.mailboxID, &r.addressee, r.keys)
 	switch {
 	case errors.Is(err, envelope.ErrNoKey):
 		return r.missingKeys()
@@ -436,8 +445,10 @@ type acceptedSession struct {
 	origin wire.Origin
 
 	// Set when it is accepted.
-	opened *envelope.ReceiveSession
-	sender pinstore.Claim
+	opened      *envelope.ReceiveSession
+	acceptedFor addressee // its owner is the identity key that the session was sealed to
+	keyID       [8]byte   // of the epoch key
+	sender      pinstore.Claim
 
 	judged   atomic.Pointer[judged]
 	replyTo  atomic.Pointer[string] // the last that a message has named
@@ -479,12 +490,14 @@ func (a *acceptedSessions) putLocked(key sessionKey, s *acceptedSession) {
 	a.young.Put(key.bytes(), s)
 }
 
-// open accepts the session, once.
-func (s *acceptedSession) open(mailbox [16]byte, name string, owner [32]byte, keys *keystore.Ring,
-) (*envelope.ReceiveSession, error) {
+// open accepts the session, once. birth is the id of the mailbox that it was sealed for, according to the nodes.
+func (s *acceptedSession) open(birth [16]byte, to *addressee, keys *keystore.Ring) (*envelope.ReceiveSession, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.opened != nil {
+		if err := s.checkAddressee(to, keys); err != nil {
+			return nil, err
+		}
 		return s.opened, nil
 	}
 	var key *keystore.Key
@@ -494,13 +507,32 @@ func (s *acceptedSession) open(mailbox [16]byte, name string, owner [32]byte, ke
 		}
 		return key.EpochKey
 	}
-	opened, err := envelope.AcceptSession(s.init, mailbox, name, owner, find)
+	sealedTo := *to
+	opened, err := envelope.AcceptSession(s.init, birth, sealedTo.mailbox, sealedTo.owner, find)
 	if err != nil && key != nil && key.Former != ([32]byte{}) {
-		opened, err = envelope.AcceptSession(s.init, mailbox, name, key.Former, find)
+		sealedTo.owner = key.Former
+		opened, err = envelope.AcceptSession(s.init, birth, sealedTo.mailbox, sealedTo.owner, find)
 	}
 	if err == nil {
 		s.sender = pinstore.NewClaim(opened.Sender().Subject, opened.Sender().Key, s.origin.Principal, s.origin.Lineage)
+		s.acceptedFor, s.keyID = sealedTo, key.ID()
 		s.opened, s.init, s.origin = opened, nil, wire.Origin{}
 	}
 	return opened, err
+}
+
+// checkAddressee returns the error with which accepting the session anew would fail. The nodes choose the key under
+// which a session is looked up, so finding it proves nothing about the mailbox.
+func (s *acceptedSession) checkAddressee(to *addressee, keys *keystore.Ring) error {
+	if s.acceptedFor == *to {
+		return nil
+	}
+	key := keys.Entry(s.keyID)
+	if key == nil {
+		return envelope.ErrNoKey
+	}
+	if owner := s.acceptedFor.owner; s.acceptedFor.mailbox != to.mailbox || owner != to.owner && owner != key.Former {
+		return fmt.Errorf("%w: the session belongs to another mailbox or owner", envelope.ErrBadSeal)
+	}
+	return nil
 }

@@ -28,9 +28,13 @@ func (k *heldKey) id() (id [24]byte) {
 	return id
 }
 
+// sentAs is what a sender has named a message. Unlike its number, opening the message verifies it.
+type sentAs struct{ session, id [16]byte }
+
 // incoming is a message that was delivered to a subscription.
 type incoming struct {
 	heldKey
+	sentAs sentAs
 	from   *inbox
 	d      *delivery // not to be used once the message is opened
 	i      int
@@ -88,8 +92,12 @@ func (s *subscription) take(from *inbox, d *delivery, all []incoming) {
 		*in = incoming{
 			heldKey: heldKey{l.mailbox.ID, item.Seq}, from: from, d: d, i: i, bytes: len(item.Sealed),
 			period: s.window.period, lease: l, suspect: history.Suspect,
+			sentAs: sentAs{item.Header.Session, item.Header.ID},
 		}
 		known := s.held.Get(in.id())
+		if known != nil && known.sentAs != in.sentAs { // An import gives the numbers of a mailbox to other messages.
+			known = nil
+		}
 		if strict || len(item.Header.Options) > 0 {
 			if in.lane = s.laneOf(d, i); in.lane != nil && in.lane.supersedes(known) {
 				known = nil

@@ -39,8 +39,9 @@ const (
 	labelReceiptBody    = "sealmq/receipt-body/v1"
 	labelReceiptSalt    = "sealmq/receipt-salt/v1"
 	labelReceiptConsent = "sealmq/receipt-consent/v1"
-	labelErrorKey       = "sealmq/error-key/v1" // export context and HKDF info of k_error
-	labelError          = "sealmq/error/v1"     // AAD
+	labelDigestKey      = "sealmq/digest-key/v1" // export context and HKDF info of k_digest
+	labelErrorKey       = "sealmq/error-key/v1"  // export context and HKDF info of k_error
+	labelError          = "sealmq/error/v1"      // AAD
 
 	labelMessage    = "sealmq/m/v1"   // AAD of a message
 	labelMessageSig = "sealmq/msg/v1" // per-message signature

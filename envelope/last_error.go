@@ -20,10 +20,11 @@ const (
 	errorBlock = 64
 )
 
-// errorKey derives the key for the errors of a session's messages. It depends on the epoch's private key, so the sender
+// deriveOwnerKey derives a session's key for errors or digests. It depends on the epoch's private key, so the sender
 // cannot derive it. It also depends on the session's secret, so erasing a mailbox's session headers destroys it.
-func errorKey(exports exporter, epoch *EpochKey, sessionID [16]byte) (hidden[[keyBytes]byte], error) {
-	context := string(codec.PAE(labelErrorKey, sessionID[:]))
+func deriveOwnerKey(label string, exports exporter, epoch *EpochKey, sessionID [16]byte,
+) (hidden[[keyBytes]byte], error) {
+	context := string(codec.PAE(label, sessionID[:]))
 	secret, err := exports.Export(context, keyBytes)
 	if err != nil {
 		return nil, fmt.Errorf("exporting a key: %w", err)
@@ -35,7 +36,7 @@ func errorKey(exports exporter, epoch *EpochKey, sessionID [16]byte) (hidden[[ke
 	}
 	key, err := hkdf.Key(sha256.New, seed, secret, context, keyBytes)
 	if err != nil {
-		return nil, fmt.Errorf("deriving the key for errors: %w", err)
+		return nil, fmt.Errorf("deriving a key: %w", err)
 	}
 	defer clear(key)
 	return hide([keyBytes]byte(key)), nil

@@ -17,7 +17,7 @@ type ReceiveSession struct {
 	sender  *Statement
 	sealer  sealer
 
-	errorKey hidden[[keyBytes]byte]
+	errorKey, digestKey hidden[[keyBytes]byte]
 }
 
 // AcceptSession decrypts and verifies the session header init. mailboxID is the id of the mailbox that the messages
@@ -58,7 +58,10 @@ func acceptSession(init []byte, to binding, keys func([8]byte, uint32) *EpochKey
 	}
 	s.sealer, err = newSealer(exports, to.mailboxID, s.id, s.sender.Key)
 	if err == nil {
-		s.errorKey, err = errorKey(exports, key, s.id)
+		s.errorKey, err = deriveOwnerKey(labelErrorKey, exports, key, s.id)
+	}
+	if err == nil {
+		s.digestKey, err = deriveOwnerKey(labelDigestKey, exports, key, s.id)
 	}
 	if err != nil {
 		return nil, err

@@ -262,7 +262,7 @@ func FuzzHandle(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		h, err := ParseHandle(text)
-		if err == nil && EncodeHandle(h) != text {
+		if _, digest := CutHandle(text); err == nil && JoinHandle(EncodeHandle(h), digest) != text {
 			t.Fatalf("%q is %+v, which is %q", text, h, EncodeHandle(h))
 		}
 	})

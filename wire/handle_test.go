@@ -48,3 +48,23 @@ func TestNotHandles(t *testing.T) {
 		}
 	}
 }
+
+func TestHandleWithDigest(t *testing.T) {
+	const digest = "0123456789abcd-_"
+	h := Handle{Seq: 1<<64 - 1}
+	short := EncodeHandle(h)
+	text := JoinHandle(short, digest)
+	if got, err := ParseHandle(text); err != nil || got != h || len(text) != 84 {
+		t.Errorf("%s: %+v, %v", text, got, err)
+	}
+	if before, after := CutHandle(text); before != short || after != digest {
+		t.Errorf("%s is cut into %q and %q", text, before, after)
+	}
+	for _, end := range []string{
+		"", digest[1:], digest + "A", digest[1:] + "\n", digest[1:] + "=", digest + "." + digest,
+	} {
+		if _, err := ParseHandle(short + "." + end); err != ErrHandle {
+			t.Errorf("the digest %q: %v", end, err)
+		}
+	}
+}

@@ -301,9 +301,35 @@ func EncodeHandle(h Handle) string {
 	return handlePrefix + base64.RawURLEncoding.EncodeToString(b)
 }
 
-// ParseHandle parses the output of [EncodeHandle]. It returns [ErrHandle] for any other text.
+// HandleDigestBytes is the length of the digest in a handle, before it is written in base64.
+const HandleDigestBytes = 12
+
+// JoinHandle adds the digest of a message, in base64, to the output of [EncodeHandle]. digest may be empty.
+func JoinHandle(short, digest string) string {
+	if digest == "" {
+		return short
+	}
+	return short + "." + digest
+}
+
+// CutHandle is the reverse of [JoinHandle]. If text does not end in a digest, it returns text and "".
+func CutHandle(text string) (short, digest string) {
+	dot := len(text) - base64.RawURLEncoding.EncodedLen(HandleDigestBytes) - 1
+	if dot < len(handlePrefix) || text[dot] != '.' {
+		return text, ""
+	}
+	var raw [HandleDigestBytes]byte
+	if n, err := base64.RawURLEncoding.Decode(raw[:], []byte(text[dot+1:])); err != nil || n != len(raw) {
+		return text, ""
+	}
+	return text[:dot], text[dot+1:]
+}
+
+// ParseHandle parses the output of [EncodeHandle] or [JoinHandle]. It returns [ErrHandle] for any other text. The
+// result does not include the digest.
 func ParseHandle(text string) (Handle, error) {
-	encoded, ok := strings.CutPrefix(text, handlePrefix)
+	short, _ := CutHandle(text)
+	encoded, ok := strings.CutPrefix(short, handlePrefix)
 	if !ok || len(encoded) > 96 || strings.ContainsAny(encoded, "\r\n") {
 		return Handle{}, ErrHandle
 	}

@@ -33,8 +33,10 @@ func (p *Store) PinHeld(handles []string) error {
 	return p.decide(func(all *pinned) (change pinChange, _ error) {
 		var names []string
 		for _, h := range all.held {
+			short, _ := wire.CutHandle(h.handle)
 			if _, found := all.pins[h.Name]; !found && !all.knownOnly && len(all.pins)+len(names) < pinsMax &&
-				!slices.Contains(names, h.Name) && slices.Contains(handles, h.handle) {
+				!slices.Contains(names, h.Name) &&
+				(slices.Contains(handles, h.handle) || slices.Contains(handles, short)) {
 				change, names = change.and(addName(h.knownName)), append(names, h.Name)
 			}
 		}

@@ -153,6 +153,7 @@ type Opened struct {
 	ReplyTo     string            `json:"reply_to,omitempty"`
 	Correlation string            `json:"correlation,omitempty"`
 	Priority    string            `json:"priority,omitempty"`
+	Digest      string            `json:"digest,omitempty"` // see [client.Message.Digest]
 	BodyBytes   int64             `json:"body_bytes"`
 	Body        []byte            `json:"body"` // null if the body is large, or was written to a file
 	Headers     map[string]string `json:"headers,omitempty"`
@@ -169,6 +170,7 @@ func ContentsOf(s *client.StoredMessage) Contents {
 			Sender: m.Sender, Trust: m.Trust, Signed: m.Signed, Principal: m.Principal, SentAt: Time(m.SentAt),
 			ContentType: m.ContentType, ReplyTo: m.ReplyTo, Correlation: hex.EncodeToString(m.Correlation),
 			Priority: PriorityOf(m.Priority), BodyBytes: m.Size(), Body: m.Body, Headers: m.Headers,
+			Digest: m.Digest(),
 		}
 	}
 	return c
@@ -196,6 +198,7 @@ func (c *Contents) renderAfter(p *page, rows labeled) {
 	rows.add(true, "sender", "%s (%s)", o.Sender, o.Trust)
 	rows.add(o.Signed, "name", "signed by the sender's organisation")
 	rows.add(o.Principal != "" && o.Principal != o.Sender, "certificate", "%s", o.Principal)
+	rows.add(o.Digest != "", "digest", "%s", o.Digest)
 	rows.add(true, "sent", "%v", o.SentAt)
 	rows.add(o.ContentType != "", "content type", "%q", o.ContentType)
 	rows.add(o.Priority != "", "priority", "%s", o.Priority)

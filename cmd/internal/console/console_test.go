@@ -320,7 +320,7 @@ func TestInbox(t *testing.T) {
 		s.post("/inbox/new", "key=K&to=shop&body="+url.QueryEscape("pay \u202e001\x1b"))
 	}
 	s.shows("/inbox/shop/1", `pay \u202e001\u001b`)
-	s.shows("/inbox/shop/1", "signed name")
+	shown := hiddenFields(s.shows("/inbox/shop/1", "signed name"))
 	_, err = c.shop.Send(ctx, "shop", []byte("<html>\x00"), client.ContentType("text/html"))
 	check(t, err)
 	if text := s.shows("/inbox/shop/2", "is not text"); strings.Contains(content(text), "<html>") {
@@ -328,11 +328,12 @@ func TestInbox(t *testing.T) {
 	}
 	uploaded, err := c.shop.SendReader(ctx, "shop", strings.NewReader(large))
 	check(t, err)
-	if r := s.get(fmt.Sprintf("/inbox/shop/%d/body", uploaded.Seq)); r.text != large {
+	link := downloadLink(s.shows(fmt.Sprint("/inbox/shop/", uploaded.Seq), "Download"))
+	if r := s.get(link); r.text != large {
 		t.Errorf("the download of a large body has %d bytes: %.200s", len(r.text), content(r.text))
 	}
-	s.post("/inbox/shop/1", "key=A&body=first")
-	s.post("/inbox/shop/1", "key=B&body=second")
+	s.post("/inbox/shop/1", "key=A&body=first"+shown)
+	s.post("/inbox/shop/1", "key=B&body=second"+shown)
 	stored, err := client.Collect(c.shop.Peek(ctx, client.PeekFilter{Mailbox: "shop"}))
 	check(t, err)
 	if len(stored) != 5 || stored[0].Attempts != 0 || !ops.IsAnswer(stored[4].Message) ||

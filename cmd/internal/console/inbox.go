@@ -23,6 +23,7 @@ import (
 
 func (c *Console) inboxRoutes() []page.Route {
 	seq := page.Match("seq", 19, `[1-9][0-9]*`, "the number of a message")
+	digest := page.Match("digest", 16, `[A-Za-z0-9_-]+`, "the digest of a message")
 	draft := []page.Field{
 		page.Secret("body", page.MaxForm), page.Match("key", 26, `[A-Z2-7]+`, "an idempotency key").Required(),
 	}
@@ -33,8 +34,8 @@ func (c *Console) inboxRoutes() []page.Route {
 			page.Secret("headers", 4096), page.Secret("type", 255))...),
 		c.get("/inbox/{mailbox}/{seq}", useInbox, showMessage, mailboxField, seq),
 		page.Post("/inbox/{mailbox}/{seq}", c.handler(useInbox, readWithin, answer),
-			append(slices.Clip(draft), mailboxField, seq)...),
-		page.Get("/inbox/{mailbox}/{seq}/body", c.handler(useInbox, readWithin, download), mailboxField, seq),
+			append(slices.Clip(draft), mailboxField, seq, digest)...),
+		page.Get("/inbox/{mailbox}/{seq}/body", c.handler(useInbox, readWithin, download), mailboxField, seq, digest),
 	}
 }
 
@@ -117,15 +118,19 @@ func (v *visit) peek() (*client.StoredMessage, error) {
 	return ops.PeekOne(v.ctx, v.Client, client.PeekFilter{Mailbox: v.Get("mailbox")}, v.Number("seq"))
 }
 
-// open returns the visit's message, or why it cannot be opened.
+// open returns the message that an earlier page has shown, or why it cannot be opened.
 func (v *visit) open() (*client.Message, error) {
+	if v.Get("digest") == "" {
+		return nil, invalid("the request does not say which message was shown: open the message in the inbox again")
+	}
 	stored, err := v.peek()
 	if err != nil {
 		return nil, err
-	} else if stored.Err == nil && stored.Message == nil {
-		return nil, fail.NotFound("", "the message has no body")
 	}
-	return stored.Message, stored.Err
+	if err := ops.CheckDigest(stored, v.Get("digest")); err != nil {
+		return nil, err
+	}
+	return stored.Message, nil
 }
 
 // Key returns the idempotency key of a form. A form that is sent again keeps its key, so its message is stored once.

@@ -30,7 +30,9 @@ func (p *parts) rest() (http.Handler, error) {
 
 // sqs returns the SQS API.
 func (p *parts) sqs() (http.Handler, error) {
-	api, err := sqs.New(sqs.Options{Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Log: p.log})
+	api, err := sqs.New(sqs.Options{
+		Backend: p.backend, Tokens: p.tokens, Prefix: p.SQSPrefix, Owners: p.SQSOwners, Log: p.log,
+	})
 	if err != nil {
 		return nil, configError(err)
 	}

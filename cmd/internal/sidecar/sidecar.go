@@ -52,8 +52,10 @@ type Config struct {
 	ProbeListen     string         // an address that serves nothing but the probes, without TLS; may be empty
 	ProbeAllow      ingress.Ranges
 
-	SQSPrefix string
-	Push      push.Config
+	SQSPrefix    string
+	SQSOwners    []string // see [sqs.Options]
+	ShortHandles bool     // see [backend.Config]
+	Push         push.Config
 
 	Memory  int64           // see [backend.Config]
 	Timeout time.Duration   // see [backend.Config]
@@ -113,6 +115,7 @@ func Start(cfg Config) (_ *Sidecar, err error) {
 	s.backend, err = backend.New(backend.Config{
 		Client: cfg.Client, IdentityFile: cfg.IdentityFile, Memory: cfg.Memory, Timeout: cfg.Timeout,
 		Usable: func() error { return s.tokens.Usable() }, Log: s.log, Metrics: s.registry,
+		ShortHandles: cfg.ShortHandles,
 	})
 	if err != nil {
 		return nil, err

@@ -10,10 +10,12 @@ export function formatHandle(handle: Handle): string {
   return 'h1.' + new Writer().put(b).u32(crc32c(b)).done().toString('base64url')
 }
 
+/** The result does not include the digest of the message, with which the text may end. */
 export function parseHandle(text: string): Handle {
+  const short = text.replace(/\.[\w-]{16}$/, '')
   try {
-    const handle = decode(fields, Buffer.from(text.slice(3), 'base64url').subarray(0, -4))
-    if (formatHandle(handle) === text) return handle
+    const handle = decode(fields, Buffer.from(short.slice(3), 'base64url').subarray(0, -4))
+    if (formatHandle(handle) === short) return handle
   } catch (e) {
     if (!(e instanceof WireError)) throw e
   }

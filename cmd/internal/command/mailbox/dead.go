@@ -114,6 +114,8 @@ func readDead(ctx context.Context, c *client.Client, mailbox string, seq uint64,
 	stored, err := ops.PeekOne(ctx, c, client.PeekFilter{Mailbox: mailbox}, seq)
 	if err != nil {
 		stored = &client.StoredMessage{Err: err}
+	} else if id := found[0].ID; stored.Message != nil && id != (client.MessageID{}) && id != stored.Message.ID {
+		return nil, nil, ops.AnotherMessage(stored)
 	}
 	return &found[0], stored, nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/internal/durable"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
@@ -269,11 +269,13 @@ func unpacked(a *cli.App, m *client.Unpacked, dir string) error {
 			return a.Out.DocumentWith(d, m.Large)
 		}
 	default:
-		d.File = filepath.Join(dir, m.Mailbox, fmt.Sprintf("%d-%s", m.Seq, m.ID))
-		if err := os.MkdirAll(filepath.Dir(d.File), 0o700); err != nil {
+		dir = filepath.Join(dir, m.Mailbox)
+		err := os.MkdirAll(dir, 0o700)
+		if err != nil {
 			return err
 		}
-		if err := durable.ReplaceFrom(d.File, cmp.Or[io.Reader](m.Large, bytes.NewReader(m.Body))); err != nil {
+		d.File, err = ops.SaveBody(dir, m.Seq, m.ID, cmp.Or[io.Reader](m.Large, bytes.NewReader(m.Body)))
+		if err != nil {
 			return err
 		}
 	}

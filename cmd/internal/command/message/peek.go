@@ -52,6 +52,7 @@ func NewPeekCommand(a *cli.App) *cobra.Command {
 	f.Uint64Var(&p.filter.After, "after", 0, cli.AfterUsage("message"))
 	f.BoolVar(&p.filter.Metadata, "metadata", false, "do not fetch or open the messages")
 	f.BoolVar(&p.body, "body", false, "with NUMBER: "+cli.BodyFlagUsage)
+	f.StringVar(&p.digest, "digest", "", "with NUMBER: fail unless the message has this `DIGEST`")
 	cli.LimitFlag(c, &p.limit)
 	c.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if p.filter.States, err = parse.States(states); err != nil {
@@ -62,6 +63,8 @@ func NewPeekCommand(a *cli.App) *cobra.Command {
 			return fail.Usage("--state is empty: name some of %s, or leave it out", parse.StateNames)
 		case p.body && (len(args) == 1 || p.filter.Metadata):
 			return fail.Usage("--body requires a message NUMBER, and cannot be combined with --metadata")
+		case f.Changed("digest") && (p.digest == "" || len(args) == 1 || p.filter.Metadata):
+			return fail.Usage("--digest requires a value and a message NUMBER, and cannot be combined with --metadata")
 		case p.body && a.Out.JSON:
 			return cli.ErrBodyWithJSON
 		case len(args) == 1:
@@ -82,6 +85,7 @@ type peek struct {
 	filter client.PeekFilter
 	limit  int
 	seq    uint64
+	digest string
 	body   bool
 }
 
@@ -118,6 +122,9 @@ func (p *peek) show(ctx context.Context, c *client.Client) error {
 	request, cancel := p.Request(ctx)
 	defer cancel()
 	m, err := ops.PeekOne(request, c, p.filter, p.seq)
+	if err == nil && p.digest != "" {
+		err = ops.CheckDigest(m, p.digest)
+	}
 	switch {
 	case err != nil:
 		return fail.Needs(wire.ActionStat, p.filter.Mailbox, c, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/human"
@@ -331,11 +332,8 @@ func (r *recv) write(m *client.Message, doc api.Message, body *flow) error {
 		}
 	}
 	if r.outDir != "" {
-		path, err := r.fileFor(m)
+		path, err := r.saveBody(m, body)
 		if err != nil {
-			return err
-		}
-		if err := durable.ReplaceFrom(path, body); err != nil {
 			return err
 		}
 		doc.Body, doc.File = nil, path
@@ -411,14 +409,16 @@ func (r *recv) take(ctx context.Context, c *client.Client, m *client.Message) er
 	return nil
 }
 
-// fileFor returns the path of a message under --out. Messages of two mailboxes can have the same number and id.
-func (r *recv) fileFor(m *client.Message) (path string, err error) {
+// saveBody writes a body to its file under --out. Messages of two mailboxes can have the same number and id.
+func (r *recv) saveBody(m *client.Message, body io.Reader) (path string, err error) {
 	dir := r.outDir
 	if r.byPattern {
 		dir = filepath.Join(dir, m.Mailbox)
-		err = durable.MakeDir(dir)
+		if err := durable.MakeDir(dir); err != nil {
+			return "", err
+		}
 	}
-	return filepath.Join(dir, fmt.Sprintf("%d-%s", m.Seq, m.ID)), err
+	return ops.SaveBody(dir, m.Seq, m.ID, body)
 }
 
 func (r *recv) print(doc api.Message, body *flow) error {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -17,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
-	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -203,8 +202,8 @@ func (r *replay) write(ctx context.Context, s *client.StoredMessage) error {
 	var err error
 	switch {
 	case r.outDir != "":
-		doc.Body, doc.File = nil, filepath.Join(r.outDir, fmt.Sprintf("%d-%s", m.Seq, m.ID))
-		if err = durable.ReplaceFrom(doc.File, body); err == nil && r.Out.JSON {
+		doc.Body = nil
+		if doc.File, err = ops.SaveBody(r.outDir, m.Seq, m.ID, body); err == nil && r.Out.JSON {
 			err = r.Out.Document(doc)
 		}
 	case r.Out.JSON && body.large:

@@ -69,6 +69,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 	flags.StringVar(&cfg.ProbeListen, "probe-listen", "",
 		"also serve /livez and /readyz, and nothing else, on this `ADDRESS` without TLS")
 	flags.StringVar(&cfg.SQSPrefix, "sqs-prefix", "", "put `PREFIX` before SQS queue names that have no dot")
+	flags.StringArrayVar(&cfg.SQSOwners, "sqs-owner", nil,
+		"SQS queues must belong to the service `NAME`; repeat it as PATTERN=NAME for exceptions")
+	flags.BoolVar(&cfg.ShortHandles, "short-handles", false,
+		"hand out handles without a digest, for as long as they may reach a sidecar of 0.3.0")
 	flags.StringVar(&s.memory, "memory", "128MiB", "`SIZE` of the memory for the bodies of running requests")
 	flags.DurationVar(&cfg.Grace, "grace", sidecar.DefaultGrace, "how long to serve sends and acks after SIGTERM")
 	s.push.define(flags)

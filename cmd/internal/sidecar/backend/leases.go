@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/wire"
 )
 
 const (
@@ -26,6 +27,14 @@ type leases struct {
 
 	listing  chan struct{} // held while the mailboxes are listed
 	resuming chan struct{}
+}
+
+// PresentHandle returns the handle of a message in the form that the application gets.
+func (b *Backend) PresentHandle(handle string) string {
+	if b.cfg.ShortHandles {
+		handle, _ = wire.CutHandle(handle)
+	}
+	return handle
 }
 
 func (l *leases) init() {

@@ -107,6 +107,27 @@ func TestHandles(t *testing.T) {
 		})
 	}
 
+	// A node that returns another message under a number has the same effect as these handles.
+	b.run("swapped", func(b bench, box string) {
+		var shorts, digests [2]string
+		for i := range shorts {
+			b.post(box, "question", client.ReceiptTo(receipts), client.ReplyTo("billing.replies"))
+			shorts[i], digests[i] = wire.CutHandle(b.take(box, "question", 1))
+		}
+		handle := wire.JoinHandle(shorts[0], digests[1])
+		_, err := b.Open(b.Context(), handle)
+		b.fails(client.CodeLeaseLost, err)
+		_, _, err = b.Reply(b.Context(), handle, nil)
+		b.fails(client.CodeLeaseLost, err)
+		b.ok(b.Ack(b.Context(), handle)...)
+		got, err := b.billing.ReceiveReceipts(b.Context(), receipts, client.Wait(patience))
+		if b.ok(err, got[0].Ack(b.Context())); got[0].Proof != nil {
+			b.Error("a receipt was signed for another message")
+		}
+		b.ok(b.Ack(b.Context(), shorts[1])...) // as from a sidecar of 0.3.0
+		b.signed(receipts, "question")
+	}, signs)
+
 	b.run("foreign", func(b bench, box string) {
 		b.post(box, "private")
 		handle := b.take(box, "private", 1)

@@ -142,6 +142,7 @@ var storedItemType = object("StoredMessage", "A message without a lease. Only th
 	append(fields(
 		seqField,
 		optional("id", anyString, "The message ID, in hexadecimal."),
+		optional("digest", anyString, "Identifies the decrypted message. Pass it on when you download the body."),
 		required("state", anyString, "ready, leased, delayed, waiting, dead or retained."),
 		required("attempts", anyInteger, "The number of deliveries."),
 		required("failures", anyInteger, "The number of failures."),

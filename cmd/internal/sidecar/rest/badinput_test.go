@@ -117,7 +117,7 @@ func testInvalid(t *testing.T, f fixture) {
 		{topic("*"), "", "Sealmq-Owner: billing,", 400, "is empty"},
 		{topic("*") + "?owner=billing", "", "", 400, "Sealmq-Owner"},
 		{topic("*"), "", "Sealmq-Priority: high\nSealmq-Order-Key: k", 400, "both an ordering key and a priority"},
-		{send, "", "Sealmq-Owner: billing", 400, "unknown header"},
+		{send, "", "Sealmq-Owner: billing,shop", 400, "not the name of a service"},
 
 		{receive + "?wait=20", "", "", 400, "such as 20s"},
 		{receive + "?wait=61s", "", "", 400, "from 0s to 1m"},

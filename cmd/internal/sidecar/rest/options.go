@@ -98,14 +98,18 @@ const (
 )
 
 var (
-	sendHeaders  = headerFields(func(option) bool { return true })
-	replyHeaders = headerFields(func(o option) bool { return o.inReply })
-	optionFields = jsonFields()
+	optionHeaders = headerFields(func(option) bool { return true })
+	replyHeaders  = headerFields(func(o option) bool { return o.inReply })
+	optionFields  = jsonFields()
 
-	publishHeaders = append(slices.Clip(sendHeaders), route.Optional(ownerHeader, ownersType,
+	ownerField = route.Optional(ownerHeader, ownerType, "The name of the service that must own the mailbox, such as "+
+		"billing. If another one owns it, nothing is sent, and the code is key_changed.")
+	sendHeaders = append(slices.Clip(optionHeaders), ownerField)
+
+	publishHeaders = append(slices.Clip(optionHeaders), route.Optional(ownerHeader, ownersType,
 		"The name of a service whose matching mailboxes get a copy even without a signed title, such as billing. "+
-			"Repeat it for several owners, or separate them with commas. If signed names are enforced, the owner "+
-			"still needs a title."))
+			"Repeat it for several owners, or separate them with commas. If this service belongs to an organisation, "+
+			"the owner needs a signed name or an earlier pin. If signed names are enforced, it still needs a title."))
 )
 
 func headerFields(wanted func(option) bool) (all []route.Field) {
@@ -144,6 +148,14 @@ func sendOptions(from *route.Value) (all []client.SendOption, _ *route.Problem) 
 		}
 	}
 	return all, nil
+}
+
+// requireOwner adds the owner that a request to one mailbox names, if it names one.
+func requireOwner(opts []client.SendOption, r *route.Request) []client.SendOption {
+	if owner := r.Params.Get(ownerHeader); owner != nil {
+		return append(opts, client.Owner(owner.Text()))
+	}
+	return opts
 }
 
 // messageHeaders reads the headers of a message, from a list of name=value or from a JSON object.

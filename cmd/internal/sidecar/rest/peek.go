@@ -54,7 +54,8 @@ func (s *server) peek(w http.ResponseWriter, r *route.Request) error {
 }
 
 func (s *server) peekBody(w http.ResponseWriter, r *route.Request) error {
-	m, err := s.peekOne(r.Context(), r.Params.Get("name").Text(), uint64(r.Params.Get("seq").Int()))
+	mailbox, seq := r.Params.Get("name").Text(), uint64(r.Params.Get("seq").Int())
+	m, err := s.peekOne(r.Context(), mailbox, seq, r.Params.Get("digest").Text())
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (s *server) peekBody(w http.ResponseWriter, r *route.Request) error {
 	return stream(w, body, body.Size)
 }
 
-func (s *server) peekOne(ctx context.Context, mailbox string, seq uint64) (*client.Message, error) {
+func (s *server) peekOne(ctx context.Context, mailbox string, seq uint64, digest string) (*client.Message, error) {
 	release, err := s.backend.Reserve(ctx, peekMemory)
 	defer release()
 	if err != nil {
@@ -75,6 +76,9 @@ func (s *server) peekOne(ctx context.Context, mailbox string, seq uint64) (*clie
 	ctx, cancel := s.backend.Request(ctx)
 	defer cancel()
 	m, err := ops.PeekOne(ctx, s.backend.Client(), client.PeekFilter{Mailbox: mailbox}, seq)
+	if err == nil && digest != "" {
+		err = ops.CheckDigest(m, digest)
+	}
 	if err != nil {
 		return nil, err
 	}

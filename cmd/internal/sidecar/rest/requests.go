@@ -76,9 +76,9 @@ func grammar(check func(string) error, wrong string) *route.Type {
 	})
 }
 
-// checkOwner also refuses a pattern, which would match no owner.
+// checkOwner also refuses a pattern and a list, which would match no owner.
 func checkOwner(name string) error {
-	if strings.ContainsAny(name, "*>") {
+	if strings.ContainsAny(name, "*>,") {
 		return wire.ErrText
 	}
 	return wire.CheckPrincipal(name)
@@ -95,13 +95,14 @@ var (
 
 	topicParam = route.Required("pattern", grammar(wire.CheckPattern, "is not a mailbox name or a pattern"),
 		"The topic: a wildcard pattern such as orders.*.audit, or orders.created.%3E for `orders.created.>`. "+nameDoc)
-	ownersType = &route.Type{
-		Kind: route.List, Elem: grammar(checkOwner, "is not the name of a service"), Max: wire.FanoutMailboxes,
-	}
+	ownerType  = grammar(checkOwner, "is not the name of a service")
+	ownersType = &route.Type{Kind: route.List, Elem: ownerType, Max: wire.FanoutMailboxes}
 
 	handleType  = text(maxHandleBytes, nil)
 	handleParam = route.Required("handle", handleType, "The handle of a received message. It begins with `h1.`.")
 	seqParam    = route.Required("seq", integer(1, math.MaxInt64), "The sequence number of a message, such as 17.")
+	digestParam = route.Optional("digest", text(64, nil), "The digest with which the message was listed. If the "+
+		"cluster has another message under the sequence number, the code is not_found.")
 
 	leaseField = route.Optional("lease", duration(client.MinLease, client.MaxLease),
 		"How long from now the messages stay hidden from other receivers, from 1s to 12h. The default is the "+

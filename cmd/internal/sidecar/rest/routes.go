@@ -32,7 +32,7 @@ func (s *server) routes() []route.Route {
 		ID: "sendBatch", Method: http.MethodPost, Path: "/v1/mailboxes/{name}/batch", Handle: s.sendBatch,
 		Summary: "Send several messages",
 		Doc:     "A batch is not atomic: each message has its own result. " + listDoc,
-		InPath:  fields(mailboxName),
+		InPath:  fields(mailboxName), InHeader: fields(ownerField),
 		Body: &route.Body{Type: batchType, MaxBytes: maxBatchBytes,
 			Doc: `Up to 100 messages in up to 8 MiB of JSON, such as {"messages":[{"text":"hello"}]}.`},
 		Answers: results(sentListType),
@@ -89,7 +89,7 @@ func (s *server) routes() []route.Route {
 	}, {
 		ID: "peekBody", Method: http.MethodGet, Path: "/v1/mailboxes/{name}/messages/{seq}/body", Handle: s.peekBody,
 		Summary: "Download the body of a message without receiving it",
-		InPath:  fields(mailboxName, seqParam), Answers: bodyAnswer,
+		InPath:  fields(mailboxName, seqParam), InQuery: fields(digestParam), Answers: bodyAnswer,
 	}, {
 		ID: "ensureMailbox", Method: http.MethodPut, Path: "/v1/mailboxes/{name}", Handle: s.ensureMailbox,
 		Summary: "Create a mailbox, or change its settings",

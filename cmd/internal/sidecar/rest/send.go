@@ -19,7 +19,7 @@ func (s *server) send(w http.ResponseWriter, r *route.Request) error {
 	if p != nil {
 		return p
 	}
-	up, err := s.backend.Upload(r.Context(), mailbox, r, r.Length, opts...)
+	up, err := s.backend.Upload(r.Context(), mailbox, r, r.Length, requireOwner(opts, r)...)
 	if err != nil {
 		return explainSend(err, r.Params.Get(keyHeader) != nil)
 	}
@@ -83,6 +83,7 @@ func (s *server) sendBatch(w http.ResponseWriter, r *route.Request) error {
 			p.Detail = fmt.Sprintf("in messages[%d], %s", i, p.Detail)
 			return p
 		}
+		batch[i].Options = requireOwner(batch[i].Options, r)
 	}
 	d := sentList{Kind: "SentList", Mailbox: mailbox, Items: make([]sentItem, len(batch))}
 	var t tally

@@ -34,6 +34,7 @@ type Options struct {
 	Backend *backend.Backend // its identity's name is the access key ID
 	Tokens  *token.File      // the secret access keys
 	Prefix  string           // put before the short name of a queue to form the name of its mailbox
+	Owners  []string         // who must own the mailboxes: PATTERN=NAME, or NAME for all others
 	Log     *slog.Logger
 }
 
@@ -45,6 +46,7 @@ type API struct {
 	verifier   *sigv4.Verifier
 	unverified *semaphore.Weighted
 	names      names
+	owners     owners
 	queues     queueCache
 	messages   *messageMemory
 }
@@ -54,6 +56,10 @@ func New(o Options) (*API, error) {
 	if err := checkPrefix(o.Prefix); err != nil {
 		return nil, err
 	}
+	owners, err := parseOwners(o.Owners)
+	if err != nil {
+		return nil, err
+	}
 	return &API{
 		backend:    o.Backend,
 		log:        o.Log,
@@ -61,6 +67,7 @@ func New(o Options) (*API, error) {
 		verifier:   sigv4.NewVerifier(o.Backend.Name(), o.Tokens.All),
 		unverified: semaphore.NewWeighted(maxUnverified),
 		names:      names{o.Prefix},
+		owners:     owners,
 		messages:   newMessageMemory(o.Log),
 	}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/wire"
 )
 
 type deleteMessageInput struct {
@@ -76,4 +77,16 @@ func (c *call) deleted(a address, message messageKey, err error) error {
 		return nil
 	}
 	return err
+}
+
+// wasDeletedLate reports whether a delete of a message is remembered, under its digest or under its ID.
+func (c *call) wasDeletedLate(q *queue, m *client.Message, handle string) bool {
+	short, digest := wire.CutHandle(handle)
+	if digest == "" { // The delete may have had a receipt handle from another sidecar.
+		handle = wire.JoinHandle(short, m.Digest())
+	}
+	marked, _ := splitHandle(m.ID, handle)
+	_, byDigest := c.messages.lateDeletes.get(messageKey{q.mailbox, m.Seq, marked})
+	_, byID := c.messages.lateDeletes.get(messageKey{q.mailbox, m.Seq, m.ID})
+	return byDigest || byID
 }

@@ -117,6 +117,19 @@ func TestReceiptVectors(t *testing.T) {
 	}
 }
 
+func TestReceiptKeepsTheDigest(t *testing.T) {
+	short := wire.EncodeHandle(wire.Handle{Seq: 1})
+	handle := wire.JoinHandle(short, "0123456789abcd-_")
+	written := string(appendReceipt(nil, "jobs", client.MessageID{1}, handle))
+	got, err := parseReceipt("jobs", written)
+	if err != nil || got.handle != handle {
+		t.Errorf("%s gave %+v: %v", written, got, err)
+	}
+	if released := string(appendReceipt(nil, "jobs", got.message.id, short)); released != written {
+		t.Errorf("version 0.3.0 expects %s, and gets %s", released, written)
+	}
+}
+
 func FuzzReceipt(f *testing.F) {
 	for _, v := range readVectors(f).Receipts {
 		f.Add(v.Mailbox, v.Receipt, v.Seq)
@@ -128,6 +141,7 @@ func FuzzReceipt(f *testing.F) {
 		}
 		want := receipt{messageKey{mailbox: mailbox, seq: seq | 1}, wire.EncodeHandle(wire.Handle{Seq: seq | 1})}
 		copy(want.message.id[:], given)
+		want.handle = joinHandle(want.message.id, want.handle)
 		written := string(appendReceipt(nil, mailbox, want.message.id, want.handle))
 		if got, err := parseReceipt(mailbox, written); got != want {
 			t.Fatalf("%+v came back as %+v: %v", want, got, err)

@@ -102,7 +102,11 @@ func (c *call) readAll(a address) (queueState, error) {
 
 func (c *call) describe(mailbox string) (d client.MailboxDescription, err error) {
 	err = c.withKeys(func(ctx context.Context, cl *client.Client) (err error) {
-		d, err = cl.DescribeMailbox(ctx, mailbox)
+		if owner := c.owners.of(mailbox); owner != "" {
+			d, err = cl.DescribeMailboxOf(ctx, owner, mailbox)
+		} else {
+			d, err = cl.DescribeMailbox(ctx, mailbox)
+		}
 		return err
 	})
 	if errors.Is(err, client.CodeNotFound) {

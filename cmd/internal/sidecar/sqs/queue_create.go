@@ -36,7 +36,9 @@ func (c *call) createQueue(in *createQueueInput) (*queueURLOutput, error) {
 	}
 	defer c.queues.forget(cr.mailbox)
 	_, err = c.describe(cr.mailbox)
-	if errors.Is(err, client.CodeNotFound) || errors.Is(err, client.CodePermissionDenied) {
+	owner := c.owners.of(cr.mailbox)
+	mayOwn := owner == "" || owner == c.backend.Name() // The identity that creates a mailbox owns it.
+	if mayOwn && (errors.Is(err, client.CodeNotFound) || errors.Is(err, client.CodePermissionDenied)) {
 		err = cr.createMailbox() // which names the permission that is missing
 	}
 	if err == nil {

@@ -7,13 +7,16 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/wire"
 )
 
-// A receipt handle is a SealMQ handle with a prefix. The prefix has the message's ID, and a checksum that binds the
-// receipt handle to its queue. docs/reference/formats.md specifies it.
+// A receipt handle is a short SealMQ handle with a prefix. The prefix has the message's digest, and a checksum that
+// binds the receipt handle to its queue. Version 0.3.0 has the message's ID in the place of the digest, and accepts
+// both forms. docs/reference/formats.md specifies them.
 const (
 	receiptMagic  = "s1."
 	maxReceiptLen = 160
+	digestMagic   = "\xffdg\x01" // tells a digest from an ID
 )
 
 var receiptSums = crc32.MakeTable(crc32.Castagnoli)
@@ -29,11 +32,30 @@ type receipt struct {
 type messageKey struct {
 	mailbox string
 	seq     uint64
-	id      client.MessageID
+	id      client.MessageID // see splitHandle
+}
+
+// splitHandle returns the two parts of a receipt handle. The first is the handle's digest, or id if it has none.
+func splitHandle(id client.MessageID, handle string) (_ client.MessageID, short string) {
+	short, digest := wire.CutHandle(handle)
+	if digest != "" {
+		copy(id[:], digestMagic)
+		_, _ = base64.RawURLEncoding.Decode(id[len(digestMagic):], []byte(digest)) // CutHandle has checked it.
+	}
+	return id, short
+}
+
+// joinHandle is the reverse of splitHandle.
+func joinHandle(id client.MessageID, short string) string {
+	if string(id[:len(digestMagic)]) != digestMagic {
+		return short
+	}
+	return wire.JoinHandle(short, base64.RawURLEncoding.EncodeToString(id[len(digestMagic):]))
 }
 
 // appendReceipt appends the receipt handle of a delivery.
 func appendReceipt(dst []byte, mailbox string, id client.MessageID, handle string) []byte {
+	id, handle = splitHandle(id, handle)
 	b := append(append(append(append(make([]byte, 0, 256), mailbox...), 0), handle...), id[:]...)
 	b = codec.AppendU32(b, crc32.Checksum(b, receiptSums))
 	dst = base64.RawURLEncoding.AppendEncode(append(dst, receiptMagic...), b[len(mailbox)+1+len(handle):])
@@ -52,7 +74,7 @@ func parseReceipt(mailbox, given string) (receipt, error) {
 		copy(id[:], raw)
 		h, err := client.ParseHandle(handle)
 		if err == nil && string(appendReceipt(make([]byte, 0, maxReceiptLen), mailbox, id, handle)) == given {
-			return receipt{messageKey{mailbox, h.Seq, id}, handle}, nil
+			return receipt{messageKey{mailbox, h.Seq, id}, joinHandle(id, handle)}, nil
 		}
 	}
 	return receipt{}, errReceiptHandleIsInvalid.errorf("the ReceiptHandle is incomplete, or is not from this queue. " +

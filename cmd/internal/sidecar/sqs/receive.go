@@ -114,7 +114,7 @@ func (c *call) sortOut(q *queue, d *backend.Delivery) []incoming {
 	messages := make([]incoming, 0, len(d.Messages))
 	var deleted []string
 	for i, m := range d.Messages {
-		if _, ok := c.messages.lateDeletes.get(messageKey{q.mailbox, m.Seq, m.ID}); ok {
+		if c.wasDeletedLate(q, m, d.Handles[i]) {
 			deleted = append(deleted, d.Handles[i])
 			continue
 		}

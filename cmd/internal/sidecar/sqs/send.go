@@ -132,6 +132,9 @@ func (c *call) prepare(q *queue, f *sendFields) (o outgoing) {
 	if o.Body, o.Options, o.err = m.seal(); o.err != nil {
 		return o
 	}
+	if owner := c.owners.of(q.mailbox); owner != "" { // The mailbox may have been replaced since it was looked up.
+		o.Options = append(o.Options, client.Owner(owner))
+	}
 	if m.replyTo != "" {
 		o.Options = append(o.Options, client.ReplyTo(m.replyTo))
 	}

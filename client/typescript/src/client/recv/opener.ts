@@ -10,7 +10,7 @@ import {
   ReceiveSession,
   reasonOf,
 } from '../../envelope/index.js'
-import { hex, isZero, sessionId } from '../../internal/bytes.js'
+import { EMPTY, isZero, sessionId } from '../../internal/bytes.js'
 import { MINUTE } from '../../internal/time.js'
 import { clearHeader, cutShared, encode, FLAG, linkOf, NACK, OPTION, type Option, option } from '../../wire/index.js'
 import { SealMQError } from '../error.js'
@@ -35,7 +35,7 @@ interface Accepted {
   judged?: Judged
 }
 
-/** By the name of the mailbox and the id of the session. */
+/** By the mailbox, its owner and the id of the session. */
 export type Sessions = Recent<Header | Accepted>
 
 export class Opener {
@@ -149,9 +149,10 @@ export class Opener {
     return isZero(birth) ? this.known.ref.id : birth
   }
 
-  /** It has the name of the mailbox, so that no node can have a session of another one opened here. */
+  /** It names the mailbox and its owner, so that no node can have a session of another one opened here. */
   #keyOf(session: Buffer): string {
-    return this.box.name + hex(session)
+    const { ref, record } = this.known
+    return `${this.box.name} ${Buffer.concat([session, ref.id, record?.owner.key ?? EMPTY]).toString('latin1')}`
   }
 
   async #fetch({ birth, header: { session } }: Sealed): Promise<Header> {
@@ -166,10 +167,11 @@ export class Opener {
 
   async #accept(item: Sealed, header?: Header): Promise<Accepted> {
     const { init, principal, lineage } = header ?? (await this.#fetch(item))
+    const key = this.#keyOf(item.header.session) // The mailbox may change while the session is being opened.
     const session = await this.openSession(item.birth, init)
     if (!session) throw new Refusal(this.missingKeys(this.known), nack(NACK.no_key))
     const accepted = { session, sender: new Claim(session.sender.name, session.sender.key, principal, lineage) }
-    this.sessions.set(this.#keyOf(item.header.session), accepted)
+    this.sessions.set(key, accepted)
     return accepted
   }
 }
