@@ -43,6 +43,9 @@ type Ensured struct {
 // principal needs the manage permission for the names. Until it is closed, the client renews the keys of these
 // mailboxes in the background, so they keep accepting messages even if nobody receives from them.
 //
+// A missing mailbox keeps the policy and keys=local of the last one with its name, unless that was deleted with this
+// key store or the spec has MustBeNew. Otherwise a node could remove both by hiding the mailbox.
+//
 // The results always match specs in number and order, and a failed spec does not affect the others. The returned error
 // is that of the first failed spec. If ctx has no deadline, the call continues for as long as the nodes respond.
 func (c *Client) EnsureMailboxes(ctx context.Context, specs ...MailboxSpec) ([]Ensured, error) {
@@ -280,9 +283,11 @@ func (e *ensuring) complete(ctx context.Context, w wanted, differs bool) error {
 		}
 	}
 	if err == nil && differs {
-		if err = box.set(ctx, known.ref.ID, w.spec.settings()); err == nil {
+		if err = box.choose(ctx, known.ref.ID, w.spec.settings()); err == nil {
 			known, err = box.resolve(ctx, 0)
 		}
+	} else if err == nil {
+		err = box.noteSettings(ctx, known, w.spec.settings(), false)
 	}
 	if err != nil {
 		return err
@@ -319,7 +324,8 @@ func (s *MailboxSpec) fits(box *mailbox, known *resolved) error {
 func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 	defer e.answered()
 	settings := w.spec.settings()
-	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name, createOptions{policy: w.spec.policy(), settings: settings})
+	w.ID, w.Err = e.c.createStepByStep(ctx, w.Name,
+		createOptions{policy: w.spec.policy(), settings: settings, ensures: !w.spec.MustBeNew})
 	if w.Created = w.Err == nil; w.spec.MustBeNew || !errs.Is(w.Err, CodeExists) {
 		return
 	}
@@ -337,16 +343,18 @@ func (e *ensuring) stepByStep(ctx context.Context, w wanted) {
 // record has version 1, so the keyring is written once, as it will be when the record is published.
 type firstKeys struct {
 	wanted
-	clocks clocks
-	item   wire.MailboxWanted
-	ring   *keystore.Ring // until it is stored
-	record *envelope.KeyRecord
+	strict  *MailboxSpec // spec, with the choices that the mailbox inherits
+	clocks  clocks
+	item    wire.MailboxWanted
+	ring    *keystore.Ring // until it is stored
+	record  *envelope.KeyRecord
+	choices keystore.Choices
 }
 
 func (k *firstKeys) inCluster() bool { return len(k.item.Keyring) > 0 }
 
 func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
-	id, settings := newID(), ordered(append([]Setting{KeysSetting(true)}, k.spec.settings()...))
+	id, settings := newID(), ordered(append([]Setting{KeysSetting(true)}, k.strict.settings()...))
 	k.item, k.ring = wire.MailboxWanted{Name: k.Name, ID: id, Settings: settings},
 		&keystore.Ring{Mailbox: id, Name: k.Name}
 	empty := &resolved{ref: wire.MailboxRef{ID: id}, clocks: k.clocks}
@@ -354,11 +362,14 @@ func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
 	if err := plan.generate(k.ring); err != nil {
 		return err
 	}
-	k.record = nextRecord(k.Name, empty, plan.epochs, plan.date, k.spec.policy())
+	k.record = nextRecord(k.Name, empty, plan.epochs, plan.date, k.strict.policy())
 	if k.item.Record, err = k.record.Sign(owner); err != nil {
 		return err
 	}
 	notePublished(k.ring, &resolved{record: k.record, version: k.record.Version})
+	k.ring.Choices = withSettings(k.ring, settings, k.clocks.local, true)
+	k.ring.Choices.Policy = k.record.Policy & keystore.NotedPolicies
+	k.choices = k.ring.Choices
 	if needsConsent(settings) {
 		k.item.SetReceiptConsent(owner.SignReceiptConsent(k.Name, id))
 	}
@@ -372,7 +383,7 @@ func (k *firstKeys) generate(owner *envelope.Identity) (err error) {
 		k.item.SetExtension(signed)
 	}
 	if err == nil && valueOf(settings, wire.SettingKeys) == wire.KeysCluster {
-		k.item.Keyring, err = owner.SealKeyring(id, k.ring.Marshal())
+		k.item.Keyring, err = owner.SealKeyring(id, uploadable(k.ring, nil).Marshal())
 	}
 	return err
 }
@@ -382,7 +393,10 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 	var copies []*keystore.Ring
 	var alone []*firstKeys
 	for _, w := range all {
-		k := &firstKeys{wanted: w, clocks: now}
+		keys = append(keys, &firstKeys{wanted: w, clocks: now})
+	}
+	pace.SeveralAtOnce(keys, func(k *firstKeys) { k.strict = c.inheritSpec(k.spec) })
+	for _, k := range keys {
 		switch err := k.generate(c.opts.Identity); {
 		case errs.Is(err, CodeBadRequest):
 			k.Err = err
@@ -393,7 +407,6 @@ func (c *Client) storeFirstKeys(ctx context.Context, all []wanted, now clocks) (
 		default:
 			alone = append(alone, k)
 		}
-		keys = append(keys, k)
 	}
 	if err := c.opts.KeyStore.store.AddCopies(copies); err != nil && !store.IsReadOnly(err) {
 		c.log.Warn("cannot copy the keys of new mailboxes to the key store", "error", err)
@@ -422,10 +435,13 @@ func (c *Client) noteCreated(made []*firstKeys) {
 		return
 	}
 	self, names, records := c.self(), make([]string, len(made)), make([]*pinstore.Record, len(made))
+	notes := map[string]keystore.NameNote{}
 	for i, k := range made {
+		notes[k.Name] = nameNoteOf(k.choices)
 		box, _ := c.mailbox(k.Name) // the name was checked
 		names[i], records[i] = k.Name, box.created(k, &self)
 	}
+	c.writeNameNotes(notes)
 	if err := c.opts.Pins.store.PinCreated(names, records); err != nil {
 		c.log.Warn("cannot pin the owner of new mailboxes", "error", err)
 	}

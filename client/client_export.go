@@ -180,9 +180,18 @@ func (c *Client) describeForExport(ctx context.Context, o *TransferOptions, name
 		return m, err
 	}
 	ring, err := box.lookRing(ctx, known)
-	if err == nil && ring != nil {
-		m.keys, err = c.opts.Identity.SealKeyring(ring.Mailbox, ring.Marshal())
+	if err != nil || ring == nil || keysAreLocal(known, ring) {
+		return m, err
 	}
+	var exposed *keystore.Ring
+	if ring.Choices.Withheld > 0 {
+		kept, err := box.fetchRing(ctx, known)
+		if err != nil {
+			return nil, err
+		}
+		exposed = kept.exposed
+	}
+	m.keys, err = c.opts.Identity.SealKeyring(ring.Mailbox, uploadable(ring, exposed).Marshal())
 	return m, err
 }
 

@@ -369,14 +369,20 @@ func (c *Client) checkKeysInCluster(ctx context.Context, names []string) error {
 			return err
 		} else if known, err := box.resolve(ctx, 0); err != nil {
 			return err
-		} else if known.keys != wire.KeysCluster {
-			e := errs.New(CodePreconditionFailed, nil, "%s stores its private keys only on its owner's hosts", name)
-			e.Hint = "Local keys cannot be transferred to a new identity key. Store them in the cluster first. On a " +
-				"host that has them, run: sealmq mailbox set " + name + " keys=cluster"
-			return e
+		} else if ring, err := box.lookRing(ctx, known); err != nil && !errs.Is(err, CodeBadSeal) {
+			return err // After an interrupted attempt, the keys are sealed to the next identity key.
+		} else if known.keys != wire.KeysCluster || err == nil && keysAreLocal(known, ring) {
+			return localKeysError(name)
 		}
 	}
 	return nil
+}
+
+func localKeysError(name string) error {
+	e := errs.New(CodePreconditionFailed, nil, "%s stores its private keys only on its owner's hosts", name)
+	e.Hint = "Local keys cannot be transferred to a new identity key. Store them in the cluster first. On a " +
+		"host that has them, run: sealmq mailbox set " + name + " keys=cluster"
+	return e
 }
 
 // handOver gives one mailbox to the next identity, or finishes what an earlier attempt has begun.
@@ -408,6 +414,9 @@ func (c *Client) handOver(ctx context.Context, next *Client, name string) error 
 	ring, err := box.lookRing(ctx, own)
 	if err != nil && !errs.Is(err, CodeBadSeal) {
 		return err
+	}
+	if err == nil && keysAreLocal(own, ring) {
+		return localKeysError(name)
 	}
 	return to.succeed(ctx, known, c.opts.Identity.PublicKey(), ring)
 }
@@ -449,7 +458,8 @@ func (c *Client) lostEpochs(ctx context.Context, name string) (box *mailbox, los
 	if err != nil {
 		return box, nil, err
 	}
-	if known.keys != wire.KeysCluster && foreign(known.record, ring, known.clocks.earliest()) {
+	onHosts := known.keys != wire.KeysCluster || keysAreLocal(known, ring)
+	if onHosts && foreign(known.record, ring, known.clocks.earliest()) {
 		e := errs.New(CodeNoKey, nil, "another host has keys for this mailbox and may be able to open all its messages")
 		e.Hint = "Run the command on that host, or copy its keyring directory to this host"
 		return box, nil, e

@@ -83,6 +83,7 @@ type CreateOption func(*createOptions)
 
 type createOptions struct {
 	noKeys   bool
+	ensures  bool // the mailbox is created only because the nodes report it as missing
 	policy   envelope.Policy
 	settings []Setting
 }
@@ -156,8 +157,11 @@ func (c *Client) createStepByStep(ctx context.Context, name string, o createOpti
 	if err != nil {
 		return id, err
 	}
+	if !o.ensures {
+		c.forgetNames(name)
+	}
 	if len(o.settings) > 0 { // before there are keys, and so before anybody can send
-		if err := box.set(ctx, id, o.settings); err != nil {
+		if err := box.choose(ctx, id, o.settings); err != nil {
 			return id, box.incomplete(ctx, id, err)
 		}
 	}
@@ -190,7 +194,18 @@ type Result struct {
 // order. Creation is slower while the nodes are busy with messages, so if ctx has no deadline, the call continues for
 // as long as the nodes respond.
 func (c *Client) CreateMailboxes(ctx context.Context, names []string) ([]Result, error) {
-	return c.createIn(ctx, names)
+	results, err := c.createIn(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	var created []string
+	for _, r := range results {
+		if r.Err == nil {
+			created = append(created, r.Name)
+		}
+	}
+	c.forgetNames(created...)
+	return results, nil
 }
 
 // createParallel is how many requests for new mailboxes are sent to one group at once.
@@ -417,6 +432,7 @@ func (c *Client) DeleteMailbox(ctx context.Context, name string) error {
 	if err == nil || errs.WasDone(err, CodeNotFound) || errs.WasDone(err, CodeMailboxGone) {
 		box.repin(false)
 		c.keeper.forget(name)
+		c.forgetNames(name)
 		return nil
 	}
 	return err

@@ -151,7 +151,7 @@ func DedupWindowSetting(d time.Duration) Setting { return millisSetting(wire.Set
 //
 // If inCluster is false, the keys exist only in the owner's key store. Reading messages then requires a copy of the key
 // store, so a stolen identity key is not enough. You can choose this only before the mailbox has keys, for example with
-// [With].
+// [With]. The keyring notes the choice, so its keys reach the cluster only if a host that has them changes the setting.
 func KeysSetting(inCluster bool) Setting {
 	if inCluster {
 		return Setting{Setting: wire.SettingKeys, Value: wire.KeysCluster}
@@ -182,7 +182,7 @@ func (c *Client) SetMailbox(ctx context.Context, name string, settings ...Settin
 	if err := c.toSlot(ctx, box.slot, &wire.Resolve{Name: name}, &known); err != nil {
 		return Mailbox{}, c.lacksOn(name, wire.ActionManage, err)
 	}
-	if err := box.set(ctx, known.ID, settings); err != nil {
+	if err := box.choose(ctx, known.ID, settings); err != nil {
 		return Mailbox{}, err
 	}
 	box.outdated(wire.MailboxRef{Slot: box.slot, ID: known.ID})

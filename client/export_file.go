@@ -33,6 +33,8 @@ type exportedMailbox struct {
 	cluster string   // that it was exported from, as in [Client.Cluster]
 	source  [16]byte // stands for the run of sequence numbers that the messages are of
 	closed  bool     // ring has found that keys is sealed to a former identity key, which no file has
+
+	opened *keystore.Ring // what ring has found in keys
 }
 
 func (m *exportedMailbox) ref() wire.MailboxRef {
@@ -92,6 +94,7 @@ func (m *exportedMailbox) ring(o *Options) (*keystore.Ring, error) {
 		}
 		m.closed, ring = former == nil, cmp.Or(former, ring)
 	}
+	m.opened = ring
 	local, err := o.KeyStore.store.Look(m.info.ID)
 	if err != nil {
 		return nil, errs.New(CodeConfig, err, "")

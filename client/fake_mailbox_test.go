@@ -29,6 +29,7 @@ type fakeBox struct {
 	life        uint64 // the setting
 	signedLife  []byte
 	consent     []byte // to signed receipts
+	extension   []byte
 	labels      []byte
 	decoy       *fakeBox // is shown in its place to those who sign receipts for it
 	anyEpoch    bool     // receivers get messages of epochs that they have not asked for
@@ -179,6 +180,7 @@ func (b *fakeBox) resolve() wire.Message {
 	m.SetKeys(b.keys)
 	m.SetOpens(b.f.opens)
 	m.SetLineage(b.lineage)
+	m.SetExtension(b.extension)
 	if b.consent != nil {
 		m.SetReceiptConsent(b.consent)
 	}

@@ -70,6 +70,9 @@ func (c *fakeConn) do(request uint32, m wire.Message) wire.Message {
 				if s.Setting == wire.SettingLife {
 					b.life, b.signedLife = s.Value, append([]byte(nil), m.SignedLife()...)
 				}
+				if s.Setting == wire.SettingKeysLast {
+					b.extension = bytes.Clone(m.Extension())
+				}
 				if s.Setting == wire.SettingKeys {
 					if !f.keepsKeys {
 						return refuseWith(wire.CodeUnsupported)

@@ -149,7 +149,11 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	if known.ref != in.ref() || !box.owns(known) || known.record != nil && known.record.Policy != in.record.Policy {
 		return inTheWay("the mailbox has a different owner or policy in this cluster")
 	}
-	if _, err = box.changeRing(ctx, known, func(k *keystore.Ring) error {
+	in.c.forgetNames(box.name) // The export says which choices the mailbox has.
+	importing := *known
+	importing.imported = in.opened
+	if ring, err = box.changeRing(ctx, &importing, func(k *keystore.Ring) error {
+		k.Choices = k.Choices.With(ring.Choices)
 		in.clashes = adoptKeys(k, ring, keyringTime(known.clocks, ring.Life))
 		return nil
 	}); err != nil {
@@ -181,6 +185,8 @@ func (in *importer) bringKeys(ctx context.Context, ring *keystore.Ring) error {
 	if err != nil {
 		return err
 	}
+	box.noteName(known, ring)
+	box.warnOfUndoneChoices(known, ring)
 	if used, err := in.c.mailbox(box.name); err == nil {
 		used.outdated(known.ref)
 	}

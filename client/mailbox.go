@@ -64,6 +64,7 @@ type mailbox struct {
 	keptIn  uint64    // the incarnation that keepAt is about
 
 	seenLabels *seenLabels
+	chosen     *rememberedChoices
 }
 
 // resolve returns what is known about the mailbox. It asks the cluster if the answer would be older than fresh.
@@ -618,7 +619,7 @@ type resolved struct {
 
 	signedTTL time.Duration // the TTL above 14 days that signer has signed, if any
 	staleTTL  bool          // the mailbox has a TTL above 14 days that another key has signed
-	extends   bool          // the owner has chosen keys-last=ttl
+	extends   bool          // the owner has signed an extension; see allowedBy
 	consent   consent       // to signed receipts
 	shortTTL  time.Duration // the nodes' word for a TTL below 14 days, or 0; only for warnings
 
@@ -632,6 +633,10 @@ type resolved struct {
 	// former is that identity's key, and inherits its private keys, if it is not lost and only gives way.
 	former   [32]byte
 	inherits *keystore.Ring
+	// releasesKeys is set while this client carries out its own command keys=cluster.
+	releasesKeys bool
+	// imported has the private keys that an export has brought, sealed to the identity.
+	imported *keystore.Ring
 	// skipEpochs is how many epoch numbers the next new keys leave out.
 	skipEpochs uint32
 	// minVersion, if it is set, is the lowest version that the next key record may have.

@@ -28,7 +28,7 @@ func extendsKeys(settings []Setting) bool {
 }
 
 // learnExtension applies the extension of the key record. The extension of an earlier record, or one that a former key
-// has signed, only shows that the owner has chosen to extend. The setting itself is a node's word.
+// has signed, only shows that the owner once chose to extend. The setting itself is a node's word.
 func (r *resolved) learnExtension(signed []byte) {
 	if signed == nil || r.record == nil {
 		return
@@ -40,8 +40,10 @@ func (r *resolved) learnExtension(signed []byte) {
 
 // lacksExtension reports whether the owner has chosen to extend its key records, and the current one does not last for
 // the TTL.
-func (r *resolved) lacksExtension() bool {
-	return r.extends && r.signedTTL > recordLength && r.record.UsableUntil().Sub(r.record.Signed()) != r.signedTTL
+func (r *resolved) lacksExtension() bool { return r.extends && r.needsExtensionTo(r.signedTTL) }
+
+func (r *resolved) needsExtensionTo(ttl time.Duration) bool {
+	return ttl > recordLength && r.record.UsableUntil().Sub(r.record.Signed()) != ttl
 }
 
 // renewExtension extends the current key record of the client's own mailbox, if it lacks that.
@@ -49,8 +51,12 @@ func (b *mailbox) renewExtension(ctx context.Context, known *resolved) (*resolve
 	if !known.lacksExtension() || !b.owns(known) {
 		return known, nil
 	}
+	may, err := b.lookAllowed(ctx, known)
+	if err != nil || !may.extension || !known.needsExtensionTo(may.ttl) {
+		return known, err
+	}
 	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{KeysLastSetting(true)}}
-	signed, err := extend(b.c.opts.Identity, known.record, known.signedTTL)
+	signed, err := extend(b.c.opts.Identity, known.record, may.ttl)
 	if m.SetExtension(signed); err == nil {
 		err = b.c.toSlot(ctx, b.slot, m, &wire.Done{})
 	}
@@ -88,7 +94,11 @@ func (b *mailbox) signExtension(ctx context.Context, m *wire.MailboxSet) error {
 		e.Hint = "Receive from the mailbox once, and then change the setting"
 		return e
 	}
-	ttl := known.signedTTL
+	may, err := b.lookAllowed(ctx, known)
+	if err != nil || !asked && !may.extension {
+		return err
+	}
+	ttl := may.ttl
 	if sets(wire.SettingLife) {
 		ttl = lifeToSign(m.Settings)
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -28,7 +29,7 @@ func (b *mailbox) ring(known *resolved) (*keystore.Ring, error) {
 	return b.c.opts.KeyStore.store.Ring(known.ref.ID)
 }
 
-// inCluster reports whether the cluster keeps the private keys of the mailbox for this client.
+// inCluster reports whether the nodes say that they keep the private keys for this client. See also placeKeys.
 func (b *mailbox) inCluster(known *resolved) bool {
 	return known.keys == wire.KeysCluster && b.owns(known)
 }
@@ -36,22 +37,68 @@ func (b *mailbox) inCluster(known *resolved) bool {
 // lookRing is ring, but looks first.
 func (b *mailbox) lookRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
 	if !b.inCluster(known) {
-		b.kept.Store(nil)
-		ring, err := b.c.opts.KeyStore.store.Look(known.ref.ID)
-		if err != nil {
-			return nil, errs.New(CodeConfig, err, "")
-		}
-		return ring, nil
+		return b.lookLocalRing(ctx, known)
 	}
 	kept, err := b.fetchRing(ctx, known)
 	if err != nil {
 		return nil, err
 	}
-	if kept.more { // keys of this host, from before
-		return b.changeRing(ctx, known, func(*keystore.Ring) error { return nil })
+	if kept.staysLocal {
+		return b.lookLocalRing(ctx, known)
+	}
+	if kept.more || kept.newChoices && known.record != nil {
+		ring, err := b.changeRing(ctx, known, leaveRing)
+		if err == nil || kept.more {
+			return ring, err
+		}
+		b.c.log.Warn("cannot update a keyring", "error", err)
 	}
 	b.noteRing(known, kept, kept.ring)
 	return kept.ring, nil
+}
+
+func leaveRing(*keystore.Ring) error { return nil }
+
+// lookLocalRing is lookRing for keys that are only in the key store.
+func (b *mailbox) lookLocalRing(ctx context.Context, known *resolved) (*keystore.Ring, error) {
+	b.kept.Store(nil)
+	ring, err := b.c.opts.KeyStore.store.Look(known.ref.ID)
+	if err != nil {
+		return nil, errs.New(CodeConfig, err, "")
+	}
+	if err := b.checkRingName(known, ring); err != nil || ring == nil {
+		return nil, err
+	}
+	if b.gatherChoices(known, ring) == ring.Choices {
+		return ring, nil
+	}
+	noted, err := b.changeLocalRing(ctx, known, leaveRing)
+	b.c.warnUnnoted(err)
+	return cmp.Or(noted, ring), nil
+}
+
+// changeLocalRing is changeRing for keys that are only in the key store.
+func (b *mailbox) changeLocalRing(ctx context.Context, known *resolved, edit func(*keystore.Ring) error,
+) (*keystore.Ring, error) {
+	ring, err := b.changeStoredRing(ctx, known.ref.ID, func(k *keystore.Ring) error {
+		if err := b.checkRingName(known, k); err != nil {
+			return err
+		}
+		k.Choices = b.gatherChoices(known, k)
+		return edit(k)
+	})
+	b.rememberChoices(known.ref.ID, ring.Noted())
+	return ring, err
+}
+
+// changeStoredRing edits a keyring in the key store, and waits for its lock.
+func (b *mailbox) changeStoredRing(ctx context.Context, id [16]byte, edit func(*keystore.Ring) error,
+) (ring *keystore.Ring, err error) {
+	err = store.RetryLocked(ctx, func() (err error) {
+		ring, err = b.c.opts.KeyStore.store.Change(id, b.name, edit)
+		return err
+	})
+	return ring, err
 }
 
 // recentRing is lookRing, unless the client has looked a moment ago.
@@ -76,6 +123,10 @@ type keptRing struct {
 	ring    *keystore.Ring // all of them
 	more    bool           // local has some that the cluster lacks
 	closed  bool           // those in the cluster are sealed to an identity key that the client does not have
+
+	exposed    *keystore.Ring // those that are sealed to the identity already
+	newChoices bool           // ring notes choices that the cluster lacks
+	staysLocal bool           // this host does not use the cluster's copy, and ring is local
 }
 
 func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, error) {
@@ -106,6 +157,17 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 			ring = &keystore.Ring{Mailbox: id, Name: b.name}
 		}
 	}
+	if err := cmp.Or(b.checkRingName(known, local), b.checkRingName(known, ring)); err != nil {
+		return nil, err
+	}
+	exposed := ring
+	if known.imported != nil {
+		exposed, _ = known.imported.With(ring, known.record)
+	}
+	follows, withheld := placeKeys(known, local, exposed)
+	if !follows {
+		return &keptRing{local: local, ring: local, closed: closed, staysLocal: true}, nil
+	}
 	// Either copy is enough: the other one is written anew.
 	switch {
 	case err != nil && (unread != nil || reply.Version == 0):
@@ -122,14 +184,18 @@ func (b *mailbox) fetchRing(ctx context.Context, known *resolved) (*keptRing, er
 			"error", unread)
 		ring = &keystore.Ring{Mailbox: id, Name: b.name}
 	}
-	all, more := ring.With(local, known.record)
+	all, _ := ring.Clone().With(local, known.record)
 	if before := b.kept.Load(); before != nil && before.Mailbox == id && b.ringIn.Load() != b.c.Incarnation() {
 		// On a host that cannot write files, this is the last copy of the keys that were made after the backup.
-		var lost bool
-		all, lost = all.With(before, known.record)
-		more = more || lost
+		all, _ = all.With(before, known.record)
 	}
-	return &keptRing{reply.Version, local, all, more, closed}, nil
+	all.Choices = b.gatherChoices(known, all)
+	all.Choices.Place, all.Choices.Withheld = wire.KeysCluster, withheld
+	_, more := ring.With(uploadable(all, exposed), known.record)
+	return &keptRing{
+		version: reply.Version, local: local, ring: all, more: more, closed: closed, exposed: exposed,
+		newChoices: all.Choices.Shared() != ring.Choices.Shared(),
+	}, nil
 }
 
 // changesMost is how often a change of keys is tried while other clients change them, too.
@@ -140,23 +206,21 @@ const changesMost = 8
 func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*keystore.Ring) error,
 ) (*keystore.Ring, error) {
 	if !b.inCluster(known) {
-		var ring *keystore.Ring
-		err := store.RetryLocked(ctx, func() (err error) {
-			ring, err = b.c.opts.KeyStore.store.Change(known.ref.ID, b.name, edit)
-			return err
-		})
-		return ring, err
+		return b.changeLocalRing(ctx, known, edit)
 	}
 	for range changesMost {
 		kept, err := b.fetchRing(ctx, known)
 		if err != nil {
 			return nil, err
 		}
+		if kept.staysLocal {
+			return b.changeLocalRing(ctx, known, edit)
+		}
 		ring := kept.ring.Clone()
 		if err := edit(ring); err != nil {
 			return nil, err
 		}
-		sealed, err := b.c.opts.Identity.SealKeyring(ring.Mailbox, ring.Marshal())
+		sealed, err := b.c.opts.Identity.SealKeyring(ring.Mailbox, uploadable(ring, kept.exposed).Marshal())
 		if err != nil {
 			return nil, err
 		}
@@ -178,13 +242,21 @@ func (b *mailbox) changeRing(ctx context.Context, known *resolved, edit func(*ke
 func (b *mailbox) noteRing(known *resolved, kept *keptRing, ring *keystore.Ring) {
 	b.kept.Store(ring)
 	b.ringIn.Store(known.incarnation)
+	b.rememberChoices(ring.Mailbox, ring.Choices)
 	if kept.local != nil && bytes.Equal(kept.local.Marshal(), ring.Marshal()) {
 		return
 	}
 	_, err := b.c.opts.KeyStore.store.Change(ring.Mailbox, b.name, func(k *keystore.Ring) error {
+		moved := k.Choices.Place != kept.local.Noted().Place
+		if moved && k.Choices.Place == wire.KeysLocal {
+			return nil // The file could not be read before, or has changed.
+		}
 		// A program that does not know of the cluster's copy may have made keys since, and may be publishing them.
 		newer := k.Without(kept.local)
 		all, _ := newer.With(ring, known.record)
+		if !moved {
+			all.Choices = ring.Choices.With(all.Choices)
+		}
 		*k = *all
 		return nil
 	})
@@ -200,10 +272,10 @@ const (
 	unableFor     = 300 * time.Millisecond
 )
 
-// chooseKeys lets the cluster keep the private keys of a new mailbox, unless somebody has said where they are to be, or
-// not all nodes can do that yet.
-func (b *mailbox) chooseKeys(ctx context.Context, known *resolved) *resolved {
-	if known.record != nil || known.keys != wire.KeysUnset {
+// chooseKeys tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so, or not
+// all nodes can keep keys yet.
+func (b *mailbox) chooseKeys(ctx context.Context, known *resolved, place Setting) *resolved {
+	if known.keys != wire.KeysUnset {
 		return known
 	}
 	patience := newClusterFor
@@ -212,7 +284,7 @@ func (b *mailbox) chooseKeys(ctx context.Context, known *resolved) *resolved {
 	}
 	ctx, stop := context.WithTimeout(ctx, patience)
 	defer stop()
-	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{KeysSetting(true)}}
+	m := &wire.MailboxSet{Name: b.name, ID: known.ref.ID, Settings: []Setting{place}}
 	err := b.c.toSlot(ctx, b.slot, m, &wire.Done{})
 	b.c.unable.Store(err != nil)
 	if err != nil {
@@ -221,7 +293,7 @@ func (b *mailbox) chooseKeys(ctx context.Context, known *resolved) *resolved {
 		return known
 	}
 	next := *known
-	next.keys = wire.KeysCluster
+	next.keys = uint8(place.Value)
 	return &next
 }
 
@@ -234,6 +306,7 @@ func (b *mailbox) created(k *firstKeys, self *pinstore.Claim) *pinstore.Record {
 		ttl: defaultTTL, delays: defaultDelays, incarnation: b.c.Incarnation(), clocks: k.clocks,
 	}
 	first.newest = first.asNewest(b.c.opts.Cluster)
+	b.rememberChoices(k.ID, k.choices)
 	if before := b.current(); before != nil {
 		b.outdated(before.ref)
 	}

@@ -104,7 +104,14 @@ func (b *mailbox) owns(known *resolved) bool {
 
 // rotate renews the mailbox's keys if they are due. The first record gets policy; later ones keep it.
 func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.Policy) (*resolved, error) {
-	known = b.chooseKeys(ctx, known)
+	if known.record == nil {
+		inherited, err := b.inheritChoices(ctx, known)
+		if err != nil {
+			return nil, err
+		}
+		policy |= inherited.Policy
+		known = b.chooseKeys(ctx, known, KeysSetting(!inherited.Local))
+	}
 	ring, err := b.lookRing(ctx, known)
 	if err != nil {
 		return nil, err
@@ -118,9 +125,10 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	least, last := known.leastVersion(ring), max(known.version, ring.LastPublished())
 	ring = known.inherited(ring)
 	b.c.warnOfClocks(known.clocks)
+	b.warnOfUndoneChoices(known, ring)
 	lacks := known.record != nil && !known.reclaims && last == known.version &&
 		foreign(known.record, ring, known.clocks.earliest())
-	if lacks && known.keys == wire.KeysLocal {
+	if lacks && keysAreLocal(known, ring) {
 		b.c.log.Warn("not creating keys for a mailbox because its private keys are on another host")
 		return known, nil // new ones would take that host's messages away
 	}
@@ -130,6 +138,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	}
 	if plan := known.planKeys(ring); plan.waits || !plan.due && known.version >= least {
 		b.tidy(ctx, known, ring)
+		b.noteName(known, ring)
 		return b.renewExtension(ctx, known)
 	}
 	// The private keys must be on disk, and read back from there, before anybody can seal to them.
@@ -139,6 +148,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 			return errOtherKeeper
 		}
 		*k = *known.inherited(k)
+		noteBeforeNewKeys(k, known)
 		noteInUse(k, known)
 		// Note which keys the current record published before the next record replaces it: after that, no record says
 		// so.
@@ -160,6 +170,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 		return nil, errs.New(CodeConfig, err, "")
 	}
 	record := nextRecord(b.name, known, plan.epochs, plan.date, policy)
+	record.Policy |= ring.Choices.Policy
 	if record.Version = max(record.Version, least); record.Version > 1 && known.record == nil {
 		record.Previous = lostRecord
 	}
@@ -167,6 +178,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 	if errs.Is(err, CodePreconditionFailed) && record.Version > known.version+1 && (plan.due || known.behind) {
 		// Versions were lost, or signed for a node that claimed a restore, and this cluster lets none be skipped.
 		record = nextRecord(b.name, known, plan.epochs, plan.date, policy)
+		record.Policy |= ring.Choices.Policy
 		next, err = b.signAndPublish(ctx, known, record)
 	}
 	if known = next; err != nil {
@@ -177,6 +189,7 @@ func (b *mailbox) rotate(ctx context.Context, known *resolved, policy envelope.P
 			"epoch", plan.epochs[len(plan.epochs)-1].Number)
 	}
 	b.tidy(ctx, known, ring)
+	b.noteName(known, ring)
 	return b.renewExtension(ctx, known)
 }
 
@@ -273,7 +286,7 @@ func (r *resolved) planKeys(ring *keystore.Ring) keyPlan {
 	plan.date = date
 	needed := running.Add(recordLeftLeast)
 	switch {
-	case misdated, r.record == nil, r.record.UsableUntil().Before(needed):
+	case misdated, r.record == nil, r.record.UsableUntil().Before(needed), ring.Noted().Policy&^r.record.Policy != 0:
 		plan.due = true
 	case date.After(now.Add(epochLength)) && !r.clocks.agree():
 		plan.due = r.reclaims || foreign(r.record, ring, now) // The record was made for this clock hold, as below.
@@ -420,7 +433,7 @@ func (b *mailbox) renewTTL(ctx context.Context, known *resolved) (*resolved, err
 	if err != nil {
 		return known, err
 	}
-	ttl := lifeToSign(shown.Settings)
+	ttl := limitTTL(b.recallChoices(known.ref.ID), lifeToSign(shown.Settings))
 	if whole := ttl.Truncate(time.Minute); ring == nil || whole > ring.Life || whole <= envelope.UsualLife {
 		b.c.log.Warn("a mailbox's TTL is not signed by its owner, so messages expire after 14 days; if the TTL is " +
 			"correct, set it again with: sealmq mailbox set NAME ttl=TIME")

@@ -91,6 +91,9 @@ func (b *mailbox) renewSignatures(ctx context.Context, known *resolved) (*resolv
 	if err != nil || known.consent != consentFormer || !b.owns(known) {
 		return known, err
 	}
+	if may, err := b.lookAllowed(ctx, known); err != nil || !may.receipts {
+		return known, err
+	}
 	if err := b.set(ctx, known.ref.ID, []Setting{SignedReceiptsSetting(true)}); err != nil {
 		return known, err
 	}

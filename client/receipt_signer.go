@@ -98,7 +98,7 @@ func (o *owedReceipt) sign(ctx context.Context, m *Message) error {
 	if err != nil {
 		known = o.box.current()
 	}
-	if known.consent == consentNone || known.ref.ID != o.facts.MailboxID || !o.box.owns(known) {
+	if known.ref.ID != o.facts.MailboxID || !o.box.maySignReceipts(ctx, known) {
 		return nil
 	}
 	body := o.body.Load()

@@ -17,7 +17,7 @@ import (
 
 // A keyring file holds the keys of one mailbox. Its bytes, big-endian:
 //
-//	u8 version | u8 length, "sealmq keyring" | 16 mailbox id | u8 length, mailbox name | u16 count |
+//	u8 version | u8 length, "sealmq keyring" | 16 mailbox id | u8 length, mailbox name and choices | u16 count |
 //	count times (u64 published | u64 replaced, unix ms | u16 length, epoch key) |
 //	in versions 2 and 4: u64 life, ms | u64 seen, unix ms |
 //	in version 4: count times (32 former owner) |
@@ -44,6 +44,7 @@ type Ring struct {
 	Mailbox [16]byte
 	Name    string
 	Keys    []Key
+	Choices Choices
 
 	Life time.Duration
 	Seen time.Time
@@ -134,7 +135,7 @@ func (k *Ring) Marshal() []byte {
 	}
 	b = codec.AppendBytes8(b, []byte(keyringPurpose))
 	b = append(b, k.Mailbox[:]...)
-	b = codec.AppendBytes8(b, []byte(k.Name))
+	b = codec.AppendBytes8(b, []byte(formatNameField(k.Name, k.Choices)))
 	b = codec.AppendU16(b, uint16(len(k.Keys)))
 	for _, key := range k.Keys {
 		b = codec.AppendU64(b, key.Published)
@@ -183,7 +184,11 @@ func ParseRing(b []byte, have ...*Ring) (*Ring, error) {
 	if want := sha256.Sum256(body); !bytes.Equal(sum, want[:]) {
 		return nil, fmt.Errorf("the file is damaged: its digest does not match")
 	}
-	k := &Ring{Mailbox: r.Array16(), Name: string(r.Bytes8())}
+	k := &Ring{Mailbox: r.Array16()}
+	var err error
+	if k.Name, k.Choices, err = parseNameField(string(r.Bytes8())); err != nil {
+		return nil, err
+	}
 	n := int(r.U16())
 	if n > MaxKeys {
 		r.Fail(codec.ErrLimit)
@@ -195,7 +200,6 @@ func ParseRing(b []byte, have ...*Ring) (*Ring, error) {
 		if r.Err() != nil {
 			break
 		}
-		var err error
 		if key.EpochKey, err = parseKey(private, have); err != nil {
 			return nil, err
 		}
@@ -243,11 +247,13 @@ func fromUnixMillis(r *codec.Reader) time.Time {
 
 // With returns a keyring that also has the keys of other, which may be nil. more reports whether there are any. If both
 // have a key for one epoch, the one in the key record counts; if it has neither, the one that was published.
+// It merges the choices too, which does not affect more.
 func (k *Ring) With(other *Ring, record *envelope.KeyRecord) (all *Ring, more bool) {
 	if other == nil {
 		return k, false
 	}
 	all = k.Clone()
+	all.Choices = all.Choices.With(other.Choices)
 	if other.Life > all.Life {
 		all.Life, all.Seen, more = other.Life, other.Seen, true
 	}

@@ -128,7 +128,7 @@ func (s *Store) Change(mailbox [16]byte, name string, edit func(*Ring) error) (*
 			return err
 		}
 		path := s.File(mailbox)
-		if len(ring.Keys) == 0 {
+		if ring.isEmpty() {
 			return durable.RemoveAlone(path)
 		}
 		want, err := s.marshal(ring)

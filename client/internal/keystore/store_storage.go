@@ -78,7 +78,7 @@ func (s *Store) changeStored(mailbox [16]byte, name string, edit func(*Ring) err
 		if err := edit(ring); err != nil {
 			return err
 		}
-		if len(ring.Keys) == 0 {
+		if ring.isEmpty() {
 			_, err := s.storage.Save(ctx, before.name, []byte{}, before.version)
 			return store.Failed(err)
 		}

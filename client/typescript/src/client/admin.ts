@@ -20,7 +20,9 @@ import { withJSON } from './json.js'
 import { noKeyStore } from './keys/copies.js'
 import { Creation } from './keys/creation.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './keys/extension.js'
+import { writeNameNote } from './keys/inheritance.js'
 import type { Keeper } from './keys/keeper.js'
+import { NO_NAME_NOTE } from './keys/note.js'
 import type { Mailbox } from './mailbox.js'
 import {
   byNumber,
@@ -68,8 +70,9 @@ export interface MailboxInfo {
 const settingsOf = (info: Fields<'mailbox_info'>) => readSettings(option(info.options, OPTION.mailbox_info.settings))
 
 /** Makes one attempt to change settings. */
-async function apply(keeper: Keeper, id: Buffer, settings: Setting[]): Promise<void> {
-  if (!settings.length) return
+async function apply(keeper: Keeper, id: Buffer, asked: Setting[]): Promise<void> {
+  if (!asked.length) return
+  let settings = asked
   const { box } = keeper
   const ttl = settings.find(needsSignature)
   const extension = await keeper.extensionFor(settings)
@@ -82,6 +85,7 @@ async function apply(keeper: Keeper, id: Buffer, settings: Setting[]): Promise<v
   await box.core.routes.ask(box, 'mailbox_set', { name: box.name, id, settings, options })
   box.outdate()
   keeper.forget()
+  await keeper.noteSettings(id, asked, true)
 }
 
 /** Brings the private keys into the cluster, if settings have just said that they belong there. */
@@ -146,6 +150,7 @@ export async function ensureMailbox(keeper: Keeper, options: CreateOptions): Pro
     const unproven = (s: Setting) => (extendsKeys(s) && !known.extends) || (signsReceipts(s) && !known.consent)
     const late = wanted.filter((s) => (changed.includes(s) ? !early.includes(s) : unproven(s)))
     await apply(keeper, info.id, late)
+    await keeper.noteSettings(info.id, wanted, false)
     await placeKeys(keeper, late)
     return { created: known.ref.id.equals(creation.id) }
   }
@@ -201,5 +206,6 @@ export async function deleteMailbox(keeper: Keeper, options: CallOptions): Promi
     box.outdate()
     keeper.forget()
   }
+  await writeNameNote(box, NO_NAME_NOTE)
   await box.unpin().catch((e) => box.core.emit('warning', asError(e)))
 }

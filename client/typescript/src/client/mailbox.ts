@@ -36,7 +36,7 @@ export interface Known {
   shortTtl?: number
   /** A TTL above 14 days that the mailbox is set to, and that another key than the record's has signed. */
   staleTtl?: number
-  /** Whether the owner has chosen to extend its key records to the TTL. */
+  /** Whether the owner has signed an extension of a key record. See `allowedBy`. */
   extends?: boolean
   /** For how long a message is put aside whose handler has failed: the first time, and at most. */
   backoff: [first: number, most: number]
@@ -52,6 +52,8 @@ export interface Known {
   mayReplace: boolean
   /** Set while this identity takes back a mailbox that a restore has given to its former key. */
   reclaims?: boolean
+  /** Set while this client carries out its own command keys=cluster. */
+  releasesKeys?: boolean
 }
 
 /** For how long after an identity has got a new key the old one still counts: its hosts need time to get it. */
@@ -173,6 +175,12 @@ export class Mailbox {
     return this.core.pins.decide((all, changes) => {
       if (all.owners.get(this.name)?.name === this.core.self.name) changes.push(ownerEntry(this.name, ''))
     })
+  }
+
+  /** The id in the newest key record that the client has seen, if that record is its own. */
+  async ownId(): Promise<Buffer | undefined> {
+    const newest = this.#newest ?? (await this.#recall())
+    return newest && this.core.self.is(newest.owner, newest.key) ? unhex(newest.mailbox) : undefined
   }
 
   #recall(): Promise<Newest | undefined> {

@@ -4,16 +4,20 @@ import { KEYS } from '../../wire/index.js'
 import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import { isReadOnly } from '../files/disk.js'
 import type { Known, Mailbox } from '../mailbox.js'
+import { checkRingName, placeKeys, uploadable, withShown } from './choices.js'
+import { warnUnnoted } from './inheritance.js'
 import {
   emptyKeyring,
   formatKeyring,
   hasKey,
+  isEmpty,
   isForeign,
   type Keyring,
   merged,
   parseKeyring,
   sameKeyring,
 } from './keyring.js'
+import { type Choices, hasSharedChoices, mergeChoices, NO_CHOICES, sameChoices, shortName } from './note.js'
 
 /** How often a change is tried while other clients change the keys, too. */
 const CHANGES_MAX = 8
@@ -25,6 +29,8 @@ interface Fetched {
   all: Keyring
   /** The cluster has a keyring that this identity key does not open. */
   closed: boolean
+  /** This host does not use the cluster's copy, and `all` is `local`. */
+  staysLocal?: boolean
 }
 
 export function noKeyStore(): SealMQError {
@@ -36,7 +42,43 @@ export class Copies {
   #last?: { ring: Keyring; incarnation: bigint }
   /** What the key store had at a time. */
   #local?: { ring: Keyring; at: number }
+  /** These outlast an older keyring from the nodes, on a host that cannot write its key store. */
+  #chosen?: { mailbox: Buffer; choices: Choices }
   constructor(readonly box: Mailbox) {}
+
+  /** The latest choices that this process has seen in any copy of the keyring. */
+  recallChoices(id: Buffer): Choices {
+    return this.#chosen?.mailbox.equals(id) ? this.#chosen.choices : NO_CHOICES
+  }
+
+  #rememberChoices(ring: Keyring): Keyring {
+    const choices = mergeChoices(ring.choices, this.recallChoices(ring.mailbox))
+    if (hasSharedChoices(choices)) this.#chosen = { mailbox: ring.mailbox, choices }
+    return { ...ring, choices }
+  }
+
+  /** Returns a keyring with the note that it should have. */
+  #gatherChoices(known: Known, ring: Keyring): Keyring {
+    checkRingName(known, ring, this.box.name)
+    return this.box.owns(known) ? this.#rememberChoices({ ...ring, choices: withShown(ring, known) }) : ring
+  }
+
+  /** Edits the note without the nodes' help. It never ends keys=local. */
+  async noteOnThisHost(id: Buffer, edit: (ring: Keyring) => Keyring): Promise<void> {
+    const { core, name } = this.box
+    const note = (ring: Keyring) => {
+      this.#rememberChoices(edit(this.#rememberChoices(ring)))
+      return this.#rememberChoices(ring)
+    }
+    if (this.#last?.ring.mailbox.equals(id)) note(this.#last.ring)
+    try {
+      const ring = await core.keyStore?.read(id, name)
+      if (ring && !isEmpty(ring) && shortName(ring.name) === shortName(name))
+        await core.keyStore?.change(id, name, note)
+    } catch (e) {
+      warnUnnoted(this.box, e)
+    }
+  }
 
   #inCluster(known: Known): boolean {
     return known.keys === KEYS.cluster && this.box.owns(known)
@@ -55,11 +97,25 @@ export class Copies {
   }
 
   /** The keys as they are now. Each place gets what it lacks. */
-  async look(known: Known): Promise<Keyring> {
-    if (this.#inCluster(known)) return this.change(known, (ring) => ring)
-    const ring = await this.#read(known)
+  look(known: Known): Promise<Keyring> {
+    return this.change(known)
+  }
+
+  async #lookLocal(known: Known): Promise<Keyring> {
+    const stored = await this.#read(known)
     this.#last = undefined
+    const ring = this.#gatherChoices(known, stored)
+    if (!isEmpty(stored) && !sameChoices(ring.choices, stored.choices))
+      await this.changeLocal(known, (same) => same).catch((e) => warnUnnoted(this.box, e))
     return ring
+  }
+
+  /** Like `change`, for the key store alone. */
+  async changeLocal(known: Known, edit: (ring: Keyring) => Keyring): Promise<Keyring> {
+    const { core, name } = this.box
+    if (!core.keyStore) throw noKeyStore()
+    const ring = await core.keyStore.change(known.ref.id, name, (stored) => edit(this.#gatherChoices(known, stored)))
+    return this.#note(this.#rememberChoices(ring))
   }
 
   async #read({ ref: { id } }: Known): Promise<Keyring> {
@@ -73,26 +129,26 @@ export class Copies {
   }
 
   /** Edits the keys, perhaps more than once. When it returns, they are stored. */
-  async change(known: Known, edit: (ring: Keyring) => Keyring): Promise<Keyring> {
-    const { keyStore, routes, identity } = this.box.core
-    if (!this.#inCluster(known)) {
-      if (!keyStore) throw noKeyStore()
-      return this.#note(await keyStore.change(known.ref.id, this.box.name, edit))
-    }
+  async change(known: Known, edit?: (ring: Keyring) => Keyring): Promise<Keyring> {
+    const { routes, identity, emit } = this.box.core
     for (let i = 0; i < CHANGES_MAX; i++) {
-      const { version, kept, local, all } = await this.fetch(known)
-      const ring = edit(all)
-      if (!sameKeyring(ring, kept)) {
-        const keyring = identity.sealKeyring(ring.mailbox, formatKeyring(ring))
+      const fetched = this.#inCluster(known) ? await this.fetch(known) : undefined
+      if (!fetched || fetched.staysLocal) return edit ? this.changeLocal(known, edit) : this.#lookLocal(known)
+      const { version, kept, local, all } = fetched
+      const ring = edit?.(all) ?? all
+      const upload = uploadable(ring, kept)
+      if (!sameKeyring(upload, kept) && (known.record || upload.keys.length)) {
+        const keyring = identity.sealKeyring(ring.mailbox, formatKeyring(upload))
         try {
           await routes.ask(known, 'keyring_put', { mailbox: known.ref, version: version + 1n, keyring })
         } catch (e) {
           if (isCode(e, 'precondition_failed')) continue
-          throw e
+          if (edit || !sameKeyring({ ...upload, choices: kept.choices }, kept)) throw e
+          emit('warning', asError(e)) // The cluster lacks only the note, so receiving can go on.
         }
       }
-      this.#last = { ring, incarnation: known.incarnation }
-      if (!sameKeyring(ring, local)) await this.#copy(known, local, ring)
+      this.#last = { ring: this.#rememberChoices(ring), incarnation: known.incarnation }
+      if (!sameKeyring(ring, local) && !(isEmpty(ring) && isEmpty(local))) await this.#copy(known, local, ring)
       return ring
     }
     throw unreachable("the mailbox's keys cannot be updated because other clients keep changing them")
@@ -118,6 +174,10 @@ export class Copies {
       if (unread || !version) throw e
       emit('warning', asError(e))
     }
+    checkRingName(known, local, this.box.name)
+    const closed = unread !== undefined
+    const [follows, withheld] = placeKeys(known, local, kept)
+    if (!follows) return { version, kept, local, all: local, closed, staysLocal: true }
     if (unread && !known.reclaims) {
       if (!local.keys.length || !record || isForeign(record, local, known.clocks.earliest)) throw unread
       emit('warning', unread)
@@ -127,15 +187,22 @@ export class Copies {
       // On a host that cannot write files, this is the last copy of the keys that were made after the backup.
       all = merged(all, this.#last.ring, record)
     }
-    return { version, kept, local, all, closed: unread !== undefined }
+    const choices = { ...this.#gatherChoices(known, all).choices, place: KEYS.cluster, withheld }
+    return { version, kept, local, all: { ...all, choices }, closed }
   }
 
   async #copy(known: Known, read: Keyring, ring: Keyring): Promise<void> {
     const { keyStore, emit } = this.box.core
-    // A program that does not know of the cluster's copy may have made keys since, and may be publishing them.
-    const newer = (now: Keyring) => ({ ...ring, keys: now.keys.filter((k) => !hasKey(read, k)) })
+    const update = (now: Keyring) => {
+      // The file may have been unreadable before, or may have changed.
+      const moved = now.choices.place !== read.choices.place
+      if (moved && now.choices.place === KEYS.local) return now
+      const choices = moved ? now.choices : mergeChoices(ring.choices, now.choices)
+      // A program that does not know of the cluster's copy may have made keys since, and may be publishing them.
+      return merged({ ...ring, choices, keys: now.keys.filter((k) => !hasKey(read, k)) }, ring, known.record)
+    }
     try {
-      await keyStore?.change(ring.mailbox, this.box.name, (now) => merged(newer(now), ring, known.record))
+      await keyStore?.change(ring.mailbox, this.box.name, update)
     } catch (e) {
       if (!isReadOnly(asError(e).cause)) emit('warning', asError(e))
     }

@@ -14,11 +14,14 @@ import { type Fields, KEYS, NODE_KNOWS, OPTION, type Option, option, SETTING_KEY
 import { fromCode, isCode, type SealMQError } from '../error.js'
 import type { Mailbox } from '../mailbox.js'
 import { byNumber, needsSignature, type Setting, signsReceipts } from '../settings.js'
+import { placeIn, uploadable, withSettings } from './choices.js'
 import { Clocks } from './clocks.js'
 import { noKeyStore } from './copies.js'
 import { noteLife } from './destruction.js'
 import { extendsKeys, extensionFor } from './extension.js'
+import { nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
 import { emptyKeyring, formatKeyring } from './keyring.js'
+import { NO_CHOICES, NOTED_POLICIES } from './note.js'
 import { planKeys } from './plan.js'
 
 type Item = Fields<'mailbox_ensure'>['items'][number]
@@ -29,6 +32,7 @@ export class Creation {
   readonly id = randomBytes(16)
   /** Every attempt sends the same keys, because one whose reply was lost may have published them. */
   #item?: Item
+  #choices = NO_CHOICES
 
   constructor(
     readonly box: Mailbox,
@@ -46,6 +50,7 @@ export class Creation {
       try {
         const [{ code, detail }] = (await routes.ask(box, 'mailbox_ensure', ensure)).items
         const verdict = fromCode(code, 0, detail)
+        if (verdict.code === 'ok') await writeNameNote(box, nameNoteOf(this.#choices))
         if (verdict.code !== 'unsupported') return verdict
       } catch (e) {
         if (!isCode(e, 'unsupported')) throw e
@@ -63,19 +68,24 @@ export class Creation {
 
   /** Keys that the cluster does not keep are in the key store when this returns. */
   async #makeKeys(): Promise<Item> {
-    const { id, policy } = this
+    const { id } = this
     const { name, core } = this.box
     const { identity, keyStore } = core
-    const place = this.settings.find((s) => s.setting === SETTING_KEYS)?.value || BigInt(KEYS.cluster)
+    const inherited = await readNameNote(this.box)
+    const policy = this.policy | inherited.policy
+    const asked = placeIn(this.settings)
+    const place = asked || (inherited.local ? KEYS.local : KEYS.cluster)
+    if (policy !== this.policy || (inherited.local && !asked)) warnInherited(this.box)
     const others = this.settings.filter((s) => s.setting !== SETTING_KEYS)
-    const settings = [...others, { setting: SETTING_KEYS, value: place }].sort(byNumber)
+    const settings = [...others, { setting: SETTING_KEYS, value: BigInt(place) }].sort(byNumber)
     const ttl = Number(settings.find(needsSignature)?.value ?? 0)
 
     const clocks = await this.#askClocks()
     const empty = noteLife(emptyKeyring(id, name), ttl, clocks)
     const { missing, date } = planKeys(undefined, empty, clocks)
     const epochs = missing.map((span) => new EpochKey(span))
-    const ring = { ...empty, keys: epochs.map((key) => ({ key, published: 0n, replaced: 0 })) }
+    this.#choices = { ...withSettings(empty, settings, true).choices, policy: policy & NOTED_POLICIES }
+    const ring = { ...empty, choices: this.#choices, keys: epochs.map((key) => ({ key, published: 0n, replaced: 0 })) }
     const first = { version: 1n, previous: Buffer.alloc(32), notAfter: date + VALIDITY_MAX }
     const record = signRecord(identity, { mailboxId: id, name, policy, epochs, ...first })
 
@@ -87,7 +97,7 @@ export class Creation {
       options.push({ tag: extension, value })
     }
     const item = { name, id, settings, signed_life: ttl ? signLife(identity, id, ttl) : NOTHING, record, options }
-    if (Number(place) === KEYS.cluster) return { ...item, keyring: identity.sealKeyring(id, formatKeyring(ring)) }
+    if (place === KEYS.cluster) return { ...item, keyring: identity.sealKeyring(id, formatKeyring(uploadable(ring))) }
     if (!keyStore) throw noKeyStore()
     await keyStore.change(id, name, () => ring)
     return { ...item, keyring: NOTHING }

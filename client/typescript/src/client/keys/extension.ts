@@ -27,7 +27,7 @@ export function attempt<T>(verify: () => T): T | undefined {
 
 /**
  * Applies an extension to a key record. The extension of an earlier record, or one that a former one of the owner's
- * `keys` has signed, only shows that the owner has chosen to extend. The setting itself is a node's word.
+ * `keys` has signed, only shows that the owner once chose to extend. The setting itself is a node's word.
  */
 export function learnExtension(record: KeyRecord, keys: string[], signed: Buffer) {
   const extended = attempt(() => extendRecord(record, signed))

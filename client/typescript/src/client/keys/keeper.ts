@@ -20,11 +20,24 @@ import { asError, isCode, SealMQError, unreachable } from '../error.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { type Setting, SIGN_RECEIPTS } from '../settings.js'
 import { Shared, Turn } from '../wait.js'
+import {
+  type Allowed,
+  allowedBy,
+  isChoice,
+  keysAreLocal,
+  limitTtl,
+  noteBeforeNewKeys,
+  ownTtl,
+  placeIn,
+  undoneChoices,
+  withSettings,
+} from './choices.js'
 import { warnOfClocks } from './clocks.js'
 import { Copies } from './copies.js'
 import { noteInUse, noteLife, retiredEpochs, tidied } from './destruction.js'
 import { EXTEND_KEYS, extendsKeys, extensionFor } from './extension.js'
-import { highest, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
+import { nameNoteOf, readNameNote, warnInherited, writeNameNote } from './inheritance.js'
+import { highest, isEmpty, isForeign, type Keyring, lastPublished, sameKeyring } from './keyring.js'
 import { firstVersion, leastVersion, notePublished, planKeys } from './plan.js'
 
 const KEEP_EVERY = HOUR
@@ -35,13 +48,11 @@ const NO_RECORD = Buffer.alloc(32)
 /** Stands for the hash of a record that a restore has lost. */
 const LOST_RECORD = Buffer.alloc(32).fill(1, 31)
 
-/** The TTL of a mailbox, or 0 if only a former key has signed it. */
-const ownTtl = (known: Known): number => (known.staleTtl === undefined ? known.ttl : 0)
-
 export class Keeper {
   readonly #copies: Copies
   readonly #turn = new Turn()
   readonly #keeping = new Shared<Known>()
+  readonly #looking = new Shared<Keyring>()
   #kept?: { known: Known; until: number }
 
   constructor(readonly box: Mailbox) {
@@ -98,7 +109,8 @@ export class Keeper {
         pause = KEEP_AGAIN_AFTER
       }
       try {
-        if (this.box.owns(known)) known = await this.#rotate(await this.#choosePlace(known), policy)
+        if (this.box.owns(known))
+          known = await (known.record ? this.#rotate(known, policy) : this.#start(known, policy))
       } catch (e) {
         if (strict || !known.record || !(await this.load(known)).keys.length) throw e
         // The keys that were published before are good for weeks, so receiving can go on.
@@ -114,6 +126,43 @@ export class Keeper {
       }
       this.#kept = { known, until: Date.now() + pause }
       return known
+    })
+  }
+
+  /** It reads the keyring only before it refuses, because another host may have turned signing on. */
+  async maySignReceipts(known: Known): Promise<boolean> {
+    const may = () => allowedBy(this.#copies.recallChoices(known.ref.id), known).receipts
+    if (!known.consent || !this.box.owns(known)) return false
+    if (!may()) await this.#looking.run(() => this.look(known))
+    return may()
+  }
+
+  async #lookAllowed(known: Known): Promise<Allowed> {
+    return allowedBy((await this.#copies.look(known)).choices, known)
+  }
+
+  /** Notes settings that the program has asked for and the cluster has accepted. For `anew`, see `withSettings`. */
+  async noteSettings(id: Buffer, settings: Setting[], anew: boolean): Promise<void> {
+    if (!settings.some(isChoice)) return
+    const note = (ring: Keyring) => withSettings(ring, settings, anew)
+    await this.#turn.take(async () => {
+      // The nodes must not prevent the note by showing another mailbox, or none.
+      await this.#copies.noteOnThisHost((await this.box.ownId().catch(() => undefined)) ?? id, note)
+      const known = await this.box.resolve().catch((e) => (asError(e).retryable ? Promise.reject(e) : undefined))
+      if (!known || !this.box.owns(known)) return
+      const place = placeIn(settings)
+      const asked = { ...known, keys: place === KEYS.local ? place : known.keys, releasesKeys: place === KEYS.cluster }
+      try {
+        const ring = await this.#copies.look(asked)
+        // A rekey passes over a mailbox without keys, so the cluster gets no keyring yet.
+        if (!sameKeyring(ring, note(ring)))
+          await (known.record ? this.#copies.change(asked, note) : this.#copies.changeLocal(asked, note))
+      } catch (e) {
+        if ((asked.releasesKeys && known.record) || asError(e).retryable) throw e
+        const detail = "a setting cannot be noted in the mailbox's keyring, so a node could undo it"
+        if (known.record) this.#warn(detail, e, 'Set it again later')
+      }
+      if (place) await writeNameNote(this.box, { ...(await readNameNote(this.box)), local: place === KEYS.local })
     })
   }
 
@@ -148,8 +197,11 @@ export class Keeper {
 
   /** Signs a TTL again that a former key has signed. Only the keyring can confirm it: nodes could name any. */
   async #renewTtl(known: Known): Promise<Known> {
-    const { staleTtl: ttl = 0, ref } = known
-    if (ttl <= USUAL_LIFE || !this.box.owns(known) || ttl > (await this.#copies.look(known)).life) return known
+    const { staleTtl = 0, ref } = known
+    if (staleTtl <= USUAL_LIFE || !this.box.owns(known)) return known
+    const { choices, life } = await this.#copies.look(known)
+    const ttl = limitTtl(choices, staleTtl)
+    if (ttl <= USUAL_LIFE || ttl > life) return known
     const { routes, identity } = this.box.core
     await routes.ask(known, 'mailbox_set', {
       name: this.box.name,
@@ -162,7 +214,7 @@ export class Keeper {
 
   /** Signs a former key's consent to receipts again. It would lapse when that key drops out of the lineage. */
   async #renewConsent(known: Known): Promise<Known> {
-    if (known.consent !== 'former' || !this.box.owns(known)) return known
+    if (known.consent !== 'former' || !this.box.owns(known) || !(await this.#lookAllowed(known)).receipts) return known
     const { name, core } = this.box
     const options = [{ tag: OPTION.mailbox_set.consent, value: signConsent(core.identity, name, known.ref.id) }]
     await core.routes.ask(known, 'mailbox_set', { name, id: known.ref.id, settings: [SIGN_RECEIPTS], options })
@@ -180,9 +232,11 @@ export class Keeper {
   /** Extends the current key record, if the owner has chosen that and the record does not last for the TTL. */
   async #renewExtension(known: Known): Promise<Known> {
     const { record, ref } = known
-    const ttl = ownTtl(known)
-    if (!known.extends || !record || ttl <= VALIDITY_MAX || !this.box.owns(known)) return known
-    if (usableUntil(record) - signedAt(record) === ttl) return known
+    if (!known.extends || !record || !this.box.owns(known)) return known
+    const needs = (lasts: number) => lasts > VALIDITY_MAX && usableUntil(record) - signedAt(record) !== lasts
+    if (!needs(ownTtl(known))) return known
+    const { extension, ttl } = await this.#lookAllowed(known)
+    if (!extension || !needs(ttl)) return known
     const { routes, identity } = this.box.core
     await routes.ask(known, 'mailbox_set', {
       name: this.box.name,
@@ -209,7 +263,9 @@ export class Keeper {
       const hint = 'Receive from the mailbox once, and then change the setting'
       throw new SealMQError('precondition_failed', 'keys-last=ttl needs a mailbox that has keys', { hint })
     }
-    return signExtension(this.box.core.identity, known.record, extensionFor(ttl ? Number(ttl.value) : ownTtl(known)))
+    const may = await this.#turn.take(() => this.#lookAllowed(known))
+    if (!asked && !may.extension) return undefined
+    return signExtension(this.box.core.identity, known.record, extensionFor(ttl ? Number(ttl.value) : may.ttl))
   }
 
   /** Signs a TTL above 14 days. From now on, keys are kept for messages that live that long. */
@@ -226,18 +282,24 @@ export class Keeper {
     })
   }
 
-  /** Lets the cluster keep the private keys of a new mailbox, unless somebody has said where they are to be. */
-  async #choosePlace(known: Known): Promise<Known> {
-    if (known.record || known.keys !== KEYS.unset) return known
+  /** Publishes the first keys of a mailbox, with the choices that it inherits. */
+  async #start(known: Known, policy: number): Promise<Known> {
+    const inherited = await readNameNote(this.box)
+    let ring = await this.#copies.look(known)
+    if (isEmpty(ring) && (inherited.local || inherited.policy)) warnInherited(this.box)
+    if (inherited.local && !ring.keys.length)
+      ring = await this.#copies.changeLocal(known, (r) => ({ ...r, choices: { ...r.choices, place: KEYS.local } }))
+    return this.#rotate(await this.#choosePlace(known, ring.choices.place || KEYS.cluster), policy | inherited.policy)
+  }
+
+  /** Tells the cluster where the private keys of a new mailbox are to be, unless somebody has said so. */
+  async #choosePlace(known: Known, place: number): Promise<Known> {
+    if (known.keys !== KEYS.unset) return known
     const { life, routes } = this.box.core
-    const set = {
-      name: this.box.name,
-      id: known.ref.id,
-      settings: [{ setting: SETTING_KEYS, value: BigInt(KEYS.cluster) }],
-    }
+    const set = { name: this.box.name, id: known.ref.id, settings: [{ setting: SETTING_KEYS, value: BigInt(place) }] }
     try {
       await retry(life, { timeout: NEW_CLUSTER_FOR }, 'changes', () => routes.ask(known, 'mailbox_set', set))
-      return { ...known, keys: KEYS.cluster }
+      return { ...known, keys: place }
     } catch (e) {
       const hint = 'To store them in the cluster later, run: sealmq mailbox set NAME keys=cluster'
       this.#warn('the private keys of a new mailbox are stored only on this host', e, hint)
@@ -255,10 +317,13 @@ export class Keeper {
       if (fresh.version !== version) return fresh
     }
     warnOfClocks(this.box.core, clocks)
+    for (const warning of undoneChoices(ring.choices, known)) this.box.core.emit('warning', warning)
     if (record && !known.reclaims && last === version && isForeign(record, ring, clocks.earliest)) {
+      // New keys would take the other host's messages away, and advice to upload them could help a thief.
+      if (known.keys === KEYS.cluster && keysAreLocal(known, ring.choices)) return known
       const hint = 'To store them in the cluster, run: sealmq mailbox set NAME keys=cluster'
       this.#warn('this host lacks private keys for a key record that this identity published', undefined, hint)
-      if (known.keys === KEYS.local) return known // new ones would take the other host's messages away
+      if (keysAreLocal(known, ring.choices)) return known
     }
     const least = leastVersion(known, ring, clocks.local)
     const plan = planKeys(record, ring, clocks)
@@ -281,7 +346,7 @@ export class Keeper {
   async #makeKeys(known: Known, last: bigint): Promise<Epoch[] | undefined> {
     let epochs: Epoch[] | undefined
     await this.#copies.change(known, (stored) => {
-      const noted = noteLife(stored, known.reclaims ? 0 : ownTtl(known), known.clocks)
+      const noted = noteLife(noteBeforeNewKeys(stored, known), known.reclaims ? 0 : ownTtl(known), known.clocks)
       const ring = notePublished(noteInUse(noted, known), known.record)
       const plan = lastPublished(stored) > last ? undefined : planKeys(known.record, ring, known.clocks)
       const made = plan?.missing.map((span) => new EpochKey(span)) ?? []
@@ -300,6 +365,7 @@ export class Keeper {
       core: { identity, routes },
     } = this.box
     const { ref, record: before, lost } = known
+    const shownPolicy = lost?.mailbox === hex(ref.id) ? lost.policy : (before?.policy ?? firstPolicy)
     const record = signRecord(identity, {
       mailboxId: ref.id,
       name,
@@ -307,7 +373,7 @@ export class Keeper {
       epochs,
       notAfter: date + VALIDITY_MAX,
       previous: before?.hash ?? (version > 1n ? LOST_RECORD : NO_RECORD),
-      policy: lost?.mailbox === hex(ref.id) ? lost.policy : (before?.policy ?? firstPolicy),
+      policy: shownPolicy | this.#copies.recallChoices(ref.id).policy,
     })
     if (!before) await this.box.repin()
     try {
@@ -330,6 +396,7 @@ export class Keeper {
     const { record, clocks } = known
     const ttl = known.staleTtl === undefined ? known.ttl : USUAL_LIFE // the keyring notes no former key's word
     if (!record) return known
+    if (this.box.owns(known)) await writeNameNote(this.box, nameNoteOf(ring.choices))
     try {
       const drained = await this.#drained(known, retiredEpochs(known, ring, clocks.local))
       const tidy = (stored: Keyring) => tidied(stored, { record, clocks, ttl, drained })

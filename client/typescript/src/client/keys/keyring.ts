@@ -1,6 +1,8 @@
 // The private keys of one mailbox, and their bytes.
 import { type Epoch, EpochKey, type KeyRecord, LIFE_MAX, USUAL_LIFE } from '../../envelope/index.js'
 import { isZero, Reader, sha256, times, Writer } from '../../internal/bytes.js'
+import { KEYS } from '../../wire/index.js'
+import { type Choices, formatNameField, hasSharedChoices, mergeChoices, NO_CHOICES, parseNameField } from './note.js'
 
 export const KEYRING_LABEL = 'sealmq keyring'
 export const KEYRING_VERSION = { plain: 1, life: 2, sealed: 3, former: 4 }
@@ -23,14 +25,21 @@ export interface Keyring {
   /** The longest life above 14 days that messages may still have, or 0, and when the mailbox was seen with it. */
   readonly life: number
   readonly seen: number
+  readonly choices: Choices
 }
 
-export const emptyKeyring = (mailbox: Buffer, name: string): Keyring => ({ mailbox, name, keys: [], life: 0, seen: 0 })
+export function emptyKeyring(mailbox: Buffer, name: string): Keyring {
+  return { mailbox, name, keys: [], life: 0, seen: 0, choices: NO_CHOICES }
+}
 
-export function formatKeyring({ mailbox, name, keys, life, seen }: Keyring): Buffer {
+/** Whether a keyring has nothing that is worth storing. */
+export const isEmpty = ({ keys, choices }: Keyring): boolean =>
+  !keys.length && choices.place !== KEYS.local && !hasSharedChoices(choices)
+
+export function formatKeyring({ mailbox, name, keys, life, seen, choices }: Keyring): Buffer {
   const former = keys.some((k) => k.former)
   const w = new Writer().u8(KEYRING_VERSION[former ? 'former' : life ? 'life' : 'plain'])
-  w.bytes8(KEYRING_LABEL).put(mailbox).bytes8(name).u16(keys.length)
+  w.bytes8(KEYRING_LABEL).put(mailbox).bytes8(formatNameField(name, choices)).u16(keys.length)
   for (const k of keys) {
     const b = k.key.format()
     w.u64(k.published).u64(BigInt(k.replaced)).u16(b.length).put(b)
@@ -48,7 +57,8 @@ export function parseKeyring(bytes: Buffer): Keyring {
     throw new Error(`version ${version} is not supported by this client`)
   if (r.bytes8().toString() !== KEYRING_LABEL) throw new Error('not a keyring')
   if (!sha256(r.bytes).equals(bytes.subarray(-32))) throw new Error('the keyring is damaged: its digest does not match')
-  const [mailbox, name] = [r.take(16), r.bytes8().toString()]
+  const mailbox = r.take(16)
+  const { name, choices } = parseNameField(r.bytes8().toString())
   let keys = times<RingKey>(r.u16(), () => ({
     published: r.u64(),
     replaced: Number(r.u64()),
@@ -66,7 +76,7 @@ export function parseKeyring(bytes: Buffer): Keyring {
     })
   }
   r.end()
-  return { mailbox, name, keys, life, seen }
+  return { mailbox, name, keys, life, seen, choices }
 }
 
 export const sameKeyring = (a: Keyring, b: Keyring): boolean => formatKeyring(a).equals(formatKeyring(b))
@@ -98,5 +108,6 @@ export function merged(ring: Keyring, other: Keyring, record?: KeyRecord): Keyri
     else if (!have || (epoch ? epoch.id === k.key.id : k.published && !have.published)) keys.set(k.key.number, k)
   }
   const { life, seen } = other.life > ring.life ? other : ring
-  return { ...ring, life, seen, keys: [...keys.values()].sort((a, b) => a.key.number - b.key.number) }
+  const choices = mergeChoices(ring.choices, other.choices)
+  return { ...ring, life, seen, choices, keys: [...keys.values()].sort((a, b) => a.key.number - b.key.number) }
 }

@@ -36,7 +36,7 @@ export function planKeys(record: KeyRecord | undefined, ring: Keyring, clocks: C
   const plan = { ...planEpochs(record, ring, now), date }
   const needed = clocks.running + RECORD_LEFT_MIN
   const madeForThisHold = date > now + EPOCH && !clocks.agree
-  if (!sound || usableUntil(sound) < needed) plan.due = true
+  if (!sound || usableUntil(sound) < needed || ring.choices.policy & ~sound.policy) plan.due = true
   else if (madeForThisHold) plan.due = isForeign(sound, ring, now)
   if (date + VALIDITY_MAX >= needed) return plan
   // The clock hold is so long that a record of the confirmed time would have expired. This one serves whichever time

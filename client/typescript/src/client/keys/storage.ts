@@ -3,7 +3,7 @@ import type { Identity } from '../../envelope/index.js'
 import { EMPTY, hex } from '../../internal/bytes.js'
 import { asError } from '../error.js'
 import { type Storage, type Values, withStorage } from '../storage.js'
-import { emptyKeyring, type Keyring, sameKeyring } from './keyring.js'
+import { emptyKeyring, isEmpty, type Keyring, sameKeyring } from './keyring.js'
 import { isSealed, type Keys, readKeyring, sealedKeyring } from './store.js'
 
 export class StoredKeys implements Keys {
@@ -23,13 +23,24 @@ export class StoredKeys implements Keys {
       const before = await this.#load(values, mailbox, name)
       const ring = edit(before.ring)
       if (sameKeyring(before.ring, ring)) return ring
-      const value = ring.keys.length ? sealedKeyring(this.identity, ring) : EMPTY
+      const value = isEmpty(ring) ? EMPTY : sealedKeyring(this.identity, ring)
       const version = await values.save(this.#nameOf(mailbox), value, before.version)
       if (!value.length) return ring
       const after = await this.#load(values, mailbox, name)
       if (after.version === before.version || (after.version === version && !sameKeyring(after.ring, ring)))
         throw new Error('the value differs from what was just saved')
       return ring
+    })
+  }
+
+  readNote(key: string): Promise<Buffer> {
+    return withStorage(this.storage, this.life, async (values) => (await values.load(key)).value)
+  }
+
+  writeNote(key: string, note: Buffer): Promise<void> {
+    return withStorage(this.storage, this.life, async (values) => {
+      const { value, version } = await values.load(key)
+      if (!value.equals(note)) await values.save(key, note, version)
     })
   }
 

@@ -1,8 +1,9 @@
 // The directory `keyring` of an identity.
+import { rmSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Identity } from '../../envelope/index.js'
-import { hex, Writer } from '../../internal/bytes.js'
+import { EMPTY, hex, Writer } from '../../internal/bytes.js'
 import { asError } from '../error.js'
 import { howToProtect, isExposed, isReadOnly, makeDir, readIfThere, readSecret, replace, stamp } from '../files/disk.js'
 import { retryLocked, tryLock } from '../files/lock.js'
@@ -24,6 +25,9 @@ export interface Keys {
   read(mailbox: Buffer, name: string): Promise<Keyring>
   /** Edits keys. When it returns, they are stored and have been read back. */
   change(mailbox: Buffer, name: string, edit: (ring: Keyring) => Keyring): Promise<Keyring>
+  /** Returns the bytes of a `NameNote`, which are empty if there is none. */
+  readNote(key: string): Promise<Buffer>
+  writeNote(key: string, note: Buffer): Promise<void>
 }
 
 export const isSealed = (b: Buffer): boolean => b.subarray(0, SEALED_HEAD.length).equals(SEALED_HEAD)
@@ -83,11 +87,25 @@ export class KeyStore implements Keys {
       return ring
     }
     try {
-      makeDir(this.dir)
-      return await retryLocked(this.#turn, this.life, () => tryLock(join(this.dir, 'LOCK'), this.life, change))
+      return await this.#withLock(change)
     } catch (e) {
       throw asError(e, 'config', 'the keys of a mailbox cannot be written')
     }
+  }
+
+  async readNote(key: string): Promise<Buffer> {
+    return readIfThere(join(this.dir, key)) ?? EMPTY
+  }
+
+  async writeNote(key: string, note: Buffer): Promise<void> {
+    if (note.equals(await this.readNote(key))) return
+    const path = join(this.dir, key)
+    await this.#withLock(() => (note.length ? replace(path, note) : rmSync(path, { force: true })))
+  }
+
+  #withLock<T>(change: () => T): Promise<T> {
+    makeDir(this.dir)
+    return retryLocked(this.#turn, this.life, () => tryLock(join(this.dir, 'LOCK'), this.life, change))
   }
 
   #write(ring: Keyring): void {

@@ -9,7 +9,8 @@ import { type CallOptions, retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { about, asError, isCode, ranOut, SealMQError } from '../error.js'
 import { attempt, learnExtension } from '../keys/extension.js'
-import { type Mailbox, signedTtl } from '../mailbox.js'
+import type { Keeper } from '../keys/keeper.js'
+import { signedTtl } from '../mailbox.js'
 import { Claim } from '../pins/names.js'
 import { unexpected } from '../pins/owners.js'
 import { Recent } from '../recent.js'
@@ -50,10 +51,10 @@ export class Signer {
   constructor(readonly core: Core) {}
 
   /** Gives `held` its receipt, if the owner has agreed to sign. It leaves half of the lease for the ack. */
-  sign(box: Mailbox, held: Held, message: Unsealed, owed: Owed): Promise<void> {
+  sign(keeper: Keeper, held: Held, message: Unsealed, owed: Owed): Promise<void> {
     const timeout = Math.max(Math.min(SIGN_WITHIN, (held.ends - performance.now()) / 2), 0)
-    const signing = this.#sign(box, held, message, owed, timeout)
-      .catch((e) => this.core.emit('warning', about(box.name, unsigned(asError(e)))))
+    const signing = this.#sign(keeper, held, message, owed, timeout)
+      .catch((e) => this.core.emit('warning', about(keeper.box.name, unsigned(asError(e)))))
       .finally(() => this.#signing.delete(signing))
     this.#signing.add(signing)
     return signing
@@ -64,13 +65,15 @@ export class Signer {
     await Promise.all(this.#signing)
   }
 
-  async #sign(box: Mailbox, held: Held, message: Unsealed, owed: Owed, timeout: number): Promise<void> {
+  async #sign(keeper: Keeper, held: Held, message: Unsealed, owed: Owed, timeout: number): Promise<void> {
+    const { box } = keeper
     const { life } = this.core
     const { signal } = held.lease
     const ends = performance.now() + timeout
     const asking = box.recent(CONSENT_FOR).catch(() => undefined)
     const known = (await within(asking, timeout, life, signal)) ?? box.latest
-    if (!known?.consent || !known.ref.id.equals(owed.mailboxId) || !box.owns(known)) return
+    if (!known?.ref.id.equals(owed.mailboxId)) return
+    if (!(await within(keeper.maySignReceipts(known), Math.max(ends - performance.now(), 1), life, signal))) return
     if (!owed.body) throw new SealMQError('bad_request', 'its large body was not read to the end')
     const call = { signal, timeout: Math.max(ends - performance.now(), 0) }
     held.receipt = this.#seal(await this.#sessionFor(held, message, owed.target, call), message, owed, owed.body)

@@ -160,7 +160,8 @@ export class Inbox implements Origin {
     const { trust, sender, owed } = message
     // A storage that hangs must not cost the lease.
     const pinning = trust === 'new' ? within(this.pin(sender), (held.ends - performance.now()) / 2) : undefined
-    return owed ? Promise.all([pinning, this.shared.signer.sign(this.box, held, message, owed)]).then(ignore) : pinning
+    if (!owed) return pinning
+    return Promise.all([pinning, this.shared.signer.sign(this.keeper, held, message, owed)]).then(ignore)
   }
 
   /** Pins a new sender. A failure is only reported: the program has handled the message by now. */

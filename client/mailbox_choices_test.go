@@ -1,0 +1,327 @@
+package client
+
+import (
+	"bytes"
+	"io/fs"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/keystore"
+	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// chooser has the sender alice, and bob, who owns "box".
+type chooser struct {
+	*testing.T
+	f          *fakeCluster
+	alice, bob *Client
+}
+
+func withChooser(t *testing.T, name string, test func(*chooser), opts ...CreateOption) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newSlowFake(t)
+			c := &chooser{t, f, f.client(t, "alice"), f.client(t, "bob")}
+			mustCreate(t, c.bob, "box", opts...)
+			test(c)
+		})
+	})
+}
+
+func (c *chooser) must(_ any, err error) {
+	c.Helper()
+	if err != nil {
+		c.Fatal(err)
+	}
+}
+
+func (c *chooser) set(host *Client, settings ...Setting) {
+	c.Helper()
+	c.must(host.SetMailbox(c.Context(), "box", settings...))
+}
+
+func (c *chooser) stored() *fakeBox { return c.f.backup()["box"] }
+
+func (c *chooser) lie(edit func(*fakeBox)) { c.f.change(func() { edit(c.f.boxes["box"]) }) }
+
+func (c *chooser) emptyHost() *Client { return c.f.host(c.T, c.bob.opts.Identity) }
+
+// restart gives bob a new process, with his key store and without pins.
+func (c *chooser) restart() {
+	c.bob.Close()
+	c.bob = connect(c.T, c.f.optionsFor("bob", c.bob.opts.Identity, c.bob.opts.KeyStore))
+}
+
+// rotate has bob publish his next key record.
+func (c *chooser) rotate() {
+	c.Helper()
+	time.Sleep(8 * day)
+	c.must(c.bob.Receive(c.Context(), "box"))
+}
+
+func (c *chooser) rekey() {
+	next := c.f.host(c.T, newIdentity(c.T, "bob"))
+	c.must(c.bob.HandOver(c.Context(), next))
+	c.bob = next
+}
+
+// dropNote leaves bob with a key store as version 0.3.0 writes it.
+func (c *chooser) dropNote() {
+	ring, err := c.bob.opts.KeyStore.store.Look(c.stored().id)
+	c.must(nil, err)
+	c.bob.Close()
+	c.bob = c.emptyHost()
+	c.must(nil, c.bob.opts.KeyStore.store.Replace(&keystore.Ring{Mailbox: ring.Mailbox, Name: "box", Keys: ring.Keys}))
+}
+
+func (c *chooser) wantKeysFor(want time.Duration) {
+	c.Helper()
+	keys, err := c.alice.PublishedKeys(c.Context(), "box")
+	if got := keys.Until.Sub(keys.From); err != nil || got != want {
+		c.Errorf("the key record lasts for %d days, want %d: %v", got/day, want/day, err)
+	}
+}
+
+func (c *chooser) wantSigned(want bool) {
+	c.Helper()
+	if got := c.f.recordOf(c.T, "box").Policy&envelope.PolicySigned != 0; got != want {
+		c.Errorf("the key record requires signatures: %v", got)
+	}
+}
+
+func (c *chooser) wantUploaded(want bool) {
+	c.Helper()
+	if got := len(c.stored().ring) > 0; got != want {
+		c.Errorf("the cluster has the keyring: %v", got)
+	}
+}
+
+func hideRecord(b *fakeBox) { b.record, b.version, b.hash = nil, 0, [32]byte{} }
+
+var keyringAges = map[string]func(*chooser){"noted": (*chooser).restart, "without a note": (*chooser).dropNote}
+
+func TestStolenIdentityGetsNoLocalKeys(t *testing.T) {
+	for name, prepare := range keyringAges {
+		withChooser(t, name, func(c *chooser) {
+			mustSend(c.T, c.alice, "box", "secret")
+			prepare(c)
+			c.set(c.emptyHost(), KeysSetting(true))
+			for range 2 {
+				c.must(nil, receiveBody(c.T, c.bob, "secret").Nack(c.Context(), Release()))
+				if ms, _ := c.emptyHost().Receive(c.Context(), "box"); len(ms) > 0 {
+					c.Fatal("the identity key alone opens the message")
+				}
+				time.Sleep(4 * day)
+				c.restart()
+			}
+			c.set(c.bob, KeysSetting(true))
+			receiveBody(c.T, c.emptyHost(), "secret")
+		}, With(KeysSetting(false)))
+	}
+}
+
+func TestNodesCannotEndLocalKeys(t *testing.T) {
+	for name, prepare := range keyringAges {
+		withChooser(t, name, func(c *chooser) {
+			prepare(c)
+			c.lie(func(b *fakeBox) { b.keys = wire.KeysCluster })
+			c.rotate()
+			exchange(c.T, c.alice, c.bob)
+			if _, err := c.bob.HandOver(c.Context(), c.f.host(c.T, newIdentity(c.T, "bob"))); err == nil {
+				c.Error("local keys were handed over")
+			}
+			c.wantUploaded(false)
+		}, With(KeysSetting(false)))
+	}
+	withChooser(t, "before the first keys", func(c *chooser) {
+		c.lie(func(b *fakeBox) { b.keys = wire.KeysUnset })
+		c.restart()
+		exchange(c.T, c.alice, c.bob)
+		c.wantUploaded(false)
+	}, NoKeys(), With(KeysSetting(false)))
+	withChooser(t, "through another mailbox", func(c *chooser) {
+		mustCreate(c.T, c.bob, "other", NoKeys())
+		c.lie(func(b *fakeBox) { b.keys, c.f.boxes["other"].id = wire.KeysCluster, b.id })
+		c.bob.SetMailbox(c.Context(), "other", KeysSetting(true))
+		c.rotate()
+		if n := len(taken[*wire.KeyringPut](c.f)); n > 0 {
+			c.Errorf("%d uploads", n)
+		}
+	}, With(KeysSetting(false)))
+}
+
+func TestOtherHostWithTheKeyringEndsLocalKeys(t *testing.T) {
+	withChooser(t, "copy", func(c *chooser) {
+		ring, _ := c.bob.opts.KeyStore.store.Look(c.stored().id)
+		other := c.emptyHost()
+		c.must(nil, other.opts.KeyStore.store.Replace(ring))
+		other.opts.KeyStore.store.RefuseChanges(fs.ErrPermission)
+		c.set(other, KeysSetting(true))
+		c.rotate()
+		c.rotate()
+		mustSend(c.T, c.alice, "box", "x")
+		receiveBody(c.T, c.emptyHost(), "x")
+	}, With(KeysSetting(false)))
+}
+
+func TestNodesCannotTurnExtensionsOnAgain(t *testing.T) {
+	off := KeysLastSetting(false)
+	rollBack := func(c *chooser, old *fakeBox) { c.lie(func(b *fakeBox) { b.ring = old.ring }) }
+	for name, withdraw := range map[string]func(c *chooser, old *fakeBox){
+		"older keyring": func(c *chooser, old *fakeBox) {
+			c.set(c.bob, off)
+			rollBack(c, old)
+			c.restart()
+		},
+		"older keyring and no disk": func(c *chooser, old *fakeBox) {
+			c.bob.opts.KeyStore.store.RefuseChanges(fs.ErrPermission)
+			c.set(c.bob, off)
+			rollBack(c, old)
+		},
+		"hidden mailbox": func(c *chooser, old *fakeBox) {
+			c.lie(hideRecord)
+			c.lie(func(b *fakeBox) { b.id, b.owner = [16]byte{1}, "alice" })
+			c.set(c.bob, off)
+			c.lie(func(b *fakeBox) { *b = *old })
+		},
+		"another replica": func(c *chooser, _ *fakeBox) { c.set(c.emptyHost(), off) },
+		"ensure": func(c *chooser, _ *fakeBox) {
+			c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box", Settings: []Setting{off}}))
+			c.bob.Close()
+			c.bob = c.emptyHost()
+		},
+		"rekey": func(c *chooser, _ *fakeBox) {
+			c.set(c.bob, off)
+			c.rekey()
+		},
+	} {
+		withChooser(t, name, func(c *chooser) {
+			c.set(c.bob, TTLSetting(400*day), KeysLastSetting(true))
+			old := c.stored()
+			withdraw(c, old)
+			c.lie(func(b *fakeBox) { b.extension = old.extension })
+			c.rotate()
+			c.wantKeysFor(30 * day)
+			c.set(c.bob, TTLSetting(300*day))
+			c.wantKeysFor(30 * day)
+			c.set(c.emptyHost(), KeysLastSetting(true))
+			c.rotate()
+			c.wantKeysFor(300 * day)
+		})
+	}
+	withChooser(t, "former key", func(c *chooser) {
+		c.set(c.bob, TTLSetting(400*day))
+		former := c.bob.opts.Identity
+		c.rekey()
+		signed, _ := former.ExtendRecord(c.f.recordOf(c.T, "box"), 400*day)
+		c.lie(func(b *fakeBox) { b.extension = signed })
+		c.rotate()
+		c.wantKeysFor(30 * day)
+	})
+}
+
+func TestNodesCannotHaveAnEarlierTTLSigned(t *testing.T) {
+	withChooser(t, "shortened", func(c *chooser) {
+		c.set(c.bob, TTLSetting(400*day), KeysLastSetting(true))
+		old := c.stored()
+		c.set(c.bob, TTLSetting(60*day))
+		c.lie(func(b *fakeBox) { b.life, b.signedLife = old.life, old.signedLife })
+		c.rotate()
+		c.wantKeysFor(60 * day)
+		c.rekey()
+		ttl, _ := envelope.VerifyLife(c.stored().signedLife, c.bob.opts.Identity.PublicKey(), old.id)
+		if ttl != 60*day {
+			c.Errorf("the new key has signed a TTL of %d days", ttl/day)
+		}
+	})
+}
+
+// A replica of version 0.3.0 signs settings without noting them.
+func TestSettingsOfAnOlderReplicaCount(t *testing.T) {
+	withChooser(t, "never withdrawn", func(c *chooser) {
+		c.set(c.bob, TTLSetting(60*day))
+		box, _ := c.emptyHost().mailbox("box")
+		c.must(nil, box.set(c.Context(), c.stored().id, []Setting{TTLSetting(200 * day), KeysLastSetting(true)}))
+		c.rotate()
+		c.wantKeysFor(200 * day)
+	})
+}
+
+func TestNodesCannotRemoveAPolicy(t *testing.T) {
+	for name, prepare := range map[string]func(*chooser){
+		"no pins":    (*chooser).restart,
+		"empty host": func(c *chooser) { c.bob = c.emptyHost() },
+		"hidden keyring": func(c *chooser) {
+			c.dropNote()
+			c.rotate()
+			c.lie(func(b *fakeBox) { b.ring, b.ringVersion = nil, 0 })
+			c.restart()
+		},
+	} {
+		withChooser(t, name, func(c *chooser) {
+			prepare(c)
+			c.lie(hideRecord)
+			exchange(c.T, c.alice, c.bob)
+			c.wantSigned(true)
+		}, Signed())
+	}
+}
+
+func TestClaimedDeletionUndoesNoChoice(t *testing.T) {
+	hide := func(c *chooser) { c.f.change(func() { delete(c.f.boxes, "box") }) }
+	ensure := func(c *chooser) { c.must(c.bob.EnsureMailboxes(c.Context(), MailboxSpec{Name: "box"})) }
+	remove := func(c *chooser) { c.must(nil, c.bob.DeleteMailbox(c.Context(), "box")) }
+	create := func(c *chooser) { mustCreate(c.T, c.bob, "box") }
+	createBare := func(c *chooser) { mustCreate(c.T, c.bob, "box", NoKeys()) }
+	invent := func(c *chooser) {
+		mustCreate(c.T, c.emptyHost(), "box", NoKeys(), With(KeysSetting(true)))
+	}
+	for name, tt := range map[string]struct {
+		end, begin func(*chooser)
+		inherits   bool
+	}{
+		"ensured": {hide, ensure, true}, "shown without keys": {hide, invent, true},
+		"deleted here": {remove, ensure, false}, "created here": {hide, create, false},
+		"created here without keys": {hide, createBare, false},
+	} {
+		withChooser(t, name, func(c *chooser) {
+			tt.end(c)
+			c.restart()
+			tt.begin(c)
+			exchange(c.T, c.alice, c.bob)
+			c.wantSigned(tt.inherits)
+			c.wantUploaded(!tt.inherits)
+		}, Signed(), With(KeysSetting(false)))
+	}
+}
+
+func TestChoicesBeforeTheFirstKeysHinderNoRekey(t *testing.T) {
+	withChooser(t, "no keys", func(c *chooser) {
+		c.rekey()
+		exchange(c.T, c.alice, c.bob)
+	}, NoKeys(), With(KeysSetting(true), TTLSetting(day)))
+}
+
+// This node goes on showing the consent, whatever the owner sets.
+func TestNodesCannotTurnReceiptsOnAgain(t *testing.T) {
+	withReceipts(t, func(p receiptParties) {
+		c := &chooser{p.T, p.f, p.alice, p.bob}
+		if c.set(p.bob, SignedReceiptsSetting(false)); p.deliver() {
+			p.Error("a receipt was signed after the withdrawal")
+		}
+		c.set(c.emptyHost(), SignedReceiptsSetting(true))
+		if time.Sleep(lifeFresh); !p.deliver() {
+			p.Error("another replica cannot turn signing on")
+		}
+		c.set(p.bob, SignedReceiptsSetting(false))
+		c.rekey()
+		renewed := c.bob.opts.Identity.SignReceiptConsent("box", c.stored().id)
+		for _, m := range taken[*wire.MailboxSet](p.f) {
+			if bytes.Equal(m.ReceiptConsent(), renewed) {
+				p.Error("the new key has signed the consent")
+			}
+		}
+	})
+}
