@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sealmq/sealmq/broker/machine"
@@ -13,7 +15,9 @@ import (
 	"github.com/sealmq/sealmq/wire"
 )
 
+// Released nodes exchange the bytes in testdata/questions.txt, so a line of that file must never change.
 func TestQuestionsSurviveEncoding(t *testing.T) {
+	var vectors strings.Builder
 	id, some, target := [16]byte{1}, []byte("some"), storage.ReceiptTarget{Group: 1, Number: 2, ID: [16]byte{3}}
 	form := machine.ReceiptForm{Session: 1, Epoch: 2, NotAfterMinutes: 3, Digest: id, Record: some}
 	for _, q := range []question{
@@ -37,6 +41,7 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 			Items:    []machine.ReceiptItem{{EndedMillis: 1, Cluster: form, Sealed: &form}, {Cluster: form}},
 		}}, []putResult{{1, true, false}, {2, false, true}}},
 	} {
+		fmt.Fprintf(&vectors, "%x %x\n", encodeFields([]byte{byte(q.kind())}, q.asked), encodeFields(nil, q.answered))
 		got := newQuestion(q.kind())
 		for _, part := range [][2]func(*fields){{q.asked, got.asked}, {q.answered, got.answered}} {
 			encoded := encodeFields(nil, part[0])
@@ -52,6 +57,9 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 		if _, hasMessages := q.(*pageQuestion); !hasMessages && !reflect.DeepEqual(got, q) {
 			t.Errorf("%+v became %+v", q, got)
 		}
+	}
+	if want, err := os.ReadFile("testdata/questions.txt"); string(want) != vectors.String() {
+		t.Errorf("the encodings have changed (%v):\n%s", err, &vectors)
 	}
 }
 
