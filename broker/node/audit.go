@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
@@ -75,7 +76,7 @@ func (m *memberships) after(index uint64) []machine.Applied {
 
 // keepAudit writes what no request brings about, while this node leads: changes of members, and an hour's counts.
 func (c *Control) keepAudit(ctx context.Context) {
-	for nextLook(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, reportLook) == nil {
 		log := c.Audit()
 		changes := c.memberships.after(log.Members)
 		if c.MustLead() != nil || c.Level() < machine.LevelAudit {

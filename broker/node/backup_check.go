@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -103,7 +104,7 @@ func (c *checker) doubt(err error) {
 
 // run checks the destination for as long as the node runs.
 func (c *checker) run(ctx context.Context) {
-	for nextLook(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, reportLook) == nil {
 		if row := c.node.control.Backups(); row.Destination != "" && c.node.control.Fresh() {
 			c.watch(ctx, row.Destination, backup.SignerOf(row.Secret))
 		}
@@ -122,7 +123,7 @@ func (c *checker) watch(ctx context.Context, address string, signer backup.Signe
 		read, written = time.Now(), time.Now()
 		c.note(address, tried)
 	}
-	for ; n.control.Backups().Destination == address && ctx.Err() == nil; nextLook(ctx, reportLook) {
+	for ; n.control.Backups().Destination == address && ctx.Err() == nil; background.NextBeat(ctx, reportLook) {
 		c.mu.Lock()
 		doubted := c.doubted
 		c.doubted = nil
@@ -201,7 +202,7 @@ func (c *checker) ask(ctx context.Context, m MemberStatus, q *seedQuestion) (fou
 // askOthers collects what the other nodes have found, while this node leads the control group.
 func (c *checker) askOthers(ctx context.Context) {
 	n := c.node
-	for nextLook(ctx, othersLook) == nil {
+	for background.NextBeat(ctx, othersLook) == nil {
 		q := seedQuestion{what: seedChecked, address: n.control.Backups().Destination}
 		var others []BackupNode
 		if q.address != "" && n.control.MustLead() == nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/storage"
@@ -123,7 +124,7 @@ func (b *Backups) recheckLedger(ctx context.Context) {
 	control := b.node.control
 	var read time.Time
 	var readFor int64
-	for nextLook(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, reportLook) == nil {
 		seen := control.Backups()
 		if !slices.ContainsFunc(seen.Damage.Names, backup.InLedger) || seen.LedgerShipped < seen.Ledger.Entries ||
 			readFor == seen.Damage.FoundMillis && time.Since(read) < ledgerRecheck || control.MustLead() != nil {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -105,7 +106,7 @@ var errOvertaken = errors.New("the backup state was changed concurrently")
 // next look, here or on the next leader.
 func (b *Backups) lead(ctx context.Context) {
 	control := b.node.control
-	for nextLook(ctx, b.look()) == nil {
+	for background.NextBeat(ctx, b.look()) == nil {
 		seen := control.Backups().Backups
 		switch next := nextBackup(&seen); {
 		case control.MustLead() != nil:
@@ -254,7 +255,7 @@ func (n *Node) askNode(ctx context.Context, node string, q *seedQuestion) ([]byt
 // keepLedger writes new entries of the ledger to the destination, while this node leads the control group.
 func (b *Backups) keepLedger(ctx context.Context) {
 	control := b.node.control
-	for nextLook(ctx, b.look()) == nil {
+	for background.NextBeat(ctx, b.look()) == nil {
 		seen := control.Backups()
 		if seen.Destination == "" || seen.LedgerShipped >= seen.Ledger.Entries || control.MustLead() != nil {
 			continue
@@ -263,7 +264,7 @@ func (b *Backups) keepLedger(ctx context.Context) {
 		if err := b.shipLedger(at, &seen.Backups); err != nil && at.Err() == nil {
 			b.node.log.Warn("cannot write ledger entries to the backup destination; a restore would undo these changes",
 				"err", err)
-			pause(at, ledgerRetry)
+			background.Sleep(at, ledgerRetry)
 		}
 		stop()
 	}
@@ -272,8 +273,8 @@ func (b *Backups) keepLedger(ctx context.Context) {
 // whileAt returns a context that ends when backups get another destination. A store that is down is waited for long.
 func (b *Backups) whileAt(ctx context.Context, address string) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	b.node.upkeep.Go(func() {
-		for nextLook(ctx, backupLook) == nil {
+	b.node.tasks.Go(func(context.Context) {
+		for background.NextBeat(ctx, backupLook) == nil {
 			if b.node.control.Backups().Destination != address {
 				cancel(errOvertaken)
 			}

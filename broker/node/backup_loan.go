@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/codec"
 )
@@ -84,7 +85,7 @@ func (l *loanReader) page(q loanQuestion) ([]byte, error) {
 		default:
 			return answer, nil
 		}
-		if err := pause(l.ctx, firstLooks); err != nil {
+		if err := background.Sleep(l.ctx, firstLooks); err != nil {
 			return nil, err
 		}
 	}

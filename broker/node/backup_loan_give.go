@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/process"
@@ -47,7 +48,7 @@ func (d *lender) run(ctx context.Context) {
 	d.mu.Lock()
 	d.ctx, d.loans = ctx, map[uint16]*loan{}
 	d.mu.Unlock()
-	for nextLook(ctx, n.backups.look()) == nil {
+	for background.NextBeat(ctx, n.backups.look()) == nil {
 		d.mu.Lock()
 		for group, l := range d.loans {
 			if l.run.Point != n.control.Backups().Run.Point {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/storage"
@@ -115,7 +116,7 @@ func (m *making) pace(ctx context.Context, bytes int) error {
 		}
 		some := min(left, rate)
 		left, m.paced = left-some, m.paced.Add(time.Duration(some/rate*float64(time.Second)))
-		if err := pause(ctx, time.Until(m.paced)); err != nil {
+		if err := background.Sleep(ctx, time.Until(m.paced)); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/process"
 	"github.com/sealmq/sealmq/storage"
@@ -169,7 +170,7 @@ func (s *replicaReader) awaitErasures(ledgerEntries uint64) error {
 		if !s.node.control.Fresh() {
 			return errNotFresh
 		}
-		if err := pause(s.ctx, firstLooks); err != nil {
+		if err := background.Sleep(s.ctx, firstLooks); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -96,7 +97,7 @@ func (r *runner) take(ctx context.Context, g *Group, point backup.ID) (pointRows
 			applied, _, _ := g.rows.Applied() // after an error, the next look tries again
 			passed = applied.Index
 		}
-		if err := pause(ctx, firstLooks); err != nil {
+		if err := background.Sleep(ctx, firstLooks); err != nil {
 			return pointRows{}, err
 		}
 	}
@@ -105,7 +106,7 @@ func (r *runner) take(ctx context.Context, g *Group, point backup.ID) (pointRows
 func (r *runner) run(ctx context.Context) {
 	n := r.node
 	var m *making
-	for nextLook(ctx, n.backups.look()) == nil {
+	for background.NextBeat(ctx, n.backups.look()) == nil {
 		row := n.control.Backups().Backups
 		mine := row.Run.Node == n.o.Node
 		wanted := mine || n.LayoutVersion() > 0 // the node that runs may ask for a loan
@@ -155,7 +156,7 @@ func (r *runner) start(ctx context.Context, row storage.Backups) *making {
 	r.mu.Lock()
 	r.making = m
 	r.mu.Unlock()
-	n.upkeep.Go(func() {
+	n.tasks.Go(func(context.Context) {
 		end, err := m.make(ctx)
 		if err = m.makeRoom(ctx, err); err == nil {
 			n.log.Info("backup completed", "number", end.made.Number, "messages", end.made.Messages,

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 )
@@ -49,7 +50,7 @@ func (c *checker) joinTrials(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case t := <-c.trials:
-			c.node.upkeep.Go(func() { c.join(ctx, t) })
+			c.node.tasks.Go(func(context.Context) { c.join(ctx, t) })
 		}
 	}
 }
@@ -77,7 +78,7 @@ func (c *checker) tryOn(ctx context.Context, m MemberStatus, t *trial, store des
 	found, answered := c.ask(ctx, m, &q)
 	// A node that has answered once is running, and must not pass by falling silent.
 	for answered && !found.Tested {
-		if pause(ctx, trialLook) != nil {
+		if background.Sleep(ctx, trialLook) != nil {
 			return BackupNode{m.Node, true, "the node did not finish the test in time"}
 		}
 		found, _ = c.ask(ctx, m, &q)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
 )
 
 // findWitnesses waits until, for each group, a node other than its source has the same rows at the point. A replica
@@ -52,7 +54,7 @@ func (m *making) findWitness(ctx context.Context, group uint16) (string, error) 
 		} else if !had {
 			until = time.Now().Add(runnerSilence*n.o.RaftTimeout + 3*time.Since(m.began))
 		}
-		if err := pause(ctx, backupLook); err != nil {
+		if err := background.Sleep(ctx, backupLook); err != nil {
 			return "", err
 		}
 	}

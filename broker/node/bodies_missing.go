@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -209,27 +210,28 @@ func (g *Mail) gaps(ctx context.Context, live []storage.Placed, most int) (gaps 
 func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uint64, to *storage.Relocation) (
 	uint64, error) {
 	rate, atOnce := g.moveRate(), int64(restoreAtOnce)
-	if rate.bytesPerSecond > 0 {
-		atOnce = min(atOnce, rate.bytesPerSecond) // the relocator has other work too
+	if rate.BytesPerSecond > 0 {
+		atOnce = min(atOnce, rate.BytesPerSecond) // the relocator has other work too
 	}
 	gaps, rest := g.gaps(ctx, live, int(atOnce))
 	if len(rest) > 0 {
 		upTo = rest[0].Index
 	}
-	ahead, perBatch, work := 1, 1, newPace(1)
+	ahead, perBatch, work := 1, 1, background.NewPace(1)
 	if g.arriving() {
 		perBatch = batchParts
 	}
-	if g.node.Backups().Closed() || g.arriving() && rate.bytesPerSecond == 0 {
+	if g.node.Backups().Closed() || g.arriving() && rate.BytesPerSecond == 0 {
 		ahead = fetchAhead
 	} else if g.arriving() {
-		work = newPace(movePart)
+		work = background.NewPace(movePart)
 	}
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
 	all, asked := batches(gaps, perBatch), 0
 	for i, batch := range all {
-		for work.begun = time.Now(); asked < min(i+ahead, len(all)); asked++ {
+		work.Begin()
+		for ; asked < min(i+ahead, len(all)); asked++ {
 			next := all[asked]
 			fetching.Go(func() { g.fetchBatch(ctx, next) })
 		}
@@ -253,18 +255,18 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 			g.putFetched(gap.absent, part, to)
 			bytes += len(part)
 		}
-		work.rest(ctx)
-		rate.take(ctx, bytes)
+		work.Rest(ctx)
+		rate.Wait(ctx, bytes)
 	}
 	return upTo, to.Commit()
 }
 
 // moveRate returns the limit for fetching bodies. Only a move has one, because a voter's bodies count as a copy.
-func (g *Mail) moveRate() *rate {
+func (g *Mail) moveRate() *background.Rate {
 	if !g.arriving() {
-		return newRate(0)
+		return background.NewRate(0)
 	}
-	return newRate(g.node.roster.current.Load().MoveRate)
+	return background.NewRate(g.node.roster.current.Load().MoveRate)
 }
 
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.

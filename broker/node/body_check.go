@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -92,9 +93,9 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 		if err := g.node.mayCheck(ctx); err != nil {
 			return err
 		}
-		pause(ctx, firstLooks)
+		background.Sleep(ctx, firstLooks)
 	}
-	pace := newPace(bodyCheckPart)
+	pace := background.NewPace(bodyCheckPart)
 	for from := uint64(0); from < math.MaxUint64; {
 		live, next, err := g.live(from, math.MaxUint64)
 		if err != nil {
@@ -110,8 +111,8 @@ func (g *Mail) checkBodies(ctx context.Context, found *BodyCheck) error {
 				}
 				found.Bytes += int64(live[i].Length)
 			}
-			if live = live[n:]; time.Since(pace.begun) > bodyCheckPiece {
-				pace.rest(ctx)
+			if live = live[n:]; pace.Elapsed() > bodyCheckPiece {
+				pace.Rest(ctx)
 			}
 			if err := g.node.mayCheck(ctx); err != nil {
 				return err

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -104,9 +105,9 @@ func (c *checksums) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case at := <-c.asked:
-			pace := newPace(checksumPart)
+			pace := background.NewPace(checksumPart)
 			digest, err := at.rows.DigestSlowly(func() error {
-				pace.rest(ctx)
+				pace.Rest(ctx)
 				return ctx.Err()
 			})
 			g, unpin := c.node.pin(at.group)
@@ -125,7 +126,7 @@ func (c *checksums) run(ctx context.Context) {
 			all := append(c.latest[at.group], own)
 			c.latest[at.group] = all[max(len(all)-checksumsKept, 0):]
 			c.mu.Unlock()
-			c.node.upkeep.Go(func() { c.compare(ctx, at.group, own) })
+			c.node.tasks.Go(func(ctx context.Context) { c.compare(ctx, at.group, own) })
 		}
 	}
 }
@@ -188,7 +189,7 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 		said[n.o.Node] = own.digest
 	}
 	found := differsUnknown
-	for until := time.Now().Add(checksumPatience); time.Now().Before(until); pause(ctx, time.Second) {
+	for until := time.Now().Add(checksumPatience); time.Now().Before(until); background.Sleep(ctx, time.Second) {
 		c.ask(ctx, voters, group, own.index, said)
 		found = whoDiffers(own.digest, said, len(voters))
 		if found == differsHere || len(said) == len(voters) {

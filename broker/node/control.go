@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
@@ -33,7 +34,7 @@ func (n *Node) newControl(rules *machine.Control) *Control {
 
 // follow makes keepFresh ask as soon as the leader changes, so that a node that has just started can soon decide
 // rights.
-func (c *Control) follow(raftlog.LeaderState) { signal(c.led) }
+func (c *Control) follow(raftlog.LeaderState) { background.Signal(c.led) }
 
 // applied notes the members, and sends a signal if the last run of entries has changed the grants.
 func (c *Control) applied() {
@@ -41,7 +42,7 @@ func (c *Control) applied() {
 	c.followLayout()
 	if v := c.machine.Grants().Version(); v != c.version {
 		c.version = v
-		signal(c.moved)
+		background.Signal(c.moved)
 	}
 }
 
@@ -49,16 +50,9 @@ func (c *Control) applied() {
 func (c *Control) followLayout() {
 	if n := c.node; n.roster.follow(c.machine.Layout()) {
 		n.host.RosterChanged()
-		signal(n.layouts.changed)
-		signal(n.placer.wake)
-		signal(n.holdings.changed)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		background.Signal(n.layouts.changed)
+		background.Signal(n.placer.wake)
+		background.Signal(n.holdings.changed)
 	}
 }
 

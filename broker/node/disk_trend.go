@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -65,7 +66,7 @@ type trend struct {
 // followDisk keeps the trend of the disk, as long as the node runs.
 func (n *Node) followDisk(ctx context.Context) {
 	var rooms []int64
-	for pause(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
+	for background.Sleep(ctx, cmp.Or(n.o.Testing.TrendEvery, trendEvery)) == nil {
 		rooms = append(rooms[max(len(rooms)-trendDay, 0):], n.Disk().Room)
 		if len(rooms) >= trendLeast {
 			n.trend.Store(&trend{growthOf(rooms), time.Duration(len(rooms)-1) * trendEvery})

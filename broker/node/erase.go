@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
 )
 
 const (
@@ -14,7 +16,7 @@ const (
 // erase removes destroyed keys from the disk, once a day. What was destroyed before this process began counts, too.
 func (n *Node) erase(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
-	for pause(ctx, eraseLook) == nil {
+	for background.Sleep(ctx, eraseLook) == nil {
 		destroyed := n.placer.changes.Load() // a dropped group takes its secrets and its count along
 		for g := range n.held() {
 			destroyed += g.machine.KeysDestroyed()
@@ -22,7 +24,8 @@ func (n *Node) erase(ctx context.Context) {
 		if time.Since(last) < eraseEvery || destroyed == erased && !last.IsZero() {
 			continue
 		}
-		if err := n.stores.Erase(ctx, n.o.Groups, func() error { return pause(ctx, eraseLook) }); err != nil {
+		wait := func() error { return background.Sleep(ctx, eraseLook) }
+		if err := n.stores.Erase(ctx, n.o.Groups, wait); err != nil {
 			if ctx.Err() == nil {
 				n.log.Warn("cannot remove destroyed keys from the disk", "err", err)
 			}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
@@ -64,7 +65,7 @@ func (e *Erasures) say(doing string) { e.doing.Store(&doing) }
 
 // run does rounds as long as the node runs.
 func (e *Erasures) run(ctx context.Context) {
-	for nextLook(ctx, erasureLook) == nil {
+	for background.NextBeat(ctx, erasureLook) == nil {
 		pending, err := e.pending()
 		if len(pending) > 0 {
 			err = e.round(ctx, pending)
@@ -73,7 +74,7 @@ func (e *Erasures) run(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			e.node.log.Warn("cannot remove erased mailboxes from the disk", "err", err)
 			e.say(err.Error())
-			pause(ctx, retireRetry)
+			background.Sleep(ctx, retireRetry)
 		}
 	}
 }
@@ -84,7 +85,7 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 		for own := ofGroup(pending, g.id); len(own) > 0; {
 			if done, err := e.leaveBehind(ctx, g.id, own); done {
 				break
-			} else if err = cmp.Or(err, pause(ctx, erasureLook)); err != nil {
+			} else if err = cmp.Or(err, background.Sleep(ctx, erasureLook)); err != nil {
 				return err
 			}
 		}
@@ -93,14 +94,14 @@ func (e *Erasures) round(ctx context.Context, pending []Erasure) error {
 	patience := firstLooks
 	err := n.stores.Scrub(ctx, n.o.Groups, func() error {
 		patience = min(2*patience, scrubMost)
-		return pause(ctx, patience)
+		return background.Sleep(ctx, patience)
 	})
 	if err == nil {
 		err = n.keys.Rotate()
 	}
 	for s := n.keys.Status(); err == nil && s.OldKeys > 0; s = n.keys.Status() {
 		e.say(cmp.Or(s.Obstacle, "re-encrypting files with new data keys"))
-		err = pause(ctx, erasureLook)
+		err = background.Sleep(ctx, erasureLook)
 	}
 	if err != nil {
 		return err
@@ -138,7 +139,7 @@ func (e *Erasures) leaveBehind(ctx context.Context, group uint16, own []Erasure)
 
 func (e *Erasures) awaitCommitted(ctx context.Context, g *Mail) (err error) {
 	for err == nil && g.CatchUp(ctx) != nil {
-		err = pause(ctx, erasureLook)
+		err = background.Sleep(ctx, erasureLook)
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func (e *Erasures) awaitDeletion(ctx context.Context, g *Mail, own []Erasure) er
 		if deleted {
 			g.ForgetKey(own[0].Mailbox)
 			own = own[1:]
-		} else if err = cmp.Or(err, pause(ctx, erasureLook)); err != nil {
+		} else if err = cmp.Or(err, background.Sleep(ctx, erasureLook)); err != nil {
 			return err
 		}
 	}
@@ -188,7 +189,7 @@ func (e *Erasures) cutBehind(ctx context.Context, g *Mail, own []Erasure) error 
 			return g.cut(first)
 		}
 		e.say(cmp.Or(n.awaited(), "waiting for all nodes to apply the deletion"))
-		if err := pause(ctx, erasureLook); err != nil {
+		if err := background.Sleep(ctx, erasureLook); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
@@ -158,30 +156,6 @@ func TestFlushDue(t *testing.T) {
 			t.Errorf("%d bytes after %v: %t", test.bytes, test.after, due)
 		}
 	}
-}
-
-// TestPace checks that work that may take a quarter of the time rests three times as long as it has worked. It rests
-// for no longer than restMost, and not at all when its context has ended.
-func TestPace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newPace(4)
-		for work, want := range map[time.Duration]time.Duration{
-			time.Millisecond: 3 * time.Millisecond, time.Hour: restMost, 0: 0,
-		} {
-			time.Sleep(work)
-			begin := time.Now()
-			if p.rest(t.Context()); time.Since(begin) != want {
-				t.Errorf("after %v it rests for %v", work, time.Since(begin))
-			}
-		}
-		over, end := context.WithCancel(t.Context())
-		end()
-		time.Sleep(time.Hour)
-		begin := time.Now()
-		if p.rest(over); time.Since(begin) != 0 {
-			t.Errorf("in the end it rests for %v", time.Since(begin))
-		}
-	})
 }
 
 // A running node that cannot open a file for lack of descriptors says so, and does not blame the disk.

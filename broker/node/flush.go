@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
 )
 
 const (
@@ -18,7 +20,7 @@ const (
 // to replay, and an idle node gives its memory back.
 func (n *Node) flush(ctx context.Context) {
 	last, lastBytes := time.Now(), n.journal.Stats().FlushedBytes
-	for nextLook(ctx, flushLook) == nil {
+	for background.NextBeat(ctx, flushLook) == nil {
 		written := n.journal.Stats().FlushedBytes
 		if !flushDue(written-lastBytes, time.Since(last)) {
 			continue
@@ -49,7 +51,7 @@ func (n *Node) flushStores(ctx context.Context) error {
 // drainL0 tidies up after flushes while the journal grows: see [storage.Stores.DrainL0]. It may have to wait for other
 // compactions, so it does not run in flush.
 func (n *Node) drainL0(ctx context.Context) {
-	for last := uint64(0); nextLook(ctx, flushLook) == nil; {
+	for last := uint64(0); background.NextBeat(ctx, flushLook) == nil; {
 		written := n.journal.Stats().FlushedBytes
 		if written == last || n.space.isFull(n.o.Node) {
 			continue

@@ -44,7 +44,7 @@ func TestBusyNodeDrainsL0(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	n.keepUp()
+	n.startTasks()
 	for rng := rand.New(rand.NewPCG(1, 1)); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		if err := n.fill(t.Context(), rng); err != nil {
 			t.Error(err)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -93,7 +94,7 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 		<-g.ready
 		if s.Leader != "" && (s.Leader != said.Leader || s.Term != said.Term) {
 			said = s
-			signal(g.node.holdings.changed)
+			background.Signal(g.node.holdings.changed)
 			g.node.log.Info("leader changed", "group", s.Group, "term", s.Term, "leader", s.Leader)
 		}
 		follow(s)
@@ -170,7 +171,7 @@ func (g *Group) CatchUp(ctx context.Context) error {
 	defer cancel()
 	index, err := g.log.ReadIndex(ctx)
 	for err == nil && g.log.Status().Applied < index {
-		err = pause(ctx, firstLooks)
+		err = background.Sleep(ctx, firstLooks)
 	}
 	return err
 }

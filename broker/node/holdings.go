@@ -215,7 +215,7 @@ func (h *holdings) exchange(ctx context.Context, node string, question *seedQues
 	if h.asking[node] = busy; busy {
 		return
 	}
-	h.node.upkeep.Go(func() {
+	h.node.tasks.Go(func(context.Context) {
 		for again := true; again; {
 			if answer, err := h.node.askNode(ctx, node, question); err == nil {
 				h.note(node, answer)

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/process"
 )
 
@@ -30,7 +31,7 @@ func (n *Node) watchIdle(ctx context.Context) {
 	after, busy := cmp.Or(n.o.Testing.IdleAfter, idleAfter), time.Now()
 	written, live, untidy := uint64(0), int64(0), int64(tidyBytes) // a start leaves garbage too
 	swept := int64(0)
-	for nextLook(ctx, idleLook) == nil {
+	for background.NextBeat(ctx, idleLook) == nil {
 		writtenNow, liveNow := n.journal.Stats().FlushedBytes, n.liveBytes()
 		if writtenNow-written >= busyBytes {
 			busy = time.Now()

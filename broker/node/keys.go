@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/durable"
 )
 
@@ -86,7 +87,7 @@ func (k *Keys) Rotate() error {
 		return err
 	}
 	k.node.log.Info("created new data keys; re-encrypting all files")
-	signal(k.rotated)
+	background.Signal(k.rotated)
 	return nil
 }
 

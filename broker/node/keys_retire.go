@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
@@ -116,7 +117,7 @@ func (k *Keys) retire(ctx context.Context) error {
 
 // resealStores goes on after a file that is damaged, and returns the first error.
 func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[string]int64) (first error) {
-	n, pace := k.node, newPace(resealPart)
+	n, pace := k.node, background.NewPace(resealPart)
 	for kind, sizes := range outdated {
 		for path, size := range sizes {
 			if ctx.Err() != nil || n.space.isFull(n.o.Node) || size > n.space.disk().free/2 {
@@ -126,7 +127,7 @@ func (k *Keys) resealStores(ctx context.Context, outdated map[storage.Kind]map[s
 			if first = cmp.Or(first, err); err == nil {
 				k.note(func(s *KeyStatus) { s.OldFiles, s.OldBytes = s.OldFiles-1, s.OldBytes-size })
 			}
-			pace.rest(ctx)
+			pace.Rest(ctx)
 		}
 	}
 	return first

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog"
 )
 
@@ -31,7 +32,7 @@ type deputy struct {
 func (n *Node) leadWherePreferred(ctx context.Context) {
 	after := cmp.Or(n.o.Testing.LeadAfter, leadAfter)
 	instead := map[uint16]deputy{}
-	for nextLook(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, reportLook) == nil {
 		reports := n.reports()
 		for g := range n.groups() {
 			if n.noClients.Load() && g.MustLead() == nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -88,7 +89,7 @@ func (g *Mail) keepTime(ctx context.Context) {
 	defer release()
 	every := cmp.Or(g.node.o.Testing.TickEvery, tickEvery)
 	said := g.machine.Ended()
-	for last := time.Now(); nextLook(ctx, min(every, tickLook)) == nil; {
+	for last := time.Now(); background.NextBeat(ctx, min(every, tickLook)) == nil; {
 		if time.Since(last) < every {
 			continue
 		}

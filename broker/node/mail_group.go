@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -58,7 +59,7 @@ func (g *MailGroup) start() (*Mail, error) {
 		return nil, unusable(n.dir.path, err, true)
 	}
 	g.replica.Store(r)
-	signal(g.receipts)
+	background.Signal(g.receipts)
 	return r, nil
 }
 

@@ -29,6 +29,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -73,17 +74,16 @@ type Node struct {
 	mail       []*MailGroup                 // groups 1 to N
 	joined     atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
-	stopUpkeep func()
-	upkeep     sync.WaitGroup
-	checking   sync.Mutex  // held while bodies are checked
-	seeded     atomic.Bool // it has started with a seed
-	noClients  atomic.Bool // see SetAdmitsClients
-	stopping   atomic.Bool
-	leaving    atomic.Bool // for a restart
-	wiped      atomic.Bool // its keys are destroyed
-	failed     sync.Once
-	lacking    sync.Once
-	closing    sync.Once
+	tasks     *background.Group // all background work
+	checking  sync.Mutex        // held while bodies are checked
+	seeded    atomic.Bool       // it has started with a seed
+	noClients atomic.Bool       // see SetAdmitsClients
+	stopping  atomic.Bool
+	leaving   atomic.Bool // for a restart
+	wiped     atomic.Bool // its keys are destroyed
+	failed    sync.Once
+	lacking   sync.Once
+	closing   sync.Once
 }
 
 // Control returns the control group.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/files"
@@ -79,6 +80,7 @@ func Open(o Options) (*Node, error) {
 		n.dir.close()
 		return nil, err
 	}
+	n.tasks = background.NewGroup(context.Background())
 	n.roster.prepare(n)
 	n.placer.prepare(n)
 	n.holdings.prepare(n)
@@ -115,7 +117,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := n.join(); err != nil {
 		return err
 	}
-	n.keepUp()
+	n.startTasks()
 	n.observe()
 	n.backups.observe()
 	return nil
@@ -225,23 +227,19 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		time: &groupTime{clock: n.clock, rules: rules, seen: rules.Clock()}}
 }
 
-// keepUp starts the work that goes on in the background.
-func (n *Node) keepUp() {
-	ctx, cancel := context.WithCancel(context.Background())
-	n.stopUpkeep = cancel
+// startTasks starts the background work, which Close stops.
+func (n *Node) startTasks() {
 	for g := range n.held() {
-		n.upkeep.Go(func() { g.keepTime(ctx) })
+		n.tasks.Go(g.keepTime)
 	}
 	relocator := newRelocator(n)
-	for _, run := range []func(context.Context){
+	n.tasks.Go(
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
 		n.backups.lender.run, n.drainL0,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run, n.placer.run, n.holdings.run,
-	} {
-		n.upkeep.Go(func() { run(ctx) })
-	}
+	)
 }
 
 // Refuse makes all groups reject new commands.
@@ -258,10 +256,7 @@ func (n *Node) Refuse() {
 func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 	n.closing.Do(func() {
 		n.stopping.Store(true)
-		if n.stopUpkeep != nil {
-			n.stopUpkeep()
-		}
-		n.upkeep.Wait()
+		n.tasks.Stop()
 		n.keys.close()
 		n.checking.Lock() // never unlocked, so that no other check begins
 		if n.host != nil {

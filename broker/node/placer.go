@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
@@ -111,7 +112,7 @@ func (p *placer) abandon(ctx context.Context, g *MailGroup) error {
 func (p *placer) stop(ctx context.Context, g *MailGroup) error {
 	err := g.stop(ctx)
 	p.changes.Add(1)
-	signal(p.node.holdings.changed)
+	background.Signal(p.node.holdings.changed)
 	return err
 }
 
@@ -121,9 +122,9 @@ func (p *placer) start(ctx context.Context, g *MailGroup) error {
 	if err != nil {
 		return err
 	}
-	p.node.upkeep.Go(func() { r.keepTime(ctx) })
+	p.node.tasks.Go(r.keepTime)
 	p.changes.Add(1)
-	signal(p.node.holdings.changed)
+	background.Signal(p.node.holdings.changed)
 	return nil
 }
 

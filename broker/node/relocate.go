@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -90,7 +91,7 @@ func newRelocator(n *Node) relocator {
 // run relocates and restores bodies as long as the node runs.
 func (s *relocator) run(ctx context.Context) {
 	for began := time.Now(); ctx.Err() == nil; {
-		if time.Since(began) < relocateLook && nextLook(ctx, relocateLook) != nil { // else a look is overdue
+		if time.Since(began) < relocateLook && background.NextBeat(ctx, relocateLook) != nil { // else a look is overdue
 			return
 		}
 		began = time.Now()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -206,7 +207,7 @@ func (n *Node) watchNodes(ctx context.Context) {
 			n.boundKeyed()
 			n.checksums.propose()
 		}
-		if nextLook(ctx, every) != nil {
+		if background.NextBeat(ctx, every) != nil {
 			return
 		}
 	}

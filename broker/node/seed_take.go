@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/raftlog"
@@ -122,7 +123,7 @@ func (n *Node) lacks(group uint16) {
 	elsewhere := func(g *MailGroup) bool { return !n.votesIn(g.id) }
 	if group != controlGroup && n.LayoutVersion() > 0 && slices.ContainsFunc(n.mail, elsewhere) {
 		n.placer.lacking[group].Store(true)
-		signal(n.placer.wake)
+		background.Signal(n.placer.wake)
 		return
 	}
 	n.needsSeed(fmt.Errorf("this node needs log entries of group %d that the other nodes have compacted", group))
@@ -275,7 +276,7 @@ func (n *Node) seedNode(ctx context.Context) (err error) {
 			return context.Cause(ctx)
 		}
 		n.repeated.Warn("snapshot transfer has not succeeded yet; retrying", "err", err)
-		if err := pause(ctx, seedPause); err != nil {
+		if err := background.Sleep(ctx, seedPause); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -190,8 +191,8 @@ func (s *seeding) takeGroup(ctx context.Context, group uint16) error {
 
 // rows takes a group's rows of one store.
 func (s *seeding) rows(ctx context.Context, to *storage.Graft, store storage.Kind) error {
-	pace, rate := newPace(seedPart), newRate(0)
-	for last := false; !last; pace.rest(ctx) {
+	pace, rate := background.NewPace(seedPart), background.NewRate(0)
+	for last := false; !last; pace.Rest(ctx) {
 		if s.wanted != nil && !s.wanted() {
 			return errors.New("the move was taken back")
 		}
@@ -218,8 +219,8 @@ func (s *seeding) rows(ctx context.Context, to *storage.Graft, store storage.Kin
 			return err
 		}
 		if s.limit != nil {
-			rate.bytesPerSecond = s.limit()
-			rate.take(ctx, len(rows))
+			rate.BytesPerSecond = s.limit()
+			rate.Wait(ctx, len(rows))
 		}
 	}
 	return nil
@@ -237,7 +238,7 @@ func (s *seeding) ask(ctx context.Context, q *seedQuestion) ([]byte, error) {
 		if err == nil || errors.Is(err, raftlog.ErrNotFound) || q.what != seedPage || time.Since(start) > seedPatience {
 			return answer, err
 		}
-		if err := pause(ctx, seedPause); err != nil {
+		if err := background.Sleep(ctx, seedPause); err != nil {
 			return nil, err
 		}
 	}

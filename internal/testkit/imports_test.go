@@ -124,7 +124,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
 	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
-		"internal/filelock", "internal/rig"},
+		"internal/filelock", "internal/rig", "broker/internal/background"},
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -176,6 +176,8 @@ var arrows = map[string][]string{
 
 	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
 	"internal/backup/destination": {"internal/network", "internal/durable"},
+
+	"broker/internal/background": {"internal/beat"},
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 
