@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/raftlog"
@@ -30,7 +31,9 @@ func (c *Control) Audits(ctx context.Context) (bool, error) {
 // Record appends an event to the audit log through the leader of the control group. After an error, the event may or
 // may not have been written.
 func (c *Control) Record(ctx context.Context, command *machine.Audit) (machine.Code, error) {
-	return c.askLeader(ctx, &seedQuestion{what: seedAudit, audit: *command})
+	call := &peerrpc.RecordAudit{Command: *command}
+	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	return call.Code, err
 }
 
 // recordAdmission writes to the audit log that a node has asked for a place in a group. A node that has used up its

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/backup"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -163,20 +163,11 @@ func (b *Backups) completeNodes(ctx context.Context) (nodes []string) {
 		if !m.Reachable {
 			continue // the question would wait for its whole timeout
 		}
-		if _, err := b.node.askNode(ctx, m.Node, &seedQuestion{what: seedComplete}); err == nil {
+		if err := b.node.rpc.Call(ctx, m.Node, &peerrpc.Complete{}); err == nil {
 			nodes = append(nodes, m.Node)
 		}
 	}
 	return nodes
-}
-
-// answerComplete answers seedComplete.
-func (n *Node) answerComplete() ([]byte, error) {
-	if n.joined.Load() == nil || n.lacksAny() || n.leaving.Load() || n.Stopping() || n.wiped.Load() ||
-		n.noVote() {
-		return nil, raftlog.ErrNotFound
-	}
-	return []byte{seedVersion}, nil
 }
 
 // Open admits clients to a restored cluster. It fails unless a majority of the nodes, and of each group's voters, has

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -219,7 +220,7 @@ func (g *Mail) fetchMissing(ctx context.Context, live []storage.Placed, upTo uin
 	}
 	ahead, perBatch, work := 1, 1, background.NewPace(1)
 	if g.arriving() {
-		perBatch = batchParts
+		perBatch = peerrpc.MaxParts
 	}
 	if g.node.Backups().Closed() || g.arriving() && rate.BytesPerSecond == 0 {
 		ahead = fetchAhead

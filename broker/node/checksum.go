@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -144,16 +144,17 @@ func (c *checksums) close() {
 	}
 }
 
-// answer returns this node's digest to another node that asks for it.
-func (c *checksums) answer(q *seedQuestion) ([]byte, error) {
+// handleDigest returns this node's digest to another node that asks for it.
+func (c *checksums) handleDigest(_ string, call *peerrpc.Digest) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, own := range c.latest[q.group] {
-		if own.index == q.index {
-			return append([]byte{seedVersion}, own.digest[:]...), nil
+	for _, own := range c.latest[call.Group] {
+		if own.index == call.Index {
+			call.Reply = own.digest
+			return nil
 		}
 	}
-	return nil, raftlog.ErrNotFound
+	return peerrpc.ErrRefused
 }
 
 // holders returns the nodes that have a group, by the configuration that this node has applied.
@@ -172,9 +173,9 @@ func (c *checksums) ask(ctx context.Context, nodes []string, group uint16, index
 		if _, ok := said[node]; ok {
 			continue
 		}
-		a, err := c.node.askNode(ctx, node, &seedQuestion{what: seedDigest, group: group, index: index})
-		if err == nil && len(a) == 1+32 && a[0] == seedVersion {
-			said[node] = [32]byte(a[1:])
+		call := &peerrpc.Digest{Group: group, Index: index}
+		if c.node.rpc.Call(ctx, node, call) == nil {
+			said[node] = call.Reply
 		}
 	}
 }

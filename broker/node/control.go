@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
 )
 
@@ -64,44 +64,27 @@ func (c *Control) Renewals() machine.Renewals { return c.machine.Renewals() }
 
 // KeepCertificate stores a client's certificate in the cluster, through the leader of the control group.
 func (c *Control) KeepCertificate(ctx context.Context, command *machine.CertificateSeen) (machine.Code, error) {
-	return c.askLeader(ctx, &seedQuestion{what: seedCertificate, certificate: *command})
+	call := &peerrpc.KeepCertificate{Command: *command}
+	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	return call.Code, err
 }
 
 // KeepStatements stores the signed name of a client, through the leader of the control group.
 func (c *Control) KeepStatements(ctx context.Context, command *machine.StatementPut) (machine.Code, error) {
-	return c.askLeader(ctx, &seedQuestion{what: seedStatements, payload: command.AppendFields(nil)})
+	call := &peerrpc.KeepStatements{Command: *command}
+	err := c.node.rpc.Call(ctx, c.Leader(), call)
+	return call.Code, err
 }
 
-func (n *Node) answerStatements(payload []byte) ([]byte, error) {
-	var command machine.StatementPut
-	r := codec.NewReader(payload)
-	if command.ReadFields(&r); r.Done() != nil {
-		return nil, errSeedMessage
-	}
-	return n.answerCommand(command.Append)
-}
-
-// askLeader has the leader propose the command in a question. After an error, it may or may not have been applied.
-func (c *Control) askLeader(ctx context.Context, q *seedQuestion) (machine.Code, error) {
-	answer, err := c.node.askNode(ctx, c.Leader(), q)
-	if err != nil {
-		return 0, err
-	}
-	if len(answer) != 2 || answer[0] != seedVersion {
-		return 0, errSeedMessage
-	}
-	return machine.Code(answer[1]), nil
-}
-
-// answerCommand answers askLeader.
-func (n *Node) answerCommand(command func([]byte) []byte) ([]byte, error) {
+// proposeForPeer proposes a command that a node has sent to this one as the leader of the control group.
+func (n *Node) proposeForPeer(command func([]byte) []byte, reply *peerrpc.Outcome) (err error) {
 	if n.joined.Load() == nil || n.control.MustLead() != nil {
-		return nil, raftlog.ErrNotFound
+		return peerrpc.ErrRefused
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
 	defer cancel()
-	code, err := n.control.await(ctx, command)
-	return []byte{seedVersion, byte(code)}, err
+	reply.Code, err = n.control.await(ctx, command)
+	return err
 }
 
 // Backups returns the replicated state of the cluster's backups.

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -74,11 +75,8 @@ func (t *groupTime) decide() (int64, *machine.SetTime) {
 	return t.after(now, applied), nil
 }
 
-// TimeState describes anomalies in the replicated time of a group. It is zero in normal operation.
-type TimeState struct {
-	Held  time.Duration // size of an unconfirmed forward jump
-	Ahead time.Duration // how far the replicated time is ahead of this node's clock, or 0 if the gap is small
-}
+// TimeState describes anomalies in the replicated time of a group.
+type TimeState = peerrpc.TimeState
 
 // TimeState returns the anomalies in the group's replicated time.
 func (g *Group) TimeState() TimeState {
@@ -98,7 +96,7 @@ func (g *Group) TimeState() TimeState {
 func (n *Node) TimeState() (worst TimeState) {
 	for g := range n.groups() {
 		s := g.TimeState()
-		worst = TimeState{max(worst.Held, s.Held), max(worst.Ahead, s.Ahead)}
+		worst = TimeState{Held: max(worst.Held, s.Held), Ahead: max(worst.Ahead, s.Ahead)}
 	}
 	return worst
 }

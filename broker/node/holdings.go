@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
@@ -18,18 +19,7 @@ import (
 //	          bytes8 voter..., and as uvarints term, commit, applied, mailboxes, live bytes, held ms, ahead ms
 
 // Holding is what a node reports about a group that it holds.
-type Holding struct {
-	Group                 uint16
-	Term, Commit, Applied uint64
-	Leader                string // empty if the node knows no leader
-	Level                 uint8
-	Vote                  bool // the node is a voter
-	LacksBodies           bool
-	Voters                []string // the nodes that vote in the configuration that the node has applied
-	Mailboxes             int
-	LiveBytes             uint64
-	Time                  TimeState
-}
+type Holding = peerrpc.Holding
 
 const holdingVote, holdingLacksBodies = 1, 2
 

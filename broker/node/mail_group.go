@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
@@ -139,15 +140,15 @@ var ErrNoHolder = errors.New("no node that stores the group has answered")
 // never asks this node. Versions without a layout do not know such questions.
 func (g *MailGroup) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	n := g.node
-	message := (&seedQuestion{what: seedAsk, group: g.id, payload: question}).append(nil)
+	call := &peerrpc.GroupQuestion{Group: g.id, Question: question}
 	asked := []string{"", n.o.Node}
 	for _, node := range slices.Concat([]string{g.Leader()}, g.report().Voters, n.Placement(g.id).Voters) {
 		if slices.Contains(asked, node) || !n.host.Reachable(node) || ctx.Err() != nil {
 			continue
 		}
 		asked = append(asked, node)
-		if answer, err := n.host.AskSeed(ctx, node, message); err == nil {
-			return answer, nil
+		if n.rpc.Remote.Call(ctx, node, call) == nil {
+			return call.Reply, nil
 		}
 	}
 	return nil, ErrNoHolder
@@ -157,16 +158,18 @@ func (g *MailGroup) Ask(ctx context.Context, question []byte) ([]byte, error) {
 // After an error, the other node tries another holder.
 func (g *MailGroup) OnAsk(f func(from string, question []byte) ([]byte, error)) { g.onAsk.Store(&f) }
 
-// answerAsk answers seedAsk.
-func (n *Node) answerAsk(from string, q *seedQuestion) ([]byte, error) {
-	if q.group == controlGroup || int(q.group) > len(n.mail) {
-		return nil, raftlog.ErrNotFound
+// handleGroupQuestion passes a question to the function that [MailGroup.OnAsk] has set.
+func (n *Node) handleGroupQuestion(from string, call *peerrpc.GroupQuestion) (err error) {
+	if call.Group == controlGroup || int(call.Group) > len(n.mail) {
+		return peerrpc.ErrRefused
 	}
-	g := n.mail[q.group-1]
-	if answer := g.onAsk.Load(); answer != nil && g.Held() {
-		return (*answer)(from, q.payload)
+	g := n.mail[call.Group-1]
+	answer := g.onAsk.Load()
+	if answer == nil || !g.Held() {
+		return peerrpc.ErrRefused
 	}
-	return nil, raftlog.ErrNotFound
+	call.Reply, err = (*answer)(from, call.Question)
+	return err
 }
 
 var noReport Holding

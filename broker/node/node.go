@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -67,6 +68,7 @@ type Node struct {
 	alike        alike
 	trend        atomic.Pointer[trend] // of the disk; nil until there is one
 
+	rpc  *peerrpc.Client
 	host *raftlog.Host
 	// newestHost is host or, before the node has joined, the one with which it takes a seed.
 	newestHost atomic.Pointer[raftlog.Host]

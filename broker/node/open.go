@@ -81,6 +81,7 @@ func Open(o Options) (*Node, error) {
 		return nil, err
 	}
 	n.tasks = background.NewGroup(context.Background())
+	n.rpc = newPeerClient(n)
 	n.roster.prepare(n)
 	n.placer.prepare(n)
 	n.holdings.prepare(n)
@@ -95,6 +96,7 @@ func Open(o Options) (*Node, error) {
 	n.backups.setUp = make(chan struct{}, 1)
 	n.backups.checker.node, n.backups.checker.trials = n, make(chan *trial, 1)
 	n.keys.prepare(n)
+	n.rpc.Local = n.peerHandlers()
 	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
 		n.dir.close()
 		return nil, unusable(n.dir.path, err, false)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -77,8 +78,8 @@ type recovery struct {
 	logs *journal.Journal
 	lost []string
 
-	layout    *storage.Layout // the newest that any survivor has
-	survivors []*survey       // this node comes first
+	layout    *storage.Layout       // the newest that any survivor has
+	survivors []*peerrpc.NodeSurvey // this node comes first
 	ends      []GroupEnd
 }
 
@@ -86,19 +87,21 @@ func (r *recovery) isOwn(end GroupEnd) bool { return end.RecoverOn == r.o.Node }
 
 // readOwn surveys this node.
 func (r *recovery) readOwn() error {
-	own := &survey{replica: r.dir.node.replica, logs: make([]logSurvey, r.o.Groups+1), layout: r.layout}
-	applied, err := storage.InspectRows(r.dir.storeOptions(r.o, nil), len(own.logs), func(rows storage.Reader) error {
+	own := &peerrpc.NodeSurvey{
+		Replica: r.dir.node.replica, Logs: make([]peerrpc.LogSurvey, r.o.Groups+1), Layout: r.layout,
+	}
+	applied, err := storage.InspectRows(r.dir.storeOptions(r.o, nil), len(own.Logs), func(rows storage.Reader) error {
 		missing, err := rows.Missing()
-		l := &own.logs[rows.GroupID()]
-		l.held, l.lacksBodies = true, rows.GroupID() != controlGroup && missing.From < missing.To
+		l := &own.Logs[rows.GroupID()]
+		l.Held, l.LacksBodies = true, rows.GroupID() != controlGroup && missing.From < missing.To
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	for id := range uint16(len(own.logs)) {
-		l, log := &own.logs[id], r.logs.Group(id)
-		if l.term, l.last.index = log.Term(), log.LastIndex(); !l.held {
+	for id := range uint16(len(own.Logs)) {
+		l, log := &own.Logs[id], r.logs.Group(id)
+		if l.Term, l.Last.Index = log.Term(), log.LastIndex(); !l.Held {
 			r.ends = append(r.ends, GroupEnd{Group: id, Absent: true})
 			continue
 		}
@@ -110,15 +113,15 @@ func (r *recovery) readOwn() error {
 		if err != nil {
 			return err
 		}
-		l.voters, _ = raftlog.Replicas(config)
-		l.last.term, r.ends = end.Term, append(r.ends, end)
+		l.Voters, _ = raftlog.Replicas(config)
+		l.Last.Term, r.ends = end.Term, append(r.ends, end)
 	}
-	r.survivors = []*survey{own}
+	r.survivors = []*peerrpc.NodeSurvey{own}
 	return nil
 }
 
-// decide surveys the other nodes, and sets RecoverOn for each group. floors is the payload of seedSurvey.
-func (r *recovery) decide(ctx context.Context, floors []byte) error {
+// decide surveys the other nodes, and sets RecoverOn for each group. If floors is not nil, they adopt it first.
+func (r *recovery) decide(ctx context.Context, floors *storage.Layout) error {
 	unanswered := r.askAll(ctx, floors)
 	// A mistyped name is reported first, because it explains why some other node is silent.
 	if err := cmp.Or(context.Cause(ctx), r.checkNames(), unanswered); err != nil {
@@ -134,7 +137,7 @@ func (r *recovery) decide(ctx context.Context, floors []byte) error {
 			return &RecoveryError{fmt.Sprintf("no surviving node has a complete copy of group %d", id),
 				"bring back one of its nodes with its data, or restore a backup: sealmq backup restore"}
 		}
-		if end.RecoverOn = best.node(); r.isOwn(*end) {
+		if end.RecoverOn = best.Node(); r.isOwn(*end) {
 			if err := r.checkApplied(end.Group); err != nil {
 				return err
 			}
@@ -162,9 +165,9 @@ func (r *recovery) checkNames() error {
 func mayHoldGroups(n *layout.Node) bool { return layout.Serves(n) || n.State == storage.NodeForced }
 
 // askAll surveys all other nodes. It fails unless exactly the lost ones are down.
-func (r *recovery) askAll(ctx context.Context, floors []byte) error {
+func (r *recovery) askAll(ctx context.Context, floors *storage.Layout) error {
 	asked := r.layout
-	answers, errs := make([]*survey, len(asked.Nodes)), make([]error, len(asked.Nodes))
+	answers, errs := make([]*peerrpc.NodeSurvey, len(asked.Nodes)), make([]error, len(asked.Nodes))
 	var asking sync.WaitGroup
 	for i, n := range asked.Nodes {
 		if n.Name != r.o.Node && mayHoldGroups(&n) && asked.Version > 0 {
@@ -172,14 +175,15 @@ func (r *recovery) askAll(ctx context.Context, floors []byte) error {
 		}
 	}
 	asking.Wait()
-	r.survivors = append(r.survivors[:1], slices.DeleteFunc(answers, func(s *survey) bool { return s == nil })...)
+	answers = slices.DeleteFunc(answers, func(s *peerrpc.NodeSurvey) bool { return s == nil })
+	r.survivors = append(r.survivors[:1], answers...)
 	for _, s := range r.survivors {
-		if s.layout.Version > r.layout.Version {
-			r.layout = layout.RaiseFloors(s.layout, r.layout.Nodes)
+		if s.Layout.Version > r.layout.Version {
+			r.layout = layout.RaiseFloors(s.Layout, r.layout.Nodes)
 		}
-		r.layout = layout.RaiseFloors(r.layout, s.layout.Nodes)
+		r.layout = layout.RaiseFloors(r.layout, s.Layout.Nodes)
 		for _, name := range r.lost {
-			if slices.Contains(s.connected, name) {
+			if slices.Contains(s.Connected, name) {
 				errs = append(errs, notLost(name))
 			}
 		}
@@ -196,7 +200,7 @@ func notLost(name string) error {
 }
 
 // ask surveys one node. It returns neither a survey nor an error for a lost node that is down.
-func (r *recovery) ask(ctx context.Context, name string, floors []byte) (*survey, error) {
+func (r *recovery) ask(ctx context.Context, name string, floors *storage.Layout) (*peerrpc.NodeSurvey, error) {
 	lost := slices.Contains(r.lost, name)
 	var why error
 	for _, address := range peerAddresses(r.o, r.layout, name) {
@@ -207,12 +211,16 @@ func (r *recovery) ask(ctx context.Context, name string, floors []byte) (*survey
 			c.Close()
 			return nil, notLost(name)
 		}
-		question := (&seedQuestion{what: seedSurvey, payload: floors}).append(nil)
-		answer, err := raftlog.AskOnce(c, r.dir.node.peerCluster(), r.dir.node.replica, name, question)
+		call := &peerrpc.Survey{Floors: floors}
+		request := peerrpc.EncodeRequest(call)
+		answer, err := raftlog.AskOnce(c, r.dir.node.peerCluster(), r.dir.node.replica, name, request)
 		c.Close()
 		switch why = err; {
 		case err == nil:
-			return parseSurvey(answer, r.o.Groups+1)
+			if peerrpc.Decode(answer, call.ReplyFields) != nil || len(call.Reply.Logs) != r.o.Groups+1 {
+				return nil, peerrpc.ErrMalformed
+			}
+			return &call.Reply, nil
 		case errors.Is(err, raftlog.ErrReplaced), errors.Is(err, raftlog.ErrRemoved):
 			return nil, explain(r.dir.path, err)
 		case errors.Is(err, raftlog.ErrNotFound):
@@ -228,27 +236,27 @@ func (r *recovery) ask(ctx context.Context, name string, floors []byte) (*survey
 }
 
 // canElect reports whether one of the survivors leads a group, or would win an election among them.
-func canElect(survivors []*survey, group int) bool {
-	return slices.ContainsFunc(survivors, func(candidate *survey) bool {
-		own, votes := candidate.logs[group], 0
+func canElect(survivors []*peerrpc.NodeSurvey, group int) bool {
+	return slices.ContainsFunc(survivors, func(candidate *peerrpc.NodeSurvey) bool {
+		own, votes := candidate.Logs[group], 0
 		for _, s := range survivors {
-			last := s.logs[group].last
-			if slices.Contains(own.voters, s.replica) && last.index > 0 && !last.after(own.last) {
+			last := s.Logs[group].Last
+			if slices.Contains(own.Voters, s.Replica) && last.Index > 0 && !last.After(own.Last) {
 				votes++
 			}
 		}
-		return own.leads || slices.Contains(own.voters, candidate.replica) && votes > len(own.voters)/2
+		return own.Leads || slices.Contains(own.Voters, candidate.Replica) && votes > len(own.Voters)/2
 	})
 }
 
 // mostRecent returns the first of the survivors that have the latest entries of a group. That may be the target of a
 // move, which then fetches its remaining bodies from the others. It returns nil if only such unfinished copies survive.
-func mostRecent(survivors []*survey, group int, voters []string) (best *survey) {
+func mostRecent(survivors []*peerrpc.NodeSurvey, group int, voters []string) (best *peerrpc.NodeSurvey) {
 	complete := false
 	for _, s := range survivors {
-		if l := s.logs[group]; l.held {
-			complete = complete || !l.lacksBodies || slices.Contains(voters, s.node())
-			if best == nil || l.last.after(best.logs[group].last) {
+		if l := s.Logs[group]; l.Held {
+			complete = complete || !l.LacksBodies || slices.Contains(voters, s.Node())
+			if best == nil || l.Last.After(best.Logs[group].Last) {
 				best = s
 			}
 		}
@@ -264,14 +272,14 @@ func mostRecent(survivors []*survey, group int, voters []string) (best *survey) 
 func (r *recovery) checkApplied(group uint16) error {
 	log := r.logs.Group(group)
 	for _, s := range r.survivors[1:] {
-		at := s.logs[group].applied
-		if at.index < log.FirstIndex() {
+		at := s.Logs[group].Applied
+		if at.Index < log.FirstIndex() {
 			continue
 		}
-		if term, err := log.TermOf(at.index); err != nil || term != at.term {
+		if term, err := log.TermOf(at.Index); err != nil || term != at.Term {
 			return &RecoveryError{
-				fmt.Sprintf("%s has applied entries of group %d that conflict with this node's log", s.node(), group),
-				fmt.Sprintf("run the command on %s, and add %s to --lost", s.node(), r.o.Node),
+				fmt.Sprintf("%s has applied entries of group %d that conflict with this node's log", s.Node(), group),
+				fmt.Sprintf("run the command on %s, and add %s to --lost", s.Node(), r.o.Node),
 			}
 		}
 	}
@@ -282,7 +290,7 @@ func (r *recovery) checkApplied(group uint16) error {
 func (r *recovery) shutOut(ctx context.Context) error {
 	var floors []layout.Node
 	for _, s := range r.survivors { // a group without a quorum may still count on the replica before a reseed
-		name, number := raftlog.SplitReplica(s.replica)
+		name, number := raftlog.SplitReplica(s.Replica)
 		floors = append(floors, layout.Node{Name: name, Floor: number})
 	}
 	for _, name := range r.lost {
@@ -297,14 +305,14 @@ func (r *recovery) shutOut(ctx context.Context) error {
 	if err := r.dir.writeLayout(r.layout); err != nil {
 		return unusable(r.dir.path, err, true)
 	}
-	return r.decide(ctx, r.layout.Append(nil))
+	return r.decide(ctx, r.layout)
 }
 
 // highestVoter returns the highest number among a node's replicas that vote in any known configuration.
 func (r *recovery) highestVoter(node string) (highest uint64) {
 	for _, s := range r.survivors {
-		for _, l := range s.logs {
-			for _, voter := range l.voters {
+		for _, l := range s.Logs {
+			for _, voter := range l.Voters {
 				if name, number := raftlog.SplitReplica(voter); name == node {
 					highest = max(highest, number)
 				}
@@ -319,9 +327,9 @@ func (r *recovery) takeOver(end GroupEnd) error {
 	var learners []string
 	var term uint64
 	for i, s := range r.survivors {
-		l := s.logs[end.Group]
-		if term = max(term, l.term, l.last.term); i > 0 && l.held {
-			learners = append(learners, s.replica)
+		l := s.Logs[end.Group]
+		if term = max(term, l.Term, l.Last.Term); i > 0 && l.Held {
+			learners = append(learners, s.Replica)
 		}
 	}
 	return raftlog.RecoverWith(r.logs.Group(end.Group), r.dir.node.replica, learners, term+1,

@@ -1,49 +1,21 @@
 package node
 
 import (
-	"bytes"
-	"encoding/hex"
 	"strings"
 	"testing"
 
-	"github.com/sealmq/sealmq/broker/layout"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 )
 
-func sampleSurvey() *survey {
-	return &survey{
-		"a#1", []string{"b"}, []logSurvey{{true, false, true, 9, entryID{8, 7}, entryID{6, 5}, []string{"c"}}},
-		layout.First([]layout.Node{{Name: "a", Floor: 1, Lost: true}}, 0),
-	}
-}
-
-func TestSurveyEncoding(t *testing.T) {
-	s := sampleSurvey()
-	b := s.append(nil)
-	want := "01" + "03612331" + "010162" + "01" + "05" + "0908070605" + "010163"
-	if got := hex.EncodeToString(bytes.TrimSuffix(b, s.layout.Append(nil))); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-	if got, err := parseSurvey(b, 1); err != nil || !bytes.Equal(got.append(nil), b) || !got.layout.Nodes[0].Lost {
-		t.Errorf("it comes back as %+v, %v", got, err)
-	}
-	if _, err := parseSurvey(b, 2); err == nil {
-		t.Error("a survey with too few groups is accepted")
-	}
-	for n := range b {
-		if _, err := parseSurvey(b[:n], 1); err == nil {
-			t.Errorf("the first %d bytes are accepted", n)
-		}
-	}
-}
-
 func TestChoiceOfSurvivor(t *testing.T) {
-	at := func(replica string, term, index uint64, voters string) *survey {
-		log := logSurvey{held: voters != "", last: entryID{term, index}, voters: strings.Fields(voters)}
-		return &survey{replica: replica, logs: []logSurvey{log}}
+	at := func(replica string, term, index uint64, voters string) *peerrpc.NodeSurvey {
+		last := peerrpc.EntryID{Term: term, Index: index}
+		log := peerrpc.LogSurvey{Held: voters != "", Last: last, Voters: strings.Fields(voters)}
+		return &peerrpc.NodeSurvey{Replica: replica, Logs: []peerrpc.LogSurvey{log}}
 	}
 	for _, c := range []struct {
 		name string
-		a, b *survey
+		a, b *peerrpc.NodeSurvey
 		want string // empty if the group needs no recovery
 	}{
 		{"a majority", at("a", 1, 5, "a b c"), at("b", 1, 9, "a b c"), ""},
@@ -56,8 +28,8 @@ func TestChoiceOfSurvivor(t *testing.T) {
 		{"an earlier recovery", at("a", 1, 5, "a b c d e"), at("b", 2, 6, "b"), ""},
 	} {
 		got := ""
-		if survivors := []*survey{c.a, c.b}; !canElect(survivors, 0) {
-			got = mostRecent(survivors, 0, nil).node()
+		if survivors := []*peerrpc.NodeSurvey{c.a, c.b}; !canElect(survivors, 0) {
+			got = mostRecent(survivors, 0, nil).Node()
 		}
 		if got != c.want {
 			t.Errorf("%s: recovered on %q, want %q", c.name, got, c.want)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 )
 
 var errLeaving = errors.New("the node is stopping or restarting")
@@ -72,10 +74,18 @@ func (n *Node) Leave(ctx context.Context) error {
 		if m.Node == n.o.Node {
 			continue
 		}
-		if _, err := n.askNode(ctx, m.Node, &seedQuestion{what: seedComplete}); err != nil {
+		if err := n.rpc.Call(ctx, m.Node, &peerrpc.Complete{}); err != nil {
 			n.leaving.Store(false)
 			return fmt.Errorf("node %s did not confirm that it has a complete copy and will keep running", m.Node)
 		}
+	}
+	return nil
+}
+
+// handleComplete confirms that this node has all its data and votes, and will keep running.
+func (n *Node) handleComplete(string, *peerrpc.Complete) error {
+	if n.joined.Load() == nil || n.lacksAny() || n.leaving.Load() || n.Stopping() || n.wiped.Load() || n.noVote() {
+		return peerrpc.ErrRefused
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -49,11 +50,12 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, typed := d.node.rpc.Local[peerrpc.Op(q.what)]; typed {
+		return d.node.rpc.Local.Serve(node, question)
+	}
 	switch q.what {
 	case seedBegin:
 		return d.begin(node, q.id)
-	case seedDigest:
-		return d.node.checksums.answer(&q)
 	case seedBackup:
 		return d.node.backups.runner.answer(q.id)
 	case seedLoan:
@@ -62,30 +64,16 @@ func (d *seedGiver) answer(node string, question []byte) ([]byte, error) {
 		return d.node.backups.checker.answerTrial(&q), nil
 	case seedChecked:
 		return d.node.backups.checker.answerChecked(q.address), nil
-	case seedAudit:
-		return d.node.answerCommand(q.audit.Append)
-	case seedCertificate:
-		return d.node.answerCommand(q.certificate.Append)
-	case seedStatements:
-		return d.node.answerStatements(q.payload)
 	case seedSetup:
 		return d.node.answerSetup()
 	case seedStanding:
 		return d.node.answerStanding(), nil
-	case seedSurvey:
-		return d.node.answerSurvey(q.payload)
-	case seedParts:
-		return answerParts(&q, d.node.o.RaftTimeout/2, d.node.bodyFor)
 	case seedMove:
 		return d.node.layouts.answerMove(node, &q)
 	case seedHoldings:
 		return d.node.holdings.answer(node, q.payload)
 	case seedConfirm:
 		return d.node.placer.answerConfirm(node, &q)
-	case seedAsk:
-		return d.node.answerAsk(node, &q)
-	case seedComplete:
-		return d.node.answerComplete()
 	}
 	d.mu.Lock()
 	g := d.gifts[node]

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -149,21 +150,21 @@ type pageQuestion struct {
 	page wire.Message
 }
 
-func (*pageQuestion) kind() questionKind { return kindPage }
+func (*pageQuestion) Op() peerrpc.Op { return 1 }
 
-func (q *pageQuestion) asked(f *fields) {
-	f.text(&q.principal)
-	numberField(f, &q.issuedMillis)
-	f.message(&q.request)
-	f.bytes(&q.address)
-	f.text(&q.issuance.issuer)
-	numberField(f, &q.issuance.issuerMillis)
+func (q *pageQuestion) RequestFields(f *peerrpc.Fields) {
+	f.Text(&q.principal)
+	peerrpc.Uvarint(f, &q.issuedMillis)
+	messageField(f, &q.request)
+	f.Bytes(&q.address)
+	f.Text(&q.issuance.issuer)
+	peerrpc.Uvarint(f, &q.issuance.issuerMillis)
 	account := binary.BigEndian.Uint64(q.issuance.account[:])
-	numberField(f, &account)
+	peerrpc.Uvarint(f, &account)
 	binary.BigEndian.PutUint64(q.issuance.account[:], account)
 }
 
-func (q *pageQuestion) answered(f *fields) { f.message(&q.page) }
+func (q *pageQuestion) ReplyFields(f *peerrpc.Fields) { messageField(f, &q.page) }
 
 func (q *pageQuestion) answer(ctx context.Context, g *mailGroup) (err error) {
 	s := g.server

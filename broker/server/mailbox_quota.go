@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/share"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -122,19 +123,19 @@ type ownerUsage struct {
 	mailboxes uint32
 }
 
-func (*usageQuestion) kind() questionKind { return kindUsage }
+func (*usageQuestion) Op() peerrpc.Op { return 3 }
 
-func (q *usageQuestion) asked(f *fields) {
-	f.id(&q.owner)
-	f.flag(&q.others)
+func (q *usageQuestion) RequestFields(f *peerrpc.Fields) {
+	f.ID(&q.owner)
+	f.Bool(&q.others)
 }
 
-func (q *usageQuestion) answered(f *fields) {
-	numberField(f, &q.mailboxes)
-	numberField(f, &q.owned)
-	listField(f, &q.largest, largestOwners, func(o *ownerUsage) {
-		f.id(&o.hash)
-		numberField(f, &o.mailboxes)
+func (q *usageQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.Uvarint(f, &q.mailboxes)
+	peerrpc.Uvarint(f, &q.owned)
+	peerrpc.List(f, &q.largest, largestOwners, func(o *ownerUsage) {
+		f.ID(&o.hash)
+		peerrpc.Uvarint(f, &o.mailboxes)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/storage"
 )
 
@@ -53,19 +54,19 @@ type owner struct {
 	mailboxes uint64
 }
 
-func (*ownersQuestion) kind() questionKind { return kindOwners }
+func (*ownersQuestion) Op() peerrpc.Op { return 2 }
 
-func (q *ownersQuestion) asked(f *fields) {
-	f.id(&q.after)
-	f.flag(&q.current)
+func (q *ownersQuestion) RequestFields(f *peerrpc.Fields) {
+	f.ID(&q.after)
+	f.Bool(&q.current)
 }
 
-func (q *ownersQuestion) answered(f *fields) {
-	listField(f, &q.owners, ownersPerAnswer, func(o *owner) {
-		f.text(&o.name)
-		numberField(f, &o.mailboxes)
+func (q *ownersQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.List(f, &q.owners, ownersPerAnswer, func(o *owner) {
+		f.Text(&o.name)
+		peerrpc.Uvarint(f, &o.mailboxes)
 	})
-	f.flag(&q.more)
+	f.Bool(&q.more)
 }
 
 func (q *ownersQuestion) answer(ctx context.Context, g *mailGroup) (err error) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/org"
@@ -167,11 +168,15 @@ type sendersQuestion struct {
 	absent [][16]byte
 }
 
-func (*sendersQuestion) kind() questionKind { return kindSenders }
+func (*sendersQuestion) Op() peerrpc.Op { return 16 }
 
-func (q *sendersQuestion) asked(f *fields) { listField(f, &q.senders, sendersAsked, f.id) }
+func (q *sendersQuestion) RequestFields(f *peerrpc.Fields) {
+	peerrpc.List(f, &q.senders, sendersAsked, f.ID)
+}
 
-func (q *sendersQuestion) answered(f *fields) { listField(f, &q.absent, sendersAsked, f.id) }
+func (q *sendersQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.List(f, &q.absent, sendersAsked, f.ID)
+}
 
 func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
 	if err := g.CatchUp(ctx); err != nil {

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
-	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -17,42 +17,47 @@ import (
 // A question is work that needs a replica of a mail group. A node that lacks the group sends the question to a node
 // that holds it. One value contains both the question and its answer. A question may be answered more than once.
 type question interface {
-	kind() questionKind
-	// asked and answered visit the fields of the question and of the answer.
-	asked(*fields)
-	answered(*fields)
+	peerrpc.Call
 	// answer fills in the answer from this node's replica.
 	answer(context.Context, *mailGroup) error
 }
 
-// questionKind is the first byte of an encoded question. docs/reference/formats.md describes each kind.
-type questionKind uint8
-
-const (
-	kindPage questionKind = iota + 1
-	kindOwners
-	kindUsage
-	kindMailbox
-	kindResolve
-	kindSeal
-	kindDelayed
-	kindShipment
-	kindBytes
-
-	kindSenders questionKind = 16
+// questions has a row for each type of question. docs/reference/formats.md describes their encodings.
+var questions = peerrpc.NewTable(
+	peerrpc.Handle(answerQuestion[*pageQuestion]),
+	peerrpc.Handle(answerQuestion[*ownersQuestion]),
+	peerrpc.Handle(answerQuestion[*usageQuestion]),
+	peerrpc.Handle(answerQuestion[*mailboxQuestion]),
+	peerrpc.Handle(answerQuestion[*resolveQuestion]),
+	peerrpc.Handle(answerQuestion[*sealQuestion]),
+	peerrpc.Handle(answerQuestion[*delayedQuestion]),
+	peerrpc.Handle(answerQuestion[*shipment]),
+	peerrpc.Handle(answerQuestion[*bytesQuestion]),
+	peerrpc.Handle(answerQuestion[*sendersQuestion]),
 )
 
-// newQuestion returns an empty question of a kind, or nil if the kind is unknown.
-func newQuestion(kind questionKind) question {
-	for _, q := range []question{
-		new(pageQuestion), new(ownersQuestion), new(usageQuestion), new(mailboxQuestion), new(resolveQuestion),
-		new(sealQuestion), new(delayedQuestion), new(shipment), new(bytesQuestion), new(sendersQuestion),
-	} {
-		if q.kind() == kind {
-			return q
-		}
+// answerQuestion answers the question of another node from this node's replica.
+func answerQuestion[Q question](g *mailGroup, q Q) error {
+	ctx, cancel := context.WithTimeout(g.server.answering.ctx, slowAnswer)
+	defer cancel()
+	return g.answerHere(ctx, q)
+}
+
+// messageField visits a message of the client protocol inside a question.
+func messageField(f *peerrpc.Fields, m *wire.Message) {
+	var of wire.Type
+	var payload []byte
+	if !f.Decoding() {
+		of = (*m).Type()
+		payload = (*m).Append(nil)
 	}
-	return nil
+	peerrpc.Uvarint(f, &of)
+	f.Bytes(&payload)
+	if f.Decoding() {
+		var err error
+		*m, err = wire.Decode(of, payload)
+		f.Fail(err)
+	}
 }
 
 const (
@@ -63,8 +68,6 @@ const (
 	quickAnswer = 2 * time.Second
 	slowAnswer  = 10 * time.Second
 )
-
-var errUnknownQuestion = errors.New("the question is of an unknown kind")
 
 // isLocal reports whether this node reads the group in its own replica. A replica that is arriving or leaving may lag
 // without bound, so it is not used.
@@ -107,8 +110,8 @@ func (g *mailGroup) ask(ctx context.Context, within time.Duration, q question) e
 	if g.server.asksPeers() {
 		ctx, cancel := context.WithTimeout(ctx, within)
 		defer cancel()
-		if encoded, err := g.Ask(ctx, encodeFields([]byte{byte(q.kind())}, q.asked)); err == nil {
-			if err = decodeFields(encoded, q.answered); err == nil {
+		if encoded, err := g.Ask(ctx, peerrpc.AppendRequest(nil, q)); err == nil {
+			if err = peerrpc.Decode(encoded, q.ReplyFields); err == nil {
 				return nil
 			}
 			g.server.repeated.Error("cannot decode the answer of another node", "group", g.ID(), "err", err)
@@ -136,22 +139,16 @@ func (g *mailGroup) answerPeer(from string, encoded []byte) ([]byte, error) {
 		return nil, node.ErrStopping
 	}
 	defer g.server.answering.leave()
-	header := codec.NewReader(encoded)
-	q, err := newQuestion(questionKind(header.U8())), errUnknownQuestion
-	if q != nil {
-		err = decodeFields(header.Rest(), q.asked)
-	}
+	q, err := questions.Decode(encoded)
 	if err != nil {
 		g.server.repeated.Warn("cannot decode the question of another node", "node", from, "err", err)
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(g.server.answering.ctx, slowAnswer)
-	defer cancel()
-	if err := g.answerHere(ctx, q); err != nil {
+	if err := questions.Dispatch(g, q); err != nil {
 		g.server.failure(g, err) // This logs an unexpected error.
 		return nil, err
 	}
-	return encodeFields(nil, q.answered), nil
+	return peerrpc.Encode(nil, q.(question).ReplyFields), nil
 }
 
 // forEach calls do for all groups concurrently, and returns the error of the first group that failed.

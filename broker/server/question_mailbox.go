@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -15,30 +16,32 @@ type mailboxQuestion struct {
 	id      [16]byte
 	current bool // the replica must catch up first
 
-	// found is nil if there is no such mailbox. Another node fills in only the fields that answered visits.
+	// found is nil if there is no such mailbox. Another node fills in only the fields that ReplyFields visits.
 	found *storage.Mailbox
 }
 
-func (*mailboxQuestion) kind() questionKind { return kindMailbox }
+func (*mailboxQuestion) Op() peerrpc.Op { return 4 }
 
-func (q *mailboxQuestion) asked(f *fields) {
-	f.text(&q.name)
-	f.id(&q.id)
-	f.flag(&q.current)
+func (q *mailboxQuestion) RequestFields(f *peerrpc.Fields) {
+	f.Text(&q.name)
+	f.ID(&q.id)
+	f.Bool(&q.current)
 }
 
-func (q *mailboxQuestion) answered(f *fields) {
-	optionalField(f, &q.found, func(mb *storage.Mailbox) {
-		numberField(f, &mb.Number)
-		f.id(&mb.ID)
-		f.text(&mb.Name)
-		f.text(&mb.Owner)
-		numberField(f, &mb.KeyVersion)
-		listField(f, &mb.Settings, math.MaxUint8, func(s *storage.Setting) {
-			numberField(f, &s.Number)
-			numberField(f, &s.Value)
+func (q *mailboxQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.Optional(f, &q.found, func(mb *storage.Mailbox) {
+		peerrpc.Uvarint(f, &mb.Number)
+		f.ID(&mb.ID)
+		f.Text(&mb.Name)
+		f.Text(&mb.Owner)
+		peerrpc.Uvarint(f, &mb.KeyVersion)
+		peerrpc.List(f, &mb.Settings, math.MaxUint8, func(s *storage.Setting) {
+			peerrpc.Uvarint(f, &s.Number)
+			peerrpc.Uvarint(f, &s.Value)
 		})
-		f.trailingNumber(&mb.KeysUntil)
+		if f.Trailing(mb.KeysUntil != 0) { // Earlier versions do not send this field.
+			peerrpc.Uvarint(f, &mb.KeysUntil)
+		}
 	})
 }
 

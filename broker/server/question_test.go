@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
@@ -41,16 +42,23 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 			Items:    []machine.ReceiptItem{{EndedMillis: 1, Cluster: form, Sealed: &form}, {Cluster: form}},
 		}}, []putResult{{1, true, false}, {2, false, true}}},
 	} {
-		fmt.Fprintf(&vectors, "%x %x\n", encodeFields([]byte{byte(q.kind())}, q.asked), encodeFields(nil, q.answered))
-		got := newQuestion(q.kind())
-		for _, part := range [][2]func(*fields){{q.asked, got.asked}, {q.answered, got.answered}} {
-			encoded := encodeFields(nil, part[0])
+		fmt.Fprintf(&vectors, "%x %x\n", peerrpc.AppendRequest(nil, q), peerrpc.Encode(nil, q.ReplyFields))
+		decoded, err := questions.Decode(peerrpc.AppendRequest(nil, q))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := decoded.(question)
+		for _, part := range [][2]func(*peerrpc.Fields){
+			{q.RequestFields, got.RequestFields}, {q.ReplyFields, got.ReplyFields},
+		} {
+			encoded := peerrpc.Encode(nil, part[0])
 			for n := range encoded {
-				if decodeFields(encoded[:n], part[1]) == nil {
+				if peerrpc.Decode(encoded[:n], part[1]) == nil {
 					t.Errorf("%T is decoded from %d of %d bytes", q, n, len(encoded))
 				}
 			}
-			if err := decodeFields(encoded, part[1]); err != nil || !bytes.Equal(encodeFields(nil, part[1]), encoded) {
+			err := peerrpc.Decode(encoded, part[1])
+			if err != nil || !bytes.Equal(peerrpc.Encode(nil, part[1]), encoded) {
 				t.Errorf("%T has another encoding after decoding: %v", q, err)
 			}
 		}
@@ -65,7 +73,8 @@ func TestQuestionsSurviveEncoding(t *testing.T) {
 
 func TestMailboxAnswerHasTheExpiryOfKeys(t *testing.T) {
 	sent, got := mailboxQuestion{found: &storage.Mailbox{KeysUntil: 300}}, mailboxQuestion{}
-	if err := decodeFields(encodeFields(nil, sent.answered), got.answered); err != nil || got.found.KeysUntil != 300 {
+	err := peerrpc.Decode(peerrpc.Encode(nil, sent.ReplyFields), got.ReplyFields)
+	if err != nil || got.found.KeysUntil != 300 {
 		t.Errorf("decoded %+v: %v", got.found, err)
 	}
 }

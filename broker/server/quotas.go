@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/storage"
@@ -144,14 +145,14 @@ type ownerBytes struct {
 	bytes uint64
 }
 
-func (*bytesQuestion) kind() questionKind { return kindBytes }
+func (*bytesQuestion) Op() peerrpc.Op { return 9 }
 
-func (q *bytesQuestion) asked(f *fields) { f.text(&q.only) }
+func (q *bytesQuestion) RequestFields(f *peerrpc.Fields) { f.Text(&q.only) }
 
-func (q *bytesQuestion) answered(f *fields) {
-	listField(f, &q.owners, machine.MaxQuotas+largestByBytes, func(o *ownerBytes) {
-		f.text(&o.name)
-		numberField(f, &o.bytes)
+func (q *bytesQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.List(f, &q.owners, machine.MaxQuotas+largestByBytes, func(o *ownerBytes) {
+		f.Text(&o.name)
+		peerrpc.Uvarint(f, &o.bytes)
 	})
 }
 

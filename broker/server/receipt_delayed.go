@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -69,13 +70,13 @@ type delayedQuestion struct {
 	receipts uint64
 }
 
-func (*delayedQuestion) kind() questionKind { return kindDelayed }
+func (*delayedQuestion) Op() peerrpc.Op { return 7 }
 
-func (q *delayedQuestion) asked(f *fields) { f.target(&q.target) }
+func (q *delayedQuestion) RequestFields(f *peerrpc.Fields) { f.Embed(q.target.Append, q.target.Read) }
 
-func (q *delayedQuestion) answered(f *fields) {
-	numberField(f, &q.epoch)
-	numberField(f, &q.receipts)
+func (q *delayedQuestion) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.Uvarint(f, &q.epoch)
+	peerrpc.Uvarint(f, &q.receipts)
 }
 
 func (q *delayedQuestion) answer(_ context.Context, g *mailGroup) error {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/lineage"
@@ -146,15 +147,15 @@ type sealQuestion struct {
 	sealed []byte // empty if the mailbox was deleted
 }
 
-func (*sealQuestion) kind() questionKind { return kindSeal }
+func (*sealQuestion) Op() peerrpc.Op { return 6 }
 
-func (q *sealQuestion) asked(f *fields) {
-	f.target(&q.target)
-	f.id(&q.session)
-	f.bytes(&q.header)
+func (q *sealQuestion) RequestFields(f *peerrpc.Fields) {
+	f.Embed(q.target.Append, q.target.Read)
+	f.ID(&q.session)
+	f.Bytes(&q.header)
 }
 
-func (q *sealQuestion) answered(f *fields) { f.bytes(&q.sealed) }
+func (q *sealQuestion) ReplyFields(f *peerrpc.Fields) { f.Bytes(&q.sealed) }
 
 func (q *sealQuestion) answer(_ context.Context, g *mailGroup) error {
 	mb, err := g.targetMailbox(&q.target)
@@ -285,13 +286,14 @@ type resolveQuestion struct {
 	reply wire.Message
 }
 
-func (*resolveQuestion) kind() questionKind { return kindResolve }
+func (*resolveQuestion) Op() peerrpc.Op { return 5 }
 
-func (q *resolveQuestion) asked(f *fields) { f.target(&q.target) }
+func (q *resolveQuestion) RequestFields(f *peerrpc.Fields) { f.Embed(q.target.Append, q.target.Read) }
 
-func (q *resolveQuestion) answered(f *fields) {
-	if f.flag(&q.found); q.found {
-		f.message(&q.reply)
+func (q *resolveQuestion) ReplyFields(f *peerrpc.Fields) {
+	f.Bool(&q.found)
+	if q.found {
+		messageField(f, &q.reply)
 	}
 }
 

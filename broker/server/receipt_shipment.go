@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/wire"
@@ -111,38 +112,38 @@ func (c *carrier) send(ctx context.Context, to *mailGroup, p *shipment, more []b
 	c.signal()
 }
 
-func (*shipment) kind() questionKind { return kindShipment }
+func (*shipment) Op() peerrpc.Op { return 8 }
 
-func (p *shipment) asked(f *fields) {
+func (p *shipment) RequestFields(f *peerrpc.Fields) {
 	form := func(m *machine.ReceiptForm) {
-		numberField(f, &m.Session)
-		numberField(f, &m.Epoch)
-		numberField(f, &m.NotAfterMinutes)
-		f.id(&m.Digest)
-		f.bytes(&m.Record)
+		peerrpc.Uvarint(f, &m.Session)
+		peerrpc.Uvarint(f, &m.Epoch)
+		peerrpc.Uvarint(f, &m.NotAfterMinutes)
+		f.ID(&m.Digest)
+		f.Bytes(&m.Record)
 	}
-	listField(f, &p.puts, shipmentPuts, func(put *machine.ReceiptsPut) {
-		f.target(&put.Target)
-		numberField(f, &put.Source)
-		numberField(f, &put.First)
-		listField(f, &put.Sessions, wire.BatchSessions, func(s *machine.SessionItem) {
-			f.id(&s.ID)
-			numberField(f, &s.NotAfterMinutes)
-			f.bytes(&s.Header)
+	peerrpc.List(f, &p.puts, shipmentPuts, func(put *machine.ReceiptsPut) {
+		f.Embed(put.Target.Append, put.Target.Read)
+		peerrpc.Uvarint(f, &put.Source)
+		peerrpc.Uvarint(f, &put.First)
+		peerrpc.List(f, &put.Sessions, wire.BatchSessions, func(s *machine.SessionItem) {
+			f.ID(&s.ID)
+			peerrpc.Uvarint(f, &s.NotAfterMinutes)
+			f.Bytes(&s.Header)
 		})
-		listField(f, &put.Items, receiptsPerCommand, func(it *machine.ReceiptItem) {
-			numberField(f, &it.EndedMillis)
+		peerrpc.List(f, &put.Items, receiptsPerCommand, func(it *machine.ReceiptItem) {
+			peerrpc.Uvarint(f, &it.EndedMillis)
 			form(&it.Cluster)
-			optionalField(f, &it.Sealed, form)
+			peerrpc.Optional(f, &it.Sealed, form)
 		})
 	})
 }
 
-func (p *shipment) answered(f *fields) {
-	listField(f, &p.results, shipmentPuts, func(r *putResult) {
-		numberField(f, &r.passed)
-		f.flag(&r.waits)
-		f.flag(&r.gone)
+func (p *shipment) ReplyFields(f *peerrpc.Fields) {
+	peerrpc.List(f, &p.results, shipmentPuts, func(r *putResult) {
+		peerrpc.Uvarint(f, &r.passed)
+		f.Bool(&r.waits)
+		f.Bool(&r.gone)
 	})
 }
 

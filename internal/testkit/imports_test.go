@@ -124,7 +124,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
 	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
-		"internal/filelock", "internal/rig", "broker/internal/background"},
+		"internal/filelock", "internal/rig", "broker/internal/background", "broker/internal/peerrpc"},
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -178,6 +178,7 @@ var arrows = map[string][]string{
 	"internal/backup/destination": {"internal/network", "internal/durable"},
 
 	"broker/internal/background": {"internal/beat"},
+	"broker/internal/peerrpc":    {"broker/machine", "broker/layout", "raftlog", "internal/backup"},
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 
@@ -256,7 +257,8 @@ var owners = []struct {
 	{"github.com/hashicorp/raft", []string{"raftlog"}},
 	// What clients see is built on package node, which has the log. The others know the files of the journal.
 	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/api",
-		"cmd/internal/command/node", "internal/testkit"}},
+		"cmd/internal/command/node", "internal/testkit",
+		"broker/internal/peerrpc"}},
 	{"github.com/hashicorp/go-hclog", []string{"raftlog"}},
 	{"crypto/cipher", []string{"envelope", "internal/atrest", "bench", // bench measures what encryption costs
 		"cmd/internal/web/account", "cmd/internal/web/ticket"}},

@@ -1,0 +1,99 @@
+package peerrpc
+
+import (
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// BackupProgress asks the node that writes a backup how far it is.
+type BackupProgress struct {
+	Point [16]byte
+
+	Reply BackupReport
+}
+
+func (*BackupProgress) Op() Op { return 5 }
+
+func (c *BackupProgress) RequestFields(f *Fields) {
+	f.ID(&c.Point)
+	f.End()
+}
+
+func (c *BackupProgress) ReplyFields(f *Fields) {
+	f.Version()
+	U64(f, &c.Reply.DoneBytes)
+	U64(f, &c.Reply.TotalBytes)
+	U64(f, &c.Reply.OldestSecretsMillis)
+	f.Embed(c.Reply.Backup.Append, c.Reply.Backup.Read)
+	Rest(f, &c.Reply.Failure)
+}
+
+// BackupReport is the progress of a backup run. The run has ended if Backup or Failure is set.
+type BackupReport struct {
+	DoneBytes, TotalBytes int64
+	OldestSecretsMillis   int64 // when the oldest run began whose secrets are still at the destination
+	Backup                storage.Backup
+	Failure               string
+}
+
+// Verdict says whether a node can use a backup destination.
+type Verdict struct {
+	Tested bool
+	Reason string // why the test failed or was not run; empty if it passed
+}
+
+func (c *Verdict) ReplyFields(f *Fields) {
+	f.Version()
+	f.Bool(&c.Tested)
+	Rest(f, &c.Reason)
+}
+
+// DestinationTrial asks a node to test a new backup destination. The caller repeats it until the test has ended.
+type DestinationTrial struct {
+	ID      [16]byte
+	Signer  [32]byte
+	Address string
+	Verdict
+}
+
+func (*DestinationTrial) Op() Op { return 8 }
+
+func (c *DestinationTrial) RequestFields(f *Fields) {
+	f.ID(&c.ID)
+	f.Fixed(c.Signer[:])
+	Bytes16(f, &c.Address)
+	f.End()
+}
+
+// DestinationCheck asks for the result of a node's last periodic test of a backup destination.
+type DestinationCheck struct {
+	Address string
+	Verdict
+}
+
+func (*DestinationCheck) Op() Op { return 9 }
+
+func (c *DestinationCheck) RequestFields(f *Fields) {
+	f.Unused(16 + 32)
+	Bytes16(f, &c.Address)
+	f.End()
+}
+
+// NodeSetup asks for the part of a node's configuration that backups include.
+type NodeSetup struct {
+	Reply backup.NodeSetup
+}
+
+func (*NodeSetup) Op() Op { return 10 }
+
+func (*NodeSetup) RequestFields(f *Fields) {
+	f.Unused(16)
+	f.End()
+}
+
+func (c *NodeSetup) ReplyFields(f *Fields) {
+	f.Version()
+	f.Embed(c.Reply.Append, func(r *codec.Reader) { c.Reply = backup.ReadNodeSetup(r) })
+	f.End()
+}
