@@ -245,7 +245,7 @@ func (b *Backups) lastHeard() (runReport, time.Time) {
 // askNode asks a member, which may be this node, a question that it can answer at once.
 func (n *Node) askNode(ctx context.Context, node string, q *seedQuestion) ([]byte, error) {
 	if node == n.o.Node {
-		return n.seeds.answer(node, q.append(nil))
+		return n.answerPeer(node, q.append(nil))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*n.o.RaftTimeout)
 	defer cancel()

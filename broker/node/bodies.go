@@ -12,8 +12,8 @@ import (
 
 // A body has the same address on all nodes: the index and term of its entry, and its place in the entry. The body is in
 // the journal or, if it was relocated, in bodies/. The message's row has a digest that tells the right body from any
-// other. So a node can take a body that is damaged here from another node, and after a seed it takes all those that it
-// lacks.
+// other. So a node can take a body that is damaged here from another node, and after a snapshot it takes all those that
+// it lacks.
 
 // Body returns the body record of a message from memory, from the local disk or from another node. The caller must not
 // modify it.
@@ -35,7 +35,7 @@ func (g *Mail) bodyElsewhere(a storage.Address, err error) ([]byte, error) {
 		return nil, errors.Join(err, elsewhere)
 	}
 	if a.Index < g.lacksBelow.Load() {
-		return fetched, nil // known to be missing since a seed, so this is no damage
+		return fetched, nil // known to be missing since a snapshot, so this is no damage
 	}
 	g.node.repeated.Warn("message body is missing or damaged on this node and was fetched from another node",
 		"group", g.id,

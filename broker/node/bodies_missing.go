@@ -13,7 +13,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// After a seed, or when a check has found damage, a node takes the bodies that it lacks from the others.
+// After a snapshot, or when a check has found damage, a node takes the bodies that it lacks from the others.
 
 const (
 	// restoreAtOnce is how many bytes are fetched between two looks at the time.
@@ -33,7 +33,7 @@ const (
 	firstRetry = 5 * time.Second
 )
 
-// missing says which bodies a group may lack since a seed, or since a check has found them missing.
+// missing says which bodies a group may lack since a snapshot, or since a check has found them missing.
 type missing struct {
 	storage.Missing               // entries that are not gone through yet
 	fetched         int           // number of bodies, since the node started
@@ -300,7 +300,7 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 		to.Put(m, record)
 		g.relocatedBytes += int64(m.Length)
 		g.missing.fetched++
-		g.node.copying.done.Add(uint64(m.Length))
+		g.node.snapshots.Progress.DoneBytes.Add(uint64(m.Length))
 	}
 }
 
@@ -308,7 +308,7 @@ func (g *Mail) putFetched(absent []storage.Placed, part []byte, to *storage.Relo
 func (g *Mail) absent(stretch []storage.Placed) (absent []storage.Placed) {
 	first, size := extent(stretch)
 	part, damaged := g.log.DurableBody(first.Index, first.Term, int(first.Offset), size)
-	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a seed
+	if errors.Is(damaged, raftlog.ErrNotFound) { // as after a snapshot
 		if some, err := g.node.stores.HasRelocated(g.id, first.Index, first.Index+1); err == nil && !some {
 			return stretch
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // A copy of a message counts only if it is on a disk. So a node can check whether it has every body on its own disk.
-// Those that it lacks it then takes from other nodes, as after a seed.
+// Those that it lacks it then takes from other nodes, as after a snapshot.
 
 const (
 	// A check works for at most 1/bodyCheckPart of the time. bodyCheckPiece is how long it works before it rests.

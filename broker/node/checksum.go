@@ -19,7 +19,7 @@ import (
 // Replicas that apply the same commands must have the same rows. If a fault in the program or in the hardware made them
 // differ, clients would find other messages after a change of leaders. So, every hour, the leader of a group has all
 // replicas work out a digest of their rows as they are after one and the same entry. The nodes compare their digests,
-// and one that differs from a majority takes a seed.
+// and one that differs from a majority copies a snapshot.
 
 const (
 	// checksumEvery is how often the replicas of a group are compared. firstChecksum is how soon after its start a node
@@ -205,7 +205,7 @@ func (c *checksums) compare(ctx context.Context, group uint16, own checksum) {
 	case differsHere:
 		n.log.Error("state of this node differs from the other nodes; replacing it with a snapshot", "group", group,
 			"index", own.index)
-		n.needsSeed(errors.New("the state of this node differs from the other nodes"))
+		n.stopForSnapshot(errors.New("the state of this node differs from the other nodes"))
 	case differsThere:
 		n.log.Warn("state of another node differs from this node; that node will replace its state with a snapshot",
 			"group", group,

@@ -274,18 +274,19 @@ func TestCrashesWhileRelocating(t *testing.T) {
 	}
 }
 
-// A node does not take a seed for whole if it was interrupted while taking it.
+// A node does not take a snapshot for whole if it was interrupted while taking it.
 func TestSeedIsWholeOnlyInTheEnd(t *testing.T) {
 	n := newLoneNode(t)
-	if err := errors.Join(journal.Create(n.dir.journalOptions(&n.o, n.fatal)), n.dir.wantSeed(false)); err != nil {
+	err := errors.Join(journal.Create(n.dir.journalOptions(&n.o, n.fatal)), n.dir.staging().Request(false))
+	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.takeSeed(ctx); !errors.Is(err, context.Canceled) {
+	if err := n.installSnapshot(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("without another node: %v", err)
 	}
-	if !n.dir.seedHas("") || n.dir.seedHas(seedWhole) {
+	if !n.dir.staging().Pending() || n.dir.staging().Complete() {
 		t.Error("the next start would not ask for one")
 	}
 }

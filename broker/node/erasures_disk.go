@@ -39,8 +39,8 @@ const (
 // erasedStore is the store id that ERASED is sealed under.
 var erasedStore = atrest.StoreID{5, 1}
 
-// prepare reads ERASED. Without a good one the node only does its work again, and so it does after a seed, whose donor
-// may have been behind.
+// prepare reads ERASED. Without a good one the node only does its work again, and so it does after a snapshot, whose
+// source may have been behind.
 func (e *Erasures) prepare(n *Node) error {
 	e.node = n
 	e.known.Store(&erasureList{})

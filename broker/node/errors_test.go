@@ -1,13 +1,11 @@
 package node
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -97,48 +95,6 @@ func TestDataOfAnother(t *testing.T) {
 		} else if !errors.As(err, new(*DataError)) || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v", says, err)
 		}
-	}
-}
-
-// TestWhichSeedsSuit checks that a seed that the node cannot use is refused before any of it is taken, and that one
-// that is much larger than announced is refused on the way.
-func TestWhichSeedsSuit(t *testing.T) {
-	n := newLoneNode(t)
-	log := n.dir.journalOptions(&n.o, n.fatal)
-	err := journal.Create(log)
-	if err == nil {
-		n.journal, err = journal.Open(log)
-	}
-	if err == nil {
-		err = n.journal.Group(1).SetBase(100, 1)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	right := seedOffer{format: storage.Format, diskBytes: 1 << 20,
-		applied: []storage.Applied{{Index: 5, Term: 1}, {Index: 99, Term: 1}}}
-	for says, change := range map[string]func(o *seedOffer){
-		"":                      func(*seedOffer) {},
-		"format":                func(o *seedOffer) { o.format++ },
-		"are free":              func(o *seedOffer) { o.diskBytes = 1 << 41 },
-		"has 3 groups":          func(o *seedOffer) { o.applied = append(o.applied, o.applied[0]) },
-		"log begins at":         func(o *seedOffer) { o.applied[1].Index = 98 },
-		"does not have group 0": func(o *seedOffer) { o.applied[0].Index = 0 },
-	} {
-		s := seeding{node: n, offer: right}
-		s.offer.applied = slices.Clone(right.applied)
-		change(&s.offer)
-		err := cmp.Or(s.suits(), s.offers(0), s.offers(1))
-		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v", says, err)
-		}
-	}
-	s := seeding{node: n, offer: right, told: time.Now()}
-	if err := s.progress(1 << 20); err != nil {
-		t.Error(err)
-	}
-	if err := s.progress(seedBeside + 1<<21); !errors.Is(err, errSeedMessage) {
-		t.Errorf("a seed without end: %v", err)
 	}
 }
 

@@ -83,7 +83,7 @@ func (n *Node) tidy(ctx context.Context) error {
 }
 
 // shrink treats all closed segments of an idle node as old. It cuts nothing that any member lacks, however long that
-// has been away: space that nobody needs is not worth a seed.
+// has been away: space that nobody needs is not worth a snapshot.
 func (s *relocator) shrink(ctx context.Context) error {
 	waste := s.waste()
 	s.wasteBytes = min(s.wasteBytes, waste)

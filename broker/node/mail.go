@@ -26,7 +26,7 @@ type Mail struct {
 
 	committed  atomic.Uint64 // index that was committed when this node started; 0 until it has asked for it
 	suspects   suspects
-	lacksBelow atomic.Uint64 // bodies of entries below this one may be missing since a seed; 0 when none is
+	lacksBelow atomic.Uint64 // bodies of entries below this one may be missing since a snapshot; 0 when none is
 
 	shared atomic.Pointer[sharedWeight] // nil until shared bodies were weighed
 

@@ -31,6 +31,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/snapshot"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -61,8 +62,7 @@ type Node struct {
 	space        diskSpace
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
-	seeds        seedGiver
-	copying      copying
+	snapshots    *snapshot.Service
 	checksums    checksums
 	backups      Backups
 	alike        alike
@@ -70,22 +70,22 @@ type Node struct {
 
 	rpc  *peerrpc.Client
 	host *raftlog.Host
-	// newestHost is host or, before the node has joined, the one with which it takes a seed.
+	// newestHost is host or, before the node has joined, the one with which it copies a snapshot.
 	newestHost atomic.Pointer[raftlog.Host]
 	control    *Control
 	mail       []*MailGroup                 // groups 1 to N
 	joined     atomic.Pointer[[]*MailGroup] // the same, set when the groups that this node holds have started
 
-	tasks     *background.Group // all background work
-	checking  sync.Mutex        // held while bodies are checked
-	seeded    atomic.Bool       // it has started with a seed
-	noClients atomic.Bool       // see SetAdmitsClients
-	stopping  atomic.Bool
-	leaving   atomic.Bool // for a restart
-	wiped     atomic.Bool // its keys are destroyed
-	failed    sync.Once
-	lacking   sync.Once
-	closing   sync.Once
+	tasks        *background.Group // all background work
+	checking     sync.Mutex        // held while bodies are checked
+	fromSnapshot atomic.Bool       // it has started with a snapshot
+	noClients    atomic.Bool       // see SetAdmitsClients
+	stopping     atomic.Bool
+	leaving      atomic.Bool // for a restart
+	wiped        atomic.Bool // its keys are destroyed
+	failed       sync.Once
+	lacking      sync.Once
+	closing      sync.Once
 }
 
 // Control returns the control group.

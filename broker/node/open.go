@@ -13,7 +13,6 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/background"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/atrest"
-	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/rig"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/raftlog"
@@ -46,7 +45,7 @@ func Format(o *Options, replica string) (err error) {
 		return fmt.Errorf("creating the stores: %w", err)
 	}
 	if replica != o.Node {
-		if err := d.wantSeed(false); err != nil {
+		if err := d.staging().Request(false); err != nil {
 			return fmt.Errorf("marking the node for a snapshot transfer: %w", err)
 		}
 	}
@@ -73,7 +72,7 @@ func Open(o Options) (*Node, error) {
 		return nil, err
 	}
 	n.dir.markRunning()
-	if err := files.RemoveAll(n.dir.endedSeedPath()); err != nil {
+	if err := n.dir.staging().RemoveRemains(); err != nil {
 		n.log.Warn("cannot remove the remains of a snapshot transfer", "err", err)
 	}
 	if n.peers, err = openPeerKeys(n.dir); err != nil {
@@ -89,7 +88,8 @@ func Open(o Options) (*Node, error) {
 		n.mail = append(n.mail, &MailGroup{node: n, id: id + 1, receipts: make(chan struct{}, 1)})
 	}
 	n.layouts.node, n.layouts.changed = n, make(chan struct{}, 1)
-	n.space.node, n.seeds.node = n, n
+	n.space.node = n
+	n.snapshots = newSnapshots(n)
 	n.checksums.prepare(n)
 	n.backups.node, n.backups.lender.node = n, n
 	n.backups.runner.prepare(n)
@@ -108,8 +108,8 @@ func Open(o Options) (*Node, error) {
 // Start blocks until the transfer is complete or ctx is done. The caller must close the node even if Start fails.
 func (n *Node) Start(ctx context.Context) error {
 	if n.Seeding() {
-		n.seeded.Store(true)
-		if err := n.takeSeed(ctx); err != nil {
+		n.fromSnapshot.Store(true)
+		if err := n.installSnapshot(ctx); err != nil {
 			return err
 		}
 	}
@@ -177,8 +177,9 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Members: logMembers(n.o.Members), Roster: &n.roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
-		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.seeds.answer, Lacking: n.lacks,
-		Admitting: n.recordAdmission, Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
+		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.answerPeer,
+		Lacking: n.replaceLaggingGroup, Admitting: n.recordAdmission,
+		Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
 	n.newestHost.Store(host)
 	return host, err
@@ -238,7 +239,7 @@ func (n *Node) startTasks() {
 	n.tasks.Go(
 		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
-		n.backups.lender.run, n.drainL0,
+		n.backups.lender.run, n.drainL0, n.snapshots.Run,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
 		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run, n.placer.run, n.holdings.run,
 	)
@@ -269,7 +270,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		for _, g := range n.started() {
 			g.proposer.close()
 		}
-		n.seeds.close()
+		n.snapshots.Close()
 		n.checksums.close()
 		n.backups.runner.close()
 		if n.stores != nil {

@@ -10,6 +10,10 @@ import (
 // started, so a handler that needs them must check that first.
 func (n *Node) peerHandlers() peerrpc.Table[string] {
 	return peerrpc.NewTable(
+		peerrpc.Handle(n.snapshots.HandleBegin),
+		peerrpc.Handle(n.snapshots.HandlePage),
+		peerrpc.Handle(n.snapshots.HandleEnd),
+
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.handleEntryParts),
 		peerrpc.Handle(n.handleGroupQuestion),

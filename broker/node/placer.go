@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/snapshot"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/raftlog"
@@ -139,19 +140,19 @@ func (p *placer) fetch(ctx context.Context, g *MailGroup) (pending bool, err err
 		p.clear[g.id].Store(wasClear)
 		return true, nil
 	}
-	s := seeding{node: n, host: n.host, stores: n.stores, least: c.applied}
+	s := n.snapshots.NewTransfer(n.host, n.stores, g.id)
+	s.MinIndex = c.applied
 	if !n.votesIn(g.id) {
-		s.limit = func() int64 { return n.roster.current.Load().MoveRate }
+		s.RateLimit = func() int64 { return n.roster.current.Load().MoveRate }
 	}
-	s.wanted = func() bool { return n.Placement(g.id).Has(n.o.Node) }
-	s.planted = func(_ uint16, at storage.Applied) error { return raftlog.GoOnBehind(log, at.Index, at.Term) }
+	s.Wanted = func() bool { return n.Placement(g.id).Has(n.o.Node) }
+	s.BeforeCommit = func(at storage.Applied) error { return raftlog.GoOnBehind(log, at.Index, at.Term) }
 	defer n.host.Stand(nil)
 	donors := slices.Concat(n.Placement(g.id).Voters, g.report().Voters, n.Placement(g.id).Learners)
 	if i := slices.Index(donors, g.Leader()); i >= 0 { // the leader has the most to do, so it comes last
 		donors = append(slices.DeleteFunc(donors, func(node string) bool { return node == g.Leader() }), g.Leader())
 	}
-	s.needed = []uint16{g.id}
-	if err := s.askAround(ctx, donors); errors.Is(err, errPlant) {
+	if err := s.TrySources(ctx, donors); errors.Is(err, snapshot.ErrLocal) {
 		return false, err
 	} else if err != nil {
 		if ctx.Err() == nil {
@@ -160,7 +161,7 @@ func (p *placer) fetch(ctx context.Context, g *MailGroup) (pending bool, err err
 		return true, nil
 	}
 	n.log.Info("snapshot of a group installed", "group", g.id)
-	n.copying.done.Store(0)
+	n.snapshots.Progress.DoneBytes.Store(0)
 	return false, p.start(ctx, g)
 }
 

@@ -17,7 +17,7 @@ import (
 
 // When a majority of the nodes has lost its data, nobody can know what was acknowledged: the nodes that are left may
 // lack some of it. So no node goes on by itself. The operator compares how far the nodes that are left are, and tells
-// one of them to go on alone. All others take a seed from it.
+// one of them to go on alone. All others copy a snapshot from it.
 //
 // That node must hold every group, because it shuts all other nodes out. Their copy of a group that it lacks would be
 // lost, or would continue as a second history of the group. [RecoverGroups] shuts out only the lost nodes.
@@ -58,8 +58,8 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	if len(members) == 1 {
 		return nil, &ConfigError{"cluster.members", "lists only this node, so there is no quorum to recover"}
 	}
-	if d.seedHas("") {
-		return nil, awaitsSeed(d)
+	if d.staging().Pending() {
+		return nil, awaitsSnapshot(d)
 	}
 	absent, err := absentGroups(d, o)
 	if err != nil {
@@ -97,7 +97,7 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 	return ends, nil
 }
 
-func awaitsSeed(d *dataDir) error {
+func awaitsSnapshot(d *dataDir) error {
 	return &DataError{Path: d.path,
 		Reason: "has incomplete state: the node was waiting for a snapshot from another node"}
 }

@@ -40,8 +40,8 @@ func RecoverGroups(ctx context.Context, o *Options, lost []string, write bool) (
 		return nil, err
 	}
 	defer d.close()
-	if d.seedHas("") {
-		return nil, awaitsSeed(d)
+	if d.staging().Pending() {
+		return nil, awaitsSnapshot(d)
 	}
 	r := recovery{o: o, dir: d, lost: lost, layout: d.layout}
 	var failed error

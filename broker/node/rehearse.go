@@ -34,7 +34,7 @@ func Rehearse(o Options) error {
 	defer d.close()
 	o.JournalFS = func(disk journal.FS) journal.FS { return untouched{disk} }
 	var j *journal.Journal
-	if d.seedHas("") { // the stores are about to be replaced
+	if d.staging().Pending() { // the stores are about to be replaced
 		if j, err = journal.Open(d.journalOptions(&o, nil)); err != nil {
 			err = unusable(filepath.Join(d.path, journalDir), err, false)
 		}

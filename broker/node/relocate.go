@@ -345,7 +345,7 @@ func (s *relocator) cutFor(
 // waitFor returns a function that says for which nodes entries are kept. For a node that is away, they are kept for
 // journal.grace, unless the disk is nearly full, or the old segments that logs still need are larger than the journal's
 // size. For a node that is not away, they are kept unless both are true. A node that lacks entries that were cut needs
-// a seed.
+// a snapshot.
 func (s *relocator) waitFor(old []journal.Segment) func(node string) bool {
 	held, first := int64(0), s.firstIndexes()
 	for i := range old {

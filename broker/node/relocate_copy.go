@@ -82,8 +82,8 @@ func (g *Mail) nextLive(walk *storage.LiveWalk) ([]storage.Placed, error) {
 }
 
 // copyBodies relocates the bodies of messages, which must be in the order of their bodies. It returns the entries with
-// a body that no node can read. A body may be in bodies/ already, after a seed, or after a crash that came before its
-// segment was dropped. It then stays as it is, because it may be the only copy on this node.
+// a body that no node can read. A body may be in bodies/ already, after a snapshot, or after a crash that came before
+// its segment was dropped. It then stays as it is, because it may be the only copy on this node.
 func (g *Mail) copyBodies(ctx context.Context, live []storage.Placed, to *storage.Relocation) (
 	unreadable []uint64, err error) {
 	some := g.someRelocated(live)

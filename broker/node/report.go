@@ -128,7 +128,7 @@ func (n *Node) votesIn(group uint16) bool {
 // A group that is still moving to this node does not count.
 func (n *Node) Lacks() Lack {
 	if n.joined.Load() == nil {
-		if n.seeded.Load() || n.Seeding() {
+		if n.fromSnapshot.Load() || n.Seeding() {
 			return LacksState
 		}
 		return LacksNothing
@@ -202,7 +202,6 @@ func (n *Node) watchNodes(ctx context.Context) {
 		}
 		if eachSecond.Due() {
 			n.space.watch(ctx, reports)
-			n.seeds.tidy(time.Now().Add(-seedIdle))
 			n.compareSettings(reports)
 			n.boundKeyed()
 			n.checksums.propose()

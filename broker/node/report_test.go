@@ -57,7 +57,7 @@ func TestCommonLevel(t *testing.T) {
 	}
 }
 
-// The digest of a majority is right. Without a majority, no node takes a seed because of a digest.
+// The digest of a majority is right. Without a majority, no node copies a snapshot because of a digest.
 func TestWhoDiffers(t *testing.T) {
 	own, other, third := [32]byte{1}, [32]byte{2}, [32]byte{3}
 	for _, test := range []struct {

@@ -20,8 +20,9 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// A restore makes the data directory of one node, from which the others take a seed. It plants the rows as they were,
-// and has the machines apply what must be different. The log begins after that, with this node as its only member.
+// A restore makes the data directory of one node, from which the others copy a snapshot. It plants the rows as they
+// were, and has the machines apply what must be different. The log begins after that, with this node as its only
+// member.
 //
 // Until the end, what will be NODE has another name, so that nothing starts from the directory. A restore that is run
 // again keeps the bodies, and makes everything else anew.
@@ -207,7 +208,7 @@ func (r *restoring) run(ctx context.Context, fatal func(error)) (err error) {
 func (r *restoring) emptyStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
-	beside.Dir = r.dir.seedPath()
+	beside.Dir = r.dir.staging().Path()
 	planting, err := storage.Plant(beside, errors.Is(noBodies, fs.ErrNotExist))
 	if err != nil {
 		return err
@@ -219,7 +220,7 @@ func (r *restoring) emptyStores(stores storage.Options) error {
 	if err := storage.Transplant(stores, beside.Dir); err != nil {
 		return err
 	}
-	return r.dir.endSeed()
+	return r.dir.staging().Remove()
 }
 
 // plantRows writes the rows of a group of the backup to its heirs, and checks their digest.

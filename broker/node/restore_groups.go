@@ -62,7 +62,7 @@ func (a *amending) apply() error {
 	return a.err
 }
 
-// finish writes everything, with a configuration of this node alone. The others are admitted when they have a seed.
+// finish writes everything, with a configuration of this node alone. The others are admitted when they have a snapshot.
 func (a *amending) finish(o *Options) (storage.Applied, error) {
 	if a.apply() != nil {
 		return a.at, a.err

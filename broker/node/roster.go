@@ -211,7 +211,7 @@ func (r *roster) mayBeNew(v *rosterView, node string) bool {
 	if n.joined.Load() != nil && (n.control.Fresh() || n.control.votesAlone()) {
 		return false
 	}
-	if v.Version == 0 && !n.seeded.Load() { // no node can be added before all have learned of a layout
+	if v.Version == 0 && !n.fromSnapshot.Load() { // no node can be added before all have learned of a layout
 		return false
 	}
 	key, met := n.peers.Of(node)

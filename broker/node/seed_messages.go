@@ -1,16 +1,15 @@
 package node
 
 import (
-	"crypto/sha256"
 	"errors"
-	"fmt"
 
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
 
-// What a node that takes a seed asks another one, and what that one answers. Neither node keeps any of it over a
+// What a node that copies a snapshot asks another one, and what that one answers. Neither node keeps any of it over a
 // restart.
 //
 //	question    u8 version 1, u8 what, id[16]; for a page also u8 store, bytes16 key behind which it begins;
@@ -30,8 +29,8 @@ const seedVersion = 1
 const (
 	seedBegin = 1 // a new seed, with the rows as they are now
 	seedPage  = 2 // a page of its rows
-	seedEnd   = 3 // nothing more: the seed can end
-	// seedDigest does not belong to a seed. It asks for the digest of a group's rows as they were after an entry.
+	seedEnd   = 3 // nothing more: the snapshot can end
+	// seedDigest does not belong to a snapshot. It asks for the digest of a group's rows as they were after an entry.
 	seedDigest = 4
 	// Nor do these. seedBackup asks how far the run with a point is. seedComplete is answered only by a node that has
 	// all bodies and its votes, and is not about to stop.
@@ -156,62 +155,34 @@ func parseSeedQuestion(b []byte) (q seedQuestion, err error) {
 	return q, r.Done()
 }
 
-// seedOffer describes a seed that has just begun.
-type seedOffer struct {
-	format    uint8
-	diskBytes int64
-	applied   []storage.Applied // index and term of each group
-}
-
-func (o *seedOffer) append(dst []byte) []byte {
-	dst = codec.AppendU64(append(dst, seedVersion, o.format), uint64(o.diskBytes))
-	dst = codec.AppendU16(dst, uint16(len(o.applied)))
-	for _, a := range o.applied {
-		dst = codec.AppendU64(codec.AppendU64(dst, a.Index), a.Term)
+// answerPeer answers a question of another node about a snapshot or a digest.
+func (n *Node) answerPeer(node string, question []byte) ([]byte, error) {
+	q, err := parseSeedQuestion(question)
+	if err != nil {
+		return nil, err
 	}
-	return dst
-}
-
-func parseSeedOffer(b []byte) (o seedOffer, err error) {
-	r := codec.NewReader(b)
-	known := r.U8() == seedVersion
-	o.format, o.diskBytes = r.U8(), int64(r.U64())
-	for range min(int(r.U16()), MaxGroups+1) {
-		o.applied = append(o.applied, storage.Applied{Index: r.U64(), Term: r.U64()})
+	if _, typed := n.rpc.Local[peerrpc.Op(q.what)]; typed {
+		return n.rpc.Local.Serve(node, question)
 	}
-	if !known || o.diskBytes < 0 {
-		r.Fail(errSeedMessage)
+	switch q.what {
+	case seedBackup:
+		return n.backups.runner.answer(q.id)
+	case seedLoan:
+		return n.backups.lender.answer(node, q.group, q.payload)
+	case seedTrial:
+		return n.backups.checker.answerTrial(&q), nil
+	case seedChecked:
+		return n.backups.checker.answerChecked(q.address), nil
+	case seedSetup:
+		return n.answerSetup()
+	case seedStanding:
+		return n.answerStanding(), nil
+	case seedMove:
+		return n.layouts.answerMove(node, &q)
+	case seedHoldings:
+		return n.holdings.answer(node, q.payload)
+	case seedConfirm:
+		return n.placer.answerConfirm(node, &q)
 	}
-	return o, r.Done()
-}
-
-const seedPageHeadBytes = 1 + 1 + sha256.Size
-
-// sealSeedPage fills in the head of a page. The rows must be in the page already.
-func sealSeedPage(page, question []byte, last bool) {
-	page[0], page[1] = seedVersion, 0
-	if last {
-		page[1] = 1
-	}
-	sum := seedPageSum(page, question)
-	copy(page[2:], sum[:])
-}
-
-func seedPageSum(page, question []byte) (sum [sha256.Size]byte) {
-	h := sha256.New()
-	h.Write(question)
-	h.Write(page[:2])
-	h.Write(page[seedPageHeadBytes:])
-	return [sha256.Size]byte(h.Sum(nil))
-}
-
-// openSeedPage returns the rows of the page that answers a question.
-func openSeedPage(page, question []byte) (rows []byte, last bool, err error) {
-	if len(page) < seedPageHeadBytes || page[0] != seedVersion || page[1] > 1 {
-		return nil, false, errSeedMessage
-	}
-	if seedPageSum(page, question) != [sha256.Size]byte(page[2:seedPageHeadBytes]) {
-		return nil, false, fmt.Errorf("%w: the reply is damaged or belongs to another request", errSeedMessage)
-	}
-	return page[seedPageHeadBytes:], page[1] == 1, nil
+	return nil, errSeedMessage
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -37,12 +36,6 @@ const (
 	standingWiped, standingNoRoom   = 1, 2
 	standingComplete, standingVotes = 1, 2
 )
-
-// copying is the progress of a node's snapshot transfer, and then of fetching the bodies.
-type copying struct {
-	done, total atomic.Uint64 // total is that of the snapshot
-	noRoom      atomic.Bool
-}
 
 func flagIf(set bool, flag byte) byte {
 	if set {
@@ -111,9 +104,9 @@ func (n *Node) answerStanding() []byte {
 		}
 	}
 	if s.total = bodies; awaitsRows {
-		s.total, s.noRoom = n.copying.total.Load(), n.copying.noRoom.Load()
+		s.total, s.noRoom = n.snapshots.Progress.TotalBytes.Load(), n.snapshots.Progress.NoRoom.Load()
 	}
-	s.done = min(n.copying.done.Load(), s.total)
+	s.done = min(n.snapshots.Progress.DoneBytes.Load(), s.total)
 	return s.append(nil)
 }
 

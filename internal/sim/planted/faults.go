@@ -55,7 +55,7 @@ var faults = []fault{
 		// A reseed deletes the node's relocated bodies before another node has given them back.
 		name: "only-copy-reseed", fixedIn: "6a935735",
 		symptom: "that it had before",
-		edits:   replace("broker/node/seed_take.go", "if n.dir.seedHas(seedAll) {", "if false {"),
+		edits:   replace("broker/node/snapshot_install.go", "if n.dir.staging().NeedsSalvage() {", "if false {"),
 	},
 	{
 		// Relocation deletes the bodies that are relocated already, and then copies them again.

@@ -1,0 +1,33 @@
+package node
+
+import (
+	"context"
+
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/internal/snapshot"
+	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
+)
+
+func newSnapshots(n *Node) *snapshot.Service {
+	return snapshot.New(snapshotNode{n}, snapshot.Options{
+		Self: n.o.Node, Groups: n.o.Groups, Log: n.log, Repeated: n.repeated, LosesPage: n.o.Testing.LosesPage,
+	})
+}
+
+// snapshotNode implements [snapshot.Node].
+type snapshotNode struct{ *Node }
+
+func (n snapshotNode) Log(group uint16) raftlog.Log { return n.journal.Group(group) }
+func (n snapshotNode) MeasureDisk() error           { return n.space.measure() }
+func (n snapshotNode) FreeBytes() int64             { return n.space.disk().free }
+
+func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.Seed, error) {
+	if n.joined.Load() == nil {
+		return nil, peerrpc.ErrRefused
+	}
+	if err := n.flushStores(ctx); err != nil { // Only a flush records the applied index in the store of keys.
+		return nil, err
+	}
+	return n.stores.Seed(), nil
+}
