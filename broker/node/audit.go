@@ -86,12 +86,12 @@ func (c *Control) keepAudit(ctx context.Context) {
 			continue
 		}
 		for _, at := range changes {
-			if _, err := c.await(ctx, membersCommand(at).Append); err != nil {
+			if _, err := c.Commit(ctx, membersCommand(at)); err != nil {
 				break // until the next look
 			}
 		}
 		if log.DueMillis != 0 && log.DueMillis <= c.NowMillis() {
-			c.await(ctx, new(machine.Tick).Append)
+			c.Commit(ctx, new(machine.Tick))
 		}
 	}
 }

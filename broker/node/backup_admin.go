@@ -188,7 +188,7 @@ func (b *Backups) Open(ctx context.Context, principal string) error {
 				"the restored data: %s", group, strings.Join(lacking, ", ")))
 		}
 	}
-	_, err := b.node.control.await(ctx, (&machine.Open{Principal: principal}).Append)
+	_, err := b.node.control.Commit(ctx, &machine.Open{Principal: principal})
 	if err == nil {
 		b.node.log.Info("the restored cluster is open")
 	}

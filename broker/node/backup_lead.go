@@ -49,35 +49,6 @@ type Backups struct {
 // Backups returns the node's backup service.
 func (n *Node) Backups() *Backups { return &n.backups }
 
-// await proposes a command, and returns its code when it is applied.
-func (g *Group) await(ctx context.Context, command func([]byte) []byte) (machine.Code, error) {
-	done := make(awaited, 1)
-	if err := g.Propose(nil, Command{command, done}); err != nil {
-		return 0, err
-	}
-	select {
-	case result := <-done:
-		return result.code, result.err
-	case <-ctx.Done():
-		return 0, context.Cause(ctx)
-	}
-}
-
-type awaited chan awaitedResult
-
-type awaitedResult struct {
-	code machine.Code
-	err  error
-}
-
-func (a awaited) Done(o *machine.Outcome, err error) {
-	result := awaitedResult{err: err}
-	if err == nil {
-		result.code = o.Code
-	}
-	a <- result
-}
-
 // change changes the row about backups. If somebody else was faster, it calls edit again with the new row.
 func (b *Backups) change(ctx context.Context, edit func(*storage.Backups) error) error {
 	control := b.node.control
@@ -90,7 +61,7 @@ func (b *Backups) change(ctx context.Context, edit func(*storage.Backups) error)
 			return err
 		}
 		command.Row.Version++
-		switch code, err := control.await(ctx, command.Append); {
+		switch code, err := control.Commit(ctx, &command); {
 		case err != nil || code == machine.CodeOK:
 			return err
 		case code != machine.CodePrecondition:
@@ -167,7 +138,7 @@ func (b *Backups) runners() (nodes []string) {
 	for _, g := range n.mail {
 		leads[g.Leader()] += 2
 	}
-	for _, node := range n.roster.current.Load().Nodes {
+	for _, node := range n.membership.Roster.Layout().Nodes {
 		if node.State != storage.NodeMember {
 			leads[node.Name] += 2 * (MaxGroups + 1)
 		}

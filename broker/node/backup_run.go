@@ -143,7 +143,7 @@ func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
 	for g := range r.node.groups() {
 		if has, err := g.rows.HasPoint(point); err == nil && !has && g.MustLead() == nil {
 			held, release := g.within(ctx)
-			g.await(held, (&machine.Point{ID: point}).Append) // after an error, the next look tries again
+			g.Commit(held, &machine.Point{ID: point}) // after an error, the next look tries again
 			release()
 		}
 	}

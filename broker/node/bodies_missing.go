@@ -267,7 +267,7 @@ func (g *Mail) moveRate() *background.Rate {
 	if !g.arriving() {
 		return background.NewRate(0)
 	}
-	return background.NewRate(g.node.roster.current.Load().MoveRate)
+	return background.NewRate(g.node.membership.Roster.Layout().MoveRate)
 }
 
 // fetchStretch returns the part of an entry that a stretch spans, unchecked, or nil if no other node gives it.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/internal/throttle"
 )
 
@@ -116,8 +117,9 @@ func TestTimeBeyondTheClock(t *testing.T) {
 
 // haveMembers gives a node that is not open a number of members.
 func (n *Node) haveMembers(count int) {
-	n.o.Members, n.roster.node = make([]Member, count), n
-	n.roster.set(configuredLayout(&n.o))
+	n.o.Members = make([]Member, count)
+	first := membership.ConfiguredLayout(n.o.Members, 0)
+	n.membership = membership.New(nil, membership.Options{Members: n.o.Members, Layout: first})
 }
 
 // With three clocks, the median counts. With two, the earlier one does, unless a correction from before is known.

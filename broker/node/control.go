@@ -8,6 +8,7 @@ import (
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
+	"github.com/sealmq/sealmq/storage"
 )
 
 // controlGroup is the id of the group that holds grants; mail groups are 1 to N.
@@ -48,11 +49,9 @@ func (c *Control) applied() {
 
 // followLayout passes a new layout on to the roster, and to what depends on that.
 func (c *Control) followLayout() {
-	if n := c.node; n.roster.follow(c.machine.Layout()) {
+	if n := c.node; n.membership.Roster.AdoptLayout(c.machine.Layout()) {
 		n.host.RosterChanged()
-		background.Signal(n.layouts.changed)
-		background.Signal(n.placer.wake)
-		background.Signal(n.holdings.changed)
+		n.membership.LayoutChanged()
 	}
 }
 
@@ -77,14 +76,22 @@ func (c *Control) KeepStatements(ctx context.Context, command *machine.Statement
 }
 
 // proposeForPeer proposes a command that a node has sent to this one as the leader of the control group.
-func (n *Node) proposeForPeer(command func([]byte) []byte, reply *peerrpc.Outcome) (err error) {
+func (n *Node) proposeForPeer(command interface{ Append([]byte) []byte }, reply *peerrpc.Outcome) (err error) {
 	if n.joined.Load() == nil || n.control.MustLead() != nil {
 		return peerrpc.ErrRefused
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), FreshFor)
 	defer cancel()
-	reply.Code, err = n.control.await(ctx, command)
+	reply.Code, err = n.control.Commit(ctx, command)
 	return err
+}
+
+// Layout returns the layout that this node has applied. The caller must not modify it.
+func (c *Control) Layout() *storage.Layout { return c.machine.Layout() }
+
+// Configuration returns the names of the replicas in the configuration that this node has applied.
+func (c *Control) Configuration() (voters, learners []string) {
+	return raftlog.Replicas(c.machine.Applied().Config)
 }
 
 // Backups returns the replicated state of the cluster's backups.

@@ -17,7 +17,7 @@ const (
 func (n *Node) erase(ctx context.Context) {
 	last, erased := time.Time{}, uint64(0)
 	for background.Sleep(ctx, eraseLook) == nil {
-		destroyed := n.placer.changes.Load() // a dropped group takes its secrets and its count along
+		destroyed := n.membership.Placer.Changes() // a dropped group takes its secrets and its count along
 		for g := range n.held() {
 			destroyed += g.machine.KeysDestroyed()
 		}

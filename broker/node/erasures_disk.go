@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/durable"
@@ -117,13 +118,17 @@ func (e *Erasures) leaveBehind(ctx context.Context, group uint16, own []Erasure)
 	if g == nil {
 		// The order matters: a transfer that begins after the first answer cannot bring the mailboxes here.
 		e.say(fmt.Sprintf("waiting for the leader of group %d to confirm the deletion", group))
-		for some := range slices.Chunk(own, confirmMailboxes) {
-			if _, err := n.placer.confirm(ctx, group, some); err != nil {
+		var erased [][16]byte
+		for _, erasure := range own {
+			erased = append(erased, erasure.Mailbox)
+		}
+		for some := range slices.Chunk(erased, peerrpc.MaxErased) {
+			if _, err := n.membership.Placer.AskLeader(ctx, group, some); err != nil {
 				return false, nil
 			}
 		}
 		e.say(fmt.Sprintf("waiting until group %d has moved to or from this node", group))
-		return n.placer.isClear(group), nil
+		return n.membership.Placer.IsClear(group), nil
 	}
 	held, release := g.within(ctx)
 	defer release()

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"syscall"
 
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -169,7 +170,7 @@ func CorrectCure(err error, o Options) {
 	}
 	members := o.Members
 	if d, err := readDataDir(&o); err == nil {
-		members = membersOf(d.layout)
+		members = membership.MembersOf(d.layout)
 	}
 	correctCure(err, len(members))
 }

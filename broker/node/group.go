@@ -94,7 +94,7 @@ func (g *Group) start(follow func(raftlog.LeaderState), applied func()) error {
 		<-g.ready
 		if s.Leader != "" && (s.Leader != said.Leader || s.Term != said.Term) {
 			said = s
-			background.Signal(g.node.holdings.changed)
+			g.node.membership.Holdings.SendNow()
 			g.node.log.Info("leader changed", "group", s.Group, "term", s.Term, "leader", s.Leader)
 		}
 		follow(s)
@@ -201,3 +201,32 @@ func (g *Group) ProposeRelief(stands func() bool, commands ...Command) error {
 // ProposeNow is like [Group.Propose], for a caller that must not block. It ignores the capacity limit, so each caller
 // may have only one such command in flight.
 func (g *Group) ProposeNow(c Command) error { return g.proposer.addNow(c) }
+
+// Commit proposes a command, and returns its code when it is applied.
+func (g *Group) Commit(ctx context.Context, command interface{ Append([]byte) []byte }) (machine.Code, error) {
+	done := make(awaited, 1)
+	if err := g.Propose(nil, Command{command.Append, done}); err != nil {
+		return 0, err
+	}
+	select {
+	case result := <-done:
+		return result.code, result.err
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+}
+
+type awaited chan awaitedResult
+
+type awaitedResult struct {
+	code machine.Code
+	err  error
+}
+
+func (a awaited) Done(o *machine.Outcome, err error) {
+	result := awaitedResult{err: err}
+	if err == nil {
+		result.code = o.Code
+	}
+	a <- result
+}

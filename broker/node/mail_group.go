@@ -24,11 +24,10 @@ type MailGroup struct {
 	rows     storage.Reader
 	receipts chan struct{} // has room for one signal
 
-	replica  atomic.Pointer[Mail]    // nil while the group is not held
-	reported atomic.Pointer[Holding] // the best report of another node; nil if there is none
-	onFreed  atomic.Pointer[func(*machine.Outcome)]
-	onAsk    atomic.Pointer[func(from string, question []byte) ([]byte, error)]
-	starts   uint64 // of replicas; only start uses it
+	replica atomic.Pointer[Mail] // nil while the group is not held
+	onFreed atomic.Pointer[func(*machine.Outcome)]
+	onAsk   atomic.Pointer[func(from string, question []byte) ([]byte, error)]
+	starts  uint64 // of replicas; only start uses it
 
 	mu       sync.Mutex
 	leading  bool
@@ -172,15 +171,8 @@ func (n *Node) handleGroupQuestion(from string, call *peerrpc.GroupQuestion) (er
 	return err
 }
 
-var noReport Holding
-
 // report returns what other nodes have said about the group.
-func (g *MailGroup) report() *Holding {
-	if h := g.reported.Load(); h != nil {
-		return h
-	}
-	return &noReport
-}
+func (g *MailGroup) report() *Holding { return g.node.membership.Holdings.BestReport(g.id) }
 
 // ID returns the number of the group.
 func (g *MailGroup) ID() uint16 { return g.id }

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
 	"github.com/sealmq/sealmq/internal/throttle"
@@ -49,10 +50,6 @@ type Node struct {
 
 	dir      *dataDir
 	peers    *PeerKeys
-	roster   roster
-	layouts  Layouts
-	placer   placer
-	holdings holdings
 	keys     Keys
 	erasures Erasures
 	journal  *journal.Journal
@@ -62,6 +59,7 @@ type Node struct {
 	space        diskSpace
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
+	membership   *membership.Service
 	snapshots    *snapshot.Service
 	checksums    checksums
 	backups      Backups

@@ -81,13 +81,10 @@ func Open(o Options) (*Node, error) {
 	}
 	n.tasks = background.NewGroup(context.Background())
 	n.rpc = newPeerClient(n)
-	n.roster.prepare(n)
-	n.placer.prepare(n)
-	n.holdings.prepare(n)
+	n.membership = newMembership(n)
 	for id := range uint16(o.Groups) {
 		n.mail = append(n.mail, &MailGroup{node: n, id: id + 1, receipts: make(chan struct{}, 1)})
 	}
-	n.layouts.node, n.layouts.changed = n, make(chan struct{}, 1)
 	n.space.node = n
 	n.snapshots = newSnapshots(n)
 	n.checksums.prepare(n)
@@ -174,7 +171,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 	}
 	host, err := raftlog.NewHost(raftlog.Options{
 		Cluster: n.dir.node.peerCluster(), Node: n.o.Node, Replica: n.dir.node.replica,
-		Members: logMembers(n.o.Members), Roster: &n.roster, Preferred: preferred,
+		Members: logMembers(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
 		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.answerPeer,
@@ -241,7 +238,7 @@ func (n *Node) startTasks() {
 		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
 		n.backups.lender.run, n.drainL0, n.snapshots.Run,
 		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.layouts.run, n.placer.run, n.holdings.run,
+		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.membership.Run,
 	)
 }
 

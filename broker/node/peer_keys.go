@@ -1,7 +1,6 @@
 package node
 
 import (
-	"crypto/sha256"
 	"errors"
 	"io/fs"
 	"maps"
@@ -22,12 +21,6 @@ const (
 
 // peersStore is the store id that PEERS is sealed under.
 var peersStore = atrest.StoreID{6}
-
-// PeerKey is a public key with which a node has authenticated.
-type PeerKey struct {
-	Hash   [sha256.Size]byte
-	Issued int64 // when the key's certificate was issued, in Unix seconds
-}
 
 // PeerKeys stores the newest key of every other node. It is safe for concurrent use.
 type PeerKeys struct {
@@ -58,7 +51,7 @@ func openPeerKeys(d *dataDir) (*PeerKeys, error) {
 		return nil, &DataError{Path: path, Reason: "has an unknown format"}
 	}
 	for r.Len() > 0 {
-		p.keys[string(r.Bytes8())] = PeerKey{r.Array32(), int64(r.U64())}
+		p.keys[string(r.Bytes8())] = PeerKey{Hash: r.Array32(), Issued: int64(r.U64())}
 	}
 	if err := r.Done(); err != nil {
 		return nil, &DataError{Path: path, Reason: "has an unknown format", Err: err}

@@ -17,17 +17,22 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.handleEntryParts),
 		peerrpc.Handle(n.handleGroupQuestion),
+
+		peerrpc.Handle(n.membership.Holdings.HandleExchange),
+		peerrpc.Handle(n.membership.Layouts.HandleAnnounce),
+		peerrpc.Handle(n.handleReplicaStatus),
+		peerrpc.Handle(n.handleConfirmReplica),
 		peerrpc.Handle(n.handleComplete),
 		peerrpc.Handle(n.handleSurvey),
 
 		peerrpc.Handle(func(_ string, c *peerrpc.RecordAudit) error {
-			return n.proposeForPeer(c.Command.Append, &c.Outcome)
+			return n.proposeForPeer(&c.Command, &c.Outcome)
 		}),
 		peerrpc.Handle(func(_ string, c *peerrpc.KeepCertificate) error {
-			return n.proposeForPeer(c.Command.Append, &c.Outcome)
+			return n.proposeForPeer(&c.Command, &c.Outcome)
 		}),
 		peerrpc.Handle(func(_ string, c *peerrpc.KeepStatements) error {
-			return n.proposeForPeer(c.Command.Append, &c.Outcome)
+			return n.proposeForPeer(&c.Command, &c.Outcome)
 		}),
 	)
 }

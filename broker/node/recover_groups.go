@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/layout"
 	"github.com/sealmq/sealmq/raftlog"
@@ -161,16 +162,13 @@ func (r *recovery) checkNames() error {
 	return nil
 }
 
-// mayHoldGroups reports whether a node may still be in the configuration of a group.
-func mayHoldGroups(n *layout.Node) bool { return layout.Serves(n) || n.State == storage.NodeForced }
-
 // askAll surveys all other nodes. It fails unless exactly the lost ones are down.
 func (r *recovery) askAll(ctx context.Context, floors *storage.Layout) error {
 	asked := r.layout
 	answers, errs := make([]*peerrpc.NodeSurvey, len(asked.Nodes)), make([]error, len(asked.Nodes))
 	var asking sync.WaitGroup
 	for i, n := range asked.Nodes {
-		if n.Name != r.o.Node && mayHoldGroups(&n) && asked.Version > 0 {
+		if n.Name != r.o.Node && membership.MayHoldGroups(&n) && asked.Version > 0 {
 			asking.Go(func() { answers[i], errs[i] = r.ask(ctx, n.Name, floors) })
 		}
 	}
@@ -203,7 +201,7 @@ func notLost(name string) error {
 func (r *recovery) ask(ctx context.Context, name string, floors *storage.Layout) (*peerrpc.NodeSurvey, error) {
 	lost := slices.Contains(r.lost, name)
 	var why error
-	for _, address := range peerAddresses(r.o, r.layout, name) {
+	for _, address := range membership.PeerAddresses(r.o.Members, r.layout, name) {
 		c, err := r.o.Dial(ctx, name, address)
 		if why = err; err != nil {
 			continue
@@ -294,7 +292,7 @@ func (r *recovery) shutOut(ctx context.Context) error {
 		floors = append(floors, layout.Node{Name: name, Floor: number})
 	}
 	for _, name := range r.lost {
-		if n := layout.Find(r.layout, name); mayHoldGroups(n) {
+		if n := layout.Find(r.layout, name); membership.MayHoldGroups(n) {
 			// A replica's number is the time of its creation, so this also covers those that no survivor has seen.
 			floor := max(uint64(time.Now().UnixMilli()), n.Floor+1, r.highestVoter(name)+1)
 			floors = append(floors, layout.Node{Name: name, Floor: floor, Lost: true})

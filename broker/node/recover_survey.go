@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/raftlog"
 )
@@ -14,13 +16,16 @@ func (n *Node) handleSurvey(_ string, call *peerrpc.Survey) error {
 		if len(l.Groups) != n.o.Groups+1 {
 			return peerrpc.ErrMalformed
 		}
-		if err := n.roster.shutOut(l); err != nil {
+		n.dir.recovered.Store(time.Now().Unix())
+		n.membership.Roster.AdoptFloors(l)
+		n.host.RosterChanged()
+		if err := n.membership.Roster.SaveLayout(); err != nil {
 			n.repeated.Warn("cannot save the list of nodes", "err", err)
 			return err
 		}
 	}
-	s := peerrpc.NodeSurvey{Replica: n.dir.node.replica, Layout: n.roster.current.Load().Layout}
-	for _, node := range n.roster.Nodes() {
+	s := peerrpc.NodeSurvey{Replica: n.dir.node.replica, Layout: n.membership.Roster.Layout()}
+	for _, node := range n.membership.Roster.Nodes() {
 		if n.host.Reachable(node) {
 			s.Connected = append(s.Connected, node)
 		}

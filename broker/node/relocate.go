@@ -111,12 +111,12 @@ func (s *relocator) run(ctx context.Context) {
 // tend gives up what is not needed. No replica stops meanwhile, because its bodies would count as dead, and it may be
 // started again.
 func (s *relocator) tend(ctx context.Context) error {
-	release, err := s.node.placer.steady(ctx)
+	release, err := s.node.membership.Placer.LockReplicas(ctx)
 	if err != nil {
 		return nil
 	}
 	defer release()
-	if changes := s.node.placer.changes.Load(); changes != s.changes {
+	if changes := s.node.membership.Placer.Changes(); changes != s.changes {
 		s.changes, s.kept, s.keptBytes, s.wasteBytes = changes, nil, 0, 0
 	}
 	if err := s.look(ctx); err != nil || !s.node.idle.Load() {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/internal/beat"
 	"github.com/sealmq/sealmq/internal/codec"
@@ -17,7 +18,7 @@ const (
 	reportLook = time.Second
 	firstLooks = 20 * time.Millisecond
 	// silentAfter is how old the last report of a node may be before it no longer counts.
-	silentAfter = 10 * time.Second
+	silentAfter = membership.SilentAfter
 
 	// Reports of reportOldest end behind the level.
 	reportOldest, reportVersion = 3, 4
@@ -40,16 +41,6 @@ type report struct {
 	settings   digests
 	noClients  bool // see [Node.SetAdmitsClients]
 }
-
-// Lack identifies the data that a node still has to copy from other nodes.
-type Lack uint8
-
-// The values of [Lack]. A node that lacks the state does not participate in any group.
-const (
-	LacksNothing Lack = 0
-	LacksState   Lack = 1
-	LacksBodies  Lack = 2
-)
 
 func (r *report) append(dst []byte) []byte {
 	dst = codec.AppendU64(append(dst, reportVersion), uint64(r.wallMillis))
@@ -153,20 +144,6 @@ func (n *Node) reports() map[string]report {
 		}
 	}
 	return reports
-}
-
-// MemberStatus is the state of a cluster member as seen by this node.
-type MemberStatus struct {
-	Member
-	Reachable bool
-	Full      bool // its disk is nearly full
-	Lacks     Lack
-	Level     uint8  // highest feature level that it supports; 0 without a recent report
-	Zone      string // according to the layout
-	NoVote    bool   // it should vote, but is not yet a voter in every group
-	Stalled   bool   // see [Node.Stalled]
-	// HeardMillis is when the member's last report arrived, in Unix milliseconds, or 0 if none has.
-	HeardMillis int64
 }
 
 // MemberStatuses returns the state of all members, including this node.

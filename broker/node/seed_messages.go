@@ -175,14 +175,6 @@ func (n *Node) answerPeer(node string, question []byte) ([]byte, error) {
 		return n.backups.checker.answerChecked(q.address), nil
 	case seedSetup:
 		return n.answerSetup()
-	case seedStanding:
-		return n.answerStanding(), nil
-	case seedMove:
-		return n.layouts.answerMove(node, &q)
-	case seedHoldings:
-		return n.holdings.answer(node, q.payload)
-	case seedConfirm:
-		return n.placer.answerConfirm(node, &q)
 	}
 	return nil, errSeedMessage
 }

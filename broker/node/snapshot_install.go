@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/raftlog"
@@ -46,7 +47,7 @@ func Reseed(o *Options) (replica string, err error) {
 		return "", err
 	}
 	defer d.close()
-	if len(membersOf(d.layout)) == 1 {
+	if len(membership.MembersOf(d.layout)) == 1 {
 		return "", alone
 	}
 	// An earlier snapshot that was about to be put in place has the relocated bodies that were saved, so put it in
@@ -67,8 +68,7 @@ func Reseed(o *Options) (replica string, err error) {
 func (n *Node) replaceLaggingGroup(group uint16) {
 	elsewhere := func(g *MailGroup) bool { return !n.votesIn(g.id) }
 	if group != controlGroup && n.LayoutVersion() > 0 && slices.ContainsFunc(n.mail, elsewhere) {
-		n.placer.lacking[group].Store(true)
-		background.Signal(n.placer.wake)
+		n.membership.Placer.ReplaceRows(group)
 		return
 	}
 	n.stopForSnapshot(fmt.Errorf("this node needs log entries of group %d that the other nodes have compacted", group))
@@ -198,7 +198,7 @@ func (n *Node) stageSnapshot(ctx context.Context) (err error) {
 			return nil
 		}
 		copied, err := staged.Stores().Reader(controlGroup).Layout()
-		if n.roster.follow(&copied) {
+		if n.membership.Roster.AdoptLayout(&copied) {
 			host.RosterChanged()
 		}
 		for id := uint16(1); id <= uint16(n.o.Groups) && err == nil; id++ {
@@ -211,7 +211,7 @@ func (n *Node) stageSnapshot(ctx context.Context) (err error) {
 		return err
 	}
 	for {
-		err := transfer.TrySources(ctx, n.roster.Nodes())
+		err := transfer.TrySources(ctx, n.membership.Roster.Nodes())
 		switch {
 		case err == nil:
 			return snapshot.WriteError(staged.Finish())

@@ -124,7 +124,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
 	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
-		"internal/filelock", "internal/rig", "broker/internal/snapshot"},
+		"internal/filelock", "internal/rig", "broker/internal/membership"},
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -180,6 +180,7 @@ var arrows = map[string][]string{
 	"broker/internal/background": {"internal/beat"},
 	"broker/internal/peerrpc":    {"broker/machine", "broker/layout", "raftlog", "internal/backup"},
 	"broker/internal/snapshot":   {"broker/internal/peerrpc", "broker/internal/background"},
+	"broker/internal/membership": {"broker/internal/snapshot"},
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 
@@ -260,7 +261,7 @@ var owners = []struct {
 	// What clients see is built on package node, which has the log. The others know the files of the journal.
 	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/api",
 		"cmd/internal/command/node", "internal/testkit",
-		"broker/internal/peerrpc", "broker/internal/snapshot"}},
+		"broker/internal/peerrpc", "broker/internal/snapshot", "broker/internal/membership"}},
 	{"github.com/hashicorp/go-hclog", []string{"raftlog"}},
 	{"crypto/cipher", []string{"envelope", "internal/atrest", "bench", // bench measures what encryption costs
 		"cmd/internal/web/account", "cmd/internal/web/ticket"}},

@@ -167,17 +167,17 @@ var faults = []fault{
 		// A node deletes a group as soon as the layout moves it away, without asking the group's leader.
 		name: "drop-unconfirmed", symptom: "in which it is a voter",
 		edits: []overlay.Edit{
-			{File: "broker/node/placer.go", Old: "switch wanted := n.Placement(g.id).Has(n.o.Node); {",
-				New: `at := n.Placement(g.id)
-				switch wanted := at.Has(n.o.Node) && !slices.Contains(at.Leaving, n.o.Node); {`},
-			{File: "broker/node/placer.go", Old: "return err == nil && !c.listed",
-				New: "return true || err == nil && !c.listed"},
+			{File: "broker/internal/membership/placer.go",
+				Old: "switch wanted := p.roster.Placement(g.ID()).Has(p.o.Self); {",
+				New: `at := p.roster.Placement(g.ID())
+				switch wanted := at.Has(p.o.Self) && !slices.Contains(at.Leaving, p.o.Self); {`},
+			{File: "broker/internal/membership/placer.go", Old: "return err == nil && !c.Listed",
+				New: "return true || err == nil && !c.Listed"},
 		},
 	},
 	{
 		// A new replica gets its vote when it has the rows, while it still fetches the bodies.
 		name: "vote-before-bodies", symptom: "before it has all bodies",
-		edits: replace("broker/node/standing.go", "ctx, hasBodies = mail.life, mail.hasObtainableBodies",
-			"ctx = mail.life"),
+		edits: replace("broker/node/replica_status.go", "hasBodies = mail.hasObtainableBodies", ""),
 	},
 }
