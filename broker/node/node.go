@@ -1,6 +1,9 @@
 // Package node manages the replicated state of one cluster member: its data directory, the Raft logs of its groups, the
 // rows that the state machines derive from those logs, and the message bodies. It proposes commands, keeps the
-// cluster's time, monitors disks, rotates keys, runs backups and restores, and repairs local data from other nodes.
+// cluster's time, monitors disks, rotates keys, restores backups, and repairs local data from other nodes.
+//
+// Snapshot transfer, membership and backups are services in broker/internal. Each sees the node through an interface,
+// which a file named *_service.go implements. peer_requests.go routes the requests of other nodes.
 //
 // The package must not depend on client connections, requests or authorization. Those belong to package server, which
 // is built on this package.
@@ -30,6 +33,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/backups"
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/internal/peerrpc"
 	"github.com/sealmq/sealmq/broker/internal/snapshot"
@@ -59,12 +63,13 @@ type Node struct {
 	space        diskSpace
 	keyedFull    atomic.Pointer[keyedTally] // nil while every sender has room
 	idle         atomic.Bool                // hardly anything has been written for a while
-	membership   *membership.Service
-	snapshots    *snapshot.Service
 	checksums    checksums
-	backups      Backups
 	alike        alike
 	trend        atomic.Pointer[trend] // of the disk; nil until there is one
+
+	snapshots  *snapshot.Service
+	membership *membership.Service
+	backups    *backups.Service
 
 	rpc  *peerrpc.Client
 	host *raftlog.Host

@@ -88,10 +88,7 @@ func Open(o Options) (*Node, error) {
 	n.space.node = n
 	n.snapshots = newSnapshots(n)
 	n.checksums.prepare(n)
-	n.backups.node, n.backups.lender.node = n, n
-	n.backups.runner.prepare(n)
-	n.backups.setUp = make(chan struct{}, 1)
-	n.backups.checker.node, n.backups.checker.trials = n, make(chan *trial, 1)
+	n.backups = newBackups(n)
 	n.keys.prepare(n)
 	n.rpc.Local = n.peerHandlers()
 	if err := errors.Join(n.space.prepare(), n.erasures.prepare(n)); err != nil {
@@ -118,7 +115,7 @@ func (n *Node) Start(ctx context.Context) error {
 	}
 	n.startTasks()
 	n.observe()
-	n.backups.observe()
+	n.backups.RegisterMetrics(func(name, help string, value func() float64) { n.metrics.gauge(nil, name, help, value) })
 	return nil
 }
 
@@ -174,7 +171,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Members: logMembers(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
-		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.answerPeer,
+		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.rpc.Local.Serve,
 		Lacking: n.replaceLaggingGroup, Admitting: n.recordAdmission,
 		Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})
@@ -219,7 +216,7 @@ func (n *Node) newGroup(id uint16, rules rules) Group {
 		if hold := n.o.Testing.AtPoint; hold != nil {
 			hold(id)
 		}
-		n.backups.runner.note(id, pointRows{point, rules, rows, done, time.Now()})
+		n.backups.KeepPoint(id, rules, point, rows, done)
 	})
 	life, end := context.WithCancel(context.Background())
 	return Group{node: n, id: id, rules: rules, rows: n.stores.Reader(id), cutting: make(chan struct{}, 1),
@@ -234,11 +231,10 @@ func (n *Node) startTasks() {
 	}
 	relocator := newRelocator(n)
 	n.tasks.Go(
-		n.backups.lead, n.backups.keepLedger, n.backups.runner.run, n.control.keepAudit, n.followDisk,
-		n.backups.checker.run, n.backups.checker.askOthers, n.backups.checker.joinTrials, n.backups.recheckLedger,
-		n.backups.lender.run, n.drainL0, n.snapshots.Run,
-		n.flush, relocator.run, n.watchNodes, n.leadWherePreferred, n.checksums.run, n.control.keepFresh,
-		n.erase, n.keys.retireAll, n.erasures.run, n.watchIdle, n.membership.Run,
+		n.snapshots.Run, n.membership.Run, n.backups.Run,
+		n.watchNodes, n.leadWherePreferred, n.control.keepFresh, n.control.keepAudit, n.checksums.run,
+		n.flush, n.drainL0, relocator.run, n.followDisk, n.watchIdle,
+		n.erase, n.erasures.run, n.keys.retireAll,
 	)
 }
 
@@ -269,7 +265,7 @@ func (n *Node) Close(ctx context.Context, flush bool) (err error) {
 		}
 		n.snapshots.Close()
 		n.checksums.close()
-		n.backups.runner.close()
+		n.backups.Close()
 		if n.stores != nil {
 			if flush {
 				// What is not flushed in time is still in the journal.

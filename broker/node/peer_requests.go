@@ -14,6 +14,12 @@ func (n *Node) peerHandlers() peerrpc.Table[string] {
 		peerrpc.Handle(n.snapshots.HandlePage),
 		peerrpc.Handle(n.snapshots.HandleEnd),
 
+		peerrpc.Handle(n.backups.HandleProgress),
+		peerrpc.Handle(n.backups.HandleLoan),
+		peerrpc.Handle(n.backups.HandleTrial),
+		peerrpc.Handle(n.backups.HandleCheck),
+		peerrpc.Handle(n.handleSetup),
+
 		peerrpc.Handle(n.checksums.handleDigest),
 		peerrpc.Handle(n.handleEntryParts),
 		peerrpc.Handle(n.handleGroupQuestion),

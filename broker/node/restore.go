@@ -313,3 +313,18 @@ func (r *restoring) beginLogs(ends []storage.Applied, fatal func(error)) error {
 	}
 	return errors.Join(err, logs.Close())
 }
+
+// plantSetup writes the row about backups, with what is left to set up. The row has no destination and no secret, so
+// its recipients and its schedule have no effect until an operator names a destination.
+func (r *restoring) plantSetup() error {
+	s := r.Backup.Summary.Setup
+	if s == nil {
+		return nil
+	}
+	return r.stores.PlantRows(controlGroup, func(b *storage.Batch) {
+		b.PutBackups(&storage.Backups{
+			Version: 1, Recipients: s.Recipients, EveryMillis: s.EveryMillis, RateBytes: s.RateBytes,
+			ToDo: s.Unfinished(),
+		})
+	})
+}

@@ -1,7 +1,7 @@
 // Package backup writes, verifies, reads and prunes the objects that make up backups.
 //
 // It defines what is stored at a destination and how it is encrypted and signed. Rows and bodies are opaque bytes here,
-// and the package must not depend on nodes or Raft. Package broker/node supplies and consumes the bytes.
+// and the package must not depend on nodes or Raft. The broker supplies and consumes the bytes.
 //
 // The package maintains these invariants:
 //

@@ -124,7 +124,7 @@ var arrows = map[string][]string{
 	"broker/server":  {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
 	"broker/layout":  {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
-		"internal/filelock", "internal/rig", "broker/internal/membership"},
+		"internal/filelock", "internal/rig", "broker/internal/backups"},
 	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
 	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -181,6 +181,7 @@ var arrows = map[string][]string{
 	"broker/internal/peerrpc":    {"broker/machine", "broker/layout", "raftlog", "internal/backup"},
 	"broker/internal/snapshot":   {"broker/internal/peerrpc", "broker/internal/background"},
 	"broker/internal/membership": {"broker/internal/snapshot"},
+	"broker/internal/backups":    {"broker/internal/membership"},
 
 	"broker/clustertest": {}, // tests only: whole clusters in one process
 

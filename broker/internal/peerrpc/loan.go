@@ -21,8 +21,7 @@ func (c *Loan) RequestFields(f *Fields) {
 	f.ID(&c.Point)
 	U64(f, &c.Turn)
 	Rest(f, &c.Part)
-	opens := len(c.Part) > 0 && Op(c.Part[0]) == new(LoanOpen).Op()
-	f.Require(c.Turn > 0 && opens == (c.Turn == 1))
+	f.Require(c.Turn > 0 && c.Opens() == (c.Turn == 1))
 }
 
 func (c *Loan) ReplyFields(f *Fields) {
@@ -31,6 +30,9 @@ func (c *Loan) ReplyFields(f *Fields) {
 	f.Require(c.Reply.State <= LoanFailed)
 	Rest(f, &c.Reply.Data)
 }
+
+// Opens reports whether the part is a [LoanOpen].
+func (c *Loan) Opens() bool { return len(c.Part) > 0 && Op(c.Part[0]) == new(LoanOpen).Op() }
 
 // LoanPage is a piece of the result of a part.
 type LoanPage struct {

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"context"
@@ -11,24 +11,23 @@ import (
 
 // makeRoom takes the error that a run has ended with. If the destination is full, it deletes what failed runs have left
 // there, so that the ledger and a smaller backup fit again, and adds the way out to the error.
-func (m *making) makeRoom(ctx context.Context, failure error) error {
+func (w *writer) makeRoom(ctx context.Context, failure error) error {
 	if !errors.Is(failure, destination.ErrFull) {
 		return failure
 	}
-	n := m.node
-	store, err := n.openDestination(m.row.Destination)
+	store, err := w.openDestination(w.row.Destination)
 	var left backup.Leftovers
 	if err == nil {
 		defer store.Close()
-		newest := m.row.Newest.Number
-		if m.row.Newest.TimeMillis == 0 { // it is at a former destination
+		newest := w.row.Newest.Number
+		if w.row.Newest.TimeMillis == 0 { // it is at a former destination
 			newest = 0
 		}
-		o := backup.Options{Cluster: n.o.Cluster, Secret: m.row.Secret, Point: m.row.Run.Point}
+		o := backup.Options{Cluster: w.o.Cluster, Secret: w.row.Secret, Point: w.row.Run.Point}
 		left, err = backup.MakeRoom(ctx, store, o, newest)
 	}
 	if err = errors.Join(err, left.Failure); err != nil || left.Refused > 0 || left.Spared > 0 {
-		n.log.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
+		w.o.Log.Info("files from failed backups remain at the backup destination", "files", left.Refused, "err", err)
 		return fmt.Errorf("%w; to delete the files of failed backups, run sealmq backup prune", failure)
 	}
 	return fmt.Errorf("%w; add space to the destination, or keep fewer backups with sealmq backup prune --keep",

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// An operator's verify or drill reports the files that it finds damaged or missing, and the row about backups keeps
-// their names. A run that was going on begins anew, so every run that ends has known them all, and has used none.
+// An operator's verify or drill reports the files that it finds damaged or missing, and the backup row keeps
+// their names. A running backup is restarted, so no backup that completes depends on a reported file.
 // Entries of the ledger are written again under their names, and stay in the row until they have been read back.
 
 // damageNames is how many names the row keeps. A status reply has room for no more.
@@ -23,59 +23,67 @@ const damageNames = 32
 const ledgerRecheck = 30 * time.Second
 
 // Damaged records that files at the destination are damaged, and requests a backup that does not depend on them.
-func (b *Backups) Damaged(ctx context.Context, found storage.BackupDamage) error {
-	control := b.node.control
-	err := b.changeSetUp(ctx, func(row *storage.Backups) {
+func (b *Service) Damaged(ctx context.Context, found storage.BackupDamage) error {
+	control := b.node.Control()
+	err := b.updateConfiguredRow(ctx, func(row *storage.Backups) {
 		found.FoundMillis = control.NowMillis()
-		if noteDamage(row, found, control.Level() >= machine.LevelBackupNotes) && row.Run.Node != "" {
-			b.begin(row, row.Run)
+		restart := recordDamage(row, found, control.Level() >= machine.LevelBackupNotes)
+		if restart && row.Run.Node != "" {
+			b.assignRun(row, row.Run)
 		}
 	})
 	if err == nil {
-		b.node.log.Error("an operator reported damaged backups", "backup", found.Backup, "files", found.Objects)
+		b.o.Log.Error("an operator reported damaged backups", "backup", found.Backup, "files", found.Objects)
 	}
 	return err
 }
 
-// noteDamage notes damage in the row. It reports whether a run that is going on may be building on it. Unless the row
-// may be extended, it cannot keep names, so the next backup is a full one.
-func noteDamage(row *storage.Backups, found storage.BackupDamage, extended bool) (again bool) {
+// recordDamage records damage in the row. It reports whether a running backup may depend on the damaged files.
+// extended says whether the feature level lets the row keep names. If not, the next backup is a full one.
+func recordDamage(row *storage.Backups, found storage.BackupDamage, extended bool) (again bool) {
 	known := row.Damage
 	onlyOlder := found.Whole != 0 && found.Whole == row.Newest.Number
 	if !onlyOlder || row.Verified != found.Whole {
-		row.Verified, row.VerifiedMillis = 0, 0
+		row.Verified = 0
+		row.VerifiedMillis = 0
 	}
 	if onlyOlder { // runs build only on the newest backup
 		if known.Objects == 0 {
 			known.Whole = found.Whole
 		}
-		known.FoundMillis, known.Backup = max(found.FoundMillis, 1), max(known.Backup, found.Backup)
+		known.FoundMillis = max(found.FoundMillis, 1)
+		known.Backup = max(known.Backup, found.Backup)
 		if extended {
 			row.Damage = known
 		}
 		return false
 	}
-	names, unnamed := slices.Clone(known.Names), found.Objects > uint64(len(found.Names))
+	names := slices.Clone(known.Names)
+	unnamed := found.Objects > uint64(len(found.Names))
 	for _, name := range found.Names {
 		switch {
 		case backup.InLedger(name):
-			if row.LedgerShipped = 0; !slices.Contains(names, name) {
-				names = slices.Insert(names, 0, name) // where it is not cut off
+			row.LedgerShipped = 0
+			if !slices.Contains(names, name) {
+				names = slices.Insert(names, 0, name) // At the front, it survives the limit on names.
 			}
 		case !slices.Contains(names, name):
-			names, again = append(names, name), true
+			names = append(names, name)
+			again = true
 		}
 	}
 	objects := max(known.Objects, found.Objects, uint64(len(names)))
 	if len(names) > damageNames {
-		names, unnamed = names[:damageNames], true
+		names = names[:damageNames]
+		unnamed = true
 	}
 	asked := max(found.FoundMillis, row.StartedMillis+1)
 	full := row.Newest.TimeMillis != 0 && row.Newest.TimeMillis < row.FreshMillis
 	if full && row.StartedMillis >= row.FreshMillis && found.Backup <= row.Newest.Number {
 		again = false // a full backup is under way, and builds on nothing that verify can have read
 	} else if unnamed || !extended {
-		row.FreshMillis, again = asked, true
+		row.FreshMillis = asked
+		again = true
 	}
 	if again || row.Run.Node == "" {
 		row.AskedMillis = asked
@@ -92,16 +100,17 @@ func noteDamage(row *storage.Backups, found storage.BackupDamage, extended bool)
 	return again
 }
 
-// noteRepaired notes that the newest backup, which has just been made, needs none of the damaged files.
-func noteRepaired(row *storage.Backups) {
+// recordRepaired records that the newest backup, which has just been made, needs none of the damaged files.
+func recordRepaired(row *storage.Backups) {
 	if d := &row.Damage; d.FoundMillis != 0 && d.Whole == 0 {
 		d.Names = slices.DeleteFunc(slices.Clone(d.Names), func(name string) bool { return !backup.InLedger(name) })
-		d.Whole, d.Objects = row.Newest.Number, uint64(len(d.Names))
+		d.Whole = row.Newest.Number
+		d.Objects = uint64(len(d.Names))
 	}
 }
 
-// noteLedger notes what is damaged in the ledger now.
-func noteLedger(row *storage.Backups, damaged []string) {
+// recordLedger records what is damaged in the ledger now.
+func recordLedger(row *storage.Backups, damaged []string) {
 	d := &row.Damage
 	before := len(d.Names)
 	d.Names = slices.DeleteFunc(slices.Clone(d.Names), backup.InLedger)
@@ -109,51 +118,55 @@ func noteLedger(row *storage.Backups, damaged []string) {
 	d.Objects -= uint64(before - len(d.Names))
 }
 
-// noteVerified notes that a backup was verified, unless it may have damage that was reported meanwhile.
-func noteVerified(row *storage.Backups, number uint64, timeMillis int64) {
+// recordVerified records that a backup was verified, unless it may have damage that was reported meanwhile.
+func recordVerified(row *storage.Backups, number uint64, timeMillis int64) {
 	if row.Damage.Objects > 0 || number < row.Damage.Whole || timeMillis > row.StartedMillis {
 		return
 	}
-	if row.Damage = (storage.BackupDamage{}); timeMillis > row.VerifiedMillis {
-		row.Verified, row.VerifiedMillis = number, timeMillis
+	row.Damage = storage.BackupDamage{}
+	if timeMillis > row.VerifiedMillis {
+		row.Verified = number
+		row.VerifiedMillis = timeMillis
 	}
 }
 
 // recheckLedger reads a damaged ledger back after keepLedger has written it, while this node leads the control group.
-func (b *Backups) recheckLedger(ctx context.Context) {
-	control := b.node.control
+func (b *Service) recheckLedger(ctx context.Context) {
+	control := b.node.Control()
 	var read time.Time
 	var readFor int64
-	for background.NextBeat(ctx, reportLook) == nil {
+	for background.NextBeat(ctx, idlePoll) == nil {
 		seen := control.Backups()
 		if !slices.ContainsFunc(seen.Damage.Names, backup.InLedger) || seen.LedgerShipped < seen.Ledger.Entries ||
 			readFor == seen.Damage.FoundMillis && time.Since(read) < ledgerRecheck || control.MustLead() != nil {
 			continue
 		}
 		if err := b.readLedgerBack(ctx, seen); err != nil && ctx.Err() == nil {
-			b.node.log.Warn("cannot check the ledger at the backup destination", "err", err)
+			b.o.Log.Warn("cannot check the ledger at the backup destination", "err", err)
 		}
-		read, readFor = time.Now(), seen.Damage.FoundMillis
+		read = time.Now()
+		readFor = seen.Damage.FoundMillis
 	}
 }
 
-func (b *Backups) readLedgerBack(ctx context.Context, seen *machine.Backups) error {
-	ctx, stop := b.whileAt(ctx, seen.Destination)
+func (b *Service) readLedgerBack(ctx context.Context, seen *machine.Backups) error {
+	ctx, stop := b.whileDestination(ctx, seen.Destination)
 	defer stop()
-	store, err := b.node.openDestination(seen.Destination)
+	store, err := b.openDestination(seen.Destination)
 	if err != nil {
 		return err
 	}
 	defer store.Close()
-	damaged, err := backup.LedgerDamage(ctx, store, b.node.o.Cluster, backup.SignerOf(seen.Secret), seen.LedgerShipped)
+	damaged, err := backup.LedgerDamage(ctx, store, b.o.Cluster, backup.SignerOf(seen.Secret), seen.LedgerShipped)
 	if err != nil {
 		return err
 	}
-	b.change(ctx, func(row *storage.Backups) error { // after an error, the next reading notes it
+	b.updateRow(ctx, func(row *storage.Backups) error { // after an error, the next reading records it
 		if row.Destination != seen.Destination || row.Damage.FoundMillis != seen.Damage.FoundMillis {
 			return errOvertaken
 		}
-		if noteLedger(row, damaged); len(damaged) > 0 {
+		recordLedger(row, damaged)
+		if len(damaged) > 0 {
 			if slices.Equal(row.Damage.Names, seen.Damage.Names) {
 				return errOvertaken // nothing is new
 			}

@@ -1,4 +1,4 @@
-package node
+package backups
 
 import (
 	"fmt"
@@ -25,28 +25,32 @@ func damageOf(backup, whole uint64, names ...string) storage.BackupDamage {
 func TestDamageStaysUntilItIsRepairedAndVerified(t *testing.T) {
 	row := verifiedRow()
 	row.Run.Node = "n1"
-	if !noteDamage(row, damageOf(5, 0, "ledger/1", "run/a"), true) || row.Verified != 0 || row.LedgerShipped != 0 ||
+	if !recordDamage(row, damageOf(5, 0, "ledger/1", "run/a"), true) || row.Verified != 0 || row.LedgerShipped != 0 ||
 		row.FreshMillis != 0 || nextBackup(row) == 0 {
 		t.Fatalf("after the report: %+v", row)
 	}
-	if noteDamage(row, damageOf(5, 0, "run/a"), true) || row.Damage.Objects != 2 {
+	if recordDamage(row, damageOf(5, 0, "run/a"), true) || row.Damage.Objects != 2 {
 		t.Errorf("the same report begins the repair anew: %+v", row.Damage)
 	}
 	var back storage.Backups
 	if err := back.Decode(row.Append(nil)); err != nil || !reflect.DeepEqual(&back, row) {
 		t.Errorf("the row comes back as %+v: %v", back, err)
 	}
-	row.StartedMillis, row.Newest = 70, storage.Backup{Number: 6, TimeMillis: 70}
-	noteRepaired(row)
-	noteLedger(row, []string{"ledger/1"})
-	if noteVerified(row, 6, 70); row.Damage.Objects != 1 || row.Verified != 0 {
+	row.StartedMillis = 70
+	row.Newest = storage.Backup{Number: 6, TimeMillis: 70}
+	recordRepaired(row)
+	recordLedger(row, []string{"ledger/1"})
+	recordVerified(row, 6, 70)
+	if row.Damage.Objects != 1 || row.Verified != 0 {
 		t.Errorf("the ledger is still damaged: %+v", row)
 	}
-	noteLedger(row, nil)
-	if noteVerified(row, 5, 50); row.Damage.Objects != 0 || row.Verified != 0 {
+	recordLedger(row, nil)
+	recordVerified(row, 5, 50)
+	if row.Damage.Objects != 0 || row.Verified != 0 {
 		t.Errorf("a verify that began before the damage counts: %+v", row)
 	}
-	if noteVerified(row, 6, 70); row.Verified != 6 || row.Extended() {
+	recordVerified(row, 6, 70)
+	if row.Verified != 6 || row.Extended() {
 		t.Errorf("at the end: %+v", row)
 	}
 }
@@ -68,17 +72,18 @@ func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 	} {
 		row := verifiedRow()
 		for _, found := range test.reports {
-			noteDamage(row, found, test.extended)
+			recordDamage(row, found, test.extended)
 		}
 		if row.FreshMillis <= 50 || row.Extended() != test.extended || len(row.Damage.Names) > damageNames ||
 			!test.extended && row.Failure == "" {
 			t.Errorf("%s: %+v", name, row)
 		}
-		row.StartedMillis, row.Run.Node = row.AskedMillis, "n1"
-		if noteDamage(row, more, test.extended) {
+		row.StartedMillis = row.AskedMillis
+		row.Run.Node = "n1"
+		if recordDamage(row, more, test.extended) {
 			t.Errorf("%s: a daily verify keeps a long backup from ending", name)
 		}
-		if !noteDamage(row, storage.BackupDamage{Backup: 6, Objects: 1}, test.extended) {
+		if !recordDamage(row, storage.BackupDamage{Backup: 6, Objects: 1}, test.extended) {
 			t.Errorf("%s: damage in the full backup itself is passed over", name)
 		}
 	}
@@ -86,11 +91,13 @@ func TestDamageThatCannotBeNamedCostsOneFullBackup(t *testing.T) {
 
 func TestDamageOfAnOlderBackup(t *testing.T) {
 	row := verifiedRow()
-	if noteDamage(row, damageOf(2, 5, "run/a"), true); row.Verified != 5 || row.Damage.Objects != 0 ||
+	recordDamage(row, damageOf(2, 5, "run/a"), true)
+	if row.Verified != 5 || row.Damage.Objects != 0 ||
 		row.Damage.Backup != 2 || nextBackup(row) != 0 {
 		t.Errorf("the newest backup is whole: %+v", row)
 	}
-	if noteDamage(row, damageOf(2, 4, "run/a"), true); row.Verified != 0 || row.Damage.Objects != 1 {
+	recordDamage(row, damageOf(2, 4, "run/a"), true)
+	if row.Verified != 0 || row.Damage.Objects != 1 {
 		t.Errorf("nobody has looked at the newest backup: %+v", row)
 	}
 }

@@ -1,0 +1,129 @@
+// Package backups schedules, writes and monitors the backups of a running cluster. Package internal/backup has their
+// format.
+//
+// The nodes coordinate through one row of the control group, the backup row ([storage.Backups]), so a new leader
+// continues where the previous one stopped. A run is one attempt to make a backup:
+//
+//  1. The leader of the control group writes the run into the row, with a node and a new ID, the point (schedule.go).
+//  2. The leader of each group appends the point to its log. Each replica keeps its rows as of that entry (runner.go).
+//  3. The chosen node writes the backup (writer.go). It reads each group from its own replica (replica_reader.go), or
+//     from that of another node, which is called a loan (loan_reader.go, lender.go).
+//  4. The leader polls that node, and records the backup in the row or assigns the run to the next node.
+//
+// Independently of runs, the leader ships the ledger (ledger.go), and every node tests the destination.
+package backups
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/storage"
+)
+
+const (
+	controlGroup = 0
+	// idlePoll is how often loops run that have nothing urgent to do. fastPoll applies while somebody is waiting.
+	idlePoll = time.Second
+	fastPoll = 20 * time.Millisecond
+)
+
+// Options is the configuration of a [Service].
+type Options struct {
+	Self          string // the name of this node
+	Cluster       [16]byte
+	Incarnation   uint64
+	Groups        int // the number of mail groups
+	RaftTimeout   time.Duration
+	DigestTimeout time.Duration // how long a replica may take to compute the digest of its rows
+	PointTimeout  time.Duration // how long a replica may take to reach a point; 0 selects the default
+	Peers         *peerrpc.Client
+	Log           *slog.Logger
+	// WrapDestination, if a test has set it, wraps each destination that is opened.
+	WrapDestination func(destination.Store) destination.Store
+}
+
+// Service is one node's part in the cluster's backups. It is safe for concurrent use.
+type Service struct {
+	*env
+	runner   *runner
+	lender   *lender
+	checker  *checker
+	initLock chan struct{} // a semaphore of one, held during Init, which waits for other nodes
+
+	mu         sync.Mutex
+	report     runReport // the last reply of the writing node, while this node leads
+	reportedAt time.Time
+}
+
+// New returns the service of a node. Only KeepPoint, Close and the handlers work before the node's groups have started.
+func New(node Node, o Options) *Service {
+	o.PointTimeout = cmp.Or(o.PointTimeout, pointTimeout)
+	e := &env{node, o}
+	c := &checker{env: e, trials: make(chan *trial, 1)}
+	r := &runner{env: e, checker: c, points: map[uint16]pointRows{}, readers: map[*replicaReader]struct{}{}}
+	return &Service{env: e, runner: r, lender: &lender{env: e, runner: r}, checker: c, initLock: make(chan struct{}, 1)}
+}
+
+// Run does all background work for backups until ctx ends.
+func (b *Service) Run(ctx context.Context) {
+	background.Run(ctx,
+		b.scheduleRuns, b.keepLedger, b.recheckLedger, b.checker.collectResults, // These act only on the leader.
+		b.runner.run, b.lender.run, b.checker.run, b.checker.joinTrials,
+	)
+}
+
+// KeepPoint takes over the rows of a group at a point, and closes done when no run needs them. The node calls it while
+// the group's state machine applies the point.
+func (b *Service) KeepPoint(group uint16, of Machine, point [16]byte, rows storage.Reader, done io.Closer) {
+	b.runner.keepPoint(group, pointRows{point, of, rows, done, time.Now()})
+}
+
+// Close releases all rows. Call it after the last entry was applied, and before the stores close.
+func (b *Service) Close() { b.runner.releasePoints(func(pointRows) bool { return false }) }
+
+// env is what all parts of the service share.
+type env struct {
+	node Node
+	o    Options
+}
+
+// pollInterval returns how often to read the backup row.
+func (e *env) pollInterval() time.Duration {
+	if e.node.Control().Backups().Destination == "" {
+		return idlePoll
+	}
+	return activePoll
+}
+
+func (e *env) openDestination(address string) (destination.Store, error) {
+	store, err := destination.Open(address)
+	if err == nil && e.o.WrapDestination != nil {
+		store = e.o.WrapDestination(store)
+	}
+	return store, err
+}
+
+// whileDestination returns a context that ends when backups get another destination. Without it, work would keep
+// waiting for a former destination that is down. The caller must call stop.
+func (e *env) whileDestination(ctx context.Context, address string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	watcher := background.NewGroup(ctx)
+	watcher.Go(func(ctx context.Context) {
+		for background.NextBeat(ctx, activePoll) == nil {
+			if e.node.Control().Backups().Destination != address {
+				cancel(errOvertaken)
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		watcher.Stop()
+	}
+}

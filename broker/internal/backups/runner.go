@@ -1,0 +1,194 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// pointTimeout is how long a node may take to come to the point of a run in its groups. One that is further behind
+// leaves the run to another.
+const pointTimeout = time.Minute
+
+// runner follows the backup row on every node: it proposes points, and makes the backups assigned to this node.
+type runner struct {
+	*env
+	checker *checker
+
+	mu      sync.Mutex
+	points  map[uint16]pointRows        // the latest of each group, until it is clear that this node does not need them
+	writer  *writer                     // the latest run of this node
+	readers map[*replicaReader]struct{} // for this node's run, and for loans
+}
+
+// pointRows are the rows of a group at a point.
+type pointRows struct {
+	point backup.ID
+	of    Machine // distinguishes the replica from an earlier one of the same group
+	rows  storage.Reader
+	done  io.Closer
+	since time.Time
+}
+
+// keepPoint keeps the rows of a group at a point, in place of those at an earlier point.
+func (r *runner) keepPoint(group uint16, at pointRows) {
+	r.mu.Lock()
+	before, had := r.points[group]
+	r.points[group] = at
+	r.mu.Unlock()
+	if had {
+		before.done.Close()
+	}
+}
+
+// releasePoints closes the rows that are not needed.
+func (r *runner) releasePoints(needed func(pointRows) bool) {
+	var closers []io.Closer
+	r.mu.Lock()
+	for group, at := range r.points {
+		if !needed(at) {
+			closers = append(closers, at.done)
+			delete(r.points, group)
+		}
+	}
+	r.mu.Unlock()
+	for _, c := range closers {
+		c.Close()
+	}
+}
+
+// awaitPoint waits for the rows of a group at a point, which the caller has to close.
+func (r *runner) awaitPoint(ctx context.Context, g Replica, point backup.ID) (pointRows, error) {
+	var passed uint64 // an entry after which the group had the point
+	for {
+		late := passed > 0 && g.Machine().Applied().Index >= passed
+		r.mu.Lock()
+		at := r.points[g.ID()]
+		found := at.point == point && at.of == g.Machine()
+		if found {
+			delete(r.points, g.ID())
+		}
+		r.mu.Unlock()
+		switch has, err := g.Rows().HasPoint(point); {
+		case found:
+			return at, nil
+		case err != nil:
+			return pointRows{}, err
+		case late:
+			return pointRows{}, errors.New("the node was restarted, or got the group, during the backup")
+		case has && passed == 0:
+			applied, _, _ := g.Rows().Applied() // after an error, the next poll tries again
+			passed = applied.Index
+		}
+		if err := background.Sleep(ctx, fastPoll); err != nil {
+			return pointRows{}, err
+		}
+	}
+}
+
+func (r *runner) run(ctx context.Context) {
+	writers := background.NewGroup(ctx)
+	defer writers.Stop()
+	var w *writer
+	for background.NextBeat(ctx, r.pollInterval()) == nil {
+		row := r.node.Control().Backups().Backups
+		mine := row.Run.Node == r.o.Self
+		wanted := mine || r.node.Layout().Version > 0 // the writing node may ask for a loan
+		r.releasePoints(func(at pointRows) bool {
+			ahead := at.point.Time().UnixMilli() > row.StartedMillis // The control group lags on this node.
+			return (wanted && at.point == row.Run.Point || ahead) && time.Since(at.since) < pointTimeout
+		})
+		if w != nil && w.row.Run.Point != row.Run.Point {
+			w.cancel(errOvertaken)
+			w = nil
+		}
+		r.watchDisk()
+		if w == nil && mine && r.node.Control().Fresh() { // otherwise the row may be an old one that is being replayed
+			w = r.startWriter(ctx, writers, row)
+		}
+		if row.Run.Node != "" && r.node.Control().Fresh() {
+			r.proposePoints(ctx, row.Run.Point)
+		}
+	}
+}
+
+// watchDisk ends the readers whose snapshots are filling the disk.
+func (r *runner) watchDisk() {
+	r.mu.Lock()
+	readers := slices.Collect(maps.Keys(r.readers))
+	r.mu.Unlock()
+	stateBytes := sync.OnceValue(r.node.StateBytes)
+	for _, s := range readers {
+		s.watchDisk(stateBytes)
+	}
+}
+
+// proposePoints proposes a point in the groups that this node leads and that do not have it yet.
+func (r *runner) proposePoints(ctx context.Context, point [16]byte) {
+	for group := range uint16(r.o.Groups + 1) {
+		g, unpin := r.node.PinReplica(group)
+		if g == nil {
+			continue
+		}
+		if has, err := g.Rows().HasPoint(point); err == nil && !has && g.MustLead() == nil {
+			g.CommitPoint(ctx, point) // After an error, the next poll tries again.
+		}
+		unpin()
+	}
+}
+
+// startWriter starts the run that a row has assigned to this node.
+func (r *runner) startWriter(ctx context.Context, writers *background.Group, row storage.Backups) *writer {
+	w := &writer{env: r.env, runner: r, row: row, began: time.Now()}
+	ctx, w.cancel = context.WithCancelCause(ctx)
+	r.mu.Lock()
+	r.writer = w
+	r.mu.Unlock()
+	writers.Go(func(context.Context) { w.end.Store(r.runWriter(ctx, w)) })
+	return w
+}
+
+// runWriter writes a backup, and logs and returns the result.
+func (r *runner) runWriter(ctx context.Context, w *writer) *peerrpc.BackupReport {
+	end, err := w.writeBackup(ctx)
+	if err == nil {
+		r.o.Log.Info("backup completed", "number", end.Backup.Number, "messages", end.Backup.Messages,
+			"shipped_bytes", end.Backup.ShippedBytes, "took", time.Since(w.began).Round(time.Millisecond))
+		return &end
+	}
+	err = w.makeRoom(ctx, err)
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	end.Failure = err.Error()
+	if !errors.Is(err, errOvertaken) && !r.node.Stopping() {
+		r.o.Log.Warn("backup attempt failed on this node", "err", err)
+		r.checker.requestCheck(err)
+	}
+	return &end
+}
+
+// HandleProgress reports how far this node's run is.
+func (b *Service) HandleProgress(_ string, call *peerrpc.BackupProgress) error {
+	b.runner.mu.Lock()
+	w := b.runner.writer
+	b.runner.mu.Unlock()
+	if w == nil || w.row.Run.Point != call.Point {
+		return peerrpc.ErrRefused
+	}
+	if end := w.end.Load(); end != nil {
+		call.Reply = *end
+	}
+	call.Reply.DoneBytes = w.progress.Done.Load()
+	call.Reply.TotalBytes = w.progress.Total.Load()
+	return nil
+}

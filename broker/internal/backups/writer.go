@@ -1,0 +1,219 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/background"
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/destination"
+	"github.com/sealmq/sealmq/storage"
+)
+
+// A backup has the rows of each group at its point. Bodies and secrets are read later, as they are by then, so that
+// nothing but the rows has to be held: what was acknowledged or erased meanwhile is left out, and a restore removes
+// its rows.
+
+// writer carries out one run on this node.
+type writer struct {
+	*env
+	runner   *runner
+	row      storage.Backups
+	began    time.Time
+	cancel   context.CancelCauseFunc
+	progress backup.Progress
+	end      atomic.Pointer[peerrpc.BackupReport]
+
+	run       *backup.Run
+	summary   backup.Summary
+	sources   []source    // by group
+	stretches [][]stretch // by group
+	messages  int64
+	paced     time.Time // when the limit allows the next object
+}
+
+// stretch is a part of a group's log with live bodies.
+type stretch struct {
+	from, to  uint64
+	liveBytes int64
+	kept      *backup.Object // an object of an earlier backup that has these bodies, or nil
+}
+
+// writeBackup writes the backup to the destination, and then deletes expired secrets there.
+func (w *writer) writeBackup(ctx context.Context) (end peerrpc.BackupReport, err error) {
+	store, err := w.openDestination(w.row.Destination)
+	if err != nil {
+		return end, err
+	}
+	defer store.Close()
+	defer w.closeSources()
+	if err := w.openSources(ctx); err != nil {
+		return end, err
+	}
+	if err := w.beginBackup(ctx, store); err != nil {
+		return end, err
+	}
+	defer w.run.Close()
+	for _, step := range []func(context.Context) error{w.writeRows, w.findWitnesses, w.askSetups, w.writeContents} {
+		if err := step(ctx); err != nil {
+			return end, err
+		}
+	}
+	w.closeSources()
+	list, err := w.run.Finish(ctx, &w.summary)
+	if err != nil {
+		return end, err
+	}
+	end.Backup = storage.Backup{
+		Number: list.Number, TimeMillis: list.Time().UnixMilli(), Messages: w.messages, Lost: list.Lost(),
+	}
+	end.Backup.Bytes, end.Backup.ShippedBytes = list.Bytes()
+	oldest, err := w.run.EndSecrets(ctx, time.UnixMilli(w.node.Control().Clock().Confirmed(w.node.NowMillis())))
+	if err != nil {
+		w.o.Log.Info("old mailbox secrets remain at the backup destination; to delete them, run: sealmq backup prune",
+			"err", err)
+	}
+	end.OldestSecretsMillis = oldest.UnixMilli()
+	return end, nil
+}
+
+// beginBackup starts the run and its summary.
+func (w *writer) beginBackup(ctx context.Context, store destination.Store) error {
+	control := w.sources[controlGroup].groupReader.(*replicaReader).at.rows
+	w.summary = backup.Summary{
+		Format: storage.Format, Level: w.node.Control().Level(), Incarnation: w.o.Incarnation, Node: w.o.Self,
+	}
+	ledger, err := readLedger(control, w.row.LedgerShipped)
+	if err == nil {
+		w.summary.Setup, err = w.beginSetup(control)
+	}
+	// The rows about this node's store say nothing about rows from another one.
+	if err == nil && !slices.ContainsFunc(w.sources, func(s source) bool { return s.node != w.o.Self }) {
+		w.summary.StoreRows, err = control.StoreRows()
+	}
+	if err != nil {
+		return err
+	}
+	w.run, err = backup.Begin(ctx, store, backup.Options{
+		Cluster: w.o.Cluster, Groups: w.o.Groups + 1, Secret: w.row.Secret, Recipients: w.row.Recipients,
+		Point: w.row.Run.Point, After: w.row.Newest.Number, Fresh: time.UnixMilli(w.row.FreshMillis), Ledger: ledger,
+		Pace: w.limitRate, Damaged: w.row.Damage.Names,
+	})
+	return err
+}
+
+// limitRate keeps the run to its rate limit, which an operator may change meanwhile.
+func (w *writer) limitRate(ctx context.Context, bytes int) error {
+	for left := float64(bytes); left > 0; {
+		rate := float64(cmp.Or(w.row.Run.RateBytes, w.node.Control().Backups().RateBytes))
+		if rate == 0 {
+			break
+		}
+		if earliest := time.Now().Add(-activePoll); w.paced.Before(earliest) {
+			w.paced = earliest
+		}
+		some := min(left, rate)
+		left = left - some
+		w.paced = w.paced.Add(time.Duration(some / rate * float64(time.Second)))
+		if err := background.Sleep(ctx, time.Until(w.paced)); err != nil {
+			return err
+		}
+	}
+	w.progress.Done.Add(int64(bytes))
+	return nil
+}
+
+// writeRows writes the rows of all groups, and finds out which bodies have to follow.
+func (w *writer) writeRows(context.Context) error {
+	toWrite := int64(0)
+	for group, from := range w.sources {
+		digest, err := w.run.WriteRows(uint16(group), from.eachRow)
+		if err != nil {
+			return err
+		}
+		stretches, err := w.planBodies(uint16(group), from)
+		if err != nil {
+			return err
+		}
+		if err := from.releaseRows(); err != nil {
+			return err
+		}
+		w.summary.Digests = append(w.summary.Digests, digest)
+		w.stretches = append(w.stretches, stretches)
+		for _, s := range stretches {
+			if s.kept == nil {
+				toWrite += s.liveBytes
+			}
+		}
+	}
+	w.progress.Total.Store(w.progress.Done.Load() + toWrite)
+	return nil
+}
+
+// planBodies divides the entries up to the point into stretches whose objects are kept, because at least half of them
+// is live, and stretches whose bodies have to be written.
+func (w *writer) planBodies(group uint16, from source) (live []stretch, err error) {
+	earlier, err := w.run.Stretches(group, from.hasPoint)
+	if err != nil {
+		return nil, err
+	}
+	bounds := []uint64{0}
+	for _, o := range earlier {
+		bounds = append(bounds, o.From, o.To)
+	}
+	bounds = append(bounds, from.index+1)
+	liveBytes, messages, err := from.weighEntries(bounds)
+	if err != nil {
+		return nil, err
+	}
+	w.messages += messages
+	for i := range liveBytes {
+		s := stretch{from: bounds[i], to: bounds[i+1], liveBytes: liveBytes[i]}
+		if i%2 == 1 {
+			s.kept = &earlier[i/2]
+		}
+		if s.kept != nil && 2*s.liveBytes < s.kept.Size {
+			s.kept = nil
+		}
+		switch last := len(live) - 1; {
+		case s.liveBytes == 0:
+		case s.kept == nil && last >= 0 && live[last].kept == nil:
+			live[last].to = s.to
+			live[last].liveBytes = live[last].liveBytes + s.liveBytes
+		default:
+			live = append(live, s)
+		}
+	}
+	return live, nil
+}
+
+// writeContents writes the bodies and then the secrets. The secrets come last, so that the backup has none of a mailbox
+// that was erased while it was made.
+func (w *writer) writeContents(context.Context) error {
+	for group, from := range w.sources {
+		for _, s := range w.stretches[group] {
+			if s.kept != nil {
+				w.run.Keep(*s.kept)
+				continue
+			}
+			err := w.run.WriteBodies(uint16(group), func(add func(backup.Body) error) error {
+				return from.eachBody(s.from, s.to, add)
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return w.run.WriteSecrets(func(add func(backup.Secret) error) error {
+		for _, from := range w.sources[controlGroup+1:] {
+			if err := from.eachSecret(w.node.Control().Backups().Ledger.Entries, add); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
