@@ -83,6 +83,7 @@
 //	        g 7b name                          account of a person
 //	        g 7c principal                     issuer
 //	        g 7d id[32]                        signed statement: see StatementID
+//	        g 7e subject[16] title[16] id[16]  withdrawal of a title; all three are hashes
 //	        ffff 00                            format of the store
 //	        ffff 01                            secret multipliers of the hash that partitions keyed ids
 //	        ffff 02 g                          entries whose bodies this node may lack

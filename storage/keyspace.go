@@ -51,6 +51,7 @@ const (
 	tablePerson      = 0x7b
 	tableIssuer      = 0x7c
 	tableStatement   = 0x7d
+	tableWithdrawal  = 0x7e
 
 	tableReceipt        = 0x62
 	tableReceiptQueue   = 0x63

@@ -58,6 +58,8 @@ const (
 
 	LedgerAddresses LedgerKind = 4 // an address rule was changed
 	LedgerPerson    LedgerKind = 5 // an account was removed, or has lost a credential or a role
+
+	LedgerWithdrawal LedgerKind = 6 // a title was withdrawn
 )
 
 // LedgerEntry is an erasure or a loss of access that a restore must not undo.
@@ -75,13 +77,15 @@ type LedgerEntry struct {
 
 	Grant [8]byte // that was removed
 
-	Subject      string // of a block, an address rule or an account
+	Subject      string // of a block, an address rule, an account or a title
 	BeforeMillis int64
 	Ranges       string // of the rule after the change, from [AppendIPRanges]; a string keeps entries comparable
 
 	Person  [8]byte // the ID of an account, and its version, before the change
 	Version uint64
 	Role    uint8 // after the change; 0 if the account was removed
+
+	Withdrawal Withdrawal
 }
 
 // IPRanges returns the ranges of an entry for an address rule.
@@ -124,6 +128,8 @@ func (e *LedgerEntry) Append(dst []byte) []byte {
 	case LedgerPerson:
 		dst = append(codec.AppendBytes8(dst, []byte(e.Subject)), e.Person[:]...)
 		return append(codec.AppendUvarint(dst, e.Version), e.Role)
+	case LedgerWithdrawal:
+		return e.Withdrawal.Append(codec.AppendBytes8(dst, []byte(e.Subject)))
 	default:
 		return appendInts(codec.AppendBytes8(dst, []byte(e.Subject)), e.BeforeMillis)
 	}
@@ -149,6 +155,8 @@ func (e *LedgerEntry) Decode(row []byte) error {
 		e.Subject, e.Ranges = string(r.Bytes8()), string(AppendIPRanges(nil, ReadIPRanges(&r)))
 	case LedgerPerson:
 		e.Subject, e.Person, e.Version, e.Role = string(r.Bytes8()), r.Array8(), r.Uvarint(), r.U8()
+	case LedgerWithdrawal:
+		e.Subject, e.Withdrawal = string(r.Bytes8()), ReadWithdrawal(&r)
 	default:
 		r.Fail(errValue)
 	}

@@ -94,6 +94,7 @@ func (s *site) useEverything(name string) *client.Client {
 	addGrant(ctx, c, "friend", "send", "own").in(t)
 	try(first(c.Block(ctx, "enemy"))).in(t)
 	check(t, operator.PutStatements(ctx, [][]byte{signedTitle(name, "own")}))
+	check(t, operator.WithdrawTitles(ctx, [][]byte{signedTitle(name, "former")}))
 	check(t, operator.ForgetCertificates(ctx, name))
 	check(t, operator.PutStatements(ctx, [][]byte{signedTitle(name, "own")}))
 	try(c.CreateMailbox(ctx, "deleted")).in(t)

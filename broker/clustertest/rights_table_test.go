@@ -108,7 +108,7 @@ func rightsTable(name string, box wire.MailboxRef) []rightsRow {
 		{&wire.CertificatePut{Certificate: []byte{1}}, func(a actor) bool { return a.name == "operator/admin" }},
 		{&wire.CertificateGet{}, func(a actor) bool { return !strings.HasPrefix(a.name, "person/") }},
 		{&wire.StatementPut{Statements: title}, administersOrOwns},
-		{&wire.StatementPut{Statements: title, Withdraw: true}, administersOrOwns},
+		{&wire.StatementPut{Statements: [][]byte{signedTitle(tableOwner, "old")}, Withdraw: true}, administersOrOwns},
 		{&wire.StatementPut{Statements: [][]byte{signedTitle("*", tableBox)}}, onAll(admin)},
 		{&wire.StatementList{Name: tableOwner, Mailbox: name}, everybody},
 		{&wire.StatementList{}, inspects},

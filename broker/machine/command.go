@@ -78,7 +78,8 @@ const (
 	KindPersonStore Kind = 174
 	KindIssuerPut   Kind = 175
 
-	KindStatementPut Kind = 176
+	KindStatementPut  Kind = 176
+	KindTitleWithdraw Kind = 177
 )
 
 // commandVersion is the version of every command so far.

@@ -167,6 +167,10 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 		if cmd := new(StatementPut); c.decode(cmd, r, o) {
 			c.statementPut(cmd)
 		}
+	case KindTitleWithdraw:
+		if cmd := new(TitleWithdraw); c.decode(cmd, r, o) {
+			c.withdrawTitle(cmd)
+		}
 	case KindForget:
 		if cmd := new(Forget); c.decode(cmd, r, o) {
 			c.forget(cmd, o)

@@ -49,3 +49,21 @@ func (c *Control) enter(e storage.LedgerEntry) {
 	c.batch.PutLedgerEntry(&e)
 	c.batch.PutLedger(&c.ledger)
 }
+
+// LedgerLevel returns the feature level to which a restore must raise a cluster to repeat these ledger entries, or 0 if
+// the level of any backup will do.
+func LedgerLevel(entries [][]byte) (level uint8) {
+	for _, row := range entries {
+		var e storage.LedgerEntry
+		if e.Decode(row) == nil {
+			level = max(level, ledgerLevels[e.Kind])
+		}
+	}
+	return level
+}
+
+var ledgerLevels = map[storage.LedgerKind]uint8{
+	storage.LedgerAddresses:  LevelAddresses,
+	storage.LedgerPerson:     LevelPeople,
+	storage.LedgerWithdrawal: LevelWithdrawals,
+}

@@ -72,6 +72,7 @@ const (
 	LevelOrderGaps    = 5 // a message that expires behind a held one is dead-lettered, and gaps in a key are reported
 	LevelPastSenders  = 5 // the statements about a sender stay for as long as its messages can
 	LevelRetainedGaps = 5 // a mailbox records every message that a replay would miss
+	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 )
 
 // kindLevels has the level of each command that does not belong to level 1.
@@ -129,7 +130,8 @@ var kindLevels = [256]uint8{
 	KindPersonStore: LevelPeople,
 	KindQuotaPut:    LevelQuotas,
 
-	KindStatementPut: LevelStatements,
+	KindStatementPut:  LevelStatements,
+	KindTitleWithdraw: LevelWithdrawals,
 }
 
 // settingLevels has the level of each setting that does not belong to LevelSettings.

@@ -1018,6 +1018,8 @@ func newCommand(k Kind) command {
 		return &PersonStore{}
 	case KindIssuerPut:
 		return &IssuerPut{}
+	case KindTitleWithdraw:
+		return &TitleWithdraw{}
 	case KindStatementPut:
 		return &StatementPut{}
 	case KindAddressPut:

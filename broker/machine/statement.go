@@ -45,3 +45,29 @@ func (c *Control) statementPut(cmd *StatementPut) {
 		c.batch.PutStatement(item.ID, item.Statement)
 	}
 }
+
+// TitleWithdraw records the withdrawal of a title, also in the ledger. Nodes neither take nor show the titles that it
+// covers, so it needs no order with a [StatementPut].
+type TitleWithdraw struct {
+	Principal  string // who withdraws
+	Subject    string
+	Withdrawal storage.Withdrawal
+}
+
+// Append appends the command to an entry.
+func (c *TitleWithdraw) Append(dst []byte) []byte {
+	start := len(dst)
+	dst = appendPrincipal(appendPrincipal(begin(dst, KindTitleWithdraw), c.Principal), c.Subject)
+	return frame(c.Withdrawal.Append(dst), start)
+}
+
+func (c *TitleWithdraw) decode(r *codec.Reader, n *names) {
+	*c = TitleWithdraw{n.read(r), string(r.Bytes8()), storage.ReadWithdrawal(r)}
+}
+
+func (c *Control) withdrawTitle(cmd *TitleWithdraw) {
+	c.batch.PutWithdrawal(cmd.Subject, &cmd.Withdrawal)
+	c.enter(storage.LedgerEntry{
+		Kind: storage.LedgerWithdrawal, Principal: cmd.Principal, Subject: cmd.Subject, Withdrawal: cmd.Withdrawal,
+	})
+}

@@ -23,6 +23,8 @@ func TestStatementPutIsRefused(t *testing.T) {
 		{&Raise{LevelStatements - 1}, true}, {put(1, 1), false}, {&Raise{LevelStatements}, true},
 		{put(MaxStatementItems, MaxStatementBytes), true},
 		{put(MaxStatementItems+1, 1), false}, {put(1, MaxStatementBytes+1), false},
+		{&TitleWithdraw{Principal: "ann", Subject: "ann"}, false}, {&Raise{LevelWithdrawals}, true},
+		{&TitleWithdraw{Principal: "ann", Subject: "ann"}, true},
 	} {
 		if got := h.apply(step.command); (got == "ok\n") != step.accepted {
 			t.Errorf("step %d: %s", i, got)

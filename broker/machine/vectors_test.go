@@ -142,6 +142,9 @@ func samples() []command {
 		&PersonStore{"issuer/web", "ann", [8]byte{1}, 1, EventEnrol, "passkey", 1, []byte("sealed")},
 		&IssuerPut{storage.Issuer{Principal: "issuer/web", URL: "https://a.example"}},
 		&StatementPut{[]StatementItem{{id32(1), nil}, {id32(2), []byte("statement")}}},
+		&TitleWithdraw{"op", "a", storage.Withdrawal{
+			Title: id16(1), Signer: id32(1), Endorsement: "e", SinceMillis: 2, IssuedMillis: 3,
+		}},
 		&Forget{"operator/root", "svc.a", [][16]byte{id16(1)}},
 		&Access{"svc.a", id16(1), ReadReplay, []SeqRange{{7, 3}}},
 		&EraseNamed{Erase{"operator/root", 2, id16(1)}, [32]byte{7}, id16(8)},

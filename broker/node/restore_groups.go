@@ -28,19 +28,16 @@ func (r *restoring) amend(group uint16, rules rules) *amending {
 	a := &amending{group: group, rules: rules, rows: r.stores.Reader(group)}
 	a.at, _, a.err = a.rows.Applied()
 	a.at.Term++
-	// The ledger of a cluster with divided groups, address rules or accounts has entries that older versions cannot
-	// read.
-	if r.heirs > 1 || slices.ContainsFunc(r.Ledger, isOfLevel4) {
-		a.add((&machine.Raise{Level: machine.LevelMoreGroups}).Append)
+	level := machine.LedgerLevel(r.Ledger)
+	if r.heirs > 1 { // The ledger then gets entries that older versions cannot read.
+		level = max(level, machine.LevelMoreGroups)
+	}
+	if level > 0 {
+		a.add((&machine.Raise{Level: level}).Append)
 		a.apply()
 	}
 	a.add((&machine.Restored{}).Append)
 	return a
-}
-
-func isOfLevel4(entry []byte) bool {
-	var e storage.LedgerEntry
-	return e.Decode(entry) == nil && (e.Kind == storage.LedgerAddresses || e.Kind == storage.LedgerPerson)
 }
 
 // add applies a command, perhaps later. Replicated time stays that of the backup.
@@ -122,6 +119,8 @@ func (r *restoring) restoreControl() (end storage.Applied, erased map[mailboxOf]
 				Principal: e.Principal, Subject: e.Subject, Former: control.Grants().Addresses().Ranges(e.Subject),
 				Ranges: e.IPRanges(),
 			}).Append)
+		case storage.LedgerWithdrawal:
+			a.add((&machine.TitleWithdraw{Principal: e.Principal, Subject: e.Subject, Withdrawal: e.Withdrawal}).Append)
 		case storage.LedgerPerson:
 			a.add((&machine.PersonPut{
 				Principal: e.Principal, Action: machine.PersonRevoke, Name: e.Subject, ID: e.Person, Version: e.Version,

@@ -131,7 +131,8 @@ func (s *metadataSearch) inControl() error {
 			moment(c.UntilMillis))
 	}
 	err := cmp.Or(s.statements(metadata.Statements, s.Principal),
-		s.statements(metadata.PastStatements, erasedShelf(s.Principal)), s.accounts(control.Rows()))
+		s.statements(metadata.PastStatements, erasedShelf(s.Principal)), s.withdrawals(control.Rows()),
+		s.accounts(control.Rows()))
 	if err != nil || s.Brief {
 		return err
 	}
@@ -183,6 +184,12 @@ func (s *metadataSearch) statements(kind, shelf string) error {
 	return err
 }
 
+func (s *metadataSearch) withdrawals(rows storage.Reader) error {
+	all, err := rows.Withdrawals(s.Principal, "")
+	s.count(metadata.Withdrawals, uint64(len(all)))
+	return err
+}
+
 func (s *metadataSearch) accounts(rows storage.Reader) error {
 	issuers, err := rows.Issuers()
 	for _, i := range issuers {
@@ -208,6 +215,7 @@ func (s *metadataSearch) accounts(rows storage.Reader) error {
 var ledgerTexts = map[storage.LedgerKind]string{
 	storage.LedgerErasure: "erasure of a mailbox", storage.LedgerGrant: "removal of a grant",
 	storage.LedgerBlock: "block", storage.LedgerAddresses: "address rule", storage.LedgerPerson: "change of an account",
+	storage.LedgerWithdrawal: "withdrawal of a title",
 }
 
 func (s *metadataSearch) ledger(rows storage.Reader) error {

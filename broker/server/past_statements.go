@@ -40,8 +40,13 @@ func (s *Server) keepPastStatements(name string) error {
 	change, now := s.changeStatements(), time.UnixMilli(s.control.NowMillis())
 	change.erases = true
 	for _, stored := range all {
+		if withdrawn, err := s.isWithdrawn(stored.Statement); err != nil {
+			return err
+		} else if withdrawn {
+			continue
+		}
 		stored.Ended = now
-		if err := change.add(stored.Statement, false); err != nil {
+		if err := change.add(stored.Statement); err != nil {
 			return err
 		}
 	}
@@ -50,16 +55,16 @@ func (s *Server) keepPastStatements(name string) error {
 
 // addSignedAnew stores a past statement only beside one that says the same, and in that one's state. So a new key of an
 // organisation can sign its whole history, and brings back nothing that was erased or withdrawn.
-func (c *statementChange) addSignedAnew(s *org.Statement) error {
+func (c *statementChange) addSignedAnew(s org.Statement) error {
 	s.Ended = time.Time{}
-	for _, shelf := range []string{shelfOf(s), erasedShelf(s.Subject)} {
+	for _, shelf := range []string{shelfOf(&s), erasedShelf(s.Subject)} {
 		stored, err := c.server.statementsAbout(shelf)
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(stored, func(old storedStatement) bool { return old.SaysSame(s) }); i >= 0 {
+		if i := slices.IndexFunc(stored, func(old storedStatement) bool { return old.SaysSame(&s) }); i >= 0 {
 			s.Ended = stored[i].Ended
-			return c.add(s, false)
+			return c.add(&s)
 		}
 	}
 	return nil

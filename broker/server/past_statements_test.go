@@ -47,7 +47,7 @@ func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 				Signer: org.Signer{Key: [32]byte(public)},
 			}
 			change := s.changeStatements()
-			succeeds(signed.Sign(key), change.add(signed, false), s.commitStatements(&change.command))
+			succeeds(signed.Sign(key), change.add(signed), s.commitStatements(&change.command))
 			for range 2 {
 				succeeds(s.keepPastStatements("sam"))
 				apply((&machine.Forget{Principal: "operator/root", Subject: "sam"}).Append)
@@ -60,7 +60,7 @@ func TestPastStatementsStayOnlyWhileMessagesCan(t *testing.T) {
 				}
 			}
 			again := s.changeStatements()
-			if succeeds(again.addSignedAnew(signed)); len(again.command.Items) > 0 {
+			if succeeds(again.addSignedAnew(*signed)); len(again.command.Items) > 0 {
 				t.Error("an upload of the history has brought the name back")
 			}
 		})

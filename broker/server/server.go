@@ -207,6 +207,8 @@ type Server struct {
 
 	certificates clientCertificates
 
+	earlyWithdrawals earlyWithdrawals
+
 	start      [16]byte // identifies this run of the node
 	rehearsing sync.Mutex
 

@@ -58,64 +58,117 @@ func (s *Server) statementsAbout(shelf string) (all []storedStatement, err error
 	return all, err
 }
 
-// statementChange builds the command that stores or withdraws some statements.
+// statementChange builds the commands that store or withdraw some statements.
 type statementChange struct {
 	server  *Server
 	author  string                       // the principal that asks, if any
 	shelves map[string][]storedStatement // as they are after the command
 	erases  bool                         // No limit may stop an erasure.
-	command machine.StatementPut
+	lasting bool                         // The cluster has reached machine.LevelWithdrawals.
+
+	events      []machine.Audit
+	withdrawals []machine.TitleWithdraw
+	command     machine.StatementPut
+	refused     map[*org.Statement]int64 // withdrawn titles, with the result of withdrawnThrough
 }
 
-// add stores a statement, unless the cluster has it or a renewal of it. It deletes what the statement renews, and what
-// has expired long ago. With withdraw, it only deletes.
-func (c *statementChange) add(s *org.Statement, withdraw bool) (err error) {
-	shelf := shelfOf(s)
-	stored, read := c.shelves[shelf]
+// load returns the statements that are stored beside s, and the recorded withdrawals of what it says.
+func (c *statementChange) load(s *org.Statement) (stored []storedStatement, recorded []storage.Withdrawal, err error) {
+	stored, read := c.shelves[shelfOf(s)]
 	if !read {
-		if stored, err = c.server.statementsAbout(shelf); err != nil {
-			return err
+		if stored, err = c.server.statementsAbout(shelfOf(s)); err != nil {
+			return nil, nil, err
 		}
-		c.shelves[shelf] = stored
+		c.shelves[shelfOf(s)] = stored
 	}
-	same := func(old storedStatement) bool { // A key also withdraws what its predecessor has signed.
-		return old.SaysSame(s) && (old.Signer.Key == s.Signer.Key || withdraw && s.Signer.SpeaksFor(old.Signer.Key))
-	}
-	if !withdraw && slices.ContainsFunc(stored, func(old storedStatement) bool {
-		return same(old) && !old.Issued.Before(s.Issued)
-	}) {
-		return nil
-	}
+	recorded, err = c.server.withdrawalsOf(s)
+	return stored, recorded, err
+}
+
+// deleteFrom deletes the statements of a loaded shelf that match, and those that have expired long ago.
+func (c *statementChange) deleteFrom(shelf string, match func(storedStatement) bool) {
 	forgotten := time.UnixMilli(c.server.node.NowMillis()).Add(-expiredKept)
-	stored = slices.DeleteFunc(stored, func(old storedStatement) bool {
-		gone := same(old) || old.Until.Before(forgotten) && len(c.command.Items) < machine.MaxStatementItems/2
+	c.shelves[shelf] = slices.DeleteFunc(c.shelves[shelf], func(old storedStatement) bool {
+		gone := match(old) || old.Until.Before(forgotten) && len(c.command.Items) < machine.MaxStatementItems/2
 		if gone {
 			c.command.Items = append(c.command.Items, machine.StatementItem{ID: old.id})
 		}
 		return gone
 	})
-	if !withdraw {
-		if s.Subject == c.author && len(stored) >= statementsOfSelf {
-			return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
-				"to store further ones", statementsOfSelf)
-		}
-		if len(stored) >= statementsOfSubject && !c.erases {
-			return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
-				"with one for a pattern", statementsOfSubject, cmp.Or(shelf, "patterns"))
-		}
-		b := s.Marshal()
-		if !s.Ended.IsZero() {
-			b = s.MarshalPast(s.Ended)
-		}
-		stored = append(stored, storedStatement{storage.NewStatementID(shelf, b), s})
-		c.command.Items = append(c.command.Items, machine.StatementItem{ID: stored[len(stored)-1].id, Statement: b})
+}
+
+// withdraw withdraws a title, and those that say the same and are from its signer or that key's predecessor.
+func (c *statementChange) withdraw(title *org.Statement) error {
+	stored, recorded, err := c.load(title)
+	if err != nil {
+		return err
 	}
-	c.shelves[shelf] = stored
+	same := func(old storedStatement) bool { return old.SaysSame(title) && title.Signer.SpeaksFor(old.Signer.Key) }
+	c.recordWithdrawal(title, recorded)
+	for _, old := range stored {
+		if same(old) {
+			c.recordWithdrawal(old.Statement, recorded)
+		}
+	}
+	c.deleteFrom(shelfOf(title), same)
+	return nil
+}
+
+// add stores a statement, unless it was withdrawn, or the cluster has it or a renewal of it. It deletes what the
+// statement renews.
+func (c *statementChange) add(s *org.Statement) error {
+	stored, recorded, err := c.load(s)
+	if err != nil {
+		return err
+	}
+	if through, err := c.withdrawnThrough(s, recorded, stored); err != nil {
+		return err
+	} else if through > 0 {
+		c.refused[s] = through
+		return nil
+	}
+	same := func(old storedStatement) bool { return old.SaysSame(s) && old.Signer.Key == s.Signer.Key }
+	if slices.ContainsFunc(stored, func(old storedStatement) bool {
+		return same(old) && !old.Issued.Before(s.Issued) && coveredThrough(recorded, old.Statement) == 0
+	}) {
+		return nil
+	}
+	renews := slices.ContainsFunc(stored, func(old storedStatement) bool {
+		return old.SaysSame(s) && old.Since.Equal(s.Since) && s.Signer.SpeaksFor(old.Signer.Key)
+	})
+	shelf := shelfOf(s)
+	c.deleteFrom(shelf, same)
+	if s.Subject == c.author && len(c.shelves[shelf]) >= statementsOfSelf {
+		return refusal(wire.CodeFull, "a service can store at most %d statements about itself: ask an operator "+
+			"to store further ones", statementsOfSelf)
+	}
+	if len(c.shelves[shelf]) >= statementsOfSubject && !c.erases {
+		return refusal(wire.CodeFull, "the cluster stores at most %d statements about %s: replace some titles "+
+			"with one for a pattern", statementsOfSubject, cmp.Or(shelf, "patterns"))
+	}
+	b := s.Marshal()
+	if !s.Ended.IsZero() {
+		b = s.MarshalPast(s.Ended)
+	} else if !renews {
+		c.audit(audit.StatementPut, s)
+	}
+	id := storage.NewStatementID(shelf, b)
+	c.shelves[shelf] = append(c.shelves[shelf], storedStatement{id, s})
+	c.command.Items = append(c.command.Items, machine.StatementItem{ID: id, Statement: b})
 	return nil
 }
 
 func (s *Server) changeStatements() *statementChange {
-	return &statementChange{server: s, shelves: map[string][]storedStatement{}}
+	return &statementChange{
+		server: s, lasting: s.control.Level() >= machine.LevelWithdrawals,
+		shelves: map[string][]storedStatement{}, refused: map[*org.Statement]int64{},
+	}
+}
+
+// statementRequest is a parsed [wire.StatementPut].
+type statementRequest struct {
+	statements               []*org.Statement
+	withdraw, listsWithdrawn bool
 }
 
 func handleStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) {
@@ -123,8 +176,8 @@ func handleStatementPut(r *request, m *wire.StatementPut) (wire.Message, error) 
 	if err != nil {
 		return nil, err
 	}
-	withdraw := m.Withdraw
-	return r.job(r.account.listings, func() (wire.Message, error) { return putStatements(r, statements, withdraw) })
+	put := &statementRequest{statements, m.Withdraw, m.ListsWithdrawn()}
+	return r.job(r.account.listings, func() (wire.Message, error) { return putStatements(r, put) })
 }
 
 // handleRenewalStatementPut is handleStatementPut for an operator who renews certificates.
@@ -136,7 +189,7 @@ func handleRenewalStatementPut(r *request, m *wire.StatementPut) (wire.Message, 
 	if err != nil {
 		return nil, err
 	}
-	return putStatements(r, statements, m.Withdraw)
+	return putStatements(r, &statementRequest{statements, m.Withdraw, m.ListsWithdrawn()})
 }
 
 // readStatements parses the statements of a request. A service needs no permission for those about itself, so that a
@@ -166,8 +219,8 @@ func readStatements(r *request, m *wire.StatementPut) (all []*org.Statement, err
 	return all, nil
 }
 
-func putStatements(r *request, all []*org.Statement, withdraw bool) (wire.Message, error) {
-	control := r.server.control
+func putStatements(r *request, put *statementRequest) (wire.Message, error) {
+	control, all := r.server.control, put.statements
 	if err := r.catchUp([]Group{control}); err != nil {
 		return nil, err
 	}
@@ -178,27 +231,35 @@ func putStatements(r *request, all []*org.Statement, withdraw bool) (wire.Messag
 			return nil, refusal(wire.CodeBadRequest, "the signature of a statement about %s is invalid", s.Subject)
 		}
 		var err error
-		if s.Ended.IsZero() {
-			err = change.add(s, withdraw)
-		} else {
-			err = change.addSignedAnew(s)
+		switch {
+		case put.withdraw:
+			err = change.withdraw(s)
+		case s.Ended.IsZero():
+			err = change.add(s)
+		default:
+			err = change.addSignedAnew(*s)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
+	if err := change.checkOwnWithdrawals(); err != nil {
+		return nil, err
+	}
 	switch {
 	case len(change.command.Items) == 0:
-		return &wire.Done{}, nil
-	case withdraw:
-		act := r.act(audit.TitleWithdraw, all[0].Subject, "resource=%s titles=%d", all[0].Resource, len(all))
-		return &wire.Done{}, awaitAudited(r, act, change.command.Append)
-	case !r.isOperator():
+	case put.withdraw && !change.lasting:
+		act := r.act(audit.TitleWithdraw, all[0].Subject, earlyWithdrawalDetail, all[0].Resource, len(all))
+		change.events = append(change.events, *act)
+	case !put.withdraw && !r.isOperator():
 		if err := r.server.mayStore(control); err != nil {
 			return nil, err
 		}
 	}
-	return &wire.Done{}, r.server.commitStatements(&change.command)
+	if err := change.commitAudited(r); err != nil {
+		return nil, err
+	}
+	return change.reportWithdrawn(put)
 }
 
 // handleStatementList lets every client look up a name. Listing all statements needs the admin permission.
@@ -224,6 +285,11 @@ func (s *Server) listStatements(after []byte) (*wire.StatementListReply, error) 
 	return reply, s.control.Rows().Statements(after, func(id storage.StatementID, b []byte) error {
 		if org.IsPast(b) {
 			return nil
+		}
+		if statement, err := org.Parse(b); err == nil {
+			if withdrawn, err := s.isWithdrawn(statement); withdrawn || err != nil {
+				return err
+			}
 		}
 		if reply.Statements = append(reply.Statements, bytes.Clone(b)); len(reply.Statements) < wire.StatementItems {
 			return nil
@@ -251,6 +317,11 @@ func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListRepl
 	slices.SortFunc(all, func(a, b storedStatement) int { return b.Issued.Compare(a.Issued) })
 	reply := new(wire.StatementListReply)
 	for _, statement := range all {
+		if withdrawn, err := s.isWithdrawn(statement.Statement); err != nil {
+			return nil, err
+		} else if withdrawn {
+			continue
+		}
 		// Clients of version 0.3.0 skip past statements, so they get the name of an erased sender in its plain form.
 		if statement.Ended.IsZero() || statement.Kind == org.Name && mailbox == "" {
 			reply.Statements = append(reply.Statements, statement.Marshal())
@@ -273,7 +344,8 @@ func (s *Server) keepName(ctx context.Context, shown *pki.Certificate) (done boo
 		return false
 	}
 	change := s.changeStatements()
-	if err := change.add(m.Name, false); err != nil || len(change.command.Items) == 0 {
+	change.author = "node/" + s.o.Node
+	if err := change.add(m.Name); err != nil || len(change.command.Items) == 0 {
 		return true
 	}
 	// One node may ask only 1 KiB of another. The last item is the name, and the others are deletions that can wait.
@@ -281,6 +353,11 @@ func (s *Server) keepName(ctx context.Context, shown *pki.Certificate) (done boo
 	*items = (*items)[max(len(*items)-8, 0):]
 	ctx, cancel := context.WithTimeout(ctx, nameWait)
 	defer cancel()
+	for i := range change.events {
+		if code, err := s.control.Record(ctx, &change.events[i]); err != nil || code != machine.CodeOK {
+			return false
+		}
+	}
 	code, err := s.control.KeepStatements(ctx, &change.command)
 	return err == nil && code == machine.CodeOK
 }

@@ -3,7 +3,9 @@ package admin
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/wire"
@@ -11,24 +13,47 @@ import (
 
 // PutStatements stores signed names and titles in the cluster, where clients look them up. The call is idempotent. It
 // requires the admin permission on ">", except for statements about the principal itself, and feature level 4.
-// docs/reference/formats.md describes a statement.
+// docs/reference/formats.md describes a statement. If a title was withdrawn, the error wraps a [WithdrawnError].
 func (c *Client) PutStatements(ctx context.Context, statements [][]byte) error {
 	return c.putStatements(ctx, statements, false)
 }
 
 // WithdrawTitles removes the titles from the cluster that say the same as these, and have the same signer or its
-// predecessor. A compromised node can go on showing a title until it expires.
+// predecessor. From feature level 5, nodes refuse these titles and their renewals for good. A compromised node can go
+// on showing a title until it expires.
 func (c *Client) WithdrawTitles(ctx context.Context, titles [][]byte) error {
 	return c.putStatements(ctx, titles, true)
 }
 
 func (c *Client) putStatements(ctx context.Context, statements [][]byte, withdraw bool) error {
+	var withdrawn []WithdrawnTitle
 	for some := range slices.Chunk(statements, wire.StatementItems) {
-		if err := c.askNames(ctx, &wire.StatementPut{Withdraw: withdraw, Statements: some}, &wire.Done{}); err != nil {
+		m, reply := &wire.StatementPut{Withdraw: withdraw, Statements: some}, new(wire.Done)
+		m.SetListsWithdrawn()
+		if err := c.askNames(ctx, m, reply); err != nil {
 			return err
 		}
+		for _, t := range reply.Withdrawn(m) {
+			withdrawn = append(withdrawn, WithdrawnTitle{some[t.Index], time.UnixMilli(t.ThroughMillis)})
+		}
 	}
-	return nil
+	if len(withdrawn) == 0 {
+		return nil
+	}
+	refusal := errs.FromCode(wire.CodeBadRequest, 0, "a withdrawn title cannot be stored again")
+	refusal.Err = &WithdrawnError{withdrawn}
+	return refusal
+}
+
+// WithdrawnError lists the titles that [Client.PutStatements] did not store. It has stored all other statements.
+type WithdrawnError struct{ Titles []WithdrawnTitle }
+
+func (e *WithdrawnError) Error() string { return fmt.Sprintf("%d withdrawn title(s)", len(e.Titles)) }
+
+// WithdrawnTitle is a title that a node reports as withdrawn.
+type WithdrawnTitle struct {
+	Statement []byte
+	Through   time.Time // a title that is given anew must begin after this time
 }
 
 // Statements returns all signed names and titles that the cluster stores, unverified. It requires the admin permission

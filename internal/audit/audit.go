@@ -22,6 +22,7 @@ const (
 	AddressRemove   = "address_remove"
 	Renew           = "renew"
 	Retire          = "retire"
+	StatementPut    = "statement_put"
 	TitleWithdraw   = "title_withdraw"
 	MailboxSet      = "mailbox_set"
 	MailboxDelete   = "mailbox_delete"
@@ -96,7 +97,7 @@ var Kinds = []string{
 	MailboxPurge, RetainedDiscard, NodeAdd, NodeRemove, NodeCancel, NodeMove, ClusterSet, AddressAdd, AddressRemove,
 	BackupDrill, Report, QuotaSet, QuotaRemove, MetadataErase, IssuerSet, AccountAdd, AccountSet, AccountReset,
 	AccountRemove, Enrol, SignIn, CredentialAdd, CredentialRemove, CredentialReplace, TitleWithdraw, DeadRequeue,
-	BackupCreate,
+	BackupCreate, StatementPut,
 }
 
 // With these limits, an act fits into the 1 KiB that one node may ask of another.

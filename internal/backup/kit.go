@@ -42,7 +42,7 @@ const (
 
 // kitCAFile matches the names that a kit may have below ca/. None of them leads out of that directory.
 var kitCAFile = regexp.MustCompile(`^(?:(?:client|peer|operator)(?:\.crt|\.key|-next\.key)|` +
-	`org\.(?:key|pem)|signed/(?:names|titles|withdrawn|history)/[a-z0-9][a-z0-9._-]*\.pem|` +
+	`org\.(?:key|pem)|signed/(?:names|titles|withdrawn)/[a-z0-9][a-z0-9._-]*\.pem|` +
 	`issued/(?:\w[\w.-]*/)?(?:client|operator)-[a-z0-9._-]+\.crt)$`)
 
 // kitIndex is the first file of the archive.

@@ -99,7 +99,7 @@ func TestKitHasOnlyKnownFiles(t *testing.T) {
 	}
 	good := tar.Header{Name: "ca/client.key"}
 	if err := open(index, good, tar.Header{Name: "ca/org.key"}, tar.Header{Name: "ca/org.pem"},
-		tar.Header{Name: "ca/signed/history/p.ann.0a.pem"},
+		tar.Header{Name: "ca/signed/withdrawn/p.ann.0a.pem"},
 		tar.Header{Name: "ca/signed/names/p.ann.pem"}, tar.Header{Name: "ca/signed/titles/0a.pem"}); err != nil {
 		t.Fatal(err)
 	}

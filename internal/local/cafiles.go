@@ -50,8 +50,12 @@ func (f CAFiles) addOrganisation(dir string) error {
 		paths = append(paths, filepath.Join(dir, orgKeyFile))
 	}
 	withdrawn, _ := files.Glob(o.withdrawalOf("*"))
-	history, _ := files.Glob(filepath.Join(dir, filepath.FromSlash(signedHistory), "[^.]*.pem"))
-	paths = append(append(paths, withdrawn...), history...)
+	paths = append(paths, withdrawn...)
+	history, unread := o.History()
+	err = cmp.Or(err, unread)
+	for _, s := range history {
+		f[packedHistoryFile(s)] = statementPEM(s)
+	}
 	for _, s := range statements {
 		paths = append(paths, o.fileOf(s))
 	}
@@ -133,5 +137,5 @@ func (f CAFiles) write(dir string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(dir)
+	return cmp.Or(unpackHistory(dir), durable.SyncDir(dir))
 }

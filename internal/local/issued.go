@@ -1,6 +1,7 @@
 package local
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,8 +25,9 @@ const (
 	signedHere shelf = ""        // it was signed here, or an operator has confirmed it
 	found      shelf = "found"   // it came from the cluster: whoever has stolen an authority's key can sign, too
 	retired    shelf = "retired" // its key was replaced, or its holder is out of use
-	blocked    shelf = "blocked" // a second copy of one that was blocked when the cluster was last asked
+	blocked    shelf = "blocked" // a second copy of one that was blocked, until an operator confirms an unblock
 	deleted    shelf = "deleted" // a second copy of one that was found after somebody had deleted its files here
+	learned    shelf = "learned" // a second copy of one that came from the cluster, and is not among the found ones
 )
 
 // issuedFile returns where the copy of a certificate lies that was signed here. Two keys of one name have a file each.
@@ -62,6 +64,12 @@ func (s shelf) put(ca string, c *Certificate) error {
 	return durable.Replace(s.file(ca, c), c.PEM())
 }
 
+// has reports whether the copy on a shelf is this very certificate, and not another for its key.
+func (s shelf) has(ca string, c *Certificate) bool {
+	kept, err := pki.ReadCertificate(s.file(ca, c))
+	return err == nil && bytes.Equal(kept.DER(), c.DER())
+}
+
 func (s shelf) remove(ca string, c *Certificate) error {
 	if err := files.Remove(s.file(ca, c)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -78,7 +86,8 @@ func (c *Certificate) shelve(ca string, on shelf) error {
 	}
 	c.Copy = on.file(ca, c)
 	for _, other := range []shelf{signedHere, found, retired, blocked, deleted} {
-		if other == on || other == deleted && on == found {
+		// A node can have a certificate found or retired, so neither ends its block.
+		if other == on || other == deleted && on == found || other == blocked && on != signedHere {
 			continue
 		}
 		if err := other.remove(ca, c); err != nil {
@@ -110,10 +119,18 @@ func unlessLocked(err error) error {
 // Retire marks a certificate's key as not to be renewed, even if a cluster still has the certificate.
 func (c *Certificate) Retire(ca string) error {
 	c.Retired = true
+	if found.has(ca, c) {
+		if err := learned.put(ca, c); err != nil {
+			return err
+		}
+	}
 	return c.shelve(ca, retired)
 }
 
-// SetBlocked records whether a certificate is blocked, for commands that cannot query the cluster.
+// BlockNote returns the file that says that a certificate is blocked.
+func (c *Certificate) BlockNote(ca string) string { return blocked.file(ca, c) }
+
+// SetBlocked records whether a certificate is blocked. A node's word is not enough to record that it is not.
 func (c *Certificate) SetBlocked(ca string, is bool) error {
 	if c.Blocked = is; !is {
 		return unlessLocked(blocked.remove(ca, c))

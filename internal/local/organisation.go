@@ -52,6 +52,7 @@ type Organisation struct {
 	dir     string
 	key     ed25519.PrivateKey // nil if it is kept elsewhere
 	parents []string           // the subjects of the titles for wire.OwnName; nil until they are read
+	others  []org.Signer       // whose statements also count, while the key is being replaced
 }
 
 // CreateOrganisation creates an organisation in a directory. If the directory has a key, it uses that.
@@ -66,13 +67,23 @@ func CreateOrganisation(dir string) (*Organisation, error) {
 	}
 	if _, err := files.Stat(filepath.Join(dir, orgKeyFile)); err != nil && len(signed) > 0 {
 		o.Signer = signed[0].Signer // The key is elsewhere.
+		for _, s := range signed {
+			if s.Signer.SpeaksFor(o.Signer.Key) {
+				o.Signer = s.Signer
+			}
+		}
+		if slices.ContainsFunc(signed, func(s *org.Statement) bool { return !o.Signer.SpeaksFor(s.Signer.Key) }) {
+			return nil, &pki.FileError{Path: dir, Reason: "has statements of several organisations. Copy " +
+				orgPublicFile + " from where the organisation's key is"}
+		}
 		return o, o.save()
 	}
 	if o.key, err = ensureOrgKey(filepath.Join(dir, orgKeyFile)); err != nil {
 		return nil, err
 	}
-	if o.Signer.Key = publicOf(o.key); len(signed) > 0 && signed[0].Signer.Key == o.Signer.Key {
-		o.Signer = signed[0].Signer // with its endorsement
+	o.Signer.Key = publicOf(o.key)
+	if i := slices.IndexFunc(signed, func(s *org.Statement) bool { return s.Signer.Key == o.Signer.Key }); i >= 0 {
+		o.Signer = signed[i].Signer // with its endorsement
 	}
 	return o, o.save()
 }
@@ -194,8 +205,16 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	case o.Signer.Endorsement != nil && !again:
 		return nil, ErrReplacedBefore
 	}
-	if err := o.completeHistory(); err != nil {
+	o.others = []org.Signer{o.Signer}
+	if begun, err := readOrgKey(nextPath); err == nil {
+		o.others = append(o.others, org.Signer{Key: publicOf(begun)})
+	}
+	if err := o.CompleteHistory(); err != nil {
 		return nil, err
+	}
+	all, unread := o.Statements()
+	if _, err := o.History(); err != nil || unread != nil {
+		return nil, cmp.Or(unread, err)
 	}
 	next, err := ensureOrgKey(nextPath)
 	if err != nil {
@@ -209,7 +228,6 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 		}
 	}
 	o.key = next
-	all, err := o.Statements()
 	for i := 0; i < len(all) && err == nil; i++ {
 		err = o.sign(all[i])
 	}
@@ -222,6 +240,7 @@ func ReplaceOrganisationKey(dir string, lost, again bool) (*Organisation, error)
 	if err != nil {
 		return nil, err
 	}
+	o.others = nil
 	return o, durable.Rename(nextPath, filepath.Join(dir, orgKeyFile))
 }
 
@@ -252,7 +271,18 @@ func (o *Organisation) read(path string) (*org.Statement, error) {
 	if err != nil || !s.Genuine() || o.fileOf(s) != path && o.historyFileOf(s) != path {
 		return nil, &pki.FileError{Path: path, Reason: "is damaged or was renamed. " + remedy}
 	}
+	if o.isForeign(s) {
+		return nil, &pki.FileError{Path: path, Reason: "is signed neither by the organisation's key nor by its " +
+			"predecessor. Find out who has put it there, and delete it"}
+	}
 	return s, nil
+}
+
+// isForeign reports whether signing a statement again would give it the organisation's word for the first time. A
+// directory without the key signs nothing, and its register may be several keys behind.
+func (o *Organisation) isForeign(s *org.Statement) bool {
+	vouches := func(signer org.Signer) bool { return signer.SpeaksFor(s.Signer.Key) }
+	return (o.CanSign() || o.others != nil) && !vouches(o.Signer) && !slices.ContainsFunc(o.others, vouches)
 }
 
 func (o *Organisation) readAll(dir string) (all []*org.Statement, err error) {
@@ -308,10 +338,14 @@ func (o *Organisation) register(s *org.Statement) error {
 	return writeStatement(o.fileOf(s), s)
 }
 
+func statementPEM(s *org.Statement) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: statementBlock, Bytes: s.Marshal()})
+}
+
 func writeStatement(path string, s *org.Statement) error {
 	err := durable.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
-		err = durable.Replace(path, pem.EncodeToMemory(&pem.Block{Type: statementBlock, Bytes: s.Marshal()}))
+		err = durable.Replace(path, statementPEM(s))
 	}
 	return unlessLocked(err)
 }
@@ -394,6 +428,20 @@ func (o *Organisation) SignTitle(subject, resource string, lifetime time.Duratio
 	}
 	o.parents = nil
 	return o.issue(&org.Statement{Kind: org.Title, Subject: subject, Resource: resource}, lifetime)
+}
+
+// SignTitleAfter signs a title again, so that it begins after a withdrawal. That time is a node's word. It only orders
+// the title among withdrawals, and does not change how long it is valid.
+func (o *Organisation) SignTitleAfter(title *org.Statement, withdrawn time.Time) error {
+	const mostYears = 100 // A later title must still be possible.
+	if title.Kind != org.Title || withdrawn.Before(title.Since) || withdrawn.Year() > time.Now().Year()+mostYears {
+		return fmt.Errorf("the cluster reports an impossible withdrawal for %s", title.Subject)
+	}
+	title.Since = withdrawn.Add(time.Millisecond)
+	if title.Issued.After(title.Since) {
+		title.Since = title.Issued
+	}
+	return o.sign(title)
 }
 
 // SignGrant signs the title that goes with a grant, if its actions let the subject create mailboxes. It returns the

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/org"
 )
@@ -18,6 +21,31 @@ const signedHistory = "signed/history"
 
 func (o *Organisation) historyFileOf(s *org.Statement) string {
 	return filepath.Join(o.dir, filepath.FromSlash(signedHistory), fmt.Sprintf("%s.%x.pem", s.Subject, s.Key[:8]))
+}
+
+// packedHistoryFile returns the name of a statement of the history in a recovery kit. Version 0.3.0 refuses a kit with
+// an unknown directory. Among the withdrawn names it keeps the file and never reads it, because no name is so long.
+func packedHistoryFile(s *org.Statement) string {
+	return fmt.Sprintf("%s/%s.%x.pem", withdrawnNames, s.Subject, s.Key)
+}
+
+var packedHistoryName = regexp.MustCompile(`^(.+\.[0-9a-f]{16})[0-9a-f]{48}\.pem$`)
+
+// unpackHistory moves the history of a directory that came from a recovery kit to its place.
+func unpackHistory(dir string) error {
+	from := filepath.Join(dir, filepath.FromSlash(withdrawnNames))
+	to := filepath.Join(dir, filepath.FromSlash(signedHistory))
+	entries, err := files.ReadDir(from)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		if m := packedHistoryName.FindStringSubmatch(e.Name()); m != nil {
+			err = cmp.Or(err, durable.MkdirAll(to, 0o700))
+			err = cmp.Or(err, durable.Rename(filepath.Join(from, e.Name()), filepath.Join(to, m[1]+".pem")))
+		}
+	}
+	return unlessLocked(err)
 }
 
 // History returns the signed names that were replaced or withdrawn.
@@ -65,15 +93,18 @@ func (o *Organisation) signHistoryAnew(names []*org.Statement) error {
 	return nil
 }
 
-// completeHistory adds the replaced and withdrawn names that only the certificates in the directory still have. A
-// register of version 0.3.0 has no history. Once there is one, completeHistory does nothing, so a file that a person
+// CompleteHistory adds the replaced and withdrawn names that only the certificates in the directory still have. A
+// register of version 0.3.0 has no history. Once there is one, CompleteHistory does nothing, so a file that a person
 // deletes from it stays deleted.
-func (o *Organisation) completeHistory() error {
+func (o *Organisation) CompleteHistory() error {
+	if err := unpackHistory(o.dir); err != nil {
+		return err
+	}
 	if _, err := files.Stat(filepath.Join(o.dir, filepath.FromSlash(signedHistory))); err == nil {
 		return nil
 	}
 	for _, c := range OpenRegister(o.dir).All() {
-		if c.Found { // A thief of the keys may have made it.
+		if c.Found || learned.has(o.dir, c) { // A thief of the keys may have made it.
 			continue
 		}
 		m, _ := org.MembershipOf(c.X509())
@@ -93,7 +124,7 @@ func (o *Organisation) completeHistory() error {
 
 // archive copies a signed name into the history.
 func (o *Organisation) archive(s *org.Statement) error {
-	if err := o.completeHistory(); err != nil {
+	if err := o.CompleteHistory(); err != nil {
 		return err
 	}
 	return writeStatement(o.historyFileOf(s), s)

@@ -1,7 +1,6 @@
 package local
 
 import (
-	"crypto/ed25519"
 	"testing"
 	"time"
 
@@ -11,39 +10,33 @@ import (
 
 // Whoever has stolen the CA directory can put a certificate with any signed name into the cluster.
 func TestHistoryLeavesOutUnconfirmedCertificates(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
+	for _, how := range []string{"found", "retired there", "retired here", "for a known key"} {
+		o, authority := newOrganisation(t)
+		genuine := orPanic(o.SignName("shop", newIdentityKey(), 0))
+		forged, early := o.rules(), genuine.Since.Add(-time.Hour)
+		forged.Name = &org.Statement{
+			Kind: org.Name, Subject: "shop", Key: newIdentityKey(), Signer: o.Signer,
+			Since: early, Issued: early, Until: genuine.Until,
 		}
-	}
-	newKey := func() [32]byte {
-		public, _, _ := ed25519.GenerateKey(nil)
-		return [32]byte(public)
-	}
-	ca := CADir(t.TempDir())
-	authorities, err := newAuthorities(ca, [16]byte{1})
-	must(err)
-	o, err := CreateOrganisation(ca)
-	must(err)
-	genuine, err := o.SignName("shop", newKey(), 0)
-	must(err)
+		orPanic(0, forged.Name.Sign(o.key))
+		first := orPanic(authority.IssueService("shop", 0)).CertPEM
+		if how == "for a known key" {
+			orPanic(0, KeepIssued(o.dir, first))
+			time.Sleep(time.Second) // Certificates count in seconds.
+		}
+		leaf := orPanic(authority.WithUnit(forged.Unit()).Renew(orPanic(pki.ParseCertificate(first)), false, 0))
+		orPanic(0, OpenRegister(o.dir).Learn(orPanic(pki.ParseCertificate(leaf.CertPEM)), how == "retired there"))
+		if how == "retired here" {
+			orPanic(0, orPanic(IssuedFor(o.dir, Service, "shop")).Retire(o.dir))
+		}
 
-	forged, early := o.rules(), genuine.Since.Add(-time.Hour)
-	forged.Name = &org.Statement{
-		Kind: org.Name, Subject: "shop", Key: newKey(), Signer: o.Signer,
-		Since: early, Issued: early, Until: genuine.Until,
-	}
-	must(forged.Name.Sign(o.key))
-	leaf, err := authorities[pki.Client].WithUnit(forged.Unit()).IssueService("shop", 0)
-	must(err)
-	reported, err := pki.ParseCertificate(leaf.CertPEM)
-	must(err)
-	must(OpenRegister(ca).Learn(reported, false))
-
-	next, err := ReplaceOrganisationKey(ca, false, false)
-	must(err)
-	if history, err := next.History(); err != nil || len(history) > 0 {
-		t.Errorf("the new key has signed %d names of the thief: %v", len(history), err)
+		kit, restored := orPanic(ReadCAFiles(o.dir)), CADir(t.TempDir())
+		kit.AddIssued(o.dir)
+		orPanic(0, kit.write(restored))
+		for _, dir := range []string{o.dir, restored} {
+			if history := orPanic(orPanic(ReplaceOrganisationKey(dir, false, false)).History()); len(history) > 0 {
+				t.Errorf("%s: the new key has signed a name of the thief", how)
+			}
+		}
 	}
 }

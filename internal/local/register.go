@@ -129,11 +129,36 @@ func (r *Register) Learn(reported *pki.Certificate, isRetired bool) error {
 				"one, copy its client.crt here and run: sealmq renew FILE. Otherwise run: sealmq renew --retire %s",
 				more, known.Name.Principal())
 		}
+		if !known.Found || isRetired {
+			if err := unlessLocked(learned.put(r.ca, c)); err != nil {
+				return err
+			}
+		}
 		known.Certificate, known.Behind = reported, len(known.Files) > 0
-		err = known.keepCopy(r.ca)
+		if !isRetired {
+			err = known.keepCopy(r.ca)
+		}
 	}
 	if err == nil && isRetired && !known.Issued.After(reported.Issued) {
 		err = unlessLocked(known.Retire(r.ca))
+	}
+	return err
+}
+
+// NoteBlock notes that an operator has blocked the certificates of a principal that were issued before a time.
+func (r *Register) NoteBlock(principal string, before time.Time) (err error) {
+	for _, c := range r.Of(principal) {
+		if c.Issued.Before(before) && c.Name.Role != pki.Node && r.Check(c.Certificate) == nil {
+			err = cmp.Or(err, c.SetBlocked(r.ca, true))
+		}
+	}
+	return err
+}
+
+// NoteUnblock notes that an operator has unblocked a principal.
+func (r *Register) NoteUnblock(principal string) (err error) {
+	for _, c := range r.Of(principal) {
+		err = cmp.Or(err, c.SetBlocked(r.ca, false))
 	}
 	return err
 }

@@ -23,7 +23,7 @@ type Certificate struct {
 
 	Found   bool // it was found only in the cluster, and no operator has confirmed it
 	Retired bool // it must not be renewed
-	Blocked bool // it was blocked when the cluster was last queried
+	Blocked bool // it was blocked, and no operator has confirmed an unblock
 	Deleted bool // it was found after somebody had deleted its files here
 }
 
@@ -92,6 +92,7 @@ func Certificates(ca string) (all []Certificate, unread []error) {
 		slices.Sort(c.Files)
 		_, err := files.Stat(blocked.file(ca, &c))
 		c.Blocked = err == nil
+		c.Found = c.Found || c.Retired && len(c.Files) == 0 && learned.has(ca, &c)
 		if c.Found {
 			_, err = files.Stat(deleted.file(ca, &c))
 			c.Deleted = err == nil

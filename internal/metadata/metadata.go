@@ -25,6 +25,7 @@ const (
 	Other         = "other"
 
 	PastStatements   = "past_statements"
+	Withdrawals      = "withdrawals"
 	DeletedMailboxes = "deleted_mailboxes"
 )
 
@@ -48,6 +49,7 @@ var Kinds = []Kind{
 	{PastStatements, "its signed name and its titles from before an erasure",
 		"the recipients need them to verify its messages and receipts",
 		"no such message can be stored any more: 7 to 416 days after the erasure"},
+	{Withdrawals, "hashes of its withdrawn titles", "the titles could be uploaded again", "the cluster is gone"},
 	{DeletedMailboxes, "mailboxes that it has recently deleted, which sealmq backup export can still recover",
 		"a deleted mailbox cannot be erased", "7 days after each deletion, if you create a backup daily"},
 	{Block, "the revocation of its certificates", "its certificates would work again",

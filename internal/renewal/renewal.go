@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -99,6 +100,9 @@ func (r *Renewal) checkHandedOver() error {
 	}
 	var services, operators []string
 	for _, c := range r.register.All() {
+		if err := r.checkBlockKept(c); err != nil && time.Now().Before(c.Until) {
+			return err
+		}
 		kept, ok := r.surveyed.kept[string(c.PublicKey())]
 		if !ok || c.Blocked || c.Retired {
 			continue
@@ -178,28 +182,34 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err != nil || r.surveyed == nil || !r.surveyed.complete {
 		return err
 	}
-	if err := r.putStatements(ctx, local.Encode(valid...)); err != nil {
+	withdrawn, err := r.putStatements(ctx, local.Encode(valid...))
+	if err != nil {
 		return err
 	}
 	past, err := r.signer.PastStatements(valid)
 	if err == nil {
-		err = r.putStatements(ctx, past)
+		_, err = r.putStatements(ctx, past)
 	}
 	if e, is := errors.AsType[*Error](err); is && e.Code == wire.CodeBadRequest {
-		return nil // The node knows no past statements. The first renewal after its upgrade brings them.
+		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
 	}
-	return err
+	return cmp.Or(err, ExplainWithdrawn(withdrawn))
 }
 
-func (r *Renewal) putStatements(ctx context.Context, statements [][]byte) error {
-	for some := range slices.Chunk(statements, wire.StatementItems) {
+func (r *Renewal) putStatements(ctx context.Context, all [][]byte) (withdrawn []admin.WithdrawnTitle, err error) {
+	for some := range slices.Chunk(all, wire.StatementItems) {
+		m, reply := &wire.StatementPut{Statements: some}, new(wire.Done)
+		m.SetListsWithdrawn()
 		ctx, cancel := r.request(ctx)
-		err := r.cluster.call(ctx, &wire.StatementPut{Statements: some}, &wire.Done{})
+		err := r.cluster.call(ctx, m, reply)
 		if cancel(); err != nil {
-			return err
+			return nil, err
+		}
+		for _, t := range reply.Withdrawn(m) {
+			withdrawn = append(withdrawn, admin.WithdrawnTitle{Statement: some[t.Index]})
 		}
 	}
-	return nil
+	return withdrawn, nil
 }
 
 // setHosts makes the renewals of a node's certificates name r.Hosts.
@@ -264,6 +274,9 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 	}
 	item = Item{Name: c.Name.Principal(), Files: placesOf(c), Until: c.Until}
 	if item.Retired, item.Blocked = c.Retired, !c.Retired && r.isBlocked(c); item.Retired || item.Blocked {
+		if item.Blocked && r.cluster != nil && r.surveyed == nil {
+			r.Say("if an operator has unblocked %s, run: sealmq renew %s", item.Name, c.BlockNote(r.CA))
+		}
 		return item, nil
 	}
 	current, err := c.Current(r.CA)
@@ -286,6 +299,10 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 				item.Name, c.Until.UTC().Format(time.DateOnly))
 		}
 		return item, nil
+	}
+	if err := r.checkBlockKept(c); err != nil {
+		item.Unconfirmed = true
+		return item, err
 	}
 	if doubt := r.register.Doubt(c); doubt != "" {
 		if !renew && temporary {
@@ -348,10 +365,19 @@ func (r *Renewal) isBlocked(c *local.Certificate) bool {
 		return false
 	case r.surveyed != nil:
 		return r.surveyed.isBlocked(c)
-	case r.cluster != nil && fetches(c) && r.register.Check(c.Certificate) == nil:
-		return false // an earlier version tells when it is given the renewal
 	}
 	return c.Blocked
+}
+
+// checkBlockKept returns an error if the cluster does not report a block that is noted here. A renewal has a later date
+// than the block, so it would give the access back on honest nodes too.
+func (r *Renewal) checkBlockKept(c *local.Certificate) error {
+	if !c.Blocked || c.Retired || r.surveyed == nil || r.surveyed.isBlocked(c) {
+		return nil
+	}
+	return &Error{Kind: Unconfirmed, Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster "+
+		"reports no block. If an operator has unblocked it, run: sealmq renew %s. Otherwise run: sealmq block %[1]s",
+		c.Name.Principal(), c.BlockNote(r.CA))}
 }
 
 // reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else
@@ -403,6 +429,7 @@ func (r *Renewal) choose(args []string) (chosen []*local.Certificate, err error)
 }
 
 // inFile returns the certificate in a file. Naming its file confirms a certificate, even one that was retired.
+// Naming the note of its block confirms that the block has ended.
 func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
 	c, err := local.ReadCertificate(file)
 	if err != nil {
@@ -412,6 +439,10 @@ func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
 	if known == nil {
 		return []*local.Certificate{&c}, nil
 	}
+	if !r.Retire && isSameFile(file, known.BlockNote(r.CA)) {
+		known.Found, known.Retired, known.Blocked = false, false, false // Its renewal deletes the note.
+		return []*local.Certificate{known}, nil
+	}
 	if r.Retire || isSameFile(file, known.Copy) {
 		known.Found, known.Retired = false, false
 		return []*local.Certificate{known}, nil
@@ -419,7 +450,9 @@ func (r *Renewal) inFile(file string) ([]*local.Certificate, error) {
 	if known.Retired {
 		r.Say("this certificate of %s was retired; it will be renewed again from now on", c.Name.Principal())
 	}
-	if c.Blocked, known.Retired = known.Blocked, false; slices.Contains(known.Files, file) {
+	c.Blocked = known.Blocked && (r.surveyed == nil || !c.Issued.After(known.Issued))
+	known.Retired = false
+	if slices.Contains(known.Files, file) {
 		c.Files = nil
 	}
 	c.Files = append(c.Files, known.Files...)
@@ -498,7 +531,7 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 				s.kept[string(c.PublicKey())] = keptCertificate{c, item.Kept}
 			}
 			if known := r.register.ForKey(c); known != nil {
-				known.Blocked = s.isBlocked(known)
+				known.Blocked = known.Blocked || s.isBlocked(known)
 			}
 			if s.complete {
 				err = r.learn(c, item.Kept == wire.KeptRetired)
@@ -514,7 +547,7 @@ func (r *Renewal) survey(ctx context.Context) (*certificateSurvey, error) {
 		if c.Retired {
 			continue
 		}
-		if err := c.SetBlocked(r.CA, s.isBlocked(c)); err != nil {
+		if err := c.SetBlocked(r.CA, c.Blocked || s.isBlocked(c)); err != nil {
 			return nil, err
 		}
 	}

@@ -19,7 +19,7 @@ type Item struct {
 	Renewed, Blocked, Retired bool
 
 	Temporary   bool // it was not renewed because it was issued for less than the default period
-	Unconfirmed bool // only the cluster had it, so it is not renewed until an operator names it
+	Unconfirmed bool // only the cluster had it, or its block has vanished, so an operator must confirm it
 	Missing     bool // the name has grants or mailboxes, but no known certificate
 }
 

@@ -197,7 +197,9 @@ var arrows = map[string][]string{
 	"internal/sim/simdisk": {"internal/files"},
 
 	"internal/sim":       {"internal/sim/workload", "internal/sim/months"},
-	"internal/sim/world": {"client", "internal/local", "internal/rekey", "internal/sim/simdisk", "internal/sim/simnet"},
+	"internal/sim/world": {
+		"client", "internal/local", "internal/rekey", "internal/renewal", "internal/sim/simdisk", "internal/sim/simnet",
+	},
 
 	"internal/sim/lifetimes": {}, // like the model
 	"internal/sim/months":    {"internal/sim/lifetimes", "internal/sim/world", "internal/renewal"},

@@ -275,7 +275,8 @@ type CertificateItem struct {
 	// Temporary is set if the certificate was not renewed because it was issued for less than a year.
 	Temporary bool `json:"temporary,omitempty"`
 	Retired   bool `json:"retired,omitempty"`
-	// Unconfirmed is set if only the cluster had the certificate. It is not renewed until an operator names it.
+	// Unconfirmed is set if only the cluster had the certificate, or its block has vanished. It is not renewed until an
+	// operator confirms it.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// Missing is set if the name has grants or mailboxes, but no known certificate.
 	Missing bool `json:"missing,omitempty"`

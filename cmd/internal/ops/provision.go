@@ -18,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -145,7 +146,7 @@ func grantAll(ctx context.Context, contextFile, ca string, services []Service) e
 			}
 		}
 	}
-	return admin.New(c).PutStatements(ctx, statements)
+	return renewal.GiveStatements(ctx, c, signer, statements)
 }
 
 // TitleCommand returns the command that signs the title for a grant.

@@ -30,8 +30,10 @@ var (
 
 var caKinds = []pki.Kind{pki.Client, pki.Peer, pki.Operator}
 
-// renewal returns one run of "sealmq renew" with the CAs in a directory.
+// renewal returns one run of "sealmq renew" with the CAs in a directory. The operator first confirms that the guest's
+// last block may have ended, by an unblock or a restore. The run notes it again if the cluster still has it.
 func (t *turn) renewal(ca string) *renewal.Renewal {
+	t.must("confirming an unblock", local.OpenRegister(ca).NoteUnblock(guestName))
 	return &renewal.Renewal{
 		CA: ca, Timeout: commandTimeout,
 		Say:         func(format string, args ...any) { t.world.Logf("operator: renew: "+format, args...) },

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/rekey"
+	"github.com/sealmq/sealmq/internal/renewal"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -147,7 +147,7 @@ func (w *World) Grant(ctx context.Context, subject, actions, resource string) er
 	for {
 		_, _, err := w.Admin().EnsureGrant(ctx, spec)
 		if err == nil {
-			err = admin.New(w.Admin()).PutStatements(ctx, title)
+			err = renewal.GiveStatements(ctx, w.Admin(), signer, title)
 		}
 		if err == nil || errors.Is(err, client.CodeBadRequest) || !Sleep(ctx, time.Second) {
 			return err

@@ -86,6 +86,7 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name string) error
 	if err != nil {
 		return fail.NeedsAdmin(c, err)
 	}
+	noteHere(a, func(r *local.Register) error { return r.NoteBlock(name, before) })
 	d, newest := api.Blocked{Kind: "Blocked", Name: name, Before: api.Time(before)}, issuedHere[name]
 	switch {
 	case unchecked != nil:
@@ -128,6 +129,15 @@ func block(ctx context.Context, a *cli.App, c *client.Client, name string) error
 		}
 	}
 	return nil
+}
+
+// noteHere changes the register if the CAs are on this machine, so that renewals need no node's word for the change.
+func noteHere(a *cli.App, note func(*local.Register) error) {
+	if ca, err := a.CADir(""); err == nil && hasCAs(ca) {
+		if err := note(local.OpenRegister(ca)); err != nil {
+			a.Out.Line("warning: could not note the change beside the CAs: " + err.Error())
+		}
+	}
 }
 
 // sayWhatStays says what a block has not ended, or has ended beyond what was asked for.
@@ -204,7 +214,10 @@ func NewUnblockCommand(a *cli.App) *cobra.Command {
 		Use: "unblock NAME", Short: "Restore the access of a blocked service", Args: cobra.ExactArgs(1),
 		Long: `Restores the access of a blocked service, for all of its certificates. Do not unblock
 after a theft, because the stolen certificate would work again. Issue a new certificate
-instead, with "sealmq renew --new-keys NAME".`,
+instead, with "sealmq renew --new-keys NAME".
+
+Run this command on the machine that has the CAs. Otherwise "sealmq renew" lists the
+certificates as "unconfirmed" until you confirm the unblock there.`,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, args []string) error {
 			late, err := c.Unblock(ctx, args[0])
 			if err != nil {
@@ -212,6 +225,7 @@ instead, with "sealmq renew --new-keys NAME".`,
 					fail.DidYouMean(nearBlocked(ctx, c, args[0], err)))
 				return fail.NeedsAdmin(c, err)
 			}
+			noteHere(a, func(r *local.Register) error { return r.NoteUnblock(args[0]) })
 			if len(late) > 0 {
 				a.Out.Say("%s did not respond, and may reject the unblocked name for a while", strings.Join(late, ", "))
 			}

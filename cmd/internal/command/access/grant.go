@@ -11,7 +11,6 @@ import (
 
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
@@ -19,6 +18,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/internal/renewal"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -142,7 +142,7 @@ func uploadSoon(ctx context.Context, c *client.Client, signer *local.Organisatio
 		ctx, stop = context.WithTimeout(ctx, 3*time.Second)
 		defer stop()
 	}
-	return admin.New(c).PutStatements(ctx, statements)
+	return renewal.GiveStatements(ctx, c, signer, statements)
 }
 
 // warnNoService says so if the identity of a name on this machine is one that grants do nothing for. A service

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -221,7 +222,7 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 		o.Out.Say("renewed %d certificate(s)", len(renewed))
 	}
 	if err != nil {
-		return fail.Advise(err, "the organisation is saved, but not all certificates are renewed. Continue with: "+
+		return fail.Advise(err, "the organisation is saved, but the renewal is not complete. Continue with: "+
 			"sealmq renew")
 	}
 	return nil
@@ -229,12 +230,23 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 
 // uploadRegister uploads the valid statements, and all others as past ones.
 func (o *orgCommand) uploadRegister(ctx context.Context, found *local.Organisation, valid []*org.Statement) error {
+	withdrawn := new(admin.WithdrawnError)
 	if len(valid) > 0 {
 		valid = o.withoutBlocked(ctx, valid)
-		if err := o.upload(ctx, valid...); err != nil {
+		err := o.upload(ctx, func(ctx context.Context, c *client.Client) error {
+			if err := admin.New(c).PutStatements(ctx, local.Encode(valid...)); !errors.As(err, &withdrawn) {
+				return err
+			}
+			return nil
+		})
+		if err != nil {
 			return err
 		}
 	}
+	return cmp.Or(o.uploadPast(ctx, found, valid), renewal.ExplainWithdrawn(withdrawn.Titles))
+}
+
+func (o *orgCommand) uploadPast(ctx context.Context, found *local.Organisation, valid []*org.Statement) error {
 	past, err := found.PastStatements(valid)
 	if err != nil || len(past) == 0 || o.offline {
 		return err
@@ -276,12 +288,12 @@ func (o *orgCommand) withoutBlocked(ctx context.Context, all []*org.Statement) [
 	return slices.DeleteFunc(slices.Clone(all), func(s *org.Statement) bool { return blocked[s.Subject] })
 }
 
-func (o *orgCommand) upload(ctx context.Context, all ...*org.Statement) error {
+func (o *orgCommand) upload(ctx context.Context, put func(context.Context, *client.Client) error) error {
 	if o.offline {
 		return nil
 	}
 	err := o.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		return fail.NeedsAdmin(c, admin.New(c).PutStatements(ctx, local.Encode(all...)))
+		return fail.NeedsAdmin(c, put(ctx, c))
 	})
 	if err != nil {
 		return fail.Advise(err, "%s; the signatures are saved. To upload them later: sealmq org renew",
@@ -310,6 +322,9 @@ func (o *orgCommand) list() *cobra.Command {
 	return o.with(c, func(_ context.Context, found *local.Organisation, _ []string) error {
 		read := found.Statements
 		if *history {
+			if err := found.CompleteHistory(); err != nil {
+				return err
+			}
 			read = found.History
 		}
 		all, err := read()
@@ -383,13 +398,15 @@ that was rekeyed on another host.`,
 			return fail.Usage("service name: %v", err)
 		}
 		s, err := found.SignName(args[0], key, time.Duration(o.life))
-		return o.publish(ctx, s, err)
+		return o.publish(ctx, found, s, err)
 	})
 }
 
-func (o *orgCommand) publish(ctx context.Context, s *org.Statement, err error) error {
+func (o *orgCommand) publish(ctx context.Context, found *local.Organisation, s *org.Statement, err error) error {
 	if err == nil {
-		err = o.upload(ctx, s)
+		err = o.upload(ctx, func(ctx context.Context, c *client.Client) error {
+			return renewal.GiveStatements(ctx, c, found, local.Encode(s))
+		})
 	}
 	if err != nil {
 		return err
@@ -426,7 +443,7 @@ the console.`,
 			return err
 		}
 		s, err := found.SignTitle(args[0], args[1], time.Duration(o.life))
-		return o.publish(ctx, s, err)
+		return o.publish(ctx, found, s, err)
 	})
 }
 
@@ -435,8 +452,9 @@ func (o *orgCommand) withdraw() *cobra.Command {
 		Use: "withdraw NAME [PATTERN]", Short: "Withdraw a title, or stop renewing a name", Args: cobra.RangeArgs(1, 2),
 		Long: `Removes a title from the register and from the cluster. Within five minutes, publishers
 skip the mailboxes that it covered. Senders that enforce signed names stop when their
-session ends, by default within an hour. A compromised node can go on showing the title
-until it expires.
+session ends, by default within an hour. Nodes refuse the title and its renewals from then
+on, also after a restore. "sealmq org title" gives it anew. A compromised node can go on
+showing the title until it expires.
 
 Without PATTERN, the command removes a name and its titles from the register, so that the
 name expires. To end the access of a service at once, use "sealmq block".`,

@@ -51,11 +51,19 @@ A kit does not expire. It becomes outdated when the destination, the CAs or the
 organisation's key change, and after a restore. "sealmq doctor --security" and
 "sealmq backup drill --kit" report an outdated kit.
 With --yes, the command replaces an existing kit in FILE, provided that it is for the
-same cluster and has the same passphrase.`
+same cluster and has the same passphrase.
+
+The signer, the destination and the nodes are what the cluster reports. To check them,
+pass --signer, --to and --member. If they differ from those of a replaced kit, the
+command warns, and keeps a copy of that kit beside FILE.`
 
 type kitCommand struct {
 	*cli.App
 	file, passphraseFile, ca, storeCA string
+
+	// These are what the operator expects, if anything.
+	signer, to string
+	members    []string
 }
 
 func newKit(a *cli.App) *cobra.Command {
@@ -72,6 +80,9 @@ func newKit(a *cli.App) *cobra.Command {
 	c.Flags().StringVar(&k.ca, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
 	c.Flags().StringVar(&k.storeCA, "store-ca", "",
 		"`FILE` with the S3 server's CA certificate (default: the destination's ca=)")
+	c.Flags().StringVar(&k.signer, "signer", "", "fail unless the backups have this signer `KEY`")
+	c.Flags().StringVar(&k.to, "to", "", "fail unless the backups have this `DESTINATION`")
+	c.Flags().StringArrayVar(&k.members, "member", nil, "fail unless these are the nodes, each `NAME=HOST:PORT`")
 	return c
 }
 
@@ -87,7 +98,7 @@ func (k *kitCommand) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := checkKitPlace(k.file, k.ca, kit); err != nil {
+	if err := cmp.Or(k.checkExpected(kit), checkKitPlace(k.file, k.ca, kit)); err != nil {
 		return err
 	}
 	passphrase, err := kitPassphrase(k.App, k.passphraseFile, true)
@@ -99,6 +110,9 @@ func (k *kitCommand) run(ctx context.Context) error {
 		if err != nil || old.Cluster != kit.Cluster {
 			return fail.Exists(k.file+" is not a kit of this cluster with this passphrase",
 				"choose another name: the existing file may be the only copy")
+		}
+		if err := k.keepIfChanged(kit, old); err != nil {
+			return err
 		}
 	}
 	if err := writeKit(k.file, kit, passphrase, replace); err != nil {

@@ -1,0 +1,169 @@
+package server
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/org"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+// A withdrawal covers the titles that say the same as the withdrawn one, and were first given by the time that it was
+// issued. A renewal keeps the time at which its title was first given, so it is covered too. The organisation has
+// signed both times, and no clock is compared with another.
+
+// withdrawalsOfSelf limits what a service records about itself. It can sign titles with any key, and withdrawals stay.
+const withdrawalsOfSelf = 1024
+
+func withdrawalOf(title *org.Statement) storage.Withdrawal {
+	return storage.Withdrawal{
+		Title:  storage.TitleHash(title.Subject, title.Resource),
+		Signer: title.Signer.Key, Endorsement: string(title.Signer.Endorsement),
+		SinceMillis: title.Since.UnixMilli(), IssuedMillis: max(title.Issued.UnixMilli(), 0),
+	}
+}
+
+// coveredThrough returns the time after which a title would have to begin to escape these withdrawals of it, or 0 if
+// none covers it. After its organisation has lost a key, or replaced it twice, a title is known by its beginning alone.
+func coveredThrough(withdrawals []storage.Withdrawal, title *org.Statement) (millis int64) {
+	since := title.Since.UnixMilli()
+	for _, w := range withdrawals {
+		through := max(w.SinceMillis, w.IssuedMillis)
+		signer := org.Signer{Key: w.Signer, Endorsement: []byte(w.Endorsement)}
+		if since == w.SinceMillis || since <= through && areAdjacent(signer, title.Signer) {
+			millis = max(millis, through)
+		}
+	}
+	return millis
+}
+
+// areAdjacent reports whether two signers are the same, or one is the successor of the other.
+func areAdjacent(a, b org.Signer) bool { return a.SpeaksFor(b.Key) || b.SpeaksFor(a.Key) }
+
+// withdrawalsOf returns the withdrawals of what a statement says. None concerns a past title, which entitles nobody.
+func (s *Server) withdrawalsOf(statement *org.Statement) ([]storage.Withdrawal, error) {
+	if statement.Kind != org.Title || !statement.Ended.IsZero() {
+		return nil, nil
+	}
+	return s.control.Rows().Withdrawals(statement.Subject, statement.Resource)
+}
+
+// isWithdrawn reports whether a stored statement must not be shown. A restore, or an upload at the moment of the
+// withdrawal, leaves the row of a withdrawn title.
+func (s *Server) isWithdrawn(statement *org.Statement) (bool, error) {
+	withdrawals, err := s.withdrawalsOf(statement)
+	return coveredThrough(withdrawals, statement) > 0, err
+}
+
+// recordWithdrawal adds the withdrawal of a title to the change, unless it is among the recorded ones.
+func (c *statementChange) recordWithdrawal(title *org.Statement, recorded []storage.Withdrawal) {
+	command := machine.TitleWithdraw{Principal: c.author, Subject: title.Subject, Withdrawal: withdrawalOf(title)}
+	if c.lasting && !slices.Contains(recorded, command.Withdrawal) && !slices.Contains(c.withdrawals, command) {
+		c.withdrawals = append(c.withdrawals, command)
+		c.audit(audit.TitleWithdraw, title)
+	}
+}
+
+// checkOwnWithdrawals returns an error if the author would exceed withdrawalsOfSelf.
+func (c *statementChange) checkOwnWithdrawals() error {
+	if !slices.ContainsFunc(c.withdrawals, func(w machine.TitleWithdraw) bool { return w.Subject == c.author }) {
+		return nil
+	}
+	recorded, err := c.server.control.Rows().Withdrawals(c.author, "")
+	if len(recorded)+len(c.withdrawals) > withdrawalsOfSelf {
+		return refusal(wire.CodeFull, "a service can withdraw at most %d of its own titles: ask an operator to "+
+			"withdraw further ones", withdrawalsOfSelf)
+	}
+	return err
+}
+
+// earlyWithdrawalDetail is the detail of the audit event for a withdrawal below [machine.LevelWithdrawals].
+const earlyWithdrawalDetail = "resource=%s titles=%d"
+
+// earlyWithdrawals has the withdrawals from below [machine.LevelWithdrawals]. They have left only an audit event, which
+// is kept for as long as a title can last.
+type earlyWithdrawals struct {
+	mu   sync.Mutex
+	read uint64 // the number of the last event that was read
+	// millis has the time of the latest event by subject and resource. An event about several titles names only the
+	// first, so it has the empty resource here, and counts for all titles of its subject.
+	millis map[[2]string]int64
+}
+
+// coveredThrough returns the time of the last early withdrawal that may have meant a title, or 0.
+func (w *earlyWithdrawals) coveredThrough(control Control, title *org.Statement) (millis int64, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.millis == nil {
+		w.millis = map[[2]string]int64{}
+	}
+	if head := control.Audit(); head.Last > max(w.read, head.Dropped) {
+		if err := control.Rows().AuditEvents(max(w.read, head.Dropped)+1, head.Last, w.noteEvent); err != nil {
+			return 0, err
+		}
+	}
+	millis = max(w.millis[[2]string{title.Subject, title.Resource}], w.millis[[2]string{title.Subject, ""}])
+	if title.Since.UnixMilli() > millis {
+		return 0, nil
+	}
+	return millis, nil
+}
+
+func (w *earlyWithdrawals) noteEvent(event []byte) error {
+	e, err := audit.Parse(event)
+	if err != nil {
+		return err
+	}
+	w.read = e.Number
+	if e.Kind != audit.TitleWithdraw {
+		return nil
+	}
+	var resource string
+	var titles int
+	if _, err := fmt.Sscanf(e.Detail, earlyWithdrawalDetail, &resource, &titles); err != nil {
+		return nil // This withdrawal has a row.
+	}
+	if titles > 1 {
+		resource = ""
+	}
+	key := [2]string{e.Subject, resource}
+	w.millis[key] = max(w.millis[key], e.TimeMillis)
+	return nil
+}
+
+// withdrawnThrough is [coveredThrough] for an uploaded statement, and also knows the early withdrawals. Those did not
+// mean a title that is still stored. A service can store a look-alike, so its own upload needs the same organisation.
+func (c *statementChange) withdrawnThrough(s *org.Statement, recorded []storage.Withdrawal, stored []storedStatement,
+) (millis int64, err error) {
+	isStored := func(old storedStatement) bool {
+		return old.SaysSame(s) && old.Since.Equal(s.Since) &&
+			(s.Subject != c.author || areAdjacent(old.Signer, s.Signer))
+	}
+	if c.lasting && s.Kind == org.Title && s.Ended.IsZero() && !slices.ContainsFunc(stored, isStored) {
+		millis, err = c.server.earlyWithdrawals.coveredThrough(c.server.control, s)
+	}
+	return max(millis, coveredThrough(recorded, s)), err
+}
+
+// reportWithdrawn returns the answer to a request whose other statements are stored.
+func (c *statementChange) reportWithdrawn(put *statementRequest) (wire.Message, error) {
+	var all []wire.WithdrawnTitle
+	for i, s := range put.statements {
+		through, refused := c.refused[s]
+		if !refused {
+			continue
+		}
+		if !put.listsWithdrawn {
+			return nil, refusal(wire.CodeBadRequest, "the title of %s for %s was withdrawn: remove it from the "+
+				"register with sealmq org withdraw", s.Subject, s.Resource)
+		}
+		all = append(all, wire.WithdrawnTitle{Index: uint8(i), ThroughMillis: through})
+	}
+	reply := new(wire.Done)
+	reply.SetWithdrawn(all)
+	return reply, nil
+}

@@ -1,0 +1,82 @@
+package backup
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/durable"
+)
+
+// The signer, the destination, the head and the members of a new kit are the word of the nodes. They are compared with
+// what the operator expects, and with the kit that the new one replaces.
+
+// kitChanges describes where a kit differs from another, or returns "". It skips what the other leaves empty.
+func kitChanges(kit, other *backup.Kit) string {
+	var changes []string
+	compare := func(what, got, want string) {
+		if want != "" && got != want {
+			changes = append(changes, fmt.Sprintf("the %s %s instead of %s", what, cmp.Or(got, "(none)"), want))
+		}
+	}
+	members := func(k *backup.Kit) string { return strings.Join(slices.Sorted(slices.Values(k.Members)), " ") }
+	if other.Signer != (backup.Signer{}) {
+		compare("signer", kit.Signer.String(), other.Signer.String())
+	}
+	compare("destination", kit.Destination, other.Destination)
+	compare("nodes", members(kit), members(other))
+	if kit.Signer == other.Signer && (kit.Head.Backup < other.Head.Backup || kit.Head.Ledger < other.Head.Ledger) {
+		compare("older head", kit.Head.String(), other.Head.String())
+	}
+	return strings.Join(changes, ", and ")
+}
+
+// checkExpected refuses a kit that differs from the flags.
+func (k *kitCommand) checkExpected(kit *backup.Kit) (err error) {
+	expected := &backup.Kit{Members: k.members}
+	if k.signer != "" {
+		if expected.Signer, err = backup.ParseSigner(k.signer); err != nil {
+			return fail.Usage("--signer: %v", err)
+		}
+	}
+	if k.to != "" {
+		if expected.Destination, err = destinationAddress(k.to); err != nil {
+			return err
+		}
+	}
+	if changes := kitChanges(kit, expected); changes != "" {
+		return &fail.Error{
+			Exit: fail.ExitIntegrity, Code: "kit_foreign", Message: "the nodes report " + changes,
+			Hint: "find out whether an operator has changed that. Nothing was written",
+		}
+	}
+	return nil
+}
+
+// keepIfChanged copies the kit that is about to be replaced, if the new one may not lead to the same backups and nodes.
+func (k *kitCommand) keepIfChanged(kit, old *backup.Kit) error {
+	changes := kitChanges(kit, old)
+	if changes == "" {
+		return nil
+	}
+	kept := fmt.Sprintf("%s.%s-%.4s", k.file, old.Made.Format(time.DateOnly), rand.Text())
+	if err := checkKitPlace(kept, k.ca, kit); err != nil {
+		return err
+	}
+	sealed, err := os.ReadFile(k.file)
+	if err == nil {
+		err = durable.Create(kept, sealed, 0o600)
+	}
+	if err != nil {
+		return fail.Usage("--out: cannot keep a copy of the old kit: %v", err)
+	}
+	k.Out.Line(fmt.Sprintf("warning: the nodes report %s. The old kit is kept as %s. Delete it only if an operator "+
+		"has made that change", changes, kept))
+	return nil
+}
