@@ -46,7 +46,9 @@ func init() {
 // runs. So real processes can run in another year, or live through a year in a minute: for them it is as if the machine
 // had slept meanwhile. Timers that are due by then fire at once. Go compiles its whole library for this once, which
 // takes a minute or two.
-func buildWithClock(t *testing.T, source string) (binary string) {
+//
+// others are further programs of the tree, which are built into the same directory.
+func buildWithClock(t *testing.T, source string, others ...string) (binary string) {
 	t.Helper()
 	dir := t.TempDir()
 	source, err := filepath.Abs(source)
@@ -56,6 +58,11 @@ func buildWithClock(t *testing.T, source string) (binary string) {
 	goroot, err := root.Output()
 	must(t, err)
 	files := map[string]string{filepath.Join(source, "cmd", "sealmq", "clock_overlay.go"): followClock}
+	arguments := []string{"-overlay", filepath.Join(dir, "overlay.json")}
+	for _, name := range others {
+		files[filepath.Join(source, "cmd", name, "clock_overlay.go")] = followClock
+		arguments = append(arguments, "./cmd/"+name)
+	}
 	change := func(file, reads, shifted, more string) {
 		path := filepath.Join(strings.TrimSpace(string(goroot)), "src", filepath.FromSlash(file))
 		before, after, found := strings.Cut(string(read(path)), reads)
@@ -95,20 +102,20 @@ func time_setRuntimeShift(to int64) { shift = to }
 	overlay, err := json.Marshal(map[string]any{"Replace": replaced})
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(dir, "overlay.json"), overlay, 0o600))
-	return build(t, source, "-overlay", filepath.Join(dir, "overlay.json"))
+	return build(t, source, arguments...)
 }
 
-// build builds the program of a source tree as make build does.
-func build(t *testing.T, source string, flags ...string) (binary string) {
+// build builds the program of a source tree as make build does. more has flags, and then further packages.
+func build(t *testing.T, source string, more ...string) (binary string) {
 	t.Helper()
-	binary = filepath.Join(t.TempDir(), "sealmq")
-	arguments := slices.Concat([]string{"build", "-trimpath", "-o", binary}, flags, []string{"./cmd/sealmq"})
+	dir := t.TempDir()
+	arguments := slices.Concat([]string{"build", "-trimpath", "-o", dir}, more, []string{"./cmd/sealmq"})
 	command := exec.Command("go", arguments...)
 	command.Dir, command.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := command.CombinedOutput(); err != nil {
 		t.Fatalf("building: %v %s", err, out)
 	}
-	return binary
+	return filepath.Join(dir, "sealmq")
 }
 
 // setClock sets the clock of programs from buildWithClock that the test has started or will start.

@@ -126,7 +126,7 @@ func TestNewRelease(t *testing.T) {
 
 // startSmallCluster starts one node of the new release, whose files take little room. The flags are for init.
 func startSmallCluster(t *testing.T, flags ...string) *cluster {
-	binary := buildWithClock(t, sourceOf(t, *release))
+	binary := buildWithClock(t, sourceOf(t, *release), webProgram)
 	dir := filepath.Join(t.TempDir(), "cluster")
 	initialize(t, binary, dir, 1, flags...)
 	c := openCluster(t, binary, dir)

@@ -191,20 +191,23 @@ func (f *fleet) demandSuccess() (stop func()) {
 }
 
 // add adds nodes and starts them.
-func (f *fleet) add(names ...string) {
-	f.t.Helper()
+func (f *fleet) add(names ...string) { f.addNodes(patientJournal, names...) }
+
+// addNodes adds and starts nodes with the given journal. It does not wait until they have their groups.
+func (c *cluster) addNodes(journal string, names ...string) {
+	c.t.Helper()
 	for _, name := range names {
 		m, err := local.FreeMember(name)
-		must(f.t, err)
-		f.command(fmt.Sprintf("node add %s=%s --no-wait", name, m.Client))
+		must(c.t, err)
+		c.command(fmt.Sprintf("node add %s=%s --no-wait", name, m.Client))
 		o := broker.Options{Node: name}
 		o.Client.Address = m.Client
-		o.Operator.TLS.CA = filepath.Join(local.NodeDir(f.Dir, name), "tls", "operator-ca.crt")
-		n := local.Open(f.Dir, []broker.Options{o}).Nodes[0]
-		f.configure(n, patientJournal)
-		f.Nodes = append(f.Nodes, n)
+		o.Operator.TLS.CA = filepath.Join(local.NodeDir(c.Dir, name), "tls", "operator-ca.crt")
+		n := local.Open(c.Dir, []broker.Options{o}).Nodes[0]
+		c.configure(n, journal)
+		c.Nodes = append(c.Nodes, n)
 	}
-	f.start()
+	c.start()
 }
 
 // settleWithin is much longer than any change takes, even with kills.

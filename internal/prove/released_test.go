@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/local"
 )
 
 // Each release has a directory in testdata/released, which is named after its commit. It holds clusters that the
@@ -35,7 +37,7 @@ const (
 // answers: every message comes with its body, number and sender, and grants, keys, leases and ids of sends are known.
 // That holds at the feature level of the release, and also after the upgrade is finished.
 func TestReleasedData(t *testing.T) {
-	binary := buildWithClock(t, "../..")
+	binary := buildWithClock(t, "../..", webProgram)
 	for _, answers := range answerFiles(t) {
 		t.Run(strings.TrimPrefix(filepath.ToSlash(answers), releasedData+"/"), func(t *testing.T) {
 			day, released := parseAnswers(t, string(read(answers)))
@@ -134,7 +136,25 @@ func openPast(t *testing.T, binary, archive string, day time.Time) *cluster {
 	setClock(t, day)
 	c := openCluster(t, binary, dir)
 	c.start()
+	if len(c.Nodes) > 1 {
+		c.awaitNewPorts()
+	}
 	return c
+}
+
+// awaitNewPorts waits until the cluster tells its clients the ports from moveToFreePorts.
+func (c *cluster) awaitNewPorts() {
+	c.t.Helper()
+	for until := time.Now().Add(readyWithin); ; time.Sleep(100 * time.Millisecond) {
+		listed := fmt.Sprint(c.command("node ls"))
+		missing := func(n *local.Node) bool { return !strings.Contains(listed, n.Options.Client.Address) }
+		if !slices.ContainsFunc(c.Nodes, missing) {
+			return
+		}
+		if time.Now().After(until) {
+			c.t.Fatalf("the cluster still lists former ports: %s", listed)
+		}
+	}
 }
 
 // ask runs commands, and returns those parts of their answers that are the same in every run.
@@ -174,6 +194,9 @@ func leaveOutChance(document any) {
 		for _, name := range byChance {
 			delete(d, name)
 		}
+		if d["kind"] == "NodeList" {
+			keepLayout(d)
+		}
 		if body, ok := d["body"].(string); ok && len(body) > longText {
 			d["body"] = fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(body)))
 		}
@@ -183,13 +206,29 @@ func leaveOutChance(document any) {
 	}
 }
 
+// keepLayout reduces a list of nodes to their states and votes. Ports and leaders differ from run to run.
+func keepLayout(list map[string]any) {
+	keep := func(document any, names ...string) {
+		unwanted := func(name string, _ any) bool { return !slices.Contains(names, name) }
+		maps.DeleteFunc(document.(map[string]any), unwanted)
+	}
+	keep(list, "kind", "copies", "items")
+	for _, node := range list["items"].([]any) {
+		keep(node, "node", "state", "groups")
+	}
+}
+
 // command runs a command of the program on the cluster and returns what it prints. "sqs ACTION INPUT" stands for a
-// request to the program's sidecar.
+// request to the program's sidecar, and "sign-in NAME" for a sign-in at sealmq-web.
 func (c *cluster) command(line string) (documents []any) {
 	c.t.Helper()
 	if request, ok := strings.CutPrefix(line, "sqs "); ok {
 		action, input, _ := strings.Cut(request, " ")
 		return []any{c.callSQS(action, input)}
+	}
+	if name, ok := strings.CutPrefix(line, "sign-in "); ok {
+		c.signIn(name)
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
 	defer cancel()
@@ -216,6 +255,9 @@ func moveToFreePorts(t *testing.T, dir string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "nodes", "*", "config.toml"))
 	must(t, err)
+	issuers, err := filepath.Glob(filepath.Join(dir, "*", "context.toml"))
+	must(t, err)
+	files = append(files, issuers...)
 	free := map[string]string{}
 	var held []net.Listener // until every address has a new port
 	for _, file := range append(files, filepath.Join(dir, "context.toml")) {
