@@ -88,6 +88,7 @@ type fault struct {
 	silent  bool          // the request is handled, and nothing is ever answered on this connection again
 	mute    bool          // the request is handled but not answered
 	failure *wire.Failure // the request is not handled, and this is the answer
+	forged  wire.Message  // likewise
 }
 
 type fakeNode struct {
@@ -403,6 +404,9 @@ func (c *fakeConn) handle(request uint32, m wire.Message) bool {
 		return true
 	case what.before:
 		return false
+	case what.forged != nil:
+		c.answer(request, what.forged)
+		return true
 	case what.failure != nil:
 		c.answer(request, what.failure)
 		return true

@@ -50,6 +50,31 @@ func claimsOf(page string) (all []claim) {
 	return all
 }
 
+// innerLayers are the packages on which clients and nodes are built. Their tests can pass while a promise is broken,
+// for example by a cache above them.
+var innerLayers = []string{
+	"envelope", "wire", "org", "pinstore", "keystore", "transport", "pki", "machine", "storage", "sealedfs", "journal",
+	"token",
+}
+
+// reachesTheProduct reports whether the claim names a test outside the inner layers.
+func (c claim) reachesTheProduct() bool {
+	return slices.ContainsFunc(c.tests, func(test string) bool {
+		pkg, _, _ := strings.Cut(test, ".")
+		return !slices.Contains(innerLayers, pkg)
+	})
+}
+
+func TestInnerLayersProveNoClaim(t *testing.T) {
+	for tests, want := range map[string]bool{
+		"envelope.TestA": false, "envelope.TestA pinstore.TestB": false, "envelope.TestA client.TestB": true,
+	} {
+		if got := (claim{tests: strings.Fields(tests)}).reachesTheProduct(); got != want {
+			t.Errorf("%s: %v", tests, got)
+		}
+	}
+}
+
 func TestClaimsAreFound(t *testing.T) {
 	got := claimsOf("## Eve\n\n**Cannot** read\n(`a.TestB`, `c.TestD/e`). Nor write.\n\n**Can** see. Cannot fly.\n" +
 		"\n- **Cannot** swim.\n- **Can** walk.\n- **Cannot** dig\n  (`f.TestG`).\n")
@@ -85,6 +110,8 @@ func TestClaims(t *testing.T) {
 	for _, c := range claims {
 		if len(c.tests) == 0 {
 			t.Errorf("this sentence needs its test, as in (`client.TestKeys`): %s", c.sentence)
+		} else if !c.reachesTheProduct() {
+			t.Errorf("this sentence needs a test through a real client or node, besides %s: %s", c.tests, c.sentence)
 		}
 	}
 	if len(claims) == 0 {
