@@ -224,20 +224,29 @@ func membersHere(n, port int) ([]broker.Member, error) {
 	return members, nil
 }
 
+// applyEnforcement makes the organisation of the tree in dir enforce names, if the options ask for that.
+func (o Options) applyEnforcement(dir string) error {
+	if !o.EnforceNames {
+		return nil
+	}
+	signer, err := OpenOrganisation(CADir(dir))
+	if err != nil {
+		return err
+	}
+	if signer == nil {
+		return &OptionError{"enforce-names", true, "the CAs have no organisation"}
+	}
+	return signer.Enforce()
+}
+
 // makeTree writes everything below dir.
 func makeTree(o Options, dir string, cluster [16]byte) error {
 	all, err := newAuthorities(CADir(dir), cluster)
 	if err != nil {
 		return err
 	}
-	if o.EnforceNames {
-		signer, err := OpenOrganisation(CADir(dir))
-		if err == nil {
-			err = signer.Enforce()
-		}
-		if err != nil {
-			return err
-		}
+	if err := o.applyEnforcement(dir); err != nil {
+		return err
 	}
 	for _, m := range o.Members {
 		n := nodeOptions(o, NodeDir(dir, m.Node), m, cluster)

@@ -193,7 +193,7 @@ func newIncarnation() uint64 { return uint64(time.Now().Unix())*1e9 + rand.Uint6
 func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	first := c.Nodes[0].Options
 	if node.Restoring(first.DataDir) {
-		return nil
+		return o.applyEnforcement(o.Dir)
 	}
 	for _, dir := range []string{CADir(o.Dir), NodeDir(o.Dir, ""), IdentityDir(o.Dir, "")} {
 		if err := files.RemoveAll(dir); err != nil {
@@ -202,6 +202,9 @@ func (o *RestoreOptions) makeFiles(c *Cluster) error {
 	}
 	all, err := o.authorities(first.Cluster)
 	if err != nil {
+		return err
+	}
+	if err := o.applyEnforcement(o.Dir); err != nil {
 		return err
 	}
 	for i, n := range c.Nodes {

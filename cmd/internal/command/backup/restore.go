@@ -219,9 +219,14 @@ func newRestore(a *cli.App) *cobra.Command {
 	c.Flags().BoolVar(&dry, "dry-run", false, "only list what would be restored")
 	c.Flags().BoolVar(&r.newCA, "new-ca", false,
 		"create new CAs if the old ones are lost; services need new certificates")
+	c.Flags().BoolVar(&tree.EnforceNames, "enforce-names", false,
+		"with --new-ca, make clients refuse names that the new organisation has not signed")
 	c.Flags().BoolVar(&onePass, "one-pass", false,
 		"verify objects during the restore instead of first, to read them only once")
 	c.PreRunE = func(*cobra.Command, []string) error {
+		if tree.EnforceNames && !r.newCA {
+			return fail.Usage("--enforce-names requires --new-ca. With the old CAs, names stay enforced if they were")
+		}
 		if dry {
 			return nil
 		}
@@ -286,6 +291,10 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 			r.Out.Say("%s is incomplete: run the same command again to resume the restore", o.Dir)
 		}
 		return ops.FlagError(err, "out")
+	}
+	if r.newCA && !o.EnforceNames {
+		r.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
+			"To change that when all of them have new certificates: sealmq org enforce --yes")
 	}
 	d, tree := r.describe("BackupRestore", o.From, restored), api.InitOf(cluster, local.ContextFile(cluster.Dir))
 	d.Cluster = &tree

@@ -387,6 +387,10 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				a.Out.Say("note: a cluster of %d nodes tolerates no more node failures (%d) than a cluster of %d. "+
 					"Use three or five", n, n/2-1, n-1)
 			}
+			if !o.EnforceNames {
+				a.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
+					"To change that when the cluster is running: sealmq org enforce --yes")
+			}
 			return a.Out.Document(api.InitOf(cluster, local.ContextFile(cluster.Dir)))
 		},
 	}
