@@ -85,7 +85,9 @@ func (b *browser) each(ctx context.Context, visit func(*StoredMessage) bool) err
 				return nil
 			}
 			if b.replay && m.Message != nil {
-				m.Message.acknowledged()
+				if err := m.Message.pinSender(ctx); err != nil {
+					return err
+				}
 			}
 		}
 	}

@@ -100,6 +100,7 @@ func Connect(ctx context.Context, opts Options, more ...ConnectOption) (*Client,
 		Roots: opts.roots, Certificate: opts.certificate, Software: opts.Name, Dial: opts.Dial,
 		SessionWindow: sessionWindow, Lazy: opts.Lazy, GiveUpRefused: c.opts.GiveUpRefused, LookEvery: opts.lookEvery,
 		NewPacker: newParcels, OnEvent: c.emitTransport, Log: c.log, Rig: c.rig,
+		BeforeJoining: opts.Pins.store.NoteArrival,
 	})
 	c.ctx, c.link = c.transport.Context(), transport.NewLink(c.transport, c.erased)
 	if err := c.transport.Start(ctx, opts.OnEvent != nil); err != nil {

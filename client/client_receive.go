@@ -251,6 +251,7 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
 	v := newVerdicts(len(messages))
+	var locked error // Each further attempt to pin would wait again.
 	for i, m := range messages {
 		if err := m.usable(ctx); err != nil {
 			v.came(i, err)
@@ -264,9 +265,15 @@ func (c *Client) AckAll(ctx context.Context, messages ...*Message) []error {
 			v.came(i, err)
 			continue
 		}
+		if locked == nil {
+			locked = m.pinSender(ctx)
+		}
+		if locked != nil && m.stranger {
+			v.came(i, locked)
+			continue
+		}
 		m.signReceipt(ctx)
 		m.decided.Store(true)
-		m.acknowledged()
 		l := m.lease.Load()
 		c.settle(settleKey{l.mailbox, l.id, verdict{kind: verdictAck}},
 			settleOp{seq: m.Seq, lease: l, receipt: m.signedReceipt(), then: func(err error) {
@@ -378,7 +385,9 @@ func (c *Client) settleHandles(ctx context.Context, what verdict, handles []stri
 		return slices.Repeat([]error{err}, len(handles))
 	}
 	if what.kind == verdictAck {
-		c.logUnpinned(c.opts.Pins.store.PinHeld(handles))
+		if err := c.checkPinned(c.opts.Pins.store.PinHeld(ctx, handles)); err != nil {
+			return slices.Repeat([]error{err}, len(handles))
+		}
 	}
 	ctx, stop := pace.WithDeadline(ctx)
 	defer stop()
@@ -476,11 +485,4 @@ func (c *Client) died(mailbox string, seq uint64, m *Message, cause error) error
 	c.log.Error("a message was moved to the dead-letter queue", "seq", seq)
 	c.emit(Event{Kind: EventDead, Mailbox: mailbox, Message: m, Err: e})
 	return e
-}
-
-// logUnpinned logs a failure to pin a sender. No call returns it, because the program has already handled the message.
-func (c *Client) logUnpinned(err error) {
-	if err != nil {
-		c.log.Error("cannot pin a sender; its next message will be treated as a first contact", "error", err)
-	}
 }

@@ -41,6 +41,8 @@ type signedName struct {
 	at     time.Time
 	keys   []*org.Statement
 	titles []signedTitle
+
+	retired bool // see org.RetiredNote
 }
 
 type signedTitle struct {
@@ -55,11 +57,17 @@ type authority struct {
 	key      [32]byte
 	enforced bool // what it has not signed is refused
 	since    time.Time
+	chosen   bool // see pinstore.Authority
+	joined   time.Time
+}
+
+func (a authority) forPins() pinstore.Authority {
+	return pinstore.Authority{Exists: a.known, Chosen: a.chosen, Joined: a.joined}
 }
 
 func (d *directory) authorityOf(name string) (authority, *Error) {
 	if o := scopeOf(d.c.opts.Organisations, name); o != nil {
-		return authority{true, o.Key, true, o.Since}, nil
+		return authority{known: true, key: o.Key, enforced: true, since: o.Since, chosen: true}, nil
 	}
 	m, err := d.c.opts.certificate.Membership()
 	if err != nil {
@@ -67,7 +75,9 @@ func (d *directory) authorityOf(name string) (authority, *Error) {
 	} else if m == nil {
 		return authority{}, nil
 	}
-	return authority{true, m.Signer.Key, !m.Enforced.IsZero(), m.Enforced}, nil
+	return authority{
+		known: true, key: m.Signer.Key, enforced: !m.Enforced.IsZero(), since: m.Enforced, joined: m.Joined(),
+	}, nil
 }
 
 // lookup is a question about a name, and perhaps about its title for a mailbox.
@@ -85,7 +95,8 @@ func (d *directory) find(ctx context.Context, q lookup) (keys, titles []*org.Sta
 	now := d.c.now()
 	fresh := func(at time.Time) bool { return now.Sub(at).Abs() < statementsFresh }
 	known := d.update(q, nil)
-	if titles = known.titlesFor(q, fresh); fresh(known.at) && q.enough(known.keys, titles) {
+	mayBeBack := known.retired && q.mailbox == "" // The name can get a new certificate at any moment.
+	if titles = known.titlesFor(q, fresh); fresh(known.at) && !mayBeBack && q.enough(known.keys, titles) {
 		return known.keys, titles, nil
 	}
 	ctx, stop := context.WithTimeout(ctx, q.within)
@@ -102,7 +113,12 @@ func (d *directory) find(ctx context.Context, q lookup) (keys, titles []*org.Sta
 		return known.keys, known.titlesFor(q, func(time.Time) bool { return true }), errs.As(errs.NotYet(err))
 	}
 	answer := q.verified(reply.Statements)
-	known = d.update(q, func(n signedName) signedName { return n.with(q, answer, now) })
+	known = d.update(q, func(n signedName) signedName {
+		if q.mailbox == "" {
+			n.retired = slices.ContainsFunc(reply.Statements, org.IsRetiredNote)
+		}
+		return n.with(q, answer, now)
+	})
 	return known.keys, known.titlesFor(q, fresh), nil
 }
 
@@ -155,7 +171,7 @@ func (n *signedName) titlesFor(q lookup, usable func(at time.Time) bool) (titles
 // with returns what is known after a node's verified answer. Signed keys are never forgotten, so that a node cannot
 // take back the news of a replaced key.
 func (n *signedName) with(q lookup, answer []*org.Statement, now time.Time) signedName {
-	next := signedName{root: n.root, at: now, keys: slices.Clone(n.keys)}
+	next := signedName{root: n.root, at: now, keys: slices.Clone(n.keys), retired: n.retired}
 	for _, t := range n.titles[max(0, len(n.titles)-maxTitles):] {
 		if q.mailbox == "" || !t.Entitles(q.name, q.mailbox) {
 			next.titles = append(next.titles, t)
@@ -190,6 +206,7 @@ func (d *directory) verdictOn(ctx context.Context, claim *pinstore.Claim, by aut
 	}
 	keys, _, failed := d.find(ctx, q)
 	v := judge(keys)
+	v.Retired = d.update(q, nil).retired
 	if v.Signed != nil || !by.enforced {
 		return v, nil
 	}
@@ -240,6 +257,7 @@ func (d *directory) checkOwner(ctx context.Context, owner *pinstore.Claim, mailb
 	if err != nil {
 		return claim, err
 	}
+	claim.By = q.ofName.forPins()
 	needsTitle := always || q.ofMailbox.enforced
 	if !needsTitle && !q.ofName.enforced {
 		return claim, nil
@@ -262,6 +280,46 @@ func (d *directory) checkOwner(ctx context.Context, owner *pinstore.Claim, mailb
 	}
 	claim.Signed, claim.Titled = signed.Since, needsTitle
 	return claim, nil
+}
+
+// checkNamed returns an error unless an owner that a publisher has named is signed or pinned. Without an organisation,
+// it only warns. The key of a pinned name is left to the pins.
+func (d *directory) checkNamed(ctx context.Context, owner *pinstore.Claim, mailbox string) error {
+	if _, pinned, err := d.c.opts.Pins.Lookup(owner.Name); err != nil {
+		return pinstore.CallError(err)
+	} else if pinned || d.c.is(owner.Name, owner.Key) {
+		return nil
+	}
+	by, err := d.authorityOf(owner.Name)
+	if err != nil {
+		return err
+	}
+	if !by.known {
+		d.c.warn(mailbox, "the named owner is a first contact, so a node could have supplied its key; compare its "+
+			"fingerprint, which sealmq trust ls shows")
+		return nil
+	}
+	by.enforced = true
+	switch v, err := d.verdictOn(ctx, owner, by); {
+	case err != nil:
+		return err
+	case v.Signed == nil:
+		return owner.Unverified()
+	}
+	return nil
+}
+
+// addTitleAtHome looks up the title of another owner for a mailbox under the client's own name, if the pins need one.
+func (d *directory) addTitleAtHome(ctx context.Context, claim *pinstore.OwnerClaim) error {
+	if intrudes, err := d.c.opts.Pins.store.IntrudesAtHome(claim); !intrudes || !claim.By.Exists {
+		return err
+	}
+	_, err := d.checkOwner(ctx, &claim.Claim, claim.Mailbox, true)
+	if err != nil && errs.As(err).Retryable {
+		return err
+	}
+	claim.Titled = err == nil
+	return nil
 }
 
 // checkSubscriber returns an error unless the owner that a node has listed for a mailbox has a title for it. That only

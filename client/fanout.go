@@ -308,10 +308,6 @@ func (r *recipient) result(name string) FanoutResult {
 
 // prepare finds the session to seal in, and whether the mailbox takes a shared body.
 func (r *recipient) prepare(ctx context.Context) error {
-	if err := r.box.requestReceipt(ctx, r.extra); err != nil {
-		return err
-	}
-	defer r.box.require(r.extra.requiredOwner())()
 	topic := r.of.topic
 	if topic != nil {
 		done, err := topic.expect(ctx, r.box)
@@ -320,12 +316,16 @@ func (r *recipient) prepare(ctx context.Context) error {
 		}
 		defer done()
 	}
+	if err := r.box.requestReceipt(ctx, r.extra); err != nil {
+		return err
+	}
+	defer r.box.require(r.extra.requiredOwner())()
 	err := r.resolve(ctx)
 	if err != nil && errs.As(err).Retryable {
 		err = r.resolve(ctx) // the leader may be known by now, and a later attempt would store the body again
 	}
 	if err == nil && topic != nil {
-		err = topic.admits(ctx, r.session.owner, r.box.name)
+		_, err = topic.admit(ctx, r.session.owner, r.box.name)
 	}
 	return err
 }

@@ -142,19 +142,35 @@ func WriteIdentity(path string, id *envelope.Identity) error {
 // ask returns the current passphrase, and is called only if one is set. If ask is nil, the current passphrase is read
 // from the file in [PassphraseFile].
 func SetPassphrase(dir string, ask func() ([]byte, error), passphrase []byte) error {
+	return SetPassphraseContext(context.Background(), dir, ask, passphrase)
+}
+
+// SetPassphraseContext is like [SetPassphrase]. While another process has locked the mailbox keys, it waits until ctx
+// ends, or for 30 seconds if ctx has no deadline. After an error, call it again.
+func SetPassphraseContext(ctx context.Context, dir string, ask func() ([]byte, error), passphrase []byte) error {
 	if n := len(passphrase); n < passphraseLeast || n > passphraseBytes {
 		return errs.New(CodeBadRequest, nil, "a passphrase must be %d to %d bytes long, not %d",
 			passphraseLeast, passphraseBytes, n)
 	}
-	return storeKeys(dir, ask, passphrase)
+	return storeKeys(ctx, dir, ask, passphrase)
 }
 
 // RemovePassphrase removes the passphrase from an identity's directory and stores its private keys unencrypted. ask has
 // the same meaning as in [SetPassphrase].
-func RemovePassphrase(dir string, ask func() ([]byte, error)) error { return storeKeys(dir, ask, nil) }
+func RemovePassphrase(dir string, ask func() ([]byte, error)) error {
+	return RemovePassphraseContext(context.Background(), dir, ask)
+}
+
+// RemovePassphraseContext is like [RemovePassphrase], and waits like [SetPassphraseContext].
+func RemovePassphraseContext(ctx context.Context, dir string, ask func() ([]byte, error)) error {
+	return storeKeys(ctx, dir, ask, nil)
+}
 
 // storeKeys writes the private keys again, in the clear if there is no passphrase.
-func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error {
+func storeKeys(ctx context.Context, dir string, ask func() ([]byte, error), passphrase []byte) error {
+	if ctx == nil {
+		return errs.NoContext()
+	}
 	path := filepath.Join(dir, identityFile)
 	if ask == nil {
 		ask = givenPassphrase
@@ -190,7 +206,7 @@ func storeKeys(dir string, ask func() ([]byte, error), passphrase []byte) error 
 		}
 	}
 	reseal := func() error { return keys.store.Reseal(passphrase != nil) }
-	if err := store.RetryLocked(context.Background(), reseal); err != nil {
+	if err := store.RetryLocked(ctx, reseal); err != nil {
 		return fmt.Errorf("key store: %w", err)
 	}
 	for path, id := range former {

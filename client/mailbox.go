@@ -51,8 +51,6 @@ type mailbox struct {
 	wanted   atomic.Pointer[pinstore.Expected] // the owner that a message demands while it waits for a session
 	warned   atomic.Int64                      // when warnAway last said something, unix nanoseconds
 
-	publishing atomic.Int32 // calls of Publish that need a signed owner, so that no other is pinned meanwhile
-
 	answers answers // see Client.Request
 
 	mu      sync.Mutex
@@ -65,6 +63,7 @@ type mailbox struct {
 
 	seenLabels *seenLabels
 	chosen     *rememberedChoices
+	topics     []*subscribers // of the calls of Publish in progress; see subscribers.expect
 }
 
 // resolve returns what is known about the mailbox. It asks the cluster if the answer would be older than fresh.
@@ -427,12 +426,15 @@ func (b *mailbox) accept(ctx context.Context, next *resolved, before *pinstore.R
 // pinOwner compares the owner of a key record with what its organisation has signed, and with the pins. It pins what
 // is new: owner, key and record.
 func (b *mailbox) pinOwner(ctx context.Context, next *resolved) error {
-	claim, err := b.c.directory.checkOwner(ctx, next.signer, b.name, b.publishing.Load() > 0)
+	claim, err := b.admitOwner(ctx, next.signer)
 	if err != nil {
 		return err
 	}
 	claim.Cluster, claim.Me, claim.KnownOnly = b.c.opts.Cluster, b.c.name(), b.c.opts.KnownOnly
 	claim.Wanted, claim.Asker = b.wanted.Load(), b.c.askers.of(b.name)
+	if err := b.c.directory.addTitleAtHome(ctx, &claim); err != nil {
+		return err
+	}
 	moved, unsaved, err := b.c.opts.Pins.store.PinOwner(&claim, next.record, next.newest)
 	if unsaved != nil {
 		b.c.log.Warn("cannot pin a key record", "error", unsaved)

@@ -36,7 +36,7 @@ type Message struct {
 	Sender       string    // the name of the sender's identity
 	SenderKey    [32]byte
 	Trust        string // how the sender was verified: TrustPinned, TrustNew or TrustFormer
-	Signed       bool   // the sender's organisation has signed its name, and that statement has not expired
+	Signed       bool   // the sender's organisation signs its name at present, and it is not retired or blocked
 	SentAt       time.Time
 	Body         []byte // nil for a large message; see [Large]
 	ContentType  string
@@ -120,18 +120,35 @@ func (l *lease) clone() *lease {
 
 // Handle returns the message's handle, which is like a receipt handle in SQS. Another process of the same principal can
 // use it to settle the message; see [Client.Handles]. If that process shares this client's pins, its ack also pins a
-// new sender.
+// new sender. For such a sender, Handle waits while another process has locked the pins, until the lease ends.
 func (m *Message) Handle() string {
 	if !m.received() {
 		return ""
 	}
+	handle := m.encodeHandle()
+	m.holdSenderWhileLeased(handle)
+	return handle
+}
+
+// HandleContext is like [Message.Handle], but fails if the pins are still locked when ctx ends. After it has succeeded,
+// Handle does not wait.
+func (m *Message) HandleContext(ctx context.Context) (string, error) {
+	if err := m.usable(ctx); err != nil {
+		return "", err
+	}
+	handle := m.encodeHandle()
+	if err := m.holdSender(ctx, handle); err != nil {
+		return "", err
+	}
+	return handle, nil
+}
+
+func (m *Message) encodeHandle() string {
 	l := m.lease.Load()
 	handle := wire.EncodeHandle(wire.Handle{
 		Incarnation: l.incarnation, Mailbox: l.mailbox, Lease: l.id, Seq: m.Seq,
 	})
-	handle = wire.JoinHandle(handle, m.Digest())
-	m.handedOut(handle)
-	return handle
+	return wire.JoinHandle(handle, m.Digest())
 }
 
 // LeaseEnds returns the time at which the message's lease (visibility timeout) expires. After that time, the message
@@ -144,7 +161,8 @@ func (m *Message) LeaseEnds() time.Time {
 }
 
 // Ack acknowledges the message, which deletes it from the mailbox. [CodeLeaseLost] means that the lease had already
-// expired and the message may be redelivered.
+// expired and the message may be redelivered. Ack first pins a new sender, and fails if another process keeps the pins
+// locked until ctx ends.
 //
 // If the sender has asked for a receipt and the mailbox has [SignedReceiptsSetting], Ack signs the receipt. For a large
 // message, it does so only if the body was read to its end.
@@ -152,9 +170,11 @@ func (m *Message) Ack(ctx context.Context) error {
 	if err := m.usable(ctx); err != nil {
 		return err
 	}
+	if err := m.pinSender(ctx); err != nil {
+		return err
+	}
 	m.signReceipt(ctx)
 	m.decided.Store(true)
-	m.acknowledged()
 	return m.settle(ctx, verdict{kind: verdictAck}, nil)
 }
 
@@ -368,18 +388,4 @@ func (m *Message) Open(ctx context.Context) io.ReadCloser {
 		m.c.transport.Go(d.keepLease)
 	}
 	return d
-}
-
-// acknowledged pins the sender if it is new. It does not wait for the nodes' answer, which they could withhold.
-func (m *Message) acknowledged() {
-	if m.stranger {
-		m.c.logUnpinned(m.c.opts.Pins.store.PinSender(&m.session.sender))
-	}
-}
-
-// handedOut lets whoever shares the pins and acknowledges a handle pin the sender, if it is new.
-func (m *Message) handedOut(handle string) {
-	if m.stranger {
-		m.c.logUnpinned(m.c.opts.Pins.store.HoldSender(handle, &m.session.sender))
-	}
 }

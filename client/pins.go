@@ -72,6 +72,7 @@ func (p *Pins) Sync() error { return p.store.RetryLocked(p.store.Sync) }
 // Add pins a key that you obtained from its owner, which avoids trust on first use. principal is the name in the
 // owner's TLS certificate, and is usually the same as name. An empty principal allows any principal. If a different key
 // is already pinned, Add fails with a *[KeyChangedError]. Use [Pins.AcceptKey] to accept the new key.
+// No organisation can move a pin that Add has set.
 func (p *Pins) Add(name string, key [32]byte, principal string) (added Pin, err error) {
 	return p.store.Add(name, key, principal)
 }

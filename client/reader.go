@@ -401,7 +401,9 @@ func (r *reader) unpack(ctx context.Context, u *Unpacked, body []byte, pieces *s
 		u.Large = m.large.read(fetch)
 	}
 	u.Size = m.Size()
-	m.acknowledged()
+	if err := m.pinSender(ctx); err != nil {
+		return err
+	}
 	u.Sender, u.SenderKey, u.Trust, u.SentAt, u.Body = m.Sender, m.SenderKey, m.Trust, m.SentAt, m.Body
 	u.ContentType, u.ReplyTo, u.Correlation, u.TraceContext = m.ContentType, m.ReplyTo, m.Correlation, m.TraceContext
 	u.Headers, u.Priority = m.Headers, m.Priority

@@ -134,7 +134,7 @@ func (c *Client) judgeOtherKey(ctx context.Context, sender, self *pinstore.Claim
 		j.refused = pinstore.CallError(err)
 		return j
 	}
-	j.signed = signed != nil && j.Trust != TrustFormer
+	j.signed = signed != nil && j.Trust != TrustFormer && !claim.Verdict.Retired
 	if j.Moved {
 		c.sayMoved(sender)
 	}
@@ -152,6 +152,7 @@ func (c *Client) collectEvidence(ctx context.Context, sender *pinstore.Claim) (*
 		return nil, err
 	}
 	claim := &pinstore.SenderClaim{Claim: *sender, Verdict: v, KnownOnly: c.opts.KnownOnly}
+	claim.By = by.forPins()
 	switch {
 	case !by.enforced:
 	case v.Signed != nil:

@@ -133,12 +133,11 @@ func (s *subscription) conclude(ctx context.Context, in *incoming, began time.Ti
 		s.mu.Lock()
 		s.forget(in)
 		s.mu.Unlock()
-	case s.abandoned.Load():
+	case s.abandoned.Load(), err == nil && !m.awaitPin(ctx):
 		v = released
 		s.decide(in, v, nil)
 	case err == nil:
 		m.signReceipt(ctx)
-		m.acknowledged()
 		s.decide(in, v, nil)
 	case !s.forgetLost(in):
 		v = s.judge(ctx, in, panicked, err)

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/pace"
 	"github.com/sealmq/sealmq/client/internal/pinstore"
+	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -23,7 +25,10 @@ type Published struct {
 }
 
 // AllowOwners lets [Client.Publish] also send to the matching mailboxes of these identities, even if they have no
-// signed title. Their keys are verified as for [Client.Send]. A client that enforces signed names still needs a title.
+// signed title. A client that enforces signed names still needs a title.
+//
+// If the client's certificate names an organisation, such an owner needs a signed name or an earlier pin. Otherwise its
+// copy fails with [CodeKeyChanged]. Without an organisation, a first contact works, and causes an [EventWarning].
 func AllowOwners(names ...string) SendOption {
 	return func(p *Pending) { p.options().allowed = append(slices.Clip(p.options().allowed), names...) }
 }
@@ -129,22 +134,58 @@ type subscribers struct {
 	allowed []string          // see AllowOwners
 }
 
-// expect returns an error if a mailbox will be skipped anyway, before its keys are fetched. If the mailbox needs a
-// signed owner, no other is pinned until done is called.
+// expect returns an error if a mailbox will be skipped anyway, before its keys are fetched. Until done is called, no
+// owner is pinned that admit refuses.
 func (s *subscribers) expect(ctx context.Context, box *mailbox) (done func(), err error) {
-	owner := s.owners[box.name]
-	if owner == s.c.Principal() || slices.Contains(s.allowed, owner) {
-		return func() {}, nil
+	if owner := s.owners[box.name]; owner != s.c.Principal() && !slices.Contains(s.allowed, owner) {
+		if err := s.c.directory.checkSubscriber(ctx, owner, box.name); err != nil {
+			return nil, err
+		}
 	}
-	if err := s.c.directory.checkSubscriber(ctx, owner, box.name); err != nil {
-		return nil, err
+	box.mu.Lock()
+	defer box.mu.Unlock()
+	box.topics = append(box.topics, s)
+	leave := func() {
+		box.mu.Lock()
+		defer box.mu.Unlock()
+		i := slices.Index(box.topics, s)
+		box.topics = slices.Delete(box.topics, i, i+1)
 	}
-	box.publishing.Add(1)
-	return func() { box.publishing.Add(-1) }, nil
+	return func() {
+		if ctx.Err() == nil {
+			leave()
+			return
+		}
+		// The requests for a session and its key record outlast the call, and a node can delay its answer.
+		time.AfterFunc(2*transport.FlightTimeout, leave)
+	}, nil
 }
 
-// admits returns an error unless a copy may be sealed to the owner of a mailbox.
-func (s *subscribers) admits(ctx context.Context, owner *pinstore.Claim, mailbox string) error {
-	_, err := s.c.directory.checkOwner(ctx, owner, mailbox, !slices.Contains(s.allowed, owner.Name))
-	return err
+// admit returns an error unless a copy may be sealed to the owner of a mailbox.
+func (s *subscribers) admit(ctx context.Context, owner *pinstore.Claim, mailbox string) (pinstore.OwnerClaim, error) {
+	named := slices.Contains(s.allowed, owner.Name)
+	if named {
+		if err := s.c.directory.checkNamed(ctx, owner, mailbox); err != nil {
+			return pinstore.OwnerClaim{}, err
+		}
+	}
+	claim, err := s.c.directory.checkOwner(ctx, owner, mailbox, !named)
+	claim.Named = named
+	return claim, err
+}
+
+// admitOwner checks an owner before it is pinned, for the client and for each call of Publish that waits for it.
+func (b *mailbox) admitOwner(ctx context.Context, owner *pinstore.Claim) (claim pinstore.OwnerClaim, err error) {
+	b.mu.Lock()
+	topics := slices.Clone(b.topics)
+	b.mu.Unlock()
+	if len(topics) == 0 {
+		return b.c.directory.checkOwner(ctx, owner, b.name, false)
+	}
+	for _, topic := range topics {
+		if claim, err = topic.admit(ctx, owner, b.name); err != nil {
+			break
+		}
+	}
+	return claim, err
 }

@@ -43,6 +43,8 @@ type clientCertificates struct {
 
 	parsing sync.Mutex
 	parsed  map[[16]byte]knownCertificate // the rows of the control group, as of the last look
+
+	index certificateIndex
 }
 
 // knownCertificate is a certificate that the cluster keeps, or that a client of this node is connected with.

@@ -330,6 +330,9 @@ func (s *Server) lookUpStatements(name, mailbox string) (*wire.StatementListRepl
 			reply.Statements = append(reply.Statements, statement.MarshalPast(statement.Ended))
 		}
 	}
+	if mailbox == "" && len(all) > 0 && s.certificates.isRetired(name) {
+		reply.Statements = append(reply.Statements, []byte(org.RetiredNote))
+	}
 	reply.Statements = reply.Statements[:min(len(reply.Statements), wire.StatementItems)]
 	return reply, err
 }

@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/org"
@@ -68,7 +69,7 @@ func (f CAFiles) addOrganisation(dir string) error {
 
 // Organisation returns the key and the enforcement of the organisation, or nil if there is none.
 func (f CAFiles) Organisation() *org.Membership {
-	block, _ := pem.Decode(f[orgPublicFile])
+	block, _ := pem.Decode(bom.Trim(f[orgPublicFile]))
 	if block == nil {
 		return nil
 	}

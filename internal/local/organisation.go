@@ -37,7 +37,7 @@ const (
 var ErrNoOrgKey = errors.New("the organisation's private key, " + orgKeyFile + ", is not in the directory")
 
 // ErrNoOrgRules means that a directory has the key or the register of an organisation, but not its public file.
-var ErrNoOrgRules = errors.New(orgPublicFile + " is missing. To create it again, run: sealmq org init")
+var ErrNoOrgRules = errors.New(orgPublicFile + " is missing. " + CopyOrganisation)
 
 // ErrReplacedBefore means that a key is the successor of another, and some clients may know only that one.
 var ErrReplacedBefore = errors.New("the organisation's key has been replaced before, and clients can follow only " +
@@ -94,7 +94,9 @@ func (o *Organisation) KeepEnforcing(certificates *Register) error {
 		return nil
 	}
 	for _, c := range certificates.All() {
-		if m, _ := org.MembershipOf(c.X509()); m != nil && !m.Enforced.IsZero() && o.Signer.SpeaksFor(m.Signer.Key) {
+		m, _ := org.MembershipOf(c.X509())
+		issuedHere := c.Copy != "" && !c.Found && !c.Retired // It may name a key that was lost since.
+		if m != nil && !m.Enforced.IsZero() && (issuedHere || o.Signer.SpeaksFor(m.Signer.Key)) {
 			o.Enforced = m.Enforced
 			return o.save()
 		}
@@ -107,7 +109,7 @@ func OpenOrganisation(dir string) (*Organisation, error) {
 	o, err := openOrganisation(dir)
 	if o != nil && o.key != nil && publicOf(o.key) != o.Signer.Key {
 		return nil, &pki.FileError{Path: filepath.Join(dir, orgKeyFile), Reason: "does not match " + orgPublicFile +
-			". If a replacement of the key was interrupted, run it again: sealmq org init --replace"}
+			". " + adviseOnMismatch(dir)}
 	}
 	return o, err
 }
@@ -123,18 +125,17 @@ func openOrganisation(dir string) (*Organisation, error) {
 		}
 		return nil, nil
 	}
-	const recreate = "Delete it, and run: sealmq org init"
 	if err != nil {
-		return nil, withRemedy(err, recreate)
+		return nil, withRemedy(err, CopyOrganisation)
 	}
 	m, err := org.ParseMembership(b, "")
 	if err != nil {
-		return nil, &pki.FileError{Path: path, Reason: err.Error() + ". " + recreate}
+		return nil, &pki.FileError{Path: path, Reason: err.Error() + ". " + CopyOrganisation}
 	}
 	key, err := readOrgKey(filepath.Join(dir, orgKeyFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, withRemedy(err, "If it is damaged and you have no copy, delete it, and run: sealmq org init "+
-			"--replace --lost")
+		return nil, withRemedy(err, "If it is damaged, restore it from a copy. If you have none, see "+
+			"docs/operating/organisation.md")
 	}
 	return &Organisation{Signer: m.Signer, Enforced: m.Enforced, dir: dir, key: key}, nil
 }

@@ -74,6 +74,14 @@ func MembershipOf(c *x509.Certificate) (*Membership, error) {
 	return nil, nil
 }
 
+// Joined returns the earliest date in m, or zero if it has none.
+func (m *Membership) Joined() time.Time {
+	if m.Name != nil && (m.Enforced.IsZero() || m.Name.Since.Before(m.Enforced)) {
+		return m.Name.Since
+	}
+	return m.Enforced
+}
+
 // SameRules reports whether the holders of two memberships accept the same names. Either may be nil.
 func (m *Membership) SameRules(other *Membership) bool {
 	if m == nil || other == nil {

@@ -10,6 +10,13 @@ import (
 // pastMark begins a past statement. [Parse] takes it for an unknown version.
 const pastMark = 0x80
 
+// RetiredNote stands among the statements about a name if all its certificates are retired or blocked. It is a node's
+// word, and only keeps messages from being shown as signed.
+const RetiredNote = "\x81"
+
+// IsRetiredNote reports whether b is [RetiredNote].
+func IsRetiredNote(b []byte) bool { return string(b) == RetiredNote }
+
 // MarshalPast encodes s as a past statement, which counts only for messages from before it ended. Anybody can make one
 // from a statement, because it can only speak against its subject.
 func (s *Statement) MarshalPast(ended time.Time) []byte {

@@ -19,6 +19,8 @@ type Verdict struct {
 	Since, Until time.Time
 	// Other is true if the newest statement for the name is for another key.
 	Other bool
+	// Retired is true if the statements came with a [RetiredNote]. [Judge] does not set it.
+	Retired bool
 }
 
 // Judge returns the verdict of verified statements on a name. keys are the key that claims the name, and the keys that

@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 )
 
@@ -289,7 +290,7 @@ func NewRequest(name string, units ...string) (requestPEM, keyPEM []byte, err er
 
 // ParseRequest parses a certificate signing request, and checks its signature, its key and the form of its name.
 func ParseRequest(requestPEM []byte) (*x509.CertificateRequest, error) {
-	block, rest := pem.Decode(requestPEM)
+	block, rest := pem.Decode(bom.Trim(requestPEM))
 	if block == nil || block.Type != "CERTIFICATE REQUEST" || len(rest) != 0 {
 		return nil, errors.New("expected exactly one PEM certificate request")
 	}

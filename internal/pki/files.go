@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 )
@@ -43,7 +44,7 @@ func ReadBlock(path, blockType string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(data)
+	block, _ := pem.Decode(bom.Trim(data))
 	if block == nil || block.Type != blockType {
 		return nil, &FileError{path, "is not a PEM file with a block of the type " + blockType}
 	}
@@ -83,7 +84,7 @@ func ReadPrivateKey(path string) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(data)
+	block, _ := pem.Decode(bom.Trim(data))
 	if block == nil || block.Type != "PRIVATE KEY" {
 		return nil, &FileError{path, "is not a PEM-encoded PKCS #8 private key"}
 	}
@@ -111,7 +112,7 @@ func parseCerts(data []byte) ([]*x509.Certificate, error) {
 	var certs []*x509.Certificate
 	for {
 		var block *pem.Block
-		if block, data = pem.Decode(data); block == nil {
+		if block, data = pem.Decode(bom.Trim(data)); block == nil {
 			break
 		}
 		if block.Type != "CERTIFICATE" {

@@ -6,6 +6,8 @@ import (
 	"encoding/pem"
 	"fmt"
 	"time"
+
+	"github.com/sealmq/sealmq/internal/bom"
 )
 
 // Held is one CA in a copy of a CA directory.
@@ -35,7 +37,7 @@ func HeldIn(files map[string][]byte, kind Kind) (all []Held, err error) {
 			continue
 		}
 		var parsed any
-		if block, _ := pem.Decode(files[name]); block != nil {
+		if block, _ := pem.Decode(bom.Trim(files[name])); block != nil {
 			parsed, _ = x509.ParsePKCS8PrivateKey(block.Bytes)
 		}
 		key, ok := parsed.(*ecdsa.PrivateKey)

@@ -92,6 +92,12 @@ func (c *Claim) unknown() *errs.Error {
 		"Ask the service's owner for the output of sealmq id show --key, and run: sealmq trust add NAME KEY")
 }
 
+// Unverified returns the error for a named subscriber that would be a first contact.
+func (c *Claim) Unverified() *errs.Error {
+	return c.refuse("is neither signed by the organisation nor pinned",
+		"Ask the service's owner for the output of sealmq id show --key, and run: sealmq trust add NAME KEY")
+}
+
 func (c *Claim) blocked() *errs.Error {
 	return c.refuse("is blocked, either manually or because one of its keys has two successors",
 		"Ask the service's owner which key is correct, and run: sealmq trust accept NAME FINGERPRINT")

@@ -286,21 +286,24 @@ func (k knownName) marshal() []byte {
 	return b
 }
 
-// storedFormer returns the list of former keys in the file: the distrusted keys, a key of zeros with the time of the
-// acceptance, and the keys that have signed their successors. If there are too many, it leaves out the first ones.
+// storedFormer returns the list of former keys in the file: the distrusted keys, a divider with the marks and the time
+// of the acceptance, and the keys that have signed their successors. If there are too many, it leaves out the first
+// ones, unless the divider can go without making the pin weaker.
 func (n pinNote) storedFormer() []formerKey {
-	if !n.decided() {
+	if !n.decided() && (n.marks == 0 || n.marks == markRecorded && len(n.former) > distrustedMax) {
 		return n.former
 	}
 	former := lastOf(n.former, distrustedMax)
-	return slices.Concat(lastOf(n.distrusted, distrustedMax-len(former)), []formerKey{{minute: n.accepted}}, former)
+	divider := formerKey{[32]byte{31: byte(n.marks)}, n.accepted}
+	return slices.Concat(lastOf(n.distrusted, distrustedMax-len(former)), []formerKey{divider}, former)
 }
 
 func readKnownName(r *codec.Reader) (k knownName) {
 	k.Name, k.Key, k.FirstSeen = string(r.Bytes(seenEntryBytes)), r.Array32(), readSeconds(r)
 	k.Principal, k.Blocked = string(r.Bytes8()), r.U8() != 0
 	for range r.Count(lineage.MaxSteps, 36) {
-		if f := (formerKey{r.Array32(), r.U32()}); f.key == [32]byte{} {
+		if f := (formerKey{r.Array32(), r.U32()}); [31]byte(f.key[:]) == [31]byte{} {
+			k.marks = marks(f.key[31])
 			k.decisions, k.former = decisions{f.minute, k.former}, nil
 		} else {
 			k.former = append(k.former, f)

@@ -47,6 +47,7 @@ type Claim struct {
 	Key       [32]byte
 	Principal string          // the nodes' word, which can only speak against the claim; empty if they give none
 	Lineage   lineage.Lineage // verified
+	By        Authority
 
 	// These are set only if the client requires the organisation's signature.
 	Signed    time.Time // since when the organisation has signed the key
@@ -85,10 +86,13 @@ type knownName struct {
 type pinNote struct {
 	former []formerKey
 	offers [][32]byte // refused keys
+	marks  marks
 	decisions
 }
 
-func (n pinNote) isEmpty() bool { return len(n.former)+len(n.offers) == 0 && !n.decided() }
+func (n pinNote) isEmpty() bool {
+	return len(n.former)+len(n.offers) == 0 && n.marks == 0 && !n.decided()
+}
 
 // formerKey is a key that has signed its successor.
 type formerKey struct {
@@ -100,7 +104,8 @@ func pinTime() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
 // first returns the pin that a first contact makes.
 func (c *Claim) first() knownName {
-	return knownName{Pin: Pin{Name: c.Name, Principal: c.Principal}}.moved(c.Key, c.Lineage.Steps)
+	k := knownName{Pin{Name: c.Name, Principal: c.Principal}, pinNote{marks: c.By.marksForNewPin()}}
+	return k.moved(c.Key, c.Lineage.Steps)
 }
 
 // moved returns k with the key that steps lead to.
@@ -111,7 +116,7 @@ func (k knownName) moved(key [32]byte, steps []lineage.Step) knownName {
 	}
 	return knownName{
 		Pin{Name: k.Name, Key: key, FirstSeen: now, Principal: k.Principal},
-		pinNote{former: former[max(0, len(former)-lineage.MaxSteps):], decisions: k.decisions},
+		pinNote{former: former[max(0, len(former)-lineage.MaxSteps):], marks: k.marks, decisions: k.decisions},
 	}
 }
 
@@ -197,12 +202,12 @@ func (all *pinned) judge(c *Claim, knownOnly bool) (s Standing, change pinChange
 func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error) {
 	heard := !k.Blocked && (k.Principal != "" || c.From(c.Name))
 	if steps := c.Lineage.Since(k.Key); heard && steps != nil {
-		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.moved(c.Key, steps)), nil
+		return Standing{Trust: TrustPinned, Moved: true}, replaceName(k.withMarks(c.By).moved(c.Key, steps)), nil
 	}
 	// A statement from before the pin proves nothing against it: a node may have kept that of a stolen key.
-	if heard && !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) {
+	if heard && !c.Signed.IsZero() && !c.Signed.Before(k.FirstSeen) && k.heeds(c.By) {
 		step := lineage.Step{From: k.Key, To: c.Key, Minute: uint32(c.Signed.Unix() / 60)}
-		next := k.moved(c.Key, []lineage.Step{step}).withPredecessors(c)
+		next := k.withMarks(c.By).moved(c.Key, []lineage.Step{step}).withPredecessors(c)
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(next), nil
 	}
 	parent := slices.IndexFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
@@ -271,11 +276,17 @@ type OwnerClaim struct {
 	Claim
 	KnownOnly bool // names that are not pinned are refused
 	Titled    bool // the organisation has signed that the name may own the mailbox
+	Named     bool // a publisher has named this owner
 	Cluster   string
 	Mailbox   string
 	Me        string    // the name of the client's identity
 	Wanted    *Expected // by the message that is being sent; may be nil
 	Asker     *Expected // who has named the mailbox for answers; may be nil
+}
+
+// isCertain reports whether the client has a reason for this owner, whatever the mailbox is called.
+func (c *OwnerClaim) isCertain() bool {
+	return c.Name == c.Me || c.Wanted.byName() || c.Named || c.Titled
 }
 
 // Expected is who must own a mailbox: a key or one of its successors, else a name.
@@ -327,8 +338,8 @@ func (all *pinned) judgeOwner(c *OwnerClaim) (pinChange, error) {
 		return nil, err
 	}
 	home := all.homeOf(c.Mailbox)
-	certain := c.Name == c.Me || c.Name == home || c.Wanted.byName() || c.Titled
-	if home != "" && home != c.Me && !certain {
+	certain := c.Name == home || c.isCertain()
+	if home != "" && !certain {
 		return all.rival(c, home)
 	}
 	notAsker := c.Asker.Check(&c.Claim)

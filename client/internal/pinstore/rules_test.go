@@ -14,7 +14,7 @@ func TestSignedKeyBringsItsPredecessors(t *testing.T) {
 	const rekeyed = 2000
 	for _, distrusted := range [][]formerKey{nil, {{key: between}}} {
 		k := knownName{Pin: Pin{Name: "sam", Key: lost}}
-		k.distrusted = distrusted
+		k.distrusted, k.marks = distrusted, markRecorded
 		all := newPinned()
 		all.put(k)
 		c := Claim{Name: "sam", Key: newest, Signed: time.Unix(60, 0)}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client/internal/errs"
-	"github.com/sealmq/sealmq/client/internal/store"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/org"
 )
@@ -49,7 +48,7 @@ func (p *Store) JudgeSender(ctx context.Context, c *SenderClaim) (a Acceptance, 
 		a, change, err = all.judgeSender(c)
 		return change, err
 	}
-	err = store.RetryLocked(ctx, func() error { return p.decide(rule) })
+	err = p.decideWithin(ctx, rule)
 	return a, err
 }
 
@@ -66,6 +65,7 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 	consent, distrusted := k.consentFor(c.Key)
 	_, isFormer := k.asFormer(c.Key)
 	known := c.Key == k.Key || isFormer
+	byStatement := err == nil && !c.Verdict.Until.IsZero()
 	switch {
 	case err == nil && (known || a.Moved || c.Lineage.Since(k.Key) != nil):
 		if !a.Until.IsZero() && consent.After(a.Until) {
@@ -75,8 +75,11 @@ func (all *pinned) judgeSender(c *SenderClaim) (Acceptance, pinChange, error) {
 		return Acceptance{Trust: TrustFormer, Until: consent, Late: c.distrusted()}, nil, nil
 	case k.Blocked && known:
 		return Acceptance{}, nil, c.adviseConsent(c.blocked())
-	case distrusted, err == nil && !c.Verdict.Until.IsZero() && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
+	case distrusted, byStatement && c.Verdict.Since.Before(timeOfMinute(k.accepted)):
 		return Acceptance{}, nil, c.distrusted()
+	case byStatement && (!k.heeds(c.By) || c.Verdict.Since.Before(timeOfMinute(k.withMarks(c.By).accepted))):
+		return Acceptance{}, nil, c.adviseConsent(c.refuse("was once signed, but is not the pinned key",
+			"If this key was stolen, its messages may be forged"))
 	}
 	return a, change, err
 }

@@ -57,6 +57,7 @@ type Store struct {
 	front, end int64       // where the front of pins.seen ends, and its last whole entry
 	soon       *time.Timer // replaces the files
 	readOnly   bool
+	sawArrival bool   // see NoteArrival
 	kept       []byte // entries that could not be written
 }
 
@@ -140,6 +141,11 @@ func (p *Store) decide(rule func(*pinned) (pinChange, error)) error {
 		p.kept = append(p.kept, w.entries...)
 	}
 	return refused
+}
+
+// decideWithin is decide with a wait for the lock of another process, until ctx ends.
+func (p *Store) decideWithin(ctx context.Context, rule func(*pinned) (pinChange, error)) error {
+	return store.RetryLocked(ctx, func() error { return p.decide(rule) })
 }
 
 // byHand makes a change that a person has asked for. Unless it is written, nothing changes.
@@ -306,11 +312,14 @@ func (p *Store) load() error {
 	if err != nil {
 		e := errs.New(errs.CodeBadSeal, err, "%s", p.beside(seenSuffix))
 		e.Hint = "Restore the file from a copy, or delete it. If you delete it, keys and owners stay pinned, but " +
-			"principals, blocks and the newest key records are lost"
+			"principals, blocks and the newest key records are lost, and you must repeat each sealmq trust add"
 		return e
 	}
 	p.all, p.toml, p.seen, p.front = all, toml, seen, int64(len(b)-len(appended))
 	p.end = p.front + int64(n)
+	if p.readOnly && p.sawArrival {
+		markAllOlder(&p.all, new(pinWrite))
+	}
 	_, err = p.all.readAppended(p.kept)
 	return err
 }

@@ -70,11 +70,13 @@ func (p *Store) Add(name string, key [32]byte, principal string) (added Pin, err
 			return errPinsFull
 		case !found:
 			k = knownName{Pin: Pin{Name: name, Key: key, FirstSeen: pinTime(), Principal: principal}}
+			k.marks = markRecorded
 		case k.Key == key:
 			k.Principal = principal
 		default:
 			k, refused = k.offered(key), k.changedTo(key)
 		}
+		k.marks |= markAdded
 		all.put(k)
 		added = k.Pin
 		return nil
@@ -106,7 +108,7 @@ func (p *Store) AcceptKey(name, fingerprint string) (accepted Pin, err error) {
 			return ErrWhichKey
 		case i >= 0:
 			accepted = Pin{Name: name, Key: keys[i], FirstSeen: pinTime(), Principal: k.Principal}
-			all.put(knownName{accepted, pinNote{decisions: k.distrustAllBut(accepted.Key)}})
+			all.put(knownName{accepted, pinNote{marks: k.marks, decisions: k.distrustAllBut(accepted.Key)}})
 		case box.offered != "" && meant(all.rivals[name].Key):
 			if _, found := all.pins[box.offered]; !found && all.rivals[name].Name == box.offered {
 				all.put(all.rivals[name])

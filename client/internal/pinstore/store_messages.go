@@ -2,6 +2,7 @@ package pinstore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
 
@@ -11,17 +12,18 @@ import (
 )
 
 // PinSender pins a sender if its name is new. It fails only if the pins cannot be read or written.
-func (p *Store) PinSender(sender *Claim) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
+func (p *Store) PinSender(ctx context.Context, sender *Claim) error {
+	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
 		_, change, _ := all.meet(sender, all.knownOnly)
 		return change, nil
 	})
 }
 
 // HoldSender remembers a new sender under the handle of its message, for PinHeld.
-func (p *Store) HoldSender(handle string, sender *Claim) error {
-	return p.decide(func(all *pinned) (pinChange, error) {
-		if _, found := all.pins[sender.Name]; found {
+func (p *Store) HoldSender(ctx context.Context, handle string, sender *Claim) error {
+	isHeld := func(h heldName) bool { return h.handle == handle }
+	return p.decideWithin(ctx, func(all *pinned) (pinChange, error) {
+		if _, found := all.pins[sender.Name]; found || slices.ContainsFunc(all.held, isHeld) {
 			return nil, nil
 		}
 		return holdName(heldName{handle, sender.first()}), nil
@@ -29,8 +31,8 @@ func (p *Store) HoldSender(handle string, sender *Claim) error {
 }
 
 // PinHeld pins the senders that any process has passed to HoldSender with one of the handles.
-func (p *Store) PinHeld(handles []string) error {
-	return p.decide(func(all *pinned) (change pinChange, _ error) {
+func (p *Store) PinHeld(ctx context.Context, handles []string) error {
+	return p.decideWithin(ctx, func(all *pinned) (change pinChange, _ error) {
 		var names []string
 		for _, h := range all.held {
 			short, _ := wire.CutHandle(h.handle)
@@ -48,6 +50,15 @@ func (p *Store) PinHeld(handles []string) error {
 func (p *Store) OwnerOf(mailbox string) (name string, err error) {
 	err = p.view(func(all *pinned) { name = all.owners[mailbox].name })
 	return name, err
+}
+
+// IntrudesAtHome reports whether only a title can admit an owner, because the name of the mailbox implies the client.
+func (p *Store) IntrudesAtHome(c *OwnerClaim) (intrudes bool, err error) {
+	if c.isCertain() || c.Me == "" || !under(c.Mailbox, c.Me) {
+		return false, nil
+	}
+	err = p.view(func(all *pinned) { intrudes = all.owners[c.Mailbox].name == "" && all.homeOf(c.Mailbox) == c.Me })
+	return intrudes, err
 }
 
 // Recall returns a copy of the newest key record of a mailbox. It returns nil if there is none, or if the key of its

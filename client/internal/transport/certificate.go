@@ -14,6 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/client/internal/errs"
 	"github.com/sealmq/sealmq/client/internal/store"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/org"
@@ -121,7 +122,7 @@ func (o *Certificate) read() (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(bom.Trim(cert), bom.Trim(key))
 	return &pair, err
 }
 
@@ -234,7 +235,7 @@ func (a *authorityFile) read() error {
 		return err
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(b) {
+	if !pool.AppendCertsFromPEM(bom.Trim(b)) {
 		return fmt.Errorf("%s contains no PEM certificate", a.path)
 	}
 	a.seen, a.pool = seen, pool

@@ -38,6 +38,9 @@ type Config struct {
 	GiveUpRefused time.Duration // calls fail once all nodes have refused connections for this long; 0: never
 	LookEvery     time.Duration // how often a connection checks that its node is alive
 
+	// BeforeJoining must succeed before a renewal gives the client its first organisation.
+	BeforeJoining func(context.Context) error
+
 	NewPacker func(*Conn) Packer // called for each connection
 	OnEvent   func(Event)        // may be called under locks, and must not block
 	Log       *slog.Logger

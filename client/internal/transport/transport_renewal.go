@@ -102,6 +102,9 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 		return false, err == nil
 	}
 	renewed, err := t.checkRenewal(der)
+	if err == nil && t.bringsOrganisation(renewed) {
+		err = t.BeforeJoining(ctx)
+	}
 	if err != nil {
 		t.Log.Warn("a node has a renewed certificate that the client cannot use", "node", node, "error", err)
 		return false, false
@@ -113,6 +116,12 @@ func (t *Transport) fetchRenewalFrom(ctx context.Context, node, address string) 
 		t.Log.Warn("cannot save the renewed certificate; it will be fetched again after a restart", "error", unwritten)
 	}
 	return true, true
+}
+
+func (t *Transport) bringsOrganisation(renewed *x509.Certificate) bool {
+	now, _ := t.Certificate.Membership()
+	next, _ := org.MembershipOf(renewed)
+	return now == nil && next != nil
 }
 
 // askRenewal asks a node for the newest certificate for the client's key. The result is empty if the cluster has no

@@ -11,7 +11,7 @@ import { renewKeys } from '../dist/client/keys/renewal.js'
 import { Mailbox } from '../dist/client/mailbox.js'
 import { verdictOf } from '../dist/client/org/statement.js'
 import { Claim, judge } from '../dist/client/pins/names.js'
-import { newPin, Pinned } from '../dist/client/pins/state.js'
+import { MARK, newPin, Pinned } from '../dist/client/pins/state.js'
 import { DAY } from '../dist/internal/time.js'
 import { Cluster, counts, edit, next, take } from './cluster.js'
 
@@ -271,7 +271,7 @@ test('a renewal may not loosen the rules, or name a key that the present one has
 test('statements from before a pin do not move it, and a replaced key counts for the past', () => {
   const [a, b] = [1, 2].map((n) => new Claim('bob', Buffer.alloc(32, n), 'bob'))
   const all = new Pinned()
-  all.pins.set('bob', newPin('bob', a.key, 'bob', 5500))
+  all.pins.set('bob', { ...newPin('bob', a.key, 'bob', 5500), marks: MARK.recorded })
   assert.throws(() => judge(all, [], b, { signed: 4999 }), /has changed/)
   assert.deepEqual(judge(all, [], b, { signed: 5000 }), { trust: 'pinned', moved: true })
   const statements = [

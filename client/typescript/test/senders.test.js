@@ -4,7 +4,7 @@ import { renameSync } from 'node:fs'
 import { after, test } from 'node:test'
 import { Claim, judge } from '../dist/client/pins/names.js'
 import { judgeSender } from '../dist/client/pins/senders.js'
-import { newPin, Pinned } from '../dist/client/pins/state.js'
+import { MARK, newPin, Pinned } from '../dist/client/pins/state.js'
 import { DAY } from '../dist/internal/time.js'
 import { Cluster, take } from './cluster.js'
 
@@ -89,7 +89,7 @@ test('a new key of the organisation signs the history anew', async () => {
 test('a node that hides a replacement gains nothing after the pin of the new key', () => {
   const [stolen, next] = [1, 2].map((n) => new Claim('bob', Buffer.alloc(32, n), 'bob'))
   const all = new Pinned()
-  all.pins.set('bob', newPin('bob', next.key, 'bob', 10 * DAY))
+  all.pins.set('bob', { ...newPin('bob', next.key, 'bob', 10 * DAY), marks: MARK.recorded })
   const unsigned = { error: stolen.refused('has expired', ''), pinCountsUntil: 0 }
   const evidence = { verdict: { past: { since: DAY, until: 300 * DAY } }, enforced: true, unsigned }
   assert.equal(judgeSender(all, [], stolen, evidence).until, 11 * DAY)
@@ -127,7 +127,7 @@ test("another key with the client's own name needs proof of its replacement", ()
 test('a pin that the organisation moves keeps the predecessors of the new key', () => {
   const { old, successor } = replacedSuccessor()
   const [all, changes] = [new Pinned(), []]
-  all.pins.set('bob', newPin('bob', '03'.repeat(32), 'bob', 0))
+  all.pins.set('bob', { ...newPin('bob', '03'.repeat(32), 'bob', 0), marks: MARK.recorded })
   judge(all, changes, successor, { signed: DAY })
   for (const change of changes) change(all)
   assert.deepEqual(judge(all, [], old), { trust: 'former', replaced: 2 * DAY })

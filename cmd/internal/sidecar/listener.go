@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/ingress"
 	"github.com/sealmq/sealmq/internal/network"
@@ -191,8 +192,10 @@ func (c *certificate) load() error {
 		return fmt.Errorf("other users can access the TLS key %s: %s", c.keyFile,
 			durable.HowToProtect(c.keyFile, 0o600))
 	}
-	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
-	if err != nil {
+	chain, noChain := os.ReadFile(c.certFile)
+	key, noKey := os.ReadFile(c.keyFile)
+	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
+	if err := cmp.Or(noChain, noKey, err); err != nil {
 		return fmt.Errorf("cannot load --tls-cert and --tls-key: %w", err)
 	}
 	c.current = &pair

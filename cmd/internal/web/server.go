@@ -25,6 +25,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/web/provider"
 	"github.com/sealmq/sealmq/cmd/internal/web/session"
 	"github.com/sealmq/sealmq/cmd/internal/web/signin"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/throttle"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -121,7 +122,7 @@ func (s *Server) loadCertificate() error {
 	if err != nil {
 		return err
 	}
-	pair, err := tls.X509KeyPair(chain, key)
+	pair, err := tls.X509KeyPair(bom.Trim(chain), bom.Trim(key))
 	if err != nil {
 		return fmt.Errorf("tls_cert and tls_key: %w", err)
 	}

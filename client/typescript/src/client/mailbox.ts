@@ -12,7 +12,7 @@ import { learnExtension } from './keys/extension.js'
 import { ownerEntry, recordEntry } from './pins/format.js'
 import { Claim, meet } from './pins/names.js'
 import { admits, awaitsOwner, compare, type Newest, newestOf, sameOwner } from './pins/newest.js'
-import { type Expected, judgeOwner } from './pins/owners.js'
+import { type Admit, type Expected, intrudesAtHome, judgeOwner } from './pins/owners.js'
 import { Shared, Turn } from './wait.js'
 
 /** What was known about a mailbox at one time. */
@@ -105,15 +105,15 @@ export class Mailbox {
 
   /**
    * Asks the cluster, once. A record of a namesake passes unpinned: whoever seals or opens must ask `isNamesake`. With
-   * `needsTitle`, the owner must have a signed name and a title even if the client does not enforce that.
+   * `admit`, the owner must pass that check in place of the usual one.
    */
-  resolve(wanted?: Expected, needsTitle = false): Promise<Known> {
+  resolve(wanted?: Expected, admit?: Admit): Promise<Known> {
     return this.#turn.take(async () => {
       const before = this.#newest ?? (await this.#recall())
       const known = await this.core.routes.at(this, async (c) =>
         this.#read(await c.request('resolve', { name: this.name }), c.hello.incarnation),
       )
-      await this.#accept(known, before, wanted, needsTitle)
+      await this.#accept(known, before, wanted, admit)
       this.#latest = { known, at: performance.now() }
       return known
     })
@@ -247,7 +247,7 @@ export class Mailbox {
   }
 
   /** Compares a key record with the pins, and with the newest one that was known before it was asked for. */
-  async #accept(known: Known, before: Newest | undefined, wanted?: Expected, needsTitle = false): Promise<void> {
+  async #accept(known: Known, before: Newest | undefined, wanted?: Expected, admit?: Admit): Promise<void> {
     const { record, signer, incarnation } = known
     const order = before ? compare(before, hex(known.ref.id), record, incarnation) : 'follows'
     if (order === 'behind') known.lost = before
@@ -259,7 +259,7 @@ export class Mailbox {
         if (!mine) throw awaitsOwner(known.lost)
       } else if (!this.isNamesake(signer)) {
         const newest = order === 'follows' ? newestOf(record, this.core.nodes.context.cluster) : undefined
-        await this.#pin(record, signer, newest, wanted, needsTitle)
+        await this.#pin(record, signer, newest, wanted, admit)
         if (newest) this.#newest = { ...newest, incarnation }
       } else if (mine && shown && before.mailbox === hex(known.ref.id)) {
         const hint =
@@ -272,16 +272,18 @@ export class Mailbox {
   }
 
   /** Checks what the owner's organisation has signed, and pins what is new: owner, key and record. */
-  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, needsTitle = false): Promise<void> {
+  async #pin(record: KeyRecord, signer: Claim, newest?: Newest, wanted?: Expected, admit?: Admit): Promise<void> {
     const { pins, self, askers, emit, directory } = this.core
-    const { signed, titled } = await directory.checkOwner(signer, this.name, needsTitle)
-    const claim = { signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name), titled }
+    const admission = await (admit ? admit(signer) : directory.checkOwner(signer, this.name))
+    const claim = { ...admission, signer, mailbox: this.name, me: self.name, wanted, asker: askers.get(this.name) }
+    if (claim.by && this.name.startsWith(self.name) && (await pins.decide((all) => intrudesAtHome(all, claim))))
+      claim.titled = await directory.hasTitle(signer, this.name)
     let needed = true
     try {
       const standing = await pins.decide((all, changes) => {
         needed = true
         const isNew = judgeOwner(all, changes, claim)
-        const standing = signer.name === self.name ? undefined : meet(all, changes, signer, { signed })
+        const standing = signer.name === self.name ? undefined : meet(all, changes, signer, admission)
         if (isNew) changes.push(ownerEntry(this.name, signer.name))
         needed = standing !== undefined && changes.length > 0
         const owner = all.owners.get(this.name)

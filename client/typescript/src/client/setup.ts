@@ -26,7 +26,7 @@ import { Directory } from './org/directory.js'
 import { checkScopes, type Organisation, readScopes } from './org/scopes.js'
 import { Claim } from './pins/names.js'
 import { StoredPins } from './pins/storage.js'
-import { Pins } from './pins/store.js'
+import { noteArrival, Pins } from './pins/store.js'
 import { Recent } from './recent.js'
 import { checkStorage, memoryStorage, type Storage } from './storage.js'
 import { within } from './wait.js'
@@ -109,6 +109,8 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
   )
   const routes = new Routes(nodes)
   const self = new Claim(identity.name, identity.publicKey, '', identity.lineage)
+  const stores = await storesOf(o, dir, { identity, life, emit })
+  credentials.beforeJoining = () => stores.pins.decide(noteArrival)
   return {
     life,
     emit,
@@ -117,7 +119,7 @@ export async function setUp(o: ConnectOptions, life: AbortSignal, emit: Emit): P
     routes,
     self,
     directory: new Directory(life, routes, credentials, scopes, self),
-    ...(await storesOf(o, dir, { identity, life, emit })),
+    ...stores,
     askers: new Recent(MAILBOXES_KEPT),
   }
 }

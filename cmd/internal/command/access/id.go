@@ -106,6 +106,11 @@ func (i *idCommand) create() *cobra.Command {
 		if role != local.Service && ca == "" {
 			return fail.Usage("--%s requires the cluster's CAs: add --ca DIR", role)
 		}
+		if role == local.Service && ca != "" {
+			if _, err := local.OpenRegister(ca).PrepareIssue(); err != nil {
+				return err
+			}
+		}
 		dir := filepath.Join(parent, name)
 		var before local.Copies
 		if replace {
@@ -286,24 +291,38 @@ func (i *idCommand) passphrase() *cobra.Command {
 	c := &cobra.Command{
 		Use: "passphrase [NAME]", Short: "Set, change or remove the passphrase of an identity's private keys",
 		Long: idPassphraseHelp, Args: cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := i.named(args)
 			if err != nil {
 				return err
 			}
-			if _, err := ops.ReadIdentity(dir); err != nil {
+			before, err := ops.ReadIdentity(dir)
+			if err != nil {
 				return err
 			}
 			if remove && file != "" {
 				return fail.Usage("--remove and --new cannot be combined")
 			}
-			if remove {
-				err = client.RemovePassphrase(dir, cli.AskPassphrase())
-			} else {
-				var next []byte
-				if next, err = newPassphrase(file); err == nil {
-					err = client.SetPassphrase(dir, cli.AskPassphrase(), next)
+			var next []byte
+			if !remove {
+				if next, err = newPassphrase(file); err != nil {
+					return err
 				}
+			}
+			ask := cli.AskPassphraseOnce()
+			if ask != nil && before.Passphrase { // The timeout must not run while a person types.
+				if _, err := ask(); err != nil {
+					return err
+				}
+			}
+			ctx, stop := cli.UntilSignal(cmd.Context())
+			defer stop()
+			ctx, cancel := i.Request(ctx)
+			defer cancel()
+			if remove {
+				err = client.RemovePassphraseContext(ctx, dir, ask)
+			} else {
+				err = client.SetPassphraseContext(ctx, dir, ask, next)
 			}
 			if err != nil {
 				return err

@@ -92,7 +92,7 @@ func (s *requestSigner) open() (err error) {
 		s.authority = s.authority.Replacing(pki.Replacement{Key: s.replacement, Millis: time.Now().UnixMilli()})
 	}
 	s.issued = local.OpenRegister(s.ca)
-	s.organisation, err = local.OpenOrganisation(s.ca)
+	s.organisation, err = s.issued.PrepareIssue()
 	return err
 }
 

@@ -78,7 +78,7 @@ func (o *orgCommand) open() (found *local.Organisation, err error) {
 		return nil, err
 	}
 	if found, err = local.OpenOrganisation(o.ca); found == nil && err == nil {
-		err = fail.NotFound("pass its directory with --ca DIR, or create an organisation: sealmq org init",
+		err = fail.NotFound("pass its directory with --ca DIR. If there has never been one: sealmq org init",
 			"there is no organisation in %s", o.ca)
 	}
 	return found, err
@@ -141,6 +141,11 @@ func (o *orgCommand) init() *cobra.Command {
 		case replace && !o.Yes:
 			return fail.Usage("every service will need a new certificate: add --yes to confirm")
 		case replace:
+			if lost {
+				if err := local.OpenRegister(o.ca).RecallOrganisation(); err != nil {
+					return err
+				}
+			}
 			found, err = local.ReplaceOrganisationKey(o.ca, lost, again)
 			if errors.Is(err, local.ErrNoOrgKey) {
 				return fail.NotFound("run the command where the key is. If it is lost, add --lost", "%v", err)
@@ -158,7 +163,7 @@ func (o *orgCommand) init() *cobra.Command {
 		default:
 			found, err = local.OpenOrganisation(o.ca)
 			if found == nil && (err == nil || errors.Is(err, local.ErrNoOrgRules)) {
-				found, err = local.CreateOrganisation(o.ca)
+				found, err = o.create(cmd.Context(), err != nil)
 			}
 		}
 		if err == nil {
@@ -194,6 +199,23 @@ func (o *orgCommand) init() *cobra.Command {
 	c.Flags().BoolVar(&lost, "lost", false, "with --replace: the old key is lost, and cannot sign the new one")
 	c.Flags().BoolVar(&again, "again", false, "with --replace: all clients have followed the last replacement")
 	return o.offlineFlag(c)
+}
+
+// create refuses to give a cluster a second organisation. hasFiles says that only the public file is missing.
+func (o *orgCommand) create(ctx context.Context, hasFiles bool) (*local.Organisation, error) {
+	if !hasCAs(o.ca) {
+		return local.CreateOrganisation(o.ca)
+	}
+	if err := local.OpenRegister(o.ca).CheckCreation(); err != nil {
+		return nil, fail.Usage("%v", err)
+	}
+	if !hasFiles && !o.offline {
+		// The renewals that follow report a cluster that does not answer.
+		if names, err := o.survey(ctx, nil); err == nil && names != nil && names.Key != [32]byte{} {
+			return nil, fail.Usage("the cluster already has an organisation. %s", local.CopyOrganisation)
+		}
+	}
+	return local.CreateOrganisation(o.ca)
 }
 
 func (o *orgCommand) describe(found *local.Organisation) api.Organisation {

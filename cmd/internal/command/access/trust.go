@@ -32,7 +32,9 @@ the organisation sign all names: see "sealmq org". Or add the keys of your partn
 advance, set mode=known, and mount the pins.* files, which may be read-only.`
 
 const trustAddHelp = `Pins the key of a service before the first contact. KEY is 64 hexadecimal digits. To
-print it, run "sealmq id show --key" on a host of that service.`
+print it, run "sealmq id show --key" on a host of that service.
+
+No organisation can move such a pin. A replaced identity needs "sealmq trust accept".`
 
 const trustAcceptHelp = `Pins a key that was refused, if it matches FINGERPRINT. To print the fingerprint, run
 "sealmq id show" on a host of that service. If NAME is a mailbox, the command accepts

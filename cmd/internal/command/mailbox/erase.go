@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/durable"
 )
 
@@ -179,7 +180,7 @@ func newErasureVerify(a *cli.App) *cobra.Command {
 				return err
 			}
 			authorities := x509.NewCertPool()
-			if !authorities.AppendCertsFromPEM(trusted) {
+			if !authorities.AppendCertsFromPEM(bom.Trim(trusted)) {
 				return fail.Usage("%s contains no PEM certificate", ca)
 			}
 			text, err := readPEM(args[0])

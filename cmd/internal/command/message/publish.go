@@ -23,6 +23,9 @@ with a title for its mailbox: see "sealmq org". --owner names further owners. Ot
 mailboxes are skipped, and the command says so. If no mailbox matches, or all are skipped,
 the command fails and nothing is sent.
 
+If your certificate names an organisation, an owner that you name must be signed or pinned,
+or its copy fails. Otherwise a first contact trusts the nodes, with a warning.
+
 A subscriber that is full or paused is retried until --timeout. The others get their
 copies in the meantime. With --fail-fast, the command reports such a subscriber at once.
 Either way, the exit code is 9 if only some subscribers have got the message.

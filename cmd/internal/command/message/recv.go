@@ -369,8 +369,22 @@ func (r *recv) setAside(ctx context.Context, m *client.Message, cause error, beg
 	return nil
 }
 
+// awaitHandle waits for the lock of the pins, which the handle of a first contact needs.
+func (r *recv) awaitHandle(ctx context.Context, m *client.Message) error {
+	if m.Trust != client.TrustNew {
+		return nil
+	}
+	ctx, cancel := r.Request(ctx)
+	defer cancel()
+	_, err := m.HandleContext(ctx)
+	return err
+}
+
 // take writes one message, and acknowledges it.
 func (r *recv) take(ctx context.Context, c *client.Client, m *client.Message) error {
+	if err := r.awaitHandle(ctx, m); err != nil {
+		return err
+	}
 	doc := api.MessageOf(m.Mailbox, m)
 	opened := m.Open(ctx)
 	defer opened.Close()

@@ -173,7 +173,12 @@ func (b *Backend) ask(ctx context.Context, d *Delivery, mailbox string, p *Poll,
 	var size int64
 	d.Handles = make([]string, len(d.Messages))
 	for i, m := range d.Messages {
-		d.Handles[i], size = b.PresentHandle(m.Handle()), size+int64(len(m.Body))
+		handle, err := m.HandleContext(ctx)
+		if err != nil {
+			d.Messages, d.Handles = nil, nil // Their leases expire.
+			return err
+		}
+		d.Handles[i], size = b.PresentHandle(handle), size+int64(len(m.Body))
 	}
 	d.cost = b.memory.cost(size)
 	return nil

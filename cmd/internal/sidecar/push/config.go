@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -152,7 +153,7 @@ func readRoots(path string) (*x509.CertPool, error) {
 		return nil, fail.Usage("--push-ca %s: %s", path, fail.FileReason(err))
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(pem) {
+	if !roots.AppendCertsFromPEM(bom.Trim(pem)) {
 		return nil, fail.Usage("--push-ca %s: the file contains no certificate in PEM format", path)
 	}
 	return roots, nil

@@ -22,6 +22,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/web/login"
+	"github.com/sealmq/sealmq/internal/bom"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -112,7 +113,7 @@ func (i *Issuer) options(l *link) (client.Options, error) {
 		Nodes: l.nodes, Address: l.context.Address, Cluster: l.context.Cluster,
 		CA: x509.NewCertPool(), Name: i.software,
 	}
-	if !o.CA.AppendCertsFromPEM(l.ca) {
+	if !o.CA.AppendCertsFromPEM(bom.Trim(l.ca)) {
 		return o, fmt.Errorf("%s contains no PEM certificate", l.context.CAFile())
 	}
 	return o, nil

@@ -28,6 +28,8 @@ export const postQuantumTLS: boolean = (() => {
 export class Credentials {
   /** Counts the certificates that had other rules for signed names than the one before. */
   rulesRevision = 0
+  /** Must succeed before a renewal gives the client its first organisation. */
+  beforeJoining?: () => Promise<void>
   readonly #sources: { ca: Pem; cert: Pem; key: Pem }
   #stamp = ''
   #current?: { secure: SecureContext; leaf: X509Certificate; authorities: X509Certificate[]; membership?: Membership }
@@ -106,7 +108,7 @@ export class Credentials {
    * Puts a certificate into use if a trusted authority has made it for the same key and name, it ends later, and it
    * does not loosen the rules for signed names.
    */
-  renew(der: Buffer): boolean {
+  async renew(der: Buffer): Promise<boolean> {
     const { leaf, authorities, membership } = this.#get()
     const next = new X509Certificate(der)
     if (Date.parse(next.validTo) <= Math.max(this.ends, Date.now()) || Date.parse(next.validFrom) > Date.now())
@@ -118,6 +120,10 @@ export class Credentials {
     if (!next.keyUsage?.includes(CLIENT_AUTH)) throw new Error('the certificate is not a client certificate')
     const refusal = whyNotRenewed(membership, membershipOf(next))
     if (refusal) throw new Error(`${refusal}; if that is intended, copy the certificate to this host`)
+    if (!membership && membershipOf(next)) {
+      await this.beforeJoining?.()
+      if (this.#get().leaf !== leaf) return this.renew(der)
+    }
     this.#use(next.toString())
     return true
   }

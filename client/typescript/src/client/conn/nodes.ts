@@ -249,7 +249,7 @@ export class Nodes {
       const reply = await c.request('certificate_get', {}).catch(ignore)
       c.end(unreachable('the renewal is over'))
       try {
-        if (!reply?.certificate.length || !credentials.renew(reply.certificate)) return !!reply
+        if (!reply?.certificate.length || !(await credentials.renew(reply.certificate))) return !!reply
         this.emit('certificate', new Date(credentials.ends))
         await credentials.save()
         return true

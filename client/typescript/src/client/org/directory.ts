@@ -6,7 +6,9 @@ import type { Credentials } from '../conn/credentials.js'
 import { retry } from '../conn/retry.js'
 import { CONTROL, type Routes } from '../conn/routes.js'
 import { asError, notYet, SealMQError, shellWord } from '../error.js'
+import type { PinAuthority } from '../pins/marks.js'
 import type { Claim } from '../pins/names.js'
+import type { Admission } from '../pins/owners.js'
 import type { Evidence } from '../pins/senders.js'
 import { Recent } from '../recent.js'
 import { type Scope, scopeOf } from './scopes.js'
@@ -30,6 +32,8 @@ const LOOK_UP_WITHIN = 5 * SECOND
 const GLANCE = { within: SECOND, again: MINUTE }
 const NAMES_KEPT = 32_768
 const TITLES_KEPT = 256
+/** Stands among the statements about a name if all its certificates are retired or blocked. */
+const RETIRED_NOTE = Buffer.of(0x81)
 
 /** The error for a name or a title that lacks the signature of an organisation. */
 export class Unsigned extends SealMQError {
@@ -46,7 +50,7 @@ interface Named {
 }
 
 /** The organisation whose signature counts for a name or a mailbox. */
-interface Authority {
+export interface Authority extends PinAuthority {
   key: string
   /** Whether the client refuses what the organisation has not signed. */
   enforced: boolean
@@ -72,6 +76,7 @@ interface Found {
 /** The verified statements about one name. `root` is the key that they were verified against. */
 interface Remembered {
   root?: string
+  retired?: boolean
   at: number
   keys: Statement[]
   titles: { title: Statement; root: string; at: number }[]
@@ -96,7 +101,7 @@ export class Directory {
   /** Returns what a sender's organisation says of it, and what the client requires. */
   async collectEvidence(sender: Claim): Promise<Evidence> {
     const now = Date.now()
-    const by = this.#authorityOf(sender.name)
+    const by = this.authorityOf(sender.name)
     if (!by) return { verdict: {}, enforced: false }
     const { enforced } = by
     const enough = ({ keys }: Found) => {
@@ -106,10 +111,10 @@ export class Directory {
     const lookup = { name: sender.name, mailbox: '', ofName: by, glance: !enforced }
     const found = isPrincipal(sender.name) ? await this.#find(lookup, enough) : undefined
     const verdict = verdictOf(found?.keys ?? [], sender.keys, now)
-    if (verdict.signed || !enforced) return { verdict, enforced }
+    if (verdict.signed || !enforced) return { verdict, enforced, by, retired: this.#recall(lookup).retired }
     if (found?.failed) throw found.failed
     const error = new Unsigned(sender, ...whyUnsigned(verdict))
-    return { verdict, enforced, unsigned: { error, pinCountsUntil: by.since } }
+    return { verdict, enforced, by, unsigned: { error, pinCountsUntil: by.since } }
   }
 
   /** Whether the client's own name is signed, according to its certificate. */
@@ -137,11 +142,11 @@ export class Directory {
    * Returns what organisations have signed about the owner of a mailbox. It throws if the name or the title is not
    * signed although the client enforces that. With `always`, it requires both in any case.
    */
-  async checkOwner(owner: Claim, mailbox: string, always = false): Promise<{ signed?: number; titled?: boolean }> {
+  async checkOwner(owner: Claim, mailbox: string, always = false): Promise<Admission> {
     if (this.self.is(owner.name, owner.key)) return {}
     const [now, lookup] = [Date.now(), this.#lookupFor(owner.name, mailbox)]
     const titled = always || lookup.ofMailbox?.enforced === true
-    if (!titled && !lookup.ofName?.enforced) return {}
+    if (!titled && !lookup.ofName?.enforced) return { by: lookup.ofName }
     const check = ({ keys, titles }: Found): Statement | Unsigned => {
       const verdict = verdictOf(keys, owner.keys, now)
       if (!verdict.signed) return new Unsigned(owner, ...whyUnsigned(verdict))
@@ -150,7 +155,26 @@ export class Directory {
     const found = await this.#find(lookup, (known) => !(check(known) instanceof Unsigned))
     const result = check(found)
     if (result instanceof Unsigned) throw found.failed ?? result
-    return { signed: result.since, titled }
+    return { by: lookup.ofName, signed: result.since, titled }
+  }
+
+  /** Whether an owner has a signed name and a title for a mailbox. */
+  async hasTitle(owner: Claim, mailbox: string): Promise<boolean> {
+    try {
+      await this.checkOwner(owner, mailbox, true)
+      return true
+    } catch (e) {
+      if (asError(e).retryable) throw e
+      return false
+    }
+  }
+
+  /** Whether the organisation signs a key at present. */
+  async isSigned(claim: Claim): Promise<boolean> {
+    const signed = ({ keys }: Found) => verdictOf(keys, claim.keys, Date.now()).signed !== undefined
+    const found = await this.#find(this.#lookupFor(claim.name, ''), signed)
+    if (!signed(found) && found.failed) throw found.failed
+    return signed(found)
   }
 
   /**
@@ -165,15 +189,17 @@ export class Directory {
     if (refusal) throw found?.failed ?? refusal
   }
 
-  #authorityOf(name: string): Authority | undefined {
+  authorityOf(name: string): Authority | undefined {
     const scope = scopeOf(this.scopes, name)
-    if (scope) return { key: scope.key, enforced: true, since: scope.since }
+    if (scope) return { key: scope.key, enforced: true, since: scope.since, chosen: true, joined: Infinity }
     const m = this.credentials.membership
-    return m && { key: m.signer.key, enforced: m.enforced > 0, since: m.enforced }
+    if (!m) return undefined
+    const joined = Math.min(m.enforced || Infinity, m.name?.since ?? Infinity)
+    return { key: m.signer.key, enforced: m.enforced > 0, since: m.enforced, chosen: false, joined }
   }
 
   #lookupFor(name: string, mailbox: string): Lookup {
-    return { name, mailbox, ofName: this.#authorityOf(name), ofMailbox: this.#authorityOf(mailbox) }
+    return { name, mailbox, ofName: this.authorityOf(name), ofMailbox: this.authorityOf(mailbox) }
   }
 
   #recall({ name, ofName }: Lookup): Remembered {
@@ -187,7 +213,8 @@ export class Directory {
     const fresh = (at: number) => Math.abs(now - at) < FRESH_FOR
     const before = this.#recall(q)
     const known = select(before, q, fresh)
-    if (fresh(before.at) && enough(known)) return known
+    const mayBeBack = before.retired && !q.mailbox // The name can get a new certificate at any moment.
+    if (fresh(before.at) && !mayBeBack && enough(known)) return known
     try {
       const ask = () => this.routes.ask(CONTROL, 'statement_list', { name: q.name, mailbox: q.mailbox, after: EMPTY })
       const reply = await retry(this.life, { timeout: q.glance ? GLANCE.within : LOOK_UP_WITHIN }, 'asks', ask)
@@ -221,7 +248,8 @@ function merged(before: Remembered, q: Lookup, answer: Buffer[], now: number): R
       titles.push({ title: s, root: q.ofMailbox.key, at: now })
     }
   }
-  return { root: before.root, at: now, keys: [...keys.values()], titles }
+  const retired = q.mailbox ? before.retired : answer.some((b) => b.equals(RETIRED_NOTE))
+  return { root: before.root, retired, at: now, keys: [...keys.values()], titles }
 }
 
 function parsed(bytes: Buffer): Statement[] {

@@ -6,7 +6,7 @@ import { only, SealMQError, usual } from '../error.js'
 import { isPrincipal } from '../org/statement.js'
 import { withAcceptedKey, withBlock, withConsent } from './decisions.js'
 import { PINS_FULL } from './names.js'
-import { newPin, PINS_MAX, type Pin, type Pinned, withOffer } from './state.js'
+import { MARK, newPin, PINS_MAX, type Pin, type Pinned, withOffer } from './state.js'
 import type { PinStore } from './store.js'
 
 /** The trusted key of an identity. */
@@ -71,7 +71,7 @@ export class TrustStore {
   /**
    * Pins a key that you got from its owner, which avoids trust on first use. `principal` is the name in the owner's
    * certificate, and defaults to `name`. If another key is pinned, the call fails with `key_changed`, and `accept` can
-   * then replace that key.
+   * then replace that key. No organisation can move a pin that `add` has set.
    */
   async add(name: string, key: string, options: { principal?: string } = {}): Promise<PinInfo> {
     only(options, ['principal'])
@@ -81,9 +81,10 @@ export class TrustStore {
     const given = checkIdentityKey(key)
     const pin = await this.#put(name, (all, known) => {
       if (!known && all.pins.size >= PINS_MAX) throw new SealMQError('config', 'the pins are full', { hint: PINS_FULL })
-      if (!known) return newPin(name, given, principal)
-      if (known.key === given) return { ...known, principal }
-      return { ...known, offers: withOffer(known.offers, given), offered: { key: given, at: Date.now() } }
+      if (!known) return { ...newPin(name, given, principal), marks: MARK.recorded | MARK.added }
+      const marks = known.marks | MARK.added
+      if (known.key === given) return { ...known, marks, principal }
+      return { ...known, marks, offers: withOffer(known.offers, given), offered: { key: given, at: Date.now() } }
     })
     if (pin.key === given) return pin
     const hint = 'If the new key is correct, call pins.accept with its fingerprint'

@@ -165,8 +165,9 @@ function readEntry(all: Pinned, bytes: Buffer, appended: boolean): void {
     const seen = readPin(r)
     const pin = all.pins.get(seen.name)
     if (pin) {
-      const { blocked, former, accepted, distrusted, offers } = seen.key === pin.key ? seen : newPin(pin.name, pin.key)
-      Object.assign(pin, { principal: seen.principal, blocked, former, accepted, distrusted })
+      const noted = seen.key === pin.key ? seen : newPin(pin.name, pin.key)
+      const { blocked, marks, former, accepted, distrusted, offers } = noted
+      Object.assign(pin, { principal: seen.principal, blocked, marks, former, accepted, distrusted })
       pin.offers = withOffer(offers, pin.offered?.key)
     } else if (appended) {
       all.pins.set(seen.name, seen)

@@ -4,6 +4,7 @@ import { hex, unhex } from '../../internal/bytes.js'
 import { MINUTE, minutes, SECOND } from '../../internal/time.js'
 import { SealMQError, shellWord } from '../error.js'
 import { nameEntry } from './format.js'
+import { heeds, marksForNewPin, type PinAuthority, withMarks } from './marks.js'
 import { newPin, OFFERS_MAX, type Pin, type Pinned, PINS_MAX, withOffer } from './state.js'
 import type { Change } from './store.js'
 
@@ -20,8 +21,9 @@ export interface Standing {
   moved?: boolean
 }
 
-/** What an organisation says of a claim. It is empty unless the client requires that organisation's signature. */
+/** What an organisation says of a claim. Only `by` is set unless the client requires its signature. */
 export interface Vouched {
+  by?: PinAuthority
   /** Since when the organisation has signed the key. */
   signed?: number
   /** The key is not signed, so a name without a pin is refused. */
@@ -71,8 +73,8 @@ export class Claim {
     return this.former.some((f) => f.key === key)
   }
   /** The pin that a first contact makes. */
-  first(): Pin {
-    return { ...newPin(this.name, this.key, this.principal), former: this.former }
+  first(by?: PinAuthority): Pin {
+    return { ...newPin(this.name, this.key, this.principal), former: this.former, marks: marksForNewPin(by) }
   }
 
   /** NAME in the hint stands for the claim's name. */
@@ -98,6 +100,11 @@ export const namesake = (c: Claim) =>
 const unknown = (c: Claim) =>
   c.refused(
     'is not pinned, and this client trusts only pinned identities',
+    'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
+  )
+export const unverified = (c: Claim) =>
+  c.refused(
+    'is neither signed by the organisation nor pinned',
     'Ask that service for the output of sealmq id show --key, and run: sealmq trust add NAME KEY',
   )
 export const blocked = (c: Claim) =>
@@ -139,18 +146,19 @@ function predecessors(pin: Pin, c: Claim): Pin['former'] {
 }
 
 /** Decides about a key that the name has never had. */
-function judgeOther(pin: Pin, changes: Change[], c: Claim, { signed, knownOnly }: Vouched): Standing {
+function judgeOther(pin: Pin, changes: Change[], c: Claim, { by, signed, knownOnly }: Vouched): Standing {
   const put = (next: Pin) => changes.push((all) => all.pins.set(pin.name, next))
   const heard = !pin.blocked && (pin.principal !== '' || c.from(c.name))
   const move = (steps: Pin['former']): Standing => {
     const former = [...pin.former, ...steps].slice(-STEPS_MAX)
-    put({ ...newPin(pin.name, c.key, pin.principal), former, accepted: pin.accepted, distrusted: pin.distrusted })
+    const { marks, accepted, distrusted } = withMarks(pin, by)
+    put({ ...newPin(pin.name, c.key, pin.principal), former, marks, accepted, distrusted })
     return { trust: 'pinned', moved: true }
   }
   if (heard && c.succeeds(pin.key)) return move(c.former.slice(c.former.findIndex((f) => f.key === pin.key)))
   // A statement from before the pin proves nothing against it: a node may have kept that of a stolen key. The files
   // have the time of a pin in seconds.
-  if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND)
+  if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND && heeds(pin, by))
     return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }, ...predecessors(pin, c)])
   const parent = pin.former.find((f) => c.succeeds(f.key))
   // The key is not signed, and the organisation may have moved the pin past it.
@@ -173,6 +181,6 @@ export function meet(all: Pinned, changes: Change[], c: Claim, vouched?: Vouched
   const standing = judge(all, changes, c, vouched)
   if (standing.trust === 'former') throw replaced(c)
   // If the pins are full, only a signed name gets here, and that needs no pin.
-  if (standing.trust === 'new' && all.pins.size < PINS_MAX) changes.push(nameEntry(c.first()))
+  if (standing.trust === 'new' && all.pins.size < PINS_MAX) changes.push(nameEntry(c.first(vouched?.by)))
   return standing
 }

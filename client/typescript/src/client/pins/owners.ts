@@ -1,5 +1,6 @@
 // The rules by which a mailbox belongs to a name; see docs/concepts/trust.md.
 import { SealMQError } from '../error.js'
+import type { PinAuthority } from './marks.js'
 import { type Claim, otherPrincipal, PINS_FULL } from './names.js'
 import { type Pinned, PINS_MAX } from './state.js'
 import type { Change } from './store.js'
@@ -10,7 +11,21 @@ export interface Expected {
   key?: string
 }
 
-export interface OwnerClaim {
+/** What the client has found out about an owner before it asks the pins. */
+export interface Admission {
+  by?: PinAuthority
+  /** Since when the organisation has signed the key, if the client requires that. */
+  signed?: number
+  /** Whether the organisation has signed that the name may own the mailbox. */
+  titled?: boolean
+  /** Whether a publisher has named this owner. */
+  allowed?: boolean
+}
+
+/** Throws unless a message may be sealed to an owner. */
+export type Admit = (owner: Claim) => Promise<Admission>
+
+export interface OwnerClaim extends Admission {
   signer: Claim
   mailbox: string
   /** The name of the client's identity. */
@@ -19,9 +34,15 @@ export interface OwnerClaim {
   wanted?: Expected
   /** Who has named the mailbox for answers. */
   asker?: Expected
-  /** Whether the organisation has signed that the name may own the mailbox. */
-  titled?: boolean
 }
+
+/** Whether the client has a reason for this owner, whatever the mailbox is called. */
+const isCertain = ({ signer, me, wanted, allowed, titled }: OwnerClaim): boolean =>
+  Boolean(signer.name === me || (wanted && !wanted.key) || allowed || titled)
+
+/** Whether only a title can admit an owner, because the name of the mailbox implies the client. */
+export const intrudesAtHome = (all: Pinned, claim: OwnerClaim): boolean =>
+  !isCertain(claim) && !all.owners.has(claim.mailbox) && all.homeOf(claim.mailbox) === claim.me
 
 /** An error unless the owner is the expected one. */
 export function unexpected(e: Expected | undefined, c: Claim): SealMQError | undefined {
@@ -45,26 +66,27 @@ export function judgeOwner(all: Pinned, changes: Change[], claim: OwnerClaim): b
 
   const home = all.homeOf(mailbox)
   const named = c.name === me || (wanted && !wanted.key)
-  const certain = named || c.name === home || claim.titled
-  if (home && home !== me && !certain) throw rival(all, changes, claim, home)
+  const certain = c.name === home || isCertain(claim)
+  if (home && !certain) throw rival(all, changes, claim, home)
   const notAsker = unexpected(asker, c)
   if (notAsker && !all.pins.has(c.name) && !certain && !wanted) throw notAsker
 
   // Mailboxes whose owner is known without a pin leave room for first contacts, which are refused without one.
   if (named) return all.owners.size < (PINS_MAX * 3) / 4
-  if (certain || wanted || (asker && !notAsker)) return all.owners.size < PINS_MAX / 2
+  if (c.name === home || claim.titled || wanted || (asker && !notAsker)) return all.owners.size < PINS_MAX / 2
   if (all.owners.size >= PINS_MAX) throw new SealMQError('config', 'the owner cannot be pinned', { hint: PINS_FULL })
   return true
 }
 
 /** Refuses an owner, and notes it for somebody to accept. */
-function rival(all: Pinned, changes: Change[], { signer: c, mailbox, me }: OwnerClaim, rightful: string): SealMQError {
+function rival(all: Pinned, changes: Change[], claim: OwnerClaim, rightful: string): SealMQError {
+  const { signer: c, mailbox, me, by } = claim
   if (!c.from(c.name) && all.pins.get(c.name)?.key !== c.key && c.name !== me) return otherPrincipal(c)
   const pinned = all.owners.get(mailbox)
   if (pinned ? pinned.offered !== c.name || pinned.rival?.key !== c.key : all.owners.size < PINS_MAX) {
     changes.push((all) => {
       all.setOwner(mailbox, rightful)
-      Object.assign(all.owners.get(mailbox)!, { offered: c.name, rival: c.first() })
+      Object.assign(all.owners.get(mailbox)!, { offered: c.name, rival: c.first(by) })
     })
   }
   const hint = 'Confirm the change with both owners. Then run: sealmq trust accept MAILBOX'

@@ -3,6 +3,7 @@
 import { SealMQError, shellWord } from '../error.js'
 import { OVERLAP, type Verdict } from '../org/statement.js'
 import { consentFor } from './decisions.js'
+import { heeds, type PinAuthority, withMarks } from './marks.js'
 import { blocked, type Claim, judge, namesake, replaced, type Standing, type Trust } from './names.js'
 import type { Pinned } from './state.js'
 import { askRule, type Change } from './store.js'
@@ -10,6 +11,9 @@ import { askRule, type Change } from './store.js'
 /** What the client knows about a sender besides the pins. */
 export interface Evidence {
   verdict: Verdict
+  by?: PinAuthority
+  /** The nodes' word that all certificates of the name are retired or blocked. */
+  retired?: boolean
   /** Whether the client requires the organisation's signature. */
   enforced: boolean
   /** Set if it does, and has no valid one. A pin can stand in for it, for messages that were stored by a time. */
@@ -31,7 +35,7 @@ const wasReplaced = ({ past, other }: Verdict): boolean => Boolean(past && other
 
 /** Decides about a sender, and pins no new name. A person's decisions overrule the organisation and the pins. */
 export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
-  const { ownKeys, verdict } = evidence
+  const { ownKeys, verdict, by } = evidence
   if (ownKeys && (!wasReplaced(verdict) || c.keys.some((key) => ownKeys.includes(key)))) throw namesake(c)
   const pin = all.pins.get(c.name)
   if (!pin || !c.from(pin.principal)) return judgeByEvidence(all, changes, c, evidence)
@@ -43,6 +47,8 @@ export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: 
     if (consent) return { trust: 'former', until: consent, late: distrusted(c) }
     if (pin.blocked && known) throw advise(c, blocked(c), 'allow-earlier')
     if (consent === 0 || (accepted && (verdict.past?.since ?? Infinity) < pin.accepted)) throw distrusted(c)
+    if (accepted && verdict.past && (!heeds(pin, by) || verdict.past.since < withMarks(pin, by).accepted))
+      throw distrusted(c, 'was once signed, but is not the pinned key')
   }
   changes.push(...found.changes)
   if (!accepted) throw found.refusal
@@ -50,15 +56,16 @@ export function judgeSender(all: Pinned, changes: Change[], c: Claim, evidence: 
 }
 
 function judgeByEvidence(all: Pinned, changes: Change[], c: Claim, evidence: Evidence): Acceptance {
-  const { verdict, enforced, unsigned } = evidence
+  const { verdict, enforced, unsigned, by } = evidence
   const byStatement = judgeByPastStatement(all, c, evidence)
   if (byStatement) return byStatement
-  if (!unsigned) return acceptanceOf(c, judge(all, changes, c, enforced ? { signed: verdict.signed?.since } : {}))
+  const signed = enforced ? verdict.signed?.since : undefined
+  if (!unsigned) return acceptanceOf(c, judge(all, changes, c, { by, signed }))
   const late = advise(c, unsigned.error, all.pins.has(c.name) ? 'allow-earlier' : 'add')
   const proposed: Change[] = []
   let byPin: Acceptance
   try {
-    byPin = acceptanceOf(c, judge(all, proposed, c, { knownOnly: true }))
+    byPin = acceptanceOf(c, judge(all, proposed, c, { by, knownOnly: true }))
   } catch {
     changes.push(...proposed)
     throw late
@@ -89,8 +96,9 @@ export function acceptanceOf(c: Claim, { trust, moved, replaced: at = 0 }: Stand
   return trust === 'former' ? { trust, until: at + OVERLAP, late: replaced(c) } : { trust, moved, until: Infinity }
 }
 
-function distrusted(c: Claim): SealMQError {
-  const reason = 'is distrusted, because the name was blocked or another key was accepted for it'
+const DISTRUSTED = 'is distrusted, because the name was blocked or another key was accepted for it'
+
+function distrusted(c: Claim, reason = DISTRUSTED): SealMQError {
   return advise(c, c.refused(reason, 'If this key was stolen, its messages may be forged'), 'allow-earlier')
 }
 

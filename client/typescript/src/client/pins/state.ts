@@ -4,6 +4,12 @@ import type { Newest } from './newest.js'
 export const PINS_MAX = 65_536
 export const OFFERS_MAX = 8
 
+/**
+ * How a name came to be pinned. `recorded`: not by version 0.3.0 or older, which recorded no decisions. `added`: by a
+ * person. `older`: before the organisation arrived.
+ */
+export const MARK = { recorded: 1, added: 2, older: 4 }
+
 /** A name and the identity key that it belongs to. */
 export interface Pin {
   name: string
@@ -12,6 +18,8 @@ export interface Pin {
   /** The only principal that may use the name. If it is empty, any may. */
   principal: string
   blocked: boolean
+  /** Bits of `MARK`. They stay when the pin moves. */
+  marks: number
   former: { key: string; replaced: number }[]
   /** When a person last accepted a key for the name, rounded up to a minute, or 0. */
   accepted: number
@@ -41,6 +49,7 @@ export const newPin = (name: string, key: string, principal = '', firstSeen = Da
   firstSeen,
   principal,
   blocked: false,
+  marks: 0,
   former: [],
   accepted: 0,
   distrusted: [],

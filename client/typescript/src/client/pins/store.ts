@@ -9,7 +9,8 @@ import { Locked, PATIENCE, retryLocked, tryLock } from '../files/lock.js'
 import { TOML_MAX } from '../files/toml.js'
 import { ignore, Turn } from '../wait.js'
 import { formatPins, formatSeen, readAppended, readPins, readSeen } from './format.js'
-import { Pinned } from './state.js'
+import { markAllOlder } from './marks.js'
+import { MARK, Pinned } from './state.js'
 
 const SEEN_MAX = 256 << 20
 /** Up to so many pins, each new one replaces the files. Later ones are appended, and folded in after a while. */
@@ -49,6 +50,11 @@ export function applyChanges(all: Pinned, changes: Change[]): Buffer[] {
   return changes.filter((change) => typeof change !== 'function')
 }
 
+/** Marks all pins as older than the organisation that a renewed certificate is about to bring. */
+export function noteArrival(all: Pinned, changes: Change[]): void {
+  if ([...all.pins.values()].some((pin) => !(pin.marks & MARK.older))) changes.push(markAllOlder)
+}
+
 export class Pins implements PinStore {
   readonly #toml: string
   readonly #seen: string
@@ -63,6 +69,7 @@ export class Pins implements PinStore {
   #folding?: NodeJS.Timeout
   /** Set once the files have proved to be read-only: what would have been appended. */
   #unwritten?: Buffer[]
+  #sawArrival = false
 
   constructor(
     dir: string,
@@ -144,6 +151,7 @@ export class Pins implements PinStore {
 
   #apply(changes: Change[]): Buffer[] {
     this.#revision += changes.length
+    this.#sawArrival ||= changes.includes(markAllOlder)
     return applyChanges(this.#all, changes)
   }
 
@@ -197,9 +205,10 @@ export class Pins implements PinStore {
     } catch (cause) {
       const hint =
         'Restore the file, or delete it. Without it, keys and owners stay pinned, but principals, blocks and the ' +
-        'newest key records are lost'
+        'newest key records are lost, and you must repeat each sealmq trust add'
       throw new SealMQError('bad_seal', this.#seen, { cause, hint })
     }
+    if (this.#unwritten && this.#sawArrival) markAllOlder(all)
     for (const entry of this.#unwritten ?? []) readAppended(all, entry)
     all.knownOnly = this.knownOnly || stamp(this.#known) !== ''
     return all

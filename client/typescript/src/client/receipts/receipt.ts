@@ -56,7 +56,7 @@ export class Receipt {
 
   /** Deletes the receipt from its mailbox. Call it after you have stored what you need. */
   ack(): Promise<void> {
-    const first = this.#carrier && !this.#held.verdict ? this.#origin.beforeAck(this.#held, this.#carrier) : undefined
+    const first = this.#carrier ? this.#origin.beforeAck(this.#held, this.#carrier) : undefined
     return this.#held.decide(ACK, first)
   }
 

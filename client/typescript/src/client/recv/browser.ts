@@ -155,7 +155,8 @@ export class Browser {
       const lastError = opened && lastErrorOf(item, opened)
       if (lastError) stored.lastError = lastError
       yield stored
-      if (this.#replay && opened && 'trust' in opened && opened.trust === 'new') await this.inbox.pin(opened.sender)
+      if (this.#replay && opened && 'trust' in opened && opened.trust === 'new')
+        await this.inbox.pin(opened.sender, this.#call)
     }
   }
 

@@ -25,6 +25,8 @@ export class Held {
   /** Called when the verdict has its answer, or the message is lost. Perhaps for both. */
   onDone: (held: Held) => void = ignore
   lost?: SealMQError
+  /** Ends when the receipt is signed. A repeated ack signs no second one. */
+  signing?: Promise<unknown>
   #lease!: Lease
   #result?: Promise<void>
   #controller?: AbortController

@@ -4,11 +4,12 @@ import { BodyHash } from '../../envelope/index.js'
 import { type Fields, NACK, type Option, receiptToOf } from '../../wire/index.js'
 import type { CallOptions } from '../conn/retry.js'
 import { amended, asError, checkFlag, lacking, SealMQError, withOutcome } from '../error.js'
-import { PATIENCE } from '../files/lock.js'
+import { Locked } from '../files/lock.js'
 import { withJSON } from '../json.js'
 import { Keeper } from '../keys/keeper.js'
 import type { Known, Mailbox } from '../mailbox.js'
 import { type Claim, meet, namesake } from '../pins/names.js'
+import { Pins } from '../pins/store.js'
 import { awaitsOwner, sameOwner } from '../pins/newest.js'
 import { SIGNED_ACK, type Signer } from '../receipts/signer.js'
 import { ignore, within } from '../wait.js'
@@ -158,18 +159,26 @@ export class Inbox implements Origin {
 
   beforeAck(held: Held, message: Unsealed): Promise<void> | undefined {
     const { trust, sender, owed } = message
-    // A storage that hangs must not cost the lease.
-    const pinning = trust === 'new' ? within(this.pin(sender), (held.ends - performance.now()) / 2) : undefined
+    if (held.answer || (held.verdict && held.verdict.kind !== 'ack')) return undefined
+    // A storage that hangs must not cost the lease. The lock on the files is awaited, so that no pin is lost.
+    const limit = this.box.core.pins instanceof Pins ? Infinity : (held.ends - performance.now()) / 2
+    const pinning = trust === 'new' ? within(this.pin(sender), limit) : undefined
     if (!owed) return pinning
-    return Promise.all([pinning, this.shared.signer.sign(this.keeper, held, message, owed)]).then(ignore)
+    held.signing ??= this.shared.signer.sign(this.keeper, held, message, owed)
+    return Promise.all([pinning, held.signing]).then(ignore)
   }
 
-  /** Pins a new sender. A failure is only reported: the program has handled the message by now. */
-  pin(sender: Claim): Promise<void> {
-    const { pins, emit } = this.box.core
-    return pins
-      .decide((all, changes) => meet(all, changes, sender), PATIENCE.optional)
-      .then(ignore, (e) => emit('warning', asError(e)))
+  /** Pins a new sender. It fails if the pins stay locked. Other failures, such as a full disk, are only reported. */
+  async pin(sender: Claim, { signal, timeout }: CallOptions = {}): Promise<void> {
+    const { pins, directory, emit } = this.box.core
+    const by = directory.authorityOf(sender.name)
+    try {
+      const pinning = pins.decide((all, changes) => meet(all, changes, sender, { by }), timeout)
+      await within(pinning, Infinity, signal)
+    } catch (e) {
+      if (e instanceof Locked) throw e
+      emit('warning', asError(e))
+    }
   }
 
   /** The delay after a failure. It is shortened by one of a few random amounts, so that nacks still share frames. */

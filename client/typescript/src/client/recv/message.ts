@@ -26,7 +26,7 @@ export type Answer = (mailbox: string, body: Body, options: SendOptions, asker: 
 /** What a message needs of the inbox that it came from. */
 export interface Origin {
   answer: Answer
-  /** Pins a new sender and signs a receipt, if an ack has to wait for that. It never fails. */
+  /** Pins a new sender and signs a receipt, if an ack has to wait for that. It fails if the pins stay locked. */
   beforeAck(held: Held, message: Unsealed): Promise<void> | undefined
   backoff(attempt: number): number
   download(held: Held, message: Unsealed, call: CallOptions): Readable
@@ -85,7 +85,7 @@ export class Message extends Opened {
    * receipt and the mailbox has `receipts: 'signed'`, it is signed. A large body must first be read to its end.
    */
   ack(): Promise<void> {
-    return this.#held.decide(ACK, this.#held.verdict ? undefined : this.#origin.beforeAck(this.#held, this.#unsealed))
+    return this.#held.decide(ACK, this.#origin.beforeAck(this.#held, this.#unsealed))
   }
 
   /** Returns the message for redelivery, immediately or after `delay` ms. This does not count as a failure. */

@@ -66,7 +66,7 @@ export class Senders {
       return { ...basis, outcome: accepted?.trust === 'former' ? { ...accepted, late } : late }
     }
     if (accepted?.moved) emit('newKey', sender.name, sender.fingerprint)
-    return { ...basis, outcome, signed: signed !== undefined && accepted?.trust !== 'former' }
+    return { ...basis, outcome, signed: signed !== undefined && accepted?.trust !== 'former' && !evidence.retired }
   }
 
   /** Returns the trust level of a message, or throws why it is not shown. With `expired`, its age does not matter. */

@@ -6,8 +6,7 @@ import type { Connection } from '../conn/connection.js'
 import type { Nodes } from '../conn/nodes.js'
 import { CALL_OPTIONS, type CallOptions, deadlineOf } from '../conn/retry.js'
 import { checkFlag, inRange, only, SealMQError, usual } from '../error.js'
-import type { Claim } from '../pins/names.js'
-import type { Expected } from '../pins/owners.js'
+import type { Admit, Expected } from '../pins/owners.js'
 
 /** A string is sent as UTF-8. */
 export type Body = string | Uint8Array
@@ -93,10 +92,8 @@ export interface Draft {
   compressed?: () => Content
   upload?: UploadPart
   fanout?: FanoutPart
-  /** Set for a published message. It throws unless the message may be sealed to this owner. */
-  admit?: (owner: Claim) => Promise<unknown>
-  /** Whether the owner must have a signed name and a title. No other owner is pinned for this message. */
-  needsTitle?: boolean
+  /** Set for a published message. No owner that it refuses is pinned for this message. */
+  admit?: Admit
 }
 
 /** What a piece or a large message has beyond an ordinary message. */

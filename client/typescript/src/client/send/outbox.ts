@@ -193,7 +193,7 @@ export class Outbox {
       if (e.retryable) return e
       // Messages that demand another owner or another receipt get their own answer.
       const sameOwner = (d: Draft) => d.owner?.name === owner?.name && d.owner?.key === owner?.key
-      const alike = (d: Draft) => sameOwner(d) && !d.needsTitle === !draft.needsTitle && d.receiptTo === draft.receiptTo
+      const alike = (d: Draft) => sameOwner(d) && d.admit === draft.admit && d.receiptTo === draft.receiptTo
       for (const p of this.#queue) if (alike(p.draft)) this.#end(p, e)
     }
   }
@@ -204,7 +204,7 @@ export class Outbox {
     let sealer = this.#sealer
     if (!sealer?.usable) {
       const rules = this.box.core.directory.revision
-      const known = await this.box.resolve(draft.owner, draft.needsTitle)
+      const known = await this.box.resolve(draft.owner, draft.admit)
       const open = (): Sealer => new Sealer(this.box, known, this.#sessionLife, rules)
       sealer = await opening.take<Sealer>(() => setImmediate().then(open))
       this.#sealer = sealer
@@ -212,14 +212,14 @@ export class Outbox {
       this.#sessionLife = SESSION.later
     }
     await this.findReceiptMailbox(draft)
-    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner, draft.needsTitle)
+    if (!this.#knowsForm(draft)) await this.box.resolve(draft.owner, draft.admit)
     return sealer
   }
 
   /** Makes sure that the receipt that a message asks for can arrive. */
-  async findReceiptMailbox({ receiptTo, owner, needsTitle }: Draft): Promise<void> {
+  async findReceiptMailbox({ receiptTo, owner, admit }: Draft): Promise<void> {
     if (!receiptTo || this.#knowsReceiptMailbox(receiptTo)) return
-    const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner, needsTitle)
+    const resolve = async (maxAge: number) => (maxAge && this.box.fresh) || this.box.resolve(owner, admit)
     const ref = await receiptRoute(this.box, this.boxOf(receiptTo), resolve)
     this.#receiptMailboxes ??= new Recent(RECEIPT_MAILBOXES_KEPT)
     this.#receiptMailboxes.set(receiptTo, { ref, until: performance.now() + ROUTE_FOR })

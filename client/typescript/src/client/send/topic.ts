@@ -4,7 +4,8 @@ import { retry } from '../conn/retry.js'
 import type { Core } from '../core.js'
 import { asError, badPattern, isCode, notYet, SealMQError, shellWord, usual } from '../error.js'
 import { Unsigned } from '../org/directory.js'
-import type { Claim } from '../pins/names.js'
+import { type Claim, unverified } from '../pins/names.js'
+import { warnRarely } from '../warnings.js'
 import { type Body, type Draft, draft, type SendOptions, type Sent } from './draft.js'
 import { Fanout, FanoutError, type FanoutResult, MAILBOXES_MAX } from './fanout.js'
 
@@ -12,8 +13,9 @@ const PAGE = 1024
 
 export interface PublishOptions extends Omit<SendOptions, 'owner'> {
   /**
-   * Also sends to the matching mailboxes of these identities, even if they have no signed title. Their keys are
-   * verified as for `send`. A client that enforces signed names still needs a title.
+   * Also sends to the matching mailboxes of these identities, even if they have no signed title. A client that enforces
+   * signed names still needs a title. If the client's certificate names an organisation, such an owner needs a signed
+   * name or an earlier pin, or its copy fails. Without an organisation, a first contact works, with a warning.
    */
   allowOwners?: readonly string[]
 }
@@ -49,12 +51,29 @@ export async function publish(core: Core, send: Send, topic: string, body: Body,
   const results = await new Fanout([...owners.keys()].sort(), message).results(async (mailbox, part) => {
     // A mailbox that will be skipped anyway is skipped before its keys are fetched and pinned.
     const listed = owners.get(mailbox) ?? ''
-    const needsTitle = listed !== core.nodes.hello.principal && !allowed.has(listed)
-    if (needsTitle) await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
-    const admit = (owner: Claim) => core.directory.checkOwner(owner, mailbox, !allowed.has(owner.name))
-    return send(mailbox, { ...part, admit, needsTitle })
+    if (listed !== core.nodes.hello.principal && !allowed.has(listed))
+      await ask(core, message, () => core.directory.checkSubscriber(listed, mailbox))
+    const admit = async (owner: Claim) => {
+      const named = allowed.has(owner.name)
+      if (named) await checkNamed(core, owner, mailbox)
+      return { ...(await core.directory.checkOwner(owner, mailbox, !named)), allowed: named }
+    }
+    return send(mailbox, { ...part, admit })
   })
   return published(results)
+}
+
+/** Throws unless a named owner is signed or pinned. Without an organisation, it only warns. */
+async function checkNamed(core: Core, owner: Claim, mailbox: string): Promise<void> {
+  const { self, pins, directory } = core
+  // The key of a pinned name is left to the pins.
+  if (self.is(owner.name, owner.key) || (await pins.decide((all) => all.pins.has(owner.name)))) return
+  if (!directory.authorityOf(owner.name)) {
+    const reason = 'is a first contact, so a node could have supplied its key'
+    warnRarely(core, `first contact ${mailbox}`, () => owner.refused(reason, 'Confirm the fingerprint with NAME'))
+  } else if (!(await directory.isSigned(owner))) {
+    throw unverified(owner)
+  }
 }
 
 function splitOptions(o: PublishOptions): [allowed: Set<string>, options: SendOptions] {
