@@ -22,13 +22,26 @@ func (r *run) changeQuota() {
 }
 
 func (r *run) usageOf(s *service) int {
-	receipts, err := r.world.Admin().ShowMailbox(r.ctx, s.receipts.Name)
-	r.must("show "+s.receipts.Name, err)
-	used := int(receipts.Bytes)
+	used := r.fetchSize(s.receipts)
 	for _, b := range r.mailboxesOf(s) {
 		used += b.Bytes(lifetimes.Waiting, lifetimes.Dead, lifetimes.Retained)
 	}
 	return used
+}
+
+// countUnswept returns the bytes of an owner's messages that have ended, and that the nodes have yet to remove. No
+// listing has them, but they count towards the quota for some minutes.
+func (r *run) countUnswept(s *service) (bytes int) {
+	for _, b := range r.mailboxesOf(s) {
+		bytes += max(0, r.fetchSize(b)-b.Bytes(lifetimes.Waiting, lifetimes.Dead, lifetimes.Retained))
+	}
+	return bytes
+}
+
+func (r *run) fetchSize(b *mailbox) int {
+	shown, err := r.world.Admin().ShowMailbox(r.ctx, b.Name)
+	r.must("show "+b.Name, err)
+	return int(shown.Bytes)
 }
 
 // room is what a quota leaves for one more message.
@@ -45,12 +58,13 @@ func (r *run) roomFor(b *mailbox) room {
 	if b.owner.quota == 0 {
 		return freeRoom
 	}
+	unswept := r.countUnswept(b.owner)
 	r.settle()
 	free, retained := b.owner.quota-r.usageOf(b.owner), b.Bytes(lifetimes.Retained)
 	switch {
-	case free > storedBytes:
+	case free-unswept > storedBytes:
 		return freeRoom
-	case free+retained > storedBytes:
+	case free-unswept+retained > storedBytes:
 		return retainedRoom
 	case free > -storedBytes || retained > 0:
 		return scarceRoom
