@@ -210,13 +210,12 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 		next := k.withMarks(c.By).moved(c.Key, []lineage.Step{step}).withPredecessors(c)
 		return Standing{Trust: TrustPinned, Moved: true}, replaceName(next), nil
 	}
-	parent := slices.IndexFunc(k.former, func(f formerKey) bool { return c.Lineage.Since(f.key) != nil })
-	if heard && parent >= 0 && c.Unvouched { // The organisation may have moved the pin past this key.
-		s, _ = k.asFormer(k.former[parent].key)
-		return s, nil, nil
+	parent, descends := k.findPredecessor(c)
+	if heard && descends && c.Unvouched { // The organisation may have moved the pin past this key.
+		return parent, nil, nil
 	}
 	// If one key has two successors, one of them is a thief's, and it may be the one that came first.
-	forked := heard && parent >= 0
+	forked := heard && descends
 	k.Blocked = k.Blocked || forked
 	if forked || len(k.offers) < offersMax && !slices.Contains(k.offers, c.Key) {
 		change = replaceName(k.offered(c.Key))
@@ -225,6 +224,16 @@ func (k knownName) judgeOther(c *Claim) (s Standing, change pinChange, err error
 		return s, change, c.blocked()
 	}
 	return s, change, k.changedTo(c.Key)
+}
+
+// findPredecessor returns the standing of the former key that is nearest to a claim's key in its lineage.
+func (k knownName) findPredecessor(c *Claim) (Standing, bool) {
+	for _, step := range slices.Backward(c.Lineage.Steps) {
+		if s, ok := k.asFormer(step.From); ok {
+			return s, true
+		}
+	}
+	return Standing{}, false
 }
 
 // meet is judge for a key that is to be used from now on: it pins a new name, and refuses a former key.

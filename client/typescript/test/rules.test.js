@@ -127,6 +127,14 @@ test('an unsigned key that the organisation has skipped is a former key, and blo
   assert.throws(() => judge(all, changes, claim([1, 2])), /is blocked/)
 })
 
+test('a skipped key ends with its nearest predecessor', () => {
+  const all = new Pinned()
+  const former = [1, 2].map((n) => ({ key: claim([n]).key, replaced: n * 60_000 }))
+  all.pins.set('bob', { ...claim([4]).first(), former })
+  assert.equal(judge(all, [], claim([1, 2, 3]), { knownOnly: true }).replaced, 120_000)
+  assert.equal(judge(all, [], claim([1, 3]), { knownOnly: true }).replaced, 60_000)
+})
+
 test('owners of new mailboxes', () => {
   const all = new Pinned()
   all.setOwner('bob.in', 'bob')

@@ -160,7 +160,8 @@ function judgeOther(pin: Pin, changes: Change[], c: Claim, { by, signed, knownOn
   // have the time of a pin in seconds.
   if (heard && signed && signed >= Math.floor(pin.firstSeen / SECOND) * SECOND && heeds(pin, by))
     return move([{ key: pin.key, replaced: minutes(Math.min(signed, Date.now())) * MINUTE }, ...predecessors(pin, c)])
-  const parent = pin.former.find((f) => c.succeeds(f.key))
+  // Of the former keys in the claim's lineage, the nearest one counts.
+  const parent = c.former.flatMap(({ key }) => pin.former.find((f) => f.key === key) ?? []).at(-1)
   // The key is not signed, and the organisation may have moved the pin past it.
   if (heard && parent && knownOnly) return { trust: 'former', replaced: parent.replaced }
   // If one key has two successors, one of them is a thief's, and it may be the one that came first.
