@@ -125,108 +125,9 @@ func (f *fanout) toGroups(ctx context.Context, to []*recipient) {
 	}
 	var sending sync.WaitGroup
 	for group, to := range groups {
-		sending.Go(func() { f.toGroup(ctx, group, to) })
+		sending.Go(func() { newGroupFanout(f, group, len(to)).deliverAll(ctx, to) })
 	}
 	sending.Wait()
-}
-
-// toGroup makes attempts for the recipients in a group until each has its result.
-func (f *fanout) toGroup(ctx context.Context, group uint16, to []*recipient) {
-	var wait pace.Backoff
-	for ctx.Err() == nil {
-		now := time.Now()
-		waits := func(r *recipient) bool { return r.again.After(now) }
-		f.attempt(ctx, group, slices.DeleteFunc(slices.Clone(to), waits))
-		if to = slices.DeleteFunc(to, (*recipient).hasEnded); len(to) == 0 || f.c.transport.Hopeless(ctx) != nil {
-			break
-		}
-		if slices.ContainsFunc(to, outside(group)) {
-			f.toGroups(ctx, to)
-			return
-		}
-		first := slices.MinFunc(to, func(a, b *recipient) int { return a.again.Compare(b.again) })
-		pace.Sleep(ctx, wait.Next(time.Until(first.again)))
-	}
-	for _, r := range to {
-		r.end(f.c.transport.TimeIsUp(ctx, r.last, r.unknown))
-	}
-}
-
-const (
-	// fanoutAtOnce is how many requests for single mailboxes a fan-out has under way in a group. Of copies, it is as
-	// many as have fanoutCopyBytes together.
-	fanoutAtOnce    = 128
-	fanoutCopyBytes = 4 << 20
-)
-
-// gatherFor is how long the prepared recipients of a group wait for the next one. They then leave without the rest,
-// which costs another copy of a shared body.
-const gatherFor = 500 * time.Millisecond
-
-// attempt tries once to store the message for recipients in a group.
-func (f *fanout) attempt(ctx context.Context, group uint16, to []*recipient) {
-	prepared := make(chan *recipient, len(to))
-	go func() {
-		defer close(prepared)
-		sideBySide(to, fanoutAtOnce, func(r *recipient) error {
-			err := r.prepare(ctx)
-			if err == nil {
-				prepared <- r
-			}
-			return err
-		})
-	}()
-	for first := range prepared {
-		ready := gatherRecipients(first, prepared)
-		slices.SortFunc(ready, func(a, b *recipient) int { return a.index - b.index })
-		f.sendPrepared(ctx, group, ready)
-	}
-}
-
-// gatherRecipients returns first and those that follow it, until there are no more or none has come for gatherFor.
-func gatherRecipients(first *recipient, more <-chan *recipient) []*recipient {
-	all, stalled := []*recipient{first}, time.NewTimer(gatherFor)
-	defer stalled.Stop()
-	for {
-		select {
-		case r, ok := <-more:
-			if !ok {
-				return all
-			}
-			all = append(all, r)
-			stalled.Reset(gatherFor)
-		case <-stalled.C:
-			return all
-		}
-	}
-}
-
-// sendPrepared makes the requests for recipients that have their sessions.
-func (f *fanout) sendPrepared(ctx context.Context, group uint16, to []*recipient) {
-	conn, err := f.c.transport.LeaderOf(ctx, group)
-	if _, unknown := f.c.transport.TryGroups(ctx); cmp.Or(err, unknown) != nil {
-		failAll(to, cmp.Or(err, unknown))
-		return
-	}
-	to = slices.DeleteFunc(to, outside(group))
-	var sharing, copying []*recipient
-	for _, r := range to {
-		switch r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0; {
-		case r.session.incarnation != conn.Hello.Incarnation:
-			r.fail(errs.Unreachable(errs.ErrRestored, ""))
-		case r.shared:
-			sharing = append(sharing, r)
-		default:
-			copying = append(copying, r)
-		}
-	}
-	a := fanoutAttempt{f, group, conn}
-	if len(sharing) > 0 {
-		a.sendShared(ctx, sharing)
-	}
-	sideBySide(copying, min(fanoutAtOnce, 1+fanoutCopyBytes/(1+len(f.content.Body))), func(r *recipient) error {
-		return a.sendCopy(ctx, r)
-	})
 }
 
 // sideBySide takes a step for each recipient, so many at once. It returns those for which that has not failed.
@@ -286,11 +187,6 @@ func (f *fanout) newRecipient(name string) *recipient {
 }
 
 func (r *recipient) group() uint16 { return r.box.c.transport.KnownGroup(r.box.slot) }
-
-// outside returns a test for recipients that a restore has put into another group.
-func outside(group uint16) func(*recipient) bool {
-	return func(r *recipient) bool { return r.group() != group }
-}
 
 func (r *recipient) hasEnded() bool { return r.ended }
 

@@ -132,20 +132,35 @@ func TestFanoutComparesClocksAgain(t *testing.T) {
 	}
 }
 
+// One lookup stalls, and the first request that stores a message in its group fails. Only a shared body waits for the
+// lookup, and only once.
 func TestFanoutLeavesAStalledMailboxBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, alice, names := fanoutFake(t, wire.CapFanout)
-		f.onRequest(func(r *fakeRequest) fault {
-			m, ok := r.message.(*wire.Resolve)
-			return fault{mute: ok && m.Name == names[0]}
-		})
-		ctx, cancel := context.WithTimeout(t.Context(), 2*gatherFor)
-		defer cancel()
-		results, _ := alice.Fanout(ctx, names, nil)
-		for i, r := range results {
-			if (r.Err != nil) != (i == 0) {
-				t.Errorf("%s: %v", r.Mailbox, r.Err)
+	for opens, within := range map[wire.Opens]time.Duration{0: gatherFor / 2, OpensShared: 3 * gatherFor / 2} {
+		synctest.Test(t, func(t *testing.T) {
+			f, alice, names := fanoutFake(t, wire.CapFanout)
+			f.change(func() { f.opens = opens })
+			groupOf := func(name string) uint16 { return alice.transport.KnownGroup(wire.SlotOf(name)) }
+			if _, err := alice.transport.Groups(t.Context()); err != nil {
+				t.Fatal(err)
 			}
-		}
-	})
+			group := groupOf(names[0])
+			names = slices.DeleteFunc(names, func(name string) bool { return groupOf(name) != group })
+			var refused atomic.Bool
+			f.onRequest(func(r *fakeRequest) fault {
+				if (r.t == wire.TypeSend || r.t == wire.TypeFanout) && !refused.Swap(true) {
+					return fault{failure: refuseWith(wire.CodeOverloaded)}
+				}
+				m, ok := r.message.(*wire.Resolve)
+				return fault{mute: ok && m.Name == names[0]}
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), within)
+			defer cancel()
+			results, _ := alice.Fanout(ctx, names, nil)
+			for i, r := range results {
+				if (r.Err != nil) != (i == 0) || i > 0 && r.Shared != (opens != 0) || !refused.Load() {
+					t.Errorf("opens %v, %s: %v", opens, r.Mailbox, r.Err)
+				}
+			}
+		})
+	}
 }

@@ -1,0 +1,185 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/sealmq/sealmq/client/internal/errs"
+	"github.com/sealmq/sealmq/client/internal/pace"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// fanoutAtOnce is how many lookups, and how many requests for single mailboxes, a fan-out has under way in a group.
+	// Of copies, it is as many as have fanoutCopyBytes together.
+	fanoutAtOnce    = 128
+	fanoutCopyBytes = 4 << 20
+)
+
+// gatherFor is how long the recipients of a shared body wait for the next lookup of their attempt. They then leave
+// without the rest, which costs another copy of the body.
+const gatherFor = 500 * time.Millisecond
+
+// A groupFanout schedules the attempts for the recipients in one mail group. Attempts overlap, so that a recipient that
+// stalls holds up nobody's retry. A recipient is in one attempt at a time.
+type groupFanout struct {
+	*fanout
+	group           uint16
+	lookups, copies chan struct{}     // each has a value for every request that is under way
+	returned        chan []*recipient // those whose attempt is over, whatever its result
+}
+
+func newGroupFanout(f *fanout, group uint16, recipients int) *groupFanout {
+	return &groupFanout{
+		fanout: f, group: group, returned: make(chan []*recipient, recipients),
+		lookups: make(chan struct{}, fanoutAtOnce),
+		copies:  make(chan struct{}, min(fanoutAtOnce, 1+fanoutCopyBytes/(1+len(f.content.Body)))),
+	}
+}
+
+// deliverAll makes attempts until each recipient has its result. Those that fail during one pause are retried together.
+func (g *groupFanout) deliverAll(ctx context.Context, to []*recipient) {
+	var backoff pace.Backoff
+	var pauseEnd time.Time // zero until there is a reason for another attempt
+	waiting := g.startDue(ctx, to)
+	for left := len(to); left > 0; {
+		if len(waiting) > 0 && (ctx.Err() != nil || g.c.transport.Hopeless(ctx) != nil) {
+			for _, r := range waiting {
+				r.end(g.c.transport.TimeIsUp(ctx, r.last, r.unknown))
+			}
+			left, waiting = left-len(waiting), nil
+			continue
+		}
+		var due <-chan time.Time
+		var done <-chan struct{}
+		if len(waiting) > 0 {
+			if pauseEnd.IsZero() {
+				pauseEnd = time.Now().Add(backoff.Next(0))
+			}
+			first := slices.MinFunc(waiting, func(a, b *recipient) int { return a.again.Compare(b.again) })
+			due, done = time.After(time.Until(laterOf(pauseEnd, first.again))), ctx.Done()
+		}
+		select {
+		case some := <-g.returned:
+			failed := slices.DeleteFunc(some, (*recipient).hasEnded)
+			left -= len(some) - len(failed)
+			waiting = append(waiting, failed...)
+		case <-due:
+			waiting, pauseEnd = g.startDue(ctx, waiting), time.Time{}
+		case <-done:
+		}
+	}
+}
+
+// startDue starts an attempt for the recipients that need not wait any longer, and returns the others.
+func (g *groupFanout) startDue(ctx context.Context, to []*recipient) (waiting []*recipient) {
+	var due, moved []*recipient
+	now := time.Now()
+	for _, r := range to {
+		switch {
+		case r.again.After(now) || ctx.Err() != nil:
+			waiting = append(waiting, r)
+		case r.group() != g.group:
+			moved = append(moved, r)
+		default:
+			due = append(due, r)
+		}
+	}
+	if len(moved) > 0 {
+		go func() {
+			g.toGroups(ctx, moved)
+			g.returned <- moved
+		}()
+	}
+	if len(due) > 0 {
+		go g.attempt(ctx, due)
+	}
+	return waiting
+}
+
+// attempt tries once to store the message for some recipients. A copy leaves as soon as its own lookup is done.
+func (g *groupFanout) attempt(ctx context.Context, to []*recipient) {
+	prepared := make(chan *recipient, len(to)) // nil for a recipient that shares no body in this attempt
+	for _, r := range to {
+		go func() {
+			g.lookups <- struct{}{}
+			err := r.prepare(ctx)
+			<-g.lookups
+			switch {
+			case err != nil:
+				prepared <- nil
+				r.fail(err)
+				g.returned <- []*recipient{r}
+			case r.shared:
+				prepared <- r
+			default:
+				prepared <- nil
+				g.sendPrepared(ctx, []*recipient{r})
+			}
+		}()
+	}
+	for left := len(to); left > 0; {
+		var sharing []*recipient
+		if sharing, left = gatherRecipients(prepared, left); len(sharing) > 0 {
+			slices.SortFunc(sharing, func(a, b *recipient) int { return a.index - b.index })
+			go g.sendPrepared(ctx, sharing)
+		}
+	}
+}
+
+// gatherRecipients takes the expected results of lookups. Once it has a recipient, it waits no longer than gatherFor
+// for the next result.
+func gatherRecipients(prepared <-chan *recipient, expected int) (all []*recipient, left int) {
+	var stalled <-chan time.Time
+	for left = expected; left > 0; left-- {
+		select {
+		case r := <-prepared:
+			if r != nil {
+				all = append(all, r)
+			}
+		case <-stalled:
+			return all, left
+		}
+		if len(all) > 0 {
+			stalled = time.After(gatherFor)
+		}
+	}
+	return all, 0
+}
+
+// sendPrepared makes the requests for recipients that have their sessions, which ends their attempt.
+func (g *groupFanout) sendPrepared(ctx context.Context, to []*recipient) {
+	defer func() { g.returned <- to }()
+	conn, err := g.c.transport.LeaderOf(ctx, g.group)
+	if _, unknown := g.c.transport.TryGroups(ctx); cmp.Or(err, unknown) != nil {
+		failAll(to, cmp.Or(err, unknown))
+		return
+	}
+	a := fanoutAttempt{g.fanout, g.group, conn}
+	var sharing []*recipient
+	var copying sync.WaitGroup
+	for _, r := range to {
+		switch r.shared = r.shared && conn.Hello.Capabilities&wire.CapFanout != 0; {
+		case r.group() != g.group: // A restore has put it into another group.
+		case r.session.incarnation != conn.Hello.Incarnation:
+			r.fail(errs.Unreachable(errs.ErrRestored, ""))
+		case r.shared:
+			sharing = append(sharing, r)
+		default:
+			g.copies <- struct{}{}
+			copying.Go(func() {
+				defer func() { <-g.copies }()
+				if err := a.sendCopy(ctx, r); err != nil {
+					r.fail(err)
+				}
+			})
+		}
+	}
+	if len(sharing) > 0 {
+		a.sendShared(ctx, sharing)
+	}
+	copying.Wait()
+}
