@@ -51,9 +51,9 @@ func TestOutageBehindAForwarder(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(w *world) {
 				w.create("bills", client.FailuresSetting(2))
-				var mended atomic.Bool
+				var healthy atomic.Bool
 				h := w.hook(func(_ http.ResponseWriter, r *request) {
-					if !mended.Load() {
+					if !healthy.Load() {
 						r.linger(hang)
 						panic(http.ErrAbortHandler)
 					}
@@ -70,7 +70,7 @@ func TestOutageBehindAForwarder(t *testing.T) {
 				if failed := w.metric(s, "messages_total", `result="failed",`); failed != 1 {
 					w.Errorf("%v failures were counted", failed)
 				}
-				mended.Store(true)
+				healthy.Store(true)
 				w.awaitOnlyDead("bills", 0)
 				if time.Sleep(time.Second); w.metric(s, "paused", "") != 0 {
 					w.Error("the pause is still reported")

@@ -21,6 +21,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
 	"github.com/sealmq/sealmq/internal/rekey"
+	"github.com/sealmq/sealmq/wire"
 )
 
 func TestSignedPushAndRotation(t *testing.T) {
@@ -64,11 +65,11 @@ func TestAnswers(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.create("bills", client.FailuresSetting(2))
 		elsewhere := w.hook(nil).start()
-		var mended atomic.Bool
+		var healthy atomic.Bool
 		h := w.hook(func(out http.ResponseWriter, r *request) {
 			how, number, _ := strings.Cut(r.text(), " ")
 			status, _ := strconv.Atoi(number)
-			if mended.Load() {
+			if healthy.Load() {
 				return
 			}
 			out.Header().Set("Location", elsewhere.url)
@@ -151,7 +152,7 @@ func TestAnswers(t *testing.T) {
 			}
 		}
 
-		mended.Store(true)
+		healthy.Store(true)
 		for _, m := range dead {
 			_, err := w.billing.Requeue(w.Context(), "bills", m.Seq)
 			w.check(err)
@@ -200,9 +201,9 @@ func TestOverloadSlowsPushingDown(t *testing.T) {
 			sender.Send(w.Context(), nil)
 		}
 		w.check(sender.Flush(w.Context()))
-		var mended atomic.Bool
+		var healthy atomic.Bool
 		h := w.hook(func(out http.ResponseWriter, _ *request) {
-			if !mended.Load() {
+			if !healthy.Load() {
 				out.WriteHeader(http.StatusBadGateway)
 			}
 		}).start()
@@ -211,7 +212,7 @@ func TestOverloadSlowsPushingDown(t *testing.T) {
 		if n := len(h.got()); n == 0 || n > 20 {
 			w.Errorf("%d requests in 5 seconds", n)
 		}
-		mended.Store(true)
+		healthy.Store(true)
 		began := time.Now()
 		if w.awaitOnlyDead("bills", 0); time.Since(began) > 10*time.Second {
 			w.Errorf("the backlog took %v", time.Since(began))
@@ -415,7 +416,9 @@ func TestReplyByHandleAndRekey(t *testing.T) {
 		var dir string
 		s := w.push("bills", h, func(c *sidecar.Config) { dir = filepath.Dir(c.IdentityFile) })
 		h.answer = func(_ http.ResponseWriter, r *request) {
-			if _, _, err := s.Backend().Reply(r.Context(), r.Handle, r.Content); err != nil {
+			if r.text() == "slow" {
+				r.linger(20 * time.Second)
+			} else if _, _, err := s.Backend().Reply(r.Context(), r.Handle, r.Content); err != nil {
 				w.Error(err)
 			}
 		}
@@ -428,6 +431,8 @@ func TestReplyByHandleAndRekey(t *testing.T) {
 			w.awaitOnlyDead("bills", 0)
 		}
 		ask(w.shop, "before")
+		w.send("bills", "slow")
+		h.await(2)
 
 		next, err := rekey.Begin(dir, "billing")
 		w.check(err)
@@ -437,6 +442,26 @@ func TestReplyByHandleAndRekey(t *testing.T) {
 		w.check(err)
 		time.Sleep(2 * time.Second)
 		ask(w.cluster.Client("shop"), "after")
+		if got := h.got(); len(got) != 3 || got[2].at.Sub(got[1].at) > 10*time.Second {
+			w.Errorf("%d requests, or the last one has waited for the slow one", len(got))
+		}
+	})
+}
+
+func TestPushedMessageReportsAGap(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.create("bills", client.Setting{Setting: wire.SettingMaxMessages, Value: 2},
+			client.Setting{Setting: wire.SettingOverflow, Value: wire.OverflowDropOldest})
+		for _, body := range []string{"create", "pay", "ship"} {
+			w.send("bills", body, client.OrderKey("17"))
+		}
+		h := w.hook(nil).start()
+		w.push("bills", h)
+		for _, r := range h.await(2) {
+			if strings.Contains(string(r.payload), `"after_gap":true`) != (r.text() == "pay") {
+				w.Errorf("the payload is %s", r.payload)
+			}
+		}
 	})
 }
 

@@ -52,7 +52,8 @@ type webhook struct {
 	overloads atomic.Int32 // consecutive results that suggest an overloaded webhook
 	breaker   breaker
 	recovered atomic.Bool // the breaker has closed since the last pause
-	// A worker that has paused finishes its requests beside the next one. All share one slot for each request.
+	// After a pause or a rekey, a worker finishes its requests beside the next one. All share one slot for each
+	// request.
 	workers sync.WaitGroup
 	slots   chan struct{}
 }
@@ -154,7 +155,14 @@ func (w *webhook) work(ctx, finishing context.Context) error {
 	}
 	w.workers.Go(func() {
 		pause(w.backend.Use(taking, func(ctx context.Context, c *client.Client) error {
-			return c.Work(ctx, w.mailbox, handle, options...)
+			ended := make(chan error, 1)
+			w.workers.Go(func() { ended <- c.Work(ctx, w.mailbox, handle, options...) })
+			select {
+			case err := <-ended:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
 		}))
 	})
 	if w.awaitRecovery(taking) {
