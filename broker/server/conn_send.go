@@ -146,17 +146,8 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		Principal: c.principal, Mailbox: mb.ID, Producer: m.Producer, Lowest: m.LowestUnanswered,
 		NewSessions: command.NewSessions[:0], Sessions: command.Sessions[:0], Items: command.Items[:0],
 	}
-	for i := range m.Sessions {
-		s := &m.Sessions[i]
-		command.Sessions = append(command.Sessions, s.ID)
-		if s.Init == nil {
-			continue
-		}
-		item, err := g.sessionItem(mb, s, wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
-		if err != nil {
-			return err
-		}
-		command.NewSessions = append(command.NewSessions, item)
+	if err := c.addSessions(command, m, mb, g); err != nil {
+		return err
 	}
 	life := sealedTTL(mb)
 	headers := c.decoded.headers[:0]
@@ -214,12 +205,34 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 		}
 		command.Items = append(command.Items, out)
 	}
-	for i := allowed; i < len(m.Items); i++ {
-		done.refuse(i, wire.CodeRateLimited, nowMinutes)
-		done.answer.RetryAfterMillis = waitMillis(wait)
-	}
+	done.refuseOverRate(allowed, len(m.Items), wait, nowMinutes)
 	c.decoded.headers = headers[:0]
 	return nil
+}
+
+// addSessions adds the sessions of a send to its command.
+func (c *conn) addSessions(command *machine.Send, m *wire.Send, mb *storage.Mailbox, g *mailGroup) error {
+	for i := range m.Sessions {
+		s := &m.Sessions[i]
+		command.Sessions = append(command.Sessions, s.ID)
+		if s.Init == nil {
+			continue
+		}
+		item, err := g.sessionItem(mb, s, wire.Origin{Principal: c.principal, Lineage: m.Lineage()})
+		if err != nil {
+			return err
+		}
+		command.NewSessions = append(command.NewSessions, item)
+	}
+	return nil
+}
+
+// refuseOverRate refuses the items after those that the rate limits have allowed.
+func (d *sendDone) refuseOverRate(allowed, items int, wait time.Duration, nowMinutes uint32) {
+	for i := allowed; i < items; i++ {
+		d.refuse(i, wire.CodeRateLimited, nowMinutes)
+		d.answer.RetryAfterMillis = waitMillis(wait)
+	}
 }
 
 // sealedTTL returns the TTL with which messages and receipts for a mailbox are dated.

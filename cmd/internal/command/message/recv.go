@@ -151,7 +151,8 @@ const followPoll = 20 * time.Second
 // recvBatch is how many messages are leased at a time. No other receiver gets them while the output blocks.
 const recvBatch = 16
 
-func (r *recv) run(ctx context.Context, mailbox string) error {
+// applyFlags checks the flags, and prepares the output.
+func (r *recv) applyFlags() error {
 	if r.max < 1 || r.wait < 0 {
 		return fail.Usage("--max must be above zero, and --wait must not be negative")
 	}
@@ -166,6 +167,13 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		if err := os.MkdirAll(r.outDir, 0o777); err != nil {
 			return fail.Usage("--out %s: cannot create the directory: %s", r.outDir, fail.FileReason(err))
 		}
+	}
+	return nil
+}
+
+func (r *recv) run(ctx context.Context, mailbox string) error {
+	if err := r.applyFlags(); err != nil {
+		return err
 	}
 	ctx, stop := cli.UntilSignal(ctx)
 	defer stop()
@@ -223,19 +231,24 @@ func (r *recv) run(ctx context.Context, mailbox string) error {
 		}
 		wait = 0
 	}
-	if err := finish(); err != nil {
+	if err := finish(); err != nil || r.taken > 0 {
 		return err
 	}
-	if r.taken == 0 && r.unreadable != nil {
+	return r.reportEmpty(ctx, c, mailbox)
+}
+
+// reportEmpty says why no message was taken, and returns the command's result.
+func (r *recv) reportEmpty(ctx context.Context, c *client.Client, mailbox string) error {
+	if r.unreadable != nil {
 		return r.unreadable
 	}
-	if why := emptyTexts[r.why]; r.taken == 0 && why != "" {
+	if why := emptyTexts[r.why]; why != "" {
 		if r.why == wire.EmptyNoKey && r.takesReceipts(ctx, c, mailbox) {
 			why = "this is a receipt mailbox; read it with sealmq receipt recv MAILBOX"
 		}
 		r.Out.Say("no message: %s", strings.ReplaceAll(why, "MAILBOX", mailbox))
 	}
-	if r.taken == 0 && r.exitEmpty {
+	if r.exitEmpty {
 		return fail.ErrEmpty
 	}
 	return nil

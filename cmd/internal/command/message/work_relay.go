@@ -21,7 +21,7 @@ type relay struct {
 	to io.Writer
 }
 
-// startRelay returns a relay without a pipe for a file, which a program can write to by itself.
+// startRelay returns a relay without a pipe for a file, which a program can write to directly.
 func startRelay(to io.Writer) (*relay, error) {
 	r := &relay{to: to, ended: make(chan struct{})}
 	if _, direct := to.(*os.File); direct {
