@@ -208,3 +208,47 @@ func TestUploadsDoNotHoldAQuota(t *testing.T) {
 		sendOnce(t, sender, names[1], 8).in(t)
 	})
 }
+
+func TestRestartsStopRenewingTheReserve(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSite(t, 1, 1)
+		s.largeBox(t, "scans")
+		s.largeBox(t, "results")
+		s.send("scans", 0, 21, 500<<10) // This is more than ten reserves.
+		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, 1000))
+		time.Sleep(quotaLag)
+		s.send("scans", 21, 24, 8, client.FailFast())
+		check(t, s.stop("n1"))
+		check(t, s.start("n1"))
+		time.Sleep(5 * quotaLag)
+
+		// What is left is the one request with which the owner can begin to drain.
+		sendOnce(t, s.owner, "results", 8).in(t)
+		sendOnce(t, s.owner, "results", 8).fails(t, client.CodeFull)
+		s.consume("scans", 1)
+		time.Sleep(quotaLag)
+		for range 3 {
+			sendOnce(t, s.owner, "results", 8).in(t)
+		}
+	})
+}
+
+func TestLeadersEvictNoMoreUploadsThanNeeded(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		testkit.NotInShortRace(t)
+		s := newSite(t, 3, 3, withSmallPieces)
+		var boxes []largeBox
+		for _, name := range oneInEachGroup("box", 3) {
+			b := s.largeBox(t, name)
+			b.send(sealed(30*smallPiece), io.ErrClosedPipe, client.Key("abandoned"))
+			boxes = append(boxes, b)
+		}
+		time.Sleep(6 * time.Minute)
+		last := boxes[2].show().Bytes
+		check(t, admin.New(s.admin).SetQuota(t.Context(), siteOwner, last+1))
+		time.Sleep(10 * quotaLag)
+		if left := s.usage(siteOwner).Bytes; left != last || last == 0 {
+			t.Errorf("%d bytes are left, but an upload of %d bytes fits", left, last)
+		}
+	})
+}

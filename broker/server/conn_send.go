@@ -149,8 +149,7 @@ func (c *conn) sendCommand(command *machine.Send, m *wire.Send, mb *storage.Mail
 	if err := c.addSessions(command, m, mb, g); err != nil {
 		return err
 	}
-	life := sealedTTL(mb)
-	headers := c.decoded.headers[:0]
+	life, headers := sealedTTL(mb), c.decoded.headers[:0]
 	var refused machine.Refusals
 	for i := range allowed {
 		item := &m.Items[i]

@@ -125,6 +125,7 @@ type fakeGroup struct {
 		Level() uint8
 	}
 	lost atomic.Bool
+	held time.Duration
 
 	mu       sync.Mutex
 	entries  [][]byte // the first one has index 1
@@ -150,7 +151,7 @@ func newFakeGroup(n *fakeNode, id uint16, rules interface {
 func (g *fakeGroup) ID() uint16                { return g.id }
 func (g *fakeGroup) Leader() string            { return "n1" }
 func (g *fakeGroup) Clock() *storage.Clock     { return new(storage.Clock) }
-func (g *fakeGroup) TimeState() node.TimeState { return node.TimeState{} }
+func (g *fakeGroup) TimeState() node.TimeState { return node.TimeState{Held: g.held} }
 func (g *fakeGroup) ConfirmTime() error        { return nil }
 
 func (g *fakeGroup) Level() uint8         { return g.rules.Level() }

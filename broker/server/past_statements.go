@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -114,8 +116,10 @@ func (s *Server) watchPastStatements(ctx context.Context) {
 
 // sweepPastStatements deletes the past statements that no message can need.
 func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
+	now = now.Add(-s.control.TimeState().Held) // Messages expire by the confirmed time.
 	var outlived []machine.StatementItem
 	bySender := map[[16]byte][]machine.StatementItem{}
+	lastCovered := map[[16]byte]int64{} // in Unix minutes, with room for the length of a session and for wrong clocks
 	err := s.control.Rows().Statements(nil, func(id storage.StatementID, b []byte) error {
 		if !org.IsPast(b) {
 			return nil
@@ -127,6 +131,7 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 		case now.Sub(past.Ended) > pastKeptLeast:
 			sender := storage.Hash16(past.Subject)
 			bySender[sender] = append(bySender[sender], machine.StatementItem{ID: id})
+			lastCovered[sender] = max(lastCovered[sender], past.CoversUntil().Add(pastKeptLeast).Unix()/60)
 		}
 		return nil
 	})
@@ -142,7 +147,9 @@ func (s *Server) sweepPastStatements(ctx context.Context, now time.Time) error {
 			if err := s.mail[i].consult(ctx, slowAnswer, &q); err != nil {
 				return err
 			}
-			some = q.absent
+			some = slices.DeleteFunc(q.absent, func(sender [16]byte) bool {
+				return int64(q.oldestImport) <= lastCovered[sender]
+			})
 		}
 		var unneeded []machine.StatementItem
 		for _, sender := range some {
@@ -166,11 +173,14 @@ func (s *Server) deleteStatements(items []machine.StatementItem) error {
 	return nil
 }
 
-// sendersQuestion asks which of some principals cannot have a message in a group.
+// sendersQuestion asks which of some principals have no session in a group.
 type sendersQuestion struct {
 	senders [][16]byte // the hashes of the principals
 
 	absent [][16]byte
+	// oldestImport is the Unix minute at which the oldest imported session ended, or the highest value. Nodes cannot
+	// tell whose such a session is.
+	oldestImport uint32
 }
 
 func (*sendersQuestion) Op() peerrpc.Op { return 16 }
@@ -181,6 +191,7 @@ func (q *sendersQuestion) RequestFields(f *peerrpc.Fields) {
 
 func (q *sendersQuestion) ReplyFields(f *peerrpc.Fields) {
 	peerrpc.List(f, &q.absent, sendersAsked, f.ID)
+	peerrpc.Uvarint(f, &q.oldestImport)
 }
 
 func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
@@ -196,11 +207,19 @@ func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
 	for _, sender := range q.senders {
 		absent[sender] = true
 	}
-	err = rows.SessionSenders(func(sender [16]byte) error {
-		delete(absent, sender)
-		if sender == [16]byte{} { // An imported message or a receipt may be from anybody.
-			clear(absent)
+	q.oldestImport = math.MaxUint32
+	err = rows.SessionSenders(func(mailbox uint64, id, sender [16]byte) error {
+		if sender == [16]byte{} {
+			signer, ended, err := g.readSessionOrigin(rows, mailbox, id)
+			if err != nil {
+				return err
+			}
+			if signer == "" {
+				q.oldestImport = min(q.oldestImport, ended)
+			}
+			sender = storage.Hash16(signer)
 		}
+		delete(absent, sender)
 		if len(absent) == 0 {
 			return storage.ErrStop
 		}
@@ -208,4 +227,23 @@ func (q *sendersQuestion) answer(ctx context.Context, g *mailGroup) error {
 	})
 	q.absent = slices.Collect(maps.Keys(absent))
 	return err
+}
+
+// readSessionOrigin returns the principal in a session header, which only an imported one lacks, and the Unix minute
+// at which the session ends. That is the highest value if the header or its mailbox is gone.
+func (g *mailGroup) readSessionOrigin(rows storage.Reader, mailbox uint64, id [16]byte,
+) (principal string, notAfterMinutes uint32, err error) {
+	mb, err := rows.Mailbox(mailbox)
+	if errors.Is(err, storage.ErrNotFound) {
+		return "", math.MaxUint32, nil
+	} else if err != nil {
+		return "", 0, err
+	}
+	headers, err := g.Headers(&mb, [][16]byte{id})
+	if err != nil || headers[id] == nil {
+		return "", math.MaxUint32, err
+	}
+	origin, header := cutOrigin(headers[id])
+	notAfterMinutes, err = sessionNotAfter(header)
+	return origin.Principal, notAfterMinutes, err
 }

@@ -34,6 +34,7 @@ var questions = peerrpc.NewTable(
 	peerrpc.Handle(answerQuestion[*shipment]),
 	peerrpc.Handle(answerQuestion[*bytesQuestion]),
 	peerrpc.Handle(answerQuestion[*sendersQuestion]),
+	peerrpc.Handle(answerQuestion[*evictQuestion]),
 )
 
 // answerQuestion answers the question of another node from this node's replica.

@@ -2,14 +2,11 @@ package server
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/sealmq/sealmq/broker/machine"
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -21,8 +18,8 @@ const (
 	// The reserve is reservePercent of the quota, and at least reserveLeast bytes.
 	reservePercent = 10
 	reserveLeast   = 1 << 20
-	// evictEvery is how often a leader looks for the idle uploads of owners that have reached their quota.
-	evictEvery = 5 * time.Second
+	// reservesMost is how many reserves above its quota failovers and restarts can take an owner.
+	reservesMost = 10
 )
 
 // fullOwner is what a node knows about an owner for as long as that owner is at its quota.
@@ -31,19 +28,36 @@ type fullOwner struct {
 	quota, used uint64
 	// lowest is the lowest usage since the quota was reached. The reserve begins there and not at the quota, because a
 	// burst can exceed the quota by any amount.
-	lowest   uint64
-	borrowed map[[16]byte]uint64 // from the reserve, by mailbox
-	charged  uint64              // the sum of borrowed, in which no mailbox counts for more than its share
-	ceilings map[[16]byte]uint64 // the size of each mailbox at its first send since the last sum
+	lowest uint64
+	// inherited is the usage at this node's first sum, if the quota was reached before that, and otherwise 0. It may
+	// include reserves that earlier leaders have given.
+	inherited uint64
+	borrowed  map[[16]byte]uint64 // from the reserve, by mailbox
+	charged   uint64              // the sum of borrowed, in which no mailbox counts for more than its share
+	ceilings  map[[16]byte]uint64 // the size of each mailbox at its first send since the last sum
 }
 
-func newFullOwner(used uint64) *fullOwner {
-	return &fullOwner{lowest: used, borrowed: map[[16]byte]uint64{}, ceilings: map[[16]byte]uint64{}}
+// newFullOwner starts the count of a reserve. watched says that this node has seen the owner reach its quota.
+func newFullOwner(used uint64, watched bool) *fullOwner {
+	o := &fullOwner{lowest: used, borrowed: map[[16]byte]uint64{}, ceilings: map[[16]byte]uint64{}}
+	if !watched {
+		o.inherited = used
+	}
+	return o
 }
 
 // share returns the half of the reserve that one mailbox can take. An owner that floods its input mailbox can
 // therefore still send its results to another one.
-func (o *fullOwner) share() uint64 { return max(o.quota/100*reservePercent, reserveLeast) / 2 }
+//
+// Beyond reservesMost, an inherited owner gets only the space that it frees. A share is never 0, because a job must
+// send its result before it frees anything.
+func (o *fullOwner) share() uint64 {
+	reserve := max(o.quota/100*reservePercent, reserveLeast)
+	if o.inherited != 0 {
+		reserve = min(reserve, max(o.quota+reservesMost*reserve, o.inherited)-o.lowest)
+	}
+	return max(reserve/2, 1)
+}
 
 // noteUsage takes in a new sum. Space that was freed repays the reserve, beginning with the smallest debt.
 func (o *fullOwner) noteUsage(quota, used uint64) {
@@ -134,65 +148,4 @@ func (q *quotas) addTerms(item *machine.SendItem, mb *storage.Mailbox, ceiling u
 	if quota := q.server.control.Grants().Quotas().Of(mb.Owner); quota > 0 {
 		item.Options = machine.QuotaTerms{Quota: quota, Ceiling: ceiling}.AddTo(item.Options)
 	}
-}
-
-// evictUploads deletes idle uploads in the groups that this node leads, until their owners are below their quotas.
-func (q *quotas) evictUploads() {
-	full := q.full.Load()
-	if full == nil || time.Since(q.evicted) < evictEvery {
-		return
-	}
-	q.evicted = time.Now()
-	excess := map[string]uint64{}
-	for name, owner := range *full {
-		excess[name] = owner.excess()
-	}
-	for _, g := range q.server.mail {
-		if g.MustLead() != nil || g.Level() < machine.LevelAdmission {
-			continue
-		}
-		if err := g.evictUploads(excess); err != nil && g.MustLead() == nil {
-			q.server.repeated.Warn("cannot delete idle uploads under a storage quota", "group", g.ID(), "err", err)
-		}
-	}
-}
-
-// evictUploads proposes to delete idle uploads of owners that have an excess, and subtracts their sizes from it.
-func (g *mailGroup) evictUploads(excess map[string]uint64) error {
-	owners := g.MailboxesWithUploads()
-	maps.DeleteFunc(owners, func(_ uint64, owner string) bool { return excess[owner] == 0 })
-	if len(owners) == 0 {
-		return nil
-	}
-	rows, closer, err := g.Messages()
-	if err != nil {
-		return err
-	}
-	defer closer.Close()
-	now := confirmedNow(g)
-	for _, number := range slices.Sorted(maps.Keys(owners)) {
-		mb, err := rows.Mailbox(number)
-		if errors.Is(err, storage.ErrNotFound) {
-			continue
-		} else if err != nil {
-			return err
-		}
-		discard := machine.UploadDiscard{Principal: mb.Owner, Mailbox: mb.ID}
-		err = eachUpload(rows, number, now, func(a *storage.Aside) {
-			idle := machine.UploadIsIdle(a.Address.StoredMillis, now)
-			if idle && excess[mb.Owner] > 0 && len(discard.Ranges) < machine.MaxPurgeParked {
-				discard.Ranges = append(discard.Ranges, machine.SeqRange{First: a.Link.First, Count: 1})
-				excess[mb.Owner] -= min(excess[mb.Owner], a.Link.Bytes)
-			}
-		})
-		if err == nil && len(discard.Ranges) > 0 {
-			err = g.Propose(nil, node.NewCommand(discard.Append, completion(func(*machine.Outcome, error) {
-				g.server.quotas.look()
-			})))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -75,6 +75,8 @@ func (q *quotas) look() {
 func (q *quotas) run(ctx context.Context) {
 	s := q.server
 	known := make([]bytesQuestion, len(s.mail)) // A group that does not answer counts with its last answer.
+	answered := make([]bool, len(s.mail))
+	watching := false // The last round would have found every owner that had reached its quota.
 	for {
 		var next <-chan time.Time
 		leads := slices.ContainsFunc(s.mail, func(g *mailGroup) bool { return g.MustLead() == nil })
@@ -84,15 +86,18 @@ func (q *quotas) run(ctx context.Context) {
 		if next != nil && leads {
 			forEach(s.mail, func(i int, g *mailGroup) error {
 				if asked := new(bytesQuestion); g.consult(ctx, quickAnswer, asked) == nil {
-					known[i] = *asked
+					known[i], answered[i] = *asked, true
 				}
 				return nil
 			})
-			q.judge(sumBytes(known))
-			q.evictUploads()
+			q.judge(sumBytes(known), watching)
+			q.evictUploads(ctx)
+			watching = !slices.Contains(answered, false)
 		} else {
 			q.full.Store(nil)
 			clear(known)
+			clear(answered)
+			watching = leads
 		}
 		select {
 		case <-ctx.Done():
@@ -103,11 +108,11 @@ func (q *quotas) run(ctx context.Context) {
 	}
 }
 
-func (q *quotas) judge(used map[string]uint64) {
+func (q *quotas) judge(used map[string]uint64, watching bool) {
 	limits, full := q.server.control.Grants().Quotas(), map[string]*fullOwner{}
 	for owner, bytes := range used {
 		if quota := limits.Of(owner); quota > 0 && bytes >= quota {
-			full[owner] = cmp.Or(q.findFull(owner), newFullOwner(bytes))
+			full[owner] = cmp.Or(q.findFull(owner), newFullOwner(bytes, watching))
 			full[owner].noteUsage(quota, bytes)
 		}
 	}
@@ -150,7 +155,11 @@ func (*bytesQuestion) Op() peerrpc.Op { return 9 }
 func (q *bytesQuestion) RequestFields(f *peerrpc.Fields) { f.Text(&q.only) }
 
 func (q *bytesQuestion) ReplyFields(f *peerrpc.Fields) {
-	peerrpc.List(f, &q.owners, machine.MaxQuotas+largestByBytes, func(o *ownerBytes) {
+	ownerBytesField(f, &q.owners, machine.MaxQuotas+largestByBytes)
+}
+
+func ownerBytesField(f *peerrpc.Fields, list *[]ownerBytes, limit int) {
+	peerrpc.List(f, list, limit, func(o *ownerBytes) {
 		f.Text(&o.name)
 		peerrpc.Uvarint(f, &o.bytes)
 	})

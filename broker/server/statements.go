@@ -87,7 +87,7 @@ func (c *statementChange) load(s *org.Statement) (stored []storedStatement, reco
 
 // deleteFrom deletes the statements of a loaded shelf that match, and those that have expired long ago.
 func (c *statementChange) deleteFrom(shelf string, match func(storedStatement) bool) {
-	forgotten := time.UnixMilli(c.server.node.NowMillis()).Add(-expiredKept)
+	forgotten := time.UnixMilli(confirmedNow(c.server.control)).Add(-expiredKept)
 	c.shelves[shelf] = slices.DeleteFunc(c.shelves[shelf], func(old storedStatement) bool {
 		gone := match(old) || old.Until.Before(forgotten) && len(c.command.Items) < machine.MaxStatementItems/2
 		if gone {

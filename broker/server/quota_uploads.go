@@ -1,0 +1,131 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/sealmq/sealmq/broker/internal/peerrpc"
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/broker/node"
+	"github.com/sealmq/sealmq/storage"
+	"github.com/sealmq/sealmq/wire"
+)
+
+const (
+	// evictEvery is how often the cluster looks for the idle uploads of owners that have reached their quota.
+	evictEvery = 5 * time.Second
+	// evictOwners limits the owners in one question.
+	evictOwners = questionRoom / (wire.NameBytes + 16)
+)
+
+// evictUploads deletes idle uploads until their owners are below their quotas. One node asks the groups in turn,
+// because each leader would otherwise free the whole excess. It is the leader of the first group that has one.
+func (q *quotas) evictUploads(ctx context.Context) {
+	s, full := q.server, q.full.Load()
+	if full == nil || time.Since(q.evicted) < evictEvery || s.control.Level() < machine.LevelAdmission {
+		return
+	}
+	q.evicted = time.Now()
+	led := slices.DeleteFunc(slices.Clone(s.mail), func(g *mailGroup) bool { return g.Leader() == "" })
+	if len(led) == 0 || led[0].MustLead() != nil {
+		return
+	}
+	var all []ownerBytes
+	for _, name := range slices.Sorted(maps.Keys(*full)) {
+		all = append(all, ownerBytes{name, (*full)[name].excess()})
+	}
+	for excess := range slices.Chunk(all, evictOwners) {
+		for i := 0; i < len(led) && len(excess) > 0; i++ {
+			excess = led[i].requestEviction(ctx, excess)
+		}
+	}
+}
+
+// requestEviction has the group's leader delete idle uploads, and returns the excess that is left.
+func (g *mailGroup) requestEviction(ctx context.Context, excess []ownerBytes) []ownerBytes {
+	ask, q := g.ask, &evictQuestion{excess: excess}
+	if g.MustLead() == nil {
+		ask = g.consult
+	}
+	if ask(ctx, quickAnswer, q) != nil {
+		return excess
+	}
+	return q.left
+}
+
+// evictQuestion asks a leader to delete idle uploads of some owners, until each has freed its excess.
+type evictQuestion struct {
+	excess []ownerBytes
+
+	left []ownerBytes
+}
+
+func (*evictQuestion) Op() peerrpc.Op { return 24 }
+
+func (q *evictQuestion) RequestFields(f *peerrpc.Fields) { ownerBytesField(f, &q.excess, evictOwners) }
+
+func (q *evictQuestion) ReplyFields(f *peerrpc.Fields) { ownerBytesField(f, &q.left, evictOwners) }
+
+func (q *evictQuestion) answer(_ context.Context, g *mailGroup) error {
+	if err := cmp.Or(g.MustLead(), needsLevel(g, machine.LevelAdmission)); err != nil {
+		return err
+	}
+	excess := map[string]uint64{}
+	for _, o := range q.excess {
+		excess[o.name] = o.bytes
+	}
+	if err := g.evictUploads(excess); err != nil && g.MustLead() == nil {
+		g.server.repeated.Warn("cannot delete idle uploads under a storage quota", "group", g.ID(), "err", err)
+	}
+	q.left = nil
+	for _, o := range q.excess {
+		if left := excess[o.name]; left > 0 {
+			q.left = append(q.left, ownerBytes{o.name, left})
+		}
+	}
+	return nil
+}
+
+// evictUploads proposes to delete idle uploads of owners that have an excess, and subtracts their sizes from it.
+func (g *mailGroup) evictUploads(excess map[string]uint64) error {
+	owners := g.MailboxesWithUploads()
+	maps.DeleteFunc(owners, func(_ uint64, owner string) bool { return excess[owner] == 0 })
+	if len(owners) == 0 {
+		return nil
+	}
+	rows, closer, err := g.Messages()
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	now := confirmedNow(g)
+	for _, number := range slices.Sorted(maps.Keys(owners)) {
+		mb, err := rows.Mailbox(number)
+		if errors.Is(err, storage.ErrNotFound) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		discard := machine.UploadDiscard{Principal: mb.Owner, Mailbox: mb.ID}
+		err = eachUpload(rows, number, now, func(a *storage.Aside) {
+			idle := machine.UploadIsIdle(a.Address.StoredMillis, now)
+			if idle && excess[mb.Owner] > 0 && len(discard.Ranges) < machine.MaxPurgeParked {
+				discard.Ranges = append(discard.Ranges, machine.SeqRange{First: a.Link.First, Count: 1})
+				excess[mb.Owner] -= min(excess[mb.Owner], a.Link.Bytes)
+			}
+		})
+		if err == nil && len(discard.Ranges) > 0 {
+			err = g.Propose(nil, node.NewCommand(discard.Append, completion(func(*machine.Outcome, error) {
+				g.server.quotas.look()
+			})))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
