@@ -191,6 +191,7 @@ func TestImportNamesIncompleteMessages(t *testing.T) {
 		linkedItem(6, 2, "X."),
 	}}
 	in := &importer{o: &TransferOptions{}, counts: &Transfer{}, contents: newExportContents(false), whole: true}
+	in.exportedMailbox = new(exportedMailbox)
 	in.contents.add(page)
 	if err := in.store(t.Context(), page); err != nil || *in.counts != (Transfer{}) {
 		t.Fatalf("%+v: %v", in.counts, err)

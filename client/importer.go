@@ -314,8 +314,23 @@ func importRefused(code wire.Code) error {
 	return e
 }
 
-// finish reports where the mailbox differs from the export after all pages have been imported.
+// bringOpenGaps passes on the gaps that follow all messages of the export.
+func (in *importer) bringOpenGaps(ctx context.Context) error {
+	m := &wire.Import{Mailbox: in.ref(), Source: in.source, After: in.through}
+	m.SetOpenGaps(&in.info)
+	if len(m.Options) == 0 {
+		return nil
+	}
+	ctx, stop := in.o.request(ctx)
+	defer stop()
+	return in.ask(ctx, m, &wire.ImportReply{})
+}
+
+// finish completes the import after its last page, and reports where the mailbox differs from the export.
 func (in *importer) finish(ctx context.Context) error {
+	if err := in.bringOpenGaps(ctx); err != nil {
+		return err
+	}
 	if in.o.Unmatched != nil && in.before > 0 {
 		if err := in.reportUnmatched(ctx); err != nil {
 			return err

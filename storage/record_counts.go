@@ -64,6 +64,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{41, &s.Features.Gaps.LastSeq},
 		{42, &s.Features.Gaps.LastMillis},
 		{43, &s.Features.Gaps.StrictOpen},
+		{44, &s.Features.Gaps.Imported},
 	} {
 		if v := fn(c.tag, *c.count); v != *c.count {
 			*c.count = v

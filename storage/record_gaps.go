@@ -6,12 +6,13 @@ import "github.com/sealmq/sealmq/internal/codec"
 // had other messages. See also [Aside.AfterGap].
 type Gaps struct {
 	Removed             uint64 // how many there were
-	LastSeq, LastMillis uint64 // the last one, and when it was removed
+	LastSeq, LastMillis uint64 // the last one (0 if an import has skipped it), and when it was removed
 
 	// A gap is open until a message follows it. StrictOpen is the sequence number before which a strict mailbox has an
 	// open gap, or 0.
 	StrictOpen uint64
 	OpenKeys   OpenKeys
+	Imported   uint64 // the newest version of another mailbox's open gaps that an import has brought
 }
 
 // OpenKeys contains the ordering keys that have an open gap, eight bytes each and the oldest first.

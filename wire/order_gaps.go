@@ -7,13 +7,14 @@ const (
 	conditionGaps     = 12 // the fields of Gaps as varints
 	conditionBlockers = 13 // see MailboxCondition.SetBlockers
 	storedAfterGap    = 12 // of a PeekReply and an Import: a varint sequence number for each marked item
+	storedOpenGaps    = 40 // of a MailboxInfo and an Import: a varint version, and eight bytes for each key
 )
 
 // Gaps describes the messages that the cluster has removed from ordering keys, or from a strict mailbox, while those
 // had other messages.
 type Gaps struct {
 	Removed    uint64 // how many there were
-	LastSeq    uint64 // the sequence number of the last one
+	LastSeq    uint64 // the sequence number of the last one, or 0 if an import has skipped it
 	LastMillis int64  // when it was removed, in Unix milliseconds
 }
 
@@ -105,3 +106,27 @@ func (m *Import) SetAfterGaps(page *PeekReply) {
 
 // AfterGaps returns the sequence numbers of the items that follow a gap. It ignores a malformed option.
 func (m *Import) AfterGaps() map[uint64]bool { return m.Options.readSeqs(storedAfterGap) }
+
+// SetOpenGaps records the ordering keys whose next message will follow a gap, eight bytes each. A strict mailbox has
+// the zero key. version is not 0, and grows with each new gap.
+func (m *MailboxInfo) SetOpenGaps(version uint64, keys []byte) {
+	m.Options = m.Options.Set(storedOpenGaps, append(codec.AppendUvarint(nil, version), keys...))
+}
+
+// SetOpenGaps copies the open gaps of the exported mailbox, if it has any.
+func (m *Import) SetOpenGaps(exported *MailboxInfo) {
+	m.Options = m.Options.setSome(storedOpenGaps, exported.Options.value(storedOpenGaps))
+}
+
+// OpenGaps returns what [MailboxInfo.SetOpenGaps] has recorded. It ignores a malformed option.
+func (m *Import) OpenGaps() (version uint64, keys [][8]byte) {
+	if !readOption(m.Options, storedOpenGaps, func(r *codec.Reader) {
+		version = r.Uvarint()
+		for r.Len() > 0 && r.Err() == nil {
+			keys = append(keys, r.Array8())
+		}
+	}) {
+		return 0, nil
+	}
+	return version, keys
+}

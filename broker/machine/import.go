@@ -27,8 +27,10 @@ type Import struct {
 	After     uint64        // the import must have reached this source number, so that it has no gaps
 	Sessions  []SessionItem // all sessions that the items need; their expiry times are ignored
 	Items     []ImportItem
+	Gaps      *OpenGaps // may be nil; needs LevelOrderGaps
 
 	withRules bool // decode reads a KindImportRules
+	withGaps  bool // decode accepts Gaps
 }
 
 // ImportItem is one message with its state.
@@ -142,6 +144,9 @@ func (c *Import) Append(dst []byte) []byte {
 		}
 		dst = codec.AppendBytes(append(dst, it.Digest[:]...), it.Record)
 	}
+	if c.Gaps != nil {
+		dst = c.Gaps.append(dst)
+	}
 	return frame(dst, start)
 }
 
@@ -189,6 +194,9 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 		}
 		last, it.offset = it.Seq, uint32(whole-r.Len()-len(it.Record))
 		c.Items = append(c.Items, it)
+	}
+	if c.Gaps = nil; r.Len() > 0 && c.withGaps {
+		c.Gaps = readOpenGaps(r)
 	}
 	if c.Source == [16]byte{} || c.withRules && c.kind() == KindImport {
 		r.Fail(errRange)
@@ -248,6 +256,9 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 			mb.sessions.bringIn(rows, item, first)
 		}
 	}
+	if c.Gaps != nil {
+		mb.importOpenGaps(rows, c.Gaps, got.Last)
+	}
 	rows.access.record(mb.row, c.Principal, audit.Import)
 	mb.line.appended(rows)
 	mb.line.advance(rows)
@@ -259,38 +270,15 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 // bringIn stores one message, within the same limits as one that is sent.
 func (s *sending) bringIn(it *ImportItem) Code {
 	mb, rows := s.mailbox, s.rows
-	senderTTL := rows.level >= LevelDeadExpiry && it.Dead&ImportSenderTTL != 0
-	if senderTTL {
-		it.Dead &^= ImportSenderTTL
-	}
-	afterGap := rows.level >= LevelOrderGaps && it.Dead&ImportAfterGap != 0
-	if afterGap {
-		it.Dead &^= ImportAfterGap
-	}
-	passed := false
-	if rows.level >= LevelAdmission && it.Dead&ImportPassed != 0 {
-		it.Dead &^= ImportPassed
-		passed = it.Dead != 0 && it.AckedMinutes == 0 && it.Rules != nil && it.Rules.Ordered
-	}
-	notAfter := s.importedUntil(it)
-	if it.AckedMinutes != 0 {
-		*it = ImportItem{
-			Epoch: it.Epoch, AckedMinutes: min(it.AckedMinutes, minutesUp(rows.now)), Seq: it.Seq, Link: it.Link,
-			Digest: it.Digest, Record: it.Record, offset: it.offset,
-		}
-		retained := storage.Retained{Address: storage.Address{NotAfterMinutes: notAfter}, AckedMinutes: it.AckedMinutes}
-		if mb.settings.retention(rows.confirmed()).Ended(&retained) {
-			notAfter = longAgo
-		}
-	}
-	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
-		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
-		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
-	}
+	senderTTL := rows.level >= LevelDeadExpiry && it.takeFlag(ImportSenderTTL)
+	afterGap := rows.level >= LevelOrderGaps && it.takeFlag(ImportAfterGap)
+	passed := rows.level >= LevelAdmission && it.takeFlag(ImportPassed)
+	passed = passed && it.Dead != 0 && it.AckedMinutes == 0 && it.Rules != nil && it.Rules.Ordered
+	notAfter := s.ageImported(it, senderTTL)
 	switch {
 	case rows.past(notAfter):
 		if !passed || mb.settings.strict {
-			s.addImportGap(it, mb.line.next)
+			s.noteSkipped(it)
 		}
 		if it.Link != nil {
 			s.removeUpload(it.Link)
@@ -327,8 +315,8 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	if link != nil {
 		s.link(link, seq)
 	}
-	if afterGap {
-		s.addImportGap(it, seq)
+	if afterGap && s.hasPlace(it) {
+		mb.addGap(rows, it.Rules, seq-1)
 	}
 	if m := mb.aside.changed[seq]; m != nil {
 		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
@@ -342,18 +330,39 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	return CodeOK
 }
 
+// takeFlag removes a flag from Dead, and reports whether it was set.
+func (it *ImportItem) takeFlag(flag storage.DeadReason) bool {
+	set := it.Dead&flag != 0
+	it.Dead &^= flag
+	return set
+}
+
+// ageImported gives an item the state that it has reached since its export, and returns its not-after.
+func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
+	mb, rows := s.mailbox, s.rows
+	notAfter := s.importedUntil(it)
+	if it.AckedMinutes != 0 {
+		*it = ImportItem{
+			Epoch: it.Epoch, AckedMinutes: min(it.AckedMinutes, minutesUp(rows.now)), Seq: it.Seq, Link: it.Link,
+			Digest: it.Digest, Record: it.Record, offset: it.offset,
+		}
+		retained := storage.Retained{Address: storage.Address{NotAfterMinutes: notAfter}, AckedMinutes: it.AckedMinutes}
+		if mb.settings.retention(rows.confirmed()).Ended(&retained) {
+			notAfter = longAgo
+		}
+	}
+	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
+		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
+		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
+	}
+	return notAfter
+}
+
 // diesOnImport reports whether a message that has expired since its export becomes a dead letter.
 func (s *sending) diesOnImport(it *ImportItem, a *storage.Address) bool {
 	mb := s.mailbox
 	return s.rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, a) ||
 		s.hasPlace(it) && expiredInStall(a, mb.stalledUntil(s.rows, it.Rules, mb.line.next))
-}
-
-// addImportGap records a gap in the key of an item, before a sequence number.
-func (s *sending) addImportGap(it *ImportItem, before uint64) {
-	if s.rows.level >= LevelOrderGaps && s.hasPlace(it) {
-		s.mailbox.addGap(s.rows, it.Rules, before-1)
-	}
 }
 
 // hasPlace reports whether the later messages of its key, if it has one, would wait for an item.

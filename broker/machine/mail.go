@@ -214,7 +214,8 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 			m.fanout(c, o)
 		}
 	case KindImport, KindImportRules:
-		if c := (&Import{withRules: kind == KindImportRules}); m.decode(c, r, o) {
+		c := &Import{withRules: kind == KindImportRules, withGaps: m.levelAt(m.index) >= LevelOrderGaps}
+		if m.decode(c, r, o) {
 			m.importMessages(c, o)
 		}
 	case KindSessionPut:

@@ -85,6 +85,15 @@ func TestOrderHasNoSilentGaps(t *testing.T) {
 		c.Items[1].NotAfterMinutes, c.Items[2].NotAfterMinutes = minutes(testNow)-1, minutes(testNow)-1
 		b.run(c)
 	}
+	importGap := func(b gapBox) {
+		gaps := &OpenGaps{Version: 1, Keys: make([][8]byte, 1)}
+		if rules := withKeys(b.send(1, 1, 500), b.key).Items[0].Rules; rules != nil {
+			gaps.Keys[0] = rules.Key
+		}
+		b.run(&Import{Principal: "ada", Mailbox: boxID(1), Source: [16]byte{1}, Gaps: gaps})
+	}
+	claim := func(b gapBox) { b.run(&Import{Principal: "ada", Mailbox: boxID(1), Source: [16]byte{1}}) }
+	drain := func(b gapBox) { b.drain() }
 	type steps []func(gapBox)
 	for name, x := range map[string]struct {
 		steps
@@ -109,6 +118,9 @@ func TestOrderHasNoSilentGaps(t *testing.T) {
 		"a passed dead letter":  {steps{passDead, held(NackFinal, 80, 9, 500, 500)}, "2 3", "2 3"},
 		"drop-oldest":           {steps{dropOldest, held(NackFinal, 0, 9, 9), sendMore}, "2 3 4", "!2 3 4"},
 		"an import":             {steps{importSome}, "R 1 2", "R 1 2 !3"},
+		"an imported gap":       {steps{importGap, sendMore}, "1 2", "!1 2"},
+		"imported late":         {steps{claim, sendMore, importGap}, "1 2", "!1 2"},
+		"imported twice":        {steps{importGap, sendMore, drain, importGap, sendMore}, "3 4", "3 4"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for level, want := range map[uint8]string{LevelOrderGaps - 1: x.before, LevelOrderGaps: x.want} {

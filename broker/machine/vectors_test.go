@@ -125,7 +125,7 @@ func samples() []command {
 		&Import{"ada", id16(1), id16(2), 7, []SessionItem{{id16(3), 9, []byte("header")}},
 			[]ImportItem{
 				{300, 2, 30_000_000, 3, 1, 5, 1, nil, nil, id16(4), []byte("\x00body"), nil, 0, 0, 104},
-			}, false},
+			}, nil, false, false},
 		&Send{Principal: "ada", Mailbox: id16(1), Sessions: [][16]byte{id16(1)}, Items: []SendItem{
 			{Epoch: 3, Rules: &storage.Rules{Priority: storage.PriorityUrgent}, Header: header, Sealed: sealed},
 			{Counter: 1, Epoch: 3, Rules: &storage.Rules{Key: id8(2), Ordered: true}, Header: header, Sealed: sealed},

@@ -176,10 +176,12 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	if mb.Owner != r.principal {
 		return nil, notOwner("only the owner of the mailbox can import messages into it")
 	}
-	if err := cmp.Or(r.server.mayStore(g), r.server.quotas.mayAdd(mb)); err != nil {
+	if err := g.mayImport(m, mb); err != nil {
 		return nil, err
 	}
-	command := machine.Import{Principal: r.principal, Mailbox: mb.ID, Source: m.Source, After: m.After}
+	command := machine.Import{
+		Principal: r.principal, Mailbox: mb.ID, Source: m.Source, After: m.After, Gaps: g.openGapsOf(m),
+	}
 	var sessions [][16]byte
 	for i, origin := range m.Origins() {
 		// A lineage can be verified. A principal name from the importer cannot, so it is dropped.
@@ -236,6 +238,35 @@ func handleImport(r *request, m *wire.Import) (wire.Message, error) {
 	return r.propose(change{
 		group: g, mailbox: mb, needs: wire.ActionSend, command: command.Append, reply: done.reply, after: g.wake,
 	})
+}
+
+// mayImport returns an error if there is no room for an import. Its last messages may have reached the quota, which
+// must not keep out the gaps that follow them.
+func (g *mailGroup) mayImport(m *wire.Import, mb *storage.Mailbox) error {
+	if _, gaps := m.OpenGaps(); len(gaps) > 0 && len(m.Items) == 0 {
+		return g.server.mayStore(g)
+	}
+	return cmp.Or(g.server.mayStore(g), g.server.quotas.mayAdd(mb))
+}
+
+// addOpenGaps adds the gaps that no message follows yet to the description of a mailbox, which an export contains.
+func addOpenGaps(info *wire.MailboxInfo, mb *storage.Mailbox, gaps *storage.Gaps) {
+	version := gaps.Removed + gaps.Imported + 1
+	switch {
+	case machine.Strict(mb) && gaps.StrictOpen != 0:
+		info.SetOpenGaps(version, make([]byte, 8))
+	case gaps.OpenKeys != "":
+		info.SetOpenGaps(version, []byte(gaps.OpenKeys))
+	}
+}
+
+// openGapsOf returns the open gaps of an import, or nil if it has none that the group can keep.
+func (g *mailGroup) openGapsOf(m *wire.Import) *machine.OpenGaps {
+	version, keys := m.OpenGaps()
+	if len(keys) == 0 || g.Level() < machine.LevelOrderGaps {
+		return nil
+	}
+	return &machine.OpenGaps{Version: version, Keys: keys[max(len(keys)-storage.MaxOpenKeys, 0):]}
 }
 
 // importItem converts an item, and rejects one that no sender could have stored here.

@@ -90,6 +90,7 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
 	info.Parked += state.Aside.Behind // Clients that do not know ordering keys must get the right total.
 	info.SetOrdering(orderCounts(&state))
+	addOpenGaps(&info, mb, &state.Features.Gaps)
 	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
 	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
 	for _, e := range state.Epochs {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -64,4 +65,47 @@ func holdThroughDeadlines(t *testing.T, order uint64) {
 	ann.send("remind", key, client.After(oneDay))
 	ann.send("brief", key, client.TTL(time.Hour))
 	ann.explains(wire.TroubleFull, "it is due by .* expires behind it at .* is deleted.*held_room")
+}
+
+// The last message of a key expires before the export or after it. The next one is sent after the import.
+func TestOpenGapSurvivesAnImport(t *testing.T) {
+	for _, order := range []uint64{wire.OrderByKey, wire.OrderStrict} {
+		for _, beforeExport := range []bool{true, false} {
+			t.Run(fmt.Sprint(order, beforeExport), func(t *testing.T) {
+				inVirtualTime(t, func(t *testing.T, cluster *clienttest.Cluster) {
+					ann, sam := signingAnn(t, cluster)
+					sure(ann.SetMailbox(t.Context(), "box", client.Setting{Setting: wire.SettingOrder, Value: order}))
+					importOpenGap(t, ann, sam, beforeExport)
+				})
+			})
+		}
+	}
+}
+
+func importOpenGap(t *testing.T, ann, sam *service, beforeExport bool) {
+	ctx, key := t.Context(), client.OrderKey("k")
+	sam.send("create", key)
+	sam.send("pay", key, client.TTL(time.Hour))
+	export := ann.export()
+	ann.cluster.Advance(2 * time.Hour)
+	ann.explains(wire.TroubleOrderGap, "the last was message 2 ")
+	if beforeExport {
+		export = ann.export()
+	}
+	sure(0, ann.DeleteMailbox(ctx, "box"))
+	for _, body := range []string{"ship", "close"} { // The second import must not open the gap again.
+		sure(0, ann.imports(export, ann.id().Fingerprint()))
+		if body == "ship" {
+			ann.gets("create")
+		}
+		sam.send(body, key)
+		m := sure(ann.Receive(ctx, "box"))[0]
+		if string(m.Body) != body || m.AfterGap != (body == "ship") {
+			t.Errorf("got %q with AfterGap %t", m.Body, m.AfterGap)
+		}
+		sure(0, m.Ack(ctx))
+	}
+	if !beforeExport {
+		ann.explains(wire.TroubleOrderGap, "the last was skipped by an import")
+	}
 }

@@ -305,6 +305,19 @@ func TestWorkEnvironment(t *testing.T) {
 	}
 }
 
+func TestWorkReportsAGap(t *testing.T) {
+	j := startJobs(t, "max-messages=2", "overflow=drop-oldest")
+	for _, body := range []string{"create", "pay", "ship"} {
+		j.send(body, client.OrderKey("17"))
+	}
+	j.spawn(`echo "$(cat) $SEALMQ_MESSAGE_AFTER_GAP" >>marks`)
+	j.await("marks")
+	j.WaitIdle("jobs")
+	if got := j.read("marks"); got != "pay true\nship false\n" {
+		t.Errorf("the jobs saw %q", got)
+	}
+}
+
 func TestWorkStops(t *testing.T) {
 	t.Run("Ctrl-C lets a program finish", func(t *testing.T) {
 		j := startJobs(t, "failures=1")

@@ -62,9 +62,13 @@ func (e *explanation) gaps() {
 	if g.Removed == 0 {
 		return
 	}
+	last := "skipped by an import"
+	if g.LastSeq != 0 {
+		last = fmt.Sprint("message ", g.LastSeq)
+	}
 	e.cause("order_gap", e.Troubles&wire.TroubleOrderGap != 0, "ordered messages were deleted unacknowledged",
-		"%s message(s) expired or were dropped while their key had others; the last was message %d at %s",
-		count(g.Removed), g.LastSeq, moment(g.LastMillis)).
+		"%s message(s) expired or were dropped while their key had others; the last was %s at %s",
+		count(g.Removed), last, moment(g.LastMillis)).
 		next("the next message of each such key is marked after_gap. Reconcile those keys with their senders")
 }
 

@@ -35,6 +35,12 @@ var systemAttributes = []systemAttribute{
 	{"MessageGroupId", func(m *described) string { return m.content.headers[headerGroup] }},
 	{traceAttribute, func(m *described) string { return m.content.headers[headerTrace] }},
 	{"DeadLetterQueueSourceArn", func(m *described) string { return m.sourceARN }},
+	{"SealMQAfterGap", func(m *described) string { // A sender could forge a message attribute.
+		if !m.AfterGap {
+			return ""
+		}
+		return "true"
+	}},
 }
 
 type systemAttribute struct {

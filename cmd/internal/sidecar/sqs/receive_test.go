@@ -17,6 +17,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
+	"github.com/sealmq/sealmq/wire"
 )
 
 func TestMessagesFromTheGoClient(t *testing.T) {
@@ -317,5 +318,19 @@ func TestMessagesWithTheSameID(t *testing.T) {
 			w.expect(want, failing, "VisibilityTimeout", 0)
 		}
 		w.drain("same same", dead)
+	})
+}
+
+func TestReceiveReportsAGap(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		url := w.create("jobs.fifo", "FifoQueue", "true")
+		w.configure("jobs.fifo", client.Setting{Setting: wire.SettingMaxMessages, Value: 2},
+			client.Setting{Setting: wire.SettingOverflow, Value: wire.OverflowDropOldest})
+		for _, body := range []string{"create", "pay", "ship"} {
+			w.send(url, body, grouped("17", body)...)
+		}
+		got := w.drain("pay ship", url)
+		w.carries(got[0], "SealMQAfterGap", "true")
+		w.carries(got[1], "SealMQAfterGap", "")
 	})
 }
