@@ -2,7 +2,7 @@ package broker
 
 import "github.com/sealmq/sealmq/broker/node"
 
-// Errors that prevent a node from starting, or that stop it. Package node documents each type.
+// Errors that prevent a node from starting, or that stop it. Package nodeerr documents each type.
 type (
 	ConfigError = node.ConfigError // exit code 2
 	DataError   = node.DataError   // exit code 7
@@ -12,7 +12,7 @@ type (
 	Cure = node.Cure
 )
 
-// The values of [Cure]. Package node documents each value.
+// The values of [Cure]. Package nodeerr documents each value.
 const (
 	CureNone    = node.CureNone
 	CureReseed  = node.CureReseed

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -23,7 +24,7 @@ type Rehearsal struct {
 }
 
 // ErrBusy means that the data directory is locked by a process that does not appear to be a node.
-var ErrBusy = errors.New("is locked, but no node is listening on the configured addresses")
+var ErrBusy = nodeerr.ErrBusy
 
 // Rehearse is a dry run of [Open]. It returns the error that Open or [Options.Check] would return. It changes nothing
 // and does not contact other nodes. [ErrBusy] implies that all checks that are possible on a locked directory have

@@ -1,6 +1,10 @@
 package raftlog
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/sealmq/sealmq/internal/nodeerr"
+)
 
 // Errors of proposals. All except [ErrLeadershipLost] are definite: the entry is not in the log and never will be, so
 // the caller may propose it again on any node.
@@ -31,7 +35,7 @@ var ErrUnconfirmed = errors.New("no leader is confirmed by a majority")
 var ErrReplaced = errors.New("another replica has replaced this one")
 
 // ErrRemoved is passed to [Options.Fatal] when another node's roster says that this replica was removed.
-var ErrRemoved = errors.New("this node was removed from the cluster")
+var ErrRemoved = nodeerr.ErrRemoved
 
 // ErrOldKey can be returned by [Options.PeerName] with the name of a node that has authenticated with one of its former
 // keys. The connection is refused. If its replica was removed, it is told so first.

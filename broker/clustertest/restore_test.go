@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/testkit"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -204,7 +205,7 @@ func testRestoreGoesOnWhereItWas(t *testing.T) {
 	flip(objects[0]) // it is not read again
 	other := o
 	other.Nodes = 3
-	if _, _, err := local.Restore(t.Context(), other); !errors.Is(err, local.ErrExists) {
+	if _, _, err := local.Restore(t.Context(), other); !errors.Is(err, nodeerr.ErrExists) {
 		t.Errorf("with other nodes: %v", err)
 	}
 	next, _ := s.restore(o)

@@ -284,8 +284,9 @@ func (d *dataDir) unseal(o *Options, path string, sealed []byte) error {
 	case int(d.node.groups) != o.Groups:
 		return foreign("was created for %[1]d groups", d.node.groups, o.Groups)
 	case d.layout.Version == 0 && d.node.replica == o.Node && !slices.Equal(d.node.members, memberNames(o.Members)):
-		return &ConfigError{"cluster.members", fmt.Sprintf("lists %v, but %s was created for a cluster of %v",
-			memberNames(o.Members), d.path, d.node.members)}
+		return &ConfigError{Option: "cluster.members",
+			Reason: fmt.Sprintf("lists %v, but %s was created for a cluster of %v",
+				memberNames(o.Members), d.path, d.node.members)}
 	}
 	return nil
 }

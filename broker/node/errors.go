@@ -2,12 +2,12 @@ package node
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"syscall"
 
 	"github.com/sealmq/sealmq/broker/internal/membership"
 	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/raftlog"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/storage"
@@ -34,69 +34,25 @@ var (
 	ErrBody = errors.New("the message body does not match its stored digest")
 )
 
-// ConfigError reports an invalid option. The command line exits with status 2.
-type ConfigError struct {
-	Option string
-	Reason string
-}
-
-func (e *ConfigError) Error() string { return fmt.Sprintf("%s: %s", e.Option, e.Reason) }
-
-// DataError reports that a data directory is unusable: it is damaged, belongs to another node, or has an unknown
-// format. The directory is unchanged unless Begun is true. The command line exits with status 7.
-type DataError struct {
-	Path   string
-	Reason string
-	Err    error
-	Begun  bool // recovery had started and has rewritten files with the same content
-	Cure   Cure
-}
-
-// Cure identifies how to repair a node whose data directory is unusable.
-type Cure uint8
-
-const (
-	CureNone    Cure = iota // use the correct data directory or the correct version of the program
-	CureReseed              // run [Reseed]; only the stores are damaged
-	CureReplace             // replace the directory with an empty one, then run [Reseed]
-	CureCopy                // use an older copy of the directory, because there is no other node
+// Errors that prevent a node from starting, or that stop it. Package nodeerr documents them.
+type (
+	ConfigError = nodeerr.ConfigError
+	DataError   = nodeerr.DataError
+	KeyError    = nodeerr.KeyError
+	SystemError = nodeerr.SystemError
+	Cure        = nodeerr.Cure
 )
 
-func (e *DataError) Error() string {
-	if e.Err != nil {
-		return fmt.Sprintf("%s: %s: %v", e.Path, e.Reason, e.Err)
-	}
-	return fmt.Sprintf("%s: %s", e.Path, e.Reason)
-}
+// The values of [Cure].
+const (
+	CureNone    = nodeerr.CureNone
+	CureReseed  = nodeerr.CureReseed
+	CureReplace = nodeerr.CureReplace
+	CureCopy    = nodeerr.CureCopy
+)
 
-func (e *DataError) Unwrap() error { return e.Err }
-
-// ErrInUse means that another process is using the data directory. Nothing was changed. The command line exits with
-// status 6.
-var ErrInUse = errors.New("the data directory is in use by another node")
-
-// KeyError reports that the root key cannot be read or does not decrypt the data directory. The command line exits with
-// status 8.
-type KeyError struct {
-	Path string
-	Err  error
-}
-
-func (e *KeyError) Error() string { return fmt.Sprintf("root key %s: %v", e.Path, e.Err) }
-
-func (e *KeyError) Unwrap() error { return e.Err }
-
-// SystemError reports that the operating system refused an operation on a node's files. There is no sign that the
-// contents of the files are damaged. The command line exits with status 1.
-type SystemError struct {
-	Path   string
-	Advice string // what the operator should do
-	Err    error
-}
-
-func (e *SystemError) Error() string { return e.Path + ": " + e.Err.Error() }
-
-func (e *SystemError) Unwrap() error { return e.Err }
+// ErrInUse means that another process is using the data directory.
+var ErrInUse = nodeerr.ErrInUse
 
 // advice says what to do about errors of the operating system.
 var advice = []struct {

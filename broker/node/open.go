@@ -25,8 +25,8 @@ import (
 // that replaces an earlier one copies a snapshot from another node when it starts.
 func Format(o *Options, replica string) (err error) {
 	if o.Incarnation > 1 && replica == o.Node {
-		return &ConfigError{"cluster.incarnation",
-			"belongs to a restored cluster, in which a node cannot start with empty data"}
+		return &ConfigError{Option: "cluster.incarnation",
+			Reason: "belongs to a restored cluster, in which a node cannot start with empty data"}
 	}
 	d, err := createDataDir(o, replica)
 	if err != nil {

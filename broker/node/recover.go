@@ -56,7 +56,8 @@ func recoverLogs(o *Options, alone bool) (ends []GroupEnd, err error) {
 		}
 	}
 	if len(members) == 1 {
-		return nil, &ConfigError{"cluster.members", "lists only this node, so there is no quorum to recover"}
+		return nil, &ConfigError{Option: "cluster.members",
+			Reason: "lists only this node, so there is no quorum to recover"}
 	}
 	if d.staging().Pending() {
 		return nil, awaitsSnapshot(d)

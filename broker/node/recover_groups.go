@@ -154,9 +154,10 @@ func (r *recovery) checkNames() error {
 	}
 	for _, name := range r.lost {
 		if name == r.o.Node {
-			return &ConfigError{"--lost", "names this node, " + name + ". Run the command on a surviving node"}
+			return &ConfigError{Option: "--lost",
+				Reason: "names this node, " + name + ". Run the command on a surviving node"}
 		} else if layout.Find(r.layout, name) == nil {
-			return &ConfigError{"--lost", fmt.Sprintf("the cluster has no node %q", name)}
+			return &ConfigError{Option: "--lost", Reason: fmt.Sprintf("the cluster has no node %q", name)}
 		}
 	}
 	return nil

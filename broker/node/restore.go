@@ -100,8 +100,9 @@ func Restore(ctx context.Context, o *Options, from Restoration, groupOf func(nam
 ) (*Restored, error) {
 	heirs := storage.Heirs(o.Groups / from.BackupGroups())
 	if o.Groups != from.MailGroups() || o.Groups != int(heirs)*from.BackupGroups() {
-		return nil, &ConfigError{"cluster.groups", fmt.Sprintf("must be a multiple of the backup's %d groups",
-			from.BackupGroups())}
+		return nil, &ConfigError{Option: "cluster.groups",
+			Reason: fmt.Sprintf("must be a multiple of the backup's %d groups",
+				from.BackupGroups())}
 	}
 	d, err := restoringDir(o)
 	if err != nil {

@@ -32,8 +32,9 @@ func (d *dataDir) staging() snapshot.Staging { return snapshot.Staging{DataDir: 
 // all stores. The journal must be intact. If the data directory is missing or empty, Reseed creates it and returns the
 // name of a new replica, because the Raft votes of the old replica are lost.
 func Reseed(o *Options) (replica string, err error) {
-	alone := &ConfigError{"cluster.members", "lists only this node, so there is no other node to copy a snapshot " +
-		"from. If the cluster has grown, list one more of its nodes"}
+	alone := &ConfigError{Option: "cluster.members",
+		Reason: "lists only this node, so there is no other node to copy a snapshot " +
+			"from. If the cluster has grown, list one more of its nodes"}
 	entries, err := durable.ReadDir(o.DataDir)
 	if errors.Is(err, os.ErrNotExist) || err == nil && len(entries) == 0 {
 		if len(o.Members) == 1 {

@@ -15,12 +15,13 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/human"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/raftlog/journal"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -245,9 +246,9 @@ func TestDocuments(t *testing.T) {
 			Extra:  []string{"b"}, Backups: []api.BackupVerifiedItem{{Number: 17, Time: at, Objects: 6, Bytes: 9000,
 				State: "missing"}}, All: true},
 		api.BackupOpen{Kind: "BackupOpen", Rights: api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}},
-			Unfinished: []api.Unfinished{}}, api.Restored{Kind: "BackupDrill", Setup: ops.SetupOf(changingSetup())},
+			Unfinished: []api.Unfinished{}}, api.Restored{Kind: "BackupDrill", Setup: cliops.SetupOf(changingSetup())},
 		api.BackupOpen{Kind: "BackupOpen", Open: true, Rights: api.Rights{Grants: []api.Grant{},
-			Blocks: []api.BlockItem{}}, Unfinished: ops.SetupOf(nil).NotCarried},
+			Blocks: []api.BlockItem{}}, Unfinished: cliops.SetupOf(nil).NotCarried},
 		api.BackupPruned{Kind: "BackupPruned", Kept: 2, Backups: 3, Files: 12, Bytes: 9000, Refused: 1, Locked: 1,
 			Secrets: 1, Leftovers: 2000, Spared: 3000,
 			Restorable: []api.Restorable{{First: 3, Last: 16, Since: at, State: api.RestoresLater, DeletedBefore: at},
@@ -258,12 +259,12 @@ func TestDocuments(t *testing.T) {
 			Mailboxes: []api.RestoredMailbox{{Name: "m", Owner: "hr", Ready: 6, Delayed: 2, Dead: 1}},
 			Rights:    api.Rights{Grants: []api.Grant{}, Blocks: []api.BlockItem{}},
 			Removed:   []api.Grant{{Kind: "", ID: "17", Subject: "billing", Actions: []string{"send"}, Resource: "m"}},
-			Setup:     ops.SetupOf(nil), Erasures: []api.Erased{}, Destination: "/mnt/vault", Signer: "0c0d"},
+			Setup:     cliops.SetupOf(nil), Erasures: []api.Erased{}, Destination: "/mnt/vault", Signer: "0c0d"},
 		api.BackupKit{Kind: "BackupKit", File: "prod.kit", Time: at, Cluster: "0a0b", Destination: "/mnt/vault",
 			Signer: "0c0d", Head: "17.4", Members: []string{"n1=a:7420"}, Certificates: 3},
-		api.Upgrade{Kind: "Upgrade", State: "ready", Level: 2, Newest: 3,
-			Nodes: []api.UpgradeNode{{Node: "n1", State: "ok", Version: "v0.2.0", Level: 3}}},
-		api.Upgrade{Kind: "Upgrade", State: "waiting", Level: 2, Newest: 3, Nodes: []api.UpgradeNode{
+		clidoc.Upgrade{Kind: "Upgrade", State: "ready", Level: 2, Newest: 3,
+			Nodes: []clidoc.UpgradeNode{{Node: "n1", State: "ok", Version: "v0.2.0", Level: 3}}},
+		clidoc.Upgrade{Kind: "Upgrade", State: "waiting", Level: 2, Newest: 3, Nodes: []clidoc.UpgradeNode{
 			{Node: "n1", State: "ok", Version: "v0.2.0", Level: 3},
 			{Node: "n2", State: "ok", Version: "v0.1.0", Level: 2}, {Node: "n3", State: "unreachable"},
 		}},
@@ -271,7 +272,7 @@ func TestDocuments(t *testing.T) {
 		api.Clock{Kind: "ClockConfirmed", TimeState: api.TimeState{AheadSeconds: 7200}},
 		api.Status{Kind: "Status", Health: "ok", Stores: true, Time: &api.TimeState{HeldSeconds: 7200}},
 		api.Status{Kind: "Status", Health: "time_ahead", Time: &api.TimeState{AheadSeconds: 172_800}},
-		api.Upgrade{Kind: "Upgrade", State: "finished", Level: 3, Newest: 3, Nodes: []api.UpgradeNode{}},
+		clidoc.Upgrade{Kind: "Upgrade", State: "finished", Level: 3, Newest: 3, Nodes: []clidoc.UpgradeNode{}},
 		api.Config{Kind: "Config", File: "config.toml"},
 		api.Config{Kind: "Config", File: "config.toml", Notes: []string{"config.toml:9: journal.grace: is short"}},
 		api.Config{Kind: "Config", File: "config.toml", Items: []api.ConfigItem{
@@ -306,7 +307,7 @@ func TestDocuments(t *testing.T) {
 			{Group: 0, Term: 3, LastIndex: 12, WrittenAt: at, RecoverOn: "n4", Recovered: true},
 			{Group: 1, Absent: true, RecoverOn: "n1"}}},
 		api.Certificate{Kind: "Certificate", PEM: "-----BEGIN CERTIFICATE-----\n"},
-		api.JournalItem{Kind: "JournalItem", Item: journal.Item{
+		clidoc.JournalItem{Kind: "JournalItem", Item: journal.Item{
 			File: "1.seg", Offset: 128, What: "entry", Group: 1, Index: large, Term: 2, Bytes: 300,
 		}},
 		api.BackupExported{Kind: "BackupExported", File: "m.zst", Signer: "fp", Number: 7, Time: at, SecretsOf: 9,
@@ -337,30 +338,31 @@ func TestDocuments(t *testing.T) {
 			TokenFile: "shop.token"},
 		api.Demo{Kind: "Demo", OK: true, Files: 3, Messages: 7, Bytes: 1234, FailoverMS: 612.5, BytesScanned: 1 << 30,
 			Killed: "n2"},
-		api.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "send", Target: "sealmq", Version: "devel",
+		clidoc.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "send", Target: "sealmq", Version: "devel",
 			Settings: bench.Settings{Nodes: 3, Cluster: "own",
 				Placement: bench.Placement{"client": 0, "n1": 0, "n2": 1, "n3": 1}},
 			Machine: bench.Machine{Cores: 2, OS: "linux", Limits: bench.Limits{FdatasyncP50US: 350, AESGCMMBps: 2500}},
 			Runs: []bench.Run{{Messages: 10, Seconds: 1, PerSec: 10, PerSecond: []int64{10},
 				WireBytesPerMessage: 3600}}}},
-		api.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "recover",
+		clidoc.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "recover",
 			Settings: bench.Settings{Nodes: 3, Cluster: "own", Rate: 2000},
 			Runs: []bench.Run{
 				{Messages: 10, Seconds: 1, PerSec: 10, FailoverS: 2.1, CatchUpS: 0.3, RestartS: 1.2}}}},
-		api.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "mailboxes",
+		clidoc.Bench{Report: &bench.Report{Kind: "BenchRun", Workload: "mailboxes",
 			Settings: bench.Settings{Nodes: 3, Cluster: "own"},
 			Runs: []bench.Run{{Mailboxes: 1000, PerSec: 900, MemoryBytesPerMailbox: 600, DiskBytesPerMailbox: 2000,
 				RestartS: 1}}}},
-		api.BenchSidecar{Kind: "BenchSidecar", Settings: bench.Settings{Size: 1024, Mailboxes: 4, Runs: 5, Rate: 200},
-			Batch: 10, Receivers: 16,
-			Rates: []api.SidecarRate{{Workload: "e2e", PerSecMedian: 40_000, ClientCPUPerMillion: 10},
+		clidoc.BenchSidecar{Kind: "BenchSidecar",
+			Settings: bench.Settings{Size: 1024, Mailboxes: 4, Runs: 5, Rate: 200},
+			Batch:    10, Receivers: 16,
+			Rates: []clidoc.SidecarRate{{Workload: "e2e", PerSecMedian: 40_000, ClientCPUPerMillion: 10},
 				{Workload: "http", PerSecMedian: 10_000, SidecarCPUPerMillion: 50, Base: "e2e", Ratio: 0.25,
 					RatioMin: 0.2, RatioMax: 0.3, PerSend: 10, PerReceive: 9.8}},
-			Latencies: []api.SidecarLatency{{Workload: "http-latency", P50US: 1500, P99US: 9000,
-				Added: &api.AddedUS{Base: "e2e-latency", Median: 500, Min: -100, Max: 700}}},
+			Latencies: []clidoc.SidecarLatency{{Workload: "http-latency", P50US: 1500, P99US: 9000,
+				Added: &clidoc.AddedUS{Base: "e2e-latency", Median: 500, Min: -100, Max: 700}}},
 			Memory: []bench.SidecarMemory{{Load: "polls", Polls: 1000, PeakBytes: 60_000_000, Seconds: 4},
 				{Load: "upload", BodyBytes: 1 << 30, PeakBytes: 50_000_000, Seconds: 9}}},
-		api.BenchDelta{Kind: "BenchDelta", Deltas: []bench.Delta{
+		clidoc.BenchDelta{Kind: "BenchDelta", Deltas: []bench.Delta{
 			{Workload: "send", Settings: "1024 B", Figure: "per_s", A: 98_000, B: 99_000, Ratio: 1.01, RunsA: 3,
 				RunsB: 3, P: 0.7,
 				Verdict: bench.VerdictTooFew},
@@ -408,8 +410,8 @@ func TestExplain(t *testing.T) {
 		&broker.DataError{Path: "data", Reason: "cannot be used", Cure: broker.CureCopy},
 		fmt.Errorf("data: %w", broker.ErrInUse),
 		&broker.KeyError{Path: "root.key", Err: errors.New("does not open this data")},
-		&local.PortError{Port: 7420, What: "client", Node: "n1"},
-		fmt.Errorf("dir %w", local.ErrExists),
+		&nodeerr.PortError{Port: 7420, What: "client", Node: "n1"},
+		fmt.Errorf("dir %w", nodeerr.ErrExists),
 		&client.KeyChangedError{Name: "bob", Pinned: "fp", Offered: "fq"},
 		remote(client.CodeNotFound, client.Definite),
 		remote(client.CodePermissionDenied, client.Definite),

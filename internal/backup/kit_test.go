@@ -15,7 +15,8 @@ const testPassphrase = "correct horse battery"
 
 func testKit() *Kit {
 	return &Kit{
-		Made: time.Date(2026, 1, 2, 3, 4, 5, 6e6, time.UTC), Cluster: [16]byte{1}, Signer: Signer{2}, Head: Head{17, 4},
+		Made: time.Date(2026, 1, 2, 3, 4, 5, 6e6, time.UTC), Cluster: [16]byte{1}, Signer: Signer{2},
+		Head:        Head{Backup: 17, Ledger: 4},
 		Destination: "s3://vault/mq?endpoint=https://s3.example.com&ca=/etc/ca.pem", StoreCA: []byte("store"),
 		Members: []string{"n1=a.example.com:7420"},
 		CA: map[string][]byte{

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/atrest"
+	"github.com/sealmq/sealmq/internal/backup/position"
 )
 
 // Names below CLUSTER/SIGNER/:
@@ -98,9 +99,8 @@ func partName(run ID, n int) string { return fmt.Sprintf("%s%s/part-%d", runDir,
 
 func isPart(name string) bool { return strings.Contains(name, "/part-") }
 
-// Head is the position of a destination: the number of its newest backup and the number of its ledger entries. Both are
-// signed, so comparing with a saved head detects a destination that was rolled back.
-type Head struct{ Backup, Ledger uint64 }
+// Head is the position of a destination.
+type Head = position.Head
 
 // ParseHead parses BACKUP.LEDGER or BACKUP.
 func ParseHead(text string) (h Head, err error) {
@@ -113,5 +113,3 @@ func ParseHead(text string) (h Head, err error) {
 	}
 	return h, nil
 }
-
-func (h Head) String() string { return fmt.Sprintf("%d.%d", h.Backup, h.Ledger) }

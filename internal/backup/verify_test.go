@@ -17,7 +17,7 @@ func TestEveryFileIsChecked(t *testing.T) {
 	l := s.backUp()
 	s.enter("one")
 	s.enter("two")
-	head, good := Head{2, 2}, maps.Clone(s.files)
+	head, good := Head{Backup: 2, Ledger: 2}, maps.Clone(s.files)
 	names := append(s.with(ledgerDir), s.prefix()+l.name())
 	for _, o := range l.Objects {
 		names = append(names, s.prefix()+o.name())

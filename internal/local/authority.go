@@ -2,13 +2,13 @@ package local
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"net"
 	"path/filepath"
 	"time"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -175,22 +175,14 @@ func IssueReplacing(ca, dir, name string, role Role, lifetime time.Duration, r p
 	return KeepIssued(ca, leaf.CertPEM)
 }
 
-// NoAuthorityError means that a directory lacks a CA.
-type NoAuthorityError struct {
-	CA   string
-	Kind pki.Kind
-}
-
-func (e *NoAuthorityError) Error() string { return fmt.Sprintf("no %s CA in %s", e.Kind, e.CA) }
-
-// NoAuthority converts a file-not-found error to a [NoAuthorityError] for the CA that issues certificates for role.
-// Other errors are returned unchanged.
+// NoAuthority converts a file-not-found error to a [caerr.NoAuthorityError] for the CA that issues certificates for
+// role. Other errors are returned unchanged.
 func NoAuthority(ca string, role Role, err error) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if role == Service {
-		return &NoAuthorityError{ca, pki.Client}
+		return &caerr.NoAuthorityError{CA: ca, Kind: pki.Client}
 	}
-	return &NoAuthorityError{ca, pki.Operator}
+	return &caerr.NoAuthorityError{CA: ca, Kind: pki.Operator}
 }

@@ -36,6 +36,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 // Cluster is a directory tree and the nodes that run from it. Its methods are safe for concurrent use.
@@ -270,7 +271,7 @@ func (n *Node) take() instance {
 }
 
 // CheckIdle checks that the nodes could be started, and changes nothing. It returns broker.ErrInUse if a node is
-// already running, and a PortError or ErrNotLoopback if a node could not listen.
+// already running, and a nodeerr.PortError or nodeerr.ErrNotLoopback if a node could not listen.
 func (c *Cluster) CheckIdle() error {
 	// Check this first: whoever starts a cluster twice should be told that it runs, not that its ports are taken.
 	for _, n := range c.Nodes {
@@ -304,16 +305,13 @@ func checkListeners(o broker.Options) error {
 	return nil
 }
 
-// ErrNotLoopback means that other machines could reach an address.
-var ErrNotLoopback = errors.New("not a loopback address")
-
 func checkLoopback(address string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return fmt.Errorf("%s: %w", address, err)
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fmt.Errorf("%s: %w", address, ErrNotLoopback)
+		return fmt.Errorf("%s: %w", address, nodeerr.ErrNotLoopback)
 	}
 	return nil
 }

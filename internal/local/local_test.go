@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -133,7 +134,7 @@ func TestProvisionRefusesWhatIsThere(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "thesis.txt"), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Provision(Options{Dir: dir, Nodes: 1}); !errors.Is(err, ErrExists) {
+	if _, err := Provision(Options{Dir: dir, Nodes: 1}); !errors.Is(err, nodeerr.ErrExists) {
 		t.Errorf("provisioned over a file: %v", err)
 	}
 	if b, err := os.ReadFile(filepath.Join(dir, "thesis.txt")); err != nil || string(b) != "mine" {
@@ -171,7 +172,7 @@ func TestTakenPortIsNamed(t *testing.T) {
 	}
 	defer l.Close()
 	_, err = Provision(Options{Dir: filepath.Join(t.TempDir(), "tree"), Nodes: 3, Port: base})
-	var taken *PortError
+	var taken *nodeerr.PortError
 	if !errors.As(err, &taken) || taken.Port != base+portStep+peerOffset || taken.Node != "n2" || taken.What != "peer" {
 		t.Fatalf("%v", err)
 	}
@@ -217,7 +218,7 @@ func TestFreePortsTakeTurns(t *testing.T) {
 func TestStartRefusesOtherMachines(t *testing.T) {
 	for _, address := range []string{"0.0.0.0:7420", "192.0.2.1:7420", ":7420", "n1.example.com:7420"} {
 		c := Open(t.TempDir(), []broker.Options{{Node: "n1", Client: broker.Listen{Address: address}}})
-		if err := c.Start(t.Context()); !errors.Is(err, ErrNotLoopback) {
+		if err := c.Start(t.Context()); !errors.Is(err, nodeerr.ErrNotLoopback) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
@@ -283,7 +284,7 @@ func TestCheckIdle(t *testing.T) {
 		t.Skip(err)
 	}
 	err = c.CheckIdle()
-	var taken *PortError
+	var taken *nodeerr.PortError
 	if !errors.As(err, &taken) || taken.What != "peer" {
 		t.Errorf("with its peer port taken: %v", err)
 	}

@@ -448,7 +448,7 @@ func (o *Organisation) SignTitleAfter(title *org.Statement, withdrawn time.Time)
 // SignGrant signs the title that goes with a grant, if its actions let the subject create mailboxes. It returns the
 // statements to store in the cluster.
 func (o *Organisation) SignGrant(subject string, actions wire.Actions, resource string) ([][]byte, error) {
-	if !CreatesMailboxes(actions) {
+	if !org.CreatesMailboxes(actions) {
 		return nil, nil
 	}
 	title, err := o.SignTitle(subject, resource, 0)
@@ -460,11 +460,6 @@ func (o *Organisation) SignGrant(subject string, actions wire.Actions, resource 
 		return Encode(title), err
 	}
 	return Encode(title, name), nil
-}
-
-// CreatesMailboxes reports whether a grant with these actions lets its subject become an owner.
-func CreatesMailboxes(actions wire.Actions) bool {
-	return actions&(wire.ActionManage|wire.ActionAdmin) != 0
 }
 
 // Encode returns statements in the form in which the cluster stores them.

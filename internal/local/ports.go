@@ -15,6 +15,7 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/internal/network"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 // The ports of nodes on one machine. BasePort is the default client port of n1. The client ports of further nodes
@@ -24,17 +25,6 @@ const (
 	portStep   = 10
 	peerOffset = 1
 )
-
-// PortError reports that a port which a node needs is in use.
-type PortError struct {
-	Port int
-	What string // client, peer, operator
-	Node string
-}
-
-func (e *PortError) Error() string {
-	return fmt.Sprintf("port %d, the %s port of %s, is in use by another program", e.Port, e.What, e.Node)
-}
 
 // chooseAddresses returns the client address of each node. Its peer port is peerOffset above its client port.
 func chooseAddresses(base, nodes int) ([]netip.AddrPort, error) {
@@ -127,7 +117,7 @@ func freePorts(nodes int) ([]int, error) {
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
-// checkFree returns an error if nobody can listen on an address now: a PortError if the port is taken.
+// checkFree returns an error if nobody can listen on an address now: a nodeerr.PortError if the port is taken.
 func checkFree(address, what, node string) error {
 	l, err := network.Listen(address)
 	if err == nil {
@@ -135,7 +125,7 @@ func checkFree(address, what, node string) error {
 	}
 	if _, text, split := net.SplitHostPort(address); split == nil && addressInUse(err) {
 		port, _ := strconv.Atoi(text)
-		return &PortError{Port: port, What: what, Node: node}
+		return &nodeerr.PortError{Port: port, What: what, Node: node}
 	}
 	return fmt.Errorf("%s port of %s: %w", what, node, err)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 // Options describes the cluster that Provision creates.
@@ -42,9 +43,6 @@ type Options struct {
 
 	incarnation uint64 // of a restored cluster
 }
-
-// ErrExists means that the directory for a tree exists and is not empty.
-var ErrExists = errors.New("already exists and is not empty")
 
 // OptionError reports an option that prevents a tree from being created.
 type OptionError struct {
@@ -194,8 +192,8 @@ func cannotMake(dir string, err error) error {
 	return &OptionError{"dir", dir, "cannot be created: " + err.Error()}
 }
 
-// CheckEmpty returns nil if a tree can be created in dir, and [ErrExists] if dir is not empty. It ignores lost+found
-// and the leftovers of an interrupted [Provision].
+// CheckEmpty returns nil if a tree can be created in dir, and [nodeerr.ErrExists] if dir is not empty. It ignores
+// lost+found and the leftovers of an interrupted [Provision].
 func CheckEmpty(dir string) error {
 	entries, err := durable.ReadDir(dir)
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), makingPrefix) })
@@ -205,7 +203,7 @@ func CheckEmpty(dir string) error {
 	if err != nil {
 		return cannotMake(dir, err)
 	}
-	return fmt.Errorf("%s %w", dir, ErrExists)
+	return fmt.Errorf("%s %w", dir, nodeerr.ErrExists)
 }
 
 // membersHere returns n members on this machine, with their names and addresses.

@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/filelock"
 	"github.com/sealmq/sealmq/internal/files"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -151,7 +152,7 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 		}
 	}()
 	if err := filelock.TryLock(file); err != nil {
-		return nil, fmt.Errorf("%s %w: another restore is running in it", o.Dir, ErrExists)
+		return nil, fmt.Errorf("%s %w: another restore is running in it", o.Dir, nodeerr.ErrExists)
 	}
 	text, err := io.ReadAll(file)
 	if err != nil {
@@ -176,10 +177,10 @@ func (o *RestoreOptions) takePlan(anyPorts bool) (_ files.File, err error) {
 	sameNodes := slices.Equal(p.Members, o.Members) || anyPorts && len(p.Members) == len(o.Members)
 	if p.Run != b.List.Run.String() || !sameNodes {
 		return nil, fmt.Errorf("%s %w: it contains an unfinished restore of another backup, or to other nodes", o.Dir,
-			ErrExists)
+			nodeerr.ErrExists)
 	}
 	if p.Groups != groups {
-		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --groups %d", o.Dir, ErrExists,
+		return nil, fmt.Errorf("%s %w: it contains an unfinished restore with --groups %d", o.Dir, nodeerr.ErrExists,
 			cmp.Or(p.Groups, o.From.BackupGroups()))
 	}
 	o.incarnation, o.Members = p.Incarnation, p.Members

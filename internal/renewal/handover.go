@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/network"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -141,15 +142,15 @@ func (h *handOver) call(ctx context.Context, m, reply wire.Message) error {
 				refused.Code == wire.CodeUnavailable, refused.Code == wire.CodeOverloaded:
 				failed = errors.Join(failed, fmt.Errorf("%s: %s", node, refused.Code))
 			case refused.Code == wire.CodeUnsupported:
-				return &Error{Kind: Denied, Code: refused.Code, Message: refused.Detail, cause: errNotServed}
+				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail, Err: errNotServed}
 			default:
-				return &Error{Kind: Denied, Code: refused.Code, Message: refused.Detail}
+				return &caerr.Error{Kind: caerr.Denied, Code: refused.Code, Message: refused.Detail}
 			}
 		}
 		select {
 		case <-ctx.Done():
-			return &Error{
-				Kind: Unreachable, cause: errAway,
+			return &caerr.Error{
+				Kind: caerr.Unreachable, Err: errAway,
 				Message: "the cluster is unreachable: " + strings.ReplaceAll(failed.Error(), "\n", "; "),
 				Hint:    "run this command again when the cluster is up. To write local files only, add --offline",
 			}

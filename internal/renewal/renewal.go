@@ -1,7 +1,8 @@
 // Package renewal renews and retires the certificates of a cluster's CAs, and uploads them to the cluster, where nodes
 // and services fetch them. It also performs the last step of a CA replacement, which depends on those renewals.
 //
-// The package does not depend on the command line. It reports the failures that an operator can act on as an [Error].
+// The package does not depend on the command line. It reports the failures that an operator can act on as a
+// [caerr.Error].
 package renewal
 
 import (
@@ -16,6 +17,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -67,8 +69,8 @@ func (r *Renewal) RetireAuthorities(ctx context.Context) (err error) {
 		return err
 	}
 	if len(left) > 0 {
-		return &Error{
-			Kind:    Refused,
+		return &caerr.Error{
+			Kind:    caerr.Refused,
 			Message: "these certificates from the old CAs have not been renewed yet: " + strings.Join(left, ", "),
 			Hint: "run sealmq renew, which also fetches the list of blocked principals. To exclude a certificate: " +
 				"sealmq renew --retire NAME",
@@ -119,7 +121,7 @@ func (r *Renewal) checkHandedOver() error {
 		}
 	}
 	if len(services) > 0 {
-		return &Error{Kind: Refused, Hint: "upload them with: sealmq renew",
+		return &caerr.Error{Kind: caerr.Refused, Hint: "upload them with: sealmq renew",
 			Message: "the cluster does not have the renewed certificates of: " + strings.Join(services, ", ")}
 	}
 	if len(operators) > 0 {
@@ -190,7 +192,7 @@ func (r *Renewal) renewStatements(ctx context.Context) error {
 	if err == nil {
 		_, err = r.putStatements(ctx, past)
 	}
-	if e, is := errors.AsType[*Error](err); is && e.Code == wire.CodeBadRequest {
+	if e, is := errors.AsType[*caerr.Error](err); is && e.Code == wire.CodeBadRequest {
 		err = nil // The node knows no past statements. The first renewal after its upgrade brings them.
 	}
 	return cmp.Or(err, ExplainWithdrawn(withdrawn))
@@ -309,7 +311,7 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 			return item, nil
 		}
 		item.Unconfirmed = true
-		return item, &Error{Kind: Unconfirmed,
+		return item, &caerr.Error{Kind: caerr.Unconfirmed,
 			Message: fmt.Sprintf("this certificate was found only in the cluster, and %s. If you recognize it, run: "+
 				"sealmq renew %s. Otherwise, add --retire to that command", doubt, c.Copy)}
 	}
@@ -352,10 +354,11 @@ func (r *Renewal) renew(ctx context.Context, c *local.Certificate, named bool) (
 
 // undecided returns the error for a short-lived certificate that is due, and whose holder may rely on routine renewals.
 func undecided(c *local.Certificate) error {
-	return &Error{Kind: Unconfirmed, Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
-		"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
-		"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
-		cmp.Or(c.Copy, placesOf(c)[0]))}
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: fmt.Sprintf("this certificate lasts for less than a year, until %s, and "+
+			"may be from SealMQ 0.2.0, which would have renewed it. To keep renewing it, run once: sealmq renew %s "+
+			"--lifetime 365d. To let it expire: sealmq renew --retire %[2]s", c.Until.UTC().Format(time.DateOnly),
+			cmp.Or(c.Copy, placesOf(c)[0]))}
 }
 
 // isBlocked reports whether a certificate is known to be blocked, so that a renewal would give the access back.
@@ -375,9 +378,11 @@ func (r *Renewal) checkBlockKept(c *local.Certificate) error {
 	if !c.Blocked || c.Retired || r.surveyed == nil || r.surveyed.isBlocked(c) {
 		return nil
 	}
-	return &Error{Kind: Unconfirmed, Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster "+
-		"reports no block. If an operator has unblocked it, run: sealmq renew %s. Otherwise run: sealmq block %[1]s",
-		c.Name.Principal(), c.BlockNote(r.CA))}
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: fmt.Sprintf("this certificate of %s was blocked, but the cluster "+
+			"reports no block. If an operator has unblocked it, run: sealmq renew %s. "+
+			"Otherwise run: sealmq block %[1]s",
+			c.Name.Principal(), c.BlockNote(r.CA))}
 }
 
 // reachCluster returns a way to give certificates to the nodes that the context beside the authorities names, or else
@@ -477,12 +482,12 @@ func (r *Renewal) named(name string) (some []*local.Certificate, err error) {
 	}
 	switch {
 	case len(all) == 0:
-		return nil, &Error{Kind: NotFound, Message: "the CA directory has no certificate of " + name,
+		return nil, &caerr.Error{Kind: caerr.NotFound, Message: "the CA directory has no certificate of " + name,
 			Hint: "copy the certificate file from its host, and pass that file as the argument"}
 	case len(some) == 0 && r.Retire:
 		return all, nil
 	case len(some) == 0:
-		return nil, &Error{Kind: NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
+		return nil, &caerr.Error{Kind: caerr.NotFound, Message: fmt.Sprintf("the certificate of %s is retired", name),
 			Hint: "to renew it anyway, pass its file: " + all[len(all)-1].Copy}
 	case len(some) > 1 && r.Retire:
 		return nil, refuse("%s has several keys. Pass the file of each certificate to retire:\n%s", name,
@@ -608,7 +613,7 @@ func (r *Renewal) missing() (items []Item) {
 			continue
 		}
 		if r.surveyed.owners[name] {
-			r.report.add(name, &Error{Kind: NotFound, Message: message})
+			r.report.add(name, &caerr.Error{Kind: caerr.NotFound, Message: message})
 		} else { // A grant can be made before its service exists.
 			r.Say("%s", message)
 		}

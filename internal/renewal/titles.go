@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
+	"github.com/sealmq/sealmq/internal/caerr"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/org"
 )
@@ -46,7 +47,8 @@ func ExplainWithdrawn(titles []admin.WithdrawnTitle) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	return &Error{Kind: Unconfirmed, Message: "the cluster reports that each of these titles was withdrawn. Give it " +
-		"anew with sealmq org title if it is right, and otherwise remove it from the register:\n" +
-		strings.Join(lines, "\n")}
+	return &caerr.Error{Kind: caerr.Unconfirmed,
+		Message: "the cluster reports that each of these titles was withdrawn. Give it " +
+			"anew with sealmq org title if it is right, and otherwise remove it from the register:\n" +
+			strings.Join(lines, "\n")}
 }

@@ -64,7 +64,8 @@ var arrows = map[string][]string{
 		"cmd/internal/command/message", "cmd/internal/command/node", "cmd/internal/command/sidecar",
 		"cmd/internal/command/console"},
 	"cmd/internal/command/console": {"cmd/internal/cli", "cmd/internal/console"},
-	"cmd/internal/console":         {"cmd/internal/page", "cmd/internal/report"},
+	"cmd/internal/console": {"cmd/internal/page", "cmd/internal/report",
+		"internal/ingress"},
 	"cmd/internal/command/access":  {"cmd/internal/cli", "internal/rekey"},
 	"cmd/internal/command/backup":  {"cmd/internal/cli", "internal/undo"},
 	"cmd/internal/command/bench":   {"cmd/internal/command/node", "cmd/internal/command/sidecar"},
@@ -75,24 +76,30 @@ var arrows = map[string][]string{
 	"cmd/internal/command/node":    {"cmd/internal/cli"},
 	"cmd/internal/command/sidecar": {"cmd/internal/cli", "cmd/internal/sidecar"},
 	"cmd/internal/clitest":         {}, // only tests import it
-	"cmd/internal/cli":             {"cmd/internal/ops"},
+	"cmd/internal/cli":             {"cmd/internal/cliops", "cmd/internal/clidoc"},
+	"cmd/internal/cliops":          {"cmd/internal/ops", "cmd/internal/nodeconfig", "cmd/internal/provision"},
+	"cmd/internal/clidoc":          {"cmd/internal/api", "bench"},
+	"cmd/internal/provision":       {"cmd/internal/api", "cmd/internal/web/login", "internal/renewal"},
 	"cmd/internal/report":          {"cmd/internal/ops"},
-	"cmd/internal/ops":             {"cmd/internal/nodeconfig", "cmd/internal/web/login"},
-	"cmd/internal/nodeconfig":      {"cmd/internal/api", "cmd/internal/parse"},
-	"cmd/internal/api":             {"cmd/internal/fail", "bench", "internal/doctor"},
-	"cmd/internal/parse":           {"cmd/internal/fail"},
-	"cmd/internal/fail":            {"internal/renewal"},
+	"cmd/internal/ops":             {"cmd/internal/api", "cmd/internal/parse"},
+	"cmd/internal/nodeconfig":      {"cmd/internal/api", "cmd/internal/parse", "broker"},
+	"cmd/internal/api": {"cmd/internal/fail", "internal/doctor", "internal/metadata",
+		"internal/backup/position"},
+	"cmd/internal/parse": {"cmd/internal/fail"},
+	"cmd/internal/fail":  {"client", "internal/nodeerr", "internal/caerr"},
 
 	"cmd/internal/sidecar": {"cmd/internal/sidecar/rest", "cmd/internal/sidecar/sqs", "cmd/internal/sidecar/push",
-		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle"},
+		"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token", "cmd/internal/route", "internal/throttle",
+		"internal/ingress"},
 
 	"cmd/internal/sidecar/sqs": {"cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
 		"cmd/internal/sidecar/sqs/sigv4", "internal/throttle"},
 	"cmd/internal/sidecar/sqs/sigv4": {},
 
 	"cmd/internal/sidecar/backend": {"internal/rekey"},
-	"cmd/internal/sidecar/push":    {"cmd/internal/sidecar/backend", "cmd/internal/api", "cmd/internal/parse"},
-	"cmd/internal/sidecar/token":   {"internal/durable"},
+	"cmd/internal/sidecar/push": {"cmd/internal/sidecar/backend", "cmd/internal/api", "cmd/internal/parse",
+		"internal/atrest", "internal/throttle"},
+	"cmd/internal/sidecar/token": {"internal/durable"},
 
 	"cmd/internal/sidecar/rest": {"cmd/internal/route", "cmd/internal/sidecar/backend", "cmd/internal/sidecar/token",
 		"cmd/internal/ops"},
@@ -118,15 +125,17 @@ var arrows = map[string][]string{
 	"internal/renewal": {"client", "internal/local"},
 	"internal/rekey":   {"client"},
 
-	"bench":          {"client", "internal/local", "internal/process"},
-	"internal/local": {"broker", "internal/pki", "envelope"},
-	"broker":         {"broker/server", "broker/node", "internal/network", "internal/ingress"},
-	"broker/server":  {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
-	"broker/layout":  {"storage", "internal/human"},
+	"bench": {"client", "internal/local", "internal/process"},
+	"internal/local": {"broker", "internal/pki", "envelope",
+		"internal/caerr"},
+	"broker":        {"broker/server", "broker/node", "internal/network", "internal/ingress"},
+	"broker/server": {"broker/node", "internal/org", "internal/metadata", "internal/pki", "internal/ingress"},
+	"broker/layout": {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
 		"internal/filelock", "internal/rig", "broker/internal/backups"},
-	"broker/machine":   {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
-	"raftlog":          {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat"},
+	"broker/machine": {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
+	"raftlog": {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat",
+		"internal/nodeerr"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
 	"storage":          {"storage/sealedfs", "storage/diskfs", "internal/codec"},
 	"storage/diskfs":   {"internal/files"},
@@ -156,6 +165,8 @@ var arrows = map[string][]string{
 	"internal/pki":      {"internal/durable", "internal/bom"},
 	"internal/bom":      {},
 	"internal/audit":    {"internal/codec"},
+	"internal/nodeerr":  {},
+	"internal/caerr":    {"wire", "internal/pki"},
 	"internal/codec":    {},
 	"internal/durable":  {"internal/files"},
 	"internal/filelock": {"internal/files"},
@@ -176,7 +187,9 @@ var arrows = map[string][]string{
 
 	"internal/prove": {}, // tests only: they take a real cluster apart
 
-	"internal/backup":             {"internal/backup/destination", "internal/atrest", "internal/process"},
+	"internal/backup": {"internal/backup/destination", "internal/atrest", "internal/process",
+		"internal/backup/position"},
+	"internal/backup/position":    {},
 	"internal/backup/destination": {"internal/network", "internal/durable"},
 
 	"broker/internal/background": {"internal/beat"},
@@ -198,7 +211,7 @@ var arrows = map[string][]string{
 
 	"internal/sim/simdisk": {"internal/files"},
 
-	"internal/sim":       {"internal/sim/workload", "internal/sim/months"},
+	"internal/sim": {"internal/sim/workload", "internal/sim/months"},
 	"internal/sim/world": {
 		"client", "internal/local", "internal/rekey", "internal/renewal", "internal/sim/simdisk", "internal/sim/simnet",
 	},
@@ -264,7 +277,7 @@ var owners = []struct {
 		"cmd/internal/command/node"}},
 	{"github.com/hashicorp/raft", []string{"raftlog"}},
 	// What clients see is built on package node, which has the log. The others know the files of the journal.
-	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/api",
+	{module + "/raftlog", []string{"raftlog", "broker/node", "broker", "bench", "cmd/internal/clidoc",
 		"cmd/internal/command/node", "internal/testkit",
 		"broker/internal/peerrpc", "broker/internal/snapshot", "broker/internal/membership"}},
 	{"github.com/hashicorp/go-hclog", []string{"raftlog"}},
@@ -341,6 +354,30 @@ func TestImportNever(t *testing.T) {
 				if within(strings.TrimPrefix(to, module+"/"), rule.to) {
 					t.Errorf("%s reaches %s: %s", name, strings.TrimPrefix(to, module+"/"), rule.because)
 				}
+			}
+		}
+	}
+}
+
+// The sidecar and the web server are clients of a cluster. They parse requests from the network and hold identities, so
+// they carry no code that they do not need.
+func TestServersCarryNoNode(t *testing.T) {
+	all := goList(t, true, module+"/...")
+	nodeCode := []string{module + "/broker", module + "/storage", module + "/raftlog", "github.com/cockroachdb/pebble",
+		"github.com/hashicorp/raft", "github.com/minio/minio-go"}
+	reaches := func(name, code string) bool {
+		if _, exists := all[module+"/"+name]; !exists {
+			t.Fatalf("there is no package %s", name)
+		}
+		return slices.ContainsFunc(reached(all, module+"/"+name), func(dep string) bool { return within(dep, code) })
+	}
+	for _, code := range nodeCode {
+		if !reaches("cmd/sealmq", code) {
+			t.Errorf("a node does not use %s: correct this test's list", code)
+		}
+		for _, server := range []string{"cmd/internal/sidecar", "cmd/sealmq-web"} {
+			if reaches(server, code) {
+				t.Errorf("%s reaches %s", server, code)
 			}
 		}
 	}

@@ -10,8 +10,6 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // Identity is the name and public key of an identity.
@@ -34,19 +32,19 @@ func IdentityOf(name string, key [32]byte) Identity {
 		Fingerprint: envelope.Fingerprint(key)}
 }
 
-func (d Identity) render(p *page) {
+func (d Identity) Render(p *Page) {
 	if d.Request != "" {
 		p.b.WriteString(d.Request)
 		return
 	}
 	identityTable(p, []Identity{d})
 	for _, name := range d.Reclaimed {
-		p.line("reclaimed %s", name)
+		p.Line("reclaimed %s", name)
 	}
 }
 
-func identityTable(p *page, items []Identity) {
-	tabulate(p, items, "NAME, FINGERPRINT", func(d Identity) []string {
+func identityTable(p *Page, items []Identity) {
+	Tabulate(p, items, "NAME, FINGERPRINT", func(d Identity) []string {
 		return []string{d.Name, d.Fingerprint}
 	})
 }
@@ -57,7 +55,7 @@ type IdentityList struct {
 	Items []Identity `json:"items"`
 }
 
-func (d IdentityList) render(p *page) { identityTable(p, d.Items) }
+func (d IdentityList) Render(p *Page) { identityTable(p, d.Items) }
 
 // Pin is the trusted key of another service.
 type Pin struct {
@@ -85,15 +83,15 @@ func PinOf(kind string, p client.Pin) Pin {
 	return d
 }
 
-func (d Pin) render(p *page) { pinTable(p, []Pin{d}) }
+func (d Pin) Render(p *Page) { pinTable(p, []Pin{d}) }
 
-func pinTable(p *page, items []Pin) {
-	tabulate(p, items, "NAME, FINGERPRINT, SINCE, REFUSED", func(d Pin) []string {
+func pinTable(p *Page, items []Pin) {
+	Tabulate(p, items, "NAME, FINGERPRINT, SINCE, REFUSED", func(d Pin) []string {
 		return []string{d.Name, d.Fingerprint, d.PinnedAt.String(), d.RefusedFingerprint}
 	})
 	for _, d := range items {
 		if d.Blocked {
-			p.line("%s is blocked. To unblock it: sealmq trust accept %[1]s FINGERPRINT", d.Name)
+			p.Line("%s is blocked. To unblock it: sealmq trust accept %[1]s FINGERPRINT", d.Name)
 		}
 	}
 }
@@ -105,10 +103,10 @@ type PinList struct {
 	KnownOnly bool   `json:"known_only,omitempty"`
 }
 
-func (d PinList) render(p *page) {
+func (d PinList) Render(p *Page) {
 	pinTable(p, d.Items)
 	if d.KnownOnly {
-		p.line("mode=known: only these identities are trusted")
+		p.Line("mode=known: only these identities are trusted")
 	}
 }
 
@@ -123,18 +121,6 @@ type Grant struct {
 	Bytes    Rate     `json:"bytes,omitzero"`
 }
 
-// StoredGrantsOf describes grants as a backup stores them.
-func StoredGrantsOf(grants []storage.Grant) []Grant {
-	docs := []Grant{}
-	for _, g := range grants {
-		docs = append(docs, GrantOf("", client.Grant{
-			ID: g.ID, Subject: g.Subject, Actions: wire.Actions(g.Actions).Names(), Resource: g.Resource,
-			Limits: client.GrantLimits{Messages: client.Rate(g.Limits.Messages), Bytes: client.Rate(g.Limits.Bytes)},
-		}))
-	}
-	return docs
-}
-
 // GrantOf describes a grant. Inside a list, kind is empty.
 func GrantOf(kind string, g client.Grant) Grant {
 	return Grant{
@@ -143,9 +129,9 @@ func GrantOf(kind string, g client.Grant) Grant {
 	}
 }
 
-func (d Grant) render(p *page) { grantTable(p, []Grant{d}) }
+func (d Grant) Render(p *Page) { grantTable(p, []Grant{d}) }
 
-func grantTable(p *page, items []Grant) {
+func grantTable(p *Page, items []Grant) {
 	head := []string{"ID", "SUBJECT", "ACTIONS", "RESOURCE"}
 	if slices.ContainsFunc(items, func(d Grant) bool { return d.Rate.Count > 0 || d.Bytes.Count > 0 }) {
 		head = append(head, "RATE", "BYTES")
@@ -155,7 +141,7 @@ func grantTable(p *page, items []Grant) {
 		rows[i] = []string{d.ID, d.Subject, strings.Join(d.Actions, ","), d.Resource,
 			d.Rate.text(""), d.Bytes.text("B", "KiB", "MiB", "GiB", "TiB")}[:len(head)]
 	}
-	p.table(head, rows)
+	p.Table(head, rows)
 }
 
 // GrantList is the result of "grant ls".
@@ -165,10 +151,10 @@ type GrantList struct {
 	Owner string  `json:"owner,omitempty"` // with --mailbox: needs no grant
 }
 
-func (d GrantList) render(p *page) {
+func (d GrantList) Render(p *Page) {
 	grantTable(p, d.Items)
 	if d.Owner != "" {
-		p.line("owned by %s, which needs no grant", d.Owner)
+		p.Line("owned by %s, which needs no grant", d.Owner)
 	}
 }
 
@@ -181,10 +167,10 @@ type Blocked struct {
 	Connections *int `json:"connections,omitempty"`
 }
 
-func (d Blocked) render(p *page) {
-	p.line("blocked %s: its certificates issued before %s are refused", d.Name, d.Before)
+func (d Blocked) Render(p *Page) {
+	p.Line("blocked %s: its certificates issued before %s are refused", d.Name, d.Before)
 	if d.Connections != nil {
-		p.line("connections ended: %d", *d.Connections)
+		p.Line("connections ended: %d", *d.Connections)
 	}
 }
 
@@ -194,8 +180,8 @@ type BlockList struct {
 	Items []BlockItem `json:"items"`
 }
 
-func (d BlockList) render(p *page) {
-	tabulate(p, d.Items, "NAME, CERTIFICATES BEFORE, BLOCKED BY, AT", func(b BlockItem) []string {
+func (d BlockList) Render(p *Page) {
+	Tabulate(p, d.Items, "NAME, CERTIFICATES BEFORE, BLOCKED BY, AT", func(b BlockItem) []string {
 		return []string{b.Name, b.Before.String(), b.By, b.At.String()}
 	})
 }
@@ -223,8 +209,8 @@ type AuthorityList struct {
 	Items []AuthorityItem `json:"items"`
 }
 
-func (d AuthorityList) render(p *page) {
-	tabulate(p, d.Items, "AUTHORITY, STATE, GOOD UNTIL", func(a AuthorityItem) []string {
+func (d AuthorityList) Render(p *Page) {
+	Tabulate(p, d.Items, "AUTHORITY, STATE, GOOD UNTIL", func(a AuthorityItem) []string {
 		return []string{a.Authority, a.State, time.Time(a.Until).UTC().Format(time.DateOnly)}
 	})
 }
@@ -242,7 +228,7 @@ type CertificateList struct {
 	Items []CertificateItem `json:"items"`
 }
 
-func (d CertificateList) render(p *page) {
+func (d CertificateList) Render(p *Page) {
 	rows := make([][]string, len(d.Items))
 	for i, c := range d.Items {
 		state, until := "kept", time.Time(c.Until).UTC().Format(time.DateOnly)
@@ -262,7 +248,7 @@ func (d CertificateList) render(p *page) {
 		}
 		rows[i] = []string{c.Name, until, state, strings.Join(c.Files, " ")}
 	}
-	p.table([]string{"NAME", "GOOD UNTIL", "", "FILES"}, rows)
+	p.Table([]string{"NAME", "GOOD UNTIL", "", "FILES"}, rows)
 }
 
 // CertificateItem is one certificate and the outcome of its renewal.
@@ -308,7 +294,7 @@ func (d Rate) text(units ...string) string {
 // IdentityKey is an identity of which the text shows only the key.
 type IdentityKey struct{ Identity }
 
-func (d IdentityKey) render(p *page) { p.line("%s", d.Key) }
+func (d IdentityKey) Render(p *Page) { p.Line("%s", d.Key) }
 
 // Certificate is the result of "id sign".
 type Certificate struct {
@@ -316,7 +302,7 @@ type Certificate struct {
 	PEM  string `json:"pem"`
 }
 
-func (d Certificate) render(p *page) { p.b.WriteString(d.PEM) }
+func (d Certificate) Render(p *Page) { p.b.WriteString(d.PEM) }
 
 // Periods are the units of rates, in seconds.
 var Periods = map[string]uint32{"s": 1, "m": 60, "h": 3600, "d": 24 * 3600}

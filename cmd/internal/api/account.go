@@ -2,14 +2,10 @@ package api
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/storage"
-	"github.com/sealmq/sealmq/wire"
 )
 
 // Invitation is the result of "account add" and "account reset".
@@ -25,7 +21,7 @@ func InvitationOf(name string, i admin.Invitation) Invitation {
 	return Invitation{"Invitation", name, i.Code, append([]string{}, i.Links...)}
 }
 
-func (d Invitation) render(p *page) { p.line("%s", cmp.Or(strings.Join(d.Links, "\n"), d.Code)) }
+func (d Invitation) Render(p *Page) { p.Line("%s", cmp.Or(strings.Join(d.Links, "\n"), d.Code)) }
 
 // Account is the account of a person.
 type Account struct {
@@ -58,30 +54,9 @@ func AccountOf(kind string, a admin.Account, now time.Time) Account {
 	return d
 }
 
-// StoredAccountsOf describes the accounts in a backup.
-func StoredAccountsOf(people []storage.Person, blocks []storage.Block, now time.Time) (all []Account) {
-	orZero := func(millis int64) (t time.Time) {
-		if millis != 0 {
-			t = time.UnixMilli(millis)
-		}
-		return t
-	}
-	for _, p := range people {
-		all = append(all, AccountOf("", admin.Account{
-			Name: p.Name, Role: admin.Role(machine.Role(p.Role).String()), By: p.Creator,
-			Methods: wire.SignInMethods(p.Methods).Names(), Created: orZero(p.CreatedMillis),
-			SignedIn: orZero(p.SignedInMillis), InvitedUntil: orZero(p.InvitedUntilMillis),
-			Blocked: slices.ContainsFunc(blocks, func(b storage.Block) bool {
-				return b.Subject == machine.PersonPrefix+p.Name
-			}),
-		}, now))
-	}
-	return all
-}
-
 func (d Account) methods() string { return cmp.Or(strings.Join(d.Methods, ","), "-") }
 
-func (d Account) render(p *page) {
+func (d Account) Render(p *Page) {
 	var rows labeled
 	rows.add(true, "name", "%s (person/%[1]s)", d.Name)
 	rows.add(true, "role", "%s", d.Role)
@@ -90,7 +65,7 @@ func (d Account) render(p *page) {
 	rows.add(!time.Time(d.SignedInAt).IsZero(), "last sign-in", "%s", d.SignedInAt)
 	rows.add(!time.Time(d.InvitedUntil).IsZero(), "invitation until", "%s", d.InvitedUntil)
 	rows.add(true, "created", "%s by %s", d.At, d.By)
-	p.table(nil, rows)
+	p.Table(nil, rows)
 }
 
 // AccountList is the result of "account ls".
@@ -100,8 +75,8 @@ type AccountList struct {
 	Next  string    `json:"next,omitempty"`
 }
 
-func (d AccountList) render(p *page) {
-	tabulate(p, d.Items, "NAME, ROLE, STATE, SIGNS IN WITH, LAST SIGN-IN", func(a Account) []string {
+func (d AccountList) Render(p *Page) {
+	Tabulate(p, d.Items, "NAME, ROLE, STATE, SIGNS IN WITH, LAST SIGN-IN", func(a Account) []string {
 		return []string{a.Name, a.Role, a.State, a.methods(), a.SignedInAt.String()}
 	})
 }

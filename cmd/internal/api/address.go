@@ -3,10 +3,8 @@ package api
 import (
 	"net/netip"
 	"strings"
-	"time"
 
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/storage"
 )
 
 // AddressList is the result of "address ls".
@@ -33,14 +31,6 @@ func AddressesOf(rules []admin.AddressRule) []AddressItem {
 	return items
 }
 
-// StoredAddressesOf describes the address rules in a backup.
-func StoredAddressesOf(rules []*storage.AddressRule) (items []AddressItem) {
-	for _, r := range rules {
-		items = append(items, AddressItem{r.Subject, r.Ranges, r.Changer, Time(time.UnixMilli(r.ChangedMillis))})
-	}
-	return items
-}
-
 func joinRanges(ranges []netip.Prefix) string {
 	texts := make([]string, len(ranges))
 	for i, p := range ranges {
@@ -49,15 +39,15 @@ func joinRanges(ranges []netip.Prefix) string {
 	return strings.Join(texts, ", ")
 }
 
-func addressTable(p *page, items []AddressItem) {
-	tabulate(p, items, "NAME, RANGES, CHANGED BY, AT", func(a AddressItem) []string {
+func addressTable(p *Page, items []AddressItem) {
+	Tabulate(p, items, "NAME, RANGES, CHANGED BY, AT", func(a AddressItem) []string {
 		return []string{a.Name, joinRanges(a.Ranges), a.By, a.At.String()}
 	})
 }
 
-func (d AddressList) render(p *page) {
+func (d AddressList) Render(p *Page) {
 	addressTable(p, d.Items)
-	p.line("the cluster sees you at %s", d.Source)
+	p.Line("the cluster sees you at %s", d.Source)
 }
 
 // AddressRule is the result of "address add" and "address rm".
@@ -67,10 +57,10 @@ type AddressRule struct {
 	Ranges []netip.Prefix `json:"ranges"` // empty if the rule is removed
 }
 
-func (d AddressRule) render(p *page) {
+func (d AddressRule) Render(p *Page) {
 	if len(d.Ranges) == 0 {
-		p.line("%s has no address rule of its own", d.Name)
+		p.Line("%s has no address rule of its own", d.Name)
 	} else {
-		p.line("%s can connect only from %s", d.Name, joinRanges(d.Ranges))
+		p.Line("%s can connect only from %s", d.Name, joinRanges(d.Ranges))
 	}
 }

@@ -1,5 +1,6 @@
 // Package api defines the documents that commands print, as JSON with "-o json" and otherwise as text for people. It
-// does not depend on the command line, so other front ends can return the same documents.
+// does not depend on the command line, so other front ends can return the same documents. Documents that need the code
+// of a node or a benchmark are in package clidoc.
 //
 // Scripts depend on the JSON fields. Fields may be added, but existing ones never change, and golden tests in
 // cmd/sealmq check that. 64-bit identifiers are strings, because many JSON parsers round large numbers.
@@ -17,14 +18,13 @@ import (
 	"github.com/sealmq/sealmq/internal/human"
 )
 
-// Document is the result of a command. [Marshal] returns its JSON form, and [Text] its form for people. Only this
-// package can define documents.
-type Document interface{ render(p *page) }
+// Document is the result of a command. [Marshal] returns its JSON form, and [Text] its form for people.
+type Document interface{ Render(p *Page) }
 
 // Text returns a document as text for people. It does not escape control characters.
 func Text(d Document) string {
-	var p page
-	d.render(&p)
+	var p Page
+	d.Render(&p)
 	return p.b.String()
 }
 
@@ -40,21 +40,22 @@ func Marshal(d any) []byte {
 }
 
 // A page collects the text of a document for people.
-type page struct{ b strings.Builder }
+type Page struct{ b strings.Builder }
 
-func (p *page) line(format string, args ...any) {
+// Line writes one formatted line.
+func (p *Page) Line(format string, args ...any) {
 	fmt.Fprintf(&p.b, format+"\n", args...)
 }
 
-// table writes columns under headings. If there are no rows, it writes nothing, not even the headings.
-func (p *page) table(heading []string, rows [][]string) {
+// Table writes columns under headings. If there are no rows, it writes nothing, not even the headings.
+func (p *Page) Table(heading []string, rows [][]string) {
 	if len(rows) == 0 {
 		return
 	}
 	if heading != nil {
 		rows = append([][]string{heading}, rows...)
 	}
-	p.line("%s", Columns(rows))
+	p.Line("%s", Columns(rows))
 }
 
 // labeled collects the rows of a table with a label and a value in each.
@@ -66,13 +67,13 @@ func (l *labeled) add(shown bool, label, format string, args ...any) {
 	}
 }
 
-// tabulate writes a table with one row for each item. heading has the names of the columns, separated by ", ".
-func tabulate[T any](p *page, items []T, heading string, row func(T) []string) {
+// Tabulate writes a table with one row for each item. heading has the names of the columns, separated by ", ".
+func Tabulate[T any](p *Page, items []T, heading string, row func(T) []string) {
 	rows := make([][]string, len(items))
 	for i, item := range items {
 		rows[i] = row(item)
 	}
-	p.table(strings.Split(heading, ", "), rows)
+	p.Table(strings.Split(heading, ", "), rows)
 }
 
 // Columns aligns the columns of rows.
@@ -131,7 +132,7 @@ type Done struct {
 // DoneOf reports that the thing with a name was, for example, "removed".
 func DoneOf(what, name string) Done { return Done{"Done", what, name} }
 
-func (d Done) render(p *page) { p.line("%s %s", d.What, d.Name) }
+func (d Done) Render(p *Page) { p.Line("%s %s", d.What, d.Name) }
 
 // Error is the document that a failed command writes to stderr.
 type Error struct {

@@ -39,27 +39,27 @@ func (d AccessVerified) text() string {
 		d.First, d.Last, d.Saved)
 }
 
-func (d AuditVerified) render(p *page) {
+func (d AuditVerified) Render(p *Page) {
 	if d.First > d.Last {
-		p.line("there are no events")
+		p.Line("there are no events")
 	} else {
-		p.line("events %d to %d form an unbroken chain", d.First, d.Last)
+		p.Line("events %d to %d form an unbroken chain", d.First, d.Last)
 	}
 	if d.First > 1 {
-		p.line("events before %d are not available and were not checked", d.First)
+		p.Line("events before %d are not available and were not checked", d.First)
 	}
 	switch {
 	case d.Saved == 0:
-		p.line("without --head, this does not prove that the events were not rewritten")
+		p.Line("without --head, this does not prove that the events were not rewritten")
 	case d.Saved < d.First:
-		p.line("the log continues from the saved head")
+		p.Line("the log continues from the saved head")
 	default:
-		p.line("the saved head verifies the events up to %d", d.Saved)
+		p.Line("the saved head verifies the events up to %d", d.Saved)
 	}
 	for _, a := range d.Access {
-		p.line("group %d: %s", a.Group, a.text())
+		p.Line("group %d: %s", a.Group, a.text())
 	}
-	p.line("head %s", d.Head)
+	p.Line("head %s", d.Head)
 }
 
 // AuditEvent is one event of the audit log or one access record, in a list or as a line of an export.
@@ -118,8 +118,8 @@ type AuditList struct {
 	Head  string       `json:"head"`
 }
 
-func (d AuditList) render(p *page) {
-	tabulate(p, d.Items, "EVENT, TIME, BY, ACT, SUBJECT, MAILBOX, DETAIL", func(e AuditEvent) []string {
+func (d AuditList) Render(p *Page) {
+	Tabulate(p, d.Items, "EVENT, TIME, BY, ACT, SUBJECT, MAILBOX, DETAIL", func(e AuditEvent) []string {
 		if e.Mailbox == "" && e.MailboxHash != "" {
 			e.Mailbox = "#" + e.MailboxHash[:8]
 		}

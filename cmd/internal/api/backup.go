@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/backup"
+	"github.com/sealmq/sealmq/internal/backup/position"
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/internal/human"
 )
@@ -23,8 +23,8 @@ type BackupKey struct {
 	Fingerprint string `json:"fingerprint"`
 }
 
-func (d BackupKey) render(p *page) {
-	p.table(nil, [][]string{
+func (d BackupKey) Render(p *Page) {
+	p.Table(nil, [][]string{
 		{"key", d.Key + " (keep it secret, and store it off-site)"}, {"recipient", d.Recipient},
 		{"fingerprint", d.Fingerprint},
 	})
@@ -67,8 +67,8 @@ type BackupMade struct {
 	TookMS float64 `json:"took_ms"`
 }
 
-func (d BackupMade) render(p *page) {
-	p.line("backup %d of %s: %s messages, %s; uploaded %s in %.1f s; head %s", d.Number, d.Time,
+func (d BackupMade) Render(p *Page) {
+	p.Line("backup %d of %s: %s messages, %s; uploaded %s in %.1f s; head %s", d.Number, d.Time,
 		human.Count(d.Messages), human.Bytes(d.Bytes), human.Bytes(d.Shipped), d.TookMS/1000, d.Head)
 }
 
@@ -127,9 +127,9 @@ func BackupStatusOf(b *client.Backups, now time.Time) *BackupStatus {
 	return d
 }
 
-func (d *BackupStatus) render(p *page) {
+func (d *BackupStatus) Render(p *Page) {
 	for _, note := range d.Notes {
-		p.line("%s", note)
+		p.Line("%s", note)
 	}
 	var rows [][]string
 	if d.Signer != "" {
@@ -156,7 +156,7 @@ func (d *BackupStatus) render(p *page) {
 		rows = append(rows, []string{"state", "NOT OK: " + strings.Join(d.Troubles, ", ")},
 			[]string{"next", d.findings[0].Next})
 	}
-	p.table(nil, rows)
+	p.Table(nil, rows)
 }
 
 // essentials returns the rows that "sealmq status" shows, too.
@@ -228,11 +228,11 @@ type BackupRun struct {
 }
 
 // BackupHead returns the newest backup and ledger entry that the cluster has written to the destination.
-func BackupHead(b *client.Backups) backup.Head {
+func BackupHead(b *client.Backups) position.Head {
 	if b.Newest.Time.IsZero() {
-		return backup.Head{Ledger: b.LedgerShipped}
+		return position.Head{Ledger: b.LedgerShipped}
 	}
-	return backup.Head{Backup: b.Newest.Number, Ledger: b.LedgerShipped}
+	return position.Head{Backup: b.Newest.Number, Ledger: b.LedgerShipped}
 }
 
 // rateText shows a rate in the unit that it was given in.
@@ -268,8 +268,8 @@ type BackupKit struct {
 	Certificates int      `json:"certificates"` // of services and operators
 }
 
-func (d BackupKit) render(p *page) {
-	p.table(nil, [][]string{
+func (d BackupKit) Render(p *Page) {
+	p.Table(nil, [][]string{
 		{"kit", d.File + ", written and read back"}, {"cluster", d.Cluster}, {"destination", d.Destination},
 		{"signer", d.Signer}, {"head", d.Head}, {"nodes", strings.Join(d.Members, " ")},
 		{"authorities", fmt.Sprintf("the CAs, their private keys and %d issued certificate(s)", d.Certificates)},
@@ -292,8 +292,8 @@ type BackupSignerList struct {
 	Items []BackupSigner `json:"items"`
 }
 
-func (d BackupSignerList) render(p *page) {
-	tabulate(p, d.Items, "SIGNER, TRUST, CLUSTER, BACKUPS, NEWEST", func(s BackupSigner) []string {
+func (d BackupSignerList) Render(p *Page) {
+	Tabulate(p, d.Items, "SIGNER, TRUST, CLUSTER, BACKUPS, NEWEST", func(s BackupSigner) []string {
 		trust, newest := "unproven", "none"
 		if s.Known {
 			trust = "known"
@@ -318,7 +318,7 @@ type Backup struct {
 	Ledger     uint64   `json:"ledger_entries"`
 	Secrets    bool     `json:"secrets"` // the backup still has its own secrets
 	Recipients []string `json:"recipients"`
-	Restores   string   `json:"restores,omitempty"` // only inside a list: see RestorableState
+	Restores   string   `json:"restores,omitempty"` // only inside a list: see RestoresAll
 }
 
 func (d Backup) secretsText() string {
@@ -328,8 +328,8 @@ func (d Backup) secretsText() string {
 	return "gone"
 }
 
-func (d Backup) render(p *page) {
-	p.table(nil, [][]string{
+func (d Backup) Render(p *Page) {
+	p.Table(nil, [][]string{
 		{"backup", fmt.Sprint(d.Number)}, {"time", d.Time.String()}, {"cluster", d.Cluster},
 		{"size", fmt.Sprintf("%s in %d objects", human.Bytes(d.Bytes), d.Objects)},
 		{"uploaded", human.Bytes(d.Shipped)},
@@ -344,10 +344,10 @@ type BackupList struct {
 	Items []Backup `json:"items"`
 }
 
-func (d BackupList) render(p *page) {
-	tabulate(p, d.Items, "BACKUP, TIME, SIZE, SHIPPED, SECRETS", func(b Backup) []string {
+func (d BackupList) Render(p *Page) {
+	Tabulate(p, d.Items, "BACKUP, TIME, SIZE, SHIPPED, SECRETS", func(b Backup) []string {
 		secrets := b.secretsText()
-		if b.Restores == restoresNothing {
+		if b.Restores == RestoresNothing {
 			secrets += "; cannot be restored: objects are missing"
 		}
 		return []string{
@@ -374,37 +374,15 @@ type BackupPruned struct {
 	FormerSigners []string     `json:"former_signers"` // that still have secrets
 }
 
-// BackupPrunedOf describes what a prune deleted, or would delete if dry is set.
-func BackupPrunedOf(p backup.Pruned, dry bool) BackupPruned {
-	d := BackupPruned{
-		Kind: "BackupPruned", DryRun: dry, Kept: len(p.Kept), Backups: p.Backups, Files: p.Files, Bytes: p.Bytes,
-		Refused: p.Refused, Locked: p.Locked, Secrets: p.Secrets, Restorable: []Restorable{},
-		FormerSigners: []string{},
-	}
-	for _, r := range p.Kept {
-		next := Restorable{First: r.Number, Last: r.Number, Since: Time(r.Time), State: RestorableState(r)}
-		if next.State == RestoresLater {
-			next.DeletedBefore = Time(r.SecretsTime)
-		}
-		if last := len(d.Restorable) - 1; last >= 0 && d.Restorable[last].State == next.State &&
-			d.Restorable[last].DeletedBefore == next.DeletedBefore {
-			d.Restorable[last].Last = r.Number
-		} else {
-			d.Restorable = append(d.Restorable, next)
-		}
-	}
-	return d
-}
-
-func (d BackupPruned) render(p *page) {
+func (d BackupPruned) Render(p *Page) {
 	verb := "deleted"
 	if d.DryRun {
 		verb = "would delete"
 	}
-	p.line("%s %d backup(s): %d files, %s; %d backup(s) kept", verb, d.Backups, d.Files, human.Bytes(d.Bytes), d.Kept)
+	p.Line("%s %d backup(s): %d files, %s; %d backup(s) kept", verb, d.Backups, d.Files, human.Bytes(d.Bytes), d.Kept)
 	add := func(shown bool, format string, args ...any) {
 		if shown {
-			p.line(format, args...)
+			p.Line(format, args...)
 		}
 	}
 	add(d.Leftovers > 0, "%s of that was left by failed backups", human.Bytes(d.Leftovers))
@@ -423,14 +401,14 @@ func (d BackupPruned) render(p *page) {
 		rows = append(rows, []string{strings.Join(numbers, " to "), r.Since.String(), map[string]string{
 			RestoresAll:     "every mailbox that was not erased",
 			RestoresLater:   "only mailboxes that still existed at " + r.DeletedBefore.String(),
-			restoresNothing: "nothing: objects are missing",
+			RestoresNothing: "nothing: objects are missing",
 		}[r.State]})
 	}
 	if len(rows) > 0 {
-		p.table([]string{"BACKUPS", "SINCE", "CAN RESTORE"}, rows)
+		p.Table([]string{"BACKUPS", "SINCE", "CAN RESTORE"}, rows)
 	}
 	for _, signer := range d.FormerSigners {
-		p.line("another signer of this cluster has secrets here, which a normal prune does not delete. "+
+		p.Line("another signer of this cluster has secrets here, which a normal prune does not delete. "+
 			"If that signer's cluster no longer exists: sealmq backup prune --former-signer %s", signer)
 	}
 }
@@ -440,7 +418,7 @@ type Restorable struct {
 	First uint64 `json:"first,string"`
 	Last  uint64 `json:"last,string"`
 	Since Time   `json:"since"` // the recovery point of the first
-	State string `json:"state"` // see RestorableState
+	State string `json:"state"` // see RestoresAll
 	// With later_secrets: mailboxes that were deleted before this time do not come back.
 	DeletedBefore Time `json:"deleted_before"`
 }
@@ -460,7 +438,7 @@ type BackupVerified struct {
 	All     bool                 `json:"-"`
 }
 
-func (d BackupVerified) render(p *page) {
+func (d BackupVerified) Render(p *Page) {
 	var rows [][]string
 	files := map[string]int{}
 	add := func(state, name string) {
@@ -479,10 +457,10 @@ func (d BackupVerified) render(p *page) {
 			rows = append(rows, []string{state, count(more) + " more files: see -o json"})
 		}
 	}
-	p.table(nil, rows)
+	p.Table(nil, rows)
 	if !d.All {
 		if d.OK {
-			p.line("backup %d of %s is intact: %d objects, %s; head %s", d.Number, d.Time, d.Objects,
+			p.Line("backup %d of %s is intact: %d objects, %s; head %s", d.Number, d.Time, d.Objects,
 				human.Bytes(d.Bytes), d.Head)
 		}
 		return
@@ -490,13 +468,13 @@ func (d BackupVerified) render(p *page) {
 	whole := 0
 	for _, b := range d.Backups {
 		state := map[string]string{"missing": "incomplete", "unread": "not read", "whole": "intact"}[b.State]
-		p.line("backup %d of %s is %s: %d objects, %s", b.Number, b.Time, cmp.Or(state, b.State), b.Objects,
+		p.Line("backup %d of %s is %s: %d objects, %s", b.Number, b.Time, cmp.Or(state, b.State), b.Objects,
 			human.Bytes(b.Bytes))
 		if b.State == "whole" {
 			whole++
 		}
 	}
-	p.line("%d of %d backups are intact: %d objects, %s in all; head %s", whole, len(d.Backups), d.Objects,
+	p.Line("%d of %d backups are intact: %d objects, %s in all; head %s", whole, len(d.Backups), d.Objects,
 		human.Bytes(d.Bytes), d.Head)
 }
 
@@ -518,20 +496,9 @@ type BackupFault struct {
 // shownFiles is how many files of each state the table has. JSON has all.
 const shownFiles = 20
 
-// The values of [RestorableState].
+// What a backup can restore.
 const (
 	RestoresAll     = "all"
 	RestoresLater   = "later_secrets"
-	restoresNothing = "broken"
+	RestoresNothing = "broken"
 )
-
-// RestorableState returns "all", "later_secrets" or "broken", depending on what a backup can restore.
-func RestorableState(r backup.Restorable) string {
-	switch {
-	case r.Broken():
-		return restoresNothing
-	case r.SecretsOf != r.Number:
-		return RestoresLater
-	}
-	return RestoresAll
-}

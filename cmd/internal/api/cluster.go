@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/doctor"
@@ -65,7 +64,7 @@ func StatusOf(s *client.Status) Status {
 	return d
 }
 
-func (d Status) render(p *page) {
+func (d Status) Render(p *Page) {
 	lose := fmt.Sprintf("can lose %d more node(s)", d.CanLose)
 	if !d.Stores {
 		lose = "cannot store messages"
@@ -73,11 +72,11 @@ func (d Status) render(p *page) {
 			lose += " in group(s) " + joinNumbers(groups)
 		}
 	}
-	p.line("cluster %s   %s   %s", d.Cluster, strings.ToUpper(d.Health), lose)
+	p.Line("cluster %s   %s   %s", d.Cluster, strings.ToUpper(d.Health), lose)
 	if d.Time != nil {
 		d.Time.warn(p)
 	} else if d.Health == client.HealthDegraded {
-		p.line("run sealmq doctor to find the cause")
+		p.Line("run sealmq doctor to find the cause")
 	}
 	leads := map[string][]string{}
 	for _, g := range d.Groups {
@@ -90,30 +89,30 @@ func (d Status) render(p *page) {
 			rows[i][5], rows[i][6] = human.Bytes(n.Disk.FreeBytes), human.Bytes(n.Disk.ReserveBytes)
 		}
 	}
-	p.table([]string{"NODE", "ADDRESS", "STATE", "LEADS GROUPS", "VERSION", "FREE", "RESERVE"}, rows)
+	p.Table([]string{"NODE", "ADDRESS", "STATE", "LEADS GROUPS", "VERSION", "FREE", "RESERVE"}, rows)
 	d.renderNeeded(p)
 	for _, z := range d.Zones {
 		can := "cannot"
 		if z.CanLose {
 			can = "can"
 		}
-		p.line("%s lose zone %s (%s)", can, z.Name, strings.Join(z.Nodes, ", "))
+		p.Line("%s lose zone %s (%s)", can, z.Name, strings.Join(z.Nodes, ", "))
 		if len(z.MajorityOf) > 0 {
-			p.line("warning: zone %s holds at least half of the voters of group(s) %s. A group needs nodes in "+
+			p.Line("warning: zone %s holds at least half of the voters of group(s) %s. A group needs nodes in "+
 				"three zones", z.Name, joinNumbers(z.MajorityOf))
 		}
 	}
 	for _, n := range d.Nodes {
 		if len(d.Zones) > 0 && n.Zone == "" && n.State != "unreachable" {
-			p.line("%s has no zone, so it is assumed to fail together with any zone", n.Node)
+			p.Line("%s has no zone, so it is assumed to fail together with any zone", n.Node)
 		}
 		if n.State == "unreachable" {
-			p.line("%s is not responding. If it is not running, start it. If it cannot start, "+
+			p.Line("%s is not responding. If it is not running, start it. If it cannot start, "+
 				"it prints the cause and the fix",
 				n.Node)
 		}
 		if at := time.Time(n.CertificateEnds); !at.IsZero() {
-			p.line("%s has a certificate that expires on %s: run sealmq renew on the machine that has the CAs",
+			p.Line("%s has a certificate that expires on %s: run sealmq renew on the machine that has the CAs",
 				n.Node, at.UTC().Format(time.DateOnly))
 		}
 	}
@@ -131,9 +130,9 @@ func (d Status) render(p *page) {
 		rows = append(rows, []string{strconv.Itoa(g.Group), leader, strconv.FormatUint(g.Term, 10),
 			strconv.FormatUint(g.Commit, 10), strings.Join(applied, " ")})
 	}
-	p.table([]string{"GROUP", "LEADER", "TERM", "COMMIT", "APPLIED"}, rows)
+	p.Table([]string{"GROUP", "LEADER", "TERM", "COMMIT", "APPLIED"}, rows)
 	if d.Backups != nil {
-		p.table(nil, d.Backups.essentials())
+		p.Table(nil, d.Backups.essentials())
 	}
 }
 
@@ -155,7 +154,7 @@ func (d Status) stoppedGroups() (groups []int) {
 }
 
 // renderNeeded names the nodes that must not fail, unless the summary already says that all or none may.
-func (d Status) renderNeeded(p *page) {
+func (d Status) renderNeeded(p *Page) {
 	var needed []string
 	dispensable := false
 	for _, n := range d.Nodes {
@@ -165,7 +164,7 @@ func (d Status) renderNeeded(p *page) {
 		dispensable = dispensable || n.CanLose && n.State != "unreachable"
 	}
 	if dispensable && len(needed) > 0 {
-		p.line("can lose any one node except %s", strings.Join(needed, ", "))
+		p.Line("can lose any one node except %s", strings.Join(needed, ", "))
 	}
 }
 
@@ -219,12 +218,12 @@ func TimeStateOf(s *client.Status) TimeState {
 	return TimeState{int64(s.TimeHeld / time.Second), int64(s.TimeAhead / time.Second)}
 }
 
-func (t TimeState) warn(p *page) {
+func (t TimeState) warn(p *Page) {
 	if t.AheadSeconds > 0 {
-		p.line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
+		p.Line("the cluster's time is %s ahead of the nodes' clocks. If the clocks are right, finish any upgrade and "+
 			"set it back with: sealmq clock confirm", human.Span(t.AheadSeconds))
 	} else if t.HeldSeconds > 0 {
-		p.line("the clocks jumped forward by %s: expiry, delays and scheduled backups are paused until the clocks "+
+		p.Line("the clocks jumped forward by %s: expiry, delays and scheduled backups are paused until the clocks "+
 			"have agreed for 5 minutes. If the clocks are correct, resume now with: sealmq clock confirm",
 			human.Span(t.HeldSeconds))
 	}
@@ -236,15 +235,15 @@ type Clock struct {
 	TimeState
 }
 
-func (d Clock) render(p *page) {
+func (d Clock) Render(p *Page) {
 	switch {
 	case d.AheadSeconds > 0:
-		p.line("confirmed: the cluster's time was set back by %s", human.Span(d.AheadSeconds))
+		p.Line("confirmed: the cluster's time was set back by %s", human.Span(d.AheadSeconds))
 	case d.HeldSeconds > 0:
-		p.line("confirmed: the forward jump of %s is accepted, and expiry and delayed delivery resume",
+		p.Line("confirmed: the forward jump of %s is accepted, and expiry and delayed delivery resume",
 			human.Span(d.HeldSeconds))
 	default:
-		p.line("nothing to confirm: the cluster's time follows the clocks of its nodes")
+		p.Line("nothing to confirm: the cluster's time follows the clocks of its nodes")
 	}
 }
 
@@ -267,11 +266,11 @@ func FindingsOf(all []doctor.Finding) []Finding {
 	return docs
 }
 
-func (d Finding) render(p *page) {
+func (d Finding) Render(p *Page) {
 	const indent = "         "
-	p.line("%-8s %s [%s]", strings.ToUpper(d.Severity), strings.TrimSuffix(d.Summary+": "+d.Subject, ": "), d.ID)
-	p.line("%s%s", indent, strings.ReplaceAll(d.Evidence, "\n", "\n"+indent))
-	p.line("%snext: %s", indent, d.Next)
+	p.Line("%-8s %s [%s]", strings.ToUpper(d.Severity), strings.TrimSuffix(d.Summary+": "+d.Subject, ": "), d.ID)
+	p.Line("%s%s", indent, strings.ReplaceAll(d.Evidence, "\n", "\n"+indent))
+	p.Line("%snext: %s", indent, d.Next)
 }
 
 // Diagnosis is the result of "doctor".
@@ -291,11 +290,11 @@ func DiagnosisOf(all []doctor.Finding) Diagnosis {
 	return Diagnosis{"Diagnosis", count[doctor.Problem], count[doctor.Warning], FindingsOf(all)}
 }
 
-func (d Diagnosis) render(p *page) {
+func (d Diagnosis) Render(p *Page) {
 	for _, f := range d.Items {
-		f.render(p)
+		f.Render(p)
 	}
-	p.line("%d problem(s), %d warning(s)", d.Problems, d.Warnings)
+	p.Line("%d problem(s), %d warning(s)", d.Problems, d.Warnings)
 }
 
 // Keys is the result of "key status" and "key rotate".
@@ -304,8 +303,8 @@ type Keys struct {
 	Nodes []KeysNode `json:"nodes"`
 }
 
-func (d Keys) render(p *page) {
-	tabulate(p, d.Nodes, "NODE, STATE, ROOT KEY, DATA KEYS MADE, LEFT TO SEAL", func(n KeysNode) []string {
+func (d Keys) Render(p *Page) {
+	Tabulate(p, d.Nodes, "NODE, STATE, ROOT KEY, DATA KEYS MADE, LEFT TO SEAL", func(n KeysNode) []string {
 		left := "-"
 		if n.OldFiles > 0 {
 			left = fmt.Sprintf("%s in %d files", human.Bytes(int64(n.OldBytes)), n.OldFiles)
@@ -314,10 +313,10 @@ func (d Keys) render(p *page) {
 	})
 	for _, n := range d.Nodes {
 		if n.OldRoot {
-			p.line("%s still needs its old_root_key: sealmq key rotate --root %[1]s", n.Node)
+			p.Line("%s still needs its old_root_key: sealmq key rotate --root %[1]s", n.Node)
 		}
 		if n.Obstacle != "" {
-			p.line("%s: %s", n.Node, n.Obstacle)
+			p.Line("%s: %s", n.Node, n.Obstacle)
 		}
 	}
 }
@@ -352,8 +351,8 @@ type Restart struct {
 	Items []RestartItem `json:"items"`
 }
 
-func (d Restart) render(p *page) {
-	tabulate(p, d.Items, "NODE, STATE, FROM, TO", func(item RestartItem) []string {
+func (d Restart) Render(p *Page) {
+	Tabulate(p, d.Items, "NODE, STATE, FROM, TO", func(item RestartItem) []string {
 		return []string{item.Node, item.State, item.From, item.To}
 	})
 }
@@ -364,74 +363,6 @@ type RestartItem struct {
 	State string `json:"state"` // untouched, in_doubt or restarted
 	From  string `json:"from"`  // versions
 	To    string `json:"to"`
-}
-
-// Upgrade is the result of the "upgrade" commands.
-type Upgrade struct {
-	Kind   string        `json:"kind"`
-	State  string        `json:"state"`  // finished, ready or waiting
-	Level  int           `json:"level"`  // the feature level that all groups have
-	Newest int           `json:"newest"` // the highest level that any node supports
-	Nodes  []UpgradeNode `json:"nodes"`
-}
-
-// UpgradeOf describes how far the upgrade of a cluster is.
-func UpgradeOf(s *client.Status) Upgrade {
-	d := Upgrade{Kind: "Upgrade", Nodes: []UpgradeNode{}}
-	for i, g := range s.Groups {
-		if i == 0 || g.Level < d.Level {
-			d.Level = g.Level
-		}
-	}
-	for _, n := range s.Nodes {
-		d.Newest = max(d.Newest, n.Level)
-		d.Nodes = append(d.Nodes, UpgradeNode{n.Node, n.State, human.Version(n.Version), n.Level})
-	}
-	older := func(n client.NodeStatus) bool { return n.Level < d.Newest }
-	switch {
-	case s.Upgraded():
-		d.State = "finished"
-	case slices.ContainsFunc(s.Nodes, older):
-		d.State = "waiting"
-	default:
-		d.State = "ready"
-	}
-	return d
-}
-
-// Strict returns d with "waiting" instead of "finished" if the nodes differ in version or are older than this program.
-func (d Upgrade) Strict() Upgrade {
-	differs := func(n UpgradeNode) bool { return n.Version != d.Nodes[0].Version || n.Level < machine.Level }
-	if d.State == "finished" && slices.ContainsFunc(d.Nodes, differs) {
-		d.State = "waiting"
-	}
-	return d
-}
-
-func (d Upgrade) render(p *page) {
-	switch d.State {
-	case "finished":
-		p.line("finished: the cluster uses all features that its nodes support")
-	case "ready":
-		p.line("ready: all nodes support a higher feature level. Finish with: sealmq upgrade finish --yes")
-	default:
-		p.line("waiting: not all nodes are known to run the newest version")
-	}
-	tabulate(p, d.Nodes, "NODE, STATE, VERSION, KNOWS LEVEL", func(n UpgradeNode) []string {
-		level := "?"
-		if n.Level > 0 {
-			level = strconv.Itoa(n.Level)
-		}
-		return []string{n.Node, n.State, n.Version, fmt.Sprintf("%s of %d", level, max(d.Newest, machine.Level))}
-	})
-}
-
-// UpgradeNode is the version and feature level of one node.
-type UpgradeNode struct {
-	Node    string `json:"node"`
-	State   string `json:"state"`
-	Version string `json:"version"`
-	Level   int    `json:"level"` // the highest level that the node supports; 0 if it does not respond
 }
 
 // Load is a planned load of messages.
@@ -521,7 +452,7 @@ func CapacityOf(s *client.Status, l Load) Capacity {
 	return d
 }
 
-func (d Capacity) render(p *page) {
+func (d Capacity) Render(p *Page) {
 	var rows [][]string
 	for _, n := range d.Nodes {
 		rows = append(rows, []string{
@@ -531,15 +462,15 @@ func (d Capacity) render(p *page) {
 	for _, node := range d.Unknown {
 		rows = append(rows, []string{node, "-", "-", "-", "not reported; may have less space"})
 	}
-	p.table([]string{"NODE", "DISK", "MESSAGES", "ROOM", "FULL"}, rows)
-	p.line("a message of %s takes about %s on each node of its group: space for %s more", human.Bytes(d.BodyBytes),
+	p.Table([]string{"NODE", "DISK", "MESSAGES", "ROOM", "FULL"}, rows)
+	p.Line("a message of %s takes about %s on each node of its group: space for %s more", human.Bytes(d.BodyBytes),
 		human.Bytes(d.MessageBytes), human.Count(d.RoomMessages))
-	p.line("a new mailbox with its keys takes about %s on each node of its group", human.Bytes(d.MailboxBytes))
+	p.Line("a new mailbox with its keys takes about %s on each node of its group", human.Bytes(d.MailboxBytes))
 	if len(d.Nodes)+len(d.Unknown) < d.MostNodes {
-		p.line("with %d copies of each mail group, the cluster can grow to %d nodes: sealmq node add",
+		p.Line("with %d copies of each mail group, the cluster can grow to %d nodes: sealmq node add",
 			d.Copies, d.MostNodes)
 	} else {
-		p.line("with %d copies of each mail group, more than %d nodes add no space. "+
+		p.Line("with %d copies of each mail group, more than %d nodes add no space. "+
 			"To add groups: sealmq backup restore --groups", d.Copies, d.MostNodes)
 	}
 	if d.Plan == nil {
@@ -551,9 +482,9 @@ func (d Capacity) render(p *page) {
 	} else if d.Plan.fitsInOrder {
 		fits = "may not fit"
 	}
-	p.line("the load %s: it takes %s per node, and up to %s if messages are not consumed in order", fits,
+	p.Line("the load %s: it takes %s per node, and up to %s if messages are not consumed in order", fits,
 		human.Bytes(d.Plan.Bytes), human.Bytes(d.Plan.MostBytes))
-	p.line("if no messages are consumed, sends are rejected after %s", human.Span(d.Plan.FullSeconds))
+	p.Line("if no messages are consumed, sends are rejected after %s", human.Span(d.Plan.FullSeconds))
 }
 
 // CapacityNode is the disk usage and forecast of one node.

@@ -9,11 +9,11 @@ type Console struct {
 	Again bool `json:"-"` // the previous link has been used
 }
 
-func (d Console) render(p *page) {
+func (d Console) Render(p *Page) {
 	if d.Again {
-		p.line("A browser has opened the console. For another browser:")
+		p.Line("A browser has opened the console. For another browser:")
 	} else {
-		p.line("The console acts as %s. Open this link, which works once:", d.Principal)
+		p.Line("The console acts as %s. Open this link, which works once:", d.Principal)
 	}
-	p.line("  %s", d.Link)
+	p.Line("  %s", d.Link)
 }

@@ -9,8 +9,8 @@ type Files struct {
 // FilesOf lists the files and directories that a command has written.
 func FilesOf(paths ...string) Files { return Files{"Files", append([]string{}, paths...)} }
 
-func (d Files) render(p *page) {
+func (d Files) Render(p *Page) {
 	for _, path := range d.Paths {
-		p.line("wrote %s", path)
+		p.Line("wrote %s", path)
 	}
 }

@@ -16,16 +16,16 @@ type Labels struct {
 	Digest string `json:"digest,omitempty"`
 }
 
-func (d Labels) render(p *page) {
+func (d Labels) Render(p *Page) {
 	renderLabels(p, "", d.Labels)
 	if d.Digest != "" {
-		p.line("these labels are not verified. If they are correct, the owner can sign them: "+
+		p.Line("these labels are not verified. If they are correct, the owner can sign them: "+
 			"sealmq mailbox label %s --adopt %s", d.Mailbox, d.Digest)
 	}
 }
 
 // renderLabels writes one line for each label. It quotes text that could be mistaken for other labels.
-func renderLabels(p *page, prefix string, labels map[string]string) {
+func renderLabels(p *Page, prefix string, labels map[string]string) {
 	quote := func(text, special string) string {
 		if strings.ContainsAny(text, special) || strings.HasPrefix(text, `"`) ||
 			strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
@@ -34,6 +34,6 @@ func renderLabels(p *page, prefix string, labels map[string]string) {
 		return text
 	}
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		p.line("%s%s=%s", prefix, quote(key, "= "), quote(labels[key], ""))
+		p.Line("%s%s=%s", prefix, quote(key, "= "), quote(labels[key], ""))
 	}
 }

@@ -154,8 +154,8 @@ func joinNumbers(numbers []int) string {
 	return cmp.Or(strings.Join(words, ","), "-")
 }
 
-func (d NodeList) render(p *page) {
-	tabulate(p, d.Items, "NODE, ADDRESS, ZONE, STATE, RESPONDS, GROUPS, LEADS", func(n NodeItem) []string {
+func (d NodeList) Render(p *Page) {
+	Tabulate(p, d.Items, "NODE, ADDRESS, ZONE, STATE, RESPONDS, GROUPS, LEADS", func(n NodeItem) []string {
 		responds := "no"
 		if n.Responds {
 			responds = "yes"
@@ -171,13 +171,13 @@ func (d NodeList) render(p *page) {
 	if d.MoveRate > 0 {
 		rate = Rate{Count: uint64(d.MoveRate), PerSeconds: 1}.text("B", "KiB", "MiB", "GiB", "TiB")
 	}
-	p.line("copies: %d, repair-after: %s, move-rate: %s", d.Copies, repair, rate)
+	p.Line("copies: %d, repair-after: %s, move-rate: %s", d.Copies, repair, rate)
 	fewest := d.Copies
 	for _, g := range d.Groups {
 		fewest = min(fewest, len(g.Voters))
 	}
 	if fewest < d.Copies && d.Settled {
-		p.line("groups have only %d of %d voters, so %d may fail. Add nodes: sealmq node add NAME=HOST:PORT", fewest,
+		p.Line("groups have only %d of %d voters, so %d may fail. Add nodes: sealmq node add NAME=HOST:PORT", fewest,
 			d.Copies, (fewest-1)/2)
 	}
 	for _, n := range d.Items {
@@ -185,27 +185,27 @@ func (d NodeList) render(p *page) {
 	}
 	for _, g := range d.Groups {
 		if g.WaitsFor != "" {
-			p.line("group %d: %s", g.Group, g.Progress())
+			p.Line("group %d: %s", g.Group, g.Progress())
 		}
 	}
 	if d.MovesLeft > 0 {
-		p.line("%s", d.Remaining())
+		p.Line("%s", d.Remaining())
 	}
 }
 
-func (d NodeList) renderNode(p *page, n NodeItem) {
+func (d NodeList) renderNode(p *Page, n NodeItem) {
 	switch left := d.RepairAfterSeconds - n.SilentSeconds; {
 	case n.WaitsFor != "":
-		p.line("%s: %s", n.Node, n.Progress())
+		p.Line("%s: %s", n.Node, n.Progress())
 	case n.State == admin.NodeRemoved && !n.Destroyed:
-		p.line("%s: its disk may still be readable, so no erasure is complete. When you have destroyed it, run: "+
+		p.Line("%s: its disk may still be readable, so no erasure is complete. When you have destroyed it, run: "+
 			"sealmq node rm %[1]s --destroyed", n.Node)
 	case n.State != admin.NodeMember || n.Responds:
 	case left > 0 && len(n.Groups) > 0:
-		p.line("%s: it has not responded for %s. In %s, other nodes take its groups if they can", n.Node,
+		p.Line("%s: it has not responded for %s. In %s, other nodes take its groups if they can", n.Node,
 			human.Span(n.SilentSeconds), human.Span(left))
 	default:
-		p.line("%s: it has not responded for %s. Start it, or if it is dead, run: sealmq node rm %[1]s --force", n.Node,
+		p.Line("%s: it has not responded for %s. Start it, or if it is dead, run: sealmq node rm %[1]s --force", n.Node,
 			human.Span(n.SilentSeconds))
 	}
 }

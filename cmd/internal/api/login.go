@@ -10,9 +10,9 @@ type Login struct {
 	Default   bool   `json:"default"` // commands use the context without being told
 }
 
-func (d Login) render(p *page) {
-	p.line("signed in as %s (%s) until %s", d.Principal, d.Role, d.Until)
+func (d Login) Render(p *Page) {
+	p.Line("signed in as %s (%s) until %s", d.Principal, d.Role, d.Until)
 	if !d.Default {
-		p.line("commands still use another context. To use this one: export SEALMQ_CONTEXT=%s", d.Context)
+		p.Line("commands still use another context. To use this one: export SEALMQ_CONTEXT=%s", d.Context)
 	}
 }

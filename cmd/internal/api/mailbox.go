@@ -51,10 +51,10 @@ func MailboxOf(kind string, m client.Mailbox) Mailbox {
 	}
 }
 
-func (d Mailbox) render(p *page) { mailboxTable(p, []Mailbox{d}) }
+func (d Mailbox) Render(p *Page) { mailboxTable(p, []Mailbox{d}) }
 
-func mailboxTable(p *page, items []Mailbox) {
-	tabulate(p, items, "NAME, GROUP, READY, LEASED, DELAYED, DEAD, BYTES, OLDEST, OWNER, ID", func(m Mailbox) []string {
+func mailboxTable(p *Page, items []Mailbox) {
+	Tabulate(p, items, "NAME, GROUP, READY, LEASED, DELAYED, DEAD, BYTES, OLDEST, OWNER, ID", func(m Mailbox) []string {
 		return []string{m.Name, strconv.Itoa(int(m.Group)), count(m.Ready),
 			count(m.Leased),
 			count(m.Delayed), count(m.Dead), human.Bytes(int64(m.Bytes)), m.OldestAt.String(),
@@ -97,61 +97,61 @@ func MailboxDetailsOf(m client.Mailbox) MailboxDetails {
 	}
 }
 
-func (d MailboxDetails) render(p *page) {
-	d.Mailbox.render(p)
+func (d MailboxDetails) Render(p *Page) {
+	d.Mailbox.Render(p)
 	if d.DiskBytes > 0 {
-		p.line("on the disk of each node: about %s", human.Bytes(int64(d.DiskBytes)))
+		p.Line("on the disk of each node: about %s", human.Bytes(int64(d.DiskBytes)))
 	}
 	if d.Behind > 0 {
-		p.line("waiting behind their ordering keys: %s", count(d.Behind))
+		p.Line("waiting behind their ordering keys: %s", count(d.Behind))
 	}
 	if d.HeldKeys > 0 {
-		p.line("ordering keys held by dead letters: %s. To list them: sealmq mailbox explain %s", count(d.HeldKeys),
+		p.Line("ordering keys held by dead letters: %s. To list them: sealmq mailbox explain %s", count(d.HeldKeys),
 			d.Name)
 	}
 	if d.Retained > 0 {
-		p.line("acknowledged and retained: %s (%s)", count(d.Retained), human.Bytes(int64(d.RetainedBytes)))
+		p.Line("acknowledged and retained: %s (%s)", count(d.Retained), human.Bytes(int64(d.RetainedBytes)))
 	}
 	if d.UploadBytes > 0 {
-		p.line("unfinished uploads: %s. To list them: sealmq upload ls %s", human.Bytes(int64(d.UploadBytes)), d.Name)
+		p.Line("unfinished uploads: %s. To list them: sealmq upload ls %s", human.Bytes(int64(d.UploadBytes)), d.Name)
 	}
 	if d.Unreadable > 0 {
-		p.line("unreadable: %s, sealed to lost keys. To delete them: sealmq mailbox discard %s",
+		p.Line("unreadable: %s, sealed to lost keys. To delete them: sealmq mailbox discard %s",
 			count(d.Unreadable), d.Name)
 	}
 	if d.LifeUnsigned {
-		p.line("messages expire after 14 days, because the key of %s has not signed the TTL. As %[1]s, run: "+
+		p.Line("messages expire after 14 days, because the key of %s has not signed the TTL. As %[1]s, run: "+
 			"sealmq mailbox set %s ttl=TIME", d.Owner, d.Name)
 	}
 	if d.ReceiptsUnsigned {
-		p.line("receipts are not signed, because the key of %s has not signed that setting. As %[1]s, run: "+
+		p.Line("receipts are not signed, because the key of %s has not signed that setting. As %[1]s, run: "+
 			"sealmq mailbox set %s receipts=signed", d.Owner, d.Name)
 	}
 	if d.KeysLastUnsigned {
-		p.line("keys expire after 30 days, because the key of %s has not signed keys-last=ttl. As %[1]s, run: "+
+		p.Line("keys expire after 30 days, because the key of %s has not signed keys-last=ttl. As %[1]s, run: "+
 			"sealmq mailbox set %s keys-last=ttl", d.Owner, d.Name)
 	}
 	if at := time.Time(d.KeysFrom); !at.IsZero() {
-		p.line("sends can fail, because a wrong clock has dated the keys %s. As %s, with a correct clock, run: "+
+		p.Line("sends can fail, because a wrong clock has dated the keys %s. As %s, with a correct clock, run: "+
 			"sealmq mailbox create %s --ensure", at.UTC().Format(time.RFC3339), d.Owner, d.Name)
 	}
 	if at := time.Time(d.KeysUntil); !at.IsZero() {
-		p.line("%s has not received for a long time: sends will fail from %s until it receives again", d.Owner,
+		p.Line("%s has not received for a long time: sends will fail from %s until it receives again", d.Owner,
 			at.UTC().Format(time.DateOnly))
 	}
 	if d.Expired+d.Dropped > 0 {
-		p.line("removed unread: %s expired, %s dropped to free space", count(d.Expired), count(d.Dropped))
+		p.Line("removed unread: %s expired, %s dropped to free space", count(d.Expired), count(d.Dropped))
 	}
 	var all []string
 	for _, s := range d.Ordered {
 		all = append(all, s.String())
 	}
 	if len(all) > 0 {
-		p.line("%s", strings.Join(all, " "))
+		p.Line("%s", strings.Join(all, " "))
 	}
 	renderLabels(p, "label ", d.Labels)
 	if d.LabelsError != "" {
-		p.line("the labels cannot be shown (%s). For details: sealmq mailbox label %s", d.LabelsError, d.Name)
+		p.Line("the labels cannot be shown (%s). For details: sealmq mailbox label %s", d.LabelsError, d.Name)
 	}
 }
 
@@ -162,14 +162,14 @@ type MailboxList struct {
 	Next  string    `json:"next"`
 }
 
-func (d MailboxList) render(p *page) { mailboxTable(p, d.Items) }
+func (d MailboxList) Render(p *Page) { mailboxTable(p, d.Items) }
 
 // MailboxesCreated is the list that `mailbox create` prints for several mailboxes. People see one result for each.
 type MailboxesCreated struct{ MailboxList }
 
-func (d MailboxesCreated) render(p *page) {
+func (d MailboxesCreated) Render(p *Page) {
 	for _, m := range d.Items {
-		p.line("%-11s %s", cmp.Or(m.Code, m.Existed, "created"), m.Name)
+		p.Line("%-11s %s", cmp.Or(m.Code, m.Existed, "created"), m.Name)
 	}
 }
 
@@ -179,12 +179,12 @@ type Reclaimed struct {
 	Names []string `json:"names"`
 }
 
-func (d Reclaimed) render(p *page) {
+func (d Reclaimed) Render(p *Page) {
 	for _, name := range d.Names {
-		p.line("reclaimed %s", name)
+		p.Line("reclaimed %s", name)
 	}
 	if len(d.Names) == 0 {
-		p.line("nothing to reclaim: the mailboxes of this name already use this identity's keys")
+		p.Line("nothing to reclaim: the mailboxes of this name already use this identity's keys")
 	}
 }
 
@@ -195,8 +195,8 @@ type Discarded struct {
 	Messages int    `json:"messages"`
 }
 
-func (d Discarded) render(p *page) {
-	p.line("removed from %s: %s", d.Mailbox, count(d.Messages))
+func (d Discarded) Render(p *Page) {
+	p.Line("removed from %s: %s", d.Mailbox, count(d.Messages))
 }
 
 // Explanation is the result of "mailbox explain".
@@ -225,13 +225,13 @@ func HeldKeysOf(c client.Condition) (all []HeldKey) {
 	return all
 }
 
-func (d Explanation) render(p *page) {
+func (d Explanation) Render(p *Page) {
 	conditionTable(p, []Condition{d.Condition})
 	for _, f := range d.Causes {
-		f.render(p)
+		f.Render(p)
 	}
 	if len(d.Causes) == 0 {
-		p.line("no messages are waiting")
+		p.Line("no messages are waiting")
 	}
 }
 
@@ -251,8 +251,8 @@ func ConditionOf(kind string, box client.Mailbox, c client.Condition) Condition 
 	return Condition{MailboxOf(kind, box), c.Receivers, c.WaitedMillis, append([]string{}, c.Troubles.Names()...)}
 }
 
-func conditionTable(p *page, items []Condition) {
-	tabulate(p, items, "NAME, READY, LEASED, DELAYED, DEAD, BYTES, AGE, RECEIVERS, OWNER, TROUBLE",
+func conditionTable(p *Page, items []Condition) {
+	Tabulate(p, items, "NAME, READY, LEASED, DELAYED, DEAD, BYTES, AGE, RECEIVERS, OWNER, TROUBLE",
 		func(m Condition) []string {
 			return []string{
 				m.Name, count(m.Ready), count(m.Leased), count(m.Delayed), count(m.Dead), human.Bytes(int64(m.Bytes)),
@@ -269,7 +269,7 @@ type Survey struct {
 	Found uint64      `json:"found"` // the number of matches, regardless of --limit
 }
 
-func (d Survey) render(p *page) { conditionTable(p, d.Items) }
+func (d Survey) Render(p *Page) { conditionTable(p, d.Items) }
 
 // Exported is the result of "export".
 type Exported struct {
@@ -278,8 +278,8 @@ type Exported struct {
 	Items []ExportedItem `json:"items"`
 }
 
-func (d Exported) render(p *page) {
-	tabulate(p, d.Items, "MAILBOX, MESSAGES, KEYS", func(it ExportedItem) []string {
+func (d Exported) Render(p *Page) {
+	Tabulate(p, d.Items, "MAILBOX, MESSAGES, KEYS", func(it ExportedItem) []string {
 		keys := "left out"
 		if it.Keys {
 			keys = "included"
@@ -301,22 +301,22 @@ type Imported struct {
 	Items []ImportedItem `json:"items"`
 }
 
-func (d Imported) render(p *page) {
-	tabulate(p, d.Items, "MAILBOX, STORED, IMPORTED BEFORE, EXPIRED", func(it ImportedItem) []string {
+func (d Imported) Render(p *Page) {
+	Tabulate(p, d.Items, "MAILBOX, STORED, IMPORTED BEFORE, EXPIRED", func(it ImportedItem) []string {
 		return []string{it.Mailbox, count(it.Messages), count(it.Present), count(it.Expired)}
 	})
 	for _, it := range d.Items {
 		if len(it.Unmatched) > 0 {
-			p.line("%s has %s scheduled message(s) that are not in the export. "+
+			p.Line("%s has %s scheduled message(s) that are not in the export. "+
 				"If they were cancelled in the old cluster, run:",
 				it.Mailbox, count(len(it.Unmatched)))
-			p.line("  sealmq scheduled cancel %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.Unmatched), "[]"))
+			p.Line("  sealmq scheduled cancel %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.Unmatched), "[]"))
 		}
 		if len(it.UnmatchedDead) > 0 {
-			p.line("%s has %s dead letter(s) that are not dead in the export, and that may hold their ordering keys. "+
+			p.Line("%s has %s dead letter(s) that are not dead in the export, and that may hold their ordering keys. "+
 				"Discard those that were handled in the old cluster, and requeue the others:",
 				it.Mailbox, count(len(it.UnmatchedDead)))
-			p.line("  sealmq dead requeue %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.UnmatchedDead), "[]"))
+			p.Line("  sealmq dead requeue %s %s", it.Mailbox, strings.Trim(fmt.Sprint(it.UnmatchedDead), "[]"))
 		}
 	}
 }
@@ -362,18 +362,18 @@ type Unpacked struct {
 	Receipt *Receipt `json:"receipt,omitempty"` // set if the item is a receipt of the cluster, which has no body
 }
 
-func (d Unpacked) render(p *page) {
+func (d Unpacked) Render(p *Page) {
 	name := cmp.Or(d.File, fmt.Sprintf("%s seq %d", d.Mailbox, d.Seq))
 	if d.Error != "" {
-		p.line("%s: %s", name, d.Error)
+		p.Line("%s: %s", name, d.Error)
 		return
 	}
 	if r := d.Receipt; r != nil {
-		p.line("%s: message %s in %s is %s (%s)", name, r.ID, cmp.Or(r.Mailbox, "a deleted mailbox"), r.Outcome,
+		p.Line("%s: message %s in %s is %s (%s)", name, r.ID, cmp.Or(r.Mailbox, "a deleted mailbox"), r.Outcome,
 			ClustersWord)
 		return
 	}
-	p.line("%s from %s (%s), %s, stored %s", name, d.Sender, d.Trust, human.Bytes(d.Bytes), d.StoredAt)
+	p.Line("%s from %s (%s), %s, stored %s", name, d.Sender, d.Trust, human.Bytes(d.Bytes), d.StoredAt)
 }
 
 // Erasure is the content of a certificate of erasure.
@@ -408,7 +408,7 @@ func ErasureOf(e *client.Erasure) Erasure {
 	return d
 }
 
-func (d Erasure) render(p *page) {
+func (d Erasure) Render(p *Page) {
 	rows := [][]string{
 		{"erasure", d.State}, {"mailbox", cmp.Or(d.Name, "-")}, {"id", d.ID}, {"cluster", d.Cluster},
 		{"asked for", d.AskedAt.String()},
@@ -433,7 +433,7 @@ func (d Erasure) render(p *page) {
 	if d.Restored {
 		rows = append(rows, []string{"not covered", "disks and backups of the cluster that this one was restored from"})
 	}
-	p.table(nil, rows)
+	p.Table(nil, rows)
 }
 
 // ErasureNode reports whether one node has erased the mailbox.

@@ -41,7 +41,7 @@ func SentOf(mailbox string, sent client.Sent, bodyBytes int, began time.Time) Se
 	}
 }
 
-func (d Sent) render(p *page) { p.table(nil, d.rows()) }
+func (d Sent) Render(p *Page) { p.Table(nil, d.rows()) }
 
 func (d Sent) rows() [][]string {
 	again := ""
@@ -118,7 +118,7 @@ func PriorityOf(p client.Priority) string {
 	return p.String()
 }
 
-func (d Message) render(p *page) { p.b.Write(d.Body) }
+func (d Message) Render(p *Page) { p.b.Write(d.Body) }
 
 // AckList is the result of "ack", "nack" and "extend".
 type AckList struct {
@@ -126,12 +126,12 @@ type AckList struct {
 	Items []AckItem `json:"items"`
 }
 
-func (d AckList) render(p *page) {
+func (d AckList) Render(p *Page) {
 	for _, i := range d.Items {
 		if i.OK {
-			p.line("ok          %s", i.Handle)
+			p.Line("ok          %s", i.Handle)
 		} else {
-			p.line("%-11s %s", i.Code, i.Handle)
+			p.Line("%-11s %s", i.Code, i.Handle)
 		}
 	}
 }
@@ -150,13 +150,13 @@ type Answered struct {
 	Took   time.Duration
 }
 
-func (d Answered) render(p *page) {
+func (d Answered) Render(p *Page) {
 	text := fmt.Sprintf("%d bytes", len(d.Answer.Body))
 	if printable(d.Answer.Body) {
 		text = strconv.Quote(string(d.Answer.Body))
 	}
 	from := fmt.Sprintf("%.1f ms  from %s, seal and signature verified", Millis(d.Took), d.Answer.Sender)
-	p.table(nil, append(d.Sent.rows(), []string{"reply", text, from}))
+	p.Table(nil, append(d.Sent.rows(), []string{"reply", text, from}))
 }
 
 // DeadList is one page of "dead ls".
@@ -167,8 +167,8 @@ type DeadList struct {
 	Next    Uint64     `json:"next"`
 }
 
-func (d DeadList) render(p *page) {
-	tabulate(p, d.Items, "NUMBER, REASON, ATTEMPTS, FAILURES, BYTES, DEAD SINCE, KEPT UNTIL, ID",
+func (d DeadList) Render(p *Page) {
+	Tabulate(p, d.Items, "NUMBER, REASON, ATTEMPTS, FAILURES, BYTES, DEAD SINCE, KEPT UNTIL, ID",
 		func(m DeadItem) []string {
 			return []string{m.Seq.String(), m.Reason, strconv.Itoa(m.Attempts),
 				strconv.Itoa(m.Failures), human.Bytes(int64(m.Bytes)), m.LastFailedAt.String(), m.ExpiresAt.String(),
@@ -209,7 +209,7 @@ type Dead struct {
 	Contents
 }
 
-func (d Dead) render(p *page) {
+func (d Dead) Render(p *Page) {
 	rows := labeled{
 		{"message", d.Seq.String() + " of " + d.Mailbox},
 		{"reason", d.Reason},
@@ -267,13 +267,13 @@ func (d DeadMoved) Notes() (lines []string) {
 	return lines
 }
 
-func (d DeadMoved) render(p *page) {
-	p.line("%s: %s", d.Verb(), count(d.Messages))
+func (d DeadMoved) Render(p *Page) {
+	p.Line("%s: %s", d.Verb(), count(d.Messages))
 	for _, note := range d.Notes() {
-		p.line("%s", note)
+		p.Line("%s", note)
 	}
 	if d.Missing > 0 {
-		p.line("not found in the dead-letter queue: %s", count(d.Missing))
+		p.Line("not found in the dead-letter queue: %s", count(d.Missing))
 	}
 }
 
@@ -285,8 +285,8 @@ type ScheduledList struct {
 	Next    string          `json:"next"` // --after of the next page, empty if this is the last
 }
 
-func (d ScheduledList) render(p *page) {
-	tabulate(p, d.Items, "NUMBER, DUE, BYTES, STORED, ID", func(m ScheduledItem) []string {
+func (d ScheduledList) Render(p *Page) {
+	Tabulate(p, d.Items, "NUMBER, DUE, BYTES, STORED, ID", func(m ScheduledItem) []string {
 		return []string{m.Seq.String(), m.DueAt.String(), human.Bytes(int64(m.Bytes)), m.StoredAt.String(), m.ID}
 	})
 }
@@ -311,13 +311,13 @@ type Cancelled struct {
 	ByID bool `json:"-"` // some messages were named by their ids
 }
 
-func (d Cancelled) render(p *page) {
-	p.line("cancelled: %s", count(d.Messages))
+func (d Cancelled) Render(p *Page) {
+	p.Line("cancelled: %s", count(d.Messages))
 	if d.Missing > 0 {
-		p.line("already due or not found: %s", count(d.Missing))
+		p.Line("already due or not found: %s", count(d.Missing))
 	}
 	if d.ByID && d.Missing > 0 {
-		p.line("an ID matches only messages that you sent; for other messages, see sealmq scheduled ls %s", d.Mailbox)
+		p.Line("an ID matches only messages that you sent; for other messages, see sealmq scheduled ls %s", d.Mailbox)
 	}
 }
 
@@ -330,8 +330,8 @@ type Fanout struct {
 	ReceiptTo string       `json:"receipt_to,omitempty"`
 }
 
-func (d Fanout) render(p *page) {
-	tabulate(p, d.Items, "MAILBOX, RESULT, SEQ, NOTE", func(it FanoutItem) []string {
+func (d Fanout) Render(p *Page) {
+	Tabulate(p, d.Items, "MAILBOX, RESULT, SEQ, NOTE", func(it FanoutItem) []string {
 		seq, note := "-", "own copy"
 		if it.Seq != 0 {
 			seq = strconv.FormatUint(it.Seq, 10)
@@ -373,8 +373,8 @@ type UploadList struct {
 	Next    Uint64       `json:"next"`
 }
 
-func (d UploadList) render(p *page) {
-	tabulate(p, d.Items, "NUMBER, PIECES, BYTES, LAST PIECE, EXPIRES", func(u UploadItem) []string {
+func (d UploadList) Render(p *Page) {
+	Tabulate(p, d.Items, "NUMBER, PIECES, BYTES, LAST PIECE, EXPIRES", func(u UploadItem) []string {
 		return []string{u.Seq.String(), count(u.Pieces), human.Bytes(u.Bytes),
 			u.LastPieceAt.String(), u.ExpiresAt.String()}
 	})
@@ -397,10 +397,10 @@ type UploadsDiscarded struct {
 	Missing int    `json:"missing"` // numbers that are not those of unfinished uploads
 }
 
-func (d UploadsDiscarded) render(p *page) {
-	p.line("removed: %s", count(d.Uploads))
+func (d UploadsDiscarded) Render(p *Page) {
+	p.Line("removed: %s", count(d.Uploads))
 	if d.Missing > 0 {
-		p.line("already finished or not found: %s", count(d.Missing))
+		p.Line("already finished or not found: %s", count(d.Missing))
 	}
 }
 

@@ -52,20 +52,20 @@ func MetadataOf(found []admin.Metadata) []MetadataItem {
 // detailsShown is how many records of a kind the text describes. JSON has more.
 const detailsShown = 10
 
-func (m *MetadataItem) describe(p *page) {
-	p.line("%s (%s): %s", m.Kind, count(m.Count), m.What)
+func (m *MetadataItem) describe(p *Page) {
+	p.Line("%s (%s): %s", m.Kind, count(m.Count), m.What)
 	shown := m.Details[max(len(m.Details)-detailsShown, 0):]
 	for _, detail := range shown {
-		p.line("    %s", detail)
+		p.Line("    %s", detail)
 	}
 	if more := m.Count - uint64(len(shown)); len(shown) > 0 && more > 0 {
-		p.line("    and %s more", count(more))
+		p.Line("    and %s more", count(more))
 	}
 }
 
-func (d Metadata) render(p *page) {
+func (d Metadata) Render(p *Page) {
 	if len(d.Items) == 0 {
-		p.line("the cluster holds nothing about %s", d.Name)
+		p.Line("the cluster holds nothing about %s", d.Name)
 	}
 	for i := range d.Items {
 		d.Items[i].describe(p)
@@ -96,28 +96,28 @@ func MetadataErasedOf(name string, found []admin.Metadata) MetadataErased {
 	return d
 }
 
-func (d MetadataErased) render(p *page) {
+func (d MetadataErased) Render(p *Page) {
 	blocked, removed, stays := "blocked", "removed", "stays"
 	if d.DryRun {
 		blocked, removed, stays = "would block", "would remove", "would stay"
 	}
 	if d.Blocked {
-		p.line("%s %s", blocked, d.Name)
+		p.Line("%s %s", blocked, d.Name)
 	}
 	if len(d.Removed) == 0 {
-		p.line("there is nothing to remove")
+		p.Line("there is nothing to remove")
 	}
 	for _, item := range d.Removed {
 		p.b.WriteString(removed + " ")
 		item.describe(p)
 	}
 	for _, item := range d.Stays {
-		p.line("%s: %s (%s), %s", stays, item.Kind, count(item.Count), item.What)
-		p.line("    because %s; until %s", item.Why, item.Until)
+		p.Line("%s: %s (%s), %s", stays, item.Kind, count(item.Count), item.What)
+		p.Line("    because %s; until %s", item.Why, item.Until)
 		if item.LastAt.String() != "-" {
-			p.line("    the newest is from %s", item.LastAt)
+			p.Line("    the newest is from %s", item.LastAt)
 		}
 	}
-	p.line("%s: copies in backups, until they are pruned; in exports, reports and logs that you keep; and in "+
+	p.Line("%s: copies in backups, until they are pruned; in exports, reports and logs that you keep; and in "+
 		"ca/issued and ca/signed", stays)
 }

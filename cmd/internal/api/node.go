@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/hex"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -10,8 +9,6 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/human"
-	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/raftlog/journal"
 )
 
 // Config is the result of "config check" and "config show".
@@ -24,15 +21,15 @@ type Config struct {
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 
-func (d Config) render(p *page) {
+func (d Config) Render(p *Page) {
 	if d.Items == nil {
 		for _, note := range d.Notes {
-			p.line("note: %s", note)
+			p.Line("note: %s", note)
 		}
-		p.line("%s: ok", d.File)
+		p.Line("%s: ok", d.File)
 		return
 	}
-	tabulate(p, d.Items, "KEY, VALUE, FROM", func(s ConfigItem) []string {
+	Tabulate(p, d.Items, "KEY, VALUE, FROM", func(s ConfigItem) []string {
 		from := s.Origin
 		if s.Line > 0 {
 			from += " line " + strconv.Itoa(s.Line)
@@ -49,46 +46,6 @@ type ConfigItem struct {
 	Line   int    `json:"line,omitempty"`
 }
 
-// JournalItem is one record that "debug journal" lists.
-type JournalItem struct {
-	Kind string       `json:"kind"`
-	Item journal.Item `json:"-"`
-}
-
-// MarshalJSON writes identifiers as strings, as every document does.
-func (d JournalItem) MarshalJSON() ([]byte, error) {
-	i := d.Item
-	return Marshal(struct {
-		Kind   string `json:"kind"`
-		File   string `json:"file"`
-		Offset int64  `json:"offset"`
-		What   string `json:"what"`
-		Group  uint16 `json:"group"`
-		Index  uint64 `json:"index,string"`
-		Term   uint64 `json:"term,string"`
-		Bytes  int    `json:"bytes"`
-		Note   string `json:"note,omitempty"`
-	}{d.Kind, i.File, i.Offset, i.What, i.Group, i.Index, i.Term, i.Bytes, i.Note}), nil
-}
-
-func (d JournalItem) render(p *page) {
-	i := d.Item
-	line := fmt.Sprintf("%s %9d %-9s", i.File, i.Offset, i.What)
-	if i.Index != 0 || i.Term != 0 {
-		line += fmt.Sprintf(" group %d index %d term %d", i.Group, i.Index, i.Term)
-	}
-	if i.Candidate != "" {
-		line += fmt.Sprintf(" vote %d for %s", i.VoteTerm, i.Candidate)
-	}
-	if i.Bytes != 0 {
-		line += " " + strconv.Itoa(i.Bytes) + " B"
-	}
-	if i.Note != "" {
-		line += "  " + i.Note
-	}
-	p.line("%s", line)
-}
-
 // Frame is one protocol frame that "debug frame" lists.
 type Frame struct {
 	Kind    string `json:"kind"`
@@ -97,7 +54,7 @@ type Frame struct {
 	Bytes   int    `json:"bytes"`
 }
 
-func (d Frame) render(p *page) { p.line("%-22s request %-8d %d B", d.Type, d.Request, d.Bytes) }
+func (d Frame) Render(p *Page) { p.Line("%-22s request %-8d %d B", d.Type, d.Request, d.Bytes) }
 
 // Recover is the result of "recover".
 type Recover struct {
@@ -108,8 +65,8 @@ type Recover struct {
 	Lost   []string       `json:"lost,omitempty"`
 }
 
-func (d Recover) render(p *page) {
-	tabulate(p, d.Groups, "GROUP, TERM, LAST ENTRY, WRITTEN", func(g RecoverGroup) []string {
+func (d Recover) Render(p *Page) {
+	Tabulate(p, d.Groups, "GROUP, TERM, LAST ENTRY, WRITTEN", func(g RecoverGroup) []string {
 		if g.Absent {
 			return []string{strconv.Itoa(int(g.Group)), "-", "absent", "-"}
 		}
@@ -123,41 +80,41 @@ func (d Recover) render(p *page) {
 		return
 	}
 	if d.Alone {
-		p.line("start %s now: it continues alone with this data. "+
+		p.Line("start %s now: it continues alone with this data. "+
 			"Run sealmq reseed on all other nodes before you start them",
 			d.Node)
 		return
 	}
-	p.line("no entry was changed; the journal was opened as at startup, which begins a new segment")
+	p.Line("no entry was changed; the journal was opened as at startup, which begins a new segment")
 	if slices.ContainsFunc(d.Groups, func(g RecoverGroup) bool { return g.Absent }) {
-		p.line("%s does not hold every group, so it cannot continue alone: add --lost NODES", d.Node)
+		p.Line("%s does not hold every group, so it cannot continue alone: add --lost NODES", d.Node)
 		return
 	}
-	p.line("if %s has the most recent entries, add --yes to make it continue alone with this data", d.Node)
+	p.Line("if %s has the most recent entries, add --yes to make it continue alone with this data", d.Node)
 }
 
 // renderSteps says what "recover --lost" has done, and what is left to do.
-func (d Recover) renderSteps(p *page) {
+func (d Recover) renderSteps(p *Page) {
 	var recovered, here, elsewhere bool
 	for _, g := range d.Groups {
 		switch {
 		case g.Recovered:
 			recovered = true
-			p.line("group %d is recovered, and continues with the data of %s", g.Group, d.Node)
+			p.Line("group %d is recovered, and continues with the data of %s", g.Group, d.Node)
 		case g.RecoverOn != "":
 			here, elsewhere = here || g.RecoverOn == d.Node, elsewhere || g.RecoverOn != d.Node
-			p.line("group %d has no quorum, and %s has its latest entries", g.Group, g.RecoverOn)
+			p.Line("group %d has no quorum, and %s has its latest entries", g.Group, g.RecoverOn)
 		}
 	}
 	switch {
 	case here:
-		p.line("no entry was changed; add --yes to recover the groups of which %s has the latest entries", d.Node)
+		p.Line("no entry was changed; add --yes to recover the groups of which %s has the latest entries", d.Node)
 	case elsewhere:
-		p.line("start %s now. Then stop the next node that is named above, and run this command there", d.Node)
+		p.Line("start %s now. Then stop the next node that is named above, and run this command there", d.Node)
 	case recovered:
-		p.line("start %s now. Then reseed each lost node, or run: sealmq node rm NAME --force", d.Node)
+		p.Line("start %s now. Then reseed each lost node, or run: sealmq node rm NAME --force", d.Node)
 	default:
-		p.line("start %s now: every group has a quorum without the lost nodes, so no entry was changed", d.Node)
+		p.Line("start %s now: every group has a quorum without the lost nodes, so no entry was changed", d.Node)
 	}
 }
 
@@ -180,11 +137,11 @@ type Reseed struct {
 	Replica string `json:"replica,omitempty"` // if it has a new data directory
 }
 
-func (d Reseed) render(p *page) {
+func (d Reseed) Render(p *Page) {
 	if d.Replica != "" {
-		p.line("%s has a new data directory, and joins the cluster as %s", d.Node, d.Replica)
+		p.Line("%s has a new data directory, and joins the cluster as %s", d.Node, d.Replica)
 	}
-	p.line("start %s now: it copies the state from the other nodes", d.Node)
+	p.Line("start %s now: it copies the state from the other nodes", d.Node)
 }
 
 // Ready is what "server" prints when the node serves clients.
@@ -194,7 +151,7 @@ type Ready struct {
 	Client string `json:"client"`
 }
 
-func (d Ready) render(p *page) { p.line("ready %s %s", d.Node, d.Client) }
+func (d Ready) Render(p *Page) { p.Line("ready %s %s", d.Node, d.Client) }
 
 // Demo is the result of "demo". The demo fails unless the counts from Lost to PlaintextHits are zero.
 type Demo struct {
@@ -217,7 +174,7 @@ type Demo struct {
 	Took   time.Duration `json:"-"`
 }
 
-func (d Demo) render(p *page) {
+func (d Demo) Render(p *Page) {
 	killed := "no node"
 	if d.Killed != "" {
 		killed = fmt.Sprintf("%s, the leader, with messages in flight; restarted later", d.Killed)
@@ -230,7 +187,7 @@ func (d Demo) render(p *page) {
 	if !d.OK {
 		verdict = "NOT OK"
 	}
-	p.table(nil, [][]string{
+	p.Table(nil, [][]string{
 		{"files", files},
 		{"messages", count(d.Messages) + " sealed, " + human.Bytes(d.Bytes)},
 		{"killed", killed},
@@ -265,7 +222,7 @@ type Dev struct {
 	Link    string `json:"-"` // the default context, if Linked
 }
 
-func (d Dev) render(p *page) {
+func (d Dev) Render(p *Page) {
 	made := "existing"
 	if d.Fresh {
 		made = "new"
@@ -286,14 +243,14 @@ func (d Dev) render(p *page) {
 	if s := d.Sidecar; s != nil {
 		rows = append(rows, []string{"  sidecar", fmt.Sprintf("%s (HTTP and SQS, as %q)", s.URL, s.Identity)})
 	}
-	p.table(nil, rows)
-	p.line("For the web console:   %s", d.Console)
-	p.line("In another terminal:   %s", d.Next)
+	p.Table(nil, rows)
+	p.Line("For the web console:   %s", d.Console)
+	p.Line("In another terminal:   %s", d.Next)
 	if d.Sidecar != nil {
-		d.Sidecar.render(p)
+		d.Sidecar.Render(p)
 	}
 	if d.Web != nil {
-		d.Web.render(p)
+		d.Web.Render(p)
 	}
 }
 
@@ -306,13 +263,13 @@ type DevWeb struct {
 	Log        string `json:"log"`
 }
 
-func (d *DevWeb) render(p *page) {
-	p.line("\nsealmq-web runs at %s, with its settings in %s and its log in %s.", d.URL, d.Config, d.Log)
+func (d *DevWeb) Render(p *Page) {
+	p.Line("\nsealmq-web runs at %s, with its settings in %s and its log in %s.", d.URL, d.Config, d.Log)
 	if d.Invitation == "" {
-		p.line("Sign in as %q. For a new invitation: sealmq --as admin account reset %[1]s", d.Account)
+		p.Line("Sign in as %q. For a new invitation: sealmq --as admin account reset %[1]s", d.Account)
 		return
 	}
-	p.line("Open this invitation to choose how you sign in as %q:\n%s", d.Account, d.Invitation)
+	p.Line("Open this invitation to choose how you sign in as %q:\n%s", d.Account, d.Invitation)
 }
 
 // Init describes the files of a new cluster.
@@ -324,23 +281,12 @@ type Init struct {
 	Nodes   []InitNode `json:"nodes"`
 }
 
-// InitOf describes a provisioned cluster whose context file is at the path context.
-func InitOf(c *local.Cluster, context string) Init {
-	id := c.Nodes[0].Options.Cluster
-	d := Init{Kind: "Init", Cluster: hex.EncodeToString(id[:]), Data: c.Dir, Context: context}
-	for _, m := range c.Nodes[0].Options.Members {
-		config := filepath.Join(local.NodeDir(c.Dir, m.Node), "config.toml")
-		d.Nodes = append(d.Nodes, InitNode{m.Node, m.Client, m.Peer, config})
-	}
-	return d
-}
-
-func (d Init) render(p *page) {
-	p.line("cluster %s in %s", d.Cluster, d.Data)
-	tabulate(p, d.Nodes, "NODE, CLIENTS, PEERS, START IT WITH", func(n InitNode) []string {
+func (d Init) Render(p *Page) {
+	p.Line("cluster %s in %s", d.Cluster, d.Data)
+	Tabulate(p, d.Nodes, "NODE, CLIENTS, PEERS, START IT WITH", func(n InitNode) []string {
 		return []string{n.Node, n.Client, n.Peer, fmt.Sprintf("sealmq server --config %s", n.Config)}
 	})
-	p.line("then:  sealmq --context %s status", d.Context)
+	p.Line("then:  sealmq --context %s status", d.Context)
 }
 
 // InitNode is one node of a new cluster.

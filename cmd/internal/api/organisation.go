@@ -28,13 +28,13 @@ func OrganisationOf(key [32]byte, enforced time.Time) Organisation {
 	}
 }
 
-func (d Organisation) render(p *page) {
-	p.line("key          %s", d.Key)
-	p.line("fingerprint  %s", d.Fingerprint)
+func (d Organisation) Render(p *Page) {
+	p.Line("key          %s", d.Key)
+	p.Line("fingerprint  %s", d.Fingerprint)
 	if d.EnforcedAt != (Time{}) {
-		p.line("unsigned names are refused since %s", d.EnforcedAt)
+		p.Line("unsigned names are refused since %s", d.EnforcedAt)
 	} else if d.HasCAs {
-		p.line("unsigned names are accepted")
+		p.Line("unsigned names are accepted")
 	}
 }
 
@@ -67,8 +67,8 @@ func StatementsOf(all ...*org.Statement) StatementList {
 	return d
 }
 
-func (d StatementList) render(p *page) {
-	tabulate(p, d.Items, "NAME, STATEMENT, EXPIRES", func(s Statement) []string {
+func (d StatementList) Render(p *Page) {
+	Tabulate(p, d.Items, "NAME, STATEMENT, EXPIRES", func(s Statement) []string {
 		if s.Owns != "" {
 			return []string{s.Name, "may own " + s.Owns, s.ExpiresAt.String()}
 		}
@@ -115,47 +115,47 @@ func OrganisationStatusOf(n *doctor.Names, notRenewed []*org.Statement) Organisa
 	return d
 }
 
-func (d OrganisationStatus) render(p *page) {
+func (d OrganisationStatus) Render(p *Page) {
 	if d.Key == "" {
-		p.line("no certificate names an organisation. To create one, run this where the CAs are: sealmq org init")
+		p.Line("no certificate names an organisation. To create one, run this where the CAs are: sealmq org init")
 		return
 	}
-	p.line("%d of %d services are signed", d.Services-len(d.Unsigned), d.Services)
+	p.Line("%d of %d services are signed", d.Services-len(d.Unsigned), d.Services)
 	if len(d.Unsigned) > 0 {
-		p.line("\nGet the KEY of each of these from its own host, with sealmq id show --key:")
+		p.Line("\nGet the KEY of each of these from its own host, with sealmq id show --key:")
 	}
 	for _, name := range d.Unsigned {
-		p.line("  sealmq org sign %s KEY", name)
+		p.Line("  sealmq org sign %s KEY", name)
 	}
 	if len(d.Untitled) > 0 {
-		p.line("\nThe nodes report these owners without a title. Sign only those that you know to be right:")
+		p.Line("\nThe nodes report these owners without a title. Sign only those that you know to be right:")
 	}
 	for _, u := range d.Untitled {
-		p.line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
+		p.Line("  %s   # %d mailbox(es)", u.Command, u.Mailboxes)
 	}
 	if len(d.NotRenewed) > 0 {
-		p.line("\nThese statements are not in the register, so they will expire. Sign those that are right:")
+		p.Line("\nThese statements are not in the register, so they will expire. Sign those that are right:")
 	}
 	for _, s := range d.NotRenewed {
 		if s.Owns == "" {
-			p.line("  sealmq org sign %s KEY", s.Name)
+			p.Line("  sealmq org sign %s KEY", s.Name)
 		} else {
-			p.line("  sealmq org title|withdraw '%s' '%s'", s.Name, s.Owns)
+			p.Line("  sealmq org title|withdraw '%s' '%s'", s.Name, s.Owns)
 		}
 	}
 	if len(d.FormerKey) > 0 {
-		p.line("\n%d service(s) still believe a replaced key of the organisation, such as %s.\nTo change that, %s",
+		p.Line("\n%d service(s) still believe a replaced key of the organisation, such as %s.\nTo change that, %s",
 			len(d.FormerKey), d.FormerKey[0], doctor.FollowReplacement)
 	}
 	if len(d.EndSoon) > 0 {
-		p.line("\n%d statement(s) expire soon. Renew them with: sealmq renew", len(d.EndSoon))
+		p.Line("\n%d statement(s) expire soon. Renew them with: sealmq renew", len(d.EndSoon))
 	}
 	switch {
 	case len(d.Lenient) > 0:
-		p.line("\n%d service(s) accept unsigned names, such as %s. To change that: sealmq org enforce",
+		p.Line("\n%d service(s) accept unsigned names, such as %s. To change that: sealmq org enforce",
 			len(d.Lenient), d.Lenient[0])
 	case d.Services > 0:
-		p.line("the newest certificate of every service refuses unsigned names")
+		p.Line("the newest certificate of every service refuses unsigned names")
 	}
 }
 
@@ -183,8 +183,8 @@ func TrustedOrganisationsOf(all []client.Organisation) TrustedOrganisations {
 	return d
 }
 
-func (d TrustedOrganisations) render(p *page) {
-	tabulate(p, d.Items, "NAMES, ORGANISATION, SINCE", func(o TrustedOrganisation) []string {
+func (d TrustedOrganisations) Render(p *Page) {
+	Tabulate(p, d.Items, "NAMES, ORGANISATION, SINCE", func(o TrustedOrganisation) []string {
 		return []string{o.Names, o.Fingerprint, o.Since.String()}
 	})
 }
@@ -201,6 +201,6 @@ type SignedRequest struct {
 	File string `json:"file"`
 }
 
-func (d SignedRequests) render(p *page) {
-	tabulate(p, d.Items, "NAME, CERTIFICATE", func(r SignedRequest) []string { return []string{r.Name, r.File} })
+func (d SignedRequests) Render(p *Page) {
+	Tabulate(p, d.Items, "NAME, CERTIFICATE", func(r SignedRequest) []string { return []string{r.Name, r.File} })
 }

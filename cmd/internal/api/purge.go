@@ -47,10 +47,10 @@ func (d Purged) Selection() string {
 	return count(d.Selected) + " messages (" + strings.Join(parts, ", ") + ")"
 }
 
-func (d Purged) render(p *page) {
+func (d Purged) Render(p *Page) {
 	if d.DryRun {
-		p.line("would be removed: %s", d.Selection())
+		p.Line("would be removed: %s", d.Selection())
 	} else {
-		p.line("removed: %s", count(d.Removed))
+		p.Line("removed: %s", count(d.Removed))
 	}
 }

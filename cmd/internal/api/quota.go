@@ -32,8 +32,8 @@ func QuotasOf(all []admin.Usage, byDefault uint64) QuotaList {
 	return d
 }
 
-func (d QuotaList) render(p *page) {
-	tabulate(p, d.Items, "OWNER, USED, QUOTA, STATE", func(q Quota) []string {
+func (d QuotaList) Render(p *Page) {
+	Tabulate(p, d.Items, "OWNER, USED, QUOTA, STATE", func(q Quota) []string {
 		row := []string{q.Owner, human.Bytes(int64(q.UsedBytes)), "none", "-"}
 		if q.QuotaBytes > 0 {
 			row[2], row[3] = human.Bytes(int64(q.QuotaBytes)), fmt.Sprintf("%d%%", q.UsedBytes*100/q.QuotaBytes)
@@ -47,6 +47,6 @@ func (d QuotaList) render(p *page) {
 		return row
 	})
 	if d.DefaultBytes > 0 {
-		p.line("the default quota is %s", human.Bytes(int64(d.DefaultBytes)))
+		p.Line("the default quota is %s", human.Bytes(int64(d.DefaultBytes)))
 	}
 }

@@ -35,12 +35,12 @@ func ReceiptOf(r *client.Receipt, file string) Receipt {
 	return d
 }
 
-func (d Receipt) render(p *page) {
+func (d Receipt) Render(p *Page) {
 	source := ClustersWord
 	if d.Signed {
 		source = "signed by " + d.Recipient + ", saved as " + d.File
 	}
-	p.line("%s  %s  %s  %s  %s", d.Outcome, cmp.Or(d.Mailbox, "(deleted)"), d.ID, d.At, source)
+	p.Line("%s  %s  %s  %s  %s", d.Outcome, cmp.Or(d.Mailbox, "(deleted)"), d.ID, d.At, source)
 }
 
 // VerifiedReceipt is the result of "receipt verify".
@@ -72,7 +72,7 @@ func VerifiedReceiptOf(r *envelope.Receipt, documentVerified bool) VerifiedRecei
 	}
 }
 
-func (d VerifiedReceipt) render(p *page) {
+func (d VerifiedReceipt) Render(p *Page) {
 	content := "not checked: to prove the content, add --document FILE"
 	if d.DocumentVerified {
 		content = "the document is exactly what was acknowledged"
@@ -89,6 +89,6 @@ func (d VerifiedReceipt) render(p *page) {
 		rows = append(rows, []string{"key replaced", d.KeyReplacedAt.String() +
 			": if the signing key was stolen, a thief could have backdated this receipt"})
 	}
-	p.line("the receipt is valid")
-	p.table(nil, rows)
+	p.Line("the receipt is valid")
+	p.Table(nil, rows)
 }

@@ -14,8 +14,8 @@ type ReportCreated struct {
 	NotChecked int `json:"controls_not_checked"`
 }
 
-func (d ReportCreated) render(p *page) {
-	p.line("%s\n%s", d.HTML, d.JSON)
-	p.line("%d problem(s), %d warning(s); %d control(s) failed, %d not checked", d.Problems, d.Warnings, d.Failed,
+func (d ReportCreated) Render(p *Page) {
+	p.Line("%s\n%s", d.HTML, d.JSON)
+	p.Line("%d problem(s), %d warning(s); %d control(s) failed, %d not checked", d.Problems, d.Warnings, d.Failed,
 		d.NotChecked)
 }

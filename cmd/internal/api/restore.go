@@ -2,13 +2,11 @@ package api
 
 import (
 	"cmp"
-	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/internal/human"
 )
@@ -49,7 +47,7 @@ type Restored struct {
 // laterSecrets describes a backup whose own mailbox secrets have expired.
 const laterSecrets = "taken from backup %d; messages whose keys were destroyed before that backup cannot be opened"
 
-func (d Restored) render(p *page) {
+func (d Restored) Render(p *Page) {
 	var rows labeled
 	rows.add(d.Witness != "", "backup", "%d, created by %s; %s confirmed that its data was identical", d.Number,
 		d.Node, d.Witness)
@@ -75,29 +73,29 @@ func (d Restored) render(p *page) {
 	for _, g := range d.Removed {
 		rows.add(true, "stays removed", "grant %s %s %s", g.Subject, strings.Join(g.Actions, ","), g.Resource)
 	}
-	p.table(nil, rows)
-	d.Setup.render(p)
+	p.Table(nil, rows)
+	d.Setup.Render(p)
 	if d.DryRun {
 		d.renderDryRun(p)
 	} else {
 		d.renderAddresses(p) // A rule may keep the operator from opening the cluster.
 	}
 	if d.Cluster != nil {
-		d.Cluster.render(p)
-		p.line("and:   sealmq --context %s backup open", d.Cluster.Context)
+		d.Cluster.Render(p)
+		p.Line("and:   sealmq --context %s backup open", d.Cluster.Context)
 	}
 	if d.Cluster != nil && d.Groups != d.BackupGroups {
-		p.line("\nThe number of groups has changed. Restart all receivers and sidecars of version 0.2.0 or older\n" +
+		p.Line("\nThe number of groups has changed. Restart all receivers and sidecars of version 0.2.0 or older\n" +
 			"that use a wildcard pattern. Until then, they miss some mailboxes and report no error.")
 	}
 }
 
-func (d Restored) renderDryRun(p *page) {
-	p.line("\nThe following are restored, even if they were deleted or acknowledged after the recovery point:")
-	tabulate(p, d.Mailboxes, "MAILBOX, OWNER, READY, DELAYED, DEAD", func(m RestoredMailbox) []string {
+func (d Restored) renderDryRun(p *Page) {
+	p.Line("\nThe following are restored, even if they were deleted or acknowledged after the recovery point:")
+	Tabulate(p, d.Mailboxes, "MAILBOX, OWNER, READY, DELAYED, DEAD", func(m RestoredMailbox) []string {
 		return []string{m.Name, m.Owner, fmt.Sprint(m.Ready), fmt.Sprint(m.Delayed), fmt.Sprint(m.Dead)}
 	})
-	d.Rights.render(p)
+	d.Rights.Render(p)
 }
 
 // RestoredMailbox is one mailbox that a restore brings back.
@@ -117,15 +115,6 @@ type Erased struct {
 	ID   string `json:"id"`
 }
 
-// ErasedOf describes the erasures that a restore applied.
-func ErasedOf(erasures []node.RestoredErasure) []Erased {
-	docs := []Erased{}
-	for _, e := range erasures {
-		docs = append(docs, Erased{e.Name, hex.EncodeToString(e.ID[:])})
-	}
-	return docs
-}
-
 func erasedRows(erasures []Erased) (rows [][]string) {
 	for _, e := range erasures {
 		name := cmp.Or(e.Name, "a mailbox that is not in this backup")
@@ -143,22 +132,22 @@ type Rights struct {
 	Accounts  []Account     `json:"accounts,omitempty"`
 }
 
-func (d Rights) render(p *page) {
-	p.line("grants that hold: %d", len(d.Grants))
+func (d Rights) Render(p *Page) {
+	p.Line("grants that hold: %d", len(d.Grants))
 	grantTable(p, d.Grants)
-	p.line("blocked: %d", len(d.Blocks))
-	BlockList{Items: d.Blocks}.render(p)
+	p.Line("blocked: %d", len(d.Blocks))
+	BlockList{Items: d.Blocks}.Render(p)
 	d.renderAddresses(p)
 }
 
-func (d Rights) renderAddresses(p *page) {
+func (d Rights) renderAddresses(p *Page) {
 	if len(d.Addresses) > 0 {
-		p.line("address rules: %d. If the networks have changed, see: sealmq address --help", len(d.Addresses))
+		p.Line("address rules: %d. If the networks have changed, see: sealmq address --help", len(d.Addresses))
 		addressTable(p, d.Addresses)
 	}
 	if len(d.Accounts) > 0 {
-		p.line("accounts: %d. For one that needs a reset, run: sealmq account reset NAME", len(d.Accounts))
-		AccountList{Items: d.Accounts}.render(p)
+		p.Line("accounts: %d. For one that needs a reset, run: sealmq account reset NAME", len(d.Accounts))
+		AccountList{Items: d.Accounts}.Render(p)
 	}
 }
 
@@ -171,17 +160,17 @@ type BackupOpen struct {
 	Backups    bool         `json:"-"`          // are set up
 }
 
-func (d BackupOpen) render(p *page) {
-	switch d.Rights.render(p); {
+func (d BackupOpen) Render(p *Page) {
+	switch d.Rights.Render(p); {
 	case !d.Open:
-		p.line("the cluster is closed. If these permissions are correct, run: sealmq backup open --yes")
+		p.Line("the cluster is closed. If these permissions are correct, run: sealmq backup open --yes")
 	case len(d.Unfinished) > 0:
-		p.line("the cluster is open. The following must still be set up, and sealmq doctor warns until then:")
+		p.Line("the cluster is open. The following must still be set up, and sealmq doctor warns until then:")
 		renderUnfinished(p, d.Unfinished)
 	case d.Backups:
-		p.line("the cluster is open")
+		p.Line("the cluster is open")
 	default:
-		p.line("the cluster is open. It creates no backups until you run: sealmq backup init")
+		p.Line("the cluster is open. It creates no backups until you run: sealmq backup init")
 	}
 }
 
@@ -197,24 +186,24 @@ type Setup struct {
 	NotCarried []Unfinished   `json:"not_carried"`
 }
 
-func (d *Setup) render(p *page) {
+func (d *Setup) Render(p *Page) {
 	if d.Known {
-		p.line("\nCarried over to all nodes:")
+		p.Line("\nCarried over to all nodes:")
 		d.renderSettings(p)
 	} else {
-		p.line("\nThis backup predates feature level 4 and contains no settings, CAs or schedule.\nThe nodes get " +
+		p.Line("\nThis backup predates feature level 4 and contains no settings, CAs or schedule.\nThe nodes get " +
 			"the settings of sealmq init. Compare them with the former settings, especially\nclient.post_quantum, " +
 			"limits.share, operator.listen and root_key.")
 	}
-	p.line("\nNot carried over. The nodes also get new addresses, paths, keys and certificates of their own:")
+	p.Line("\nNot carried over. The nodes also get new addresses, paths, keys and certificates of their own:")
 	for _, key := range d.Refused {
-		p.line("  %s: this version does not restore this setting, or this value of it, from a backup", key)
+		p.Line("  %s: this version does not restore this setting, or this value of it, from a backup", key)
 	}
 	renderUnfinished(p, d.NotCarried)
-	p.line("")
+	p.Line("")
 }
 
-func (d *Setup) renderSettings(p *page) {
+func (d *Setup) renderSettings(p *Page) {
 	var lines, notes []string
 	last := ""
 	for _, s := range d.Settings {
@@ -236,12 +225,12 @@ func (d *Setup) renderSettings(p *page) {
 		notes = append(notes, "the recipients were changed after this backup, so they are not restored")
 	}
 	for _, line := range lines {
-		p.line("%s", line)
+		p.Line("%s", line)
 	}
-	p.line("  backup settings, used once you set a destination: %d recipients, %s", len(d.Recipients),
+	p.Line("  backup settings, used once you set a destination: %d recipients, %s", len(d.Recipients),
 		doctor.ScheduleText(d.EveryS, d.Rate))
 	for _, note := range notes {
-		p.line("  note: %s", note)
+		p.Line("  note: %s", note)
 	}
 }
 
@@ -261,9 +250,9 @@ type Unfinished struct {
 	Next string `json:"next"`
 }
 
-func renderUnfinished(p *page, all []Unfinished) {
+func renderUnfinished(p *Page, all []Unfinished) {
 	for _, u := range all {
-		p.line("  %s: %s\n    next: %s", u.Name, strings.ReplaceAll(u.Why, "\n", "\n    "), u.Next)
+		p.Line("  %s: %s\n    next: %s", u.Name, strings.ReplaceAll(u.Why, "\n", "\n    "), u.Next)
 	}
 }
 
@@ -291,7 +280,7 @@ type BackupExported struct {
 	UndoDays   int    `json:"undo_days"`
 }
 
-func (d BackupExported) render(p *page) {
+func (d BackupExported) Render(p *Page) {
 	var rows labeled
 	rows.add(true, "backup", "%d of %s", d.Number, d.Time)
 	rows.add(true, "mailbox", "%s of %s, created %s", d.Mailbox, d.Owner, d.CreatedAt)
@@ -309,10 +298,10 @@ func (d BackupExported) render(p *page) {
 	rows.add(!d.Keys, "keys", "not in the backup: the owner needs its keyring directory")
 	rows.add(d.SecretsOf != d.Number, "secrets", laterSecrets, d.SecretsOf)
 	rows.add(true, "fingerprint", "%s", d.Signer)
-	p.table(nil, rows)
-	p.line("\nGive the file to the owner, and send the fingerprint over a trusted channel. The owner runs one of:")
-	p.line("  sealmq --as %s import %s --signer %s", d.Owner, d.File, d.Signer)
-	p.line("  sealmq --as %s unpack %s --signer %s --out DIR", d.Owner, d.File, d.Signer)
-	p.line("Later erasures do not affect this file, so delete it after use.")
-	p.line("A deletion can be undone for %d days after the last backup that precedes it.", d.UndoDays)
+	p.Table(nil, rows)
+	p.Line("\nGive the file to the owner, and send the fingerprint over a trusted channel. The owner runs one of:")
+	p.Line("  sealmq --as %s import %s --signer %s", d.Owner, d.File, d.Signer)
+	p.Line("  sealmq --as %s unpack %s --signer %s --out DIR", d.Owner, d.File, d.Signer)
+	p.Line("Later erasures do not affect this file, so delete it after use.")
+	p.Line("A deletion can be undone for %d days after the last backup that precedes it.", d.UndoDays)
 }

@@ -11,12 +11,12 @@ type Sidecar struct {
 	TokenFile string `json:"token_file"`
 }
 
-func (d Sidecar) render(p *page) {
+func (d Sidecar) Render(p *Page) {
 	rows := [][]string{{"url", d.URL}, {"identity", d.Identity}, {"token", "in " + d.TokenFile}}
 	if d.ProbeURL != "" {
 		rows = append(rows, []string{"probes", d.ProbeURL})
 	}
-	p.table(nil, rows)
+	p.Table(nil, rows)
 }
 
 // DevSidecar describes the sidecar of "sealmq dev --sidecar", and how to use it. It never contains the token.
@@ -30,8 +30,8 @@ type DevSidecar struct {
 	Boto3     []string `json:"boto3"`     // lines of Python that do the same
 }
 
-// render does not indent the lines, because Python would refuse them when they are pasted.
-func (d *DevSidecar) render(p *page) {
-	p.line("\nSend and receive with curl:\n%s", strings.Join(d.Curl, "\n"))
-	p.line("\nOr in Python, with Amazon's SDK for SQS:\n%s", strings.Join(d.Boto3, "\n"))
+// Render does not indent the lines, because Python would refuse them when they are pasted.
+func (d *DevSidecar) Render(p *Page) {
+	p.Line("\nSend and receive with curl:\n%s", strings.Join(d.Curl, "\n"))
+	p.Line("\nOr in Python, with Amazon's SDK for SQS:\n%s", strings.Join(d.Boto3, "\n"))
 }

@@ -20,14 +20,14 @@ type StoredList struct {
 	Next    Uint64       `json:"next"`
 }
 
-func (d StoredList) render(p *page) {
+func (d StoredList) Render(p *Page) {
 	if !slices.ContainsFunc(d.Items, func(m StoredItem) bool { return m.Opened != nil }) {
-		tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, BYTES, ID", func(m StoredItem) []string {
+		Tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, BYTES, ID", func(m StoredItem) []string {
 			return append(m.columns(), human.Bytes(m.Bytes), m.ID)
 		})
 		return
 	}
-	tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, SENDER, BODY", func(m StoredItem) []string {
+	Tabulate(p, d.Items, "NUMBER, STATE, ATTEMPTS, STORED, SENDER, BODY", func(m StoredItem) []string {
 		if m.Opened == nil {
 			return append(m.columns(), "-", "(not opened: "+m.Unopened.Code+")")
 		}
@@ -95,7 +95,7 @@ func StoredOf(m *client.StoredMessage) Stored {
 	return Stored{Kind: "StoredMessage", Mailbox: m.Mailbox, StoredItem: StoredItemOf(m)}
 }
 
-func (d Stored) render(p *page) {
+func (d Stored) Render(p *Page) {
 	var rows labeled
 	rows.add(true, "message", "%v of %s", d.Seq, d.Mailbox)
 	rows.add(d.ID != "", "id", "%s", d.ID)
@@ -178,7 +178,7 @@ func ContentsOf(s *client.StoredMessage) Contents {
 
 // renderAfter writes a table that begins with rows, and then the body. Text from other services is quoted in the table,
 // so that it cannot pose as a row.
-func (c *Contents) renderAfter(p *page, rows labeled) {
+func (c *Contents) renderAfter(p *Page, rows labeled) {
 	if e := c.LastError; e != nil {
 		rows.add(e.Text != "", "last error", "%q", e.Text)
 		if e.Unopened != nil {
@@ -192,7 +192,7 @@ func (c *Contents) renderAfter(p *page, rows labeled) {
 	}
 	o := c.Opened
 	if o == nil {
-		p.table(nil, rows)
+		p.Table(nil, rows)
 		return
 	}
 	rows.add(true, "sender", "%s (%s)", o.Sender, o.Trust)
@@ -210,7 +210,7 @@ func (c *Contents) renderAfter(p *page, rows labeled) {
 	shown := int64(len(o.Body)) == o.BodyBytes && printable(o.Body)
 	rows.add(shown, "body", "%s", human.Bytes(o.BodyBytes))
 	rows.add(!shown, "body", "%s, not shown: add --body to write it to standard output", human.Bytes(o.BodyBytes))
-	if p.table(nil, rows); shown && len(o.Body) > 0 {
+	if p.Table(nil, rows); shown && len(o.Body) > 0 {
 		p.b.WriteByte('\n')
 		if p.b.Write(o.Body); o.Body[len(o.Body)-1] != '\n' {
 			p.b.WriteByte('\n')

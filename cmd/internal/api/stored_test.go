@@ -10,7 +10,7 @@ import (
 func TestDetailsShowASignedName(t *testing.T) {
 	for _, signed := range []bool{true, false} {
 		m := &client.Message{Sender: "shop", Trust: client.TrustPinned, Signed: signed}
-		c, p := ContentsOf(&client.StoredMessage{Message: m}), new(page)
+		c, p := ContentsOf(&client.StoredMessage{Message: m}), new(Page)
 		c.renderAfter(p, nil)
 		if text := p.b.String(); !strings.Contains(text, "shop (pinned)\n") ||
 			strings.Contains(text, "signed by the sender's organisation") != signed {

@@ -18,8 +18,8 @@ type Version struct {
 	Protocol int    `json:"protocol"`
 }
 
-func (d Version) render(p *page) {
-	p.line("sealmq %s (commit %s, %s, protocol %d)", d.Version, d.Commit, d.Go, d.Protocol)
+func (d Version) Render(p *Page) {
+	p.Line("sealmq %s (commit %s, %s, protocol %d)", d.Version, d.Commit, d.Go, d.Protocol)
 }
 
 // sourceVersion is the version of this source tree. Between releases it names the next one, and ends in "-dev".

@@ -20,6 +20,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -366,7 +367,7 @@ func (a *App) identityNames() (names []string) {
 // knownPins returns the pins of the identity, and empty ones if they cannot be read.
 func (a *App) knownPins() *client.Pins {
 	if dir, err := a.IdentityDir(); err == nil {
-		if pins, err := client.OpenPins(filepath.Join(dir, ops.PinsFile)); err == nil {
+		if pins, err := client.OpenPins(filepath.Join(dir, provision.PinsFile)); err == nil {
 			return pins
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/page"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/ingress"
-	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -65,7 +65,7 @@ func planGrant(v *visit) (*plan, error) {
 		run: func(ctx context.Context) (*notice, error) {
 			_, late, err := v.admin().EnsureGrant(ctx, spec)
 			n, err := done("Granted "+what+".", late, err)
-			if actions, _ := wire.ParseActions(spec.Actions); err == nil && local.CreatesMailboxes(actions) {
+			if actions, _ := wire.ParseActions(spec.Actions); err == nil && org.CreatesMailboxes(actions) {
 				n.Hint = strings.TrimSpace(n.Hint + " To sign the ownership, run this where the organisation's key " +
 					"is: " + ops.TitleCommand(spec.Subject, spec.Resource))
 			}

@@ -19,8 +19,8 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/page"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/wire"
@@ -35,7 +35,7 @@ func check(t testing.TB, err error) {
 
 // testCluster has the operator admin, and the service shop, which may do everything and owns the mailbox shop.
 type testCluster struct {
-	*ops.RunningCluster
+	*provision.RunningCluster
 	t           testing.TB
 	admin, shop *client.Client
 }
@@ -48,8 +48,8 @@ func startCluster(t testing.TB, o local.Options, binary string) *testCluster {
 	t.Cleanup(nodes.Close)
 	nodes.Binary, nodes.Logger = binary, func(string) *slog.Logger { return slog.New(slog.DiscardHandler) }
 	c := &testCluster{t: t}
-	c.RunningCluster, err = ops.StartCluster(t.Context(), nodes, "test", []ops.Service{{Name: "shop",
-		Role: local.Service, Mailbox: true, Grants: []ops.Permission{{Actions: "send,admin", Resource: ">"}}}})
+	c.RunningCluster, err = provision.StartCluster(t.Context(), nodes, "test", []provision.Service{{Name: "shop",
+		Role: local.Service, Mailbox: true, Grants: []provision.Permission{{Actions: "send,admin", Resource: ">"}}}})
 	check(t, err)
 	c.admin, c.shop = c.connectAs("admin"), c.connectAs("shop")
 	return c

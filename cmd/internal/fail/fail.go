@@ -11,10 +11,9 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/internal/local"
-	"github.com/sealmq/sealmq/internal/renewal"
+	"github.com/sealmq/sealmq/internal/caerr"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 // Exit codes. Scripts depend on them, so their meanings never change.
@@ -141,15 +140,15 @@ func Explain(err error) Problem {
 	var (
 		own     *Error
 		config  ConfigErrors
-		option  *broker.ConfigError
-		data    *broker.DataError
-		rootKey *broker.KeyError
-		system  *broker.SystemError
-		port    *local.PortError
+		option  *nodeerr.ConfigError
+		data    *nodeerr.DataError
+		rootKey *nodeerr.KeyError
+		system  *nodeerr.SystemError
+		port    *nodeerr.PortError
 		remote  *client.Error
 		changed *client.KeyChangedError
-		noCA    *local.NoAuthorityError
-		renew   *renewal.Error
+		noCA    *caerr.NoAuthorityError
+		renew   *caerr.Error
 	)
 	switch {
 	case errors.As(err, &own):
@@ -162,22 +161,22 @@ func Explain(err error) Problem {
 		p.Hint = "pass the CA directory that `sealmq init` created: --ca DIR"
 	case errors.As(err, &renew):
 		p.Exit, p.Code = classifyRenewal(renew)
-		p.Hint, p.Retryable = renew.Hint, renew.Kind == renewal.Unreachable
+		p.Hint, p.Retryable = renew.Hint, renew.Kind == caerr.Unreachable
 	case errors.As(err, &config) && config.locked():
 		p.Exit, p.Code, p.Hint = ExitLocked, "no_key", keyHint
 	case errors.As(err, &config):
 		p.Exit, p.Code, p.Hint = ExitUsage, "config", "correct the settings above, and try again. Nothing was changed"
 	case errors.As(err, &option):
 		p.Exit, p.Code = ExitUsage, "config"
-	case errors.Is(err, broker.ErrInUse):
+	case errors.Is(err, nodeerr.ErrInUse):
 		p.Exit, p.Code = ExitConflict, "in_use"
 		p.Hint = "another sealmq server is using the data directory: stop that server first. Nothing was changed"
-	case errors.Is(err, broker.ErrBusy):
+	case errors.Is(err, nodeerr.ErrBusy):
 		p.Exit, p.Code = ExitConflict, "in_use"
 		p.Hint = "a command such as reseed or recover is using the data directory: try again when it has finished"
 	case errors.As(err, &data):
 		p.Exit, p.Code, p.Hint = ExitIntegrity, "data", cures[data.Cure]
-		if errors.Is(err, broker.ErrRemoved) {
+		if errors.Is(err, nodeerr.ErrRemoved) {
 			p.Hint = "disable the service of this node. To use its host again, add a new node: sealmq node add"
 		}
 	case errors.As(err, &rootKey):
@@ -187,10 +186,10 @@ func Explain(err error) Problem {
 	case errors.As(err, &port):
 		p.Exit, p.Code, p.Hint = ExitUsage, "port_taken",
 			"choose another port with --port, or let --port 0 find free ones"
-	case errors.Is(err, local.ErrExists):
+	case errors.Is(err, nodeerr.ErrExists):
 		p.Exit, p.Code = ExitConflict, "exists"
 		p.Hint = "choose another directory, or delete this one if it is not needed"
-	case errors.Is(err, local.ErrNotLoopback):
+	case errors.Is(err, nodeerr.ErrNotLoopback):
 		p.Exit, p.Code = ExitUsage, "not_loopback"
 		p.Hint = "for a cluster that other machines can reach, use: sealmq init"
 	case errors.As(err, &changed):
@@ -213,15 +212,15 @@ func Explain(err error) Problem {
 }
 
 // classifyRenewal returns the exit code and the error code for a failed renewal.
-func classifyRenewal(e *renewal.Error) (exit int, code string) {
+func classifyRenewal(e *caerr.Error) (exit int, code string) {
 	switch e.Kind {
-	case renewal.NotFound:
+	case caerr.NotFound:
 		return ExitNotFound, "not_found"
-	case renewal.Unconfirmed:
+	case caerr.Unconfirmed:
 		return ExitPartial, "unconfirmed"
-	case renewal.Unreachable:
+	case caerr.Unreachable:
 		return ExitUnreachable, "unreachable"
-	case renewal.Denied:
+	case caerr.Denied:
 		return ExitDenied, e.Code.String()
 	}
 	return ExitUsage, "usage"

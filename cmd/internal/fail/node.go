@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sealmq/sealmq/broker"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 // ConfigProblem is one error in a configuration, with its location.
@@ -86,19 +86,19 @@ const keyHint = "the data can be decrypted only with this node's own root key: r
 // NodeEnded returns the error of a node that stopped because of a failure. After corruption or a failed write or fsync,
 // its state cannot be trusted, so the node is not shut down gracefully.
 func NodeEnded(why error) error {
-	if errors.As(why, new(*broker.DataError)) || errors.As(why, new(*broker.SystemError)) {
+	if errors.As(why, new(*nodeerr.DataError)) || errors.As(why, new(*nodeerr.SystemError)) {
 		return why
 	}
 	return Disk(why)
 }
 
 // cures are the advice for data that a node cannot use.
-var cures = map[broker.Cure]string{
-	broker.CureNone: "nothing was changed",
-	broker.CureReseed: "run sealmq reseed --config FILE, then start this node again: it copies the state from the " +
+var cures = map[nodeerr.Cure]string{
+	nodeerr.CureNone: "nothing was changed",
+	nodeerr.CureReseed: "run sealmq reseed --config FILE, then start this node again: it copies the state from the " +
 		"other nodes",
-	broker.CureReplace: "restore this node's most recent data directory. If it is lost, move the current directory " +
+	nodeerr.CureReplace: "restore this node's most recent data directory. If it is lost, move the current directory " +
 		"aside, run sealmq reseed --config FILE and start the node: it copies the state from the other nodes",
-	broker.CureCopy: "no other node has this data: restore the data directory from a copy. If the cluster has " +
+	nodeerr.CureCopy: "no other node has this data: restore the data directory from a copy. If the cluster has " +
 		"grown, list one more of its nodes in cluster.members and start this node again",
 }

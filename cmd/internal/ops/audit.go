@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
@@ -28,7 +27,7 @@ type AuditReader struct {
 }
 
 func (r *AuditReader) page(ctx context.Context, after uint64, since time.Time) (page admin.AuditPage, err error) {
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	if r.group == 0 {
 		page, err = admin.New(r.client).AuditLog(ctx, after, since)
@@ -190,7 +189,7 @@ func (r *AuditReader) names(ctx context.Context, events []client.AuditEvent) map
 			names[hash] = name
 		}
 	}
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	grants, err := client.Collect(r.client.Grants(ctx, client.GrantFilter{}))
 	for _, g := range grants {
@@ -221,7 +220,7 @@ func OpenAudit(ctx context.Context, e Env, c *client.Client) (*AuditReader, erro
 
 // OpenAccess is like [OpenAudit], and returns a reader of the access records of each mail group.
 func OpenAccess(ctx context.Context, e Env, c *client.Client) (readers []*AuditReader, _ error) {
-	request, cancel := e.request(ctx)
+	request, cancel := e.RequestContext(ctx)
 	defer cancel()
 	groups, err := admin.New(c).MailGroups(request)
 	for group := 1; group <= groups && err == nil; group++ {
@@ -277,7 +276,7 @@ func (q *AuditQuery) Check() (since time.Time, err error) {
 }
 
 func (q *AuditQuery) matches(e *client.AuditEvent) bool {
-	if q.By != "" && e.By != q.By && e.By != machine.OperatorPrefix+q.By && e.By != machine.PersonPrefix+q.By {
+	if q.By != "" && e.By != q.By && e.By != fail.OperatorPrefix+q.By && e.By != fail.PersonPrefix+q.By {
 		return false
 	}
 	// An act is not listed without the news that it has failed.
@@ -286,7 +285,7 @@ func (q *AuditQuery) matches(e *client.AuditEvent) bool {
 		return false
 	}
 	_, pattern, _ := strings.Cut(e.Detail, " on=")
-	return q.Mailbox == "" || e.Mailbox == client.AuditName(q.Mailbox) || machine.Matches(pattern, q.Mailbox)
+	return q.Mailbox == "" || e.Mailbox == client.AuditName(q.Mailbox) || wire.Matches(pattern, q.Mailbox)
 }
 
 // namePages bounds how many pages of mailboxes are read for the names in one listing.

@@ -126,7 +126,7 @@ func (s *AuditStream) follow(ctx context.Context, r *AuditReader, groups int) er
 
 // sameGroups returns an error if a restore has added mail groups, whose records the stream would miss.
 func sameGroups(ctx context.Context, r *AuditReader, groups int) error {
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	now, err := admin.New(r.client).MailGroups(ctx)
 	if err == nil && now != groups {

@@ -1,10 +1,11 @@
-// Package ops implements the operations that take several steps, such as provisioning, rolling restarts, certificate
-// renewal and verification of the audit log. It does not depend on the command line. Operations return documents of
-// package api, and report progress through the callbacks of [Env].
+// Package ops implements the operations of several steps that the command line, the console and the sidecar share, such
+// as explaining a mailbox and verifying the audit log. They need only a client. Operations return documents of package
+// api, and report progress through the callbacks of [Env].
 package ops
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"time"
 )
@@ -17,7 +18,8 @@ type Env struct {
 	Step func(format string, args ...any) // reports progress; each call supersedes the previous one
 }
 
-func (e Env) request(ctx context.Context) (context.Context, context.CancelFunc) {
+// RequestContext returns the context for one request to the cluster.
+func (e Env) RequestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, e.Timeout)
 }
 
@@ -30,4 +32,9 @@ func Page[T any](list iter.Seq2[T, error], limit int) (page []T, more bool, _ er
 		page = append(page, item)
 	}
 	return page, false, nil
+}
+
+// TitleCommand returns the command that signs the title for a grant.
+func TitleCommand(subject, resource string) string {
+	return fmt.Sprintf("sealmq org title '%s' '%s'", subject, resource) // Neither can contain a quote.
 }

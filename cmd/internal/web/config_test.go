@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/renewal"
 )
@@ -110,9 +110,9 @@ func TestDoesNotStartBelowLevel4(t *testing.T) {
 	node := &tree.Nodes[0].Options
 	node.Testing.Level, node.JournalSegmentBytes, node.JournalBytes = 3, 256<<10, 16<<20
 	t.Cleanup(tree.Close)
-	must(errors.Join(ops.AddAdmin(tree), tree.Start(t.Context())))
+	must(errors.Join(provision.AddAdmin(tree), tree.Start(t.Context())))
 	f := &fixture{t: t, dir: t.TempDir(), began: time.Now()}
-	get(ops.NewIssuer(ops.Issuer{
+	get(provision.NewIssuer(provision.Issuer{
 		Name: "web", CA: local.CADir(tree.Dir), Context: get(client.LoadContext(local.ContextFile(tree.Dir))),
 		Out: f.dir, URL: "http://localhost",
 	}))

@@ -24,7 +24,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/client/clienttest"
 	"github.com/sealmq/sealmq/cmd/internal/firewall"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/web/account"
 	"github.com/sealmq/sealmq/cmd/internal/web/password"
 	"github.com/sealmq/sealmq/internal/local"
@@ -46,7 +46,7 @@ func newFixture(t *testing.T, nodes int) *fixture {
 	f := &fixture{t: t, dir: t.TempDir(), began: time.Now()}
 	f.cluster = clienttest.StartWith(t, clienttest.Options{Nodes: nodes, Logger: slog.New(slog.DiscardHandler)})
 	f.admin = admin.New(f.cluster.Admin())
-	get(ops.NewIssuer(ops.Issuer{
+	get(provision.NewIssuer(provision.Issuer{
 		Name: "web", CA: f.ca(), Context: get(client.LoadContext(f.cluster.Context)),
 		Out: f.dir, URL: "http://localhost",
 	}))

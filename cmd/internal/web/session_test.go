@@ -14,7 +14,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/web/login"
 	"github.com/sealmq/sealmq/cmd/internal/web/session"
 )
@@ -228,11 +228,11 @@ func TestLoginCodeWorksOnceAndOnlyForItsKey(t *testing.T) {
 
 	dir := filepath.Join(t.TempDir(), "login")
 	for range 2 { // the second login replaces the first
-		must(ops.CheckLoginDir(dir))
-		file := get(ops.SaveLogin(dir, s.config.site, grant, private))
+		must(provision.CheckLoginDir(dir))
+		file := get(provision.SaveLogin(dir, s.config.site, grant, private))
 		c := s.cluster.Connect(client.FromContext(file))
-		if c.Principal() != "person/ann" || ops.LoginURL(file) != s.url {
-			t.Errorf("the context acts as %q, and is from %q", c.Principal(), ops.LoginURL(file))
+		if c.Principal() != "person/ann" || provision.LoginURL(file) != s.url {
+			t.Errorf("the context acts as %q, and is from %q", c.Principal(), provision.LoginURL(file))
 		}
 	}
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
@@ -33,13 +33,14 @@ func TestKeysOnAMount(t *testing.T) {
 	}
 	c, err := local.Provision(local.Options{Dir: dir, Nodes: 1, Unformatted: true})
 	check(err)
-	check(ops.AddAdmin(c))
+	check(provision.AddAdmin(c))
 	node := c.Nodes[0]
 	readers := map[string]func() error{
 		"root key":  func() error { _, err := atrest.OpenRoot(node.Options.RootKey); return err },
 		"authority": func() error { _, err := pki.LoadAuthority(local.CADir(dir), pki.Client); return err },
 		"identity": func() error {
-			_, _, _, err := client.PublicIdentity(filepath.Join(local.IdentityDir(dir, "admin"), ops.IdentityFile))
+			_, _, _, err := client.PublicIdentity(filepath.Join(local.IdentityDir(dir, "admin"),
+				provision.IdentityFile))
 			return err
 		},
 		"configuration": func() error {

@@ -11,8 +11,8 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/renewal"
@@ -92,7 +92,7 @@ func NewRenewCommand(a *cli.App) *cobra.Command {
 			if r.CA, err = a.CADir(r.CA); err != nil {
 				return err
 			}
-			d, err := ops.Renew(cmd.Context(), withApp(r, a), args)
+			d, err := cliops.Renew(cmd.Context(), withApp(r, a), args)
 			if d != nil {
 				return cmp.Or(a.Out.Document(d), err)
 			}

@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/org"
 	"github.com/sealmq/sealmq/internal/pki"
 	"github.com/sealmq/sealmq/internal/renewal"
 	"github.com/sealmq/sealmq/wire"
@@ -87,7 +88,7 @@ func newGrantAdd(a *cli.App) *cobra.Command {
 				if len(late) > 0 {
 					a.Out.Say("%s did not respond, and may not have applied the grant yet", strings.Join(late, ", "))
 				}
-				if local.CreatesMailboxes(actions) {
+				if org.CreatesMailboxes(actions) {
 					signTitle(ctx, a, c, args[0], args[2])
 				}
 				return a.Out.Document(api.GrantOf("Grant", g))

@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/lineage"
 	"github.com/sealmq/sealmq/internal/local"
@@ -119,8 +119,8 @@ func (i *idCommand) create() *cobra.Command {
 			}
 		}
 		var request []byte
-		id, err := ops.MakeIdentity(dir, name, func(dir string) error {
-			_, public, _, err := client.PublicIdentity(filepath.Join(dir, ops.IdentityFile))
+		id, err := provision.MakeIdentity(dir, name, func(dir string) error {
+			_, public, _, err := client.PublicIdentity(filepath.Join(dir, provision.IdentityFile))
 			if err != nil {
 				return err
 			}
@@ -135,7 +135,7 @@ func (i *idCommand) create() *cobra.Command {
 			if request, key, err = pki.NewRequest(name, org.RequestUnit(public)); err != nil {
 				return err
 			}
-			return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, ops.ClientKeyFile))
+			return pki.Leaf{KeyPEM: key}.Save("", filepath.Join(dir, provision.ClientKeyFile))
 		})
 		if err != nil {
 			return orgError(err)
@@ -219,7 +219,7 @@ func (i *idCommand) show() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			d, err := ops.ReadIdentity(dir)
+			d, err := provision.ReadIdentity(dir)
 			if err != nil {
 				return err
 			}
@@ -261,7 +261,7 @@ func (i *idCommand) list() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			items, err := ops.Identities(parent)
+			items, err := provision.Identities(parent)
 			if err != nil {
 				return err
 			}
@@ -296,7 +296,7 @@ func (i *idCommand) passphrase() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			before, err := ops.ReadIdentity(dir)
+			before, err := provision.ReadIdentity(dir)
 			if err != nil {
 				return err
 			}
@@ -327,7 +327,7 @@ func (i *idCommand) passphrase() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			d, err := ops.ReadIdentity(dir)
+			d, err := provision.ReadIdentity(dir)
 			if err != nil {
 				return err
 			}
@@ -376,7 +376,7 @@ func (i *idCommand) rekey() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			old, err := ops.ReadIdentity(dir)
+			old, err := provision.ReadIdentity(dir)
 			if err != nil {
 				return err
 			}

@@ -8,7 +8,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 )
 
 const issuerHelp = `An issuer exchanges a person's sign-in for a short-lived certificate. Each sealmq-web has
@@ -28,7 +28,7 @@ CAs are. sealmq-web reads the new file within a minute.`
 
 // NewIssuerCommand returns the command "sealmq issuer".
 func NewIssuerCommand(a *cli.App) *cobra.Command {
-	var i ops.Issuer
+	var i provision.Issuer
 	var people bool
 	c := &cobra.Command{
 		Use: "new NAME --people --out DIR --url URL", Short: "Create the files of a sealmq-web", Long: issuerNewHelp,
@@ -49,13 +49,14 @@ func NewIssuerCommand(a *cli.App) *cobra.Command {
 			if i.CA, err = a.CADir(i.CA); err != nil {
 				return err
 			}
-			paths, err := ops.NewIssuer(i)
+			paths, err := provision.NewIssuer(i)
 			if err != nil {
 				return err
 			}
 			a.Out.Say("keep a copy of %s with ca/: without it, everybody needs a new invitation",
-				filepath.Join(i.Out, ops.WebKeyFile))
-			a.Out.Say("check %s, and then run: sealmq-web --config %[1]s", filepath.Join(i.Out, ops.WebConfigFile))
+				filepath.Join(i.Out, provision.WebKeyFile))
+			a.Out.Say("check %s, and then run: sealmq-web --config %[1]s",
+				filepath.Join(i.Out, provision.WebConfigFile))
 			return a.Out.Document(api.FilesOf(paths...))
 		},
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/web/login"
 )
 
@@ -54,7 +54,7 @@ func loginSite(a *cli.App, args []string) (*url.URL, error) {
 		text = args[0]
 	default:
 		present, _ := a.ContextFile()
-		if text = ops.LoginURL(present); text == "" {
+		if text = provision.LoginURL(present); text == "" {
 			return nil, fail.Usage("missing URL: where you open the console, such as https://mq.example.com")
 		}
 	}
@@ -70,8 +70,8 @@ func logIn(ctx context.Context, a *cli.App, site *url.URL) error {
 	if err != nil {
 		return err
 	}
-	dir := ops.LoginDir(filepath.Dir(home), site)
-	if err := ops.CheckLoginDir(dir); err != nil {
+	dir := provision.LoginDir(filepath.Dir(home), site)
+	if err := provision.CheckLoginDir(dir); err != nil {
 		return err
 	}
 	publicKey, keyPEM, err := login.NewKey()
@@ -83,7 +83,7 @@ func logIn(ctx context.Context, a *cli.App, site *url.URL) error {
 		return err
 	}
 	d := api.Login{Kind: "Login", Principal: personPrefix + grant.Name, Role: grant.Role, Until: api.Time(grant.Until)}
-	if d.Context, err = ops.SaveLogin(dir, site, grant, keyPEM); err != nil {
+	if d.Context, err = provision.SaveLogin(dir, site, grant, keyPEM); err != nil {
 		return err
 	}
 	if _, err := cli.LinkHomeContext(d.Context); err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/doctor"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/org"
@@ -238,7 +238,7 @@ func (o *orgCommand) spread(ctx context.Context, found *local.Organisation) erro
 		}
 		return o.uploadRegister(ctx, found, valid)
 	}
-	d, err := ops.Renew(ctx, withApp(&renewal.Renewal{CA: o.ca, Offline: o.offline}, o.App), nil)
+	d, err := cliops.Renew(ctx, withApp(&renewal.Renewal{CA: o.ca, Offline: o.offline}, o.App), nil)
 	if d != nil {
 		renewed := slices.DeleteFunc(d.Items, func(c api.CertificateItem) bool { return !c.Renewed })
 		o.Out.Say("renewed %d certificate(s)", len(renewed))

@@ -14,8 +14,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 )
 
 const trustHelp = `The key of a service is pinned when you first send to the service or acknowledge one of
@@ -105,7 +105,7 @@ func (t *trustCommand) verb(use, short, long string, n cobra.PositionalArgs, run
 		}
 		ctx, cancel := t.Request(cmd.Context())
 		defer cancel()
-		t.pins, err = client.OpenPinsContext(ctx, filepath.Join(dir, ops.PinsFile))
+		t.pins, err = client.OpenPinsContext(ctx, filepath.Join(dir, provision.PinsFile))
 		if errors.As(err, new(*client.Error)) {
 			return err
 		} else if err != nil {

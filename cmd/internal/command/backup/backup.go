@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/doctor"
 )
@@ -292,7 +292,7 @@ func newOpen(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "open", Short: "Open a restored cluster to clients", Long: openHelp, Args: cobra.NoArgs,
 		RunE: a.Run(func(ctx context.Context, c *client.Client, _ []string) error {
-			rights, err := ops.ListRights(ctx, c)
+			rights, err := cliops.ListRights(ctx, c)
 			if err != nil {
 				return fail.OperatorsOnly(err)
 			}
@@ -303,7 +303,7 @@ func newOpen(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			left, err := ops.LeftToSetUp(ctx, c, b)
+			left, err := cliops.LeftToSetUp(ctx, c, b)
 			if err != nil {
 				return err
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
@@ -309,7 +310,7 @@ func listBackups(ctx context.Context, a *cli.App, o *offsite) error {
 	backup.LendSecrets(all, time.Now())
 	var newest backup.Restorable
 	for i := range all {
-		newest, d.Items[i].Restores = all[i], api.RestorableState(all[i])
+		newest, d.Items[i].Restores = all[i], clidoc.RestorableState(all[i])
 	}
 	if len(all) > 0 && newest.Broken() {
 		faults = append(faults,

@@ -29,7 +29,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/doctor"
@@ -156,7 +156,7 @@ func (k *kitCommand) gather(ctx context.Context) (_ *backup.Kit, d api.BackupKit
 	}
 	files, err := local.ReadCAFiles(k.ca)
 	if err != nil {
-		return nil, d, fail.WithHint(ops.FlagError(err, ""),
+		return nil, d, fail.WithHint(provision.FlagError(err, ""),
 			"run this command on the host that has the CAs, and pass their directory with --ca DIR")
 	}
 	now, err := askLiving(ctx, k.App)

@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 	"github.com/sealmq/sealmq/internal/backup"
@@ -115,7 +116,7 @@ func (p *pruner) prune(ctx context.Context, o *offsite, cluster *client.Backups,
 		return err
 	}
 	pruned.Add(left.Removed)
-	d := api.BackupPrunedOf(pruned, p.dry)
+	d := clidoc.BackupPrunedOf(pruned, p.dry)
 	d.Leftovers, d.Spared = left.Bytes, left.Spared
 	others, err := o.series.FormerSecrets(ctx)
 	if newer, found := o.series.NewerSigner(); found && cluster == nil {
@@ -151,7 +152,7 @@ func (p *pruner) removeFormer(ctx context.Context, o *offsite, cluster *client.B
 	} else if err != nil {
 		return err
 	}
-	if err := cmp.Or(p.Out.Document(api.BackupPrunedOf(pruned, p.dry)), notPruned(pruned.Removed)); err != nil ||
+	if err := cmp.Or(p.Out.Document(clidoc.BackupPrunedOf(pruned, p.dry)), notPruned(pruned.Removed)); err != nil ||
 		p.dry {
 		return err
 	}

@@ -15,12 +15,15 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/backup"
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/human"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 	"github.com/sealmq/sealmq/internal/pki"
 )
 
@@ -73,7 +76,7 @@ func (r *restorer) open(ctx context.Context, o *offsite) (from node.Restoration,
 		return from, err
 	}
 	if err := local.CheckRestoredGroups(from); err != nil {
-		return from, ops.FlagError(err, "")
+		return from, provision.FlagError(err, "")
 	}
 	ignored := make([]backup.Signer, len(r.ignored))
 	for i, text := range r.ignored {
@@ -97,7 +100,7 @@ func (r *restorer) rehearse(ctx context.Context, from node.Restoration, kind str
 	stop := showProgress(r.App, "reading", &from.Backup.Progress)
 	restored, err := local.Rehearse(ctx, cmp.Or(r.scratch, os.TempDir()), from)
 	if stop(); err != nil {
-		return ops.FlagError(err, "scratch")
+		return provision.FlagError(err, "scratch")
 	}
 	return r.Out.Document(r.describe(kind, from, restored))
 }
@@ -110,13 +113,13 @@ func (r *restorer) describe(kind string, from node.Restoration, got *node.Restor
 		TookMS: api.Millis(time.Since(r.began)), Node: from.Backup.Summary.Node, Witness: from.Backup.Summary.Witness,
 		SecretsOf: from.Backup.Secrets.Number, Released: got.Released, Expired: got.Expired, LeftOut: got.Done,
 		Lost: l.Lost(), Erased: append([]string{}, got.Erased...), Deleted: append([]string{}, got.Deleted...),
-		Mailboxes: []api.RestoredMailbox{}, Setup: ops.SetupOf(from.Backup.Summary.Setup),
-		Rights:  api.Rights{Grants: api.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
-		Removed: api.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
-		Erasures: api.ErasedOf(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
+		Mailboxes: []api.RestoredMailbox{}, Setup: cliops.SetupOf(from.Backup.Summary.Setup),
+		Rights:  api.Rights{Grants: clidoc.StoredGrantsOf(got.Grants), Blocks: []api.BlockItem{}},
+		Removed: clidoc.StoredGrantsOf(got.Removed), Groups: from.MailGroups(), BackupGroups: from.BackupGroups(),
+		Erasures: clidoc.ErasedOf(got.Erasures), Destination: r.destination, Signer: from.Backup.Series.Signer.String(),
 	}
-	d.Addresses = api.StoredAddressesOf(got.Addresses)
-	d.Accounts = api.StoredAccountsOf(got.People, got.Blocks, time.Now())
+	d.Addresses = clidoc.StoredAddressesOf(got.Addresses)
+	d.Accounts = clidoc.StoredAccountsOf(got.People, got.Blocks, time.Now())
 	for _, m := range got.Mailboxes {
 		d.Mailboxes = append(d.Mailboxes, api.RestoredMailbox(m))
 		d.Messages += int64(m.Ready + m.Delayed + m.Dead)
@@ -279,7 +282,7 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	b := o.From.Backup
 	o.Shared = true
 	o.Inhabit = func(c *local.Cluster) error {
-		return cmp.Or(ops.ApplySetup(ops.SetupOf(b.Summary.Setup), c), ops.AddAdmin(c))
+		return cmp.Or(cliops.ApplySetup(cliops.SetupOf(b.Summary.Setup), c), provision.AddAdmin(c))
 	}
 	if !onePass {
 		o.Check = func() error { return b.Check(ctx) }
@@ -287,16 +290,16 @@ func (r *restorer) restore(ctx context.Context, o local.RestoreOptions, onePass 
 	stop := showProgress(r.App, "verifying and restoring", &b.Progress)
 	cluster, restored, err := local.Restore(ctx, o)
 	if stop(); err != nil {
-		if local.Interrupted(o.Dir) > 0 && !errors.Is(err, local.ErrExists) {
+		if local.Interrupted(o.Dir) > 0 && !errors.Is(err, nodeerr.ErrExists) {
 			r.Out.Say("%s is incomplete: run the same command again to resume the restore", o.Dir)
 		}
-		return ops.FlagError(err, "out")
+		return provision.FlagError(err, "out")
 	}
 	if r.newCA && !o.EnforceNames {
 		r.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
 			"To change that when all of them have new certificates: sealmq org enforce --yes")
 	}
-	d, tree := r.describe("BackupRestore", o.From, restored), api.InitOf(cluster, local.ContextFile(cluster.Dir))
+	d, tree := r.describe("BackupRestore", o.From, restored), clidoc.InitOf(cluster, local.ContextFile(cluster.Dir))
 	d.Cluster = &tree
 	return r.Out.Document(d)
 }
@@ -308,7 +311,7 @@ func (r *restorer) checkAuthorities(ctx context.Context, o *offsite, b *backup.O
 	switch {
 	case r.ca != "":
 		if files, err = local.ReadCAFiles(r.ca); err != nil {
-			return ops.FlagError(err, "")
+			return provision.FlagError(err, "")
 		}
 	case o.kit != nil && !r.newCA:
 		files = o.kit.CA

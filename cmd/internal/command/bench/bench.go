@@ -18,9 +18,10 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/process"
 )
@@ -172,7 +173,7 @@ func (b *benchRun) run(ctx context.Context) error {
 		}
 		report.Machine.Limits = limits
 		b.delays.Note(report)
-		return api.Bench{Report: report}, nil
+		return clidoc.Bench{Report: report}, nil
 	})
 }
 
@@ -285,7 +286,7 @@ func (b *benchRun) check() (err error) {
 	if err != nil {
 		return fail.Usage("%v", err)
 	}
-	return ops.FlagError(cmp.Or(local.CheckNodes(b.nodes), local.CheckGroups(b.groups)), "dir")
+	return provision.FlagError(cmp.Or(local.CheckNodes(b.nodes), local.CheckGroups(b.groups)), "dir")
 }
 
 // profileDir makes the directory for profiles.
@@ -356,11 +357,11 @@ func (b *benchRun) measureOwn(
 	if b.profiles != "" {
 		b.o.Measuring = bench.Profile(b.profiles, slices.Concat(b.sockets, ofNodes))
 	}
-	b.o.Nodes = bench.NewNodes(home.Cluster, target.Connect.As(ops.Admin.Name))
+	b.o.Nodes = bench.NewNodes(home.Cluster, target.Connect.As(provision.Admin.Name))
 	if b.allocations {
 		b.o.Nodes.Sockets = ofNodes
 	}
-	b.o.Usage, b.o.Nodes.AddOperator = b.o.Nodes.Usage, ops.AddAdmin
+	b.o.Usage, b.o.Nodes.AddOperator = b.o.Nodes.Usage, provision.AddAdmin
 	if _, err := b.o.Usage(); errors.Is(err, errors.ErrUnsupported) {
 		b.o.Usage = nil
 	}
@@ -383,7 +384,7 @@ func memoryDir() (string, error) {
 }
 
 // start starts a cluster whose nodes are processes, with one service that owns the mailboxes that it sends to.
-func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.RunningCluster, error) {
+func (b *benchRun) start(ctx context.Context, tree, sockets string) (*provision.RunningCluster, error) {
 	binary, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -406,7 +407,7 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 		members[i].Peer = dial[i]
 	}
 	// The timeout is that of clusters on several hosts, so that failovers take as long as they do there.
-	cluster, err := ops.Provision(local.Options{
+	cluster, err := provision.NewCluster(local.Options{
 		Dir: tree, Members: members, Groups: b.groups, RaftTimeout: local.TimeoutAcross, JournalBytes: b.journalBytes,
 		Unformatted: changed,
 	}, "dir")
@@ -423,9 +424,10 @@ func (b *benchRun) start(ctx context.Context, tree, sockets string) (*ops.Runnin
 	if changed || b.profiles != "" || b.allocations {
 		cluster.Arguments = func(n *local.Node) []string { return b.nodeArguments(n, sockets) }
 	}
-	home, err := ops.StartCluster(ctx, cluster, "bench", []ops.Service{
+	home, err := provision.StartCluster(ctx, cluster, "bench", []provision.Service{
 		{Name: "bench", Role: local.Service,
-			Grants: []ops.Permission{{Actions: "manage", Resource: "bench"}, {Actions: "manage", Resource: "bench.>"}}},
+			Grants: []provision.Permission{{Actions: "manage", Resource: "bench"},
+				{Actions: "manage", Resource: "bench.>"}}},
 	})
 	if err != nil {
 		cluster.Close()
@@ -487,7 +489,7 @@ func newCompare(a *cli.App) *cobra.Command {
 			if err != nil {
 				return fail.Usage("%v: run both with the same flags", err)
 			}
-			return a.Out.Document(api.BenchDelta{Kind: "BenchDelta", Deltas: deltas})
+			return a.Out.Document(clidoc.BenchDelta{Kind: "BenchDelta", Deltas: deltas})
 		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 )
 
@@ -145,7 +146,7 @@ func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) er
 			}
 		}
 		first := reports[features[0].Name][0]
-		d := api.BenchFeatures{Kind: "BenchFeatures", Version: first.Version, Settings: first.Settings,
+		d := clidoc.BenchFeatures{Kind: "BenchFeatures", Version: first.Version, Settings: first.Settings,
 			OrderKeys: b.o.OrderKeys, Blocked: b.o.Blocked, Machine: first.Machine}
 		d.Settings.Runs, d.Machine.Limits = rounds, limits
 		for _, f := range features {
@@ -160,8 +161,8 @@ func (b *benchRun) runFeatures(ctx context.Context, features []bench.Feature) er
 }
 
 // newFeatureRate summarizes the rounds of a feature. base has the same rounds of its base, or is nil.
-func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (api.FeatureRate, error) {
-	rate := api.FeatureRate{Feature: f.Name}
+func newFeatureRate(f bench.Feature, rounds, base []*bench.Report) (clidoc.FeatureRate, error) {
+	rate := clidoc.FeatureRate{Feature: f.Name}
 	var rates, cpu, p99, rss, allocated, others, ratios []float64
 	for i, r := range rounds {
 		if r.PerSecMedian == 0 {

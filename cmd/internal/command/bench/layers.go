@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 )
 
@@ -76,8 +77,9 @@ func (b *benchRun) runLayers(ctx context.Context) error {
 				reports[i] = append(reports[i], r)
 			}
 		}
-		d := api.BenchLayers{Kind: "BenchLayers", Version: api.BuildVersion().Version, Settings: reports[0][0].Settings,
-			Machine: reports[0][0].Machine}
+		d := clidoc.BenchLayers{Kind: "BenchLayers", Version: api.BuildVersion().Version,
+			Settings: reports[0][0].Settings,
+			Machine:  reports[0][0].Machine}
 		d.Settings.Nodes, d.Settings.Runs, d.Machine.Limits = nodes, rounds, limits
 		for i, l := range layers {
 			cost, err := newLayerCost(l, reports[0], reports[i])
@@ -94,8 +96,8 @@ var errEmptyRun = &fail.Error{Exit: fail.ExitFailure, Code: "failure", Hint: "se
 	Message: "a run ended before any message was acknowledged"}
 
 // newLayerCost compares the rounds in which one layer was changed with those in which none was.
-func newLayerCost(l layer, all, changed []*bench.Report) (api.LayerCost, error) {
-	c := api.LayerCost{Layer: l.Name, How: l.How}
+func newLayerCost(l layer, all, changed []*bench.Report) (clidoc.LayerCost, error) {
+	c := clidoc.LayerCost{Layer: l.Name, How: l.How}
 	var rates, cpu, costs []float64
 	for i, r := range changed {
 		if all[i].PerSecMedian == 0 || r.PerSecMedian == 0 {

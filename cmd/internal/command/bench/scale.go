@@ -11,6 +11,7 @@ import (
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 )
 
@@ -78,7 +79,7 @@ func newScale(a *cli.App) *cobra.Command {
 
 func (b *benchRun) runScale(ctx context.Context, sizes []int, only string) error {
 	return b.prepared(ctx, func(ctx context.Context, disk string, limits bench.Limits) (api.Document, error) {
-		d := api.BenchScale{Kind: "BenchScale"}
+		d := clidoc.BenchScale{Kind: "BenchScale"}
 		groups := b.groups
 		measure := func(name string) error {
 			r, err := b.measure(ctx, filepath.Join(disk, name))

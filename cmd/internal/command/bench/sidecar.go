@@ -12,6 +12,7 @@ import (
 	"github.com/sealmq/sealmq/bench"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 )
@@ -121,7 +122,7 @@ func (b *sidecarRun) measureAll(ctx context.Context, disk string, limits bench.L
 		defer os.RemoveAll(dir)
 		b.socketDir = dir
 	}
-	d := api.BenchSidecar{Kind: "BenchSidecar", Batch: bench.SidecarBatch, Receivers: b.o.Receivers}
+	d := clidoc.BenchSidecar{Kind: "BenchSidecar", Batch: bench.SidecarBatch, Receivers: b.o.Receivers}
 	rounds, rate := b.o.Runs, b.o.Rate
 	b.o.Runs = 1
 	measure := func(name string, round int) (*bench.Report, error) {
@@ -193,8 +194,8 @@ func medianOf(rounds []*bench.Report, figure func(*bench.Run) float64) float64 {
 }
 
 // newSidecarRate summarizes the rounds of a workload. base has the same rounds of its base, or is nil.
-func newSidecarRate(w bench.SidecarWorkload, rounds, base []*bench.Report) api.SidecarRate {
-	rate := api.SidecarRate{
+func newSidecarRate(w bench.SidecarWorkload, rounds, base []*bench.Report) clidoc.SidecarRate {
+	rate := clidoc.SidecarRate{
 		Workload: w.Name, Base: w.Base,
 		PerSecMedian:         medianOf(rounds, func(r *bench.Run) float64 { return r.PerSec }),
 		ClientCPUPerMillion:  medianOf(rounds, func(r *bench.Run) float64 { return r.ClientCPUPerMillion }),
@@ -213,14 +214,14 @@ func newSidecarRate(w bench.SidecarWorkload, rounds, base []*bench.Report) api.S
 }
 
 // newSidecarLatency is like newSidecarRate, for a workload at a fixed rate.
-func newSidecarLatency(w bench.SidecarWorkload, rounds, base []*bench.Report) api.SidecarLatency {
-	l := api.SidecarLatency{
+func newSidecarLatency(w bench.SidecarWorkload, rounds, base []*bench.Report) clidoc.SidecarLatency {
+	l := clidoc.SidecarLatency{
 		Workload: w.Name,
 		P50US:    medianOf(rounds, func(r *bench.Run) float64 { return float64(r.LatencyUS.P50) }),
 		P99US:    medianOf(rounds, func(r *bench.Run) float64 { return float64(r.LatencyUS.P99) }),
 	}
 	if base != nil {
-		l.Added = &api.AddedUS{Base: w.Base}
+		l.Added = &clidoc.AddedUS{Base: w.Base}
 		l.Added.Median, l.Added.Min, l.Added.Max = overRounds(rounds, func(i int, r *bench.Run) float64 {
 			return float64(r.LatencyUS.P50 - base[i].Runs[0].LatencyUS.P50)
 		})

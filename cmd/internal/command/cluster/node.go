@@ -11,8 +11,8 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
 )
 
@@ -47,8 +47,8 @@ func newNodeList(a *cli.App) *cobra.Command {
 
 // changing completes a command that changes nodes. ca, unless it is nil, is the value of --ca.
 func changing(a *cli.App, c *cobra.Command, ca *string,
-	change func(context.Context, *ops.NodeChange, string) (api.NodeList, error)) *cobra.Command {
-	var n ops.NodeChange
+	change func(context.Context, *cliops.NodeChange, string) (api.NodeList, error)) *cobra.Command {
+	var n cliops.NodeChange
 	c.Flags().BoolVar(&n.NoWait, "no-wait", false, "return as soon as the change is recorded")
 	if ca != nil {
 		c.Flags().StringVar(ca, "ca", "", "`DIR` with the cluster's CAs (default: next to the context file)")
@@ -78,7 +78,7 @@ func newNodeCancel(a *cli.App) *cobra.Command {
 		Long: "Takes back an unfinished \"sealmq node rm\". That is possible until the node begins to\n" +
 			"destroy its keys. If it has passed groups on, it gets a fair share back.",
 	}
-	return changing(a, c, nil, func(ctx context.Context, n *ops.NodeChange, name string) (api.NodeList, error) {
+	return changing(a, c, nil, func(ctx context.Context, n *cliops.NodeChange, name string) (api.NodeList, error) {
 		return n.Cancel(ctx, name)
 	})
 }
@@ -97,7 +97,7 @@ move-rate=SIZE|off limits each move of a group to that many bytes per second (de
 
 // NewClusterCommand returns the command "sealmq cluster".
 func NewClusterCommand(a *cli.App) *cobra.Command {
-	var settings ops.ClusterSettings
+	var settings cliops.ClusterSettings
 	set := &cobra.Command{
 		Use: "set NAME=VALUE...", Short: "Set the number of copies, the repair delay or the rate of moves",
 		Long:    clusterSetHelp,
@@ -107,14 +107,14 @@ func NewClusterCommand(a *cli.App) *cobra.Command {
 			return err
 		},
 	}
-	changing(a, set, nil, func(ctx context.Context, n *ops.NodeChange, _ string) (api.NodeList, error) {
+	changing(a, set, nil, func(ctx context.Context, n *cliops.NodeChange, _ string) (api.NodeList, error) {
 		return n.Set(ctx, settings)
 	})
 	set.Args = cobra.MinimumNArgs(1)
 	return cli.Group("cluster", "Change the settings of the whole cluster", "", set)
 }
 
-func parseClusterSettings(args []string) (s ops.ClusterSettings, err error) {
+func parseClusterSettings(args []string) (s cliops.ClusterSettings, err error) {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok {

@@ -11,8 +11,9 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
+	"github.com/sealmq/sealmq/cmd/internal/cliops"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 )
 
 const upgradeHelp = `During a rolling upgrade, old and new nodes work together, and each node can be rolled
@@ -45,7 +46,7 @@ func newUpgradeStatus(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.Out.Document(api.UpgradeOf(s).Strict())
+			return a.Out.Document(clidoc.UpgradeOf(s).Strict())
 		}),
 	}
 }
@@ -71,7 +72,7 @@ func newUpgradeFinish(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return a.Out.Document(api.UpgradeOf(s))
+				return a.Out.Document(clidoc.UpgradeOf(s))
 			})
 		},
 	}
@@ -91,7 +92,7 @@ If any check fails, the command stops, prints the reason and restarts no further
 The exit code is 9 if a node had already been restarted.`
 
 func newRestartAll(a *cli.App) *cobra.Command {
-	var r ops.RollingRestart
+	var r cliops.RollingRestart
 	c := &cobra.Command{
 		Use: "restart-all [NODE...]", Short: "Restart the nodes one at a time, without downtime",
 		Long: restartAllHelp, Example: `  sealmq --as admin node restart-all --dry-run   # which versions would run?`,

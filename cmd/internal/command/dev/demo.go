@@ -22,7 +22,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -53,7 +53,7 @@ type demo struct {
 	keep bool
 	kill bool // whether the leader is killed while messages are sent
 
-	home     *ops.RunningCluster
+	home     *provision.RunningCluster
 	sender   string
 	receiver string
 	mailbox  string // of the receiver
@@ -130,10 +130,11 @@ func (d *demo) show(ctx context.Context, cluster *local.Cluster) error {
 	d.scanner.plant("name of the receiving service and its mailbox", []byte(d.receiver))
 	d.Out.Step("starting three nodes")
 	var err error
-	d.home, err = ops.StartCluster(ctx, cluster, "demo", []ops.Service{
+	d.home, err = provision.StartCluster(ctx, cluster, "demo", []provision.Service{
 		{Name: d.receiver, Role: local.Service, Mailbox: true,
-			Grants: []ops.Permission{{Actions: "manage", Resource: d.mailbox}}},
-		{Name: d.sender, Role: local.Service, Grants: []ops.Permission{{Actions: "send,stat", Resource: d.mailbox}}},
+			Grants: []provision.Permission{{Actions: "manage", Resource: d.mailbox}}},
+		{Name: d.sender, Role: local.Service,
+			Grants: []provision.Permission{{Actions: "send,stat", Resource: d.mailbox}}},
 	})
 	if err != nil {
 		return err
@@ -310,7 +311,7 @@ func (c *course) update(change func()) {
 // traffic sends and receives everything.
 func (d *demo) traffic(ctx context.Context) error {
 	var clients [3]*client.Client
-	for i, name := range []string{d.sender, d.receiver, ops.Admin.Name} {
+	for i, name := range []string{d.sender, d.receiver, provision.Admin.Name} {
 		c, err := client.Connect(ctx, client.FromContext(d.home.Context).As(name))
 		if err != nil {
 			return err

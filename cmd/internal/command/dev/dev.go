@@ -18,12 +18,15 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/command/node"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
 	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/internal/nodeerr"
 )
 
 const devHelp = `Starts a development cluster inside this process. The nodes are real nodes that use TLS,
@@ -46,11 +49,11 @@ With --web, it also starts the program sealmq-web, which serves the console to p
 sign in, and prints an invitation for you.`
 
 // devServices are the services of a dev cluster. Commands act as the first one.
-var devServices = []ops.Service{
+var devServices = []provision.Service{
 	{Name: "you", Role: local.Service, Mailbox: true,
-		Grants: []ops.Permission{{Actions: "send,peek,stat,manage,admin", Resource: ">"}}},
+		Grants: []provision.Permission{{Actions: "send,peek,stat,manage,admin", Resource: ">"}}},
 	{Name: "echo", Role: local.Service, Mailbox: true,
-		Grants: []ops.Permission{{Actions: "manage", Resource: "echo"}, {Actions: "send", Resource: ">"}}},
+		Grants: []provision.Permission{{Actions: "manage", Resource: "echo"}, {Actions: "send", Resource: ">"}}},
 }
 
 // NewCommand returns the command "sealmq dev".
@@ -125,7 +128,7 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	linked := d.link()
 	starting, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
-	home, err := ops.StartCluster(starting, cluster, "dev", devServices)
+	home, err := provision.StartCluster(starting, cluster, "dev", devServices)
 	if err != nil {
 		return fail.WithHint(err, "check the logs: %s", filepath.Join(d.dir, "nodes", "*", "log"))
 	}
@@ -169,16 +172,16 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 // cluster creates a cluster in d.dir, or opens the one that is already there.
 func (d *dev) cluster() (c *local.Cluster, fresh bool, err error) {
 	if err = local.CheckEmpty(d.dir); err == nil {
-		c, err = ops.Provision(
+		c, err = provision.NewCluster(
 			local.Options{Dir: d.dir, Nodes: d.nodes, Port: d.port, Version: api.BuildVersion().Version}, "data")
 		return c, true, err
 	}
-	if !errors.Is(err, local.ErrExists) {
-		return nil, false, ops.FlagError(err, "data")
+	if !errors.Is(err, nodeerr.ErrExists) {
+		return nil, false, provision.FlagError(err, "data")
 	}
 	configs, err := filepath.Glob(filepath.Join(d.dir, "nodes", "*", "config.toml"))
 	if err != nil || len(configs) == 0 {
-		return nil, false, fmt.Errorf("%s %w, and contains no cluster", d.dir, local.ErrExists)
+		return nil, false, fmt.Errorf("%s %w, and contains no cluster", d.dir, nodeerr.ErrExists)
 	}
 	if !d.made() {
 		return nil, false, &fail.Error{Exit: fail.ExitConflict, Code: "exists",
@@ -219,7 +222,7 @@ func (d *dev) made() bool {
 	}
 	for _, s := range devServices {
 		if !there(s.Name) {
-			return !there(ops.Admin.Name)
+			return !there(provision.Admin.Name)
 		}
 	}
 	return true
@@ -229,7 +232,7 @@ func (d *dev) made() bool {
 // changed.
 func (d *dev) idle(c *local.Cluster) error {
 	err := c.CheckIdle()
-	var port *local.PortError
+	var port *nodeerr.PortError
 	switch {
 	case errors.Is(err, broker.ErrInUse):
 		return &fail.Error{Exit: fail.ExitConflict, Code: "in_use", Err: err,
@@ -261,7 +264,7 @@ func (d *dev) closeLogs() {
 	}
 }
 
-func (d *dev) describe(home *ops.RunningCluster, fresh, linked bool, took time.Duration) api.Dev {
+func (d *dev) describe(home *provision.RunningCluster, fresh, linked bool, took time.Duration) api.Dev {
 	doc := api.Dev{
 		Kind: "Dev", Data: d.dir, Fresh: fresh, Identities: []string{"you", "echo", "admin"}, ReadyMS: api.Millis(took),
 		Context: absolute(home.Context), Linked: linked, Next: `sealmq send echo "hello" --reply`,
@@ -370,11 +373,11 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				return cli.FewGroups(o.Groups)
 			}
 			o.Shared = true
-			cluster, err := ops.Provision(o.Options, "out")
+			cluster, err := provision.NewCluster(o.Options, "out")
 			if err != nil {
 				return err
 			}
-			if err := ops.AddAdmin(cluster); err != nil {
+			if err := provision.AddAdmin(cluster); err != nil {
 				return err
 			}
 			groups, copies := cluster.Nodes[0].Options.Groups, int(layout.NewCopies(len(cluster.Nodes)))
@@ -391,7 +394,7 @@ func NewInitCommand(a *cli.App) *cobra.Command {
 				a.Out.Say("note: without --enforce-names, services trust the key that a node shows them first. " +
 					"To change that when the cluster is running: sealmq org enforce --yes")
 			}
-			return a.Out.Document(api.InitOf(cluster, local.ContextFile(cluster.Dir)))
+			return a.Out.Document(clidoc.InitOf(cluster, local.ContextFile(cluster.Dir)))
 		},
 	}
 	o.Add(c)

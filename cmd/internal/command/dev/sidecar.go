@@ -12,7 +12,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/internal/local"
 )
@@ -49,7 +49,7 @@ func (d *dev) startSidecar(address, contextFile string) (*sidecar.Sidecar, *api.
 	options := client.FromContext(contextFile).As(name)
 	options.Passphrase = cli.AskPassphraseOnce()
 	s, err := sidecar.Start(sidecar.Config{
-		Client: options, IdentityFile: filepath.Join(local.IdentityDir(d.dir, name), ops.IdentityFile),
+		Client: options, IdentityFile: filepath.Join(local.IdentityDir(d.dir, name), provision.IdentityFile),
 		TokenFile: tokenFile, Listen: address, ListenFlag: "--sidecar-port", Timeout: d.Timeout,
 		Log: cli.NewLogger(log, "json", new(slog.LevelVar)),
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/network"
 )
@@ -63,10 +63,10 @@ func (w *devWeb) prepare(clusterDir string, freePorts bool) (err error) {
 			"\"sealmq console\" shows the same pages without it")
 }
 
-func (w *devWeb) configFile() string { return filepath.Join(w.dir, ops.WebConfigFile) }
+func (w *devWeb) configFile() string { return filepath.Join(w.dir, provision.WebConfigFile) }
 
 // start starts sealmq-web for a running cluster, and invites the user unless the user can sign in already.
-func (w *devWeb) start(ctx context.Context, home *ops.RunningCluster) (doc *api.DevWeb, stop func(), err error) {
+func (w *devWeb) start(ctx context.Context, home *provision.RunningCluster) (doc *api.DevWeb, stop func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
 	if _, err := os.Stat(w.configFile()); errors.Is(err, fs.ErrNotExist) {
@@ -92,7 +92,7 @@ func (w *devWeb) start(ctx context.Context, home *ops.RunningCluster) (doc *api.
 	return doc, child.Kill, nil
 }
 
-func (w *devWeb) createIssuer(home *ops.RunningCluster) error {
+func (w *devWeb) createIssuer(home *provision.RunningCluster) error {
 	cluster, err := client.LoadContext(home.Context)
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (w *devWeb) createIssuer(home *ops.RunningCluster) error {
 	}
 	defer probe.Close()
 	_, port, _ := net.SplitHostPort(probe.Addr().String())
-	_, err = ops.NewIssuer(ops.Issuer{
+	_, err = provision.NewIssuer(provision.Issuer{
 		// Passkeys need a host name, and browsers allow them without TLS only for this one.
 		Name: "web", CA: local.CADir(home.Dir), Context: cluster, Out: w.dir, URL: "http://localhost:" + port,
 	})
@@ -112,7 +112,7 @@ func (w *devWeb) createIssuer(home *ops.RunningCluster) error {
 
 // invite returns the code of a new invitation, or "" if the account has credentials.
 func invite(ctx context.Context, contextFile string) (code string, err error) {
-	c, err := client.Connect(ctx, client.FromContext(contextFile).As(ops.Admin.Name))
+	c, err := client.Connect(ctx, client.FromContext(contextFile).As(provision.Admin.Name))
 	if err != nil {
 		return "", err
 	}

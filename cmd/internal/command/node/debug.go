@@ -17,6 +17,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
+	"github.com/sealmq/sealmq/cmd/internal/clidoc"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/internal/atrest"
 	"github.com/sealmq/sealmq/raftlog/journal"
@@ -101,7 +102,7 @@ func newDebugJournal(a *cli.App) *cobra.Command {
 			}
 			o := journal.Options{Dir: dir, Ring: n.rings.Ring(atrest.RingJournal), Store: store}
 			return journal.Walk(o, func(i journal.Item) error {
-				return a.Out.Document(api.JournalItem{Kind: "JournalItem", Item: i})
+				return a.Out.Document(clidoc.JournalItem{Kind: "JournalItem", Item: i})
 			})
 		},
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 )
 
@@ -27,7 +27,7 @@ func TestMemoryLimitFollowsTheConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.Close() // frees the ports
-	if err := ops.AddAdmin(cluster); err != nil {
+	if err := provision.AddAdmin(cluster); err != nil {
 		t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(t.Context())

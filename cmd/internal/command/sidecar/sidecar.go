@@ -15,8 +15,8 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/cli"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
-	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/backend"
 	"github.com/sealmq/sealmq/internal/ingress"
@@ -129,7 +129,7 @@ func (s *command) configure() (err error) {
 		return fail.WithHint(fail.Usage("%s is not a service, so it cannot have a sidecar", c.Name.Principal()),
 			"name a service with --as NAME. To create one: sealmq id new NAME")
 	}
-	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, ops.IdentityFile), s.Timeout, s.logger()
+	cfg.IdentityFile, cfg.Timeout, cfg.Log = filepath.Join(dir, provision.IdentityFile), s.Timeout, s.logger()
 	return nil
 }
 

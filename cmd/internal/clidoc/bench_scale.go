@@ -1,9 +1,10 @@
-package api
+package clidoc
 
 import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/bench"
+	"github.com/sealmq/sealmq/cmd/internal/api"
 )
 
 // BenchScale is the result of "sealmq bench scale". A part that was not run is absent.
@@ -20,8 +21,8 @@ type BenchScale struct {
 	P99RatioMax float64 `json:"p99_ratio_max,omitempty"`
 }
 
-func (d BenchScale) render(p *page) {
-	p.line("%d B bodies, %s mailboxes, %s messages per second", d.Settings.Size, count(d.Settings.Mailboxes),
+func (d BenchScale) Render(p *api.Page) {
+	p.Line("%d B bodies, %s mailboxes, %s messages per second", d.Settings.Size, count(d.Settings.Mailboxes),
 		count(d.Settings.Rate))
 	var rows [][]string
 	for _, s := range d.Shares {
@@ -35,7 +36,7 @@ func (d BenchScale) render(p *page) {
 			share(s.WrittenShare), share(s.StoredShare), measured("%.0f", s.CPUPerMessageUS)})
 	}
 	if len(rows) > 0 {
-		p.table([]string{"NODES", "GROUPS", "IDEAL", "MOST WRITTEN", "MOST STORED", "MOST CPU US/MSG"}, rows)
+		p.Table([]string{"NODES", "GROUPS", "IDEAL", "MOST WRITTEN", "MOST STORED", "MOST CPU US/MSG"}, rows)
 	}
 	rows = nil
 	milliseconds := func(us int64) string { return fmt.Sprintf("%.1f", float64(us)/1000) }
@@ -44,9 +45,9 @@ func (d BenchScale) render(p *page) {
 			milliseconds(m.During.P99), milliseconds(m.During.Max)})
 	}
 	if len(rows) > 0 {
-		p.table([]string{"CHANGE", "MOVING S", "P99 MS BEFORE", "P99 MS MOVING", "MAX MS MOVING"}, rows)
-		p.line("p99 while replicas move: %.2f times the p99 before (%.2f to %.2f)", d.P99Ratio, d.P99RatioMin,
+		p.Table([]string{"CHANGE", "MOVING S", "P99 MS BEFORE", "P99 MS MOVING", "MAX MS MOVING"}, rows)
+		p.Line("p99 while replicas move: %.2f times the p99 before (%.2f to %.2f)", d.P99Ratio, d.P99RatioMin,
 			d.P99RatioMax)
 	}
-	p.line("%s", machineLine(&d.Machine))
+	p.Line("%s", machineLine(&d.Machine))
 }

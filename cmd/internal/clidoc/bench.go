@@ -1,17 +1,18 @@
-package api
+package clidoc
 
 import (
 	"fmt"
 	"strings"
 
 	"github.com/sealmq/sealmq/bench"
+	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
 // Bench is the result of a benchmark.
 type Bench struct{ *bench.Report }
 
-func (d Bench) render(p *page) {
+func (d Bench) Render(p *api.Page) {
 	s, m := d.Settings, d.Machine
 	load := fmt.Sprintf("%d B bodies, %d senders with %d in flight each, %s mailboxes, %s ids", s.Size, s.Senders,
 		s.InFlight, count(s.Mailboxes), s.IDs)
@@ -21,7 +22,7 @@ func (d Bench) render(p *page) {
 	if s.Rate > 0 {
 		load += fmt.Sprintf(", %s a second", count(s.Rate))
 	}
-	p.line("%s, %s: %s", d.Workload, d.Target, load)
+	p.Line("%s, %s: %s", d.Workload, d.Target, load)
 	cluster := fmt.Sprintf("%d nodes as separate processes", s.Nodes)
 	if s.Cluster != "own" {
 		cluster = "the cluster of context " + s.Cluster
@@ -41,31 +42,31 @@ func (d Bench) render(p *page) {
 	if s.FsyncDelayUS > 0 {
 		cluster += fmt.Sprintf(" with each fsync delayed by %d us", s.FsyncDelayUS)
 	}
-	p.line("%s on %s", cluster, strings.TrimSpace(fmt.Sprintf("%d cores  %s", m.Cores, m.CPU)))
+	p.Line("%s on %s", cluster, strings.TrimSpace(fmt.Sprintf("%d cores  %s", m.Cores, m.CPU)))
 	what := "msg/s"
 	if d.Workload == "mailboxes" {
 		what = "mailboxes/s"
 	}
 	switch {
 	case d.Failovers != nil:
-		p.table(d.failoverTable())
+		p.Table(d.failoverTable())
 	case d.Idle != nil:
-		p.table(d.idleTable())
+		p.Table(d.idleTable())
 	default:
-		p.table(d.table(what))
-		p.line("median %s %s (%s to %s)", count(d.PerSecMedian), what, count(d.PerSecMin), count(d.PerSecMax))
+		p.Table(d.table(what))
+		p.Line("median %s %s (%s to %s)", count(d.PerSecMedian), what, count(d.PerSecMin), count(d.PerSecMax))
 	}
 	if s := d.MemorySlope; s != nil {
-		p.line("from %s to %s mailboxes, %s of them without keys, the largest node grew by %.0f B for each",
+		p.Line("from %s to %s mailboxes, %s of them without keys, the largest node grew by %.0f B for each",
 			count(s.From), count(s.To), count(s.Bare), s.BytesPerMailbox)
 	}
 	if c := d.Connections; c != nil {
-		p.line("each connection takes %s of the leader's memory", human.Bytes(int64(c.BytesEach)))
-		p.line("all were back %.1f s after the leader was killed, and the highest term rose by %d", c.BackS, c.Terms)
-		p.line("that took %.1f s of CPU time on the nodes and %.1f s in the services, at most %d handshakes at a time",
+		p.Line("each connection takes %s of the leader's memory", human.Bytes(int64(c.BytesEach)))
+		p.Line("all were back %.1f s after the leader was killed, and the highest term rose by %d", c.BackS, c.Terms)
+		p.Line("that took %.1f s of CPU time on the nodes and %.1f s in the services, at most %d handshakes at a time",
 			c.NodesCPUS, c.ClientCPUS, c.Handshakes)
 	}
-	p.line("%s", machineLine(&m))
+	p.Line("%s", machineLine(&m))
 }
 
 // table has a row for each run, and the columns that its workload measures.
@@ -166,17 +167,17 @@ type BenchDelta struct {
 	Deltas []bench.Delta `json:"deltas"`
 }
 
-func (d BenchDelta) render(p *page) {
+func (d BenchDelta) Render(p *api.Page) {
 	load, rows := "", [][]string(nil)
 	flush := func() {
-		p.table([]string{"FIGURE", "A", "B", "B/A", "P", "VERDICT"}, rows)
+		p.Table([]string{"FIGURE", "A", "B", "B/A", "P", "VERDICT"}, rows)
 		rows = nil
 	}
 	for _, delta := range d.Deltas {
 		if next := delta.Workload + ", " + delta.Settings; next != load {
 			flush()
 			load = next
-			p.line("%s; %d and %d runs", load, delta.RunsA, delta.RunsB)
+			p.Line("%s; %d and %d runs", load, delta.RunsA, delta.RunsB)
 		}
 		verdict := delta.Verdict
 		if verdict == bench.VerdictTooFew {
@@ -199,8 +200,8 @@ type BenchLayers struct {
 	Layers   []LayerCost    `json:"layers"`
 }
 
-func (d BenchLayers) render(p *page) {
-	p.line("sends, %d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
+func (d BenchLayers) Render(p *api.Page) {
+	p.Line("sends, %d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
 	rows := make([][]string, len(d.Layers))
 	for i, l := range d.Layers {
 		cost := "-"
@@ -209,8 +210,8 @@ func (d BenchLayers) render(p *page) {
 		}
 		rows[i] = []string{l.Layer, l.How, count(l.PerSecMedian), measured("%.1f", l.CPUPerMillion), cost}
 	}
-	p.table([]string{"LAYER", "HOW", "MSG/S", "CPU S/M", "COST"}, rows)
-	p.line("%s", machineLine(&d.Machine))
+	p.Table([]string{"LAYER", "HOW", "MSG/S", "CPU S/M", "COST"}, rows)
+	p.Line("%s", machineLine(&d.Machine))
 }
 
 // LayerCost is the measured cost of one layer of protection.
@@ -237,8 +238,8 @@ type BenchFeatures struct {
 	Features  []FeatureRate  `json:"features"`
 }
 
-func (d BenchFeatures) render(p *page) {
-	p.line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
+func (d BenchFeatures) Render(p *api.Page) {
+	p.Line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
 	rows := make([][]string, len(d.Features))
 	for i, f := range d.Features {
 		ratio := "-"
@@ -249,8 +250,8 @@ func (d BenchFeatures) render(p *page) {
 			fmt.Sprintf("%.1f", f.LatencyP99US/1000), ratio, human.Bytes(int64(f.RSSBytes)),
 			measured("%.0f", f.AllocatedBytes), measured("%.0f %%", 100*f.OthersCPUShare)}
 	}
-	p.table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS", "ALLOC B/MSG", "OTHERS' CPU"}, rows)
-	p.line("%s", machineLine(&d.Machine))
+	p.Table([]string{"FEATURE", "MSG/S", "CPU S/M", "P99 MS", "RATIO", "RSS", "ALLOC B/MSG", "OTHERS' CPU"}, rows)
+	p.Line("%s", machineLine(&d.Machine))
 }
 
 // FeatureRate is the measured speed of one feature. Each figure is the median of all rounds.

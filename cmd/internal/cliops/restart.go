@@ -1,4 +1,4 @@
-package ops
+package cliops
 
 import (
 	"context"
@@ -11,12 +11,13 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
 // RollingRestart restarts nodes one at a time while the cluster keeps serving clients. Use a new value for each run.
 type RollingRestart struct {
-	Env
+	ops.Env
 	Wait      time.Duration // time limit for a restarted node to catch up
 	Pause     time.Duration // how long to watch the cluster after each restart
 	DryRun    bool          // only check that the nodes could be restarted
@@ -34,7 +35,7 @@ func (r *RollingRestart) choose(ctx context.Context, named []string) (chosen []s
 		return nil, &fail.Error{Exit: fail.ExitDenied, Code: string(client.CodePermissionDenied),
 			Message: "only operators can restart nodes", Hint: "act as an operator: sealmq --as admin ..."}
 	}
-	ctx, cancel := r.request(ctx)
+	ctx, cancel := r.RequestContext(ctx)
 	defer cancel()
 	status, err := r.client.Status(ctx)
 	if err != nil {
@@ -66,7 +67,7 @@ func (r *RollingRestart) rehearse(ctx context.Context, chosen []string) error {
 		return err
 	}
 	for _, node := range chosen {
-		request, cancel := r.request(ctx)
+		request, cancel := r.RequestContext(ctx)
 		start, err := r.client.RehearseRestart(request, node)
 		if cancel(); err != nil {
 			return aboutNode(node, err)
@@ -114,7 +115,7 @@ func (r *RollingRestart) Run(ctx context.Context, c *client.Client, named []stri
 func (r *RollingRestart) restart(ctx context.Context, item *api.RestartItem) error {
 	node, before := item.Node, r.starts[item.Node]
 	r.Say("restarting %s", node)
-	request, cancel := r.request(ctx)
+	request, cancel := r.RequestContext(ctx)
 	err := r.client.RestartNode(request, before)
 	if cancel(); err != nil && fail.Explain(err).Exit != fail.ExitUnknown { // what follows shows whether it has
 		return aboutNode(node, err)
@@ -154,7 +155,7 @@ func (r *RollingRestart) checkAll(ctx context.Context) error {
 func (r *RollingRestart) await(ctx context.Context, node string, limit time.Duration, over [16]byte,
 ) (client.NodeStart, error) {
 	for until := time.Now().Add(limit); ; time.Sleep(restartLook) {
-		request, cancel := r.request(ctx)
+		request, cancel := r.RequestContext(ctx)
 		start, err := r.client.CheckNode(request, node)
 		if cancel(); err == nil && start.ID == over {
 			err = errors.New("the node has not restarted")

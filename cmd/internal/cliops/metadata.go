@@ -1,4 +1,4 @@
-package ops
+package cliops
 
 import (
 	"cmp"
@@ -14,17 +14,18 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 	"github.com/sealmq/sealmq/internal/metadata"
 )
 
 // ShowMetadata lists what the cluster holds about a principal.
-func ShowMetadata(ctx context.Context, e Env, c *client.Client, name string) (api.Metadata, error) {
+func ShowMetadata(ctx context.Context, e ops.Env, c *client.Client, name string) (api.Metadata, error) {
 	found, err := readMetadata(ctx, e, c, admin.MetadataQuery{Principal: name})
 	return api.Metadata{Kind: "Metadata", Name: name, Items: api.MetadataOf(found)}, err
 }
 
-func readMetadata(ctx context.Context, e Env, c *client.Client, q admin.MetadataQuery) ([]admin.Metadata, error) {
-	ctx, cancel := e.request(ctx)
+func readMetadata(ctx context.Context, e ops.Env, c *client.Client, q admin.MetadataQuery) ([]admin.Metadata, error) {
+	ctx, cancel := e.RequestContext(ctx)
 	defer cancel()
 	found, err := admin.New(c).Metadata(ctx, q)
 	if err == nil {
@@ -66,7 +67,7 @@ func withMailboxGrants(ctx context.Context, c *client.Client, name string, found
 // MetadataErasure erases the metadata of a principal. It takes each step only if the cluster still has what the step
 // removes, so a repeat finishes an erasure that was interrupted.
 type MetadataErasure struct {
-	Env
+	ops.Env
 	Client *client.Client
 	Name   string
 }
@@ -131,7 +132,7 @@ func (m *MetadataErasure) step(ctx context.Context, needed bool, do func(context
 	if !needed {
 		return nil
 	}
-	ctx, cancel := m.request(ctx)
+	ctx, cancel := m.RequestContext(ctx)
 	defer cancel()
 	if err := do(ctx); !errors.Is(err, client.CodeNotFound) {
 		return err

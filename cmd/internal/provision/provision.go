@@ -1,4 +1,6 @@
-package ops
+// Package provision creates the files of clusters, identities, issuers and logins, and starts local clusters with
+// services that are ready to use.
+package provision
 
 import (
 	"context"
@@ -42,8 +44,8 @@ type RunningCluster struct {
 	Context string // path of the context file
 }
 
-// Provision creates the files of a cluster. Errors name the invalid flag; where is the name of the directory flag.
-func Provision(o local.Options, where string) (*local.Cluster, error) {
+// NewCluster creates the files of a cluster. Errors name the invalid flag; where is the name of the directory flag.
+func NewCluster(o local.Options, where string) (*local.Cluster, error) {
 	c, err := local.Provision(o)
 	return c, FlagError(err, where)
 }
@@ -147,11 +149,6 @@ func grantAll(ctx context.Context, contextFile, ca string, services []Service) e
 		}
 	}
 	return renewal.GiveStatements(ctx, c, signer, statements)
-}
-
-// TitleCommand returns the command that signs the title for a grant.
-func TitleCommand(subject, resource string) string {
-	return fmt.Sprintf("sealmq org title '%s' '%s'", subject, resource) // Neither can contain a quote.
 }
 
 // ensureMailbox creates the mailbox that has the name of a service. It does so as that service, which then owns the

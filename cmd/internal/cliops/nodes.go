@@ -1,4 +1,4 @@
-package ops
+package cliops
 
 import (
 	"cmp"
@@ -11,12 +11,13 @@ import (
 	"github.com/sealmq/sealmq/client/admin"
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
+	"github.com/sealmq/sealmq/cmd/internal/ops"
 )
 
 // NodeChange adds and removes nodes. Each method makes one request, updates the operator's files, and then only watches
 // the cluster, so it can be interrupted and repeated.
 type NodeChange struct {
-	Env
+	ops.Env
 	Admin   *admin.Client
 	Context string // the path of the operator's context
 	CA      string // the directory of the CAs
@@ -90,13 +91,13 @@ func pendingGroup(d api.NodeList, chosen func(api.GroupItem) bool) (pending *api
 }
 
 func (c *NodeChange) do(ctx context.Context, request func(context.Context) error) error {
-	ctx, cancel := c.request(ctx)
+	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return request(ctx)
 }
 
 func (c *NodeChange) layout(ctx context.Context) (*admin.Layout, error) {
-	ctx, cancel := c.request(ctx)
+	ctx, cancel := c.RequestContext(ctx)
 	defer cancel()
 	return c.Admin.Layout(ctx)
 }

@@ -1,4 +1,4 @@
-package ops
+package cliops
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/cmd/internal/fail"
 	"github.com/sealmq/sealmq/cmd/internal/nodeconfig"
+	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/durable"
 	"github.com/sealmq/sealmq/internal/local"
 )
@@ -48,7 +49,7 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string)
 	create := needsFiles && c.CA != ""
 	if create {
 		if err := node.CheckCA(); err != nil {
-			return d, FlagError(err, "out")
+			return d, provision.FlagError(err, "out")
 		}
 	}
 	err = c.do(ctx, func(ctx context.Context) error {
@@ -67,7 +68,8 @@ func (c *NodeChange) Add(ctx context.Context, m broker.Member, zone, dir string)
 	switch {
 	case create:
 		if _, err := node.Create(); err != nil {
-			return d, fail.Advise(FlagError(err, "out"), "%s is added, but has no files yet: run this command again",
+			return d, fail.Advise(provision.FlagError(err, "out"),
+				"%s is added, but has no files yet: run this command again",
 				m.Node)
 		}
 		c.Say("created %s. Copy it to the host of %s, and start the node there: sealmq server --config %s", dir,
@@ -126,7 +128,7 @@ func (c *NodeChange) AddOffline(m broker.Member, zone, dir, like string) error {
 		return fail.Usage("%s lists no other node than one with this name or address", like)
 	}
 	if _, err := node.Create(); err != nil {
-		return FlagError(err, "out")
+		return provision.FlagError(err, "out")
 	}
 	if err := durable.Replace(filepath.Join(dir, unannouncedFile), []byte(announcement(m))); err != nil {
 		return err

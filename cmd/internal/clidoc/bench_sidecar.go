@@ -1,9 +1,10 @@
-package api
+package clidoc
 
 import (
 	"fmt"
 
 	"github.com/sealmq/sealmq/bench"
+	"github.com/sealmq/sealmq/cmd/internal/api"
 	"github.com/sealmq/sealmq/internal/human"
 )
 
@@ -52,10 +53,10 @@ type AddedUS struct {
 	Max    float64 `json:"max"`
 }
 
-func (d BenchSidecar) render(p *page) {
-	p.line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
+func (d BenchSidecar) Render(p *api.Page) {
+	p.Line("%d B bodies, %s mailboxes, %d rounds", d.Settings.Size, count(d.Settings.Mailboxes), d.Settings.Runs)
 	heading := "THROUGHPUT, MSG/S, PER SEND, PER RECEIVE, GENERATOR US, SIDECARS US, NODES US, RATIO"
-	tabulate(p, d.Rates, heading, func(r SidecarRate) []string {
+	api.Tabulate(p, d.Rates, heading, func(r SidecarRate) []string {
 		ratio := "-"
 		if r.Base != "" {
 			ratio = fmt.Sprintf("%.2f of %s (%.2f to %.2f)", r.Ratio, r.Base, r.RatioMin, r.RatioMax)
@@ -65,14 +66,14 @@ func (d BenchSidecar) render(p *page) {
 			measured("%.1f", r.SidecarCPUPerMillion), measured("%.1f", r.NodesCPUPerMillion), ratio}
 	})
 	heading = fmt.Sprintf("AT %d MSG/S, P50 MS, P99 MS, ADDED TO P50", d.Settings.Rate)
-	tabulate(p, d.Latencies, heading, func(l SidecarLatency) []string {
+	api.Tabulate(p, d.Latencies, heading, func(l SidecarLatency) []string {
 		added := "-"
 		if a := l.Added; a != nil {
 			added = fmt.Sprintf("%.2f ms (%.2f to %.2f)", a.Median/1000, a.Min/1000, a.Max/1000)
 		}
 		return []string{l.Workload, fmt.Sprintf("%.2f", l.P50US/1000), fmt.Sprintf("%.1f", l.P99US/1000), added}
 	})
-	tabulate(p, d.Memory, "MEMORY OF A SIDECAR, PEAK, SECONDS", func(m bench.SidecarMemory) []string {
+	api.Tabulate(p, d.Memory, "MEMORY OF A SIDECAR, PEAK, SECONDS", func(m bench.SidecarMemory) []string {
 		load, peak := m.Load, "-"
 		if m.Polls > 0 {
 			load = count(m.Polls) + " long polls"
@@ -84,5 +85,5 @@ func (d BenchSidecar) render(p *page) {
 		}
 		return []string{load, peak, fmt.Sprintf("%.1f", m.Seconds)}
 	})
-	p.line("%s", machineLine(&d.Machine))
+	p.Line("%s", machineLine(&d.Machine))
 }

@@ -1,0 +1,50 @@
+package clidoc
+
+import (
+	"testing"
+
+	"github.com/sealmq/sealmq/broker/machine"
+	"github.com/sealmq/sealmq/client"
+	"github.com/sealmq/sealmq/cmd/internal/api"
+)
+
+func TestUpgradeIsFinishedOnlyOnOneVersion(t *testing.T) {
+	node := func(version string, level int) client.NodeStatus {
+		return client.NodeStatus{Version: version, Level: level}
+	}
+	now, before := node("v0.9.0", machine.Level), node("v0.8.0", machine.Level-1)
+	for name, test := range map[string]struct {
+		nodes []client.NodeStatus
+		level int
+		want  string
+	}{
+		"done":                   {[]client.NodeStatus{now, now}, machine.Level, "finished"},
+		"to be finished":         {[]client.NodeStatus{now, now}, before.Level, "ready"},
+		"half way":               {[]client.NodeStatus{now, before}, before.Level, "waiting"},
+		"not begun":              {[]client.NodeStatus{before, before}, before.Level, "waiting"},
+		"half way, on one level": {[]client.NodeStatus{now, node("v0.9.1", machine.Level)}, machine.Level, "waiting"},
+		"a node is down":         {[]client.NodeStatus{now, {}}, machine.Level, "waiting"},
+	} {
+		s := &client.Status{Nodes: test.nodes, Groups: []client.GroupStatus{{Level: test.level}}}
+		if got := UpgradeOf(s).Strict().State; got != test.want {
+			t.Errorf("%s: the state is %s", name, got)
+		}
+	}
+}
+
+// Nodes of the releases up to 0.3.0 name their commit, and are shown with the number of their release.
+func TestReleasesAreShownByNumber(t *testing.T) {
+	for says, want := range map[string]string{
+		"v0.0.0-20261220221524-5ac0023f1717":       "v0.1.0",
+		"v0.0.0-20261226025747-994fcfddd8cc":       "v0.2.0",
+		"v0.0.0-20261226025747-994fcfddd8cc+dirty": "v0.0.0-20261226025747-994fcfddd8cc+dirty",
+		"v0.3.0-dev.20261231074435-4fd92e214bb5":   "v0.3.0",
+		"v0.3.0-dev":                               "v0.3.0-dev",
+	} {
+		s := &client.Status{Nodes: []client.NodeStatus{{Node: "n1", State: "ok", Version: says}}}
+		got := [2]string{UpgradeOf(s).Nodes[0].Version, api.StatusOf(s).Nodes[0].Version}
+		if got != [2]string{want, want} {
+			t.Errorf("%s is shown as %v", says, got)
+		}
+	}
+}
