@@ -20,11 +20,12 @@ import (
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // patience is how long a test waits for something that has to happen, even on a busy machine.
-const patience = 2 * time.Minute
+const patience = harness.Patience
 
 // cluster is a cluster in this process, with the authorities to issue a certificate for any principal.
 type cluster struct {

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/internal/sim/bubble"
 	"github.com/sealmq/sealmq/internal/sim/simdisk"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // latency is the one-way delay of the simulated network. It makes traffic take time, so that the periodic work of the
@@ -50,24 +51,11 @@ func tempDir(t *testing.T) string {
 	return dir
 }
 
-// eventually calls ask until it returns true, and fails the test after [patience].
-func eventually(t testing.TB, what string, ask func() bool) {
-	t.Helper()
-	if !poll(ask) {
-		t.Fatalf("waited for %s in vain", what)
-	}
-}
-
-// poll reports whether ask returns true within [patience]. The pauses grow, because polling is all that a wait costs in
-// virtual time.
-func poll(ask func() bool) bool {
-	for began := time.Now(); !ask(); time.Sleep(min(5*time.Millisecond+time.Since(began)/4, 500*time.Millisecond)) {
-		if time.Since(began) > patience {
-			return false
-		}
-	}
-	return true
-}
+// Nearly every test of this package waits for something.
+var (
+	eventually = harness.Eventually
+	poll       = harness.Poll
+)
 
 // barrier blocks the callers of pass while it is closed. Unlike a mutex, it lets virtual time advance meanwhile.
 type barrier struct {

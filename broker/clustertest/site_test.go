@@ -19,6 +19,7 @@ import (
 	"github.com/sealmq/sealmq/internal/backup/destination"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // site is a cluster that makes backups, with an operator and a service that may do everything with mailboxes.
@@ -114,9 +115,7 @@ func (s *site) connect(name string, role local.Role) *client.Client {
 		file.Nodes[name] = o.Client.Address
 	}
 	check(t, file.Save(dir+".toml"))
-	c := try(client.Connect(t.Context(), client.FromContext(dir+".toml"))).in(t)
-	t.Cleanup(func() { c.Close() })
-	return c
+	return harness.Connect(t, client.FromContext(dir+".toml"))
 }
 
 func (s *site) create(names ...string) {

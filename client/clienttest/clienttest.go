@@ -40,6 +40,7 @@ import (
 	"github.com/sealmq/sealmq/client"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/rig"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // Options configures the cluster that [StartWith] starts.
@@ -75,7 +76,7 @@ type Cluster struct {
 
 const (
 	// patience is how long the cluster may take for anything before the test fails.
-	patience = 2 * time.Minute
+	patience = harness.Patience
 	// lookEvery is how often a method looks whether what it waits for has happened.
 	lookEvery = 10 * time.Millisecond
 	// A node holds 13 segments on its disk before the first message, and the journal grows to journalBytes.
@@ -111,8 +112,7 @@ func StartWith(t testing.TB, o Options) *Cluster {
 	log := cmp.Or(o.Logger, slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level})))
 	tree.Logger = func(node string) *slog.Logger { return log.With("on", node) }
 	tree.Fatal = func(node string, err error) { t.Errorf("clienttest: node %s failed: %v", node, err) }
-	t.Cleanup(tree.Close)
-	c.do("starting the nodes", tree.Start)
+	harness.Start(t, tree)
 
 	c.Context = local.ContextFile(tree.Dir)
 	c.saveContext(c.Context, "test")

@@ -7,12 +7,9 @@ import (
 	"sync"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/client/admin"
-	"github.com/sealmq/sealmq/envelope"
-	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
-	"github.com/sealmq/sealmq/wire"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // operator is the identity that gives the others their rights.
@@ -43,14 +40,9 @@ func (c *Cluster) Identity(name string) client.Options {
 }
 
 // Connect calls [client.Connect] and closes the client when the test finishes.
-func (c *Cluster) Connect(o client.Options) (conn *client.Client) {
+func (c *Cluster) Connect(o client.Options) *client.Client {
 	c.t.Helper()
-	c.do("connecting", func(ctx context.Context) (err error) {
-		conn, err = client.Connect(ctx, o)
-		return err
-	})
-	c.t.Cleanup(func() { conn.Close() })
-	return conn
+	return harness.Connect(c.t, o)
 }
 
 // ContextOf is like [Cluster.Identity], but returns the path of a context file.
@@ -67,20 +59,7 @@ func (c *Cluster) ContextOf(name string) string {
 func (c *Cluster) Grant(subject, actions, resource string) {
 	c.t.Helper()
 	c.do("adding a grant for "+subject, func(ctx context.Context) error {
-		_, _, err := c.admin.EnsureGrant(ctx, client.GrantSpec{Subject: subject, Actions: actions, Resource: resource})
-		if err != nil {
-			return err
-		}
-		signer, err := local.OpenOrganisation(local.CADir(c.tree.Dir))
-		if err != nil {
-			return err
-		}
-		set, _ := wire.ParseActions(actions)
-		statements, err := signer.SignGrant(subject, set, resource)
-		if err != nil {
-			return err
-		}
-		return admin.New(c.admin).PutStatements(ctx, statements)
+		return harness.Grant(ctx, c.admin, c.tree.Dir, subject, actions, resource)
 	})
 }
 
@@ -112,36 +91,16 @@ func (c *Cluster) create(name string) {
 		if name == operator {
 			role = local.Operator
 		}
-		c.must(c.writeIdentity(name, role), "creating the identity "+name)
+		c.must(harness.CreateIdentity(c.tree.Dir, name, role, 0), "creating the identity "+name)
 		if role == local.Service && !c.o.NoGrants {
 			c.Grant(name, "send,stat,manage", ">")
 		}
 	})
 }
 
-func (c *Cluster) writeIdentity(name string, role local.Role) error {
-	id, err := envelope.NewIdentity(name)
-	if err != nil {
-		return err
-	}
-	dir := local.IdentityDir(c.tree.Dir, name)
-	if err := files.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	if err := client.WriteIdentity(filepath.Join(dir, "identity.key"), id); err != nil {
-		return err
-	}
-	return local.Issue(local.CADir(c.tree.Dir), dir, name, role, 0)
-}
-
 func (c *Cluster) saveContext(path, identity string) {
 	c.t.Helper()
-	file := &client.Context{
-		Name: "test", Cluster: c.id, CA: filepath.Join("ca", "client.crt"), Identity: filepath.Join("id", identity),
-		Nodes: map[string]string{},
-	}
-	for _, m := range c.tree.Nodes[0].Options.Members {
-		file.Nodes[m.Node] = m.Client
-	}
+	o := c.tree.Nodes[0].Options
+	file := harness.NewContext(o.Cluster, o.Members, identity)
 	c.must(file.Save(path), "saving a context")
 }

@@ -1,8 +1,6 @@
 package prove
 
 import (
-	"context"
-	"encoding/hex"
 	"fmt"
 	"maps"
 	"net"
@@ -17,9 +15,9 @@ import (
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // readyWithin is how long nodes may take to start, even if all were killed and their disks lost power.
@@ -105,11 +103,7 @@ func (c *cluster) configure(n *local.Node, journal string) {
 // start starts the nodes that do not run.
 func (c *cluster) start() {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
-	defer cancel()
-	if err := c.Start(ctx); err != nil {
-		c.t.Fatal(err)
-	}
+	harness.StartStopped(c.t, c.Cluster)
 }
 
 // cutPower cuts the power of nodes at once, so that their disks lose what was not synced, and starts them again.
@@ -133,25 +127,13 @@ func (c *cluster) cutPower(names []string) {
 func (c *cluster) people(more ...string) {
 	c.t.Helper()
 	o := c.Nodes[0].Options
-	file := &client.Context{
-		Name: "prove", Cluster: hex.EncodeToString(o.Cluster[:]), CA: filepath.Join("ca", "client.crt"),
-		Identity: filepath.Join("id", "prove"), Nodes: map[string]string{},
-	}
-	for _, m := range o.Members {
-		file.Nodes[m.Node] = m.Client
-	}
-	must(c.t, file.Save(c.context))
+	must(c.t, harness.NewContext(o.Cluster, o.Members, "prove").Save(c.context))
 	roles := map[string]local.Role{"admin": local.Operator, "prove": local.Service}
 	for _, name := range more {
 		roles[name] = local.Service
 	}
 	for name, role := range roles {
-		dir := local.IdentityDir(c.Dir, name)
-		must(c.t, os.MkdirAll(dir, 0o700))
-		id, err := envelope.NewIdentity(name)
-		must(c.t, err)
-		must(c.t, client.WriteIdentity(filepath.Join(dir, "identity.key"), id))
-		must(c.t, local.Issue(local.CADir(c.Dir), dir, name, role, 0))
+		must(c.t, harness.CreateIdentity(c.Dir, name, role, 0))
 	}
 	admin := c.connect("admin")
 	spec := client.GrantSpec{Subject: "prove", Actions: "manage", Resource: "prove.>"}
@@ -161,12 +143,7 @@ func (c *cluster) people(more ...string) {
 
 func (c *cluster) connect(as string) *client.Client {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), readyWithin)
-	defer cancel()
-	conn, err := client.Connect(ctx, client.FromContext(c.context).As(as))
-	must(c.t, err)
-	c.t.Cleanup(func() { conn.Close() })
-	return conn
+	return harness.Connect(c.t, client.FromContext(c.context).As(as))
 }
 
 func must(t testing.TB, err error) {

@@ -156,7 +156,8 @@ var arrows = map[string][]string{
 	"client/internal/minitoml": {},
 	"client/internal/fixture":  {"client/internal/store"}, // only tests import it
 
-	"client/clienttest": {"client", "internal/local"},
+	"client/clienttest": {"test/harness"},
+	"test/harness":      {"internal/renewal"},
 	"envelope":          {"internal/lineage"},
 	"internal/org":      {"wire"},
 	"internal/lineage":  {"internal/codec"},
@@ -213,7 +214,7 @@ var arrows = map[string][]string{
 
 	"internal/sim": {"internal/sim/workload", "internal/sim/months"},
 	"internal/sim/world": {
-		"client", "internal/local", "internal/rekey", "internal/renewal", "internal/sim/simdisk", "internal/sim/simnet",
+		"test/harness", "internal/rekey", "internal/sim/simdisk", "internal/sim/simnet",
 	},
 
 	"internal/sim/lifetimes": {}, // like the model

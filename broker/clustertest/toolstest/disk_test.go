@@ -2,7 +2,6 @@ package toolstest
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"os"
@@ -10,31 +9,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sealmq/sealmq/broker"
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/testkit"
+	"github.com/sealmq/sealmq/test/harness"
 )
-
-// patience is how long a test waits for something that has to happen, even on a busy machine.
-const patience = 2 * time.Minute
 
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func eventually(t *testing.T, what string, ask func() bool) {
-	t.Helper()
-	for until := time.Now().Add(patience); !ask(); time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("waited for %s in vain", what)
-		}
 	}
 }
 
@@ -53,7 +39,7 @@ func body(n int) string { return fmt.Sprintf("%-40000d", n) }
 
 func startSmallNode(t *testing.T) *smallNode {
 	testkit.NeedPrograms(t, "dd")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.Patience)
 	t.Cleanup(cancel)
 	n := &smallNode{t: t, ctx: ctx, disk: testkit.NewDisk(t, 256<<20).Dir}
 	var err error
@@ -63,12 +49,10 @@ func startSmallNode(t *testing.T) *smallNode {
 	o := &n.Nodes[0].Options
 	o.DataDir, o.JournalSegmentBytes = filepath.Join(n.disk, "data"), 1<<20
 	check(t, broker.Format(*o))
-	t.Cleanup(n.Close)
-	check(t, n.Start(ctx))
+	harness.Start(t, n.Cluster)
 
-	grant := client.GrantSpec{Subject: "owner", Actions: "manage", Resource: mailbox}
-	_, _, err = n.connect("admin", local.Operator).EnsureGrant(ctx, grant)
-	check(t, err)
+	check(t, harness.NewContext(o.Cluster, o.Members, "admin").Save(local.ContextFile(n.Dir)))
+	check(t, harness.Grant(ctx, n.connect("admin", local.Operator), n.Dir, "owner", "manage", mailbox))
 	n.owner = n.connect("owner", local.Service)
 	_, err = n.owner.CreateMailbox(ctx, mailbox)
 	check(t, err)
@@ -79,20 +63,8 @@ func startSmallNode(t *testing.T) *smallNode {
 }
 
 func (n *smallNode) connect(name string, role local.Role) *client.Client {
-	t, dir, o := n.t, n.t.TempDir(), n.Nodes[0].Options
-	identity, err := envelope.NewIdentity(name)
-	check(t, err)
-	check(t, client.WriteIdentity(filepath.Join(dir, "identity.key"), identity))
-	check(t, local.Issue(local.CADir(n.Dir), dir, name, role, 0))
-	file := client.Context{
-		Name: "small", Cluster: hex.EncodeToString(o.Cluster[:]), CA: filepath.Join(local.CADir(n.Dir), "client.crt"),
-		Identity: dir, Nodes: map[string]string{o.Node: o.Client.Address},
-	}
-	check(t, file.Save(dir+".toml"))
-	c, err := client.Connect(n.ctx, client.FromContext(dir+".toml"))
-	check(t, err)
-	t.Cleanup(func() { c.Close() })
-	return c
+	check(n.t, harness.CreateIdentity(n.Dir, name, role, 0))
+	return harness.Connect(n.t, client.FromContext(local.ContextFile(n.Dir)).As(name))
 }
 
 func (n *smallNode) send(body string) error {
@@ -115,7 +87,7 @@ func (n *smallNode) hasReserve() bool {
 func (n *smallNode) deliversButRefuses() {
 	n.t.Helper()
 	for i := range backlog {
-		got, err := n.owner.Receive(n.ctx, mailbox, client.Max(1), client.Wait(patience))
+		got, err := n.owner.Receive(n.ctx, mailbox, client.Max(1), client.Wait(harness.Patience))
 		if err != nil || len(got) != 1 || string(got[0].Body) != body(i) {
 			n.t.Fatalf("message %d is missing or differs: %v", i, err)
 		}
@@ -130,13 +102,13 @@ func (n *smallNode) deliversButRefuses() {
 // there is space again, it accepts sends without a restart.
 func TestFullFileSystem(t *testing.T) {
 	n := startSmallNode(t)
-	eventually(t, "a reserve", n.hasReserve)
+	harness.Eventually(t, "a reserve", n.hasReserve)
 	n.fill()
-	eventually(t, "the reserve to be released", func() bool { return !n.hasReserve() })
+	harness.Eventually(t, "the reserve to be released", func() bool { return !n.hasReserve() })
 	n.deliversButRefuses()
 	check(t, os.Remove(filepath.Join(n.disk, "filler")))
-	eventually(t, "a send to be accepted", func() bool { return n.send("more") == nil })
-	eventually(t, "a new reserve", n.hasReserve)
+	harness.Eventually(t, "a send to be accepted", func() bool { return n.send("more") == nil })
+	harness.Eventually(t, "a new reserve", n.hasReserve)
 }
 
 // A node does not start on a disk that it cannot write to, and says what helps. On a full disk it releases its reserve,

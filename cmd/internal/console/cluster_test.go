@@ -23,6 +23,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/provision"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/pki"
+	"github.com/sealmq/sealmq/test/harness"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -60,10 +61,7 @@ func (c *testCluster) connectAs(name string) *client.Client {
 }
 
 func (c *testCluster) connect(o client.Options) *client.Client {
-	conn, err := client.Connect(c.t.Context(), o)
-	check(c.t, err)
-	c.t.Cleanup(func() { conn.Close() })
-	return conn
+	return harness.Connect(c.t, o)
 }
 
 // person returns the session of a new account, as sealmq-web would make it.

@@ -28,6 +28,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/sidecar"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/sidecartest"
 	"github.com/sealmq/sealmq/cmd/internal/sidecar/sqs/sigv4"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 const (
@@ -60,11 +61,7 @@ func (b bench) ok(err error) {
 
 func (b bench) until(what string, holds func() bool) {
 	b.Helper()
-	for began := time.Now(); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(began) > patience {
-			b.Fatal("waited in vain until", what)
-		}
-	}
+	harness.Eventually(b.T, what, holds)
 }
 
 // want makes a request with the token, checks its status, and returns the body of the answer.

@@ -28,6 +28,7 @@ import (
 	"github.com/sealmq/sealmq/cmd/internal/web/account"
 	"github.com/sealmq/sealmq/cmd/internal/web/password"
 	"github.com/sealmq/sealmq/internal/local"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 // fixture is a real cluster with the files of an issuer, and a clock that moves only when a test moves it.
@@ -88,11 +89,7 @@ func (f *fixture) acts(by string) (acts []string) {
 
 func (f *fixture) eventually(what string, holds func() bool) {
 	f.t.Helper()
-	for limit := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(limit) {
-			f.t.Fatalf("gave up waiting until %s", what)
-		}
-	}
+	harness.Eventually(f.t, what, holds)
 }
 
 // site is a running sealmq-web behind an imaginary proxy, so that each browser can have its own address.

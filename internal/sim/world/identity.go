@@ -2,7 +2,6 @@ package world
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -10,13 +9,11 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/client"
-	"github.com/sealmq/sealmq/envelope"
 	"github.com/sealmq/sealmq/internal/files"
 	"github.com/sealmq/sealmq/internal/local"
 	"github.com/sealmq/sealmq/internal/rekey"
-	"github.com/sealmq/sealmq/internal/renewal"
 	"github.com/sealmq/sealmq/internal/sim/simnet"
-	"github.com/sealmq/sealmq/wire"
+	"github.com/sealmq/sealmq/test/harness"
 )
 
 const adminName = "admin"
@@ -38,14 +35,10 @@ func (w *World) NewIdentity(name string, role local.Role) (*Identity, error) {
 // NewTemporaryIdentity is like [World.NewIdentity], with a lifetime for the certificate. 0 selects the default.
 func (w *World) NewTemporaryIdentity(name string, role local.Role, lifetime time.Duration) (*Identity, error) {
 	id := &Identity{Name: name, Dir: local.IdentityDir(w.Dir, name), world: w, host: w.network.NewHost()}
-	key, err := envelope.NewIdentity(name)
-	if err == nil {
-		err = errors.Join(
-			files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
-			client.WriteIdentity(filepath.Join(id.Dir, "identity.key"), key),
-			local.Issue(local.CADir(w.Dir), id.Dir, name, role, lifetime),
-		)
-	}
+	err := errors.Join(
+		files.MkdirAll(filepath.Join(id.Dir, "keyring"), 0o700),
+		harness.CreateIdentity(w.Dir, name, role, lifetime),
+	)
 	if err != nil {
 		return nil, fmt.Errorf("creating the identity %s: %w", name, err)
 	}
@@ -134,21 +127,8 @@ func (w *World) Admin() *client.Client {
 
 // Grant ensures that a grant exists. It retries until ctx is done.
 func (w *World) Grant(ctx context.Context, subject, actions, resource string) error {
-	spec := client.GrantSpec{Subject: subject, Actions: actions, Resource: resource}
-	signer, err := local.OpenOrganisation(local.CADir(w.Dir))
-	if err != nil {
-		return err
-	}
-	set, _ := wire.ParseActions(actions)
-	title, err := signer.SignGrant(subject, set, resource)
-	if err != nil {
-		return err
-	}
 	for {
-		_, _, err := w.Admin().EnsureGrant(ctx, spec)
-		if err == nil {
-			err = renewal.GiveStatements(ctx, w.Admin(), signer, title)
-		}
+		err := harness.Grant(ctx, w.Admin(), w.Dir, subject, actions, resource)
 		if err == nil || errors.Is(err, client.CodeBadRequest) || !Sleep(ctx, time.Second) {
 			return err
 		}
@@ -169,13 +149,6 @@ func (w *World) closeClients() {
 
 // writeContext writes the files with which clients find and verify the nodes, as "sealmq init" does.
 func (w *World) writeContext() error {
-	cluster := w.Nodes()[0].Options().Cluster
-	file := &client.Context{
-		Name: "sim", Cluster: hex.EncodeToString(cluster[:]), CA: filepath.Join("ca", "client.crt"),
-		Identity: filepath.Join("id", adminName), Nodes: map[string]string{},
-	}
-	for _, m := range w.Members() {
-		file.Nodes[m.Node] = m.Client
-	}
+	file := harness.NewContext(w.Nodes()[0].Options().Cluster, w.Members(), adminName)
 	return errors.Join(local.WriteTrustFiles(w.Dir), file.Save(local.ContextFile(w.Dir)))
 }
