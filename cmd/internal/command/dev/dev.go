@@ -2,6 +2,7 @@
 package dev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,9 +94,6 @@ type dev struct {
 	failed chan error
 }
 
-// readyWithin is how long a cluster on this machine may take to be ready. If it takes longer, something is wrong.
-const readyWithin = 30 * time.Second
-
 func (d *dev) run(ctx context.Context) error {
 	ctx, stop := cli.UntilSignal(ctx)
 	defer stop()
@@ -126,11 +124,14 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	cluster.Fatal = func(node string, err error) { d.failed <- fmt.Errorf("%s: %w", node, err) }
 	defer cluster.Close()
 	linked := d.link()
-	starting, cancel := context.WithTimeout(ctx, readyWithin)
-	defer cancel()
+	logs := filepath.Join(d.dir, "nodes", "*", "log")
+	starting, started := d.watchStart(ctx, logs)
 	home, err := provision.StartCluster(starting, cluster, "dev", devServices)
+	if failure := started(); failure != nil {
+		return failure
+	}
 	if err != nil {
-		return fail.WithHint(err, "check the logs: %s", filepath.Join(d.dir, "nodes", "*", "log"))
+		return fail.WithHint(err, "check the logs: %s", logs)
 	}
 	echo, err := startEcho(ctx, home.Context, d.Out)
 	if err != nil {
@@ -148,10 +149,14 @@ func (d *dev) serve(ctx context.Context, stop func()) error {
 	defer stopSidecar()
 	if d.web.wanted {
 		var stopWeb func()
-		if doc.Web, stopWeb, err = d.web.start(ctx, home); err != nil {
+		starting, started := d.watchStart(ctx, webLog(home.Dir))
+		doc.Web, stopWeb, err = d.web.start(starting, home)
+		if err == nil {
+			defer stopWeb()
+		}
+		if err := cmp.Or(started(), err); err != nil {
 			return err
 		}
-		defer stopWeb()
 	}
 	if err := d.Out.Document(doc); err != nil {
 		return err

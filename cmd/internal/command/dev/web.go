@@ -65,16 +65,16 @@ func (w *devWeb) prepare(clusterDir string, freePorts bool) (err error) {
 
 func (w *devWeb) configFile() string { return filepath.Join(w.dir, provision.WebConfigFile) }
 
+func webLog(clusterDir string) string { return filepath.Join(clusterDir, "web.log") }
+
 // start starts sealmq-web for a running cluster, and invites the user unless the user can sign in already.
 func (w *devWeb) start(ctx context.Context, home *provision.RunningCluster) (doc *api.DevWeb, stop func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
-	defer cancel()
 	if _, err := os.Stat(w.configFile()); errors.Is(err, fs.ErrNotExist) {
 		if err := w.createIssuer(home); err != nil {
 			return nil, nil, err
 		}
 	}
-	log := filepath.Join(home.Dir, "web.log")
+	log := webLog(home.Dir)
 	child, line, err := local.StartChild(ctx, w.program, []string{"--config", w.configFile()}, log, webReady)
 	if err != nil {
 		return nil, nil, fail.WithHint(err, "sealmq-web has not started. Its settings are in %s", w.configFile())
