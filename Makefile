@@ -65,7 +65,8 @@ vulns: build ## known vulnerabilities in both programs and the npm package; asks
 	test -z "$$failed" || { echo "NOT CLEARED:$$failed. Each has a known vulnerability, or its database could not be read;" \
 	  "see above. Without access to Go's database, give a copy of it: VULNDB=file:///DIR" >&2; exit 1; }
 
-demo: build ## three nodes, two services; seals, sends and verifies every file up to the message size limit
+demo: ## three nodes, two services; seals, sends and verifies every file up to the message size limit
+	$(GO) build -buildvcs=true -o bin/ ./cmd/sealmq
 	bin/sealmq demo .
 
 test: ## the tests that need only Go, in under four minutes
