@@ -160,6 +160,13 @@ bench-peers: build ## the same load on SealMQ and other brokers by turns, for 33
 	cd bench/peers && $(GO) run . plot --out ../results ../results/peers.json
 	$(GO) test ./bench -run Figures -update
 
+generate: ## write the code and the reference pages that follow from settings, limits, messages and commands
+	$(GO) test ./internal/schema -run TestGeneratedFiles -update
+	$(GO) generate ./wire
+	$(GO) test ./internal/testkit -run TestLimits -update
+	$(GO) test ./cmd/internal/sidecar/rest -run TestOpenAPIFile -update
+	$(GO) test ./cmd/sealmq -run TestCLIDocument -update
+
 prove: ## power cuts, kills, partitions, damaged files, upgrades and checked histories, as root: about an hour; LONG=-long for hours, PROOF= for a small part
 	$(GO) test -count=1 -timeout 0 -v ./internal/prove $(PROOF) $(LONG)
 
@@ -194,5 +201,5 @@ fuzz: ## every fuzz target for ten seconds
 	    $(GO) test -run '^$$' -fuzz "^$$t\$$" -fuzztime 10s $$(dirname $$f) || exit 1; \
 	  done; done
 
-.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check promises claims bench bench-peers prove sim sim-years sim-exact sim-planted stores soak fuzz
+.PHONY: help build packages vulns demo test test-race test-full test-tools test-js conformance interop interop-python browser check promises claims bench bench-peers generate prove sim sim-years sim-exact sim-planted stores soak fuzz
 .DEFAULT_GOAL := help

@@ -16,6 +16,7 @@ import (
 	"github.com/sealmq/sealmq/client/internal/pinstore"
 	"github.com/sealmq/sealmq/client/internal/transport"
 	"github.com/sealmq/sealmq/envelope"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -26,7 +27,7 @@ const recordFresh = time.Minute
 const lifeFresh = 5 * time.Second
 
 // defaultTTL is the life of a message if the node names none for the mailbox.
-const defaultTTL = 14 * 24 * time.Hour
+const defaultTTL = schema.DefaultTTLMillis * time.Millisecond
 
 // maxMailboxes limits how many mailboxes a client remembers.
 const maxMailboxes = 1 << 15

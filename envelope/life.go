@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/schema"
 )
 
 const (
 	// UsualLife is the maximum TTL that senders give a message, unless the mailbox's owner has authorized a longer TTL
 	// with [Identity.SignLife].
-	UsualLife = 14 * 24 * time.Hour
+	UsualLife = schema.DefaultTTLMillis * time.Millisecond
 	// MaxLife is the maximum TTL that an owner can authorize.
-	MaxLife = 400 * 24 * time.Hour
+	MaxLife = schema.MaxTTLMillis * time.Millisecond
 
 	lifeVersion = 1
 	lifeBytes   = 1 + 4 + signatureBytes

@@ -1,11 +1,5 @@
 package wire
 
-// The values of SettingKeysLast.
-const (
-	KeysLastDefault = 0 // senders can use a key record for 30 days
-	KeysLastTTL     = 1 // they can use it for as long as the mailbox's TTL
-)
-
 // The options that carry the owner's extension of a key record, which envelope.Identity.ExtendRecord creates. Nodes
 // store the extension for as long as SettingKeysLast is KeysLastTTL. Only clients verify it.
 const (

@@ -1,5 +1,7 @@
 package wire
 
+import "github.com/sealmq/sealmq/internal/schema"
+
 // The limits of protocol version 1. A node may announce lower limits in its [HelloReply], but never higher ones.
 const (
 	// BodyBytes is the maximum length of a body, before padding and sealing.
@@ -20,10 +22,10 @@ const (
 	// WaitMillis is the maximum time that a [Pull] waits for messages.
 	WaitMillis = 60_000
 	// LeaseMinMillis and LeaseMaxMillis limit the lease that a receiver may request. 0 requests the mailbox's default.
-	LeaseMinMillis = 1_000
-	LeaseMaxMillis = 12 * 3_600_000
+	LeaseMinMillis = schema.MinLeaseMillis
+	LeaseMaxMillis = schema.MaxLeaseMillis
 	// NackDelayMillis is the maximum delay of a nack.
-	NackDelayMillis = 12 * 3_600_000
+	NackDelayMillis = schema.MaxRetryDelayMillis
 
 	// BatchItems limits the messages of a Send or a Deliver, and the sequence numbers of an Ack, Nack or Extend.
 	BatchItems = 1024
@@ -43,7 +45,7 @@ const (
 	SessionWindowMost = 16 << 10
 
 	// NameBytes limits the length of mailbox names, principals, patterns and addresses.
-	NameBytes = 255
+	NameBytes = schema.MaxNameBytes
 	// NodeBytes limits the length of node names.
 	NodeBytes = 64
 	// TextBytes limits the length of human-readable text, such as the detail of a failure.
@@ -51,18 +53,18 @@ const (
 	// NackDetailBytes limits the length of the sealed detail of a nack.
 	NackDetailBytes = 1 << 10
 	// KeyRecordBytes limits the length of a signed key record.
-	KeyRecordBytes = 64 << 10
+	KeyRecordBytes = schema.MaxKeyRecordBytes
 	// KeyringBytes limits the length of a mailbox's sealed keyring.
-	KeyringBytes = 32 << 10
+	KeyringBytes = schema.MaxKeyringBytes
 	// LabelsBytes limits the length of a mailbox's signed labels.
-	LabelsBytes = 32 << 10
+	LabelsBytes = schema.MaxLabelsBytes
 
 	// ReceiptItems limits the receipts of one [AckReceipts], and ReceiptBytes the length of each.
 	ReceiptItems = 128
 	ReceiptBytes = 8 << 10
 
 	// CounterMax is the highest counter of a message id. Adding one to it does not overflow.
-	CounterMax = 1<<63 - 1
+	CounterMax = schema.MaxCounter
 	// PageItems limits the items on a page of a listing.
 	PageItems = 1024
 	// CreateItems limits the mailboxes that one request creates.

@@ -2,18 +2,6 @@ package wire
 
 import "github.com/sealmq/sealmq/internal/codec"
 
-// The values of SettingOrder.
-const (
-	OrderByKey  = 0 // only messages with the same ordering key are delivered in order
-	OrderStrict = 1 // the whole mailbox behaves like one ordering key
-)
-
-// The values of SettingOnDead, which decides what happens to the messages behind a dead letter.
-const (
-	OnDeadHold     = 0 // they wait until the dead letter is requeued, discarded or expired
-	OnDeadContinue = 1 // they are delivered
-)
-
 // ClientCodePredecessor means that the client supports [CodePredecessorFailed]. Other clients get [CodeOverloaded]
 // instead, and retry the message.
 const ClientCodePredecessor Capabilities = 1 << 1

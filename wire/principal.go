@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/schema"
+)
 
 // PrincipalList requests a page of principals. A principal is listed if it has a grant, a mailbox, a block, a
 // certificate stored in the cluster, or a connection to the replying node.
@@ -101,7 +104,7 @@ type Block struct {
 const RenewalALPN = "sealmq-renewal/1"
 
 // CertificateBytes is the maximum size of a certificate that nodes store.
-const CertificateBytes = 4096
+const CertificateBytes = schema.MaxCertificateBytes
 
 // CertificatePut uploads a renewed certificate to the cluster, from which its holder can fetch it.
 type CertificatePut struct {

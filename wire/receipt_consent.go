@@ -1,11 +1,5 @@
 package wire
 
-// The values of SettingReceipts.
-const (
-	ReceiptsUnsigned = 0 // only the cluster reports that a message was acknowledged
-	ReceiptsSigned   = 1 // the owner's receivers sign a receipt if the sender asks for one
-)
-
 // The options that carry the owner's consent to signed receipts, which envelope.Identity.SignReceiptConsent creates.
 // Nodes store the consent for as long as SettingReceipts is ReceiptsSigned. Only clients verify it.
 const (

@@ -1,11 +1,14 @@
 package wire
 
-import "github.com/sealmq/sealmq/internal/codec"
+import (
+	"github.com/sealmq/sealmq/internal/codec"
+	"github.com/sealmq/sealmq/internal/schema"
+)
 
 // The limits of an organisation's statements. docs/reference/formats.md describes a statement.
 const (
-	StatementBytes = 768 // the size of one statement
-	StatementItems = 256 // the statements in a StatementPut, or in a page
+	StatementBytes = schema.MaxStatementBytes // the size of one statement
+	StatementItems = 256                      // the statements in a StatementPut, or in a page
 )
 
 // StatementPut stores statements that an organisation has signed, or withdraws titles. The reply is [Done].

@@ -134,33 +134,6 @@ var kindLevels = [256]uint8{
 	KindTitleWithdraw: LevelWithdrawals,
 }
 
-// settingLevels has the level of each setting that does not belong to LevelSettings.
-var settingLevels = [256]uint8{
-	SettingOrder:    LevelOrder,
-	SettingOnDead:   LevelOrder,
-	SettingReceipts: LevelRules,
-	SettingAudit:    LevelAccess,
-	SettingKeysLast: LevelKeysLast,
-
-	SettingKeep:         LevelKeep,
-	SettingKeepMessages: LevelKeep,
-	SettingKeepBytes:    LevelKeep,
-
-	SettingLeaseExpiry: LevelLeaseExpiry,
-}
-
-// SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.
-func SettingsLevel(settings []storage.Setting) uint8 {
-	level := uint8(LevelSettings)
-	for _, s := range settings {
-		level = max(level, settingLevels[s.Number])
-		if s.Number == SettingOpens && s.Value&OpensReceipts != 0 {
-			level = max(level, LevelReceipts)
-		}
-	}
-	return level
-}
-
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject
 // commands that other replicas apply.
 var ErrLevel = errors.New("the cluster's feature level requires a newer version of sealmq")

@@ -1,18 +1,22 @@
 package machine
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/sealmq/sealmq/internal/schema"
+)
 
 // The defaults of a mailbox, and the limits on commands.
 const (
-	DefaultLeaseMillis = 30_000
-	MinLeaseMillis     = 1_000
-	MaxLeaseMillis     = 12 * 3_600_000
-	MinDelayMillis     = 100 // minimum for a mailbox's backoff settings
-	MaxDelayMillis     = 12 * 3_600_000
+	DefaultLeaseMillis = schema.DefaultLeaseMillis
+	MinLeaseMillis     = schema.MinLeaseMillis
+	MaxLeaseMillis     = schema.MaxLeaseMillis
+	MinDelayMillis     = schema.MinBackoffMillis // minimum for a mailbox's backoff settings
+	MaxDelayMillis     = schema.MaxRetryDelayMillis
 	// MaxFailures is the default number of failures after which a message is dead-lettered. A mailbox can set a
 	// different number, up to MostFailures.
-	MaxFailures  = 20
-	MostFailures = 1_000_000
+	MaxFailures  = schema.DefaultFailures
+	MostFailures = schema.MaxFailures
 	// MaxInFlight is how many messages of one mailbox may be leased at a time.
 	MaxInFlight = 10_000
 	// MaxPassedOver is how many messages of higher priorities are leased before a lower priority gets a turn.
@@ -20,7 +24,7 @@ const (
 
 	// MaxLimit is the highest message or byte limit that a mailbox can set. JSON cannot represent all larger numbers
 	// exactly.
-	MaxLimit = 1<<53 - 1
+	MaxLimit = schema.MaxAmount
 	// MaxDropped is the maximum number of old messages that a mailbox deletes to free capacity for one new message. If
 	// that is not enough, the next send deletes more.
 	MaxDropped = 65_536
@@ -30,13 +34,13 @@ const (
 	MaxSendItems          = 65_536
 	MaxSendSessions       = 255
 	MaxSessionHeaderBytes = 16 << 10
-	MaxKeyRecordBytes     = 64 << 10
-	MaxKeyringBytes       = 32 << 10
-	MaxLabelsBytes        = 32 << 10
+	MaxKeyRecordBytes     = schema.MaxKeyRecordBytes
+	MaxKeyringBytes       = schema.MaxKeyringBytes
+	MaxLabelsBytes        = schema.MaxLabelsBytes
 	MaxCreateItems        = 4_096
-	MaxPatternBytes       = 255
+	MaxPatternBytes       = schema.MaxNameBytes
 	// MaxCounter is the highest counter of a message id.
-	MaxCounter = 1<<63 - 1
+	MaxCounter = schema.MaxCounter
 	// MaxLeftBehind is approximately how many messages one lease parks because the head is too far behind them.
 	MaxLeftBehind = 4_096
 	// MaxRangeMessages is the maximum number of sequence numbers in one ack, nack, extend or expire.
@@ -59,10 +63,10 @@ const (
 	// accepts only renewals, which reserves the remaining capacity for them.
 	MaxCertificates     = 65_536
 	MaxCertificatesSeen = MaxCertificates * 3 / 4
-	MaxCertificateBytes = 4_096
+	MaxCertificateBytes = schema.MaxCertificateBytes
 	// MaxStatementItems is the maximum number of writes and deletions in a StatementPut.
 	MaxStatementItems = 4_096
-	MaxStatementBytes = 768
+	MaxStatementBytes = schema.MaxStatementBytes
 
 	// MaxSessionMinutes limits the total remaining validity of a sender's live sessions on one mailbox. Each session
 	// counts for at most MaxCountedMinutes. The limit allows 64 one-hour sessions, or a program that starts every
@@ -72,11 +76,11 @@ const (
 	// MaxSessionMillis is how far in the future a session may expire: one day plus the tolerance for clock skew.
 	MaxSessionMillis = dayMillis + clockSlackMillis
 	// MaxTimeToLiveMillis is the maximum TTL of a message, unless the mailbox's owner has signed a longer one.
-	MaxTimeToLiveMillis = 14 * dayMillis
+	MaxTimeToLiveMillis = schema.DefaultTTLMillis
 	// MaxLifeMillis is the maximum TTL that a mailbox's owner can sign.
-	MaxLifeMillis = 400 * dayMillis
+	MaxLifeMillis = schema.MaxTTLMillis
 	// MaxDedupMillis is the longest deduplication window that a mailbox can set.
-	MaxDedupMillis = 7 * dayMillis
+	MaxDedupMillis = schema.MaxDedupMillis
 	// MaxWaitingEpochs is the maximum number of different key epochs among the live messages of one mailbox.
 	MaxWaitingEpochs = 64
 	// MaxRetainingEpochs replaces MaxWaitingEpochs in a mailbox that retains messages, which need their epochs too.

@@ -5,113 +5,30 @@ import (
 	"math"
 	"slices"
 
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 )
 
-// The numbers of a mailbox's settings. The protocol and stored rows use them, so a number never changes its meaning.
-// The value 0 stands for the default.
-const (
-	SettingLife         = 1  // maximum TTL of a message, in ms
-	SettingLease        = 2  // default duration of a lease, in ms
-	SettingFailures     = 3  // number of failures after which a message is dead-lettered
-	SettingMaxMessages  = 4  // maximum number of live messages
-	SettingMaxBytes     = 5  // maximum total size of the body records of live messages
-	SettingOverflow     = 6  // what a full mailbox does: OverflowReject or OverflowDropOldest
-	SettingPause        = 7  // bits: PauseSending, PauseReceiving
-	SettingBackOff      = 8  // initial retry backoff in ms, which receivers double with each failure
-	SettingBackOffMost  = 9  // maximum retry backoff, in ms
-	SettingDedupWindow  = 10 // minimum deduplication window for idempotency keys, in ms
-	SettingDeadKeep     = 11 // retention of dead letters, in ms
-	SettingKeys         = 15 // where the owner's private keys are: KeysCluster or KeysLocal
-	SettingTargetAge    = 16 // how long a message may wait before the mailbox counts as unhealthy, in ms
-	SettingOpens        = 17 // bits: the optional message formats that all receivers can open
-	SettingOrder        = 18 // which messages are delivered in order: OrderByKey or OrderStrict
-	SettingOnDead       = 19 // what the messages behind a dead letter do: OnDeadHold or OnDeadContinue
-	SettingKeep         = 20 // how long acknowledged messages are retained, in ms
-	SettingKeepMessages = 21 // maximum number of retained messages
-	SettingKeepBytes    = 22 // maximum total size of the body records of retained messages
-	SettingReceipts     = 23 // ReceiptsSigned if the owner has agreed to sign receipts
-	SettingAudit        = 24 // AuditAccess if the group records who sends and reads the messages
-	SettingKeysLast     = 25 // KeysLastTTL if the owner extends its key records
-	SettingLeaseExpiry  = 26 // LeaseExpiryFailure if every expired lease counts as a failure
-)
-
-// The values of SettingOrder.
-const (
-	OrderByKey  = 0 // messages with the same ordering key
-	OrderStrict = 1 // all messages
-)
-
-// The values of SettingOnDead.
-const (
-	OnDeadHold     = 0 // they wait
-	OnDeadContinue = 1 // they are delivered
-)
-
-// ReceiptsSigned is the value of SettingReceipts that comes with the owner's consent.
-const ReceiptsSigned = 1
-
-// AuditAccess is the value of SettingAudit that turns access records on.
-const AuditAccess = 1
-
-// KeysLastTTL is the value of SettingKeysLast that comes with the extension of a key record.
-const KeysLastTTL = 1
-
-// LeaseExpiryFailure is the value of SettingLeaseExpiry that turns the isolation of poison messages off.
-const LeaseExpiryFailure = 1
-
-// The values of SettingKeys.
-const (
-	KeysUnset   = 0 // the owner has not chosen yet, and only the owner has the keys
-	KeysCluster = 1 // the cluster also stores the keys, sealed to the owner's identity
-	KeysLocal   = 2 // only the owner has the keys
-)
-
-// The values of SettingOverflow.
-const (
-	OverflowReject     = 0 // refuse new messages
-	OverflowDropOldest = 1 // delete the oldest messages that are not leased
-)
-
-// The bits of SettingPause.
-const (
-	PauseSending   = 1 << 0
-	PauseReceiving = 1 << 1
-)
-
-// The bits of SettingOpens.
-const (
-	OpensCompressed = 1 << 0
-	OpensLarge      = 1 << 1
-	OpensShared     = 1 << 2
-	OpensReceipts   = 1 << 3
-)
-
 // settingBounds has the lowest and the highest value that can be set for each setting, apart from 0, and its default.
-var settingBounds = [...]struct{ least, most, byDefault uint64 }{
-	SettingLife:         {minuteMillis, MaxLifeMillis, MaxTimeToLiveMillis},
-	SettingLease:        {MinLeaseMillis, MaxLeaseMillis, DefaultLeaseMillis},
-	SettingFailures:     {1, MostFailures, MaxFailures},
-	SettingMaxMessages:  {1, MaxLimit, 0},
-	SettingMaxBytes:     {1, MaxLimit, 0},
-	SettingOverflow:     {OverflowDropOldest, OverflowDropOldest, OverflowReject},
-	SettingPause:        {PauseSending, PauseSending | PauseReceiving, 0},
-	SettingBackOff:      {MinDelayMillis, MaxDelayMillis, 1_000},
-	SettingBackOffMost:  {MinDelayMillis, MaxDelayMillis, 5 * minuteMillis},
-	SettingDedupWindow:  {dedupWindowMillis, MaxDedupMillis, dedupWindowMillis},
-	SettingDeadKeep:     {minuteMillis, MaxTimeToLiveMillis, MaxTimeToLiveMillis},
-	SettingKeys:         {KeysCluster, KeysLocal, KeysUnset},
-	SettingTargetAge:    {1_000, MaxLifeMillis, 10 * minuteMillis},
-	SettingOpens:        {1, OpensCompressed | OpensLarge | OpensShared | OpensReceipts, 0},
-	SettingOrder:        {OrderStrict, OrderStrict, OrderByKey},
-	SettingOnDead:       {OnDeadContinue, OnDeadContinue, OnDeadHold},
-	SettingKeep:         {minuteMillis, MaxLifeMillis, 0},
-	SettingKeepMessages: {1, MaxLimit, 0},
-	SettingKeepBytes:    {1, MaxLimit, 0},
-	SettingReceipts:     {ReceiptsSigned, ReceiptsSigned, 0},
-	SettingAudit:        {AuditAccess, AuditAccess, 0},
-	SettingKeysLast:     {KeysLastTTL, KeysLastTTL, 0},
-	SettingLeaseExpiry:  {LeaseExpiryFailure, LeaseExpiryFailure, 0},
+// It indexes [schema.Settings] by number, for the paths that every message takes.
+var settingBounds = func() (all [maxSetting + 1]struct{ least, most, byDefault uint64 }) {
+	for _, s := range schema.Settings {
+		bounds := &all[s.Number]
+		bounds.least, bounds.most = s.Bounds()
+		bounds.byDefault = s.Default
+	}
+	return all
+}()
+
+// SettingsLevel returns the feature level that a command with these settings requires, even to restore a default.
+func SettingsLevel(settings []storage.Setting) uint8 {
+	level := uint8(LevelSettings)
+	for _, s := range settings {
+		if declared, ok := schema.ByNumber(s.Number); ok {
+			level = max(level, declared.LevelFor(s.Value))
+		}
+	}
+	return level
 }
 
 // SettingsOf returns the value of each setting of a mailbox, by the setting's number. Index 0 is not used.

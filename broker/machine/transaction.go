@@ -1,6 +1,9 @@
 package machine
 
-import "github.com/sealmq/sealmq/storage"
+import (
+	"github.com/sealmq/sealmq/internal/schema"
+	"github.com/sealmq/sealmq/storage"
+)
 
 // transaction is what commands use to read and write the rows of a group. It also says which entry is being applied,
 // and at what replicated time.
@@ -31,7 +34,7 @@ func (t *transaction) failed(err error) bool {
 
 // dedupWindowMillis is how long a dedup window lasts. The ids of the current window and of the one before are
 // remembered. So an id is remembered for at least one window after it was last sent, and for less than two.
-const dedupWindowMillis = 10 * minuteMillis
+const dedupWindowMillis = schema.DefaultDedupMillis
 
 func dedupWindow(now int64) uint32 { return uint32(now / dedupWindowMillis) }
 

@@ -10,12 +10,13 @@ import (
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/internal/lineage"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
 
 // timeToLive is the default TTL that senders give a message. The state machine enforces a shorter TTL of the mailbox.
-const timeToLive = 14 * 24 * time.Hour
+const timeToLive = schema.DefaultTTLMillis * time.Millisecond
 
 // clockSkewMinutes is how far a message's expiry time may differ from this node's time plus the TTL. The node cannot
 // correct the expiry time, because the seal authenticates it.

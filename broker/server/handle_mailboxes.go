@@ -10,6 +10,7 @@ import (
 	"github.com/sealmq/sealmq/broker/machine"
 	"github.com/sealmq/sealmq/broker/node"
 	"github.com/sealmq/sealmq/internal/audit"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/storage"
 	"github.com/sealmq/sealmq/wire"
 )
@@ -74,12 +75,9 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	settings := machine.SettingsOf(mb)
 	info.LeaseMillis, info.TTLMillis = uint32(settings[machine.SettingLease]), settings[machine.SettingLife]
 	values := make([]wire.SettingValue, 0, len(settings))
-	for n, value := range settings {
-		if n == machine.SettingLeaseExpiry && value == 0 {
-			continue // Clients that do not know the setting would show it by its number.
-		}
-		if _, _, ok := machine.SettingBounds(uint8(n)); ok {
-			values = append(values, wire.SettingValue{Setting: wire.Setting(n), Value: value})
+	for _, s := range schema.Settings {
+		if value := settings[s.Number]; s.IsReported(value) {
+			values = append(values, wire.SettingValue{Setting: wire.Setting(s.Number), Value: value})
 		}
 	}
 	info.SetSettings(values)
@@ -206,16 +204,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		err = errOtherID
 	}
 	if err == nil {
-		err = maySetKeys(r, mb, m.Settings)
-	}
-	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isOpens) {
-		err = notOwner("only the owner of the mailbox can change the opens setting")
-	}
-	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isReceipts) {
-		err = notOwner("only the owner of the mailbox can change the receipts setting")
-	}
-	if err == nil && mb.Owner != r.principal && slices.ContainsFunc(m.Settings, isKeysLast) {
-		err = notOwner("only the owner of the mailbox can change the keys-last setting")
+		err = cmp.Or(checkOwnerOnly(r, mb, m.Settings), checkKeysStay(mb, m.Settings))
 	}
 	if err == nil && slices.Contains(m.Settings, wire.SettingValue{Setting: wire.SettingAudit}) {
 		err = r.mayEndAudit(mb)
@@ -273,10 +262,7 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 			value = "default"
 		} else if _, ok := v.Duration(); ok {
 			value = millis(v.Value)
-		} else if isOpens(v) {
-			value = wire.Opens(v.Value)
-		} else if v.Setting == wire.SettingOrder || v.Setting == wire.SettingOnDead || isReceipts(v) ||
-			v.Setting == wire.SettingAudit || isKeysLast(v) || v.Setting == wire.SettingLeaseExpiry {
+		} else if v.Setting >= wire.SettingOpens { // The released format has numbers for overflow, pause and keys.
 			value = v.Text()
 		}
 		details = append(details, fmt.Sprintf("%s=%v", v.Setting, value))
@@ -288,24 +274,26 @@ func settingsAct(r *request, mb *storage.Mailbox, settings []wire.SettingValue) 
 	return act
 }
 
-// maySetKeys returns an error if the settings change where the private keys are stored, and the caller may not do that.
-func maySetKeys(r *request, mb *storage.Mailbox, settings []wire.SettingValue) error {
+// checkOwnerOnly returns an error if a setting is reserved for the mailbox's owner, and the caller is someone else.
+func checkOwnerOnly(r *request, mb *storage.Mailbox, settings []wire.SettingValue) error {
+	for _, v := range settings {
+		if s, _ := schema.ByNumber(uint8(v.Setting)); s.OwnerOnly && mb.Owner != r.principal {
+			return notOwner("only the owner of the mailbox can change the " + s.Name + " setting")
+		}
+	}
+	return nil
+}
+
+// checkKeysStay returns an error if the settings would remove private keys that are in use from the cluster.
+func checkKeysStay(mb *storage.Mailbox, settings []wire.SettingValue) error {
 	i := slices.IndexFunc(settings, func(v wire.SettingValue) bool { return v.Setting == wire.SettingKeys })
-	switch {
-	case i < 0:
-	case mb.Owner != r.principal:
-		return notOwner("only the owner of the mailbox can change the keys setting")
-	case mb.KeyVersion > 0 && settings[i].Value != wire.KeysCluster &&
-		machine.SettingsOf(mb)[machine.SettingKeys] == machine.KeysCluster:
+	if i >= 0 && mb.KeyVersion > 0 && settings[i].Value != wire.KeysCluster &&
+		machine.SettingsOf(mb)[machine.SettingKeys] == machine.KeysCluster {
 		return refusal(wire.CodePreconditionFailed, "the private keys are already stored in the cluster: to keep "+
 			"keys only with their owner, create a new mailbox")
 	}
 	return nil
 }
-
-func isOpens(v wire.SettingValue) bool { return v.Setting == wire.SettingOpens }
-
-func isReceipts(v wire.SettingValue) bool { return v.Setting == wire.SettingReceipts }
 
 // checkConsent requires the owner's consent if and only if the settings turn signed receipts on.
 func checkConsent(settings []wire.SettingValue, consent []byte) error {
@@ -316,8 +304,6 @@ func checkConsent(settings []wire.SettingValue, consent []byte) error {
 	}
 	return nil
 }
-
-func isKeysLast(v wire.SettingValue) bool { return v.Setting == wire.SettingKeysLast }
 
 var extendsKeys = wire.SettingValue{Setting: wire.SettingKeysLast, Value: wire.KeysLastTTL}
 
@@ -349,19 +335,11 @@ func checkSetting(v wire.SettingValue) error {
 	case v.Value == 0 || least <= v.Value && v.Value <= most:
 		return nil
 	}
-	name := v.Setting.String()
-	switch v.Setting { // users know these settings by either name
-	case wire.SettingLife:
-		name = "ttl (life)"
-	case wire.SettingBackOffMost:
-		name = "backoff-max (backoff-most)"
+	s, _ := schema.ByNumber(uint8(v.Setting))
+	if s.Kind == schema.Duration {
+		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", s.Label(), s.Format(least), s.Format(most))
 	}
-	if _, ok := v.Duration(); ok {
-		from, to := v, v
-		from.Value, to.Value = least, most
-		return refusal(wire.CodeBadRequest, "%s must be from %s to %s", name, from.Text(), to.Text())
-	}
-	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", name, least, most)
+	return refusal(wire.CodeBadRequest, "%s must be from %d to %d", s.Label(), least, most)
 }
 
 func handleMailboxExplain(r *request, m *wire.MailboxExplain) (wire.Message, error) {

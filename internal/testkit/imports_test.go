@@ -133,7 +133,7 @@ var arrows = map[string][]string{
 	"broker/layout": {"storage", "internal/human"},
 	"broker/node": {"broker/machine", "broker/layout", "raftlog", "internal/backup", "internal/throttle",
 		"internal/filelock", "internal/rig", "broker/internal/backups"},
-	"broker/machine": {"storage", "internal/audit", "internal/lineage", "internal/idmap"},
+	"broker/machine": {"storage", "internal/audit", "internal/lineage", "internal/idmap", "internal/schema"},
 	"raftlog": {"raftlog/journal", "internal/codec", "internal/throttle", "internal/share", "internal/beat",
 		"internal/nodeerr"},
 	"raftlog/journal":  {"internal/atrest", "internal/codec"},
@@ -158,10 +158,10 @@ var arrows = map[string][]string{
 
 	"client/clienttest": {"test/harness"},
 	"test/harness":      {"internal/renewal"},
-	"envelope":          {"internal/lineage"},
+	"envelope":          {"internal/lineage", "internal/schema"},
 	"internal/org":      {"wire"},
 	"internal/lineage":  {"internal/codec"},
-	"wire":              {"internal/codec"},
+	"wire":              {"internal/codec", "internal/schema"},
 	"internal/atrest":   {"internal/codec", "internal/durable"},
 	"internal/pki":      {"internal/durable", "internal/bom"},
 	"internal/bom":      {},
@@ -229,6 +229,7 @@ var arrows = map[string][]string{
 
 	"internal/doctor": {"client", "internal/pki", "internal/process", "internal/human"},
 	"internal/human":  {},
+	"internal/schema": {},
 
 	"client/conformance": {"client/conformance/internal/godriver", "client/conformance/internal/httpdriver"},
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sealmq/sealmq/cmd/internal/page"
 	"github.com/sealmq/sealmq/cmd/internal/parse"
+	"github.com/sealmq/sealmq/internal/schema"
 	"github.com/sealmq/sealmq/wire"
 )
 
@@ -29,52 +30,28 @@ type settingGroup struct {
 	Settings []setting
 }
 
-const lowerKeep = "Lowering it deletes retained messages."
+// settingGroups is the form without a mailbox's values.
+var settingGroups = func() (groups []settingGroup) {
+	for _, title := range schema.Groups {
+		group := settingGroup{Title: title}
+		for _, s := range schema.InGroup(title) {
+			group.Settings = append(group.Settings, newSetting(s))
+		}
+		groups = append(groups, group)
+	}
+	return groups
+}()
 
-var settingGroups = []settingGroup{
-	{"Delivery", []setting{
-		{id: wire.SettingLease, Name: "lease", Help: "How long a receiver has for a message, 1s to 12h."},
-		{id: wire.SettingOrder, Name: "order", Choices: []string{"key", "strict"},
-			Help: "Whether messages with the same key are in order, or all."},
-		{id: wire.SettingPause, Name: "pause", Choices: []string{"none", "send", "receive", "both"},
-			Help: "What is paused."},
-		{id: wire.SettingTargetAge, Name: "target-age", Help: "A longer wait makes the mailbox unhealthy."},
-		{id: wire.SettingDedupWindow, Name: "dedup-window", Help: "How long idempotency keys count, 10m to 7d."},
-	}},
-	{"Failures", []setting{
-		{id: wire.SettingFailures, Name: "failures", Help: "After so many, a message becomes a dead letter."},
-		{id: wire.SettingLeaseExpiry, Name: "lease-expiry", Choices: []string{"crash", "failure"},
-			Help: "What an expired lease counts as. With crash, poison messages are isolated first."},
-		{id: wire.SettingBackOff, Name: "backoff", Help: "The delay after the first failure. It then doubles."},
-		{id: wire.SettingBackOffMost, Name: "backoff-max", Help: "The longest delay after a failure."},
-		{id: wire.SettingDeadKeep, Name: "dead-keep", Help: "How long dead letters are kept, up to 14d."},
-		{id: wire.SettingOnDead, Name: "on-dead", Choices: []string{"hold", "continue"},
-			Help: "What messages behind a dead letter of their key do."},
-	}},
-	{"Limits and retention", []setting{
-		{id: wire.SettingLife, Name: "ttl", Help: "When a message expires. Only the owner can exceed 14d."},
-		{id: wire.SettingMaxMessages, Name: "max-messages", Help: "A number, or none."},
-		{id: wire.SettingMaxBytes, Name: "max-bytes", Help: "A size such as 500MiB, or none."},
-		{id: wire.SettingOverflow, Name: "overflow", Choices: []string{"reject", "drop-oldest"},
-			Help: "What a full mailbox does.", warning: "With drop-oldest, a full mailbox deletes messages unread."},
-		{id: wire.SettingKeep, Name: "keep", warning: lowerKeep,
-			Help: "How long acknowledged messages stay for replay. Only the owner can raise it."},
-		{id: wire.SettingKeepMessages, Name: "keep-messages", Help: "How many of them stay.", warning: lowerKeep},
-		{id: wire.SettingKeepBytes, Name: "keep-bytes", Help: "How much of them stays.", warning: lowerKeep},
-	}},
-	{"Security and formats", []setting{
-		{id: wire.SettingAudit, Name: "audit", Choices: []string{"none", "access"},
-			Help:    "Whether the cluster records who sends and reads. Only operators can turn it off.",
-			warning: "With none, nobody can tell later who has read the messages."},
-		{id: wire.SettingKeys, Name: "keys", Choices: []string{"cluster", "local"}, owners: true,
-			Help: "Where the private keys are stored. Only the owner can change it."},
-		{id: wire.SettingKeysLast, Name: "keys-last", Choices: []string{"30d", "ttl"}, owners: true,
-			Help: "How long senders can send while the owner is away. Only the owner can change it."},
-		{id: wire.SettingReceipts, Name: "receipts", Choices: []string{"unsigned", "signed"}, owners: true,
-			Help: "Whether receivers sign receipts. Only the owner can change it."},
-		{id: wire.SettingOpens, Name: "opens", owners: true,
-			Help: "The formats that senders may use. Only the owner can change it."},
-	}},
+func newSetting(s schema.Setting) setting {
+	field := setting{
+		id: wire.Setting(s.Number), Name: s.Name, Help: s.Summary(), owners: s.OwnerOnly, warning: s.Warning,
+	}
+	if s.Kind == schema.Choice {
+		field.Choices = s.Words()
+	} else {
+		field.Help += " Values: " + s.RangeText() + "."
+	}
+	return field
 }
 
 // settingFields returns a field for each setting, and the field "was". That has NAME=VALUE for each setting as the form

@@ -1,7 +1,8 @@
 // Key records: whom a mailbox belongs to, and the keys that senders seal to.
 import { createSecretKey, hkdfSync, type KeyObject, randomBytes } from 'node:crypto'
 import { hex, isZero, pae, type Reader, sha256, times, Writer } from '../internal/bytes.js'
-import { DAY, minutes } from '../internal/time.js'
+import { LIFE_MAX, USUAL_LIFE } from '../internal/schema.js'
+import { minutes } from '../internal/time.js'
 import type { Identity } from './identity.js'
 import { fail, parse, readDigest, readLabel, readMinutes, readName, readVersion, withDigest } from './parse.js'
 import { checkWindow, CLOCK_SKEW, parseStatement, type Statement, VALIDITY_MAX } from './statement.js'
@@ -9,9 +10,7 @@ import { checkSignature, decapsulate, type Exporter, PUBLIC_KEY_BYTES, publicKey
 
 export const POLICY = { sealed: 1, signed: 2, padded: 4 } as const
 export const EPOCHS_MAX = 8
-/** The maximum TTL of a message in ms, unless the owner of the mailbox has signed a longer one. */
-export const USUAL_LIFE = 14 * DAY
-export const LIFE_MAX = 400 * DAY
+export { LIFE_MAX, USUAL_LIFE }
 
 export interface Span {
   readonly number: number

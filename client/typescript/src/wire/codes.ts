@@ -1,3 +1,5 @@
+import { SETTINGS } from '../internal/schema.js'
+
 /** The result codes, indexed by number: name, outcome, and whether the same request may succeed later. */
 export const CODES = [
   ['ok', 'definite', false],
@@ -87,14 +89,13 @@ export const OPTION = {
 export const CLIENT_KNOWS = { paused: 1n, predecessor: 2n, shared: 512n } as const
 export const NODE_KNOWS = { life: 16n, patterns: 256n, fanout: 512n, ensure: 1024n, receipts: 2048n } as const
 
-/** The optional message forms, as bits of the mailbox setting `opens`. */
-export const OPENS = { compressed: 1, large: 2, shared: 4, receipts: 8 } as const
+export { OPENS } from '../internal/schema.js'
 
 /** The numbers of the mailbox settings for the TTL, the place of the private keys, receipts, and how long keys last. */
-export const SETTING_LIFE = 1
-export const SETTING_KEYS = 15
-export const SETTING_RECEIPTS = 23
-export const SETTING_KEYS_LAST = 25
+export const SETTING_LIFE = SETTINGS.ttl.number
+export const SETTING_KEYS = SETTINGS.keys.number
+export const SETTING_RECEIPTS = SETTINGS.receipts.number
+export const SETTING_KEYS_LAST = SETTINGS.keysLast.number
 /** The values of `SETTING_KEYS`. */
 export const KEYS = { unset: 0, cluster: 1, local: 2 } as const
 /** The values of `SETTING_KEYS_LAST`. */

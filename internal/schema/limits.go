@@ -1,0 +1,44 @@
+package schema
+
+// Units of time, in milliseconds.
+const (
+	second = 1_000
+	minute = 60 * second
+	hour   = 60 * minute
+	day    = 24 * hour
+)
+
+// The limits and defaults that several packages need. Replicas must agree on them, so a released value never changes:
+// a different value needs a new constant and a new feature level.
+const (
+	// DefaultTTLMillis is also the maximum TTL, unless the mailbox's owner has signed a longer one.
+	DefaultTTLMillis = 14 * day
+	MaxTTLMillis     = 400 * day
+
+	DefaultLeaseMillis = 30 * second
+	MinLeaseMillis     = second
+	MaxLeaseMillis     = 12 * hour
+
+	MinBackoffMillis = 100
+	// MaxRetryDelayMillis limits the backoff of a mailbox and the delay of a nack.
+	MaxRetryDelayMillis = 12 * hour
+
+	// DefaultDedupMillis is also the shortest deduplication window.
+	DefaultDedupMillis = 10 * minute
+	MaxDedupMillis     = 7 * day
+
+	DefaultFailures = 20
+	MaxFailures     = 1_000_000
+
+	// MaxAmount is the highest limit on messages or bytes. JSON cannot represent all larger numbers exactly.
+	MaxAmount = 1<<53 - 1
+	// MaxCounter is the highest counter of a message id.
+	MaxCounter = 1<<63 - 1
+
+	MaxNameBytes        = 255
+	MaxKeyRecordBytes   = 64 << 10
+	MaxKeyringBytes     = 32 << 10
+	MaxLabelsBytes      = 32 << 10
+	MaxCertificateBytes = 4_096
+	MaxStatementBytes   = 768
+)

@@ -1,0 +1,140 @@
+// Code generated from internal/schema by "make generate". DO NOT EDIT.
+
+package wire
+
+// The mailbox settings. A value of 0 selects the default. docs/reference/settings.md has the ranges and defaults.
+const (
+	// SettingLife is the setting ttl, in milliseconds.
+	// How long a message is kept before it expires. Only the owner can set more than the default.
+	SettingLife Setting = 1
+	// SettingLease is the setting lease, in milliseconds.
+	// The visibility timeout for receivers that do not set their own.
+	SettingLease Setting = 2
+	// SettingFailures is the setting failures.
+	// The number of failures after which a message is dead-lettered.
+	SettingFailures Setting = 3
+	// SettingMaxMessages is the setting max-messages.
+	// The maximum number of messages, in any state.
+	SettingMaxMessages Setting = 4
+	// SettingMaxBytes is the setting max-bytes.
+	// The maximum total size of the sealed messages.
+	SettingMaxBytes Setting = 5
+	// SettingOverflow is the setting overflow.
+	// What a full mailbox does when a message arrives.
+	SettingOverflow Setting = 6
+	// SettingPause is the setting pause.
+	// The operations that are paused.
+	SettingPause Setting = 7
+	// SettingBackOff is the setting backoff, in milliseconds.
+	// The retry delay after the first failure. It doubles with each further failure.
+	SettingBackOff Setting = 8
+	// SettingBackOffMost is the setting backoff-max, in milliseconds.
+	// The maximum retry delay.
+	SettingBackOffMost Setting = 9
+	// SettingDedupWindow is the setting dedup-window, in milliseconds.
+	// The minimum time for which an idempotency key is remembered.
+	SettingDedupWindow Setting = 10
+	// SettingDeadKeep is the setting dead-keep, in milliseconds.
+	// How long a dead letter is kept, counted from when it became one.
+	SettingDeadKeep Setting = 11
+	// SettingKeys is the setting keys.
+	// Where the private keys are stored. Only the owner can change it.
+	SettingKeys Setting = 15
+	// SettingTargetAge is the setting target-age, in milliseconds.
+	// How long a message can wait before monitoring reports the mailbox as unhealthy.
+	SettingTargetAge Setting = 16
+	// SettingOpens is the setting opens.
+	// The message formats that all receivers support and senders may use. Only the owner can change it.
+	SettingOpens Setting = 17
+	// SettingOrder is the setting order.
+	// Which messages are handled in order, one at a time: those with the same ordering key, or all (strict).
+	SettingOrder Setting = 18
+	// SettingOnDead is the setting on-dead.
+	// What the messages behind a dead letter with the same ordering key do.
+	SettingOnDead Setting = 19
+	// SettingKeep is the setting keep, in milliseconds.
+	// How long acknowledged messages are retained for replay. Only the owner can enable or lengthen it.
+	SettingKeep Setting = 20
+	// SettingKeepMessages is the setting keep-messages.
+	// The maximum number of retained messages. Only the owner can raise it.
+	SettingKeepMessages Setting = 21
+	// SettingKeepBytes is the setting keep-bytes.
+	// The maximum total size of the retained messages. Only the owner can raise it.
+	SettingKeepBytes Setting = 22
+	// SettingReceipts is the setting receipts.
+	// Whether receivers sign the receipts that senders ask for. Only the owner can change it.
+	SettingReceipts Setting = 23
+	// SettingAudit is the setting audit.
+	// Whether the cluster records who sends and reads which messages. Only an operator can then turn it off, or delete
+	// the mailbox.
+	SettingAudit Setting = 24
+	// SettingKeysLast is the setting keys-last.
+	// How long senders can send while the owner is away. Only the owner can change it.
+	SettingKeysLast Setting = 25
+	// SettingLeaseExpiry is the setting lease-expiry.
+	// What an expired lease counts as. With crash, poison messages are isolated before they fail.
+	SettingLeaseExpiry Setting = 26
+)
+
+// The values of [SettingOverflow].
+const (
+	OverflowReject     = 0 // a full mailbox refuses new messages
+	OverflowDropOldest = 1 // it deletes its oldest unleased messages
+)
+
+// The values of [SettingPause].
+const (
+	PauseSending   = 1 // the bit that pauses sending
+	PauseReceiving = 2 // the bit that pauses receiving
+)
+
+// The values of [SettingKeys].
+const (
+	KeysUnset   = 0 // like KeysLocal, until the owner chooses
+	KeysCluster = 1 // in the cluster, sealed to the owner's identity
+	KeysLocal   = 2 // only on the owner's hosts
+)
+
+// The bits of [SettingOpens].
+const (
+	OpensCompressed Opens = 1 << 0 // the body was compressed before it was sealed
+	OpensLarge      Opens = 1 << 1 // the body is stored in pieces
+	OpensShared     Opens = 1 << 2 // the body was sealed once for many mailboxes
+	OpensReceipts   Opens = 1 << 3 // the cluster's own, unsealed receipts
+)
+
+// The values of [SettingOrder].
+const (
+	OrderByKey  = 0 // messages with the same ordering key are delivered in order
+	OrderStrict = 1 // the whole mailbox behaves like one ordering key
+)
+
+// The values of [SettingOnDead].
+const (
+	OnDeadHold     = 0 // the messages behind a dead letter wait
+	OnDeadContinue = 1 // they are delivered
+)
+
+// The values of [SettingReceipts].
+const (
+	ReceiptsUnsigned = 0 // only the cluster reports an acknowledgement
+	ReceiptsSigned   = 1 // receivers sign a receipt if the sender asks for one
+)
+
+// The values of [SettingAudit].
+const (
+	AuditNone   = 0 // no access is recorded
+	AuditAccess = 1 // the cluster records who sends and reads the messages
+)
+
+// The values of [SettingKeysLast].
+const (
+	KeysLastDefault = 0 // senders can use a key record for 30 days
+	KeysLastTTL     = 1 // they can use it for as long as the mailbox's TTL
+)
+
+// The values of [SettingLeaseExpiry].
+const (
+	LeaseExpiryCrash   = 0 // a failure only for a message that was isolated
+	LeaseExpiryFailure = 1 // a failure of each message that was being handled
+)
