@@ -27,7 +27,8 @@ type base struct {
 	slab    slab
 	unread  Outcome // gets the outcomes that nobody reads
 
-	names names
+	names  names
+	reused [256]command // by kind; see reuseValue
 
 	raised []uint64      // the entries that raised the group to level 2, to 3 and so on
 	newest atomic.Uint32 // the level after the last entry that was applied
@@ -244,32 +245,17 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		*r = codec.NewReader(commands.Bytes(len(e.Data)))
 		b.offset = uint32(len(e.Data) - commands.Len() - r.Len() + headBytes)
 		kind, code := readHead(r)
-		switch {
+		switch spec := &commandTable[kind]; {
 		case code != CodeOK:
 			o.Code = code
-		case kind.level() > b.level:
+		case spec.level > b.level:
 			o.Code = CodeUnsupported
-		case kind == KindRaise && toState:
-			if c := new(Raise); b.decode(c, r, o) {
-				b.raise(c)
+		case !spec.appliesTo(toState, toKeys): // The command's store already has this entry.
+		case spec.everyGroup != nil:
+			if c, ok := b.readCommand(kind, r, o); ok {
+				spec.everyGroup(b, c, rules)
 			}
-		case kind == KindSetTime && toState:
-			if c := new(SetTime); b.decode(c, r, o) {
-				b.setTime(c, rules)
-			}
-		case kind == KindChecksum:
-			if b.decode(new(Checksum), r, o) && toState && toKeys {
-				b.alone, b.sum = true, true
-			}
-		case kind == KindPoint && toState:
-			if c := new(Point); b.decode(c, r, o) {
-				b.point(c, toKeys)
-			}
-		case kind == KindRestored && toState:
-			if b.decode(new(Restored), r, o) {
-				b.setClosed(true)
-			}
-		case kind.writesKeys() && toKeys, !kind.writesKeys() && toState:
+		default:
 			rules.command(kind, r, o)
 		}
 		if b.err != nil {
@@ -280,6 +266,26 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 		}
 	}
 	return out
+}
+
+// isNewToBothStores reports whether neither store has applied the current entry. Only then can the rows be captured as
+// of that entry.
+func (b *base) isNewToBothStores() bool { return b.index > max(b.inState.Index, b.inKeys.Index) }
+
+// readCommand decodes a command into the type that commandTable declares for its kind, and sets the outcome's Code.
+func (b *base) readCommand(kind Kind, r *codec.Reader, o *Outcome) (c command, ok bool) {
+	c = b.reused[kind]
+	if c == nil {
+		spec := &commandTable[kind]
+		c = spec.newCommand()
+		if spec.flags&reuseValue != 0 {
+			b.reused[kind] = c
+		}
+	}
+	if v, ok := c.(variant); ok {
+		v.selectFormat(kind, b.level)
+	}
+	return c, b.decode(c, r, o)
 }
 
 // decode reads a command and sets the outcome's Code. It returns false if the command does not parse.

@@ -60,6 +60,8 @@ func (c *Audit) ReadFields(r *codec.Reader) {
 
 func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
+func (c *Control) applyAudit(cmd *Audit, o *Outcome) { c.audit.apply(cmd, o) }
+
 // AuditState is an immutable snapshot of the state of the audit log.
 type AuditState struct {
 	storage.AuditHead

@@ -77,7 +77,7 @@ func (c *Point) decode(r *codec.Reader, _ *names) { c.ID = r.Array16() }
 // OnPoint is [base.OnChecksum] for entries with a [Point].
 func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }
 
-func (b *base) point(c *Point, inBoth bool) {
+func (b *base) point(c *Point, _ rules) {
 	if has, err := b.reader.HasPoint(c.ID); b.failed(err) || has {
 		return
 	}
@@ -85,7 +85,7 @@ func (b *base) point(c *Point, inBoth bool) {
 	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmed()-pointMillis, 0)))
 	b.batch.PutPoint(c.ID, before)
 	b.alone = true
-	if inBoth {
+	if b.isNewToBothStores() {
 		b.sum, b.pointed = true, c
 	}
 }

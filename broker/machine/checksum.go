@@ -25,3 +25,9 @@ func (c *Checksum) decode(*codec.Reader, *names) {}
 func (b *base) OnChecksum(fn func(index uint64, rows storage.Reader, done io.Closer)) {
 	b.onChecksum = fn
 }
+
+func (b *base) requestChecksum(*Checksum, rules) {
+	if b.isNewToBothStores() {
+		b.alone, b.sum = true, true
+	}
+}

@@ -6,82 +6,6 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Kind is the first byte of a command. Its numbers never change their meaning and are never reused. The second byte of
-// a command is its version.
-type Kind uint8
-
-const (
-	KindKeyPut           Kind = 1
-	KindKeyDelete        Kind = 2
-	KindMailboxCreate    Kind = 10
-	KindCreateWithKeys   Kind = 91
-	KindMailboxDelete    Kind = 11
-	KindKeyRecordPublish Kind = 12
-	KindKeyRecordProven  Kind = 60
-	KindSessionPut       Kind = 13
-	KindMailboxSet       Kind = 14
-	KindKeyringPut       Kind = 15
-	KindDiscard          Kind = 18
-	KindLabelsPut        Kind = 19
-	KindSend             Kind = 20
-	KindLease            Kind = 21
-	KindAck              Kind = 22
-	KindNack             Kind = 23
-	KindExtend           Kind = 24
-	KindRelease          Kind = 25
-	KindExpire           Kind = 26
-	KindTick             Kind = 27
-	KindSendWithRules    Kind = 28
-	KindRaise            Kind = 30
-	KindSetTime          Kind = 100
-	KindChecksum         Kind = 31
-	KindMove             Kind = 32
-	KindRequeue          Kind = 115
-	KindFanout           Kind = 33
-	KindRestored         Kind = 35
-	KindCancel           Kind = 36
-	KindLeaseWorkers     Kind = 37
-	KindLeaseBlame       Kind = 120
-	KindExtendAlone      Kind = 121
-	KindLeasePerKey      Kind = 140
-	KindImport           Kind = 53
-	KindImportRules      Kind = 145
-	KindNackError        Kind = 155
-	KindPurge            Kind = 146
-	KindUploadDiscard    Kind = 110
-	KindPoint            Kind = 38
-	KindGrantAdd         Kind = 40
-	KindGrantLimited     Kind = 64
-	KindGrantRemove      Kind = 41
-	KindBlock            Kind = 42
-	KindUnblock          Kind = 43
-	KindCertificatePut   Kind = 44
-	KindCertificateSeen  Kind = 131
-	KindRetire           Kind = 132
-	KindLayoutPut        Kind = 133
-	KindAddressPut       Kind = 134
-	KindBackupsPut       Kind = 45
-	KindErase            Kind = 46
-	KindAudit            Kind = 69
-	KindOpen             Kind = 47
-	KindEraseNamed       Kind = 50
-
-	KindAckReceipts   Kind = 160
-	KindReceiptsPut   Kind = 161
-	KindReceiptsDrop  Kind = 162
-	KindReceiptsSweep Kind = 163
-
-	KindAccess      Kind = 170
-	KindQuotaPut    Kind = 171
-	KindForget      Kind = 172
-	KindPersonPut   Kind = 173
-	KindPersonStore Kind = 174
-	KindIssuerPut   Kind = 175
-
-	KindStatementPut  Kind = 176
-	KindTitleWithdraw Kind = 177
-)
-
 // commandVersion is the version of every command so far.
 const commandVersion = 1
 
@@ -155,6 +79,12 @@ type command interface {
 	decode(r *codec.Reader, n *names)
 }
 
+// variant is a command whose fields depend on its kind or on the group's feature level.
+type variant interface {
+	// selectFormat tells the next call of decode which fields to expect.
+	selectFormat(kind Kind, level uint8)
+}
+
 // headBytes is the size of a command's kind and version.
 const headBytes = 2
 
@@ -170,6 +100,3 @@ func readHead(r *codec.Reader) (Kind, Code) {
 		return kind, CodeOK
 	}
 }
-
-// writesKeys reports whether commands of the kind write keys/; all others write state/.
-func (k Kind) writesKeys() bool { return k == KindKeyPut || k == KindKeyDelete }

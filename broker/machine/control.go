@@ -3,7 +3,6 @@ package machine
 import (
 	"sync/atomic"
 
-	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -38,15 +37,6 @@ type Control struct {
 	shownLayout atomic.Pointer[storage.Layout]
 
 	audit auditLog
-
-	commands struct {
-		grantAdd    GrantAdd
-		grantRemove GrantRemove
-		block       Block
-		unblock     Unblock
-		certificate CertificatePut
-		tick        Tick
-	}
 }
 
 // OpenControl loads the state machine of the control group from the stores.
@@ -122,101 +112,13 @@ func (c *Control) Grants() *Grants { return c.compiled.Load() }
 
 func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	c.beginAudit()
-	switch kind {
-	case KindGrantAdd:
-		if cmd := &c.commands.grantAdd; c.decode(cmd, r, o) {
-			c.grantAdd(cmd, storage.GrantLimits{}, o)
-		}
-	case KindGrantLimited:
-		if cmd := new(GrantLimited); c.decode(cmd, r, o) {
-			c.grantLimited(cmd, o)
-		}
-	case KindGrantRemove:
-		if cmd := &c.commands.grantRemove; c.decode(cmd, r, o) {
-			c.grantRemove(cmd, o)
-		}
-	case KindBlock:
-		if cmd := &c.commands.block; c.decode(cmd, r, o) {
-			c.block(cmd, o)
-		}
-	case KindUnblock:
-		if cmd := &c.commands.unblock; c.decode(cmd, r, o) {
-			c.unblock(cmd, o)
-		}
-	case KindAddressPut:
-		if cmd := new(AddressPut); c.decode(cmd, r, o) {
-			c.addressPut(cmd, o)
-		}
-	case KindQuotaPut:
-		if cmd := new(QuotaPut); c.decode(cmd, r, o) {
-			c.quotaPut(cmd, o)
-		}
-	case KindPersonPut:
-		if cmd := new(PersonPut); c.decode(cmd, r, o) {
-			c.personPut(cmd, o)
-		}
-	case KindPersonStore:
-		if cmd := new(PersonStore); c.decode(cmd, r, o) {
-			c.personStore(cmd, o)
-		}
-	case KindIssuerPut:
-		if cmd := new(IssuerPut); c.decode(cmd, r, o) {
-			c.issuerPut(cmd, o)
-		}
-	case KindStatementPut:
-		if cmd := new(StatementPut); c.decode(cmd, r, o) {
-			c.statementPut(cmd)
-		}
-	case KindTitleWithdraw:
-		if cmd := new(TitleWithdraw); c.decode(cmd, r, o) {
-			c.withdrawTitle(cmd)
-		}
-	case KindForget:
-		if cmd := new(Forget); c.decode(cmd, r, o) {
-			c.forget(cmd, o)
-		}
-	case KindCertificatePut:
-		if cmd := &c.commands.certificate; c.decode(cmd, r, o) {
-			c.certificatePut(cmd, o)
-		}
-	case KindCertificateSeen:
-		if cmd := new(CertificateSeen); c.decode(cmd, r, o) {
-			c.certificateSeen(cmd, o)
-		}
-	case KindRetire:
-		if cmd := new(Retire); c.decode(cmd, r, o) {
-			c.retire(cmd, o)
-		}
-	case KindBackupsPut:
-		if cmd := new(BackupsPut); c.decode(cmd, r, o) {
-			c.backupsPut(cmd, o)
-		}
-	case KindLayoutPut:
-		if cmd := new(LayoutPut); c.decode(cmd, r, o) {
-			c.layoutPut(cmd, o)
-		}
-	case KindErase:
-		if cmd := new(Erase); c.decode(cmd, r, o) {
-			c.audit.record(cmd.act())
-			c.erase(cmd)
-		}
-	case KindEraseNamed:
-		if cmd := new(EraseNamed); c.decode(cmd, r, o) {
-			c.eraseNamed(cmd, o)
-		}
-	case KindOpen:
-		if cmd := new(Open); c.decode(cmd, r, o) && c.restored.Closed {
-			c.audit.record(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
-			c.setClosed(false)
-		}
-	case KindAudit:
-		if cmd := new(Audit); c.decode(cmd, r, o) {
-			c.audit.apply(cmd, o)
-		}
-	case KindTick:
-		c.decode(&c.commands.tick, r, o)
-	default:
+	apply := commandTable[kind].control
+	if apply == nil {
 		o.Code = CodeUnsupported
+		return
+	}
+	if cmd, ok := c.readCommand(kind, r, o); ok {
+		apply(c, cmd, o)
 	}
 }
 

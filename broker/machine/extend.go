@@ -15,6 +15,8 @@ type Extend struct {
 	Alone bool
 }
 
+func (c *Extend) selectFormat(kind Kind, _ uint8) { c.Alone = kind == KindExtendAlone }
+
 // Append appends the command to an entry.
 func (c *Extend) Append(dst []byte) []byte {
 	start, kind := len(dst), KindExtend

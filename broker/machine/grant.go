@@ -76,6 +76,8 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 
 func (c *GrantRemove) decode(r *codec.Reader, n *names) { c.Principal, c.ID = n.read(r), r.Array8() }
 
+func (c *Control) addGrant(cmd *GrantAdd, o *Outcome) { c.grantAdd(cmd, storage.GrantLimits{}, o) }
+
 func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{
 		ID: cmd.ID, Subject: cmd.Subject, Resource: cmd.Resource, Grantor: cmd.Principal,

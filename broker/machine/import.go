@@ -121,6 +121,11 @@ func (c *Import) kind() Kind {
 	return KindImport
 }
 
+func (c *Import) selectFormat(kind Kind, level uint8) {
+	c.withRules = kind == KindImportRules
+	c.withGaps = level >= LevelOrderGaps
+}
+
 // Append appends the command to an entry.
 func (c *Import) Append(dst []byte) []byte {
 	start, kind := len(dst), c.kind()

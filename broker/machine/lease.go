@@ -42,6 +42,8 @@ func (c *Lease) kind() Kind {
 	return KindLease
 }
 
+func (c *Lease) selectFormat(kind Kind, _ uint8) { c.decodes = kind }
+
 // Append appends the command to an entry.
 func (c *Lease) Append(dst []byte) []byte {
 	start, kind := len(dst), c.kind()

@@ -32,6 +32,11 @@ func (c *Erase) act() audit.Act {
 	return audit.Act{Principal: c.Principal, Kind: audit.MailboxErase, Detail: fmt.Sprintf("id=%x", c.Mailbox)}
 }
 
+func (c *Control) eraseMailbox(cmd *Erase, _ *Outcome) {
+	c.audit.record(cmd.act())
+	c.erase(cmd)
+}
+
 func (c *Control) erase(cmd *Erase) {
 	c.enter(storage.LedgerEntry{
 		Kind: storage.LedgerErasure, Principal: cmd.Principal, Group: cmd.Group, Mailbox: cmd.Mailbox,

@@ -75,70 +75,9 @@ const (
 	LevelWithdrawals  = 5 // the withdrawal of a title is recorded, and new statements are audited
 )
 
-// kindLevels has the level of each command that does not belong to level 1.
-var kindLevels = [256]uint8{
-	KindChecksum: LevelChecksums,
-
-	KindAudit:           LevelAudit,
-	KindBackupsPut:      LevelBackups,
-	KindBlock:           LevelBlocks,
-	KindCancel:          LevelDelays,
-	KindCertificatePut:  LevelRenewals,
-	KindCreateWithKeys:  LevelProvenNames,
-	KindDiscard:         LevelClusterKeys,
-	KindErase:           LevelErasure,
-	KindEraseNamed:      LevelErasure,
-	KindFanout:          LevelFanout,
-	KindGrantLimited:    LevelGrantLimits,
-	KindImport:          LevelImport,
-	KindKeyRecordProven: LevelProvenNames,
-	KindKeyringPut:      LevelClusterKeys,
-	KindLeaseWorkers:    LevelWorkers,
-	KindMailboxSet:      LevelSettings,
-	KindMove:            LevelDeadLetters,
-	KindOpen:            LevelBackups,
-	KindPoint:           LevelBackups,
-	KindRestored:        LevelBackups,
-	KindSendWithRules:   LevelDelays,
-	KindUnblock:         LevelBlocks,
-
-	KindCertificateSeen: LevelClientCerts,
-	KindRetire:          LevelClientCerts,
-
-	KindAddressPut:    LevelAddresses,
-	KindExtendAlone:   LevelBlame,
-	KindImportRules:   LevelRules,
-	KindLabelsPut:     LevelLabels,
-	KindLayoutPut:     LevelLayout,
-	KindLeaseBlame:    LevelBlame,
-	KindNackError:     LevelLastError,
-	KindLeasePerKey:   LevelOrder,
-	KindPurge:         LevelPurge,
-	KindRequeue:       LevelRequeueTTL,
-	KindSetTime:       LevelSetTime,
-	KindUploadDiscard: LevelUploads,
-
-	KindAckReceipts:   LevelReceipts,
-	KindReceiptsDrop:  LevelReceipts,
-	KindReceiptsPut:   LevelReceipts,
-	KindReceiptsSweep: LevelReceipts,
-
-	KindAccess:      LevelAccess,
-	KindForget:      LevelForget,
-	KindIssuerPut:   LevelPeople,
-	KindPersonPut:   LevelPeople,
-	KindPersonStore: LevelPeople,
-	KindQuotaPut:    LevelQuotas,
-
-	KindStatementPut:  LevelStatements,
-	KindTitleWithdraw: LevelWithdrawals,
-}
-
 // ErrLevel means that the group was raised to a feature level that this build does not support. The node would reject
 // commands that other replicas apply.
 var ErrLevel = errors.New("the cluster's feature level requires a newer version of sealmq")
-
-func (k Kind) level() uint8 { return max(kindLevels[k], 1) }
 
 // Raise raises a group's feature level. The group accepts the commands of that level from the next entry on. A level is
 // never lowered.
@@ -171,7 +110,7 @@ func (b *base) levelAt(index uint64) uint8 {
 // Level returns the feature level of the group. It may be called from any goroutine.
 func (b *base) Level() uint8 { return uint8(b.newest.Load()) }
 
-func (b *base) raise(c *Raise) {
+func (b *base) raise(c *Raise, _ rules) {
 	if c.Level > Level {
 		b.failed(ErrLevel)
 		return

@@ -49,26 +49,11 @@ type Mail struct {
 	secrets        map[secretID]bool
 	secretsDeleted map[[16]byte]bool
 
+	// commands contains the values into which the commands of the hot path are decoded.
 	commands struct {
-		keyPut        KeyPut
-		keyDelete     KeyDelete
-		mailboxCreate MailboxCreate
-		mailboxDelete MailboxDelete
-		publish       KeyRecordPublish
-		proven        KeyRecordProven
-		mailboxSet    MailboxSet
-		keyringPut    KeyringPut
-		sessionPut    SessionPut
-		send          Send
-		lease         Lease
-		ack           Ack
-		nack          Nack
-		extend        Extend
-		release       Release
-		expire        Expire
-		move          Move
-		cancel        Cancel
-		tick          Tick
+		send  Send
+		lease Lease
+		ack   Ack
 	}
 	prefetching prefetching
 	packing     []byte // memory for the mailbox that is being packed
@@ -154,81 +139,13 @@ func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
 	c := &m.commands
 	m.pending.note(kind)
 	switch kind {
-	case KindKeyPut:
-		if m.decode(&c.keyPut, r, o) {
-			m.keyPut(&c.keyPut, o)
-		}
-	case KindKeyDelete:
-		if m.decode(&c.keyDelete, r, o) {
-			m.keyDelete(&c.keyDelete, o)
-		}
-	case KindMailboxCreate:
-		if m.decode(&c.mailboxCreate, r, o) {
-			m.mailboxCreate(&c.mailboxCreate, o)
-		}
-	case KindCreateWithKeys:
-		if c := new(CreateWithKeys); m.decode(c, r, o) {
-			m.createWithKeys(c, o)
-		}
-	case KindMailboxDelete:
-		if m.decode(&c.mailboxDelete, r, o) {
-			m.mailboxDelete(&c.mailboxDelete, o)
-		}
-	case KindKeyRecordPublish:
-		if m.decode(&c.publish, r, o) {
-			m.keyRecordPublish(&c.publish, IdentityProof{}, o)
-		}
-	case KindKeyRecordProven:
-		if m.decode(&c.proven, r, o) {
-			m.keyRecordPublish(&c.proven.KeyRecordPublish, c.proven.IdentityProof, o)
-		}
-	case KindMailboxSet:
-		if m.decode(&c.mailboxSet, r, o) {
-			m.mailboxSet(&c.mailboxSet, o)
-		}
-	case KindKeyringPut:
-		if m.decode(&c.keyringPut, r, o) {
-			m.keyringPut(&c.keyringPut, o)
-		}
-	case KindLabelsPut:
-		if c := new(LabelsPut); m.decode(c, r, o) {
-			m.labelsPut(c, o)
-		}
-	case KindTick:
-		if m.decode(&c.tick, r, o) {
-			m.tick(o)
-		}
-	default:
-		m.messageCommand(kind, r, o)
-	}
-	if len(m.ordered) > 0 {
-		m.resumeOrder(o)
-	}
-}
-
-func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
-	c := &m.commands
-	switch kind {
-	case KindFanout:
-		if c := new(Fanout); m.decode(c, r, o) {
-			m.fanout(c, o)
-		}
-	case KindImport, KindImportRules:
-		c := &Import{withRules: kind == KindImportRules, withGaps: m.levelAt(m.index) >= LevelOrderGaps}
-		if m.decode(c, r, o) {
-			m.importMessages(c, o)
-		}
-	case KindSessionPut:
-		if m.decode(&c.sessionPut, r, o) {
-			m.sessionPut(&c.sessionPut, o)
-		}
 	case KindSend, KindSendWithRules:
-		c.send.withRules = kind == KindSendWithRules
+		c.send.selectFormat(kind, m.level)
 		if m.decode(&c.send, r, o) && m.supports(&c.send, o) {
 			m.send(&c.send, o)
 		}
 	case KindLease, KindLeaseWorkers, KindLeaseBlame, KindLeasePerKey:
-		c.lease.decodes = kind
+		c.lease.selectFormat(kind, m.level)
 		if m.decode(&c.lease, r, o) {
 			m.lease(&c.lease, o)
 		}
@@ -236,73 +153,23 @@ func (m *Mail) messageCommand(kind Kind, r *codec.Reader, o *Outcome) {
 		if m.decode(&c.ack, r, o) {
 			m.ack(&c.ack, o)
 		}
-	case KindNack:
-		if m.decode(&c.nack, r, o) {
-			m.nack(&c.nack, o)
-		}
-	case KindNackError:
-		if c := new(NackError); m.decode(c, r, o) {
-			m.nackError(c, o)
-		}
-	case KindExtend, KindExtendAlone:
-		c.extend.Alone = kind == KindExtendAlone
-		if m.decode(&c.extend, r, o) {
-			m.extend(&c.extend, o)
-		}
-	case KindRelease:
-		if m.decode(&c.release, r, o) {
-			m.release(&c.release, o)
-		}
-	case KindMove:
-		if m.decode(&c.move, r, o) {
-			m.moveDead(&c.move, o)
-		}
-	case KindRequeue:
-		if requeue := new(Requeue); m.decode(requeue, r, o) {
-			m.requeue(requeue, o)
-		}
-	case KindCancel:
-		if m.decode(&c.cancel, r, o) {
-			m.cancel(&c.cancel, o)
-		}
-	case KindUploadDiscard:
-		if c := new(UploadDiscard); m.decode(c, r, o) {
-			m.discardUploads(c, o)
-		}
-	case KindPurge:
-		if c := new(Purge); m.decode(c, r, o) {
-			m.purge(c, o)
-		}
-	case KindDiscard:
-		if c := new(Discard); m.decode(c, r, o) {
-			m.discard(c, o)
-		}
-	case KindExpire:
-		if m.decode(&c.expire, r, o) {
-			m.expire(&c.expire, o)
-		}
-	case KindAckReceipts:
-		if c := new(AckReceipts); m.decode(c, r, o) {
-			m.ackReceipts(c, o)
-		}
-	case KindReceiptsPut:
-		if c := new(ReceiptsPut); m.decode(c, r, o) {
-			m.receiptsPut(c, o)
-		}
-	case KindReceiptsDrop:
-		if c := new(ReceiptsDrop); m.decode(c, r, o) {
-			m.receiptsDrop(c, o)
-		}
-	case KindReceiptsSweep:
-		if c := new(ReceiptsSweep); m.decode(c, r, o) {
-			m.receiptsSweep(c, o)
-		}
-	case KindAccess:
-		if c := new(Access); m.decode(c, r, o) {
-			m.recordReading(c, o)
-		}
 	default:
+		m.applyFromTable(kind, r, o)
+	}
+	if len(m.ordered) > 0 {
+		m.resumeOrder(o)
+	}
+}
+
+// applyFromTable applies a command with its handler in commandTable.
+func (m *Mail) applyFromTable(kind Kind, r *codec.Reader, o *Outcome) {
+	apply := commandTable[kind].mail
+	if apply == nil {
 		o.Code = CodeUnsupported
+		return
+	}
+	if c, ok := m.readCommand(kind, r, o); ok {
+		apply(m, c, o)
 	}
 }
 

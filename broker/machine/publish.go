@@ -56,6 +56,10 @@ func (m *Mail) maySkip(row *storage.Mailbox, to uint64) bool {
 	return lacks && to > row.KeyVersion && to <= uint64(m.now+versionAheadMillis)
 }
 
+func (m *Mail) publishUnprovenRecord(c *KeyRecordPublish, o *Outcome) {
+	m.keyRecordPublish(c, IdentityProof{}, o)
+}
+
 func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Outcome) {
 	mb, _ := m.find(c.Mailbox, o)
 	if mb == nil {

@@ -33,6 +33,10 @@ func (c *KeyRecordProven) decode(r *codec.Reader, n *names) {
 	c.Lineage, c.ReplacesMillis = r.Bytes(lineage.MaxBytes), int64(r.U64())
 }
 
+func (m *Mail) publishProvenRecord(c *KeyRecordProven, o *Outcome) {
+	m.keyRecordPublish(&c.KeyRecordPublish, c.IdentityProof, o)
+}
+
 // Replaces reports whether the CA certified the new key after the mailbox was created and got its current identity key.
 func (p IdentityProof) Replaces(row *storage.Mailbox) bool {
 	return p.ReplacesMillis > max(row.CreatedMillis, row.IdentityMillis)

@@ -910,145 +910,17 @@ func describe(e Entry, n int) string {
 	return fmt.Sprintf("%T %+v", c, c)
 }
 
+// newCommand returns an empty command that decodes a kind in its first format, or nil if the kind is unknown.
 func newCommand(k Kind) command {
-	switch k {
-	case KindKeyPut:
-		return &KeyPut{}
-	case KindFanout:
-		return &Fanout{}
-	case KindDiscard:
-		return &Discard{}
-	case KindRestored:
-		return &Restored{}
-	case KindPoint:
-		return &Point{}
-	case KindBackupsPut:
-		return &BackupsPut{}
-	case KindErase:
-		return &Erase{}
-	case KindSetTime:
-		return &SetTime{}
-	case KindOpen:
-		return &Open{}
-	case KindKeyDelete:
-		return &KeyDelete{}
-	case KindMailboxCreate:
-		return &MailboxCreate{}
-	case KindMailboxDelete:
-		return &MailboxDelete{}
-	case KindCreateWithKeys:
-		return &CreateWithKeys{}
-	case KindKeyRecordProven:
-		return &KeyRecordProven{}
-	case KindKeyRecordPublish:
-		return &KeyRecordPublish{}
-	case KindSessionPut:
-		return &SessionPut{}
-	case KindMailboxSet:
-		return &MailboxSet{}
-	case KindSend:
-		return &Send{}
-	case KindSendWithRules:
-		return &Send{withRules: true}
-	case KindLease:
-		return &Lease{}
-	case KindLeaseWorkers:
-		return &Lease{decodes: KindLeaseWorkers}
-	case KindLeaseBlame:
-		return &Lease{decodes: KindLeaseBlame}
-	case KindLeasePerKey:
-		return &Lease{decodes: KindLeasePerKey}
-	case KindExtendAlone:
-		return &Extend{Alone: true}
-	case KindAck:
-		return &Ack{}
-	case KindNack:
-		return &Nack{}
-	case KindNackError:
-		return &NackError{}
-	case KindExtend:
-		return &Extend{}
-	case KindRelease:
-		return &Release{}
-	case KindExpire:
-		return &Expire{}
-	case KindRequeue:
-		return &Requeue{}
-	case KindMove:
-		return &Move{}
-	case KindCancel:
-		return &Cancel{}
-	case KindTick:
-		return &Tick{}
-	case KindRaise:
-		return &Raise{}
-	case KindChecksum:
-		return &Checksum{}
-	case KindGrantAdd:
-		return &GrantAdd{}
-	case KindGrantLimited:
-		return &GrantLimited{}
-	case KindGrantRemove:
-		return &GrantRemove{}
-	case KindPurge:
-		return &Purge{}
-	case KindUploadDiscard:
-		return &UploadDiscard{}
-	case KindImport:
-		return &Import{}
-	case KindImportRules:
-		return &Import{withRules: true}
-	case KindKeyringPut:
-		return &KeyringPut{}
-	case KindLabelsPut:
-		return &LabelsPut{}
-	case KindBlock:
-		return &Block{}
-	case KindAudit:
-		return &Audit{}
-	case KindAccess:
-		return &Access{}
-	case KindQuotaPut:
-		return &QuotaPut{}
-	case KindForget:
-		return &Forget{}
-	case KindPersonPut:
-		return &PersonPut{}
-	case KindPersonStore:
-		return &PersonStore{}
-	case KindIssuerPut:
-		return &IssuerPut{}
-	case KindTitleWithdraw:
-		return &TitleWithdraw{}
-	case KindStatementPut:
-		return &StatementPut{}
-	case KindAddressPut:
-		return &AddressPut{}
-	case KindUnblock:
-		return &Unblock{}
-	case KindEraseNamed:
-		return &EraseNamed{}
-	case KindCertificatePut:
-		return &CertificatePut{}
-	case KindCertificateSeen:
-		return &CertificateSeen{}
-	case KindAckReceipts:
-		return &AckReceipts{}
-	case KindReceiptsPut:
-		return &ReceiptsPut{}
-	case KindReceiptsDrop:
-		return &ReceiptsDrop{}
-	case KindReceiptsSweep:
-		return &ReceiptsSweep{}
-	case KindLayoutPut:
-		return &LayoutPut{storage.Layout{
-			Nodes:  []storage.LayoutNode{{Name: "n1", State: storage.NodeMember}},
-			Groups: []storage.Placement{{Voters: []string{"n1"}}},
-		}}
-	case KindRetire:
-		return &Retire{}
+	spec := &commandTable[k]
+	if spec.newCommand == nil {
+		return nil
 	}
-	return nil
+	c := spec.newCommand()
+	if v, ok := c.(variant); ok {
+		v.selectFormat(k, spec.level)
+	}
+	return c
 }
 
 // replay applies a log in random runs of up to longest entries. Between runs it sometimes forgets all that is in

@@ -3,6 +3,7 @@ package machine
 import (
 	"slices"
 
+	"github.com/sealmq/sealmq/internal/audit"
 	"github.com/sealmq/sealmq/internal/codec"
 	"github.com/sealmq/sealmq/storage"
 )
@@ -17,6 +18,8 @@ func (c *Restored) Append(dst []byte) []byte { return frame(begin(dst, KindResto
 
 func (c *Restored) decode(*codec.Reader, *names) {}
 
+func (b *base) closeGroup(*Restored, rules) { b.setClosed(true) }
+
 // Open opens a restored cluster to clients.
 type Open struct{ Principal string }
 
@@ -26,6 +29,13 @@ func (c *Open) Append(dst []byte) []byte {
 }
 
 func (c *Open) decode(r *codec.Reader, n *names) { c.Principal = n.read(r) }
+
+func (c *Control) openCluster(cmd *Open, _ *Outcome) {
+	if c.restored.Closed {
+		c.audit.record(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
+		c.setClosed(false)
+	}
+}
 
 func (t *transaction) setClosed(closed bool) {
 	if t.restored.Closed != closed {

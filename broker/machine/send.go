@@ -95,6 +95,8 @@ func (c *Send) kind() Kind {
 	return KindSend
 }
 
+func (c *Send) selectFormat(kind Kind, _ uint8) { c.withRules = kind == KindSendWithRules }
+
 // Append appends the command to an entry. Bodies are copied only here.
 func (c *Send) Append(dst []byte) []byte {
 	dst = codec.AppendUvarint(dst, uint64(c.size()))

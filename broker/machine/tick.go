@@ -20,7 +20,7 @@ func (c *Tick) Append(dst []byte) []byte {
 
 func (c *Tick) decode(*codec.Reader, *names) {}
 
-func (m *Mail) tick(o *Outcome) {
+func (m *Mail) tick(_ *Tick, o *Outcome) {
 	m.dropWindows()
 	o.More = !m.expireDue(TickMessages) || !m.dropHeaders(TickMessages) || !m.dropSessionDays(TickMessages)
 }

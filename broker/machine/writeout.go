@@ -58,14 +58,9 @@ type pending struct {
 
 // note is called for every command before it is applied.
 func (p *pending) note(kind Kind) {
-	switch kind {
-	case KindSend, KindSendWithRules, KindLease, KindAck, KindNack, KindExtend, KindRelease, KindExpire, KindMove,
-		KindCancel, KindFanout, KindLeaseWorkers, KindLeaseBlame, KindExtendAlone, KindTick, KindRequeue,
-		KindNackError, KindLeasePerKey:
+	if commandTable[kind].flags&deferWrite != 0 {
 		p.commands++
-	case KindAckReceipts, KindReceiptsPut, KindReceiptsDrop, KindReceiptsSweep, KindAccess:
-		p.commands++
-	default:
+	} else {
 		p.seen = true
 	}
 }

@@ -1,0 +1,246 @@
+package machine
+
+// Kind is the first byte of a command. Its numbers never change their meaning and are never reused. The second byte of
+// a command is its version.
+type Kind uint8
+
+// The kinds of commands, by number.
+const (
+	KindKeyPut           Kind = 1
+	KindKeyDelete        Kind = 2
+	KindMailboxCreate    Kind = 10
+	KindMailboxDelete    Kind = 11
+	KindKeyRecordPublish Kind = 12
+	KindSessionPut       Kind = 13
+	KindMailboxSet       Kind = 14
+	KindKeyringPut       Kind = 15
+	KindDiscard          Kind = 18
+	KindLabelsPut        Kind = 19
+	KindSend             Kind = 20
+	KindLease            Kind = 21
+	KindAck              Kind = 22
+	KindNack             Kind = 23
+	KindExtend           Kind = 24
+	KindRelease          Kind = 25
+	KindExpire           Kind = 26
+	KindTick             Kind = 27
+	KindSendWithRules    Kind = 28
+	KindRaise            Kind = 30
+	KindChecksum         Kind = 31
+	KindMove             Kind = 32
+	KindFanout           Kind = 33
+	KindRestored         Kind = 35
+	KindCancel           Kind = 36
+	KindLeaseWorkers     Kind = 37
+	KindPoint            Kind = 38
+	KindGrantAdd         Kind = 40
+	KindGrantRemove      Kind = 41
+	KindBlock            Kind = 42
+	KindUnblock          Kind = 43
+	KindCertificatePut   Kind = 44
+	KindBackupsPut       Kind = 45
+	KindErase            Kind = 46
+	KindOpen             Kind = 47
+	KindEraseNamed       Kind = 50
+	KindImport           Kind = 53
+	KindKeyRecordProven  Kind = 60
+	KindGrantLimited     Kind = 64
+	KindAudit            Kind = 69
+	KindCreateWithKeys   Kind = 91
+	KindSetTime          Kind = 100
+	KindUploadDiscard    Kind = 110
+	KindRequeue          Kind = 115
+	KindLeaseBlame       Kind = 120
+	KindExtendAlone      Kind = 121
+	KindCertificateSeen  Kind = 131
+	KindRetire           Kind = 132
+	KindLayoutPut        Kind = 133
+	KindAddressPut       Kind = 134
+	KindLeasePerKey      Kind = 140
+	KindImportRules      Kind = 145
+	KindPurge            Kind = 146
+	KindNackError        Kind = 155
+	KindAckReceipts      Kind = 160
+	KindReceiptsPut      Kind = 161
+	KindReceiptsDrop     Kind = 162
+	KindReceiptsSweep    Kind = 163
+	KindAccess           Kind = 170
+	KindQuotaPut         Kind = 171
+	KindForget           Kind = 172
+	KindPersonPut        Kind = 173
+	KindPersonStore      Kind = 174
+	KindIssuerPut        Kind = 175
+	KindStatementPut     Kind = 176
+	KindTitleWithdraw    Kind = 177
+)
+
+// commandTable declares every replicated command: the feature level that introduces it, its handler and its flags.
+// The handler's parameter determines the type into which the command is decoded.
+var commandTable = [256]commandSpec{
+	// Every group.
+	KindRaise:    {1, onEveryGroup((*base).raise), 0},
+	KindSetTime:  {LevelSetTime, onEveryGroup((*base).setTime), 0},
+	KindChecksum: {LevelChecksums, onEveryGroup((*base).requestChecksum), toEitherStore},
+	KindPoint:    {LevelBackups, onEveryGroup((*base).point), 0},
+	KindRestored: {LevelBackups, onEveryGroup((*base).closeGroup), 0},
+	KindTick:     {1, onMail((*Mail).tick).ignoredByControl(), deferWrite},
+
+	// Mailboxes and their keys.
+	KindKeyPut:           {1, onMail((*Mail).keyPut), toKeyStore | reuseValue},
+	KindKeyDelete:        {1, onMail((*Mail).keyDelete), toKeyStore | reuseValue},
+	KindMailboxCreate:    {1, onMail((*Mail).mailboxCreate), reuseValue},
+	KindCreateWithKeys:   {LevelProvenNames, onMail((*Mail).createWithKeys), 0},
+	KindMailboxDelete:    {1, onMail((*Mail).mailboxDelete), reuseValue},
+	KindMailboxSet:       {LevelSettings, onMail((*Mail).mailboxSet), reuseValue},
+	KindLabelsPut:        {LevelLabels, onMail((*Mail).labelsPut), 0},
+	KindKeyRecordPublish: {1, onMail((*Mail).publishUnprovenRecord), reuseValue},
+	KindKeyRecordProven:  {LevelProvenNames, onMail((*Mail).publishProvenRecord), reuseValue},
+	KindKeyringPut:       {LevelClusterKeys, onMail((*Mail).keyringPut), reuseValue},
+
+	// Storing messages.
+	KindSessionPut:    {1, onMail((*Mail).sessionPut), reuseValue},
+	KindSend:          {1, direct[Send](), deferWrite},
+	KindSendWithRules: {LevelDelays, direct[Send](), deferWrite},
+	KindFanout:        {LevelFanout, onMail((*Mail).fanout), deferWrite},
+	KindImport:        {LevelImport, onMail((*Mail).importMessages), 0},
+	KindImportRules:   {LevelRules, onMail((*Mail).importMessages), 0},
+
+	// Leasing and settling messages.
+	KindLease:        {1, direct[Lease](), deferWrite},
+	KindLeaseWorkers: {LevelWorkers, direct[Lease](), deferWrite},
+	KindLeaseBlame:   {LevelBlame, direct[Lease](), deferWrite},
+	KindLeasePerKey:  {LevelOrder, direct[Lease](), deferWrite},
+	KindAck:          {1, direct[Ack](), deferWrite},
+	KindNack:         {1, onMail((*Mail).nack), deferWrite | reuseValue},
+	KindNackError:    {LevelLastError, onMail((*Mail).nackError), deferWrite},
+	KindExtend:       {1, onMail((*Mail).extend), deferWrite | reuseValue},
+	KindExtendAlone:  {LevelBlame, onMail((*Mail).extend), deferWrite | reuseValue},
+	KindRelease:      {1, onMail((*Mail).release), deferWrite | reuseValue},
+	KindExpire:       {1, onMail((*Mail).expire), deferWrite | reuseValue},
+
+	// Managing stored messages.
+	KindMove:          {LevelDeadLetters, onMail((*Mail).moveDead), deferWrite | reuseValue},
+	KindRequeue:       {LevelRequeueTTL, onMail((*Mail).requeue), deferWrite},
+	KindCancel:        {LevelDelays, onMail((*Mail).cancel), deferWrite | reuseValue},
+	KindPurge:         {LevelPurge, onMail((*Mail).purge), 0},
+	KindDiscard:       {LevelClusterKeys, onMail((*Mail).discard), 0},
+	KindUploadDiscard: {LevelUploads, onMail((*Mail).discardUploads), 0},
+	KindAccess:        {LevelAccess, onMail((*Mail).recordReading), deferWrite},
+
+	// Receipts.
+	KindAckReceipts:   {LevelReceipts, onMail((*Mail).ackReceipts), deferWrite},
+	KindReceiptsPut:   {LevelReceipts, onMail((*Mail).receiptsPut), deferWrite},
+	KindReceiptsDrop:  {LevelReceipts, onMail((*Mail).receiptsDrop), deferWrite},
+	KindReceiptsSweep: {LevelReceipts, onMail((*Mail).receiptsSweep), deferWrite},
+
+	// Permissions.
+	KindGrantAdd:     {1, onControl((*Control).addGrant), 0},
+	KindGrantLimited: {LevelGrantLimits, onControl((*Control).grantLimited), 0},
+	KindGrantRemove:  {1, onControl((*Control).grantRemove), 0},
+	KindBlock:        {LevelBlocks, onControl((*Control).block), 0},
+	KindUnblock:      {LevelBlocks, onControl((*Control).unblock), 0},
+	KindAddressPut:   {LevelAddresses, onControl((*Control).addressPut), 0},
+	KindQuotaPut:     {LevelQuotas, onControl((*Control).quotaPut), 0},
+
+	// Certificates, accounts and statements.
+	KindCertificatePut:  {LevelRenewals, onControl((*Control).certificatePut), 0},
+	KindCertificateSeen: {LevelClientCerts, onControl((*Control).certificateSeen), 0},
+	KindRetire:          {LevelClientCerts, onControl((*Control).retire), 0},
+	KindPersonPut:       {LevelPeople, onControl((*Control).personPut), 0},
+	KindPersonStore:     {LevelPeople, onControl((*Control).personStore), 0},
+	KindIssuerPut:       {LevelPeople, onControl((*Control).issuerPut), 0},
+	KindStatementPut:    {LevelStatements, onControl((*Control).statementPut), 0},
+	KindTitleWithdraw:   {LevelWithdrawals, onControl((*Control).withdrawTitle), 0},
+
+	// Operating the cluster.
+	KindLayoutPut:  {LevelLayout, onControl((*Control).layoutPut), 0},
+	KindBackupsPut: {LevelBackups, onControl((*Control).backupsPut), 0},
+	KindOpen:       {LevelBackups, onControl((*Control).openCluster), 0},
+	KindErase:      {LevelErasure, onControl((*Control).eraseMailbox), 0},
+	KindEraseNamed: {LevelErasure, onControl((*Control).eraseNamed), 0},
+	KindForget:     {LevelForget, onControl((*Control).forget), 0},
+	KindAudit:      {LevelAudit, onControl((*Control).applyAudit), 0},
+}
+
+// commandSpec is a row of commandTable. The zero value describes an unknown kind, which both machines reject.
+type commandSpec struct {
+	level uint8
+	handler
+	flags commandFlags
+}
+
+// commandFlags are the options of a command. Without any, it is decoded into a new value and applied to state/, and its
+// changes are written before Apply returns.
+type commandFlags uint8
+
+const (
+	// deferWrite lets the changes stay in memory. All readers of the affected rows must call [Mail.WriteOut] first.
+	deferWrite commandFlags = 1 << iota
+	// reuseValue saves allocations by decoding every command of the kind into the same value. The decoder must set all
+	// fields, and the handler must not retain the value.
+	reuseValue
+	// toKeyStore applies the command to keys/ instead of state/.
+	toKeyStore
+	// toEitherStore applies the command if state/ or keys/ lacks its entry.
+	toEitherStore
+)
+
+// appliesTo reports whether the command has an effect, given the stores that lack its entry.
+func (s *commandSpec) appliesTo(state, keys bool) bool {
+	switch {
+	case s.flags&toEitherStore != 0:
+		return state || keys
+	case s.flags&toKeyStore != 0:
+		return keys
+	}
+	return state
+}
+
+// handler creates and applies the commands of one type. A machine rejects a command that has no function for it.
+type handler struct {
+	newCommand func() command
+	everyGroup func(*base, command, rules)
+	mail       func(*Mail, command, *Outcome)
+	control    func(*Control, command, *Outcome)
+}
+
+// commandPointer is satisfied by *T if that is a command.
+type commandPointer[T any] interface {
+	*T
+	command
+}
+
+// direct returns the handler of a command on the hot path, which [Mail.command] applies without an indirect call.
+func direct[T any, C commandPointer[T]]() handler {
+	return handler{newCommand: func() command { return C(new(T)) }}
+}
+
+// onEveryGroup returns the handler of a command for the state that all groups have.
+func onEveryGroup[T any, C commandPointer[T]](apply func(*base, C, rules)) handler {
+	return handler{
+		newCommand: func() command { return C(new(T)) },
+		everyGroup: func(m *base, c command, r rules) { apply(m, c.(C), r) },
+	}
+}
+
+// onMail returns the handler of a command for mail groups.
+func onMail[T any, C commandPointer[T]](apply func(*Mail, C, *Outcome)) handler {
+	return handler{
+		newCommand: func() command { return C(new(T)) },
+		mail:       func(m *Mail, c command, o *Outcome) { apply(m, c.(C), o) },
+	}
+}
+
+// onControl returns the handler of a command for the control group.
+func onControl[T any, C commandPointer[T]](apply func(*Control, C, *Outcome)) handler {
+	return handler{
+		newCommand: func() command { return C(new(T)) },
+		control:    func(m *Control, c command, o *Outcome) { apply(m, c.(C), o) },
+	}
+}
+
+// ignoredByControl returns a handler with which the control group accepts the command, but does nothing.
+func (h handler) ignoredByControl() handler {
+	h.control = func(*Control, command, *Outcome) {}
+	return h
+}
