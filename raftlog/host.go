@@ -73,9 +73,9 @@ type Options struct {
 	// Reach returns the durable position of the journal of all groups when it was opened, and the current one.
 	// Positions never decrease. If Reach is nil, this node cannot detect that its log was rolled back.
 	Reach func() (began, now uint64)
-	// Seed serves a snapshot transfer request from another node. The reply must not exceed [MaxSeedBytes]. If Seed is
-	// nil, this node serves no snapshots.
-	Seed func(node string, question []byte) ([]byte, error)
+	// ServePeer serves a snapshot transfer request from another node. The reply must not exceed [MaxReplyBytes]. If
+	// Seed is nil, this node serves no snapshots.
+	ServePeer func(node string, question []byte) ([]byte, error)
 	// Lacking is called, possibly repeatedly, when a group's log is missing entries that the leader has compacted. This
 	// node then needs a snapshot transfer. Lacking must not block.
 	Lacking func(group uint16)

@@ -115,7 +115,7 @@ func (p *peer) addressNow() string {
 	return p.address
 }
 
-// moveTo changes the address that is dialled if the roster has none.
+// moveOrParkSpan changes the address that is dialled if the roster has none.
 func (p *peer) moveTo(address string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -55,8 +55,8 @@ const (
 	frameBodyReply      frameType = 31
 	frameInstall        frameType = 32
 	frameInstallReply   frameType = 33
-	frameSeed           frameType = 34
-	frameSeedReply      frameType = 35
+	frameCall           frameType = 34
+	frameCallReply      frameType = 35
 	frameAdmit          frameType = 36
 	frameAdmitReply     frameType = 37
 	frameReminder       frameType = 38

@@ -284,7 +284,7 @@ func FuzzRequest(f *testing.F) {
 			again = appendAskInstall(nil, c)
 		case reminder:
 			again = appendReminder(nil, c)
-		case seedQuestion:
+		case callRequest:
 			again = c
 		}
 		if r.Len() != 0 || !bytes.Equal(again, b) {

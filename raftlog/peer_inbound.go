@@ -215,7 +215,7 @@ func readRequest(r io.Reader, f head) (any, error) {
 	if f.typ == frameAppend {
 		return readAppend(r, f.size)
 	}
-	if f.size > smallFrameBytes && (f.typ != frameSeed || f.size > maxQuestionBytes) {
+	if f.size > smallFrameBytes && (f.typ != frameCall || f.size > maxCallBytes) {
 		return nil, fmt.Errorf("%w: %d bytes of type %d", errFrame, f.size, f.typ)
 	}
 	b := make([]byte, f.size)
@@ -244,8 +244,8 @@ func readRequest(r io.Reader, f head) (any, error) {
 		return parseAskBody(b)
 	case frameInstall:
 		return parseAskInstall(b)
-	case frameSeed:
-		return seedQuestion(b), nil
+	case frameCall:
+		return callRequest(b), nil
 	case frameReminder:
 		return parseReminder(b)
 	case frameAdmit:
@@ -271,9 +271,9 @@ func (h *Host) answer(p *peer, c *conn, f head, command any) {
 		if err = errRefused; h.admission(c.replica) == AdmitMember {
 			response, err = h.giveBody(f.group, q)
 		}
-	case seedQuestion:
+	case callRequest:
 		if err = errRefused; h.admission(c.replica) == AdmitMember {
-			response, err = h.giveSeed(p.node, q)
+			response, err = h.answerCall(p.node, q)
 		}
 	case reminder:
 		response, err = h.answerReminder(q)
@@ -341,9 +341,9 @@ func encodeReply(asked frameType, response any, err error) (frameType, []byte) {
 		if asked == frameAdmit && err == nil {
 			return frameAdmitReply, appendAdmitted(nil, r)
 		}
-	case seedAnswer:
-		if asked == frameSeed && err == nil {
-			return frameSeedReply, r
+	case callReply:
+		if asked == frameCall && err == nil {
+			return frameCallReply, r
 		}
 	case report:
 		if asked == frameReport {

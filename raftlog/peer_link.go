@@ -254,7 +254,7 @@ func (l *link) readReplies(c *conn) error {
 		}
 		var payload []byte
 		switch h.typ {
-		case frameBodyReply, frameSeedReply:
+		case frameBodyReply, frameCallReply:
 			payload = make([]byte, h.size) // the caller keeps it
 		case framePong, frameFailure, frameVoteReply, framePreVoteReply, frameAppendReply, frameTimeoutReply,
 			frameStandingReply, frameReadIndexReply, frameReportReply, frameInstallReply,
@@ -276,7 +276,7 @@ func (l *link) readReplies(c *conn) error {
 		answer := l.calls[h.id]
 		delete(l.calls, h.id)
 		l.mu.Unlock()
-		if h.typ != frameBodyReply && h.typ != frameSeedReply {
+		if h.typ != frameBodyReply && h.typ != frameCallReply {
 			payload = bytes.Clone(payload)
 		}
 		if answer != nil { // else the caller has given up

@@ -102,7 +102,7 @@ func exchange(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
 	if _, err := c.net.Write(append(appendHead(nil, head{typ: typ, size: len(payload)}), payload...)); err != nil {
 		return nil, err
 	}
-	h, err := readHead(c.r, headBytes+MaxSeedBytes)
+	h, err := readHead(c.r, headBytes+MaxReplyBytes)
 	if err != nil {
 		return nil, err
 	} else if h.typ != reply {
@@ -113,14 +113,14 @@ func exchange(c *conn, typ, reply frameType, payload []byte) ([]byte, error) {
 	return b, err
 }
 
-// AskOnce is [Host.AskSeed] on a new connection, for a replica that is not running. It returns [ErrReplaced] or
+// AskOnce is [Host.CallPeer] on a new connection, for a replica that is not running. It returns [ErrReplaced] or
 // [ErrRemoved] if the node refuses the replica for that reason. The caller must set the deadline of n and close it.
 func AskOnce(n net.Conn, cluster [16]byte, replica, node string, question []byte) ([]byte, error) {
 	c := newConn(n)
 	if err := visit(c, cluster, replica, node); err != nil {
 		return nil, err
 	}
-	return exchange(c, frameSeed, frameSeedReply, question)
+	return exchange(c, frameCall, frameCallReply, question)
 }
 
 // replaced reports whether a later replica of the same node is a member.

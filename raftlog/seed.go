@@ -17,11 +17,11 @@ import (
 // It takes the seed from another node, piece by piece and not through Raft, while the group does not run. This package
 // does not know what a seed holds: questions and answers are opaque.
 
-// MaxSeedBytes is the maximum size of one reply in a snapshot transfer.
-const MaxSeedBytes = MaxBodyBytes
+// MaxReplyBytes is the maximum size of one reply in a snapshot transfer.
+const MaxReplyBytes = MaxBodyBytes
 
-// maxQuestionBytes is the maximum size of a question to [Options.Seed]. Versions up to 0.2.0 accept only 1 KiB.
-const maxQuestionBytes = 1<<20 + smallFrameBytes
+// maxCallBytes is the maximum size of a question to [Options.ServePeer]. Versions up to 0.2.0 accept only 1 KiB.
+const maxCallBytes = 1<<20 + smallFrameBytes
 
 // askInstall tells a follower the first entry of the leader's log, after Raft has found no entry that both have.
 type askInstall struct{ index, term uint64 }
@@ -31,8 +31,8 @@ type askInstall struct{ index, term uint64 }
 type hasEntry bool
 
 type (
-	seedQuestion []byte
-	seedAnswer   []byte
+	callRequest []byte
+	callReply   []byte
 )
 
 func appendAskInstall(dst []byte, a askInstall) []byte {
@@ -100,18 +100,19 @@ func (t *transport) untilItHas(id raft.ServerID, target raft.ServerAddress, lead
 	}
 }
 
-// AskSeed requests part of a snapshot from another node; see [Options.Seed]. It returns [ErrNotFound] if that node does
-// not offer the part, or has stopped offering it. Any other error is a connection error, and the caller may retry.
-func (h *Host) AskSeed(ctx context.Context, node string, question []byte) ([]byte, error) {
+// CallPeer requests part of a snapshot from another node; see [Options.ServePeer]. It returns [ErrNotFound] if that
+// node does not offer the part, or has stopped offering it. Any other error is a connection error, and the caller may
+// retry.
+func (h *Host) CallPeer(ctx context.Context, node string, question []byte) ([]byte, error) {
 	p := h.known(node)
 	if p == nil {
 		return nil, errNotMember
 	}
-	if len(question) > maxQuestionBytes {
+	if len(question) > maxCallBytes {
 		return nil, ErrTooLarge
 	}
 	s, err := p.bulk.begin(request{
-		typ: frameSeed, payload: question, timeout: h.silence(channelBulk), stop: ctx.Done(),
+		typ: frameCall, payload: question, timeout: h.silence(channelBulk), stop: ctx.Done(),
 	})
 	if err != nil {
 		return nil, err
@@ -123,13 +124,13 @@ func (h *Host) AskSeed(ctx context.Context, node string, question []byte) ([]byt
 	return b, err
 }
 
-// giveSeed answers AskSeed.
-func (h *Host) giveSeed(node string, q seedQuestion) (seedAnswer, error) {
-	if h.o.Seed == nil {
+// answerCall answers CallPeer.
+func (h *Host) answerCall(node string, q callRequest) (callReply, error) {
+	if h.o.ServePeer == nil {
 		return nil, errRefused
 	}
-	b, err := h.o.Seed(node, q)
-	if err == nil && len(b) > MaxSeedBytes {
+	b, err := h.o.ServePeer(node, q)
+	if err == nil && len(b) > MaxReplyBytes {
 		err = errRefused
 	}
 	return b, err

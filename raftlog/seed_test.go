@@ -83,7 +83,7 @@ func TestSeedQuestions(t *testing.T) {
 		c := newTestNet(t, 0)
 		c.tune = func(o *Options) {
 			if o.Node == "n1" {
-				o.Seed = func(node string, question []byte) ([]byte, error) {
+				o.ServePeer = func(node string, question []byte) ([]byte, error) {
 					if len(question) == 0 {
 						return nil, errors.New("no question")
 					}
@@ -94,16 +94,16 @@ func TestSeedQuestions(t *testing.T) {
 		c.start(testNodes...)
 		defer c.stop(testNodes...)
 		h := c.nodes["n2"].host
-		b, err := h.AskSeed(t.Context(), "n1", []byte("this"))
+		b, err := h.CallPeer(t.Context(), "n1", []byte("this"))
 		if string(b) != "n2 asks this" {
 			t.Errorf("the answer is %q, %v", b, err)
 		}
 		for node, q := range map[string][]byte{"n1": nil, "n3": []byte("this")} {
-			if b, err := h.AskSeed(t.Context(), node, q); !errors.Is(err, ErrNotFound) {
+			if b, err := h.CallPeer(t.Context(), node, q); !errors.Is(err, ErrNotFound) {
 				t.Errorf("%s answers %q with %q, %v", node, q, b, err)
 			}
 		}
-		if _, err := h.AskSeed(t.Context(), "n9", []byte("this")); err == nil || errors.Is(err, ErrNotFound) {
+		if _, err := h.CallPeer(t.Context(), "n9", []byte("this")); err == nil || errors.Is(err, ErrNotFound) {
 			t.Errorf("nobody answers with %v", err)
 		}
 	})

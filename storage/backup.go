@@ -9,7 +9,7 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// What a backup reads from the stores, and a restore beyond a [Planting].
+// What a backup reads from the stores, and a restore beyond a [Staging].
 
 // BackupRows calls fn, in key order, with the rows of a group that belong in a backup. It omits the Raft configuration,
 // the [Layout] and the [Backups] row, which a restored cluster must not inherit, and the keyrings, which are backed up
@@ -25,7 +25,7 @@ func (r Reader) BackupRows(fn func(k, row []byte) error) error {
 	})
 }
 
-// StoreRows returns the store-wide rows that the rows of the groups depend on, as the last page of a [Seed].
+// StoreRows returns the store-wide rows that the rows of the groups depend on, as the last page of a [NodeSnapshot].
 func (r Reader) StoreRows() (page []byte, err error) {
 	err = get(r.state, keyedHashKey(), func(row []byte) error {
 		page = codec.AppendBytes(codec.AppendBytes(nil, keyedHashKey()), row)
@@ -75,7 +75,7 @@ func (s *Stores) Relocated(group uint16, from, to uint64) (all []Placed, err err
 }
 
 // IsLive reports whether a body belongs to a live message. Use it on a snapshot.
-func (r Reader) IsLive(m *Placed) (bool, error) { return newLiveness(r).body(m) }
+func (r Reader) IsLive(m *Placed) (bool, error) { return newLiveness(r).isBodyLive(m) }
 
 // PlantRows writes restored rows directly, without a log entry. Call it before opening the group's state machine.
 func (s *Stores) PlantRows(group uint16, put func(*Batch)) error {

@@ -6,8 +6,8 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// What can be read from the rows of a backup without planting all of them. They come in pages like those of a [Seed],
-// one group at a time. Each function returns [ErrStop] when later pages have nothing for it.
+// What can be read from the rows of a backup without planting all of them. They come in pages like those of a
+// [NodeSnapshot], one group at a time. Each function returns [ErrStop] when later pages have nothing for it.
 
 // eachRow calls fn with the rows of a page up to those of the table last. rest is the key without group and table.
 func eachRow(page []byte, last byte, fn func(table byte, rest, k, row []byte) error) error {

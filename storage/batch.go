@@ -87,15 +87,15 @@ func (b *Batch) Close() error {
 func (b *Batch) key(table byte) key { return newKey(b.k[:], b.group, table) }
 
 // set writes b.v as the row of a key. The first error of a batch is kept, and Commit returns it.
-func (b *Batch) set(k key) { b.note(b.state.Set(k, b.v, nil)) }
+func (b *Batch) set(k key) { b.keepError(b.state.Set(k, b.v, nil)) }
 
-func (b *Batch) delete(k key) { b.note(b.state.Delete(k, nil)) }
+func (b *Batch) delete(k key) { b.keepError(b.state.Delete(k, nil)) }
 
 // deleteRange deletes the rows with keys in [from, to). Every such range slows down all later reads from the memtable,
 // so only whole windows and whole mailboxes are deleted this way.
-func (b *Batch) deleteRange(from, to key) { b.note(b.state.DeleteRange(from, to, nil)) }
+func (b *Batch) deleteRange(from, to key) { b.keepError(b.state.DeleteRange(from, to, nil)) }
 
-func (b *Batch) note(err error) {
+func (b *Batch) keepError(err error) {
 	if b.err == nil {
 		b.err = err
 	}
@@ -166,10 +166,10 @@ func (b *Batch) DeleteMailbox(m *Mailbox, s *MailboxState) {
 	if s.Waiting() > 0 && s.InlineFirst() > s.Base {
 		b.dropMailbox(tableAddress, m.Number)
 	}
-	if s.Aside.Any() || s.Features != (FeatureCounts{}) {
-		b.dropMailbox(tableAside, m.Number)
-		b.dropMailbox(tableAsideOrder, m.Number)
-		b.dropMailbox(tableAsideID, m.Number)
+	if s.Parked.Any() || s.Features != (FeatureCounts{}) {
+		b.dropMailbox(tableParked, m.Number)
+		b.dropMailbox(tableParkedOrder, m.Number)
+		b.dropMailbox(tableParkedID, m.Number)
 		b.dropMailbox(tableRetained, m.Number)
 	}
 	if s.Features.Order.Keys > 0 {
@@ -307,11 +307,11 @@ func (b *Batch) DeleteCertificate(key [16]byte) { b.delete(b.key(tableRenewal).b
 // PutSecret writes one generation of a mailbox's secret to keys/.
 func (b *Batch) PutSecret(id [16]byte, generation uint32, secret [32]byte) {
 	b.v = append(append(b.v[:0], rowVersion), secret[:]...)
-	b.note(b.keys.Set(b.key(tableSecret).bytes(id[:]).u32(generation), b.v, nil))
+	b.keepError(b.keys.Set(b.key(tableSecret).bytes(id[:]).u32(generation), b.v, nil))
 }
 
 // DeleteSecrets removes every generation of a mailbox's secret from keys/.
 func (b *Batch) DeleteSecrets(id [16]byte) {
 	from := b.key(tableSecret).bytes(id[:])
-	b.note(b.keys.DeleteRange(from, after(from), nil))
+	b.keepError(b.keys.DeleteRange(from, after(from), nil))
 }

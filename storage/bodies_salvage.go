@@ -25,7 +25,7 @@ const (
 var ErrNoRoom = errors.New("not enough disk space to copy the message bodies that are still readable")
 
 // Salvage preserves the relocated bodies of the old stores in directory from, before the new stores in o.Dir replace
-// them. The new stores must be complete, and must have been created by [Plant] with the same number of groups.
+// them. The new stores must be complete, and must have been created by [Stage] with the same number of groups.
 //
 // If the old bodies/ is intact, Salvage keeps it and removes the new one. Otherwise it copies the readable bodies of
 // live messages into the new bodies/ and returns their number. It returns [ErrNoRoom] if they exceed roomBytes. Salvage

@@ -101,7 +101,7 @@ func (w *sweep) relocation(next []byte) error {
 	var all, dead int64
 	for i := range w.list {
 		m := &w.list[i]
-		live, err := w.liveness.body(m)
+		live, err := w.liveness.isBodyLive(m)
 		if err != nil {
 			return err
 		}

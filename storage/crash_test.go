@@ -331,7 +331,7 @@ func there(files *testkit.CrashFS, name string) bool {
 // replaceStores does what a node does that has a complete seed, whatever a power cut has left of an earlier attempt.
 func replaceStores(o Options) error {
 	fs := o.FS(State)
-	err := Transplant(o, "data/seed")
+	err := InstallStaged(o, "data/seed")
 	if err == nil {
 		err = errors.Join(fs.Rename("data/seed", "data/seed.done"), syncDir(fs, "data"))
 	}

@@ -11,10 +11,10 @@
 // # Terms
 //
 //   - A message is live until it is acknowledged, expires or is deleted. Its not-after is its expiry time.
-//   - A parked message ([Aside]) is stored outside its mailbox's queue, in rows of its own.
+//   - A parked message ([Parked]) is stored outside its mailbox's queue, in rows of its own.
 //   - A keyed ID is a message ID that is derived from an idempotency key. A counted ID is a message ID that consists of
 //     a producer ID and a counter. Both are stored for deduplication.
-//   - A [Seed] is a snapshot of all rows, from which a snapshot transfer copies groups to another node.
+//   - A [NodeSnapshot] is a snapshot of all rows, from which a snapshot transfer copies groups to another node.
 //   - A parameter called number is a mailbox's number in its group. Mailbox numbers are never reused.
 //
 // # Invariants

@@ -10,8 +10,8 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Graft writes the rows of one group from the pages of a [Seed]. The stores may have other groups, and these may be in
-// use. The group is absent until [Graft.Finish] succeeds.
+// Graft writes the rows of one group from the pages of a [NodeSnapshot]. The stores may have other groups, and these
+// may be in use. The group is absent until [Graft.Finish] succeeds.
 type Graft struct {
 	stores *Stores
 	group  uint16
@@ -57,7 +57,7 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 		key := r.Bytes(r.Len())
 		row := r.Bytes(r.Len())
 		if bytes.Compare(key, behind) <= 0 || len(key) < 3 {
-			r.Fail(errSeed)
+			r.Fail(errSnapshotOrder)
 		}
 		if err := r.Err(); err != nil {
 			return false, fmt.Errorf("%w: snapshot page for store %s: %w", ErrDamaged, k, err)
@@ -66,9 +66,9 @@ func (g *Graft) Add(k Kind, page []byte) (past bool, err error) {
 			break
 		}
 		if behind = key; k == State && key[2] == tableKeyed {
-			b.note(eachKeyed(key, row, g.collect))
+			b.keepError(eachKeyed(key, row, g.collect))
 		} else {
-			b.note(batch.Set(key, row, nil))
+			b.keepError(batch.Set(key, row, nil))
 		}
 	}
 	if b.PutKeyed(g.ids); b.err != nil {

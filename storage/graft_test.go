@@ -27,7 +27,7 @@ func TestGraftStoresKeyedIDsAgainAndKeepsOtherGroups(t *testing.T) {
 	defer closeStores(t, s)
 	fillGroups(t, donor, 7)
 	fillGroups(t, s, 3)
-	other, seed := digestOf(t, s, 0), donor.Seed()
+	other, seed := digestOf(t, s, 0), donor.SnapshotNode()
 	defer seed.Close()
 	if err := graft(t, s, seed, 1, 500, State, Keys).Finish(); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestGraftIsAllOrNothingAfterAPowerCut(t *testing.T) {
 	donor := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, donor)
 	fillGroups(t, donor, 7)
-	seed := donor.Seed()
+	seed := donor.SnapshotNode()
 	defer seed.Close()
 	fs := testkit.NewStoreFS()
 	s := openOn(t, fs, true)
@@ -102,7 +102,7 @@ func TestAbsentGroupCannotBeRead(t *testing.T) {
 			}
 		}
 	}
-	seed := s.Seed()
+	seed := s.SnapshotNode()
 	if at, err := seed.Applied(1); err != nil || at.Index != 0 {
 		t.Errorf("a seed offers the group at %d: %v", at.Index, err)
 	}

@@ -147,7 +147,7 @@ func (b *Batch) putKeyed(rows []KeyedRow) {
 			n := min(end-begin, maxKeyedBundle)
 			b.v = appendKeyedBundle(b.v[:0], rows, order[begin:begin+n])
 			at := keyedKey(b.k[:], b.group, rows[0].Window, rows[0].Section, uint16(partition))
-			b.note(b.state.Merge(at, b.v, nil))
+			b.keepError(b.state.Merge(at, b.v, nil))
 			begin += n
 		}
 	}

@@ -159,10 +159,10 @@ func (r Reader) Addresses(number, first uint64) ([]Address, error) {
 // Session reads a session header that was registered on the given day. The caller may retain the header.
 func (r Reader) Session(day uint32, number uint64, id [16]byte) (Session, error) {
 	var k [maxKey]byte
-	return r.session(dayKey(k[:], r.group, day, number, sessionHeader, id))
+	return r.readSession(dayKey(k[:], r.group, day, number, sessionHeader, id))
 }
 
-func (r Reader) session(k key) (s Session, err error) {
+func (r Reader) readSession(k key) (s Session, err error) {
 	err = get(r.state, k, func(row []byte) error {
 		err := s.decode(row)
 		s.Header = append([]byte(nil), s.Header...)

@@ -25,25 +25,25 @@ func (r Reader) Dead(number, after uint64, limit int) (out []Dead, err error) {
 	if err != nil || s.Dead == 0 || after >= s.Next {
 		return nil, err
 	}
-	if s.Aside.Dead > 0 {
-		err = r.AsideIn(number, AsideKey{AsideDead, 0, after}, func(a *Aside) error {
+	if s.Parked.Dead > 0 {
+		err = r.ParkedIn(number, ParkedKey{ParkedDead, 0, after}, func(a *Parked) error {
 			if out = append(out, deadOf(a.message(), &a.Page.Spans[0])); len(out) == limit {
 				return ErrStop
 			}
 			return nil
 		})
 	}
-	if err != nil || s.Dead == s.Aside.Dead {
+	if err != nil || s.Dead == s.Parked.Dead {
 		return out, err
 	}
-	inLine, err := r.deadInLine(number, &s, after, limit)
-	out = append(out, inLine...)
+	inQueue, err := r.deadInQueue(number, &s, after, limit)
+	out = append(out, inQueue...)
 	slices.SortFunc(out, func(a, b Dead) int { return cmp.Compare(a.Seq, b.Seq) })
 	return out[:min(len(out), limit)], err
 }
 
-// deadInLine returns messages that died before the cluster had feature level 3.
-func (r Reader) deadInLine(number uint64, s *MailboxState, after uint64, limit int) (out []Dead, err error) {
+// deadInQueue returns messages that died before the cluster had feature level 3.
+func (r Reader) deadInQueue(number uint64, s *MailboxState, after uint64, limit int) (out []Dead, err error) {
 	from := s
 	if page := after / PageSeqs; page > s.Head/PageSeqs {
 		from = &MailboxState{Head: page*PageSeqs - 1, Next: s.Next} // what comes before is not read
@@ -53,7 +53,7 @@ func (r Reader) deadInLine(number uint64, s *MailboxState, after uint64, limit i
 			if span.State != SpanDead || page*PageSeqs+uint64(span.Last) <= after {
 				continue
 			}
-			messages, err := r.messages(number, s, page, span)
+			messages, err := r.readMessages(number, s, page, span)
 			if err != nil {
 				return err
 			}
@@ -90,9 +90,9 @@ func (r Reader) CountDead(beforeMinute uint32) (n DeadCounts, err error) {
 		}
 		n.All += s.Dead
 		number, before := binary.BigEndian.Uint64(k[3:]), n.Soon
-		upTo := AsideKey{Order: AsideEnds, By: uint64(beforeMinute)}
-		err := r.AsideKeys(number, AsideKey{Order: AsideEnds}, upTo, func(k AsideKey) error {
-			a, err := r.Aside(number, k.Seq)
+		upTo := ParkedKey{Order: ParkedByExpiry, By: uint64(beforeMinute)}
+		err := r.ParkedKeys(number, ParkedKey{Order: ParkedByExpiry}, upTo, func(k ParkedKey) error {
+			a, err := r.Parked(number, k.Seq)
 			if err == nil && a.Page.Spans[0].State == SpanDead {
 				n.Soon++
 			}
@@ -115,7 +115,7 @@ type Scheduled struct {
 // Scheduled returns up to limit messages of a mailbox that were sent with a delay and are not due yet, ordered by due
 // time. For after, pass the last result of the previous call, or the zero value to start. Use it on a snapshot.
 func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Scheduled, err error) {
-	err = r.AsideIn(number, AsideKey{AsideDelayed, uint64(after.DueMillis), after.Seq}, func(a *Aside) error {
+	err = r.ParkedIn(number, ParkedKey{ParkedDelayed, uint64(after.DueMillis), after.Seq}, func(a *Parked) error {
 		span := &a.Page.Spans[0]
 		if span.Attempts > 0 || a.Wait.HandedBack {
 			return nil // a receiver has put it off
@@ -128,18 +128,18 @@ func (r Reader) Scheduled(number uint64, after Scheduled, limit int) (out []Sche
 	return out, err
 }
 
-// AsideBelow calls fn with the parked messages of a mailbox whose sequence numbers are below before, from the highest
+// ParkedBelow calls fn with the parked messages of a mailbox whose sequence numbers are below before, from the highest
 // number to the lowest, until fn returns false.
-func (r Reader) AsideBelow(number, before uint64, fn func(a *Aside) bool) (err error) {
+func (r Reader) ParkedBelow(number, before uint64, fn func(a *Parked) bool) (err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
-		LowerBound: r.key(nil, tableAside).u64(number), UpperBound: r.key(nil, tableAside).u64(number).u64(before),
+		LowerBound: r.key(nil, tableParked).u64(number), UpperBound: r.key(nil, tableParked).u64(number).u64(before),
 	})
 	if err != nil {
 		return err
 	}
 	defer func() { err = closeAfter(iter, err) }()
 	for ok := iter.Last(); ok; ok = iter.Prev() {
-		a := Aside{Seq: binary.BigEndian.Uint64(iter.Key()[11:])}
+		a := Parked{Seq: binary.BigEndian.Uint64(iter.Key()[11:])}
 		row, err := iter.ValueAndErr()
 		if err == nil {
 			err = a.decode(row)

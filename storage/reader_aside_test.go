@@ -9,15 +9,15 @@ import (
 )
 
 // parked returns a parked message in the state of span.
-func parked(seq uint64, span Span) *Aside {
+func parked(seq uint64, span Span) *Parked {
 	span.First, span.Last = uint8(seq), uint8(seq)
 	address := Address{Index: seq, Term: 1, StoredMillis: 1, Length: 10, Epoch: 1, NotAfterMinutes: 1}
-	return &Aside{Seq: seq, Address: address, Page: Page{Spans: []Span{span}}}
+	return &Parked{Seq: seq, Address: address, Page: Page{Spans: []Span{span}}}
 }
 
 // deadSeqs lists dead letters that [parked] has made. It takes their numbers from the rows instead of the index.
 func deadSeqs(r Reader, number, after uint64, limit int) (seqs []uint64, err error) {
-	err = r.AsideIn(number, AsideKey{AsideDead, 0, after}, func(a *Aside) error {
+	err = r.ParkedIn(number, ParkedKey{ParkedDead, 0, after}, func(a *Parked) error {
 		if seqs = append(seqs, a.Address.Index); len(seqs) == limit {
 			return ErrStop
 		}
@@ -26,18 +26,18 @@ func deadSeqs(r Reader, number, after uint64, limit int) (seqs []uint64, err err
 	return seqs, err
 }
 
-// TestDeadAside: a listing skips other parked messages and other mailboxes, and never takes the next row for a missing
+// TestDeadParked: a listing skips other parked messages and other mailboxes, and never takes the next row for a missing
 // one.
-func TestDeadAside(t *testing.T) {
+func TestDeadParked(t *testing.T) {
 	s := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, s)
 	b := s.NewBatch(1)
 	defer b.Close()
 	for number := uint64(1); number <= 3; number++ {
 		for _, seq := range []uint64{2, 3, 5, 9} {
-			b.PutAside(number, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), AsideRows{})
+			b.PutParked(number, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), ParkedRows{})
 		}
-		b.PutAside(number, parked(4, Span{State: SpanDelayed, Due: 1}), AsideRows{})
+		b.PutParked(number, parked(4, Span{State: SpanDelayed, Due: 1}), ParkedRows{})
 	}
 	if err := errors.Join(b.Commit(mark(1), nil), s.FlushOne(State)); err != nil {
 		t.Fatal(err)
@@ -53,8 +53,8 @@ func TestDeadAside(t *testing.T) {
 		}
 	}
 
-	b.delete(b.key(tableAside).u64(2).u64(3))
-	b.delete(b.key(tableAside).u64(2).u64(9))
+	b.delete(b.key(tableParked).u64(2).u64(3))
+	b.delete(b.key(tableParked).u64(2).u64(9))
 	if err := b.Commit(mark(2), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -65,15 +65,15 @@ func TestDeadAside(t *testing.T) {
 	}
 }
 
-// BenchmarkDeadAside reads 100,000 dead letters in pages of 256.
-func BenchmarkDeadAside(b *testing.B) {
+// BenchmarkDeadParked reads 100,000 dead letters in pages of 256.
+func BenchmarkDeadParked(b *testing.B) {
 	const dead, page = 100_000, 256
 	s := openOn(b, vfs.NewMem(), true)
 	defer closeStores(b, s)
 	batch := s.NewBatch(1)
 	defer batch.Close()
 	for seq := uint64(1); seq <= dead; seq++ {
-		batch.PutAside(1, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), AsideRows{})
+		batch.PutParked(1, parked(seq, Span{State: SpanDead, Reason: DeadVerdict}), ParkedRows{})
 		if seq%1000 == 0 {
 			if err := batch.Commit(mark(seq), nil); err != nil {
 				b.Fatal(err)

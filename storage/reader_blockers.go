@@ -13,7 +13,7 @@ type Blocker struct {
 const blockerRows = 256
 
 // Stalls reports whether a message is dead or was handed back, so that those which expire behind it become dead
-// letters. That includes a message with [Aside.SealedMinutes], which receivers refuse without counting an attempt.
+// letters. That includes a message with [Parked.SealedMinutes], which receivers refuse without counting an attempt.
 func (s *Span) Stalls(requeued bool) bool {
 	returned := s.Attempts > 1 || s.Attempts == 1 && s.State != SpanLeased || s.Crashes > 0
 	return returned || requeued || s.State == SpanDead
@@ -25,21 +25,21 @@ func (p *Peeked) Stalls() bool {
 	return s.Stalls(p.Parked != nil && p.Parked.SealedMinutes != 0)
 }
 
-func (p *Peeked) blocks() bool { return p.Stalls() || p.State == SpanDelayed }
+func (p *Peeked) blocksKey() bool { return p.Stalls() || p.State == SpanDelayed }
 
 // KeyBlockers returns up to limit blockers that wanted accepts, from the first messages of some indexes. Use it on a
 // snapshot.
-func (r Reader) KeyBlockers(number uint64, limit int, wanted func(*Aside) bool, indexes ...AsideOrder,
+func (r Reader) KeyBlockers(number uint64, limit int, wanted func(*Parked) bool, indexes ...ParkedOrder,
 ) (out []Blocker, err error) {
 	for _, index := range indexes {
 		read := 0
-		err := r.AsideIn(number, AsideKey{Order: index}, func(a *Aside) error {
+		err := r.ParkedIn(number, ParkedKey{Order: index}, func(a *Parked) error {
 			read++
 			if read > blockerRows || len(out) == limit {
 				return ErrStop
 			}
 			p := a.peeked()
-			if !a.Rules.Ordered || !p.blocks() || !wanted(a) ||
+			if !a.Rules.Ordered || !p.blocksKey() || !wanted(a) ||
 				slices.ContainsFunc(out, func(b Blocker) bool { return b.Seq == a.Seq }) {
 				return nil
 			}
@@ -63,7 +63,7 @@ var awaitingAck = StatesOf(SpanFresh, SpanReturned, SpanLeased, SpanDelayed, Spa
 func (r Reader) StrictBlockers(number uint64, s *MailboxState, passDead bool) ([]Blocker, error) {
 	order := &s.Features.Order
 	q := Query{From: max(order.StrictDead, order.StrictDelayed, 1), Limit: 1, States: awaitingAck}
-	messages := s.Ready() + s.Leased + s.Delayed + s.Aside.Behind
+	messages := s.Ready() + s.Leased + s.Delayed + s.Parked.Behind
 	if !passDead {
 		q.States |= StatesOf(SpanDead)
 		messages += s.Dead
@@ -72,7 +72,7 @@ func (r Reader) StrictBlockers(number uint64, s *MailboxState, passDead bool) ([
 		return nil, nil
 	}
 	first, _, err := r.Browse(number, q)
-	if err != nil || len(first) == 0 || !first[0].blocks() {
+	if err != nil || len(first) == 0 || !first[0].blocksKey() {
 		return nil, err
 	}
 	return []Blocker{{first[0], messages - 1}}, nil
@@ -89,7 +89,7 @@ func (r Reader) FirstToExpire(number uint64, b *Blocker, strict bool) (first Mes
 			if len(behind) == blockerRows {
 				return ErrStop
 			}
-			a, err := r.Aside(number, seq)
+			a, err := r.Parked(number, seq)
 			if err == nil {
 				behind = append(behind, a.peeked())
 			}

@@ -38,11 +38,11 @@ type Peeked struct {
 	Dead      DeadReason // 0 unless it is a dead letter
 	State     SpanState
 
-	FirstFailed, LastFailed    uint32 // as in [Span]
-	DeadlineMillis             int64  // 0 unless it is leased
-	AckedMinutes, UntilMinutes uint32 // when its retention began and when it ends; 0 unless it is retained
-	Link                       Link   // zero except for pieces and large messages
-	Parked                     *Aside // nil unless it is parked
+	FirstFailed, LastFailed    uint32  // as in [Span]
+	DeadlineMillis             int64   // 0 unless it is leased
+	AckedMinutes, UntilMinutes uint32  // when its retention began and when it ends; 0 unless it is retained
+	Link                       Link    // zero except for pieces and large messages
+	Parked                     *Parked // nil unless it is parked
 }
 
 func peeked(m Message, p *Page, s *Span) Peeked {
@@ -56,7 +56,7 @@ func peeked(m Message, p *Page, s *Span) Peeked {
 	return out
 }
 
-func (a *Aside) peeked() Peeked {
+func (a *Parked) peeked() Peeked {
 	out := peeked(a.message(), &a.Page, &a.Page.Spans[0])
 	out.Link, out.Parked = a.Link, a
 	return out
@@ -93,7 +93,7 @@ func (r Reader) Browse(number uint64, q Query) (out []Peeked, next uint64, err e
 		return nil, 0, err
 	}
 	b := browsing{Query: q, reader: r, number: number, state: &s, end: s.Next}
-	for _, search := range [...]func() error{b.retained, b.parked, b.queued} {
+	for _, search := range [...]func() error{b.searchRetained, b.searchParked, b.searchQueue} {
 		if b.found, b.skipped = 0, 0; b.From < b.end {
 			if err := search(); err != nil {
 				return nil, 0, err
@@ -124,17 +124,17 @@ type browsing struct {
 	found, skipped int // by the current search
 }
 
-// reaches reports whether the current search goes on to a sequence number.
-func (b *browsing) reaches(seq uint64) bool {
+// reachesSeq reports whether the current search goes on to a sequence number.
+func (b *browsing) reachesSeq(seq uint64) bool {
 	if b.found >= b.Limit || b.skipped >= browseSkips {
 		b.end = min(b.end, seq)
 	}
 	return seq < b.end
 }
 
-func (b *browsing) add(m Peeked) { b.out, b.found = append(b.out, m), b.found+1 }
+func (b *browsing) addResult(m Peeked) { b.out, b.found = append(b.out, m), b.found+1 }
 
-func (b *browsing) retained() error {
+func (b *browsing) searchRetained() error {
 	c := &b.state.Features.Retained
 	if c.Messages == 0 || !b.States.Has(SpanRetained) || b.Retention.KeepMinutes == 0 {
 		return nil
@@ -144,56 +144,56 @@ func (b *browsing) retained() error {
 		for i := range block.Messages {
 			switch m := &block.Messages[i]; {
 			case m.Seq < b.From:
-			case !b.reaches(m.Seq):
+			case !b.reachesSeq(m.Seq):
 				return ErrStop
 			case b.Retention.Ended(m):
 				b.skipped++
 			default:
-				b.add(m.peeked(b.Retention))
+				b.addResult(m.peeked(b.Retention))
 			}
 		}
 		return nil
 	})
 }
 
-func (b *browsing) parked() error {
-	each := func(a *Aside) error {
+func (b *browsing) searchParked() error {
+	each := func(a *Parked) error {
 		switch {
-		case !b.reaches(a.Seq):
+		case !b.reachesSeq(a.Seq):
 			return ErrStop
 		case b.States.Has(a.Page.Spans[0].State):
-			b.add(a.peeked())
+			b.addResult(a.peeked())
 		default:
 			b.skipped++
 		}
 		return nil
 	}
 	switch {
-	case !b.state.Aside.Any() || b.States == StatesOf(SpanRetained):
+	case !b.state.Parked.Any() || b.States == StatesOf(SpanRetained):
 		return nil
 	case b.States == StatesOf(SpanDead):
-		return b.reader.AsideIn(b.number, AsideKey{AsideDead, 0, max(b.From, 1) - 1}, each)
+		return b.reader.ParkedIn(b.number, ParkedKey{ParkedDead, 0, max(b.From, 1) - 1}, each)
 	}
-	return b.reader.AsideFrom(b.number, b.From, b.end-1, each)
+	return b.reader.ParkedFrom(b.number, b.From, b.end-1, each)
 }
 
-func (b *browsing) queued() error {
+func (b *browsing) searchQueue() error {
 	s, set := b.state, b.States
-	if !(set&StatesOf(SpanFresh, SpanReturned) != 0 && s.Ready() > s.Aside.Ready ||
-		set.Has(SpanLeased) && s.Leased > s.Aside.Leased || set.Has(SpanDelayed) && s.Delayed > s.Aside.Delayed ||
-		set.Has(SpanDead) && s.Dead > s.Aside.Dead) {
+	if !(set&StatesOf(SpanFresh, SpanReturned) != 0 && s.Ready() > s.Parked.Ready ||
+		set.Has(SpanLeased) && s.Leased > s.Parked.Leased || set.Has(SpanDelayed) && s.Delayed > s.Parked.Delayed ||
+		set.Has(SpanDead) && s.Dead > s.Parked.Dead) {
 		return nil
 	}
-	for seq := max(b.From, s.Head); b.reaches(seq); seq = (seq/PageSeqs + 1) * PageSeqs {
-		if err := b.page(seq, min((seq/PageSeqs+1)*PageSeqs, b.end)); err != nil {
+	for seq := max(b.From, s.Head); b.reachesSeq(seq); seq = (seq/PageSeqs + 1) * PageSeqs {
+		if err := b.searchPage(seq, min((seq/PageSeqs+1)*PageSeqs, b.end)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// page searches the queued messages in [seq, end), which are all in one page.
-func (b *browsing) page(seq, end uint64) error {
+// searchPage searches the queued messages in [seq, end), which are all in one page.
+func (b *browsing) searchPage(seq, end uint64) error {
 	page, states := seq/PageSeqs, &b.state.Page
 	if page != b.state.Head/PageSeqs {
 		states = new(Page)
@@ -217,12 +217,12 @@ func (b *browsing) page(seq, end uint64) error {
 			b.skipped += int(span.Last-span.First) + 1
 			continue
 		}
-		messages, err := b.reader.messages(b.number, b.state, page, span)
+		messages, err := b.reader.readMessages(b.number, b.state, page, span)
 		if err != nil {
 			return err
 		}
 		for _, m := range messages {
-			b.add(peeked(m, states, &span))
+			b.addResult(peeked(m, states, &span))
 		}
 	}
 	return nil
@@ -243,7 +243,7 @@ func (r Reader) Peek(number, after uint64, limit int, t Retention) ([]Peeked, er
 
 // Find returns one message or piece in any state, or [ErrNotFound].
 func (r Reader) Find(number, seq uint64, t Retention) (Peeked, error) {
-	if a, err := r.Aside(number, seq); err == nil {
+	if a, err := r.Parked(number, seq); err == nil {
 		return a.peeked(), nil
 	} else if !errors.Is(err, ErrNotFound) {
 		return Peeked{}, err
@@ -256,7 +256,7 @@ func (r Reader) Find(number, seq uint64, t Retention) (Peeked, error) {
 	s, err := r.MailboxState(number)
 	b := browsing{Query: Query{States: AllMessages}, reader: r, number: number, state: &s}
 	if err == nil && s.Head <= seq && seq < s.Next {
-		err = b.page(seq, seq+1)
+		err = b.searchPage(seq, seq+1)
 	}
 	if err != nil || len(b.out) == 0 {
 		return Peeked{}, cmp.Or(err, ErrNotFound)
@@ -264,8 +264,8 @@ func (r Reader) Find(number, seq uint64, t Retention) (Peeked, error) {
 	return b.out[0], nil
 }
 
-// everything hides no retained message that is still stored.
-var everything = Retention{KeepMinutes: 1}
+// retainAll hides no retained message that is still stored.
+var retainAll = Retention{KeepMinutes: 1}
 
 // SeqAt returns the sequence number of the first message that was stored at or after a time, or [MailboxState.Next] if
 // there is none. Use it on a snapshot.
@@ -275,7 +275,7 @@ func (r Reader) SeqAt(number uint64, millis int64) (uint64, error) {
 	for low, high := uint64(1), s.Next; err == nil && low < high; {
 		middle := low + (high-low)/2
 		var first []Peeked
-		switch first, err = r.Peek(number, middle-1, 1, everything); {
+		switch first, err = r.Peek(number, middle-1, 1, retainAll); {
 		case len(first) == 0:
 			high = middle
 		case first[0].StoredMillis >= millis:

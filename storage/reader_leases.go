@@ -29,7 +29,7 @@ func (r Reader) Deadlines(fn func(Deadline) error) error {
 			return err
 		}
 		number := binary.BigEndian.Uint64(k[3:])
-		if err := r.asideDeadlines(number, &s, 0, fn); err != nil {
+		if err := r.eachParkedDeadline(number, &s, 0, fn); err != nil {
 			return err
 		}
 		return deadlinesOf(number, s.Head/PageSeqs, &s.Page, fn)
@@ -58,26 +58,27 @@ func (r Reader) DeadlinesOf(number uint64, upTo int64, fn func(Deadline) error) 
 	if err != nil {
 		return err
 	}
-	return r.asideDeadlines(number, &s, upTo, fn)
+	return r.eachParkedDeadline(number, &s, upTo, fn)
 }
 
-func (r Reader) asideDeadlines(number uint64, s *MailboxState, upTo int64, fn func(Deadline) error) error {
+func (r Reader) eachParkedDeadline(number uint64, s *MailboxState, upTo int64, fn func(Deadline) error) error {
 	for _, in := range [...]struct {
-		order AsideOrder
+		order ParkedOrder
 		count uint64
-	}{{AsideLeased, s.Aside.Leased}, {AsideDelayed, s.Aside.Delayed}} {
+	}{{ParkedLeased, s.Parked.Leased}, {ParkedDelayed, s.Parked.Delayed}} {
 		if in.count == 0 {
 			continue
 		}
 		var failed error
-		err := r.AsideKeys(number, AsideKey{Order: in.order}, AsideKey{Order: in.order + 1}, func(k AsideKey) error {
-			d := Deadline{Mailbox: number, First: k.Seq, Count: 1, AtMillis: int64(k.By)}
-			d.Leased = in.order == AsideLeased
-			if failed = fn(d); failed != nil || d.AtMillis > upTo {
-				return ErrStop
-			}
-			return nil
-		})
+		err := r.ParkedKeys(number, ParkedKey{Order: in.order}, ParkedKey{Order: in.order + 1},
+			func(k ParkedKey) error {
+				d := Deadline{Mailbox: number, First: k.Seq, Count: 1, AtMillis: int64(k.By)}
+				d.Leased = in.order == ParkedLeased
+				if failed = fn(d); failed != nil || d.AtMillis > upTo {
+					return ErrStop
+				}
+				return nil
+			})
 		if err = errors.Join(failed, err); err != nil {
 			return err
 		}
@@ -110,7 +111,7 @@ type Message struct {
 	Address
 	Attempts, Failures uint32
 	Crashes            uint8
-	AfterGap           bool // see [Aside.AfterGap]
+	AfterGap           bool // see [Parked.AfterGap]
 	Key                KeyTag
 }
 
@@ -126,20 +127,20 @@ type Leased struct {
 // delivered to the receiver again when it reconnects. Use Leased on a snapshot.
 func (r Reader) Leased(number uint64, receiver [16]byte, principal string) ([]Leased, error) {
 	who := Hash16(principal)
-	return r.leased(number, func(l *PageLease) bool { return l.Receiver == receiver && l.Principal == who })
+	return r.readLeased(number, func(l *PageLease) bool { return l.Receiver == receiver && l.Principal == who })
 }
 
 // LeasedUnder returns the messages that one lease of a principal holds, like [Reader.Leased].
 func (r Reader) LeasedUnder(number uint64, lease [8]byte, principal string) ([]Leased, error) {
 	who := Hash16(principal)
-	return r.leased(number, func(l *PageLease) bool { return l.ID == lease && l.Principal == who })
+	return r.readLeased(number, func(l *PageLease) bool { return l.ID == lease && l.Principal == who })
 }
 
 // Holders returns the receivers of a principal that hold leases in a mailbox. If principal is "", it returns the
 // receivers of all principals.
 func (r Reader) Holders(number uint64, principal string) (receivers [][16]byte, err error) {
 	who := Hash16(principal)
-	_, err = r.leased(number, func(l *PageLease) bool {
+	_, err = r.readLeased(number, func(l *PageLease) bool {
 		if (principal == "" || l.Principal == who) && !slices.Contains(receivers, l.Receiver) {
 			receivers = append(receivers, l.Receiver)
 		}
@@ -148,13 +149,13 @@ func (r Reader) Holders(number uint64, principal string) (receivers [][16]byte, 
 	return receivers, err
 }
 
-func (r Reader) leased(number uint64, wanted func(*PageLease) bool) (out []Leased, err error) {
+func (r Reader) readLeased(number uint64, wanted func(*PageLease) bool) (out []Leased, err error) {
 	s, err := r.MailboxState(number)
 	if err != nil || s.Leased == 0 {
 		return nil, err
 	}
-	if s.Aside.Leased > 0 {
-		err = r.AsideIn(number, AsideKey{Order: AsideLeased}, func(a *Aside) error {
+	if s.Parked.Leased > 0 {
+		err = r.ParkedIn(number, ParkedKey{Order: ParkedLeased}, func(a *Parked) error {
 			span := a.Page.Spans[0]
 			if l := &a.Page.Leases[span.Ref]; wanted(l) {
 				out = append(out, Leased{l.ID, l.Attempt, l.DeadlineMillis, []Message{a.message()}})
@@ -162,15 +163,15 @@ func (r Reader) leased(number uint64, wanted func(*PageLease) bool) (out []Lease
 			return nil
 		})
 	}
-	if err != nil || s.Leased == s.Aside.Leased {
-		return inOrder(out), err
+	if err != nil || s.Leased == s.Parked.Leased {
+		return sortLeased(out), err
 	}
 	err = r.Pages(number, &s, func(page uint64, p *Page) error {
 		for _, span := range p.Spans {
 			if span.State != SpanLeased || !wanted(&p.Leases[span.Ref]) {
 				continue
 			}
-			messages, err := r.messages(number, &s, page, span)
+			messages, err := r.readMessages(number, &s, page, span)
 			if err != nil {
 				return err
 			}
@@ -179,11 +180,11 @@ func (r Reader) leased(number uint64, wanted func(*PageLease) bool) (out []Lease
 		}
 		return nil
 	})
-	return inOrder(out), err
+	return sortLeased(out), err
 }
 
-// inOrder orders messages by their numbers, and joins neighbours of the same lease and deadline.
-func inOrder(all []Leased) (out []Leased) {
+// sortLeased orders messages by their numbers, and joins neighbours of the same lease and deadline.
+func sortLeased(all []Leased) (out []Leased) {
 	slices.SortFunc(all, func(a, b Leased) int { return cmp.Compare(a.Messages[0].Seq, b.Messages[0].Seq) })
 	for _, l := range all {
 		if n := len(out); n > 0 && out[n-1].Lease == l.Lease && out[n-1].DeadlineMillis == l.DeadlineMillis {
@@ -195,7 +196,7 @@ func inOrder(all []Leased) (out []Leased) {
 	return out
 }
 
-func (r Reader) messages(number uint64, s *MailboxState, page uint64, span Span) ([]Message, error) {
+func (r Reader) readMessages(number uint64, s *MailboxState, page uint64, span Span) ([]Message, error) {
 	out := make([]Message, 0, int(span.Last-span.First)+1)
 	last := page*PageSeqs + uint64(span.Last)
 	for seq := page*PageSeqs + uint64(span.First); seq <= last; {

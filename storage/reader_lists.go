@@ -159,8 +159,8 @@ func (r Reader) OldestMillis(number uint64) (int64, error) {
 	oldest := int64(0)
 	// A piece may belong to a retained message. Otherwise its message is about as old, and follows it.
 	retains, skipped := s.Features.Retained.Messages > 0, 0
-	if s.Aside.Any() && (!retains || s.Aside != AsideCounts{Pieces: s.Aside.Pieces}) {
-		err = r.AsideFrom(number, 1, s.Next, func(a *Aside) error {
+	if s.Parked.Any() && (!retains || s.Parked != ParkedCounts{Pieces: s.Parked.Pieces}) {
+		err = r.ParkedFrom(number, 1, s.Next, func(a *Parked) error {
 			if skipped++; retains && a.Address.NotAfterMinutes == Endless && skipped < browseSkips {
 				return nil
 			}

@@ -53,17 +53,17 @@ func (r Reader) eachLive(l *liveSearch) (err error) {
 			return err
 		}
 		number := binary.BigEndian.Uint64(k[3:])
-		if err := l.mailbox(r, iter, number, &s); err != nil || s.Features.Retained.Messages == 0 {
+		if err := l.searchMailbox(r, iter, number, &s); err != nil || s.Features.Retained.Messages == 0 {
 			return err
 		}
-		return l.retained(r, number, &s)
+		return l.searchRetained(r, number, &s)
 	})
 }
 
 // emptyState reports whether the row of a mailbox state says that no message is left. It does not read the rest.
 func emptyState(row []byte) bool {
 	r := codec.NewReader(row)
-	version, aside := r.U8(), uint64(0)
+	version, parked := r.U8(), uint64(0)
 	if version == taggedVersion {
 		return false
 	}
@@ -71,17 +71,17 @@ func emptyState(row []byte) bool {
 		r.Uvarint()
 		r.Uvarint()
 		for range n - 2 {
-			aside |= r.Uvarint()
+			parked |= r.Uvarint()
 		}
 	}
 	r.Uvarint()
 	r.Uvarint()
-	return r.Uvarint() == 0 && aside == 0 && r.Err() == nil
+	return r.Uvarint() == 0 && parked == 0 && r.Err() == nil
 }
 
-// mailbox searches one mailbox. Later messages never came in earlier entries, so a binary search finds the page where
-// the wanted entries begin.
-func (l *liveSearch) mailbox(r Reader, iter *pebble.Iterator, number uint64, s *MailboxState) error {
+// searchMailbox searches one mailbox. Later messages never came in earlier entries, so a binary search finds the page
+// where the wanted entries begin.
+func (l *liveSearch) searchMailbox(r Reader, iter *pebble.Iterator, number uint64, s *MailboxState) error {
 	head, last := s.Head/PageSeqs, (s.Next-1)/PageSeqs
 	upper := r.key(nil, tableAddress).u64(number + 1)
 	var failed error
@@ -108,26 +108,26 @@ func (l *liveSearch) mailbox(r Reader, iter *pebble.Iterator, number uint64, s *
 		_, row := seek(head + uint64(i) + 1)
 		return row == nil || row[0].Index >= l.from
 	})
-	page := pageOf{reader: r, number: number, state: s}
+	page := pageCursor{reader: r, number: number, state: s}
 	for first, row := seek(head + uint64(skip)); row != nil && row[0].Index < l.to; first, row = read(iter.Next()) {
-		if err := l.messages(&page, first, row); err != nil {
+		if err := l.reportMessages(&page, first, row); err != nil {
 			return err
 		}
 	}
 	if err := errors.Join(failed, iter.Error()); err != nil {
 		return err
 	}
-	if err := l.messages(&page, s.InlineFirst(), s.Inline); err != nil || !s.Aside.Any() {
+	if err := l.reportMessages(&page, s.InlineFirst(), s.Inline); err != nil || !s.Parked.Any() {
 		return err
 	}
-	return l.aside(r, number, s.Next)
+	return l.searchParked(r, number, s.Next)
 }
 
-// aside searches the messages aside of a mailbox. They are in the order of their entries, too.
-func (l *liveSearch) aside(r Reader, number, next uint64) (err error) {
+// searchParked searches the messages aside of a mailbox. They are in the order of their entries, too.
+func (l *liveSearch) searchParked(r Reader, number, next uint64) (err error) {
 	first := sort.Search(int(next), func(seq int) bool {
 		reached := true
-		err = errors.Join(err, r.AsideFrom(number, uint64(seq), next, func(a *Aside) error {
+		err = errors.Join(err, r.ParkedFrom(number, uint64(seq), next, func(a *Parked) error {
 			reached = a.Address.Index >= l.from
 			return ErrStop
 		}))
@@ -136,37 +136,37 @@ func (l *liveSearch) aside(r Reader, number, next uint64) (err error) {
 	if err != nil {
 		return err
 	}
-	return r.AsideFrom(number, uint64(first), next, func(a *Aside) error {
+	return r.ParkedFrom(number, uint64(first), next, func(a *Parked) error {
 		if a.Address.Index >= l.to {
 			return ErrStop
 		}
-		l.message(number, a.Seq, &a.Address)
+		l.reportMessage(number, a.Seq, &a.Address)
 		return nil
 	})
 }
 
-// messages passes the live ones of some consecutive messages to found, if their entries are wanted. first is the
+// reportMessages passes the live ones of some consecutive messages to found, if their entries are wanted. first is the
 // sequence number of the first.
-func (l *liveSearch) messages(page *pageOf, first uint64, addresses []Address) error {
+func (l *liveSearch) reportMessages(page *pageCursor, first uint64, addresses []Address) error {
 	for i := range addresses {
 		a := &addresses[i]
 		if a.Index < l.from || a.Index >= l.to {
 			continue
 		}
 		seq := first + uint64(i)
-		done, err := page.done(seq)
+		done, err := page.hasLeftQueue(seq)
 		if err != nil {
 			return err
 		}
 		if !done {
-			l.message(page.number, seq, a)
+			l.reportMessage(page.number, seq, a)
 		}
 	}
 	return nil
 }
 
-// pageOf reads the delivery states of a mailbox's messages, page by page.
-type pageOf struct {
+// pageCursor reads the delivery states of a mailbox's messages, page by page.
+type pageCursor struct {
 	reader Reader
 	number uint64
 	state  *MailboxState
@@ -177,8 +177,8 @@ type pageOf struct {
 	block, retained uint64 // 1 + the number of the row that retains read last, and a bit for each message in it
 }
 
-// done reports whether a message is done with, or aside.
-func (p *pageOf) done(seq uint64) (bool, error) {
+// hasLeftQueue reports whether a message is done with, or aside.
+func (p *pageCursor) hasLeftQueue(seq uint64) (bool, error) {
 	if seq < p.state.Head {
 		return true, nil
 	}
@@ -203,24 +203,26 @@ func (p *pageOf) done(seq uint64) (bool, error) {
 // messages of many mailboxes in turn.
 type liveness struct {
 	reader    Reader
-	mailboxes map[uint64]*pageOf // nil if the mailbox was deleted
+	mailboxes map[uint64]*pageCursor // nil if the mailbox was deleted
 	shared    sharedLiveness
 }
 
 // maxLivenessMailboxes bounds how many mailboxes a liveness remembers.
 const maxLivenessMailboxes = 10_000
 
-func newLiveness(r Reader) *liveness { return &liveness{reader: r, mailboxes: map[uint64]*pageOf{}} }
-
-// body reports whether a body is live. It must be asked in the order of their addresses.
-func (l *liveness) body(m *Placed) (bool, error) {
-	if m.IsShared() {
-		return l.shared.of(l.reader, m)
-	}
-	return l.of(m.Mailbox, m.Seq)
+func newLiveness(r Reader) *liveness {
+	return &liveness{reader: r, mailboxes: map[uint64]*pageCursor{}}
 }
 
-func (l *liveness) of(number, seq uint64) (bool, error) {
+// isBodyLive reports whether a body is live. It must be asked in the order of their addresses.
+func (l *liveness) isBodyLive(m *Placed) (bool, error) {
+	if m.IsShared() {
+		return l.shared.isBodyLive(l.reader, m)
+	}
+	return l.isMessageLive(m.Mailbox, m.Seq)
+}
+
+func (l *liveness) isMessageLive(number, seq uint64) (bool, error) {
 	p, known := l.mailboxes[number]
 	if !known {
 		if len(l.mailboxes) >= maxLivenessMailboxes {
@@ -233,21 +235,21 @@ func (l *liveness) of(number, seq uint64) (bool, error) {
 			return false, err
 		}
 		if err == nil {
-			p = &pageOf{reader: l.reader, number: number, state: &s}
+			p = &pageCursor{reader: l.reader, number: number, state: &s}
 		}
 		l.mailboxes[number] = p
 	}
 	if p == nil {
 		return false, nil // deleted: numbers are never used again
 	}
-	done, err := p.done(seq)
+	done, err := p.hasLeftQueue(seq)
 	if err != nil || !done {
 		return !done, err
 	}
-	if retained, err := p.retains(seq); retained || err != nil || !p.state.Aside.Any() {
+	if retained, err := p.isRetained(seq); retained || err != nil || !p.state.Parked.Any() {
 		return retained, err
 	}
-	if _, err = l.reader.Aside(number, seq); errors.Is(err, ErrNotFound) {
+	if _, err = l.reader.Parked(number, seq); errors.Is(err, ErrNotFound) {
 		return false, nil
 	}
 	return err == nil, err

@@ -25,17 +25,17 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 		search.to = w.From + min(w.span, w.To-w.From)
 	}
 	w.found = w.found[:0]
-	most := 2 * w.Limit
+	limit := 2 * w.Limit
 	search.found = func(m *Placed) {
-		if w.found = append(w.found, *m); len(w.found) > most {
-			w.cut(search)
-			most = max(most, 2*len(w.found))
+		if w.found = append(w.found, *m); len(w.found) > limit {
+			w.cutToLimit(search)
+			limit = max(limit, 2*len(w.found))
 		}
 	}
 	if err := r.eachLive(search); err != nil {
 		return nil, err
 	}
-	w.sort(w.cut(search))
+	w.sortByAddress(w.cutToLimit(search))
 	// The next entries are likely to have as many. Without this guess, most of what a step finds would be cut again.
 	if w.span = 0; len(w.sorted) > w.Limit/2 {
 		w.span = search.to - w.sorted[0].Index
@@ -47,9 +47,9 @@ func (w *LiveWalk) Next(r Reader) ([]Placed, error) {
 	return w.sorted, nil
 }
 
-// cut keeps the first entries whose messages fit the limit, but at least one, and ends the search behind them. For
-// each, it returns how many messages come before.
-func (w *LiveWalk) cut(search *liveSearch) map[uint64]int {
+// cutToLimit keeps the first entries whose messages fit the limit, but at least one, and ends the search behind them.
+// For each, it returns how many messages come before.
+func (w *LiveWalk) cutToLimit(search *liveSearch) map[uint64]int {
 	counts, before := map[uint64]int{}, 0
 	for i := range w.found {
 		counts[w.found[i].Index]++
@@ -65,8 +65,8 @@ func (w *LiveWalk) cut(search *liveSearch) map[uint64]int {
 	return counts
 }
 
-// sort orders the messages by entry, and those of an entry by offset. It moves each only once: they are large.
-func (w *LiveWalk) sort(places map[uint64]int) {
+// sortByAddress orders the messages by entry, and those of an entry by offset. It moves each only once: they are large.
+func (w *LiveWalk) sortByAddress(places map[uint64]int) {
 	w.order = slices.Grow(w.order[:0], len(w.found))[:len(w.found)]
 	for i := range w.found {
 		m := &w.found[i]

@@ -19,7 +19,7 @@ func (r Reader) Mentions(principal string, step func() error) (m Mentions, err e
 		if err := step(); err != nil || !bytes.Contains(k, hash[:]) && !bytes.Contains(row, hash[:]) {
 			return err
 		}
-		return m.count(hash, k, row)
+		return m.countRow(hash, k, row)
 	}
 	for _, tables := range [][2]byte{
 		{tableState, tableAddress}, {tableAddress + 1, tableRetained}, {tableRetained + 1, tableAudit},
@@ -31,8 +31,8 @@ func (r Reader) Mentions(principal string, step func() error) (m Mentions, err e
 	return m, nil
 }
 
-// count counts a row that contains the hash.
-func (m *Mentions) count(hash [16]byte, k, row []byte) error {
+// countRow counts a row that contains the hash.
+func (m *Mentions) countRow(hash [16]byte, k, row []byte) error {
 	switch k[2] {
 	case tableState:
 		var s MailboxState
@@ -57,9 +57,9 @@ func (m *Mentions) count(hash [16]byte, k, row []byte) error {
 		})
 	case tableProducer, tableKeptID:
 		m.MessageIDs++
-	case tableSession, tableHeader, tableHeaderLook:
+	case tableSession, tableHeader, tableHeaderCheck:
 		m.Sessions++
-	case tablePage, tableAside:
+	case tablePage, tableParked:
 		m.Leases++
 	default:
 		m.Other++

@@ -21,8 +21,8 @@ func (r Reader) Retained(number, seq uint64) (*Retained, error) {
 	return nil, ErrNotFound
 }
 
-// retained searches the retained messages of a mailbox, which are in the order of their entries.
-func (l *liveSearch) retained(r Reader, number uint64, s *MailboxState) (err error) {
+// searchRetained searches the retained messages of a mailbox, which are in the order of their entries.
+func (l *liveSearch) searchRetained(r Reader, number uint64, s *MailboxState) (err error) {
 	first := s.Features.Retained.First / BlockSeqs
 	skip := sort.Search(int(s.Next/BlockSeqs-first), func(i int) bool {
 		reached := true
@@ -40,15 +40,15 @@ func (l *liveSearch) retained(r Reader, number uint64, s *MailboxState) (err err
 			if m := &b.Messages[i]; m.Address.Index >= l.to {
 				return ErrStop
 			} else if m.Address.Index >= l.from {
-				l.message(number, m.Seq, &m.Address)
+				l.reportMessage(number, m.Seq, &m.Address)
 			}
 		}
 		return nil
 	})
 }
 
-// retains reports whether a message is retained. It remembers the row that it read last.
-func (p *pageOf) retains(seq uint64) (bool, error) {
+// isRetained reports whether a message is retained. It remembers the row that it read last.
+func (p *pageCursor) isRetained(seq uint64) (bool, error) {
 	if first := p.state.Features.Retained.First; first == 0 || seq < first {
 		return false, nil
 	}
@@ -103,10 +103,10 @@ func (r Reader) Trimmed(number uint64, t Retention) (Trim, error) {
 const trimmedBlocks = 256
 
 // lastBlocks appends the numbers of the blocks that precede a key in its index.
-func (r Reader) lastBlocks(blocks []uint64, number uint64, before AsideKey) (_ []uint64, err error) {
+func (r Reader) lastBlocks(blocks []uint64, number uint64, before ParkedKey) (_ []uint64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
-		LowerBound: r.key(nil, tableAsideOrder).aside(number, AsideKey{Order: before.Order}),
-		UpperBound: r.key(nil, tableAsideOrder).aside(number, before),
+		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: before.Order}),
+		UpperBound: r.key(nil, tableParkedOrder).parked(number, before),
 	})
 	if err != nil {
 		return nil, err

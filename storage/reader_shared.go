@@ -21,11 +21,11 @@ type sharedPlace struct {
 // maxSeenShared bounds how many shared bodies a search remembers. It finds any others once for each message.
 var maxSeenShared = 1 << 20
 
-// message passes a live message to found, and its shared body if the search has not found that before.
-func (l *liveSearch) message(number, seq uint64, a *Address) {
+// reportMessage passes a live message to found, and its shared body if the search has not found that before.
+func (l *liveSearch) reportMessage(number, seq uint64, a *Address) {
 	if a.Shared.Length > 0 {
 		own, shared := a.Parts()
-		l.shared(&shared)
+		l.reportSharedBody(&shared)
 		a = &own
 	}
 	if !l.onlyShared && a.Index < l.to {
@@ -34,7 +34,7 @@ func (l *liveSearch) message(number, seq uint64, a *Address) {
 	}
 }
 
-func (l *liveSearch) shared(a *Address) {
+func (l *liveSearch) reportSharedBody(a *Address) {
 	place := sharedPlace{a.Index, a.Offset}
 	if _, seen := l.seen[place]; seen {
 		return
@@ -66,7 +66,7 @@ type sharedLiveness struct {
 	live []Placed // the next ones, of the entries before walk.From
 }
 
-func (s *sharedLiveness) of(r Reader, m *Placed) (_ bool, err error) {
+func (s *sharedLiveness) isBodyLive(r Reader, m *Placed) (_ bool, err error) {
 	if s.walk.To == 0 {
 		applied, _, err := r.Applied()
 		if err != nil {

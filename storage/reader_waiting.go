@@ -126,31 +126,31 @@ type Front struct {
 // Front returns the first messages of a mailbox in each state. It reads only a few rows, but passes over the index
 // rows of parked messages that have left, until Pebble has compacted them. Use it on a snapshot.
 func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
-	if s.Ready()+s.Leased > s.Aside.Ready+s.Aside.Leased {
-		f.Oldest, err = r.firstInLine(number, s)
+	if s.Ready()+s.Leased > s.Parked.Ready+s.Parked.Leased {
+		f.Oldest, err = r.firstInQueue(number, s)
 	}
-	all := s.Aside.Leased + s.Aside.Ready + s.Aside.Delayed
+	all := s.Parked.Leased + s.Parked.Ready + s.Parked.Delayed
 	for _, in := range [...]struct {
-		order AsideOrder
+		order ParkedOrder
 		count uint64
 	}{
-		{AsideWaiting, all}, {AsideHandedBack, all},
-		{AsideLeased, s.Aside.Leased}, {AsideReady, s.Aside.Ready}, {AsideDelayed, s.Aside.Delayed},
+		{ParkedWaiting, all}, {ParkedHandedBack, all},
+		{ParkedLeased, s.Parked.Leased}, {ParkedReady, s.Parked.Ready}, {ParkedDelayed, s.Parked.Delayed},
 	} {
 		if left := frontScheduled; err == nil && in.count > 0 {
-			err = r.AsideIn(number, AsideKey{Order: in.order}, func(a *Aside) error {
+			err = r.ParkedIn(number, ParkedKey{Order: in.order}, func(a *Parked) error {
 				span := &a.Page.Spans[0]
-				if in.order == AsideDelayed && f.DueMillis == 0 {
+				if in.order == ParkedDelayed && f.DueMillis == 0 {
 					f.DueMillis = span.Due
 				}
-				if left--; f.add(a) || left == 0 {
+				if left--; f.addParked(a) || left == 0 {
 					return ErrStop
 				}
 				return nil
 			})
 		}
 	}
-	if err == nil && s.Aside.Dead > 0 {
+	if err == nil && s.Parked.Dead > 0 {
 		f.DiedMillis, err = r.lastDeath(number)
 	}
 	return f, err
@@ -160,8 +160,8 @@ func (r Reader) Front(number uint64, s *MailboxState) (f Front, err error) {
 // level 4. Such a message has no [Wait] that would lead to it.
 const frontScheduled = 16
 
-// add takes in a message aside, and reports whether it waits.
-func (f *Front) add(a *Aside) bool {
+// addParked takes in a message aside, and reports whether it waits.
+func (f *Front) addParked(a *Parked) bool {
 	span, wait := &a.Page.Spans[0], a.Wait
 	if wait.SinceMillis == 0 {
 		switch {
@@ -194,7 +194,7 @@ func (w *Waiter) KeepOlder(other Waiter) {
 // before feature level 3.
 const frontPages = 64
 
-func (r Reader) firstInLine(number uint64, s *MailboxState) (Waiter, error) {
+func (r Reader) firstInQueue(number uint64, s *MailboxState) (Waiter, error) {
 	w, p := Waiter{Seq: s.Head}, &s.Page
 	for page := s.Head / PageSeqs; ; {
 		for i := range p.Spans {
@@ -228,8 +228,8 @@ func (r Reader) firstInLine(number uint64, s *MailboxState) (Waiter, error) {
 
 func (r Reader) lastDeath(number uint64) (millis int64, err error) {
 	iter, err := r.state.NewIter(&pebble.IterOptions{
-		LowerBound: r.key(nil, tableAsideOrder).aside(number, AsideKey{Order: AsideDead}),
-		UpperBound: r.key(nil, tableAsideOrder).aside(number, AsideKey{Order: AsideDead + 1}),
+		LowerBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: ParkedDead}),
+		UpperBound: r.key(nil, tableParkedOrder).parked(number, ParkedKey{Order: ParkedDead + 1}),
 	})
 	if err != nil {
 		return 0, err
@@ -239,7 +239,7 @@ func (r Reader) lastDeath(number uint64) (millis int64, err error) {
 		return 0, iter.Error()
 	}
 	k := iter.Key()
-	a, err := r.Aside(number, binary.BigEndian.Uint64(k[len(k)-8:]))
+	a, err := r.Parked(number, binary.BigEndian.Uint64(k[len(k)-8:]))
 	if err != nil {
 		return 0, err
 	}

@@ -78,20 +78,20 @@ func BenchmarkFront(b *testing.B) {
 	defer closeStores(b, s)
 	batch := s.NewBatch(1)
 	defer batch.Close()
-	message := func(seq uint64) *Aside {
+	message := func(seq uint64) *Parked {
 		a := parked(seq, Span{State: SpanReturned})
 		a.Wait.SinceMillis = int64(seq)
 		return a
 	}
 	var state MailboxState
-	state.Aside.Ready = waiting
+	state.Parked.Ready = waiting
 	for last := uint64(0); b.Loop(); {
 		b.StopTimer()
 		for range passing {
 			last++
-			batch.PutAside(1, message(last), AsideRows{})
+			batch.PutParked(1, message(last), ParkedRows{})
 			if last > waiting {
-				batch.DeleteAside(1, message(last-waiting).Rows())
+				batch.DeleteParked(1, message(last-waiting).Rows())
 			}
 			if last%1000 == 0 {
 				if err := batch.Commit(mark(last), nil); err != nil {

@@ -62,8 +62,8 @@ const (
 	addressFlags     = addressEntry | addressEpoch | addressNotAfter | addressShared | addressSenderTTL
 )
 
-// leastAddress is the size of the smallest address.
-const leastAddress = 1 + 1 + 1 + 16
+// minAddressBytes is the size of the smallest address.
+const minAddressBytes = 1 + 1 + 1 + 16
 
 // appendAddresses appends the addresses of messages with consecutive sequence numbers. Later messages never came in
 // earlier entries, so index and term never decrease, and only their differences are written. So is that of the time,
@@ -109,7 +109,7 @@ func appendAddresses(dst []byte, addresses []Address) []byte {
 
 // readAddresses reads what appendAddresses wrote, at most limit of them.
 func readAddresses(r *codec.Reader, limit int) []Address {
-	n := r.Count(limit, leastAddress)
+	n := r.Count(limit, minAddressBytes)
 	if n == 0 {
 		return nil
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Aside is a parked message, which is stored outside its mailbox's queue. It has one row with its address and state,
-// and empty index rows that sort it among the other parked messages (see [AsideOrder]).
-type Aside struct {
+// Parked is a parked message, which is stored outside its mailbox's queue. It has one row with its address and state,
+// and empty index rows that sort it among the other parked messages (see [ParkedOrder]).
+type Parked struct {
 	Seq     uint64 // the key
 	Address Address
 	Page    Page // contains only this message
@@ -40,79 +40,79 @@ type Wait struct {
 	HandedBack  bool  // a receiver delayed it without a failure, and there was no failure or crash since
 }
 
-// AsideRows identifies the index rows of a parked message. The zero value means that the message is not stored.
-type AsideRows struct {
-	Keys AsideKeys
+// ParkedRows identifies the index rows of a parked message. The zero value means that the message is not stored.
+type ParkedRows struct {
+	Keys ParkedKeys
 	ID   [16]byte
 }
 
 // Rows returns the index rows of the message.
-func (a *Aside) Rows() AsideRows { return AsideRows{a.Keys(), a.ID} }
+func (a *Parked) Rows() ParkedRows { return ParkedRows{a.Keys(), a.ID} }
 
-// AsideOrder identifies a sorted index of parked messages.
-type AsideOrder uint8
+// ParkedOrder identifies a sorted index of parked messages.
+type ParkedOrder uint8
 
 // The indexes of parked messages. The unused numbers are reserved.
 const (
 	// Ready messages are in the index of their priority, by key epoch.
-	AsideUrgent AsideOrder = 0
-	AsideHigh   AsideOrder = 1
-	AsideReady  AsideOrder = 2 // normal priority
-	AsideLow    AsideOrder = 3
+	ParkedUrgent ParkedOrder = 0
+	ParkedHigh   ParkedOrder = 1
+	ParkedReady  ParkedOrder = 2 // normal priority
+	ParkedLow    ParkedOrder = 3
 
-	AsideDelayed AsideOrder = 4 // delayed messages, by due time in Unix milliseconds
-	AsideByKey   AsideOrder = 5 // the queues of ordering keys, by key; see [OrderKey]
-	AsideLeased  AsideOrder = 6 // leased messages, by lease deadline in Unix milliseconds
-	AsideDead    AsideOrder = 7 // dead letters, by sequence number only
-	AsideEnds    AsideOrder = 8 // all except leased messages, by expiry time in Unix minutes
+	ParkedDelayed  ParkedOrder = 4 // delayed messages, by due time in Unix milliseconds
+	ParkedByKey    ParkedOrder = 5 // the queues of ordering keys, by key; see [OrderKey]
+	ParkedLeased   ParkedOrder = 6 // leased messages, by lease deadline in Unix milliseconds
+	ParkedDead     ParkedOrder = 7 // dead letters, by sequence number only
+	ParkedByExpiry ParkedOrder = 8 // all except leased messages, by expiry time in Unix minutes
 	// A message with a [Wait] is in one of these two indexes, by Wait.SinceMillis.
-	AsideWaiting    AsideOrder = 9
-	AsideHandedBack AsideOrder = 10
+	ParkedWaiting    ParkedOrder = 9
+	ParkedHandedBack ParkedOrder = 10
 
-	AsideHolding AsideOrder = 13 // dead letters that are [DeadHolding], by sequence number only
+	ParkedHolding ParkedOrder = 13 // dead letters that are [DeadHolding], by sequence number only
 )
 
-// AsideKey is the position of a message in an index. Messages with the same By are ordered by sequence number.
-type AsideKey struct {
-	Order   AsideOrder
+// ParkedKey is the position of a message in an index. Messages with the same By are ordered by sequence number.
+type ParkedKey struct {
+	Order   ParkedOrder
 	By, Seq uint64
 }
 
-// AsideKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
+// ParkedKeys contains a message's index keys. Most messages have the first two, but a leased message or a piece lacks
 // the second. A message with a [Wait] also has the third, and so does a dead letter that holds its ordering key. A
 // message in the queue of an ordering key has the fourth, and has neither the first nor the third while it is behind.
-type AsideKeys [4]AsideKey
+type ParkedKeys [4]ParkedKey
 
 // Keys returns the index keys of the message.
-func (a *Aside) Keys() (keys AsideKeys) {
+func (a *Parked) Keys() (keys ParkedKeys) {
 	s := &a.Page.Spans[0]
-	keys[1] = AsideKey{AsideEnds, uint64(a.Address.NotAfterMinutes), a.Seq}
+	keys[1] = ParkedKey{ParkedByExpiry, uint64(a.Address.NotAfterMinutes), a.Seq}
 	switch s.State {
 	case SpanReturned:
-		keys[0] = AsideKey{a.Rules.Priority.Index(), uint64(a.Address.Epoch), a.Seq}
+		keys[0] = ParkedKey{a.Rules.Priority.Index(), uint64(a.Address.Epoch), a.Seq}
 	case SpanDelayed:
-		keys[0] = AsideKey{AsideDelayed, uint64(s.Due), a.Seq}
+		keys[0] = ParkedKey{ParkedDelayed, uint64(s.Due), a.Seq}
 	case SpanLeased:
-		keys = AsideKeys{{AsideLeased, uint64(a.Page.Leases[s.Ref].DeadlineMillis), a.Seq}}
+		keys = ParkedKeys{{ParkedLeased, uint64(a.Page.Leases[s.Ref].DeadlineMillis), a.Seq}}
 	case SpanDead:
-		keys[0] = AsideKey{AsideDead, 0, a.Seq}
+		keys[0] = ParkedKey{ParkedDead, 0, a.Seq}
 	case SpanPiece:
-		keys = AsideKeys{keys[1]}
+		keys = ParkedKeys{keys[1]}
 	}
 	if a.Rules.Ordered && a.Turn != DeadPassed {
 		keys[3] = KeyIndex(a.Rules.Key, a.Seq)
 	}
 	if a.Turn == DeadHolding {
-		keys[2] = AsideKey{AsideHolding, 0, a.Seq}
+		keys[2] = ParkedKey{ParkedHolding, 0, a.Seq}
 	} else if a.Wait.SinceMillis != 0 && s.State != SpanBehind {
-		if keys[2] = (AsideKey{AsideWaiting, uint64(a.Wait.SinceMillis), a.Seq}); a.Wait.HandedBack {
-			keys[2].Order = AsideHandedBack
+		if keys[2] = (ParkedKey{ParkedWaiting, uint64(a.Wait.SinceMillis), a.Seq}); a.Wait.HandedBack {
+			keys[2].Order = ParkedHandedBack
 		}
 	}
 	return keys
 }
 
-func (a *Aside) message() Message {
+func (a *Parked) message() Message {
 	s := &a.Page.Spans[0]
 	return Message{
 		Seq: a.Seq, Address: a.Address, Attempts: s.Attempts, Failures: s.Failures, Crashes: s.Crashes,
@@ -120,42 +120,42 @@ func (a *Aside) message() Message {
 	}
 }
 
-func (a *Aside) append(dst []byte) []byte {
+func (a *Parked) append(dst []byte) []byte {
 	dst = appendAddresses(append(dst, rowVersion), []Address{a.Address})
 	dst = a.Page.appendFields(dst)
 	flags := len(dst)
 	dst = append(dst, 0)
 	if a.ID != ([16]byte{}) {
-		dst[flags] |= asideID
+		dst[flags] |= parkedID
 		dst = append(dst, a.ID[:]...)
 	}
 	if a.Link != (Link{}) {
-		dst[flags] |= asideLink
+		dst[flags] |= parkedLink
 		dst = a.Link.append(dst)
 	}
 	if a.Wait.SinceMillis != 0 {
-		if dst[flags] |= asideWait; a.Wait.HandedBack {
-			dst[flags] |= asideHandedBack
+		if dst[flags] |= parkedWait; a.Wait.HandedBack {
+			dst[flags] |= parkedHandedBack
 		}
 		dst = codec.AppendU64(dst, uint64(a.Wait.SinceMillis))
 	}
 	if a.Rules != (Rules{}) {
-		dst[flags] |= asideRules
+		dst[flags] |= parkedRules
 		dst = a.Rules.Append(dst)
 	}
 	if a.LastError != nil {
-		dst[flags] |= asideError
+		dst[flags] |= parkedError
 		dst = a.LastError.Append(dst)
 	}
 	if a.Turn != DeadQueued || a.AfterGap {
-		dst[flags] |= asideTurn
+		dst[flags] |= parkedTurn
 		dst = append(dst, byte(a.Turn))
 		if a.AfterGap {
 			dst[len(dst)-1] |= turnAfterGap
 		}
 	}
 	if a.SealedMinutes != 0 {
-		dst[flags] |= asideSealed
+		dst[flags] |= parkedSealed
 		dst = codec.AppendU32(dst, a.SealedMinutes)
 	}
 	return dst
@@ -163,22 +163,22 @@ func (a *Aside) append(dst []byte) []byte {
 
 // These say what follows at the end of the row.
 const (
-	asideID    = 1 << 0
-	asideLink  = 1 << 1
-	asideWait  = 1 << 2
-	asideRules = 1 << 4
-	asideError = 1 << 5
-	asideTurn  = 1 << 6
+	parkedID    = 1 << 0
+	parkedLink  = 1 << 1
+	parkedWait  = 1 << 2
+	parkedRules = 1 << 4
+	parkedError = 1 << 5
+	parkedTurn  = 1 << 6
 
-	asideSealed = 1 << 7
+	parkedSealed = 1 << 7
 
-	asideHandedBack = 1 << 3 // only with asideWait; nothing follows
+	parkedHandedBack = 1 << 3 // only with parkedWait; nothing follows
 )
 
-// turnAfterGap is the bit for Aside.AfterGap in the byte that asideTurn announces.
+// turnAfterGap is the bit for Parked.AfterGap in the byte that parkedTurn announces.
 const turnAfterGap = 1 << 7
 
-func (a *Aside) decode(row []byte) error {
+func (a *Parked) decode(row []byte) error {
 	r := codec.NewReader(row)
 	version(&r)
 	if addresses := readAddresses(&r, 1); len(addresses) == 1 {
@@ -192,35 +192,35 @@ func (a *Aside) decode(row []byte) error {
 	}
 	flags := r.U8() // Every bit has a meaning.
 	a.ID, a.Link = [16]byte{}, Link{}
-	if flags&asideID != 0 {
+	if flags&parkedID != 0 {
 		if a.ID = r.Array16(); a.ID == ([16]byte{}) {
 			r.Fail(errValue)
 		}
 	}
-	if flags&asideLink != 0 {
+	if flags&parkedLink != 0 {
 		a.Link.read(&r)
 	}
-	if a.Wait = (Wait{HandedBack: flags&asideHandedBack != 0}); flags&asideWait != 0 {
+	if a.Wait = (Wait{HandedBack: flags&parkedHandedBack != 0}); flags&parkedWait != 0 {
 		a.Wait.SinceMillis = int64(r.U64())
 	}
-	if flags&(asideWait|asideHandedBack) != 0 && a.Wait.SinceMillis <= 0 {
+	if flags&(parkedWait|parkedHandedBack) != 0 && a.Wait.SinceMillis <= 0 {
 		r.Fail(errValue)
 	}
-	if a.Rules = (Rules{}); flags&asideRules != 0 {
+	if a.Rules = (Rules{}); flags&parkedRules != 0 {
 		a.Rules.Read(&r)
 	}
-	if a.LastError = nil; flags&asideError != 0 {
+	if a.LastError = nil; flags&parkedError != 0 {
 		a.LastError = ReadLastError(&r)
 	}
 	a.Turn, a.AfterGap = DeadQueued, false
-	if flags&asideTurn != 0 {
+	if flags&parkedTurn != 0 {
 		turn := r.U8()
 		a.Turn, a.AfterGap = DeadTurn(turn&^turnAfterGap), turn&turnAfterGap != 0
 		if turn == 0 || a.Turn > DeadPassed || a.Turn != DeadQueued && !a.Rules.Ordered {
 			r.Fail(errValue)
 		}
 	}
-	if a.SealedMinutes = 0; flags&asideSealed != 0 {
+	if a.SealedMinutes = 0; flags&parkedSealed != 0 {
 		if a.SealedMinutes = r.U32(); a.SealedMinutes == 0 {
 			r.Fail(errValue)
 		}
@@ -231,69 +231,69 @@ func (a *Aside) decode(row []byte) error {
 	return damaged("parked message", r.Done())
 }
 
-func (k key) aside(number uint64, a AsideKey) key {
+func (k key) parked(number uint64, a ParkedKey) key {
 	return k.u64(number).u8(byte(a.Order)).u64(a.By).u64(a.Seq)
 }
 
-// PutAside writes a parked message. before identifies its existing index rows.
-func (b *Batch) PutAside(number uint64, a *Aside, before AsideRows) {
+// PutParked writes a parked message. before identifies its existing index rows.
+func (b *Batch) PutParked(number uint64, a *Parked, before ParkedRows) {
 	b.v = a.append(b.v[:0])
-	b.set(b.key(tableAside).u64(number).u64(a.Seq))
+	b.set(b.key(tableParked).u64(number).u64(a.Seq))
 	now := a.Rows()
-	b.deleteAsideRows(number, before, now)
+	b.deleteParkedRows(number, before, now)
 	if now.ID != before.ID && now.ID != ([16]byte{}) {
 		b.v = appendNumber(b.v[:0], a.Seq)
-		b.set(b.key(tableAsideID).u64(number).bytes(now.ID[:]))
+		b.set(b.key(tableParkedID).u64(number).bytes(now.ID[:]))
 	}
 	b.v = b.v[:0]
 	for i, k := range now.Keys {
-		if k != before.Keys[i] && k != (AsideKey{}) {
-			b.set(b.key(tableAsideOrder).aside(number, k))
+		if k != before.Keys[i] && k != (ParkedKey{}) {
+			b.set(b.key(tableParkedOrder).parked(number, k))
 		}
 	}
 }
 
-// DeleteAside deletes all rows of a parked message.
-func (b *Batch) DeleteAside(number uint64, rows AsideRows) {
-	b.delete(b.key(tableAside).u64(number).u64(max(rows.Keys[0].Seq, rows.Keys[1].Seq)))
-	b.deleteAsideRows(number, rows, AsideRows{})
+// DeleteParked deletes all rows of a parked message.
+func (b *Batch) DeleteParked(number uint64, rows ParkedRows) {
+	b.delete(b.key(tableParked).u64(number).u64(max(rows.Keys[0].Seq, rows.Keys[1].Seq)))
+	b.deleteParkedRows(number, rows, ParkedRows{})
 }
 
-// deleteAsideRows deletes those rows that are not among now.
-func (b *Batch) deleteAsideRows(number uint64, rows, now AsideRows) {
+// deleteParkedRows deletes those rows that are not among now.
+func (b *Batch) deleteParkedRows(number uint64, rows, now ParkedRows) {
 	if rows.ID != now.ID && rows.ID != ([16]byte{}) {
-		b.delete(b.key(tableAsideID).u64(number).bytes(rows.ID[:]))
+		b.delete(b.key(tableParkedID).u64(number).bytes(rows.ID[:]))
 	}
 	for i, k := range rows.Keys {
-		if k != now.Keys[i] && k != (AsideKey{}) {
-			b.delete(b.key(tableAsideOrder).aside(number, k))
+		if k != now.Keys[i] && k != (ParkedKey{}) {
+			b.delete(b.key(tableParkedOrder).parked(number, k))
 		}
 	}
 }
 
-// Aside reads a parked message.
-func (r Reader) Aside(number, seq uint64) (Aside, error) {
+// Parked reads a parked message.
+func (r Reader) Parked(number, seq uint64) (Parked, error) {
 	var k [maxKey]byte
-	a := Aside{Seq: seq}
-	err := get(r.state, r.key(k[:], tableAside).u64(number).u64(seq), a.decode)
+	a := Parked{Seq: seq}
+	err := get(r.state, r.key(k[:], tableParked).u64(number).u64(seq), a.decode)
 	return a, err
 }
 
-// AsideByID returns the sequence number of the delayed message or piece with the given [Aside.ID].
-func (r Reader) AsideByID(number uint64, id [16]byte) (seq uint64, err error) {
+// ParkedByID returns the sequence number of the delayed message or piece with the given [Parked.ID].
+func (r Reader) ParkedByID(number uint64, id [16]byte) (seq uint64, err error) {
 	var k [maxKey]byte
-	err = get(r.state, r.key(k[:], tableAsideID).u64(number).bytes(id[:]), func(row []byte) (err error) {
+	err = get(r.state, r.key(k[:], tableParkedID).u64(number).bytes(id[:]), func(row []byte) (err error) {
 		seq, err = decodeNumber(row)
 		return err
 	})
 	return seq, err
 }
 
-// AsideFrom calls fn, in order, with the parked messages of a mailbox whose sequence numbers are in [first, last].
-func (r Reader) AsideFrom(number, first, last uint64, fn func(a *Aside) error) error {
-	lower, upper := r.key(nil, tableAside).u64(number).u64(first), r.key(nil, tableAside).u64(number).u64(last)
+// ParkedFrom calls fn, in order, with the parked messages of a mailbox whose sequence numbers are in [first, last].
+func (r Reader) ParkedFrom(number, first, last uint64, fn func(a *Parked) error) error {
+	lower, upper := r.key(nil, tableParked).u64(number).u64(first), r.key(nil, tableParked).u64(number).u64(last)
 	return r.scan(lower, after(upper), func(k, row []byte) error {
-		a := Aside{Seq: binary.BigEndian.Uint64(k[11:])}
+		a := Parked{Seq: binary.BigEndian.Uint64(k[11:])}
 		if err := a.decode(row); err != nil {
 			return err
 		}
@@ -301,29 +301,30 @@ func (r Reader) AsideFrom(number, first, last uint64, fn func(a *Aside) error) e
 	})
 }
 
-// AsideKeys calls fn, in order, with the index keys of a mailbox's parked messages in the range [from, before).
-func (r Reader) AsideKeys(number uint64, from, before AsideKey, fn func(AsideKey) error) error {
-	lower, upper := r.key(nil, tableAsideOrder).aside(number, from), r.key(nil, tableAsideOrder).aside(number, before)
+// ParkedKeys calls fn, in order, with the index keys of a mailbox's parked messages in the range [from, before).
+func (r Reader) ParkedKeys(number uint64, from, before ParkedKey, fn func(ParkedKey) error) error {
+	lower, upper := r.key(nil, tableParkedOrder).parked(number, from),
+		r.key(nil, tableParkedOrder).parked(number, before)
 	return r.scan(lower, upper, func(k, _ []byte) error {
-		return fn(AsideKey{AsideOrder(k[11]), binary.BigEndian.Uint64(k[12:]), binary.BigEndian.Uint64(k[20:])})
+		return fn(ParkedKey{ParkedOrder(k[11]), binary.BigEndian.Uint64(k[12:]), binary.BigEndian.Uint64(k[20:])})
 	})
 }
 
-// AsideIn calls fn with the parked messages of a mailbox in the index after.Order whose keys follow after.
-func (r Reader) AsideIn(number uint64, after AsideKey, fn func(a *Aside) error) (err error) {
-	read := func(seq uint64) (Aside, error) { return r.Aside(number, seq) }
-	if after.Order == AsideDead {
+// ParkedIn calls fn with the parked messages of a mailbox in the index after.Order whose keys follow after.
+func (r Reader) ParkedIn(number uint64, after ParkedKey, fn func(a *Parked) error) (err error) {
+	read := func(seq uint64) (Parked, error) { return r.Parked(number, seq) }
+	if after.Order == ParkedDead {
 		// This index has the order of the rows, so one iterator reads them all. A lookup searches every level again.
-		lower, upper := r.key(nil, tableAside).u64(number), r.key(nil, tableAside).u64(number).u64(math.MaxUint64)
+		lower, upper := r.key(nil, tableParked).u64(number), r.key(nil, tableParked).u64(number).u64(math.MaxUint64)
 		var rows *pebble.Iterator
 		if rows, err = r.state.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper}); err != nil {
 			return err
 		}
 		defer func() { err = closeAfter(rows, err) }()
-		read = func(seq uint64) (Aside, error) { return r.seekAside(rows, number, seq) }
+		read = func(seq uint64) (Parked, error) { return r.seekParked(rows, number, seq) }
 	}
 	after.Seq += min(1, math.MaxUint64-after.Seq)
-	return r.AsideKeys(number, after, AsideKey{Order: after.Order + 1}, func(k AsideKey) error {
+	return r.ParkedKeys(number, after, ParkedKey{Order: after.Order + 1}, func(k ParkedKey) error {
 		a, err := read(k.Seq)
 		if errors.Is(err, ErrNotFound) {
 			err = damaged("index of parked messages", err)
@@ -335,10 +336,10 @@ func (r Reader) AsideIn(number uint64, after AsideKey, fn func(a *Aside) error) 
 	})
 }
 
-// seekAside is like [Reader.Aside], but reads through an iterator.
-func (r Reader) seekAside(rows *pebble.Iterator, number, seq uint64) (Aside, error) {
+// seekParked is like [Reader.Parked], but reads through an iterator.
+func (r Reader) seekParked(rows *pebble.Iterator, number, seq uint64) (Parked, error) {
 	var k [maxKey]byte
-	a, want := Aside{Seq: seq}, r.key(k[:], tableAside).u64(number).u64(seq)
+	a, want := Parked{Seq: seq}, r.key(k[:], tableParked).u64(number).u64(seq)
 	if !rows.SeekGE(want) || !bytes.Equal(rows.Key(), want) {
 		return a, cmp.Or(rows.Error(), ErrNotFound)
 	}

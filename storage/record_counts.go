@@ -5,7 +5,7 @@ import "github.com/sealmq/sealmq/internal/codec"
 // FeatureCounts contains the counts of features that most mailboxes do not use. In a mailbox that stores nothing,
 // all are zero except for the [Trim] and the [Gaps].
 type FeatureCounts struct {
-	// Low, High and Urgent count the ready messages of each priority. [AsideCounts.Ready] includes them.
+	// Low, High and Urgent count the ready messages of each priority. [ParkedCounts.Ready] includes them.
 	Low, High, Urgent uint64
 
 	Retained RetainedCounts
@@ -39,7 +39,7 @@ func (s *MailboxState) eachTagged(fn func(tag uint8, count uint64) uint64) {
 		{6, &s.Passed.High},
 
 		// Ordering keys have the tags 10 to 19.
-		{10, &s.Aside.Behind},
+		{10, &s.Parked.Behind},
 		{11, &s.Features.Order.Keys},
 		{12, &s.Features.Order.HeldKeys},
 		{13, &s.Features.Order.StrictDead},

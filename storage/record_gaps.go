@@ -3,7 +3,7 @@ package storage
 import "github.com/sealmq/sealmq/internal/codec"
 
 // Gaps describes the messages that the cluster has removed from ordering keys, or from a strict mailbox, while those
-// had other messages. See also [Aside.AfterGap].
+// had other messages. See also [Parked.AfterGap].
 type Gaps struct {
 	Removed             uint64 // how many there were
 	LastSeq, LastMillis uint64 // the last one (0 if an import has skipped it), and when it was removed

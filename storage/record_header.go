@@ -9,8 +9,8 @@ import (
 // From feature level 3 on, a session header is kept for as long as messages need it: a row for the header itself, and
 // one that says when to look whether it is still needed.
 
-// HeaderLook schedules a check of whether a session header is still needed.
-type HeaderLook struct {
+// HeaderCheck schedules a check of whether a session header is still needed.
+type HeaderCheck struct {
 	Minute  uint32 // Unix minute of the check
 	Mailbox uint64 // mailbox number
 	ID      [16]byte
@@ -37,7 +37,7 @@ func (u *HeaderUse) decode(row []byte) error {
 	return damaged("use of a session header", r.Done())
 }
 
-func (k key) look(l HeaderLook) key { return k.u32(l.Minute).u64(l.Mailbox).bytes(l.ID[:]) }
+func (k key) headerCheck(l HeaderCheck) key { return k.u32(l.Minute).u64(l.Mailbox).bytes(l.ID[:]) }
 
 // PutHeader writes a session header that is kept for as long as it is needed.
 func (b *Batch) PutHeader(number uint64, id [16]byte, s *Session) {
@@ -50,26 +50,26 @@ func (b *Batch) DeleteHeader(number uint64, id [16]byte) {
 	b.delete(b.key(tableHeader).u64(number).bytes(id[:]))
 }
 
-// PutHeaderLook schedules a check of a session header.
-func (b *Batch) PutHeaderLook(at HeaderLook, u *HeaderUse) {
+// PutHeaderCheck schedules a check of a session header.
+func (b *Batch) PutHeaderCheck(at HeaderCheck, u *HeaderUse) {
 	b.v = u.append(b.v[:0])
-	b.set(b.key(tableHeaderLook).look(at))
+	b.set(b.key(tableHeaderCheck).headerCheck(at))
 }
 
-// DeleteHeaderLook deletes a scheduled check.
-func (b *Batch) DeleteHeaderLook(at HeaderLook) { b.delete(b.key(tableHeaderLook).look(at)) }
+// DeleteHeaderCheck deletes a scheduled check.
+func (b *Batch) DeleteHeaderCheck(at HeaderCheck) { b.delete(b.key(tableHeaderCheck).headerCheck(at)) }
 
 // Header reads a session header that is kept for as long as it is needed.
 func (r Reader) Header(number uint64, id [16]byte) (Session, error) {
 	var k [maxKey]byte
-	return r.session(r.key(k[:], tableHeader).u64(number).bytes(id[:]))
+	return r.readSession(r.key(k[:], tableHeader).u64(number).bytes(id[:]))
 }
 
-// HeaderLooks calls fn, in order, with the checks that are scheduled for the minutes in [from, before).
-func (r Reader) HeaderLooks(from, before uint32, fn func(HeaderLook, HeaderUse) error) error {
-	lower, upper := r.key(nil, tableHeaderLook).u32(from), r.key(nil, tableHeaderLook).u32(before)
+// HeaderChecks calls fn, in order, with the checks that are scheduled for the minutes in [from, before).
+func (r Reader) HeaderChecks(from, before uint32, fn func(HeaderCheck, HeaderUse) error) error {
+	lower, upper := r.key(nil, tableHeaderCheck).u32(from), r.key(nil, tableHeaderCheck).u32(before)
 	return r.scan(lower, upper, func(k, row []byte) error {
-		at := HeaderLook{Minute: binary.BigEndian.Uint32(k[3:]), Mailbox: binary.BigEndian.Uint64(k[7:])}
+		at := HeaderCheck{Minute: binary.BigEndian.Uint32(k[3:]), Mailbox: binary.BigEndian.Uint64(k[7:])}
 		copy(at.ID[:], k[15:])
 		var u HeaderUse
 		if err := u.decode(row); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/sealmq/sealmq/internal/codec"
 )
 
-// Link connects a piece, or a large message, to the preceding pieces. The newest piece of an upload has an [Aside.ID]
+// Link connects a piece, or a large message, to the preceding pieces. The newest piece of an upload has an [Parked.ID]
 // that is derived from its sender and the upload. All other pieces are called bound. A bound piece has the ID that
 // [Link.Name] returns, and the expiry time [Endless].
 type Link struct {
@@ -21,7 +21,7 @@ type Link struct {
 // Endless is the expiry time of a bound piece, which is deleted together with the piece or message that follows it.
 const Endless = math.MaxUint32
 
-// Name returns the [Aside.ID] of the bound piece with the given zero-based index.
+// Name returns the [Parked.ID] of the bound piece with the given zero-based index.
 func (l *Link) Name(index uint32) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], l.First)
 	binary.BigEndian.PutUint64(id[8:], uint64(index))
@@ -39,20 +39,20 @@ func (l *Link) read(r *codec.Reader) {
 	}
 }
 
-// Piece returns the piece with an [Aside.ID].
-func (r Reader) Piece(number uint64, id [16]byte) (Aside, error) {
-	seq, err := r.AsideByID(number, id)
+// Piece returns the piece with an [Parked.ID].
+func (r Reader) Piece(number uint64, id [16]byte) (Parked, error) {
+	seq, err := r.ParkedByID(number, id)
 	if err != nil {
-		return Aside{}, err
+		return Parked{}, err
 	}
-	a, err := r.Aside(number, seq)
+	a, err := r.Parked(number, seq)
 	if err == nil && a.Page.Spans[0].State != SpanPiece {
 		err = ErrNotFound
 	}
 	return a, err
 }
 
-// Uploaded returns the message IDs of up to limit pieces of an upload, starting at index from. name is the [Aside.ID]
+// Uploaded returns the message IDs of up to limit pieces of an upload, starting at index from. name is the [Parked.ID]
 // of the upload's newest piece. Use it on a snapshot.
 func (r Reader) Uploaded(number uint64, name [16]byte, nowMillis int64, from uint32, limit int) ([][16]byte, error) {
 	newest, err := r.Piece(number, name)
@@ -76,9 +76,9 @@ func (r Reader) Uploaded(number uint64, name [16]byte, nowMillis int64, from uin
 }
 
 // Uploads calls fn with the newest piece of each unfinished upload of a mailbox, until fn returns false. It must scan
-// all parked messages that expire earlier, so fn should stop once the uploads add up to [AsideCounts.UploadBytes].
-func (r Reader) Uploads(number uint64, fn func(newest *Aside) (more bool)) error {
-	return r.AsideIn(number, AsideKey{Order: AsideEnds}, func(a *Aside) error {
+// all parked messages that expire earlier, so fn should stop once the uploads add up to [ParkedCounts.UploadBytes].
+func (r Reader) Uploads(number uint64, fn func(newest *Parked) (more bool)) error {
+	return r.ParkedIn(number, ParkedKey{Order: ParkedByExpiry}, func(a *Parked) error {
 		if a.Address.NotAfterMinutes == Endless || a.Page.Spans[0].State == SpanPiece && !fn(a) {
 			return ErrStop
 		}

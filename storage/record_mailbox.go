@@ -22,8 +22,8 @@ type Mailbox struct {
 	Identity      [32]byte // the owner's identity key in the current key record
 	// Settings contains the settings that differ from their defaults, in ascending order of number.
 	Settings []Setting
-	// SignedLife is the owner's signed statement of a TTL above 14 days, which senders verify. It may be nil.
-	SignedLife []byte
+	// SignedTTL is the owner's signed statement of a TTL above 14 days, which senders verify. It may be nil.
+	SignedTTL []byte
 	// ReceiptConsent is the owner's signed consent to signed receipts, which its receivers verify. It may be nil.
 	ReceiptConsent []byte
 	// KeysUntil is when the current key record expires, in Unix minutes. It is 0 if the record was published before
@@ -83,7 +83,7 @@ func (m *Mailbox) append(dst []byte) []byte {
 		for _, s := range m.Settings {
 			dst = codec.AppendUvarint(append(dst, s.Number), s.Value)
 		}
-		dst = codec.AppendBytes8(dst, m.SignedLife)
+		dst = codec.AppendBytes8(dst, m.SignedTTL)
 	}
 	return dst
 }
@@ -150,7 +150,7 @@ func (m *Mailbox) readSettings(r *codec.Reader) {
 		r.Fail(errValue)
 	}
 	if signed := r.Bytes8(); len(signed) > 0 {
-		m.SignedLife = bytes.Clone(signed)
+		m.SignedTTL = bytes.Clone(signed)
 	}
 }
 
@@ -176,8 +176,8 @@ type MailboxState struct {
 	Bytes                           uint64 // size of the body records of all live messages
 	Shared                          uint64 // the part of Bytes that is in shared bodies
 	Ended                           Ended
-	// Aside counts the parked messages, which the counts above include. Their sequence numbers may be below Head.
-	Aside AsideCounts
+	// Parked counts the parked messages, which the counts above include. Their sequence numbers may be below Head.
+	Parked ParkedCounts
 	// Features contains the counts of features that most mailboxes do not use.
 	Features FeatureCounts
 	Passed   PassedOver
@@ -213,17 +213,17 @@ func (e *Ended) Add(other Ended) {
 	e.Dropped += other.Dropped
 }
 
-// AsideCounts counts the parked messages of a mailbox by state.
-type AsideCounts struct {
+// ParkedCounts counts the parked messages of a mailbox by state.
+type ParkedCounts struct {
 	Ready, Leased, Delayed, Dead, Pieces uint64
 	UploadBytes                          uint64 // size of the pieces of unfinished uploads
 	Behind                               uint64 // messages that wait for an earlier message with the same ordering key
 }
 
-func (c AsideCounts) anyPieces() bool { return c.Pieces > 0 || c.UploadBytes > 0 }
+func (c ParkedCounts) anyPieces() bool { return c.Pieces > 0 || c.UploadBytes > 0 }
 
 // Any reports whether any count is nonzero.
-func (c AsideCounts) Any() bool { return c != AsideCounts{} }
+func (c ParkedCounts) Any() bool { return c != ParkedCounts{} }
 
 // InlineProducer is a producer's record that is stored inside the state of its mailbox.
 type InlineProducer struct {
@@ -238,7 +238,7 @@ type EpochState struct {
 	Epoch   uint32
 	Waiting uint64 // live messages in any state
 	Ready   uint64 // live messages that can be leased now
-	Aside   uint64 // ready messages that are parked
+	Parked  uint64 // ready messages that are parked
 	Fresh   uint64 // the epoch's messages below this sequence number were leased, parked or deleted
 }
 
@@ -266,14 +266,14 @@ func NewMailboxState() MailboxState { return MailboxState{Head: 1, Next: 1, Base
 
 func (s *MailboxState) append(dst []byte) []byte {
 	dst = s.appendTagged(dst)
-	more := s.Ended != Ended{} || s.Aside.Any() || s.Shared > 0
+	more := s.Ended != Ended{} || s.Parked.Any() || s.Shared > 0
 	if more {
 		version := byte(endedVersion)
-		if s.Aside.anyPieces() {
+		if s.Parked.anyPieces() {
 			version = piecesVersion
 		}
 		dst = append(dst, version)
-		all := s.more()
+		all := s.optionalCounts()
 		for _, v := range all[:moreCounts(version)] {
 			dst = codec.AppendUvarint(dst, *v)
 		}
@@ -297,7 +297,7 @@ func (s *MailboxState) append(dst []byte) []byte {
 		dst = codec.AppendUvarint(dst, e.Ready)
 		dst = codec.AppendUvarint(dst, e.Fresh)
 		if more {
-			dst = codec.AppendUvarint(dst, e.Aside)
+			dst = codec.AppendUvarint(dst, e.Parked)
 		}
 	}
 	return appendShared(s.appendInline(dst), s.Shared)
@@ -325,7 +325,7 @@ func readShared(r *codec.Reader, all uint64, needed bool) (bytes uint64) {
 // piecesVersion is endedVersion with the counts of pieces.
 const piecesVersion = endedVersion + 1
 
-// moreCounts returns how many of the counts of [MailboxState.more] a state row has.
+// moreCounts returns how many of the counts of [MailboxState.optionalCounts] a state row has.
 func moreCounts(version byte) int {
 	switch version {
 	case endedVersion:
@@ -336,9 +336,9 @@ func moreCounts(version byte) int {
 	return 0
 }
 
-// more returns the counts that a row of addressVersion does not have, because all of them are 0.
-func (s *MailboxState) more() [8]*uint64 {
-	a := &s.Aside
+// optionalCounts returns the counts that a row of addressVersion does not have, because all of them are 0.
+func (s *MailboxState) optionalCounts() [8]*uint64 {
+	a := &s.Parked
 	return [...]*uint64{
 		&s.Ended.Expired, &s.Ended.Dropped, &a.Ready, &a.Leased, &a.Delayed, &a.Dead, &a.Pieces, &a.UploadBytes,
 	}
@@ -368,12 +368,12 @@ func (s *MailboxState) decode(row []byte) error {
 	epochs := s.Epochs[:0:0]
 	*s = MailboxState{}
 	s.readTagged(&r)
-	version, all := versionIn(&r, addressVersion, endedVersion, piecesVersion), s.more()
+	version, all := versionIn(&r, addressVersion, endedVersion, piecesVersion), s.optionalCounts()
 	more := version >= endedVersion
 	for _, v := range all[:moreCounts(version)] {
 		*v = r.Uvarint()
 	}
-	if version == piecesVersion && !s.Aside.anyPieces() {
+	if version == piecesVersion && !s.Parked.anyPieces() {
 		r.Fail(errValue)
 	}
 	s.Base = r.Uvarint()
@@ -387,25 +387,25 @@ func (s *MailboxState) decode(row []byte) error {
 	if s.Base == 0 || s.Head < s.Base || s.Next < s.Head || s.BucketLast < s.BucketFirst {
 		r.Fail(errValue)
 	}
-	aside := uint64(0)
+	parked := uint64(0)
 	for i := range r.Count(maxEpochs, 7) {
 		e := EpochState{Epoch: r.U32(), Waiting: r.Uvarint(), Ready: r.Uvarint(), Fresh: r.Uvarint()}
 		if more {
-			e.Aside = r.Uvarint()
+			e.Parked = r.Uvarint()
 		}
-		if i > 0 && e.Epoch <= epochs[i-1].Epoch || e.Aside > e.Ready {
+		if i > 0 && e.Epoch <= epochs[i-1].Epoch || e.Parked > e.Ready {
 			r.Fail(errValue)
 		}
-		aside += e.Aside
+		parked += e.Parked
 		epochs = append(epochs, e)
 	}
-	if aside != s.Aside.Ready {
+	if parked != s.Parked.Ready {
 		r.Fail(errValue)
 	}
 	s.Epochs = epochs
 	s.readInline(&r)
 	if more {
-		s.Shared = readShared(&r, s.Bytes, s.Ended == Ended{} && !s.Aside.Any())
+		s.Shared = readShared(&r, s.Bytes, s.Ended == Ended{} && !s.Parked.Any())
 	}
 	return damaged("mailbox state", r.Done())
 }

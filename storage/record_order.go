@@ -9,7 +9,7 @@ import (
 )
 
 // OrderKey describes the queue of one ordering key. The queue consists of the key's live messages, except for dead
-// letters that were passed. Its messages are parked, and the index [AsideByKey] lists them. An empty queue has no row.
+// letters that were passed. Its messages are parked, and the index [ParkedByKey] lists them. An empty queue has no row.
 type OrderKey struct {
 	First uint64 // the lowest sequence number in the queue
 	Count uint64
@@ -41,9 +41,9 @@ type OrderCounts struct {
 	StrictStalledUntil uint64
 }
 
-// KeyIndex returns the position of a message with an ordering key in the index [AsideByKey].
-func KeyIndex(key [8]byte, seq uint64) AsideKey {
-	return AsideKey{AsideByKey, binary.BigEndian.Uint64(key[:]), seq}
+// KeyIndex returns the position of a message with an ordering key in the index [ParkedByKey].
+func KeyIndex(key [8]byte, seq uint64) ParkedKey {
+	return ParkedKey{ParkedByKey, binary.BigEndian.Uint64(key[:]), seq}
 }
 
 // KeyTag is a short form of an ordering key, by which a node tells apart the keys of one delivery. It is 0 for a
@@ -105,8 +105,8 @@ func (r Reader) OrderKey(number uint64, key [8]byte) (row OrderKey, err error) {
 
 // Queued calls fn with the sequence numbers in the queue of an ordering key, in ascending order and starting at from.
 func (r Reader) Queued(number uint64, key [8]byte, from uint64, fn func(seq uint64) error) error {
-	return r.AsideKeys(number, KeyIndex(key, from), KeyIndex(key, math.MaxUint64),
-		func(k AsideKey) error { return fn(k.Seq) })
+	return r.ParkedKeys(number, KeyIndex(key, from), KeyIndex(key, math.MaxUint64),
+		func(k ParkedKey) error { return fn(k.Seq) })
 }
 
 // HeldKey is an ordering key whose messages wait for a dead letter.
@@ -119,14 +119,14 @@ type HeldKey struct {
 
 // HeldKeys returns up to limit held keys of a mailbox, the oldest dead letter first. Use it on a snapshot.
 func (r Reader) HeldKeys(number uint64, limit int) (out []HeldKey, err error) {
-	err = r.AsideIn(number, AsideKey{Order: AsideHolding}, func(dead *Aside) error {
+	err = r.ParkedIn(number, ParkedKey{Order: ParkedHolding}, func(dead *Parked) error {
 		row, err := r.OrderKey(number, dead.Rules.Key)
 		if err != nil {
 			return err
 		}
 		held := HeldKey{Key: dead.Rules.Key, Seq: dead.Seq, Waiting: row.Count - 1}
 		err = r.Queued(number, held.Key, dead.Seq+1, func(seq uint64) error {
-			next, err := r.Aside(number, seq)
+			next, err := r.Parked(number, seq)
 			if err != nil {
 				return err
 			}

@@ -257,7 +257,7 @@ func (p *Page) read(r *codec.Reader) {
 		next = int(s.Last) + 1
 		p.Spans = append(p.Spans, s)
 	}
-	p.check(r)
+	p.checkEncoding(r)
 }
 
 func readPageLease(r *codec.Reader, parties []party) (l PageLease, who int) {
@@ -330,9 +330,9 @@ func readSpan(r *codec.Reader, next int) (s Span) {
 	return s
 }
 
-// check fails r if a span refers to a lease that the page does not have, or if this is not the only valid encoding of
-// the page.
-func (p *Page) check(r *codec.Reader) {
+// checkEncoding fails r if a span refers to a lease that the page does not have, or if this is not the only valid
+// encoding of the page.
+func (p *Page) checkEncoding(r *codec.Reader) {
 	for i := range p.Spans {
 		s := &p.Spans[i]
 		if s.State == SpanLeased && int(s.Ref) >= len(p.Leases) ||

@@ -44,7 +44,7 @@ type RetainedCounts struct {
 
 // OnlyRetained reports whether a mailbox has nothing but retained messages and their pieces.
 func (s *MailboxState) OnlyRetained() bool {
-	return s.Waiting() == s.Features.Retained.Messages+s.Aside.Pieces && s.Aside.UploadBytes == 0
+	return s.Waiting() == s.Features.Retained.Messages+s.Parked.Pieces && s.Parked.UploadBytes == 0
 }
 
 // Trim identifies the newest message that a replay can no longer return because its retention has ended, or
@@ -79,19 +79,19 @@ func (t Retention) Trims(m *Retained) bool {
 
 // Due returns, for each of the two indexes of retained messages, the key before which all rows contain a message whose
 // retention has ended.
-func (t Retention) Due() [2]AsideKey {
+func (t Retention) Due() [2]ParkedKey {
 	acked := uint64(math.MaxUint32)
 	if t.KeepMinutes > 0 {
 		acked = uint64(t.NowMinutes + 1 - min(t.KeepMinutes, t.NowMinutes))
 	}
-	return [...]AsideKey{{Order: RetainedByAck, By: acked}, {Order: RetainedByExpiry, By: uint64(t.NowMinutes) + 1}}
+	return [...]ParkedKey{{Order: RetainedByAck, By: acked}, {Order: RetainedByExpiry, By: uint64(t.NowMinutes) + 1}}
 }
 
 // The indexes of the rows of retained messages, which share a table with those of parked messages. The Seq of a key is
 // the number of the block.
 const (
-	RetainedByAck    AsideOrder = 11 // by the earliest acknowledgement in the row
-	RetainedByExpiry AsideOrder = 12 // by the earliest expiry time in the row
+	RetainedByAck    ParkedOrder = 11 // by the earliest acknowledgement in the row
+	RetainedByExpiry ParkedOrder = 12 // by the earliest expiry time in the row
 )
 
 // RetainedBlock is a row of retained messages: those whose sequence number, divided by [BlockSeqs], is Number.
@@ -101,7 +101,7 @@ type RetainedBlock struct {
 }
 
 // Keys returns the index keys of the block. They are zero if it has no messages.
-func (b *RetainedBlock) Keys() (keys [2]AsideKey) {
+func (b *RetainedBlock) Keys() (keys [2]ParkedKey) {
 	if len(b.Messages) == 0 {
 		return keys
 	}
@@ -110,7 +110,7 @@ func (b *RetainedBlock) Keys() (keys [2]AsideKey) {
 		m := &b.Messages[i]
 		acked, expiry = min(acked, m.AckedMinutes), min(expiry, m.Address.NotAfterMinutes)
 	}
-	return [...]AsideKey{{RetainedByAck, uint64(acked), b.Number}, {RetainedByExpiry, uint64(expiry), b.Number}}
+	return [...]ParkedKey{{RetainedByAck, uint64(acked), b.Number}, {RetainedByExpiry, uint64(expiry), b.Number}}
 }
 
 func (b *RetainedBlock) append(dst []byte) []byte {
@@ -161,20 +161,20 @@ func (b *RetainedBlock) decode(row []byte) error {
 }
 
 // PutRetained writes a block, or deletes it if it has no messages. before contains the keys that it has in the store.
-func (b *Batch) PutRetained(number uint64, block *RetainedBlock, before [2]AsideKey) {
+func (b *Batch) PutRetained(number uint64, block *RetainedBlock, before [2]ParkedKey) {
 	if len(block.Messages) > 0 {
 		b.v = block.append(b.v[:0])
 		b.set(b.key(tableRetained).u64(number).u64(block.Number))
-	} else if before[0] != (AsideKey{}) {
+	} else if before[0] != (ParkedKey{}) {
 		b.delete(b.key(tableRetained).u64(number).u64(block.Number))
 	}
 	b.v = b.v[:0]
 	for i, k := range block.Keys() {
-		if k != before[i] && before[i] != (AsideKey{}) {
-			b.delete(b.key(tableAsideOrder).aside(number, before[i]))
+		if k != before[i] && before[i] != (ParkedKey{}) {
+			b.delete(b.key(tableParkedOrder).parked(number, before[i]))
 		}
-		if k != before[i] && k != (AsideKey{}) {
-			b.set(b.key(tableAsideOrder).aside(number, k))
+		if k != before[i] && k != (ParkedKey{}) {
+			b.set(b.key(tableParkedOrder).parked(number, k))
 		}
 	}
 }

@@ -23,9 +23,9 @@ const (
 )
 
 // Index returns the index of the ready parked messages that have the priority.
-func (p Priority) Index() AsideOrder {
-	return [...]AsideOrder{
-		PriorityNormal: AsideReady, PriorityLow: AsideLow, PriorityHigh: AsideHigh, PriorityUrgent: AsideUrgent,
+func (p Priority) Index() ParkedOrder {
+	return [...]ParkedOrder{
+		PriorityNormal: ParkedReady, PriorityLow: ParkedLow, PriorityHigh: ParkedHigh, PriorityUrgent: ParkedUrgent,
 	}[p]
 }
 

@@ -37,16 +37,16 @@ func (b *Batch) DeleteStatements(subject string) {
 func (r Reader) StatementsAbout(subject string, fn func(StatementID, []byte) error) error {
 	hash := Hash16(subject)
 	from := r.key(nil, tableStatement).bytes(hash[:])
-	return r.statements(from, after(from), fn)
+	return r.scanStatements(from, after(from), fn)
 }
 
 // Statements calls fn with each statement whose key is above start, which may be empty. fn must not retain the
 // statement, and may return [ErrStop].
 func (r Reader) Statements(start []byte, fn func(StatementID, []byte) error) error {
-	return r.statements(r.key(nil, tableStatement).bytes(start).u8(0), r.key(nil, tableStatement+1), fn)
+	return r.scanStatements(r.key(nil, tableStatement).bytes(start).u8(0), r.key(nil, tableStatement+1), fn)
 }
 
-func (r Reader) statements(from, to []byte, fn func(StatementID, []byte) error) error {
+func (r Reader) scanStatements(from, to []byte, fn func(StatementID, []byte) error) error {
 	return r.scan(from, to, func(k, row []byte) error {
 		reader := codec.NewReader(row)
 		version(&reader)

@@ -145,9 +145,9 @@ func sampleProducer() Producer {
 	return Producer{Floor: 1000, Runs: []ProducerRun{{1000, 64, 5}, {1064, 1, 70}, {2000, 3, 300}}}
 }
 
-func sampleAside(s Span) *Aside {
+func sampleParked(s Span) *Parked {
 	s.First, s.Last = 44, 44
-	a := &Aside{Address: sampleAddresses()[0], Page: Page{Spans: []Span{s}}}
+	a := &Parked{Address: sampleAddresses()[0], Page: Page{Spans: []Span{s}}}
 	if s.State == SpanLeased {
 		a.Page.Leases = samplePage().Leases[:1]
 	}
@@ -185,7 +185,7 @@ func samples() map[string]record {
 		},
 		"mailbox with signed life": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
-			Settings: []Setting{{1, 3_600_000_000}}, SignedLife: []byte("signed"),
+			Settings: []Setting{{1, 3_600_000_000}}, SignedTTL: []byte("signed"),
 		},
 		"mailbox with consent": &Mailbox{
 			ID: id16(1), Name: "team.box", Owner: "ada", CreatedMillis: 1_800_000_000_000,
@@ -204,13 +204,14 @@ func samples() map[string]record {
 			},
 		},
 		"mailbox state with pieces": &MailboxState{
-			Base: 3, Head: 3, Next: 3, Bytes: 900, Aside: AsideCounts{Pieces: 2, UploadBytes: 900},
+			Base: 3, Head: 3, Next: 3, Bytes: 900, Parked: ParkedCounts{Pieces: 2, UploadBytes: 900},
 		},
 		"mailbox state with priorities": &MailboxState{
-			Base: 9, Head: 9, Next: 9, Bytes: 900, Aside: AsideCounts{Ready: 7}, Epochs: []EpochState{{3, 7, 7, 7, 9}},
+			Base: 9, Head: 9, Next: 9, Bytes: 900, Parked: ParkedCounts{Ready: 7},
+			Epochs:   []EpochState{{3, 7, 7, 7, 9}},
 			Features: FeatureCounts{Low: 1, High: 2, Urgent: 3}, Passed: PassedOver{High: 4, Normal: 5, Low: 6},
 		},
-		"parked message with a priority": &Aside{
+		"parked message with a priority": &Parked{
 			Address: sampleAddresses()[0], Rules: Rules{Priority: PriorityHigh},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanReturned}}},
 		},
@@ -220,39 +221,39 @@ func samples() map[string]record {
 		},
 		"mailbox state with messages aside": &MailboxState{
 			Base: 60, Head: 67, Next: 67, Leased: 2, Delayed: 1, Dead: 300, Bytes: 5000,
-			Aside: AsideCounts{Ready: 5, Leased: 2, Delayed: 1, Dead: 300}, Epochs: []EpochState{{3, 308, 5, 5, 67}},
+			Parked: ParkedCounts{Ready: 5, Leased: 2, Delayed: 1, Dead: 300}, Epochs: []EpochState{{3, 308, 5, 5, 67}},
 		},
-		"ready message aside": sampleAside(Span{State: SpanReturned}),
-		"leased message aside": sampleAside(Span{
+		"ready message aside": sampleParked(Span{State: SpanReturned}),
+		"leased message aside": sampleParked(Span{
 			State: SpanLeased, Attempts: 1, Failures: 2, FirstFailed: 1_800_000_000, LastFailed: 1_800_000_300,
 		}),
 		"page with workers": &Page{
 			Leases: []PageLease{{ID: id8(1), Principal: id16(2), DeadlineMillis: 1_800_000_030_000, Workers: 8}},
 			Spans:  []Span{{First: 1, Last: 2, State: SpanLeased, Attempts: 1}},
 		},
-		"delayed message aside": &Aside{
+		"delayed message aside": &Parked{
 			Address: sampleAddresses()[0], ID: id16(9),
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Due: 1_800_000_000_000}}},
 		},
-		"handed back message aside": &Aside{
+		"handed back message aside": &Parked{
 			Address: Address{Index: 1, Term: 1, Length: 100, SenderTTL: true}, Wait: Wait{1_700_000_000_000, true},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDelayed, Attempts: 1, Due: 1_800_000_000_000}}},
 		},
 		"ordering key": &OrderKey{First: 300, Count: 2},
-		"message behind its key": &Aside{
+		"message behind its key": &Parked{
 			Address: Address{Index: 1, Term: 1, Length: 100}, Rules: Rules{Ordered: true, Key: id8(1)},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanBehind}}},
 		},
-		"dead letter holding its key": &Aside{
+		"dead letter holding its key": &Parked{
 			Address: Address{Index: 1, Term: 1, Length: 100}, Rules: Rules{Ordered: true, Key: id8(1)},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanDead, Reason: DeadVerdict, Attempts: 1}}},
 			Turn: DeadHolding,
 		},
-		"piece": &Aside{
+		"piece": &Parked{
 			Address: sampleAddresses()[0], ID: id16(9), Link: Link{40, 3, 3 << 20, id16(7)},
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanPiece}}},
 		},
-		"dead message aside": sampleAside(Span{State: SpanDead, Reason: DeadBadSeal, Attempts: 1,
+		"dead message aside": sampleParked(Span{State: SpanDead, Reason: DeadBadSeal, Attempts: 1,
 			FirstFailed: 1_800_000_000, LastFailed: 1_800_000_000}),
 		"mailbox state": &MailboxState{
 			Base: 60, Head: 62, Next: 67, Leased: 1, Delayed: 2, Dead: 3, Returned: 4, Bytes: 5000,
@@ -329,7 +330,7 @@ func samples() map[string]record {
 			Base: 67, Head: 67, Next: 67, Bytes: 900, Epochs: []EpochState{{3, 2, 0, 0, 67}},
 			Features: FeatureCounts{Retained: RetainedCounts{2, 900, 65, 30_000_000, 64, 1_800_000_000_000, 66}},
 		},
-		"requeued message aside": &Aside{
+		"requeued message aside": &Parked{
 			Address: sampleAddresses()[0], SealedMinutes: 29_000_000,
 			Page: Page{Spans: []Span{{First: 44, Last: 44, State: SpanReturned, Attempts: 1}}},
 		},

@@ -20,19 +20,20 @@ import (
 // keyed ids, which decides in which rows the ids are. Nor are bodies: the rows say where they are, and the node that
 // takes the seed may still have most of them.
 
-// Seed is a point-in-time snapshot of a node's rows, which is the source of a snapshot transfer. It holds back
+// NodeSnapshot is a point-in-time snapshot of a node's rows, which is the source of a snapshot transfer. It holds back
 // compactions until it is closed.
-type Seed struct {
+type NodeSnapshot struct {
 	from      [kinds]*pebble.Snapshot
 	diskBytes int64
 }
 
-// errSeed means that bytes are not a page of a seed, or not the next page.
-var errSeed = errors.New("rows out of order")
+// errSnapshotOrder means that bytes are not a page of a seed, or not the next page.
+var errSnapshotOrder = errors.New("rows out of order")
 
-// Seed returns a snapshot of the current rows. The state machines must first write everything that they have applied.
-func (s *Stores) Seed() *Seed {
-	d := &Seed{}
+// SnapshotNode returns a snapshot of the current rows. The state machines must first write everything that they have
+// applied.
+func (s *Stores) SnapshotNode() *NodeSnapshot {
+	d := &NodeSnapshot{}
 	for _, k := range [...]Kind{State, Keys} {
 		d.from[k] = s.dbs[k].NewSnapshot()
 		d.diskBytes += int64(s.dbs[k].Metrics().DiskSpaceUsage())
@@ -41,10 +42,10 @@ func (s *Stores) Seed() *Seed {
 }
 
 // DiskBytes returns the approximate size of the snapshot.
-func (d *Seed) DiskBytes() int64 { return d.diskBytes }
+func (d *NodeSnapshot) DiskBytes() int64 { return d.diskBytes }
 
 // Applied returns how far a group is applied in the snapshot. It returns zero if the group is absent.
-func (d *Seed) Applied(group uint16) (Applied, error) {
+func (d *NodeSnapshot) Applied(group uint16) (Applied, error) {
 	if absent, err := readAbsent(d.from[State], group); absent || err != nil {
 		return Applied{}, err
 	}
@@ -65,7 +66,7 @@ func lowerApplied(state, keys pebble.Reader, group uint16) (Applied, error) {
 
 // Page appends to dst the rows of state/ or keys/ whose keys are greater than behind. It appends up to limitBytes, but
 // at least one row. last reports whether this is the final page.
-func (d *Seed) Page(dst []byte, k Kind, behind []byte, limitBytes int) (page []byte, last bool, err error) {
+func (d *NodeSnapshot) Page(dst []byte, k Kind, behind []byte, limitBytes int) (page []byte, last bool, err error) {
 	if d.from[k] == nil {
 		return dst, false, fmt.Errorf("reading a snapshot page of store %s: %w", k, ErrNotFound)
 	}
@@ -80,7 +81,7 @@ func (d *Seed) Page(dst []byte, k Kind, behind []byte, limitBytes int) (page []b
 	defer func() { err = closeAfter(iter, err) }()
 	begin := len(dst)
 	for ok := iter.First(); ok; ok = iter.Next() {
-		if aboutStore(iter.Key()) {
+		if isStoreRow(iter.Key()) {
 			continue
 		}
 		row, err := iter.ValueAndErr()
@@ -95,26 +96,26 @@ func (d *Seed) Page(dst []byte, k Kind, behind []byte, limitBytes int) (page []b
 	return dst, true, iter.Error()
 }
 
-// aboutStore reports whether a row is about the store that it is in, and so not part of a seed.
-func aboutStore(k []byte) bool {
+// isStoreRow reports whether a row is about the store that it is in, and so not part of a seed.
+func isStoreRow(k []byte) bool {
 	return len(k) < 3 || k[0] == 0xff && k[1] == 0xff && k[2] != tableKeyedHash
 }
 
 // Close releases the snapshot.
-func (d *Seed) Close() error {
+func (d *NodeSnapshot) Close() error {
 	return errors.Join(d.from[State].Close(), d.from[Keys].Close())
 }
 
-// Planting builds new stores in a separate directory. [Planting.Stores] gives access to them for a [Graft] of each
+// Staging builds new stores in a separate directory. [Staging.Stores] gives access to them for a [Graft] of each
 // group.
-type Planting struct {
+type Staging struct {
 	stores Stores // without bodies/
 }
 
-// Plant creates empty stores in o.Dir: state/, keys/, and bodies/ if bodies is true. It removes any existing stores
+// Stage creates empty stores in o.Dir: state/, keys/, and bodies/ if bodies is true. It removes any existing stores
 // there.
-func Plant(o Options, bodies bool) (_ *Planting, err error) {
-	p := &Planting{stores: Stores{shared: newShared(o)}}
+func Stage(o Options, bodies bool) (_ *Staging, err error) {
+	p := &Staging{stores: Stores{shared: newShared(o)}}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, p.Close())
@@ -135,10 +136,10 @@ func Plant(o Options, bodies bool) (_ *Planting, err error) {
 }
 
 // Stores returns the new stores, whose bodies/ is not open. They belong to the planting.
-func (p *Planting) Stores() *Stores { return &p.stores }
+func (p *Staging) Stores() *Stores { return &p.stores }
 
 // Finish makes the stores durable and closes them.
-func (p *Planting) Finish() error {
+func (p *Staging) Finish() error {
 	for _, k := range [...]Kind{State, Keys} {
 		if err := flush(p.stores.dbs[k], p.stores.shared.log); err != nil {
 			return err
@@ -148,11 +149,11 @@ func (p *Planting) Finish() error {
 }
 
 // Close closes the stores.
-func (p *Planting) Close() error { return p.stores.Close() }
+func (p *Staging) Close() error { return p.stores.Close() }
 
-// Transplant replaces the stores in o.Dir with those in directory from. It keeps a store that has no replacement in
-// from. Transplant is safe to run again after a crash.
-func Transplant(o Options, from string) error {
+// InstallStaged replaces the stores in o.Dir with those in directory from. It keeps a store that has no replacement in
+// from. InstallStaged is safe to run again after a crash.
+func InstallStaged(o Options, from string) error {
 	for _, k := range Kinds() {
 		fs := o.FS(k)
 		there := Options{Dir: from}.path(k)

@@ -37,7 +37,7 @@ func fillGroups(t *testing.T, s *Stores, index uint64) {
 // plant takes a seed of s in pages of pageBytes.
 func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 	t.Helper()
-	seed := s.Seed()
+	seed := s.SnapshotNode()
 	defer seed.Close()
 	var promised []Applied
 	for group := range uint16(2) {
@@ -48,7 +48,7 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 		promised = append(promised, a)
 	}
 	fillGroups(t, s, 9) // written after the seed was made, so not part of it
-	p, err := Plant(o, false)
+	p, err := Stage(o, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,7 +64,7 @@ func plant(t *testing.T, s *Stores, o Options, pageBytes int) {
 }
 
 // graft copies a group's rows of some stores from a seed, and leaves the graft unfinished.
-func graft(t *testing.T, to *Stores, seed *Seed, group uint16, pageBytes int, stores ...Kind) *Graft {
+func graft(t *testing.T, to *Stores, seed *NodeSnapshot, group uint16, pageBytes int, stores ...Kind) *Graft {
 	t.Helper()
 	g, err := to.Graft(group)
 	if err != nil {
@@ -112,11 +112,11 @@ func TestSeed(t *testing.T) {
 			plant(t, donor, Options{Dir: "data/seed", FS: o.FS, Fatal: o.Fatal}, pageBytes)
 			closeStores(t, donor)
 			left.Store(at)
-			err := Transplant(optionsOn(t, breaks), "data/seed")
+			err := InstallStaged(optionsOn(t, breaks), "data/seed")
 			crashed := fs.PowerCut(rand.New(rand.NewPCG(1, uint64(at))), int(at*37)%101)
 			if err != nil {
 				fs, calls = crashed, calls+1
-				if err := Transplant(optionsOn(t, fs), "data/seed"); err != nil {
+				if err := InstallStaged(optionsOn(t, fs), "data/seed"); err != nil {
 					t.Fatalf("after a crash at step %d: %v", at, err)
 				}
 			}
@@ -159,7 +159,7 @@ func TestSeed(t *testing.T) {
 func TestSeedHasNoBodies(t *testing.T) {
 	donor := openOn(t, vfs.NewMem(), true)
 	defer closeStores(t, donor)
-	seed := donor.Seed()
+	seed := donor.SnapshotNode()
 	defer seed.Close()
 	if _, _, err := seed.Page(nil, Bodies, nil, 100); !errors.Is(err, ErrNotFound) {
 		t.Errorf("a page of bodies: %v", err)
@@ -174,7 +174,7 @@ func TestPlantingFails(t *testing.T) {
 	if err := donor.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	seed := donor.Seed()
+	seed := donor.SnapshotNode()
 	defer seed.Close()
 	promised, err := seed.Applied(0)
 	if err != nil {
@@ -197,7 +197,7 @@ func TestPlantingFails(t *testing.T) {
 			}
 			return nil
 		}))
-		p, err := Plant(Options{Dir: "seed", FS: func(Kind) vfs.FS { return fs }, Fatal: func(error) {}}, false)
+		p, err := Stage(Options{Dir: "seed", FS: func(Kind) vfs.FS { return fs }, Fatal: func(error) {}}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

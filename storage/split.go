@@ -109,11 +109,11 @@ func (p *Split) add(table byte, rest, k, row []byte) error {
 // numberAt returns where the keys of a table have the number of a mailbox, counted from the byte after the table.
 func numberAt(table byte) (offset int, ok bool) {
 	switch table {
-	case tableMailbox, tableState, tableRecord, tableKeyring, tablePage, tableAddress, tableAside, tableAsideOrder,
-		tableOrderKey, tableRetained, tableAsideID, tableHeader, tableReceiptsTaken, tableReceiptRequest,
+	case tableMailbox, tableState, tableRecord, tableKeyring, tablePage, tableAddress, tableParked, tableParkedOrder,
+		tableOrderKey, tableRetained, tableParkedID, tableHeader, tableReceiptsTaken, tableReceiptRequest,
 		tableOwedReceipts:
 		return 0, true
-	case tableSession, tableHeaderLook, tableKeptID, tableExpiry:
+	case tableSession, tableHeaderCheck, tableKeptID, tableExpiry:
 		return 4, true
 	case tableProducer:
 		return 5, true
@@ -141,7 +141,7 @@ func (p *Split) addKeyed(id *KeyedRow) error {
 }
 
 func (h *heir) put(table byte, rest, row []byte) {
-	h.note(h.state.Set(h.key(table).bytes(rest), row, nil))
+	h.keepError(h.state.Set(h.key(table).bytes(rest), row, nil))
 }
 
 func (h *heir) writeKeyed() {

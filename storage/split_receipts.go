@@ -127,8 +127,8 @@ func (r *receiptSplit) queue(group uint16, old Reader, t ReceiptTarget, q Receip
 
 // requests rewrites the requests for receipts, in the parked messages and in their copies.
 func (r *receiptSplit) requests(rows Reader, b *Batch) error {
-	var a Aside
-	err := rows.scan(rows.key(nil, tableAside), rows.key(nil, tableAside+1), func(k, row []byte) error {
+	var a Parked
+	err := rows.scan(rows.key(nil, tableParked), rows.key(nil, tableParked+1), func(k, row []byte) error {
 		if err := a.decode(row); err != nil || !a.Rules.Receipt.Asked() {
 			return err
 		}

@@ -51,11 +51,11 @@ func (c *Access) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) recordReading(c *Access, o *Outcome) {
-	if mb, _ := m.find(c.Mailbox, o); mb != nil && mb.settings.audited {
+	if mb, _ := m.findMailbox(c.Mailbox, o); mb != nil && mb.settings.audited {
 		for _, r := range c.Ranges {
-			m.access.note(seqSpan{r.First, r.First + uint64(r.Count) - 1})
+			m.access.noteMessages(seqSpan{r.First, r.First + uint64(r.Count) - 1})
 		}
-		m.access.record(mb.row, c.Principal, readingActs[c.Reading])
+		m.access.recordNoted(mb.row, c.Principal, readingActs[c.Reading])
 	}
 }
 
@@ -71,7 +71,7 @@ type accessLog struct {
 	noted []seqSpan
 }
 
-func (l *accessLog) note(s seqSpan) {
+func (l *accessLog) noteMessages(s seqSpan) {
 	if n := len(l.noted) - 1; n >= 0 && l.noted[n].last+1 == s.first {
 		l.noted[n].last = s.last
 	} else {
@@ -79,9 +79,9 @@ func (l *accessLog) note(s seqSpan) {
 	}
 }
 
-// record writes the noted messages as one record, or as several if their numbers do not fit into one. Its text is
+// recordNoted writes the noted messages as one record, or as several if their numbers do not fit into one. Its text is
 // hashed on every replica, so it must never change within a feature level.
-func (l *accessLog) record(mb *storage.Mailbox, principal, kind string) {
+func (l *accessLog) recordNoted(mb *storage.Mailbox, principal, kind string) {
 	const longestSpan = len(",-") + 2*20
 	for rest := l.noted; len(rest) > 0; {
 		act := audit.Act{Principal: principal, Kind: kind, Mailbox: audit.NameHash(mb.Name)}
@@ -96,7 +96,7 @@ func (l *accessLog) record(mb *storage.Mailbox, principal, kind string) {
 			act.Count += rest[0].count()
 		}
 		act.Detail = string(detail)
-		l.chain(act, l.now)
+		l.appendEvent(act, l.now)
 	}
 	l.noted = l.noted[:0]
 }

@@ -28,13 +28,13 @@ func (c *Ack) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
-func (m *Mail) ack(c *Ack, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) ackMessages(c *Ack, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
 	by := holder{c.Lease, m.names.hash(c.Principal)}
 	if len(c.Ranges) > 1 || !mb.ackNewest(rows, o, &by, c.Ranges[0]) {
-		mb.settle(rows, o, by, c.Ranges, fate{done: true})
+		mb.settleMessages(rows, o, by, c.Ranges, settlement{done: true})
 	}
 }

@@ -67,8 +67,8 @@ func readReceiptRecord(r *codec.Reader) []byte {
 	return record
 }
 
-// sealed returns the receipt for a message that names a target, or nil if there is none. c may be nil.
-func (c *AckReceipts) sealed(seq uint64, target *storage.ReceiptTarget) *storage.SealedReceipt {
+// findSealed returns the receipt for a message that names a target, or nil if there is none. c may be nil.
+func (c *AckReceipts) findSealed(seq uint64, target *storage.ReceiptTarget) *storage.SealedReceipt {
 	if c == nil || c.Target != *target {
 		return nil
 	}
@@ -84,8 +84,8 @@ func (c *AckReceipts) sealed(seq uint64, target *storage.ReceiptTarget) *storage
 	}
 }
 
-func (m *Mail) ackReceipts(c *AckReceipts, o *Outcome) {
+func (m *Mail) ackWithReceipts(c *AckReceipts, o *Outcome) {
 	m.receipts.acking = c
-	m.ack(&c.Ack, o)
+	m.ackMessages(&c.Ack, o)
 	m.receipts.acking = nil
 }

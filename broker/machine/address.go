@@ -50,7 +50,7 @@ func (c *AddressPut) acts() (all []audit.Act) {
 	return all
 }
 
-func (c *Control) addressPut(cmd *AddressPut, o *Outcome) {
+func (c *Control) putAddressRule(cmd *AddressPut, o *Outcome) {
 	former, acts := c.addresses.Ranges(cmd.Subject), cmd.acts()
 	switch {
 	case !slices.Equal(former, cmd.Former):
@@ -64,15 +64,15 @@ func (c *Control) addressPut(cmd *AddressPut, o *Outcome) {
 	}
 	for i, act := range acts {
 		if i > 0 {
-			c.audit.record(act)
-		} else if !c.audit.admit(act, o) {
+			c.audit.recordAct(act)
+		} else if !c.audit.admitAct(act, o) {
 			return
 		}
 	}
 	rule := storage.AddressRule{Subject: cmd.Subject, Ranges: cmd.Ranges, Changer: cmd.Principal, ChangedMillis: c.now}
 	c.addresses, c.changed = c.addresses.With(rule), true
 	c.batch.PutAddressRule(&rule)
-	c.enter(storage.LedgerEntry{
+	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerAddresses, Principal: cmd.Principal, Subject: cmd.Subject,
 		Ranges: string(storage.AppendIPRanges(nil, cmd.Ranges)),
 	})
@@ -153,11 +153,11 @@ func (a AddressRules) Against(who Caller) *storage.AddressRule {
 	if rule := refusing(a.bySubject[who.Principal], address); rule != nil || !IsService(who.Principal) {
 		return rule
 	}
-	return a.patterns.against(who.Principal, address)
+	return a.patterns.findRefusingRule(who.Principal, address)
 }
 
-// against returns a rule below t that matches the remaining tokens of a name and lacks an address.
-func (t *patternTree) against(name string, address netip.Addr) *storage.AddressRule {
+// findRefusingRule returns a rule below t that matches the remaining tokens of a name and lacks an address.
+func (t *patternTree) findRefusingRule(name string, address netip.Addr) *storage.AddressRule {
 	if t == nil {
 		return nil
 	}
@@ -165,8 +165,8 @@ func (t *patternTree) against(name string, address netip.Addr) *storage.AddressR
 		return refusing(t.rule, address)
 	}
 	token, rest, _ := strings.Cut(name, ".")
-	return cmp.Or(t.next[token].against(rest, address), t.next["*"].against(rest, address),
-		t.next[">"].against("", address))
+	return cmp.Or(t.next[token].findRefusingRule(rest, address), t.next["*"].findRefusingRule(rest, address),
+		t.next[">"].findRefusingRule("", address))
 }
 
 // refusing returns the rule if it lacks an address, and otherwise nil.

@@ -23,9 +23,9 @@ type base struct {
 	// after a crash: then entries are applied only to the store that lacks them.
 	inState, inKeys Applied
 
-	command codec.Reader // the rest of the command that is being applied
-	slab    slab
-	unread  Outcome // gets the outcomes that nobody reads
+	fields codec.Reader // the rest of the command that is being applied
+	slab   slab
+	unread Outcome // gets the outcomes that nobody reads
 
 	names  names
 	reused [256]command // by kind; see reuseValue
@@ -33,12 +33,12 @@ type base struct {
 	raised []uint64      // the entries that raised the group to level 2, to 3 and so on
 	newest atomic.Uint32 // the level after the last entry that was applied
 
-	// alone says that everything up to this entry must be written before a later one is applied. sum says that
+	// barrier says that everything up to this entry must be written before a later one is applied. sum says that
 	// onChecksum then gets the rows.
-	alone, sum bool
-	onChecksum func(index uint64, rows storage.Reader, done io.Closer)
-	pointed    *Point // of this entry; onPoint gets the rows, too
-	onPoint    func(id [16]byte, rows storage.Reader, done io.Closer)
+	barrier, wantChecksum bool
+	onChecksum            func(index uint64, rows storage.Reader, done io.Closer)
+	point                 *Point // of this entry; onPoint gets the rows, too
+	onPoint               func(id [16]byte, rows storage.Reader, done io.Closer)
 
 	// toWrite says which stores lack something that was applied, and whether they lack a configuration.
 	toWrite struct{ state, keys, config bool }
@@ -50,19 +50,21 @@ type base struct {
 
 // rules is what a machine adds to base.
 type rules interface {
-	// command applies one command to one of the stores.
-	command(kind Kind, r *codec.Reader, o *Outcome)
-	// prefetch is called before each command of an entry, with all of them.
-	prefetch(commands []byte, i, count int)
-	// timeMoved is called after replicated time has advanced; from is the old time.
-	timeMoved(from int64)
-	// timeSetBack is called after it was set back. Deadlines from fromMillis on were set by the time that it has left.
-	timeSetBack(byMillis, fromMillis int64)
-	// mayHold reports whether what was applied since the last write may stay in memory for now.
-	mayHold() bool
-	// write puts the changes that are only in memory into the batch. written is called after the batch was committed.
-	write()
-	written()
+	// applyCommand applies one command to one of the stores.
+	applyCommand(kind Kind, r *codec.Reader, o *Outcome)
+	// prefetchCommands is called before each command of an entry, with all of them.
+	prefetchCommands(commands []byte, i, count int)
+	// afterTimeAdvanced is called after replicated time has advanced; from is the old time.
+	afterTimeAdvanced(from int64)
+	// afterTimeSetBack is called after it was set back. Deadlines from fromMillis on were set by the time that it has
+	// left.
+	afterTimeSetBack(byMillis, fromMillis int64)
+	// mayDeferWrite reports whether what was applied since the last write may stay in memory for now.
+	mayDeferWrite() bool
+	// writeRows puts the changes that are only in memory into the batch. written is called after the batch was
+	// committed.
+	writeRows()
+	afterWrite()
 }
 
 func openBase(stores *storage.Stores, group uint16) (*base, error) {
@@ -77,7 +79,7 @@ func openBase(stores *storage.Stores, group uint16) (*base, error) {
 	if b.clock, err = b.reader.Clock(); err != nil {
 		return nil, fmt.Errorf("reading the clock of group %d: %w", group, err)
 	}
-	b.publish()
+	b.publishApplied()
 	if err := b.readLevels(); err != nil {
 		return nil, fmt.Errorf("reading the feature level of group %d: %w", group, err)
 	}
@@ -94,7 +96,7 @@ func (b *base) Applied() Applied { return *b.applied.Load() }
 // TimeMillis returns the replicated time. Only [SetTime] can move it backwards.
 func (b *base) TimeMillis() int64 { return b.timeMillis.Load() }
 
-func (b *base) publish() {
+func (b *base) publishApplied() {
 	lower := b.inState
 	if b.inKeys.Index < lower.Index {
 		lower = b.inKeys
@@ -129,8 +131,8 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 			return nil, b.err
 		}
 		last.Index, last.Term = e.Index, e.Term
-		if b.alone {
-			if err := b.writeAlone(last, rules); err != nil {
+		if b.barrier {
+			if err := b.writeAtBarrier(last, rules); err != nil {
 				return nil, err
 			}
 		}
@@ -138,21 +140,22 @@ func (b *base) run(entries []Entry, config *Applied, outcomes bool, rules rules)
 	if config != nil && config.Index > last.Index {
 		last.Index, last.Term = config.Index, config.Term
 	}
-	b.advanceBoth(last, config)
-	if b.toWrite.config || !rules.mayHold() {
+	b.advanceStores(last, config)
+	if b.toWrite.config || !rules.mayDeferWrite() {
 		if err := b.writeOut(rules); err != nil {
 			return nil, err
 		}
 	}
-	b.publish()
+	b.publishApplied()
 	return results, nil
 }
 
-// writeAlone writes everything up to an entry. If the entry has a [Checksum], it then passes the rows to onChecksum.
-func (b *base) writeAlone(last Applied, rules rules) error {
-	sum, pointed := b.sum, b.pointed
-	b.alone, b.sum, b.pointed = false, false, nil
-	b.advanceBoth(last, nil)
+// writeAtBarrier writes everything up to an entry. If the entry has a [Checksum], it then passes the rows to
+// onChecksum.
+func (b *base) writeAtBarrier(last Applied, rules rules) error {
+	sum, pointed := b.wantChecksum, b.point
+	b.barrier, b.wantChecksum, b.point = false, false, nil
+	b.advanceStores(last, nil)
 	err := b.writeOut(rules)
 	if err == nil && sum && b.onChecksum != nil {
 		rows, done := b.stores.Snapshot(b.number)
@@ -165,13 +168,13 @@ func (b *base) writeAlone(last Applied, rules rules) error {
 	return err
 }
 
-func (b *base) advanceBoth(last Applied, config *Applied) {
-	b.toWrite.state = b.advance(&b.inState, last, config) || b.toWrite.state
-	b.toWrite.keys = b.advance(&b.inKeys, last, config) || b.toWrite.keys
+func (b *base) advanceStores(last Applied, config *Applied) {
+	b.toWrite.state = b.advanceStore(&b.inState, last, config) || b.toWrite.state
+	b.toWrite.keys = b.advanceStore(&b.inKeys, last, config) || b.toWrite.keys
 }
 
-// advance notes that a store's rows are applied up to the end of a run, and reports whether that changed anything.
-func (b *base) advance(have *Applied, last Applied, config *Applied) (moved bool) {
+// advanceStore notes that a store's rows are applied up to the end of a run, and reports whether that changed anything.
+func (b *base) advanceStore(have *Applied, last Applied, config *Applied) (moved bool) {
 	if config != nil && config.ConfigIndex > have.ConfigIndex {
 		have.ConfigIndex, have.Config = config.ConfigIndex, append([]byte(nil), config.Config...)
 		b.toWrite.config, moved = true, true
@@ -189,8 +192,8 @@ func (b *base) writeOut(rules rules) error {
 	if b.err != nil {
 		return b.err
 	}
-	rules.write()
-	if state, keys := b.mark(b.toWrite.state, b.inState), b.mark(b.toWrite.keys, b.inKeys); b.err == nil &&
+	rules.writeRows()
+	if state, keys := b.marksFor(b.toWrite.state, b.inState), b.marksFor(b.toWrite.keys, b.inKeys); b.err == nil &&
 		(state != nil || keys != nil) {
 		b.err = b.batch.Commit(state, keys)
 	}
@@ -198,11 +201,11 @@ func (b *base) writeOut(rules rules) error {
 		return b.err
 	}
 	b.toWrite.state, b.toWrite.keys, b.toWrite.config = false, false, false
-	rules.written()
+	rules.afterWrite()
 	return nil
 }
 
-func (b *base) mark(moved bool, have Applied) *storage.Marks {
+func (b *base) marksFor(moved bool, have Applied) *storage.Marks {
 	if !moved {
 		return nil
 	}
@@ -222,7 +225,7 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 	if toState && header.timeMillis > b.now {
 		before := b.now
 		b.now = header.timeMillis
-		rules.timeMoved(before)
+		rules.afterTimeAdvanced(before)
 	}
 	b.index, b.term = e.Index, e.Term
 	var out []Outcome
@@ -232,16 +235,16 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 	b.level = b.levelAt(e.Index)
 	all := e.Data[len(e.Data)-commands.Len():]
 	for i := range count {
-		rules.prefetch(all, i, count)
+		rules.prefetchCommands(all, i, count)
 		o := &b.unread
 		if b.wantOutcomes {
 			o = &out[i]
-			b.slab.begin(o)
+			b.slab.lendSlices(o)
 		} else {
 			*o = Outcome{Codes: o.Codes[:0]}
 		}
 		o.TimeMillis = b.now
-		r := &b.command // reused, because a new one for each command would be an allocation
+		r := &b.fields // reused, because a new one for each command would be an allocation
 		*r = codec.NewReader(commands.Bytes(len(e.Data)))
 		b.offset = uint32(len(e.Data) - commands.Len() - r.Len() + headBytes)
 		kind, code := readHead(r)
@@ -256,13 +259,13 @@ func (b *base) applyEntry(e *Entry, rules rules) []Outcome {
 				spec.everyGroup(b, c, rules)
 			}
 		default:
-			rules.command(kind, r, o)
+			rules.applyCommand(kind, r, o)
 		}
 		if b.err != nil {
 			return nil
 		}
 		if b.wantOutcomes {
-			b.slab.end(o)
+			b.slab.detachSlices(o)
 		}
 	}
 	return out
@@ -285,11 +288,11 @@ func (b *base) readCommand(kind Kind, r *codec.Reader, o *Outcome) (c command, o
 	if v, ok := c.(variant); ok {
 		v.selectFormat(kind, b.level)
 	}
-	return c, b.decode(c, r, o)
+	return c, b.decodeCommand(c, r, o)
 }
 
-// decode reads a command and sets the outcome's Code. It returns false if the command does not parse.
-func (b *base) decode(c command, r *codec.Reader, o *Outcome) bool {
+// decodeCommand reads a command and sets the outcome's Code. It returns false if the command does not parse.
+func (b *base) decodeCommand(c command, r *codec.Reader, o *Outcome) bool {
 	c.decode(r, &b.names)
 	o.Code = codeOf(r.Done())
 	return o.Code == CodeOK

@@ -60,7 +60,7 @@ func (c *Audit) ReadFields(r *codec.Reader) {
 
 func (c *Audit) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
-func (c *Control) applyAudit(cmd *Audit, o *Outcome) { c.audit.apply(cmd, o) }
+func (c *Control) applyAudit(cmd *Audit, o *Outcome) { c.audit.applyAudit(cmd, o) }
 
 // AuditState is an immutable snapshot of the state of the audit log.
 type AuditState struct {
@@ -81,7 +81,7 @@ func (c *Control) beginAudit() {
 	for g := range c.grants.List("", [8]byte{}) {
 		act := grantAct(g.Grantor, audit.GrantAdd, g)
 		act.Detail = "earlier " + act.Detail
-		c.audit.chain(act, c.now)
+		c.audit.appendEvent(act, c.now)
 	}
 }
 
@@ -101,11 +101,11 @@ func (l *auditLog) open(t *transaction) (err error) {
 	}
 	l.accounts, err = t.reader.AuditAccounts()
 	l.counting = len(l.accounts) > 0
-	l.publish()
+	l.publishState()
 	return err
 }
 
-func (l *auditLog) publish() {
+func (l *auditLog) publishState() {
 	s := &AuditState{AuditHead: l.head}
 	if l.counting {
 		s.DueMillis = (l.now/countedMillis + 1) * countedMillis
@@ -113,32 +113,32 @@ func (l *auditLog) publish() {
 	l.shown.Store(s)
 }
 
-func (l *auditLog) apply(c *Audit, o *Outcome) {
+func (l *auditLog) applyAudit(c *Audit, o *Outcome) {
 	who := c.Act.Principal
 	account := l.accounts[who]
 	switch {
 	case c.Members != 0:
 		if c.Members > l.head.Members {
 			l.head.Members = c.Members
-			l.chain(c.Act, l.now)
+			l.appendEvent(c.Act, l.now)
 		}
 		return
 	case c.Act.Kind == audit.Refused:
 		if account.Refused += c.Act.Count; account.Told == 0 && c.Act.Count > 0 { // somebody may be looking for it now
 			account.Told = c.Act.Count
-			l.chain(c.Act, l.now)
+			l.appendEvent(c.Act, l.now)
 		}
 	case c.Routine && l.hasUsed(who, l.keeps.routine):
 		account.Routine++
 	default:
-		l.admit(c.Act, o)
+		l.admitAct(c.Act, o)
 		return
 	}
 	l.counting = true
-	l.put(who, account)
+	l.putAccount(who, account)
 }
 
-func (l *auditLog) put(principal string, account storage.AuditAccount) {
+func (l *auditLog) putAccount(principal string, account storage.AuditAccount) {
 	l.accounts[principal] = account
 	l.batch.PutAuditAccount(principal, &account)
 }
@@ -147,32 +147,32 @@ func (l *auditLog) hasUsed(principal string, events int64) bool {
 	return l.accounts[principal].FreeMillis-l.now > (events-1)*minuteMillis
 }
 
-// admit records an act, or refuses the command if the principal has no allowance left. Nothing is refused while the
+// admitAct records an act, or refuses the command if the principal has no allowance left. Nothing is refused while the
 // cluster is closed: a restore repeats what the ledger has.
-func (l *auditLog) admit(act audit.Act, o *Outcome) bool {
+func (l *auditLog) admitAct(act audit.Act, o *Outcome) bool {
 	if l.hasUsed(act.Principal, l.keeps.allowance) && !l.restored.Closed {
 		o.Code = CodeNoAllowance
 		return false
 	}
-	l.record(act)
+	l.recordAct(act)
 	return true
 }
 
-// record is for acts that must never be refused, and that nobody can repeat without acts that can be.
-func (l *auditLog) record(act audit.Act) {
+// recordAct is for acts that must never be refused, and that nobody can repeat without acts that can be.
+func (l *auditLog) recordAct(act audit.Act) {
 	if l.level < LevelAudit {
 		return
 	}
 	if act.Principal != "" {
 		account := l.accounts[act.Principal]
 		account.FreeMillis = max(account.FreeMillis, l.now) + minuteMillis
-		l.put(act.Principal, account)
+		l.putAccount(act.Principal, account)
 	}
-	l.chain(act, l.now)
+	l.appendEvent(act, l.now)
 }
 
-// timeMoved ends the hour and the day.
-func (l *auditLog) timeMoved(from int64) {
+// afterTimeAdvanced ends the hour and the day.
+func (l *auditLog) afterTimeAdvanced(from int64) {
 	if hour := from / countedMillis; hour != l.now/countedMillis {
 		l.endHour((hour+1)*countedMillis - 1)
 	}
@@ -185,13 +185,14 @@ func (l *auditLog) endHour(lastMillis int64) {
 	for _, who := range slices.Sorted(maps.Keys(l.accounts)) {
 		a := l.accounts[who]
 		if more := a.Refused - a.Told; more > 0 {
-			l.chain(audit.Act{Principal: who, Kind: audit.Refused, Count: more, Detail: "more this hour"}, lastMillis)
+			l.appendEvent(audit.Act{Principal: who, Kind: audit.Refused, Count: more, Detail: "more this hour"},
+				lastMillis)
 		}
 		if a.Routine > 0 {
-			l.chain(audit.Act{Principal: who, Kind: audit.Routine, Count: a.Routine}, lastMillis)
+			l.appendEvent(audit.Act{Principal: who, Kind: audit.Routine, Count: a.Routine}, lastMillis)
 		}
 		if a.FreeMillis > l.now {
-			l.put(who, storage.AuditAccount{FreeMillis: a.FreeMillis})
+			l.putAccount(who, storage.AuditAccount{FreeMillis: a.FreeMillis})
 		} else {
 			delete(l.accounts, who)
 			l.batch.DeleteAuditAccount(who)

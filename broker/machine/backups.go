@@ -39,7 +39,7 @@ func (c *BackupsPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
-func (c *Control) backupsPut(cmd *BackupsPut, o *Outcome) {
+func (c *Control) putBackups(cmd *BackupsPut, o *Outcome) {
 	if cmd.Row.Extended() && c.level < LevelBackupNotes {
 		o.Code = codeOf(errRange) // as on a replica that cannot read the row
 		return
@@ -77,15 +77,15 @@ func (c *Point) decode(r *codec.Reader, _ *names) { c.ID = r.Array16() }
 // OnPoint is [base.OnChecksum] for entries with a [Point].
 func (b *base) OnPoint(fn func(id [16]byte, rows storage.Reader, done io.Closer)) { b.onPoint = fn }
 
-func (b *base) point(c *Point, _ rules) {
-	if has, err := b.reader.HasPoint(c.ID); b.failed(err) || has {
+func (b *base) recordPoint(c *Point, _ rules) {
+	if has, err := b.reader.HasPoint(c.ID); b.recordError(err) || has {
 		return
 	}
 	var before [16]byte
-	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmed()-pointMillis, 0)))
+	binary.BigEndian.PutUint64(before[:], uint64(max(b.confirmedMillis()-pointMillis, 0)))
 	b.batch.PutPoint(c.ID, before)
-	b.alone = true
+	b.barrier = true
 	if b.isNewToBothStores() {
-		b.sum, b.pointed = true, c
+		b.wantChecksum, b.point = true, c
 	}
 }

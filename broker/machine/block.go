@@ -53,7 +53,7 @@ func (c *Unblock) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Subject = n.read(r), string(r.Bytes8())
 }
 
-func (c *Control) block(cmd *Block, o *Outcome) {
+func (c *Control) blockPrincipal(cmd *Block, o *Outcome) {
 	row, blocked := c.blocks[cmd.Subject]
 	switch {
 	case blocked && row.BeforeMillis >= cmd.BeforeMillis:
@@ -63,8 +63,8 @@ func (c *Control) block(cmd *Block, o *Outcome) {
 		return
 	}
 	if act := (audit.Act{Principal: cmd.Principal, Kind: audit.Block, Subject: cmd.Subject}); !blocked {
-		c.audit.record(act)
-	} else if !c.audit.admit(act, o) {
+		c.audit.recordAct(act)
+	} else if !c.audit.admitAct(act, o) {
 		return
 	}
 	row = storage.Block{
@@ -74,18 +74,18 @@ func (c *Control) block(cmd *Block, o *Outcome) {
 	c.blocks[cmd.Subject] = row
 	c.changed = true
 	c.batch.PutBlock(&row)
-	c.enter(storage.LedgerEntry{
+	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerBlock, Principal: cmd.Principal, Subject: cmd.Subject, BeforeMillis: cmd.BeforeMillis,
 	})
 }
 
-func (c *Control) unblock(cmd *Unblock, o *Outcome) {
+func (c *Control) unblockPrincipal(cmd *Unblock, o *Outcome) {
 	if _, blocked := c.blocks[cmd.Subject]; !blocked {
 		o.Code = CodeNotFound
 		return
 	}
 	c.blocks = maps.Clone(c.blocks)
-	if !c.audit.admit(audit.Act{Principal: cmd.Principal, Kind: audit.Unblock, Subject: cmd.Subject}, o) {
+	if !c.audit.admitAct(audit.Act{Principal: cmd.Principal, Kind: audit.Unblock, Subject: cmd.Subject}, o) {
 		return
 	}
 	delete(c.blocks, cmd.Subject)

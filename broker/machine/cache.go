@@ -11,8 +11,8 @@ import (
 const (
 	// defaultCacheBytes bounds the mailboxes of a group that are kept in memory, by a rough count.
 	defaultCacheBytes = 16 << 20
-	// leasedFor is for how many writes after a lease a mailbox counts as one that somebody receives from.
-	leasedFor = 32
+	// receivingWrites is for how many writes after a lease a mailbox counts as one that somebody receives from.
+	receivingWrites = 32
 )
 
 // cache holds the mailboxes that were used last. A mailbox that was touched since the last write stays in the cache, so
@@ -24,20 +24,20 @@ type cache struct {
 	oldest   *mailbox
 	cost     int
 	limit    int
-	leased   int // leasedFor, except in tests
+	leased   int // receivingWrites, except in tests
 }
 
 func newCache(limit int64) cache {
 	if limit <= 0 {
 		limit = defaultCacheBytes
 	}
-	return cache{byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: leasedFor}
+	return cache{byNumber: map[uint64]*mailbox{}, limit: int(limit), leased: receivingWrites}
 }
 
 func (c *cache) insert(mb *mailbox) {
 	c.byID.Put(mb.row.ID, mb)
 	c.byNumber[mb.number] = mb
-	mb.cost = mb.measure()
+	mb.cost = mb.estimateMemory()
 	c.cost += mb.cost
 	c.pushNewest(mb)
 }
@@ -75,79 +75,79 @@ func (c *cache) unlink(mb *mailbox) {
 	mb.newer, mb.older = nil, nil
 }
 
-// written is called for each mailbox that was touched, after its rows were written.
-func (c *cache) written(mb *mailbox) {
+// afterWrite is called for each mailbox that was touched, after its rows were written.
+func (c *cache) afterWrite(mb *mailbox) {
 	mb.touched = false
-	mb.aside.written(mb.line.next)
+	mb.parked.afterWrite(mb.queue.next)
 	mb.retained = nil
-	mb.order.written()
-	if mb.line.next == 1 {
+	mb.order.afterWrite()
+	if mb.queue.next == 1 {
 		c.remove(mb) // never used yet; there may be hundreds of thousands like it
 		return
 	}
-	mb.trim(mb.receiving > 0)
+	mb.trimMemory(mb.receiving > 0)
 	mb.receiving = max(mb.receiving-1, 0)
 	c.cost -= mb.cost
-	mb.cost = mb.measure()
+	mb.cost = mb.estimateMemory()
 	c.cost += mb.cost
 }
 
-// mailbox returns a mailbox by its id, nil if there is none.
-func (m *Mail) mailbox(id [16]byte) *mailbox {
+// mailboxByID returns a mailbox by its id, nil if there is none.
+func (m *Mail) mailboxByID(id [16]byte) *mailbox {
 	if mb := m.cache.byID.Get(id); mb != nil {
-		m.touch(mb)
+		m.touchMailbox(mb)
 		return mb
 	}
 	if m.deleted[id] {
 		return nil
 	}
 	if rows := m.packed.take(id); rows != nil {
-		return m.open(unpackMailbox(rows))
+		return m.cacheMailbox(unpackMailbox(rows))
 	}
 	row, err := m.reader.MailboxByID(id)
-	return m.load(row, err)
+	return m.loadMailbox(row, err)
 }
 
-// mailboxNumbered returns a mailbox by its number, nil if there is none.
-func (m *Mail) mailboxNumbered(number uint64) *mailbox {
+// mailboxByNumber returns a mailbox by its number, nil if there is none.
+func (m *Mail) mailboxByNumber(number uint64) *mailbox {
 	if mb := m.cache.byNumber[number]; mb != nil {
-		m.touch(mb)
+		m.touchMailbox(mb)
 		return mb
 	}
-	if m.numbers[number] {
+	if m.deletedNumbers[number] {
 		return nil
 	}
 	row, err := m.reader.Mailbox(number)
-	return m.load(row, err)
+	return m.loadMailbox(row, err)
 }
 
-func (m *Mail) load(row storage.Mailbox, err error) *mailbox {
-	if errors.Is(err, storage.ErrNotFound) || m.failed(err) {
+func (m *Mail) loadMailbox(row storage.Mailbox, err error) *mailbox {
+	if errors.Is(err, storage.ErrNotFound) || m.recordError(err) {
 		return nil
 	}
 	if rows := m.packed.take(row.ID); rows != nil { // it was asked for by its number
-		return m.open(unpackMailbox(rows))
+		return m.cacheMailbox(unpackMailbox(rows))
 	}
 	state, err := m.reader.MailboxState(row.Number)
-	return m.open(newMailbox(&row, &state), err)
+	return m.cacheMailbox(newMailbox(&row, &state), err)
 }
 
-// open puts a mailbox that was just read into the cache.
-func (m *Mail) open(mb *mailbox, err error) *mailbox {
-	if m.failed(err) {
+// cacheMailbox puts a mailbox that was just read into the cache.
+func (m *Mail) cacheMailbox(mb *mailbox, err error) *mailbox {
+	if m.recordError(err) {
 		return nil
 	}
-	if mb.readHeld(m.rows(mb.number)); m.err != nil {
+	if mb.loadLeases(m.rowsOf(mb.number)); m.err != nil {
 		return nil
 	}
 	m.cache.insert(mb)
-	m.touch(mb)
-	m.shrink()
+	m.touchMailbox(mb)
+	m.shrinkCache()
 	return mb
 }
 
-// touch notes that a mailbox may change before the next write.
-func (m *Mail) touch(mb *mailbox) {
+// touchMailbox notes that a mailbox may change before the next write.
+func (m *Mail) touchMailbox(mb *mailbox) {
 	if mb.touched {
 		return
 	}
@@ -159,13 +159,13 @@ func (m *Mail) touch(mb *mailbox) {
 	}
 }
 
-// shrink packs the mailboxes that were used longest ago, until the others fit into the cache or have to be written
+// shrinkCache packs the mailboxes that were used longest ago, until the others fit into the cache or have to be written
 // first.
-func (m *Mail) shrink() {
+func (m *Mail) shrinkCache() {
 	for m.cache.cost > m.cache.limit && m.cache.oldest != nil && !m.cache.oldest.touched {
 		mb := m.cache.oldest
 		m.cache.remove(mb)
-		m.packing = mb.pack(m.packing[:0])
+		m.packing = mb.appendPacked(m.packing[:0])
 		m.packed.put(mb.row.ID, bytes.Clone(m.packing))
 	}
 }

@@ -27,7 +27,7 @@ func TestPackedMailboxes(t *testing.T) {
 	apply(t, m, sends...)
 	written(t, m)
 	m.cache.limit = m.cache.cost / 2
-	m.shrink()
+	m.shrinkCache()
 	packed := len(m.packed.rows)
 	if packed < boxes/3 || m.cache.byID.Len() != boxes-packed || m.cache.cost > m.cache.limit {
 		t.Fatalf("%d mailboxes are packed, %d in the cache", packed, m.cache.byID.Len())
@@ -49,11 +49,11 @@ func TestPackedMailboxes(t *testing.T) {
 	for i := range uint64(boxes) {
 		var mb *mailbox
 		if i%2 == 0 {
-			mb = m.mailbox(boxID(i))
+			mb = m.mailboxByID(boxID(i))
 		} else {
-			mb = m.mailboxNumbered(i + 1)
+			mb = m.mailboxByNumber(i + 1)
 		}
-		if s, ok := mb.sessions.find(sessionID(i)); !ok || s.sender != m.names.hash("sender") {
+		if s, ok := mb.sessions.findCached(sessionID(i)); !ok || s.sender != m.names.hash("sender") {
 			t.Errorf("the session of mailbox %d is not known: %+v", i, s)
 		}
 		if m.packed.rows[boxID(i)] != nil || m.cache.byID.Get(boxID(i)) != mb {
@@ -65,7 +65,7 @@ func TestPackedMailboxes(t *testing.T) {
 // Lookup remembers no more mailboxes than the machine's share of the node's memory allows.
 func TestLookupIsBounded(t *testing.T) {
 	m := newMail(t)
-	m.lookup.most = 3
+	m.lookup.maxRows = 3
 	log := testLog{now: testNow}
 	for i := range uint64(10) {
 		apply(t, m, log.entry(&MailboxCreate{Principal: "owner", Items: []MailboxCreateItem{{fmt.Sprintf("box.%d", i),

@@ -40,31 +40,31 @@ func (c *Cancel) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) cancel(c *Cancel, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) cancelMessages(c *Cancel, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	cancel := func(p *page, piece storage.Span) Code {
-		if piece.State != storage.SpanDelayed || piece.Attempts > 0 {
+	cancel := func(p *page, span storage.Span) Code {
+		if span.State != storage.SpanDelayed || span.Attempts > 0 {
 			return CodeNotFound
 		}
-		mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+		mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		return CodeOK
 	}
 	if len(c.Ranges) > 0 {
-		mb.change(rows, o, c.Ranges, CodeNotFound, cancel)
+		mb.changeRanges(rows, o, c.Ranges, CodeNotFound, cancel)
 	}
 	sender := m.names.hash(c.Principal)
 	for _, id := range c.IDs {
 		code := CodeNotFound
-		if a := mb.aside.sent(rows, senderID(sender, id)); a != nil && a.isPiece() {
+		if a := mb.parked.findByID(rows, senderID(sender, id)); a != nil && a.isPiece() {
 			mb.removePiece(rows, a)
 			code = CodeOK
 		} else if a != nil {
 			code = cancel(&a.page, *a.span())
 		}
-		o.answer(code, 1)
+		o.addCodes(code, 1)
 	}
-	o.Ready, o.Held = mb.ready(), mb.counts.leased+mb.counts.delayed
+	o.Ready, o.Held = mb.countReady(), mb.counts.leased+mb.counts.delayed
 }

@@ -102,12 +102,12 @@ func (c *Control) publishRenewals() {
 	c.renewals.Store(&all)
 }
 
-func (c *Control) certificatePut(cmd *CertificatePut, o *Outcome) {
+func (c *Control) putRenewal(cmd *CertificatePut, o *Outcome) {
 	row := storage.Certificate{Key: cmd.Key, UntilMillis: cmd.UntilMillis, DER: cmd.Certificate}
 	c.keepCertificate(row, MaxCertificates, o)
 }
 
-func (c *Control) certificateSeen(cmd *CertificateSeen, o *Outcome) {
+func (c *Control) recordSeenCertificate(cmd *CertificateSeen, o *Outcome) {
 	if Renewals(c.certificates).Has(cmd) {
 		return
 	}
@@ -117,7 +117,7 @@ func (c *Control) certificateSeen(cmd *CertificateSeen, o *Outcome) {
 	c.keepCertificate(row, MaxCertificatesSeen, o)
 }
 
-func (c *Control) retire(cmd *Retire, o *Outcome) {
+func (c *Control) retireCertificate(cmd *Retire, o *Outcome) {
 	row, known := c.certificates[cmd.Key]
 	if !known {
 		o.Code = CodeNotFound
@@ -128,9 +128,9 @@ func (c *Control) retire(cmd *Retire, o *Outcome) {
 }
 
 // keepCertificate removes expired certificates, and writes a row unless that makes more than most.
-func (c *Control) keepCertificate(row storage.Certificate, most int, o *Outcome) {
-	ended := c.confirmed()
-	if c.level >= LevelClientCerts && len(c.certificates) < most {
+func (c *Control) keepCertificate(row storage.Certificate, limit int, o *Outcome) {
+	ended := c.confirmedMillis()
+	if c.level >= LevelClientCerts && len(c.certificates) < limit {
 		ended -= ExpiredKeptMillis
 	}
 	for key, kept := range c.certificates {
@@ -140,7 +140,7 @@ func (c *Control) keepCertificate(row storage.Certificate, most int, o *Outcome)
 			c.renewed = true
 		}
 	}
-	if _, replaces := c.certificates[row.Key]; !replaces && len(c.certificates) >= most {
+	if _, replaces := c.certificates[row.Key]; !replaces && len(c.certificates) >= limit {
 		o.Code = CodeFull
 		return
 	}

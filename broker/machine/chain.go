@@ -15,9 +15,9 @@ type chainBounds struct {
 // a mail group.
 type eventChain struct {
 	*transaction
-	bounds chainBounds
-	head   storage.AuditHead
-	moved  bool // the head, since the last write
+	bounds    chainBounds
+	head      storage.AuditHead
+	headDirty bool // the head, since the last write
 }
 
 func (l *eventChain) open(t *transaction, bounds chainBounds) (err error) {
@@ -26,24 +26,24 @@ func (l *eventChain) open(t *transaction, bounds chainBounds) (err error) {
 	return err
 }
 
-func (l *eventChain) write() {
-	if l.moved {
-		l.moved = false
+func (l *eventChain) writeHead() {
+	if l.headDirty {
+		l.headDirty = false
 		l.batch.PutAuditHead(&l.head)
 	}
 }
 
-func (l *eventChain) chain(act audit.Act, timeMillis int64) {
+func (l *eventChain) appendEvent(act audit.Act, timeMillis int64) {
 	l.head.Last++
 	event := (&audit.Event{Number: l.head.Last, TimeMillis: timeMillis, Previous: l.head.Hash, Act: act}).Append(nil)
-	l.head.Hash, l.moved = audit.Hash(event), true
+	l.head.Hash, l.headDirty = audit.Hash(event), true
 	l.batch.PutAuditEvent(l.head.Last, event)
 	if l.head.Last > l.bounds.events {
-		l.drop(l.head.Last - l.bounds.events)
+		l.dropEvents(l.head.Last - l.bounds.events)
 	}
 }
 
-func (l *eventChain) drop(through uint64) {
+func (l *eventChain) dropEvents(through uint64) {
 	if l.head.Dropped < through {
 		l.batch.DeleteAuditEvents(l.head.Dropped+1, through)
 		l.head.Dropped = through
@@ -56,9 +56,9 @@ func (l *eventChain) endDay(from int64) {
 	if l.head.Last == 0 || from/dayMillis == l.now/dayMillis {
 		return
 	}
-	l.head.Days, l.moved = append(l.head.Days, l.head.Last), true
+	l.head.Days, l.headDirty = append(l.head.Days, l.head.Last), true
 	if len(l.head.Days) > l.bounds.days {
-		l.drop(l.head.Days[0])
+		l.dropEvents(l.head.Days[0])
 		l.head.Days = l.head.Days[1:]
 	}
 }

@@ -28,6 +28,6 @@ func (b *base) OnChecksum(fn func(index uint64, rows storage.Reader, done io.Clo
 
 func (b *base) requestChecksum(*Checksum, rules) {
 	if b.isNewToBothStores() {
-		b.alone, b.sum = true, true
+		b.barrier, b.wantChecksum = true, true
 	}
 }

@@ -78,30 +78,30 @@ const (
 // The handler's parameter determines the type into which the command is decoded.
 var commandTable = [256]commandSpec{
 	// Every group.
-	KindRaise:    {1, onEveryGroup((*base).raise), 0},
+	KindRaise:    {1, onEveryGroup((*base).raiseLevel), 0},
 	KindSetTime:  {LevelSetTime, onEveryGroup((*base).setTime), 0},
 	KindChecksum: {LevelChecksums, onEveryGroup((*base).requestChecksum), toEitherStore},
-	KindPoint:    {LevelBackups, onEveryGroup((*base).point), 0},
+	KindPoint:    {LevelBackups, onEveryGroup((*base).recordPoint), 0},
 	KindRestored: {LevelBackups, onEveryGroup((*base).closeGroup), 0},
-	KindTick:     {1, onMail((*Mail).tick).ignoredByControl(), deferWrite},
+	KindTick:     {1, onMail((*Mail).applyTick).ignoredByControl(), deferWrite},
 
 	// Mailboxes and their keys.
-	KindKeyPut:           {1, onMail((*Mail).keyPut), toKeyStore | reuseValue},
-	KindKeyDelete:        {1, onMail((*Mail).keyDelete), toKeyStore | reuseValue},
-	KindMailboxCreate:    {1, onMail((*Mail).mailboxCreate), reuseValue},
+	KindKeyPut:           {1, onMail((*Mail).putSecret), toKeyStore | reuseValue},
+	KindKeyDelete:        {1, onMail((*Mail).deleteSecrets), toKeyStore | reuseValue},
+	KindMailboxCreate:    {1, onMail((*Mail).createMailboxes), reuseValue},
 	KindCreateWithKeys:   {LevelProvenNames, onMail((*Mail).createWithKeys), 0},
-	KindMailboxDelete:    {1, onMail((*Mail).mailboxDelete), reuseValue},
-	KindMailboxSet:       {LevelSettings, onMail((*Mail).mailboxSet), reuseValue},
-	KindLabelsPut:        {LevelLabels, onMail((*Mail).labelsPut), 0},
+	KindMailboxDelete:    {1, onMail((*Mail).deleteMailbox), reuseValue},
+	KindMailboxSet:       {LevelSettings, onMail((*Mail).changeSettings), reuseValue},
+	KindLabelsPut:        {LevelLabels, onMail((*Mail).replaceLabels), 0},
 	KindKeyRecordPublish: {1, onMail((*Mail).publishUnprovenRecord), reuseValue},
 	KindKeyRecordProven:  {LevelProvenNames, onMail((*Mail).publishProvenRecord), reuseValue},
-	KindKeyringPut:       {LevelClusterKeys, onMail((*Mail).keyringPut), reuseValue},
+	KindKeyringPut:       {LevelClusterKeys, onMail((*Mail).replaceKeyring), reuseValue},
 
 	// Storing messages.
-	KindSessionPut:    {1, onMail((*Mail).sessionPut), reuseValue},
+	KindSessionPut:    {1, onMail((*Mail).putSessions), reuseValue},
 	KindSend:          {1, direct[Send](), deferWrite},
 	KindSendWithRules: {LevelDelays, direct[Send](), deferWrite},
-	KindFanout:        {LevelFanout, onMail((*Mail).fanout), deferWrite},
+	KindFanout:        {LevelFanout, onMail((*Mail).sendFanout), deferWrite},
 	KindImport:        {LevelImport, onMail((*Mail).importMessages), 0},
 	KindImportRules:   {LevelRules, onMail((*Mail).importMessages), 0},
 
@@ -111,54 +111,54 @@ var commandTable = [256]commandSpec{
 	KindLeaseBlame:   {LevelBlame, direct[Lease](), deferWrite},
 	KindLeasePerKey:  {LevelOrder, direct[Lease](), deferWrite},
 	KindAck:          {1, direct[Ack](), deferWrite},
-	KindNack:         {1, onMail((*Mail).nack), deferWrite | reuseValue},
-	KindNackError:    {LevelLastError, onMail((*Mail).nackError), deferWrite},
-	KindExtend:       {1, onMail((*Mail).extend), deferWrite | reuseValue},
-	KindExtendAlone:  {LevelBlame, onMail((*Mail).extend), deferWrite | reuseValue},
-	KindRelease:      {1, onMail((*Mail).release), deferWrite | reuseValue},
-	KindExpire:       {1, onMail((*Mail).expire), deferWrite | reuseValue},
+	KindNack:         {1, onMail((*Mail).nackMessages), deferWrite | reuseValue},
+	KindNackError:    {LevelLastError, onMail((*Mail).nackWithError), deferWrite},
+	KindExtend:       {1, onMail((*Mail).extendLease), deferWrite | reuseValue},
+	KindExtendAlone:  {LevelBlame, onMail((*Mail).extendLease), deferWrite | reuseValue},
+	KindRelease:      {1, onMail((*Mail).releaseLeases), deferWrite | reuseValue},
+	KindExpire:       {1, onMail((*Mail).expireDeadlines), deferWrite | reuseValue},
 
 	// Managing stored messages.
 	KindMove:          {LevelDeadLetters, onMail((*Mail).moveDead), deferWrite | reuseValue},
-	KindRequeue:       {LevelRequeueTTL, onMail((*Mail).requeue), deferWrite},
-	KindCancel:        {LevelDelays, onMail((*Mail).cancel), deferWrite | reuseValue},
-	KindPurge:         {LevelPurge, onMail((*Mail).purge), 0},
-	KindDiscard:       {LevelClusterKeys, onMail((*Mail).discard), 0},
+	KindRequeue:       {LevelRequeueTTL, onMail((*Mail).requeueDead), deferWrite},
+	KindCancel:        {LevelDelays, onMail((*Mail).cancelMessages), deferWrite | reuseValue},
+	KindPurge:         {LevelPurge, onMail((*Mail).purgeMessages), 0},
+	KindDiscard:       {LevelClusterKeys, onMail((*Mail).discardMessages), 0},
 	KindUploadDiscard: {LevelUploads, onMail((*Mail).discardUploads), 0},
 	KindAccess:        {LevelAccess, onMail((*Mail).recordReading), deferWrite},
 
 	// Receipts.
-	KindAckReceipts:   {LevelReceipts, onMail((*Mail).ackReceipts), deferWrite},
-	KindReceiptsPut:   {LevelReceipts, onMail((*Mail).receiptsPut), deferWrite},
-	KindReceiptsDrop:  {LevelReceipts, onMail((*Mail).receiptsDrop), deferWrite},
-	KindReceiptsSweep: {LevelReceipts, onMail((*Mail).receiptsSweep), deferWrite},
+	KindAckReceipts:   {LevelReceipts, onMail((*Mail).ackWithReceipts), deferWrite},
+	KindReceiptsPut:   {LevelReceipts, onMail((*Mail).putReceipts), deferWrite},
+	KindReceiptsDrop:  {LevelReceipts, onMail((*Mail).dropReceipts), deferWrite},
+	KindReceiptsSweep: {LevelReceipts, onMail((*Mail).sweepReceipts), deferWrite},
 
 	// Permissions.
 	KindGrantAdd:     {1, onControl((*Control).addGrant), 0},
-	KindGrantLimited: {LevelGrantLimits, onControl((*Control).grantLimited), 0},
-	KindGrantRemove:  {1, onControl((*Control).grantRemove), 0},
-	KindBlock:        {LevelBlocks, onControl((*Control).block), 0},
-	KindUnblock:      {LevelBlocks, onControl((*Control).unblock), 0},
-	KindAddressPut:   {LevelAddresses, onControl((*Control).addressPut), 0},
-	KindQuotaPut:     {LevelQuotas, onControl((*Control).quotaPut), 0},
+	KindGrantLimited: {LevelGrantLimits, onControl((*Control).addLimitedGrant), 0},
+	KindGrantRemove:  {1, onControl((*Control).removeGrant), 0},
+	KindBlock:        {LevelBlocks, onControl((*Control).blockPrincipal), 0},
+	KindUnblock:      {LevelBlocks, onControl((*Control).unblockPrincipal), 0},
+	KindAddressPut:   {LevelAddresses, onControl((*Control).putAddressRule), 0},
+	KindQuotaPut:     {LevelQuotas, onControl((*Control).putQuota), 0},
 
 	// Certificates, accounts and statements.
-	KindCertificatePut:  {LevelRenewals, onControl((*Control).certificatePut), 0},
-	KindCertificateSeen: {LevelClientCerts, onControl((*Control).certificateSeen), 0},
-	KindRetire:          {LevelClientCerts, onControl((*Control).retire), 0},
-	KindPersonPut:       {LevelPeople, onControl((*Control).personPut), 0},
-	KindPersonStore:     {LevelPeople, onControl((*Control).personStore), 0},
-	KindIssuerPut:       {LevelPeople, onControl((*Control).issuerPut), 0},
-	KindStatementPut:    {LevelStatements, onControl((*Control).statementPut), 0},
+	KindCertificatePut:  {LevelRenewals, onControl((*Control).putRenewal), 0},
+	KindCertificateSeen: {LevelClientCerts, onControl((*Control).recordSeenCertificate), 0},
+	KindRetire:          {LevelClientCerts, onControl((*Control).retireCertificate), 0},
+	KindPersonPut:       {LevelPeople, onControl((*Control).changePerson), 0},
+	KindPersonStore:     {LevelPeople, onControl((*Control).storeCredentials), 0},
+	KindIssuerPut:       {LevelPeople, onControl((*Control).putIssuer), 0},
+	KindStatementPut:    {LevelStatements, onControl((*Control).putStatements), 0},
 	KindTitleWithdraw:   {LevelWithdrawals, onControl((*Control).withdrawTitle), 0},
 
 	// Operating the cluster.
-	KindLayoutPut:  {LevelLayout, onControl((*Control).layoutPut), 0},
-	KindBackupsPut: {LevelBackups, onControl((*Control).backupsPut), 0},
+	KindLayoutPut:  {LevelLayout, onControl((*Control).putLayout), 0},
+	KindBackupsPut: {LevelBackups, onControl((*Control).putBackups), 0},
 	KindOpen:       {LevelBackups, onControl((*Control).openCluster), 0},
 	KindErase:      {LevelErasure, onControl((*Control).eraseMailbox), 0},
-	KindEraseNamed: {LevelErasure, onControl((*Control).eraseNamed), 0},
-	KindForget:     {LevelForget, onControl((*Control).forget), 0},
+	KindEraseNamed: {LevelErasure, onControl((*Control).eraseNamedMailbox), 0},
+	KindForget:     {LevelForget, onControl((*Control).forgetPrincipal), 0},
 	KindAudit:      {LevelAudit, onControl((*Control).applyAudit), 0},
 }
 
@@ -210,7 +210,7 @@ type commandPointer[T any] interface {
 	command
 }
 
-// direct returns the handler of a command on the hot path, which [Mail.command] applies without an indirect call.
+// direct returns the handler of a command on the hot path, which [Mail.applyCommand] applies without an indirect call.
 func direct[T any, C commandPointer[T]]() handler {
 	return handler{newCommand: func() command { return C(new(T)) }}
 }

@@ -93,11 +93,11 @@ func OpenControl(stores *storage.Stores) (*Control, error) {
 		return nil, err
 	}
 	err = c.readPeople()
-	c.compile()
+	c.publishGrants()
 	return c, err
 }
 
-func (c *Control) compile() {
+func (c *Control) publishGrants() {
 	c.compiled.Store(&Grants{c.inState.Index, c.grants, c.blocks, c.addresses, c.quotas, c.people})
 }
 
@@ -110,7 +110,7 @@ func (c *Control) Apply(entries []Entry, config *Applied, outcomes bool) ([][]Ou
 // grants, and compare versions to detect a change.
 func (c *Control) Grants() *Grants { return c.compiled.Load() }
 
-func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
+func (c *Control) applyCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c.beginAudit()
 	apply := commandTable[kind].control
 	if apply == nil {
@@ -122,22 +122,22 @@ func (c *Control) command(kind Kind, r *codec.Reader, o *Outcome) {
 	}
 }
 
-func (c *Control) prefetch([]byte, int, int) {}
+func (c *Control) prefetchCommands([]byte, int, int) {}
 
-func (c *Control) timeMoved(from int64) { c.audit.timeMoved(from) }
+func (c *Control) afterTimeAdvanced(from int64) { c.audit.afterTimeAdvanced(from) }
 
-func (c *Control) mayHold() bool { return false }
+func (c *Control) mayDeferWrite() bool { return false }
 
-func (c *Control) write() { c.audit.write() }
+func (c *Control) writeRows() { c.audit.writeHead() }
 
-func (c *Control) written() {
+func (c *Control) afterWrite() {
 	clear(c.unwritten)
-	c.audit.publish()
+	c.audit.publishState()
 	c.publishBackups()
 	c.shownLayout.Store(c.layout)
 	if c.changed {
 		c.changed = false
-		c.compile()
+		c.publishGrants()
 	}
 	if c.renewed {
 		c.renewed = false

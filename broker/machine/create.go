@@ -49,24 +49,24 @@ func (c *MailboxCreate) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) mailboxCreate(c *MailboxCreate, o *Outcome) {
-	unstored := m.unstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i] })
+func (m *Mail) createMailboxes(c *MailboxCreate, o *Outcome) {
+	unstored := m.areUnstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i] })
 	for _, item := range c.Items {
 		code, _ := m.addMailbox(&storage.Mailbox{ID: item.ID, Name: item.Name, Owner: c.Principal}, unstored)
-		if o.answer(code, 1); m.err != nil {
+		if o.addCodes(code, 1); m.err != nil {
 			return
 		}
 	}
 }
 
-// unstored reports whether the store has none of the names and ids of n mailboxes, which is the usual case.
-func (m *Mail) unstored(n int, item func(int) MailboxCreateItem) bool {
+// areUnstored reports whether the store has none of the names and ids of n mailboxes, which is the usual case.
+func (m *Mail) areUnstored(n int, item func(int) MailboxCreateItem) bool {
 	names, ids := make([]string, n), make([][16]byte, n)
 	for i := range n {
 		names[i], ids[i] = item(i).Name, item(i).ID
 	}
 	unused, err := m.reader.Unused(names, ids)
-	return !m.failed(err) && unused
+	return !m.recordError(err) && unused
 }
 
 // addMailbox gives a row its number and time and adds the mailbox, unless its id or name is taken. If the store is
@@ -74,7 +74,7 @@ func (m *Mail) unstored(n int, item func(int) MailboxCreateItem) bool {
 func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added bool) {
 	mb := m.cache.byID.Get(row.ID)
 	if !unstored {
-		mb = m.mailbox(row.ID)
+		mb = m.mailboxByID(row.ID)
 	}
 	if mb != nil {
 		if mb.row.Name == row.Name && mb.row.Owner == row.Owner && mb.row.KeyVersion >= row.KeyVersion {
@@ -95,7 +95,7 @@ func (m *Mail) addMailbox(row *storage.Mailbox, unstored bool) (code Code, added
 	state := storage.NewMailboxState()
 	mb = newMailbox(row, &state)
 	m.cache.insert(mb)
-	m.touch(mb)
+	m.touchMailbox(mb)
 	return CodeOK, true
 }
 
@@ -108,5 +108,5 @@ func (m *Mail) nameTaken(name string) bool {
 	if errors.Is(err, storage.ErrNotFound) {
 		return false
 	}
-	return !m.failed(err)
+	return !m.recordError(err)
 }

@@ -21,11 +21,11 @@ type CreateWithKeys struct {
 // MailboxWithKeys is one mailbox of a [CreateWithKeys].
 type MailboxWithKeys struct {
 	MailboxCreateItem
-	Settings   []storage.Setting // as in a MailboxSet, but there may be none
-	SignedLife []byte
-	Hash       [32]byte // of Record
-	Record     []byte   // version 1
-	Keyring    []byte   // set if and only if SettingKeys is KeysCluster
+	Settings  []storage.Setting // as in a MailboxSet, but there may be none
+	SignedTTL []byte
+	Hash      [32]byte // of Record
+	Record    []byte   // version 1
+	Keyring   []byte   // set if and only if SettingKeys is KeysCluster
 
 	ReceiptConsent, Extension []byte // as in a MailboxSet
 }
@@ -39,7 +39,7 @@ func (c *CreateWithKeys) Append(dst []byte) []byte {
 	for i := range c.Items {
 		item := &c.Items[i]
 		dst = append(codec.AppendBytes8(dst, []byte(item.Name)), item.ID[:]...)
-		dst = appendSigned(appendSettings(dst, item.Settings, item.SignedLife), item.ReceiptConsent, item.Extension)
+		dst = appendSigned(appendSettings(dst, item.Settings, item.SignedTTL), item.ReceiptConsent, item.Extension)
 		dst = append(dst, item.Hash[:]...)
 		dst = codec.AppendBytes(codec.AppendBytes(dst, item.Record), item.Keyring)
 	}
@@ -52,7 +52,7 @@ func (c *CreateWithKeys) decode(r *codec.Reader, n *names) {
 	for i := range c.Items {
 		item := &c.Items[i]
 		item.Name, item.ID = string(r.Bytes8()), r.Array16()
-		item.Settings, item.SignedLife = readSettings(r, nil)
+		item.Settings, item.SignedTTL = readSettings(r, nil)
 		item.ReceiptConsent, item.Extension = readSigned(r, item.Settings)
 		item.Hash, item.Record, item.Keyring = r.Array32(), r.Bytes(MaxKeyRecordBytes), r.Bytes(MaxKeyringBytes)
 		keeps := SettingsOf(&storage.Mailbox{Settings: item.Settings})[SettingKeys] == KeysCluster
@@ -73,18 +73,18 @@ func (m *Mail) createWithKeys(c *CreateWithKeys, o *Outcome) {
 		}
 	}
 	common := storage.Mailbox{Owner: c.Principal, KeyVersion: 1, Identity: c.Identity}
-	m.identify(&common, c.Identity, IdentityProof{Lineage: c.Lineage})
-	unstored := m.unstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i].MailboxCreateItem })
+	m.acceptIdentity(&common, c.Identity, IdentityProof{Lineage: c.Lineage})
+	unstored := m.areUnstored(len(c.Items), func(i int) MailboxCreateItem { return c.Items[i].MailboxCreateItem })
 	for i := 0; i < len(c.Items) && m.err == nil; i++ {
 		item, row := &c.Items[i], common
 		row.Name, row.ID, row.KeyHash = item.Name, item.ID, item.Hash
 		row.ReceiptConsent, row.Extension = bytes.Clone(item.ReceiptConsent), bytes.Clone(item.Extension)
 		row.KeysUntil = m.expiryOf(item.Record)
-		if row.Settings = changed(nil, item.Settings); len(item.SignedLife) > 0 {
-			row.SignedLife = bytes.Clone(item.SignedLife)
+		if row.Settings = changed(nil, item.Settings); len(item.SignedTTL) > 0 {
+			row.SignedTTL = bytes.Clone(item.SignedTTL)
 		}
 		code, added := m.addMailbox(&row, unstored)
-		if o.answer(code, 1); !added {
+		if o.addCodes(code, 1); !added {
 			continue
 		}
 		m.batch.PutKeyRecord(row.Number, 1, item.Record)

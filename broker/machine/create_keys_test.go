@@ -15,7 +15,7 @@ func TestCreateWithKeysLeavesTheRowsOfItsSteps(t *testing.T) {
 			{Number: SettingLife, Value: MaxLifeMillis}, {Number: SettingKeys, Value: KeysCluster},
 			{Number: SettingReceipts, Value: ReceiptsSigned}, {Number: SettingKeysLast, Value: KeysLastTTL},
 		},
-		SignedLife: []byte("life"), Hash: id32(3), Record: recordUntil(7), Keyring: []byte("keys"),
+		SignedTTL: []byte("life"), Hash: id32(3), Record: recordUntil(7), Keyring: []byte("keys"),
 		ReceiptConsent: []byte("consent"), Extension: []byte("extension"),
 	}
 	other := func(name string, id uint64) MailboxWithKeys {
@@ -43,7 +43,7 @@ func TestCreateWithKeysLeavesTheRowsOfItsSteps(t *testing.T) {
 	}
 	for _, then := range []command{bare, renew} {
 		want, _ := rows(&MailboxCreate{"ada", []MailboxCreateItem{box.MailboxCreateItem}},
-			&MailboxSet{"ada", box.ID, box.Settings, box.SignedLife, box.ReceiptConsent, box.Extension},
+			&MailboxSet{"ada", box.ID, box.Settings, box.SignedTTL, box.ReceiptConsent, box.Extension},
 			&KeyringPut{"ada", box.ID, 1, box.Keyring},
 			&KeyRecordPublish{"ada", box.ID, 1, [32]byte{}, box.Hash, id32(4), box.Record}, then)
 		got, codes := rows(

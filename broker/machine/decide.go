@@ -158,8 +158,8 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 	if principal == owner {
 		missing &^= ownerActions
 	}
-	missing = d.use(g.bySubject.of(principal), missing, principal, resource)
-	missing = d.use(g.bySubject.of(anySubject), missing, principal, resource)
+	missing = d.applyRules(g.bySubject.rulesWithKey(principal), missing, principal, resource)
+	missing = d.applyRules(g.bySubject.rulesWithKey(anySubject), missing, principal, resource)
 	if missing != 0 {
 		return Decision{Version: g.version}
 	}
@@ -167,9 +167,9 @@ func Decide(g *Grants, who Caller, owner string, actions Actions, resource strin
 	return d
 }
 
-// use returns those of the missing actions that the rules do not allow. It notes in d.Grant the lowest id of the rules
-// that it needed.
-func (d *Decision) use(rules []*rule, missing Actions, principal, resource string) Actions {
+// applyRules returns those of the missing actions that the rules do not allow. It notes in d.Grant the lowest id of the
+// rules that it needed.
+func (d *Decision) applyRules(rules []*rule, missing Actions, principal, resource string) Actions {
 	for _, r := range rules {
 		if missing == 0 {
 			break

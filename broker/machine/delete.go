@@ -21,18 +21,18 @@ func (c *MailboxDelete) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
 }
 
-func (m *Mail) mailboxDelete(c *MailboxDelete, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) deleteMailbox(c *MailboxDelete, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	m.leaveReceipts(mb, rows)
-	mb.delete(rows)
+	m.recordOwedReceipts(mb, rows)
+	mb.deleteRows(rows)
 	m.owners.add(m.names.hash(mb.row.Owner), -1)
 	m.cache.remove(mb)
 	mb.deleted = true
 	m.byName[mb.row.Name] = false
 	m.deleted[mb.row.ID] = true
-	m.numbers[mb.number] = true
-	m.forget = append(m.forget, mb.row.ID)
+	m.deletedNumbers[mb.number] = true
+	m.staleLookups = append(m.staleLookups, mb.row.ID)
 }

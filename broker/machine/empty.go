@@ -16,8 +16,8 @@ const (
 	EmptyHeld                 // replaces EmptyDead if messages wait for a dead letter
 )
 
-// why returns why a receiver with the keys of some epochs gets nothing.
-func (mb *mailbox) why(keys epochRange) Empty {
+// explainEmpty returns why a receiver with the keys of some epochs gets nothing.
+func (mb *mailbox) explainEmpty(keys epochRange) Empty {
 	ready, others := false, false
 	for i := range mb.epochs.list {
 		if e := &mb.epochs.list[i]; e.Ready > 0 {
@@ -29,7 +29,7 @@ func (mb *mailbox) why(keys epochRange) Empty {
 		return EmptyPaused
 	case mb.counts.leased >= MaxInFlight:
 		return EmptyLimit
-	case mb.features.Order.StrictDead != 0 && (ready || others || mb.counts.delayed+mb.counts.aside.Behind > 0):
+	case mb.features.Order.StrictDead != 0 && (ready || others || mb.counts.delayed+mb.counts.parked.Behind > 0):
 		return EmptyHeld
 	case mb.settings.strict && mb.strictlyBlocked():
 		ready, others = false, false

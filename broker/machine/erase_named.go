@@ -23,11 +23,11 @@ func (c *EraseNamed) decode(r *codec.Reader, n *names) {
 	c.NameHash, c.Audited = r.Array32(), r.Array16()
 }
 
-func (c *Control) eraseNamed(cmd *EraseNamed, o *Outcome) {
+func (c *Control) eraseNamedMailbox(cmd *EraseNamed, o *Outcome) {
 	act := cmd.act()
-	if act.Mailbox = cmd.Audited; !c.audit.admit(act, o) {
+	if act.Mailbox = cmd.Audited; !c.audit.admitAct(act, o) {
 		return
 	}
-	c.erase(&cmd.Erase)
+	c.recordErasure(&cmd.Erase)
 	c.batch.PutErasedName(cmd.Group, cmd.Mailbox, cmd.NameHash)
 }

@@ -23,8 +23,8 @@ func (c *Expire) decode(r *codec.Reader, _ *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
-func (m *Mail) expire(c *Expire, o *Outcome) {
-	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.free(rows, o, c.Ranges)
+func (m *Mail) expireDeadlines(c *Expire, o *Outcome) {
+	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
+		mb.expireDeadlines(rows, o, c.Ranges)
 	}
 }

@@ -37,8 +37,8 @@ func (c *Extend) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
-func (m *Mail) extend(c *Extend, o *Outcome) {
-	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.extend(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c, m.now+mb.leaseMillis(c.LeaseMillis))
+func (m *Mail) extendLease(c *Extend, o *Outcome) {
+	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
+		mb.extendLease(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c, m.now+mb.leaseMillis(c.LeaseMillis))
 	}
 }

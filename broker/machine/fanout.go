@@ -35,7 +35,7 @@ func (c *Fanout) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Shared = r.Bytes(r.Len())
 	c.sharedAt = uint32(whole - r.Len() - len(c.Shared))
-	c.Sends = make([]Send, r.Count(MaxFanout, leastItem))
+	c.Sends = make([]Send, r.Count(MaxFanout, minItemBytes))
 	if len(c.Shared) == 0 || len(c.Sends) == 0 {
 		r.Fail(errRange)
 	}
@@ -59,9 +59,9 @@ func (c *Fanout) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) fanout(c *Fanout, o *Outcome) {
+func (m *Mail) sendFanout(c *Fanout, o *Outcome) {
 	for i := range c.Sends {
-		if !m.supports(&c.Sends[i], o) {
+		if !m.supportsSend(&c.Sends[i], o) {
 			return
 		}
 	}
@@ -77,22 +77,22 @@ func (m *Mail) fanout(c *Fanout, o *Outcome) {
 		s := &c.Sends[i]
 		s.shared = shared
 		s.Items[0].Record.Length += shared.Length
-		m.send(s, one)
+		m.sendMessages(s, one)
 	}
 	if m.sharers != before {
 		m.sharedStored += uint64(shared.Length)
 	}
 }
 
-// share counts the shared body of a new message.
-func (mb *mailbox) share(rows mailboxRows, body storage.Extent) {
+// countSharedBody counts the shared body of a new message.
+func (mb *mailbox) countSharedBody(rows mailboxRows, body storage.Extent) {
 	mb.counts.shared += uint64(body.Length)
 	rows.group.Shared += uint64(body.Length)
 	rows.sharers++
 }
 
-// unshare takes back what share has counted, for messages that are done with.
-func (mb *mailbox) unshare(rows mailboxRows, done []storage.Address) {
+// uncountSharedBodies takes back what share has counted, for messages that are done with.
+func (mb *mailbox) uncountSharedBodies(rows mailboxRows, done []storage.Address) {
 	for i := range done {
 		mb.counts.shared -= uint64(done[i].Shared.Length)
 		rows.group.Shared -= uint64(done[i].Shared.Length)

@@ -34,8 +34,8 @@ func (c *Forget) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) forget(cmd *Forget, o *Outcome) {
-	if !c.audit.admit(audit.Act{Principal: cmd.Principal, Kind: audit.MetadataErase, Subject: cmd.Subject}, o) {
+func (c *Control) forgetPrincipal(cmd *Forget, o *Outcome) {
+	if !c.audit.admitAct(audit.Act{Principal: cmd.Principal, Kind: audit.MetadataErase, Subject: cmd.Subject}, o) {
 		return
 	}
 	for _, key := range cmd.Certificates {

@@ -76,9 +76,9 @@ func (c *GrantRemove) Append(dst []byte) []byte {
 
 func (c *GrantRemove) decode(r *codec.Reader, n *names) { c.Principal, c.ID = n.read(r), r.Array8() }
 
-func (c *Control) addGrant(cmd *GrantAdd, o *Outcome) { c.grantAdd(cmd, storage.GrantLimits{}, o) }
+func (c *Control) addGrant(cmd *GrantAdd, o *Outcome) { c.ensureGrant(cmd, storage.GrantLimits{}, o) }
 
-func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
+func (c *Control) ensureGrant(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome) {
 	row := storage.Grant{
 		ID: cmd.ID, Subject: cmd.Subject, Resource: cmd.Resource, Grantor: cmd.Principal,
 		Actions: uint32(cmd.Actions), CreatedMillis: c.now, Limits: limits,
@@ -96,7 +96,7 @@ func (c *Control) grantAdd(cmd *GrantAdd, limits storage.GrantLimits, o *Outcome
 		o.Code = CodeFull
 		return
 	}
-	if c.audit.admit(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
+	if c.audit.admitAct(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
 		c.putGrant(row)
 	}
 }
@@ -107,15 +107,15 @@ func (c *Control) putGrant(row storage.Grant) {
 	c.batch.PutGrant(&row)
 }
 
-func (c *Control) grantRemove(cmd *GrantRemove, o *Outcome) {
+func (c *Control) removeGrant(cmd *GrantRemove, o *Outcome) {
 	row := c.grants.ByID(cmd.ID)
 	if row == nil {
 		o.Code = CodeNotFound
 		return
 	}
-	c.audit.record(grantAct(cmd.Principal, audit.GrantRemove, row))
+	c.audit.recordAct(grantAct(cmd.Principal, audit.GrantRemove, row))
 	c.grants.remove(*row)
 	c.changed = true
 	c.batch.DeleteGrant(cmd.ID)
-	c.enter(storage.LedgerEntry{Kind: storage.LedgerGrant, Principal: cmd.Principal, Grant: cmd.ID})
+	c.appendToLedger(storage.LedgerEntry{Kind: storage.LedgerGrant, Principal: cmd.Principal, Grant: cmd.ID})
 }

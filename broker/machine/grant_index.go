@@ -42,23 +42,23 @@ func newRule(row storage.Grant) *rule {
 func compareIDs(a, b *rule) int  { return bytes.Compare(a.ID[:], b.ID[:]) }
 func compareKeys(a, b *rule) int { return cmp.Or(strings.Compare(a.key, b.key), compareIDs(a, b)) }
 
-// shelves holds rules in many short sorted lists. A change copies one list and shares the others with the grants
+// ruleShards holds rules in many short sorted lists. A change copies one list and shares the others with the grants
 // before, which readers may still be using.
-type shelves [256][]*rule
+type ruleShards [256][]*rule
 
-func shelfOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
+func shardOf(key string) uint8 { return uint8(xxhash.Sum64String(key)) }
 
-// of returns the rules with a key, in the order of ids.
-func (s *shelves) of(key string) []*rule {
-	rules := s[shelfOf(key)]
+// rulesWithKey returns the rules with a key, in the order of ids.
+func (s *ruleShards) rulesWithKey(key string) []*rule {
+	rules := s[shardOf(key)]
 	rules = rules[sort.Search(len(rules), func(i int) bool { return rules[i].key >= key }):]
 	return rules[:sort.Search(len(rules), func(i int) bool { return rules[i].key > key })]
 }
 
-// holding calls yield with the rules whose subject matches a principal, until it returns false.
-func (s *shelves) holding(principal string, yield func(*rule) bool) {
+// eachMatching calls yield with the rules whose subject matches a principal, until it returns false.
+func (s *ruleShards) eachMatching(principal string, yield func(*rule) bool) {
 	for _, key := range [...]string{principal, anySubject} {
-		for _, r := range s.of(key) {
+		for _, r := range s.rulesWithKey(key) {
 			if (key != anySubject || Matches(r.Subject, principal)) && !yield(r) {
 				return
 			}
@@ -68,9 +68,9 @@ func (s *shelves) holding(principal string, yield func(*rule) bool) {
 
 // grantIndex finds grants. A copy of it does not see later changes.
 type grantIndex struct {
-	byID      shelves // by the first byte
-	bySubject shelves
-	limited   shelves // bySubject for the grants that have limits
+	byID      ruleShards // by the first byte
+	bySubject ruleShards
+	limited   ruleShards // bySubject for the grants that have limits
 
 	count, countLimited int
 	given               map[string]int // how many each service has made
@@ -80,7 +80,7 @@ func newGrantIndex(rows []storage.Grant) grantIndex {
 	x := grantIndex{given: map[string]int{}}
 	for _, row := range rows {
 		r := newRule(row)
-		x.file(r, 1, func(shelf *[]*rule, _ func(a, b *rule) int) { *shelf = append(*shelf, r) })
+		x.updateShards(r, 1, func(shelf *[]*rule, _ func(a, b *rule) int) { *shelf = append(*shelf, r) })
 	}
 	for i := range x.byID {
 		slices.SortFunc(x.byID[i], compareIDs)
@@ -90,14 +90,14 @@ func newGrantIndex(rows []storage.Grant) grantIndex {
 	return x
 }
 
-// file counts a rule n times, and calls change with each list that it belongs in.
-func (x *grantIndex) file(r *rule, n int, change func(shelf *[]*rule, order func(a, b *rule) int)) {
+// updateShards counts a rule n times, and calls change with each list that it belongs in.
+func (x *grantIndex) updateShards(r *rule, n int, change func(shelf *[]*rule, order func(a, b *rule) int)) {
 	x.count += n
 	change(&x.byID[r.ID[0]], compareIDs)
-	change(&x.bySubject[shelfOf(r.key)], compareKeys)
+	change(&x.bySubject[shardOf(r.key)], compareKeys)
 	if r.Limits != (storage.GrantLimits{}) {
 		x.countLimited += n
-		change(&x.limited[shelfOf(r.key)], compareKeys)
+		change(&x.limited[shardOf(r.key)], compareKeys)
 	}
 	if IsService(r.Grantor) {
 		if x.given[r.Grantor] += n; x.given[r.Grantor] == 0 {
@@ -110,7 +110,7 @@ func (x *grantIndex) file(r *rule, n int, change func(shelf *[]*rule, order func
 func (x *grantIndex) add(row storage.Grant) {
 	r := newRule(row)
 	x.given = maps.Clone(x.given)
-	x.file(r, 1, func(shelf *[]*rule, order func(a, b *rule) int) {
+	x.updateShards(r, 1, func(shelf *[]*rule, order func(a, b *rule) int) {
 		i, _ := slices.BinarySearchFunc(*shelf, r, order)
 		*shelf = slices.Concat((*shelf)[:i], []*rule{r}, (*shelf)[i:])
 	})
@@ -120,7 +120,7 @@ func (x *grantIndex) add(row storage.Grant) {
 func (x *grantIndex) remove(row storage.Grant) {
 	r := newRule(row)
 	x.given = maps.Clone(x.given)
-	x.file(r, -1, func(shelf *[]*rule, order func(a, b *rule) int) {
+	x.updateShards(r, -1, func(shelf *[]*rule, order func(a, b *rule) int) {
 		i, _ := slices.BinarySearchFunc(*shelf, r, order)
 		*shelf = slices.Concat((*shelf)[:i], (*shelf)[i+1:])
 	})
@@ -129,21 +129,21 @@ func (x *grantIndex) remove(row storage.Grant) {
 // ByID returns the grant with the given ID, or nil. Callers must not modify any grant that the index returns.
 func (x *grantIndex) ByID(id [8]byte) *storage.Grant {
 	rules := x.byID[id[0]]
-	if i := behind(rules, id); i > 0 && rules[i-1].ID == id {
+	if i := indexAfter(rules, id); i > 0 && rules[i-1].ID == id {
 		return &rules[i-1].Grant
 	}
 	return nil
 }
 
-// behind returns where the ids above one begin.
-func behind(rules []*rule, id [8]byte) int {
+// indexAfter returns where the ids above one begin.
+func indexAfter(rules []*rule, id [8]byte) int {
 	return sort.Search(len(rules), func(i int) bool { return bytes.Compare(rules[i].ID[:], id[:]) > 0 })
 }
 
 // Same returns the grant with the command's subject, actions and resource, or nil. If there are several, it returns the
 // one with the lowest ID.
 func (x *grantIndex) Same(c *GrantAdd) *storage.Grant {
-	for _, r := range x.bySubject.of(keyOf(c.Subject)) {
+	for _, r := range x.bySubject.rulesWithKey(keyOf(c.Subject)) {
 		if r.Resource == c.Resource && r.Subject == c.Subject && Actions(r.Actions) == c.Actions {
 			return &r.Grant
 		}
@@ -156,11 +156,11 @@ func (x *grantIndex) Same(c *GrantAdd) *storage.Grant {
 func (x *grantIndex) List(subject string, after [8]byte) iter.Seq[*storage.Grant] {
 	lists := x.byID[after[0]:]
 	if subject != "" {
-		lists = [][]*rule{x.bySubject.of(keyOf(subject))}
+		lists = [][]*rule{x.bySubject.rulesWithKey(keyOf(subject))}
 	}
 	return func(yield func(*storage.Grant) bool) {
 		for _, rules := range lists {
-			for _, r := range rules[behind(rules, after):] {
+			for _, r := range rules[indexAfter(rules, after):] {
 				if (subject == "" || r.Subject == subject) && !yield(&r.Grant) {
 					return
 				}
@@ -173,7 +173,7 @@ func (x *grantIndex) List(subject string, after [8]byte) iter.Seq[*storage.Grant
 func (x *grantIndex) Above(name string) (subject string) {
 	for end := strings.LastIndexByte(name, '.'); end > 0 && subject == ""; end = strings.LastIndexByte(name, '.') {
 		name = name[:end]
-		x.bySubject.holding(name, func(r *rule) bool {
+		x.bySubject.eachMatching(name, func(r *rule) bool {
 			if r.Resource == OwnName {
 				subject = r.Subject
 			}
@@ -192,7 +192,7 @@ func (x *grantIndex) Reach(principal string, actions Actions) (resources []strin
 	if !IsService(principal) {
 		return []string{">"}
 	}
-	x.bySubject.holding(principal, func(r *rule) bool {
+	x.bySubject.eachMatching(principal, func(r *rule) bool {
 		switch {
 		case r.actions&actions == 0:
 		case r.Resource == OwnName:
@@ -208,7 +208,7 @@ func (x *grantIndex) Reach(principal string, actions Actions) (resources []strin
 // Allowing returns the grants that allow a principal any of the actions on some resource. A grant that was removed and
 // added again has a different pointer.
 func (x *grantIndex) Allowing(principal string, actions Actions) (grants []*storage.Grant) {
-	x.bySubject.holding(principal, func(r *rule) bool {
+	x.bySubject.eachMatching(principal, func(r *rule) bool {
 		if r.actions&actions != 0 {
 			grants = append(grants, &r.Grant)
 		}
@@ -222,7 +222,7 @@ func (x *grantIndex) AppendLimiting(dst []*storage.Grant, principal, mailbox str
 	if x.countLimited == 0 {
 		return dst
 	}
-	x.limited.holding(principal, func(r *rule) bool {
+	x.limited.eachMatching(principal, func(r *rule) bool {
 		if covers(r.Resource, principal, mailbox) {
 			dst = append(dst, &r.Grant)
 		}

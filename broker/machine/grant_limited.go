@@ -25,14 +25,14 @@ func (c *GrantLimited) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) grantLimited(cmd *GrantLimited, o *Outcome) {
-	if c.grantAdd(&cmd.GrantAdd, cmd.Limits, o); o.Code != CodeOK {
+func (c *Control) addLimitedGrant(cmd *GrantLimited, o *Outcome) {
+	if c.ensureGrant(&cmd.GrantAdd, cmd.Limits, o); o.Code != CodeOK {
 		return
 	}
 	old := *c.grants.ByID(o.Grant)
 	row := old
 	row.Limits = cmd.Limits
-	if row != old && c.audit.admit(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
+	if row != old && c.audit.admitAct(grantAct(cmd.Principal, audit.GrantAdd, &row), o) {
 		c.grants.remove(old)
 		c.putGrant(row)
 	}

@@ -17,16 +17,16 @@ import (
 const (
 	// A header is looked at when its session can no longer be used, and again after as long as that is ago, but within
 	// these limits.
-	lookLeastMinutes = 10
-	lookMostMinutes  = 24 * 60
+	minCheckMinutes = 10
+	maxCheckMinutes = 24 * 60
 )
 
 // headers says when to look at which session headers.
 type headers struct {
-	changed map[storage.HeaderLook]storage.HeaderUse // rows of the batch, which reads do not see; zero: deleted
-	deleted map[headerID]bool                        // headers that the batch deletes
-	from    uint32                                   // there are no looks before this minute
-	moved   storage.DaySession                       // the last one that dropSessionDays dealt with
+	changed map[storage.HeaderCheck]storage.HeaderUse // rows of the batch, which reads do not see; zero: deleted
+	deleted map[headerID]bool                         // headers that the batch deletes
+	from    uint32                                    // there are no looks before this minute
+	moved   storage.DaySession                        // the last one that dropSessionDays dealt with
 }
 
 type headerID struct {
@@ -34,45 +34,45 @@ type headerID struct {
 	session [16]byte
 }
 
-func (h *headers) written() { clear(h.changed); clear(h.deleted) }
+func (h *headers) afterWrite() { clear(h.changed); clear(h.deleted) }
 
-func (r mailboxRows) lookAt(at storage.HeaderLook, use storage.HeaderUse) {
+func (r mailboxRows) scheduleHeaderCheck(at storage.HeaderCheck, use storage.HeaderUse) {
 	r.headers.changed[at] = use
-	r.batch.PutHeaderLook(at, &use)
+	r.batch.PutHeaderCheck(at, &use)
 }
 
 // keepHeader stores the header of a new session. next is the number of the first message that may belong to it.
 func (r mailboxRows) keepHeader(sender [16]byte, item *SessionItem, next uint64) {
-	r.pending.seen = true // others read headers without calling WriteOut
+	r.pending.mustWrite = true // others read headers without calling WriteOut
 	delete(r.headers.deleted, headerID{r.mailbox, item.ID})
 	r.batch.PutHeader(r.mailbox, item.ID, &storage.Session{
 		Sender: sender, NotAfterMinutes: item.NotAfterMinutes, Header: item.Header,
 	})
 	over := item.NotAfterMinutes + clockSlackMillis/minuteMillis + 1
-	at := storage.HeaderLook{Minute: over, Mailbox: r.mailbox, ID: item.ID}
-	r.lookAt(at, storage.HeaderUse{First: next, Since: over})
+	at := storage.HeaderCheck{Minute: over, Mailbox: r.mailbox, ID: item.ID}
+	r.scheduleHeaderCheck(at, storage.HeaderUse{First: next, Since: over})
 }
 
 // dropHeaders looks at the session headers that are due for it, and deletes those that no message needs. It reports
 // whether it has looked at all of them. Otherwise it stops after about budget of them.
 func (m *Mail) dropHeaders(budget int) bool {
-	now := uint32(m.confirmed() / minuteMillis)
-	due := m.dueLooks(now, budget)
+	now := uint32(m.confirmedMillis() / minuteMillis)
+	due := m.dueHeaderChecks(now, budget)
 	for i, l := range due {
 		if i == budget || m.err != nil {
 			m.headers.from = l.Minute
 			return false
 		}
-		m.headers.changed[l.HeaderLook] = storage.HeaderUse{}
-		m.batch.DeleteHeaderLook(l.HeaderLook)
-		mb, rows := m.mailboxNumbered(l.Mailbox), m.rows(l.Mailbox)
-		if mb != nil && mb.needs(rows, &l.HeaderUse) {
-			l.Minute = now + min(max(now-l.Since, lookLeastMinutes), lookMostMinutes)
-			rows.lookAt(l.HeaderLook, l.HeaderUse)
+		m.headers.changed[l.HeaderCheck] = storage.HeaderUse{}
+		m.batch.DeleteHeaderCheck(l.HeaderCheck)
+		mb, rows := m.mailboxByNumber(l.Mailbox), m.rowsOf(l.Mailbox)
+		if mb != nil && mb.needsHeader(rows, &l.HeaderUse) {
+			l.Minute = now + min(max(now-l.Since, minCheckMinutes), maxCheckMinutes)
+			rows.scheduleHeaderCheck(l.HeaderCheck, l.HeaderUse)
 			continue
 		}
 		if mb != nil {
-			mb.sessions.forget(l.ID)
+			mb.sessions.evictSession(l.ID)
 		}
 		m.batch.DeleteHeader(l.Mailbox, l.ID)
 		m.headers.deleted[headerID{l.Mailbox, l.ID}] = true
@@ -81,18 +81,18 @@ func (m *Mail) dropHeaders(budget int) bool {
 	return true
 }
 
-// needs reports whether a message may need a session header. At the first look it notes the last such message.
-func (mb *mailbox) needs(rows mailboxRows, use *storage.HeaderUse) bool {
+// needsHeader reports whether a message may need a session header. At the first look it notes the last such message.
+func (mb *mailbox) needsHeader(rows mailboxRows, use *storage.HeaderUse) bool {
 	if use.Last == 0 {
-		use.Last = mb.line.next - 1
+		use.Last = mb.queue.next - 1
 	}
 	use.Last = max(use.Last, mb.row.Imported.Last) // an import may go on long after a session is over
 	if rows.level >= LevelReceipts {
 		use.Last = max(use.Last, rows.receiptsTaken().LateSeq) // and so may the storing of receipts
 	}
-	inLine := mb.line.head < mb.line.next && mb.line.head <= use.Last && use.First <= use.Last
-	return inLine || mb.retainsBetween(rows, use.First, use.Last) ||
-		mb.counts.aside.Any() && len(mb.aside.between(rows, use.First, use.Last, 1)) > 0
+	inQueue := mb.queue.head < mb.queue.next && mb.queue.head <= use.Last && use.First <= use.Last
+	return inQueue || mb.retainsBetween(rows, use.First, use.Last) ||
+		mb.counts.parked.Any() && len(mb.parked.listBetween(rows, use.First, use.Last, 1)) > 0
 }
 
 // dropSessionDays deletes the days of session headers that are over. From LevelHeadersByNeed on, it first keeps those
@@ -103,12 +103,12 @@ func (m *Mail) dropSessionDays(budget int) bool {
 	if m.level >= LevelHeadersByNeed {
 		days-- // readers find the headers in both places while they move
 	}
-	today := storage.SessionDay(m.confirmed())
+	today := storage.SessionDay(m.confirmedMillis())
 	over := today - min(today, days)
 	if over <= m.group.SessionDay {
 		return true
 	}
-	if m.level >= LevelHeadersByNeed && !m.keepNeeded(over, budget) {
+	if m.level >= LevelHeadersByNeed && !m.keepNeededHeaders(over, budget) {
 		return false
 	}
 	m.batch.DropSessions(m.group.SessionDay, over)
@@ -116,55 +116,57 @@ func (m *Mail) dropSessionDays(budget int) bool {
 	return true
 }
 
-// keepNeeded goes through budget of the session headers that were put before a day.
-func (m *Mail) keepNeeded(day uint32, budget int) (all bool) {
-	now := uint32(m.confirmed() / minuteMillis)
+// keepNeededHeaders goes through budget of the session headers that were put before a day.
+func (m *Mail) keepNeededHeaders(day uint32, budget int) (all bool) {
+	now := uint32(m.confirmedMillis() / minuteMillis)
 	all = true
-	m.failed(m.reader.DaySessions(m.headers.moved, day, func(at storage.DaySession, s *storage.Session) error {
+	m.recordError(m.reader.DaySessions(m.headers.moved, day, func(at storage.DaySession, s *storage.Session) error {
 		if budget--; budget < 0 {
 			all = false
 			return storage.ErrStop
 		}
 		m.headers.moved = at
 		m.batch.DeleteDaySession(at)
-		mb, rows := m.mailboxNumbered(at.Mailbox), m.rows(at.Mailbox)
+		mb, rows := m.mailboxByNumber(at.Mailbox), m.rowsOf(at.Mailbox)
 		if mb != nil {
-			mb.sessions.forget(at.ID) // it is remembered under its day
+			mb.sessions.evictSession(at.ID) // it is remembered under its day
 		}
 		use := storage.HeaderUse{First: 1, Since: now}
-		if mb != nil && mb.needs(rows, &use) {
-			m.pending.seen = true
+		if mb != nil && mb.needsHeader(rows, &use) {
+			m.pending.mustWrite = true
 			m.batch.PutHeader(at.Mailbox, at.ID, s)
-			rows.lookAt(storage.HeaderLook{Minute: now + lookLeastMinutes, Mailbox: at.Mailbox, ID: at.ID}, use)
+			rows.scheduleHeaderCheck(storage.HeaderCheck{Minute: now + minCheckMinutes, Mailbox: at.Mailbox, ID: at.ID},
+				use)
 		}
 		return m.err
 	}))
 	return all && m.err == nil
 }
 
-type headerLook struct {
-	storage.HeaderLook
+type headerCheck struct {
+	storage.HeaderCheck
 	storage.HeaderUse
 }
 
-// dueLooks returns the looks before a minute, in order. It includes changes that are not written yet. It returns more
-// than limit looks if there are that many, and leaves out none between the first limit ones.
-func (m *Mail) dueLooks(before uint32, limit int) (due []headerLook) {
-	m.failed(m.reader.HeaderLooks(m.headers.from, before, func(at storage.HeaderLook, use storage.HeaderUse) error {
-		if _, changed := m.headers.changed[at]; !changed {
-			due = append(due, headerLook{at, use})
-		}
-		if len(due) > limit {
-			return storage.ErrStop
-		}
-		return nil
-	}))
+// dueHeaderChecks returns the looks before a minute, in order. It includes changes that are not written yet. It returns
+// more than limit looks if there are that many, and leaves out none between the first limit ones.
+func (m *Mail) dueHeaderChecks(before uint32, limit int) (due []headerCheck) {
+	m.recordError(m.reader.HeaderChecks(m.headers.from, before,
+		func(at storage.HeaderCheck, use storage.HeaderUse) error {
+			if _, changed := m.headers.changed[at]; !changed {
+				due = append(due, headerCheck{at, use})
+			}
+			if len(due) > limit {
+				return storage.ErrStop
+			}
+			return nil
+		}))
 	for at, use := range m.headers.changed {
 		if use != (storage.HeaderUse{}) && at.Minute < before {
-			due = append(due, headerLook{at, use})
+			due = append(due, headerCheck{at, use})
 		}
 	}
-	slices.SortFunc(due, func(a, b headerLook) int {
+	slices.SortFunc(due, func(a, b headerCheck) int {
 		return cmp.Or(cmp.Compare(a.Minute, b.Minute), cmp.Compare(a.Mailbox, b.Mailbox),
 			slices.Compare(a.ID[:], b.ID[:]))
 	})

@@ -45,7 +45,7 @@ func TestManySenders(t *testing.T) {
 	if err != nil || headers > 0 || ticks > 2+processes/TickMessages {
 		t.Errorf("after %d ticks, %d rows of headers are left: %v", ticks, headers, err)
 	}
-	if s, err := m.reader.MailboxState(1); err != nil || s.Waiting() != 0 || s.Aside != (storage.AsideCounts{}) {
+	if s, err := m.reader.MailboxState(1); err != nil || s.Waiting() != 0 || s.Parked != (storage.ParkedCounts{}) {
 		t.Errorf("the mailbox has %+v, %v", s, err)
 	}
 }

@@ -298,7 +298,7 @@ func (h *history) command(a args) command {
 // set reads the settings of a directive by their names. A value is a time, a number, or a word that stands for a
 // number.
 func (a args) set(by string) command {
-	c := &MailboxSet{Principal: by, Mailbox: a.box(), SignedLife: []byte(a.str("signed", ""))}
+	c := &MailboxSet{Principal: by, Mailbox: a.box(), SignedTTL: []byte(a.str("signed", ""))}
 	for n, name := range []string{
 		SettingLife: "life", SettingLease: "lease-for", SettingFailures: "failures", SettingMaxMessages: "messages",
 		SettingMaxBytes: "bytes", SettingOverflow: "overflow", SettingPause: "pause",

@@ -155,7 +155,7 @@ func (c *Import) Append(dst []byte) []byte {
 	return frame(dst, start)
 }
 
-const leastImportItem = 1 + 4*4 + 1 + 1 + 16 + 2
+const minImportItemBytes = 1 + 4*4 + 1 + 1 + 16 + 2
 
 // importLink is set in the reason of death of an item that has a link.
 const importLink = 0x80
@@ -176,7 +176,7 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Source, c.After = n.read(r), r.Array16(), r.Array16(), r.Uvarint()
 	c.Sessions, c.Items = readSessions(r, c.Sessions), c.Items[:0]
 	last := c.After
-	for range r.Count(MaxSendItems, leastImportItem) {
+	for range r.Count(MaxSendItems, minImportItemBytes) {
 		it := ImportItem{
 			Seq: r.Uvarint(), Epoch: r.U32(), NotAfterMinutes: r.U32(), Attempts: r.U32(), Failures: r.U32(),
 			DueMillis: int64(r.Uvarint()), Dead: storage.DeadReason(r.U8()),
@@ -209,7 +209,7 @@ func (c *Import) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) importMessages(c *Import, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -217,22 +217,22 @@ func (m *Mail) importMessages(c *Import, o *Outcome) {
 	switch had := row.Imported; {
 	case row.Owner != c.Principal:
 		o.Code = CodeNotOwner
-	case had.Source != c.Source && (had != storage.Imported{} || mb.line.next > 1):
+	case had.Source != c.Source && (had != storage.Imported{} || mb.queue.next > 1):
 		o.Code = CodeExists
 	case had.Through < c.After:
 		o.Code = CodePrecondition
 	default:
-		if row.Imported = mb.bringIn(rows, o, c); row.Imported != had {
+		if row.Imported = mb.importMessages(rows, o, c); row.Imported != had {
 			m.batch.PutMailbox(&row)
-			mb.describe(&row)
-			m.forget = append(m.forget, row.ID)
+			mb.setRow(&row)
+			m.staleLookups = append(m.staleLookups, row.ID)
 		}
 	}
 }
 
-// bringIn stores the new messages of an import, and returns how far the mailbox has got.
-func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
-	s, got, first := sending{mailbox: mb, rows: rows}, mb.row.Imported, mb.line.next
+// importMessages stores the new messages of an import, and returns how far the mailbox has got.
+func (mb *mailbox) importMessages(rows mailboxRows, o *Outcome, c *Import) storage.Imported {
+	s, got, first := sending{mailbox: mb, rows: rows}, mb.row.Imported, mb.queue.next
 	got.Source = c.Source
 	again := rows.level >= LevelWholeImport &&
 		!slices.ContainsFunc(c.Items, func(it ImportItem) bool { return !it.Link.IsPiece() })
@@ -240,14 +240,14 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 		it := &c.Items[i]
 		present := it.Seq <= got.Through
 		if present && again {
-			_, present, _ = s.rememberedPiece(it.Link)
+			_, present, _ = s.findDuplicatePiece(it.Link)
 		}
 		if present {
-			o.sent(CodeOK, it.Seq, true)
+			o.addSendResult(CodeOK, it.Seq, true)
 			continue
 		}
-		code := s.bringIn(it)
-		if o.sent(code, it.Seq, false); rows.err != nil || code != CodeOK && code != CodeExpired {
+		code := s.importMessage(it)
+		if o.addSendResult(code, it.Seq, false); rows.err != nil || code != CodeOK && code != CodeExpired {
 			break
 		}
 		got.Through = max(got.Through, it.Seq)
@@ -255,25 +255,25 @@ func (mb *mailbox) bringIn(rows mailboxRows, o *Outcome, c *Import) storage.Impo
 	if rows.err != nil {
 		return got
 	}
-	if mb.line.next > first {
-		got.Last = mb.line.next - 1
+	if mb.queue.next > first {
+		got.Last = mb.queue.next - 1
 		for _, item := range c.Sessions {
-			mb.sessions.bringIn(rows, item, first)
+			mb.sessions.importHeader(rows, item, first)
 		}
 	}
 	if c.Gaps != nil {
 		mb.importOpenGaps(rows, c.Gaps, got.Last)
 	}
-	rows.access.record(mb.row, c.Principal, audit.Import)
-	mb.line.appended(rows)
-	mb.line.advance(rows)
-	o.Ready, o.Deadline = mb.ready(), s.due
-	o.Wake = o.Ready > 0 && mb.line.next > first
+	rows.access.recordNoted(mb.row, c.Principal, audit.Import)
+	mb.queue.finishAppend(rows)
+	mb.queue.advanceHead(rows)
+	o.Ready, o.Deadline = mb.countReady(), s.due
+	o.Wake = o.Ready > 0 && mb.queue.next > first
 	return got
 }
 
-// bringIn stores one message, within the same limits as one that is sent.
-func (s *sending) bringIn(it *ImportItem) Code {
+// importMessage stores one message, within the same limits as one that is sent.
+func (s *sending) importMessage(it *ImportItem) Code {
 	mb, rows := s.mailbox, s.rows
 	senderTTL := rows.level >= LevelDeadExpiry && it.takeFlag(ImportSenderTTL)
 	afterGap := rows.level >= LevelOrderGaps && it.takeFlag(ImportAfterGap)
@@ -281,7 +281,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	passed = passed && it.Dead != 0 && it.AckedMinutes == 0 && it.Rules != nil && it.Rules.Ordered
 	notAfter := s.ageImported(it, senderTTL)
 	switch {
-	case rows.past(notAfter):
+	case rows.hasExpired(notAfter):
 		if !passed || mb.settings.strict {
 			s.noteSkipped(it)
 		}
@@ -296,7 +296,7 @@ func (s *sending) bringIn(it *ImportItem) Code {
 	}
 	link, room := it.Link, claim{size: uint64(len(it.Record)), imported: true}
 	if link != nil {
-		switch code := s.follow(link, &room); {
+		switch code := s.admitLink(link, &room); {
 		case code == CodePrecondition && link.Piece:
 			return CodeExpired
 		case code == CodePrecondition && rows.level < LevelWholeImport:
@@ -305,28 +305,28 @@ func (s *sending) bringIn(it *ImportItem) Code {
 			return code
 		}
 	}
-	if code := s.allowed(room); code != CodeOK {
+	if code := s.reserveRoom(room); code != CodeOK {
 		return code
 	}
-	mb.epochs.add(it.Epoch, mb.line.next, mb.settings)
-	seq := mb.append(rows, storage.Address{
+	mb.epochs.add(it.Epoch, mb.queue.next, mb.settings)
+	seq := mb.appendMessage(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + it.offset,
 		Length: uint32(len(it.Record)), Epoch: it.Epoch, NotAfterMinutes: notAfter, Digest: it.Digest,
 		SenderTTL: senderTTL,
 	})
 	if s.noteAccess(seq, link); !link.IsPiece() {
-		s.bringState(it, seq)
+		s.restoreState(it, seq)
 	}
 	if link != nil {
-		s.link(link, seq)
+		s.linkToUpload(link, seq)
 	}
 	if afterGap && s.hasPlace(it) {
 		mb.addGap(rows, it.Rules, seq-1)
 	}
-	if m := mb.aside.changed[seq]; m != nil {
+	if m := mb.parked.changed[seq]; m != nil {
 		m.sealedMinutes, m.lastError = it.SealedMinutes, it.LastError
 		if passed && m.turn != storage.DeadPassed {
-			mb.passDeadLetter(rows, mb.queueFor(rows, m), m)
+			mb.passDeadLetter(rows, mb.keyQueueFor(rows, m), m)
 		}
 	}
 	if it.AckedMinutes != 0 {
@@ -352,11 +352,12 @@ func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
 			Digest: it.Digest, Record: it.Record, offset: it.offset,
 		}
 		retained := storage.Retained{Address: storage.Address{NotAfterMinutes: notAfter}, AckedMinutes: it.AckedMinutes}
-		if mb.settings.retention(rows.confirmed()).Ended(&retained) {
+		if mb.settings.retention(rows.confirmedMillis()).Ended(&retained) {
 			notAfter = longAgo
 		}
 	}
-	if rows.past(notAfter) && it.Dead == 0 && int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmed() &&
+	if rows.hasExpired(notAfter) && it.Dead == 0 &&
+		int64(notAfter)*minuteMillis+mb.settings.deadMillis > rows.confirmedMillis() &&
 		s.diesOnImport(it, &storage.Address{NotAfterMinutes: notAfter, SenderTTL: senderTTL}) {
 		it.Dead, it.DueMillis, notAfter = storage.DeadExpired, 0, mb.deadUntil(rows) // as it would be without the move
 	}
@@ -367,7 +368,7 @@ func (s *sending) ageImported(it *ImportItem, senderTTL bool) uint32 {
 func (s *sending) diesOnImport(it *ImportItem, a *storage.Address) bool {
 	mb := s.mailbox
 	return s.rows.diesOnExpiry(storage.Span{Attempts: it.Attempts}, a) ||
-		s.hasPlace(it) && expiredInStall(a, mb.stalledUntil(s.rows, it.Rules, mb.line.next))
+		s.hasPlace(it) && expiredInStall(a, mb.stalledUntil(s.rows, it.Rules, mb.queue.next))
 }
 
 // hasPlace reports whether the later messages of its key, if it has one, would wait for an item.
@@ -387,14 +388,14 @@ func (s *sending) importedUntil(it *ImportItem) uint32 {
 	return min(it.NotAfterMinutes, in(MaxLifeMillis))
 }
 
-// bringState gives a message that was just stored the state that it had at the source.
-func (s *sending) bringState(it *ImportItem, seq uint64) {
+// restoreState gives a message that was just stored the state that it had at the source.
+func (s *sending) restoreState(it *ImportItem, seq uint64) {
 	mb, rows := s.mailbox, s.rows
 	to := storage.Span{State: storage.SpanReturned, Attempts: it.Attempts, Failures: it.Failures}
 	switch {
 	case it.Dead != 0:
 		to.State, to.Reason = storage.SpanDead, it.Dead
-	case it.DueMillis > rows.confirmed():
+	case it.DueMillis > rows.confirmedMillis():
 		to.State, to.Due = storage.SpanDelayed, it.DueMillis
 		if s.due == 0 || to.Due < s.due {
 			s.due = to.Due
@@ -403,19 +404,20 @@ func (s *sending) bringState(it *ImportItem, seq uint64) {
 		return
 	}
 	if it.Rules != nil {
-		mb.park(rows, seq, it.Rules, to)
+		mb.parkWithRules(rows, seq, it.Rules, to)
 		return
 	}
-	p := mb.line.states(rows, pageOf(seq))
-	mb.moveTo(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
+	p := mb.queue.loadPage(rows, pageOf(seq))
+	mb.moveOrParkSpan(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
 }
 
-// bringIn keeps the header of a session that may be long over. It belongs to no principal, so nobody can send under it.
-func (s *sessions) bringIn(rows mailboxRows, item SessionItem, first uint64) {
-	if have, ok := s.get(rows, item.ID); ok && have.day == always {
+// importHeader keeps the header of a session that may be long over. It belongs to no principal, so nobody can send
+// under it.
+func (s *sessions) importHeader(rows mailboxRows, item SessionItem, first uint64) {
+	if have, ok := s.get(rows, item.ID); ok && have.day == undated {
 		return
 	}
 	item.NotAfterMinutes = uint32(rows.now / minuteMillis)
 	rows.keepHeader([16]byte{}, &item, first)
-	s.remember(item.ID, session{day: always, notAfterMinutes: item.NotAfterMinutes})
+	s.cacheSession(item.ID, session{day: undated, notAfterMinutes: item.NotAfterMinutes})
 }

@@ -50,5 +50,5 @@ func (s *sending) noteSkipped(it *ImportItem) {
 	gaps := &mb.features.Gaps
 	gaps.Removed++
 	gaps.LastSeq, gaps.LastMillis = 0, uint64(s.rows.now)
-	mb.addGap(s.rows, it.Rules, mb.line.next-1)
+	mb.addGap(s.rows, it.Rules, mb.queue.next-1)
 }

@@ -46,7 +46,7 @@ func (c *KeyDelete) Append(dst []byte) []byte {
 
 func (c *KeyDelete) decode(r *codec.Reader, _ *names) { c.Mailbox = r.Array16() }
 
-func (m *Mail) keyPut(c *KeyPut, o *Outcome) {
+func (m *Mail) putSecret(c *KeyPut, o *Outcome) {
 	o.Mailbox = c.Mailbox
 	slot := secretID{c.Mailbox, c.Generation}
 	if m.secrets[slot] {
@@ -58,7 +58,7 @@ func (m *Mail) keyPut(c *KeyPut, o *Outcome) {
 			return
 		}
 		if !errors.Is(err, storage.ErrNotFound) {
-			m.failed(err)
+			m.recordError(err)
 			return
 		}
 	}
@@ -66,7 +66,7 @@ func (m *Mail) keyPut(c *KeyPut, o *Outcome) {
 	m.secrets[slot] = true
 }
 
-func (m *Mail) keyDelete(c *KeyDelete, o *Outcome) {
+func (m *Mail) deleteSecrets(c *KeyDelete, o *Outcome) {
 	o.Mailbox = c.Mailbox
 	m.batch.DeleteSecrets(c.Mailbox)
 	m.destroyed.Add(1)

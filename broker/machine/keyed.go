@@ -28,8 +28,8 @@ func (k *keyedRows) find(id *storage.KeyedID) *storage.KeyedRow {
 // add adds an id that find does not find.
 func (k *keyedRows) add(r storage.KeyedRow) { k.rows = append(k.rows, r) }
 
-// write puts the rows into the batch that are not in it yet.
-func (k *keyedRows) write(b *storage.Batch) {
+// writeRows puts the rows into the batch that are not in it yet.
+func (k *keyedRows) writeRows(b *storage.Batch) {
 	b.PutKeyed(k.rows[k.inBatch:])
 	k.inBatch = len(k.rows)
 }
@@ -49,9 +49,9 @@ type keyedIDs struct {
 	recent   keyedRows
 }
 
-// read fills the filters from the store. For each id, that takes a tenth of a microsecond and reads 40 bytes from the
-// disk.
-func (k *keyedIDs) read(r storage.Reader, window uint32) error {
+// loadFilters fills the filters from the store. For each id, that takes a tenth of a microsecond and reads 40 bytes
+// from the disk.
+func (k *keyedIDs) loadFilters(r storage.Reader, window uint32) error {
 	for i := range k.filters {
 		f := &k.filters[i]
 		*f = filter{window: window - uint32(i)}
@@ -83,14 +83,14 @@ func (k *keyedIDs) beginWindow(window uint32) {
 	k.filters[0] = filter{window: window}
 }
 
-// written is called when the store has all ids.
-func (k *keyedIDs) written() {
+// afterWrite is called when the store has all ids.
+func (k *keyedIDs) afterWrite() {
 	k.recent.reset()
-	k.filters[0].written()
+	k.filters[0].afterWrite()
 }
 
-// keyed returns what is remembered of the message with a keyed id.
-func (r mailboxRows) keyed(sender, id [16]byte) (storage.Keyed, bool) {
+// findKeyed returns what is remembered of the message with a keyed id.
+func (r mailboxRows) findKeyed(sender, id [16]byte) (storage.Keyed, bool) {
 	k := &r.ids
 	at := storage.KeyedID{Mailbox: r.mailbox, Sender: sender, ID: id}
 	h := hashKeyed(&at)
@@ -102,7 +102,7 @@ func (r mailboxRows) keyed(sender, id [16]byte) (storage.Keyed, bool) {
 			if row := k.recent.find(&at); row != nil {
 				return row.Keyed, true
 			}
-			if row, err := r.reader.Keyed(&at); r.found(err) {
+			if row, err := r.reader.Keyed(&at); r.foundRow(err) {
 				return row, true
 			}
 		}
@@ -121,12 +121,12 @@ func (r mailboxRows) addKeyed(sender, id [16]byte, k storage.Keyed) {
 // Remembers reports whether a message with the given keyed ID would be detected as a duplicate. It blocks while Apply
 // runs.
 func (m *Mail) Remembers(row *storage.Mailbox, principal string, id [16]byte) bool {
-	m.turn.Lock()
-	defer m.turn.Unlock()
-	s := sending{rows: m.rows(row.Number), sender: storage.Hash16(principal)}
-	_, known := s.rows.keyed(s.sender, id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := sending{rows: m.rowsOf(row.Number), sender: storage.Hash16(principal)}
+	_, known := s.rows.findKeyed(s.sender, id)
 	if !known && settingsOf(row).dedupMillis > 0 {
-		_, known = s.kept(id)
+		_, known = s.findKeptID(id)
 	}
 	return known
 }

@@ -35,17 +35,17 @@ const (
 	sectionBits = 8
 	lastSection = 1<<sectionBits - 1
 
-	// leastSectionIDs is how many ids a section must have before it is closed. The number doubles every 64 sections, so
+	// minSectionIDs is how many ids a section must have before it is closed. The number doubles every 64 sections, so
 	// that the last section, which is never closed, begins after at least 15 million ids. A restart also closes a
 	// section.
-	leastSectionIDs     = maxPendingRows / 2
+	minSectionIDs       = maxPendingRows / 2
 	sectionDoublingLog2 = 6
 )
 
-// written is called when all ids so far are in the store. It closes the section if that is large enough, because ids
+// afterWrite is called when all ids so far are in the store. It closes the section if that is large enough, because ids
 // that are written together should be in one section, and those that are written later in another.
-func (f *filter) written() {
-	if f.inSection >= leastSectionIDs<<(f.section>>sectionDoublingLog2) {
+func (f *filter) afterWrite() {
+	if f.inSection >= minSectionIDs<<(f.section>>sectionDoublingLog2) {
 		f.closeSection()
 	}
 }
@@ -71,8 +71,8 @@ func (f *filter) appendSections(dst []uint8, h uint64) []uint8 {
 
 // prefetch asks for the memory that appendSections will read first.
 func (f *filter) prefetch(h uint64) {
-	if places := f.parts[h>>(64-filterPartBits)].places; len(places) > 0 {
-		prefetch.Value(&places[firstPlace(tableEntry(h, 0), len(places))])
+	if places := f.parts[h>>(64-filterPartBits)].slots; len(places) > 0 {
+		prefetch.Value(&places[firstSlot(tableEntry(h, 0), len(places))])
 	}
 }
 
@@ -93,11 +93,11 @@ func hashKeyed(id *storage.KeyedID) uint64 {
 // hashTable has an entry for each hash and section. An entry is at the place that follows from its hash, or at the next
 // free one. So the entries are nearly in the order of their hashes, and are moved in that order when the table grows.
 type hashTable struct {
-	places []uint32 // 0: free
-	used   int
+	slots []uint32 // 0: free
+	used  int
 }
 
-const leastPlaces = 64
+const minSlots = 64
 
 // tableEntry returns an entry: 24 bits of a hash, which are never all 0, and a section.
 func tableEntry(h uint64, section uint8) uint32 {
@@ -106,50 +106,50 @@ func tableEntry(h uint64, section uint8) uint32 {
 
 // appendSections appends the sections of all entries with the hash of e.
 func (t *hashTable) appendSections(dst []uint8, e uint32) []uint8 {
-	if len(t.places) == 0 {
+	if len(t.slots) == 0 {
 		return dst
 	}
-	for at := firstPlace(e, len(t.places)); t.places[at] != 0; at = t.after(at) {
-		if (t.places[at]^e)>>sectionBits == 0 {
-			dst = append(dst, uint8(t.places[at]))
+	for at := firstSlot(e, len(t.slots)); t.slots[at] != 0; at = t.nextSlot(at) {
+		if (t.slots[at]^e)>>sectionBits == 0 {
+			dst = append(dst, uint8(t.slots[at]))
 		}
 	}
 	return dst
 }
 
 func (t *hashTable) add(e uint32) {
-	if 5*t.used >= 4*len(t.places) { // at least one of five places stays free
-		old := t.places
-		t.places = make([]uint32, max(leastPlaces, len(old)+len(old)/2))
+	if 5*t.used >= 4*len(t.slots) { // at least one of five places stays free
+		old := t.slots
+		t.slots = make([]uint32, max(minSlots, len(old)+len(old)/2))
 		for _, e := range old {
 			if e != 0 {
-				t.places[t.find(e)] = e
+				t.slots[t.findSlot(e)] = e
 			}
 		}
 	}
-	if at := t.find(e); t.places[at] == 0 {
-		t.places[at] = e
+	if at := t.findSlot(e); t.slots[at] == 0 {
+		t.slots[at] = e
 		t.used++
 	}
 }
 
-// find returns where an entry is, or the free place where it belongs.
-func (t *hashTable) find(e uint32) int {
-	at := firstPlace(e, len(t.places))
-	for t.places[at] != e && t.places[at] != 0 {
-		at = t.after(at)
+// findSlot returns where an entry is, or the free place where it belongs.
+func (t *hashTable) findSlot(e uint32) int {
+	at := firstSlot(e, len(t.slots))
+	for t.slots[at] != e && t.slots[at] != 0 {
+		at = t.nextSlot(at)
 	}
 	return at
 }
 
-func (t *hashTable) after(at int) int {
-	if at++; at == len(t.places) {
+func (t *hashTable) nextSlot(at int) int {
+	if at++; at == len(t.slots) {
 		return 0
 	}
 	return at
 }
 
-// firstPlace returns where the search for an entry begins. It does not depend on the section.
-func firstPlace(e uint32, places int) int {
+// firstSlot returns where the search for an entry begins. It does not depend on the section.
+func firstSlot(e uint32, places int) int {
 	return int(uint64(e>>sectionBits) * uint64(places) >> (32 - sectionBits))
 }

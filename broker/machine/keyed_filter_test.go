@@ -100,11 +100,11 @@ func TestSectionsFollowWhatIsWritten(t *testing.T) {
 		if m.ids.filters[0].section != uint8(section) {
 			t.Fatalf("section %d after %d were written", m.ids.filters[0].section, section)
 		}
-		send(1+section*leastSectionIDs, leastSectionIDs)
+		send(1+section*minSectionIDs, minSectionIDs)
 		written(t, m)
 	}
 	for section := range 3 {
-		id := 1 + section*leastSectionIDs
+		id := 1 + section*minSectionIDs
 		if got := send(id, 1); !got.Duplicate || got.Seq != uint64(id) {
 			t.Errorf("id %d of section %d sent again: %+v", id, section, got)
 		}
@@ -129,7 +129,7 @@ func TestAFilterForgetsNothing(t *testing.T) {
 			t.Fatalf("after %d hashes %x or %x is forgotten", i+1, h, hashes[before])
 		}
 		if i%1_000 == 0 {
-			f.written()
+			f.afterWrite()
 		}
 	}
 	wrong := 0
@@ -142,7 +142,7 @@ func TestAFilterForgetsNothing(t *testing.T) {
 	if wrong > 200 { // 300,000 * 300,000 / 2^32 is 21; the first five hashes are not typical
 		t.Errorf("%d new ids of %d are taken for stored ones", wrong, len(hashes))
 	}
-	if want := len(hashes) / (leastSectionIDs + 1_000); int(f.section) < want || int(f.section) > 2*want {
+	if want := len(hashes) / (minSectionIDs + 1_000); int(f.section) < want || int(f.section) > 2*want {
 		t.Errorf("%d ids are in %d sections", len(hashes), f.section)
 	}
 }
@@ -152,15 +152,15 @@ func TestSectionsAreEnough(t *testing.T) {
 	var f filter
 	ids := 0
 	for f.section < lastSection {
-		f.inSection = leastSectionIDs<<(f.section>>sectionDoublingLog2) - 1
+		f.inSection = minSectionIDs<<(f.section>>sectionDoublingLog2) - 1
 		before := f.section
-		f.written()
+		f.afterWrite()
 		if f.section != before {
 			t.Fatalf("section %d ends with %d ids", before, f.inSection)
 		}
 		f.inSection++
 		ids += f.inSection
-		f.written()
+		f.afterWrite()
 		if f.section != before+1 || f.inSection != 0 {
 			t.Fatalf("section %d goes on after %d ids", before, f.inSection)
 		}
@@ -169,7 +169,7 @@ func TestSectionsAreEnough(t *testing.T) {
 		t.Errorf("the last section begins after %d ids", ids)
 	}
 	f.inSection = 1 << 40
-	if f.written(); f.section != lastSection {
+	if f.afterWrite(); f.section != lastSection {
 		t.Errorf("section %d comes after the last", f.section)
 	}
 }

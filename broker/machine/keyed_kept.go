@@ -13,22 +13,22 @@ type keptID struct {
 	id      [16]byte // stands for the sender and its id
 }
 
-// kept returns what the mailbox remembers of the message with a keyed id because of its settings.
-func (s *sending) kept(id [16]byte) (k storage.Keyed, ok bool) {
+// findKeptID returns what the mailbox remembers of the message with a keyed id because of its settings.
+func (s *sending) findKeptID(id [16]byte) (k storage.Keyed, ok bool) {
 	rows, at := s.rows, keptID{mailbox: s.rows.mailbox, id: senderID(s.sender, id)}
 	today := storage.SessionDay(rows.idMillis())
 	for at.day = today; at.day <= today+MaxDedupMillis/dayMillis+1 && !ok && rows.err == nil; at.day++ {
 		if k, ok = rows.keptIDs[at]; !ok {
 			var err error
 			k, err = rows.reader.KeptID(at.day, at.mailbox, at.id)
-			ok = rows.found(err)
+			ok = rows.foundRow(err)
 		}
 	}
 	return k, ok
 }
 
-// keep remembers the id of a message for as long as the mailbox is set to, and then to the end of the day.
-func (s *sending) keep(id [16]byte, k storage.Keyed) {
+// keepID remembers the id of a message for as long as the mailbox is set to, and then to the end of the day.
+func (s *sending) keepID(id [16]byte, k storage.Keyed) {
 	day := storage.SessionDay(s.rows.idMillis() + s.mailbox.settings.dedupMillis)
 	at := keptID{day, s.rows.mailbox, senderID(s.sender, id)}
 	s.rows.keptIDs[at] = k

@@ -30,8 +30,8 @@ func (s *senderCounts) endRun() {
 // KeyedSenders returns the number of keyed IDs that the group retains for each sender, by the hash of the sender's
 // name. It blocks while Apply runs.
 func (m *Mail) KeyedSenders() map[[16]byte]int {
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	all := map[[16]byte]int{}
 	for i := range m.ids.filters {
 		senders := &m.ids.filters[i].senders

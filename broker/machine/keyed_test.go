@@ -36,7 +36,7 @@ func TestKeyedRowsAreAMap(t *testing.T) {
 				rows.add(storage.KeyedRow{KeyedID: id, Keyed: want[id]})
 			}
 			if i == 2_500 { // as when a window ends: ids in the batch are still found
-				rows.write(batch)
+				rows.writeRows(batch)
 				written = len(want)
 				if batch.Len() == 0 || rows.inBatch != written {
 					t.Fatalf("round %d: %d ids are %d rows of the batch", round, rows.inBatch, batch.Len())
@@ -76,7 +76,7 @@ func TestKeyedRowsGrow(t *testing.T) {
 // What is pending takes no more memory than the machine's cache may.
 func TestWhatWaitsIsNoMoreThanTheCache(t *testing.T) {
 	for cacheBytes, want := range map[int]pendingLimits{
-		1:       {leastPending, leastPending, leastPending},
+		1:       {minPending, minPending, minPending},
 		4 << 20: {32 << 10, 2 << 10, 16 << 10},
 		1 << 30: maxPending,
 	} {
@@ -101,7 +101,7 @@ func TestPendingUpToTheLimits(t *testing.T) {
 		{calmMailboxes - 1, busyPerMilli, 1000, true},
 	} {
 		m.touched, m.pending.messages, m.now = make([]*mailbox, c.mailboxes), c.messages, m.pending.since+c.within
-		if got := m.mayHold(); got != c.wait {
+		if got := m.mayDeferWrite(); got != c.wait {
 			t.Errorf("%d mailboxes, %d messages in %d ms: %v", c.mailboxes, c.messages, c.within, got)
 		}
 	}

@@ -37,8 +37,8 @@ func (c *KeyringPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) keyringPut(c *KeyringPut, o *Outcome) {
-	mb, _ := m.find(c.Mailbox, o)
+func (m *Mail) replaceKeyring(c *KeyringPut, o *Outcome) {
+	mb, _ := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -50,7 +50,7 @@ func (m *Mail) keyringPut(c *KeyringPut, o *Outcome) {
 	if !ok {
 		var err error
 		if have, err = m.reader.Keyring(mb.number); err != nil && !errors.Is(err, storage.ErrNotFound) {
-			m.failed(err)
+			m.recordError(err)
 			return
 		}
 	}

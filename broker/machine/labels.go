@@ -35,8 +35,8 @@ func (c *LabelsPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) labelsPut(c *LabelsPut, o *Outcome) {
-	mb, _ := m.find(c.Mailbox, o)
+func (m *Mail) replaceLabels(c *LabelsPut, o *Outcome) {
+	mb, _ := m.findMailbox(c.Mailbox, o)
 	switch {
 	case mb == nil:
 		return
@@ -51,7 +51,7 @@ func (m *Mail) labelsPut(c *LabelsPut, o *Outcome) {
 	if !ok {
 		stored, err := m.reader.Labels(mb.number)
 		if err != nil {
-			m.failed(err)
+			m.recordError(err)
 			return
 		}
 		have = sha256.Sum256(stored)

@@ -23,7 +23,7 @@ func (c *LayoutPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
-func (c *Control) layoutPut(cmd *LayoutPut, o *Outcome) {
+func (c *Control) putLayout(cmd *LayoutPut, o *Outcome) {
 	if cmd.Row.Version != c.layout.Version+1 {
 		o.Code = CodePrecondition
 		return

@@ -96,10 +96,10 @@ func (c *Lease) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) lease(c *Lease, o *Outcome) {
-	if mb, rows := m.find(c.Mailbox, o); mb != nil {
+func (m *Mail) leaseMessages(c *Lease, o *Outcome) {
+	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
 		mb.receiving = m.cache.leased
-		mb.give(rows, o, c, m.names.hash(c.Principal))
+		mb.leaseMessages(rows, o, c, m.names.hash(c.Principal))
 	}
 }
 

@@ -33,19 +33,19 @@ func (c *Erase) act() audit.Act {
 }
 
 func (c *Control) eraseMailbox(cmd *Erase, _ *Outcome) {
-	c.audit.record(cmd.act())
-	c.erase(cmd)
+	c.audit.recordAct(cmd.act())
+	c.recordErasure(cmd)
 }
 
-func (c *Control) erase(cmd *Erase) {
-	c.enter(storage.LedgerEntry{
+func (c *Control) recordErasure(cmd *Erase) {
+	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerErasure, Principal: cmd.Principal, Group: cmd.Group, Mailbox: cmd.Mailbox,
 		Groups: c.ledger.Groups,
 	})
 }
 
-// enter adds an entry to the ledger. Only erasures need one before backups are set up.
-func (c *Control) enter(e storage.LedgerEntry) {
+// appendToLedger adds an entry to the ledger. Only erasures need one before backups are set up.
+func (c *Control) appendToLedger(e storage.LedgerEntry) {
 	if e.Kind != storage.LedgerErasure && c.ledger.Key == [32]byte{} {
 		return
 	}

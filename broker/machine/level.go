@@ -18,7 +18,7 @@ const Level = 5
 const (
 	LevelChecksums = 2 // replicas compare their rows
 
-	LevelAside         = 3 // messages such as delayed ones and dead letters are parked outside the queue
+	LevelParked        = 3 // messages such as delayed ones and dead letters are parked outside the queue
 	LevelAudit         = 3 // the control group keeps the audit log
 	LevelBackups       = 3 // backups and restores
 	LevelBlocks        = 3 // principals can be blocked
@@ -110,9 +110,9 @@ func (b *base) levelAt(index uint64) uint8 {
 // Level returns the feature level of the group. It may be called from any goroutine.
 func (b *base) Level() uint8 { return uint8(b.newest.Load()) }
 
-func (b *base) raise(c *Raise, _ rules) {
+func (b *base) raiseLevel(c *Raise, _ rules) {
 	if c.Level > Level {
-		b.failed(ErrLevel)
+		b.recordError(ErrLevel)
 		return
 	}
 	if int(c.Level) <= 1+len(b.raised) {
@@ -122,7 +122,7 @@ func (b *base) raise(c *Raise, _ rules) {
 		b.raised = append(b.raised, b.index)
 	}
 	b.batch.PutLevels(b.raised)
-	b.alone = true
+	b.barrier = true
 	b.newest.Store(uint32(c.Level))
 }
 

@@ -56,7 +56,7 @@ func readLink(r *codec.Reader) *Link {
 	return l
 }
 
-// UploadName returns the [storage.Aside.ID] of the newest piece of a principal's upload.
+// UploadName returns the [storage.Parked.ID] of the newest piece of a principal's upload.
 func UploadName(principal string, upload [16]byte) [16]byte {
 	return senderID(storage.Hash16(principal), upload)
 }

@@ -15,16 +15,16 @@ const lookupBytes = 256
 
 // lookup remembers the rows of mailboxes for the many goroutines that need a mailbox's name or owner.
 type lookup struct {
-	mu   sync.RWMutex
-	rows idmap.Map[[16]byte, *storage.Mailbox]
-	most int
+	mu      sync.RWMutex
+	rows    idmap.Map[[16]byte, *storage.Mailbox]
+	maxRows int
 	// changes counts the changes that forget was told of. If it has changed since Lookup began to read a row, Lookup
 	// does not remember that row.
 	changes atomic.Uint64
 }
 
 func newLookup(cacheBytes int) lookup {
-	return lookup{most: cacheBytes / lookupBytes}
+	return lookup{maxRows: cacheBytes / lookupBytes}
 }
 
 // Lookup returns a mailbox by its id, or [storage.ErrNotFound]. The result is shared and must not be changed.
@@ -43,7 +43,7 @@ func (m *Mail) Lookup(id [16]byte) (*storage.Mailbox, error) {
 	read.Owner = unique.Make(read.Owner).Value() // every decision compares it, and few owners have many mailboxes
 	l.mu.Lock()
 	if l.changes.Load() == changes {
-		if l.rows.Len() >= l.most {
+		if l.rows.Len() >= l.maxRows {
 			l.rows.DeleteAny() // rows that are used often are soon back
 		}
 		l.rows.Put(id, &read)
@@ -72,8 +72,8 @@ func (m *Mail) LookupKnown(rows []*storage.Mailbox, ids [][16]byte) {
 // found earlier.
 func (m *Mail) LookupVersion() uint64 { return m.lookup.changes.Load() }
 
-// forget removes the rows that a write has replaced or deleted. It is called after the write was committed.
-func (l *lookup) forget(ids [][16]byte) {
+// invalidateRows removes the rows that a write has replaced or deleted. It is called after the write was committed.
+func (l *lookup) invalidateRows(ids [][16]byte) {
 	if len(ids) == 0 {
 		return
 	}

@@ -24,8 +24,8 @@ type Mail struct {
 
 	ownerBytes ownerBytes
 
-	// turn is held by Apply, WriteOut and Remembers, so that only one goroutine at a time uses what is in memory.
-	turn sync.Mutex
+	// mu is held by Apply, WriteOut and Remembers, so that only one goroutine at a time uses what is in memory.
+	mu sync.Mutex
 
 	// Figures for other goroutines; see tell.
 	liveBytes atomic.Uint64
@@ -37,14 +37,14 @@ type Mail struct {
 
 	// These fields have what was changed and is not in the store yet. Reads of the store do not see it, even if it is
 	// in the batch.
-	touched []*mailbox
-	byName  map[string]bool   // whether a mailbox has the name
-	deleted map[[16]byte]bool // ids of deleted mailboxes
-	numbers map[uint64]bool   // numbers of deleted mailboxes
+	touched        []*mailbox
+	byName         map[string]bool   // whether a mailbox has the name
+	deleted        map[[16]byte]bool // ids of deleted mailboxes
+	deletedNumbers map[uint64]bool   // numbers of deleted mailboxes
 	// keyrings are what is kept for owners, by the number of the mailbox; version 0 if nothing is.
-	keyrings map[uint64]storage.Keyring
-	labels   map[uint64][32]byte // the SHA-256 of new labels, by the number of the mailbox
-	forget   [][16]byte          // ids of mailboxes whose rows Lookup must read again
+	keyrings     map[uint64]storage.Keyring
+	labels       map[uint64][32]byte // the SHA-256 of new labels, by the number of the mailbox
+	staleLookups [][16]byte          // ids of mailboxes whose rows Lookup must read again
 	// The same for keys/: secrets that were put, and mailboxes whose secrets in the store were deleted.
 	secrets        map[secretID]bool
 	secretsDeleted map[[16]byte]bool
@@ -71,10 +71,10 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 		base: b, cache: cache, packed: newPacked(cache.limit), lookup: newLookup(cache.limit),
 		shared: shared{
 			expiry:  map[expiryKey]storage.Expiry{},
-			headers: headers{changed: map[storage.HeaderLook]storage.HeaderUse{}, deleted: map[headerID]bool{}},
+			headers: headers{changed: map[storage.HeaderCheck]storage.HeaderUse{}, deleted: map[headerID]bool{}},
 			keptIDs: map[keptID]storage.Keyed{},
 		},
-		byName: map[string]bool{}, deleted: map[[16]byte]bool{}, numbers: map[uint64]bool{},
+		byName: map[string]bool{}, deleted: map[[16]byte]bool{}, deletedNumbers: map[uint64]bool{},
 		keyrings: map[uint64]storage.Keyring{}, labels: map[uint64][32]byte{},
 		secrets: map[secretID]bool{}, secretsDeleted: map[[16]byte]bool{},
 	}
@@ -83,7 +83,7 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 		m.group, err = storage.GroupState{NextMailbox: 1}, nil
 	}
 	if err == nil {
-		err = m.ids.read(m.reader, m.window())
+		err = m.ids.loadFilters(m.reader, m.currentWindow())
 	}
 	if err == nil {
 		err = m.readOwners()
@@ -94,7 +94,7 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 	if err == nil {
 		err = m.access.open(&b.transaction, chainBounds{MaxAccessRecords, AccessDays})
 	}
-	m.tell()
+	m.publishStats()
 	return m, err
 }
 
@@ -106,20 +106,20 @@ func OpenMail(stores *storage.Stores, group uint16, cacheBytes int64) (*Mail, er
 // has a single outcome with the error code. An entry has no outcomes if it is empty or if both stores have already
 // applied it.
 func (m *Mail) Apply(entries []Entry, config *Applied, outcomes bool) ([][]Outcome, error) {
-	m.turn.Lock()
-	defer m.turn.Unlock()
-	defer m.tell()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	defer m.publishStats()
 	return m.run(entries, config, outcomes, m)
 }
 
-// tell updates the figures that other goroutines may read at any time.
-func (m *Mail) tell() {
+// publishStats updates the figures that other goroutines may read at any time.
+func (m *Mail) publishStats() {
 	m.liveBytes.Store(m.group.Bytes - m.group.Shared)
 	if old, now := m.sharedBytes.Load(), (SharedBytes{m.group.Shared, m.sharedStored}); old == nil || *old != now {
 		m.sharedBytes.Store(new(now))
 	}
 	m.keyedIDs.Store(int64(m.ids.len()))
-	m.receipts.announce()
+	m.receipts.announceChanges()
 	if old := m.ended.Load(); old == nil || *old != m.group.Ended {
 		ended := m.group.Ended
 		m.ended.Store(&ended)
@@ -135,23 +135,23 @@ func (m *Mail) KeyedIDs() int64 { return m.keyedIDs.Load() }
 // LiveBytes returns the size of the body records of all live messages of the group, without shared bodies.
 func (m *Mail) LiveBytes() uint64 { return m.liveBytes.Load() }
 
-func (m *Mail) command(kind Kind, r *codec.Reader, o *Outcome) {
+func (m *Mail) applyCommand(kind Kind, r *codec.Reader, o *Outcome) {
 	c := &m.commands
-	m.pending.note(kind)
+	m.pending.countCommand(kind)
 	switch kind {
 	case KindSend, KindSendWithRules:
 		c.send.selectFormat(kind, m.level)
-		if m.decode(&c.send, r, o) && m.supports(&c.send, o) {
-			m.send(&c.send, o)
+		if m.decodeCommand(&c.send, r, o) && m.supportsSend(&c.send, o) {
+			m.sendMessages(&c.send, o)
 		}
 	case KindLease, KindLeaseWorkers, KindLeaseBlame, KindLeasePerKey:
 		c.lease.selectFormat(kind, m.level)
-		if m.decode(&c.lease, r, o) {
-			m.lease(&c.lease, o)
+		if m.decodeCommand(&c.lease, r, o) {
+			m.leaseMessages(&c.lease, o)
 		}
 	case KindAck:
-		if m.decode(&c.ack, r, o) {
-			m.ack(&c.ack, o)
+		if m.decodeCommand(&c.ack, r, o) {
+			m.ackMessages(&c.ack, o)
 		}
 	default:
 		m.applyFromTable(kind, r, o)
@@ -173,27 +173,29 @@ func (m *Mail) applyFromTable(kind Kind, r *codec.Reader, o *Outcome) {
 	}
 }
 
-// rows returns the rows of the mailbox with a number.
-func (m *Mail) rows(number uint64) mailboxRows { return mailboxRows{&m.transaction, &m.shared, number} }
+// rowsOf returns the rows of the mailbox with a number.
+func (m *Mail) rowsOf(number uint64) mailboxRows {
+	return mailboxRows{&m.transaction, &m.shared, number}
+}
 
-// find returns the mailbox that a command is about, and its rows. If there is no such mailbox, it returns nil and sets
-// the outcome's Code.
-func (m *Mail) find(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
+// findMailbox returns the mailbox that a command is about, and its rows. If there is no such mailbox, it returns nil
+// and sets the outcome's Code.
+func (m *Mail) findMailbox(id [16]byte, o *Outcome) (*mailbox, mailboxRows) {
 	o.Mailbox = id
-	mb := m.mailbox(id)
+	mb := m.mailboxByID(id)
 	if mb == nil {
 		o.Code = CodeNoMailbox
 		return nil, mailboxRows{}
 	}
 	if mb.settings.strict {
-		mb.ordered(m.rows(mb.number))
+		mb.touchOrder(m.rowsOf(mb.number))
 	}
-	return mb, m.rows(mb.number)
+	return mb, m.rowsOf(mb.number)
 }
 
-// timeMoved begins a new dedup window if it is time for one. Before that, it writes what is remembered of senders under
-// the window in which they sent. Otherwise the rows would depend on where a run of Apply ends.
-func (m *Mail) timeMoved(from int64) {
+// afterTimeAdvanced begins a new dedup window if it is time for one. Before that, it writes what is remembered of
+// senders under the window in which they sent. Otherwise the rows would depend on where a run of Apply ends.
+func (m *Mail) afterTimeAdvanced(from int64) {
 	if m.access.endDay(from); m.restored.Closed {
 		m.restored.ClosedMillis += m.now - from
 		m.batch.PutRestored(&m.restored)
@@ -203,55 +205,56 @@ func (m *Mail) timeMoved(from int64) {
 	if today := storage.SessionDay(m.idMillis()); today != storage.SessionDay(from) {
 		m.batch.DropKeptIDs(today)
 	}
-	window := m.window()
+	window := m.currentWindow()
 	if window == dedupWindow(from) {
 		return
 	}
 	for _, mb := range m.touched {
-		mb.producers.write(m.rows(mb.number))
+		mb.producers.writeRows(m.rowsOf(mb.number))
 	}
-	m.ids.recent.write(m.batch)
+	m.ids.recent.writeRows(m.batch)
 	m.ids.beginWindow(window)
 }
 
-func (m *Mail) write() {
+func (m *Mail) writeRows() {
 	slices.SortFunc(m.touched, func(a, b *mailbox) int { return cmp.Compare(a.number, b.number) })
 	for _, mb := range m.touched {
-		rows := m.rows(mb.number)
-		mb.producers.write(rows) // of deleted mailboxes too: another replica may have written them before the delete
+		rows := m.rowsOf(mb.number)
+		// of deleted mailboxes too: another replica may have written them before the delete
+		mb.producers.writeRows(rows)
 		if !mb.deleted {
-			mb.write(rows)
+			mb.writeRows(rows)
 		}
 	}
-	m.ids.recent.write(m.batch)
-	m.receipts.write(m.batch)
-	m.access.write()
+	m.ids.recent.writeRows(m.batch)
+	m.receipts.writeRows(m.batch)
+	m.access.writeHead()
 	if m.groupDirty {
 		m.groupDirty = false
 		m.batch.PutGroup(&m.group)
 	}
 }
 
-func (m *Mail) written() {
-	m.lookup.forget(m.forget)
-	m.forget = m.forget[:0]
+func (m *Mail) afterWrite() {
+	m.lookup.invalidateRows(m.staleLookups)
+	m.staleLookups = m.staleLookups[:0]
 	for i, mb := range m.touched {
-		if m.ownerBytes.written(mb); !mb.deleted {
-			m.cache.written(mb)
+		if m.ownerBytes.afterWrite(mb); !mb.deleted {
+			m.cache.afterWrite(mb)
 		}
 		m.touched[i] = nil
 	}
 	m.touched = m.touched[:0]
-	m.shrink()
+	m.shrinkCache()
 	m.pending.reset(m.now)
 	clear(m.byName)
 	clear(m.keyrings)
 	clear(m.labels)
 	clear(m.deleted)
-	clear(m.numbers)
-	m.ids.written()
+	clear(m.deletedNumbers)
+	m.ids.afterWrite()
 	clear(m.expiry)
-	m.headers.written()
+	m.headers.afterWrite()
 	clear(m.keptIDs)
 	clear(m.secrets)
 	clear(m.secretsDeleted)

@@ -19,7 +19,7 @@ type mailbox struct {
 	// With many mailboxes, the processor's nearer caches have little of each. So the fields lie in the order of who
 	// needs them, and a command prefetches only its own. Every command needs these:
 	number   uint64 // the same as in row
-	line     line
+	queue    queue
 	epochs   keyEpochs
 	counts   counts
 	settings *settings // shared by all mailboxes for which nothing was set
@@ -40,7 +40,7 @@ type mailbox struct {
 	}
 	sessions  sessions
 	producers producers
-	due       dueBucket
+	expiry    expiryBucket
 
 	// Leases and acks need these:
 	leased    leasedSum
@@ -49,7 +49,7 @@ type mailbox struct {
 
 	// These are needed seldom:
 	row       *storage.Mailbox // never changed, only replaced
-	aside     aside
+	parked    parkedSet
 	retained  retainedBlocks
 	features  storage.FeatureCounts
 	order     *ordering // nil until an ordering key or strict order is used
@@ -71,21 +71,21 @@ type counts struct {
 	bytes                 uint64 // of the body records of all live messages
 	shared                uint64 // of bytes, are shared bodies
 	ended                 storage.Ended
-	aside                 storage.AsideCounts // of those above and of the ready ones
+	parked                storage.ParkedCounts // of those above and of the ready ones
 }
 
-// describe replaces the mailbox's row, and with it the settings.
-func (mb *mailbox) describe(row *storage.Mailbox) {
+// setRow replaces the mailbox's row, and with it the settings.
+func (mb *mailbox) setRow(row *storage.Mailbox) {
 	mb.row, mb.settings = row, settingsOf(row)
 }
 
-// ready counts the messages that a receiver could get now: none while receiving is paused, or while the first
+// countReady counts the messages that a receiver could get now: none while receiving is paused, or while the first
 // message of a strict mailbox holds up the others.
-func (mb *mailbox) ready() uint64 {
+func (mb *mailbox) countReady() uint64 {
 	if mb.settings.paused&PauseReceiving != 0 || mb.settings.strict && mb.strictlyBlocked() {
 		return 0
 	}
-	return mb.epochs.ready()
+	return mb.epochs.countReady()
 }
 
 // seqSpan is the sequence numbers from first to last, both included.

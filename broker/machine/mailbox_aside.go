@@ -14,33 +14,33 @@ import (
 // left when the head has fallen far behind. It is aside from then on, with rows of its own, and keeps its number. The
 // line is done with it.
 
-// aside has those messages aside of a mailbox that have changed since the last write. The store has the others, and
+// parkedSet has those messages aside of a mailbox that have changed since the last write. The store has the others, and
 // what it says about a message in changed is outdated.
-type aside struct {
-	changed map[uint64]*asideMessage // by number; includes finished messages that the store still has
-	ahead   []uint64                 // all numbers from mailbox.noneWaits to the last of these, if there are any
-	named   map[[16]byte]uint64      // the numbers of those that got an id
-	queues  []*asideQueue            // those that somebody has asked for
-	uploads *uploads                 // nil until somebody has asked for them
+type parkedSet struct {
+	changed map[uint64]*parkedMessage // by number; includes finished messages that the store still has
+	ahead   []uint64                  // all numbers from mailbox.noneWaits to the last of these, if there are any
+	named   map[[16]byte]uint64       // the numbers of those that got an id
+	cursors []*parkedCursor           // those that somebody has asked for
+	uploads *uploads                  // nil until somebody has asked for them
 
 	storedBelow uint64 // the store has no message from this number on
 }
 
-// asideMessage is a message aside: a page that has nothing but this message.
-type asideMessage struct {
+// parkedMessage is a message aside: a page that has nothing but this message.
+type parkedMessage struct {
 	page
-	stored  storage.AsideRows // what the store has of it besides its state
-	id      [16]byte          // see storage.Aside
-	link    storage.Link
-	wait    storage.Wait
-	rules   storage.Rules
-	turn    storage.DeadTurn
-	queue   *keyQueue // of its ordering key; nil until mailbox.queueFor has looked it up
-	moves   uint8     // how often it has changed its state in memory, modulo 256
-	address [1]storage.Address
+	stored   storage.ParkedRows // what the store has of it besides its state
+	id       [16]byte           // see storage.Parked
+	link     storage.Link
+	wait     storage.Wait
+	rules    storage.Rules
+	turn     storage.DeadTurn
+	keyQueue *keyQueue // of its ordering key; nil until mailbox.keyQueueFor has looked it up
+	moves    uint8     // how often it has changed its state in memory, modulo 256
+	address  [1]storage.Address
 
 	lastError     *storage.LastError
-	sealedMinutes uint32 // see storage.Aside
+	sealedMinutes uint32 // see storage.Parked
 	afterGap      bool   // likewise
 
 	// inline holds the states of the page, so that a message that is leased once needs a single allocation.
@@ -51,30 +51,30 @@ type asideMessage struct {
 	}
 }
 
-// parkedMessage returns a message with an address and a state, and without a lease.
-func parkedMessage(seq uint64, address *storage.Address, state storage.Span) *asideMessage {
-	m := new(asideMessage)
+// newParkedMessage returns a message with an address and a state, and without a lease.
+func newParkedMessage(seq uint64, address *storage.Address, state storage.Span) *parkedMessage {
+	m := new(parkedMessage)
 	m.address[0], m.inline.span[0] = *address, state
 	m.number, m.known, m.addresses = pageOf(seq), seq, m.address[:]
-	m.statesRead, m.addressesRead, m.aside = true, true, m
+	m.statesRead, m.addressesRead, m.parked = true, true, m
 	m.Spans, m.Leases, m.Acked = m.inline.span[:], m.inline.lease[:0], m.inline.acked[:0]
 	return m
 }
 
-func newAsideMessage(a *storage.Aside) *asideMessage {
-	m := parkedMessage(a.Seq, &a.Address, a.Page.Spans[0])
+func parkedFromRow(a *storage.Parked) *parkedMessage {
+	m := newParkedMessage(a.Seq, &a.Address, a.Page.Spans[0])
 	m.Leases = append(m.Leases, a.Page.Leases...)
 	m.id, m.link, m.wait, m.rules, m.turn = a.ID, a.Link, a.Wait, a.Rules, a.Turn
 	m.lastError, m.sealedMinutes, m.afterGap = a.LastError, a.SealedMinutes, a.AfterGap
 	return m
 }
 
-func (m *asideMessage) seq() uint64         { return m.known }
-func (m *asideMessage) span() *storage.Span { return &m.Spans[0] }
-func (m *asideMessage) done() bool          { return m.span().State == storage.SpanDone }
+func (m *parkedMessage) seq() uint64         { return m.known }
+func (m *parkedMessage) span() *storage.Span { return &m.Spans[0] }
+func (m *parkedMessage) isDone() bool        { return m.span().State == storage.SpanDone }
 
-func (m *asideMessage) row() *storage.Aside {
-	return &storage.Aside{
+func (m *parkedMessage) row() *storage.Parked {
+	return &storage.Parked{
 		Seq: m.seq(), Address: m.address[0], Page: m.Page, ID: m.id, Link: m.link, Wait: m.wait, Rules: m.rules,
 		LastError:     m.lastError,
 		SealedMinutes: m.sealedMinutes,
@@ -83,225 +83,227 @@ func (m *asideMessage) row() *storage.Aside {
 	}
 }
 
-// put notes that a message has changed, or is new.
-func (as *aside) put(rows mailboxRows, m *asideMessage) {
-	if as.uploads != nil {
-		as.uploads.note(m)
+// markChanged notes that a message has changed, or is new.
+func (ps *parkedSet) markChanged(rows mailboxRows, m *parkedMessage) {
+	if ps.uploads != nil {
+		ps.uploads.noteChanged(m)
 	}
-	if m.done() && m.stored == (storage.AsideRows{}) { // It came and went between two writes, and leaves no trace.
-		had := len(as.changed)
-		delete(as.changed, m.seq())
-		rows.pending.aside -= had - len(as.changed)
+	if m.isDone() && m.stored == (storage.ParkedRows{}) { // It came and went between two writes, and leaves no trace.
+		had := len(ps.changed)
+		delete(ps.changed, m.seq())
+		rows.pending.parked -= had - len(ps.changed)
 		rows.pending.cleared += int(m.moves)
 		return
 	}
-	if as.changed == nil {
-		as.changed = map[uint64]*asideMessage{}
+	if ps.changed == nil {
+		ps.changed = map[uint64]*parkedMessage{}
 	}
-	had := len(as.changed)
-	as.changed[m.seq()] = m
-	rows.pending.aside += len(as.changed) - had
-	for _, q := range as.queues {
-		q.note(m)
+	had := len(ps.changed)
+	ps.changed[m.seq()] = m
+	rows.pending.parked += len(ps.changed) - had
+	for _, q := range ps.cursors {
+		q.noteChanged(m)
 	}
 }
 
 // get returns a message, nil if it is not aside.
-func (as *aside) get(rows mailboxRows, seq uint64) *asideMessage {
-	if m := as.changed[seq]; m != nil {
-		if m.done() {
+func (ps *parkedSet) get(rows mailboxRows, seq uint64) *parkedMessage {
+	if m := ps.changed[seq]; m != nil {
+		if m.isDone() {
 			return nil
 		}
 		return m
 	}
-	if seq >= as.storedBelow {
+	if seq >= ps.storedBelow {
 		return nil
 	}
-	row, err := rows.reader.Aside(rows.mailbox, seq)
-	if !rows.found(err) {
+	row, err := rows.reader.Parked(rows.mailbox, seq)
+	if !rows.foundRow(err) {
 		return nil
 	}
-	return as.read(&row)
+	return ps.fromStoredRow(&row)
 }
 
-func (as *aside) read(row *storage.Aside) *asideMessage {
-	m := newAsideMessage(row)
+func (ps *parkedSet) fromStoredRow(row *storage.Parked) *parkedMessage {
+	m := parkedFromRow(row)
 	m.stored = row.Rows()
 	return m
 }
 
-// name gives an id to a message that was just delayed, or to a piece. If the id was used before, it stands for the new
-// one only.
-func (as *aside) name(rows mailboxRows, seq uint64, id [16]byte) {
-	if before := as.sent(rows, id); before != nil {
+// assignID gives an id to a message that was just delayed, or to a piece. If the id was used before, it stands for the
+// new one only.
+func (ps *parkedSet) assignID(rows mailboxRows, seq uint64, id [16]byte) {
+	if before := ps.findByID(rows, id); before != nil {
 		before.id = [16]byte{}
-		as.put(rows, before)
+		ps.markChanged(rows, before)
 	}
-	if as.named == nil {
-		as.named = map[[16]byte]uint64{}
+	if ps.named == nil {
+		ps.named = map[[16]byte]uint64{}
 	}
-	as.named[id] = seq
-	if m := as.changed[seq]; m != nil {
+	ps.named[id] = seq
+	if m := ps.changed[seq]; m != nil {
 		m.id = id
 	}
 }
 
-// sent returns the message with an id, nil if there is none.
-func (as *aside) sent(rows mailboxRows, id [16]byte) *asideMessage {
-	seq, ok := as.named[id]
+// findByID returns the message with an id, nil if there is none.
+func (ps *parkedSet) findByID(rows mailboxRows, id [16]byte) *parkedMessage {
+	seq, ok := ps.named[id]
 	if !ok {
 		var err error
-		if seq, err = rows.reader.AsideByID(rows.mailbox, id); !rows.found(err) {
+		if seq, err = rows.reader.ParkedByID(rows.mailbox, id); !rows.foundRow(err) {
 			return nil
 		}
 	}
-	if m := as.get(rows, seq); m != nil && m.id == id {
+	if m := ps.get(rows, seq); m != nil && m.id == id {
 		return m
 	}
 	return nil
 }
 
-// current returns the message as it is now. A list of messages is outdated as soon as one of them has changed others.
-func (as *aside) current(m *asideMessage) *asideMessage {
-	if now := as.changed[m.seq()]; now != nil {
+// latestCopy returns the message as it is now. A list of messages is outdated as soon as one of them has changed
+// others.
+func (ps *parkedSet) latestCopy(m *parkedMessage) *parkedMessage {
+	if now := ps.changed[m.seq()]; now != nil {
 		return now
 	}
 	return m
 }
 
-// between returns the messages from the number first to the number last, at most limit of them.
-func (as *aside) between(rows mailboxRows, first, last uint64, limit int) (all []*asideMessage) {
+// listBetween returns the messages from the number first to the number last, at most limit of them.
+func (ps *parkedSet) listBetween(rows mailboxRows, first, last uint64, limit int) (all []*parkedMessage) {
 	unknown := seqSpan{first, last} // includes all numbers that only the store can tell about
-	if last-first < uint64(len(as.changed)) {
+	if last-first < uint64(len(ps.changed)) {
 		unknown = seqSpan{first: math.MaxUint64}
 		for seq := first; seq <= last; seq++ {
-			if m := as.changed[seq]; m == nil {
+			if m := ps.changed[seq]; m == nil {
 				unknown = seqSpan{min(unknown.first, seq), seq}
-			} else if !m.done() {
+			} else if !m.isDone() {
 				all = append(all, m)
 			}
 		}
 	} else {
-		for seq, m := range as.changed {
-			if first <= seq && seq <= last && !m.done() {
+		for seq, m := range ps.changed {
+			if first <= seq && seq <= last && !m.isDone() {
 				all = append(all, m)
 			}
 		}
 	}
-	if unknown.first <= unknown.last && unknown.first < as.storedBelow {
+	if unknown.first <= unknown.last && unknown.first < ps.storedBelow {
 		left := limit
-		rows.failed(rows.reader.AsideFrom(rows.mailbox, unknown.first, unknown.last, func(row *storage.Aside) error {
-			if as.changed[row.Seq] == nil {
-				all, left = append(all, as.read(row)), left-1
-			}
-			if left == 0 {
-				return storage.ErrStop
-			}
-			return nil
-		}))
+		rows.recordError(rows.reader.ParkedFrom(rows.mailbox, unknown.first, unknown.last,
+			func(row *storage.Parked) error {
+				if ps.changed[row.Seq] == nil {
+					all, left = append(all, ps.fromStoredRow(row)), left-1
+				}
+				if left == 0 {
+					return storage.ErrStop
+				}
+				return nil
+			}))
 	}
-	slices.SortFunc(all, func(a, b *asideMessage) int { return cmp.Compare(a.seq(), b.seq()) })
+	slices.SortFunc(all, func(a, b *parkedMessage) int { return cmp.Compare(a.seq(), b.seq()) })
 	return all[:min(len(all), limit)]
 }
 
 // firstWaiting returns the first delayed or dead message with a number from from on and below before, nil if there is
 // none. It reads ahead, because a full mailbox asks for each message that it gets.
-func (as *aside) firstWaiting(rows mailboxRows, from, before uint64) *asideMessage {
+func (ps *parkedSet) firstWaiting(rows mailboxRows, from, before uint64) *parkedMessage {
 	for rows.err == nil {
-		for len(as.ahead) > 0 && as.ahead[0] < before {
-			if seq := as.ahead[0]; seq >= from {
-				if m := as.get(rows, seq); m != nil && waits(m.span().State) {
+		for len(ps.ahead) > 0 && ps.ahead[0] < before {
+			if seq := ps.ahead[0]; seq >= from {
+				if m := ps.get(rows, seq); m != nil && isWaiting(m.span().State) {
 					return m
 				}
 				from = seq + 1
 			}
-			as.ahead = as.ahead[1:]
+			ps.ahead = ps.ahead[1:]
 		}
-		if len(as.ahead) > 0 || from >= before {
+		if len(ps.ahead) > 0 || from >= before {
 			return nil
 		}
-		next := as.between(rows, from, before-1, asideAhead)
+		next := ps.listBetween(rows, from, before-1, parkedReadAhead)
 		if len(next) == 0 {
 			return nil
 		}
 		for _, m := range next {
-			as.ahead = append(as.ahead, m.seq())
+			ps.ahead = append(ps.ahead, m.seq())
 		}
 	}
 	return nil
 }
 
-// leased returns the leased messages in the order of their numbers.
-func (as *aside) leased(rows mailboxRows) (all []*asideMessage) {
-	rows.failed(rows.reader.AsideIn(rows.mailbox, storage.AsideKey{Order: storage.AsideLeased},
-		func(row *storage.Aside) error {
-			if as.changed[row.Seq] == nil {
-				all = append(all, as.read(row))
+// listLeased returns the leased messages in the order of their numbers.
+func (ps *parkedSet) listLeased(rows mailboxRows) (all []*parkedMessage) {
+	rows.recordError(rows.reader.ParkedIn(rows.mailbox, storage.ParkedKey{Order: storage.ParkedLeased},
+		func(row *storage.Parked) error {
+			if ps.changed[row.Seq] == nil {
+				all = append(all, ps.fromStoredRow(row))
 			}
 			return nil
 		}))
-	for _, m := range as.changed {
+	for _, m := range ps.changed {
 		if m.span().State == storage.SpanLeased {
 			all = append(all, m)
 		}
 	}
-	slices.SortFunc(all, func(a, b *asideMessage) int { return cmp.Compare(a.seq(), b.seq()) })
+	slices.SortFunc(all, func(a, b *parkedMessage) int { return cmp.Compare(a.seq(), b.seq()) })
 	return all
 }
 
-// first returns the first message of an order: of the ready ones of a key epoch, or of all that are not leased by their
-// not-after.
-func (as *aside) first(rows mailboxRows, of storage.AsideKey) *asideMessage {
-	k, ok := as.queue(of).first(rows, as)
+// firstInIndex returns the first message of an order: of the ready ones of a key epoch, or of all that are not leased
+// by their not-after.
+func (ps *parkedSet) firstInIndex(rows mailboxRows, of storage.ParkedKey) *parkedMessage {
+	k, ok := ps.cursorFor(of).firstKey(rows, ps)
 	if !ok {
 		return nil
 	}
-	return as.get(rows, k.Seq)
+	return ps.get(rows, k.Seq)
 }
 
-// write writes the rows of all messages that have changed.
-func (as *aside) write(rows mailboxRows) {
-	if len(as.changed) == 0 {
+// writeRows writes the rows of all messages that have changed.
+func (ps *parkedSet) writeRows(rows mailboxRows) {
+	if len(ps.changed) == 0 {
 		return
 	}
-	for _, seq := range slices.Sorted(maps.Keys(as.changed)) {
-		m := as.changed[seq]
-		if heir := as.changed[as.named[m.stored.ID]]; heir != nil && heir != m && heir.id == m.stored.ID {
+	for _, seq := range slices.Sorted(maps.Keys(ps.changed)) {
+		m := ps.changed[seq]
+		if heir := ps.changed[ps.named[m.stored.ID]]; heir != nil && heir != m && heir.id == m.stored.ID {
 			m.stored.ID = [16]byte{} // the row of the id must not be deleted after the other has written it
 		}
 		switch {
-		case !m.done():
+		case !m.isDone():
 			m.Normalize()
-			rows.batch.PutAside(rows.mailbox, m.row(), m.stored)
-		case m.stored != storage.AsideRows{}:
-			rows.batch.DeleteAside(rows.mailbox, m.stored)
+			rows.batch.PutParked(rows.mailbox, m.row(), m.stored)
+		case m.stored != storage.ParkedRows{}:
+			rows.batch.DeleteParked(rows.mailbox, m.stored)
 		}
 	}
 }
 
-// written is called when the store has everything. next is the number that the mailbox's next message gets.
-func (as *aside) written(next uint64) {
-	as.changed, as.named, as.storedBelow = nil, nil, next
-	if len(as.queues) > fewQueues { // Most of them belong to key epochs that are over.
-		as.queues = nil
+// afterWrite is called when the store has everything. next is the number that the mailbox's next message gets.
+func (ps *parkedSet) afterWrite(next uint64) {
+	ps.changed, ps.named, ps.storedBelow = nil, nil, next
+	if len(ps.cursors) > maxKeptCursors { // Most of them belong to key epochs that are over.
+		ps.cursors = nil
 	}
-	for _, q := range as.queues {
-		q.written()
+	for _, q := range ps.cursors {
+		q.afterWrite()
 	}
 }
 
-// nextAsideOf returns the ready parked message of a priority and of some key epochs that has the lowest number. It
+// nextParkedOf returns the ready parked message of a priority and of some key epochs that has the lowest number. It
 // returns nil if there is none.
-func (mb *mailbox) nextAsideOf(rows mailboxRows, keys epochRange, priority storage.Priority) (next *asideMessage) {
-	if mb.readyAside(priority) == 0 {
+func (mb *mailbox) nextParkedOf(rows mailboxRows, keys epochRange, priority storage.Priority) (next *parkedMessage) {
+	if mb.readyParked(priority) == 0 {
 		return nil
 	}
 	for i := range mb.epochs.list {
 		e := &mb.epochs.list[i]
-		if e.Aside == 0 || !keys.has(e.Epoch) {
+		if e.Parked == 0 || !keys.has(e.Epoch) {
 			continue
 		}
-		m := mb.aside.first(rows, storage.AsideKey{Order: priority.Index(), By: uint64(e.Epoch)})
+		m := mb.parked.firstInIndex(rows, storage.ParkedKey{Order: priority.Index(), By: uint64(e.Epoch)})
 		if m != nil && (next == nil || m.seq() < next.seq()) {
 			next = m
 		}
@@ -309,26 +311,26 @@ func (mb *mailbox) nextAsideOf(rows mailboxRows, keys epochRange, priority stora
 	return next
 }
 
-// asideBetween returns the messages aside with numbers from first to last.
-func (mb *mailbox) asideBetween(rows mailboxRows, first, last uint64) []*asideMessage {
-	if !mb.counts.aside.Any() || last < first {
+// parkedBetween returns the messages aside with numbers from first to last.
+func (mb *mailbox) parkedBetween(rows mailboxRows, first, last uint64) []*parkedMessage {
+	if !mb.counts.parked.Any() || last < first {
 		return nil
 	}
 	if first == last {
-		if m := mb.aside.get(rows, first); m != nil {
-			return []*asideMessage{m}
+		if m := mb.parked.get(rows, first); m != nil {
+			return []*parkedMessage{m}
 		}
 		return nil
 	}
-	return mb.aside.between(rows, first, last, math.MaxInt)
+	return mb.parked.listBetween(rows, first, last, math.MaxInt)
 }
 
-// asideUnder returns the messages aside that are under leases which wanted accepts.
-func (mb *mailbox) asideUnder(rows mailboxRows, wanted func(*storage.PageLease) bool) (all []*asideMessage) {
-	if mb.counts.aside.Leased == 0 {
+// parkedUnderLeases returns the messages aside that are under leases which wanted accepts.
+func (mb *mailbox) parkedUnderLeases(rows mailboxRows, wanted func(*storage.PageLease) bool) (all []*parkedMessage) {
+	if mb.counts.parked.Leased == 0 {
 		return nil
 	}
-	for _, m := range mb.aside.leased(rows) {
+	for _, m := range mb.parked.listLeased(rows) {
 		if wanted(&m.Leases[m.span().Ref]) {
 			all = append(all, m)
 		}

@@ -7,53 +7,53 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// asideQueue finds the first message of an order, from what the store has and what has changed since the last write.
-type asideQueue struct {
-	from, to storage.AsideKey   // the store has none that counts below from
-	stored   []storage.AsideKey // the next ones in the store
-	all      bool               // the store has none after these
-	own      []storage.AsideKey // of changed messages, which may have changed again
+// parkedCursor finds the first message of an order, from what the store has and what has changed since the last write.
+type parkedCursor struct {
+	from, to  storage.ParkedKey   // the store has none that counts below from
+	stored    []storage.ParkedKey // the next ones in the store
+	exhausted bool                // the store has none after these
+	changed   []storage.ParkedKey // of changed messages, which may have changed again
 }
 
-// fewQueues is how many queues a mailbox keeps after a write. Each change of a parked message visits all of them.
-const fewQueues = 16
+// maxKeptCursors is how many queues a mailbox keeps after a write. Each change of a parked message visits all of them.
+const maxKeptCursors = 16
 
-// asideAhead is how many places a queue reads at a time.
-const asideAhead = 256
+// parkedReadAhead is how many places a queue reads at a time.
+const parkedReadAhead = 256
 
-// queue returns the queue that a place belongs to. It must be the place of a ready message, or be in one of the orders
-// storage.AsideEnds and storage.AsideHolding. A queue costs nothing until it is needed for the first time.
-func (as *aside) queue(k storage.AsideKey) *asideQueue {
-	from := storage.AsideKey{Order: k.Order}
-	to := storage.AsideKey{Order: k.Order + 1}
-	if k.Order <= storage.AsideLow { // each key epoch has its own
+// cursorFor returns the queue that a place belongs to. It must be the place of a ready message, or be in one of the
+// orders storage.ParkedByExpiry and storage.ParkedHolding. A queue costs nothing until it is needed for the first time.
+func (ps *parkedSet) cursorFor(k storage.ParkedKey) *parkedCursor {
+	from := storage.ParkedKey{Order: k.Order}
+	to := storage.ParkedKey{Order: k.Order + 1}
+	if k.Order <= storage.ParkedLow { // each key epoch has its own
 		from.By = k.By
-		to = storage.AsideKey{Order: k.Order, By: k.By + 1}
+		to = storage.ParkedKey{Order: k.Order, By: k.By + 1}
 	}
-	for _, q := range as.queues {
+	for _, q := range ps.cursors {
 		if q.to == to {
 			return q
 		}
 	}
-	q := &asideQueue{from: from, to: to}
-	for _, m := range as.changed {
-		if k, ok := q.place(m); ok {
-			q.own = append(q.own, k)
+	q := &parkedCursor{from: from, to: to}
+	for _, m := range ps.changed {
+		if k, ok := q.keyOf(m); ok {
+			q.changed = append(q.changed, k)
 		}
 	}
-	slices.SortFunc(q.own, compareAsideKeys)
-	as.queues = append(as.queues, q)
+	slices.SortFunc(q.changed, compareParkedKeys)
+	ps.cursors = append(ps.cursors, q)
 	return q
 }
 
-// place returns the place of a message in the queue, as [storage.Aside.Keys] would. ok is false if it has none.
-func (q *asideQueue) place(m *asideMessage) (k storage.AsideKey, ok bool) {
-	k = storage.AsideKey{Order: q.from.Order, Seq: m.seq()}
+// keyOf returns the place of a message in the queue, as [storage.Parked.Keys] would. ok is false if it has none.
+func (q *parkedCursor) keyOf(m *parkedMessage) (k storage.ParkedKey, ok bool) {
+	k = storage.ParkedKey{Order: q.from.Order, Seq: m.seq()}
 	switch state := m.span().State; k.Order {
-	case storage.AsideEnds:
+	case storage.ParkedByExpiry:
 		k.By = uint64(m.address[0].NotAfterMinutes)
 		return k, state != storage.SpanLeased && state != storage.SpanDone
-	case storage.AsideHolding:
+	case storage.ParkedHolding:
 		return k, m.turn == storage.DeadHolding
 	default:
 		k.By = uint64(m.address[0].Epoch)
@@ -61,65 +61,65 @@ func (q *asideQueue) place(m *asideMessage) (k storage.AsideKey, ok bool) {
 	}
 }
 
-// note adds the place of a message that has changed.
-func (q *asideQueue) note(m *asideMessage) {
-	if k, ok := q.place(m); ok {
-		q.add(k)
+// noteChanged adds the place of a message that has changed.
+func (q *parkedCursor) noteChanged(m *parkedMessage) {
+	if k, ok := q.keyOf(m); ok {
+		q.addKey(k)
 	}
 }
 
-// has reports whether a place of own is still that of its message.
-func (q *asideQueue) has(as *aside, k storage.AsideKey) bool {
-	m := as.changed[k.Seq]
+// isCurrent reports whether a place of own is still that of its message.
+func (q *parkedCursor) isCurrent(ps *parkedSet, k storage.ParkedKey) bool {
+	m := ps.changed[k.Seq]
 	if m == nil {
 		return false
 	}
-	now, ok := q.place(m)
+	now, ok := q.keyOf(m)
 	return ok && now == k
 }
 
-func compareAsideKeys(a, b storage.AsideKey) int {
+func compareParkedKeys(a, b storage.ParkedKey) int {
 	return cmp.Or(cmp.Compare(a.By, b.By), cmp.Compare(a.Seq, b.Seq))
 }
 
-func (q *asideQueue) add(k storage.AsideKey) {
-	if n := len(q.own); n == 0 || compareAsideKeys(q.own[n-1], k) < 0 {
-		q.own = append(q.own, k)
-	} else if i, found := slices.BinarySearchFunc(q.own, k, compareAsideKeys); !found {
-		q.own = slices.Insert(q.own, i, k)
+func (q *parkedCursor) addKey(k storage.ParkedKey) {
+	if n := len(q.changed); n == 0 || compareParkedKeys(q.changed[n-1], k) < 0 {
+		q.changed = append(q.changed, k)
+	} else if i, found := slices.BinarySearchFunc(q.changed, k, compareParkedKeys); !found {
+		q.changed = slices.Insert(q.changed, i, k)
 	}
 }
 
-func (q *asideQueue) first(rows mailboxRows, as *aside) (first storage.AsideKey, ok bool) {
-	for len(q.own) > 0 && !q.has(as, q.own[0]) {
-		q.own = q.own[1:]
+func (q *parkedCursor) firstKey(rows mailboxRows, ps *parkedSet) (first storage.ParkedKey, ok bool) {
+	for len(q.changed) > 0 && !q.isCurrent(ps, q.changed[0]) {
+		q.changed = q.changed[1:]
 	}
 	for rows.err == nil {
-		for len(q.stored) > 0 && as.changed[q.stored[0].Seq] != nil {
+		for len(q.stored) > 0 && ps.changed[q.stored[0].Seq] != nil {
 			q.stored = q.stored[1:]
 		}
-		if len(q.stored) > 0 || q.all {
+		if len(q.stored) > 0 || q.exhausted {
 			break
 		}
 		q.readAhead(rows)
 	}
 	switch {
-	case len(q.stored) == 0 && len(q.own) == 0:
+	case len(q.stored) == 0 && len(q.changed) == 0:
 		return first, false
-	case len(q.stored) == 0 || len(q.own) > 0 && compareAsideKeys(q.own[0], q.stored[0]) < 0:
-		return q.own[0], true
+	case len(q.stored) == 0 || len(q.changed) > 0 && compareParkedKeys(q.changed[0], q.stored[0]) < 0:
+		return q.changed[0], true
 	}
 	return q.stored[0], true
 }
 
-func (q *asideQueue) readAhead(rows mailboxRows) {
-	q.stored, q.all = q.stored[:0], true
-	rows.failed(rows.reader.AsideKeys(rows.mailbox, q.from, q.to, func(k storage.AsideKey) error {
+func (q *parkedCursor) readAhead(rows mailboxRows) {
+	q.stored, q.exhausted = q.stored[:0], true
+	rows.recordError(rows.reader.ParkedKeys(rows.mailbox, q.from, q.to, func(k storage.ParkedKey) error {
 		q.stored = append(q.stored, k)
-		if len(q.stored) < asideAhead {
+		if len(q.stored) < parkedReadAhead {
 			return nil
 		}
-		q.all = false
+		q.exhausted = false
 		return storage.ErrStop
 	}))
 	if n := len(q.stored); n > 0 {
@@ -128,14 +128,14 @@ func (q *asideQueue) readAhead(rows mailboxRows) {
 	}
 }
 
-// written forgets what the queue knows of the store. It remembers below which place nothing is left: otherwise the next
-// search would pass over every row that was deleted there.
-func (q *asideQueue) written() {
+// afterWrite forgets what the queue knows of the store. It remembers below which place nothing is left: otherwise the
+// next search would pass over every row that was deleted there.
+func (q *parkedCursor) afterWrite() {
 	if len(q.stored) > 0 {
 		q.from = q.stored[0]
 	}
-	if len(q.own) > 0 && compareAsideKeys(q.own[0], q.from) < 0 {
-		q.from = q.own[0]
+	if len(q.changed) > 0 && compareParkedKeys(q.changed[0], q.from) < 0 {
+		q.from = q.changed[0]
 	}
-	q.stored, q.own, q.all = nil, nil, false
+	q.stored, q.changed, q.exhausted = nil, nil, false
 }

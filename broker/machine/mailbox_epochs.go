@@ -50,7 +50,7 @@ func (es *keyEpochs) firstReturned(of epochRange) (best seqSpan, ok bool) {
 func (es *keyEpochs) firstFresh(of epochRange) uint64 {
 	fresh := uint64(math.MaxUint64)
 	for i := range es.list {
-		if e := &es.list[i]; of.has(e.Epoch) && es.unleased(e) > 0 {
+		if e := &es.list[i]; of.has(e.Epoch) && es.countFresh(e) > 0 {
 			fresh = min(fresh, e.Fresh)
 		}
 	}
@@ -71,16 +71,16 @@ func (es *keyEpochs) lowestFresh(next uint64) uint64 {
 // anyFresh reports whether some epochs have a ready message that was never leased.
 func (es *keyEpochs) anyFresh(of epochRange) bool {
 	for i := range es.list {
-		if e := &es.list[i]; of.has(e.Epoch) && es.unleased(e) > 0 {
+		if e := &es.list[i]; of.has(e.Epoch) && es.countFresh(e) > 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// noFreshBelow remembers that every message of some epochs below a number was leased. It ignores math.MaxUint64, which
+// advanceFresh remembers that every message of some epochs below a number was leased. It ignores math.MaxUint64, which
 // firstFresh returns if all of them were. It reports whether anything changed.
-func (es *keyEpochs) noFreshBelow(of epochRange, number uint64) (news bool) {
+func (es *keyEpochs) advanceFresh(of epochRange, number uint64) (news bool) {
 	if number == math.MaxUint64 {
 		return false
 	}
@@ -92,14 +92,14 @@ func (es *keyEpochs) noFreshBelow(of epochRange, number uint64) (news bool) {
 	return news
 }
 
-// unleased counts the messages of an epoch that are in the line, ready, and were never leased.
-func (es *keyEpochs) unleased(e *storage.EpochState) uint64 {
+// countFresh counts the messages of an epoch that are in the line, ready, and were never leased.
+func (es *keyEpochs) countFresh(e *storage.EpochState) uint64 {
 	for i := range es.returned {
 		if es.returned[i].epoch == e.Epoch {
-			return e.Ready - e.Aside - es.returned[i].count
+			return e.Ready - e.Parked - es.returned[i].count
 		}
 	}
-	return e.Ready - e.Aside
+	return e.Ready - e.Parked
 }
 
 func (es *keyEpochs) index(epoch uint32) (int, bool) {
@@ -110,8 +110,8 @@ func (es *keyEpochs) index(epoch uint32) (int, bool) {
 	return i, i < len(es.list) && es.list[i].Epoch == epoch
 }
 
-// of returns the state of an epoch that has live messages.
-func (es *keyEpochs) of(epoch uint32) *storage.EpochState {
+// stateOf returns the state of an epoch that has live messages.
+func (es *keyEpochs) stateOf(epoch uint32) *storage.EpochState {
 	i, ok := es.index(epoch)
 	if !ok {
 		// This cannot happen: every live message is counted in its epoch.
@@ -204,16 +204,16 @@ func (r *returned) remove(s seqSpan) {
 	}
 }
 
-// waiting counts the live messages.
-func (es *keyEpochs) waiting() (n uint64) {
+// countLive counts the live messages.
+func (es *keyEpochs) countLive() (n uint64) {
 	for i := range es.list {
 		n += es.list[i].Waiting
 	}
 	return n
 }
 
-// ready counts the messages that can be leased.
-func (es *keyEpochs) ready() (n uint64) {
+// countReady counts the messages that can be leased.
+func (es *keyEpochs) countReady() (n uint64) {
 	for i := range es.list {
 		n += es.list[i].Ready
 	}

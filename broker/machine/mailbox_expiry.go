@@ -14,44 +14,44 @@ func bucketOf(notAfterMinutes uint32) uint32 { return notAfterMinutes / bucketMi
 
 // bucketEnded reports whether the bucket that a not-after is in has ended.
 func (t *transaction) bucketEnded(notAfterMinutes uint32) bool {
-	return int64(bucketOf(notAfterMinutes)+1)*bucketMinutes*minuteMillis <= t.confirmed()
+	return int64(bucketOf(notAfterMinutes)+1)*bucketMinutes*minuteMillis <= t.confirmedMillis()
 }
 
-// dueBucket is the bucket that a mailbox has open, with the numbers of its first and last message. bucket is 0 if none
-// is open.
-type dueBucket struct {
+// expiryBucket is the bucket that a mailbox has open, with the numbers of its first and last message. bucket is 0 if
+// none is open.
+type expiryBucket struct {
 	bucket      uint32
 	first, last uint64
 }
 
-// add notes when a message expires.
-func (d *dueBucket) add(rows mailboxRows, notAfterMinutes uint32, seq uint64) {
+// addMessage notes when a message expires.
+func (d *expiryBucket) addMessage(rows mailboxRows, notAfterMinutes uint32, seq uint64) {
 	bucket := bucketOf(notAfterMinutes)
 	if d.bucket == bucket {
 		d.last = seq
 		return
 	}
-	d.close(rows)
+	d.closeBucket(rows)
 	row, ok := rows.expiryOf(bucket)
 	if !ok {
 		row.First = seq
 	}
 	row.Last = 0
 	rows.putExpiry(bucket, row)
-	*d = dueBucket{bucket, row.First, seq}
+	*d = expiryBucket{bucket, row.First, seq}
 }
 
-// close writes the numbers to the row of the bucket.
-func (d *dueBucket) close(rows mailboxRows) {
+// closeBucket writes the numbers to the row of the bucket.
+func (d *expiryBucket) closeBucket(rows mailboxRows) {
 	if d.bucket != 0 {
 		rows.putExpiry(d.bucket, storage.Expiry{First: d.first, Last: d.last})
-		*d = dueBucket{}
+		*d = expiryBucket{}
 	}
 }
 
-// also makes sure that the mailbox is looked at when the bucket of a not-after ends, for a message that is aside. next
-// is the number of the next message.
-func (d *dueBucket) also(rows mailboxRows, next uint64, notAfterMinutes uint32) {
+// scheduleVisit makes sure that the mailbox is looked at when the bucket of a not-after ends, for a message that is
+// aside. next is the number of the next message.
+func (d *expiryBucket) scheduleVisit(rows mailboxRows, next uint64, notAfterMinutes uint32) {
 	bucket := bucketOf(notAfterMinutes)
 	if d.bucket == bucket {
 		return
@@ -61,16 +61,18 @@ func (d *dueBucket) also(rows mailboxRows, next uint64, notAfterMinutes uint32) 
 	}
 }
 
-// expire has the messages of a bucket expire that has ended. Leased ones expire later, when the lease gives them
+// expireBucket has the messages of a bucket expire that has ended. Leased ones expire later, when the lease gives them
 // back. expire stops at the end of the page in which it has looked at budget numbers. The bucket's row then says what
 // is left. It returns how many numbers it looked at, and whether these were all of the bucket.
-func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, budget int) (spent int, whole bool) {
+func (mb *mailbox) expireBucket(
+	rows mailboxRows, bucket uint32, row storage.Expiry, budget int,
+) (spent int, whole bool) {
 	if mb.settings.strict || mb.features.Order.HeldKeys > 0 {
-		mb.ordered(rows)
+		mb.touchOrder(rows)
 	}
-	if mb.due.bucket == bucket {
-		row.First, row.Last = mb.due.first, mb.due.last
-		mb.due.close(rows)
+	if mb.expiry.bucket == bucket {
+		row.First, row.Last = mb.expiry.first, mb.expiry.last
+		mb.expiry.closeBucket(rows)
 		mb.dirty = true
 	}
 	if c := &mb.features.Retained; c.Messages > 0 && bucketOf(uint32(c.CheckMinutes)) <= bucket {
@@ -78,39 +80,39 @@ func (mb *mailbox) expire(rows mailboxRows, bucket uint32, row storage.Expiry, b
 			return spent, false
 		}
 	}
-	for mb.counts.aside.Any() && rows.err == nil {
-		m := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideEnds})
+	for mb.counts.parked.Any() && rows.err == nil {
+		m := mb.parked.firstInIndex(rows, storage.ParkedKey{Order: storage.ParkedByExpiry})
 		if m == nil || !rows.bucketEnded(m.address[0].NotAfterMinutes) {
 			break
 		}
 		if spent >= budget {
 			return spent, false
 		}
-		mb.expired(rows, &m.page, *m.span())
+		mb.expireSpan(rows, &m.page, *m.span())
 		spent += 1 + int(min(m.link.Pieces, uint32(piecesAtOnce)))
 	}
-	for seq := max(row.First, mb.line.head); seq <= row.Last && rows.err == nil; {
+	for seq := max(row.First, mb.queue.head); seq <= row.Last && rows.err == nil; {
 		if spent >= budget {
 			rows.putExpiry(bucket, storage.Expiry{First: seq, Last: row.Last})
-			mb.line.advance(rows)
+			mb.queue.advanceHead(rows)
 			return spent, false
 		}
-		p := mb.line.states(rows, pageOf(seq))
-		last := min(row.Last, p.end(), mb.line.next-1)
+		p := mb.queue.loadPage(rows, pageOf(seq))
+		last := min(row.Last, p.end(), mb.queue.next-1)
 		spent += int(last-seq) + 1
 		for seq <= last {
-			piece := p.piece(p.offset(seq), p.offset(last))
-			seq = p.seq(piece.Last) + 1
-			if piece.State == storage.SpanDone || piece.State == storage.SpanLeased {
+			span := p.spanAt(p.offset(seq), p.offset(last))
+			seq = p.seq(span.Last) + 1
+			if span.State == storage.SpanDone || span.State == storage.SpanLeased {
 				continue
 			}
-			mb.byNotAfter(rows, p, piece, rows.bucketEnded, func(part storage.Span, ended bool) {
+			mb.splitByExpiry(rows, p, span, rows.bucketEnded, func(part storage.Span, ended bool) {
 				if ended {
-					mb.expired(rows, p, part)
+					mb.expireSpan(rows, p, part)
 				}
 			})
 		}
 	}
-	mb.line.advance(rows)
+	mb.queue.advanceHead(rows)
 	return spent, true
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// giving is the state of a lease command while a mailbox gives it messages.
-type giving struct {
+// leasing is the state of a lease command while a mailbox gives it messages.
+type leasing struct {
 	picking // of the epochs whose keys the receiver holds
 	outcome *Outcome
 	lease   storage.PageLease
@@ -17,7 +17,7 @@ type giving struct {
 	left      uint64 // how many more messages it may get
 	bytesLeft uint64
 	full      bool // the next message is too large or must wait, or the command has reached its work limit
-	given     int
+	leased    int
 	highest   uint64 // number of all that were given
 
 	perKey uint16      // see [Lease.PerKey]
@@ -27,10 +27,10 @@ type giving struct {
 	suspects leasedSuspects
 }
 
-// give leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated one, the
-// answer is the lease that it got before, with the messages that this lease still holds.
-func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]byte) {
-	g := giving{
+// leaseMessages leases the next messages to a receiver, by priority and then by number. If the attempt is a repeated
+// one, the answer is the lease that it got before, with the messages that this lease still holds.
+func (mb *mailbox) leaseMessages(rows mailboxRows, o *Outcome, c *Lease, principal [16]byte) {
+	op := leasing{
 		picking: picking{mailbox: mb, rows: rows, keys: epochRange{c.EpochLow, c.EpochHigh}},
 		outcome: o, bytesLeft: c.MaxBytes, perKey: c.PerKey,
 		lease: storage.PageLease{
@@ -39,110 +39,111 @@ func (mb *mailbox) give(rows mailboxRows, o *Outcome, c *Lease, principal [16]by
 		},
 	}
 	o.Lease = c.Lease
-	before := g.repeated()
+	before := op.findRepeated()
 	switch {
 	case before != nil:
-		o.Lease, o.Deadline = before.id, mb.earliest(rows, before)
-		mb.held(rows, before, g.deliver)
+		o.Lease, o.Deadline = before.id, mb.earliestDeadline(rows, before)
+		mb.eachSpanOfLease(rows, before, op.addDeliveries)
 	case mb.leases.has(c.Lease):
 		o.Code = CodeLeaseConflict
 	case mb.settings.paused&PauseReceiving != 0:
 	default:
-		g.left = min(uint64(c.MaxMessages), MaxInFlight-min(MaxInFlight, mb.counts.leased))
-		if mb.settings.strict || mb.counts.aside.Ready > 0 && mb.features.Order.Keys > 0 {
-			g.pickOrdered()
+		op.left = min(uint64(c.MaxMessages), MaxInFlight-min(MaxInFlight, mb.counts.leased))
+		if mb.settings.strict || mb.counts.parked.Ready > 0 && mb.features.Order.Keys > 0 {
+			op.pickOrdered()
 		} else {
-			g.pick()
+			op.pickMessages()
 		}
 	}
-	if o.Ready = mb.ready(); mb.settings.audited {
-		rows.access.record(mb.row, c.Principal, audit.Receive)
+	if o.Ready = mb.countReady(); mb.settings.audited {
+		rows.access.recordNoted(mb.row, c.Principal, audit.Receive)
 	}
-	if g.given == 0 && before == nil && o.Code == CodeOK {
-		if o.Empty = mb.why(g.keys); g.noKey {
+	if op.leased == 0 && before == nil && o.Code == CodeOK {
+		if o.Empty = mb.explainEmpty(op.keys); op.noKey {
 			o.Empty = EmptyNoKey
 		}
 	}
 }
 
-// repeated returns the lease that the same attempt got before, nil if there is none or it has run out. If there are
+// findRepeated returns the lease that the same attempt got before, nil if there is none or it has run out. If there are
 // several it returns the one with the lowest id, so that the answer does not depend on what was in memory.
-func (g *giving) repeated() (first *lease) {
-	for _, have := range g.mailbox.leases.ofAttempt(g.lease.Attempt) {
-		if have.principal != g.lease.Principal || have.receiver != g.lease.Receiver {
+func (op *leasing) findRepeated() (first *lease) {
+	for _, have := range op.mailbox.leases.ofAttempt(op.lease.Attempt) {
+		if have.principal != op.lease.Principal || have.receiver != op.lease.Receiver {
 			continue
 		}
 		if first != nil && bytes.Compare(have.id[:], first.id[:]) >= 0 {
 			continue
 		}
-		if g.rows.clock.LeaseEnd(g.mailbox.earliest(g.rows, have)) > g.rows.now {
+		if op.rows.clock.LeaseEnd(op.mailbox.earliestDeadline(op.rows, have)) > op.rows.now {
 			first = have
 		}
 	}
 	return first
 }
 
-// held calls fn with all spans of messages that a lease holds, in the order of their numbers.
-func (mb *mailbox) held(rows mailboxRows, l *lease, fn func(p *page, s storage.Span)) {
+// eachSpanOfLease calls fn with all spans of messages that a lease holds, in the order of their numbers.
+func (mb *mailbox) eachSpanOfLease(rows mailboxRows, l *lease, fn func(p *page, s storage.Span)) {
 	under := func(of *storage.PageLease) bool { return of.ID == l.id }
-	mb.leasedIn(rows, l.first, l.last, mb.asideUnder(rows, under), under, fn)
+	mb.eachLeasedSpan(rows, l.first, l.last, mb.parkedUnderLeases(rows, under), under, fn)
 }
 
-// leasedIn calls fn with the given messages aside, and with all spans of messages in the line under leases that wanted
-// accepts, in the order of their numbers. Those in the line are between first and last, and none is below the head.
-func (mb *mailbox) leasedIn(
-	rows mailboxRows, first, last uint64, aside []*asideMessage, wanted func(*storage.PageLease) bool,
+// eachLeasedSpan calls fn with the given messages aside, and with all spans of messages in the line under leases that
+// wanted accepts, in the order of their numbers. Those in the line are between first and last, and none is below the
+// head.
+func (mb *mailbox) eachLeasedSpan(
+	rows mailboxRows, first, last uint64, parked []*parkedMessage, wanted func(*storage.PageLease) bool,
 	fn func(p *page, s storage.Span),
 ) {
-	asideBefore := func(seq uint64) {
-		for len(aside) > 0 && aside[0].seq() < seq {
-			fn(&aside[0].page, *aside[0].span())
-			aside = aside[1:]
+	parkedBefore := func(seq uint64) {
+		for len(parked) > 0 && parked[0].seq() < seq {
+			fn(&parked[0].page, *parked[0].span())
+			parked = parked[1:]
 		}
 	}
-	for number := pageOf(max(first, mb.line.head)); number <= pageOf(last) && first <= last; number++ {
-		p := mb.line.states(rows, number)
+	for number := pageOf(max(first, mb.queue.head)); number <= pageOf(last) && first <= last; number++ {
+		p := mb.queue.loadPage(rows, number)
 		for _, s := range p.Spans {
 			if s.State == storage.SpanLeased && wanted(&p.Leases[s.Ref]) {
-				asideBefore(p.seq(s.First))
+				parkedBefore(p.seq(s.First))
 				fn(p, s)
 			}
 		}
 	}
-	asideBefore(math.MaxUint64)
+	parkedBefore(math.MaxUint64)
 }
 
-// earliest returns the earliest deadline of the messages that a lease holds.
-func (mb *mailbox) earliest(rows mailboxRows, l *lease) int64 {
+// earliestDeadline returns the earliest deadline of the messages that a lease holds.
+func (mb *mailbox) earliestDeadline(rows mailboxRows, l *lease) int64 {
 	at := int64(math.MaxInt64)
-	mb.held(rows, l, func(p *page, s storage.Span) { at = min(at, p.Leases[s.Ref].DeadlineMillis) })
+	mb.eachSpanOfLease(rows, l, func(p *page, s storage.Span) { at = min(at, p.Leases[s.Ref].DeadlineMillis) })
 	return at
 }
 
-// pick leases messages until the command has enough, or no more are ready.
-func (g *giving) pick() {
-	mb := g.mailbox
-	if !g.pickNewest() {
-		g.picking = mb.picking(g.rows, g.keys)
+// pickMessages leases messages until the command has enough, or no more are ready.
+func (op *leasing) pickMessages() {
+	mb := op.mailbox
+	if !op.pickNewest() {
+		op.picking = mb.startPicking(op.rows, op.keys)
 		if mb.hasPriorities() {
-			g.pickByPriority()
+			op.pickByPriority()
 		} else {
-			g.pickOldest()
+			op.pickOldest()
 		}
-		mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
+		mb.dirty = mb.epochs.advanceFresh(op.keys, op.fresh) || mb.dirty
 	}
-	if g.given > 0 && g.rows.level >= LevelAside {
-		mb.leaveBehind(g.rows, g.highest)
+	if op.leased > 0 && op.rows.level >= LevelParked {
+		mb.parkStragglers(op.rows, op.highest)
 	}
 }
 
-func (g *giving) pickOldest() {
-	for g.left > 0 && !g.full && g.rows.err == nil {
-		p, seqs := g.next(g.left)
+func (op *leasing) pickOldest() {
+	for op.left > 0 && !op.full && op.rows.err == nil {
+		p, seqs := op.nextReady(op.left)
 		if p == nil {
 			return
 		}
-		g.take(p, seqs)
+		op.leaseRange(p, seqs)
 	}
 }
 
@@ -150,137 +151,138 @@ func (g *giving) pickOldest() {
 // MaxInFlight messages need. Tests change it.
 var farBehind = uint64(64)
 
-// leaveBehind sets aside what is left of pages that are too far behind a number, so that the head moves on: otherwise a
-// single message could keep the rows of all pages behind it. Each time, it goes through no more than 64 pages.
-func (mb *mailbox) leaveBehind(rows mailboxRows, number uint64) {
-	for left := MaxLeftBehind; left > 0 && pageOf(mb.line.head)+farBehind < pageOf(number) && rows.err == nil; {
-		p := mb.line.states(rows, pageOf(mb.line.head))
-		for at := mb.line.head; at <= p.end() && rows.err == nil; {
-			piece := p.piece(p.offset(at), storage.PageSeqs-1)
-			at = p.seq(piece.Last) + 1
-			if piece.State == storage.SpanDone {
+// parkStragglers sets aside what is left of pages that are too far behind a number, so that the head moves on:
+// otherwise a single message could keep the rows of all pages behind it. Each time, it goes through no more than 64
+// pages.
+func (mb *mailbox) parkStragglers(rows mailboxRows, number uint64) {
+	for left := MaxLeftBehind; left > 0 && pageOf(mb.queue.head)+farBehind < pageOf(number) && rows.err == nil; {
+		p := mb.queue.loadPage(rows, pageOf(mb.queue.head))
+		for at := mb.queue.head; at <= p.end() && rows.err == nil; {
+			span := p.spanAt(p.offset(at), storage.PageSeqs-1)
+			at = p.seq(span.Last) + 1
+			if span.State == storage.SpanDone {
 				continue
 			}
-			mb.parkPiece(rows, p, piece)
-			left -= int(piece.Last-piece.First) + 1
+			mb.parkSpan(rows, p, span)
+			left -= int(span.Last-span.First) + 1
 		}
 		left -= MaxLeftBehind / 64
-		mb.line.advance(rows)
+		mb.queue.advanceHead(rows)
 	}
 }
 
-// parkPiece takes messages out of the line, and leaves them in their state.
-func (mb *mailbox) parkPiece(rows mailboxRows, p *page, piece storage.Span) {
-	to := piece
+// parkSpan takes messages out of the line, and leaves them in their state.
+func (mb *mailbox) parkSpan(rows mailboxRows, p *page, span storage.Span) {
+	to := span
 	if to.State == spanFresh {
 		to.State = storage.SpanReturned
 	}
-	mb.moveTo(rows, p, piece, to, true)
+	mb.moveOrParkSpan(rows, p, span, to, true)
 }
 
-// take leases the messages of s, which are all in the page p and in one state, until the command has enough. Messages
-// that have expired are removed instead, and suspects that have to wait for others are postponed.
-func (g *giving) take(p *page, s seqSpan) {
-	mb := g.mailbox
+// leaseRange leases the messages of s, which are all in the page p and in one state, until the command has enough.
+// Messages that have expired are removed instead, and suspects that have to wait for others are postponed.
+func (op *leasing) leaseRange(p *page, s seqSpan) {
+	mb := op.mailbox
 	p.makeRoom()
-	if mb.line.readAddresses(g.rows, p); g.rows.err != nil {
+	if mb.queue.readAddresses(op.rows, p); op.rows.err != nil {
 		return
 	}
-	for s.first <= s.last && g.left > 0 && !g.full {
-		piece, ok := g.admit(p.piece(p.offset(s.first), p.offset(s.last)))
+	for s.first <= s.last && op.left > 0 && !op.full {
+		span, ok := op.admitSuspects(p.spanAt(p.offset(s.first), p.offset(s.last)))
 		if !ok {
-			g.postpone(p, piece)
+			op.postponeSuspect(p, span)
 			s.first++
 			continue
 		}
-		part, expired := g.wanted(p, piece)
-		if g.full {
+		part, expired := op.selectPrefix(p, span)
+		if op.full {
 			break
 		}
 		s.first = p.seq(part.Last) + 1
 		if part.State == spanFresh {
-			g.fresh = s.first
+			op.fresh = s.first
 		}
 		if expired {
-			g.expire(p, part)
+			op.expireSpan(p, part)
 		} else {
-			g.hold(p, part)
+			op.leaseSpan(p, part)
 		}
 	}
-	mb.line.advance(g.rows)
+	mb.queue.advanceHead(op.rows)
 }
 
-// wanted returns the first part of a piece: either messages that have expired, or messages that have not expired and
-// that the command may still get.
-func (g *giving) wanted(p *page, piece storage.Span) (part storage.Span, expired bool) {
-	part = piece
+// selectPrefix returns the first part of a piece: either messages that have expired, or messages that have not expired
+// and that the command may still get.
+func (op *leasing) selectPrefix(p *page, span storage.Span) (part storage.Span, expired bool) {
+	part = span
 	count := uint64(0)
-	for i, a := range p.addressesOf(p.seq(piece.First), p.seq(piece.Last)) {
-		past := g.rows.past(a.NotAfterMinutes)
+	for i, a := range p.addressesOf(p.seq(span.First), p.seq(span.Last)) {
+		past := op.rows.hasExpired(a.NotAfterMinutes)
 		if count == 0 {
 			expired = past
 		}
 		size := uint64(a.Length)
-		tooBig := !past && size > g.bytesLeft && g.given+int(count) > 0
-		if past != expired || !expired && (count == g.left || tooBig) {
-			g.full = g.full || tooBig && count == 0
+		tooBig := !past && size > op.bytesLeft && op.leased+int(count) > 0
+		if past != expired || !expired && (count == op.left || tooBig) {
+			op.full = op.full || tooBig && count == 0
 			break
 		}
 		if !past {
-			g.bytesLeft -= min(g.bytesLeft, size)
+			op.bytesLeft -= min(op.bytesLeft, size)
 		}
-		part.Last = piece.First + uint8(i)
+		part.Last = span.First + uint8(i)
 		count++
 	}
 	return part, expired
 }
 
-// hold puts the messages of a part under the lease.
-func (g *giving) hold(p *page, part storage.Span) {
+// leaseSpan puts the messages of a part under the lease.
+func (op *leasing) leaseSpan(p *page, part storage.Span) {
 	to := part
 	to.State, to.Attempts = storage.SpanLeased, part.Attempts+1
-	if !g.mailbox.leases.has(g.lease.ID) {
-		to.Ref = p.addLease(g.lease) // the lease is new, so no page has it
+	if !op.mailbox.leases.has(op.lease.ID) {
+		to.Ref = p.addLease(op.lease) // the lease is new, so no page has it
 	} else {
-		to.Ref = p.lease(g.lease)
+		to.Ref = p.leaseRef(op.lease)
 	}
-	g.mailbox.move(g.rows, p, part, to)
-	if p.aside != nil {
-		g.noteFront(p.aside, part)
+	op.mailbox.moveSpan(op.rows, p, part, to)
+	if p.parked != nil {
+		op.noteFront(p.parked, part)
 	}
 	to.First, to.Last = part.First, part.Last
-	if g.suspects.known {
-		g.suspects.add(g.mailbox.stageOf(&part), part)
+	if op.suspects.known {
+		op.suspects.add(op.mailbox.stageOf(&part), part)
 	}
 	n := int(part.Last-part.First) + 1
-	g.given += n
-	g.highest = max(g.highest, p.seq(part.Last))
-	g.outcome.Deadline = g.lease.DeadlineMillis
-	g.left -= uint64(n)
-	g.deliver(p, to)
+	op.leased += n
+	op.highest = max(op.highest, p.seq(part.Last))
+	op.outcome.Deadline = op.lease.DeadlineMillis
+	op.left -= uint64(n)
+	op.addDeliveries(p, to)
 }
 
-// deliver lists the messages of a leased span in the outcome, and notes them for the command's access record.
-func (g *giving) deliver(p *page, s storage.Span) {
-	if g.mailbox.settings.audited {
-		g.rows.access.note(seqSpan{p.seq(s.First), p.seq(s.Last)})
+// addDeliveries lists the messages of a leased span in the outcome, and notes them for the command's access record.
+func (op *leasing) addDeliveries(p *page, s storage.Span) {
+	if op.mailbox.settings.audited {
+		op.rows.access.noteMessages(seqSpan{p.seq(s.First), p.seq(s.Last)})
 	}
-	if !g.rows.wantOutcomes {
+	if !op.rows.wantOutcomes {
 		return
 	}
-	if g.mailbox.line.readAddresses(g.rows, p); g.rows.err != nil {
+	if op.mailbox.queue.readAddresses(op.rows, p); op.rows.err != nil {
 		return
 	}
 	first := p.seq(s.First)
-	addresses, key := p.addressesOf(first, p.seq(s.Last)), g.mailbox.tagOf(p)
+	addresses, key := p.addressesOf(first, p.seq(s.Last)), op.mailbox.tagOf(p)
 	for i := range addresses {
 		a := &addresses[i]
-		g.outcome.Deliveries = append(g.outcome.Deliveries, Delivery{
+		op.outcome.Deliveries = append(op.outcome.Deliveries, Delivery{
 			Seq: first + uint64(i), Index: a.Index, Term: a.Term, Offset: a.Offset, Length: a.Length,
 			Digest: a.Digest, Shared: a.Shared, StoredMillis: a.StoredMillis, Epoch: a.Epoch,
 			NotAfterMinutes: a.NotAfterMinutes, Attempts: s.Attempts, Failures: s.Failures,
-			Crashes: s.Crashes, LastTry: s.Failures+1 >= g.mailbox.settings.failures, Key: key,
-			Stage: g.mailbox.stageOf(&s), AfterGap: p.aside != nil && p.aside.afterGap,
+			Crashes: s.Crashes, LastTry: s.Failures+1 >= op.mailbox.settings.failures, Key: key,
+			Stage: op.mailbox.stageOf(&s), AfterGap: p.parked != nil && p.parked.afterGap,
 		})
 	}
 }

@@ -60,15 +60,15 @@ func (ls *leases) ofAttempt(attempt [16]byte) (found []*lease) {
 	return found
 }
 
-// hold records messages that a lease holds from now on, aside or in the line.
-func (ls *leases) hold(l *storage.PageLease, s seqSpan, aside bool) {
+// addMessages records messages that a lease holds from now on, aside or in the line.
+func (ls *leases) addMessages(l *storage.PageLease, s seqSpan, parked bool) {
 	i := ls.index(l.ID)
 	if i < 0 {
 		i = len(ls.all)
 		ls.add(lease{id: l.ID, principal: l.Principal, receiver: l.Receiver, attempt: l.Attempt, first: math.MaxUint64})
 	}
 	have := &ls.all[i]
-	if !aside {
+	if !parked {
 		have.first, have.last = min(have.first, s.first), max(have.last, s.last)
 	}
 	have.count += s.count()
@@ -91,8 +91,8 @@ func (ls *leases) add(l lease) {
 	}
 }
 
-// unhold records messages that a lease no longer holds.
-func (ls *leases) unhold(id [8]byte, n uint64) {
+// removeMessages records messages that a lease no longer holds.
+func (ls *leases) removeMessages(id [8]byte, n uint64) {
 	i := ls.index(id)
 	if i < 0 {
 		return
@@ -136,8 +136,8 @@ func (ls *leases) heldBy(receiver, principal [16]byte) (first, last uint64) {
 	return first, last
 }
 
-// last returns a number above which nothing is leased.
-func (ls *leases) last() (last uint64) {
+// lastSeq returns a number above which nothing is leased.
+func (ls *leases) lastSeq() (last uint64) {
 	for _, l := range ls.all { // in any order
 		last = max(last, l.last)
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// line has the state of each message of a mailbox and the address of its body, in pages of sequence numbers.
-type line struct {
+// queue has the state of each message of a mailbox and the address of its body, in pages of sequence numbers.
+type queue struct {
 	pages []*page // those in memory, ascending; always inlinePage if it has states
 	head  uint64  // the lowest number that is not done with
 	next  uint64  // the number that the next message gets
@@ -31,15 +31,15 @@ const (
 
 func pageOf(seq uint64) uint64 { return seq / storage.PageSeqs }
 
-// kept returns the lowest number whose page still has a row.
-func (l *line) kept() uint64 {
+// firstKeptSeq returns the lowest number whose page still has a row.
+func (l *queue) firstKeptSeq() uint64 {
 	number := pageOf(l.head)
 	return (number - min(number, keptPages)) * storage.PageSeqs
 }
 
-// cached returns the page with a number, nil if it is not in memory. It also returns the index at which the page is in
-// l.pages, or belongs.
-func (l *line) cached(number uint64) (*page, int) {
+// cachedPage returns the page with a number, nil if it is not in memory. It also returns the index at which the page is
+// in l.pages, or belongs.
+func (l *queue) cachedPage(number uint64) (*page, int) {
 	n := len(l.pages)
 	if n == 0 || l.pages[n-1].number < number {
 		return nil, n
@@ -54,9 +54,10 @@ func (l *line) cached(number uint64) (*page, int) {
 	return nil, i
 }
 
-// page returns the page with a number. Its states and addresses may not have been read; see states and readAddresses.
-func (l *line) page(number uint64) *page {
-	p, i := l.cached(number)
+// getPage returns the page with a number. Its states and addresses may not have been read; see states and
+// readAddresses.
+func (l *queue) getPage(number uint64) *page {
+	p, i := l.cachedPage(number)
 	if p != nil {
 		return p
 	}
@@ -76,19 +77,19 @@ func (l *line) page(number uint64) *page {
 	return p
 }
 
-// states returns the page with a number, and reads its delivery states if need be.
-func (l *line) states(rows mailboxRows, number uint64) *page {
-	p := l.page(number)
+// loadPage returns the page with a number, and reads its delivery states if need be.
+func (l *queue) loadPage(rows mailboxRows, number uint64) *page {
+	p := l.getPage(number)
 	if !p.statesRead {
 		p.statesRead = true
-		rows.page(number, &p.Page)
+		rows.readPage(number, &p.Page)
 	}
 	return p
 }
 
 // readAddresses reads the addresses of a page's messages if need be. The rows of addresses form a chain: each begins
 // where the one before ends.
-func (l *line) readAddresses(rows mailboxRows, p *page) {
+func (l *queue) readAddresses(rows mailboxRows, p *page) {
 	if p.addressesRead {
 		return
 	}
@@ -97,14 +98,14 @@ func (l *line) readAddresses(rows mailboxRows, p *page) {
 	var begin []uint8
 	start := max(p.start(), l.base)
 	for first := start; first < p.known; first = start + uint64(len(addresses)) {
-		row := rows.addresses(first)
+		row := rows.readAddresses(first)
 		if rows.err != nil {
 			return
 		}
 		begin, addresses = append(begin, p.offset(first)), append(addresses, row...)
 	}
 	if len(addresses) > 0 && start+uint64(len(addresses)) != p.known {
-		rows.failed(fmt.Errorf("%w: the address rows of a page are not contiguous", storage.ErrDamaged))
+		rows.recordError(fmt.Errorf("%w: the address rows of a page are not contiguous", storage.ErrDamaged))
 		return
 	}
 	if len(addresses) > 0 {
@@ -112,10 +113,10 @@ func (l *line) readAddresses(rows mailboxRows, p *page) {
 	}
 }
 
-// append gives the next number to a message with the address a.
-func (l *line) append(rows mailboxRows, a storage.Address) (seq uint64) {
+// appendAddress gives the next number to a message with the address a.
+func (l *queue) appendAddress(rows mailboxRows, a storage.Address) (seq uint64) {
 	seq = l.next
-	p := l.page(pageOf(seq))
+	p := l.getPage(pageOf(seq))
 	p.addresses = append(p.addresses, a)
 	l.inlineAddresses++
 	l.next++
@@ -125,15 +126,15 @@ func (l *line) append(rows mailboxRows, a storage.Address) (seq uint64) {
 	return seq
 }
 
-// appended is called after the last append of a command. If the state row has too many addresses, they get a row of
+// finishAppend is called after the last append of a command. If the state row has too many addresses, they get a row of
 // their own.
-func (l *line) appended(rows mailboxRows) {
+func (l *queue) finishAppend(rows mailboxRows) {
 	if l.inlineAddresses > maxInlineAddresses {
-		l.putAddresses(rows, l.page(pageOf(l.next)))
+		l.putAddresses(rows, l.getPage(pageOf(l.next)))
 	}
 }
 
-func (l *line) putAddresses(rows mailboxRows, p *page) {
+func (l *queue) putAddresses(rows mailboxRows, p *page) {
 	n := len(p.addresses) - l.inlineAddresses
 	first := p.known + uint64(n)
 	rows.putAddresses(first, p.addresses[n:])
@@ -143,7 +144,7 @@ func (l *line) putAddresses(rows mailboxRows, p *page) {
 
 // deleteAddresses deletes the addresses of a page whose messages are all done with. It deletes each row by itself: a
 // range tombstone would cost every later read from the memtable more than these deletes cost once.
-func (l *line) deleteAddresses(rows mailboxRows, p *page) {
+func (l *queue) deleteAddresses(rows mailboxRows, p *page) {
 	for _, at := range p.rows {
 		rows.deleteAddresses(p.seq(at))
 	}
@@ -154,52 +155,52 @@ func (l *line) deleteAddresses(rows mailboxRows, p *page) {
 	p.addresses, p.rows = p.room[:0], nil
 }
 
-// advance moves the head past messages that are done with, and deletes rows that are no longer needed.
-func (l *line) advance(rows mailboxRows) {
+// advanceHead moves the head past messages that are done with, and deletes rows that are no longer needed.
+func (l *queue) advanceHead(rows mailboxRows) {
 	before := l.head
 	for l.head < l.next {
-		p := l.states(rows, pageOf(l.head))
-		piece := p.piece(p.offset(l.head), p.offset(p.end()))
-		if piece.State != storage.SpanDone {
+		p := l.loadPage(rows, pageOf(l.head))
+		span := p.spanAt(p.offset(l.head), p.offset(p.end()))
+		if span.State != storage.SpanDone {
 			break
 		}
-		l.head = min(p.seq(piece.Last)+1, l.next)
+		l.head = min(p.seq(span.Last)+1, l.next)
 	}
 	if l.head == before {
 		return
 	}
 	if l.head == l.next {
-		l.emptied(rows)
+		l.deleteTailAddresses(rows)
 	}
 	if from, to := pageOf(before), pageOf(l.head); from != to {
-		l.turnPage(rows, from, to)
+		l.changeHeadPage(rows, from, to)
 	}
 }
 
-// turnPage is called when the head has moved from one page into another. From then on, the states of the new page are
-// in the state row. The command that moved the head has also changed the page that the head left. So that page will be
-// written to a row of its own if it is kept.
-func (l *line) turnPage(rows mailboxRows, from, to uint64) {
+// changeHeadPage is called when the head has moved from one page into another. From then on, the states of the new page
+// are in the state row. The command that moved the head has also changed the page that the head left. So that page will
+// be written to a row of its own if it is kept.
+func (l *queue) changeHeadPage(rows mailboxRows, from, to uint64) {
 	rows.deletePage(to)
 	l.inlinePage = to
-	if p, _ := l.cached(to); p != nil {
+	if p, _ := l.cachedPage(to); p != nil {
 		p.dirty = false
 	}
 	for number := max(from, keptPages) - keptPages; number+keptPages < to; number++ {
 		rows.deletePage(number)
-		if p, i := l.cached(number); p != nil {
+		if p, i := l.cachedPage(number); p != nil {
 			l.pages = slices.Delete(l.pages, i, i+1)
 		}
 	}
 }
 
-// emptied is called when the mailbox has no live messages. It deletes the addresses that are left, which are all in the
-// page that is being filled.
-func (l *line) emptied(rows mailboxRows) {
+// deleteTailAddresses is called when the mailbox has no live messages. It deletes the addresses that are left, which
+// are all in the page that is being filled.
+func (l *queue) deleteTailAddresses(rows mailboxRows) {
 	if l.base == l.next {
 		return
 	}
-	if p := l.page(pageOf(l.next)); p.first() < l.next {
+	if p := l.getPage(pageOf(l.next)); p.first() < l.next {
 		l.readAddresses(rows, p)
 		l.deleteAddresses(rows, p)
 		p.Leases = p.Leases[:0] // none holds anything
@@ -209,7 +210,7 @@ func (l *line) emptied(rows mailboxRows) {
 
 // forgetAddresses removes addresses from memory that nobody needs soon. The store has those of a backlog, and in memory
 // they would push out mailboxes that are in use. Inline addresses stay, because they have no row of their own.
-func (l *line) forgetAddresses() {
+func (l *queue) forgetAddresses() {
 	for i, p := range l.pages {
 		switch {
 		case p.end() >= l.next-1:
@@ -218,15 +219,15 @@ func (l *line) forgetAddresses() {
 			}
 		case len(p.addresses) > 0 || p.room != nil:
 			p.forgetAddresses(0)
-			l.pages[i] = p.bare()
+			l.pages[i] = p.withoutAddresses()
 		}
 	}
 }
 
-// trim removes pages from memory. It keeps the page that is being filled, the head's page, and the few from which
+// trimPages removes pages from memory. It keeps the page that is being filled, the head's page, and the few from which
 // messages are leased next, beginning with that of nextLeased. It also keeps pages with leases, unless there are too
 // many pages.
-func (l *line) trim(nextLeased uint64) {
+func (l *queue) trimPages(nextLeased uint64) {
 	near, tail := pageOf(nextLeased), pageOf(l.next)
 	tooMany := len(l.pages) > maxPages
 	l.pages = slices.DeleteFunc(l.pages, func(p *page) bool {

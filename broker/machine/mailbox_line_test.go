@@ -63,12 +63,12 @@ func TestOnlyTheLastPageHasRoom(t *testing.T) {
 		written(t, s.m)
 	}
 	mb := s.m.cache.byID.Get(boxID(0))
-	if len(mb.line.pages) != 3 {
-		t.Fatalf("%d messages are in %d pages", mb.line.next-1, len(mb.line.pages))
+	if len(mb.queue.pages) != 3 {
+		t.Fatalf("%d messages are in %d pages", mb.queue.next-1, len(mb.queue.pages))
 	}
-	for i, p := range mb.line.pages {
+	for i, p := range mb.queue.pages {
 		want := 0
-		if i == len(mb.line.pages)-1 {
+		if i == len(mb.queue.pages)-1 {
 			want = 2 * maxInlineAddresses
 		}
 		if cap(p.room) != want || cap(p.addresses) != want || len(p.addresses) > maxInlineAddresses {

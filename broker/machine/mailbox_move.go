@@ -6,38 +6,38 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// append stores a message under the next number, as ready. The caller must have added its key epoch.
-func (mb *mailbox) append(rows mailboxRows, a storage.Address) (seq uint64) {
-	seq = mb.line.append(rows, a)
-	e := mb.epochs.of(a.Epoch)
+// appendMessage stores a message under the next number, as ready. The caller must have added its key epoch.
+func (mb *mailbox) appendMessage(rows mailboxRows, a storage.Address) (seq uint64) {
+	seq = mb.queue.appendAddress(rows, a)
+	e := mb.epochs.stateOf(a.Epoch)
 	e.Waiting++
 	e.Ready++
 	mb.counts.bytes += uint64(a.Length)
 	if a.Shared.Length > 0 {
-		mb.share(rows, a.Shared)
+		mb.countSharedBody(rows, a.Shared)
 	}
-	rows.changed(1, int64(a.Length))
-	mb.due.add(rows, a.NotAfterMinutes, seq)
+	rows.countChanges(1, int64(a.Length))
+	mb.expiry.addMessage(rows, a.NotAfterMinutes, seq)
 	mb.dirty = true
 	return seq
 }
 
-// expired deals with messages whose not-after has passed, and that nobody has leased.
-func (mb *mailbox) expired(rows mailboxRows, p *page, piece storage.Span) {
-	mb.expiredAs(rows, p, piece, piece)
+// expireSpan deals with messages whose not-after has passed, and that nobody has leased.
+func (mb *mailbox) expireSpan(rows mailboxRows, p *page, span storage.Span) {
+	mb.expireSpanAs(rows, p, span, span)
 }
 
-// expiredAs deals with messages whose not-after has passed, and that would have the state as otherwise. Those that
+// expireSpanAs deals with messages whose not-after has passed, and that would have the state as otherwise. Those that
 // were handed back become dead letters (see [transaction.diesOnExpiry]), and so do those whose key was stalled. The
 // others are removed.
-func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) {
+func (mb *mailbox) expireSpanAs(rows mailboxRows, p *page, span, as storage.Span) {
 	remove := func(part storage.Span) {
-		mb.end(rows, p, part, storage.Ended{Expired: uint64(part.Last-part.First) + 1})
+		mb.removeUnacked(rows, p, part, storage.Ended{Expired: uint64(part.Last-part.First) + 1})
 	}
-	stalledUntil := mb.pieceStalledUntil(rows, p, piece)
-	ended := storage.Span{State: piece.State, Attempts: as.Attempts}
+	stalledUntil := mb.spanStalledUntil(rows, p, span)
+	ended := storage.Span{State: span.State, Attempts: as.Attempts}
 	if stalledUntil == 0 && !rows.diesOnExpiry(ended, &storage.Address{}) {
-		remove(piece)
+		remove(span)
 		return
 	}
 	if as.State != storage.SpanDead {
@@ -46,9 +46,9 @@ func (mb *mailbox) expiredAs(rows mailboxRows, p *page, piece, as storage.Span) 
 		as.FirstFailed = cmp.Or(as.FirstFailed, as.LastFailed)
 	}
 	dies := func(a *storage.Address) bool { return rows.diesOnExpiry(ended, a) || expiredInStall(a, stalledUntil) }
-	mb.byAddress(rows, p, piece, dies, func(part storage.Span, dies bool) {
+	mb.splitByAddress(rows, p, span, dies, func(part storage.Span, dies bool) {
 		if dies {
-			mb.move(rows, p, part, as)
+			mb.moveSpan(rows, p, part, as)
 		} else {
 			remove(part)
 		}
@@ -62,110 +62,110 @@ func (t *transaction) diesOnExpiry(s storage.Span, a *storage.Address) bool {
 }
 
 // goneByExpiry reports whether a message of a piece has expired, and is not to become a dead letter.
-func (mb *mailbox) goneByExpiry(rows mailboxRows, p *page, piece storage.Span, a *storage.Address) bool {
-	return rows.past(a.NotAfterMinutes) && !rows.diesOnExpiry(piece, a) &&
-		!expiredInStall(a, mb.pieceStalledUntil(rows, p, piece))
+func (mb *mailbox) goneByExpiry(rows mailboxRows, p *page, span storage.Span, a *storage.Address) bool {
+	return rows.hasExpired(a.NotAfterMinutes) && !rows.diesOnExpiry(span, a) &&
+		!expiredInStall(a, mb.spanStalledUntil(rows, p, span))
 }
 
-// dropped removes messages that nobody has acknowledged, to make room for another.
-func (mb *mailbox) dropped(rows mailboxRows, p *page, piece storage.Span) {
-	mb.end(rows, p, piece, storage.Ended{Dropped: uint64(piece.Last-piece.First) + 1})
+// dropSpan removes messages that nobody has acknowledged, to make room for another.
+func (mb *mailbox) dropSpan(rows mailboxRows, p *page, span storage.Span) {
+	mb.removeUnacked(rows, p, span, storage.Ended{Dropped: uint64(span.Last-span.First) + 1})
 }
 
-func (mb *mailbox) end(rows mailboxRows, p *page, piece storage.Span, ended storage.Ended) {
-	if rows.level >= LevelCountEnded && piece.State != storage.SpanPiece {
+func (mb *mailbox) removeUnacked(rows mailboxRows, p *page, span storage.Span, ended storage.Ended) {
+	if rows.level >= LevelCountEnded && span.State != storage.SpanPiece {
 		mb.counts.ended.Add(ended)
 		rows.group.Ended.Add(ended)
 	}
 	if mb.settings.keepMinutes > 0 {
-		mb.trimUnread(rows, p, piece)
+		mb.trimUnread(rows, p, span)
 	}
-	mb.noteRemoved(rows, p, piece)
+	mb.noteRemoved(rows, p, span)
 	done := storage.Span{State: storage.SpanDone, Ref: storage.NoRef}
-	if p.aside != nil && ended.Expired > 0 {
+	if p.parked != nil && ended.Expired > 0 {
 		done.Reason = storage.DeadExpired // This is for the receipt. The state is never stored.
 	}
-	mb.move(rows, p, piece, done)
+	mb.moveSpan(rows, p, span, done)
 }
 
-// move gives the messages of a piece the state of to, and updates every count that depends on states. All of them must
-// be in the state that piece has. Messages change their state in no other way, but for the shortcuts, which must follow
-// every change here. Those that become delayed or dead leave the line.
-func (mb *mailbox) move(rows mailboxRows, p *page, piece, to storage.Span) {
+// moveSpan gives the messages of a piece the state of to, and updates every count that depends on states. All of them
+// must be in the state that piece has. Messages change their state in no other way, but for the shortcuts, which must
+// follow every change here. Those that become delayed or dead leave the line.
+func (mb *mailbox) moveSpan(rows mailboxRows, p *page, span, to storage.Span) {
 	leaves := to.State == storage.SpanDelayed || to.State == storage.SpanDead
-	mb.moveTo(rows, p, piece, to, p.aside != nil || leaves && rows.level >= LevelAside)
+	mb.moveOrParkSpan(rows, p, span, to, p.parked != nil || leaves && rows.level >= LevelParked)
 }
 
-// moveTo is move for messages that are aside from then on, or in the line.
-func (mb *mailbox) moveTo(rows mailboxRows, p *page, piece, to storage.Span, aside bool) {
-	to.First, to.Last = piece.First, piece.Last
-	if mb.line.readAddresses(rows, p); rows.err != nil {
+// moveOrParkSpan is move for messages that are aside from then on, or in the line.
+func (mb *mailbox) moveOrParkSpan(rows mailboxRows, p *page, span, to storage.Span, parked bool) {
+	to.First, to.Last = span.First, span.Last
+	if mb.queue.readAddresses(rows, p); rows.err != nil {
 		return
 	}
-	if done := to.State == storage.SpanDone; (p.aside != nil || mb.settings.strict) &&
+	if done := to.State == storage.SpanDone; (p.parked != nil || mb.settings.strict) &&
 		(done || to.State == storage.SpanDead && mb.settings.passDead) {
-		mb.noteLeaving(rows, p, piece, done && to.Ref != storage.NoRef)
+		mb.noteLeaving(rows, p, span, done && to.Ref != storage.NoRef)
 	}
-	if p.aside != nil && p.aside.rules.Ordered {
-		to.State = mb.takeTurn(rows, p.aside, piece.State, to.State)
+	if p.parked != nil && p.parked.rules.Ordered {
+		to.State = mb.updateKeyQueue(rows, p.parked, span.State, to.State)
 	}
-	numbers := seqSpan{p.seq(piece.First), p.seq(piece.Last)}
+	numbers := seqSpan{p.seq(span.First), p.seq(span.Last)}
 	live := mb.counts.bytes
-	p.byEpoch(numbers.first, numbers.last, func(epoch uint32, s seqSpan, sizeBytes uint64) {
-		mb.leave(piece.State, epoch, s, sizeBytes, p.aside != nil)
-		mb.enter(to.State, epoch, s, sizeBytes, aside)
+	p.splitByEpoch(numbers.first, numbers.last, func(epoch uint32, s seqSpan, sizeBytes uint64) {
+		mb.leaveState(span.State, epoch, s, sizeBytes, p.parked != nil)
+		mb.enterState(to.State, epoch, s, sizeBytes, parked)
 	})
-	if p.aside != nil || mb.passed != (passedOver{}) {
-		mb.countPriorities(p.aside, piece.State, to.State)
+	if p.parked != nil || mb.passed != (passedOver{}) {
+		mb.countPriorities(p.parked, span.State, to.State)
 	}
 	if mb.counts.shared > 0 && to.State == storage.SpanDone {
-		mb.unshare(rows, p.addressesOf(numbers.first, numbers.last))
+		mb.uncountSharedBodies(rows, p.addressesOf(numbers.first, numbers.last))
 	}
-	rows.changed(int(numbers.count()), int64(mb.counts.bytes-live))
-	if piece.State == storage.SpanLeased {
-		mb.leases.unhold(p.Leases[piece.Ref].ID, numbers.count())
+	rows.countChanges(int(numbers.count()), int64(mb.counts.bytes-live))
+	if span.State == storage.SpanLeased {
+		mb.leases.removeMessages(p.Leases[span.Ref].ID, numbers.count())
 	}
 	if to.State == storage.SpanLeased {
-		mb.leases.hold(&p.Leases[to.Ref], numbers, aside)
+		mb.leases.addMessages(&p.Leases[to.Ref], numbers, parked)
 	}
 	mb.dirty = true
 	switch {
-	case p.aside != nil:
-		mb.changeAside(rows, p.aside, piece, to)
+	case p.parked != nil:
+		mb.setParkedState(rows, p.parked, span, to)
 		return
-	case aside:
-		mb.setAside(rows, p, piece, to)
+	case parked:
+		mb.createParked(rows, p, span, to)
 		to = storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef}
 	}
-	p.set(to)
-	if to.State == storage.SpanDone && p.done() {
-		mb.line.deleteAddresses(rows, p)
+	p.setSpan(to)
+	if to.State == storage.SpanDone && p.isDone() {
+		mb.queue.deleteAddresses(rows, p)
 	}
 }
 
-// setAside gives each message of a page that is about to leave the line rows of its own, with the state of to.
-func (mb *mailbox) setAside(rows mailboxRows, p *page, from, to storage.Span) {
+// createParked gives each message of a page that is about to leave the line rows of its own, with the state of to.
+func (mb *mailbox) createParked(rows mailboxRows, p *page, from, to storage.Span) {
 	for at := int(to.First); at <= int(to.Last); at++ {
 		seq := p.seq(uint8(at))
-		row := storage.Aside{Seq: seq, Address: p.addressesOf(seq, seq)[0]}
+		row := storage.Parked{Seq: seq, Address: p.addressesOf(seq, seq)[0]}
 		one := to
 		one.First, one.Last = uint8(at), uint8(at)
 		if one.State == storage.SpanLeased {
 			row.Page.Leases, one.Ref = []storage.PageLease{p.Leases[to.Ref]}, 0
 		}
 		row.Page.Spans = []storage.Span{one}
-		mb.changeAside(rows, newAsideMessage(&row), from, one)
+		mb.setParkedState(rows, parkedFromRow(&row), from, one)
 	}
 }
 
-// changeAside gives a message aside another state.
-func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, from, to storage.Span) {
+// setParkedState gives a message aside another state.
+func (mb *mailbox) setParkedState(rows mailboxRows, m *parkedMessage, from, to storage.Span) {
 	wasPiece := m.isPiece()
 	if m.rules.Receipt.Asked() {
-		mb.tellSender(rows, m, from, to)
+		mb.updateReceipt(rows, m, from, to)
 	}
 	m.moves++
-	if m.set(to); rows.level >= LevelAges {
+	if m.setSpan(to); rows.level >= LevelAges {
 		m.wait = m.waitAfter(from, to, rows.now)
 	}
 	if to.State != storage.SpanDelayed {
@@ -174,21 +174,21 @@ func (mb *mailbox) changeAside(rows mailboxRows, m *asideMessage, from, to stora
 	switch to.State {
 	case storage.SpanDead:
 		m.address[0].NotAfterMinutes = mb.deadUntil(rows)
-		mb.due.also(rows, mb.line.next, m.address[0].NotAfterMinutes)
+		mb.expiry.scheduleVisit(rows, mb.queue.next, m.address[0].NotAfterMinutes)
 	case storage.SpanDone:
-		if to.Ref != storage.NoRef && m.seq() >= mb.line.kept() {
-			p := mb.line.states(rows, m.number) // still remembers acks
-			p.set(storage.Span{First: to.First, Last: to.Last, State: to.State, Ref: p.acked(m.Acked[to.Ref])})
+		if to.Ref != storage.NoRef && m.seq() >= mb.queue.firstKeptSeq() {
+			p := mb.queue.loadPage(rows, m.number) // still remembers acks
+			p.setSpan(storage.Span{First: to.First, Last: to.Last, State: to.State, Ref: p.ackRef(m.Acked[to.Ref])})
 		}
 	}
-	mb.aside.put(rows, m)
-	if m.link.Pieces > 0 && m.done() && !m.bound() {
-		mb.takeAlong(rows, m, wasPiece)
+	mb.parked.markChanged(rows, m)
+	if m.link.Pieces > 0 && m.isDone() && !m.isBound() {
+		mb.removeBoundPieces(rows, m, wasPiece)
 	}
 }
 
 // waitAfter returns since when a message waits once it has gone from one state to another.
-func (m *asideMessage) waitAfter(from, to storage.Span, now int64) storage.Wait {
+func (m *parkedMessage) waitAfter(from, to storage.Span, now int64) storage.Wait {
 	w, delayed := m.wait, to.State == storage.SpanDelayed
 	switch {
 	case to.State == storage.SpanDead, to.State == storage.SpanDone, to.State == storage.SpanPiece,
@@ -208,30 +208,30 @@ func (m *asideMessage) waitAfter(from, to storage.Span, now int64) storage.Wait 
 	return w
 }
 
-func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, aside bool) {
-	n, c, a := s.count(), &mb.counts, &mb.counts.aside
+func (mb *mailbox) leaveState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
+	n, c, a := s.count(), &mb.counts, &mb.counts.parked
 	switch state {
 	case spanFresh:
-		mb.epochs.of(epoch).Ready -= n
+		mb.epochs.stateOf(epoch).Ready -= n
 	case storage.SpanReturned:
-		e := mb.epochs.of(epoch)
-		if e.Ready -= n; aside {
-			e.Aside, a.Ready = e.Aside-n, a.Ready-n
+		e := mb.epochs.stateOf(epoch)
+		if e.Ready -= n; parked {
+			e.Parked, a.Ready = e.Parked-n, a.Ready-n
 			return
 		}
 		mb.epochs.returnedOf(epoch).remove(s)
 		c.returned -= n
 	case storage.SpanLeased:
-		if c.leased -= n; aside {
+		if c.leased -= n; parked {
 			a.Leased -= n
 		}
 		mb.leased.add(-sizeBytes)
 	case storage.SpanDelayed:
-		if c.delayed -= n; aside {
+		if c.delayed -= n; parked {
 			a.Delayed -= n
 		}
 	case storage.SpanDead:
-		if c.dead -= n; aside {
+		if c.dead -= n; parked {
 			a.Dead -= n
 		}
 	case storage.SpanBehind:
@@ -241,51 +241,51 @@ func (mb *mailbox) leave(state storage.SpanState, epoch uint32, s seqSpan, sizeB
 	}
 }
 
-func (mb *mailbox) enter(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, aside bool) {
-	n, c, a := s.count(), &mb.counts, &mb.counts.aside
+func (mb *mailbox) enterState(state storage.SpanState, epoch uint32, s seqSpan, sizeBytes uint64, parked bool) {
+	n, c, a := s.count(), &mb.counts, &mb.counts.parked
 	switch state {
 	case storage.SpanReturned:
-		e := mb.epochs.of(epoch)
-		if e.Ready += n; aside {
-			e.Aside, a.Ready = e.Aside+n, a.Ready+n
+		e := mb.epochs.stateOf(epoch)
+		if e.Ready += n; parked {
+			e.Parked, a.Ready = e.Parked+n, a.Ready+n
 			return
 		}
 		mb.epochs.returnedOf(epoch).add(s)
 		c.returned += n
 	case storage.SpanLeased:
-		if c.leased += n; aside {
+		if c.leased += n; parked {
 			a.Leased += n
 		}
 		mb.leased.add(sizeBytes)
 	case storage.SpanDelayed:
-		if c.delayed += n; aside {
+		if c.delayed += n; parked {
 			a.Delayed += n
 		}
-		mb.waitsFrom(s.first)
+		mb.noteWaiting(s.first)
 	case storage.SpanDead:
-		if c.dead += n; aside {
+		if c.dead += n; parked {
 			a.Dead += n
 		}
-		mb.waitsFrom(s.first)
+		mb.noteWaiting(s.first)
 	case storage.SpanBehind:
 		a.Behind += n
-		mb.waitsFrom(s.first)
+		mb.noteWaiting(s.first)
 	case storage.SpanPiece:
 		a.Pieces += n
 	case storage.SpanDone:
 		c.bytes -= sizeBytes
-		e := mb.epochs.of(epoch)
+		e := mb.epochs.stateOf(epoch)
 		if e.Waiting -= n; e.Waiting == 0 {
 			mb.epochs.drop(epoch)
 		}
 	}
 }
 
-// waitsFrom notes that a message has become delayed or dead, or waits for its ordering key.
-func (mb *mailbox) waitsFrom(seq uint64) {
+// noteWaiting notes that a message has become delayed or dead, or waits for its ordering key.
+func (mb *mailbox) noteWaiting(seq uint64) {
 	mb.noneWaits = min(mb.noneWaits, seq)
-	if ahead := mb.aside.ahead; len(ahead) > 0 && seq <= ahead[len(ahead)-1] {
-		mb.aside.ahead = nil
+	if ahead := mb.parked.ahead; len(ahead) > 0 && seq <= ahead[len(ahead)-1] {
+		mb.parked.ahead = nil
 	}
 }
 

@@ -25,7 +25,7 @@ type ordering struct {
 
 	// These fields describe the current command.
 	listed      bool        // the mailbox is in shared.ordered
-	readyBefore uint64      // the result of mailbox.ready when it was listed
+	readyBefore uint64      // the result of mailbox.countReady when it was listed
 	freed       bool        // a message that waited for its key has become ready
 	moved       []*keyQueue // the queues that resume must examine
 	cuts        []leaseCut  // only in a strict mailbox
@@ -48,11 +48,11 @@ const (
 // resumeBudget is resumeSteps, except in tests.
 var resumeBudget = resumeSteps
 
-// ordered returns the mailbox's state of ordered delivery, and has resume called at the end of the command.
-func (mb *mailbox) ordered(rows mailboxRows) *ordering {
+// touchOrder returns the mailbox's state of ordered delivery, and has resume called at the end of the command.
+func (mb *mailbox) touchOrder(rows mailboxRows) *ordering {
 	order := mb.orderState()
 	if !order.listed {
-		order.listed, order.readyBefore, order.freed = true, mb.ready(), false
+		order.listed, order.readyBefore, order.freed = true, mb.countReady(), false
 		rows.ordered = append(rows.ordered, mb)
 	}
 	return order
@@ -65,8 +65,8 @@ func (mb *mailbox) orderState() *ordering {
 	return mb.order
 }
 
-// queueOf returns the queue of an ordering key, which may be empty.
-func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
+// keyQueueOf returns the queue of an ordering key, which may be empty.
+func (mb *mailbox) keyQueueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	order := mb.orderState()
 	q := order.keys[key]
 	if q != nil {
@@ -74,7 +74,7 @@ func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	}
 	q = &keyQueue{key: key, unread: math.MaxUint64}
 	if order.filled < mb.features.Order.Keys {
-		if row, err := rows.reader.OrderKey(rows.mailbox, key); rows.found(err) {
+		if row, err := rows.reader.OrderKey(rows.mailbox, key); rows.foundRow(err) {
 			q.stored, q.count, q.seqs, q.unread = row, row.Count, []uint64{row.First}, row.First+1
 			q.dead, q.stalledUntil = row.Dead, row.StalledUntil
 			order.filled++
@@ -84,27 +84,28 @@ func (mb *mailbox) queueOf(rows mailboxRows, key [8]byte) *keyQueue {
 	return q
 }
 
-// queueFor returns the queue of a message that has an ordering key. The message may keep it, because no message in
+// keyQueueFor returns the queue of a message that has an ordering key. The message may keep it, because no message in
 // memory outlasts the write after which queues are removed from memory.
-func (mb *mailbox) queueFor(rows mailboxRows, m *asideMessage) *keyQueue {
-	if m.queue == nil {
-		m.queue = mb.queueOf(rows, m.rules.Key)
+func (mb *mailbox) keyQueueFor(rows mailboxRows, m *parkedMessage) *keyQueue {
+	if m.keyQueue == nil {
+		m.keyQueue = mb.keyQueueOf(rows, m.rules.Key)
 	}
-	return m.queue
+	return m.keyQueue
 }
 
-// takeTurn records in the queue of its key that a message changes its state. It returns the state that the message
-// gets, which is storage.SpanBehind instead of storage.SpanReturned unless the message is the only one of its key.
-func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.SpanState) storage.SpanState {
+// updateKeyQueue records in the queue of its key that a message changes its state. It returns the state that the
+// message gets, which is storage.SpanBehind instead of storage.SpanReturned unless the message is the only one of its
+// key.
+func (mb *mailbox) updateKeyQueue(rows mailboxRows, m *parkedMessage, from, to storage.SpanState) storage.SpanState {
 	if from == to {
 		return to
 	}
-	q, seq := mb.queueFor(rows, m), m.seq()
+	q, seq := mb.keyQueueFor(rows, m), m.seq()
 	if q.resuming {
 		q.resuming = false
 		return to
 	}
-	order := mb.ordered(rows)
+	order := mb.touchOrder(rows)
 	queued := from != spanFresh && m.turn != storage.DeadPassed
 	stays := to != storage.SpanDone
 	if mb.setTurn(rows, m, storage.DeadQueued); to == storage.SpanDead && mb.settings.passDead {
@@ -116,14 +117,14 @@ func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.
 	}
 	switch {
 	case stays && !queued:
-		mb.enqueue(q, seq)
+		mb.addToKey(q, seq)
 	case queued && !stays:
-		mb.dequeue(q, seq)
+		mb.removeFromKey(q, seq)
 	}
 	if from == storage.SpanLeased {
-		q.leased = without(q.leased, seq)
+		q.leased = removeSeq(q.leased, seq)
 	} else if to == storage.SpanLeased {
-		q.leased = with(q.leased, seq)
+		q.leased = insertSeq(q.leased, seq)
 	}
 	if to == storage.SpanReturned {
 		if q.count == 1 {
@@ -138,7 +139,7 @@ func (mb *mailbox) takeTurn(rows mailboxRows, m *asideMessage, from, to storage.
 	return to
 }
 
-func (mb *mailbox) enqueue(q *keyQueue, seq uint64) {
+func (mb *mailbox) addToKey(q *keyQueue, seq uint64) {
 	if q.count == 0 {
 		mb.features.Order.Keys++
 		mb.order.filled++
@@ -147,7 +148,7 @@ func (mb *mailbox) enqueue(q *keyQueue, seq uint64) {
 	mb.order.noteChanged(q)
 }
 
-func (mb *mailbox) dequeue(q *keyQueue, seq uint64) {
+func (mb *mailbox) removeFromKey(q *keyQueue, seq uint64) {
 	if q.remove(seq); q.count == 0 {
 		mb.features.Order.Keys--
 		mb.order.filled--
@@ -163,7 +164,7 @@ func (order *ordering) noteChanged(q *keyQueue) {
 }
 
 // setTurn changes the relation between a dead letter and its queue. The caller updates the queue.
-func (mb *mailbox) setTurn(rows mailboxRows, m *asideMessage, turn storage.DeadTurn) {
+func (mb *mailbox) setTurn(rows mailboxRows, m *parkedMessage, turn storage.DeadTurn) {
 	if m.turn == turn {
 		return
 	}
@@ -173,21 +174,21 @@ func (mb *mailbox) setTurn(rows mailboxRows, m *asideMessage, turn storage.DeadT
 		mb.features.Order.HeldKeys++
 	}
 	m.turn, mb.dirty = turn, true
-	mb.aside.put(rows, m)
+	mb.parked.markChanged(rows, m)
 }
 
 // noteReturned is called before messages leave their lease without an ack. The later messages of their key then leave
 // that lease too, when the command ends.
-func (mb *mailbox) noteReturned(rows mailboxRows, p *page, piece storage.Span) {
-	seq := p.seq(piece.First)
+func (mb *mailbox) noteReturned(rows mailboxRows, p *page, span storage.Span) {
+	seq := p.seq(span.First)
 	if mb.settings.strict {
-		order := mb.ordered(rows)
-		if cut := (leaseCut{p.Leases[piece.Ref].ID, seq}); !order.isCut(cut.lease, seq) {
+		order := mb.touchOrder(rows)
+		if cut := (leaseCut{p.Leases[span.Ref].ID, seq}); !order.isCut(cut.lease, seq) {
 			order.cuts = append(order.cuts, cut)
 		}
 	}
-	if m := p.aside; m != nil && m.rules.Ordered {
-		q, order := mb.queueFor(rows, m), mb.ordered(rows)
+	if m := p.parked; m != nil && m.rules.Ordered {
+		q, order := mb.keyQueueFor(rows, m), mb.touchOrder(rows)
 		if q.cut == 0 || seq < q.cut {
 			q.cut = seq
 		}
@@ -199,11 +200,11 @@ func (mb *mailbox) noteReturned(rows mailboxRows, p *page, piece storage.Span) {
 
 // followsInLease reports whether a leased message had an earlier message of its key in its lease when the command
 // began.
-func (mb *mailbox) followsInLease(rows mailboxRows, m *asideMessage) bool {
+func (mb *mailbox) followsInLease(rows mailboxRows, m *parkedMessage) bool {
 	if m == nil || !m.rules.Ordered {
 		return false
 	}
-	q := mb.queueFor(rows, m)
+	q := mb.keyQueueFor(rows, m)
 	return q.leased[0] < m.seq() || q.cut != 0 && q.cut < m.seq()
 }
 
@@ -214,24 +215,24 @@ func (mb *mailbox) followsInLease(rows mailboxRows, m *asideMessage) bool {
 // If crashed is set, they count a crash all the same. That is for receivers that may handle a whole batch before they
 // acknowledge its first message.
 func (mb *mailbox) returnUnstarted(
-	rows mailboxRows, p *page, piece storage.Span, crashed bool,
+	rows mailboxRows, p *page, span storage.Span, crashed bool,
 ) (rest storage.Span, ok bool) {
-	unstarted := piece
+	unstarted := span
 	switch {
-	case mb.settings.strict && mb.leadsLease(rows, p, piece):
-		if piece.First == piece.Last {
-			return piece, true
+	case mb.settings.strict && mb.leadsLease(rows, p, span):
+		if span.First == span.Last {
+			return span, true
 		}
-		rest, ok = piece, true
-		rest.Last, unstarted.First = piece.First, piece.First+1
-	case !mb.settings.strict && !mb.followsInLease(rows, p.aside):
-		return piece, true
+		rest, ok = span, true
+		rest.Last, unstarted.First = span.First, span.First+1
+	case !mb.settings.strict && !mb.followsInLease(rows, p.parked):
+		return span, true
 	}
-	f := fate{unattempted: true}
+	how := settlement{unattempted: true}
 	if crashed {
-		f.crashes = crashesAfter(piece.Crashes, false)
+		how.crashes = crashesAfter(span.Crashes, false)
 	}
-	mb.giveBack(rows, p, unstarted, mb.after(rows, unstarted, f))
+	mb.returnSpan(rows, p, unstarted, mb.stateAfter(rows, unstarted, how))
 	return rest, ok
 }
 
@@ -241,14 +242,14 @@ func (m *Mail) resumeOrder(o *Outcome) {
 	for _, mb := range m.ordered {
 		order := mb.order
 		if !mb.deleted && m.err == nil {
-			mb.resume(m.rows(mb.number))
-			ready := mb.ready()
+			mb.resumeOrder(m.rowsOf(mb.number))
+			ready := mb.countReady()
 			// If a strict mailbox has lost its first message, the next one may be for a receiver with other keys.
 			more := ready > 0 &&
 				(order.freed || ready > order.readyBefore || mb.settings.strict && ready < order.readyBefore)
 			if of := outcomeFor(o, mb.row.ID); of != nil {
 				of.Ready, of.Wake = ready, more || of.Wake && ready > 0
-				of.Held, of.Behind = mb.counts.leased+mb.counts.delayed, mb.behind()
+				of.Held, of.Behind = mb.counts.leased+mb.counts.delayed, mb.countBehind()
 			} else if more {
 				o.Freed = true
 				o.Fanout = append(o.Fanout, Outcome{Mailbox: mb.row.ID, Ready: ready, Wake: true})
@@ -273,11 +274,12 @@ func outcomeFor(o *Outcome, mailbox [16]byte) *Outcome {
 	return nil
 }
 
-// behind returns the value of [Outcome.Behind].
-func (mb *mailbox) behind() uint16 { return uint16(min(mb.counts.aside.Behind, math.MaxUint16)) }
+// countBehind returns the value of [Outcome.Behind].
+func (mb *mailbox) countBehind() uint16 { return uint16(min(mb.counts.parked.Behind, math.MaxUint16)) }
 
-// resume applies the consequences of what the command has done to ordered messages. It may be called more than once.
-func (mb *mailbox) resume(rows mailboxRows) {
+// resumeOrder applies the consequences of what the command has done to ordered messages. It may be called more than
+// once.
+func (mb *mailbox) resumeOrder(rows mailboxRows) {
 	order, budget := mb.order, resumeBudget
 	mb.cutStrictLeases(rows)
 	for i := 0; i < len(order.moved) && rows.err == nil; i++ {
@@ -287,13 +289,13 @@ func (mb *mailbox) resume(rows mailboxRows) {
 	order.moved = order.moved[:0]
 	for held := &mb.features.Order.HeldKeys; mb.settings.passDead && *held > 0 && rows.err == nil; {
 		if budget <= 0 { // A tick continues the work if no other command does.
-			mb.due.also(rows, mb.line.next, uint32(rows.now/minuteMillis))
+			mb.expiry.scheduleVisit(rows, mb.queue.next, uint32(rows.now/minuteMillis))
 			break
 		}
-		if dead := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideHolding}); dead != nil {
-			mb.resumeKey(rows, mb.queueFor(rows, dead), &budget)
+		if dead := mb.parked.firstInIndex(rows, storage.ParkedKey{Order: storage.ParkedHolding}); dead != nil {
+			mb.resumeKey(rows, mb.keyQueueFor(rows, dead), &budget)
 		} else {
-			rows.failed(errQueue)
+			rows.recordError(errKeyQueue)
 		}
 	}
 	mb.findStrictFront(rows)
@@ -305,23 +307,23 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 	q.moved = true // The following moves need not list the queue again.
 	defer func() { q.moved, q.cut, q.displaced = false, 0, 0 }()
 	for q.cut != 0 && len(q.leased) > 0 && q.leased[len(q.leased)-1] > q.cut && rows.err == nil {
-		if m := mb.queued(rows, q.leased[len(q.leased)-1]); m != nil {
-			mb.giveBack(rows, &m.page, *m.span(), mb.after(rows, *m.span(), fate{unattempted: true}))
+		if m := mb.getOrdered(rows, q.leased[len(q.leased)-1]); m != nil {
+			mb.returnSpan(rows, &m.page, *m.span(), mb.stateAfter(rows, *m.span(), settlement{unattempted: true}))
 		}
 	}
 	if q.displaced != 0 {
-		if m := mb.aside.get(rows, q.displaced); m != nil && m.span().State == storage.SpanReturned {
-			mb.moveInQueue(rows, q, m, storage.SpanBehind)
+		if m := mb.parked.get(rows, q.displaced); m != nil && m.span().State == storage.SpanReturned {
+			mb.moveInKey(rows, q, m, storage.SpanBehind)
 		} else if m != nil && m.turn == storage.DeadHolding {
 			mb.setTurn(rows, m, storage.DeadQueued)
 		}
 	}
 	for q.count > 0 && rows.err == nil {
-		seq := q.first(rows, &mb.aside)
+		seq := q.firstSeq(rows, &mb.parked)
 		if len(q.leased) > 0 && q.leased[0] == seq {
 			return
 		}
-		m := mb.queued(rows, seq)
+		m := mb.getOrdered(rows, seq)
 		if m == nil {
 			return
 		}
@@ -336,10 +338,10 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 			return
 		case state != storage.SpanBehind || len(q.leased) > 0:
 			return
-		case rows.past(m.address[0].NotAfterMinutes) && *budget > 0:
-			mb.expired(rows, &m.page, *m.span())
+		case rows.hasExpired(m.address[0].NotAfterMinutes) && *budget > 0:
+			mb.expireSpan(rows, &m.page, *m.span())
 		default:
-			mb.moveInQueue(rows, q, m, storage.SpanReturned)
+			mb.moveInKey(rows, q, m, storage.SpanReturned)
 			mb.order.freed = true
 			return
 		}
@@ -348,31 +350,31 @@ func (mb *mailbox) resumeKey(rows mailboxRows, q *keyQueue, budget *int) {
 }
 
 // passDeadLetter takes a dead letter out of its queue, so that its key continues.
-func (mb *mailbox) passDeadLetter(rows mailboxRows, q *keyQueue, m *asideMessage) {
+func (mb *mailbox) passDeadLetter(rows mailboxRows, q *keyQueue, m *parkedMessage) {
 	mb.noteLeaving(rows, &m.page, *m.span(), false)
 	mb.order.countDead(rows, q, true, false)
 	mb.setTurn(rows, m, storage.DeadPassed)
-	mb.dequeue(q, m.seq())
+	mb.removeFromKey(q, m.seq())
 }
 
-// queued returns a message that is in a queue. It returns nil only after a failure.
-func (mb *mailbox) queued(rows mailboxRows, seq uint64) *asideMessage {
-	m := mb.aside.get(rows, seq)
+// getOrdered returns a message that is in a queue. It returns nil only after a failure.
+func (mb *mailbox) getOrdered(rows mailboxRows, seq uint64) *parkedMessage {
+	m := mb.parked.get(rows, seq)
 	if m == nil {
-		rows.failed(errQueue)
+		rows.recordError(errKeyQueue)
 	}
 	return m
 }
 
-// moveInQueue moves a message between the states storage.SpanReturned and storage.SpanBehind.
-func (mb *mailbox) moveInQueue(rows mailboxRows, q *keyQueue, m *asideMessage, state storage.SpanState) {
+// moveInKey moves a message between the states storage.SpanReturned and storage.SpanBehind.
+func (mb *mailbox) moveInKey(rows mailboxRows, q *keyQueue, m *parkedMessage, state storage.SpanState) {
 	to := *m.span()
 	to.State, q.resuming = state, true
-	mb.move(rows, &m.page, *m.span(), to)
+	mb.moveSpan(rows, &m.page, *m.span(), to)
 }
 
-// write writes the rows of the queues that have changed.
-func (order *ordering) write(rows mailboxRows) {
+// writeRows writes the rows of the queues that have changed.
+func (order *ordering) writeRows(rows mailboxRows) {
 	if order == nil {
 		return
 	}
@@ -388,8 +390,8 @@ func (order *ordering) write(rows mailboxRows) {
 	}
 }
 
-// written is called when the store has everything. It removes from memory what is unlikely to be needed soon.
-func (order *ordering) written() {
+// afterWrite is called when the store has everything. It removes from memory what is unlikely to be needed soon.
+func (order *ordering) afterWrite() {
 	if order == nil {
 		return
 	}
@@ -403,12 +405,12 @@ func (order *ordering) written() {
 		})
 	}
 	for _, q := range order.changed {
-		q.written()
+		q.afterWrite()
 	}
 	order.changed = slices.Delete(order.changed, 0, len(order.changed))
 }
 
-func (order *ordering) measure() (cost int) {
+func (order *ordering) estimateMemory() (cost int) {
 	if order == nil {
 		return 0
 	}

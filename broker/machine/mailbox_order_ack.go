@@ -15,22 +15,22 @@ func (mb *mailbox) ackOrderOf(rows mailboxRows, lease [8]byte) (a ackOrder) {
 		return a
 	}
 	if at := mb.leases.index(lease); at >= 0 {
-		mb.held(rows, &mb.leases.all[at], func(p *page, s storage.Span) {
+		mb.eachSpanOfLease(rows, &mb.leases.all[at], func(p *page, s storage.Span) {
 			a.strict = append(a.strict, seqSpan{p.seq(s.First), p.seq(s.Last)})
 		})
 	}
 	return a
 }
 
-// admit reports whether leased messages may be acknowledged. If so, the caller must acknowledge them.
-func (a *ackOrder) admit(mb *mailbox, rows mailboxRows, p *page, piece storage.Span) bool {
+// admitAck reports whether leased messages may be acknowledged. If so, the caller must acknowledge them.
+func (a *ackOrder) admitAck(mb *mailbox, rows mailboxRows, p *page, span storage.Span) bool {
 	if len(a.strict) == 0 {
-		return !mb.followsInLease(rows, p.aside)
+		return !mb.followsInLease(rows, p.parked)
 	}
-	if p.seq(piece.First) != a.strict[0].first {
+	if p.seq(span.First) != a.strict[0].first {
 		return false
 	}
-	last := p.seq(piece.Last)
+	last := p.seq(span.Last)
 	for len(a.strict) > 0 && a.strict[0].last <= last {
 		a.strict = a.strict[1:]
 	}

@@ -20,28 +20,28 @@ type gap struct {
 }
 
 // hasPlace reports whether the messages of a piece belong to a key, so that its later messages wait for them.
-func (mb *mailbox) hasPlace(p *page, piece storage.Span) bool {
+func (mb *mailbox) hasPlace(p *page, span storage.Span) bool {
 	if mb.settings.strict {
-		return mb.hasStrictPlace(piece.State)
+		return mb.hasStrictPlace(span.State)
 	}
-	return p.aside != nil && p.aside.rules.Ordered && p.aside.turn != storage.DeadPassed
+	return p.parked != nil && p.parked.rules.Ordered && p.parked.turn != storage.DeadPassed
 }
 
 // noteRemoved is called before the cluster removes messages that nobody has acknowledged.
-func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, piece storage.Span) {
-	if rows.level >= LevelOrderGaps && mb.hasPlace(p, piece) && !mb.isAloneInKey(rows, p) {
-		mb.recordGap(rows, p, piece)
+func (mb *mailbox) noteRemoved(rows mailboxRows, p *page, span storage.Span) {
+	if rows.level >= LevelOrderGaps && mb.hasPlace(p, span) && !mb.isAloneInKey(rows, p) {
+		mb.recordGap(rows, p, span)
 	}
 }
 
 // noteDisplaced is called before messages are dropped to make room for one with the given rules, which may be nil.
 // That message has no place in its key yet, so noteRemoved does not see that it follows.
-func (mb *mailbox) noteDisplaced(rows mailboxRows, p *page, piece storage.Span, by *storage.Rules) {
-	if rows.level < LevelOrderGaps || !mb.hasPlace(p, piece) || !mb.isAloneInKey(rows, p) {
+func (mb *mailbox) noteDisplaced(rows mailboxRows, p *page, span storage.Span, by *storage.Rules) {
+	if rows.level < LevelOrderGaps || !mb.hasPlace(p, span) || !mb.isAloneInKey(rows, p) {
 		return
 	}
-	if mb.settings.strict || by != nil && by.Ordered && by.Key == p.aside.rules.Key {
-		mb.recordGap(rows, p, piece)
+	if mb.settings.strict || by != nil && by.Ordered && by.Key == p.parked.rules.Key {
+		mb.recordGap(rows, p, span)
 	}
 }
 
@@ -50,35 +50,35 @@ func (mb *mailbox) isAloneInKey(rows mailboxRows, p *page) bool {
 	if mb.settings.strict {
 		return mb.countStrictPlaces() == 1
 	}
-	return mb.queueFor(rows, p.aside).count == 1
+	return mb.keyQueueFor(rows, p.parked).count == 1
 }
 
 // recordGap counts the messages of a piece as missing from their key, and adds the gap that they leave.
-func (mb *mailbox) recordGap(rows mailboxRows, p *page, piece storage.Span) {
+func (mb *mailbox) recordGap(rows mailboxRows, p *page, span storage.Span) {
 	gaps := &mb.features.Gaps
-	gaps.Removed += uint64(piece.Last-piece.First) + 1
-	gaps.LastSeq, gaps.LastMillis = p.seq(piece.Last), uint64(rows.now)
+	gaps.Removed += uint64(span.Last-span.First) + 1
+	gaps.LastSeq, gaps.LastMillis = p.seq(span.Last), uint64(rows.now)
 	mb.addGap(rows, p.orderRules(), gaps.LastSeq)
 }
 
 // orderRules returns the rules of a parked message, and nil for a page of the line.
 func (p *page) orderRules() *storage.Rules {
-	if p.aside == nil {
+	if p.parked == nil {
 		return nil
 	}
-	return &p.aside.rules
+	return &p.parked.rules
 }
 
 // noteLeaving is called before messages end, or are passed as dead letters.
-func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, piece storage.Span, acked bool) {
+func (mb *mailbox) noteLeaving(rows mailboxRows, p *page, span storage.Span, acked bool) {
 	if rows.level < LevelOrderGaps {
 		return
 	}
-	m := p.aside
-	if stalls(piece, m) && mb.hasPlace(p, piece) {
+	m := p.parked
+	if stallsKey(span, m) && mb.hasPlace(p, span) {
 		mb.endStall(rows, m)
 	}
-	if m != nil && m.afterGap && !acked && (mb.settings.strict || mb.hasPlace(p, piece)) {
+	if m != nil && m.afterGap && !acked && (mb.settings.strict || mb.hasPlace(p, span)) {
 		mb.addGap(rows, &m.rules, m.seq())
 	}
 }
@@ -92,14 +92,14 @@ func (mb *mailbox) addGap(rows mailboxRows, rules *storage.Rules, after uint64) 
 		}
 		g.key = rules.Key
 	}
-	order := mb.ordered(rows)
+	order := mb.touchOrder(rows)
 	order.gaps = append(order.gaps, g)
 }
 
 // markGaps marks the message that follows each gap of the command.
 func (mb *mailbox) markGaps(rows mailboxRows) {
 	order := mb.order
-	if open := &mb.features.Gaps.StrictOpen; *open != 0 && (*open < mb.line.next || !mb.settings.strict) {
+	if open := &mb.features.Gaps.StrictOpen; *open != 0 && (*open < mb.queue.next || !mb.settings.strict) {
 		mb.addGap(rows, nil, *open-1)
 		*open, mb.dirty = 0, true
 	}
@@ -120,7 +120,7 @@ func (mb *mailbox) markGaps(rows mailboxRows) {
 		case mb.settings.strict:
 			marked = mb.markInStrictOrder(rows, g.after)
 		default:
-			marked = mb.markInQueue(rows, g)
+			marked = mb.markInKey(rows, g)
 		}
 	}
 	order.gaps, mb.dirty = nil, true
@@ -128,59 +128,59 @@ func (mb *mailbox) markGaps(rows mailboxRows) {
 
 // unmarkPassed takes the mark from a dead letter that strict order has passed, so that it is handed on only once.
 func (mb *mailbox) unmarkPassed(rows mailboxRows, seq uint64) {
-	if m := mb.aside.get(rows, seq); m != nil && m.afterGap && m.span().State == storage.SpanDead {
+	if m := mb.parked.get(rows, seq); m != nil && m.afterGap && m.span().State == storage.SpanDead {
 		m.afterGap = false
-		mb.aside.put(rows, m)
+		mb.parked.markChanged(rows, m)
 	}
 }
 
-// markInQueue marks the message of an ordering key that follows a gap, and returns its number. If there is none, it
+// markInKey marks the message of an ordering key that follows a gap, and returns its number. If there is none, it
 // leaves the gap open and returns the mailbox's next number.
-func (mb *mailbox) markInQueue(rows mailboxRows, g gap) uint64 {
-	seq, ok := mb.queueOf(rows, g.key).findAfter(rows, &mb.aside, g.after)
+func (mb *mailbox) markInKey(rows mailboxRows, g gap) uint64 {
+	seq, ok := mb.keyQueueOf(rows, g.key).findAfter(rows, &mb.parked, g.after)
 	if !ok {
 		mb.features.Gaps.OpenKeys.Add(g.key)
-		return mb.line.next
+		return mb.queue.next
 	}
 	mb.markMessage(rows, seq)
 	return seq
 }
 
-// markInStrictOrder is markInQueue for a strict mailbox. It parks the message, because the line has no marks.
+// markInStrictOrder is markInKey for a strict mailbox. It parks the message, because the line has no marks.
 func (mb *mailbox) markInStrictOrder(rows mailboxRows, after uint64) uint64 {
-	seq := mb.line.next
-	mb.walkLive(rows, after+1, 1, func(p *page, piece storage.Span) bool {
-		if !mb.hasStrictPlace(piece.State) {
+	seq := mb.queue.next
+	mb.walkLive(rows, after+1, 1, func(p *page, span storage.Span) bool {
+		if !mb.hasStrictPlace(span.State) {
 			return true
 		}
-		seq = p.seq(piece.First)
-		if p.aside == nil {
-			piece.Last = piece.First
-			mb.parkPiece(rows, p, piece)
-			mb.line.advance(rows)
+		seq = p.seq(span.First)
+		if p.parked == nil {
+			span.Last = span.First
+			mb.parkSpan(rows, p, span)
+			mb.queue.advanceHead(rows)
 		}
 		mb.markMessage(rows, seq)
 		return false
 	})
-	if seq == mb.line.next {
+	if seq == mb.queue.next {
 		mb.features.Gaps.StrictOpen = seq
 	}
 	return seq
 }
 
 func (mb *mailbox) markMessage(rows mailboxRows, seq uint64) {
-	if m := mb.queued(rows, seq); m != nil {
+	if m := mb.getOrdered(rows, seq); m != nil {
 		m.afterGap = true
-		mb.aside.put(rows, m)
+		mb.parked.markChanged(rows, m)
 	}
 }
 
 // reportMarks updates the deliveries of a strict mailbox, whose messages the command may have marked after it leased
 // them.
-func (g *giving) reportMarks() {
-	changed := g.mailbox.aside.changed
-	for i := 0; i < len(g.outcome.Deliveries) && len(changed) > 0; i++ {
-		d := &g.outcome.Deliveries[i]
+func (op *leasing) reportMarks() {
+	changed := op.mailbox.parked.changed
+	for i := 0; i < len(op.outcome.Deliveries) && len(changed) > 0; i++ {
+		d := &op.outcome.Deliveries[i]
 		if m := changed[d.Seq]; m != nil {
 			d.AfterGap = m.afterGap
 		}

@@ -7,72 +7,72 @@ const orderedRounds = 4
 
 // pickOrdered is pick for a mailbox that is strict or has ordering keys. A message that was attempted before is the
 // only one of its key in a lease: it is likely to fail again, and a crash of its receiver must be traced to it.
-func (g *giving) pickOrdered() {
-	mb := g.mailbox
-	order := mb.ordered(g.rows)
+func (op *leasing) pickOrdered() {
+	mb := op.mailbox
+	order := mb.touchOrder(op.rows)
 	for range orderedRounds {
-		before := g.rows.pending.messages - g.given
+		before := op.rows.pending.messages - op.leased
 		if !mb.settings.strict {
-			g.pick()
+			op.pickMessages()
 		} else if !mb.strictlyBlocked() {
-			g.pickStrict(min(g.left, uint64(max(g.perKey, 1))))
+			op.pickStrict(min(op.left, uint64(max(op.perKey, 1))))
 		}
-		expired := g.rows.pending.messages-g.given != before
+		expired := op.rows.pending.messages-op.leased != before
 		order.freed = order.freed || expired
-		if mb.resume(g.rows); !expired || g.left == 0 || g.full {
+		if mb.resumeOrder(op.rows); !expired || op.left == 0 || op.full {
 			break
 		}
 	}
 	if mb.settings.strict {
-		g.reportMarks()
-	} else if mb.counts.aside.Behind > 0 {
-		g.pickBehind()
+		op.reportMarks()
+	} else if mb.counts.parked.Behind > 0 {
+		op.pickBehind()
 	}
 }
 
-// expire deals with expired messages that the command has found. It ends the command if one of them then holds a strict
-// mailbox as a dead letter.
-func (g *giving) expire(p *page, piece storage.Span) {
-	mb, dead := g.mailbox, g.mailbox.counts.dead
-	mb.expired(g.rows, p, piece)
-	if mb.counts.dead > dead && mb.settings.strict && !mb.settings.passDead && g.rows.level >= LevelOrderGaps {
-		g.full = true
+// expireSpan deals with expired messages that the command has found. It ends the command if one of them then holds a
+// strict mailbox as a dead letter.
+func (op *leasing) expireSpan(p *page, span storage.Span) {
+	mb, dead := op.mailbox, op.mailbox.counts.dead
+	mb.expireSpan(op.rows, p, span)
+	if mb.counts.dead > dead && mb.settings.strict && !mb.settings.passDead && op.rows.level >= LevelOrderGaps {
+		op.full = true
 	}
 }
 
-// tried reports whether a receiver may have started the messages of a span.
-func tried(s *storage.Span) bool { return s.Attempts > 0 || s.Crashes > 0 }
+// wasAttempted reports whether a receiver may have started the messages of a span.
+func wasAttempted(s *storage.Span) bool { return s.Attempts > 0 || s.Crashes > 0 }
 
 // noteFront is called with the state that a parked message had before the command leased it.
-func (g *giving) noteFront(m *asideMessage, was storage.Span) {
-	if g.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && !tried(&was) {
-		if q := g.mailbox.queueFor(g.rows, m); q.count > 1 {
-			g.queues = append(g.queues, q)
+func (op *leasing) noteFront(m *parkedMessage, was storage.Span) {
+	if op.perKey > 1 && m.rules.Ordered && was.State == storage.SpanReturned && !wasAttempted(&was) {
+		if q := op.mailbox.keyQueueFor(op.rows, m); q.count > 1 {
+			op.queues = append(op.queues, q)
 		}
 	}
 }
 
 // pickBehind gives the remaining credit to the messages behind those that the command has leased, one of each key in
 // turn. A long queue therefore never takes credit that another key could use.
-func (g *giving) pickBehind() {
-	mb, queues := g.mailbox, g.queues
-	for len(queues) > 0 && g.left > 0 && !g.full && g.rows.err == nil {
+func (op *leasing) pickBehind() {
+	mb, queues := op.mailbox, op.queues
+	for len(queues) > 0 && op.left > 0 && !op.full && op.rows.err == nil {
 		more := queues[:0]
 		for _, q := range queues {
 			n := len(q.leased)
-			if g.left == 0 || g.full || n == int(g.perKey) || uint64(n) == q.count {
+			if op.left == 0 || op.full || n == int(op.perKey) || uint64(n) == q.count {
 				continue
 			}
-			m := mb.queued(g.rows, q.at(g.rows, &mb.aside, n))
+			m := mb.getOrdered(op.rows, q.seqAt(op.rows, &mb.parked, n))
 			if m == nil {
 				return
 			}
 			s, a := m.span(), &m.address[0]
-			if s.State != storage.SpanBehind || tried(s) || !g.keys.has(a.Epoch) ||
-				g.rows.past(a.NotAfterMinutes) {
+			if s.State != storage.SpanBehind || wasAttempted(s) || !op.keys.has(a.Epoch) ||
+				op.rows.hasExpired(a.NotAfterMinutes) {
 				continue
 			}
-			g.take(&m.page, seqSpan{m.seq(), m.seq()})
+			op.leaseRange(&m.page, seqSpan{m.seq(), m.seq()})
 			more = append(more, q)
 		}
 		queues = more
@@ -80,34 +80,34 @@ func (g *giving) pickBehind() {
 }
 
 // pickStrict leases up to most messages from the start of a strict mailbox.
-func (g *giving) pickStrict(most uint64) {
-	mb, left := g.mailbox, g.left
-	if most == 0 {
+func (op *leasing) pickStrict(limit uint64) {
+	mb, left := op.mailbox, op.left
+	if limit == 0 {
 		return
 	}
-	g.picking, g.left = mb.picking(g.rows, g.keys), most
-	mb.inStrictOrder(g.rows, int(most), func(p *page, piece storage.Span) bool {
-		attempted := tried(&piece)
-		if piece.State == storage.SpanDelayed || piece.State == storage.SpanDead || attempted && g.given > 0 {
+	op.picking, op.left = mb.startPicking(op.rows, op.keys), limit
+	mb.walkStrictOrder(op.rows, int(limit), func(p *page, span storage.Span) bool {
+		attempted := wasAttempted(&span)
+		if span.State == storage.SpanDelayed || span.State == storage.SpanDead || attempted && op.leased > 0 {
 			return false
 		}
 		if attempted {
-			piece.Last = piece.First
+			span.Last = span.First
 		}
-		if mb.line.readAddresses(g.rows, p); g.rows.err != nil {
+		if mb.queue.readAddresses(op.rows, p); op.rows.err != nil {
 			return false
 		}
-		all := seqSpan{p.seq(piece.First), p.seq(piece.Last)}
-		openable, ok := p.firstOf(g.keys, all)
+		all := seqSpan{p.seq(span.First), p.seq(span.Last)}
+		openable, ok := p.firstOf(op.keys, all)
 		if !ok || openable.first != all.first {
-			g.noKey = true
+			op.noKey = true
 			return false
 		}
-		g.take(p, openable)
-		return openable == all && !attempted && g.left > 0 && !g.full
+		op.leaseRange(p, openable)
+		return openable == all && !attempted && op.left > 0 && !op.full
 	})
-	mb.dirty = mb.epochs.noFreshBelow(g.keys, g.fresh) || mb.dirty
-	if g.left = left - uint64(g.given); g.given > 1 {
+	mb.dirty = mb.epochs.advanceFresh(op.keys, op.fresh) || mb.dirty
+	if op.left = left - uint64(op.leased); op.leased > 1 {
 		mb.features.Order.StrictRun = 1
 	}
 }
@@ -117,8 +117,8 @@ func (mb *mailbox) tagOf(p *page) storage.KeyTag {
 	switch {
 	case mb.settings.strict:
 		return storage.StrictTag
-	case p.aside != nil:
-		return p.aside.rules.Tag()
+	case p.parked != nil:
+		return p.parked.rules.Tag()
 	}
 	return 0
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-var errQueue = fmt.Errorf("%w: the queue of an ordering key does not match its messages", storage.ErrDamaged)
+var errKeyQueue = fmt.Errorf("%w: the queue of an ordering key does not match its messages", storage.ErrDamaged)
 
 // keyQueue is the queue of one ordering key: the sequence numbers of its live messages, except for dead letters that
 // were passed. Only the start of a long queue is in memory.
@@ -27,13 +27,13 @@ type keyQueue struct {
 
 	// These fields describe the current command.
 	moved     bool   // the queue is in ordering.moved
-	resuming  bool   // the next move is that of moveInQueue
+	resuming  bool   // the next move is that of moveInKey
 	cut       uint64 // the lowest number that was returned from the lease, or 0
 	displaced uint64 // the message that was first until a requeued dead letter went ahead of it, or 0
 }
 
-// keyAhead is how many sequence numbers a queue reads at a time, and how many it keeps in memory after a write.
-var keyAhead = 256
+// keyReadAhead is how many sequence numbers a queue reads at a time, and how many it keeps in memory after a write.
+var keyReadAhead = 256
 
 func (q *keyQueue) add(seq uint64) {
 	if q.displaced == 0 && len(q.seqs) > 0 && seq < q.seqs[0] {
@@ -43,37 +43,37 @@ func (q *keyQueue) add(seq uint64) {
 		q.unread = math.MaxUint64
 	}
 	if q.count++; seq < q.unread {
-		q.seqs = with(q.seqs, seq)
+		q.seqs = insertSeq(q.seqs, seq)
 	} else {
-		q.added = with(q.added, seq)
+		q.added = insertSeq(q.added, seq)
 	}
 }
 
 func (q *keyQueue) remove(seq uint64) {
 	if q.count--; seq < q.unread {
-		q.seqs = without(q.seqs, seq)
+		q.seqs = removeSeq(q.seqs, seq)
 	} else {
-		q.added = without(q.added, seq)
+		q.added = removeSeq(q.added, seq)
 	}
 }
 
-// first returns the first sequence number of a queue that is not empty.
-func (q *keyQueue) first(rows mailboxRows, as *aside) uint64 { return q.at(rows, as, 0) }
+// firstSeq returns the first sequence number of a queue that is not empty.
+func (q *keyQueue) firstSeq(rows mailboxRows, ps *parkedSet) uint64 { return q.seqAt(rows, ps, 0) }
 
-// at returns the sequence number at an index below count. It returns 0 after a failure.
-func (q *keyQueue) at(rows mailboxRows, as *aside, i int) uint64 {
+// seqAt returns the sequence number at an index below count. It returns 0 after a failure.
+func (q *keyQueue) seqAt(rows mailboxRows, ps *parkedSet, i int) uint64 {
 	for i >= len(q.seqs) {
 		if rows.err != nil || q.unread == math.MaxUint64 {
-			rows.failed(errQueue)
+			rows.recordError(errKeyQueue)
 			return 0
 		}
-		q.readAhead(rows, as)
+		q.readAhead(rows, ps)
 	}
 	return q.seqs[i]
 }
 
 // findAfter returns the lowest number of the queue above seq, without reading the numbers before it.
-func (q *keyQueue) findAfter(rows mailboxRows, as *aside, seq uint64) (next uint64, ok bool) {
+func (q *keyQueue) findAfter(rows mailboxRows, ps *parkedSet, seq uint64) (next uint64, ok bool) {
 	if i, _ := slices.BinarySearch(q.seqs, seq+1); i < len(q.seqs) {
 		return q.seqs[i], true
 	}
@@ -82,8 +82,8 @@ func (q *keyQueue) findAfter(rows mailboxRows, as *aside, seq uint64) (next uint
 		next = q.added[i]
 	}
 	if uint64(len(q.seqs)+len(q.added)) < q.count {
-		rows.failed(rows.reader.Queued(rows.mailbox, q.key, max(seq+1, q.unread), func(stored uint64) error {
-			if !as.stillQueued(stored) {
+		rows.recordError(rows.reader.Queued(rows.mailbox, q.key, max(seq+1, q.unread), func(stored uint64) error {
+			if !ps.stillQueued(stored) {
 				return nil
 			}
 			next = min(next, stored)
@@ -94,18 +94,18 @@ func (q *keyQueue) findAfter(rows mailboxRows, as *aside, seq uint64) (next uint
 }
 
 // stillQueued reports whether a message that the store has in a queue has not left it since the last write.
-func (as *aside) stillQueued(seq uint64) bool {
-	m := as.changed[seq]
-	return m == nil || !m.done() && m.turn != storage.DeadPassed
+func (ps *parkedSet) stillQueued(seq uint64) bool {
+	m := ps.changed[seq]
+	return m == nil || !m.isDone() && m.turn != storage.DeadPassed
 }
 
 // readAhead moves the next part of the queue into seqs.
-func (q *keyQueue) readAhead(rows mailboxRows, as *aside) {
-	known, from, left := len(q.seqs), q.unread, keyAhead
+func (q *keyQueue) readAhead(rows mailboxRows, ps *parkedSet) {
+	known, from, left := len(q.seqs), q.unread, keyReadAhead
 	q.unread = math.MaxUint64
 	if uint64(known+len(q.added)) < q.count {
-		rows.failed(rows.reader.Queued(rows.mailbox, q.key, from, func(seq uint64) error {
-			if as.stillQueued(seq) {
+		rows.recordError(rows.reader.Queued(rows.mailbox, q.key, from, func(seq uint64) error {
+			if ps.stillQueued(seq) {
 				q.seqs = append(q.seqs, seq)
 			}
 			if left--; left > 0 {
@@ -122,16 +122,16 @@ func (q *keyQueue) readAhead(rows mailboxRows, as *aside) {
 	}
 }
 
-// written is called when the store has the whole queue.
-func (q *keyQueue) written() {
+// afterWrite is called when the store has the whole queue.
+func (q *keyQueue) afterWrite() {
 	q.changed, q.added = false, nil
-	if len(q.seqs) > keyAhead {
-		q.unread, q.seqs = q.seqs[keyAhead], slices.Clone(q.seqs[:keyAhead])
+	if len(q.seqs) > keyReadAhead {
+		q.unread, q.seqs = q.seqs[keyReadAhead], slices.Clone(q.seqs[:keyReadAhead])
 	}
 }
 
-// with adds a number to an ascending list that lacks it.
-func with(seqs []uint64, seq uint64) []uint64 {
+// insertSeq adds a number to an ascending list that lacks it.
+func insertSeq(seqs []uint64, seq uint64) []uint64 {
 	if n := len(seqs); n == 0 || seqs[n-1] < seq {
 		return append(seqs, seq)
 	}
@@ -139,8 +139,8 @@ func with(seqs []uint64, seq uint64) []uint64 {
 	return slices.Insert(seqs, i, seq)
 }
 
-// without removes a number from an ascending list, if it is there.
-func without(seqs []uint64, seq uint64) []uint64 {
+// removeSeq removes a number from an ascending list, if it is there.
+func removeSeq(seqs []uint64, seq uint64) []uint64 {
 	switch i, found := slices.BinarySearch(seqs, seq); {
 	case !found:
 		return seqs

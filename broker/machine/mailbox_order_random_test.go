@@ -18,9 +18,9 @@ import (
 // produce the same outcomes and rows with other write-outs, with an empty cache, and through crashes.
 func TestOrderRandom(t *testing.T) {
 	testkit.NotUnderRace(t)
-	ahead, budget, behind := keyAhead, resumeBudget, farBehind
-	t.Cleanup(func() { keyAhead, resumeBudget, farBehind = ahead, budget, behind })
-	keyAhead, resumeBudget, farBehind = 3, 2, 1 // Short queues then reach every limit.
+	ahead, budget, behind := keyReadAhead, resumeBudget, farBehind
+	t.Cleanup(func() { keyReadAhead, resumeBudget, farBehind = ahead, budget, behind })
+	keyReadAhead, resumeBudget, farBehind = 3, 2, 1 // Short queues then reach every limit.
 	for seed := range testkit.Size(t, 2, 12, 400) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
@@ -240,7 +240,7 @@ func (w *orderWorld) drain() {
 			w.apply(lease)
 			w.apply(&Ack{Principal: "ada", Mailbox: box, Lease: lease.Lease, Ranges: everyMessage})
 		}
-		if s := w.boxes[n].state; s.Features.Order != (storage.OrderCounts{}) || s.Aside.Any() {
+		if s := w.boxes[n].state; s.Features.Order != (storage.OrderCounts{}) || s.Parked.Any() {
 			w.t.Errorf("an empty mailbox has counts: %+v", s)
 		}
 	}
@@ -263,7 +263,7 @@ func (w *orderWorld) apply(c command) {
 		}
 		before, now := w.boxes[n], w.read(r, n)
 		w.boxes[n] = now
-		check := orderCheck{before: &before, now: &now, past: w.m.past}
+		check := orderCheck{before: &before, now: &now, past: w.m.hasExpired}
 		check.queues(r, w.m, n)
 		check.wakes(o, boxID(n))
 		check.marks(c)
@@ -308,7 +308,7 @@ func (w *orderWorld) read(r storage.Reader, box uint64) (v orderView) {
 	for i := range all {
 		v.messages[i].Peeked, at[all[i].Seq] = all[i], &v.messages[i]
 	}
-	must(r.AsideFrom(row.Number, 1, math.MaxUint64, func(a *storage.Aside) error {
+	must(r.ParkedFrom(row.Number, 1, math.MaxUint64, func(a *storage.Parked) error {
 		m := at[a.Seq]
 		m.key, m.turn, m.behind = a.Rules.Key[0], a.Turn, a.Page.Spans[0].State == storage.SpanBehind
 		return nil
@@ -412,7 +412,7 @@ func (c *orderCheck) queues(r storage.Reader, machine *Mail, box uint64) {
 		row, err := r.OrderKey(mailbox.Number, [8]byte{key})
 		c.that(row.First == queue[0].Seq && row.Count == uint64(len(queue)), "key %d: %+v, %v", key, row, err)
 	}
-	c.that(c.now.state.Features.Order == want && c.now.state.Aside.Behind == behind, "the counts are wrong")
+	c.that(c.now.state.Features.Order == want && c.now.state.Parked.Behind == behind, "the counts are wrong")
 }
 
 // wakes checks that receivers are woken for every message whose turn has come, and never for a mailbox that has none.

@@ -10,19 +10,19 @@ import (
 // stall never had a chance to be delivered, so it becomes a dead letter in its place. The mailbox notices an expiry
 // some time later, and therefore remembers when the last stall of each key ended. A strict mailbox counts as one key.
 
-// stalls reports whether a message stalls the ones behind it. m is nil unless the message is parked.
-func stalls(s storage.Span, m *asideMessage) bool {
+// stallsKey reports whether a message stalls the ones behind it. m is nil unless the message is parked.
+func stallsKey(s storage.Span, m *parkedMessage) bool {
 	return s.Stalls(m != nil && m.sealedMinutes != 0)
 }
 
 // endStall records that a message stalls its key no longer. In a strict mailbox, m may be nil.
-func (mb *mailbox) endStall(rows mailboxRows, m *asideMessage) {
-	now := uint64(rows.confirmed() / minuteMillis)
+func (mb *mailbox) endStall(rows mailboxRows, m *parkedMessage) {
+	now := uint64(rows.confirmedMillis() / minuteMillis)
 	if mb.settings.strict {
 		mb.features.Order.StrictStalledUntil = now
 		return
 	}
-	mb.queueFor(rows, m).stalledUntil = now
+	mb.keyQueueFor(rows, m).stalledUntil = now
 }
 
 // stalledUntil returns the Unix minute until which a stall has kept a message from being delivered. It is the highest
@@ -33,17 +33,17 @@ func (mb *mailbox) stalledUntil(rows mailboxRows, rules *storage.Rules, seq uint
 	case rows.level < LevelOrderGaps:
 	case mb.settings.strict:
 		minutes = mb.features.Order.StrictStalledUntil
-		mb.inStrictOrder(rows, 1, func(p *page, first storage.Span) bool {
+		mb.walkStrictOrder(rows, 1, func(p *page, first storage.Span) bool {
 			hasDead := mb.counts.dead > 0 && !mb.settings.passDead
-			stalled = p.seq(first.First) < seq && (hasDead || stalls(first, p.aside))
+			stalled = p.seq(first.First) < seq && (hasDead || stallsKey(first, p.parked))
 			return false
 		})
 	case rules != nil && rules.Ordered:
-		q := mb.queueOf(rows, rules.Key)
+		q := mb.keyQueueOf(rows, rules.Key)
 		minutes = q.stalledUntil
-		if q.count > 0 && q.first(rows, &mb.aside) < seq {
-			first := mb.queued(rows, q.first(rows, &mb.aside))
-			stalled = q.dead > 0 || first != nil && stalls(*first.span(), first)
+		if q.count > 0 && q.firstSeq(rows, &mb.parked) < seq {
+			first := mb.getOrdered(rows, q.firstSeq(rows, &mb.parked))
+			stalled = q.dead > 0 || first != nil && stallsKey(*first.span(), first)
 		}
 	}
 	if stalled {
@@ -52,12 +52,12 @@ func (mb *mailbox) stalledUntil(rows mailboxRows, rules *storage.Rules, seq uint
 	return minutes
 }
 
-// pieceStalledUntil is stalledUntil for stored messages. It returns 0 for dead letters.
-func (mb *mailbox) pieceStalledUntil(rows mailboxRows, p *page, piece storage.Span) uint64 {
-	if piece.State == storage.SpanDead || !mb.hasPlace(p, piece) {
+// spanStalledUntil is stalledUntil for stored messages. It returns 0 for dead letters.
+func (mb *mailbox) spanStalledUntil(rows mailboxRows, p *page, span storage.Span) uint64 {
+	if span.State == storage.SpanDead || !mb.hasPlace(p, span) {
 		return 0
 	}
-	return mb.stalledUntil(rows, p.orderRules(), p.seq(piece.First))
+	return mb.stalledUntil(rows, p.orderRules(), p.seq(span.First))
 }
 
 // expiredInStall reports whether an expired message becomes a dead letter, given the result of stalledUntil.

@@ -26,24 +26,24 @@ func (mb *mailbox) strictlyBlocked() bool {
 	return mb.counts.leased > 0 || mb.features.Order.StrictDead != 0 || mb.features.Order.StrictDelayed != 0
 }
 
-// inStrictOrder calls fn with the messages that have a place in strict order, oldest first, until fn returns false.
+// walkStrictOrder calls fn with the messages that have a place in strict order, oldest first, until fn returns false.
 // Each call has messages of one page that are in one state. It reads up to ahead parked messages at a time.
-func (mb *mailbox) inStrictOrder(rows mailboxRows, ahead int, fn func(p *page, piece storage.Span) bool) {
+func (mb *mailbox) walkStrictOrder(rows mailboxRows, ahead int, fn func(p *page, span storage.Span) bool) {
 	order, found := mb.orderState(), false
-	mb.walkLive(rows, max(order.strictFrom, 1), ahead, func(p *page, piece storage.Span) bool {
-		if !mb.hasStrictPlace(piece.State) {
-			if p.aside != nil && p.aside.afterGap { // It died before the mailbox was set to pass dead letters.
-				mb.addGap(rows, nil, p.aside.seq())
+	mb.walkLive(rows, max(order.strictFrom, 1), ahead, func(p *page, span storage.Span) bool {
+		if !mb.hasStrictPlace(span.State) {
+			if p.parked != nil && p.parked.afterGap { // It died before the mailbox was set to pass dead letters.
+				mb.addGap(rows, nil, p.parked.seq())
 			}
 			return true
 		}
 		if !found {
-			order.strictFrom, found = p.seq(piece.First), true
+			order.strictFrom, found = p.seq(span.First), true
 		}
-		return fn(p, piece)
+		return fn(p, span)
 	})
 	if !found {
-		order.strictFrom = mb.line.next
+		order.strictFrom = mb.queue.next
 	}
 }
 
@@ -55,38 +55,38 @@ func (mb *mailbox) hasStrictPlace(s storage.SpanState) bool {
 // countStrictPlaces returns how many messages have a place in strict order.
 func (mb *mailbox) countStrictPlaces() uint64 {
 	c := &mb.counts
-	n := mb.epochs.ready() + c.leased + c.delayed + c.aside.Behind
+	n := mb.epochs.countReady() + c.leased + c.delayed + c.parked.Behind
 	if !mb.settings.passDead {
 		n += c.dead
 	}
 	return n
 }
 
-// walkLive is inStrictOrder for all live messages and pieces from a number on.
-func (mb *mailbox) walkLive(rows mailboxRows, seq uint64, ahead int, fn func(p *page, piece storage.Span) bool) {
+// walkLive is walkStrictOrder for all live messages and pieces from a number on.
+func (mb *mailbox) walkLive(rows mailboxRows, seq uint64, ahead int, fn func(p *page, span storage.Span) bool) {
 	// A search in a wide range visits every changed message, so the range starts narrow.
 	width := uint64(ahead) + 16
-	for seq < mb.line.next && rows.err == nil {
-		last, parked := mb.line.head-1, true
+	for seq < mb.queue.next && rows.err == nil {
+		last, parked := mb.queue.head-1, true
 		if seq > last {
-			p := mb.line.states(rows, pageOf(seq))
-			piece := p.piece(p.offset(seq), p.offset(min(p.end(), mb.line.next-1)))
-			last, parked = p.seq(piece.Last), piece.State == storage.SpanDone
-			if !parked && !fn(p, piece) {
+			p := mb.queue.loadPage(rows, pageOf(seq))
+			span := p.spanAt(p.offset(seq), p.offset(min(p.end(), mb.queue.next-1)))
+			last, parked = p.seq(span.Last), span.State == storage.SpanDone
+			if !parked && !fn(p, span) {
 				return
 			}
 		}
-		if parked && mb.counts.aside.Any() {
+		if parked && mb.counts.parked.Any() {
 			last = min(last, seq+width)
-			width = min(width*16, mb.line.next)
-			some := mb.aside.between(rows, seq, last, ahead)
+			width = min(width*16, mb.queue.next)
+			some := mb.parked.listBetween(rows, seq, last, ahead)
 			for _, m := range some {
-				if m = mb.aside.current(m); !m.done() && !fn(&m.page, *m.span()) {
+				if m = mb.parked.latestCopy(m); !m.isDone() && !fn(&m.page, *m.span()) {
 					return
 				}
 			}
 			if len(some) == ahead {
-				last, ahead = some[ahead-1].seq(), max(ahead, asideAhead)
+				last, ahead = some[ahead-1].seq(), max(ahead, parkedReadAhead)
 			}
 		}
 		seq = last + 1
@@ -102,12 +102,12 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 		*run, mb.dirty = 0, true
 	}
 	if mb.settings.strict && c.leased == 0 && (c.delayed > 0 || c.dead > 0 && !mb.settings.passDead) {
-		mb.inStrictOrder(rows, 1, func(p *page, piece storage.Span) bool {
-			switch piece.State {
+		mb.walkStrictOrder(rows, 1, func(p *page, span storage.Span) bool {
+			switch span.State {
 			case storage.SpanDead:
-				dead = p.seq(piece.First)
+				dead = p.seq(span.First)
 			case storage.SpanDelayed:
-				delayed = p.seq(piece.First)
+				delayed = p.seq(span.First)
 			}
 			return false
 		})
@@ -125,13 +125,13 @@ func (mb *mailbox) findStrictFront(rows mailboxRows) {
 }
 
 // leadsLease reports whether a leased piece of a strict mailbox was the start of its lease when the command began.
-func (mb *mailbox) leadsLease(rows mailboxRows, p *page, piece storage.Span) bool {
-	id, seq := p.Leases[piece.Ref].ID, p.seq(piece.First)
-	if mb.ordered(rows).isCut(id, seq) {
+func (mb *mailbox) leadsLease(rows mailboxRows, p *page, span storage.Span) bool {
+	id, seq := p.Leases[span.Ref].ID, p.seq(span.First)
+	if mb.touchOrder(rows).isCut(id, seq) {
 		return false
 	}
 	leads := true
-	mb.held(rows, &mb.leases.all[mb.leases.index(id)], func(p *page, s storage.Span) {
+	mb.eachSpanOfLease(rows, &mb.leases.all[mb.leases.index(id)], func(p *page, s storage.Span) {
 		leads = leads && p.seq(s.First) >= seq
 	})
 	return leads
@@ -147,13 +147,13 @@ func (mb *mailbox) cutStrictLeases(rows mailboxRows) {
 			continue
 		}
 		var later []SeqRange
-		mb.held(rows, &mb.leases.all[at], func(p *page, s storage.Span) {
+		mb.eachSpanOfLease(rows, &mb.leases.all[at], func(p *page, s storage.Span) {
 			if p.seq(s.First) > cut.seq {
 				later = append(later, SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1})
 			}
 		})
-		mb.change(rows, new(Outcome), later, CodeLeaseLost, func(p *page, piece storage.Span) Code {
-			mb.giveBack(rows, p, piece, mb.after(rows, piece, fate{unattempted: true}))
+		mb.changeRanges(rows, new(Outcome), later, CodeLeaseLost, func(p *page, span storage.Span) Code {
+			mb.returnSpan(rows, p, span, mb.stateAfter(rows, span, settlement{unattempted: true}))
 			return CodeOK
 		})
 	}

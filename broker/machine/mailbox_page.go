@@ -27,8 +27,8 @@ type page struct {
 	rows          []uint8
 	statesRead    bool
 	addressesRead bool
-	dirty         bool          // states differ from the row
-	aside         *asideMessage // the message aside that this page is, nil in the line
+	dirty         bool           // states differ from the row
+	parked        *parkedMessage // the message aside that this page is, nil in the line
 
 	storage.Page
 }
@@ -46,8 +46,8 @@ func newTailPage(number uint64) *page {
 	return &t.page
 }
 
-// bare returns the page without its addresses and the room beside it.
-func (p *page) bare() *page {
+// withoutAddresses returns the page without its addresses and the room beside it.
+func (p *page) withoutAddresses() *page {
 	b := *p
 	b.addresses, b.room = nil, nil
 	return &b
@@ -76,9 +76,9 @@ func (p *page) spanFrom(offset uint8) int {
 	return sort.Search(len(p.Spans), func(i int) bool { return p.Spans[i].Last >= offset })
 }
 
-// piece returns the state of the number at offset first, as a span with the numbers after it that are in the same
+// spanAt returns the state of the number at offset first, as a span with the numbers after it that are in the same
 // state, up to last.
-func (p *page) piece(first, last uint8) storage.Span {
+func (p *page) spanAt(first, last uint8) storage.Span {
 	i := p.spanFrom(first)
 	if i == len(p.Spans) || p.Spans[i].First > last {
 		return storage.Span{First: first, Last: last}
@@ -91,8 +91,8 @@ func (p *page) piece(first, last uint8) storage.Span {
 	return s
 }
 
-// set gives the numbers from s.First to s.Last the state of s, which must not be spanFresh.
-func (p *page) set(s storage.Span) {
+// setSpan gives the numbers from s.First to s.Last the state of s, which must not be spanFresh.
+func (p *page) setSpan(s storage.Span) {
 	p.dirty = true
 	from := p.spanFrom(s.First)
 	to := from
@@ -158,8 +158,8 @@ type statesRoom struct {
 // gatherFrom is how many spans a page must have to get a statesRoom.
 const gatherFrom = 4
 
-// lease returns the index of a lease of the page, adding it if need be.
-func (p *page) lease(l storage.PageLease) uint16 {
+// leaseRef returns the index of a lease of the page, adding it if need be.
+func (p *page) leaseRef(l storage.PageLease) uint16 {
 	for i := range p.Leases {
 		if p.Leases[i].ID == l.ID && p.Leases[i] == l {
 			return uint16(i)
@@ -174,8 +174,8 @@ func (p *page) addLease(l storage.PageLease) uint16 {
 	return uint16(len(p.Leases) - 1)
 }
 
-// acked returns the index of a lease under which messages were acked, adding it if need be.
-func (p *page) acked(id [8]byte) uint16 {
+// ackRef returns the index of a lease under which messages were acked, adding it if need be.
+func (p *page) ackRef(id [8]byte) uint16 {
 	if i := slices.Index(p.Acked, id); i >= 0 {
 		return uint16(i)
 	}
@@ -184,8 +184,8 @@ func (p *page) acked(id [8]byte) uint16 {
 }
 
 // ackedBy reports whether the page remembers that the messages of piece were acked under a lease.
-func (p *page) ackedBy(piece storage.Span, id [8]byte) bool {
-	return piece.State == storage.SpanDone && piece.Ref != storage.NoRef && p.Acked[piece.Ref] == id
+func (p *page) ackedBy(span storage.Span, id [8]byte) bool {
+	return span.State == storage.SpanDone && span.Ref != storage.NoRef && p.Acked[span.Ref] == id
 }
 
 // forgetAcked removes half of the leases under which messages were acked, if there are too many: those of the lowest
@@ -210,8 +210,8 @@ func (p *page) forgetAcked() {
 	p.Normalize()
 }
 
-// done reports whether the page is full and all of its messages are done with.
-func (p *page) done() bool {
+// isDone reports whether the page is full and all of its messages are done with.
+func (p *page) isDone() bool {
 	if n := len(p.Spans); n == 0 || p.Spans[n-1].Last != storage.PageSeqs-1 {
 		return false
 	}
@@ -239,9 +239,9 @@ func (p *page) forgetAddresses(keep int) {
 	p.rows, p.addressesRead = p.rows[:0], false
 }
 
-// byEpoch divides the numbers from first to last into stretches of one key epoch. It calls fn with each stretch and the
-// size of its body records.
-func (p *page) byEpoch(first, last uint64, fn func(epoch uint32, s seqSpan, sizeBytes uint64)) {
+// splitByEpoch divides the numbers from first to last into stretches of one key epoch. It calls fn with each stretch
+// and the size of its body records.
+func (p *page) splitByEpoch(first, last uint64, fn func(epoch uint32, s seqSpan, sizeBytes uint64)) {
 	for addresses := p.addressesOf(first, last); len(addresses) > 0; {
 		epoch, n, size := addresses[0].Epoch, 0, uint64(0)
 		for n < len(addresses) && addresses[n].Epoch == epoch {
@@ -257,7 +257,7 @@ func (p *page) byEpoch(first, last uint64, fn func(epoch uint32, s seqSpan, size
 // firstOf returns the first stretch of the given numbers whose messages all have one of the given key epochs.
 func (p *page) firstOf(epochs epochRange, among seqSpan) (found seqSpan, ok bool) {
 	ended := false
-	p.byEpoch(among.first, among.last, func(epoch uint32, s seqSpan, _ uint64) {
+	p.splitByEpoch(among.first, among.last, func(epoch uint32, s seqSpan, _ uint64) {
 		switch {
 		case ended:
 		case !epochs.has(epoch):

@@ -11,32 +11,32 @@ type picking struct {
 	fresh   uint64     // every ready message of these epochs below it was leased before
 }
 
-func (mb *mailbox) picking(rows mailboxRows, keys epochRange) picking {
-	return picking{mb, rows, keys, max(mb.epochs.firstFresh(keys), mb.line.head)}
+func (mb *mailbox) startPicking(rows mailboxRows, keys epochRange) picking {
+	return picking{mb, rows, keys, max(mb.epochs.firstFresh(keys), mb.queue.head)}
 }
 
-// next returns the next messages and the page that they are in, nil if there are none. All are in one state: either
-// they were leased before, or they never were. Of the latter it returns no more than most.
-func (p *picking) next(most uint64) (*page, seqSpan) {
-	s, ok := p.nextInLine(most)
-	return p.earlier(p.mailbox.nextAside(p.rows, p.keys), s, ok)
+// nextReady returns the next messages and the page that they are in, nil if there are none. All are in one state:
+// either they were leased before, or they never were. Of the latter it returns no more than most.
+func (p *picking) nextReady(limit uint64) (*page, seqSpan) {
+	s, ok := p.nextInQueue(limit)
+	return p.chooseEarlier(p.mailbox.nextParked(p.rows, p.keys), s, ok)
 }
 
-// earlier returns the parked message m or the messages s of the line, whichever has the lower number. m may be nil, and
-// s counts only if ok is set.
-func (p *picking) earlier(m *asideMessage, s seqSpan, ok bool) (*page, seqSpan) {
+// chooseEarlier returns the parked message m or the messages s of the line, whichever has the lower number. m may be
+// nil, and s counts only if ok is set.
+func (p *picking) chooseEarlier(m *parkedMessage, s seqSpan, ok bool) (*page, seqSpan) {
 	switch {
 	case m != nil && (!ok || m.seq() < s.first):
 		return &m.page, seqSpan{m.seq(), m.seq()}
 	case !ok || p.rows.err != nil:
 		return nil, s
 	}
-	return p.mailbox.line.states(p.rows, pageOf(s.first)), s
+	return p.mailbox.queue.loadPage(p.rows, pageOf(s.first)), s
 }
 
-func (p *picking) nextInLine(most uint64) (seqSpan, bool) {
+func (p *picking) nextInQueue(limit uint64) (seqSpan, bool) {
 	back, hasBack := p.mailbox.epochs.firstReturned(p.keys)
-	fresh, hasFresh := p.nextFresh(most)
+	fresh, hasFresh := p.nextFresh(limit)
 	if hasBack && (!hasFresh || back.first < fresh.first) {
 		return cutBefore(back, fresh.first, hasFresh), true
 	}
@@ -54,20 +54,20 @@ func cutBefore(s seqSpan, before uint64, limited bool) seqSpan {
 
 // nextFresh returns the next messages that were never leased, all in one page, from p.fresh on, and moves p.fresh to
 // the first of them.
-func (p *picking) nextFresh(most uint64) (seqSpan, bool) {
+func (p *picking) nextFresh(limit uint64) (seqSpan, bool) {
 	mb := p.mailbox
 	if !mb.epochs.anyFresh(p.keys) {
 		return seqSpan{}, false // otherwise the loop would read all messages of other epochs
 	}
-	for p.fresh < mb.line.next && p.rows.err == nil {
-		in := mb.line.states(p.rows, pageOf(p.fresh))
-		piece := in.piece(in.offset(p.fresh), in.offset(min(in.end(), mb.line.next-1)))
-		if piece.State != spanFresh {
-			p.fresh = in.seq(piece.Last) + 1
+	for p.fresh < mb.queue.next && p.rows.err == nil {
+		in := mb.queue.loadPage(p.rows, pageOf(p.fresh))
+		span := in.spanAt(in.offset(p.fresh), in.offset(min(in.end(), mb.queue.next-1)))
+		if span.State != spanFresh {
+			p.fresh = in.seq(span.Last) + 1
 			continue
 		}
-		gap := seqSpan{p.fresh, min(in.seq(piece.Last), p.fresh+most-1)}
-		if mb.line.readAddresses(p.rows, in); p.rows.err != nil {
+		gap := seqSpan{p.fresh, min(in.seq(span.Last), p.fresh+limit-1)}
+		if mb.queue.readAddresses(p.rows, in); p.rows.err != nil {
 			break
 		}
 		found, ok := in.firstOf(p.keys, gap)

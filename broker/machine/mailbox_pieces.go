@@ -13,23 +13,23 @@ var piecesAtOnce = 4_096
 // longAgo is the not-after of pieces that only wait to be removed.
 const longAgo = 1
 
-func (m *asideMessage) isPiece() bool { return m.span().State == storage.SpanPiece }
-func (m *asideMessage) bound() bool   { return m.address[0].NotAfterMinutes == storage.Endless }
+func (m *parkedMessage) isPiece() bool { return m.span().State == storage.SpanPiece }
+func (m *parkedMessage) isBound() bool { return m.address[0].NotAfterMinutes == storage.Endless }
 
-// newest returns the newest piece of an upload, nil if it has none or has ended.
-func (s *sending) newest(l *Link) *asideMessage {
-	m := s.mailbox.aside.sent(s.rows, senderID(s.sender, l.Upload))
-	if m == nil || !m.isPiece() || s.rows.past(m.address[0].NotAfterMinutes) {
+// newestPiece returns the newest piece of an upload, nil if it has none or has ended.
+func (s *sending) newestPiece(l *Link) *parkedMessage {
+	m := s.mailbox.parked.findByID(s.rows, senderID(s.sender, l.Upload))
+	if m == nil || !m.isPiece() || s.rows.hasExpired(m.address[0].NotAfterMinutes) {
 		return nil
 	}
 	return m
 }
 
 // pieceAt returns the piece with an index of the upload that ends with newest, nil unless it has this id.
-func (s *sending) pieceAt(newest *asideMessage, index uint32, id [16]byte) *asideMessage {
+func (s *sending) pieceAt(newest *parkedMessage, index uint32, id [16]byte) *parkedMessage {
 	m := newest
 	if m != nil && index+1 != m.link.Pieces {
-		m = s.mailbox.aside.sent(s.rows, m.link.Name(index))
+		m = s.mailbox.parked.findByID(s.rows, m.link.Name(index))
 	}
 	if m == nil || m.link.Last != id {
 		return nil
@@ -37,17 +37,17 @@ func (s *sending) pieceAt(newest *asideMessage, index uint32, id [16]byte) *asid
 	return m
 }
 
-// rememberedPiece finds out whether a piece was stored before. Its id takes no room among those that are remembered.
-func (s *sending) rememberedPiece(l *Link) (seq uint64, duplicate bool, code Code) {
-	if m := s.pieceAt(s.newest(l), l.Index, l.ID); m != nil {
+// findDuplicatePiece finds out whether a piece was stored before. Its id takes no room among those that are remembered.
+func (s *sending) findDuplicatePiece(l *Link) (seq uint64, duplicate bool, code Code) {
+	if m := s.pieceAt(s.newestPiece(l), l.Index, l.ID); m != nil {
 		return m.seq(), true, CodeOK
 	}
 	return 0, false, CodeOK
 }
 
-// follow says whether a piece or large message can take its place in an upload, and completes its claim.
-func (s *sending) follow(l *Link, c *claim) Code {
-	newest := s.newest(l)
+// admitLink says whether a piece or large message can take its place in an upload, and completes its claim.
+func (s *sending) admitLink(l *Link, c *claim) Code {
+	newest := s.newestPiece(l)
 	if c.piece = l.Piece; l.Index > 0 {
 		switch before := s.pieceAt(newest, l.Index-1, l.Previous); {
 		case before == nil:
@@ -61,10 +61,10 @@ func (s *sending) follow(l *Link, c *claim) Code {
 	switch {
 	case newest == nil:
 	case s.rows.level < LevelWholeSend, newest.link.Pieces-l.Index > uint32(piecesAtOnce):
-		if code := s.cut(l); code != CodeOK {
+		if code := s.truncateUpload(l); code != CodeOK {
 			return code
 		}
-		if newest = s.newest(l); newest != nil {
+		if newest = s.newestPiece(l); newest != nil {
 			c.upload = newest.seq()
 		}
 	default:
@@ -73,40 +73,40 @@ func (s *sending) follow(l *Link, c *claim) Code {
 	return CodeOK
 }
 
-// cut removes the pieces of an upload from the place of l on: they are those of an earlier attempt with another
-// content.
-func (s *sending) cut(l *Link) Code {
-	mb, newest := s.mailbox, s.newest(l)
+// truncateUpload removes the pieces of an upload from the place of l on: they are those of an earlier attempt with
+// another content.
+func (s *sending) truncateUpload(l *Link) Code {
+	mb, newest := s.mailbox, s.newestPiece(l)
 	if newest == nil || newest.link.Pieces == l.Index {
 		return CodeOK
 	}
 	name, until := newest.id, newest.address[0].NotAfterMinutes
-	mb.bind(s.rows, newest)
-	if last := mb.shorten(s.rows, newest.link, l.Index); last != nil {
-		if mb.unbind(s.rows, last, name, until); last.link.Pieces > l.Index {
+	mb.bindPiece(s.rows, newest)
+	if last := mb.truncatePieces(s.rows, newest.link, l.Index); last != nil {
+		if mb.unbindPiece(s.rows, last, name, until); last.link.Pieces > l.Index {
 			return CodeFull // the next attempt removes more
 		}
 	}
 	return CodeOK
 }
 
-// link puts what was just stored behind the pieces of its upload, as follow has allowed.
-func (s *sending) link(l *Link, seq uint64) {
+// linkToUpload puts what was just stored behind the pieces of its upload, as follow has allowed.
+func (s *sending) linkToUpload(l *Link, seq uint64) {
 	mb, rows := s.mailbox, s.rows
-	s.cut(l)                          // follow has left no more than one step removes
-	if mb.aside.changed[seq] == nil { // otherwise it was imported, or has rules
-		p, to := mb.line.states(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
+	s.truncateUpload(l)                // follow has left no more than one step removes
+	if mb.parked.changed[seq] == nil { // otherwise it was imported, or has rules
+		p, to := mb.queue.loadPage(rows, pageOf(seq)), storage.Span{State: storage.SpanReturned}
 		if l.Piece {
 			to.State = storage.SpanPiece
 		}
-		mb.moveTo(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
+		mb.moveOrParkSpan(rows, p, storage.Span{First: p.offset(seq), Last: p.offset(seq)}, to, true)
 	}
-	m := mb.aside.changed[seq]
+	m := mb.parked.changed[seq]
 	if rows.err != nil {
 		return
 	}
-	if before := s.newest(l); before != nil {
-		mb.bind(rows, before)
+	if before := s.newestPiece(l); before != nil {
+		mb.bindPiece(rows, before)
 		m.link = before.link
 	}
 	if l.Piece {
@@ -114,31 +114,31 @@ func (s *sending) link(l *Link, seq uint64) {
 			m.link.First = seq
 		}
 		m.link.Pieces, m.link.Bytes, m.link.Last = l.Index+1, m.link.Bytes+uint64(m.address[0].Length), l.ID
-		mb.unbind(rows, m, senderID(s.sender, l.Upload), m.address[0].NotAfterMinutes)
+		mb.unbindPiece(rows, m, senderID(s.sender, l.Upload), m.address[0].NotAfterMinutes)
 	}
 }
 
-// bind is called for the newest piece of an upload when something comes behind it.
-func (mb *mailbox) bind(rows mailboxRows, m *asideMessage) {
-	mb.counts.aside.UploadBytes -= m.link.Bytes
+// bindPiece is called for the newest piece of an upload when something comes behind it.
+func (mb *mailbox) bindPiece(rows mailboxRows, m *parkedMessage) {
+	mb.counts.parked.UploadBytes -= m.link.Bytes
 	m.address[0].NotAfterMinutes = storage.Endless
-	mb.aside.put(rows, m)
-	mb.aside.name(rows, m.seq(), m.link.Name(m.link.Pieces-1))
+	mb.parked.markChanged(rows, m)
+	mb.parked.assignID(rows, m.seq(), m.link.Name(m.link.Pieces-1))
 }
 
-// unbind makes a piece the newest one. The mailbox must be looked at when until has passed.
-func (mb *mailbox) unbind(rows mailboxRows, m *asideMessage, name [16]byte, until uint32) {
-	mb.counts.aside.UploadBytes += m.link.Bytes
+// unbindPiece makes a piece the newest one. The mailbox must be looked at when until has passed.
+func (mb *mailbox) unbindPiece(rows mailboxRows, m *parkedMessage, name [16]byte, until uint32) {
+	mb.counts.parked.UploadBytes += m.link.Bytes
 	m.address[0].NotAfterMinutes = until
-	mb.aside.put(rows, m)
-	mb.aside.name(rows, m.seq(), name)
+	mb.parked.markChanged(rows, m)
+	mb.parked.assignID(rows, m.seq(), name)
 }
 
-// shorten removes bound pieces, from the last one of l on, until keep are left or it has done enough for one step. It
-// returns the last one that is left.
-func (mb *mailbox) shorten(rows mailboxRows, l storage.Link, keep uint32) *asideMessage {
+// truncatePieces removes bound pieces, from the last one of l on, until keep are left or it has done enough for one
+// step. It returns the last one that is left.
+func (mb *mailbox) truncatePieces(rows mailboxRows, l storage.Link, keep uint32) *parkedMessage {
 	for n, budget := l.Pieces, piecesAtOnce; n > 0 && rows.err == nil; n-- {
-		switch m := mb.aside.sent(rows, l.Name(n-1)); {
+		switch m := mb.parked.findByID(rows, l.Name(n-1)); {
 		case m == nil: // done with already, or discarded by a restore
 		case n <= keep || budget == 0:
 			return m
@@ -150,47 +150,47 @@ func (mb *mailbox) shorten(rows mailboxRows, l storage.Link, keep uint32) *aside
 	return nil
 }
 
-func (mb *mailbox) removePiece(rows mailboxRows, m *asideMessage) {
-	mb.move(rows, &m.page, *m.span(), storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+func (mb *mailbox) removePiece(rows mailboxRows, m *parkedMessage) {
+	mb.moveSpan(rows, &m.page, *m.span(), storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 }
 
-// takeAlong removes the pieces that were bound to m, which is done with.
-func (mb *mailbox) takeAlong(rows mailboxRows, m *asideMessage, wasPiece bool) {
+// removeBoundPieces removes the pieces that were bound to m, which is done with.
+func (mb *mailbox) removeBoundPieces(rows mailboxRows, m *parkedMessage, wasPiece bool) {
 	if wasPiece {
-		mb.counts.aside.UploadBytes -= m.link.Bytes
+		mb.counts.parked.UploadBytes -= m.link.Bytes
 	}
 	mb.removePieces(rows, m.link)
 }
 
 // removePieces removes the bound pieces of a link. If they are too many, the rest expires.
 func (mb *mailbox) removePieces(rows mailboxRows, l storage.Link) {
-	if last := mb.shorten(rows, l, 0); last != nil {
-		mb.unbind(rows, last, last.id, longAgo)
-		mb.due.also(rows, mb.line.next, uint32(rows.now/minuteMillis))
+	if last := mb.truncatePieces(rows, l, 0); last != nil {
+		mb.unbindPiece(rows, last, last.id, longAgo)
+		mb.expiry.scheduleVisit(rows, mb.queue.next, uint32(rows.now/minuteMillis))
 	}
 }
 
-// endUpload makes room by removing the first upload, or message aside, whose time is over. It reports whether there was
-// one.
-func (mb *mailbox) endUpload(rows mailboxRows) bool {
-	if mb.counts.aside.UploadBytes == 0 {
+// expireFirstParked makes room by removing the first upload, or message aside, whose time is over. It reports whether
+// there was one.
+func (mb *mailbox) expireFirstParked(rows mailboxRows) bool {
+	if mb.counts.parked.UploadBytes == 0 {
 		return false
 	}
-	m := mb.aside.first(rows, storage.AsideKey{Order: storage.AsideEnds})
-	if m == nil || !rows.past(m.address[0].NotAfterMinutes) {
+	m := mb.parked.firstInIndex(rows, storage.ParkedKey{Order: storage.ParkedByExpiry})
+	if m == nil || !rows.hasExpired(m.address[0].NotAfterMinutes) {
 		return false
 	}
-	mb.expired(rows, &m.page, *m.span())
+	mb.expireSpan(rows, &m.page, *m.span())
 	return true
 }
 
 // piecesInUse returns the bytes of the pieces that cannot make room: those of uploads, and of leased messages.
 func (mb *mailbox) piecesInUse(rows mailboxRows) uint64 {
-	if mb.counts.aside.Pieces == 0 {
+	if mb.counts.parked.Pieces == 0 {
 		return 0
 	}
-	bytes := mb.counts.aside.UploadBytes
-	for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
+	bytes := mb.counts.parked.UploadBytes
+	for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 		bytes += m.link.Bytes
 	}
 	return bytes

@@ -42,7 +42,7 @@ func (b *limitBox) pieces() storage.MailboxState {
 	b.t.Helper()
 	rows := written(b.t, b.m)
 	var found, bound, uploadBytes uint64
-	err := rows.AsideFrom(1, 1, math.MaxInt64, func(a *storage.Aside) error {
+	err := rows.ParkedFrom(1, 1, math.MaxInt64, func(a *storage.Parked) error {
 		n := a.Link.Pieces
 		if a.Page.Spans[0].State == storage.SpanPiece {
 			if named, err := rows.Piece(1, a.ID); a.ID != [16]byte{} && named.Seq != a.Seq {
@@ -62,7 +62,7 @@ func (b *limitBox) pieces() storage.MailboxState {
 		return nil
 	})
 	s, _ := rows.MailboxState(1)
-	if err != nil || found != bound || s.Aside.Pieces != found || s.Aside.UploadBytes != uploadBytes ||
+	if err != nil || found != bound || s.Parked.Pieces != found || s.Parked.UploadBytes != uploadBytes ||
 		s.Bytes != testPieceBytes*(found+s.Ready()+s.Leased+s.Delayed+s.Dead) {
 		b.t.Fatalf("%d pieces, %d bound, %d bytes of uploads, %v: %+v", found, bound, uploadBytes, err, s)
 	}
@@ -76,8 +76,8 @@ func (b *limitBox) leaves(c command, code Code, pieces uint64) {
 	for _, run := range o.Sends {
 		o.Code = run.Code
 	}
-	if s := b.pieces(); o.Code != code || s.Aside.Pieces != pieces {
-		b.t.Fatalf("%v and %d pieces, want %v and %d", o.Code, s.Aside.Pieces, code, pieces)
+	if s := b.pieces(); o.Code != code || s.Parked.Pieces != pieces {
+		b.t.Fatalf("%v and %d pieces, want %v and %d", o.Code, s.Parked.Pieces, code, pieces)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestPiecesAtRandom(t *testing.T) {
 		r, b, other := rand.New(rand.NewPCG(seed, 0)), newPiecesBox(t, settings...), newPiecesBox(t, settings...)
 		run := func(c command) {
 			e := b.log.entry(c)
-			b.m.mailbox(boxID(1)).aside.uploads = nil // the other replica keeps its list
+			b.m.mailboxByID(boxID(1)).parked.uploads = nil // the other replica keeps its list
 			before := b.m.Ended().Dropped
 			if sends := apply(t, b.m, e)[0][0].Sends; b.m.Ended().Dropped > before &&
 				!slices.ContainsFunc(sends, func(r SendRun) bool { return r.Code == CodeOK && !r.Duplicate }) {

@@ -36,7 +36,7 @@ func (p passedOver) row() storage.PassedOver {
 
 // hasPriorities reports whether priorities can affect the next lease.
 func (mb *mailbox) hasPriorities() bool {
-	return mb.passed != passedOver{} || mb.counts.aside.Ready > 0 && mb.readyPrioritized() > 0
+	return mb.passed != passedOver{} || mb.counts.parked.Ready > 0 && mb.readyPrioritized() > 0
 }
 
 // readyPrioritized counts the ready messages whose priority is not normal.
@@ -55,16 +55,16 @@ func (mb *mailbox) readyCount(priority storage.Priority) *uint64 {
 	return &mb.features.Urgent
 }
 
-// readyAside counts the parked messages of a priority that are ready.
-func (mb *mailbox) readyAside(priority storage.Priority) uint64 {
+// readyParked counts the parked messages of a priority that are ready.
+func (mb *mailbox) readyParked(priority storage.Priority) uint64 {
 	if priority == storage.PriorityNormal {
-		return mb.counts.aside.Ready - mb.readyPrioritized()
+		return mb.counts.parked.Ready - mb.readyPrioritized()
 	}
 	return *mb.readyCount(priority)
 }
 
 // countPriorities follows a change of state, after the other counts have. m is nil for messages in the line.
-func (mb *mailbox) countPriorities(m *asideMessage, from, to storage.SpanState) {
+func (mb *mailbox) countPriorities(m *parkedMessage, from, to storage.SpanState) {
 	if m != nil && m.rules.Priority != storage.PriorityNormal {
 		ready := mb.readyCount(m.rules.Priority)
 		if from == storage.SpanReturned {
@@ -78,9 +78,9 @@ func (mb *mailbox) countPriorities(m *asideMessage, from, to storage.SpanState) 
 		return
 	}
 	for _, priority := range byRank {
-		ready := mb.readyAside(priority)
+		ready := mb.readyParked(priority)
 		if priority == storage.PriorityNormal {
-			ready = mb.epochs.ready() - mb.readyPrioritized()
+			ready = mb.epochs.countReady() - mb.readyPrioritized()
 		}
 		if ready == 0 {
 			mb.passed[priority] = 0
@@ -96,13 +96,13 @@ type candidate struct {
 }
 
 // pickByPriority leases messages until the command has enough, or no more are ready.
-func (g *giving) pickByPriority() {
-	mb := g.mailbox
-	for g.left > 0 && !g.full && g.rows.err == nil {
+func (op *leasing) pickByPriority() {
+	mb := op.mailbox
+	for op.left > 0 && !op.full && op.rows.err == nil {
 		var room [len(byRank)]candidate
 		all, turn := room[:0], 0
 		for _, priority := range byRank {
-			if p, seqs := g.nextOf(priority, g.left); p != nil {
+			if p, seqs := op.nextOf(priority, op.left); p != nil {
 				if mb.passed[priority] >= MaxPassedOver {
 					turn = len(all)
 				}
@@ -112,20 +112,20 @@ func (g *giving) pickByPriority() {
 		if len(all) == 0 {
 			return
 		}
-		chosen, lower, most := all[turn], all[turn+1:], uint64(math.MaxUint32)
+		chosen, lower, limit := all[turn], all[turn+1:], uint64(math.MaxUint32)
 		for _, c := range lower {
-			most = min(most, uint64(MaxPassedOver-mb.passed[c.priority]))
+			limit = min(limit, uint64(MaxPassedOver-mb.passed[c.priority]))
 		}
 		if turn > 0 {
-			most = 1
+			limit = 1
 		}
-		chosen.seqs.last = min(chosen.seqs.last, chosen.seqs.first+most-1)
-		given, highest := g.given, g.highest
-		g.take(chosen.page, chosen.seqs)
+		chosen.seqs.last = min(chosen.seqs.last, chosen.seqs.first+limit-1)
+		leased, highest := op.leased, op.highest
+		op.leaseRange(chosen.page, chosen.seqs)
 		if chosen.priority != storage.PriorityNormal {
-			g.highest = highest // A message that overtakes a backlog is no reason to park the backlog.
+			op.highest = highest // A message that overtakes a backlog is no reason to park the backlog.
 		}
-		if n := g.given - given; n > 0 { // Otherwise the messages had expired, or the next one was too large.
+		if n := op.leased - leased; n > 0 { // Otherwise the messages had expired, or the next one was too large.
 			mb.passed[chosen.priority] = 0
 			for _, c := range lower {
 				mb.passed[c.priority] += uint8(n)
@@ -134,24 +134,24 @@ func (g *giving) pickByPriority() {
 	}
 }
 
-// nextOf is [picking.next] for the messages of one priority.
-func (p *picking) nextOf(priority storage.Priority, most uint64) (*page, seqSpan) {
-	var inLine seqSpan
+// nextOf is [picking.nextReady] for the messages of one priority.
+func (p *picking) nextOf(priority storage.Priority, limit uint64) (*page, seqSpan) {
+	var inQueue seqSpan
 	var ok bool
 	if priority == storage.PriorityNormal {
-		inLine, ok = p.nextInLine(most)
+		inQueue, ok = p.nextInQueue(limit)
 	}
-	return p.earlier(p.mailbox.nextAsideOf(p.rows, p.keys, priority), inLine, ok)
+	return p.chooseEarlier(p.mailbox.nextParkedOf(p.rows, p.keys, priority), inQueue, ok)
 }
 
-// nextAside returns the ready parked message of some key epochs that has the lowest number, whatever its priority. It
+// nextParked returns the ready parked message of some key epochs that has the lowest number, whatever its priority. It
 // returns nil if there is none.
-func (mb *mailbox) nextAside(rows mailboxRows, keys epochRange) (next *asideMessage) {
-	if mb.counts.aside.Ready == 0 {
+func (mb *mailbox) nextParked(rows mailboxRows, keys epochRange) (next *parkedMessage) {
+	if mb.counts.parked.Ready == 0 {
 		return nil
 	}
 	for _, priority := range byRank {
-		if m := mb.nextAsideOf(rows, keys, priority); m != nil && (next == nil || m.seq() < next.seq()) {
+		if m := mb.nextParkedOf(rows, keys, priority); m != nil && (next == nil || m.seq() < next.seq()) {
 			next = m
 		}
 	}
@@ -162,7 +162,7 @@ func (mb *mailbox) nextAside(rows mailboxRows, keys epochRange) (next *asideMess
 // them oldest first, so nobody knows which ones it was handling. All of them then count as being handled.
 func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease storage.PageLease) {
 	who := partyOf(&lease)
-	if lease.Workers == 0 || lease.Workers == storage.NoneAtWork || mb.counts.aside.Leased == 0 || l.compared[who] {
+	if lease.Workers == 0 || lease.Workers == storage.NoneAtWork || mb.counts.parked.Leased == 0 || l.compared[who] {
 		return
 	}
 	if l.compared == nil {
@@ -172,8 +172,8 @@ func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease sto
 	var held uint // a bit for each priority
 	l.eachHeld(mb, rows, who, func(p *page, _ storage.Span) {
 		priority := storage.PriorityNormal
-		if p.aside != nil {
-			priority = p.aside.rules.Priority
+		if p.parked != nil {
+			priority = p.parked.rules.Priority
 		}
 		held |= 1 << priority
 	})
@@ -181,8 +181,8 @@ func (l *lostReceivers) forgetWorkOrder(mb *mailbox, rows mailboxRows, lease sto
 		return
 	}
 	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {
-		if p.Leases[s.Ref].Workers, p.dirty = 0, true; p.aside != nil {
-			mb.aside.put(rows, p.aside)
+		if p.Leases[s.Ref].Workers, p.dirty = 0, true; p.parked != nil {
+			mb.parked.markChanged(rows, p.parked)
 		}
 	})
 }

@@ -106,8 +106,8 @@ func TestPriorityParksNoBacklog(t *testing.T) {
 	b := newPriorityBox(t)
 	b.sendAll(strings.Repeat("n", int(farBehind+2)*storage.PageSeqs) + "u")
 	got := b.take(2)
-	if s, err := written(t, b.m).MailboxState(1); err != nil || got != "un" || s.Aside.Ready != 0 {
-		t.Errorf("got %s, and %d ready messages are parked: %v", got, s.Aside.Ready, err)
+	if s, err := written(t, b.m).MailboxState(1); err != nil || got != "un" || s.Parked.Ready != 0 {
+		t.Errorf("got %s, and %d ready messages are parked: %v", got, s.Parked.Ready, err)
 	}
 }
 

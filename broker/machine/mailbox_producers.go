@@ -35,12 +35,12 @@ type producer struct {
 	storage.Producer
 }
 
-// silent reports whether a producer has sent nothing for so long that its counters are forgotten.
-func (p *producer) silent(window uint32) bool { return p.window+1 < window }
+// isSilent reports whether a producer has sent nothing for so long that its counters are forgotten.
+func (p *producer) isSilent(window uint32) bool { return p.window+1 < window }
 
 // get returns what is remembered of a producer: no counters if it was silent for too long.
 func (ps *producers) get(rows mailboxRows, id producerID) *producer {
-	window := rows.window()
+	window := rows.currentWindow()
 	var p *producer
 	if i := ps.index(id); i >= 0 {
 		p = &ps.inline[i]
@@ -48,14 +48,14 @@ func (ps *producers) get(rows mailboxRows, id producerID) *producer {
 		p = ps.own[id]
 	}
 	if p != nil {
-		if p.silent(window) {
+		if p.isSilent(window) {
 			p.Floor, p.Runs, p.own = 0, p.Runs[:0], false
 		}
 		return p
 	}
 	p = &producer{id: id, window: window}
-	if p.own = rows.producer(window, id, &p.Producer); !p.own && window > 0 {
-		if p.own = rows.producer(window-1, id, &p.Producer); p.own {
+	if p.own = rows.readProducer(window, id, &p.Producer); !p.own && window > 0 {
+		if p.own = rows.readProducer(window-1, id, &p.Producer); p.own {
 			p.window = window - 1
 		}
 	}
@@ -72,18 +72,18 @@ func (ps *producers) index(id producerID) int {
 	return -1
 }
 
-// sent notes that a producer sent now, and decides where to store it: in the state row if there is room, unless it
-// already has a row of its own, which would then be out of date. The caller must not use p afterwards. sent reports
+// recordSend notes that a producer sent now, and decides where to store it: in the state row if there is room, unless
+// it already has a row of its own, which would then be out of date. The caller must not use p afterwards. sent reports
 // whether the state row changes.
-func (ps *producers) sent(rows mailboxRows, p *producer) (inline bool) {
-	window := rows.window()
+func (ps *producers) recordSend(rows mailboxRows, p *producer) (inline bool) {
+	window := rows.currentWindow()
 	p.window = window
 	at := ps.index(p.id)
 	if ps.anySilent(window) {
 		if at >= 0 {
 			p = p.clone()
 		}
-		ps.inline = slices.DeleteFunc(ps.inline, func(q producer) bool { return q.silent(window) })
+		ps.inline = slices.DeleteFunc(ps.inline, func(q producer) bool { return q.isSilent(window) })
 		inline = true
 		at = ps.index(p.id)
 	}
@@ -113,7 +113,7 @@ func (ps *producers) sent(rows mailboxRows, p *producer) (inline bool) {
 
 func (ps *producers) anySilent(window uint32) bool {
 	for i := range ps.inline {
-		if ps.inline[i].silent(window) {
+		if ps.inline[i].isSilent(window) {
 			return true
 		}
 	}
@@ -122,8 +122,8 @@ func (ps *producers) anySilent(window uint32) bool {
 
 func (p *producer) clone() *producer { c := *p; return &c }
 
-// write writes the rows in ps.unwritten.
-func (ps *producers) write(rows mailboxRows) {
+// writeRows writes the rows in ps.unwritten.
+func (ps *producers) writeRows(rows mailboxRows) {
 	for i, p := range ps.unwritten {
 		rows.putProducer(p)
 		p.dirty = false
@@ -132,9 +132,9 @@ func (ps *producers) write(rows mailboxRows) {
 	ps.unwritten = ps.unwritten[:0]
 }
 
-// raise moves the floor up to the lowest counter that the producer still waits for, and forgets those below. The floor
-// never goes back.
-func (p *producer) raise(lowest uint64) {
+// raiseFloor moves the floor up to the lowest counter that the producer still waits for, and forgets those below. The
+// floor never goes back.
+func (p *producer) raiseFloor(lowest uint64) {
 	if lowest <= p.Floor {
 		return
 	}
@@ -171,8 +171,8 @@ func (p *producer) add(counter, seq uint64) {
 	if i > 0 && p.Runs[i-1].Counter > counter {
 		i = sort.Search(i, func(i int) bool { return p.Runs[i].Counter > counter })
 	}
-	left := i > 0 && follows(p.Runs[i-1], counter, seq)
-	right := i < len(p.Runs) && follows(storage.ProducerRun{Counter: counter, Count: 1, Seq: seq},
+	left := i > 0 && continuesRun(p.Runs[i-1], counter, seq)
+	right := i < len(p.Runs) && continuesRun(storage.ProducerRun{Counter: counter, Count: 1, Seq: seq},
 		p.Runs[i].Counter, p.Runs[i].Seq)
 	switch {
 	case left && right:
@@ -189,9 +189,9 @@ func (p *producer) add(counter, seq uint64) {
 	}
 }
 
-// full reports whether the producer has as many runs as it may have.
-func (p *producer) full() bool { return len(p.Runs) >= MaxProducerRuns }
+// isFull reports whether the producer has as many runs as it may have.
+func (p *producer) isFull() bool { return len(p.Runs) >= MaxProducerRuns }
 
-func follows(r storage.ProducerRun, counter, seq uint64) bool {
+func continuesRun(r storage.ProducerRun, counter, seq uint64) bool {
 	return r.Counter+r.Count == counter && r.Seq+r.Count == seq
 }

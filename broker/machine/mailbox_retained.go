@@ -32,22 +32,23 @@ var errRetainedCount = fmt.Errorf("%w: a mailbox counts retained messages that h
 
 func minutesUp(millis int64) uint32 { return uint32((millis + minuteMillis - 1) / minuteMillis) }
 
-// retain copies messages that are about to be acknowledged. The caller must call limitRetained before the command ends.
-func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMinutes uint32) {
-	if mb.line.readAddresses(rows, p); rows.err != nil {
+// retainSpan copies messages that are about to be acknowledged. The caller must call limitRetained before the command
+// ends.
+func (mb *mailbox) retainSpan(rows mailboxRows, p *page, span storage.Span, ackedMinutes uint32) {
+	if mb.queue.readAddresses(rows, p); rows.err != nil {
 		return
 	}
-	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmed())
-	first, before, until := p.seq(piece.First), mb.counts.bytes, uint32(math.MaxUint32)
+	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmedMillis())
+	first, before, until := p.seq(span.First), mb.counts.bytes, uint32(math.MaxUint32)
 	var b *retainedBlock
-	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
+	for i, a := range p.addressesOf(first, p.seq(span.Last)) {
 		m := storage.Retained{Seq: first + uint64(i), Address: a, AckedMinutes: ackedMinutes}
 		if rows.level < LevelRetainedGaps {
 			m.Address.NotAfterMinutes = min(a.NotAfterMinutes, minutesUp(a.StoredMillis+mb.settings.mostMillis))
 		}
 		// A requeued dead letter can be delivered after its sealed expiry time, but is not retained after it.
-		if p.aside != nil && p.aside.sealedMinutes != 0 {
-			m.Address.NotAfterMinutes = min(m.Address.NotAfterMinutes, p.aside.sealedMinutes)
+		if p.parked != nil && p.parked.sealedMinutes != 0 {
+			m.Address.NotAfterMinutes = min(m.Address.NotAfterMinutes, p.parked.sealedMinutes)
 		}
 		if t.Ended(&m) {
 			if rows.level >= LevelRetainedGaps {
@@ -55,23 +56,23 @@ func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMi
 			}
 			continue
 		}
-		if p.aside != nil && p.aside.link.Pieces > 0 {
-			m.Link, p.aside.link = new(p.aside.link), storage.Link{} // The pieces now belong to the copy.
+		if p.parked != nil && p.parked.link.Pieces > 0 {
+			m.Link, p.parked.link = new(p.parked.link), storage.Link{} // The pieces now belong to the copy.
 		}
 		if b == nil || b.Number != m.Seq/storage.BlockSeqs {
 			b = mb.retainedBlock(rows, m.Seq/storage.BlockSeqs)
-			b.reserve(int(piece.Last-piece.First) + 1 - i)
+			b.reserve(int(span.Last-span.First) + 1 - i)
 		}
 		b.add(&m)
 		c.Messages, c.Bytes, c.First = c.Messages+1, c.Bytes+m.Bytes(), min(cmp.Or(c.First, m.Seq), m.Seq)
 		c.Highest = max(c.Highest, m.Seq)
-		mb.epochs.of(a.Epoch).Waiting++
+		mb.epochs.stateOf(a.Epoch).Waiting++
 		mb.counts.bytes += uint64(a.Length)
 		mb.counts.shared += uint64(a.Shared.Length)
 		rows.group.Shared += uint64(a.Shared.Length)
 		until = min(until, t.Until(&m))
 	}
-	rows.changed(0, int64(mb.counts.bytes-before))
+	rows.countChanges(0, int64(mb.counts.bytes-before))
 	if b != nil && (c.CheckMinutes == 0 || uint64(until) < c.CheckMinutes) {
 		mb.checkRetainedAt(rows, until)
 	}
@@ -79,13 +80,13 @@ func (mb *mailbox) retain(rows mailboxRows, p *page, piece storage.Span, ackedMi
 
 // retainImported acknowledges a message that an import has just stored, so that it is never ready.
 func (mb *mailbox) retainImported(rows mailboxRows, seq uint64, ackedMinutes uint32) {
-	p := mb.line.states(rows, pageOf(seq))
-	if m := mb.aside.changed[seq]; m != nil { // It is a large message.
+	p := mb.queue.loadPage(rows, pageOf(seq))
+	if m := mb.parked.changed[seq]; m != nil { // It is a large message.
 		p = &m.page
 	}
-	piece := p.piece(p.offset(seq), p.offset(seq))
-	mb.retain(rows, p, piece, ackedMinutes)
-	mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+	span := p.spanAt(p.offset(seq), p.offset(seq))
+	mb.retainSpan(rows, p, span, ackedMinutes)
+	mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 	mb.limitRetained(rows)
 }
 
@@ -97,7 +98,7 @@ func (mb *mailbox) removeRetained(
 	b, n := mb.retainedBlock(rows, number), 0
 	for i := range b.Messages {
 		if m := &b.Messages[i]; unwanted(m) {
-			work += mb.uncount(rows, m, trims)
+			work += mb.uncountRetained(rows, m, trims)
 		} else {
 			b.Messages[n], n = *m, n+1
 		}
@@ -111,24 +112,24 @@ func (mb *mailbox) removeRetained(
 func (mb *mailbox) removeOldestRetained(rows mailboxRows) (work int) {
 	b := mb.retainedBlock(rows, mb.features.Retained.First/storage.BlockSeqs)
 	if len(b.Messages) == 0 {
-		rows.failed(errRetainedCount)
+		rows.recordError(errRetainedCount)
 		return 1
 	}
-	work, b.Messages = mb.uncount(rows, &b.Messages[0], true), b.Messages[1:]
+	work, b.Messages = mb.uncountRetained(rows, &b.Messages[0], true), b.Messages[1:]
 	mb.findFirstRetained(rows, b)
 	return work
 }
 
-// uncount undoes what retain has counted for a message, and removes its pieces.
-func (mb *mailbox) uncount(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
+// uncountRetained undoes what retain has counted for a message, and removes its pieces.
+func (mb *mailbox) uncountRetained(rows mailboxRows, m *storage.Retained, trims bool) (work int) {
 	c, a := &mb.features.Retained, &m.Address
 	c.Messages, c.Bytes, mb.dirty = c.Messages-1, c.Bytes-m.Bytes(), true
 	if trims {
 		mb.noteTrimmed(rows, m)
 	}
-	mb.enter(storage.SpanDone, a.Epoch, seqSpan{m.Seq, m.Seq}, uint64(a.Length), false)
-	mb.unshare(rows, []storage.Address{*a})
-	rows.changed(1, -int64(a.Length))
+	mb.enterState(storage.SpanDone, a.Epoch, seqSpan{m.Seq, m.Seq}, uint64(a.Length), false)
+	mb.uncountSharedBodies(rows, []storage.Address{*a})
+	rows.countChanges(1, -int64(a.Length))
 	if m.Link == nil {
 		return 1
 	}
@@ -138,21 +139,21 @@ func (mb *mailbox) uncount(rows mailboxRows, m *storage.Retained, trims bool) (w
 
 // noteTrimmed records that a reader which has not reached a message has missed it.
 func (mb *mailbox) noteTrimmed(rows mailboxRows, m *storage.Retained) {
-	if c := &mb.features.Retained; m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmed()).Trims(m) {
+	if c := &mb.features.Retained; m.Seq > c.TrimmedSeq && mb.settings.retention(rows.confirmedMillis()).Trims(m) {
 		c.TrimmedSeq, c.TrimmedMillis = m.Seq, uint64(m.Address.StoredMillis)
 	}
 }
 
 // trimUnread is called for unacknowledged messages that are about to expire or be dropped. In a log without a consumer,
 // all messages end that way.
-func (mb *mailbox) trimUnread(rows mailboxRows, p *page, piece storage.Span) {
-	dead := piece.State == storage.SpanDead
-	if mb.line.readAddresses(rows, p); rows.err != nil || dead && rows.level < LevelRetainedGaps ||
-		piece.State == storage.SpanPiece {
+func (mb *mailbox) trimUnread(rows mailboxRows, p *page, span storage.Span) {
+	dead := span.State == storage.SpanDead
+	if mb.queue.readAddresses(rows, p); rows.err != nil || dead && rows.level < LevelRetainedGaps ||
+		span.State == storage.SpanPiece {
 		return
 	}
-	first := p.seq(piece.First)
-	for i, a := range p.addressesOf(first, p.seq(piece.Last)) {
+	first := p.seq(span.First)
+	for i, a := range p.addressesOf(first, p.seq(span.Last)) {
 		a.SenderTTL = a.SenderTTL && !dead // The mailbox decides when a dead letter ends.
 		mb.noteTrimmed(rows, &storage.Retained{Seq: first + uint64(i), Address: a})
 	}
@@ -191,7 +192,7 @@ func (mb *mailbox) limitRetained(rows mailboxRows) {
 // expireRetained removes the retained messages that have ended or exceed the limits, and schedules the next check. It
 // returns how much work that was, and whether the budget was enough.
 func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whole bool) {
-	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmed())
+	c, t := &mb.features.Retained, mb.settings.retention(rows.confirmedMillis())
 	for ; mb.retainsTooMuch() && rows.err == nil; spent += mb.removeOldestRetained(rows) {
 		if spent >= budget {
 			return spent, false
@@ -202,7 +203,7 @@ func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whol
 		for c.Messages > 0 && rows.err == nil {
 			keys := mb.retained.firstKeys(rows, i, due.Order, TickMessages/storage.BlockSeqs)
 			if len(keys) == 0 {
-				rows.failed(errRetainedCount)
+				rows.recordError(errRetainedCount)
 			} else if keys[0].By >= due.By {
 				next = min(next, uint64(t.NowMinutes)+1+keys[0].By-due.By)
 				break
@@ -224,12 +225,12 @@ func (mb *mailbox) expireRetained(rows mailboxRows, budget int) (spent int, whol
 // checkRetainedAt has the retained messages checked when the expiry bucket of a time ends.
 func (mb *mailbox) checkRetainedAt(rows mailboxRows, minutes uint32) {
 	mb.features.Retained.CheckMinutes, mb.dirty = uint64(minutes), true
-	mb.due.also(rows, mb.line.next, minutes)
+	mb.expiry.scheduleVisit(rows, mb.queue.next, minutes)
 }
 
 // checkRetainedSoon has the next tick check the retained messages, by scheduling that in a bucket that has ended.
 func (mb *mailbox) checkRetainedSoon(rows mailboxRows) {
-	minutes := uint32(max(rows.confirmed()/minuteMillis-bucketMinutes, bucketMinutes))
+	minutes := uint32(max(rows.confirmedMillis()/minuteMillis-bucketMinutes, bucketMinutes))
 	mb.checkRetainedAt(rows, minutes)
 	if g := &rows.group; g.ExpiryBucket >= bucketOf(minutes) {
 		g.ExpiryBucket, g.ExpiryMailbox, rows.groupDirty = bucketOf(minutes), 0, true
@@ -253,12 +254,12 @@ func (mb *mailbox) retentionChanged(rows mailboxRows, old *settings) {
 
 // beginRetention records that the messages before the oldest unacknowledged one were not retained.
 func (mb *mailbox) beginRetention(rows mailboxRows) {
-	first, storedMillis := mb.line.head, rows.now
-	if parked := mb.aside.between(rows, 1, first, 1); len(parked) > 0 {
+	first, storedMillis := mb.queue.head, rows.now
+	if parked := mb.parked.listBetween(rows, 1, first, 1); len(parked) > 0 {
 		first, storedMillis = parked[0].seq(), parked[0].address[0].StoredMillis-1
-	} else if first < mb.line.next {
-		p := mb.line.states(rows, pageOf(first))
-		if mb.line.readAddresses(rows, p); rows.err != nil {
+	} else if first < mb.queue.next {
+		p := mb.queue.loadPage(rows, pageOf(first))
+		if mb.queue.readAddresses(rows, p); rows.err != nil {
 			return
 		}
 		storedMillis = p.addressesOf(first, first)[0].StoredMillis - 1

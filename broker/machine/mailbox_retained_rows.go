@@ -13,7 +13,7 @@ type retainedBlocks map[uint64]*retainedBlock
 
 type retainedBlock struct {
 	storage.RetainedBlock
-	stored [2]storage.AsideKey // its index keys in the store
+	stored [2]storage.ParkedKey // its index keys in the store
 }
 
 // reserve makes room for n more messages. A block that gets several at once is likely to become full.
@@ -43,7 +43,7 @@ func (mb *mailbox) retainedBlock(rows mailboxRows, number uint64) *retainedBlock
 	}
 	b := &retainedBlock{RetainedBlock: storage.RetainedBlock{Number: number}}
 	if c := &mb.features.Retained; c.Messages > 0 && number <= c.Highest/storage.BlockSeqs {
-		if row, err := rows.reader.RetainedBlock(rows.mailbox, number); rows.found(err) {
+		if row, err := rows.reader.RetainedBlock(rows.mailbox, number); rows.foundRow(err) {
 			b.RetainedBlock, b.stored = row, row.Keys()
 		}
 	}
@@ -51,7 +51,7 @@ func (mb *mailbox) retainedBlock(rows mailboxRows, number uint64) *retainedBlock
 		mb.retained = retainedBlocks{}
 	}
 	mb.retained[number] = b
-	rows.pending.aside++
+	rows.pending.parked++
 	return b
 }
 
@@ -68,7 +68,7 @@ func (all retainedBlocks) firstFrom(rows mailboxRows, from uint64) (first uint64
 	if b := all[number]; b != nil && search(&b.RetainedBlock) {
 		return first
 	}
-	rows.failed(rows.reader.RetainedFrom(rows.mailbox, number, func(b storage.RetainedBlock) error {
+	rows.recordError(rows.reader.RetainedFrom(rows.mailbox, number, func(b storage.RetainedBlock) error {
 		if all[b.Number] == nil && search(&b) {
 			return storage.ErrStop
 		}
@@ -85,10 +85,10 @@ func (all retainedBlocks) firstFrom(rows mailboxRows, from uint64) (first uint64
 }
 
 // firstKeys returns up to limit of the first keys of an index. i is the position of that index in a block's keys.
-func (all retainedBlocks) firstKeys(rows mailboxRows, i int, order storage.AsideOrder, limit int) []storage.AsideKey {
-	var keys []storage.AsideKey
-	from, before := storage.AsideKey{Order: order}, storage.AsideKey{Order: order + 1}
-	rows.failed(rows.reader.AsideKeys(rows.mailbox, from, before, func(k storage.AsideKey) error {
+func (all retainedBlocks) firstKeys(rows mailboxRows, i int, order storage.ParkedOrder, limit int) []storage.ParkedKey {
+	var keys []storage.ParkedKey
+	from, before := storage.ParkedKey{Order: order}, storage.ParkedKey{Order: order + 1}
+	rows.recordError(rows.reader.ParkedKeys(rows.mailbox, from, before, func(k storage.ParkedKey) error {
 		if all[k.Seq] == nil {
 			keys = append(keys, k)
 		}
@@ -102,11 +102,11 @@ func (all retainedBlocks) firstKeys(rows mailboxRows, i int, order storage.Aside
 			keys = append(keys, b.Keys()[i])
 		}
 	}
-	slices.SortFunc(keys, compareAsideKeys)
+	slices.SortFunc(keys, compareParkedKeys)
 	return keys[:min(len(keys), limit)]
 }
 
-func (all retainedBlocks) write(rows mailboxRows) {
+func (all retainedBlocks) writeRows(rows mailboxRows) {
 	if len(all) == 0 {
 		return
 	}

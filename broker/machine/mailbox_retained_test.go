@@ -224,7 +224,7 @@ func TestLowerTTLDoesNotShortenRetention(t *testing.T) {
 	for level, want := range map[uint8][]uint64{LevelRetainedGaps - 1: nil, LevelRetainedGaps: {1}} {
 		b := newKeepBoxAt(t, level, keepFor(100*day))
 		long := []storage.Setting{{Number: SettingLife, Value: 100 * dayMillis}}
-		b.run(&MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: long, SignedLife: []byte{1}})
+		b.run(&MailboxSet{Principal: "ada", Mailbox: boxID(1), Settings: long, SignedTTL: []byte{1}})
 		b.run(b.send(1, 1, 100*day))
 		b.pass(22 * day)
 		b.set(storage.Setting{Number: SettingLife, Value: dayMillis})
@@ -323,7 +323,7 @@ func TestImportedRetainedMessagesAreNeverReady(t *testing.T) {
 	c.Items[2].AckedMinutes, c.Items[3].AckedMinutes, c.Items[4].AckedMinutes = now-5, now-20, now+1_000
 	c.Items[6].SealedMinutes, c.Items[6].Attempts = now-1, 1
 	sends := b.run(c)[0].Sends
-	if s := b.retains(2, 3, 4); s.Ready() != 2 || s.Aside.Pieces != 2 || sends[1].Code != CodeExpired {
+	if s := b.retains(2, 3, 4); s.Ready() != 2 || s.Parked.Pieces != 2 || sends[1].Code != CodeExpired {
 		t.Fatalf("%+v, %+v", sends, s)
 	}
 	b.consume(9)

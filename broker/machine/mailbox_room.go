@@ -30,51 +30,51 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 	drops := set.dropOldest && !(c.imported && rows.level >= LevelWholeImport)
 	apart := drops && whole // uploads are counted apart from messages
 	sparesRetained := apart && c.piece || c.imported && rows.level >= LevelAdmission
-	most, mostBytes := set.messages, set.bytes-c.size
+	limit, maxBytes := set.messages, set.bytes-c.size
 	if c.piece && drops {
-		most = math.MaxUint64
+		limit = math.MaxUint64
 	}
 	var messages, bytes uint64
-	fits := func() bool { return messages < most && bytes <= mostBytes }
+	fits := func() bool { return messages < limit && bytes <= maxBytes }
 	leasesLeaveRoom := func(uncounted uint64) bool {
-		return mb.counts.leased < most && mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted <= mostBytes
+		return mb.counts.leased < limit && mb.leasedBytes(rows)+mb.piecesInUse(rows)-uncounted <= maxBytes
 	}
 	removed := false
-	for before := mb.epochs.waiting(); rows.err == nil; {
-		waiting, uncounted := mb.epochs.waiting(), c.replaced
-		messages, bytes = waiting-mb.counts.aside.Pieces, mb.counts.bytes
+	for before := mb.epochs.countLive(); rows.err == nil; {
+		waiting, uncounted := mb.epochs.countLive(), c.replaced
+		messages, bytes = waiting-mb.counts.parked.Pieces, mb.counts.bytes
 		if apart && c.piece {
-			bytes = mb.counts.aside.UploadBytes
+			bytes = mb.counts.parked.UploadBytes
 		} else if apart {
-			uncounted = mb.counts.aside.UploadBytes - c.before
+			uncounted = mb.counts.parked.UploadBytes - c.before
 		}
 		if bytes -= min(bytes, uncounted); fits() {
 			return true
 		}
-		if before-waiting < MaxDropped && mb.endUpload(rows) {
+		if before-waiting < MaxDropped && mb.expireFirstParked(rows) {
 			continue
 		}
 		// Retained messages give way first, unless that would be in vain.
 		if r := &mb.features.Retained; r.Messages > 0 && before-waiting < MaxDropped && !sparesRetained &&
-			(messages-r.Messages < most && bytes-min(bytes, r.Bytes) <= mostBytes ||
+			(messages-r.Messages < limit && bytes-min(bytes, r.Bytes) <= maxBytes ||
 				drops && leasesLeaveRoom(uncounted)) {
 			mb.removeOldestRetained(rows)
 			removed = true
 			continue
 		}
-		p, piece, ok := mb.oldestFree(rows)
+		p, span, ok := mb.oldestUnleased(rows)
 		if before-waiting >= MaxDropped {
 			return removed
 		}
 		var addresses []storage.Address
 		if ok = ok && !(apart && c.piece); ok {
-			addresses = p.addressesOf(p.seq(piece.First), p.seq(piece.Last))
+			addresses = p.addressesOf(p.seq(span.First), p.seq(span.Last))
 		}
-		gone := func(a *storage.Address) bool { return mb.goneByExpiry(rows, p, piece, a) }
+		gone := func(a *storage.Address) bool { return mb.goneByExpiry(rows, p, span, a) }
 		past := ok && gone(&addresses[0])
 		if !past && (!ok || !drops || !leasesLeaveRoom(uncounted)) {
-			if removed || c.imported || messages >= most || apart && !c.piece ||
-				!mb.giveWay(rows, bytes-mostBytes, c.upload) {
+			if removed || c.imported || messages >= limit || apart && !c.piece ||
+				!mb.evictIdleUploads(rows, bytes-maxBytes, c.upload) {
 				return removed
 			}
 			removed = true
@@ -85,25 +85,25 @@ func (mb *mailbox) makeRoom(rows mailboxRows, c claim) bool {
 			messages, bytes = messages-1, bytes-uint64(addresses[n].Length)
 			n++
 		}
-		piece.Last = piece.First + uint8(n-1)
+		span.Last = span.First + uint8(n-1)
 		if past {
-			mb.expired(rows, p, piece)
+			mb.expireSpan(rows, p, span)
 		} else {
-			mb.noteDisplaced(rows, p, piece, c.rules)
-			mb.dropped(rows, p, piece)
+			mb.noteDisplaced(rows, p, span, c.rules)
+			mb.dropSpan(rows, p, span)
 			removed = whole
 		}
 	}
 	return false
 }
 
-// oldestFree returns the first messages that nobody has leased: a piece of a page that is all in one state, and whose
-// addresses have been read.
-func (mb *mailbox) oldestFree(rows mailboxRows) (p *page, piece storage.Span, ok bool) {
-	ready := mb.picking(rows, everyEpoch)
-	p, seqs := ready.next(storage.PageSeqs)
-	mb.dirty = mb.epochs.noFreshBelow(everyEpoch, ready.fresh) || mb.dirty
-	before := mb.line.next
+// oldestUnleased returns the first messages that nobody has leased: a piece of a page that is all in one state, and
+// whose addresses have been read.
+func (mb *mailbox) oldestUnleased(rows mailboxRows) (p *page, span storage.Span, ok bool) {
+	ready := mb.startPicking(rows, everyEpoch)
+	p, seqs := ready.nextReady(storage.PageSeqs)
+	mb.dirty = mb.epochs.advanceFresh(everyEpoch, ready.fresh) || mb.dirty
+	before := mb.queue.next
 	if p != nil {
 		before = seqs.first
 	}
@@ -111,15 +111,15 @@ func (mb *mailbox) oldestFree(rows mailboxRows) (p *page, piece storage.Span, ok
 		p, seqs = waits, at
 	}
 	if p == nil || rows.err != nil {
-		return nil, piece, false
+		return nil, span, false
 	}
 	p.makeRoom()
-	mb.line.readAddresses(rows, p)
-	return p, p.piece(p.offset(seqs.first), p.offset(seqs.last)), rows.err == nil
+	mb.queue.readAddresses(rows, p)
+	return p, p.spanAt(p.offset(seqs.first), p.offset(seqs.last)), rows.err == nil
 }
 
-// waits reports whether a message in a state is neither ready nor leased, and can be dropped.
-func waits(s storage.SpanState) bool {
+// isWaiting reports whether a message in a state is neither ready nor leased, and can be dropped.
+func isWaiting(s storage.SpanState) bool {
 	return s == storage.SpanDelayed || s == storage.SpanDead || s == storage.SpanBehind
 }
 
@@ -127,19 +127,19 @@ func waits(s storage.SpanState) bool {
 // if there are none. It remembers how far there are none, so that it does not look there again.
 func (mb *mailbox) firstWaiting(rows mailboxRows, before uint64) (found *page, at seqSpan) {
 	c := &mb.counts
-	aside := c.aside.Delayed + c.aside.Dead
-	inLine := c.delayed + c.dead - aside
-	for seq := max(mb.noneWaits, mb.line.head); inLine > 0 && seq < before && rows.err == nil; {
-		p := mb.line.states(rows, pageOf(seq))
-		piece := p.piece(p.offset(seq), p.offset(min(p.end(), before-1)))
-		if waits(piece.State) {
-			found, at, before = p, seqSpan{seq, p.seq(piece.Last)}, seq
+	parked := c.parked.Delayed + c.parked.Dead
+	inQueue := c.delayed + c.dead - parked
+	for seq := max(mb.noneWaits, mb.queue.head); inQueue > 0 && seq < before && rows.err == nil; {
+		p := mb.queue.loadPage(rows, pageOf(seq))
+		span := p.spanAt(p.offset(seq), p.offset(min(p.end(), before-1)))
+		if isWaiting(span.State) {
+			found, at, before = p, seqSpan{seq, p.seq(span.Last)}, seq
 			break
 		}
-		seq = p.seq(piece.Last) + 1
+		seq = p.seq(span.Last) + 1
 	}
-	if aside+c.aside.Behind > 0 {
-		if m := mb.aside.firstWaiting(rows, mb.noneWaits, before); m != nil {
+	if parked+c.parked.Behind > 0 {
+		if m := mb.parked.firstWaiting(rows, mb.noneWaits, before); m != nil {
 			found, before = &m.page, m.seq()
 			at = seqSpan{before, before}
 		}
@@ -155,14 +155,14 @@ func (mb *mailbox) leasedBytes(rows mailboxRows) uint64 {
 		return mb.leased.bytes
 	}
 	mb.leased = leasedSum{known: true}
-	inLine := mb.counts.leased > mb.counts.aside.Leased
-	for number := pageOf(mb.line.head); inLine && number <= pageOf(mb.leases.last()); number++ {
-		p := mb.line.states(rows, number)
+	inQueue := mb.counts.leased > mb.counts.parked.Leased
+	for number := pageOf(mb.queue.head); inQueue && number <= pageOf(mb.leases.lastSeq()); number++ {
+		p := mb.queue.loadPage(rows, number)
 		for _, s := range p.Spans {
 			if s.State != storage.SpanLeased {
 				continue
 			}
-			if mb.line.readAddresses(rows, p); rows.err != nil {
+			if mb.queue.readAddresses(rows, p); rows.err != nil {
 				return 0
 			}
 			for _, a := range p.addressesOf(p.seq(s.First), p.seq(s.Last)) {
@@ -170,7 +170,7 @@ func (mb *mailbox) leasedBytes(rows mailboxRows) uint64 {
 			}
 		}
 	}
-	for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
+	for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 		mb.leased.bytes += uint64(m.address[0].Length)
 	}
 	return mb.leased.bytes

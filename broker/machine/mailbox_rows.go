@@ -36,23 +36,23 @@ type shared struct {
 	longWay      bool   // tests turn the shortcuts off
 }
 
-// gone marks a deleted row in shared.expiry.
-var gone = storage.Expiry{}
+// deletedExpiry marks a deleted row in shared.expiry.
+var deletedExpiry = storage.Expiry{}
 
-// found reports whether a read has found a row. It notes a failure of the store.
-func (r mailboxRows) found(err error) bool {
-	return !errors.Is(err, storage.ErrNotFound) && !r.failed(err)
+// foundRow reports whether a read has found a row. It notes a failure of the store.
+func (r mailboxRows) foundRow(err error) bool {
+	return !errors.Is(err, storage.ErrNotFound) && !r.recordError(err)
 }
 
-// page reads delivery states into p, which stays as it is if the store has none.
-func (r mailboxRows) page(number uint64, p *storage.Page) {
-	r.found(r.reader.Page(r.mailbox, number, p))
+// readPage reads delivery states into p, which stays as it is if the store has none.
+func (r mailboxRows) readPage(number uint64, p *storage.Page) {
+	r.foundRow(r.reader.Page(r.mailbox, number, p))
 }
 
-// pages calls fn with the rows of all pages after the one that the head is in. fn must not keep them.
-func (r mailboxRows) pages(head, next uint64, fn func(number uint64, p *storage.Page) error) {
+// eachPage calls fn with the rows of all pages after the one that the head is in. fn must not keep them.
+func (r mailboxRows) eachPage(head, next uint64, fn func(number uint64, p *storage.Page) error) {
 	if pageOf(head) != pageOf(next) {
-		r.failed(r.reader.Pages(r.mailbox, &storage.MailboxState{Head: head, Next: next}, fn))
+		r.recordError(r.reader.Pages(r.mailbox, &storage.MailboxState{Head: head, Next: next}, fn))
 	}
 }
 
@@ -60,10 +60,10 @@ func (r mailboxRows) putPage(number uint64, p *storage.Page) { r.batch.PutPage(r
 
 func (r mailboxRows) deletePage(number uint64) { r.batch.DeletePage(r.mailbox, number) }
 
-// addresses returns the row of addresses that begins at a number. There must be one.
-func (r mailboxRows) addresses(first uint64) []storage.Address {
+// readAddresses returns the row of addresses that begins at a number. There must be one.
+func (r mailboxRows) readAddresses(first uint64) []storage.Address {
 	row, err := r.reader.Addresses(r.mailbox, first)
-	r.failed(err)
+	r.recordError(err)
 	return row
 }
 
@@ -73,30 +73,30 @@ func (r mailboxRows) putAddresses(first uint64, addresses []storage.Address) {
 
 func (r mailboxRows) deleteAddresses(first uint64) { r.batch.DeleteAddresses(r.mailbox, first) }
 
-func (r mailboxRows) session(day uint32, id [16]byte) (storage.Session, bool) {
+func (r mailboxRows) readSession(day uint32, id [16]byte) (storage.Session, bool) {
 	row, err := r.reader.Session(day, r.mailbox, id)
-	return row, r.found(err)
+	return row, r.foundRow(err)
 }
 
 // putSession writes a session header. Others read headers without calling WriteOut, so everything is written at the end
 // of this run of Apply.
 func (r mailboxRows) putSession(day uint32, id [16]byte, row *storage.Session) {
-	r.pending.seen = true
+	r.pending.mustWrite = true
 	r.batch.PutSession(day, r.mailbox, id, row)
 }
 
-// header reads a session header that is kept for as long as it is needed.
-func (r mailboxRows) header(id [16]byte) (storage.Session, bool) {
+// readHeader reads a session header that is kept for as long as it is needed.
+func (r mailboxRows) readHeader(id [16]byte) (storage.Session, bool) {
 	if r.headers.deleted[headerID{r.mailbox, id}] {
 		return storage.Session{}, false
 	}
 	row, err := r.reader.Header(r.mailbox, id)
-	return row, r.found(err)
+	return row, r.foundRow(err)
 }
 
-func (r mailboxRows) liveSessions(day uint32, sender [16]byte) storage.LiveSessions {
+func (r mailboxRows) readLiveSessions(day uint32, sender [16]byte) storage.LiveSessions {
 	row, err := r.reader.LiveSessions(day, r.mailbox, sender)
-	r.found(err)
+	r.foundRow(err)
 	return row
 }
 
@@ -104,9 +104,9 @@ func (r mailboxRows) putLiveSessions(day uint32, sender [16]byte, row *storage.L
 	r.batch.PutLiveSessions(day, r.mailbox, sender, row)
 }
 
-// producer reads into p what the store has of a producer in a dedup window. It returns false if there is nothing.
-func (r mailboxRows) producer(window uint32, id producerID, p *storage.Producer) bool {
-	return r.found(r.reader.Producer(window, r.mailbox, id.sender, id.producer, p))
+// readProducer reads into p what the store has of a producer in a dedup window. It returns false if there is nothing.
+func (r mailboxRows) readProducer(window uint32, id producerID, p *storage.Producer) bool {
+	return r.foundRow(r.reader.Producer(window, r.mailbox, id.sender, id.producer, p))
 }
 
 func (r mailboxRows) putProducer(p *producer) {
@@ -116,10 +116,10 @@ func (r mailboxRows) putProducer(p *producer) {
 // expiryOf returns the row of a bucket.
 func (r mailboxRows) expiryOf(bucket uint32) (storage.Expiry, bool) {
 	if row, ok := r.expiry[expiryKey{bucket, r.mailbox}]; ok {
-		return row, row != gone
+		return row, row != deletedExpiry
 	}
 	row, err := r.reader.Expiry(bucket, r.mailbox)
-	return row, r.found(err)
+	return row, r.foundRow(err)
 }
 
 func (r mailboxRows) putExpiry(bucket uint32, row storage.Expiry) {
@@ -128,7 +128,7 @@ func (r mailboxRows) putExpiry(bucket uint32, row storage.Expiry) {
 }
 
 func (r mailboxRows) deleteExpiry(bucket uint32) {
-	r.expiry[expiryKey{bucket, r.mailbox}] = gone
+	r.expiry[expiryKey{bucket, r.mailbox}] = deletedExpiry
 	r.batch.DeleteExpiry(bucket, r.mailbox)
 }
 
@@ -138,9 +138,9 @@ func (r mailboxRows) deleteMailbox(row *storage.Mailbox, s *storage.MailboxState
 	r.batch.DeleteMailbox(row, s)
 }
 
-// changed counts messages that are new or have changed their state. It adds bytes, which is negative if bodies were
-// removed, to the size of the group's live bodies.
-func (r mailboxRows) changed(messages int, bytes int64) {
+// countChanges counts messages that are new or have changed their state. It adds bytes, which is negative if bodies
+// were removed, to the size of the group's live bodies.
+func (r mailboxRows) countChanges(messages int, bytes int64) {
 	r.pending.messages += messages
 	if bytes != 0 {
 		r.group.Bytes, r.groupDirty = r.group.Bytes+uint64(bytes), true

@@ -5,22 +5,22 @@ import (
 	"github.com/sealmq/sealmq/storage"
 )
 
-// park takes a message with rules out of the line, right after it was appended, and gives it its first state. That
-// state is ready or delayed, or dead for an imported message. Every message with rules passes through here once.
-func (mb *mailbox) park(rows mailboxRows, seq uint64, rules *storage.Rules, to storage.Span) {
-	p := mb.line.states(rows, pageOf(seq))
-	if mb.line.readAddresses(rows, p); rows.err != nil {
+// parkWithRules takes a message with rules out of the line, right after it was appended, and gives it its first state.
+// That state is ready or delayed, or dead for an imported message. Every message with rules passes through here once.
+func (mb *mailbox) parkWithRules(rows mailboxRows, seq uint64, rules *storage.Rules, to storage.Span) {
+	p := mb.queue.loadPage(rows, pageOf(seq))
+	if mb.queue.readAddresses(rows, p); rows.err != nil {
 		return
 	}
 	fresh := storage.Span{First: p.offset(seq), Last: p.offset(seq), State: spanFresh}
 	to.First, to.Last = fresh.First, fresh.Last
-	m := parkedMessage(seq, &p.addressesOf(seq, seq)[0], to)
+	m := newParkedMessage(seq, &p.addressesOf(seq, seq)[0], to)
 	m.rules = *rules
-	p.set(storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef})
-	if p.done() {
-		mb.line.deleteAddresses(rows, p)
+	p.setSpan(storage.Span{First: to.First, Last: to.Last, State: storage.SpanDone, Ref: storage.NoRef})
+	if p.isDone() {
+		mb.queue.deleteAddresses(rows, p)
 	}
-	mb.move(rows, &m.page, fresh, to)
+	mb.moveSpan(rows, &m.page, fresh, to)
 }
 
 // readRules reads the rules of an item that has the given link. Only messages have rules; their pieces have none.
@@ -32,9 +32,9 @@ func readRules(r *codec.Reader, link *Link) *storage.Rules {
 	return rules
 }
 
-// supports reports whether the group's feature level allows the items of a send. If it does not, the whole command is
-// rejected, as it is by replicas that do not know rules.
-func (m *Mail) supports(c *Send, o *Outcome) bool {
+// supportsSend reports whether the group's feature level allows the items of a send. If it does not, the whole command
+// is rejected, as it is by replicas that do not know rules.
+func (m *Mail) supportsSend(c *Send, o *Outcome) bool {
 	if !c.withRules || m.level >= LevelRules {
 		return true
 	}

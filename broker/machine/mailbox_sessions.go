@@ -23,8 +23,8 @@ type session struct {
 	notAfterMinutes uint32
 }
 
-// always stands for the day of a header that does not go by days.
-const always = math.MaxUint32 - 1
+// undated stands for the day of a header that does not go by days.
+const undated = math.MaxUint32 - 1
 
 type knownSession struct {
 	id [16]byte
@@ -57,7 +57,7 @@ func (s *sessions) put(rows mailboxRows, sender [16]byte, item *SessionItem, nex
 	}
 	if rows.level >= LevelHeadersByNeed {
 		rows.keepHeader(sender, item, next)
-		s.remember(item.ID, session{always, sender, item.NotAfterMinutes})
+		s.cacheSession(item.ID, session{undated, sender, item.NotAfterMinutes})
 		return CodeOK
 	}
 	live := s.liveOf(rows, sender)
@@ -65,18 +65,18 @@ func (s *sessions) put(rows mailboxRows, sender [16]byte, item *SessionItem, nex
 		rows.minutesLeft(item.NotAfterMinutes) > MaxSessionMinutes {
 		return CodeSessionLimit
 	}
-	live.today.NotAfterMinutes = slices.DeleteFunc(live.today.NotAfterMinutes, rows.past)
+	live.today.NotAfterMinutes = slices.DeleteFunc(live.today.NotAfterMinutes, rows.hasExpired)
 	live.today.NotAfterMinutes = append(live.today.NotAfterMinutes, item.NotAfterMinutes)
 	s.live[sender] = live
 	rows.putLiveSessions(live.day, sender, &live.today)
 	row := storage.Session{Sender: sender, NotAfterMinutes: item.NotAfterMinutes, Header: item.Header}
 	rows.putSession(live.day, item.ID, &row)
-	s.remember(item.ID, session{live.day, sender, item.NotAfterMinutes})
+	s.cacheSession(item.ID, session{live.day, sender, item.NotAfterMinutes})
 	return CodeOK
 }
 
-// usable says whether a sender may send under a session now.
-func (s *sessions) usable(rows mailboxRows, id, sender [16]byte) Code {
+// checkUsable says whether a sender may send under a session now.
+func (s *sessions) checkUsable(rows mailboxRows, id, sender [16]byte) Code {
 	have, ok := s.get(rows, id)
 	if !ok || have.sender != sender || int64(have.notAfterMinutes)*minuteMillis+clockSlackMillis < rows.now {
 		return CodeSessionUnknown
@@ -88,19 +88,20 @@ func (s *sessions) usable(rows mailboxRows, id, sender [16]byte) Code {
 // one is past its not-after.
 func (s *sessions) get(rows mailboxRows, id [16]byte) (session, bool) {
 	today := storage.SessionDay(rows.now)
-	if have, ok := s.find(id); ok {
+	if have, ok := s.findCached(id); ok {
 		// After the time was set back, the cache must not find what the store would not.
-		return have, have.day == always || have.day+1 >= today && have.day <= today && have.day >= rows.group.SessionDay
+		return have, have.day == undated ||
+			have.day+1 >= today && have.day <= today && have.day >= rows.group.SessionDay
 	}
-	if row, ok := rows.header(id); ok {
-		have := session{always, row.Sender, row.NotAfterMinutes}
-		s.remember(id, have)
+	if row, ok := rows.readHeader(id); ok {
+		have := session{undated, row.Sender, row.NotAfterMinutes}
+		s.cacheSession(id, have)
 		return have, true
 	}
 	for day := today; day+1 >= today; day-- {
-		if row, ok := rows.session(day, id); ok {
+		if row, ok := rows.readSession(day, id); ok {
 			have := session{day, row.Sender, row.NotAfterMinutes}
-			s.remember(id, have)
+			s.cacheSession(id, have)
 			return have, true
 		}
 		if day == 0 {
@@ -120,9 +121,9 @@ func (s *sessions) liveOf(rows mailboxRows, sender [16]byte) liveSessions {
 	case ok && live.day+1 == today:
 		live = liveSessions{day: today, yesterday: live.today}
 	default:
-		live = liveSessions{day: today, today: rows.liveSessions(today, sender)}
+		live = liveSessions{day: today, today: rows.readLiveSessions(today, sender)}
 		if today > 0 {
-			live.yesterday = rows.liveSessions(today-1, sender)
+			live.yesterday = rows.readLiveSessions(today-1, sender)
 		}
 	}
 	if s.live == nil {
@@ -142,8 +143,8 @@ func (t *transaction) minutesLeft(notAfterMinutes ...uint32) (minutes int64) {
 	return minutes
 }
 
-// find finds a session that is in memory.
-func (s *sessions) find(id [16]byte) (session, bool) {
+// findCached finds a session that is in memory.
+func (s *sessions) findCached(id [16]byte) (session, bool) {
 	for i := range s.few {
 		if s.few[i].id == id {
 			return s.few[i].session, true
@@ -153,7 +154,7 @@ func (s *sessions) find(id [16]byte) (session, bool) {
 	return found, ok
 }
 
-func (s *sessions) remember(id [16]byte, new session) {
+func (s *sessions) cacheSession(id [16]byte, new session) {
 	for i := range s.few {
 		if s.few[i].id == id {
 			s.few[i].session = new
@@ -174,8 +175,8 @@ func (s *sessions) remember(id [16]byte, new session) {
 	}
 }
 
-// forget removes a session from memory.
-func (s *sessions) forget(id [16]byte) {
+// evictSession removes a session from memory.
+func (s *sessions) evictSession(id [16]byte) {
 	delete(s.many, id)
 	s.few = slices.DeleteFunc(s.few, func(k knownSession) bool { return k.id == id })
 }

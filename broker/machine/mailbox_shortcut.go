@@ -13,14 +13,15 @@ import (
 // Whether a shortcut applies depends on what is in memory, which differs between replicas. So it must leave exactly the
 // rows and the outcome that the long way leaves. TestShortcuts compares the two.
 
-// newest returns the page that is being filled, if it has all that a shortcut needs of the messages from a number on.
-func (mb *mailbox) newest(rows mailboxRows, from uint64) *page {
-	pages := mb.line.pages
+// shortcutPage returns the page that is being filled, if it has all that a shortcut needs of the messages from a number
+// on.
+func (mb *mailbox) shortcutPage(rows mailboxRows, from uint64) *page {
+	pages := mb.queue.pages
 	if len(pages) == 0 || len(mb.epochs.list) != 1 || rows.longWay {
 		return nil
 	}
 	p := pages[len(pages)-1]
-	if p.number != pageOf(mb.line.next) || !p.statesRead || !p.addressesRead || from < max(p.known, p.first()) {
+	if p.number != pageOf(mb.queue.next) || !p.statesRead || !p.addressesRead || from < max(p.known, p.first()) {
 		return nil
 	}
 	return p
@@ -28,15 +29,15 @@ func (mb *mailbox) newest(rows mailboxRows, from uint64) *page {
 
 // pickNewest is pick for a mailbox in which only the newest messages are ready, and none of them was leased before. It
 // changes nothing and returns false if that is not so, or if one of them has expired or is too large.
-func (g *giving) pickNewest() bool {
-	mb := g.mailbox
-	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.aside.Ready > 0 || mb.passed != (passedOver{}) {
+func (op *leasing) pickNewest() bool {
+	mb := op.mailbox
+	if len(mb.epochs.list) == 0 || mb.counts.returned+mb.counts.parked.Ready > 0 || mb.passed != (passedOver{}) {
 		return false
 	}
 	e := &mb.epochs.list[0]
-	first, n := mb.line.next-e.Ready, min(e.Ready, g.left)
-	p := mb.newest(g.rows, first)
-	if p == nil || n == 0 || !g.keys.has(e.Epoch) || max(e.Fresh, mb.line.head) > first {
+	first, n := mb.queue.next-e.Ready, min(e.Ready, op.left)
+	p := mb.shortcutPage(op.rows, first)
+	if p == nil || n == 0 || !op.keys.has(e.Epoch) || max(e.Fresh, mb.queue.head) > first {
 		return false
 	}
 	if spans := len(p.Spans); spans > 0 && p.seq(p.Spans[spans-1].Last) >= first {
@@ -45,15 +46,15 @@ func (g *giving) pickNewest() bool {
 	last, size := first+n-1, uint64(0)
 	addresses := p.addressesOf(first, last)
 	for i := range addresses {
-		if size += uint64(addresses[i].Length); g.rows.past(addresses[i].NotAfterMinutes) {
+		if size += uint64(addresses[i].Length); op.rows.hasExpired(addresses[i].NotAfterMinutes) {
 			return false
 		}
 	}
-	if size > g.bytesLeft && n > 1 {
+	if size > op.bytesLeft && n > 1 {
 		return false
 	}
 	p.makeRoom()
-	p.Leases = append(p.Leases, g.lease)
+	p.Leases = append(p.Leases, op.lease)
 	p.Spans = append(p.Spans, storage.Span{
 		First: p.offset(first), Last: p.offset(last), State: storage.SpanLeased, Ref: uint16(len(p.Leases) - 1),
 		Attempts: 1,
@@ -62,14 +63,14 @@ func (g *giving) pickNewest() bool {
 	e.Ready, e.Fresh = e.Ready-n, last+1
 	mb.counts.leased += n
 	mb.leased.add(size)
-	mb.leases.hold(&g.lease, seqSpan{first, last}, false)
-	g.rows.changed(int(n), 0)
-	g.given, g.highest, g.outcome.Deadline = int(n), last, g.lease.DeadlineMillis
-	if g.rows.wantOutcomes || mb.settings.audited {
-		g.deliver(p, p.Spans[len(p.Spans)-1])
+	mb.leases.addMessages(&op.lease, seqSpan{first, last}, false)
+	op.rows.countChanges(int(n), 0)
+	op.leased, op.highest, op.outcome.Deadline = int(n), last, op.lease.DeadlineMillis
+	if op.rows.wantOutcomes || mb.settings.audited {
+		op.addDeliveries(p, p.Spans[len(p.Spans)-1])
 	}
-	if mb.line.head < first {
-		mb.line.advance(g.rows)
+	if mb.queue.head < first {
+		mb.queue.advanceHead(op.rows)
 	}
 	return true
 }
@@ -77,8 +78,8 @@ func (g *giving) pickNewest() bool {
 // ackNewest is settle for an ack of exactly one span in the page that is being filled, under a lease that has acked
 // nothing there yet. It changes nothing and returns false for any other.
 func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRange) bool {
-	p, n := mb.newest(rows, r.First), uint64(r.Count)
-	if p == nil || r.First+n > mb.line.next || mb.counts.shared > 0 || mb.settings.keepMinutes > 0 ||
+	p, n := mb.shortcutPage(rows, r.First), uint64(r.Count)
+	if p == nil || r.First+n > mb.queue.next || mb.counts.shared > 0 || mb.settings.keepMinutes > 0 ||
 		mb.features.Order.StrictRun != 0 {
 		return false
 	}
@@ -88,13 +89,14 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 		return false
 	}
 	s := &p.Spans[i]
-	if p.seq(s.First) != r.First || p.seq(s.Last) != last || !by.holds(p, *s) || slices.Contains(p.Acked, by.lease) {
+	if p.seq(s.First) != r.First || p.seq(s.Last) != last || !by.holdsSpan(p, *s) ||
+		slices.Contains(p.Acked, by.lease) {
 		return false
 	}
-	if mb.settings.strict && stalls(*s, nil) {
+	if mb.settings.strict && stallsKey(*s, nil) {
 		return false
 	}
-	before, size := mb.load(), uint64(0)
+	before, size := mb.measureOccupancy(), uint64(0)
 	addresses := p.addressesOf(r.First, last)
 	for i := range addresses {
 		size += uint64(addresses[i].Length)
@@ -105,15 +107,15 @@ func (mb *mailbox) ackNewest(rows mailboxRows, o *Outcome, by *holder, r SeqRang
 	mb.counts.leased -= n
 	mb.counts.bytes -= size
 	mb.leased.add(-size)
-	mb.leases.unhold(by.lease, n)
-	rows.changed(int(n), -int64(size))
+	mb.leases.removeMessages(by.lease, n)
+	rows.countChanges(int(n), -int64(size))
 	rows.pending.cleared += 2 // the lease and the ack, so that a message that comes and goes counts once
 	e := &mb.epochs.list[0]
 	if e.Waiting -= n; e.Waiting == 0 {
 		mb.epochs.drop(e.Epoch)
 	}
-	o.answer(CodeOK, int(n))
+	o.addCodes(CodeOK, int(n))
 	p.forgetAcked()
-	mb.freed(rows, o, before)
+	mb.finishChange(rows, o, before)
 	return true
 }

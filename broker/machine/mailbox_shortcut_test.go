@@ -140,7 +140,7 @@ func TestShortcuts(t *testing.T) {
 					compareRows(t, rows(t, short), rows(t, long))
 				}
 			}
-			if head := short.mailbox(boxID(0)).line.head; head < 4*storage.PageSeqs {
+			if head := short.mailboxByID(boxID(0)).queue.head; head < 4*storage.PageSeqs {
 				t.Errorf("only %d messages have come and gone", head)
 			}
 		})
@@ -160,8 +160,8 @@ func TestShortcutsAreTaken(t *testing.T) {
 		},
 	))
 	var o Outcome
-	mb, rows := m.find(boxID(0), &o)
-	g := giving{
+	mb, rows := m.findMailbox(boxID(0), &o)
+	g := leasing{
 		picking: picking{mailbox: mb, rows: rows, keys: everyEpoch}, outcome: &o, left: 1,
 		lease: storage.PageLease{ID: leaseID(1)},
 	}
@@ -176,13 +176,13 @@ func TestShortcutsAreTaken(t *testing.T) {
 // Each write has a row for every busy mailbox, so with thousands of them it must be rare.
 func TestMessageThatComesAndGoesCountsOnce(t *testing.T) {
 	m, log := newMail(t), testLog{now: testNow}
-	m.cache.limit = leastPending * pendingMessageBytes
+	m.cache.limit = minPending * pendingMessageBytes
 	session := SessionItem{sessionID(1), minutes(testNow) + 60, []byte("header")}
 	apply(t, m, log.entry(
 		&MailboxCreate{Principal: "ada", Items: []MailboxCreateItem{{"box.0", boxID(0)}}},
 		&SessionPut{Principal: "ada", Mailbox: boxID(0), Items: []SessionItem{session}},
 	))
-	for seq := uint64(1); seq <= leastPending; seq++ {
+	for seq := uint64(1); seq <= minPending; seq++ {
 		e := log.entry(
 			&Send{
 				Principal: "ada", Mailbox: boxID(0), Lowest: seq, Sessions: [][16]byte{session.ID},
@@ -195,11 +195,11 @@ func TestMessageThatComesAndGoesCountsOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !m.pending.any.Load() {
-			if seq < leastPending*9/10 {
-				t.Errorf("it has written after %d messages, want about %d", seq, leastPending)
+			if seq < minPending*9/10 {
+				t.Errorf("it has written after %d messages, want about %d", seq, minPending)
 			}
 			return
 		}
 	}
-	t.Errorf("it has not written after %d messages", leastPending)
+	t.Errorf("it has not written after %d messages", minPending)
 }

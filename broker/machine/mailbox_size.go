@@ -20,16 +20,16 @@ const (
 	maxPages     = 256
 )
 
-func (mb *mailbox) measure() int {
-	cost := mailboxCost + len(mb.leases.all)*leaseCost + mb.order.measure()
+func (mb *mailbox) estimateMemory() int {
+	cost := mailboxCost + len(mb.leases.all)*leaseCost + mb.order.estimateMemory()
 	cost += len(mb.producers.own)*producerCost + len(mb.producers.inline)*runsCost
 	if n := mb.sessions.len(); n > roomSenders {
 		cost += n * sessionCost
 	}
-	if mb.aside.uploads != nil {
-		cost += len(*mb.aside.uploads) * uploadCost
+	if mb.parked.uploads != nil {
+		cost += len(*mb.parked.uploads) * uploadCost
 	}
-	for _, p := range mb.line.pages {
+	for _, p := range mb.queue.pages {
 		cost += pageCost + len(p.Spans)*spanCost + cap(p.room)*addressCost
 		if cap(p.addresses) > cap(p.room) {
 			cost += cap(p.addresses) * addressCost // they have outgrown the room
@@ -38,9 +38,9 @@ func (mb *mailbox) measure() int {
 	return cost
 }
 
-// trim removes from memory what the store has and what will hardly be needed soon: pages, senders if there are many,
-// and the addresses of messages if nobody receives from the mailbox.
-func (mb *mailbox) trim(receiving bool) {
+// trimMemory removes from memory what the store has and what will hardly be needed soon: pages, senders if there are
+// many, and the addresses of messages if nobody receives from the mailbox.
+func (mb *mailbox) trimMemory(receiving bool) {
 	mb.sessions.live = nil // only useful while a sender opens several sessions at once
 	if len(mb.producers.own) > maxCachedSenders {
 		mb.producers.own = nil
@@ -48,10 +48,10 @@ func (mb *mailbox) trim(receiving bool) {
 	if mb.sessions.len() > maxCachedSenders {
 		mb.sessions = sessions{few: mb.room.sessions[:0]}
 	}
-	if len(mb.line.pages) > maxIdlePages {
-		mb.line.trim(mb.epochs.lowestFresh(mb.line.next))
+	if len(mb.queue.pages) > maxIdlePages {
+		mb.queue.trimPages(mb.epochs.lowestFresh(mb.queue.next))
 	}
 	if !receiving && len(mb.leases.all) == 0 {
-		mb.line.forgetAddresses()
+		mb.queue.forgetAddresses()
 	}
 }

@@ -22,18 +22,18 @@ type sending struct {
 	refused  Refusals
 }
 
-// store stores the messages of a send, one after the other. A message that was stored before gets the same answer as
-// then, whatever has changed since.
-func (mb *mailbox) store(rows mailboxRows, o *Outcome, c *Send, sender [16]byte) {
+// storeMessages stores the messages of a send, one after the other. A message that was stored before gets the same
+// answer as then, whatever has changed since.
+func (mb *mailbox) storeMessages(rows mailboxRows, o *Outcome, c *Send, sender [16]byte) {
 	s := sending{mailbox: mb, rows: rows, command: c, sender: sender}
 	s.checkSessions()
-	next := mb.line.next
+	next := mb.queue.next
 	for i := range c.Items {
 		it := &c.Items[i]
-		seq, duplicate, code := s.remembered(it)
+		seq, duplicate, code := s.findDuplicate(it)
 		if code == CodeOK && !duplicate {
-			if code = s.admit(it); code == CodeOK {
-				seq = s.add(it)
+			if code = s.admitMessage(it); code == CodeOK {
+				seq = s.addMessage(it)
 				s.noteAccess(seq, it.Link)
 			}
 		}
@@ -44,26 +44,26 @@ func (mb *mailbox) store(rows mailboxRows, o *Outcome, c *Send, sender [16]byte)
 			return
 		}
 		if rows.wantOutcomes {
-			o.sent(code, seq, duplicate)
+			o.addSendResult(code, seq, duplicate)
 		}
 	}
-	if mb.line.appended(rows); mb.settings.audited {
-		rows.access.record(mb.row, c.Principal, audit.Send)
+	if mb.queue.finishAppend(rows); mb.settings.audited {
+		rows.access.recordNoted(mb.row, c.Principal, audit.Send)
 	}
 	if mb.settings.limited() || c.withRules {
-		mb.line.advance(rows) // over what had to make room, and what is aside
+		mb.queue.advanceHead(rows) // over what had to make room, and what is aside
 	}
-	if s.producer != nil && mb.producers.sent(rows, s.producer) {
+	if s.producer != nil && mb.producers.recordSend(rows, s.producer) {
 		mb.dirty = true
 	}
-	o.Ready, o.Deadline, o.Uploads = mb.ready(), s.due, s.uploads
-	o.Wake = o.Ready > 0 && mb.line.next > next
+	o.Ready, o.Deadline, o.Uploads = mb.countReady(), s.due, s.uploads
+	o.Wake = o.Ready > 0 && mb.queue.next > next
 }
 
 // noteAccess notes a new message for the command's access record. Pieces are covered by their message.
 func (s *sending) noteAccess(seq uint64, link *Link) {
 	if s.mailbox.settings.audited && !link.IsPiece() {
-		s.rows.access.note(seqSpan{seq, seq})
+		s.rows.access.noteMessages(seqSpan{seq, seq})
 	}
 }
 
@@ -76,7 +76,7 @@ func (s *sending) checkSessions() {
 	}
 	s.rows.sessionCodes = s.sessions
 	for i := range c.NewSessions {
-		code := known.put(s.rows, s.sender, &c.NewSessions[i], s.mailbox.line.next)
+		code := known.put(s.rows, s.sender, &c.NewSessions[i], s.mailbox.queue.next)
 		for j := range c.Sessions {
 			if c.Sessions[j] == c.NewSessions[i].ID {
 				s.sessions[j] = code
@@ -85,20 +85,20 @@ func (s *sending) checkSessions() {
 	}
 	for j := range c.Sessions {
 		if s.sessions[j] == CodeOK {
-			s.sessions[j] = known.usable(s.rows, c.Sessions[j], s.sender)
+			s.sessions[j] = known.checkUsable(s.rows, c.Sessions[j], s.sender)
 		}
 	}
 }
 
-// remembered finds out whether an item was stored before, and under which number.
-func (s *sending) remembered(it *SendItem) (seq uint64, duplicate bool, code Code) {
+// findDuplicate finds out whether an item was stored before, and under which number.
+func (s *sending) findDuplicate(it *SendItem) (seq uint64, duplicate bool, code Code) {
 	if it.Link.IsPiece() {
-		return s.rememberedPiece(it.Link)
+		return s.findDuplicatePiece(it.Link)
 	}
 	if it.Keyed {
-		k, ok := s.rows.keyed(s.sender, it.ID)
+		k, ok := s.rows.findKeyed(s.sender, it.ID)
 		if !ok && s.mailbox.settings.dedupMillis > 0 {
-			k, ok = s.kept(it.ID)
+			k, ok = s.findKeptID(it.ID)
 		}
 		if ok && k.Tag != it.Tag {
 			return 0, false, CodeIDConflict
@@ -107,7 +107,7 @@ func (s *sending) remembered(it *SendItem) (seq uint64, duplicate bool, code Cod
 	}
 	if s.producer == nil {
 		s.producer = s.mailbox.producers.get(s.rows, producerID{s.sender, s.command.Producer})
-		s.producer.raise(s.command.Lowest)
+		s.producer.raiseFloor(s.command.Lowest)
 	}
 	if it.Counter < s.producer.Floor {
 		return 0, false, CodeTooOld
@@ -116,10 +116,10 @@ func (s *sending) remembered(it *SendItem) (seq uint64, duplicate bool, code Cod
 	return seq, duplicate, CodeOK
 }
 
-// admit says whether a new message may be stored.
-func (s *sending) admit(it *SendItem) Code {
+// admitMessage says whether a new message may be stored.
+func (s *sending) admitMessage(it *SendItem) Code {
 	if it.Rules != nil || s.refused.all {
-		if code := s.inOrder(it); code != CodeOK {
+		if code := s.checkOrder(it); code != CodeOK {
 			return code
 		}
 	}
@@ -133,7 +133,7 @@ func (s *sending) admit(it *SendItem) Code {
 	if it.DueMillis >= int64(s.notAfter(it))*minuteMillis {
 		return CodeEndsBeforeDue
 	}
-	if !it.Keyed && s.producer.full() {
+	if !it.Keyed && s.producer.isFull() {
 		return CodeProducerWindow
 	}
 	room := claim{size: uint64(it.Record.Length), rules: it.Rules}
@@ -141,7 +141,7 @@ func (s *sending) admit(it *SendItem) Code {
 		room.quota = readQuotaTerms(it.Options)
 	}
 	if it.Link != nil {
-		if code := s.follow(it.Link, &room); code != CodeOK {
+		if code := s.admitLink(it.Link, &room); code != CodeOK {
 			return code
 		}
 		if room.outgrowsQuota() {
@@ -152,20 +152,20 @@ func (s *sending) admit(it *SendItem) Code {
 	epochs := &s.mailbox.epochs
 	restricted := s.mailbox.settings != defaultSettings || room.quota.Ceiling != 0
 	if restricted && epochs.canAdd(it.Epoch, s.mailbox.settings) {
-		if code := s.allowed(room); code != CodeOK {
+		if code := s.reserveRoom(room); code != CodeOK {
 			return code
 		}
 	}
-	if !epochs.add(it.Epoch, s.mailbox.line.next, s.mailbox.settings) {
+	if !epochs.add(it.Epoch, s.mailbox.queue.next, s.mailbox.settings) {
 		return CodeEpochLimit
 	}
 	return CodeOK
 }
 
-// allowed says whether the mailbox's settings and its owner's quota allow another message or piece, after making room
-// if that is possible. Sends, fan-outs, uploads, receipts and imports all pass here. Once a message was refused for
-// lack of room, those behind it are refused too: a smaller one would overtake it.
-func (s *sending) allowed(c claim) Code {
+// reserveRoom says whether the mailbox's settings and its owner's quota allow another message or piece, after making
+// room if that is possible. Sends, fan-outs, uploads, receipts and imports all pass here. Once a message was refused
+// for lack of room, those behind it are refused too: a smaller one would overtake it.
+func (s *sending) reserveRoom(c claim) Code {
 	set := s.mailbox.settings
 	switch {
 	case set.paused&PauseSending != 0:
@@ -176,7 +176,7 @@ func (s *sending) allowed(c claim) Code {
 		s.full = true
 		return CodeFull
 	case set.limited() && !s.mailbox.makeRoom(s.rows, c):
-		s.full, s.uploads = true, s.mailbox.crowded(c)
+		s.full, s.uploads = true, s.mailbox.isCrowdedByUploads(c)
 		return CodeFull
 	}
 	if excess := s.mailbox.excessOf(&c); excess > 0 {
@@ -187,16 +187,16 @@ func (s *sending) allowed(c claim) Code {
 
 // notAfter returns when a message ends: at its sender's time, or earlier if the mailbox gives messages a shorter life.
 func (s *sending) notAfter(it *SendItem) uint32 {
-	life := s.mailbox.settings.lifeMillis
-	if life == math.MaxInt64 {
+	ttl := s.mailbox.settings.lifeMillis
+	if ttl == math.MaxInt64 {
 		return it.NotAfterMinutes
 	}
-	return min(it.NotAfterMinutes, uint32((s.rows.now+life+minuteMillis-1)/minuteMillis))
+	return min(it.NotAfterMinutes, uint32((s.rows.now+ttl+minuteMillis-1)/minuteMillis))
 }
 
-// add gives a message the next number, and remembers its id.
-func (s *sending) add(it *SendItem) (seq uint64) {
-	seq = s.mailbox.append(s.rows, storage.Address{
+// addMessage gives a message the next number, and remembers its id.
+func (s *sending) addMessage(it *SendItem) (seq uint64) {
+	seq = s.mailbox.appendMessage(s.rows, storage.Address{
 		Index: s.rows.index, Term: s.rows.term, StoredMillis: s.rows.now,
 		Offset: s.rows.offset + it.Record.Offset, Length: it.Record.Length,
 		Epoch: it.Epoch, NotAfterMinutes: s.notAfter(it), Digest: it.Digest, Shared: s.command.shared,
@@ -204,47 +204,47 @@ func (s *sending) add(it *SendItem) (seq uint64) {
 	})
 	if it.Rules != nil {
 		to := storage.Span{State: storage.SpanReturned}
-		if it.DueMillis > s.rows.confirmed() {
+		if it.DueMillis > s.rows.confirmedMillis() {
 			to.State, to.Due = storage.SpanDelayed, it.DueMillis
 		}
-		s.mailbox.park(s.rows, seq, it.Rules, to)
+		s.mailbox.parkWithRules(s.rows, seq, it.Rules, to)
 	}
 	if it.Link != nil {
-		if s.link(it.Link, seq); it.Link.Piece {
+		if s.linkToUpload(it.Link, seq); it.Link.Piece {
 			return seq
 		}
 	}
 	if k := (storage.Keyed{Seq: seq, Tag: it.Tag}); it.Keyed {
 		s.rows.addKeyed(s.sender, it.ID, k)
 		if s.mailbox.settings.dedupMillis > 0 {
-			s.keep(it.ID, k)
+			s.keepID(it.ID, k)
 		}
 	} else {
 		s.producer.add(it.Counter, seq)
 	}
-	if it.DueMillis > s.rows.confirmed() {
-		s.delay(it, seq)
+	if it.DueMillis > s.rows.confirmedMillis() {
+		s.delayMessage(it, seq)
 	}
 	return seq
 }
 
-// delay keeps a message that was just stored from receivers until it is due.
-func (s *sending) delay(it *SendItem, seq uint64) {
+// delayMessage keeps a message that was just stored from receivers until it is due.
+func (s *sending) delayMessage(it *SendItem, seq uint64) {
 	if it.Rules == nil { // otherwise park has delayed it
-		p := s.mailbox.line.states(s.rows, pageOf(seq))
-		if m := s.mailbox.aside.changed[seq]; m != nil { // a large message
+		p := s.mailbox.queue.loadPage(s.rows, pageOf(seq))
+		if m := s.mailbox.parked.changed[seq]; m != nil { // a large message
 			p = &m.page
 		}
 		at := p.offset(seq)
 		to := storage.Span{State: storage.SpanDelayed, Due: it.DueMillis}
-		s.mailbox.move(s.rows, p, p.piece(at, at), to)
+		s.mailbox.moveSpan(s.rows, p, p.spanAt(at, at), to)
 	}
 	id := it.ID
 	if !it.Keyed {
 		copy(id[:], s.command.Producer[:])
 		binary.BigEndian.PutUint64(id[8:], it.Counter)
 	}
-	s.mailbox.aside.name(s.rows, seq, senderID(s.sender, id))
+	s.mailbox.parked.assignID(s.rows, seq, senderID(s.sender, id))
 	if s.due == 0 || it.DueMillis < s.due {
 		s.due = it.DueMillis
 	}

@@ -82,16 +82,17 @@ func crashesAfter(crashes uint8, handled bool) uint8 {
 	return crashes + 1
 }
 
-// scatter returns the delay of a suspect after a crash, in ms. Its range doubles with each crash from a mailbox's first
-// backoff up to the longest. It lets other messages go first, and separates suspects of different mailboxes by chance.
-func scatter(mailbox [16]byte, seq uint64, crashes uint8, first, most uint64) int64 {
-	return pseudoRandom(mailbox, seq, []byte{crashes}, min(first<<min(crashes, 32), most))
+// suspectDelay returns the delay of a suspect after a crash, in ms. Its range doubles with each crash from a mailbox's
+// first backoff up to the longest. It lets other messages go first, and separates suspects of different mailboxes by
+// chance.
+func suspectDelay(mailbox [16]byte, seq uint64, crashes uint8, first, limit uint64) int64 {
+	return pseudoRandom(mailbox, seq, []byte{crashes}, min(first<<min(crashes, 32), limit))
 }
 
 // pseudoRandom returns a number from 1 to most.
-func pseudoRandom(mailbox [16]byte, seq uint64, salt []byte, most uint64) int64 {
+func pseudoRandom(mailbox [16]byte, seq uint64, salt []byte, limit uint64) int64 {
 	hash := storage.Hash16(string(append(binary.BigEndian.AppendUint64(mailbox[:], seq), salt...)))
-	return 1 + int64(binary.BigEndian.Uint64(hash[:])%most)
+	return 1 + int64(binary.BigEndian.Uint64(hash[:])%limit)
 }
 
 // leasedSuspects is what a lease command knows about the suspects that are leased under storage.BlameShared.
@@ -109,39 +110,39 @@ func (s *leasedSuspects) add(stage Stage, span storage.Span) {
 	}
 }
 
-// admit returns the first messages of a piece, as many as can join the suspects that are leased. ok is false if none
-// can.
-func (g *giving) admit(piece storage.Span) (part storage.Span, ok bool) {
-	mb, s := g.mailbox, &g.suspects
-	stage := mb.stageOf(&piece)
-	if stage == StageNone || g.lease.Blame != storage.BlameShared {
-		return piece, true
+// admitSuspects returns the first messages of a piece, as many as can join the suspects that are leased. ok is false if
+// none can.
+func (op *leasing) admitSuspects(span storage.Span) (part storage.Span, ok bool) {
+	mb, s := op.mailbox, &op.suspects
+	stage := mb.stageOf(&span)
+	if stage == StageNone || op.lease.Blame != storage.BlameShared {
+		return span, true
 	}
 	if !s.known {
 		s.known = true
 		shared := func(l *storage.PageLease) bool { return l.Blame == storage.BlameShared }
-		mb.leasedIn(g.rows, mb.line.head, mb.leases.last(), mb.asideUnder(g.rows, shared), shared,
-			func(_ *page, span storage.Span) { s.add(mb.stageOf(&span), span) })
+		mb.eachLeasedSpan(op.rows, mb.queue.head, mb.leases.lastSeq(), mb.parkedUnderLeases(op.rows, shared), shared,
+			func(_ *page, held storage.Span) { s.add(mb.stageOf(&held), held) })
 	}
 	room := MaxSuspects - int(s.count)
 	if stage == StageTrial {
 		room = 1 - int(s.count)
 	}
 	if room <= 0 || s.stages&^(1<<stage) != 0 {
-		return piece, false
+		return span, false
 	}
-	piece.Last = uint8(min(int(piece.Last), int(piece.First)+room-1))
-	return piece, true
+	span.Last = uint8(min(int(span.Last), int(span.First)+room-1))
+	return span, true
 }
 
-// postpone delays the first message of a piece, so that the command can get at the messages behind it. It ends a
+// postponeSuspect delays the first message of a piece, so that the command can get at the messages behind it. It ends a
 // command that has postponed MaxInFlight messages.
-func (g *giving) postpone(p *page, piece storage.Span) {
-	mb, now := g.mailbox, g.rows.now
-	piece.Last = piece.First
-	most := uint64(min(mb.settings.leaseMillis, maxPostponeMillis)) + mb.counts.delayed*postponeEachMillis
-	delay := pseudoRandom(mb.row.ID, p.seq(piece.First), binary.BigEndian.AppendUint64(nil, uint64(now)), most)
-	mb.giveBack(g.rows, p, piece, mb.after(g.rows, piece, fate{dueMillis: now + delay}))
-	g.suspects.postponed++
-	g.outcome.More, g.full = true, g.suspects.postponed == MaxInFlight
+func (op *leasing) postponeSuspect(p *page, span storage.Span) {
+	mb, now := op.mailbox, op.rows.now
+	span.Last = span.First
+	limit := uint64(min(mb.settings.leaseMillis, maxPostponeMillis)) + mb.counts.delayed*postponeEachMillis
+	delay := pseudoRandom(mb.row.ID, p.seq(span.First), binary.BigEndian.AppendUint64(nil, uint64(now)), limit)
+	mb.returnSpan(op.rows, p, span, mb.stateAfter(op.rows, span, settlement{dueMillis: now + delay}))
+	op.suspects.postponed++
+	op.outcome.More, op.full = true, op.suspects.postponed == MaxInFlight
 }

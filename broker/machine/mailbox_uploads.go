@@ -9,7 +9,7 @@ import (
 )
 
 // uploads are the unfinished uploads of a mailbox, in the order of their newest pieces. No row lists them, so they are
-// searched for once, when they are first needed. From then on aside.put keeps the list.
+// searched for once, when they are first needed. From then on parkedSet.markChanged keeps the list.
 type uploads []upload
 
 // upload describes an unfinished upload by its newest piece.
@@ -18,12 +18,12 @@ type upload struct {
 	storedMillis      int64
 }
 
-// note takes in the state of a message aside.
-func (us *uploads) note(m *asideMessage) {
+// noteChanged takes in the state of a message aside.
+func (us *uploads) noteChanged(m *parkedMessage) {
 	i, listed := slices.BinarySearchFunc(*us, m.seq(), func(u upload, seq uint64) int {
 		return cmp.Compare(u.seq, seq)
 	})
-	switch newest := m.isPiece() && !m.bound() && m.link.Pieces > 0; {
+	switch newest := m.isPiece() && !m.isBound() && m.link.Pieces > 0; {
 	case newest && !listed:
 		*us = slices.Insert(*us, i, upload{m.seq(), m.link.First, m.link.Bytes, m.address[0].StoredMillis})
 	case !newest && listed:
@@ -31,30 +31,30 @@ func (us *uploads) note(m *asideMessage) {
 	}
 }
 
-// uploads returns the unfinished uploads. The list changes with them.
-func (mb *mailbox) uploads(rows mailboxRows) uploads {
-	as := &mb.aside
-	if as.uploads != nil {
-		return *as.uploads
+// listUploads returns the unfinished uploads. The list changes with them.
+func (mb *mailbox) listUploads(rows mailboxRows) uploads {
+	ps := &mb.parked
+	if ps.uploads != nil {
+		return *ps.uploads
 	}
-	as.uploads = new(uploads)
-	for _, m := range as.changed {
-		as.uploads.note(m)
+	ps.uploads = new(uploads)
+	for _, m := range ps.changed {
+		ps.uploads.noteChanged(m)
 	}
-	left := mb.counts.aside.UploadBytes
-	for _, u := range *as.uploads {
+	left := mb.counts.parked.UploadBytes
+	for _, u := range *ps.uploads {
 		left -= u.bytes
 	}
 	if left > 0 {
-		rows.failed(rows.reader.Uploads(rows.mailbox, func(row *storage.Aside) bool {
-			if as.changed[row.Seq] == nil {
-				as.uploads.note(newAsideMessage(row))
+		rows.recordError(rows.reader.Uploads(rows.mailbox, func(row *storage.Parked) bool {
+			if ps.changed[row.Seq] == nil {
+				ps.uploads.noteChanged(parkedFromRow(row))
 				left -= row.Link.Bytes
 			}
 			return left > 0
 		}))
 	}
-	return *as.uploads
+	return *ps.uploads
 }
 
 // UploadIsIdle reports whether an upload whose newest piece was stored at a time gives way to other messages.
@@ -64,39 +64,39 @@ func UploadIsIdle(storedMillis, confirmedMillis int64) bool {
 
 // removeUpload removes the pieces that were stored for the upload of a link.
 func (s *sending) removeUpload(l *Link) {
-	if newest := s.newest(l); newest != nil {
+	if newest := s.newestPiece(l); newest != nil {
 		s.mailbox.removePiece(s.rows, newest)
 	}
 }
 
-// giveWay removes the uploads that have been idle for longest, if that frees the bytes that are needed. It spares the
-// upload whose newest piece has the number own.
-func (mb *mailbox) giveWay(rows mailboxRows, needed, own uint64) bool {
-	if rows.level < LevelUploads || mb.counts.aside.UploadBytes < needed {
+// evictIdleUploads removes the uploads that have been idle for longest, if that frees the bytes that are needed. It
+// spares the upload whose newest piece has the number own.
+func (mb *mailbox) evictIdleUploads(rows mailboxRows, needed, own uint64) bool {
+	if rows.level < LevelUploads || mb.counts.parked.UploadBytes < needed {
 		return false
 	}
 	var idle []uint64
 	var freed uint64
-	for _, u := range mb.uploads(rows) {
-		if freed < needed && u.seq != own && UploadIsIdle(u.storedMillis, rows.confirmed()) {
+	for _, u := range mb.listUploads(rows) {
+		if freed < needed && u.seq != own && UploadIsIdle(u.storedMillis, rows.confirmedMillis()) {
 			idle, freed = append(idle, u.seq), freed+u.bytes
 		}
 	}
 	if freed < needed {
 		return false
 	}
-	for before := mb.epochs.waiting(); len(idle) > 0 && before-mb.epochs.waiting() < MaxDropped; idle = idle[1:] {
-		if m := mb.aside.get(rows, idle[0]); m != nil {
+	for before := mb.epochs.countLive(); len(idle) > 0 && before-mb.epochs.countLive() < MaxDropped; idle = idle[1:] {
+		if m := mb.parked.get(rows, idle[0]); m != nil {
 			mb.removePiece(rows, m)
 		}
 	}
 	return true
 }
 
-// crowded reports whether a claim that was refused lacks bytes which the uploads of others take.
-func (mb *mailbox) crowded(c claim) bool {
+// isCrowdedByUploads reports whether a claim that was refused lacks bytes which the uploads of others take.
+func (mb *mailbox) isCrowdedByUploads(c claim) bool {
 	counts, set := &mb.counts, mb.settings
-	return counts.aside.UploadBytes > c.before+c.replaced && counts.bytes-c.replaced > set.bytes-c.size &&
+	return counts.parked.UploadBytes > c.before+c.replaced && counts.bytes-c.replaced > set.bytes-c.size &&
 		(c.piece || !set.dropOldest)
 }
 
@@ -120,25 +120,26 @@ func (c *UploadDiscard) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) discardUploads(c *UploadDiscard, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
 	newest := map[uint64]uint64{}
-	for _, u := range mb.uploads(rows) {
+	for _, u := range mb.listUploads(rows) {
 		newest[u.first] = u.seq
 	}
 	for _, r := range c.Ranges {
 		for first := r.First; first < r.First+uint64(r.Count); first++ {
 			code := CodeNotFound
 			if seq, ok := newest[first]; ok {
-				if piece := mb.aside.get(rows, seq); piece != nil && !rows.past(piece.address[0].NotAfterMinutes) {
+				if piece := mb.parked.get(rows, seq); piece != nil &&
+					!rows.hasExpired(piece.address[0].NotAfterMinutes) {
 					mb.removePiece(rows, piece)
 					code = CodeOK
 				}
 			}
-			o.answer(code, 1)
+			o.addCodes(code, 1)
 		}
 	}
-	o.Ready, o.Held = mb.ready(), mb.counts.leased+mb.counts.delayed
+	o.Ready, o.Held = mb.countReady(), mb.counts.leased+mb.counts.delayed
 }

@@ -13,9 +13,9 @@ import (
 
 // lostReceivers are those of whose leases one runs out in the present command.
 type lostReceivers struct {
-	atWork   map[party][]seqSpan       // what each was handling
-	aside    map[party][]*asideMessage // what each held aside when the first one was found
-	compared map[party]bool            // the priorities of their messages were compared
+	atWork   map[party][]seqSpan        // what each was handling
+	parked   map[party][]*parkedMessage // what each held aside when the first one was found
+	compared map[party]bool             // the priorities of their messages were compared
 }
 
 type party struct{ principal, receiver [16]byte }
@@ -30,59 +30,60 @@ func (mb *mailbox) blameOf(l *storage.PageLease) storage.Blame {
 	return l.Blame
 }
 
-// blame gives back the messages of a piece whose lease has run out.
-func (l *lostReceivers) blame(mb *mailbox, rows mailboxRows, o *Outcome, p *page, piece storage.Span) {
-	if p.aside != nil {
-		mb.aside.put(rows, p.aside) // or a search for what the receiver holds would read and change a second copy
+// blameSpan gives back the messages of a piece whose lease has run out.
+func (l *lostReceivers) blameSpan(mb *mailbox, rows mailboxRows, o *Outcome, p *page, span storage.Span) {
+	if p.parked != nil {
+		// or a search for what the receiver holds would read and change a second copy
+		mb.parked.markChanged(rows, p.parked)
 	}
 	if rows.level >= LevelBlame {
-		l.forgetWorkOrder(mb, rows, p.Leases[piece.Ref])
+		l.forgetWorkOrder(mb, rows, p.Leases[span.Ref])
 	}
-	back := func(part storage.Span, f fate) {
-		to := mb.after(rows, part, f)
+	back := func(part storage.Span, how settlement) {
+		to := mb.stateAfter(rows, part, how)
 		if to.State == storage.SpanDelayed && (o.Deadline == 0 || to.Due < o.Deadline) {
 			o.Deadline = to.Due
 		}
-		mb.giveBack(rows, p, part, to)
+		mb.returnSpan(rows, p, part, to)
 	}
-	blame := mb.blameOf(&p.Leases[piece.Ref])
+	blame := mb.blameOf(&p.Leases[span.Ref])
 	if blame == storage.BlameAlone { // the delay lets the messages go first that waited behind it
-		back(piece, fate{failed: true, dueMillis: rows.now + int64(SettingsOf(mb.row)[SettingBackOff])})
+		back(span, settlement{failed: true, dueMillis: rows.now + int64(SettingsOf(mb.row)[SettingBackOff])})
 		return
 	}
-	l.divide(mb, rows, p, piece, func(part storage.Span, atWork bool) {
+	l.splitByWork(mb, rows, p, span, func(part storage.Span, atWork bool) {
 		crashes := crashesAfter(part.Crashes, atWork && blame == storage.BlameShared)
 		switch {
 		case blame == storage.BlameUnknown:
-			back(part, fate{failed: atWork, unattempted: !atWork})
+			back(part, settlement{failed: atWork, unattempted: !atWork})
 		case blame == storage.BlameNone || !atWork || crashes < SuspectCrashes:
 			// A message that seems to have waited may be the cause too, because acks of older ones may have been lost.
-			back(part, fate{crashes: crashes, unattempted: !atWork})
+			back(part, settlement{crashes: crashes, unattempted: !atWork})
 		default:
 			settings := SettingsOf(mb.row)
 			for at := int(part.First); at <= int(part.Last); at++ {
 				one := part
 				one.First, one.Last = uint8(at), uint8(at)
-				delay := scatter(mb.row.ID, p.seq(one.First), crashes,
+				delay := suspectDelay(mb.row.ID, p.seq(one.First), crashes,
 					settings[SettingBackOff], settings[SettingBackOffMost])
-				back(one, fate{crashes: crashes, failed: crashes > freeCrashes, dueMillis: rows.now + delay})
+				back(one, settlement{crashes: crashes, failed: crashes > freeCrashes, dueMillis: rows.now + delay})
 			}
 		}
 	})
 }
 
-// divide calls fn with the parts of a piece that is under a lease that has run out: those that the receiver was
+// splitByWork calls fn with the parts of a piece that is under a lease that has run out: those that the receiver was
 // handling, and those that only waited.
-func (l *lostReceivers) divide(
-	mb *mailbox, rows mailboxRows, p *page, piece storage.Span, fn func(part storage.Span, atWork bool),
+func (l *lostReceivers) splitByWork(
+	mb *mailbox, rows mailboxRows, p *page, span storage.Span, fn func(part storage.Span, atWork bool),
 ) {
-	if p.Leases[piece.Ref].Workers == 0 {
-		fn(piece, true)
+	if p.Leases[span.Ref].Workers == 0 {
+		fn(span, true)
 		return
 	}
-	atWork := l.of(mb, rows, p.Leases[piece.Ref])
-	for first := int(piece.First); first <= int(piece.Last) && rows.err == nil; {
-		part, seq := piece, p.seq(uint8(first))
+	atWork := l.findAtWork(mb, rows, p.Leases[span.Ref])
+	for first := int(span.First); first <= int(span.Last) && rows.err == nil; {
+		part, seq := span, p.seq(uint8(first))
 		part.First = uint8(first)
 		working := false
 		for _, s := range atWork {
@@ -97,9 +98,9 @@ func (l *lostReceivers) divide(
 	}
 }
 
-// of returns the numbers of the messages that a receiver was handling. The first time, it finds them, and notes in the
-// receiver's other leases that none of their messages was among them.
-func (l *lostReceivers) of(mb *mailbox, rows mailboxRows, lease storage.PageLease) []seqSpan {
+// findAtWork returns the numbers of the messages that a receiver was handling. The first time, it finds them, and notes
+// in the receiver's other leases that none of their messages was among them.
+func (l *lostReceivers) findAtWork(mb *mailbox, rows mailboxRows, lease storage.PageLease) []seqSpan {
 	who := partyOf(&lease)
 	atWork, known := l.atWork[who]
 	if known || lease.Workers == storage.NoneAtWork {
@@ -110,14 +111,14 @@ func (l *lostReceivers) of(mb *mailbox, rows mailboxRows, lease storage.PageLeas
 	l.eachHeld(mb, rows, who, func(p *page, s storage.Span) {
 		under := &p.Leases[s.Ref]
 		switch {
-		case mb.followsInLease(rows, p.aside):
+		case mb.followsInLease(rows, p.parked):
 		case left > 0:
 			n := min(left, uint64(s.Last-s.First)+1)
 			atWork = append(atWork, seqSpan{p.seq(s.First), p.seq(s.First) + n - 1})
 			leases, left = append(leases, under.ID), left-n
 		case under.Workers != 0 && under.Workers != storage.NoneAtWork && !slices.Contains(leases, under.ID):
-			if under.Workers, p.dirty = storage.NoneAtWork, true; p.aside != nil {
-				mb.aside.put(rows, p.aside)
+			if under.Workers, p.dirty = storage.NoneAtWork, true; p.parked != nil {
+				mb.parked.markChanged(rows, p.parked)
 			}
 		}
 	})
@@ -128,19 +129,19 @@ func (l *lostReceivers) of(mb *mailbox, rows mailboxRows, lease storage.PageLeas
 // eachHeld calls fn with all spans of messages that a receiver holds, in the order of their numbers.
 func (l *lostReceivers) eachHeld(mb *mailbox, rows mailboxRows, who party, fn func(p *page, s storage.Span)) {
 	if l.atWork == nil {
-		l.atWork, l.aside = map[party][]seqSpan{}, map[party][]*asideMessage{}
-		for _, m := range mb.asideUnder(rows, func(*storage.PageLease) bool { return true }) {
+		l.atWork, l.parked = map[party][]seqSpan{}, map[party][]*parkedMessage{}
+		for _, m := range mb.parkedUnderLeases(rows, func(*storage.PageLease) bool { return true }) {
 			of := partyOf(&m.Leases[m.span().Ref])
-			l.aside[of] = append(l.aside[of], m)
+			l.parked[of] = append(l.parked[of], m)
 		}
 	}
 	same := func(l *storage.PageLease) bool { return partyOf(l) == who }
-	var aside []*asideMessage
-	for _, m := range l.aside[who] {
-		if m = mb.aside.current(m); m.span().State == storage.SpanLeased && same(&m.Leases[m.span().Ref]) {
-			aside = append(aside, m)
+	var parked []*parkedMessage
+	for _, m := range l.parked[who] {
+		if m = mb.parked.latestCopy(m); m.span().State == storage.SpanLeased && same(&m.Leases[m.span().Ref]) {
+			parked = append(parked, m)
 		}
 	}
 	first, last := mb.leases.heldBy(who.receiver, who.principal)
-	mb.leasedIn(rows, first, last, aside, same, fn)
+	mb.eachLeasedSpan(rows, first, last, parked, same, fn)
 }

@@ -77,28 +77,28 @@ func (c *Requeue) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) moveDead(c *Move, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
 	if c.To == MoveReady {
 		mb.removeExpiredDead(rows, c.Ranges)
 	}
-	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
+	mb.changeRanges(rows, o, c.Ranges, CodeNotFound, func(p *page, span storage.Span) Code {
 		switch {
-		case piece.State != storage.SpanDead:
+		case span.State != storage.SpanDead:
 			return CodeNotFound
 		case c.To == MoveRemoved:
-			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+			mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		default:
-			mb.revive(rows, p, piece)
+			mb.requeueSpan(rows, p, span)
 		}
 		return CodeOK
 	})
 }
 
-func (m *Mail) requeue(c *Requeue, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) requeueDead(c *Requeue, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -111,34 +111,34 @@ func (m *Mail) requeue(c *Requeue, o *Outcome) {
 	}
 	latest := uint32((rows.now + MaxLifeMillis + clockSlackMillis) / minuteMillis)
 	mb.removeExpiredDead(rows, c.Ranges)
-	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
-		if piece.State != storage.SpanDead {
+	mb.changeRanges(rows, o, c.Ranges, CodeNotFound, func(p *page, span storage.Span) Code {
+		if span.State != storage.SpanDead {
 			return CodeNotFound
 		}
-		if a := p.aside; a != nil { // one that is dead in the line still has its own not-after
+		if a := p.parked; a != nil { // one that is dead in the line still has its own not-after
 			until := min(sealed[a.seq()], latest)
 			if until == 0 {
 				return CodeNotFound
 			}
 			if until > a.address[0].NotAfterMinutes {
 				a.address[0].NotAfterMinutes = until
-				mb.due.also(rows, mb.line.next, until)
+				mb.expiry.scheduleVisit(rows, mb.queue.next, until)
 			} else if until < a.address[0].NotAfterMinutes {
 				a.sealedMinutes = until
 			}
 		}
-		mb.revive(rows, p, piece)
+		mb.requeueSpan(rows, p, span)
 		return CodeOK
 	})
 }
 
 // removeExpiredDead removes the dead messages in ranges whose time is over: nobody could receive them.
 func (mb *mailbox) removeExpiredDead(rows mailboxRows, ranges []SeqRange) {
-	mb.change(rows, new(Outcome), ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
-		if piece.State == storage.SpanDead {
-			mb.byNotAfter(rows, p, piece, rows.past, func(part storage.Span, past bool) {
+	mb.changeRanges(rows, new(Outcome), ranges, CodeNotFound, func(p *page, span storage.Span) Code {
+		if span.State == storage.SpanDead {
+			mb.splitByExpiry(rows, p, span, rows.hasExpired, func(part storage.Span, past bool) {
 				if past {
-					mb.expired(rows, p, part)
+					mb.expireSpan(rows, p, part)
 				}
 			})
 		}
@@ -146,10 +146,10 @@ func (mb *mailbox) removeExpiredDead(rows mailboxRows, ranges []SeqRange) {
 	})
 }
 
-// revive makes dead messages ready, with their attempts and without their failures.
-func (mb *mailbox) revive(rows mailboxRows, p *page, piece storage.Span) {
+// requeueSpan makes dead messages ready, with their attempts and without their failures.
+func (mb *mailbox) requeueSpan(rows mailboxRows, p *page, span storage.Span) {
 	if mb.order != nil { // Strict order may have passed them.
-		mb.order.strictFrom = min(mb.order.strictFrom, p.seq(piece.First))
+		mb.order.strictFrom = min(mb.order.strictFrom, p.seq(span.First))
 	}
-	mb.move(rows, p, piece, storage.Span{State: storage.SpanReturned, Attempts: piece.Attempts})
+	mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanReturned, Attempts: span.Attempts})
 }

@@ -59,21 +59,22 @@ func (c *Nack) decode(r *codec.Reader, n *names) {
 	c.Ranges = readRanges(r, c.Ranges)
 }
 
-func (m *Mail) nack(c *Nack, o *Outcome) {
+func (m *Mail) nackMessages(c *Nack, o *Outcome) {
 	if c.Reason == NackFinal && m.levelAt(m.index) < LevelFinalNack {
 		o.Code = CodeUnsupported
 		return
 	}
-	mb, rows := m.find(c.Mailbox, o)
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	f := fate{badSeal: c.Reason == NackBadSeal, failed: c.Reason == NackReject, unattempted: c.Reason == NackRelease}
+	how := settlement{badSeal: c.Reason == NackBadSeal, failed: c.Reason == NackReject,
+		unattempted: c.Reason == NackRelease}
 	if c.Reason == NackFinal {
-		f.failed, f.final = true, true
+		how.failed, how.final = true, true
 	}
 	if c.DelayMillis > 0 {
-		f.dueMillis = m.now + min(int64(c.DelayMillis), MaxDelayMillis)
+		how.dueMillis = m.now + min(int64(c.DelayMillis), MaxDelayMillis)
 	}
-	mb.settle(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c.Ranges, f)
+	mb.settleMessages(rows, o, holder{c.Lease, m.names.hash(c.Principal)}, c.Ranges, how)
 }

@@ -24,11 +24,11 @@ func (c *NackError) decode(r *codec.Reader, n *names) {
 	c.Code, c.Sealed = r.U32(), r.Bytes(storage.MaxSealedError)
 }
 
-func (m *Mail) nackError(c *NackError, o *Outcome) {
-	if m.nack(&c.Nack, o); o.Code != CodeOK {
+func (m *Mail) nackWithError(c *NackError, o *Outcome) {
+	if m.nackMessages(&c.Nack, o); o.Code != CodeOK {
 		return
 	}
-	if mb, rows := m.find(c.Mailbox, o); mb != nil && rows.err == nil {
+	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil && rows.err == nil {
 		mb.noteError(rows, c.Ranges, o.Codes, storage.LastError{Code: c.Code, Sealed: string(c.Sealed)})
 	}
 }
@@ -37,13 +37,13 @@ func (m *Mail) nackError(c *NackError, o *Outcome) {
 // numbers in ranges. Only a parked message has a row of its own, so messages that are still in the line are parked.
 func (mb *mailbox) noteError(rows mailboxRows, ranges []SeqRange, results []CodeRun, e storage.LastError) {
 	e.AtSeconds = uint32(rows.now / 1000)
-	mb.change(rows, new(Outcome), accepted(ranges, results), CodeOK, func(p *page, piece storage.Span) Code {
-		if piece.State == storage.SpanDone { // it has expired
+	mb.changeRanges(rows, new(Outcome), acceptedRanges(ranges, results), CodeOK, func(p *page, span storage.Span) Code {
+		if span.State == storage.SpanDone { // it has expired
 			return CodeOK
 		}
-		first, last := p.seq(piece.First), p.seq(piece.Last)
-		if p.aside == nil {
-			mb.moveTo(rows, p, piece, piece, true)
+		first, last := p.seq(span.First), p.seq(span.Last)
+		if p.parked == nil {
+			mb.moveOrParkSpan(rows, p, span, span, true)
 		}
 		for seq := first; seq <= last; seq++ {
 			mb.setLastError(rows, seq, &e)
@@ -54,14 +54,14 @@ func (mb *mailbox) noteError(rows mailboxRows, ranges []SeqRange, results []Code
 
 // setLastError replaces the last error of a parked message.
 func (mb *mailbox) setLastError(rows mailboxRows, seq uint64, e *storage.LastError) {
-	if m := mb.aside.get(rows, seq); m != nil {
+	if m := mb.parked.get(rows, seq); m != nil {
 		m.lastError = e
-		mb.aside.put(rows, m)
+		mb.parked.markChanged(rows, m)
 	}
 }
 
-// accepted returns the numbers in ranges for which a nack has succeeded.
-func accepted(ranges []SeqRange, results []CodeRun) (some []SeqRange) {
+// acceptedRanges returns the numbers in ranges for which a nack has succeeded.
+func acceptedRanges(ranges []SeqRange, results []CodeRun) (some []SeqRange) {
 	var run CodeRun
 	for _, r := range ranges {
 		for r.Count > 0 && (run.Count > 0 || len(results) > 0) {

@@ -19,7 +19,7 @@ func (t *twin) nackError(b *twinBox, c *NackError, o *Outcome) {
 	t.nack(b, &c.Nack, o)
 	for _, m := range held {
 		if m.state != twinDone {
-			m.aside, m.lastError = true, &storage.LastError{
+			m.parked, m.lastError = true, &storage.LastError{
 				Code: c.Code, AtSeconds: uint32(t.now / 1000), Sealed: string(c.Sealed),
 			}
 		}
@@ -35,7 +35,7 @@ func checkLastErrors(t *testing.T, r storage.Reader, number uint64, b *twinBox) 
 			want[m.Seq] = *m.lastError
 		}
 	}
-	err := r.AsideFrom(number, 1, math.MaxInt64, func(a *storage.Aside) error {
+	err := r.ParkedFrom(number, 1, math.MaxInt64, func(a *storage.Parked) error {
 		if a.LastError != nil {
 			got[a.Seq] = *a.LastError
 		}

@@ -43,8 +43,8 @@ func (rs *receipts) open(rows storage.Reader) (err error) {
 	return err
 }
 
-// announce signals the changes of a call of Apply.
-func (rs *receipts) announce() {
+// announceChanges signals the changes of a call of Apply.
+func (rs *receipts) announceChanges() {
 	if !rs.news {
 		return
 	}
@@ -55,8 +55,8 @@ func (rs *receipts) announce() {
 	}
 }
 
-// write puts the changed rows into the batch, which must be committed before the next command is applied.
-func (rs *receipts) write(b *storage.Batch) {
+// writeRows puts the changed rows into the batch, which must be committed before the next command is applied.
+func (rs *receipts) writeRows(b *storage.Batch) {
 	if rs.lastDirty {
 		rs.lastDirty = false
 		b.PutLastReceipt(rs.last)
@@ -95,13 +95,13 @@ func (r mailboxRows) receiptQueue(t *storage.ReceiptTarget) storage.ReceiptQueue
 	if !ok {
 		var err error
 		q, err = r.reader.ReceiptQueue(t)
-		r.failed(err)
+		r.recordError(err)
 	}
 	return q
 }
 
-// post appends a receipt to the queue of its target.
-func (r mailboxRows) post(t *storage.ReceiptTarget, c *storage.Receipt) {
+// enqueueReceipt appends a receipt to the queue of its target.
+func (r mailboxRows) enqueueReceipt(t *storage.ReceiptTarget, c *storage.Receipt) {
 	rs, q := &r.receipts, r.receiptQueue(t)
 	if rs.last++; q.Len() == 0 {
 		q = storage.ReceiptQueue{First: rs.last, Next: rs.last}
@@ -111,7 +111,7 @@ func (r mailboxRows) post(t *storage.ReceiptTarget, c *storage.Receipt) {
 	if s := c.Sealed; s != nil {
 		q.Epoch = min(cmp.Or(q.Epoch, s.Epoch), s.Epoch)
 		// Such a row takes the memory of many ordinary ones.
-		r.pending.aside += (len(s.SessionHeader) + len(s.Record)) / (rowsAside * pendingRowBytes)
+		r.pending.parked += (len(s.SessionHeader) + len(s.Record)) / (rowsPerParked * pendingRowBytes)
 	}
 	rs.queues[*t], rs.lastDirty, rs.news = q, true, true
 }
@@ -122,7 +122,7 @@ func (r mailboxRows) receiptsTaken() storage.ReceiptsTaken {
 	if !ok {
 		var err error
 		t, err = r.reader.ReceiptsTaken(r.mailbox)
-		r.failed(err)
+		r.recordError(err)
 	}
 	return t
 }
@@ -137,8 +137,8 @@ func owesReceipt(s storage.SpanState) bool {
 	return s != spanFresh && s != storage.SpanDead && s != storage.SpanDone
 }
 
-// tellSender is called for every change of state of a message that asks for a receipt.
-func (mb *mailbox) tellSender(rows mailboxRows, m *asideMessage, from, to storage.Span) {
+// updateReceipt is called for every change of state of a message that asks for a receipt.
+func (mb *mailbox) updateReceipt(rows mailboxRows, m *parkedMessage, from, to storage.Span) {
 	request, died := &m.rules.Receipt, to.State == storage.SpanDead
 	switch before, after := owesReceipt(from.State), owesReceipt(to.State); {
 	case after && !before:
@@ -154,15 +154,15 @@ func (mb *mailbox) tellSender(rows mailboxRows, m *asideMessage, from, to storag
 			Outcome: outcomeOf(to), Mailbox: mb.row.ID, Message: request.Message, EndedMillis: rows.now,
 		}
 		if c.Outcome == storage.ReceiptAcknowledged {
-			c.Sealed = rows.receipts.acking.sealed(m.seq(), &request.Target)
+			c.Sealed = rows.receipts.acking.findSealed(m.seq(), &request.Target)
 		}
-		rows.post(&request.Target, &c)
+		rows.enqueueReceipt(&request.Target, &c)
 	}
 	request.ToldDead = request.ToldDead || died
 }
 
 // withdrawRequest makes a parked message that is about to be deleted end without a receipt.
-func (mb *mailbox) withdrawRequest(rows mailboxRows, m *asideMessage) {
+func (mb *mailbox) withdrawRequest(rows mailboxRows, m *parkedMessage) {
 	if m.rules.Receipt.Asked() && owesReceipt(m.span().State) {
 		mb.features.Receipts--
 		rows.batch.DeleteReceiptRequest(rows.mailbox, m.seq())

@@ -136,10 +136,10 @@ func (p *postOffice) stored(target uint64) (all []string) {
 }
 
 // asking returns the messages that ask for receipts, by their ids.
-func (p *postOffice) asking() map[[16]byte]storage.Aside {
-	all, rows := map[[16]byte]storage.Aside{}, written(p.t, p.m)
+func (p *postOffice) asking() map[[16]byte]storage.Parked {
+	all, rows := map[[16]byte]storage.Parked{}, written(p.t, p.m)
 	mustEqual(p.t, "reading the messages", rows.Mailboxes(func(mb *storage.Mailbox) error {
-		return rows.AsideFrom(mb.Number, 1, math.MaxInt64, func(a *storage.Aside) error {
+		return rows.ParkedFrom(mb.Number, 1, math.MaxInt64, func(a *storage.Parked) error {
 			if a.Rules.Receipt.Asked() {
 				all[a.Rules.Receipt.Message] = *a
 			}
@@ -167,7 +167,7 @@ func TestEveryMessageIsToldOnce(t *testing.T) {
 				for _, run := range o.Sends {
 					for _, it := range items[:run.Count] {
 						if run.Code == CodeOK {
-							before[it.Rules.Receipt.Message] = storage.Aside{
+							before[it.Rules.Receipt.Message] = storage.Parked{
 								Address: storage.Address{NotAfterMinutes: it.NotAfterMinutes}, Rules: *it.Rules,
 								Page: storage.Page{Spans: make([]storage.Span, 1)},
 							}
@@ -232,7 +232,7 @@ func TestEveryMessageIsToldOnce(t *testing.T) {
 }
 
 // fateOf returns the outcome that a command has given a message, or 0. It judges by the rows before and after.
-func fateOf(c command, was *storage.Aside, after map[[16]byte]storage.Aside, now int64,
+func fateOf(c command, was *storage.Parked, after map[[16]byte]storage.Parked, now int64,
 ) (outcome storage.ReceiptOutcome, suffix string) {
 	is, exists := after[was.Rules.Receipt.Message]
 	switch {

@@ -113,8 +113,8 @@ type Delivery struct {
 	Key             storage.KeyTag // messages with the same nonzero tag must reach the receiver in order
 }
 
-// answer answers the next n items of a command.
-func (o *Outcome) answer(c Code, n int) {
+// addCodes answers the next n items of a command.
+func (o *Outcome) addCodes(c Code, n int) {
 	if last := len(o.Codes) - 1; last >= 0 && o.Codes[last].Code == c {
 		o.Codes[last].Count += uint32(n)
 		return
@@ -122,8 +122,8 @@ func (o *Outcome) answer(c Code, n int) {
 	o.Codes = append(o.Codes, CodeRun{Count: uint32(n), Code: c})
 }
 
-// sent answers the next item of a send.
-func (o *Outcome) sent(code Code, seq uint64, duplicate bool) {
+// addSendResult answers the next item of a send.
+func (o *Outcome) addSendResult(code Code, seq uint64, duplicate bool) {
 	if code != CodeOK {
 		seq = 0
 	}
@@ -144,27 +144,28 @@ func (o *Outcome) sent(code Code, seq uint64, duplicate bool) {
 // slab provides the slices of outcomes. A command writes its answers to memory that the next command uses again. What
 // must stay is then copied to larger pieces of memory, so that many outcomes cost few allocations.
 type slab struct {
-	deliveries pieces[Delivery]
-	sends      pieces[SendRun]
-	codes      pieces[CodeRun]
+	deliveries arena[Delivery]
+	sends      arena[SendRun]
+	codes      arena[CodeRun]
 }
 
-// begin gives an outcome empty slices for its answers, which the next command will use again.
-func (s *slab) begin(o *Outcome) {
+// lendSlices gives an outcome empty slices for its answers, which the next command will use again.
+func (s *slab) lendSlices(o *Outcome) {
 	o.Deliveries, o.Sends, o.Codes = s.deliveries.open, s.sends.open, s.codes.open
 }
 
-// end replaces the slices of an outcome with copies that nothing will change.
-func (s *slab) end(o *Outcome) {
-	o.Deliveries, o.Sends, o.Codes = s.deliveries.keep(o.Deliveries), s.sends.keep(o.Sends), s.codes.keep(o.Codes)
+// detachSlices replaces the slices of an outcome with copies that nothing will change.
+func (s *slab) detachSlices(o *Outcome) {
+	o.Deliveries, o.Sends, o.Codes = s.deliveries.keepCopy(o.Deliveries), s.sends.keepCopy(o.Sends),
+		s.codes.keepCopy(o.Codes)
 }
 
-type pieces[T any] struct {
+type arena[T any] struct {
 	open []T // empty: memory for the answers of the next command
 	kept []T
 }
 
-func (p *pieces[T]) keep(from []T) []T {
+func (p *arena[T]) keepCopy(from []T) []T {
 	p.open = from[:0]
 	if len(from) == 0 {
 		return nil

@@ -12,7 +12,7 @@ import (
 type ownerBytes struct {
 	reading chan struct{} // holds a value during a call of OwnerBytes
 	// stored has the sums of what is in the store. While the first call reads the store, it has only the changes since
-	// that call's snapshot. The following fields require Mail.turn.
+	// that call's snapshot. The following fields require Mail.mu.
 	stored  map[string]int64
 	started bool
 	// uploading has the owners of the mailboxes with unfinished uploads, by the number of the mailbox.
@@ -33,8 +33,8 @@ func addBytes(sums map[string]int64, owner string, bytes int64) {
 	}
 }
 
-// written is called for each mailbox that may have changed, after a write.
-func (u *ownerBytes) written(mb *mailbox) {
+// afterWrite is called for each mailbox that may have changed, after a write.
+func (u *ownerBytes) afterWrite(mb *mailbox) {
 	if u.started {
 		addBytes(u.stored, mb.row.Owner, mb.unwrittenBytes())
 		u.noteUploads(mb)
@@ -43,7 +43,7 @@ func (u *ownerBytes) written(mb *mailbox) {
 }
 
 func (u *ownerBytes) noteUploads(mb *mailbox) {
-	if mb.counts.aside.UploadBytes > 0 && !mb.deleted {
+	if mb.counts.parked.UploadBytes > 0 && !mb.deleted {
 		u.uploading[mb.number] = mb.row.Owner
 	} else {
 		delete(u.uploading, mb.number)
@@ -53,8 +53,8 @@ func (u *ownerBytes) noteUploads(mb *mailbox) {
 // MailboxesWithUploads returns the owner of each mailbox that may have unfinished uploads, by the mailbox's number. It
 // returns none until [Mail.OwnerBytes] has been called.
 func (m *Mail) MailboxesWithUploads() map[uint64]string {
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if !m.ownerBytes.started {
 		return nil
 	}
@@ -66,8 +66,8 @@ func (m *Mail) MailboxesWithUploads() map[uint64]string {
 
 // MailboxBytes returns the size of a mailbox's messages, and the part that is retained. It includes pending changes.
 func (m *Mail) MailboxBytes(number uint64) (all, retained uint64, err error) {
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if mb := m.cache.byNumber[number]; mb != nil {
 		return mb.counts.bytes, mb.features.Retained.Bytes, nil
 	}
@@ -84,8 +84,8 @@ func (m *Mail) OwnerBytes() (map[string]int64, error) {
 	if err := m.startOwnerBytes(); err != nil {
 		return nil, err
 	}
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	sums := maps.Clone(u.stored)
 	for _, mb := range m.touched {
 		addBytes(sums, mb.row.Owner, mb.unwrittenBytes())
@@ -95,25 +95,25 @@ func (m *Mail) OwnerBytes() (map[string]int64, error) {
 
 func (m *Mail) startOwnerBytes() error {
 	u := &m.ownerBytes
-	if m.turn.Lock(); u.started {
-		m.turn.Unlock()
+	if m.mu.Lock(); u.started {
+		m.mu.Unlock()
 		return nil
 	}
 	rows, closer := m.stores.Snapshot(m.number)
 	u.stored, u.uploading, u.started = map[string]int64{}, map[uint64]string{}, true
-	m.turn.Unlock()
+	m.mu.Unlock()
 	defer closer.Close()
 
 	before, uploading := map[string]int64{}, map[uint64]string{}
 	_, err := rows.Occupied(0, math.MaxInt, func(mb *storage.Mailbox, s *storage.MailboxState) error {
 		before[mb.Owner] += int64(s.Bytes)
-		if s.Aside.UploadBytes > 0 {
+		if s.Parked.UploadBytes > 0 {
 			uploading[mb.Number] = mb.Owner
 		}
 		return nil
 	})
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	for owner, bytes := range before {
 		addBytes(u.stored, owner, bytes)
 	}

@@ -57,48 +57,48 @@ func (c *PersonPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) personPut(cmd *PersonPut, o *Outcome) {
-	p, exists := c.person(cmd.Name)
+func (c *Control) changePerson(cmd *PersonPut, o *Outcome) {
+	p, exists := c.readPerson(cmd.Name)
 	act := audit.Act{Principal: cmd.Principal, Subject: PersonPrefix + cmd.Name}
 	switch {
 	case cmd.Action == PersonRevoke:
-		c.revoke(cmd, p, exists)
+		c.revokePerson(cmd, p, exists)
 	case exists && p.ID == cmd.ID && (cmd.Action == PersonAdd || cmd.Action == PersonReset):
 	case cmd.Action == PersonAdd && exists:
 		o.Code = CodeExists
 	case cmd.Action == PersonAdd && len(c.people) >= MaxPeople:
 		o.Code = CodeFull
 	case cmd.Action == PersonAdd:
-		if act.Kind, act.Detail = audit.AccountAdd, "role="+cmd.Role.String(); c.audit.admit(act, o) {
+		if act.Kind, act.Detail = audit.AccountAdd, "role="+cmd.Role.String(); c.audit.admitAct(act, o) {
 			p = storage.Person{Name: cmd.Name, Role: uint8(cmd.Role), Creator: cmd.Principal, CreatedMillis: c.now}
-			c.invite(p, cmd.ID, cmd.Invitation)
+			c.invitePerson(p, cmd.ID, cmd.Invitation)
 		}
 	case !exists:
 		o.Code = CodeNotFound
 	case cmd.Action == PersonRemove:
 		act.Kind = audit.AccountRemove
-		c.audit.record(act)
-		c.enterPerson(cmd.Principal, &p, RoleNone)
+		c.audit.recordAct(act)
+		c.recordAccessLoss(cmd.Principal, &p, RoleNone)
 		c.removePerson(p.Name)
 	case cmd.Action == PersonReset:
-		if act.Kind = audit.AccountReset; c.audit.admit(act, o) {
-			c.enterPerson(cmd.Principal, &p, Role(p.Role))
-			c.invite(p, cmd.ID, cmd.Invitation)
+		if act.Kind = audit.AccountReset; c.audit.admitAct(act, o) {
+			c.recordAccessLoss(cmd.Principal, &p, Role(p.Role))
+			c.invitePerson(p, cmd.ID, cmd.Invitation)
 		}
 	case cmd.Role != Role(p.Role):
-		if act.Kind, act.Detail = audit.AccountSet, "role="+cmd.Role.String(); !c.audit.admit(act, o) {
+		if act.Kind, act.Detail = audit.AccountSet, "role="+cmd.Role.String(); !c.audit.admitAct(act, o) {
 			return
 		}
 		if cmd.Role < Role(p.Role) {
-			c.enterPerson(cmd.Principal, &p, cmd.Role)
+			c.recordAccessLoss(cmd.Principal, &p, cmd.Role)
 		}
 		p.Role = uint8(cmd.Role)
 		c.putPerson(p)
 	}
 }
 
-// invite deletes the credentials of an account, and ends its certificates. The invitation may be zero.
-func (c *Control) invite(p storage.Person, id [8]byte, invitation [32]byte) {
+// invitePerson deletes the credentials of an account, and ends its certificates. The invitation may be zero.
+func (c *Control) invitePerson(p storage.Person, id [8]byte, invitation [32]byte) {
 	p.ID, p.Invitation, p.InvitedUntilMillis, p.Methods, p.Sealed = id, invitation, 0, 0, nil
 	if invitation != [32]byte{} {
 		p.InvitedUntilMillis = c.now + InvitationMillis
@@ -106,8 +106,8 @@ func (c *Control) invite(p storage.Person, id [8]byte, invitation [32]byte) {
 	c.putPerson(p)
 }
 
-func (c *Control) revoke(cmd *PersonPut, p storage.Person, exists bool) {
-	c.enterPerson(cmd.Principal, &storage.Person{Name: cmd.Name, ID: cmd.ID, Version: cmd.Version}, cmd.Role)
+func (c *Control) revokePerson(cmd *PersonPut, p storage.Person, exists bool) {
+	c.recordAccessLoss(cmd.Principal, &storage.Person{Name: cmd.Name, ID: cmd.ID, Version: cmd.Version}, cmd.Role)
 	act := audit.Act{Principal: cmd.Principal, Subject: PersonPrefix + cmd.Name, Detail: "repeated by a restore"}
 	switch {
 	case !exists:
@@ -118,14 +118,15 @@ func (c *Control) revoke(cmd *PersonPut, p storage.Person, exists bool) {
 	default:
 		act.Kind, p.Role = audit.AccountReset, min(p.Role, uint8(cmd.Role))
 		id := sha256.Sum256(codec.AppendU64(append(p.ID[:], cmd.ID[:]...), cmd.Version))
-		c.invite(p, [8]byte(id[:]), [32]byte{})
+		c.invitePerson(p, [8]byte(id[:]), [32]byte{})
 	}
-	c.audit.record(act)
+	c.audit.recordAct(act)
 }
 
-// enterPerson notes in the ledger that an account is about to lose a credential or a role, and will then have role.
-func (c *Control) enterPerson(principal string, p *storage.Person, role Role) {
-	c.enter(storage.LedgerEntry{
+// recordAccessLoss notes in the ledger that an account is about to lose a credential or a role, and will then have
+// role.
+func (c *Control) recordAccessLoss(principal string, p *storage.Person, role Role) {
+	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerPerson, Principal: principal, Subject: p.Name, Person: p.ID, Version: p.Version,
 		Role: uint8(role),
 	})
@@ -181,8 +182,8 @@ func (c *PersonStore) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) personStore(cmd *PersonStore, o *Outcome) {
-	p, exists := c.person(cmd.Name)
+func (c *Control) storeCredentials(cmd *PersonStore, o *Outcome) {
+	p, exists := c.readPerson(cmd.Name)
 	enrols, principal := cmd.Event == EventEnrol, PersonPrefix+cmd.Name
 	act := audit.Act{
 		Principal: principal, Kind: eventActs[cmd.Event], Subject: cmd.Issuer, Detail: "method=" + cmd.Method,
@@ -192,9 +193,9 @@ func (c *Control) personStore(cmd *PersonStore, o *Outcome) {
 		o.Code = CodeNotFound
 	case p.ID != cmd.ID, p.Version != cmd.Version, enrols && p.InvitedUntilMillis <= c.now, enrols != (p.Sealed == nil):
 		o.Code = CodePrecondition
-	case cmd.Event == EventNone || c.audit.admit(act, o):
+	case cmd.Event == EventNone || c.audit.admitAct(act, o):
 		if enrols || cmd.Event >= EventCredentialRemove {
-			c.enterPerson(principal, &p, Role(p.Role))
+			c.recordAccessLoss(principal, &p, Role(p.Role))
 		}
 		if enrols || cmd.Event == EventSignIn {
 			p.SignedInMillis = c.now
@@ -204,8 +205,8 @@ func (c *Control) personStore(cmd *PersonStore, o *Outcome) {
 	}
 }
 
-// person reads an account, with the changes that are not written yet.
-func (c *Control) person(name string) (p storage.Person, exists bool) {
+// readPerson reads an account, with the changes that are not written yet.
+func (c *Control) readPerson(name string) (p storage.Person, exists bool) {
 	if _, exists = c.people[name]; !exists {
 		return p, false
 	}
@@ -213,7 +214,7 @@ func (c *Control) person(name string) (p storage.Person, exists bool) {
 		return p, true
 	}
 	p, err := c.reader.Person(name)
-	return p, !errors.Is(err, storage.ErrNotFound) && !c.failed(err)
+	return p, !errors.Is(err, storage.ErrNotFound) && !c.recordError(err)
 }
 
 func (c *Control) putPerson(p storage.Person) {
@@ -260,8 +261,8 @@ func (c *IssuerPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) issuerPut(cmd *IssuerPut, o *Outcome) {
-	if c.audit.admit(audit.Act{Principal: cmd.Principal, Kind: audit.IssuerSet, Detail: "url=" + cmd.URL}, o) {
+func (c *Control) putIssuer(cmd *IssuerPut, o *Outcome) {
+	if c.audit.admitAct(audit.Act{Principal: cmd.Principal, Kind: audit.IssuerSet, Detail: "url=" + cmd.URL}, o) {
 		c.batch.PutIssuer(&cmd.Issuer)
 	}
 }

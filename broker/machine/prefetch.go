@@ -36,8 +36,8 @@ type mailboxAhead struct {
 	id, end  int  // where it has the mailbox's id, and where it ends
 }
 
-// prefetch is called before command i of an entry that has count of them. Their framing has been checked.
-func (m *Mail) prefetch(commands []byte, i, count int) {
+// prefetchCommands is called before command i of an entry that has count of them. Their framing has been checked.
+func (m *Mail) prefetchCommands(commands []byte, i, count int) {
 	p := &m.prefetching
 	if i == 0 {
 		*p = prefetching{}
@@ -57,8 +57,8 @@ func (m *Mail) prefetch(commands []byte, i, count int) {
 func (m *Mail) prefetchStep(commands []byte, step uint) {
 	p := &m.prefetching
 	const ring = uint(len(p.commands))
-	if a := &p.commands[(step-3*linkAhead)%ring]; a.mailbox != nil && len(a.line.pages) > 0 {
-		a.prefetchPage(a.line.pages[len(a.line.pages)-1])
+	if a := &p.commands[(step-3*linkAhead)%ring]; a.mailbox != nil && len(a.queue.pages) > 0 {
+		a.prefetchPage(a.queue.pages[len(a.queue.pages)-1])
 	}
 	if a := &p.commands[(step-2*linkAhead)%ring]; a.mailbox != nil {
 		rest := commands[a.id+16 : a.end]
@@ -101,8 +101,8 @@ func (a *mailboxAhead) prefetchParts(rest []byte) {
 	if a.settings != defaultSettings {
 		prefetch.Value(a.settings)
 	}
-	if n := len(a.line.pages); n > 0 {
-		prefetch.Value(a.line.pages[n-1])
+	if n := len(a.queue.pages); n > 0 {
+		prefetch.Value(a.queue.pages[n-1])
 	}
 	if a.kind != KindSend || len(rest) < 8 {
 		return

@@ -51,17 +51,17 @@ func (c *KeyRecordPublish) decode(r *codec.Reader, n *names) {
 // a thief of the owner's certificate could use up all versions.
 const versionAheadMillis = 2 * dayMillis
 
-func (m *Mail) maySkip(row *storage.Mailbox, to uint64) bool {
+func (m *Mail) maySkipVersions(row *storage.Mailbox, to uint64) bool {
 	lacks := m.restored != storage.Restored{} || row.Imported != storage.Imported{}
 	return lacks && to > row.KeyVersion && to <= uint64(m.now+versionAheadMillis)
 }
 
 func (m *Mail) publishUnprovenRecord(c *KeyRecordPublish, o *Outcome) {
-	m.keyRecordPublish(c, IdentityProof{}, o)
+	m.publishKeyRecord(c, IdentityProof{}, o)
 }
 
-func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Outcome) {
-	mb, _ := m.find(c.Mailbox, o)
+func (m *Mail) publishKeyRecord(c *KeyRecordPublish, proof IdentityProof, o *Outcome) {
+	mb, _ := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -71,13 +71,13 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Out
 		return
 	case c.Version == row.KeyVersion && c.Hash == row.KeyHash:
 		return // published already
-	case c.Version != row.KeyVersion+1 && !m.maySkip(row, c.Version), c.Previous != row.KeyHash:
+	case c.Version != row.KeyVersion+1 && !m.maySkipVersions(row, c.Version), c.Previous != row.KeyHash:
 		o.Code = CodePrecondition
 		return
 	}
 	old := mb.row
 	row := *old
-	if !m.identify(&row, c.Identity, proof) {
+	if !m.acceptIdentity(&row, c.Identity, proof) {
 		o.Code = CodeNotOwner
 		return
 	}
@@ -92,8 +92,8 @@ func (m *Mail) keyRecordPublish(c *KeyRecordPublish, proof IdentityProof, o *Out
 		m.batch.AddIdentity(&row)
 	}
 	m.batch.PutMailbox(&row)
-	mb.describe(&row)
-	m.forget = append(m.forget, row.ID)
+	mb.setRow(&row)
+	m.staleLookups = append(m.staleLookups, row.ID)
 }
 
 // expiryOf returns the value of [storage.Mailbox.KeysUntil] for a key record.

@@ -34,7 +34,7 @@ func (c *KeyRecordProven) decode(r *codec.Reader, n *names) {
 }
 
 func (m *Mail) publishProvenRecord(c *KeyRecordProven, o *Outcome) {
-	m.keyRecordPublish(&c.KeyRecordPublish, c.IdentityProof, o)
+	m.publishKeyRecord(&c.KeyRecordPublish, c.IdentityProof, o)
 }
 
 // Replaces reports whether the CA certified the new key after the mailbox was created and got its current identity key.
@@ -42,8 +42,8 @@ func (p IdentityProof) Replaces(row *storage.Mailbox) bool {
 	return p.ReplacesMillis > max(row.CreatedMillis, row.IdentityMillis)
 }
 
-// identify notes in row that key signs its next record. It returns false if the proof does not allow that.
-func (m *Mail) identify(row *storage.Mailbox, key [32]byte, p IdentityProof) bool {
+// acceptIdentity notes in row that key signs its next record. It returns false if the proof does not allow that.
+func (m *Mail) acceptIdentity(row *storage.Mailbox, key [32]byte, p IdentityProof) bool {
 	if m.level < LevelProvenNames {
 		return true
 	}

@@ -58,27 +58,27 @@ func (c *Purge) decode(r *codec.Reader, n *names) {
 	c.RetainedBefore = r.Uvarint()
 }
 
-func (m *Mail) purge(c *Purge, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) purgeMessages(c *Purge, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
-	before, removed := mb.load(), 0
-	remove := func(p *page, piece storage.Span) {
-		if c.States.Has(piece.State) {
-			mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
-			removed += int(piece.Last-piece.First) + 1
+	before, removed := mb.measureOccupancy(), 0
+	remove := func(p *page, span storage.Span) {
+		if c.States.Has(span.State) {
+			mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+			removed += int(span.Last-span.First) + 1
 		}
 	}
-	end := min(c.Queued.First+uint64(c.Queued.Count), mb.line.next)
-	for seq := max(c.Queued.First, mb.line.head); seq < end && rows.err == nil; {
-		p := mb.line.states(rows, pageOf(seq))
-		piece := p.piece(p.offset(seq), p.offset(min(end-1, p.end())))
-		seq = p.seq(piece.Last) + 1
-		remove(p, piece)
+	end := min(c.Queued.First+uint64(c.Queued.Count), mb.queue.next)
+	for seq := max(c.Queued.First, mb.queue.head); seq < end && rows.err == nil; {
+		p := mb.queue.loadPage(rows, pageOf(seq))
+		span := p.spanAt(p.offset(seq), p.offset(min(end-1, p.end())))
+		seq = p.seq(span.Last) + 1
+		remove(p, span)
 	}
 	for _, seq := range c.Parked {
-		if a := mb.aside.get(rows, seq); a != nil {
+		if a := mb.parked.get(rows, seq); a != nil {
 			remove(&a.page, *a.span())
 		}
 	}
@@ -88,9 +88,9 @@ func (m *Mail) purge(c *Purge, o *Outcome) {
 		removed += n
 	}
 	if removed > 0 {
-		o.answer(CodeOK, removed)
+		o.addCodes(CodeOK, removed)
 	}
-	mb.freed(rows, o, before)
+	mb.finishChange(rows, o, before)
 }
 
 // purgeRetained removes the oldest retained messages below a sequence number, and reports whether any are left. A

@@ -31,7 +31,7 @@ func (b *twinBox) purge(c *Purge, o *Outcome) {
 	}
 	for _, m := range b.messages {
 		named := m.Seq-c.Queued.First < uint64(c.Queued.Count)
-		if m.aside {
+		if m.parked {
 			named = slices.Contains(c.Parked, m.Seq)
 		}
 		if named && c.States.Has(stored[m.state]) {

@@ -32,7 +32,7 @@ func (c *QuotaPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (c *Control) quotaPut(cmd *QuotaPut, o *Outcome) {
+func (c *Control) putQuota(cmd *QuotaPut, o *Outcome) {
 	act := audit.Act{Principal: cmd.Principal, Kind: audit.QuotaRemove, Subject: cmd.Owner}
 	if cmd.Bytes > 0 {
 		act.Kind, act.Detail = audit.QuotaSet, fmt.Sprintf("bytes=%d", cmd.Bytes)
@@ -42,7 +42,7 @@ func (c *Control) quotaPut(cmd *QuotaPut, o *Outcome) {
 		o.Code = CodeNotFound
 	case former == 0 && len(c.quotas) >= MaxQuotas:
 		o.Code = CodeFull
-	case former != cmd.Bytes && c.audit.admit(act, o):
+	case former != cmd.Bytes && c.audit.admitAct(act, o):
 		c.quotas, c.changed = maps.Clone(c.quotas), true
 		if c.quotas[cmd.Owner] = cmd.Bytes; cmd.Bytes == 0 {
 			delete(c.quotas, cmd.Owner)

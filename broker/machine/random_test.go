@@ -552,7 +552,7 @@ func checkBoxes(t *testing.T, m *Mail, w *twin) {
 		before := dead.Soon
 		for _, m := range b.messages {
 			if m.state == twinDead {
-				if dead.All++; m.aside && m.NotAfterMinutes < soon {
+				if dead.All++; m.parked && m.NotAfterMinutes < soon {
 					dead.Soon++
 				}
 			}
@@ -681,9 +681,10 @@ func checkHeaders(t *testing.T, r storage.Reader, number uint64, w *twin, b *twi
 // checkWaits checks that the orders of waiting messages name only messages that wait, each in its place.
 func checkWaits(t *testing.T, r storage.Reader, number uint64, b *twinBox) {
 	t.Helper()
-	from, before := storage.AsideKey{Order: storage.AsideWaiting}, storage.AsideKey{Order: storage.AsideHandedBack + 1}
-	err := r.AsideKeys(number, from, before, func(k storage.AsideKey) error {
-		a, err := r.Aside(number, k.Seq)
+	from, before := storage.ParkedKey{Order: storage.ParkedWaiting},
+		storage.ParkedKey{Order: storage.ParkedHandedBack + 1}
+	err := r.ParkedKeys(number, from, before, func(k storage.ParkedKey) error {
+		a, err := r.Parked(number, k.Seq)
 		if m := b.messages[k.Seq-1]; err == nil && (m.state == twinDead || a.Keys()[2] != k) {
 			t.Errorf("%+v names a message that is %s, with %+v", k, m.state, a.Wait)
 		}

@@ -30,8 +30,8 @@ func (c *ReceiptsDrop) decode(r *codec.Reader, _ *names) {
 	}
 }
 
-func (m *Mail) receiptsDrop(c *ReceiptsDrop, o *Outcome) {
-	rs, q := &m.receipts, m.rows(0).receiptQueue(&c.Target)
+func (m *Mail) dropReceipts(c *ReceiptsDrop, o *Outcome) {
+	rs, q := &m.receipts, m.rowsOf(0).receiptQueue(&c.Target)
 	if c.Through > rs.last {
 		rs.last, rs.lastDirty = c.Through, true
 	}
@@ -60,8 +60,8 @@ func (c *ReceiptsSweep) Append(dst []byte) []byte {
 
 func (c *ReceiptsSweep) decode(r *codec.Reader, _ *names) { c.Number = r.Uvarint() }
 
-// leaveReceipts is called when a mailbox is deleted.
-func (m *Mail) leaveReceipts(mb *mailbox, rows mailboxRows) {
+// recordOwedReceipts is called when a mailbox is deleted.
+func (m *Mail) recordOwedReceipts(mb *mailbox, rows mailboxRows) {
 	if m.level < LevelReceipts {
 		return
 	}
@@ -71,16 +71,16 @@ func (m *Mail) leaveReceipts(mb *mailbox, rows mailboxRows) {
 	if mb.features.Receipts > 0 {
 		m.receipts.owed[mb.number] = storage.OwedReceipts{Mailbox: mb.row.ID, Index: m.index, DeletedMillis: m.now}
 		m.receipts.news = true
-		m.alone = true // A sweep reads the requests from the store, so they must be written first.
+		m.barrier = true // A sweep reads the requests from the store, so they must be written first.
 	}
 }
 
-func (m *Mail) receiptsSweep(c *ReceiptsSweep, o *Outcome) {
+func (m *Mail) sweepReceipts(c *ReceiptsSweep, o *Outcome) {
 	owed, ok := m.receipts.owed[c.Number]
 	if !ok {
 		var err error
 		owed, err = m.reader.OwedReceipts(c.Number)
-		m.failed(err)
+		m.recordError(err)
 	}
 	if owed == (storage.OwedReceipts{}) {
 		return
@@ -88,14 +88,14 @@ func (m *Mail) receiptsSweep(c *ReceiptsSweep, o *Outcome) {
 	if o.More = owed.Index == m.index; o.More { // The requests are not written yet.
 		return
 	}
-	rows, left := m.rows(c.Number), ReceiptsAtOnce
-	m.failed(m.reader.ReceiptRequests(c.Number, owed.From, func(seq uint64, q *storage.ReceiptRequest) error {
+	rows, left := m.rowsOf(c.Number), ReceiptsAtOnce
+	m.recordError(m.reader.ReceiptRequests(c.Number, owed.From, func(seq uint64, q *storage.ReceiptRequest) error {
 		if o.More = left == 0; o.More {
 			return storage.ErrStop
 		}
 		left, owed.From = left-1, seq+1
 		m.batch.DeleteReceiptRequest(c.Number, seq)
-		rows.post(&q.Target, &storage.Receipt{
+		rows.enqueueReceipt(&q.Target, &storage.Receipt{
 			Outcome: storage.ReceiptRemoved, Mailbox: owed.Mailbox, Message: q.Message, EndedMillis: owed.DeletedMillis,
 		})
 		return m.err

@@ -96,13 +96,13 @@ func (c *ReceiptsPut) decode(r *codec.Reader, _ *names) {
 	}
 }
 
-func (m *Mail) receiptsPut(c *ReceiptsPut, o *Outcome) {
-	mb, rows := m.find(c.Target.ID, o)
+func (m *Mail) putReceipts(c *ReceiptsPut, o *Outcome) {
+	mb, rows := m.findMailbox(c.Target.ID, o)
 	if mb == nil || mb.number != c.Target.Number {
 		o.Code = CodeNoMailbox
 		return
 	}
-	s, first := sending{mailbox: mb, rows: rows}, mb.line.next
+	s, first := sending{mailbox: mb, rows: rows}, mb.queue.next
 	taken := rows.receiptsTaken()
 	before := taken.Through(c.Source)
 	through := before
@@ -111,7 +111,7 @@ func (m *Mail) receiptsPut(c *ReceiptsPut, o *Outcome) {
 		if n > through {
 			code = s.takeReceipt(c, &c.Items[i], &taken)
 		}
-		if o.answer(code, 1); ReceiptWaits(code) {
+		if o.addCodes(code, 1); ReceiptWaits(code) {
 			break
 		}
 		through = max(through, n)
@@ -129,10 +129,10 @@ func (m *Mail) receiptsPut(c *ReceiptsPut, o *Outcome) {
 		taken.Groups[i].Through = through
 		rows.putReceiptsTaken(taken)
 	}
-	mb.line.appended(rows)
-	mb.line.advance(rows)
-	o.Ready = mb.ready()
-	o.Wake = o.Ready > 0 && mb.line.next > first
+	mb.queue.finishAppend(rows)
+	mb.queue.advanceHead(rows)
+	o.Ready = mb.countReady()
+	o.Wake = o.Ready > 0 && mb.queue.next > first
 }
 
 // ReceiptWaits reports whether a receipt with this result of a [ReceiptsPut] must be offered again.
@@ -152,24 +152,24 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 	}
 	code := CodeEpochLimit
 	if mb.epochs.canAdd(epoch, mb.settings) {
-		code = s.allowed(claim{size: uint64(len(form.Record))})
+		code = s.reserveRoom(claim{size: uint64(len(form.Record))})
 	}
 	if code != CodeOK {
-		if rows.confirmed()-it.EndedMillis > MaxReceiptWaitMillis {
+		if rows.confirmedMillis()-it.EndedMillis > MaxReceiptWaitMillis {
 			return CodeExpired
 		}
 		return code
 	}
-	mb.epochs.add(epoch, mb.line.next, mb.settings)
-	if form == it.Sealed && mb.sessions.keepForReceipt(rows, c.Sessions[form.Session], mb.line.next) {
-		taken.LateSeq = mb.line.next
+	mb.epochs.add(epoch, mb.queue.next, mb.settings)
+	if form == it.Sealed && mb.sessions.keepForReceipt(rows, c.Sessions[form.Session], mb.queue.next) {
+		taken.LateSeq = mb.queue.next
 	}
 	ttl := mb.settings.mostMillis
 	if rows.level < LevelAdmission {
 		ttl = MaxTimeToLiveMillis
 	}
 	latest := uint32((rows.now + ttl + clockSlackMillis) / minuteMillis)
-	mb.append(rows, storage.Address{
+	mb.appendMessage(rows, storage.Address{
 		Index: rows.index, Term: rows.term, StoredMillis: rows.now, Offset: rows.offset + form.offset,
 		Length: uint32(len(form.Record)), Epoch: epoch, Digest: form.Digest,
 		NotAfterMinutes: s.notAfter(&SendItem{NotAfterMinutes: min(form.NotAfterMinutes, latest)}),
@@ -182,7 +182,7 @@ func (s *sending) takeReceipt(c *ReceiptsPut, it *ReceiptItem, taken *storage.Re
 func (s *sending) acceptsSealed(f *ReceiptForm) bool {
 	mb := s.mailbox
 	_, known := mb.epochs.index(f.Epoch)
-	return !s.rows.past(f.NotAfterMinutes) && uint64(len(f.Record)) <= mb.settings.bytes &&
+	return !s.rows.hasExpired(f.NotAfterMinutes) && uint64(len(f.Record)) <= mb.settings.bytes &&
 		(known || len(mb.epochs.list) < mb.settings.epochs()/2)
 }
 
@@ -190,13 +190,13 @@ func (s *sending) acceptsSealed(f *ReceiptForm) bool {
 // nobody can send under it. late reports that the header was stored before and that its session is over, so that the
 // range of messages that need the header may have been closed.
 func (s *sessions) keepForReceipt(rows mailboxRows, item SessionItem, seq uint64) (late bool) {
-	if have, ok := s.get(rows, item.ID); ok && have.day == always {
+	if have, ok := s.get(rows, item.ID); ok && have.day == undated {
 		return int64(have.notAfterMinutes)*minuteMillis <= rows.now
 	}
 	now := uint32(rows.now / minuteMillis)
 	item.NotAfterMinutes = min(max(item.NotAfterMinutes, now+1), now+MaxSessionMillis/minuteMillis)
 	rows.keepHeader([16]byte{}, &item, seq)
-	s.remember(item.ID, session{day: always, notAfterMinutes: item.NotAfterMinutes})
+	s.cacheSession(item.ID, session{day: undated, notAfterMinutes: item.NotAfterMinutes})
 	return false
 }
 

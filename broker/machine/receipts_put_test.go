@@ -12,7 +12,7 @@ func TestReceiptsGetTheTTLOfTheirMailboxFromItsLevel(t *testing.T) {
 		p := &postOffice{t: t, m: newMail(t), log: testLog{now: testNow}}
 		p.run(&Raise{level})
 		long := setOne(0, SettingLife, ttl)
-		long.SignedLife = []byte("signed")
+		long.SignedTTL = []byte("signed")
 		mustEqual(t, "setting the TTL", p.run(createBox(0), setOne(0, SettingOpens, OpensReceipts), long).Code, CodeOK)
 		p.run(p.send(0, 0, 1, 60), leaseOfAll(0, 1, 1), &Ack{"ada", boxID(0), leaseID(1), everyMessage})
 		p.run(p.put(0, 1))

@@ -25,8 +25,8 @@ func (c *Release) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox, c.Receiver = n.read(r), r.Array16(), r.Array16()
 }
 
-func (m *Mail) release(c *Release, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) releaseLeases(c *Release, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -34,5 +34,5 @@ func (m *Mail) release(c *Release, o *Outcome) {
 	if c.Principal != "" {
 		principal = m.names.hash(c.Principal)
 	}
-	mb.release(rows, o, c.Receiver, principal)
+	mb.releaseLeases(rows, o, c.Receiver, principal)
 }

@@ -32,7 +32,7 @@ func (c *Open) decode(r *codec.Reader, n *names) { c.Principal = n.read(r) }
 
 func (c *Control) openCluster(cmd *Open, _ *Outcome) {
 	if c.restored.Closed {
-		c.audit.record(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
+		c.audit.recordAct(audit.Act{Principal: cmd.Principal, Kind: audit.BackupOpen})
 		c.setClosed(false)
 	}
 }
@@ -61,8 +61,8 @@ func (c *Discard) decode(r *codec.Reader, _ *names) {
 	c.Mailbox, c.Ranges = r.Array16(), readRanges(r, c.Ranges)
 }
 
-func (m *Mail) discard(c *Discard, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) discardMessages(c *Discard, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -70,27 +70,27 @@ func (m *Mail) discard(c *Discard, o *Outcome) {
 		mb.discardRetained(rows, seqSpan{r.First, r.First + uint64(r.Count) - 1})
 	}
 	broken := map[uint64]bool{} // the first pieces of large bodies that lose one
-	mb.change(rows, o, c.Ranges, CodeNotFound, func(p *page, piece storage.Span) Code {
-		if piece.State == storage.SpanDone {
+	mb.changeRanges(rows, o, c.Ranges, CodeNotFound, func(p *page, span storage.Span) Code {
+		if span.State == storage.SpanDone {
 			return CodeNotFound
 		}
-		if piece.State == storage.SpanPiece && rows.level >= LevelUploads {
-			broken[p.aside.link.First] = true
+		if span.State == storage.SpanPiece && rows.level >= LevelUploads {
+			broken[p.parked.link.First] = true
 		}
-		if p.aside != nil {
-			mb.withdrawRequest(rows, p.aside)
+		if p.parked != nil {
+			mb.withdrawRequest(rows, p.parked)
 		}
-		mb.move(rows, p, piece, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
+		mb.moveSpan(rows, p, span, storage.Span{State: storage.SpanDone, Ref: storage.NoRef})
 		return CodeOK
 	})
 	if len(broken) == 0 {
 		return
 	}
-	for _, u := range slices.Clone(mb.uploads(rows)) { // otherwise its sender could finish one that has a hole
+	for _, u := range slices.Clone(mb.listUploads(rows)) { // otherwise its sender could finish one that has a hole
 		if !broken[u.first] {
 			continue
 		}
-		if newest := mb.aside.get(rows, u.seq); newest != nil {
+		if newest := mb.parked.get(rows, u.seq); newest != nil {
 			mb.removePiece(rows, newest)
 		}
 	}

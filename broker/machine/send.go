@@ -194,11 +194,11 @@ func (it *SendItem) size(lowest uint64) int {
 	return n + codec.UvarintLen(uint64(record)) + record
 }
 
-// leastItem is the size of the smallest possible item.
-const leastItem = 2 + 1 + 4 + 4 + 16 + 1 + 1
+// minItemBytes is the size of the smallest possible item.
+const minItemBytes = 2 + 1 + 4 + 4 + 16 + 1 + 1
 
 // decode reads the command. The offsets of the items' records count from where r is when decode is called: the start of
-// the command's fields. sending.add makes them count from the start of the entry.
+// the command's fields. sending.addMessage makes them count from the start of the entry.
 func (c *Send) decode(r *codec.Reader, n *names) {
 	whole := r.Len()
 	c.Principal, c.Mailbox, c.Producer, c.Lowest = n.read(r), r.Array16(), r.Array8(), r.Uvarint()
@@ -210,7 +210,7 @@ func (c *Send) decode(r *codec.Reader, n *names) {
 		}
 		c.Sessions = append(c.Sessions, r.Array16())
 	}
-	count := r.Count(MaxSendItems, leastItem)
+	count := r.Count(MaxSendItems, minItemBytes)
 	if cap(c.Items) < count {
 		c.Items = make([]SendItem, 0, max(count, 64))
 	}
@@ -311,9 +311,9 @@ func checkOptions(r *codec.Reader, area []byte) {
 	}
 }
 
-func (m *Mail) send(c *Send, o *Outcome) {
+func (m *Mail) sendMessages(c *Send, o *Outcome) {
 	m.setClosed(false)
-	if mb, rows := m.find(c.Mailbox, o); mb != nil {
-		mb.store(rows, o, c, m.names.hash(c.Principal))
+	if mb, rows := m.findMailbox(c.Mailbox, o); mb != nil {
+		mb.storeMessages(rows, o, c, m.names.hash(c.Principal))
 	}
 }

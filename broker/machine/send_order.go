@@ -24,8 +24,8 @@ func (r *Refusals) Precede(rules *storage.Rules) bool {
 	return r.all || rules != nil && rules.Ordered && r.keys[rules.Key]
 }
 
-// inOrder reports whether storing a new message would keep the order of the mailbox.
-func (s *sending) inOrder(it *SendItem) Code {
+// checkOrder reports whether storing a new message would keep the order of the mailbox.
+func (s *sending) checkOrder(it *SendItem) Code {
 	switch {
 	case s.refused.Precede(it.Rules) && !it.Link.IsPiece():
 		return CodePredecessor

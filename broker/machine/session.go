@@ -62,13 +62,13 @@ func (c *SessionPut) decode(r *codec.Reader, n *names) {
 	}
 }
 
-func (m *Mail) sessionPut(c *SessionPut, o *Outcome) {
-	mb, rows := m.find(c.Mailbox, o)
+func (m *Mail) putSessions(c *SessionPut, o *Outcome) {
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
 	sender := m.names.hash(c.Principal)
 	for i := range c.Items {
-		o.answer(mb.sessions.put(rows, sender, &c.Items[i], mb.line.next), 1)
+		o.addCodes(mb.sessions.put(rows, sender, &c.Items[i], mb.queue.next), 1)
 	}
 }

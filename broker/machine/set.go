@@ -15,9 +15,9 @@ type MailboxSet struct {
 	Principal string
 	Mailbox   [16]byte
 	Settings  []storage.Setting // ascending by number; 0 is the default
-	// SignedLife is the owner's signed statement of a TTL above 14 days. It is set only if Settings contains such a
+	// SignedTTL is the owner's signed statement of a TTL above 14 days. It is set only if Settings contains such a
 	// TTL, and is then required.
-	SignedLife []byte
+	SignedTTL []byte
 	// ReceiptConsent is the owner's signed consent to signed receipts. It is set if and only if Settings turns them on.
 	ReceiptConsent []byte
 	// Extension is the owner's extension of a key record. It is set if and only if Settings has KeysLastTTL.
@@ -30,27 +30,27 @@ func (c *MailboxSet) Append(dst []byte) []byte {
 	dst = begin(dst, KindMailboxSet)
 	dst = appendPrincipal(dst, c.Principal)
 	dst = append(dst, c.Mailbox[:]...)
-	dst = appendSettings(dst, c.Settings, c.SignedLife)
+	dst = appendSettings(dst, c.Settings, c.SignedTTL)
 	return frame(appendSigned(dst, c.ReceiptConsent, c.Extension), start)
 }
 
 func (c *MailboxSet) decode(r *codec.Reader, n *names) {
 	c.Principal, c.Mailbox = n.read(r), r.Array16()
-	if c.Settings, c.SignedLife = readSettings(r, c.Settings); len(c.Settings) == 0 {
+	if c.Settings, c.SignedTTL = readSettings(r, c.Settings); len(c.Settings) == 0 {
 		r.Fail(errRange)
 	}
 	c.ReceiptConsent, c.Extension = readSigned(r, c.Settings)
 }
 
-func appendSettings(dst []byte, all []storage.Setting, signedLife []byte) []byte {
+func appendSettings(dst []byte, all []storage.Setting, signedTTL []byte) []byte {
 	dst = append(dst, byte(len(all)))
 	for _, s := range all {
 		dst = codec.AppendUvarint(append(dst, s.Number), s.Value)
 	}
-	return codec.AppendBytes8(dst, signedLife)
+	return codec.AppendBytes8(dst, signedTTL)
 }
 
-func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setting, signedLife []byte) {
+func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setting, signedTTL []byte) {
 	all = reuse[:0]
 	last := uint8(0)
 	for range int(r.U8()) {
@@ -68,10 +68,10 @@ func readSettings(r *codec.Reader, reuse []storage.Setting) (all []storage.Setti
 		last, all = s.Number, append(all, s)
 	}
 	long := len(all) > 0 && all[0].Number == SettingLife && all[0].Value > MaxTimeToLiveMillis
-	if signedLife = r.Bytes8(); (len(signedLife) > 0) != long {
+	if signedTTL = r.Bytes8(); (len(signedTTL) > 0) != long {
 		r.Fail(errRange)
 	}
-	return all, signedLife
+	return all, signedTTL
 }
 
 // appendSigned appends the owner's signatures that some settings require.
@@ -103,12 +103,12 @@ func HasSettings(row *storage.Mailbox, settings []storage.Setting) bool {
 	return slices.Equal(changed(row.Settings, settings), row.Settings)
 }
 
-func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
+func (m *Mail) changeSettings(c *MailboxSet, o *Outcome) {
 	if SettingsLevel(c.Settings) > m.level {
 		o.Code = CodeUnsupported
 		return
 	}
-	mb, rows := m.find(c.Mailbox, o)
+	mb, rows := m.findMailbox(c.Mailbox, o)
 	if mb == nil {
 		return
 	}
@@ -116,7 +116,7 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 		o.Code = CodeNotOwner
 		return
 	}
-	before, old := mb.ready(), mb.settings
+	before, old := mb.countReady(), mb.settings
 	row := *mb.row
 	row.Settings = changed(row.Settings, c.Settings)
 	if old.audited && !Audited(&row) && IsService(c.Principal) {
@@ -124,7 +124,7 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 		return
 	}
 	if c.Settings[0].Number == SettingLife {
-		row.SignedLife = bytes.Clone(c.SignedLife)
+		row.SignedTTL = bytes.Clone(c.SignedTTL)
 	}
 	if len(c.ReceiptConsent) > 0 || SettingsOf(&row)[SettingReceipts] != ReceiptsSigned {
 		row.ReceiptConsent = bytes.Clone(c.ReceiptConsent)
@@ -141,14 +141,14 @@ func (m *Mail) mailboxSet(c *MailboxSet, o *Outcome) {
 	}
 	m.batch.PutMailbox(&row)
 	wasStrict := mb.settings.strict
-	mb.describe(&row)
+	mb.setRow(&row)
 	mb.retentionChanged(rows, old)
 	if wasStrict || mb.settings.strict || mb.features.Order.HeldKeys > 0 {
-		order := mb.ordered(rows)
+		order := mb.touchOrder(rows)
 		order.strictFrom, order.freed = 0, wasStrict
-		mb.resume(rows)
+		mb.resumeOrder(rows)
 	}
-	m.forget = append(m.forget, row.ID)
-	o.Ready = mb.ready()
+	m.staleLookups = append(m.staleLookups, row.ID)
+	o.Ready = mb.countReady()
 	o.Wake = o.Ready > before // receiving is no longer paused
 }

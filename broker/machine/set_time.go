@@ -61,13 +61,13 @@ func (b *base) setTime(c *SetTime, rules rules) {
 		clock.HeldMillis += step
 		clock.SteppedMillis += step
 	case step > 0:
-		rules.timeMoved(from)
+		rules.afterTimeAdvanced(from)
 	case step < 0:
 		after := b.now
 		if -step <= clock.HeldMillis {
 			after = clock.FirstMillis // earlier deadlines were set by the right time
 		}
-		rules.timeSetBack(-step, after)
+		rules.afterTimeSetBack(-step, after)
 		clock.HeldMillis += step
 		clock.SteppedMillis += step
 		clock.FirstMillis += step
@@ -81,47 +81,47 @@ func (b *base) setTime(c *SetTime, rules rules) {
 	}
 }
 
-// timeSetBack moves back what would otherwise wait for the time that the group has left: deadlines from a time on,
+// afterTimeSetBack moves back what would otherwise wait for the time that the group has left: deadlines from a time on,
 // and the places where the searches for expired messages and for unused session headers go on.
-func (m *Mail) timeSetBack(byMillis, fromMillis int64) {
+func (m *Mail) afterTimeSetBack(byMillis, fromMillis int64) {
 	m.pending.since = min(m.pending.since, m.now)
 	if bucket := bucketOf(uint32(m.now / minuteMillis)); bucket <= m.group.ExpiryBucket {
 		m.group.ExpiryBucket, m.group.ExpiryMailbox, m.groupDirty = bucket, 0, true
 	}
-	m.setLooksBack()
+	m.rescheduleHeaderChecks()
 
 	numbers := map[uint64]bool{}
 	for _, mb := range m.touched { // the store does not show what is pending
 		numbers[mb.number] = true
 	}
-	m.failed(m.reader.Deadlines(func(d storage.Deadline) error {
+	m.recordError(m.reader.Deadlines(func(d storage.Deadline) error {
 		numbers[d.Mailbox] = true
 		return nil
 	}))
 	for _, number := range slices.Sorted(maps.Keys(numbers)) {
-		if mb := m.mailboxNumbered(number); mb != nil && !mb.deleted {
-			mb.setLeasesBack(m.rows(number), byMillis, fromMillis)
-			mb.setRetriesBack(m.rows(number), byMillis, fromMillis)
+		if mb := m.mailboxByNumber(number); mb != nil && !mb.deleted {
+			mb.setLeasesBack(m.rowsOf(number), byMillis, fromMillis)
+			mb.setRetriesBack(m.rowsOf(number), byMillis, fromMillis)
 		}
 	}
 }
 
-// setLooksBack plans anew when to look at session headers. A session that seemed over can be used again, so the last
-// message that needs its header is not known yet.
-func (m *Mail) setLooksBack() {
+// rescheduleHeaderChecks plans anew when to look at session headers. A session that seemed over can be used again, so
+// the last message that needs its header is not known yet.
+func (m *Mail) rescheduleHeaderChecks() {
 	now := uint32(m.now / minuteMillis)
 	m.headers.from = min(m.headers.from, now)
-	for _, l := range m.dueLooks(math.MaxUint32, math.MaxInt) {
+	for _, l := range m.dueHeaderChecks(math.MaxUint32, math.MaxInt) {
 		to := l
 		if l.Since >= now {
 			to.Minute, to.Last = l.Since, 0
 		} else {
-			to.Minute = min(l.Minute, now+lookMostMinutes)
+			to.Minute = min(l.Minute, now+maxCheckMinutes)
 		}
 		if to != l {
-			m.headers.changed[l.HeaderLook] = storage.HeaderUse{}
-			m.batch.DeleteHeaderLook(l.HeaderLook)
-			m.rows(l.Mailbox).lookAt(to.HeaderLook, to.HeaderUse)
+			m.headers.changed[l.HeaderCheck] = storage.HeaderUse{}
+			m.batch.DeleteHeaderCheck(l.HeaderCheck)
+			m.rowsOf(l.Mailbox).scheduleHeaderCheck(to.HeaderCheck, to.HeaderUse)
 		}
 	}
 }
@@ -134,20 +134,21 @@ func (mb *mailbox) setLeasesBack(rows mailboxRows, byMillis, fromMillis int64) {
 	}
 	var all []stretch
 	late := func(l *storage.PageLease) bool { return l.DeadlineMillis >= fromMillis }
-	mb.leasedIn(rows, 1, mb.leases.last(), mb.asideUnder(rows, late), late, func(p *page, s storage.Span) {
-		all = append(all, stretch{p.Leases[s.Ref], SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1}})
-	})
+	mb.eachLeasedSpan(rows, 1, mb.leases.lastSeq(), mb.parkedUnderLeases(rows, late), late,
+		func(p *page, s storage.Span) {
+			all = append(all, stretch{p.Leases[s.Ref], SeqRange{p.seq(s.First), uint32(s.Last-s.First) + 1}})
+		})
 	for _, s := range all {
 		by := holder{s.lease.ID, s.lease.Principal}
-		mb.extend(rows, new(Outcome), by, &Extend{Ranges: []SeqRange{s.seqs}}, s.lease.DeadlineMillis-byMillis)
+		mb.extendLease(rows, new(Outcome), by, &Extend{Ranges: []SeqRange{s.seqs}}, s.lease.DeadlineMillis-byMillis)
 	}
 }
 
 // setRetriesBack moves back when messages are due that wait for another attempt, from a time on. A time that a sender
 // has asked for stays: such a message was never delivered.
 func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) {
-	for next := uint64(1); mb.counts.aside.Delayed > 0 && next < mb.line.next && rows.err == nil; {
-		some := mb.aside.between(rows, next, mb.line.next-1, asideAhead)
+	for next := uint64(1); mb.counts.parked.Delayed > 0 && next < mb.queue.next && rows.err == nil; {
+		some := mb.parked.listBetween(rows, next, mb.queue.next-1, parkedReadAhead)
 		if len(some) == 0 {
 			return
 		}
@@ -157,19 +158,19 @@ func (mb *mailbox) setRetriesBack(rows mailboxRows, byMillis, fromMillis int64) 
 			scheduled := to.Attempts == 0 && m.wait.SinceMillis == 0
 			if to.State == storage.SpanDelayed && to.Due >= fromMillis && !scheduled {
 				to.Due -= byMillis
-				mb.move(rows, &m.page, *m.span(), to)
+				mb.moveSpan(rows, &m.page, *m.span(), to)
 			}
 		}
 	}
 }
 
-// timeSetBack keeps allowances and the schedule of backups from waiting for the time that the group has left. Blocks
-// stay as they are.
-func (c *Control) timeSetBack(byMillis, fromMillis int64) {
+// afterTimeSetBack keeps allowances and the schedule of backups from waiting for the time that the group has left.
+// Blocks stay as they are.
+func (c *Control) afterTimeSetBack(byMillis, fromMillis int64) {
 	for _, who := range slices.Sorted(maps.Keys(c.audit.accounts)) {
 		if account := c.audit.accounts[who]; account.FreeMillis >= fromMillis {
 			account.FreeMillis -= byMillis
-			c.audit.put(who, account)
+			c.audit.putAccount(who, account)
 		}
 	}
 	row := &c.backups

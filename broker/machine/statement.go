@@ -40,7 +40,7 @@ func (c *StatementPut) ReadFields(r *codec.Reader) {
 
 func (c *StatementPut) decode(r *codec.Reader, _ *names) { c.ReadFields(r) }
 
-func (c *Control) statementPut(cmd *StatementPut, _ *Outcome) {
+func (c *Control) putStatements(cmd *StatementPut, _ *Outcome) {
 	for _, item := range cmd.Items {
 		c.batch.PutStatement(item.ID, item.Statement)
 	}
@@ -67,7 +67,7 @@ func (c *TitleWithdraw) decode(r *codec.Reader, n *names) {
 
 func (c *Control) withdrawTitle(cmd *TitleWithdraw, _ *Outcome) {
 	c.batch.PutWithdrawal(cmd.Subject, &cmd.Withdrawal)
-	c.enter(storage.LedgerEntry{
+	c.appendToLedger(storage.LedgerEntry{
 		Kind: storage.LedgerWithdrawal, Principal: cmd.Principal, Subject: cmd.Subject, Withdrawal: cmd.Withdrawal,
 	})
 }

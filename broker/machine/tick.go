@@ -20,7 +20,7 @@ func (c *Tick) Append(dst []byte) []byte {
 
 func (c *Tick) decode(*codec.Reader, *names) {}
 
-func (m *Mail) tick(_ *Tick, o *Outcome) {
+func (m *Mail) applyTick(_ *Tick, o *Outcome) {
 	m.dropWindows()
 	o.More = !m.expireDue(TickMessages) || !m.dropHeaders(TickMessages) || !m.dropSessionDays(TickMessages)
 }
@@ -28,7 +28,7 @@ func (m *Mail) tick(_ *Tick, o *Outcome) {
 // dropWindows deletes the dedup windows that no lookup reads any more. Each is deleted as part of one range, and only
 // once.
 func (m *Mail) dropWindows() {
-	if alive := m.window() - min(m.window(), 1); alive > m.group.DedupWindow {
+	if alive := m.currentWindow() - min(m.currentWindow(), 1); alive > m.group.DedupWindow {
 		m.batch.DropDedup(m.group.DedupWindow, alive)
 		m.group.DedupWindow, m.groupDirty = alive, true
 	}
@@ -52,8 +52,8 @@ type expiryRow struct {
 // budget messages and mailboxes. If it stops within a bucket, the bucket's row says what is left.
 func (m *Mail) expireDue(budget int) bool {
 	g := &m.group
-	now := uint32(m.confirmed() / (bucketMinutes * minuteMillis))
-	rows := m.dueRows(expiryKey{g.ExpiryBucket, g.ExpiryMailbox}, now, budget)
+	now := uint32(m.confirmedMillis() / (bucketMinutes * minuteMillis))
+	rows := m.dueExpiryRows(expiryKey{g.ExpiryBucket, g.ExpiryMailbox}, now, budget)
 	for _, row := range rows {
 		if m.err != nil {
 			return false
@@ -63,13 +63,13 @@ func (m *Mail) expireDue(budget int) bool {
 			return false
 		}
 		budget--
-		if mb := m.mailboxNumbered(row.mailbox); mb != nil {
-			spent, whole := mb.expire(m.rows(mb.number), row.bucket, row.Expiry, budget)
+		if mb := m.mailboxByNumber(row.mailbox); mb != nil {
+			spent, whole := mb.expireBucket(m.rowsOf(mb.number), row.bucket, row.Expiry, budget)
 			if budget -= spent; !whole {
 				return false
 			}
 		}
-		m.rows(row.mailbox).deleteExpiry(row.bucket)
+		m.rowsOf(row.mailbox).deleteExpiry(row.bucket)
 	}
 	if len(rows) == 0 && now > g.ExpiryBucket {
 		g.ExpiryBucket, g.ExpiryMailbox, m.groupDirty = now, 0, true
@@ -77,9 +77,10 @@ func (m *Mail) expireDue(budget int) bool {
 	return len(rows) == 0 || budget > 0
 }
 
-// dueRows returns the rows of buckets that end before a given one, from a key on. It includes changes that are not
-// written yet. It returns at least limit rows if there are that many, and leaves out none between the first limit ones.
-func (m *Mail) dueRows(from expiryKey, before uint32, limit int) []expiryRow {
+// dueExpiryRows returns the rows of buckets that end before a given one, from a key on. It includes changes that are
+// not written yet. It returns at least limit rows if there are that many, and leaves out none between the first limit
+// ones.
+func (m *Mail) dueExpiryRows(from expiryKey, before uint32, limit int) []expiryRow {
 	var rows []expiryRow
 	add := func(bucket uint32, mailbox uint64, e storage.Expiry) error {
 		key := expiryKey{bucket, mailbox}
@@ -91,9 +92,9 @@ func (m *Mail) dueRows(from expiryKey, before uint32, limit int) []expiryRow {
 		}
 		return nil
 	}
-	m.failed(m.reader.Expiries(from.bucket, from.mailbox, before, add))
+	m.recordError(m.reader.Expiries(from.bucket, from.mailbox, before, add))
 	for key, e := range m.expiry {
-		if e != gone && key.bucket < before && key.compare(from) >= 0 {
+		if e != deletedExpiry && key.bucket < before && key.compare(from) >= 0 {
 			rows = append(rows, expiryRow{key, e})
 		}
 	}

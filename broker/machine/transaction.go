@@ -24,8 +24,8 @@ type transaction struct {
 	err error
 }
 
-// failed notes a failure of a store and reports whether there was one.
-func (t *transaction) failed(err error) bool {
+// recordError notes a failure of a store and reports whether there was one.
+func (t *transaction) recordError(err error) bool {
 	if err != nil && t.err == nil {
 		t.err = err
 	}
@@ -38,8 +38,8 @@ const dedupWindowMillis = schema.DefaultDedupMillis
 
 func dedupWindow(now int64) uint32 { return uint32(now / dedupWindowMillis) }
 
-// window returns the current dedup window.
-func (t *transaction) window() uint32 { return dedupWindow(t.idMillis()) }
+// currentWindow returns the current dedup window.
+func (t *transaction) currentWindow() uint32 { return dedupWindow(t.idMillis()) }
 
 // idMillis returns the time that remembered ids go by. It stands still while the group is closed, and takes no
 // steps: see [Restored] and [SetTime].
@@ -47,11 +47,11 @@ func (t *transaction) idMillis() int64 {
 	return t.now - t.restored.ClosedMillis - t.clock.SteppedMillis
 }
 
-// confirmed returns the time by which things expire, become due and are deleted. It is earlier than now only while a
-// step is held: see [SetTime].
-func (t *transaction) confirmed() int64 { return t.clock.Confirmed(t.now) }
+// confirmedMillis returns the time by which things expire, become due and are deleted. It is earlier than now only
+// while a step is held: see [SetTime].
+func (t *transaction) confirmedMillis() int64 { return t.clock.Confirmed(t.now) }
 
-// past reports whether a not-after has passed.
-func (t *transaction) past(notAfterMinutes uint32) bool {
-	return int64(notAfterMinutes)*minuteMillis <= t.confirmed()
+// hasExpired reports whether a not-after has passed.
+func (t *transaction) hasExpired(notAfterMinutes uint32) bool {
+	return int64(notAfterMinutes)*minuteMillis <= t.confirmedMillis()
 }

@@ -73,7 +73,7 @@ func (t *twin) expire(b *twinBox, m *twinMessage) {
 		return
 	}
 	t.failed(b, m)
-	m.state, m.aside, m.NotAfterMinutes, m.id, m.Crashes = twinDead, true, t.deadUntil(b), [16]byte{}, 0
+	m.state, m.parked, m.NotAfterMinutes, m.id, m.Crashes = twinDead, true, t.deadUntil(b), [16]byte{}, 0
 }
 
 func (b *twinBox) setting(number uint8, byDefault uint64) uint64 {
@@ -151,7 +151,7 @@ type twinMessage struct {
 	rules      storage.Rules
 	senderTTL  bool
 	justFailed bool
-	aside      bool // it has left the line
+	parked     bool // it has left the line
 	first      int64
 	last       int64 // when it failed, unix seconds
 	session    [16]byte
@@ -186,7 +186,7 @@ func (b *twinBox) count(state twinState) (n uint64) {
 }
 
 func (b *twinBox) advance() {
-	for int(b.head) <= len(b.messages) && (b.messages[b.head-1].state == twinDone || b.messages[b.head-1].aside) {
+	for int(b.head) <= len(b.messages) && (b.messages[b.head-1].state == twinDone || b.messages[b.head-1].parked) {
 		b.head++
 	}
 }
@@ -473,10 +473,10 @@ func (t *twin) onBox(b *twinBox, c command, e *Entry, at []twinRecord, o *Outcom
 			if m.state == twinDead && t.past(m.NotAfterMinutes) {
 				b.end(m, &b.ended.Expired)
 			}
-			if m.state != twinDead || m.aside && sealed == 0 {
+			if m.state != twinDead || m.parked && sealed == 0 {
 				return CodeNotFound
 			}
-			if m.aside {
+			if m.parked {
 				m.NotAfterMinutes = max(m.NotAfterMinutes, sealed)
 			}
 			m.state, m.Failures, m.first, m.last = twinReady, 0, 0, 0
@@ -557,7 +557,7 @@ func (t *twin) lapse(b *twinBox, id [16]byte, m *twinMessage, known map[twinRece
 			t.fail(b, m)
 		}
 		if m.Crashes > 1 {
-			return scatter(id, m.Seq, m.Crashes, first, most)
+			return suspectDelay(id, m.Seq, m.Crashes, first, most)
 		}
 	}
 	return 0
@@ -638,7 +638,7 @@ func (t *twin) back(b *twinBox, m *twinMessage, to twinState, until int64) {
 		t.expire(b, m)
 	case failed || to == twinDead:
 		m.state, m.Crashes = twinDead, 0
-		if b.level >= 3 || m.aside {
+		if b.level >= 3 || m.parked {
 			m.NotAfterMinutes = t.deadUntil(b)
 		}
 	default:
@@ -647,7 +647,7 @@ func (t *twin) back(b *twinBox, m *twinMessage, to twinState, until int64) {
 	if m.state != twinDelayed {
 		m.id = [16]byte{}
 	}
-	m.aside = m.aside || b.level >= 3 && (m.state == twinDead || m.state == twinDelayed)
+	m.parked = m.parked || b.level >= 3 && (m.state == twinDead || m.state == twinDelayed)
 }
 
 func (t *twin) deadUntil(b *twinBox) uint32 {
@@ -823,7 +823,7 @@ func (t *twin) send(b *twinBox, c *Send, e *Entry, at []twinRecord, o *Outcome) 
 			}}
 			m.session, m.senderTTL = c.Sessions[it.Session], b.level >= 4 && len(it.Options) > 0
 			if it.DueMillis > t.now {
-				m.state, m.until, m.aside = twinDelayed, it.DueMillis, true
+				m.state, m.until, m.parked = twinDelayed, it.DueMillis, true
 				m.sender, m.id = c.Principal, it.ID
 				if !it.Keyed {
 					m.id = [16]byte(binary.BigEndian.AppendUint64(c.Producer[:], it.Counter))
@@ -836,7 +836,7 @@ func (t *twin) send(b *twinBox, c *Send, e *Entry, at []twinRecord, o *Outcome) 
 				o.Deadline = min(cmp.Or(o.Deadline, m.until), m.until)
 			}
 			if it.Rules != nil {
-				m.rules, m.aside = *it.Rules, true
+				m.rules, m.parked = *it.Rules, true
 			}
 			b.forgetPassed()
 			b.messages = append(b.messages, m)
@@ -1079,15 +1079,15 @@ func (b *twinBox) mustWait(m *twinMessage) bool {
 	return false
 }
 
-// leaveBehind sets aside what keeps the head more than farBehind pages behind a number: at most 4,096 messages or 64
+// parkStragglers sets aside what keeps the head more than farBehind pages behind a number: at most 4,096 messages or 64
 // pages.
 func (t *twin) leaveBehind(b *twinBox, number uint64) {
 	b.advance()
 	for left := 4096; left > 0 && b.head/256+farBehind < number/256; left -= 64 {
 		page := b.head / 256
 		for _, m := range b.messages[b.head-1 : page*256+255] {
-			if m.state != twinDone && !m.aside {
-				if m.aside = true; m.state == twinDead {
+			if m.state != twinDone && !m.parked {
+				if m.parked = true; m.state == twinDead {
 					m.NotAfterMinutes = t.deadUntil(b)
 				}
 				left--

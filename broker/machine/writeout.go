@@ -18,19 +18,19 @@ var maxPending = pendingLimits{messages: 256 << 10, mailboxes: 16 << 10, rows: m
 const (
 	maxPendingRows = 32 << 10
 
-	// rowsAside is about how many rows a message aside writes when it changes.
-	rowsAside = 4
+	// rowsPerParked is about how many rows a message aside writes when it changes.
+	rowsPerParked = 4
 
 	// About how much memory each of these takes. A machine with a small cache has lower limits, so that neither
-	// messages, mailboxes nor rows take more memory than the cache. No limit is below leastPending.
+	// messages, mailboxes nor rows take more memory than the cache. No limit is below minPending.
 	pendingMessageBytes = 128
 	pendingMailboxBytes = 2 << 10
 	pendingRowBytes     = 256
-	leastPending        = 1 << 10
+	minPending          = 1 << 10
 )
 
 func pendingWithin(cacheBytes int) pendingLimits {
-	within := func(most, bytes int) int { return max(leastPending, min(most, cacheBytes/bytes)) }
+	within := func(limit, bytes int) int { return max(minPending, min(limit, cacheBytes/bytes)) }
 	return pendingLimits{
 		messages:  within(maxPending.messages, pendingMessageBytes),
 		mailboxes: within(maxPending.mailboxes, pendingMailboxBytes),
@@ -47,40 +47,40 @@ const (
 
 // pending says what is not written yet.
 type pending struct {
-	any      atomic.Bool
-	seen     bool // some rows are read without a call of WriteOut, so all is written at once
-	commands int
-	messages int   // that are new or have changed their state
-	aside    int   // of these, are aside
-	cleared  int   // of the commands, and of the messages, have left nothing that takes memory or a row of its own
-	since    int64 // replicated time of the last write
+	any       atomic.Bool
+	mustWrite bool // some rows are read without a call of WriteOut, so all is written at once
+	commands  int
+	messages  int   // that are new or have changed their state
+	parked    int   // of these, are aside
+	cleared   int   // of the commands, and of the messages, have left nothing that takes memory or a row of its own
+	since     int64 // replicated time of the last write
 }
 
-// note is called for every command before it is applied.
-func (p *pending) note(kind Kind) {
+// countCommand is called for every command before it is applied.
+func (p *pending) countCommand(kind Kind) {
 	if commandTable[kind].flags&deferWrite != 0 {
 		p.commands++
 	} else {
-		p.seen = true
+		p.mustWrite = true
 	}
 }
 
 func (p *pending) reset(now int64) {
 	p.any.Store(false)
-	p.seen, p.commands, p.messages, p.aside, p.cleared, p.since = false, 0, 0, 0, 0, now
+	p.mustWrite, p.commands, p.messages, p.parked, p.cleared, p.since = false, 0, 0, 0, 0, now
 }
 
-// busy reports whether so many commands come that it is better to write what they do together.
-func (p *pending) busy(now int64) bool {
+// isBusy reports whether so many commands come that it is better to write what they do together.
+func (p *pending) isBusy(now int64) bool {
 	return int64(p.commands+p.messages) > busyPerMilli*(now-p.since)
 }
 
-func (m *Mail) mayHold() bool {
-	most := pendingWithin(m.cache.limit)
-	rows := m.batch.Len() + len(m.ids.recent.rows) + rowsAside*m.pending.aside
-	may := !m.pending.seen && max(m.pending.commands, m.pending.messages)-m.pending.cleared < most.messages &&
-		len(m.touched) < most.mailboxes && rows < most.rows &&
-		(len(m.touched) < calmMailboxes || m.pending.busy(m.now))
+func (m *Mail) mayDeferWrite() bool {
+	limit := pendingWithin(m.cache.limit)
+	rows := m.batch.Len() + len(m.ids.recent.rows) + rowsPerParked*m.pending.parked
+	may := !m.pending.mustWrite && max(m.pending.commands, m.pending.messages)-m.pending.cleared < limit.messages &&
+		len(m.touched) < limit.mailboxes && rows < limit.rows &&
+		(len(m.touched) < calmMailboxes || m.pending.isBusy(m.now))
 	m.pending.any.Store(may)
 	return may
 }
@@ -91,20 +91,20 @@ func (m *Mail) WriteOut() error {
 	if !m.pending.any.Load() {
 		return nil
 	}
-	m.turn.Lock()
-	defer m.turn.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	return m.writeOut(m)
 }
 
 // NextSeq returns the sequence number that the next message of the mailbox with a number gets. It includes pending
 // changes without writing them, and is safe to call from any goroutine.
 func (m *Mail) NextSeq(number uint64) (uint64, error) {
-	m.turn.Lock()
+	m.mu.Lock()
 	var next uint64
 	if mb := m.cache.byNumber[number]; mb != nil {
-		next = mb.line.next
+		next = mb.queue.next
 	}
-	if m.turn.Unlock(); next != 0 {
+	if m.mu.Unlock(); next != 0 {
 		return next, nil
 	}
 	state, err := m.reader.MailboxState(number) // a mailbox with pending changes is always in the cache

@@ -60,12 +60,12 @@ func (x *Extract) use(ctx context.Context, o storage.Options, fn func() error) e
 }
 
 func (x *Extract) plant(ctx context.Context, o storage.Options) error {
-	planting, err := storage.Plant(o, true)
+	staged, err := storage.Stage(o, true)
 	if err != nil {
 		return err
 	}
-	defer planting.Close()
-	graft, err := planting.Stores().Graft(x.Secret.Group)
+	defer staged.Close()
+	graft, err := staged.Stores().Graft(x.Secret.Group)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (x *Extract) plant(ctx context.Context, o storage.Options) error {
 	if err := graft.Finish(); err != nil {
 		return err
 	}
-	return planting.Finish()
+	return staged.Finish()
 }
 
 // Each calls fn for every message and piece of the mailbox, in stored order.

@@ -171,7 +171,7 @@ func (n *Node) newHost(peers net.Listener) (*raftlog.Host, error) {
 		Members: logMembers(n.o.Members), Roster: n.membership.Roster, Preferred: preferred,
 		Log:      func(id uint16) raftlog.Log { return n.journal.Group(id) },
 		Listener: peers, Dial: n.o.Dial, CacheBytes: n.o.Memory.Entries, Timeout: n.o.RaftTimeout,
-		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, Seed: n.rpc.Local.Serve,
+		Report: n.report, Reach: n.journal.Reach, Body: n.bodyFor, ServePeer: n.rpc.Local.Serve,
 		Lacking: n.replaceLaggingGroup, Admitting: n.recordAdmission,
 		Lobby: n.o.Lobby, Logger: n.log, Fatal: n.fatal,
 	})

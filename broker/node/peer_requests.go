@@ -50,7 +50,7 @@ func newPeerClient(n *Node) *peerrpc.Client {
 		Timeout:   2 * n.o.RaftTimeout,
 		Reachable: func(node string) bool { return n.host.Reachable(node) },
 		Remote: func(ctx context.Context, node string, request []byte) ([]byte, error) {
-			return n.host.AskSeed(ctx, node, request)
+			return n.host.CallPeer(ctx, node, request)
 		},
 	}
 }

@@ -210,15 +210,15 @@ func (r *restoring) emptyStores(stores storage.Options) error {
 	_, noBodies := files.Stat(filepath.Join(r.dir.path, storage.Bodies.String()))
 	beside := stores
 	beside.Dir = r.dir.staging().Path()
-	planting, err := storage.Plant(beside, errors.Is(noBodies, fs.ErrNotExist))
+	staged, err := storage.Stage(beside, errors.Is(noBodies, fs.ErrNotExist))
 	if err != nil {
 		return err
 	}
-	defer planting.Close()
-	if err := planting.Finish(); err != nil {
+	defer staged.Close()
+	if err := staged.Finish(); err != nil {
 		return err
 	}
-	if err := storage.Transplant(stores, beside.Dir); err != nil {
+	if err := storage.InstallStaged(stores, beside.Dir); err != nil {
 		return err
 	}
 	return r.dir.staging().Remove()

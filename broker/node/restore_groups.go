@@ -273,7 +273,7 @@ func (r *restoring) listMailboxes(rows storage.Reader) error {
 		s, err := rows.MailboxState(mb.Number)
 		back := RestoredMailbox{Name: mb.Name, Owner: mb.Owner, Delayed: s.Delayed, Dead: s.Dead}
 		back.Retained = s.Features.Retained.Messages
-		back.Ready = s.Ready() + s.Aside.Behind
+		back.Ready = s.Ready() + s.Parked.Behind
 		r.result.Mailboxes = append(r.result.Mailboxes, back)
 		return err
 	})

@@ -54,7 +54,7 @@ func Reseed(o *Options) (replica string, err error) {
 	// An earlier snapshot that was about to be put in place has the relocated bodies that were saved, so put it in
 	// place first.
 	if d.staging().Complete() && !d.staging().NeedsSalvage() {
-		err = storage.Transplant(d.storeOptions(o, nil), d.staging().Path())
+		err = storage.InstallStaged(d.storeOptions(o, nil), d.staging().Path())
 	}
 	if err == nil {
 		err = d.staging().Request(true)
@@ -159,7 +159,7 @@ func (n *Node) salvageBodies(ctx context.Context) error {
 // replaceStores puts a snapshot in place when all of it is there. It can be repeated after a crash.
 func (n *Node) replaceStores() error {
 	stores := n.dir.storeOptions(&n.o, n.fatal)
-	if err := storage.Transplant(stores, n.dir.staging().Path()); err != nil {
+	if err := storage.InstallStaged(stores, n.dir.staging().Path()); err != nil {
 		return err
 	}
 	applied, err := storage.Inspect(stores, n.o.Groups+1)
@@ -188,7 +188,7 @@ func (n *Node) stageSnapshot(ctx context.Context) (err error) {
 	defer host.Close()
 	stores := n.dir.storeOptions(&n.o, n.fatal)
 	stores.Dir = n.dir.staging().Path()
-	staged, err := storage.Plant(stores, n.dir.staging().NeedsSalvage())
+	staged, err := storage.Stage(stores, n.dir.staging().NeedsSalvage())
 	if err != nil {
 		return errors.Join(snapshot.ErrLocal, err)
 	}

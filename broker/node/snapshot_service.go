@@ -22,12 +22,12 @@ func (n snapshotNode) Log(group uint16) raftlog.Log { return n.journal.Group(gro
 func (n snapshotNode) MeasureDisk() error           { return n.space.measure() }
 func (n snapshotNode) FreeBytes() int64             { return n.space.disk().free }
 
-func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.Seed, error) {
+func (n snapshotNode) TakeSnapshot(ctx context.Context) (*storage.NodeSnapshot, error) {
 	if n.joined.Load() == nil {
 		return nil, peerrpc.ErrRefused
 	}
 	if err := n.flushStores(ctx); err != nil { // Only a flush records the applied index in the store of keys.
 		return nil, err
 	}
-	return n.stores.Seed(), nil
+	return n.stores.SnapshotNode(), nil
 }

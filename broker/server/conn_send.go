@@ -237,7 +237,7 @@ func (d *sendDone) refuseOverRate(allowed, items int, wait time.Duration, nowMin
 
 // sealedTTL returns the TTL with which messages and receipts for a mailbox are dated.
 func sealedTTL(mb *storage.Mailbox) time.Duration {
-	if mb.SignedLife == nil {
+	if mb.SignedTTL == nil {
 		return timeToLive
 	}
 	return millis(machine.SettingsOf(mb)[machine.SettingLife])

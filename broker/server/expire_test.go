@@ -39,9 +39,9 @@ func TestManyMessagesAreDueAtOnce(t *testing.T) {
 		if err == nil && n.mail.WriteOut() == nil {
 			state, _ = n.mail.Rows().MailboxState(mb.Number)
 		}
-		if state.Aside.Ready == messages {
+		if state.Parked.Ready == messages {
 			return
 		}
 	}
-	t.Errorf("%d of %d messages are ready, and %d delayed", state.Aside.Ready, messages, state.Delayed)
+	t.Errorf("%d of %d messages are ready, and %d delayed", state.Parked.Ready, messages, state.Delayed)
 }

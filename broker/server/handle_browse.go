@@ -346,16 +346,16 @@ func readUnleasedPiece(r *request, m *wire.PieceGet) (wire.Message, error) {
 	return reply, r.recordReading(g, mb, machine.ReadPeek, m.Seq)
 }
 
-func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Aside, error) {
+func findPiece(g *mailGroup, mb *storage.Mailbox, m *wire.PieceGet) (storage.Parked, error) {
 	rows, closer := g.WrittenMessages()
 	defer closer.Close()
 	retention := machine.RetentionOf(mb, confirmedNow(g))
 	p, err := rows.Find(mb.Number, g.server.numbers.after(m.Seq), retention)
 	switch {
 	case err != nil:
-		return storage.Aside{}, err
+		return storage.Parked{}, err
 	case p.State == storage.SpanPiece || m.Index >= p.Link.Pieces:
-		return storage.Aside{}, refusal(wire.CodeNotFound, "the message has no piece %d", m.Index)
+		return storage.Parked{}, refusal(wire.CodeNotFound, "the message has no piece %d", m.Index)
 	}
 	return rows.Piece(mb.Number, p.Link.Name(m.Index))
 }

@@ -272,7 +272,7 @@ func (e *ensuring) piece(from, to int, then func(error)) error {
 			item := &e.Items[places[n]]
 			c.Items = append(c.Items, machine.MailboxWithKeys{
 				MailboxCreateItem: machine.MailboxCreateItem{Name: item.Name, ID: item.ID},
-				Settings:          storedSettings(item.Settings), SignedLife: item.SignedLife,
+				Settings:          storedSettings(item.Settings), SignedTTL: item.SignedLife,
 				Hash: sha256.Sum256(item.Record), Record: item.Record, Keyring: item.Keyring,
 				ReceiptConsent: item.ReceiptConsent(), Extension: item.Extension(),
 			})

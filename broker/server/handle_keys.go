@@ -57,8 +57,8 @@ func resolveReply(c *caller, g *mailGroup, mb *storage.Mailbox) (_ wire.Message,
 		if mb.ReceiptConsent != nil {
 			reply.SetReceiptConsent(mb.ReceiptConsent)
 		}
-		if mb.SignedLife != nil {
-			reply.SetSignedLife(mb.SignedLife)
+		if mb.SignedTTL != nil {
+			reply.SetSignedLife(mb.SignedTTL)
 		}
 		reply.SetExtension(mb.Extension)
 	}

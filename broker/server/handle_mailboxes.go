@@ -86,10 +86,10 @@ func mailboxInfo(snapshot storage.Reader, mb *storage.Mailbox, group uint16, num
 	}
 	info.SetExtension(mb.Extension)
 	info.SetEnded(state.Ended.Expired, state.Ended.Dropped)
-	info.Parked += state.Aside.Behind // Clients that do not know ordering keys must get the right total.
+	info.Parked += state.Parked.Behind // Clients that do not know ordering keys must get the right total.
 	info.SetOrdering(orderCounts(&state))
 	addOpenGaps(&info, mb, &state.Features.Gaps)
-	info.SetPieces(state.Aside.Pieces, state.Aside.UploadBytes)
+	info.SetPieces(state.Parked.Pieces, state.Parked.UploadBytes)
 	info.SetRetained(state.Features.Retained.Messages, state.Features.Retained.Bytes)
 	for _, e := range state.Epochs {
 		if e.Epoch == wire.ReceiptEpoch { // Owners look for the key of each epoch in the list.
@@ -212,7 +212,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 	if err == nil {
 		err = needsLevel(g, machine.SettingsLevel(storedSettings(m.Settings)))
 	}
-	command := machine.MailboxSet{Principal: r.principal, Mailbox: m.ID, SignedLife: m.SignedLife()}
+	command := machine.MailboxSet{Principal: r.principal, Mailbox: m.ID, SignedTTL: m.SignedLife()}
 	for _, v := range m.Settings {
 		if err == nil {
 			err = checkSetting(v)
@@ -226,7 +226,7 @@ func handleMailboxSet(r *request, m *wire.MailboxSet) (wire.Message, error) {
 		err = notOwner("only the owner of the mailbox can enable keep, lengthen it or raise its limits")
 	case len(m.Settings) == 0:
 		err = refusal(wire.CodeBadRequest, "the request contains no settings")
-	case needsSignature(m.Settings[0]) != (len(command.SignedLife) > 0), len(command.SignedLife) > signedLifeMost:
+	case needsSignature(m.Settings[0]) != (len(command.SignedTTL) > 0), len(command.SignedTTL) > signedLifeMost:
 		err = errSignedLife
 	default:
 		err = cmp.Or(checkConsent(m.Settings, command.ReceiptConsent), checkExtension(m.Settings, command.Extension))

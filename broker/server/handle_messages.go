@@ -251,7 +251,7 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 	var items []wire.UploadItem
 	now := r.server.confirmedMillis(m.Name)
 	err := r.readMessages(m.Name, func(rows storage.Reader, mb *storage.Mailbox) error {
-		return eachUpload(rows, mb.Number, now, func(a *storage.Aside) {
+		return eachUpload(rows, mb.Number, now, func(a *storage.Parked) {
 			if seq := r.server.numbers.out(a.Link.First); seq > m.After {
 				items = append(items, wire.UploadItem{
 					Seq: seq, Pieces: a.Link.Pieces, Bytes: a.Link.Bytes, StoredMillis: a.Address.StoredMillis,
@@ -272,13 +272,13 @@ func handleUploadList(r *request, m *wire.UploadList) (wire.Message, error) {
 }
 
 // eachUpload calls visit with the newest piece of each unfinished upload that has not expired.
-func eachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func(newest *storage.Aside)) error {
+func eachUpload(rows storage.Reader, mailbox uint64, nowMillis int64, visit func(newest *storage.Parked)) error {
 	state, err := rows.MailboxState(mailbox)
-	left := state.Aside.UploadBytes
+	left := state.Parked.UploadBytes
 	if err != nil || left == 0 {
 		return err
 	}
-	return rows.Uploads(mailbox, func(a *storage.Aside) bool {
+	return rows.Uploads(mailbox, func(a *storage.Parked) bool {
 		if int64(a.Address.NotAfterMinutes)*60_000 > nowMillis {
 			visit(a)
 		}
@@ -337,7 +337,7 @@ func readPiece(r *request, g *mailGroup, m *wire.PieceGet) (*wire.PeekReply, err
 
 func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mailbox, m *wire.PieceGet,
 ) (*wire.PeekReply, error) {
-	a, err := rows.Aside(mb.Number, r.server.numbers.after(m.Seq))
+	a, err := rows.Parked(mb.Number, r.server.numbers.after(m.Seq))
 	if errors.Is(err, storage.ErrNotFound) || err == nil && !holdsLease(r, g, &a, m.Lease) {
 		return nil, refusal(wire.CodeLeaseLost, "the large message is not held under this lease")
 	}
@@ -354,7 +354,7 @@ func readPieceIn(r *request, g *mailGroup, rows storage.Reader, mb *storage.Mail
 }
 
 // holdsLease reports whether the caller has leased a message under a lease that has not expired.
-func holdsLease(r *request, g Group, a *storage.Aside, lease [8]byte) bool {
+func holdsLease(r *request, g Group, a *storage.Parked, lease [8]byte) bool {
 	span := &a.Page.Spans[0]
 	if span.State != storage.SpanLeased {
 		return false

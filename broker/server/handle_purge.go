@@ -90,7 +90,7 @@ func (p *purge) count(states uint32) error {
 		{wire.StateLeased, s.Leased, &reply.Leased},
 		{wire.StateDelayed, s.Delayed, &reply.Delayed},
 		{wire.StateDead, s.Dead, &reply.Dead},
-		{wire.StateWaiting, s.Aside.Behind, &reply.Waiting},
+		{wire.StateWaiting, s.Parked.Behind, &reply.Waiting},
 		{wire.StateRetained, s.Features.Retained.Messages, &reply.Retained},
 	} {
 		if states&(1<<of.state) != 0 {
@@ -178,7 +178,7 @@ func (p *purge) nextParked() (seqs []uint64, rest uint64, err error) {
 	}
 	defer closer.Close()
 	work, skipped := 0, 0
-	err = rows.AsideBelow(p.mailbox.Number, p.parked, func(a *storage.Aside) bool {
+	err = rows.ParkedBelow(p.mailbox.Number, p.parked, func(a *storage.Parked) bool {
 		if p.states.Has(a.Page.Spans[0].State) {
 			seqs, work = append(seqs, a.Seq), work+1+int(min(a.Link.Pieces, machine.MaxPurgeParked))
 		} else {

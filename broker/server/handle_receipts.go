@@ -102,7 +102,7 @@ func handleReceiptResolve(r *request, m *wire.ReceiptResolve) (wire.Message, err
 	var target storage.ReceiptTarget
 	err = r.snapshot(g, func(rows storage.Reader) error {
 		seq := r.server.numbers.after(m.Seq)
-		a, err := rows.Aside(mb.Number, seq)
+		a, err := rows.Parked(mb.Number, seq)
 		if errors.Is(err, storage.ErrNotFound) || err == nil && !a.Rules.Receipt.Asked() {
 			return refusal(wire.CodeNotFound, "the mailbox has no such message that asks for a receipt")
 		} else if err != nil {

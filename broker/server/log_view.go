@@ -112,11 +112,11 @@ const expiredDeadRows = 8 << 10
 
 // afterExpiredDead returns what oldest becomes once the dead letters that have expired are removed.
 func (v *logView) afterExpiredDead(oldest uint64) (uint64, error) {
-	if v.state.Aside.Dead == 0 || v.retention.KeepMinutes == 0 {
+	if v.state.Parked.Dead == 0 || v.retention.KeepMinutes == 0 {
 		return oldest, nil
 	}
 	read := 0
-	err := v.rows.AsideIn(v.number, storage.AsideKey{Order: storage.AsideEnds}, func(a *storage.Aside) error {
+	err := v.rows.ParkedIn(v.number, storage.ParkedKey{Order: storage.ParkedByExpiry}, func(a *storage.Parked) error {
 		read++
 		if read > expiredDeadRows || a.Address.NotAfterMinutes > v.retention.NowMinutes {
 			return storage.ErrStop

@@ -111,7 +111,7 @@ func (g *mailGroup) evictUploads(excess map[string]uint64) error {
 			return err
 		}
 		discard := machine.UploadDiscard{Principal: mb.Owner, Mailbox: mb.ID}
-		err = eachUpload(rows, number, now, func(a *storage.Aside) {
+		err = eachUpload(rows, number, now, func(a *storage.Parked) {
 			idle := machine.UploadIsIdle(a.Address.StoredMillis, now)
 			if idle && excess[mb.Owner] > 0 && len(discard.Ranges) < machine.MaxPurgeParked {
 				discard.Ranges = append(discard.Ranges, machine.SeqRange{First: a.Link.First, Count: 1})

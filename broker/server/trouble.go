@@ -45,7 +45,7 @@ func (g *mailGroup) condition(rows storage.Reader, mb *storage.Mailbox, s *stora
 	blocked := s.Features.Order.StrictDead+s.Features.Order.StrictDelayed != 0 ||
 		order.HeldKeys > 0 && c.Ready+c.Leased == 0
 
-	seen := g.server.sightings.note(mb.ID, s, front.Undated.Seq, now, attended || s.Aside.Any())
+	seen := g.server.sightings.note(mb.ID, s, front.Undated.Seq, now, attended || s.Parked.Any())
 	oldest := front.Oldest
 	if front.Undated.Seq != 0 && (oldest.Seq == 0 || seen.undatedSince < oldest.SinceMillis) {
 		oldest = front.Undated
@@ -154,7 +154,7 @@ func refuses(settings []uint64, s *storage.MailboxState) bool {
 	retained := &s.Features.Retained // These give way to new messages.
 	has, size := has-retained.Messages, s.Bytes-min(s.Bytes, retained.Bytes)
 	return has > 0 && settings[machine.SettingOverflow] == machine.OverflowReject &&
-		(messages != 0 && has-s.Aside.Pieces >= messages || bytes != 0 && size+size/has > bytes)
+		(messages != 0 && has-s.Parked.Pieces >= messages || bytes != 0 && size+size/has > bytes)
 }
 
 // keyless counts the ready messages whose key none of the receivers has, if there are any receivers.

@@ -8,7 +8,7 @@ import (
 
 // orderCounts returns how many messages of a mailbox wait for earlier ones. A strict mailbox counts as one key.
 func orderCounts(s *storage.MailboxState) wire.Ordering {
-	order := wire.Ordering{Behind: s.Aside.Behind, HeldKeys: s.Features.Order.HeldKeys}
+	order := wire.Ordering{Behind: s.Parked.Behind, HeldKeys: s.Features.Order.HeldKeys}
 	if s.Features.Order.StrictDead != 0 && heldStrictly(s) > 0 {
 		order.HeldKeys = 1
 	}
@@ -16,7 +16,7 @@ func orderCounts(s *storage.MailboxState) wire.Ordering {
 }
 
 // heldStrictly returns how many messages wait if a dead letter holds a strict mailbox.
-func heldStrictly(s *storage.MailboxState) uint64 { return s.Ready() + s.Delayed + s.Aside.Behind }
+func heldStrictly(s *storage.MailboxState) uint64 { return s.Ready() + s.Delayed + s.Parked.Behind }
 
 // ordering describes the held keys of a mailbox. It adds their messages to front, because those are the only waiting
 // messages that have no older one ahead of them that waits too.
@@ -59,7 +59,7 @@ func (g *mailGroup) addGaps(c *wire.MailboxCondition, s *storage.MailboxState, n
 }
 
 // refusedAsExpired reports whether ordinary receivers refuse a requeued message. a is nil if it is not parked.
-func refusedAsExpired(a *storage.Aside, now int64) bool {
+func refusedAsExpired(a *storage.Parked, now int64) bool {
 	return a != nil && a.SealedMinutes != 0 && int64(a.SealedMinutes)*60_000 <= now
 }
 
@@ -71,13 +71,13 @@ func passesDead(mb *storage.Mailbox) bool {
 func waitsForExpired(rows storage.Reader, mb *storage.Mailbox, s *storage.MailboxState, now int64) (bool, error) {
 	var found []storage.Blocker
 	var err error
-	refused := func(a *storage.Aside) bool { return refusedAsExpired(a, now) }
+	refused := func(a *storage.Parked) bool { return refusedAsExpired(a, now) }
 	switch {
-	case s.Aside.Ready+s.Aside.Leased+s.Aside.Delayed == 0:
+	case s.Parked.Ready+s.Parked.Leased+s.Parked.Delayed == 0:
 	case machine.Strict(mb):
 		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
-	case s.Aside.Behind > 0:
-		found, err = rows.KeyBlockers(mb.Number, 1, refused, storage.AsideHandedBack, storage.AsideWaiting)
+	case s.Parked.Behind > 0:
+		found, err = rows.KeyBlockers(mb.Number, 1, refused, storage.ParkedHandedBack, storage.ParkedWaiting)
 	}
 	return len(found) > 0 && refused(found[0].Parked), err
 }
@@ -91,8 +91,8 @@ func (g *mailGroup) addBlockers(
 	if strict {
 		found, err = rows.StrictBlockers(mb.Number, s, passesDead(mb))
 	} else if s.Features.Order.Keys > 0 {
-		found, err = rows.KeyBlockers(mb.Number, wire.HeldKeyItems, func(*storage.Aside) bool { return true },
-			storage.AsideHolding, storage.AsideHandedBack, storage.AsideWaiting, storage.AsideDelayed)
+		found, err = rows.KeyBlockers(mb.Number, wire.HeldKeyItems, func(*storage.Parked) bool { return true },
+			storage.ParkedHolding, storage.ParkedHandedBack, storage.ParkedWaiting, storage.ParkedDelayed)
 	}
 	if err != nil {
 		return err

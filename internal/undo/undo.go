@@ -135,7 +135,7 @@ func (r *Result) write(ctx context.Context, w io.Writer, x *node.Extract, progre
 	out, now := export.NewWriter(w, signer), time.Now()
 	if err := cmp.Or(
 		out.Block(export.BlockOrigin, export.Origin(x.Backup.Series.Cluster[:], x.Backup.Summary.Incarnation)),
-		out.Block(export.BlockMailbox, export.Mailbox(&info, record, mb.SignedLife, keyring, labels)),
+		out.Block(export.BlockMailbox, export.Mailbox(&info, record, mb.SignedTTL, keyring, labels)),
 	); err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ func WriteError(err error) error {
 // Host is the part of [raftlog.Host] through which a transfer reaches the other nodes.
 type Host interface {
 	Reachable(node string) bool
-	AskSeed(ctx context.Context, node string, request []byte) ([]byte, error)
+	CallPeer(ctx context.Context, node string, request []byte) ([]byte, error)
 	Stand(applied map[uint16]uint64)
 }
 
@@ -139,7 +139,7 @@ func (t *Transfer) copyFrom(ctx context.Context, source string) error {
 }
 
 func (t *Transfer) callSource(ctx context.Context, call peerrpc.Call) error {
-	return peerrpc.Transport(t.host.AskSeed).Call(ctx, t.source, call)
+	return peerrpc.Transport(t.host.CallPeer).Call(ctx, t.source, call)
 }
 
 // checkOffer returns an error if this node cannot use any group of the offered snapshot.

@@ -23,8 +23,8 @@ type outgoingSnapshot struct {
 	id       [16]byte
 	lastUsed atomic.Int64 // in Unix seconds
 
-	mu   sync.Mutex    // held while the rows are read
-	rows *storage.Seed // nil once the snapshot is closed
+	mu   sync.Mutex            // held while the rows are read
+	rows *storage.NodeSnapshot // nil once the snapshot is closed
 }
 
 func (o *outgoingSnapshot) close() {

@@ -22,7 +22,7 @@ import (
 // Node is what snapshot transfer needs from the node that it runs on.
 type Node interface {
 	// TakeSnapshot returns the current rows of all groups. It fails if the node has not started.
-	TakeSnapshot(context.Context) (*storage.Seed, error)
+	TakeSnapshot(context.Context) (*storage.NodeSnapshot, error)
 	// Log returns the node's log of a group, which must be able to continue after a received snapshot.
 	Log(group uint16) raftlog.Log
 	// MeasureDisk updates the result of FreeBytes.

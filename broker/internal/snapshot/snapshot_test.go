@@ -33,14 +33,16 @@ type testLog struct{ raftlog.Log }
 
 func (testLog) Base() (first, prevTerm uint64) { return 8, 1 }
 
-func (n *testNode) TakeSnapshot(context.Context) (*storage.Seed, error) { return n.stores.Seed(), nil }
-func (n *testNode) Log(uint16) raftlog.Log                              { return testLog{} }
-func (n *testNode) MeasureDisk() error                                  { return nil }
-func (n *testNode) FreeBytes() int64                                    { return n.free }
-func (n *testNode) Reachable(node string) bool                          { return n.peers[node] != nil }
-func (n *testNode) Stand(applied map[uint16]uint64)                     { n.retained = applied }
+func (n *testNode) TakeSnapshot(context.Context) (*storage.NodeSnapshot, error) {
+	return n.stores.SnapshotNode(), nil
+}
+func (n *testNode) Log(uint16) raftlog.Log          { return testLog{} }
+func (n *testNode) MeasureDisk() error              { return nil }
+func (n *testNode) FreeBytes() int64                { return n.free }
+func (n *testNode) Reachable(node string) bool      { return n.peers[node] != nil }
+func (n *testNode) Stand(applied map[uint16]uint64) { n.retained = applied }
 
-func (n *testNode) AskSeed(_ context.Context, node string, request []byte) ([]byte, error) {
+func (n *testNode) CallPeer(_ context.Context, node string, request []byte) ([]byte, error) {
 	p := n.peers[node]
 	table := peerrpc.NewTable(peerrpc.Handle(p.HandleBegin), peerrpc.Handle(p.HandlePage), peerrpc.Handle(p.HandleEnd))
 	return table.Serve(n.o.Self, request)
